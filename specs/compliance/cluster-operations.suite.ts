@@ -122,6 +122,53 @@ export function clusterOperationsSuite(start) {
     expect(await itemsOf(tree, ORDER)).toEqual([2, 3]);
   });
 
+  it('deletes the event ids and quarantined snapshots of an actor, and tells its subscribers', async () => {
+    const tree = await start(shopOf());
+    const send = () => tree.sendDurably(ORDER, add(1), { ...WAIT, id: 'one' });
+    const seen = [];
+    tree.actor(ORDER).subscribe({ complete: () => seen.push('complete') });
+    await send();
+    await itemsOf(tree, ORDER);
+    await tree.cluster.pause(ORDER);
+    await tree.cluster.repair(ORDER, await tree.cluster.get(ORDER));
+    await tree.cluster.delete(ORDER);
+    expect(await tree.cluster.overview()).toMatchObject({ quarantined: [], held: { count: 0 } });
+    expect([seen, await send()]).toEqual([['complete'], { isDuplicate: false }]);
+    expect(await itemsOf(tree, ORDER)).toEqual([1]);
+  });
+
+  it('repairs an actor with the result of `get`, but not with that of another actor', async () => {
+    const tree = await start(shopOf());
+    await settle(tree, [ORDER, 'shop/order/other']);
+    const stored = await tree.cluster.get(ORDER);
+    stored.snapshot.context.items.push('tea');
+    expect(await refusal(tree.cluster.repair('shop/order/other', stored))).toBe(
+      'MESH_ERR_CLUSTER_ARGUMENT_INVALID',
+    );
+    expect(await tree.cluster.repair(ORDER, stored)).toEqual(ONE);
+    expect(await itemsOf(tree, ORDER)).toEqual(['tea']);
+  });
+
+  it('does not rewrite a record for a request that changes nothing, even after a restart', async () => {
+    const first = await start(shopOf());
+    await first.sendDurably(ORDER, { type: 'wait' }, WAIT);
+    await itemsOf(first, ORDER);
+    const before = await first.cluster.find(ORDER);
+    const { rev } = await first.cluster.get(ORDER);
+    await until(() => Date.now() > before[0].savedAtMs);
+    await itemsOf(first, ORDER);
+    await first.stop();
+    const tree = await start(shopOf());
+    await itemsOf(tree, ORDER);
+    expect([(await tree.cluster.get(ORDER)).rev, tree.snapshotOf(ORDER).value]).toEqual([
+      rev,
+      'waiting',
+    ]);
+    tree.send(ORDER, add(1));
+    expect(await itemsOf(tree, ORDER)).toEqual([1]);
+    expect((await tree.read(ORDER)).context.items).toEqual([1]);
+  });
+
   it('applies a dead letter once, whether it is replayed or sent again with its id', async () => {
     let isBroken = true;
     const pay = assign(({ context, event }) => {

@@ -1,7 +1,8 @@
 /** What every `ClusterStore` does. `open` gives an empty one. */
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { noChanges } from '../../supervisor/cluster/commits.ts';
-import { DEAD_LETTERS_MAX } from '../../supervisor/cluster/store.ts';
+import { FINISHED } from '../../supervisor/cluster/operations-store.ts';
+import { COUNTED_MAX, PAGE_BYTES_MAX } from '../../supervisor/cluster/store.ts';
 
 const SLOT = 1024;
 const HOUR = 3_600_000;
@@ -164,7 +165,7 @@ export function clusterStoreSuite(open) {
     expect((await store.load([{ path: 'a/1', rev: 0 }]))[0].isHeld).toBeTruthy();
     expect(await store.overview()).toMatchObject({ waiting: 3, heldCount: 1, held: [hold] });
     expect(await store.find('a/', 1)).toMatchObject([{ waiting: 2, heldReason: 'why' }]);
-    expect(await store.backlog()).toContainEqual({ path: 'a/1', waiting: 2 });
+    expect(await store.backlog()).toContainEqual({ path: 'a/1', waiting: 2, last: seqs[2] });
 
     await store.move({ node, number: 1, take: [await slot()], give: [] });
     expect((await store.mail(ALL)).map(({ seq }) => seq)).toEqual(seqs);
@@ -186,19 +187,91 @@ export function clusterStoreSuite(open) {
     expect(await store.surveys()).toEqual([{ slot: SLOT, release: 'release 3' }]);
   });
 
-  it('cleans up finished actors by age, dead letters and quarantine by count', async () => {
-    const many = (length, more) => Array.from({ length }, () => ({ path: 'a/1', ...more }));
+  it('cleans up finished actors by age, and quarantined records by count or with their actor', async () => {
     const rows = [row(1, { expiresAtMs: 10 }), row(2, { expiresAtMs: 30 }), row(3)];
-    const dead = many(DEAD_LETTERS_MAX + 2, { event: '{}', reason: 'bad' });
-    const quarantined = many(6, { record: '{}', code: 'bad' });
-    await store.commit(node, 1, changesOf({ rows, dead, quarantined }));
-    expect(await store.cleanUp(20)).toBe(false);
+    const quarantined = [1, 2, 2, 2, 2, 2, 2].map((key) => ({ ...row(key), code: 'bad' }));
+    await store.commit(node, 1, changesOf({ rows, quarantined }));
+    expect((await store.cleanUp(20)).hasMore).toBe(false);
     expect(await store.overview()).toMatchObject({
       supervisors: [{ path: 'a', actors: 2, unowned: 1024 }],
-      deadCount: DEAD_LETTERS_MAX,
-      quarantined: many(4),
+      quarantined: Array.from({ length: 4 }, () => ({ path: 'a/2' })),
     });
     expect(await store.find('a/', 1)).toMatchObject([{ path: 'a/2', process: null, waiting: 0 }]);
+  });
+
+  it('deletes the oldest dead letters of each class and supervisor, by number and by age', async () => {
+    const three = (path, reason) => [1, 2, 3].map((at) => ({ path, event: `${at}`, reason }));
+    const dead = [three('a/1', 'bad'), three('a/2', FINISHED), three('ab/3', 'bad')].flat();
+    await store.commit(node, 1, changesOf({ dead }));
+    const rule = { supervisor: 'a', isRecipientGone: false, keepMs: HOUR, min: 0, max: 3 };
+    const droppedBy = async (...rules) =>
+      (
+        await store.cleanUp(
+          Date.now(),
+          rules.map((one) => ({ ...rule, ...one })),
+        )
+      ).dropped;
+    expect(await droppedBy({}, { isRecipientGone: true, max: 1 })).toEqual([0, 2]);
+    expect(await droppedBy({ keepMs: -HOUR, min: 2 })).toEqual([1]);
+    expect(await droppedBy({ supervisor: '', keepMs: -HOUR })).toEqual([3]);
+    const left = await store.deadLetters({ paths: ['a', 'b'], after: 0, limit: 9 });
+    expect(left.map(({ path, event }) => `${path} ${event}`)).toEqual(['a/1 2', 'a/1 3', 'a/2 3']);
+  });
+
+  it('reads records, commands and dead letters in pages of bounded size', async () => {
+    const half = 'x'.repeat(PAGE_BYTES_MAX / 2);
+    const rows = [1, 2, 3].map((key) => row(key, { record: half }));
+    const dead = rows.map(({ path }) => ({ path, event: half, reason: 'bad' }));
+    await store.commit(node, 1, changesOf({ rows, dead }));
+    await store.submit(
+      [1, 2, 3].map((key) => ({ path: `a/${key}`, slot: SLOT })),
+      half,
+    );
+    const page = await store.load([3, 9, 1, 2].map((key) => ({ path: `a/${key}`, rev: 0 })));
+    expect(page.map(({ path, endsPage }) => `${path} ${endsPage}`)).toEqual([
+      'a/3 false',
+      'a/1 true',
+    ]);
+    expect((await store.commands(ALL.slots)).length).toBe(2);
+    expect((await store.deadLetters({ paths: ['a', 'b'], after: 0, limit: 9 })).length).toBe(2);
+  });
+
+  it('counts a bounded range of the queue, with parked messages in their place', async () => {
+    await store.post(7, 1, [letter(1), ...Array(COUNTED_MAX).fill(letter(2)), letter(1)]);
+    const seqs = (await store.mail(ALL)).map(({ seq }) => seq);
+    const holds = [{ path: 'a/1', slot: SLOT, code: 'bad', reason: 'why' }];
+    await store.commit(node, 1, changesOf({ holds }));
+    await store.commit(node, 2, changesOf({ rows: [], parked: seqs }));
+    const counted = async (...range) =>
+      Object.fromEntries(
+        (await store.backlog(...range)).map((one) => [one.path, [one.waiting, one.last]]),
+      );
+    expect(await counted()).toEqual({ 'a/1': [1, seqs[0]], 'a/2': [COUNTED_MAX - 1, seqs.at(-3)] });
+    expect(await counted(seqs.at(-3))).toEqual({
+      'a/1': [1, seqs.at(-1)],
+      'a/2': [1, seqs.at(-2)],
+    });
+    expect(await counted(seqs[0], seqs[2])).toEqual({ 'a/2': [2, seqs[2]] });
+  });
+
+  it('verifies the revision of an unchanged or expired actor, and writes no record for it', async () => {
+    const record = '{"format":1}';
+    await store.commit(node, 1, changesOf({ rows: [row(1, { record }), row(2)] }));
+    const unchanged = (key, rev) => row(key, { rev, record: 'no', wakeAtMs: 5, isUnchanged: true });
+    const commit = (rows, expired = []) => store.commit(node, 2, changesOf({ rows, expired }));
+    expect(await commit([unchanged(1, 2)])).toBe('stale');
+    expect(await commit([unchanged(3, 1)])).toBe('stale');
+    expect(await commit([], [{ path: 'a/2', rev: 2 }])).toBe('stale');
+    expect(await commit([unchanged(1, 1)], [{ path: 'a/2', rev: 1 }])).toBe('committed');
+    expect(
+      await store.load([
+        { path: 'a/1', rev: 0 },
+        { path: 'a/2', rev: 1 },
+      ]),
+    ).toMatchObject([
+      { rev: 1, record, wakeAtMs: 5, isIntact: true },
+      { path: 'a/2', rev: 0 },
+    ]);
   });
 
   it('restores a record while nobody owns it, and sets the present one aside', async () => {

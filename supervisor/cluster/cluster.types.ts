@@ -43,7 +43,10 @@ export interface ClusterOperations {
    * or a suspension, but skips paused actors.
    */
   retry(target: string | ActorGroup, options?: CommandOptions): Promise<CommandReport>;
-  /** Deletes actors permanently. Their queued messages become dead letters. */
+  /**
+   * Deletes actors permanently, with their event ids, quarantined snapshots and suspensions. Their
+   * queued messages become dead letters, and their subscriptions complete.
+   */
   delete(target: string | ActorGroup, options?: CommandOptions): Promise<CommandReport>;
   /**
    * Replaces an actor's snapshot with an edited copy from `get`, and quarantines the old one. A
@@ -94,10 +97,14 @@ export interface CommandReport {
   readonly queued: number;
 }
 
+/** The result of `get` with an edited `snapshot`, or only these fields of it. */
 export interface Repair {
+  /** If present, it must be the path of the actor to repair. */
+  readonly path?: string;
   /** The `rev` from `get`. */
   readonly rev: number;
-  readonly snapshot: object;
+  /** Null is refused. */
+  readonly snapshot: object | null;
 }
 
 export interface StateCount {
@@ -116,7 +123,7 @@ export interface ListedActor {
   readonly state: string;
   /** When the actor entered its state. */
   readonly sinceMs: number | null;
-  /** When the actor's next timer is due, or 0 while it has work in progress. */
+  /** When the actor's next timer or its expiry is due, or 0 while it has work in progress. */
   readonly wakeAtMs: number | null;
   /** The error code of the suspension, such as `MESH_ERR_CLUSTER_PAUSED`, or null. */
   readonly heldCode: string | null;
@@ -124,7 +131,7 @@ export interface ListedActor {
 }
 
 export interface StoredActor extends Omit<ListedActor, 'sinceMs' | 'wakeAtMs'> {
-  /** Increases with each commit. It is 0 for an actor that was suspended before its first. */
+  /** Increases with each commit that changes the actor. It is 0 for an actor that was suspended before its first. */
   readonly rev: number;
   /** The persisted snapshot as stored. A value such as a `Date` is an object with a `$type`. */
   readonly snapshot: object | null;
@@ -211,7 +218,7 @@ export interface KeyedActorView {
   /** The name of the process that owns its slot. */
   readonly process: string | null;
   readonly savedAtMs: number;
-  /** When the actor's next timer is due, or 0 while it has work in progress, such as a promise. */
+  /** When the actor's next timer or its expiry is due, or 0 while it has work in progress, such as a promise. */
   readonly wakeAtMs: number | null;
   /** The number of queued messages. */
   readonly waiting: number;

@@ -7,8 +7,9 @@ import { readRecord } from '../durable/record.ts';
 import { isInState } from '../durable/state-label.ts';
 import { clusterError } from './errors.ts';
 import type { Kind } from './kind.ts';
+import { invalid } from './operations-input.ts';
 import { PAUSED } from './operations-store.ts';
-import { entryOf, inputOf, snapshotFrom } from './records.ts';
+import { entryOf, inputOf, parsed, snapshotFrom } from './records.ts';
 
 export type Command =
   | {
@@ -21,6 +22,20 @@ export type Command =
 /** The result of a command. Any other result is a `CodedError` as JSON. */
 export const APPLIED = 'applied';
 export const SKIPPED = 'skipped';
+
+const TYPES: readonly unknown[] = ['pause', 'resume', 'retry', 'delete', 'repair'];
+
+/** Returns undefined for a corrupt row, or a command that this release does not know. */
+export function commandIn(text: string): Command | undefined {
+  const { type, state = '' } = parsed(text) as { type?: unknown; state?: unknown };
+  return TYPES.includes(type) && typeof state === 'string'
+    ? (JSON.parse(text) as Command)
+    : undefined;
+}
+
+export const UNREADABLE = JSON.stringify(
+  invalid('the stored command', `one of ${TYPES.join(', ')}`),
+);
 
 export interface Subject {
   readonly path: string;

@@ -41,6 +41,7 @@ export const noChanges = (): Changes => ({
   attempts: new Map(),
   lifted: [],
   deleted: [],
+  expired: [],
   results: [],
 });
 

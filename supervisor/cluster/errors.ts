@@ -132,6 +132,12 @@ export const CLUSTER_ERRORS = {
     hint: 'Run `mesh cluster ls` to see why messages are queued, or raise `mailbox.capacity`.',
     explain: "The actor's mailbox is full. This event was not stored.",
   },
+  MESH_ERR_CLUSTER_DEAD_LETTERS_DROPPED: {
+    hint: 'Replay dead letters sooner, or raise `keyed.keepDeadLettersMs` or `keyed.deadLettersMax`.',
+    explain:
+      'Cleanup has deleted the oldest dead letters, because of their age or their number. Their events ' +
+      'were stored but never applied, and can no longer be replayed.',
+  },
   MESH_ERR_CLUSTER_AWAKE_FULL: {
     retryable: true,
     hint: "Raise the supervisor's `maxChildren`, or add processes.",

@@ -5,8 +5,9 @@
 import type { Commits } from './commits.ts';
 import { slotOf, type Kind } from './kind.ts';
 import type { ClusterScope, Loop } from './loop.ts';
+import { nextAfter } from './pages.ts';
 import { entryOf } from './records.ts';
-import { BATCH_MAX, SLOTS, type LoadedRow } from './store.ts';
+import { SLOTS, type LoadedRow } from './store.ts';
 
 type Row = Pick<LoadedRow, 'expiresAtMs'> & { readonly record: string | null | undefined };
 
@@ -54,14 +55,16 @@ export class Indexer {
     const own = paths
       .filter((path) => this.#scanned.has(slotOf(kind, path)))
       .map((path) => ({ path, rev: 0 }));
-    for (const row of own.length > 0 ? await retry(() => store.load(own)) : []) {
+    const rows = own.length > 0 ? await retry(() => store.load(own)) : [];
+    for (const row of rows) {
       const { path } = row;
       const { record, expiresAtMs } = inMemory(path) ?? row;
       const { state, savedAtMs = clock.now() } = entryOf(record);
       const entry = { path, state, sinceMs: savedAtMs, expiresAtMs };
       this.#commits.next(path.length).states.set(path, entry);
     }
-    if (paths.length === BATCH_MAX) this.#lastPath = paths.at(-1) as string;
+    const next = nextAfter(paths, rows);
+    if (next !== undefined) this.#lastPath = next;
     else {
       this.#commits.next(0).indexed.push(...this.#scanned);
       this.#scanned = new Set();

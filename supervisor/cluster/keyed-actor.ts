@@ -7,11 +7,13 @@ import type { CodedError } from '../../machines/kernel/coded-error.ts';
 import { assertEvent } from '../delivery/mail.ts';
 import type { TreeScope } from '../supervisor.ts';
 import { PathRef } from '../xstate/xstate-shape.ts';
+import { damageOf } from './damage.ts';
 import { clusterError } from './errors.ts';
 import { kindAt, type Kind } from './kind.ts';
 import { Loop, once, type ClusterScope } from './loop.ts';
+import { pagesOf } from './pages.ts';
 import { snapshotFrom } from './records.ts';
-import { BATCH_MAX, type ActorRow } from './store.ts';
+import { BATCH_MAX, type ActorRow, type ClusterStore } from './store.ts';
 
 /** The total record size per cache generation. The cache has two generations. */
 const CACHE_CHARS_MAX = 8 * 1024 * 1024;
@@ -50,11 +52,12 @@ export class Snapshots {
     if (this.#observers.has(path)) this.#notify(newest);
   }
 
-  /** Drops the cached row of an actor that no longer exists. */
-  forget(path: string): void {
+  /** Drops the cached row of an actor that no longer exists, and completes these observers. */
+  forget(path: string, observers = [...(this.#observers.get(path)?.keys() ?? [])]): void {
     this.#chars -= sizeOf(this.#rows.get(path));
     this.#rows.delete(path);
     this.#olderRows.delete(path);
+    for (const observer of observers) if (this.#remove(path, observer)) observer.complete?.();
   }
 
   last(path: string): Snapshot<unknown> | undefined {
@@ -69,8 +72,10 @@ export class Snapshots {
       this.#reading = { paths, rows: this.#readLater(paths) };
     }
     this.#reading.paths.add(path);
+    const cached = this.#rowOf(path);
     const row = (await this.#reading.rows).get(path);
     if (row) this.saw(row);
+    else if (cached && cached === this.#rowOf(path)) this.forget(path, []);
     return row && this.last(path);
   }
 
@@ -79,15 +84,18 @@ export class Snapshots {
     await new Promise<void>((resolve) => defer(resolve));
     this.#reading = undefined;
     const unknown = Array.from(paths, (path) => ({ path, rev: 0 }));
-    const rows = await once('Reading actors', () => store.load(unknown));
-    return new Map(rows.map((row) => [row.path, row]));
+    const all = new Map<string, ActorRow>();
+    const load: ClusterStore['load'] = (some) => once('Reading actors', () => store.load(some));
+    for await (const { rows } of pagesOf(unknown, load))
+      for (const row of rows.values()) all.set(row.path, row);
+    return all;
   }
 
   subscribe(path: string, observer: Observer<Snapshot<unknown>>): Subscription {
     if (this.#isStopped) observer.complete?.();
     else this.#observers.set(path, (this.#observers.get(path) ?? new Map()).set(observer, 0));
     this.#loop.wake();
-    return { unsubscribe: () => this.#remove(path, observer) };
+    return { unsubscribe: () => void this.#remove(path, observer) };
   }
 
   stop(): void {
@@ -98,7 +106,7 @@ export class Snapshots {
     this.#observers.clear();
   }
 
-  /** Polls all observed actors with one query. */
+  /** Polls all observed actors, with one query per page of changed records. */
   async #poll(): Promise<number> {
     const { store, pollMs } = this.#scope;
     if (this.#observers.size === 0) return Infinity;
@@ -106,8 +114,23 @@ export class Snapshots {
       path,
       rev: [...observers.values()].reduce((a, b) => Math.min(a, b)),
     }));
-    for (const row of await this.#loop.retry('Watching actors', () => store.load(known)))
-      this.saw(row);
+    // An observer that has seen no row is still waiting for the actor's first event.
+    const informed = new Map(
+      Array.from(this.#observers, ([path, observers]) => [
+        path,
+        [...observers.keys()].filter((one) => observers.get(one)),
+      ]),
+    );
+    const fromStart = new Set(known.filter(({ rev }) => rev === 0).map(({ path }) => path));
+    const load: ClusterStore['load'] = (some) =>
+      this.#loop.retry('Watching actors', () => store.load(some));
+    for await (const { paths, rows } of pagesOf(known, load))
+      for (const path of paths) {
+        const row = rows.get(path);
+        const seen = informed.get(path) ?? [];
+        if (row?.rev) this.saw(row);
+        else if (seen.length > 0 && (row || fromStart.has(path))) this.forget(path, seen);
+      }
     return pollMs;
   }
 
@@ -130,9 +153,11 @@ export class Snapshots {
     }
   }
 
-  #remove(path: string, observer: Observer<Snapshot<unknown>>): void {
+  #remove(path: string, observer: Observer<Snapshot<unknown>>): boolean {
     const observers = this.#observers.get(path);
-    if (observers?.delete(observer) && observers.size === 0) this.#observers.delete(path);
+    if (!observers?.delete(observer)) return false;
+    if (observers.size === 0) this.#observers.delete(path);
+    return true;
   }
 
   #rowOf(path: string): ActorRow | undefined {
@@ -144,6 +169,7 @@ export class Snapshots {
   }
 
   #restore(row: ActorRow): Snapshot<unknown> {
+    if (row.isIntact === false) throw damageOf(this.#kindOf(row), row) as CodedError;
     const snapshot =
       this.#restored.get(row) ?? snapshotFrom(this.#kindOf(row), row.path, row.record);
     this.#restored.set(row, snapshot);

@@ -154,14 +154,15 @@ class KeyedTree extends RootedTree {
         this.createLedger(options, journal, scope.host, reports, onOverdue),
       slotAt: (to) => this.#slotAt(to),
       committed: (changes) => {
-        const { actors, letters, deleted } = changes;
+        const { actors, letters, deleted, expired } = changes;
         for (const row of actors.values()) this.#snapshots.saw(row);
         for (const gone of deleted) this.#snapshots.forget(gone);
+        for (const gone of expired) this.#snapshots.forget(gone.path);
         this.#metrics.committed(member.owner?.commitMs ?? 0);
         this.#nextCommit?.abort();
         this.#nextCommit = undefined;
         this.#posted(letters);
-        member.cleanUpIfDue();
+        member.cleaner.runIfDue();
         return this.#answers.committed(changes);
       },
     };
@@ -396,7 +397,10 @@ class KeyedTree extends RootedTree {
   }
 
   override async metrics(): Promise<string> {
-    return (await super.metrics()) + (await this.#metrics.text(this.cluster));
+    return (
+      (await super.metrics()) +
+      (await this.#metrics.text(this.cluster, this.#member.cleaner.dropped))
+    );
   }
 
   override read(path: string): Promise<Snapshot<unknown> | undefined> {

@@ -14,7 +14,13 @@ import { isNewer, type MachineTag } from '../durable/record.ts';
 import type { ResumeOptions } from '../durable/resume-options.ts';
 import { invalidSpec } from '../errors.ts';
 import { tagOf } from '../xstate/xstate-durable.ts';
-import { SLOTS, type Process, type Slot } from './store.ts';
+import {
+  DEAD_LETTER_LIMITS,
+  SLOTS,
+  type DeadLetterLimits,
+  type Process,
+  type Slot,
+} from './store.ts';
 
 const SLEEP_AFTER_MS_DEFAULT = 60_000;
 const KEEP_FINISHED_MS_DEFAULT = 30 * 24 * 3_600_000;
@@ -36,6 +42,8 @@ export interface Kind {
   readonly tag: MachineTag;
   readonly sleepAfterMs: number;
   readonly keepFinishedMs: number;
+  readonly keepIdleMs: number;
+  readonly deadLetters: DeadLetterLimits;
   /** How long an actor that must leave this process may wait for its running promises. */
   readonly graceMs: number;
   readonly awakeMax: number;
@@ -56,12 +64,19 @@ export function kindsOf(spec: SupervisorSpec, path = spec.id): Omit<Kind, 'first
   const {
     sleepAfterMs = SLEEP_AFTER_MS_DEFAULT,
     keepFinishedMs = KEEP_FINISHED_MS_DEFAULT,
+    keepIdleMs = Infinity,
+    keepDeadLettersMs = DEAD_LETTER_LIMITS.keepMs,
+    deadLettersMax: max = DEAD_LETTER_LIMITS.max,
     ...unknown
   } = keyed;
+  const times = { sleepAfterMs, keepFinishedMs, keepIdleMs, keepDeadLettersMs };
   for (const field of Object.keys(unknown))
-    demand(false, 'a field of keyed', field, 'sleepAfterMs or keepFinishedMs');
-  for (const [field, ms] of Object.entries({ sleepAfterMs, keepFinishedMs }))
+    demand(false, 'a field of keyed', field, `${Object.keys(times).join(', ')} or deadLettersMax`);
+  for (const [field, ms] of Object.entries(times))
     demand(typeof ms === 'number' && ms >= 0, `keyed.${field}`, ms, 'milliseconds ≥ 0');
+  const isCount = max === Infinity || (Number.isInteger(max) && max >= 0);
+  demand(isCount, 'keyed.deadLettersMax', max, 'an integer ≥ 0, or Infinity');
+  const min = keyed.keepDeadLettersMs === undefined ? DEAD_LETTER_LIMITS.min : 0;
   const { strategy, maxChildren: awakeMax = AWAKE_MAX_DEFAULT } = spec;
   demand(strategy === 'simple_one_for_one', 'strategy', strategy, 'simple_one_for_one with keyed');
   demand(awakeMax > 0, 'maxChildren', awakeMax, 'at least 1 with keyed');
@@ -103,7 +118,14 @@ export function kindsOf(spec: SupervisorSpec, path = spec.id): Omit<Kind, 'first
   const { capacity = CAPACITY_DEFAULT } = mailbox;
   const { shutdown } = template;
   const graceMs = shutdown === 'brutal_kill' ? 0 : shutdown === 'infinity' ? Infinity : shutdown;
-  return [{ path, template, tag, sleepAfterMs, keepFinishedMs, graceMs, awakeMax, capacity }];
+  const limits = {
+    // Only a sleeping actor expires.
+    sleepAfterMs: Math.min(sleepAfterMs, keepIdleMs),
+    keepFinishedMs,
+    keepIdleMs,
+    deadLetters: { keepMs: keepDeadLettersMs, min, max },
+  };
+  return [{ path, template, tag, graceMs, awakeMax, capacity, ...limits }];
 }
 
 export const keyOf = (kind: Pick<Kind, 'path'>, path: string): string =>

@@ -2,6 +2,7 @@
  * Cluster membership. A process renews its lease, evicts processes whose leases have expired, and
  * rejoins if it is evicted.
  */
+import { Cleaner } from './cleaner.ts';
 import type { Loss } from './commits.ts';
 import { clusterError } from './errors.ts';
 import { Loop, Restarts, type ClusterScope } from './loop.ts';
@@ -11,16 +12,15 @@ import { EVERYBODY, type Joining } from './store.ts';
 
 /** Without notifications, other processes only notice a join or leave at their next heartbeat. */
 const BEAT_MS_MAX = 1000;
-const CLEAN_UP_MS = 60_000;
 
 export class Member {
   /** Undefined between losing the lease and rejoining. */
   owner: Owner | undefined;
+  readonly cleaner: Cleaner;
   readonly #scope: ClusterScope;
   readonly #host: OwnerHost;
   readonly #joining: Joining;
   readonly #heart: Loop;
-  readonly #cleaner: Loop;
   readonly #restarts = new Restarts();
   /** After a crash of the owner, the process does not rejoin before this monotonic time. */
   #rejoinMs = -Infinity;
@@ -28,7 +28,6 @@ export class Member {
   #beatenMs: number;
   /** The time since which all heartbeats have been on schedule. */
   #steadySinceMs: number;
-  #cleanedMs = -Infinity;
   #announced = '{}';
   #seen = '';
   #hasStarted = false;
@@ -42,24 +41,13 @@ export class Member {
     this.#node = scope.inbox;
     this.#steadySinceMs = this.#beatenMs = scope.clock.monotonicNow();
     this.#heart = new Loop(scope, 'heartbeat', () => this.#beat());
-    this.#cleaner = new Loop(scope, 'cleanup', async () => {
-      const cleanUp = () => scope.store.cleanUp(scope.clock.now());
-      return (await this.#cleaner.retry('Cleaning up', cleanUp)) ? 0 : Infinity;
-    });
+    this.cleaner = new Cleaner(scope);
     this.#own();
   }
 
   /** Call this when processes, slots or this tree's keyed supervisors may have changed. */
   beatNow(): void {
     this.#heart.wake();
-  }
-
-  /** Called on heartbeats and commits, so that an idle SQLite tree needs no timer. */
-  cleanUpIfDue(): void {
-    const nowMs = this.#scope.clock.monotonicNow();
-    if (nowMs - this.#cleanedMs < CLEAN_UP_MS) return;
-    this.#cleanedMs = nowMs;
-    this.#cleaner.wake();
   }
 
   /**
@@ -74,7 +62,7 @@ export class Member {
 
   stop(): void {
     this.#heart.stop();
-    this.#cleaner.stop();
+    this.cleaner.stop();
     this.owner?.stop();
     this.owner = undefined;
   }
@@ -137,7 +125,7 @@ export class Member {
     this.#seen = seen;
     if (leaseMs === Infinity) return Infinity;
 
-    this.cleanUpIfDue();
+    this.cleaner.runIfDue();
     // After a database outage, all leases have expired. A process therefore evicts others only
     // after it has been connected for a whole lease.
     const nowMs = clock.monotonicNow();

@@ -22,7 +22,7 @@ export class ClusterMetrics {
   }
 
   /** Rejects with `MESH_ERR_CLUSTER_UNAVAILABLE`. */
-  async text(cluster: Cluster): Promise<string> {
+  async text(cluster: Cluster, dropped: readonly Sample[]): Promise<string> {
     const { supervisors, mail, deadLetters } = await cluster.overview();
     const counts = await stateCounts(cluster, supervisors, this.#scope.clock.monotonicNow());
     const byState = (field: 'actors' | 'held'): Sample[] =>
@@ -40,6 +40,12 @@ export class ClusterMetrics {
       gauge('message_age_seconds', 'The age of the oldest queued message.', [[oldestMs / 1000]]),
       gauge('timer_lag_seconds', 'The delay of the most overdue timer.', await this.#timerLags()),
       gauge('dead_letters', 'Dead letters in the journal.', [[deadLetters.count]]),
+      metricText(
+        'mesh_keyed_dead_letters_dropped_total',
+        'counter',
+        'Dead letters that this process has deleted.',
+        dropped,
+      ),
       this.#commitText(),
     ].join('');
   }

@@ -33,7 +33,14 @@ export const PAGE = {
     (value) => Number.isInteger(value) && Number(value) >= 1 && Number(value) <= BATCH_MAX,
   ]),
 };
+const IGNORED: Rule = ['anything', () => true];
+/** The result of `get` is accepted as a whole. */
 export const REPAIR = {
+  path: optional(TEXT),
+  state: IGNORED,
+  heldCode: IGNORED,
+  heldReason: IGNORED,
+  history: IGNORED,
   rev: INTEGER,
   snapshot: [
     `JSON data of at most ${RECORD_CHARS_MAX} characters with the \`status\` active or done, as \`get\` returns it`,

@@ -21,19 +21,19 @@ export interface OperationsStore {
   states(): Promise<readonly string[]>;
   /** Returns actors in the order of their paths. */
   list(supervisor: string, page: Page): Promise<readonly ListedActor[]>;
-  /** Whether the actor has a row, a suspension or a queued message. */
+  /** Whether the actor has a row, a suspension, a quarantined record or a queued message. */
   exists(path: string): Promise<boolean>;
 
   /** Queues commands and returns their `seq`. Unlike the other calls, it is not safe to repeat. */
   submit(targets: readonly Target[], command: string): Promise<readonly number[]>;
-  /** Returns the oldest unanswered commands in these slots, at most BATCH_MAX. */
+  /** Returns the oldest unanswered commands in these slots, at most BATCH_MAX and about PAGE_BYTES_MAX. */
   commands(slots: Uint8Array): Promise<readonly StoredCommand[]>;
   /** Returns the results of those commands that have one. */
   results(seqs: readonly number[]): Promise<readonly string[]>;
   /** Returns the actors whose last start is unresolved. See `probation.ts`. */
   attempts(): Promise<readonly Attempt[]>;
 
-  /** Returns up to `limit` dead letters, oldest first. */
+  /** Returns up to `limit` dead letters and about PAGE_BYTES_MAX, oldest first. */
   deadLetters(of: DeadSelection): Promise<readonly StoredDeadLetter[]>;
   /**
    * Moves dead letters back to the mailboxes, in order, and returns how many it moved. It skips
@@ -101,8 +101,12 @@ export const PAUSED = 'MESH_ERR_CLUSTER_PAUSED';
 export const KILLS_PROCESS = 'MESH_ERR_CLUSTER_KILLS_PROCESS';
 /** The suspensions that only a command lifts, as an SQL list. */
 export const LASTING_HOLDS = `('${PAUSED}', '${KILLS_PROCESS}')`;
+/** The reason for the dead letters that were sent to a finished actor. */
+export const FINISHED = 'The actor has finished.';
 /** The reason for the dead letters that were queued for a deleted actor. */
 export const DELETED = 'The actor was deleted.';
+/** Whether a dead letter has one of these two reasons, in SQL. */
+export const IS_RECIPIENT_GONE = `(reason IN ('${FINISHED}', '${DELETED}'))`;
 
 /**
  * A message carries its `sendDurably` ID in a first `type` field, which ends with a tab. `JSON.parse`

@@ -4,6 +4,7 @@
  */
 import { pause, type Clock } from '../../machines/kernel/clock.ts';
 import { CodedError } from '../../machines/kernel/coded-error.ts';
+import type { SavedStep } from '../durable/record.ts';
 import { UNKNOWN_STATE, isInState } from '../durable/state-label.ts';
 import type {
   ActorFilter,
@@ -32,7 +33,6 @@ import { BATCH_MAX, EVERYBODY, SLOTS, type ClusterStore } from './store.ts';
 const TIMEOUT_MS_DEFAULT = 30_000;
 const LIMIT_DEFAULT = 100;
 const POLL_MS = 25;
-/** A dead letter can be 1 MiB long. */
 const DEAD_PAGE = 100;
 const LAST_CHAR = '\u{10FFFF}';
 
@@ -212,7 +212,7 @@ export function createOperations(scope: OperationsScope): ClusterOperations {
           (isHeld === undefined || isHeld === Boolean(one.isHeld)) &&
           (one.sinceMs ?? 0) <= untilMs,
       );
-      if (page.length < DEAD_PAGE) return;
+      if (page.length === 0) return;
       after = page.at(-1)?.seq as number;
     }
   }
@@ -257,7 +257,9 @@ export function createOperations(scope: OperationsScope): ClusterOperations {
     const [row] = await store.load([{ path, rev: -1 }]);
     if (!row) throw noActor(path);
     const { rev, record, heldCode, heldReason } = row;
-    const { snapshot = null, history = [] } = parsed(record ?? '{}');
+    const { snapshot = null, history } = parsed(record ?? '{}');
+    // An operator must be able to look at a corrupt record.
+    const steps = Array.isArray(history) ? (history as SavedStep[]).filter(Array.isArray) : [];
     return {
       path,
       state: entryOf(rev === 0 ? undefined : record).state,
@@ -265,7 +267,7 @@ export function createOperations(scope: OperationsScope): ClusterOperations {
       heldCode,
       heldReason,
       snapshot,
-      history: history.map(([atMs, event, state]) => ({ atMs, event, state })),
+      history: steps.map(([atMs, event, state]) => ({ atMs, event, state })),
     };
   }
 
@@ -305,9 +307,10 @@ export function createOperations(scope: OperationsScope): ClusterOperations {
     delete: commandOf('delete'),
     repair: (path, repair, options) =>
       once('Sending the command', async () => {
-        const { rev, snapshot } = checked('repair', repair, REPAIR);
+        const { path: from = path, rev, snapshot } = checked('repair', repair, REPAIR);
         await poolOf(path);
-        return run(path, { type: 'repair', rev, snapshot }, options);
+        if (from !== path) throw invalid('`path` in the repair', `${path}, not ${from}`);
+        return run(path, { type: 'repair', rev, snapshot: snapshot as object }, options);
       }),
     replay: (target, options) =>
       once('Replaying dead letters', async () => {

@@ -9,6 +9,7 @@ import type { DurableReceipt, SqlClient } from '../durable/acknowledgements.ts';
 import { journalError } from '../durable/errors.ts';
 import { eventJsonOf } from '../durable/plain-json.ts';
 import { DirectRequest } from './direct-request.ts';
+import { Backlog } from './backlog.ts';
 import { clusterError } from './errors.ts';
 import { Loop, type ClusterScope } from './loop.ts';
 import { BATCH_CHARS_MAX, BATCH_MAX, type Letter, type Posted } from './store.ts';
@@ -20,11 +21,8 @@ const OUTBOX_MAX = 100_000;
 const OUTBOX_CHARS_MAX = 128 * 1024 * 1024;
 /** Deadlines are checked in batches, so that all messages share one timer. */
 const SWEEP_MS = 100;
-/**
- * The maximum age of the backlog count. Messages that other processes send in the meantime can
- * overfill a mailbox.
- */
-const BACKLOG_MS = 1000;
+/** The pause between two counts of a long queue, in which other work can run. */
+const CATCH_UP_MS = 1;
 
 export interface Outgoing extends Posted {
   /** The maximum number of messages that may be queued for the recipient. */
@@ -47,13 +45,11 @@ export class Outbox {
   readonly #scope: ClusterScope;
   readonly #direct: DirectPath;
   readonly #loop: Loop;
+  readonly #backlog: Backlog;
   /** The queued messages, including the batch in flight. */
   readonly #letters: Outgoing[] = [];
   #chars = 0;
   #batch = 0;
-  /** The queued messages per actor: the last count from the store, plus those sent since. */
-  #backlog = new Map<string, number>();
-  #countedMs = -Infinity;
   #sweep: TimerId;
   #onEmpty: (() => void) | undefined;
 
@@ -61,6 +57,7 @@ export class Outbox {
     this.#scope = scope;
     this.#direct = direct;
     this.#loop = new Loop(scope, 'outbox', () => this.#turn());
+    this.#backlog = new Backlog(scope, this.#loop);
   }
 
   /** Returns false if the message was rejected immediately. */
@@ -105,7 +102,9 @@ export class Outbox {
     const batch = this.#nextBatch();
     if (batch.length === 0) {
       this.#onEmpty?.();
-      return Infinity;
+      if (!this.#backlog.isBehind) return Infinity;
+      await this.#backlog.overflowOf([]);
+      return CATCH_UP_MS;
     }
     if (batch.length === 1 && (await this.#applyDirectly(batch[0] as Outgoing))) return 0;
     const admitted = await this.#admit(batch);
@@ -143,25 +142,14 @@ export class Outbox {
     return batch;
   }
 
-  /** Rejects messages whose mailbox is full, but only after refreshing the count. */
-  async #admit(batch: readonly Outgoing[]): Promise<Outgoing[]> {
-    const { store, clock } = this.#scope;
-    const hasRoom = ({ path, capacity }: Outgoing): boolean => {
-      const waiting = this.#backlog.get(path) ?? 0;
-      this.#backlog.set(path, waiting + 1);
-      return waiting < capacity;
-    };
-    if (clock.monotonicNow() - this.#countedMs < BACKLOG_MS && batch.every(hasRoom))
-      return [...batch];
-    const counted = await this.#loop.retry('Storing messages', () => store.backlog());
-    this.#backlog = new Map(counted.map(({ path, waiting }) => [path, waiting]));
-    this.#countedMs = clock.monotonicNow();
-    return batch.filter((letter) => {
-      if (hasRoom(letter)) return true;
+  /** Rejects the messages whose mailbox is full. */
+  async #admit(batch: readonly Outgoing[]): Promise<readonly Outgoing[]> {
+    const overflow = new Set(await this.#backlog.overflowOf(batch));
+    for (const letter of overflow) {
       const found = `${letter.capacity} events are already waiting for it`;
       letter.reject(refused('MESH_ERR_CLUSTER_MAILBOX_FULL', letter.path, found));
-      return false;
-    });
+    }
+    return overflow.size === 0 ? batch : batch.filter((letter) => !overflow.has(letter));
   }
 
   #arm(): void {

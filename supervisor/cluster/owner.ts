@@ -14,21 +14,32 @@ import { sendToChild } from '../delivery/mail.ts';
 import type { Journal, JournalWrite } from '../durable/journal.ts';
 import type { Ledger } from '../durable/ledger.ts';
 import { fromEventJson } from '../durable/plain-json.ts';
+import { damaged } from '../durable/record.ts';
 import { storedLabel } from '../durable/state-label.ts';
 import { traceIn } from '../durable/stored-trace.ts';
 import { backoffDelayMs, type Supervisor, type TreeScope } from '../supervisor.ts';
 import { hasRunningPromise } from '../xstate/xstate-durable.ts';
-import { APPLIED, decide, type Command } from './command.ts';
+import { APPLIED, UNREADABLE, commandIn, decide, type Command } from './command.ts';
 import { Commits, type Loss } from './commits.ts';
 import { UNSTORED, type DirectRequest } from './direct-request.ts';
+import { damageOf } from './damage.ts';
 import { clusterError } from './errors.ts';
+import { expireIdle, wakeTimeOf } from './expiry.ts';
 import { Indexer } from './indexer.ts';
 import { keyOf, kindAt, placement, slotOf, type Kind } from './kind.ts';
 import { Loop, REMIND_MS, type ClusterScope } from './loop.ts';
-import { KILLS_PROCESS, PAUSED, type StoredCommand } from './operations-store.ts';
+import {
+  FINISHED,
+  KILLS_PROCESS,
+  PAUSED,
+  type StoredCommand,
+  type Target,
+} from './operations-store.ts';
 import { LETTER_CHARS_MAX, letterTooLarge } from './outbox.ts';
+import { pageOf, pagesOf } from './pages.ts';
 import { ATTEMPTS_MAX, Probation } from './probation.ts';
 import { entryOf, outlookOf, type Outlook } from './records.ts';
+import { isSameState } from './same-state.ts';
 import {
   ANSWER_SLOT,
   BATCH_CHARS_MAX,
@@ -39,6 +50,7 @@ import {
   REFUSAL_SUFFIX,
   SLOTS,
   type Changes,
+  type ClusterStore,
   type Layout,
   type LoadedRow,
   type Selection,
@@ -67,7 +79,6 @@ const COMMANDS_MS = 1000;
 const REFUSED_MS = 5000;
 const RECORD_CHARS_WARNED = 64 * 1024;
 const REASON_CHARS_MAX = 1000;
-const FINISHED = 'The actor has finished.';
 
 /** The parts of the tree that an owner uses. */
 export interface OwnerHost {
@@ -103,6 +114,8 @@ interface Loaded {
   record: string | null | undefined;
   rev: number;
   outlook: Outlook;
+  /** The wake time in its row, which for an idle actor is its expiry. */
+  wakeAtMs: number | null;
   expiresAtMs: number | null;
   /** The label of the newest record. Undefined until the first write. */
   state: string | undefined;
@@ -311,6 +324,7 @@ export class Owner {
       readMs = clock.now();
       return store.mail(selection);
     });
+    if (due.length > 0) for (const path of await this.#expire(due, letters)) wanted.delete(path);
     for (const { path } of letters) wanted.add(path);
     let applied = 0;
     if (wanted.size > 0 || this.#overdue.size > 0) {
@@ -318,6 +332,8 @@ export class Owner {
       if (held.size > 0)
         for (const { path, seq } of letters)
           if (held.has(path)) this.#commits.next(0).parked.push(seq);
+      // `due` leaves out suspended actors, so this suspension was outdated when it was read.
+      if (due.some((path) => held.has(path))) this.#dueMs = 0;
       for (const path of due) this.#correctWakeTime(path);
       const storedMs = await this.#storedTimes(letters);
       this.#fireTimers(letters, storedMs, readMs);
@@ -346,6 +362,16 @@ export class Owner {
     return Math.min(pollMs, nextMs - clock.monotonicNow(), dueMs - clock.now());
   }
 
+  /** Returns the due actors that must not wake. */
+  async #expire(due: readonly string[], letters: readonly StoredLetter[]): Promise<Set<string>> {
+    const addressed = new Set(letters.map(({ path }) => path));
+    const quiet = due.filter((path) => !addressed.has(path) && !this.#actors.has(path));
+    const last = fillsBatch(letters) ? letters.at(-1) : undefined;
+    const asleep = await expireIdle(this.#scope, this.#loop, this.#commits, quiet, last);
+    if (asleep.size > 0) this.#dueMs = 0;
+    return asleep;
+  }
+
   async #trySuspects(): Promise<void> {
     const nowMs = this.#scope.clock.now();
     this.#probation.review(({ outlook }) => (outlook.wakeAtMs ?? Infinity) > nowMs);
@@ -364,26 +390,30 @@ export class Owner {
     const batch = [...new Map(all.toReversed().map((one) => [one.path, one])).values()];
     // An actor is put to sleep only for a command that applies, so a refusal changes nothing.
     this.#ledger.flush();
-    const accepted: StoredCommand[] = [];
+    const accepted = new Map<string, StoredCommand>();
     for (const stored of batch) {
       const actor = this.#actors.get(stored.path);
-      const command = JSON.parse(stored.command) as Command;
+      const command = commandIn(stored.command);
+      if (!command || !kindAt(kinds, stored.path)) {
+        this.#commits.next(0).results.push({ seq: stored.seq, result: UNREADABLE });
+        continue;
+      }
       // The suspension of an actor that is still in memory may not be stored yet.
       const isRunning = actor && !this.#held.has(actor);
       const { result } = isRunning
         ? decide(actor.pool.kind, { ...actor, heldCode: null }, command, clock.now())
         : { result: APPLIED };
-      if (result === APPLIED) accepted.push(stored);
+      if (result === APPLIED) accepted.set(stored.path, stored);
       else this.#commits.next(result.length).results.push({ seq: stored.seq, result });
     }
-    await this.#sleep(accepted.flatMap(({ path }) => this.#actors.get(path) ?? []));
-    const rows = await this.#rowsOf(accepted.map(({ path }) => path));
-    for (const stored of accepted)
-      this.#apply(
-        this.#pools.get(kindAt(kinds, stored.path)) as Pool,
-        stored,
-        rows.get(stored.path),
-      );
+    await this.#sleep([...accepted.keys()].flatMap((path) => this.#actors.get(path) ?? []));
+    for await (const { paths, rows } of pagesOf(unknown(accepted.keys()), this.#loadRows)) {
+      for (const path of paths) {
+        const pool = this.#pools.get(kindAt(kinds, path)) as Pool;
+        this.#apply(pool, accepted.get(path) as StoredCommand, rows.get(path));
+      }
+      await this.#commits.settled;
+    }
     await this.#commits.settled;
     this.#dueMs = 0;
     this.#commandsMs = 0;
@@ -400,12 +430,11 @@ export class Owner {
     const command = JSON.parse(text) as Command;
     const { rev = 0, heldCode = null } = row ?? {};
     const old = rev > 0 ? row?.record : undefined;
+    const actor = this.#loaded(pool, path, row, row && damageOf(kind, row));
     const { result, record } = decide(kind, { path, record: old, rev, heldCode }, command, nowMs);
     const slot = slotOf(kind, path);
     const changes =
-      record === undefined
-        ? this.#commits.next(0)
-        : this.#write({ path, record, ids: [] }, this.#loaded(pool, path, row));
+      record === undefined ? this.#commits.next(0) : this.#write({ path, record, ids: [] }, actor);
     changes.results.push({ seq, result });
     if (result !== APPLIED) return;
     if (command.type === 'pause')
@@ -419,16 +448,13 @@ export class Owner {
         changes.actors.set(path, { ...written, wakeAtMs: 0 });
     } else {
       changes.lifted.push(path);
-      if (!outlookOf(kind, old).isFinished) changes.woken.push(path);
+      if (!actor.outlook.isFinished) changes.woken.push(path);
     }
     this.#probation.pardon({ path, slot });
   }
 
-  async #rowsOf(paths: readonly string[]): Promise<Map<string, LoadedRow>> {
-    const unknown = paths.map((path) => ({ path, rev: -1 }));
-    const rows = await this.#loop.retry('Loading actors', () => this.#scope.store.load(unknown));
-    return new Map(rows.map((row) => [row.path, row]));
-  }
+  readonly #loadRows: ClusterStore['load'] = (known) =>
+    this.#loop.retry('Loading actors', () => this.#scope.store.load(known));
 
   /**
    * Looks up only the last message and those that compete with a timer. All others are treated as
@@ -576,8 +602,8 @@ export class Owner {
     const { store, clock } = this.#scope;
     const nowMs = clock.now();
     const except: string[] = [];
-    for (const { path, outlook } of this.#actors.values())
-      if ((outlook.wakeAtMs ?? Infinity) <= nowMs) except.push(path);
+    for (const { path, outlook, wakeAtMs } of this.#actors.values())
+      if ((outlook.wakeAtMs ?? wakeAtMs ?? Infinity) <= nowMs) except.push(path);
     const { paths, nextMs } = await this.#loop.retry('Reading timers', () =>
       store.due({ slots, except, also: [] }, nowMs),
     );
@@ -599,15 +625,25 @@ export class Owner {
   }
 
   /**
-   * Wakes as many actors as there is room for. Messages for the rest are read again later. Returns
-   * the suspended paths.
+   * Wakes as many actors as there is room for, in memory and in one page. Messages for the rest are
+   * read again later. Returns the suspended paths.
    */
   async #wakeAll(wanted: ReadonlySet<string>): Promise<Set<string>> {
     const { kinds, clock } = this.#scope;
     const held = new Set<string>();
     const asleep = [...wanted].filter((path) => !this.#actors.has(path));
     for (const [kind, paths] of Map.groupBy(asleep, (path) => kindAt(kinds, path))) {
-      const pool = this.#pools.get(kind) as Pool;
+      const pool = this.#pools.get(kind);
+      if (!pool) {
+        for (const path of paths) {
+          held.add(path);
+          this.#holdAsleep(
+            { path, slot: ANSWER_SLOT },
+            damaged(path, 'it is not the path of a keyed actor'),
+          );
+        }
+        continue;
+      }
       const room = (): number => pool.kind.awakeMax - pool.actors.size;
       const idle = pool.actors
         .values()
@@ -615,9 +651,11 @@ export class Owner {
       this.#ledger.flush();
       await this.#sleep([...idle.take(Math.max(0, paths.length - room()))]);
       if (paths.splice(room()).length > 0) this.#dueMs = 0;
-      const byPath = await this.#rowsOf(paths);
-      for (const path of paths) {
-        const row = byPath.get(path);
+      const known = unknown(paths);
+      const page = pageOf(known, await this.#loadRows(known));
+      if (page.paths.length < paths.length) this.#dueMs = 0;
+      for (const path of page.paths) {
+        const row = page.rows.get(path);
         if (row?.isHeld) held.add(path);
         else this.#load(pool, path, row);
       }
@@ -636,28 +674,44 @@ export class Owner {
   }
 
   #load(pool: Pool, path: string, row: LoadedRow | undefined): void {
-    const actor = this.#loaded(pool, path, row);
+    const damage = row && damageOf(pool.kind, row);
+    const actor = this.#loaded(pool, path, row, damage);
     this.#actors.set(path, actor);
+    if (damage) {
+      this.#quarantine(path, row.record ?? '', damage.code);
+      this.#ledger.host.setAside(path, damage);
+    }
     const verdict = this.#probation.judge(actor);
     if (verdict === 'waits') this.#backingOff.set(actor, Infinity);
     else if (verdict === 'guilty') {
-      const error = killsProcess(path);
-      const hold = { path, slot: actor.slot, code: error.code, reason: error.message };
-      this.#commits.next(0).holds.push(hold);
+      this.#holdAsleep(actor, killsProcess(path));
       this.#held.add(actor);
-      this.#scope.report(error);
     }
   }
 
-  #loaded(pool: Pool, path: string, row: LoadedRow | undefined): Loaded {
+  /** Suspends an actor that has not started. */
+  #holdAsleep({ path, slot }: Target, error: CodedError): void {
+    const reason = storedReason(error.message);
+    this.#commits.next(0).holds.push({ path, slot, code: error.code, reason });
+    this.#scope.report(error);
+  }
+
+  #quarantine(path: string, record: string, code: string): void {
+    this.#commits.next(record.length).quarantined.push({ path, record, code });
+  }
+
+  /** An actor with a corrupt record starts from scratch. */
+  #loaded(pool: Pool, path: string, row: LoadedRow | undefined, damage?: CodedError): Loaded {
+    const record = damage ? undefined : row?.record;
     return {
       path,
       pool,
       slot: slotOf(pool.kind, path),
-      record: row?.record,
+      record,
       // Start above the revision of any earlier actor with this key that cleanup has deleted.
       rev: row?.rev ?? Math.floor(this.#scope.clock.now()) * 1000,
-      outlook: outlookOf(pool.kind, row?.record),
+      outlook: outlookOf(pool.kind, record),
+      wakeAtMs: row?.wakeAtMs ?? null,
       expiresAtMs: row?.expiresAtMs ?? null,
       state: undefined,
       child: undefined,
@@ -845,7 +899,7 @@ export class Owner {
       this.#held.delete(actor);
       this.#probation.release(actor);
       actor.pool.actors.delete(actor);
-      this.#dueMs = Math.min(this.#dueMs, actor.outlook.wakeAtMs ?? Infinity);
+      this.#dueMs = Math.min(this.#dueMs, actor.outlook.wakeAtMs ?? actor.wakeAtMs ?? Infinity);
     }
   }
 
@@ -883,8 +937,7 @@ export class Owner {
         const actor = this.#actors.get(path) as Loaded;
         // Fail the start instead, so that the messages wait for a process that can read the record.
         if (code === 'MESH_ERR_JOURNAL_SNAPSHOT_NEWER') throw versionOlder(actor.pool.kind, '');
-        const record = actor.record ?? '';
-        this.#commits.next(record.length).quarantined.push({ path, record, code });
+        this.#quarantine(path, actor.record ?? '', code);
         actor.record = undefined;
       },
       // A child that leaves its supervisor keeps its row.
@@ -902,23 +955,41 @@ export class Owner {
   ): Changes {
     const { slot } = actor;
     const { kind } = actor.pool;
-    const chars = record?.length ?? 0;
+    // Cleanup may have deleted the row of a finished actor.
+    const isSame =
+      actor.expiresAtMs === null &&
+      typeof record === 'string' &&
+      typeof actor.record === 'string' &&
+      !actor.outlook.isFinished &&
+      isSameState(actor.record, record);
+    const chars = isSame ? 0 : (record?.length ?? 0);
     if (chars > RECORD_CHARS_WARNED) this.#reportThrottled(kind, recordLarge, path);
     const before =
       actor.state ?? (actor.record === undefined ? undefined : entryOf(actor.record).state);
     const state = (actor.state = actor.child?.durable?.labelOf(record) ?? entryOf(record).state);
-    actor.record = record;
-    actor.outlook = outlookOf(kind, record);
-    const { wakeAtMs, isFinished } = actor.outlook;
-    const expires = isFinished && kind.keepFinishedMs < Infinity;
+    if (!isSame) {
+      actor.record = record;
+      actor.outlook = outlookOf(kind, record);
+    }
+    const wakeAtMs = (actor.wakeAtMs = wakeTimeOf(kind, actor.outlook, this.#scope.clock));
+    const expires = actor.outlook.isFinished && kind.keepFinishedMs < Infinity;
     const expiresAtMs = expires ? this.#scope.clock.now() + kind.keepFinishedMs : null;
 
     const changes = this.#consume(
       ids.map(Number),
       letters.reduce((sum, one) => sum + one.event.length, chars),
     );
-    if (!changes.actors.has(path)) actor.rev++;
-    changes.actors.set(path, { path, slot, record, rev: actor.rev, wakeAtMs, expiresAtMs });
+    const wasUnchanged = changes.actors.get(path)?.isUnchanged ?? true;
+    if (wasUnchanged && !isSame) actor.rev++;
+    changes.actors.set(path, {
+      path,
+      slot,
+      record: actor.record ?? null,
+      rev: actor.rev,
+      wakeAtMs,
+      expiresAtMs,
+      isUnchanged: wasUnchanged && isSame,
+    });
     if (state !== before || expiresAtMs !== actor.expiresAtMs) {
       const sinceMs = this.#scope.clock.now();
       changes.states.set(path, { path, state: storedLabel(state), sinceMs, expiresAtMs });
@@ -959,6 +1030,8 @@ export class Owner {
 const fillsBatch = (letters: readonly StoredLetter[]): boolean =>
   letters.length === MAIL_MAX ||
   3 * letters.reduce((sum, { event }) => sum + event.length, 0) >= BATCH_CHARS_MAX;
+
+const unknown = (paths: Iterable<string>) => Array.from(paths, (path) => ({ path, rev: -1 }));
 
 const storedReason = (text: string): string =>
   text.slice(0, REASON_CHARS_MAX).replaceAll(/[\p{Cc}\p{Cs}]/gu, ' ');

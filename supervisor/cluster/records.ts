@@ -41,13 +41,14 @@ const FINISHED: Outlook = { wakeAtMs: null, isFinished: true };
 /** A machine's record that does not match is idle, and does not need to be parsed. */
 const NOT_IDLE = /"(?:deadlines":\[|mail":\[|children":\{"|status":"done")/;
 
+/** Lists in the record must be valid. See `damageOf`. */
 export function outlookOf({ template }: Kind, text: string | null | undefined): Outlook {
   if (text === null) return FINISHED;
   if (text === undefined || ('idMap' in template.logic && !NOT_IDLE.test(text))) return IDLE;
   const { snapshot, deadlines = [], mail = [] } = parsed(text);
   if (snapshot?.status === 'done') return FINISHED;
   // Transition (reducer) logic is the only kind without a `start` method.
-  if (mail.length > 0 || (template.logic.start && isWorking(snapshot ?? {})))
+  if (mail.length > 0 || (template.logic.start && isWorking(snapshot)))
     return { wakeAtMs: 0, isFinished: false };
   if (deadlines.length === 0) return IDLE;
   const wakeAtMs = deadlines.reduce((first, { dueAtMs }) => Math.min(first, dueAtMs), Infinity);
@@ -57,10 +58,10 @@ export function outlookOf({ template }: Kind, text: string | null | undefined): 
 /**
  * Whether the snapshot is, or contains, a running non-machine actor such as a promise or callback.
  */
-function isWorking(snapshot: Persisted): boolean {
-  if (snapshot.status !== 'active') return false;
+function isWorking(snapshot: Persisted | undefined): boolean {
+  if (snapshot?.status !== 'active') return false;
   if (!snapshot.children) return true;
-  return Object.values(snapshot.children).some((child) => isWorking(child.snapshot));
+  return Object.values(snapshot.children).some((child) => isWorking(child?.snapshot));
 }
 
 /** Parses a record's JSON without validating it. */
@@ -84,7 +85,10 @@ export function entryOf(text: string | null | undefined): { state: string; saved
 /** Returns the input for the actor's first start. */
 export const inputOf = ({ template: { input } }: Kind, path: string): unknown =>
   typeof input === 'function'
-    ? catchingRejection((input as (scope: InputScope) => unknown)({ path, incarnation: 1 }), () => {})
+    ? catchingRejection(
+        (input as (scope: InputScope) => unknown)({ path, incarnation: 1 }),
+        () => {},
+      )
     : input;
 
 /**
@@ -95,7 +99,8 @@ export function snapshotFrom(kind: Kind, path: string, text?: string | null): Sn
   const { logic, resume } = kind.template;
   const id = keyOf(kind, path);
   const input = (): unknown => inputOf(kind, path);
-  if (text === undefined) return createActor(logic, { id, input: input(), inspect: limitMicrosteps }).getSnapshot();
+  if (text === undefined)
+    return createActor(logic, { id, input: input(), inspect: limitMicrosteps }).getSnapshot();
   if (text === null) return { status: 'done', output: undefined, error: undefined };
   // During a rollout, an old process can show a record from a new one if it recognizes the state.
   const { version } = parsed(text);
@@ -145,7 +150,7 @@ export const withEvent = <Shown extends ShownLetter>(
   event: { type: '?', ...parsed(letter.event) },
 });
 
-/** The maximum number of search results. Each one includes its record. */
+/** The maximum number of search results. */
 const FOUND_MAX = 1000;
 
 /** See `Cluster.find`. */
@@ -158,16 +163,21 @@ export async function findActors(
   const most = Math.max(0, Math.min(Math.floor(limit) || 0, FOUND_MAX));
   if (/\p{Cc}/u.test(text)) return [];
   const prefixes = text.includes('/') ? [text] : supervisors.map(({ path }) => `${path}/${text}`);
-  const found = await once('Finding actors', () =>
-    Promise.all(prefixes.sort().map((prefix) => store.find(prefix, most))),
-  );
-  return found
-    .flat()
-    .slice(0, most)
-    .map(({ record, ...row }) => {
-      const { snapshot, savedAtMs = 0 } = parsed(record ?? '{"snapshot":{"status":"done"}}');
-      const state = stateText(snapshot?.value ?? snapshot?.status ?? '?');
-      const isFinished = snapshot?.status === 'done';
-      return { ...row, state, isFinished, savedAtMs, chars: record?.length ?? 0 };
-    });
+  const found: KeyedActorView[] = [];
+  for (const prefix of prefixes.sort())
+    for (let after: string | undefined = ''; after !== undefined && found.length < most;) {
+      const from: string = after;
+      const rows = await once('Finding actors', () =>
+        store.find(prefix, most - found.length, from),
+      );
+      after = undefined;
+      for (const { record, endsPage, ...row } of rows) {
+        const { snapshot, savedAtMs = 0 } = parsed(record ?? '{"snapshot":{"status":"done"}}');
+        const state = stateText(snapshot?.value ?? snapshot?.status ?? '?');
+        const isFinished = snapshot?.status === 'done';
+        found.push({ ...row, state, isFinished, savedAtMs, chars: record?.length ?? 0 });
+        if (endsPage) after = row.path;
+      }
+    }
+  return found;
 }

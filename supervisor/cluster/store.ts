@@ -51,8 +51,11 @@ export interface ClusterStore extends OperationsStore {
   post(sender: number, batch: number, letters: readonly Posted[]): Promise<readonly number[]>;
   /** Stores a message in the client's transaction. Returns true if its ID was already known. */
   postWith?(client: SqlClient, letter: Posted): Promise<boolean>;
-  /** Returns the BATCH_MAX actors with the most queued messages. */
-  backlog(): Promise<readonly { readonly path: string; readonly waiting: number }[]>;
+  /**
+   * Counts the first COUNTED_MAX messages with `after < seq <= until` by recipient. Parked messages
+   * count with their original `seq`.
+   */
+  backlog(after?: number, until?: number): Promise<readonly Waiting[]>;
   /**
    * Returns the oldest unparked messages: at most MAIL_MAX, and about BATCH_CHARS_MAX characters.
    */
@@ -77,7 +80,8 @@ export interface ClusterStore extends OperationsStore {
   due(of: Selection, nowMs: number): Promise<{ paths: readonly string[]; nextMs: number | null }>;
   /**
    * The rows that exist and have a higher `rev` than the given one. An actor that was suspended
-   * before its first commit has `rev` 0.
+   * before its first commit has `rev` 0, and so has a known row that no longer exists. The rows are
+   * in the given order, and stop after about PAGE_BYTES_MAX. See `pagesOf`.
    */
   load(known: readonly Omit<ActorRow, 'record'>[]): Promise<readonly LoadedRow[]>;
   /**
@@ -90,10 +94,11 @@ export interface ClusterStore extends OperationsStore {
   /** Commits atomically. A commit number that has already been written is skipped. */
   commit(node: number, number: number, changes: Changes): Promise<CommitResult>;
 
-  /** Deletes a batch of expired rows. Returns true if there may be more. */
-  cleanUp(nowMs: number): Promise<boolean>;
+  /** Deletes a batch of expired rows, and of the dead letters that exceed these rules. */
+  cleanUp(nowMs: number, rules?: readonly DeadLetterRule[]): Promise<Cleaned>;
   overview(): Promise<StoredOverview>;
-  find(prefix: string, limit: number): Promise<readonly FoundActor[]>;
+  /** Returns one page of the actors whose path starts with `prefix` and follows `after`. */
+  find(prefix: string, limit: number, after?: string): Promise<readonly FoundActor[]>;
   /**
    * Swaps an actor's record with its newest quarantined record, unless a live process owns its
    * slot.
@@ -165,17 +170,46 @@ export const BATCH_MAX = 1000;
  * writes each actor less often.
  */
 export const MAIL_MAX = 4000;
+/** The maximum number of messages that one statement counts. It takes about a millisecond. */
+export const COUNTED_MAX = 2000;
 /** The maximum number of characters in one statement. One message or record may exceed it. */
 export const BATCH_CHARS_MAX = 16 * 1024 * 1024;
+/** The maximum size of the records, commands or dead letters in one read. The last may exceed it. */
+export const PAGE_BYTES_MAX = 4 * 1024 * 1024;
 /** How long a `sendDurably` ID is remembered. Webhooks are retried for days. */
 export const ID_KEPT_MS = 7 * 24 * 3_600_000;
 /** How long a reply, or the result of a command, is kept for a process that may have died. */
 export const ANSWER_KEPT_MS = 3_600_000;
-export const DEAD_LETTERS_MAX = 10_000;
+export const DEAD_LETTER_LIMITS: DeadLetterLimits = {
+  keepMs: 30 * 24 * 3_600_000,
+  min: 10_000,
+  max: 100_000,
+};
 /** The maximum number of rows that one cleanup deletes from a table, which keeps it short. */
 export const CLEANED_MAX = 10_000;
 /** The maximum number of rows in each list of an overview. */
 export const SHOWN_MAX = 20;
+
+export interface DeadLetterLimits {
+  readonly keepMs: number;
+  /** The newest `min` dead letters are kept at any age, and no more than the newest `max`. */
+  readonly min: number;
+  readonly max: number;
+}
+
+/** The limits for one class of dead letters. All its numbers are finite. */
+export interface DeadLetterRule extends DeadLetterLimits {
+  /** The empty string selects the dead letters whose recipient has no keyed supervisor. */
+  readonly supervisor: string;
+  /** Selects the dead letters whose recipient had finished or was deleted, or else all others. */
+  readonly isRecipientGone: boolean;
+}
+
+export interface Cleaned {
+  readonly hasMore: boolean;
+  /** The number of deleted dead letters for each rule. */
+  readonly dropped: readonly number[];
+}
 
 export interface Joining {
   readonly name: string;
@@ -231,6 +265,13 @@ export interface StoredLetter extends Omit<Letter, 'slot'> {
   readonly seq: number;
 }
 
+export interface Waiting {
+  readonly path: string;
+  readonly waiting: number;
+  /** The highest `seq` among the counted messages. */
+  readonly last: number;
+}
+
 /** The actors of some slots, with exceptions. */
 export interface Selection {
   /** A mask with 1 at the index of each selected slot. */
@@ -243,8 +284,10 @@ export interface ActorRow {
   readonly path: string;
   /** Null for an actor that finished without a result. */
   readonly record: string | null;
-  /** Increases by one with each commit that writes the row. */
+  /** Increases by one with each commit that writes the record. */
   readonly rev: number;
+  /** Whether a loaded record matches its checksum. Undefined if it has none. */
+  readonly isIntact?: boolean;
 }
 
 export interface LoadedRow extends ActorRow {
@@ -252,7 +295,10 @@ export interface LoadedRow extends ActorRow {
   readonly isHeld: boolean | number;
   readonly heldCode: string | null;
   readonly heldReason: string | null;
+  readonly wakeAtMs: number | null;
   readonly expiresAtMs: number | null;
+  /** Whether the page is full after this row, so that later rows were not read. */
+  readonly endsPage: boolean;
 }
 
 interface ActorWrite extends ActorRow {
@@ -260,6 +306,8 @@ interface ActorWrite extends ActorRow {
   readonly wakeAtMs: number | null;
   /** When cleanup deletes the row. */
   readonly expiresAtMs: number | null;
+  /** The row already has this record and `rev`. The commit verifies `rev` and writes only `wakeAtMs`. */
+  readonly isUnchanged?: boolean;
 }
 
 /** The changes that one commit writes. */
@@ -292,8 +340,10 @@ export interface Changes {
   readonly attempts: Map<string, Attempt>;
   /** The paths whose suspension ends and whose parked messages are restored. */
   readonly lifted: string[];
-  /** The paths of actors to delete. Their messages become dead letters. */
+  /** The paths of actors to delete, with their event IDs. Their messages become dead letters. */
   readonly deleted: string[];
+  /** Idle actors to delete if they still have this `rev`. Their messages and event IDs remain. */
+  readonly expired: Pick<ActorRow, 'path' | 'rev'>[];
   /** The results of commands. A command that already has one makes the commit stale. */
   readonly results: { readonly seq: number; readonly result: string }[];
 }
@@ -316,5 +366,8 @@ export interface StoredOverview extends Omit<ClusterOverview, 'mail' | 'deadLett
   readonly dead: readonly (ShownLetter & { readonly reason: string })[];
 }
 
-type FoundActor = Pick<KeyedActorView, 'path' | 'process' | 'wakeAtMs' | 'waiting' | 'heldReason'> &
-  Pick<ActorRow, 'record'>;
+export type FoundActor = Pick<
+  KeyedActorView,
+  'path' | 'process' | 'wakeAtMs' | 'waiting' | 'heldReason'
+> &
+  Pick<LoadedRow, 'record' | 'endsPage'>;

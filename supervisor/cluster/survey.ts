@@ -9,11 +9,13 @@ import { readRecord } from '../durable/record.ts';
 import { onMisfitOf } from '../durable/resume-options.ts';
 import { releaseOf } from '../xstate/xstate-release.ts';
 import type { Commits } from './commits.ts';
+import { damageOf } from './damage.ts';
 import { clusterError } from './errors.ts';
 import { slotOf, type Kind } from './kind.ts';
 import type { ClusterScope, Loop } from './loop.ts';
+import { nextAfter } from './pages.ts';
 import { inputOf, parsed, type Persisted } from './records.ts';
-import { BATCH_MAX, SHOWN_MAX, SLOTS } from './store.ts';
+import { SHOWN_MAX, SLOTS, type LoadedRow } from './store.ts';
 
 /**
  * The maximum number of groups with a cached verdict. Records in further groups are fitted
@@ -40,6 +42,8 @@ export class Survey {
   readonly #commits: Commits;
   /** The version and the fingerprint of this process's machine. */
   readonly #release: string;
+  /** What a surveyed slot remembers: the release, and whether idle actors expire. */
+  readonly #mark: string;
   #owned = new Set<number>();
   #pending = new Set<number>();
   #pass: Pass | undefined;
@@ -49,6 +53,7 @@ export class Survey {
     this.#kind = kind;
     this.#commits = commits;
     this.#release = `${kind.tag.version ?? ''} ${releaseOf(kind.template.logic) ?? ''}`;
+    this.#mark = kind.keepIdleMs < Infinity ? `${this.#release} idle` : this.#release;
   }
 
   get isDone(): boolean {
@@ -79,8 +84,9 @@ export class Survey {
       .map((path) => ({ path, rev: 0 }));
     const rows =
       asleep.length > 0 ? await loop.retry('Surveying actors', () => store.load(asleep)) : [];
-    for (const { path, record } of rows) {
-      const verdict = record === null ? 'sleeps' : this.#verdictOf(pass, path, record);
+    for (const row of rows) {
+      const { path } = row;
+      const verdict = this.#verdictOf(pass, row);
       if (verdict === 'wakes') this.#commits.next(path.length).woken.push(path);
       else if (verdict !== 'sleeps') {
         pass.unfit.add(slotOf(kind, path));
@@ -88,7 +94,8 @@ export class Survey {
         if (count > 0 || pass.misfits.size < SHOWN_MAX) pass.misfits.set(verdict, count + 1);
       }
     }
-    if (paths.length === BATCH_MAX) pass.lastPath = paths.at(-1) as string;
+    const next = nextAfter(paths, rows);
+    if (next !== undefined) pass.lastPath = next;
     else this.#finish(pass);
     await this.#commits.settled;
   }
@@ -99,7 +106,7 @@ export class Survey {
     for (const { slot, release } of await loop.retry('Surveying actors', () =>
       this.#scope.store.surveys(),
     ))
-      if (release === this.#release) slots.delete(slot);
+      if (release === this.#mark) slots.delete(slot);
       // This process is going to write records that the other release has not seen.
       else if (slots.has(slot)) this.#commits.next(0).surveys.set(slot, '');
     return { slots, unfit: new Set(), verdicts: new Map(), misfits: new Map(), lastPath: '' };
@@ -110,7 +117,7 @@ export class Survey {
     // A single page is cheaper to reread than to remember.
     if (lastPath !== '')
       for (const slot of slots.difference(unfit))
-        this.#commits.next(0).surveys.set(slot, this.#release);
+        this.#commits.next(0).surveys.set(slot, this.#mark);
     const { path } = this.#kind;
     for (const [cause, actors] of misfits)
       this.#scope.report(
@@ -122,11 +129,24 @@ export class Survey {
       );
   }
 
-  #verdictOf({ verdicts }: Pass, path: string, text: string): Verdict {
+  #verdictOf(pass: Pass, row: LoadedRow): Verdict {
+    const { record, wakeAtMs } = row;
+    if (record === null) return 'sleeps';
+    const verdict = this.#groupVerdictOf(pass, row, record);
+    // An actor that was stored without `keepIdleMs` gets its expiry time when it wakes.
+    const needsExpiry = wakeAtMs === null && this.#kind.keepIdleMs < Infinity;
+    return verdict === 'sleeps' && needsExpiry && parsed(record).snapshot?.status === 'active'
+      ? 'wakes'
+      : verdict;
+  }
+
+  #groupVerdictOf({ verdicts }: Pass, row: LoadedRow, text: string): Verdict {
     const { machine, version = '', release = '', waits, snapshot } = parsed(text);
     if (snapshot?.status !== 'active' || `${version} ${release}` === this.#release) return 'sleeps';
+    // A corrupt record says nothing about its group, and is quarantined when it wakes.
+    if (damageOf(this.#kind, row)) return 'sleeps';
     const group = JSON.stringify([machine, version, release, waits, statesOf(snapshot)]);
-    const verdict = verdicts.get(group) ?? this.#fit(path, text);
+    const verdict = verdicts.get(group) ?? this.#fit(row.path, text);
     if (verdicts.size < GROUPS_MAX) verdicts.set(group, verdict);
     return verdict;
   }

@@ -4,6 +4,7 @@ import type { OperationsStore } from '../../../supervisor/cluster/operations-sto
 import { BATCH_MAX, SLOTS } from '../../../supervisor/cluster/store.ts';
 import { UNKNOWN_STATE } from '../../../supervisor/durable/state-label.ts';
 import type { Connections, Query } from './connections.postgres.ts';
+import { firstPageSql } from './pages.ts';
 
 /** Selects the actors of the supervisor in the first parameter. */
 const BELOW = `path > $1 || '/' AND path < $1 || '0'`;
@@ -87,7 +88,9 @@ export function postgresOperations(connections: Connections, version: number): O
     },
 
     async exists(path) {
-      const sql = ['actor', 'hold', 'mail'].map((of) => `SELECT FROM @.mesh_${of} WHERE path = $1`);
+      const sql = ['actor', 'hold', 'quarantine', 'mail'].map(
+        (of) => `SELECT FROM @.mesh_${of} WHERE path = $1`,
+      );
       return (await read(`${sql.join(' UNION ALL ')} LIMIT 1`, path)).length > 0;
     },
 
@@ -100,12 +103,11 @@ export function postgresOperations(connections: Connections, version: number): O
         JSON.stringify(targets),
       ),
 
-    commands: (slots) =>
-      query(
-        `SELECT seq, path, command FROM @.mesh_command
-          WHERE result IS NULL AND substr($1::bytea, slot + 1, 1) = '\\x01' ORDER BY seq LIMIT ${BATCH_MAX}`,
-        slots,
-      ),
+    commands(slots) {
+      const open = `SELECT seq, path, command FROM @.mesh_command
+        WHERE result IS NULL AND substr($1::bytea, slot + 1, 1) = '\\x01' ORDER BY seq LIMIT ${BATCH_MAX}`;
+      return query(`SELECT seq, path, command FROM ${firstPageSql(open, 'command', 'seq')}`, slots);
+    },
 
     results: (seqs) =>
       column(
@@ -117,9 +119,11 @@ export function postgresOperations(connections: Connections, version: number): O
     attempts: () => query('SELECT path, slot, attempts FROM @.mesh_attempt'),
 
     async deadLetters({ paths, after, limit }) {
+      const chosen =
+        'SELECT * FROM @.mesh_dead_letter WHERE path BETWEEN $1 AND $2 AND seq > $3 ORDER BY seq LIMIT $4';
       const sql = `SELECT seq, path, event, d.reason, round(extract(epoch FROM now() - d.at) * 1000) AS "ageMs",
           ${STATE} AS state, since AS "sinceMs", code IS NOT NULL AS "isHeld"
-        FROM (SELECT * FROM @.mesh_dead_letter WHERE path BETWEEN $1 AND $2 AND seq > $3 ORDER BY seq LIMIT $4) AS d
+        FROM (SELECT * FROM ${firstPageSql(chosen, 'event', 'seq')}) AS d
         LEFT JOIN @.mesh_state USING (path) LEFT JOIN @.mesh_hold USING (path) ORDER BY seq`;
       return read(sql, ...paths, after, limit);
     },

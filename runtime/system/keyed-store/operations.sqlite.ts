@@ -1,11 +1,16 @@
 /** Lists, counts and commands for the SQLite store. See `store.sqlite.ts`. */
 import type { SQLInputValue } from 'node:sqlite';
 import type { Clock } from '../../../machines/kernel/clock.ts';
-import type { OperationsStore } from '../../../supervisor/cluster/operations-store.ts';
+import type {
+  OperationsStore,
+  StoredCommand,
+  StoredDeadLetter,
+} from '../../../supervisor/cluster/operations-store.ts';
 import { BATCH_MAX, SLOTS } from '../../../supervisor/cluster/store.ts';
 import { UNKNOWN_STATE } from '../../../supervisor/durable/state-label.ts';
 import type { ListedActor } from '../../../supervisor/index.ts';
 import type { Database } from '../sqlite/database.ts';
+import { firstPage } from './pages.ts';
 
 /** Selects the actors of the supervisor in the first parameter. */
 const BELOW = `path > ?1 || '/' AND path < ?1 || '0'`;
@@ -14,6 +19,15 @@ const STATE = `coalesce(state, '${UNKNOWN_STATE}')`;
 export function sqliteOperations(db: Database, clock: Clock): OperationsStore {
   const all = <Row>(sql: string, ...values: SQLInputValue[]): Row[] =>
     db.use(() => db.statement(sql).all(...values)).map((row) => ({ ...row }) as Row);
+  /** Like `all`, up to a total size of the column `text`. */
+  const some = <Row>(text: keyof Row, sql: string, ...values: SQLInputValue[]): Row[] =>
+    db.use(() => {
+      const rows = db
+        .statement(sql)
+        .iterate(...values)
+        .map((row) => ({ ...row }) as Row);
+      return firstPage(rows, (row) => String(row[text])).rows;
+    });
   const column = <Value>(sql: string, ...values: SQLInputValue[]): Value[] =>
     all<object>(sql, ...values).map((row) => Object.values(row)[0] as Value);
 
@@ -93,7 +107,7 @@ export function sqliteOperations(db: Database, clock: Clock): OperationsStore {
     exists: async (path) =>
       column(
         `SELECT 1 FROM mesh_actor WHERE path = ?1 UNION ALL SELECT 1 FROM mesh_hold WHERE path = ?1
-          UNION ALL SELECT 1 FROM mesh_mail WHERE path = ?1 LIMIT 1`,
+          UNION ALL SELECT 1 FROM mesh_quarantine WHERE path = ?1 UNION ALL SELECT 1 FROM mesh_mail WHERE path = ?1 LIMIT 1`,
         path,
       ).length > 0,
 
@@ -107,7 +121,8 @@ export function sqliteOperations(db: Database, clock: Clock): OperationsStore {
       ),
 
     commands: async (slots) =>
-      all(
+      some<StoredCommand>(
+        'command',
         `SELECT seq, path, command FROM mesh_command
           WHERE result IS NULL AND substr(?, slot + 1, 1) = x'01' ORDER BY seq LIMIT ${BATCH_MAX}`,
         slots,
@@ -122,7 +137,8 @@ export function sqliteOperations(db: Database, clock: Clock): OperationsStore {
     attempts: async () => all('SELECT path, slot, attempts FROM mesh_attempt'),
 
     deadLetters: async ({ paths, after, limit }) =>
-      all(
+      some<StoredDeadLetter>(
+        'event',
         `SELECT seq, path, event, d.reason, ? - d.at AS ageMs, ${STATE} AS state, since AS sinceMs,
             code IS NOT NULL AS isHeld
           FROM mesh_dead_letter AS d LEFT JOIN mesh_state USING (path) LEFT JOIN mesh_hold USING (path)

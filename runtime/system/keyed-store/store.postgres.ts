@@ -20,24 +20,29 @@ import {
   BATCH_MAX,
   CLEANED_MAX,
   CONDITION_ROWS_MAX,
-  DEAD_LETTERS_MAX,
   EVERYBODY,
   ID_KEPT_MS,
   MAIL_MAX,
+  PAGE_BYTES_MAX,
   PARKED_OFFSET,
   SHOWN_MAX,
   SLOTS,
   type Changes,
   type ClusterStore,
   type Hint,
+  type LoadedRow,
   type Process,
   type Slot,
   type StoredOverview,
 } from '../../../supervisor/cluster/store.ts';
 import { QUARANTINED_MAX } from '../../../supervisor/index.ts';
 import { systemClock } from '../clock.system.ts';
+import { SEQ_MAX, backlogSql } from './backlog.ts';
+import { REV, verified, withChecksum } from './checksum.ts';
 import { connectTo, type Connections } from './connections.postgres.ts';
+import { exceeding } from './dead-letter-rules.ts';
 import { postgresOperations } from './operations.postgres.ts';
+import { firstPageSql } from './pages.ts';
 import type { PostgresJournal } from './postgres-journal.ts';
 import { assertPrivileges } from './privileges.postgres.ts';
 import { MIGRATIONS, migrate, tablesOf } from './schema.postgres.ts';
@@ -83,11 +88,10 @@ const renumber = (
 const listOf = (sql: string): string => `(SELECT coalesce(json_agg(r), '[]') FROM (${sql}) AS r)`;
 
 /** The limit is a subquery, so that the planner walks the index instead of sorting, even without statistics. */
-const lettersWhere = (where: string): string => `
-  SELECT seq, path, event FROM (
-    SELECT *, sum(octet_length(event)) OVER (ORDER BY seq ROWS UNBOUNDED PRECEDING) AS bytes
-    FROM (SELECT seq, path, event FROM @.mesh_mail WHERE ${where} ORDER BY seq LIMIT (SELECT ${MAIL_MAX})) AS m
-  ) AS m WHERE bytes - octet_length(event) < ${BATCH_CHARS_MAX} ORDER BY seq`;
+function lettersWhere(where: string): string {
+  const oldest = `SELECT seq, path, event FROM @.mesh_mail WHERE ${where} ORDER BY seq LIMIT (SELECT ${MAIL_MAX})`;
+  return `SELECT seq, path, event FROM ${firstPageSql(oldest, 'event', 'seq', BATCH_CHARS_MAX)}`;
+}
 
 /**
  * Returns SQL for the rows as a table `r`, numbered by `n`, and adds one parameter per column. Each
@@ -118,7 +122,7 @@ const isAlive = 'EXISTS (SELECT FROM part0)';
 
 /** Adds the parts of a commit that serve operators. `parts` and `values` belong to its statement. */
 function addOperations(parts: string[], values: unknown[], changes: Changes): void {
-  const { states, indexed, attempts, lifted, deleted, dead } = changes;
+  const { states, indexed, attempts, lifted, deleted, expired, dead } = changes;
   /** Returns the name of the part. */
   const add = (part: string): string => `part${parts.push(part) - 1}`;
   const among = (paths: readonly string[]): string =>
@@ -170,9 +174,13 @@ function addOperations(parts: string[], values: unknown[], changes: Changes): vo
       ),
     );
   }
+  if (expired.length > 0) {
+    const chosen = among(expired.map(({ path }) => path));
+    for (const table of ['state', 'quarantine']) add(`DELETE FROM @.mesh_${table} WHERE ${chosen}`);
+  }
   if (deleted.length > 0) {
     const chosen = among(deleted);
-    for (const table of ['actor', 'state', 'hold', 'quarantine'])
+    for (const table of ['actor', 'state', 'hold', 'quarantine', 'id'])
       add(`DELETE FROM @.mesh_${table} WHERE ${chosen}`);
     const mail = add(`DELETE FROM @.mesh_mail WHERE ${chosen} RETURNING *`);
     bury(`SELECT path, event, '${DELETED}' FROM ${mail} ORDER BY seq`);
@@ -357,10 +365,8 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
 
     postWith: (client, letter) => postWith(client, { schema, database }, letter),
 
-    backlog: () =>
-      query(
-        `SELECT path, count(*) AS waiting FROM @.mesh_mail GROUP BY 1 ORDER BY 2 DESC LIMIT ${BATCH_MAX}`,
-      ),
+    backlog: (after = 0, until = SEQ_MAX) =>
+      query(backlogSql('@.mesh_mail', '$1::bigint', '$2::bigint'), after, until),
 
     mail: ({ slots, except, also }) =>
       query(lettersWhere(`seq > 0 AND ${SELECTED}`), slots, except, also),
@@ -388,16 +394,18 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       return one(sql, slots, except, also, nowMs);
     },
 
-    load(known) {
+    async load(known) {
       const values: unknown[] = [];
       const table = tableOf(values, known, { path: 'text', rev: 'bigint' });
       // LIMIT keeps the planner from scanning all actors for a hash join.
-      const sql = `SELECT path, record, coalesce(a.rev, 0) AS rev, expires_at AS "expiresAtMs",
+      const found = `SELECT n, path, record, coalesce(a.rev, 0) AS rev, wake_at AS "wakeAtMs", expires_at AS "expiresAtMs",
           code IS NOT NULL AS "isHeld", code AS "heldCode", reason AS "heldReason" FROM ${table}
-        LEFT JOIN LATERAL (SELECT record, rev, expires_at FROM @.mesh_actor WHERE path = r.path LIMIT 1) AS a ON true
+        LEFT JOIN LATERAL (SELECT record, ${REV} AS rev, wake_at, expires_at FROM @.mesh_actor AS a WHERE path = r.path LIMIT 1) AS a ON true
         LEFT JOIN LATERAL (SELECT code, reason FROM ${holds} AS h WHERE path = r.path LIMIT 1) AS h ON true
-        WHERE coalesce(a.rev, CASE WHEN code IS NOT NULL THEN 0 END) > r.rev`;
-      return read(sql, ...values);
+        WHERE coalesce(a.rev, CASE WHEN code IS NOT NULL THEN 0 END) > r.rev OR (a.rev IS NULL AND r.rev > 0)`;
+      const sql = `SELECT path, record, rev, "wakeAtMs", "expiresAtMs", "isHeld", "heldCode", "heldReason",
+        bytes >= ${PAGE_BYTES_MAX} AS "endsPage" FROM ${firstPageSql(found, 'record', 'n')}`;
+      return (await read<LoadedRow>(sql, ...values)).map(verified);
     },
 
     async paths(supervisor, after) {
@@ -422,8 +430,12 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       const parts = [condition ? CONDITION : FENCE];
       const json = (rows: readonly object[]) =>
         `json_to_recordset($${values.push(JSON.stringify(rows))})`;
-      if (actors.size > 0) {
-        const table = tableOf(values, [...actors.values()], {
+      const unchanged = [...actors.values()].filter(({ isUnchanged }) => isUnchanged);
+      if (actors.size > unchanged.length) {
+        const changed = [...actors.values()]
+          .filter(({ isUnchanged }) => !isUnchanged)
+          .map((row) => ({ ...row, record: withChecksum(row.record) }));
+        const table = tableOf(values, changed, {
           path: 'text',
           slot: 'int',
           rev: 'bigint',
@@ -433,7 +445,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
         });
         parts.push(`INSERT INTO @.mesh_actor AS a (path, slot, rev, wake_at, expires_at, record)
           SELECT path, slot, rev, wakeAtMs, expiresAtMs, record FROM ${table} WHERE ${isAlive}
-          ON CONFLICT (path) DO UPDATE SET rev = CASE WHEN a.rev + 1 = excluded.rev THEN excluded.rev END,
+          ON CONFLICT (path) DO UPDATE SET rev = CASE WHEN ${REV} + 1 = excluded.rev THEN excluded.rev END,
             wake_at = excluded.wake_at, expires_at = excluded.expires_at, record = excluded.record`);
       }
       const checks: string[] = [];
@@ -441,6 +453,16 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
         if (length > 0)
           checks.push(`1 / (SELECT count(*) = ${length} FROM part${parts.length})::int`);
       };
+      // An upsert uses the index, whatever plan is cached. If it inserts a row, it divides by zero.
+      if (unchanged.length > 0)
+        parts.push(`INSERT INTO @.mesh_actor AS a (path, slot, rev, wake_at) SELECT path, slot, rev, wakeAtMs
+          FROM ${tableOf(values, unchanged, { path: 'text', slot: 'int', rev: 'bigint', wakeAtMs: 'float8' })} WHERE ${isAlive}
+          ON CONFLICT (path) DO UPDATE SET rev = CASE WHEN ${REV} = excluded.rev THEN a.rev END, wake_at = excluded.wake_at
+          RETURNING 1 / (a.record IS NOT NULL)::int`);
+      checkNext(changes.expired);
+      if (changes.expired.length > 0)
+        parts.push(`DELETE FROM @.mesh_actor AS a USING ${json(changes.expired)} AS r (path text, rev bigint)
+          WHERE (a.path, ${REV}) = (r.path, r.rev) AND ${isAlive} RETURNING 1`);
       checkNext(consumed);
       // Use a subquery, so that the planner picks the index however many messages are queued.
       if (consumed.length > 0)
@@ -505,23 +527,37 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       return isMember ? 'refused' : 'evicted';
     },
 
-    async cleanUp(nowMs) {
-      const parts = Object.entries({
+    async cleanUp(nowMs, rules = []) {
+      const dead = rules.map((rule, at) => {
+        const terms = {
+          schema: '@.',
+          path: `$${at + 2}::text`,
+          oldest: `now() - ${rule.keepMs} * ${MS}`,
+        };
+        return ['mesh_dead_letter', exceeding(rule, terms)];
+      });
+      const others = Object.entries({
         mesh_actor: 'expires_at <= $1',
         mesh_state: 'expires_at <= $1',
         mesh_command: `result IS NOT NULL AND at < now() - ${ANSWER_KEPT_MS} * ${MS}`,
         mesh_id: `at < now() - ${ID_KEPT_MS} * ${MS}`,
         mesh_sender: `at < now() - ${ID_KEPT_MS} * ${MS}`,
         mesh_mail: `slot = ${ANSWER_SLOT} AND at < now() - ${ANSWER_KEPT_MS} * ${MS}`,
-        mesh_dead_letter: `seq <= (SELECT seq FROM @.mesh_dead_letter ORDER BY 1 DESC OFFSET ${DEAD_LETTERS_MAX} LIMIT 1)`,
-        mesh_quarantine: `(SELECT count(*) FROM @.mesh_quarantine WHERE path = t.path AND seq > t.seq) >= ${QUARANTINED_MAX}`,
-      }).map(
+        mesh_quarantine: `path IN (SELECT path FROM @.mesh_actor WHERE expires_at <= $1)
+          OR (SELECT count(*) FROM @.mesh_quarantine WHERE path = t.path AND seq > t.seq) >= ${QUARANTINED_MAX}`,
+      });
+      const parts = [...dead, ...others].map(
         ([table, where], at) => `part${at} AS (DELETE FROM @.${table} WHERE ctid = ANY (ARRAY(
           SELECT ctid FROM @.${table} AS t WHERE ${where} LIMIT ${CLEANED_MAX} FOR UPDATE SKIP LOCKED)) RETURNING 1)`,
       );
-      const counts = parts.map((_, at) => `(SELECT count(*) FROM part${at})`);
-      const sql = `WITH ${parts.join(', ')} SELECT ${CLEANED_MAX} IN (${counts.join(', ')}) AS more`;
-      return (await one<{ more: boolean }>(sql, nowMs)).more;
+      const sizes = parts.map((_, at) => `(SELECT count(*) FROM part${at})`);
+      const sql = `WITH ${parts.join(', ')} SELECT to_json(ARRAY[${sizes.join(', ')}]) AS counts`;
+      const { counts } = await one<{ counts: number[] }>(
+        sql,
+        nowMs,
+        ...rules.map(({ supervisor }) => supervisor),
+      );
+      return { hasMore: counts.includes(CLEANED_MAX), dropped: counts.slice(0, rules.length) };
     },
 
     async overview() {
@@ -549,16 +585,16 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       return overview as StoredOverview;
     },
 
-    find: (prefix, limit) =>
-      read(
-        `SELECT path, record, wake_at AS "wakeAtMs", name AS process, coalesce(waiting, 0) AS waiting, reason AS "heldReason"
-          FROM (SELECT * FROM @.mesh_actor WHERE path >= $1 AND path < $2 ORDER BY path LIMIT $3) AS a
-          JOIN @.mesh_slot USING (slot) LEFT JOIN @.mesh_node ON node = owner LEFT JOIN ${holds} AS h USING (path)
-          LEFT JOIN (SELECT path, count(*) AS waiting FROM @.mesh_mail GROUP BY 1) AS m USING (path) ORDER BY path`,
-        prefix,
-        `${prefix}\u{10FFFF}`,
-        limit,
-      ),
+    find(prefix, limit, after = '') {
+      const chosen =
+        'SELECT * FROM @.mesh_actor WHERE path >= $1 AND path > $4 AND path < $2 ORDER BY path LIMIT $3';
+      const sql = `SELECT path, record, wake_at AS "wakeAtMs", name AS process, coalesce(waiting, 0) AS waiting,
+          reason AS "heldReason", bytes >= ${PAGE_BYTES_MAX} AS "endsPage"
+        FROM (SELECT * FROM ${firstPageSql(chosen, 'record', 'path')}) AS a
+        JOIN @.mesh_slot USING (slot) LEFT JOIN @.mesh_node ON node = owner LEFT JOIN ${holds} AS h USING (path)
+        LEFT JOIN (SELECT path, count(*) AS waiting FROM @.mesh_mail GROUP BY 1) AS m USING (path) ORDER BY path`;
+      return read(sql, prefix, `${prefix}\u{10FFFF}`, limit, after);
+    },
 
     restore: (path) =>
       exclusively(async (query) => {

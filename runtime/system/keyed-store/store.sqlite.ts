@@ -19,7 +19,6 @@ import {
   BATCH_MAX,
   CLEANED_MAX,
   CONDITION_ROWS_MAX,
-  DEAD_LETTERS_MAX,
   ID_KEPT_MS,
   MAIL_MAX,
   PARKED_OFFSET,
@@ -28,6 +27,7 @@ import {
   type Changes,
   type ClusterStore,
   type CommitResult,
+  type FoundActor,
   type Letter,
   type LoadedRow,
   type Process,
@@ -37,7 +37,11 @@ import {
 } from '../../../supervisor/cluster/store.ts';
 import { QUARANTINED_MAX, type Journal } from '../../../supervisor/index.ts';
 import { databaseOf, openJournal } from '../journal/journal.sqlite.ts';
+import { SEQ_MAX, backlogSql } from './backlog.ts';
+import { REV, verified, withChecksum } from './checksum.ts';
+import { exceeding } from './dead-letter-rules.ts';
 import { sqliteOperations } from './operations.sqlite.ts';
+import { firstPage, recordPage } from './pages.ts';
 
 /**
  * The same tables as in `schema.postgres.ts`. They are added when a journal first gets keyed
@@ -63,6 +67,7 @@ const SCHEMA = `
   CREATE INDEX IF NOT EXISTS mesh_id_age ON mesh_id (at);
   CREATE TABLE IF NOT EXISTS mesh_dead_letter (
     seq INTEGER PRIMARY KEY, path TEXT, event TEXT, reason TEXT, at REAL);
+  CREATE INDEX IF NOT EXISTS mesh_dead_letter_rule ON mesh_dead_letter (seq, path, reason, at);
   CREATE TABLE IF NOT EXISTS mesh_quarantine (
     seq INTEGER PRIMARY KEY, path TEXT, record TEXT, code TEXT, at REAL);
   CREATE INDEX IF NOT EXISTS mesh_quarantine_path ON mesh_quarantine (path, seq);
@@ -84,6 +89,9 @@ const SELECTED = `(substr(?1, slot + 1, 1) = x'01' AND path NOT IN (SELECT value
 
 /** Takes one parameter, a JSON array. */
 const LIST = '(SELECT value FROM json_each(?))';
+
+/** A column of a corrupt row can have any type. */
+const text = (column: string): string => `CAST(ifnull(${column}, '') AS TEXT) AS ${column}`;
 
 /** Rolls back a commit that is based on outdated rows. */
 class StaleCommit extends Error {}
@@ -137,14 +145,9 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
   const setAside = (path: string, record: string | null, code: string) =>
     run('INSERT INTO mesh_quarantine VALUES (NULL, ?, ?, ?, ?)', path, record, code, clock.now());
   const letters = (where: string, ...values: SQLInputValue[]): StoredLetter[] => {
-    const sql = `SELECT seq, path, event FROM mesh_mail WHERE ${where} ORDER BY seq LIMIT ${MAIL_MAX}`;
-    const found: StoredLetter[] = [];
-    let chars = 0;
-    for (const letter of prepared(sql).iterate(...values) as Iterable<unknown>) {
-      found.push(letter as StoredLetter);
-      if ((chars += (letter as StoredLetter).event.length) >= BATCH_CHARS_MAX) break;
-    }
-    return found;
+    const sql = `SELECT seq, ${text('path')}, ${text('event')} FROM mesh_mail WHERE ${where} ORDER BY seq LIMIT ${MAIL_MAX}`;
+    const rows = prepared(sql).iterate(...values) as Iterable<unknown> as Iterable<StoredLetter>;
+    return firstPage(rows, ({ event }) => event, BATCH_CHARS_MAX).rows;
   };
 
   const bury = (path: string, event: string, reason: string): void => {
@@ -189,8 +192,14 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
       const mail = `SELECT path, event FROM mesh_mail WHERE path IN ${LIST} ORDER BY seq`;
       for (const { path, event } of prepared(mail).iterate(paths))
         bury(path as string, event as string, DELETED);
-      for (const table of ['mail', 'actor', 'state', 'hold', 'quarantine'])
+      for (const table of ['mail', 'actor', 'state', 'hold', 'quarantine', 'id'])
         run(`DELETE FROM mesh_${table} WHERE path IN ${LIST}`, paths);
+    }
+    for (const { path, rev } of changes.expired) {
+      if (!run(`DELETE FROM mesh_actor AS a WHERE path = ? AND ${REV} = ?`, path, rev))
+        throw new StaleCommit();
+      for (const table of ['state', 'quarantine'])
+        run(`DELETE FROM mesh_${table} WHERE path = ?`, path);
     }
     for (const { seq, result } of changes.results)
       if (!run('UPDATE mesh_command SET result = ? WHERE seq = ? AND result IS NULL', result, seq))
@@ -229,7 +238,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
           'INSERT OR IGNORE INTO mesh_actor VALUES (?, ?, 1, 0, NULL, ?)',
           path,
           slotOf(pool, path),
-          record,
+          withChecksum(record),
         );
         for (const id of ids)
           run(
@@ -325,10 +334,8 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
         });
       }),
 
-    backlog: async () =>
-      all(
-        `SELECT path, count(*) AS waiting FROM mesh_mail GROUP BY 1 ORDER BY 2 DESC LIMIT ${BATCH_MAX}`,
-      ),
+    backlog: async (after = 0, until = SEQ_MAX) =>
+      all(backlogSql('mesh_mail', '?1', '?2'), after, until),
 
     mail: async (of) => letters(`seq > 0 AND ${SELECTED}`, ...valuesOf(of)),
 
@@ -354,11 +361,12 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
     },
 
     async load(known) {
-      const sql = `SELECT path, record, coalesce(rev, 0) AS rev, expires_at AS expiresAtMs,
+      const sql = `SELECT path, CAST(record AS TEXT) AS record, iif(a.path IS NULL, 0, ${REV}) AS rev, wake_at AS wakeAtMs, expires_at AS expiresAtMs,
           code IS NOT NULL AS isHeld, code AS heldCode, reason AS heldReason
-        FROM (SELECT ? AS path) LEFT JOIN mesh_actor USING (path) LEFT JOIN mesh_hold USING (path)
-        WHERE coalesce(rev, iif(isHeld, 0, NULL)) > ?`;
-      return known.flatMap(({ path, rev }) => all<LoadedRow>(sql, path, rev));
+        FROM (SELECT ?1 AS path) LEFT JOIN mesh_actor AS a USING (path) LEFT JOIN mesh_hold USING (path)
+        WHERE iif(a.path IS NULL, ?2 > 0 OR (isHeld AND ?2 < 0), ${REV} > ?2)`;
+      const found = known.values().flatMap(({ path, rev }) => all<LoadedRow>(sql, path, rev));
+      return recordPage(found).map(verified);
     },
 
     async paths(supervisor, after) {
@@ -387,10 +395,16 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
           if (!value(holds, condition.path)) return 'refused';
           countBatch(condition.sender, condition.batch);
         }
-        const write = `INSERT INTO mesh_actor VALUES (?1, ?2, ?3, ?4, ?5, ?6)
-          ON CONFLICT DO UPDATE SET rev = ?3, wake_at = ?4, expires_at = ?5, record = ?6 WHERE rev + 1 = ?3`;
-        for (const { path, slot, rev, wakeAtMs, expiresAtMs, record } of changes.actors.values())
-          if (!run(write, path, slot, rev, wakeAtMs, expiresAtMs, record)) throw new StaleCommit();
+        const write = `INSERT INTO mesh_actor AS a VALUES (?1, ?2, ?3, ?4, ?5, ?6)
+          ON CONFLICT DO UPDATE SET rev = ?3, wake_at = ?4, expires_at = ?5, record = ?6 WHERE ${REV} + 1 = ?3`;
+        const touch = `UPDATE mesh_actor AS a SET wake_at = ? WHERE path = ? AND ${REV} = ?`;
+        for (const row of changes.actors.values()) {
+          const { path, slot, rev, wakeAtMs, expiresAtMs } = row;
+          const written = row.isUnchanged
+            ? run(touch, wakeAtMs, path, rev)
+            : run(write, path, slot, rev, wakeAtMs, expiresAtMs, withChecksum(row.record));
+          if (!written) throw new StaleCommit();
+        }
         if (remove(changes.consumed) < changes.consumed.length) throw new StaleCommit();
         if (changes.answered.length > 0)
           run(
@@ -425,35 +439,37 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
         throw error;
       }),
 
-    cleanUp: (nowMs) =>
-      atomic(() =>
-        (
-          [
-            ['mesh_actor', 'expires_at <= ?', nowMs],
-            ['mesh_state', 'expires_at <= ?', nowMs],
-            ['mesh_command', 'result IS NOT NULL AND at < ?', nowMs - ANSWER_KEPT_MS],
-            ['mesh_id', 'at < ?', nowMs - ID_KEPT_MS],
-            ['mesh_sender', 'at < ?', nowMs - ID_KEPT_MS],
-            ['mesh_mail', `slot = ${ANSWER_SLOT} AND at < ?`, nowMs - ANSWER_KEPT_MS],
-            [
-              'mesh_dead_letter',
-              'seq <= (SELECT max(seq) - ? FROM mesh_dead_letter)',
-              DEAD_LETTERS_MAX,
-            ],
-            [
-              'mesh_quarantine',
-              '(SELECT count(*) FROM mesh_quarantine WHERE path = t.path AND seq > t.seq) >= ?',
-              QUARANTINED_MAX,
-            ],
-          ] as const
-        )
-          .map(([table, where, bound]) => {
-            const key = table === 'mesh_state' ? 'path' : 'rowid';
-            const some = `SELECT ${key} FROM ${table} AS t WHERE ${where} LIMIT ${CLEANED_MAX}`;
-            return run(`DELETE FROM ${table} WHERE ${key} IN (${some})`, bound);
-          })
-          .includes(CLEANED_MAX),
-      ),
+    cleanUp: (nowMs, rules = []) =>
+      atomic(() => {
+        const sweep = (table: string, where: string, ...values: SQLInputValue[]): number => {
+          const key = table === 'mesh_state' ? 'path' : 'rowid';
+          const some = `SELECT ${key} FROM ${table} AS t WHERE ${where} LIMIT ${CLEANED_MAX}`;
+          return run(`DELETE FROM ${table} WHERE ${key} IN (${some})`, ...values);
+        };
+        const counts = [
+          sweep(
+            'mesh_quarantine',
+            'path IN (SELECT path FROM mesh_actor WHERE expires_at <= ?)',
+            nowMs,
+          ),
+          sweep('mesh_actor', 'expires_at <= ?', nowMs),
+          sweep('mesh_state', 'expires_at <= ?', nowMs),
+          sweep('mesh_command', 'result IS NOT NULL AND at < ?', nowMs - ANSWER_KEPT_MS),
+          sweep('mesh_id', 'at < ?', nowMs - ID_KEPT_MS),
+          sweep('mesh_sender', 'at < ?', nowMs - ID_KEPT_MS),
+          sweep('mesh_mail', `slot = ${ANSWER_SLOT} AND at < ?`, nowMs - ANSWER_KEPT_MS),
+          sweep(
+            'mesh_quarantine',
+            '(SELECT count(*) FROM mesh_quarantine WHERE path = t.path AND seq > t.seq) >= ?',
+            QUARANTINED_MAX,
+          ),
+        ];
+        const dropped = rules.map((rule) => {
+          const where = exceeding(rule, { schema: '', path: '?1', oldest: '?2' });
+          return sweep('mesh_dead_letter', where, rule.supervisor, nowMs - rule.keepMs);
+        });
+        return { hasMore: [...counts, ...dropped].includes(CLEANED_MAX), dropped };
+      }),
 
     async overview() {
       const list = <Row>(columns: string, table: string, order: string): Row[] =>
@@ -482,16 +498,15 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
       };
     },
 
-    find: async (prefix, limit) =>
-      all(
-        `SELECT path, record, wake_at AS wakeAtMs, name AS process, coalesce(waiting, 0) AS waiting,
-            (SELECT reason FROM mesh_hold WHERE path = mesh_actor.path) AS heldReason
-          FROM mesh_actor JOIN mesh_slot USING (slot) LEFT JOIN mesh_node ON node = owner
-          LEFT JOIN (SELECT path, count(*) AS waiting FROM mesh_mail GROUP BY 1) USING (path)
-          WHERE path >= ?1 AND path < ?1 || char(1114111) ORDER BY path LIMIT ?2`,
-        prefix,
-        limit,
-      ),
+    async find(prefix, limit, after = '') {
+      const sql = `SELECT path, CAST(record AS TEXT) AS record, wake_at AS wakeAtMs, name AS process, coalesce(waiting, 0) AS waiting,
+          (SELECT reason FROM mesh_hold WHERE path = mesh_actor.path) AS heldReason
+        FROM mesh_actor CROSS JOIN mesh_slot USING (slot) LEFT JOIN mesh_node ON node = owner
+        LEFT JOIN (SELECT path, count(*) AS waiting FROM mesh_mail GROUP BY 1) USING (path)
+        WHERE path >= max(?1, ?3) AND path <> ?3 AND path < ?1 || char(1114111) ORDER BY path LIMIT ?2`;
+      const rows = prepared(sql).iterate(prefix, limit, after) as Iterable<unknown>;
+      return recordPage(rows as Iterable<FoundActor>);
+    },
 
     restore: (path) =>
       atomic(() => {

@@ -7,6 +7,7 @@ import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { once } from '../../../supervisor/cluster/loop.ts';
 import { journalError } from '../../../supervisor/index.ts';
 import { connectTo } from './connections.postgres.ts';
+import { firstPageSql } from './pages.ts';
 import { postgresJournal, type PostgresJournal } from './postgres-journal.ts';
 
 export interface StoredRecord {
@@ -14,7 +15,7 @@ export interface StoredRecord {
   readonly record: string;
 }
 
-/** The number of rows fetched at a time. A record can be up to 8 MiB. */
+/** The maximum number of rows fetched at a time. */
 const PAGE_ROWS = 200;
 /** The number of attempts to copy a file that a running program keeps changing. */
 const COPIES_MAX = 5;
@@ -34,7 +35,8 @@ export function storedRecords(
 
 async function* inPostgres({ url, schema }: PostgresJournal): AsyncGenerator<StoredRecord> {
   const connections = await connectTo(url, schema, { acceptsStandby: true });
-  const sql = `SELECT path, record FROM @.mesh_actor WHERE path > $1 AND record IS NOT NULL ORDER BY path LIMIT ${PAGE_ROWS}`;
+  const next = `SELECT path, record FROM @.mesh_actor WHERE path > $1 AND record IS NOT NULL ORDER BY path LIMIT ${PAGE_ROWS}`;
+  const sql = `SELECT path, record FROM ${firstPageSql(next, 'record', 'path')}`;
   try {
     for (let last: string | undefined = ''; last !== undefined;) {
       const rows: readonly StoredRecord[] = await once('Reading the stored actors', () =>

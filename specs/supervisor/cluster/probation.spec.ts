@@ -82,5 +82,5 @@ it('suspends an actor that kills the process with its first event, and keeps tha
     5,
     [{ path: BAD, state: 'unknown', heldCode: KILLS }],
   ]);
-  expect(await world.store.backlog()).toEqual([{ path: BAD, waiting: 1 }]);
+  expect(await world.store.backlog()).toMatchObject([{ path: BAD, waiting: 1 }]);
 });

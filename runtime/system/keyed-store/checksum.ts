@@ -1,0 +1,27 @@
+/**
+ * A stored record carries its CRC-32 in a first `format` field. `JSON.parse` keeps only the second
+ * `format`, so an earlier release reads the record as usual, and drops the checksum when it changes it.
+ */
+import { crc32 } from 'node:zlib';
+import type { ActorRow } from '../../../supervisor/cluster/store.ts';
+
+const PREFIX = '{"format":"crc32:';
+
+const headOf = (record: string): string =>
+  `${PREFIX}${crc32(record).toString(16).padStart(8, '0')}",`;
+
+const HEAD_CHARS = headOf('').length;
+
+export const withChecksum = (record: string | null): string | null =>
+  record?.startsWith('{"format":') ? headOf(record) + record.slice(1) : record;
+
+/** Sets `isIntact`, and removes a checksum that matches. */
+export function verified<Row extends ActorRow>(row: Row): Row {
+  if (!row.record?.startsWith(PREFIX)) return row;
+  const record = `{${row.record.slice(HEAD_CHARS)}`;
+  const isIntact = row.record.startsWith(headOf(record));
+  return Object.assign(row, { record: isIntact ? record : row.record, isIntact });
+}
+
+/** SQL for the `rev` of the row `a`. A corrupt one counts as 1, or no commit could ever match it. */
+export const REV = 'CASE WHEN a.rev BETWEEN 1 AND 9000000000000000 THEN a.rev ELSE 1 END';

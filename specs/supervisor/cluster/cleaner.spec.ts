@@ -1,0 +1,59 @@
+import { describe, expect, it } from 'vitest';
+import { startTestTree } from '../../../runtime/charts/testing/index.ts';
+import { add, shopOf } from '../../support/cluster/shop.ts';
+
+const DAY = 24 * 3_600_000;
+
+/** Makes one failed event and three events for a finished actor, and cleans up after `ms`. */
+async function cleanUp(keyed, ms) {
+  const reports = [];
+  await using tree = await startTestTree(shopOf({ keyed }), {
+    onReport: (one) => reports.push(one),
+  });
+  tree.send('shop/order/1', { type: 'crash' });
+  tree.send('shop/order/2', { type: 'close' });
+  await tree.settle();
+  for (const item of [1, 2, 3]) tree.send('shop/order/2', add(item));
+  await tree.advance(ms);
+  tree.send('shop/order/3', add(1));
+  await tree.settle();
+  const counters = /dropped_total\{supervisor="shop\/order",reason="(\w+)"\} (\d+)/g;
+  return {
+    kept: (await tree.cluster.deadLetters('shop/order')).map(
+      ({ event }) => event.item ?? event.type,
+    ),
+    logged: reports
+      .filter(({ cause }) => cause?.code === 'MESH_ERR_CLUSTER_DEAD_LETTERS_DROPPED')
+      .map(({ cause }) => cause.details.count),
+    counted: Array.from(
+      (await tree.metrics()).matchAll(counters),
+      ([, why, count]) => `${why} ${count}`,
+    ),
+  };
+}
+
+describe('Cleaner', () => {
+  it('does not let events for a finished actor displace a failed event', async () => {
+    expect(await cleanUp({ deadLettersMax: 1 }, DAY)).toEqual({
+      kept: ['crash', 3],
+      logged: [2],
+      counted: ['failed 0', 'gone 2'],
+    });
+  });
+
+  it('deletes dead letters by age, and logs and counts them', async () => {
+    expect((await cleanUp({ keepDeadLettersMs: DAY }, DAY - 1)).logged).toEqual([]);
+    expect(await cleanUp({ keepDeadLettersMs: DAY }, DAY + 1)).toEqual({
+      kept: [],
+      logged: [1, 3],
+      counted: ['failed 1', 'gone 3'],
+    });
+  });
+
+  it.each([{}, { keepDeadLettersMs: Infinity, deadLettersMax: Infinity }])(
+    'keeps a few dead letters at any age with %o',
+    async (keyed) => {
+      expect((await cleanUp(keyed, 400 * DAY)).kept).toEqual(['crash', 1, 2, 3]);
+    },
+  );
+});

@@ -1,0 +1,82 @@
+import { describe, expect, it } from 'vitest';
+import { add, itemsOf, shopOf, troublesOf } from '../../support/cluster/shop.ts';
+import { clusterWorld } from '../../support/cluster/world.ts';
+
+const [BAD, GOOD] = ['shop/order/bad', 'shop/order/good'];
+const DAMAGED = 'MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED';
+
+/** Stores two actors with a timer, runs the SQL that `damage` returns, and starts a new process. */
+async function afterDamage(world, damage) {
+  const first = await world.start('a', () => shopOf());
+  for (const event of [add('tea'), { type: 'wait' }])
+    for (const path of [BAD, GOOD]) first.tree.send(path, event);
+  await world.run(10);
+  await Promise.all([first.tree.stop(), world.run(10)]);
+  const [{ record }] = await world.store.load([{ path: BAD, rev: 0 }]);
+  world.sql(`DELETE FROM mesh_indexed; ${damage(JSON.parse(record))}`);
+  const { tree, reports } = await world.start('a', () => shopOf());
+  const answers = Promise.all([itemsOf(tree, BAD), itemsOf(tree, GOOD)]);
+  await world.run(10);
+  return { items: await answers, reports };
+}
+
+const setRecord = (sql) => `UPDATE mesh_actor SET record = ${sql} WHERE path = '${BAD}'`;
+/** Writes the record as an earlier release does, without a checksum. */
+const rewrite = (fields, snapshot) => (record) =>
+  setRecord(
+    `'${JSON.stringify({ ...record, ...fields, snapshot: { ...record.snapshot, ...snapshot } })}'`,
+  );
+
+describe('a corrupt row', () => {
+  it.each([
+    ['a changed value', () => setRecord(`replace(record, 'tea', 'tee')`)],
+    ['a truncated record', () => setRecord('substr(record, 1, 20)')],
+    ['binary data', () => setRecord(`x'00ff'`)],
+    ['a child without a snapshot', rewrite({}, { children: { payment: {} } })],
+    ['no state', rewrite({}, { value: undefined })],
+    ['an invalid timer', rewrite({ deadlines: [null] })],
+    ['invalid mail', rewrite({ mail: [7] })],
+    ['an invalid history', rewrite({ history: 7 })],
+  ])('with %s is quarantined, and other actors keep running', async (_, damage) => {
+    await using world = clusterWorld();
+    const { items, reports } = await afterDamage(world, damage);
+    expect([items, troublesOf(reports)]).toEqual([[[], ['tea']], []]);
+    expect(reports.filter(({ type }) => type === 'quarantine')).toMatchObject([
+      { path: BAD, cause: { code: DAMAGED, message: expect.stringContaining(BAD) } },
+    ]);
+    expect((await world.store.overview()).quarantined).toMatchObject([
+      { path: BAD, code: DAMAGED },
+    ]);
+  });
+
+  it('is not suspected in a record that an earlier release has parsed and rewritten', async () => {
+    await using world = clusterWorld();
+    const { items } = await afterDamage(world, rewrite({ failures: 1 }));
+    expect(items).toEqual([['tea'], ['tea']]);
+  });
+
+  it.each([-7, 2 ** 60])('with the revision %d keeps its state', async (rev) => {
+    await using world = clusterWorld();
+    const { items, reports } = await afterDamage(world, () => `UPDATE mesh_actor SET rev = ${rev}`);
+    expect([items, troublesOf(reports)]).toEqual([[['tea'], ['tea']], []]);
+  });
+
+  it.each([
+    [
+      'a message without a valid path',
+      `mesh_mail VALUES (NULL, 1024, 'nobody', 0, '{}')`,
+      { heldCount: 1 },
+    ],
+    [
+      'a message without an event',
+      `mesh_mail VALUES (NULL, 1024, '${BAD}', 0, NULL)`,
+      { deadCount: 1 },
+    ],
+    ['a command that is not JSON', `mesh_command VALUES (NULL, 1024, '${BAD}', '{', NULL, 0)`, {}],
+  ])('such as %s stops no actor', async (_, row, overview) => {
+    await using world = clusterWorld();
+    const { items } = await afterDamage(world, () => `INSERT INTO ${row}`);
+    expect(items).toEqual([['tea'], ['tea']]);
+    expect(await world.store.overview()).toMatchObject(overview);
+  });
+});

@@ -1,0 +1,123 @@
+/**
+ * Tells a sender how many messages wait for an actor, without an index by recipient, which would slow
+ * down every message. The queue is counted in ranges of `seq`. New messages enter only the last
+ * range, so the counts of the others can only fall, and are checked when a mailbox seems full.
+ */
+import type { ClusterScope, Loop } from './loop.ts';
+import { COUNTED_MAX, type Waiting } from './store.ts';
+
+/** The maximum age of the last range's counts. Other senders can overfill a mailbox in the meantime. */
+const FRESH_MS = 1000;
+/** A closed range remembers only this many recipients, those with the most messages. */
+const PATHS_MAX = 500;
+
+interface Bounded {
+  readonly path: string;
+  readonly capacity: number;
+}
+
+interface Range {
+  readonly after: number;
+  readonly until: number;
+  counts: ReadonlyMap<string, number>;
+}
+
+export class Backlog {
+  readonly #scope: ClusterScope;
+  readonly #loop: Loop;
+  /** Oldest first. */
+  readonly #closed: Range[] = [];
+  /** The sum of the closed ranges. */
+  readonly #older = new Map<string, number>();
+  /** The counts of the last range, plus the messages admitted since. */
+  #newer = new Map<string, number>();
+  #after = 0;
+  #countedMs = -Infinity;
+  #turn = 0;
+  /** Calls run one after the other. */
+  #busy: Promise<unknown> = Promise.resolve();
+  /** Whether the last count did not reach the end of the queue. Each call then counts one more range. */
+  isBehind = false;
+
+  constructor(scope: ClusterScope, loop: Loop) {
+    this.#scope = scope;
+    this.#loop = loop;
+  }
+
+  /** Returns the messages that do not fit into their mailboxes, and counts the others as queued. */
+  overflowOf<Letter extends Bounded>(batch: readonly Letter[]): Promise<Letter[]> {
+    const overflow = this.#busy.then(() => this.#overflowOf(batch));
+    this.#busy = overflow.catch(() => {});
+    return overflow;
+  }
+
+  async #overflowOf<Letter extends Bounded>(batch: readonly Letter[]): Promise<Letter[]> {
+    const isOld = this.isBehind || this.#scope.clock.monotonicNow() - this.#countedMs >= FRESH_MS;
+    if (isOld) await this.#advance();
+    const near = batch.filter(
+      ({ path, capacity }) => this.#waiting(path) + batch.length > capacity,
+    );
+    let isFresh = isOld;
+    for (const [path, letters] of Map.groupBy(near, (letter) => letter.path)) {
+      const isFull = () => this.#waiting(path) + letters.length > (letters[0] as Letter).capacity;
+      if (isFull()) for (; !isFresh || this.isBehind; isFresh = true) await this.#advance();
+      while (isFull() && (await this.#hasLeftOldestRange(path)));
+    }
+    return batch.filter(({ path, capacity }) => {
+      if (this.#waiting(path) >= capacity) return true;
+      add(this.#newer, path, 1);
+      return false;
+    });
+  }
+
+  /** Counts the last range, and closes it if it is full. Checks one closed range, to drop empty ones. */
+  async #advance(): Promise<void> {
+    const closed = this.#closed[this.#turn++ % this.#closed.length];
+    if (closed) await this.#recount(closed);
+    const rows = await this.#count(this.#after);
+    this.isBehind = rows.reduce((sum, { waiting }) => sum + waiting, 0) === COUNTED_MAX;
+    this.#countedMs = this.#scope.clock.monotonicNow();
+    if (this.isBehind) {
+      const until = Math.max(...rows.map(({ last }) => last));
+      const range = { after: this.#after, until, counts: new Map() };
+      this.#after = until;
+      this.#closed.push(range);
+      this.#replace(range, rows);
+    } else this.#newer = countsOf(rows);
+  }
+
+  #waiting(path: string): number {
+    return (this.#older.get(path) ?? 0) + (this.#newer.get(path) ?? 0);
+  }
+
+  /** An actor consumes its messages in order. While one is left in a range, the later ranges are exact. */
+  async #hasLeftOldestRange(path: string): Promise<boolean> {
+    const oldest = this.#closed.find(({ counts }) => counts.has(path));
+    if (oldest) await this.#recount(oldest);
+    return oldest?.counts.has(path) === false;
+  }
+
+  async #recount(range: Range): Promise<void> {
+    const rows = await this.#count(range.after, range.until);
+    this.#replace(range, rows);
+    if (rows.length === 0) this.#closed.splice(this.#closed.indexOf(range), 1);
+  }
+
+  #replace(range: Range, rows: readonly Waiting[]): void {
+    for (const [path, waiting] of range.counts) add(this.#older, path, -waiting);
+    range.counts = countsOf(rows.toSorted((a, b) => b.waiting - a.waiting).slice(0, PATHS_MAX));
+    for (const [path, waiting] of range.counts) add(this.#older, path, waiting);
+  }
+
+  #count(after: number, until?: number): Promise<readonly Waiting[]> {
+    return this.#loop.retry('Storing messages', () => this.#scope.store.backlog(after, until));
+  }
+}
+
+const countsOf = (rows: readonly Waiting[]) => new Map(rows.map((row) => [row.path, row.waiting]));
+
+function add(counts: Map<string, number>, path: string, count: number): void {
+  const sum = (counts.get(path) ?? 0) + count;
+  if (sum === 0) counts.delete(path);
+  else counts.set(path, sum);
+}

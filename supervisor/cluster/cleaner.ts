@@ -1,0 +1,76 @@
+/** Deletes expired rows in the background, and reports every dead letter that it deletes. */
+import type { Sample } from '../metric-text.ts';
+import { clusterError } from './errors.ts';
+import { Loop, type ClusterScope } from './loop.ts';
+import { DEAD_LETTER_LIMITS, type DeadLetterRule } from './store.ts';
+
+const CLEAN_UP_MS = 60_000;
+/** These take the place of Infinity. Each database can calculate with them. */
+const MS_MAX = 1000 * 365 * 24 * 3_600_000;
+const COUNT_MAX = 2 ** 31 - 1;
+
+export class Cleaner {
+  readonly #scope: ClusterScope;
+  readonly #loop: Loop;
+  /** The number of dead letters that this process has deleted by each rule. */
+  readonly #dropped = new Map<DeadLetterRule, number>();
+  #cleanedMs = -Infinity;
+
+  constructor(scope: ClusterScope) {
+    this.#scope = scope;
+    for (const { path, deadLetters } of [
+      ...scope.kinds,
+      { path: '', deadLetters: DEAD_LETTER_LIMITS },
+    ]) {
+      const keepMs = Math.min(deadLetters.keepMs, MS_MAX);
+      const max = Math.min(deadLetters.max, COUNT_MAX);
+      const limits = { supervisor: path, keepMs, min: Math.min(deadLetters.min, max), max };
+      for (const isRecipientGone of [false, true])
+        this.#dropped.set({ ...limits, isRecipientGone }, 0);
+    }
+    this.#loop = new Loop(scope, 'cleanup', () => this.#turn());
+  }
+
+  get dropped(): Sample[] {
+    return Array.from(this.#dropped, ([{ supervisor, isRecipientGone }, count]) => [
+      count,
+      { supervisor, reason: isRecipientGone ? 'gone' : 'failed' },
+    ]);
+  }
+
+  /** Called on heartbeats and commits, so that an idle SQLite tree needs no timer. */
+  runIfDue(): void {
+    const nowMs = this.#scope.clock.monotonicNow();
+    if (nowMs - this.#cleanedMs < CLEAN_UP_MS) return;
+    this.#cleanedMs = nowMs;
+    this.#loop.wake();
+  }
+
+  stop(): void {
+    this.#loop.stop();
+  }
+
+  async #turn(): Promise<number> {
+    const { store, clock } = this.#scope;
+    const rules = [...this.#dropped.keys()];
+    const { hasMore } = await this.#loop.retry('Cleaning up', async () => {
+      const cleaned = await store.cleanUp(clock.now(), rules);
+      // Report here, because `retry` does not return once the loop has stopped.
+      rules.forEach((rule, at) => this.#report(rule, cleaned.dropped[at] ?? 0));
+      return cleaned;
+    });
+    return hasMore ? 0 : Infinity;
+  }
+
+  #report(rule: DeadLetterRule, count: number): void {
+    if (count === 0) return;
+    this.#dropped.set(rule, (this.#dropped.get(rule) ?? 0) + count);
+    const { supervisor: path, isRecipientGone, keepMs, max } = rule;
+    const which = isRecipientGone
+      ? 'were sent to finished or deleted actors'
+      : 'failed and were never applied';
+    const message = `Deleted ${count} dead letters of ${path || 'actors that are not keyed'}, because they were older than ${keepMs} ms or there were more than ${max}. Their events ${which}.`;
+    const details = { path, count, isRecipientGone };
+    this.#scope.report(clusterError('MESH_ERR_CLUSTER_DEAD_LETTERS_DROPPED', message, { details }));
+  }
+}

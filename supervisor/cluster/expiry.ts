@@ -1,0 +1,54 @@
+/**
+ * Deletes actors that have been idle for `keepIdleMs`. An idle actor's wake time is the time of its
+ * expiry, so suspended actors never expire, and a process without the option only wakes the actor.
+ */
+import type { Clock } from '../../machines/kernel/clock.ts';
+import type { Commits } from './commits.ts';
+import { damageOf } from './damage.ts';
+import { kindAt, type Kind } from './kind.ts';
+import type { ClusterScope, Loop } from './loop.ts';
+import { entryOf, outlookOf, type Outlook } from './records.ts';
+import type { LoadedRow, StoredLetter } from './store.ts';
+
+/** The wake time for the row of an actor that has just handled a message. */
+export const wakeTimeOf = ({ keepIdleMs }: Kind, outlook: Outlook, clock: Clock): number | null =>
+  outlook.wakeAtMs ??
+  (outlook.isFinished || keepIdleMs === Infinity ? null : clock.now() + keepIdleMs);
+
+function hasExpired(kind: Kind, row: LoadedRow, nowMs: number): boolean {
+  if (!row.wakeAtMs || damageOf(kind, row)) return false;
+  const { wakeAtMs, isFinished } = outlookOf(kind, row.record);
+  // The option may have been raised since the wake time was stored.
+  const { savedAtMs = nowMs } = entryOf(row.record);
+  return wakeAtMs === null && !isFinished && savedAtMs + kind.keepIdleMs <= nowMs;
+}
+
+/**
+ * `due` are sleeping actors without a message in this turn. If more messages may be waiting, `last`
+ * is the last one that was read. Returns the paths that must not wake in this turn.
+ */
+export async function expireIdle(
+  { store, clock, kinds }: ClusterScope,
+  loop: Loop,
+  commits: Commits,
+  due: readonly string[],
+  last: StoredLetter | undefined,
+): Promise<Set<string>> {
+  const asleep = new Set(
+    due.filter((path) => (kindAt(kinds, path)?.keepIdleMs ?? Infinity) < Infinity),
+  );
+  if (asleep.size === 0) return asleep;
+  const retry = <Result>(call: () => Promise<Result>) => loop.retry('Expiring actors', call);
+  const nowMs = clock.now();
+  const [age] = last ? await retry(() => store.ages([last.seq])) : [];
+  const known = Array.from(asleep, (path) => ({ path, rev: 0 }));
+  for (const row of await retry(() => store.load(known))) {
+    const { path, rev, wakeAtMs } = row;
+    if (!hasExpired(kindAt(kinds, path) as Kind, row, nowMs)) asleep.delete(path);
+    // Otherwise a message from before the expiry may still be unread.
+    else if (!age || (wakeAtMs ?? 0) < nowMs - age.ageMs)
+      commits.next(path.length).expired.push({ path, rev });
+  }
+  await commits.settled;
+  return asleep;
+}

@@ -1,0 +1,39 @@
+/** Reads any number of rows in pages of bounded size. */
+import { BATCH_MAX, type ActorRow, type LoadedRow } from './store.ts';
+
+type Known = readonly Pick<ActorRow, 'path' | 'rev'>[];
+
+export interface Page {
+  /** The paths that were looked up, including those without a row. */
+  readonly paths: readonly string[];
+  readonly rows: ReadonlyMap<string, LoadedRow>;
+}
+
+/** Describes the result of `ClusterStore.load(known)`. */
+export function pageOf(known: Known, rows: readonly LoadedRow[]): Page {
+  const paths = known.map(({ path }) => path);
+  const last = rows.at(-1);
+  if (last?.endsPage) paths.length = paths.indexOf(last.path) + 1;
+  return { paths, rows: new Map(rows.map((row) => [row.path, row])) };
+}
+
+/** Calls `load` until all paths are looked up. They must be distinct. */
+export async function* pagesOf(
+  known: Known,
+  load: (some: Known) => Promise<readonly LoadedRow[]>,
+): AsyncGenerator<Page> {
+  for (let rest = known; rest.length > 0;) {
+    const page = pageOf(rest, await load(rest));
+    rest = rest.slice(page.paths.length);
+    yield page;
+  }
+}
+
+/** Returns the path after which a scan continues, given its last `paths` and the rows loaded for them. */
+export function nextAfter(
+  paths: readonly string[],
+  rows: readonly LoadedRow[],
+): string | undefined {
+  const last = rows.at(-1);
+  return last?.endsPage ? last.path : paths[BATCH_MAX - 1];
+}

@@ -1,0 +1,28 @@
+/** Recognizes a step that has changed nothing, so that its record need not be written. */
+import type { DurableRecord } from '../durable/record.ts';
+
+const SAVED = '"savedAtMs":';
+const DEADLINES = '"deadlines":[';
+
+/** Whether two records differ only in when they were serialized: in `savedAtMs` and `leftMs`. */
+export function isSameState(old: string, next: string): boolean {
+  const at = next.indexOf(SAVED);
+  const [a, b] = [old.slice(old.indexOf(',', at)), next.slice(next.indexOf(',', at))];
+  return (a === b || hasSameDeadlines(a, b)) && old.startsWith(next.slice(0, at + SAVED.length));
+}
+
+function hasSameDeadlines(a: string, b: string): boolean {
+  const at = b.indexOf(DEADLINES);
+  if (at < 0 || a.slice(0, at) !== b.slice(0, at)) return false;
+  try {
+    return withoutLeftMs(a.slice(at)) === withoutLeftMs(b.slice(at));
+  } catch {
+    // The field belongs to the context, so the rest of the text is not one object.
+    return false;
+  }
+}
+
+function withoutLeftMs(rest: string): string {
+  const { deadlines, ...later } = JSON.parse(`{${rest}`) as DurableRecord;
+  return JSON.stringify([deadlines?.map((one) => ({ ...one, leftMs: 0 })), later]);
+}
