@@ -465,8 +465,6 @@ const sporeManifestSchema = z
     runtime: z.strictObject({ command, args, env }),
     health: z.strictObject(health),
     drainTimeoutMs: milliseconds(0),
-    /** See `drainsStreams`. */
-    isDrainExplicit: z.literal(true).exactOptional(),
     provides,
     nutrients,
     ...optional,
@@ -504,23 +502,23 @@ export type UnsignedSporeManifest = Omit<SporeManifest, 'integrity'> & {
 export function parseManifestSource(
   value: unknown,
   packed: 'program' | 'folder' = 'program',
-): z.output<typeof sporeManifestSourceSchema> & Pick<SporeManifest, 'isDrainExplicit'> {
+): z.output<typeof sporeManifestSourceSchema> {
   const schema = packed === 'folder' ? folderManifestSourceSchema : sporeManifestSourceSchema;
   const parsed = schema.safeParse(withUnits(value));
   if (!parsed.success) throw manifestError('manifest', parsed.error);
   const { drainTimeoutMs, type = 'web', schedule } = parsed.data;
-  // Earlier releases refuse the field, so it is added only where the value cannot tell.
+  // One more millisecond tells an explicit value from the default. Earlier releases would refuse a new field.
   const isDrainExplicit =
     drainTimeoutMs === DRAIN_TIMEOUT_MS &&
     type === 'web' &&
     schedule === undefined &&
     (value as SporeManifestSource).drainTimeoutMs !== undefined;
-  return { ...parsed.data, ...(isDrainExplicit && { isDrainExplicit }) };
+  return isDrainExplicit ? { ...parsed.data, drainTimeoutMs: DRAIN_TIMEOUT_MS + 1 } : parsed.data;
 }
 
 /** Open streams get the whole drain time if the user has set it, even if other requests must wait. */
-export const drainsStreams = ({ drainTimeoutMs, isDrainExplicit }: SporeManifest): boolean =>
-  isDrainExplicit ?? drainTimeoutMs !== DRAIN_TIMEOUT_MS;
+export const drainsStreams = ({ drainTimeoutMs }: SporeManifest): boolean =>
+  drainTimeoutMs !== DRAIN_TIMEOUT_MS;
 
 /** Validates a built manifest. Throws MESH_ERR_SPORE_MANIFEST, listing the violations. */
 export function parseSporeManifest(value: unknown): SporeManifest {
