@@ -16,6 +16,8 @@ export type Command =
       readonly type: 'pause' | 'resume' | 'retry' | 'delete';
       /** For a group, the state in which the actor must still be. */
       readonly state?: string | undefined;
+      /** For a group, whether the actor must still be suspended or paused, or still not. */
+      readonly isHeld?: boolean | undefined;
     }
   | { readonly type: 'repair'; readonly rev: number; readonly snapshot: object };
 
@@ -68,7 +70,7 @@ export function decide(
       });
       return { result: JSON.stringify(refusal) };
     }
-  const { type, state } = command;
+  const { type, state, isHeld } = command;
   const { record, heldCode } = subject;
   const applies = {
     pause: heldCode !== PAUSED,
@@ -76,7 +78,9 @@ export function decide(
     retry: heldCode !== PAUSED,
     delete: true,
   }[type];
-  const isMember = state === undefined || isInState(entryOf(record).state, state);
+  const isMember =
+    (state === undefined || isInState(entryOf(record).state, state)) &&
+    (isHeld === undefined || isHeld === (heldCode !== null));
   return { result: applies && isMember ? APPLIED : SKIPPED };
 }
 

@@ -140,10 +140,11 @@ export function createOperations(scope: OperationsScope): ClusterOperations {
       }
   }
 
-  async function run(target: string | ActorGroup, command: Command, options?: CommandOptions) {
+  async function run(target: string | ActorGroup, given: Command, options?: CommandOptions) {
     const { pool, group, isHosted, timeoutMs } = await prepare(target, options);
     if (group && group.state === undefined && group.isHeld === undefined)
       throw invalid('a group', 'narrowed by `state` or `isHeld`');
+    const command = { ...given, isHeld: group?.isHeld };
     const text = JSON.stringify({ ...command, state: group?.state });
     const report = { applied: 0, skipped: 0, queued: 0 };
     for await (const paths of pagesOf(target)) {

@@ -41,6 +41,32 @@ it.each(
 });
 
 it.each([
+  [true, 'resume'],
+  [false, 'pause'],
+])('does not delete an actor for `isHeld: %s` after a %s', async (isHeld, change) => {
+  const arrival = Promise.withResolvers();
+  await using world = clusterWorld({
+    plant: (store) => ({
+      ...store,
+      async submit(targets, command) {
+        if (command.includes('delete')) await arrival.promise;
+        return store.submit(targets, command);
+      },
+    }),
+  });
+  const { tree } = await world.start('a', () => shopOf());
+  for (const path of [MOVES, STAYS]) tree.send(path, { type: 'hello' });
+  await world.run(200);
+  if (isHeld) await outcome(world, tree.cluster.pause({ supervisor: POOL, state: 'open' }));
+  const report = tree.cluster.delete({ supervisor: POOL, isHeld });
+  await world.run(200);
+  await outcome(world, tree.cluster[change](MOVES));
+  arrival.resolve();
+  expect(await outcome(world, report)).toMatchObject({ applied: 1, skipped: 1 });
+  expect(await outcome(world, tree.cluster.list(POOL))).toMatchObject([{ path: MOVES }]);
+});
+
+it.each([
   ['slot < 2048', ['MESH_ERR_CLUSTER_INDEX_INCOMPLETE', { queued: 1 }]],
   ['slot >= 2048', [{ queued: 1 }, 'MESH_ERR_CLUSTER_INDEX_INCOMPLETE']],
 ])('needs the index of its own supervisor only (missing: %s)', async (slots, expected) => {
