@@ -3,6 +3,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 import { noChanges } from '../../supervisor/cluster/commits.ts';
 import { FINISHED } from '../../supervisor/cluster/operations-store.ts';
 import { COUNTED_MAX, PAGE_BYTES_MAX } from '../../supervisor/cluster/store.ts';
+import { until } from '../support/until.ts';
 
 const SLOT = 1024;
 const HOUR = 3_600_000;
@@ -272,6 +273,18 @@ export function clusterStoreSuite(open) {
       { rev: 1, record, wakeAtMs: 5, isIntact: true },
       { path: 'a/2', rev: 0 },
     ]);
+  });
+
+  it('stores attempts, and clears those in the slots of a process', async () => {
+    await store.move({ node, number: 1, take: [await slot()], give: [] });
+    const own = { path: 'a/1', slot: SLOT, attempts: 3, trialMs: 2000, isWaiting: true };
+    const other = { path: 'a/2', slot: SLOT + 1, attempts: 1, trialMs: 30_000, isWaiting: false };
+    const attempts = new Map([own, other].map((one) => [one.path, one]));
+    await store.commit(node, 1, changesOf({ attempts }));
+    expect(new Set(await store.attempts())).toEqual(new Set([own, other]));
+    store.clearAttempts(node);
+    await until(async () => (await store.attempts()).length === 1);
+    expect(await store.attempts()).toEqual([other]);
   });
 
   it('restores a record while nobody owns it, and sets the present one aside', async () => {

@@ -163,6 +163,11 @@ export interface ClusterOverview {
    * messages.
    */
   readonly held: { readonly count: number; readonly newest: readonly HeldActorView[] };
+  /**
+   * Actors that wait for their turn to start, because their process died repeatedly while they had
+   * work in progress. `paths` lists the first 20.
+   */
+  readonly waitingSuspects: { readonly count: number; readonly paths: readonly string[] };
   /** The most recently quarantined records. */
   readonly quarantined: readonly {
     readonly path: string;

@@ -62,8 +62,8 @@ export const CLUSTER_ERRORS = {
   MESH_ERR_CLUSTER_KILLS_PROCESS: {
     hint: 'Fix the cause or repair the actor, then run `mesh cluster resume PATH`.',
     explain:
-      'The process died five times in a row while this actor had work in progress, and the last two ' +
-      'times no other suspected actor was running. Typical causes are running out of memory, an endless ' +
+      'The process died at least five times in a row while this actor had work in progress, and the last ' +
+      'time no other suspected actor was running. Typical causes are running out of memory, an endless ' +
       'loop or a crash in a native module. The actor keeps its state and messages until you resume it.',
   },
   MESH_ERR_CLUSTER_PAUSED: {

@@ -62,7 +62,7 @@ const ANSWER_ADDRESS = /^\/\/@(\d{1,15})\/\/[\w-]{1,64}$/;
  * How a process joins the cluster. If `leaseMs` is Infinity, it is the only process and never
  * polls.
  */
-export interface Membership extends Joining {
+export interface Membership extends Joining, Pick<ClusterScope, 'watchExit'> {
   readonly owns: boolean;
   /** Opens the store. The tree closes it after it stops. */
   open(): Promise<ClusterStore>;
@@ -138,6 +138,7 @@ class KeyedTree extends RootedTree {
       logger,
       defer: options.defer ?? microtask,
       pollMs: membership.leaseMs < Infinity ? POLL_MS : Infinity,
+      watchExit: membership.watchExit,
       report: (error) => {
         const cause = error.toJSON();
         reports.emit({ type: 'cluster_error', atMs: clock.now(), path, incarnation: 1, cause });

@@ -33,6 +33,11 @@ export interface ClusterScope {
    * The polling interval for writes by other processes. Infinity if there are no other processes.
    */
   readonly pollMs: number;
+  /**
+   * Calls `listener` if the process is told to stop or exits without a crash, until the returned
+   * function is called. The process may end as soon as the listener returns.
+   */
+  readonly watchExit?: ((listener: () => void) => () => void) | undefined;
   report(error: CodedError): void;
   /** Called after these messages have been stored. */
   posted(letters: readonly Letter[]): void;

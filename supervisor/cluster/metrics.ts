@@ -23,7 +23,7 @@ export class ClusterMetrics {
 
   /** Rejects with `MESH_ERR_CLUSTER_UNAVAILABLE`. */
   async text(cluster: Cluster, dropped: readonly Sample[]): Promise<string> {
-    const { supervisors, mail, deadLetters } = await cluster.overview();
+    const { supervisors, mail, deadLetters, waitingSuspects } = await cluster.overview();
     const counts = await stateCounts(cluster, supervisors, this.#scope.clock.monotonicNow());
     const byState = (field: 'actors' | 'held'): Sample[] =>
       counts.map((one) => [one[field], { supervisor: one.supervisor, state: one.state }]);
@@ -31,6 +31,11 @@ export class ClusterMetrics {
     return [
       gauge('actors', 'Stored keyed actors by state.', byState('actors')),
       gauge('actors_suspended', 'Suspended or paused keyed actors by state.', byState('held')),
+      gauge(
+        'suspects_waiting',
+        'Actors that wait to start after repeated crashes of their process.',
+        [[waitingSuspects.count]],
+      ),
       gauge(
         'slots_unowned',
         'Slots whose actors no process runs.',

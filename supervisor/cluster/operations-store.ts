@@ -32,6 +32,8 @@ export interface OperationsStore {
   results(seqs: readonly number[]): Promise<readonly string[]>;
   /** Returns the actors whose last start is unresolved. See `probation.ts`. */
   attempts(): Promise<readonly Attempt[]>;
+  /** Deletes the attempts in a process's slots. The statement is sent before it returns, and may be lost. */
+  clearAttempts(node: number): void;
 
   /** Returns up to `limit` dead letters and about PAGE_BYTES_MAX, oldest first. */
   deadLetters(of: DeadSelection): Promise<readonly StoredDeadLetter[]>;
@@ -70,6 +72,9 @@ export interface StoredCommand {
 
 export interface Attempt extends Target {
   readonly attempts: number;
+  /** How long its next start must last to clear it. It is stored in whole seconds. */
+  readonly trialMs: number;
+  readonly isWaiting: boolean;
 }
 
 export interface DeadSelection {

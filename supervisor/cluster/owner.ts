@@ -194,7 +194,7 @@ export class Owner {
       if (this.#isCrowded || isStopping || isWatching) this.wake();
     };
     this.#commits = new Commits(scope, node, onCommitted, onLost);
-    this.#probation = new Probation(scope.clock, this.#commits);
+    this.#probation = new Probation(scope, this.#commits, node);
     this.#pools = new Map(
       scope.kinds.map((kind) => {
         const survey = new Survey(scope, kind, this.#commits);
@@ -250,6 +250,7 @@ export class Owner {
     this.#request?.done.resolve();
     this.#loop.stop();
     this.#commits.stop();
+    this.#probation.stop();
     for (const actor of this.#actors.values()) this.#end(actor);
     this.#ledger.close();
   }
@@ -1090,7 +1091,7 @@ const resultCrashes = (path: string, failure: string): CodedError =>
 const killsProcess = (path: string): CodedError =>
   clusterError(
     KILLS_PROCESS,
-    `${path} is suspended because its process died ${ATTEMPTS_MAX + 1} times in a row while the actor had work in progress.`,
+    `${path} is suspended because its process died at least ${ATTEMPTS_MAX + 1} times in a row while the actor had work in progress.`,
     { details: { path } },
   );
 

@@ -16,7 +16,7 @@ import type { ClusterOverview, KeyedActorView, LetterView } from './cluster.type
 import { keyOf, type Kind } from './kind.ts';
 import { once } from './loop.ts';
 import { TAKES_COMMANDS } from './operations-store.ts';
-import { PARKED_OFFSET, type ClusterStore, type ShownLetter } from './store.ts';
+import { PARKED_OFFSET, SHOWN_MAX, type ClusterStore, type ShownLetter } from './store.ts';
 
 export interface Outlook {
   /**
@@ -130,6 +130,9 @@ export function snapshotFrom(kind: Kind, path: string, text?: string | null): Sn
 export const overviewOf = (store: ClusterStore): Promise<ClusterOverview> =>
   once('Reading the cluster', async () => {
     const { waiting, oldest, deadCount, dead, heldCount, held, ...rest } = await store.overview();
+    const suspects = (await store.attempts()).flatMap(({ path, isWaiting }) =>
+      isWaiting ? path : [],
+    );
     return {
       ...rest,
       processes: rest.processes.map((one) => {
@@ -137,6 +140,7 @@ export const overviewOf = (store: ClusterStore): Promise<ClusterOverview> =>
         return { ...one, versions };
       }),
       mail: { waiting, oldest: oldest.map(withEvent) },
+      waitingSuspects: { count: suspects.length, paths: suspects.sort().slice(0, SHOWN_MAX) },
       held: { count: heldCount, newest: held },
       deadLetters: { count: deadCount, newest: dead.map(withEvent) },
     };

@@ -357,7 +357,10 @@ export interface ShownLetter extends Omit<LetterView, 'event'> {
   readonly event: string;
 }
 
-export interface StoredOverview extends Omit<ClusterOverview, 'mail' | 'deadLetters' | 'held'> {
+export interface StoredOverview extends Omit<
+  ClusterOverview,
+  'mail' | 'deadLetters' | 'held' | 'waitingSuspects'
+> {
   readonly waiting: number;
   readonly oldest: readonly ShownLetter[];
   readonly heldCount: number;

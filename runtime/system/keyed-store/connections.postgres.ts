@@ -56,6 +56,8 @@ export interface Connections {
   readonly read: Query;
   /** Runs a statement that may be slow on the readers' connections. It is never repeated. */
   readonly writeSlowly: Query;
+  /** Writes a statement to the idle connections at once, for a process that is about to exit. It must be safe to repeat. */
+  sendNow(sql: string): void;
   /** Runs a transaction that excludes all other `exclusively` transactions. */
   exclusively<Result>(work: (query: Query) => Promise<Result>): Promise<Result>;
   listen(listener: Listener): void;
@@ -123,6 +125,12 @@ export async function connectTo(
     new pg.Pool({ Client, max, connectionTimeoutMillis: CONNECT_MS }).on('error', ignore);
   const pools = [poolOf(OWN_MAX), poolOf(READERS_MAX), poolOf(1), poolOf(1)] as const;
   const [own, readers, listeners, probes] = pools;
+  const idle = new Set<PoolClient>();
+  for (const pool of [own, readers])
+    pool
+      .on('release', (_, client) => idle.add(client))
+      .on('acquire', (client) => idle.delete(client))
+      .on('remove', (client) => idle.delete(client));
 
   /** Only connections that were checked in the current generation are used. */
   let generation = 0;
@@ -297,6 +305,10 @@ export async function connectTo(
     prepared,
     read,
     writeSlowly: queryOn(readers),
+
+    sendNow(sql) {
+      for (const client of idle) client.query(sql.replaceAll('@.', `"${schema}".`)).catch(ignore);
+    },
 
     exclusively: (work) =>
       withConnection(own, async (query) => {

@@ -5,6 +5,7 @@ import { createKeyedTree } from '../../../supervisor/cluster/keyed-tree.ts';
 import type { SupervisorSpec, Tree, TreeOptions } from '../../../supervisor/index.ts';
 import { databaseOf } from '../journal/journal.sqlite.ts';
 import { systemRandom } from '../random.system.ts';
+import { watchExit } from './clean-exit.ts';
 import { serveRequests } from './file-requests.ts';
 import type { PostgresJournal } from './postgres-journal.ts';
 
@@ -23,6 +24,7 @@ export async function openKeyedTree(
       name: name ?? `${hostname()}:${process.pid}:${systemRandom.hex(2)}`,
       leaseMs,
       owns,
+      watchExit,
       replaces: owns && name !== undefined,
       open: async () => (await import('./store.postgres.ts')).openPostgresStore(postgres),
     });
@@ -32,6 +34,7 @@ export async function openKeyedTree(
     name: 'local',
     leaseMs: Infinity,
     owns: true,
+    watchExit: options.journal && watchExit,
     replaces: true,
     open: async () => (await import('./store.sqlite.ts')).openSqliteStore(clock, journal),
   });

@@ -3,6 +3,7 @@ import { clusterError } from '../../../supervisor/cluster/errors.ts';
 import type { OperationsStore } from '../../../supervisor/cluster/operations-store.ts';
 import { BATCH_MAX, SLOTS } from '../../../supervisor/cluster/store.ts';
 import { UNKNOWN_STATE } from '../../../supervisor/durable/state-label.ts';
+import { attemptsIn } from './attempt-rows.ts';
 import type { Connections, Query } from './connections.postgres.ts';
 import { firstPageSql } from './pages.ts';
 
@@ -116,7 +117,13 @@ export function postgresOperations(connections: Connections, version: number): O
         seqs,
       ),
 
-    attempts: () => query('SELECT path, slot, attempts FROM @.mesh_attempt'),
+    attempts: async () =>
+      version < 3 ? [] : attemptsIn(await read('SELECT path, slot, attempts FROM @.mesh_attempt')),
+
+    clearAttempts: (node) =>
+      connections.sendNow(
+        `DELETE FROM @.mesh_attempt WHERE slot IN (SELECT slot FROM @.mesh_slot WHERE owner = ${node})`,
+      ),
 
     async deadLetters({ paths, after, limit }) {
       const chosen =

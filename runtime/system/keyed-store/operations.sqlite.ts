@@ -10,6 +10,7 @@ import { BATCH_MAX, SLOTS } from '../../../supervisor/cluster/store.ts';
 import { UNKNOWN_STATE } from '../../../supervisor/durable/state-label.ts';
 import type { ListedActor } from '../../../supervisor/index.ts';
 import type { Database } from '../sqlite/database.ts';
+import { attemptsIn } from './attempt-rows.ts';
 import { firstPage } from './pages.ts';
 
 /** Selects the actors of the supervisor in the first parameter. */
@@ -134,7 +135,18 @@ export function sqliteOperations(db: Database, clock: Clock): OperationsStore {
         JSON.stringify(seqs),
       ),
 
-    attempts: async () => all('SELECT path, slot, attempts FROM mesh_attempt'),
+    attempts: async () => attemptsIn(all('SELECT path, slot, attempts FROM mesh_attempt')),
+
+    clearAttempts(node) {
+      try {
+        all(
+          'DELETE FROM mesh_attempt WHERE slot IN (SELECT slot FROM mesh_slot WHERE owner = ?)',
+          node,
+        );
+      } catch {
+        // The process is ending, and the exit then counts as a crash.
+      }
+    },
 
     deadLetters: async ({ paths, after, limit }) =>
       some<StoredDeadLetter>(

@@ -37,6 +37,7 @@ import {
 } from '../../../supervisor/cluster/store.ts';
 import { QUARANTINED_MAX } from '../../../supervisor/index.ts';
 import { systemClock } from '../clock.system.ts';
+import { rowsOf } from './attempt-rows.ts';
 import { SEQ_MAX, backlogSql } from './backlog.ts';
 import { REV, verified, withChecksum } from './checksum.ts';
 import { connectTo, type Connections } from './connections.postgres.ts';
@@ -153,7 +154,7 @@ function addOperations(parts: string[], values: unknown[], changes: Changes): vo
     add(`INSERT INTO @.mesh_indexed (slot, owner) SELECT unnest($${values.push(indexed)}::int[]), node FROM part0
       ON CONFLICT (slot) DO UPDATE SET owner = excluded.owner`);
   if (attempts.size > 0) {
-    const table = tableOf(values, [...attempts.values()], {
+    const table = tableOf(values, rowsOf(attempts), {
       path: 'text',
       slot: 'int',
       attempts: 'int',

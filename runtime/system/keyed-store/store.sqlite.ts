@@ -37,6 +37,7 @@ import {
 } from '../../../supervisor/cluster/store.ts';
 import { QUARANTINED_MAX, type Journal } from '../../../supervisor/index.ts';
 import { databaseOf, openJournal } from '../journal/journal.sqlite.ts';
+import { rowsOf } from './attempt-rows.ts';
 import { SEQ_MAX, backlogSql } from './backlog.ts';
 import { REV, verified, withChecksum } from './checksum.ts';
 import { exceeding } from './dead-letter-rules.ts';
@@ -183,7 +184,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
         node,
         JSON.stringify(changes.indexed),
       );
-    for (const { path, slot, attempts } of changes.attempts.values())
+    for (const { path, slot, attempts } of rowsOf(changes.attempts))
       if (attempts === 0) run('DELETE FROM mesh_attempt WHERE path = ?', path);
       else run('INSERT OR REPLACE INTO mesh_attempt VALUES (?, ?, ?)', path, slot, attempts);
     if (changes.lifted.length > 0) lift(`path IN ${LIST}`, JSON.stringify(changes.lifted));

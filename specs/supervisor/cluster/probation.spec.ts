@@ -84,3 +84,64 @@ it('suspends an actor that kills the process with its first event, and keeps tha
   ]);
   expect(await world.store.backlog()).toMatchObject([{ path: BAD, waiting: 1 }]);
 });
+
+/** Each order works forever. `bad` kills the process `killMs` after its start, if that is given. */
+async function feeds(world, count, killMs) {
+  const running = new Set();
+  const service = await restarting(world, (clock, die) => {
+    running.clear();
+    return orderOf({
+      async work(key) {
+        running.add(key);
+        if (key === 'short') return;
+        if (key === 'bad') await pause(clock, killMs).then(die);
+        await new Promise(() => {});
+      },
+    });
+  });
+  const paths = killMs ? ordersOf(count).toSpliced(count / 3, 0, BAD) : ordersOf(count);
+  for (const path of paths) service.process.tree.send(path, { type: 'work' });
+  return Object.assign(service, { running });
+}
+
+it.each([
+  [3, 1500, 8000],
+  [12, 1500, 48_000],
+  [6, 6000, 48_000],
+])(
+  'starts every healthy actor after %d unrelated deaths %d ms apart, within %d ms',
+  async (deaths, lifeMs, waitMs) => {
+    await using world = clusterWorld();
+    const service = await feeds(world, 60);
+    while (service.deaths < deaths) {
+      await service.runFor(lifeMs);
+      service.process.kill();
+      await service.runFor(250);
+    }
+    const { tree } = service.process;
+    tree.send('shop/order/short', { type: 'work' });
+    await world.run(10);
+    expect(service.running).toContain('short');
+    const seen = Promise.all([tree.cluster.overview(), tree.metrics()]);
+    await world.run(10);
+    const [{ waitingSuspects }, metrics] = await seen;
+    const waiting = 61 - service.running.size;
+    expect([waiting > 0, waitingSuspects.count]).toEqual([true, waiting]);
+    expect(metrics).toContain(`mesh_keyed_suspects_waiting ${waiting}\n`);
+    await service.runFor(waitMs);
+    expect([service.running.size, (await world.store.overview()).heldCount]).toEqual([61, 0]);
+  },
+);
+
+it.each([100, 4000, 25_000])(
+  'finds an actor that kills its process after %d ms among actors that never finish',
+  async (killMs) => {
+    await using world = clusterWorld();
+    const service = await feeds(world, killMs > 10_000 ? 5 : 60, killMs);
+    while ((await world.store.overview()).heldCount === 0 && service.deaths < 12)
+      await service.runFor(1000);
+    await service.runFor(48_000);
+    expect((await world.store.overview()).held).toMatchObject([{ path: BAD, code: KILLS }]);
+    expect(service.running.size).toBe(killMs > 10_000 ? 5 : 60);
+  },
+);

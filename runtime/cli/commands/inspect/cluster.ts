@@ -70,6 +70,11 @@ export const importFile: Run = async (invocation) => {
 
 function overviewText(overview: ClusterOverview): string {
   const { processes, supervisors, mail, deadLetters, held, quarantined } = overview;
+  // A running program with an earlier release of the library answers without this field.
+  const suspects = (overview as Partial<ClusterOverview>).waitingSuspects ?? {
+    count: 0,
+    paths: [],
+  };
   const section: typeof table = (head, rows) => (rows.length > 0 ? table(head, rows) : '');
   const lease = (ms: number | null) => (ms === null ? '-' : ms < 0 ? 'over' : duration(ms));
   return [
@@ -92,6 +97,10 @@ function overviewText(overview: ClusterOverview): string {
       supervisors.map(({ path, actors, slots, unowned }) => [path, actors, slots, unowned]),
     ),
     `Queued messages: ${mail.waiting}. Dead letters: ${deadLetters.count}. Suspended actors: ${held.count}.`,
+    section(
+      [`waiting to start after crashes of the process (${suspects.count})`],
+      suspects.paths.map((path) => [path]),
+    ),
     section(
       ['suspended actor', 'age', 'reason'],
       held.newest.map(({ path, ageMs, reason }) => [path, duration(ageMs), reason]),

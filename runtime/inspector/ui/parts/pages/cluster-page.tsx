@@ -39,6 +39,7 @@ function Sections() {
       <States {...view} />
       {view.listed && <Listed {...view.listed} />}
       {view.held.count > 0 && <Held {...view} />}
+      {view.waitingSuspects.count > 0 && <Suspects {...view} />}
       <Actors {...view} />
       <Processes {...view} />
       <MessageTable name="Oldest queued messages" {...view.mail} />
@@ -104,6 +105,22 @@ const Processes = ({ processes, supervisors, node }: Known) => (
         )}
       </p>
     ))}
+  </Panel>
+);
+
+const Suspects = ({ waitingSuspects: { count, paths } }: Known) => (
+  <Panel name="Waiting to start" aside={<span class="soft tally">{counted(count, 'actor')}</span>}>
+    <Table columns={['actor']}>
+      {paths.map((path) => (
+        <tr key={path}>
+          <Path path={path} />
+        </tr>
+      ))}
+    </Table>
+    <p class="fine">
+      Their process died repeatedly while they had work in progress. They start in groups within a
+      minute.
+    </p>
   </Panel>
 );
 
