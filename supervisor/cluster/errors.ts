@@ -149,7 +149,7 @@ export const CLUSTER_ERRORS = {
     hint: 'Store bulk data elsewhere, and keep a reference to it in the context.',
     explain:
       "This is a warning. A keyed actor's record is larger than 64 KiB, and the whole record is " +
-      'written at every commit. The limit is 8 MiB.',
+      'written whenever it changes. The limit is 8 MiB.',
   },
   MESH_ERR_CLUSTER_UNSUPPORTED: {
     hint: 'Use events instead. A keyed actor starts on its first event and stops in a final state.',
