@@ -349,7 +349,8 @@ export class Owner {
       due.length === 0 &&
       !fillsBatch(letters);
     if (wanted.size > 0 && !isLone) return 0;
-    this.#probation.caughtUp();
+    // Slots that were just acquired have not been read yet.
+    if (this.#isBalanced) this.#probation.caughtUp();
 
     let nextMs = Math.min(
       earliestOf(this.#backingOff),
