@@ -119,10 +119,10 @@ describe('a durable machine', () => {
     const journal = new MemoryJournal();
     await using first = await program(journal, [durable(logic)]);
     await first.notify('a', 'add');
-    // Another process would have generated the IDs that this one is about to generate.
+    // Another process has generated the IDs that follow those which restoring 20 children uses up.
     const record = JSON.parse(journal.load('root/a').record);
     const [[id, job]] = Object.entries(record.snapshot.children);
-    const next = Number(id.slice(2)) + 1;
+    const next = Number(id.slice(2)) + 20;
     record.snapshot.children = Object.fromEntries(
       Array.from({ length: 20 }, (_, at) => [`x:${next + at}`, job]),
     );
