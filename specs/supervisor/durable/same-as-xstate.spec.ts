@@ -21,20 +21,17 @@ import { repetitions } from '../../support/repetitions.ts';
 import { settle } from '../../support/virtual-clock.ts';
 
 describe('a machine with children', () => {
-  it.each(MODES.filter((mode) => !mode.startsWith('keyed')))(
-    'behaves as with createActor: %s',
-    async (mode) => {
-      // XState warns about events for stopped children.
-      vi.spyOn(console, 'warn').mockImplementation(() => {});
-      await fc.assert(
-        fc.asyncProperty(families, familyWalks, async (sketch, steps) => {
-          const logic = familyOf(sketch);
-          expect(await runIn(mode, logic, steps)).toEqual(await runIn('createActor', logic, steps));
-        }),
-        { numRuns: repetitions(25, 500) },
-      );
-    },
-  );
+  it.each(MODES)('behaves as with createActor: %s', async (mode) => {
+    // XState warns about events for stopped children.
+    vi.spyOn(console, 'warn').mockImplementation(() => {});
+    await fc.assert(
+      fc.asyncProperty(families, familyWalks, async (sketch, steps) => {
+        const logic = familyOf(sketch);
+        expect(await runIn(mode, logic, steps)).toEqual(await runIn('createActor', logic, steps));
+      }),
+      { numRuns: repetitions(20, 500) },
+    );
+  });
 });
 
 describe('a durable machine', () => {
