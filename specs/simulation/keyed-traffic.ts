@@ -1,12 +1,16 @@
 /** The events and requests that simulated processes send to healthy keyed actors, and the rules for the answers. */
+import { slotOf } from '../../supervisor/cluster/kind.ts';
+import { SLOTS } from '../../supervisor/cluster/store.ts';
 import { audit, numbering } from '../support/cluster/audit.ts';
 import { ordersOf } from '../support/cluster/shop.ts';
 
 export const ACTORS = 12;
 export const PATIENT = { timeoutMs: 600_000 };
 
+export const slotAt = (path) => slotOf({ path: 'shop/order', firstSlot: SLOTS }, path);
+
 /** A call may fail, or stay unanswered, only if its process is no longer `isAlive`. */
-export function keyedTraffic({ random, store }, isAlive) {
+export function keyedTraffic({ random, store, rows }, isAlive) {
   const below = (count) => Math.floor(random() * count);
   const [acknowledged, effects, violations] = [[], [], []];
   const open = new Set();
@@ -56,6 +60,24 @@ export function keyedTraffic({ random, store }, isAlive) {
     ask(process, key, event, event, () => times > 1 && call(process, key, times - 1));
   }
 
+  /**
+   * The actor's owner calls it. In half of the cases another process sends first, and the owner calls
+   * as soon as that event is stored, possibly before it has read the event.
+   */
+  function converse(sender, processes) {
+    const key = below(4);
+    const path = `shop/order/${key}`;
+    const [{ owner }] = rows(`SELECT owner FROM mesh_slot WHERE slot = ${slotAt(path)}`);
+    const caller = processes.find(({ tree }) => tree.cluster.node === owner) ?? sender;
+    const times = 1 + below(6);
+    if (random() < 0.5) return call(caller, key, times);
+    const event = nextOf(sender, key);
+    expect(sender, `add to ${key}`, sender.tree.sendDurably(path, event, PATIENT), () => {
+      confirm(key, event.from, event.n);
+      if (isAlive(caller)) call(caller, key, times);
+    });
+  }
+
   function send(process) {
     const { tree } = process;
     // Half of the traffic goes to two actors, so that processes compete for them.
@@ -79,6 +101,7 @@ export function keyedTraffic({ random, store }, isAlive) {
     violations,
     effect: (line) => effects.push(line),
     expect,
+    converse,
     send,
     /** Sends an event that is stored after everything else that the process has sent. */
     finish: (process) =>

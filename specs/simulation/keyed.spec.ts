@@ -1,5 +1,6 @@
 /** A few seeds for `npm test`. `specs/deep/cluster/simulation.spec.ts` runs more. */
 import { expect, it } from 'vitest';
+import { runContainmentSeed } from './keyed-containment.ts';
 import { runKeyedSeed } from './keyed.ts';
 
 it.each([101, 102, 103])('keyed actors keep their guarantees with seed %i', async (seed) => {
@@ -7,3 +8,10 @@ it.each([101, 102, 103])('keyed actors keep their guarantees with seed %i', asyn
   expect(violations).toEqual([]);
   expect(events).toBeGreaterThan(50);
 });
+
+it.each(['damaged rows', 'an actor that kills its process'])(
+  'healthy actors keep answering despite %s',
+  async (fault) => {
+    expect((await runContainmentSeed(104, fault)).violations).toEqual([]);
+  },
+);

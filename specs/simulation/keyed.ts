@@ -3,6 +3,7 @@ import { pause } from '../../machines/kernel/clock.ts';
 import { auditedOf } from '../support/cluster/audit.ts';
 import { faultyShopOf, shopOf } from '../support/cluster/shop.ts';
 import { LEASE_MS, clusterWorld } from '../support/cluster/world.ts';
+import { runContainmentSeed } from './keyed-containment.ts';
 import { ACTORS, keyedTraffic } from './keyed-traffic.ts';
 
 const STEPS = 60;
@@ -11,11 +12,13 @@ const LEASES_MAX = 30;
 
 /** `plant` changes the store. Resolves with the number of acknowledged events, and with broken promises in words. */
 export async function runKeyedSeed(seed, plant) {
+  // A request skips the mailbox only if its actor is awake in an idle process. These seeds make that common.
+  const isCalm = seed % 4 === 3;
   await using world = clusterWorld({
     seed,
     faults: 0.04,
-    delayMs: 80,
-    seesDisconnects: seed % 4 === 1,
+    delayMs: isCalm ? 8 : 80,
+    seesDisconnects: seed % 3 === 0,
     plant,
   });
   const { clock, random, store } = world;
@@ -23,14 +26,14 @@ export async function runKeyedSeed(seed, plant) {
   const pick = (...choices) => choices[below(choices.length)];
   const traffic = keyedTraffic(world, (process) => processes.includes(process));
   const { effect, violations } = traffic;
-  const keyed = { sleepAfterMs: pick(0, 300, 60_000) };
-  const maxChildren = pick(3, 100);
+  const keyed = { sleepAfterMs: isCalm ? 60_000 : pick(0, 300, 60_000) };
+  const maxChildren = isCalm ? 100 : pick(3, 100);
   let started = 0;
 
   async function start(
     name = `p${started}`,
-    version = pick('1', '1', '2'),
-    release = pick('old', 'old', 'renamed', 'renamed', 'faulty'),
+    version = isCalm ? '1' : pick('1', '1', '2'),
+    release = pick('old', 'old', 'renamed', 'renamed', isCalm ? 'old' : 'faulty'),
   ) {
     const specOf = (own) => {
       const logic = auditedOf({
@@ -55,7 +58,9 @@ export async function runKeyedSeed(seed, plant) {
   ];
   const isAwake = ({ pausedUntil }) => pausedUntil <= clock.now();
   for (let step = 0; step < STEPS; step++) {
-    for (const process of processes.filter(isAwake)) traffic.send(process);
+    const awake = processes.filter(isAwake);
+    if (!isCalm || random() < 0.15) awake.forEach(traffic.send);
+    else if (awake.length > 0) traffic.converse(pick(...awake), awake);
     await world.run(below(200));
     const at = below(processes.length);
     const victim = processes[at];
@@ -97,7 +102,8 @@ export async function runKeyedSeed(seed, plant) {
       .catch(() => {});
     await world.run(LEASE_MS);
   }
-  if (!(await isDone())) violations.push('mail, timers or questions still wait');
+  if (!(await isDone()))
+    violations.push(`messages, timers or calls still wait: ${traffic.waiting().join('; ')}`);
 
   const indexed = await store.list('shop/order', { untilMs: Infinity, after: '', limit: ACTORS });
   if ((await store.unindexed()).length === 0)
@@ -109,13 +115,13 @@ export async function runKeyedSeed(seed, plant) {
   return { events: traffic.acknowledged.length, violations };
 }
 
-/** `npm run sim -- --keyed`. Resolves with the exit code. */
+/** `npm run sim -- --keyed`. Even seeds run `keyed-containment.ts`. Resolves with the exit code. */
 export async function runKeyedSeeds({ firstSeed, seeds, seconds }) {
   const endMs = performance.now() + seconds * 1000;
   let [runs, sum] = [0, 0];
   for (; runs < seeds && performance.now() < endMs; runs++) {
     const seed = firstSeed + runs;
-    const { events, violations } = await runKeyedSeed(seed);
+    const { events, violations } = await (seed % 2 === 0 ? runContainmentSeed : runKeyedSeed)(seed);
     sum += events;
     if (violations.length === 0) continue;
     const again = `npm run sim -- --keyed --first-seed ${seed} --seeds 1`;

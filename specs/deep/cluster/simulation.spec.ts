@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import { FAULTS, runContainmentSeed } from '../../simulation/keyed-containment.ts';
 import { runKeyedSeed } from '../../simulation/keyed.ts';
 
 const SEEDS = Array.from({ length: 25 }, (_, at) => at + 1);
@@ -48,11 +49,27 @@ const PLANTED = {
     ...store,
     post: (sender, _, letters) => store.post(sender, ++batch, letters),
   }),
+  'lets a request overtake a stored event': (store) => ({
+    ...store,
+    commit: (node, number, { condition, ...changes }) =>
+      store.commit(node, number, {
+        ...changes,
+        condition: condition && { ...condition, path: '' },
+      }),
+  }),
+  'refuses a request that it has committed': (store) => ({
+    ...store,
+    async commit(node, number, changes) {
+      const result = await store.commit(node, number, changes);
+      return changes.condition && result === 'committed' ? 'refused' : result;
+    },
+  }),
   'forgets timers': (store) => ({ ...store, due: async () => ({ paths: [], nextMs: null }) }),
 };
 
 describe('the simulation of keyed actors', () => {
-  it.each(SEEDS)('breaks no promise with seed %i', async (seed) => {
+  // Seed 79 reads a suspension that has already ended.
+  it.each([...SEEDS, 79])('breaks no promise with seed %i', async (seed) => {
     const { events, violations } = await runKeyedSeed(seed);
     expect(violations).toEqual([]);
     expect(events).toBeGreaterThan(50);
@@ -61,5 +78,17 @@ describe('the simulation of keyed actors', () => {
   it.each(Object.entries(PLANTED))('finds a store that %s', async (_, plant) => {
     for (const seed of SEEDS) if ((await runKeyedSeed(seed, plant)).violations.length > 0) return;
     expect.fail('No seed found it.');
+  });
+});
+
+describe('the simulation of keyed actors with bad neighbours', () => {
+  it.each(SEEDS)('keeps every healthy actor answering with seed %i', async (seed) => {
+    const { events, violations } = await runContainmentSeed(seed);
+    expect(violations).toEqual([]);
+    expect(events).toBeGreaterThan(20);
+  });
+
+  it.each(Object.keys(FAULTS))('contains %s', async (fault) => {
+    expect((await runContainmentSeed(2, fault)).violations).toEqual([]);
   });
 });
