@@ -138,12 +138,13 @@ export async function runContainmentSeed(seed, only) {
         diedMs = clock.now();
       }
   }
-  /** Returns false if `isDone` does not hold in time, or if a rule was broken. */
+  /** Waits for `isDone`, which must hold in time. Returns false if a rule was broken. */
   async function recovers(isDone) {
     const fromMs = clock.now();
     while (!isDone()) {
-      if (traffic.violations.length > 0 || clock.now() > Math.max(fromMs, diedMs) + RECOVERY_MS)
-        return false;
+      if (clock.now() > Math.max(fromMs, diedMs) + RECOVERY_MS)
+        broken('healthy actors did not recover within a minute');
+      if (traffic.violations.length > 0) return false;
       await run(LEASE_MS / 4);
     }
     return true;
@@ -295,7 +296,7 @@ export async function runContainmentSeed(seed, only) {
     traffic.expect(web, 'metrics', web.tree.metrics());
     await answered();
   }
-  if (traffic.violations.length === 0) unfinished().take(3).forEach(broken);
+  unfinished().take(3).forEach(broken);
   if (kills > KILLS_MAX) broken(`${KILLER} has killed ${kills} processes`);
   for (const path of paths(SET_ASIDE).filter(isHealthy))
     broken(`${path} is healthy, but was suspended or quarantined`);
