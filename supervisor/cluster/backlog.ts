@@ -87,7 +87,7 @@ export class Backlog {
   }
 
   #waiting(path: string): number {
-    return (this.#older.get(path) ?? 0) + (this.#newer.get(path) ?? 0);
+    return (this.#newer.get(path) ?? 0) + ((this.#older.size && this.#older.get(path)) ?? 0);
   }
 
   /** An actor consumes its messages in order. While one is left in a range, the later ranges are exact. */

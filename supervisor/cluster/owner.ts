@@ -963,7 +963,7 @@ export class Owner {
       typeof record === 'string' &&
       typeof actor.record === 'string' &&
       !actor.outlook.isFinished &&
-      isSameState(actor.record, record);
+      isSameState(actor.record, record, actor.outlook.wakeAtMs !== null);
     const chars = isSame ? 0 : (record?.length ?? 0);
     if (chars > RECORD_CHARS_WARNED) this.#reportThrottled(kind, recordLarge, path);
     const before =

@@ -5,10 +5,13 @@ const SAVED = '"savedAtMs":';
 const DEADLINES = '"deadlines":[';
 
 /** Whether two records differ only in when they were serialized: in `savedAtMs` and `leftMs`. */
-export function isSameState(old: string, next: string): boolean {
+export function isSameState(old: string, next: string, mayHaveTimers = true): boolean {
   const at = next.indexOf(SAVED);
   const [a, b] = [old.slice(old.indexOf(',', at)), next.slice(next.indexOf(',', at))];
-  return (a === b || hasSameDeadlines(a, b)) && old.startsWith(next.slice(0, at + SAVED.length));
+  return (
+    (a === b || (mayHaveTimers && hasSameDeadlines(a, b))) &&
+    old.startsWith(next.slice(0, at + SAVED.length))
+  );
 }
 
 function hasSameDeadlines(a: string, b: string): boolean {

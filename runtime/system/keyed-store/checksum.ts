@@ -7,8 +7,13 @@ import type { ActorRow } from '../../../supervisor/cluster/store.ts';
 
 const PREFIX = '{"format":"crc32:';
 
-const headOf = (record: string): string =>
-  `${PREFIX}${crc32(record).toString(16).padStart(8, '0')}",`;
+/** `toString(16)` of the whole number would take longer than the checksum itself. */
+const HEX = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, '0'));
+
+function headOf(record: string): string {
+  const crc = crc32(record);
+  return `${PREFIX}${HEX[crc >>> 24]}${HEX[(crc >>> 16) & 255]}${HEX[(crc >>> 8) & 255]}${HEX[crc & 255]}",`;
+}
 
 const HEAD_CHARS = headOf('').length;
 

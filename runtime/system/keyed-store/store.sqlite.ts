@@ -88,6 +88,15 @@ const SCHEMA = `
 const SELECTED = `(substr(?1, slot + 1, 1) = x'01' AND path NOT IN (SELECT value FROM json_each(?2))
   OR path IN (SELECT value FROM json_each(?3)))`;
 
+// Statements are cached by their text, and a constant is hashed only once.
+const LOAD = `SELECT path, CAST(record AS TEXT) AS record, iif(a.path IS NULL, 0, ${REV}) AS rev, wake_at AS wakeAtMs,
+    expires_at AS expiresAtMs, code IS NOT NULL AS isHeld, code AS heldCode, reason AS heldReason
+  FROM (SELECT ?1 AS path) LEFT JOIN mesh_actor AS a USING (path) LEFT JOIN mesh_hold USING (path)
+  WHERE iif(a.path IS NULL, ?2 > 0 OR (isHeld AND ?2 < 0), ${REV} > ?2)`;
+const WRITE = `INSERT INTO mesh_actor AS a VALUES (?1, ?2, ?3, ?4, ?5, ?6)
+  ON CONFLICT DO UPDATE SET rev = ?3, wake_at = ?4, expires_at = ?5, record = ?6 WHERE ${REV} + 1 = ?3`;
+const TOUCH = `UPDATE mesh_actor AS a SET wake_at = ? WHERE path = ? AND ${REV} = ?`;
+
 /** Takes one parameter, a JSON array. */
 const LIST = '(SELECT value FROM json_each(?))';
 
@@ -142,7 +151,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
     return run(sql, sender, batch, clock.now()) > 0;
   };
   const remove = (seqs: readonly number[]): number =>
-    run(`DELETE FROM mesh_mail WHERE seq IN ${LIST}`, JSON.stringify(seqs));
+    seqs.length && run(`DELETE FROM mesh_mail WHERE seq IN ${LIST}`, JSON.stringify(seqs));
   const setAside = (path: string, record: string | null, code: string) =>
     run('INSERT INTO mesh_quarantine VALUES (NULL, ?, ?, ?, ?)', path, record, code, clock.now());
   const letters = (where: string, ...values: SQLInputValue[]): StoredLetter[] => {
@@ -184,7 +193,9 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
         node,
         JSON.stringify(changes.indexed),
       );
-    for (const { path, slot, attempts } of rowsOf(changes.attempts))
+    for (const { path, slot, attempts } of changes.attempts.size > 0
+      ? rowsOf(changes.attempts)
+      : [])
       if (attempts === 0) run('DELETE FROM mesh_attempt WHERE path = ?', path);
       else run('INSERT OR REPLACE INTO mesh_attempt VALUES (?, ?, ?)', path, slot, attempts);
     if (changes.lifted.length > 0) lift(`path IN ${LIST}`, JSON.stringify(changes.lifted));
@@ -362,11 +373,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
     },
 
     async load(known) {
-      const sql = `SELECT path, CAST(record AS TEXT) AS record, iif(a.path IS NULL, 0, ${REV}) AS rev, wake_at AS wakeAtMs, expires_at AS expiresAtMs,
-          code IS NOT NULL AS isHeld, code AS heldCode, reason AS heldReason
-        FROM (SELECT ?1 AS path) LEFT JOIN mesh_actor AS a USING (path) LEFT JOIN mesh_hold USING (path)
-        WHERE iif(a.path IS NULL, ?2 > 0 OR (isHeld AND ?2 < 0), ${REV} > ?2)`;
-      const found = known.values().flatMap(({ path, rev }) => all<LoadedRow>(sql, path, rev));
+      const found = known.values().flatMap(({ path, rev }) => all<LoadedRow>(LOAD, path, rev));
       return recordPage(found).map(verified);
     },
 
@@ -396,14 +403,11 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
           if (!value(holds, condition.path)) return 'refused';
           countBatch(condition.sender, condition.batch);
         }
-        const write = `INSERT INTO mesh_actor AS a VALUES (?1, ?2, ?3, ?4, ?5, ?6)
-          ON CONFLICT DO UPDATE SET rev = ?3, wake_at = ?4, expires_at = ?5, record = ?6 WHERE ${REV} + 1 = ?3`;
-        const touch = `UPDATE mesh_actor AS a SET wake_at = ? WHERE path = ? AND ${REV} = ?`;
         for (const row of changes.actors.values()) {
           const { path, slot, rev, wakeAtMs, expiresAtMs } = row;
           const written = row.isUnchanged
-            ? run(touch, wakeAtMs, path, rev)
-            : run(write, path, slot, rev, wakeAtMs, expiresAtMs, withChecksum(row.record));
+            ? run(TOUCH, wakeAtMs, path, rev)
+            : run(WRITE, path, slot, rev, wakeAtMs, expiresAtMs, withChecksum(row.record));
           if (!written) throw new StaleCommit();
         }
         if (remove(changes.consumed) < changes.consumed.length) throw new StaleCommit();
