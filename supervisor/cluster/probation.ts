@@ -150,6 +150,9 @@ export class Probation<Actor extends Target> {
     if (level < LAST) this.#widths[level] = 2 * size;
     const group = waiting.slice(0, size);
     const attempts = level < LAST || (group.length === 1 && !isBusy) ? level + 1 : LAST;
+    // A suspect on its last trial no longer runs alone, so a death would not prove its guilt.
+    for (const [actor, trial] of this.#running)
+      if (trial.level === LAST) this.#store(actor, { attempts: LAST });
     for (const actor of group) {
       const noteMs = nowMs + TRIAL_MS_MIN / 2;
       this.#waiting.delete(actor);
