@@ -47,7 +47,7 @@ export class Backlog {
   /** Returns the messages that do not fit into their mailboxes, and counts the others as queued. */
   overflowOf<Letter extends Bounded>(batch: readonly Letter[]): Promise<Letter[]> {
     const overflow = this.#busy.then(() => this.#overflowOf(batch));
-    this.#busy = overflow.catch(() => {});
+    this.#busy = Promise.allSettled([overflow]);
     return overflow;
   }
 

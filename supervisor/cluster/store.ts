@@ -205,7 +205,7 @@ export interface DeadLetterRule extends DeadLetterLimits {
   readonly isRecipientGone: boolean;
 }
 
-export interface Cleaned {
+interface Cleaned {
   readonly hasMore: boolean;
   /** The number of deleted dead letters for each rule. */
   readonly dropped: readonly number[];
