@@ -102,9 +102,11 @@ function rewrittenObject(
   let entries: [string, unknown][] | undefined;
   let index = 0;
   for (const key in object) {
-    const name = keyOf(key, object, place, isTop);
-    const field = rewritten(object[key], place, replacer, keyOf);
-    if (name !== key || !Object.is(field, object[key]))
+    // This runs for every field of every record. No reserved key is shorter than `ESCAPE`.
+    const name = key.length < ESCAPE.length ? key : keyOf(key, object, place, isTop);
+    const given = object[key];
+    const field = typeof given === 'object' ? rewritten(given, place, replacer, keyOf) : given;
+    if (name !== key || !Object.is(field, given))
       (entries ??= Object.entries(object))[index] = [name, field];
     index++;
   }
