@@ -1,5 +1,5 @@
-// Runs a test suite: `node .ci/test.ts check|test|proof [scenarios|month|nightly|bundle]`. The steps of a suite run at the
-// same time, because specs wait for processes and disks while the compiler works.
+// Runs a test suite: `node .ci/test.ts check|test|proof [scenarios|month|nightly|bundle] [VITEST ARGUMENTS]`. The steps
+// of a suite run at the same time, because specs wait for processes and disks while the compiler works.
 import { execFileSync, spawn, type ChildProcess } from 'node:child_process';
 import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';
@@ -8,8 +8,6 @@ import type { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { ROOT, readManifest } from './manifest.ts';
 import { summarize, type StepResult } from './summary.ts';
-
-const suite = process.argv.slice(2).join(' ');
 
 // These specs spend half of their time waiting for processes, leases and timeouts, so two workers
 // per core keep all cores busy.
@@ -52,6 +50,14 @@ const SUITES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
 };
 const PROGRESS_MS = 30_000;
 
+const words = process.argv.slice(2);
+const suite = Object.keys(SUITES).findLast((name) => `${words.join(' ')} `.startsWith(`${name} `));
+if (suite === undefined)
+  throw new Error(`Expected one of ${Object.keys(SUITES).join(', ')}; got "${words.join(' ')}".`);
+/** The remaining words are for Vitest, such as parts of the paths of the files to run. */
+const vitestArgs = words.slice(suite.split(' ').length);
+if (!vitestArgs.some((word) => word.startsWith('--bail'))) vitestArgs.push('--bail=1');
+
 const running = new Set<ChildProcess>();
 // npm forwards a signal only to this process, so it has to stop the steps itself.
 for (const signal of ['SIGINT', 'SIGTERM'] as const)
@@ -65,6 +71,7 @@ const after = (): string => `after ${Math.round(performance.now() / 1000)} s`;
 /** Runs one command and prints its output if it fails. Vitest sends its results over IPC. */
 async function run(name: string, line: string): Promise<StepResult> {
   const [command = '', ...args] = line.split(' ');
+  if (command === 'vitest') args.push(...vitestArgs);
   const child = spawn(command, args, { stdio: ['ignore', 'pipe', 'pipe', 'ipc'] });
   running.add(child);
   let result: StepResult = { passed: 0, failed: 0, failures: [], skipped: {} };
@@ -109,9 +116,7 @@ if (suite === 'proof nightly') process.env['MESH_SOAK'] = '1';
 // Vitest would otherwise store its API token in the home directory.
 if (!suite.startsWith('proof'))
   process.env['XDG_DATA_HOME'] = join(ROOT, 'node_modules/.cache/data');
-const steps = SUITES[suite];
-if (steps === undefined)
-  throw new Error(`Expected one of ${Object.keys(SUITES).join(', ')}; got "${suite}".`);
+const steps = SUITES[suite] ?? {};
 const results = await Promise.all(Object.entries(steps).map(([name, line]) => run(name, line)));
 const { lines, isOk } = summarize(results, process.env['MESH_REQUIRE_PACKAGES'] === '1');
 console.log(lines.join('\n'));

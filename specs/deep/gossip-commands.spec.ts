@@ -9,7 +9,7 @@ import { startPeer } from '../../runtime/gossip/peer/start-peer.ts';
 import type { MessageView } from '../../runtime/gossip/message-view.ts';
 import { startMeshCommand, mesh as meshCommand } from '../support/mesh/command.ts';
 import { freePort } from '../support/mesh/free-port.ts';
-import { until } from '../support/until.ts';
+import { nextOutput, until } from '../support/until.ts';
 import { deploy, deploymentOf, meshWorld } from '../support/mesh/world.ts';
 import { scratch } from '../support/scratch.ts';
 
@@ -37,7 +37,7 @@ function shell() {
       const lines = createInterface({ input: child.stdout as NodeJS.ReadableStream });
       const said: string[] = [];
       lines.on('line', (line) => said.push(line));
-      const [line] = (await once(lines, 'line')) as [string];
+      const [line] = (await nextOutput(lines, 'line')) as [string];
       return { child, said, first: JSON.parse(line) as Value };
     },
     [Symbol.asyncDispose]: async () => {

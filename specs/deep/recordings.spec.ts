@@ -8,7 +8,7 @@ import { readRecording } from '../../runtime/inspector/recording/read-recording.
 import { mesh, startMeshCommand } from '../support/mesh/command.ts';
 import { scratch } from '../support/scratch.ts';
 import { bearer, sessionOf } from '../support/inspector/session.ts';
-import { until } from '../support/until.ts';
+import { nextOutput, until } from '../support/until.ts';
 
 /** `mesh up` in a scratch folder, until it answers. */
 async function up(...args: string[]) {
@@ -41,7 +41,7 @@ async function ended(child: ChildProcess, signal: NodeJS.Signals): Promise<numbe
 
 const firstLine = async (child: ChildProcess): Promise<string> => {
   if (child.stdout === null) throw new Error('Its output is not read.');
-  const [line] = (await once(createInterface(child.stdout), 'line')) as [string];
+  const [line] = (await nextOutput(createInterface(child.stdout), 'line')) as [string];
   return line;
 };
 

@@ -1,5 +1,4 @@
 /** Two people and two apps, over a real sshd. */
-import { once } from 'node:events';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { text } from 'node:stream/consumers';
 import { execa } from 'execa';
@@ -9,6 +8,7 @@ import { serveControl } from '../../runtime/mesh/control/server.ts';
 import { mesh, startMeshCommand } from '../support/mesh/command.ts';
 import { deploy, meshWorld } from '../support/mesh/world.ts';
 import { needsSshd, startSshd } from '../support/ssh/server.ts';
+import { nextOutput } from '../support/until.ts';
 
 const REFUSED = 'MESH_ERR_ACCESS_REFUSED';
 const SERVER = `console.log('ready'); require('http').createServer((_, to) => to.end('alice')).listen(process.env.PORT)`;
@@ -108,7 +108,7 @@ describe('mesh access over SSH', needsSshd, () => {
     expect(JSON.parse((await removed()).stdout)).toMatchObject({ apps: ['site'] });
     const following = bob.start('logs', 'site', '-f');
     const said = text(following.stderr);
-    await once(following.stdout, 'data');
+    await nextOutput(following.stdout);
     await here('access', 'rm', 'bob');
     expect(await said).toContain('The permissions of bob have changed.');
     expect((await bob.ssh('mesh.example', 'mesh ps')).stderr).toContain('Permission denied');

@@ -29,8 +29,7 @@ interface Told {
 }
 
 /** A web server that all machines reach, and what they have told it. */
-function startHook(): { readonly told: readonly Told[] } & Disposable {
-  const bridge = `mesh${process.pid}`;
+function startHook(bridge: string): { readonly told: readonly Told[] } & Disposable {
   execFileSync('ip', ['-n', bridge, 'addr', 'add', `${ADDRESS}/24`, 'dev', 'br0']);
   const args = ['netns', 'exec', bridge, process.execPath, '-e', HOOK];
   const child = spawn('ip', args, { stdio: ['ignore', 'pipe', 'inherit'] });
@@ -55,7 +54,7 @@ const noticesOn = (machine: LabMachine): NoticesView =>
 describe('mesh notify on three machines', needs('root', 'ip', 'etcd'), () => {
   it('tells once what all see, also when the one that tells is gone', async () => {
     await using lab = openLab(3);
-    using hook = startHook();
+    using hook = startHook(lab.bridge);
     const names = ['alpha', 'beta', 'gamma'];
     await joinMachines(lab, names);
     const [alpha, beta, gamma] = lab.machines as [LabMachine, LabMachine, LabMachine];

@@ -7,7 +7,7 @@ import { EXIT } from '../../runtime/cli/exit-code.ts';
 import { startMeshCommand } from '../support/mesh/command.ts';
 import { seeded } from '../support/seeded.ts';
 import { needsSshd, startSshServer, type SshServer } from '../support/ssh-server.ts';
-import { until } from '../support/until.ts';
+import { nextOutput, until } from '../support/until.ts';
 
 const SERVICE = (text: string): string =>
   `require('http').createServer((_, answer) => answer.end('${text}')).listen(process.env.PORT, '127.0.0.1');`;
@@ -198,7 +198,7 @@ describe('mesh --host', needsSshd, () => {
     });
     const ended = once(child, 'exit');
     child.stderr?.resume();
-    const [text] = (await once(child.stdout ?? child, 'data')) as [Buffer];
+    const [text] = (await nextOutput(child.stdout ?? child)) as [Buffer];
     const url = text.toString().trim();
     expect((await fetch(url)).status).toBe(200);
     child.kill('SIGINT');

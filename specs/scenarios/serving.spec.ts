@@ -12,7 +12,7 @@ import { end, mesh, meshUp, startMeshCommand, watchStderr } from '../support/mes
 import { processesOf } from '../support/mesh/processes-of.ts';
 import { SERVICE } from '../support/mesh/world.ts';
 import { scratch, type Scratch } from '../support/scratch.ts';
-import { until } from '../support/until.ts';
+import { nextOutput, until } from '../support/until.ts';
 
 /** A shell in a folder of its own, with MESH_HOME at its default. */
 function shell(dir: Scratch) {
@@ -255,7 +255,7 @@ describe('mesh run', () => {
     const { child } = await up(at, '--nodes', '1');
     await at.ok('run', 'hello', await published(at, '1.0.0'));
     const follower = at.start('logs', 'hello', '-f', '--json');
-    const [line] = (await once(follower.stdout as NodeJS.ReadableStream, 'data')) as [Buffer];
+    const [line] = (await nextOutput(follower.stdout as NodeJS.ReadableStream)) as [Buffer];
     expect(JSON.parse(line.toString().split('\n')[0] ?? '')).toMatchObject({
       instance: expect.stringMatching(/^hello-/) as string,
     });

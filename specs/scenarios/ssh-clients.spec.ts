@@ -13,6 +13,7 @@ import { programOnPath } from '../../runtime/workload/process/program.ts';
 import { end, mesh, startMeshCommand } from '../support/mesh/command.ts';
 import { put } from '../support/scratch.ts';
 import { needsSshd, startSshServer, type SshServer } from '../support/ssh-server.ts';
+import { nextOutput } from '../support/until.ts';
 
 const AS_MAC = fileURLToPath(new URL('../support/laptop/as-mac.cjs', import.meta.url));
 const SERVER = `require('node:http').createServer((_, r) => r.end('hello')).listen(process.env.PORT, '127.0.0.1');`;
@@ -137,7 +138,7 @@ describe('a Mac and a server', needsSshd, () => {
       ['--host', 'server', 'exec', 'shop', '--', 'sh', '-c', 'echo up; cat'],
       { ...onMac, stdin: 'pipe' },
     );
-    await once(child.stdout, 'data');
+    await nextOutput(child.stdout);
     const exited = once(child, 'exit');
     ssh.cut();
     expect((await exited)[0]).toBe(EXIT.unreachable);

@@ -1,6 +1,7 @@
 import { availableParallelism, loadavg } from 'node:os';
 
-const PATIENCE_MS = 60_000;
+/** This leaves a few seconds of a minute for cleaning up. */
+const PATIENCE_MS = 55_000;
 const TICK_MS = 500;
 /** A longer gap between two ticks means that this process, or the whole computer, was paused. */
 const TICK_MS_MAX = 1_000;

@@ -1,11 +1,14 @@
 /** The temporary folder and the environment of a test run. */
 import { spawnSync } from 'node:child_process';
-import { chmodSync, mkdtempSync } from 'node:fs';
+import { chmodSync, existsSync, mkdtempSync, readFileSync, readdirSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 
 /** With this export condition, `mycelium-mesh` resolves to the sources instead of dist/. */
 export const SOURCE_CONDITION = 'mycelium-source';
+
+const NAMESPACES = '/run/netns';
+const KILL_ROUNDS_MAX = 5;
 
 const variablesFor = (folder: string) => ({
   TMPDIR: folder,
@@ -23,6 +26,44 @@ export const minimalEnv = (): Record<string, string> => ({
   ...variablesFor(tmpdir()),
 });
 
+/** The names of the network namespaces of the run that has this folder start with this. */
+export const namespacePrefix = (folder: string): string => `mesh-${basename(folder)}-`;
+
+function procFile(pid: string, name: string): string {
+  try {
+    return readFileSync(`/proc/${pid}/${name}`, 'utf8');
+  } catch {
+    // The process has ended, or belongs to another user.
+    return '';
+  }
+}
+
+/** The processes that have inherited the run's folder in their environment, and their descendants. */
+function processesOf(folder: string): Set<string> {
+  const pids = readdirSync('/proc').filter((name) => /^\d+$/.test(name));
+  const isOurs = (variable: string): boolean =>
+    /^(TMPDIR|MESH_\w+)=/.test(variable) && `${variable}/`.includes(`=${folder}/`);
+  const found = new Set(pids.filter((pid) => procFile(pid, 'environ').split('\0').some(isOurs)));
+  const parents = pids.map((pid) => /^PPid:\s*(\d+)/m.exec(procFile(pid, 'status'))?.[1]);
+  for (const parent of found)
+    for (const [at, pid] of pids.entries()) if (parents[at] === parent) found.add(pid);
+  return found;
+}
+
+/** A run that ends early interrupts its specs, which then cannot stop what they have started. */
+function removeLeftovers(folder: string): void {
+  // A supervisor can start another process between the search and the signal.
+  for (let round = 0; round < KILL_ROUNDS_MAX; round++) {
+    const pids = [...processesOf(folder)];
+    if (pids.length === 0) break;
+    spawnSync('sh', ['-c', 'kill -9 "$@"', 'sh', ...pids], { env: {} });
+  }
+  for (const name of existsSync(NAMESPACES) ? readdirSync(NAMESPACES) : [])
+    if (name.startsWith(namespacePrefix(folder))) spawnSync('ip', ['netns', 'del', name]);
+  for (const [, point = ''] of procFile('self', 'mounts').matchAll(/^\S+ (\S+)/gm))
+    if (point.startsWith(`${folder}/`)) spawnSync('umount', ['-l', point]);
+}
+
 /** Vitest's `globalSetup`: creates the temporary folder that holds all files of the run, and removes it at the end. */
 export function setup(): void {
   // The name is short, because the path of a Unix socket is limited to 107 bytes.
@@ -37,7 +78,8 @@ export function setup(): void {
   if (!process.env['MESH_SOAK']) process.env['npm_config_prefer_offline'] = 'true';
   // Vitest skips the teardown after Ctrl-C, so this uses the exit event.
   process.once('exit', () => {
-    // Unpacked apps are read-only, and an interrupted spec may leave a file system mounted.
+    removeLeftovers(folder);
+    // Unpacked apps are read-only.
     if (!isRoot) spawnSync('chmod', ['-R', 'u+rwX', folder]);
     spawnSync('rm', ['-rf', '--one-file-system', folder], { stdio: 'inherit' });
   });

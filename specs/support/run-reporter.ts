@@ -1,10 +1,20 @@
-/** Says what failed, what was skipped and why, and ends a run in which nothing ends any more. */
+/** Says what failed, what was skipped and why, and ends a run that hangs. */
 import { stripVTControlCharacters } from 'node:util';
-import type { Reporter, SerializedError, TestCase, TestModule, TestSuite } from 'vitest/node';
+import type {
+  Reporter,
+  SerializedError,
+  TestCase,
+  TestModule,
+  TestSuite,
+  Vitest,
+} from 'vitest/node';
 import { patience } from './patience.ts';
+import { repetitions } from './repetitions.ts';
 
-/** Since the last spec ended; the longest takes less than a minute on a quiet machine. */
-const PATIENCE_MS = 5 * 60_000;
+/** The limit for one spec or hook, in case it waits for something without a timeout. */
+const HANG_MS = repetitions(5, 30) * 60_000;
+/** With `--bail`, the time that the other running files get to clean up after a failure. */
+const CLEANUP_MS = 3_000;
 const POLL_MS = 1_000;
 /** Of the summary; vitest prints them all, and whole. */
 const FAILURES_MAX = 20;
@@ -24,36 +34,54 @@ function reasonOf(spec: TestCase): string | undefined {
 }
 
 export default class RunReporter implements Reporter {
-  readonly #running = new Map<string, TestCase>();
-  #isOver = patience(PATIENCE_MS);
+  #vitest: Vitest | undefined;
+  /** What each running file is doing. */
+  readonly #running = new Map<string, { readonly name: string; readonly isOver: () => boolean }>();
+  #isCleanupOver: (() => boolean) | undefined;
   #passed = 0;
   #failed = 0;
   readonly #failures: string[] = [];
   readonly #skipped: Record<string, number> = {};
 
-  onInit(): void {
+  onInit(vitest: Vitest): void {
+    this.#vitest = vitest;
     setInterval(() => {
-      if (!this.#isOver()) return;
-      const names = [...this.#running.values()].map(nameOf);
-      console.error(
-        ['No spec has finished for five minutes. Still running:', ...names].join('\n  '),
-      );
-      process.exit(1);
+      for (const { name, isOver } of this.#running.values())
+        if (isOver()) {
+          this.#fail(name, [{ message: `It has not finished after ${HANG_MS / 60_000} minutes.` }]);
+          this.#notify();
+          console.error(this.#failures.join('\n'));
+          process.exit(1);
+        }
+      // The second cancellation kills the workers, and Vitest still prints the failure.
+      if (this.#isCleanupOver?.()) void vitest.cancelCurrentRun('test-failure');
     }, POLL_MS).unref();
   }
 
+  onTestModuleQueued(module: TestModule): void {
+    this.#watch(module, module.relativeModuleId);
+  }
+
+  onTestModuleEnd(module: TestModule): void {
+    this.#running.delete(module.id);
+    // Vitest's `bail` ignores files that fail to load and hooks that throw.
+    if (module.state() === 'failed' && this.#beginCleanup())
+      void this.#vitest?.cancelCurrentRun('test-failure');
+  }
+
   onTestCaseReady(spec: TestCase): void {
-    this.#running.set(spec.id, spec);
+    this.#watch(spec.module, nameOf(spec));
   }
 
   onTestCaseResult(spec: TestCase): void {
-    this.#running.delete(spec.id);
-    this.#isOver = patience(PATIENCE_MS);
+    if (this.#running.has(spec.module.id)) this.#watch(spec.module, spec.module.relativeModuleId);
     const { state } = spec.result();
     if (state === 'passed') this.#passed += 1;
     else if (state === 'failed') this.#fail(nameOf(spec), spec.result().errors);
     const why = state === 'skipped' ? reasonOf(spec) : undefined;
-    if (why !== undefined) this.#skipped[why] = (this.#skipped[why] ?? 0) + 1;
+    if (state === 'failed') this.#beginCleanup();
+    if (why !== undefined && !this.#isCleanupOver)
+      this.#skipped[why] = (this.#skipped[why] ?? 0) + 1;
     this.#notify();
   }
 
@@ -67,6 +95,17 @@ export default class RunReporter implements Reporter {
     if (process.send === undefined)
       for (const [why, count] of Object.entries(this.#skipped))
         console.log(`Skipped ${count}: ${why}`);
+  }
+
+  #watch(module: TestModule, name: string): void {
+    this.#running.set(module.id, { name, isOver: patience(HANG_MS) });
+  }
+
+  /** Returns true for the failure that ends the run. */
+  #beginCleanup(): boolean {
+    if (this.#vitest?.config.bail !== 1 || this.#isCleanupOver) return false;
+    this.#isCleanupOver = patience(CLEANUP_MS);
+    return true;
   }
 
   #fail(name: string, errors: readonly { readonly message?: string }[] = []): void {

@@ -12,7 +12,7 @@ import { mesh, MESH_MAIN, startMeshCommand } from './mesh/command.ts';
 import { freePort } from './mesh/free-port.ts';
 import { minimalEnv } from './run-folder.ts';
 import { scratch } from './scratch.ts';
-import { until } from './until.ts';
+import { nextOutput, until } from './until.ts';
 
 const SSHD = '/usr/sbin/sshd';
 
@@ -94,7 +94,7 @@ ${settings}
   });
   const meshEnded = once(running, 'exit');
   running.stderr?.resume();
-  const [first] = (await once(running.stdout ?? running, 'data')) as [Buffer];
+  const [first] = (await nextOutput(running.stdout ?? running)) as [Buffer];
   // A socket has a short path, also where the temporary folder has a long one.
   const env = { HOME: laptop, XDG_RUNTIME_DIR: folder.path };
   /** ssh names its connection in the title of the process that keeps it. */

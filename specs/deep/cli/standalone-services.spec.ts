@@ -1,10 +1,10 @@
 /** `mesh tree` and `mesh inspect` beside services that run without a mesh. */
-import { once } from 'node:events';
 import { expect, it } from 'vitest';
 import { asPerson } from '../../../runtime/mesh/access/current-person.ts';
 import { redeem } from '../../support/inspector/session.ts';
 import { end, mesh, startMeshCommand } from '../../support/mesh/command.ts';
 import { scratch } from '../../support/scratch.ts';
+import { nextOutput } from '../../support/until.ts';
 
 it('shows a standalone Coordinator, peer and relay', async () => {
   using folder = scratch();
@@ -16,7 +16,7 @@ it('shows a standalone Coordinator, peer and relay', async () => {
       async () => void (child.signalCode ?? child.exitCode ?? (await end(child, 'SIGTERM'))),
     );
     child.stderr.resume();
-    const [line] = await once(child.stdout, 'data');
+    const [line] = await nextOutput(child.stdout);
     return { child, ...JSON.parse(String(line)) };
   };
   const json = async (...args: string[]) => {

@@ -6,6 +6,7 @@ import { describe, expect, it } from 'vitest';
 import { lockHome } from '../../../runtime/system/home-lock.ts';
 import { scratch } from '../../support/scratch.ts';
 import { errorWithDetails } from '../../support/thrown-code.ts';
+import { nextOutput } from '../../support/until.ts';
 
 const MODULE = new URL('../../../runtime/system/home-lock.ts', import.meta.url).href;
 /** Says `held` or the code of the refusal, then stays. */
@@ -19,7 +20,7 @@ async function holder(home: string) {
   const child = spawn(process.execPath, ['--input-type=module', '-e', HOLDER, MODULE, home], {
     stdio: ['ignore', 'pipe', 'inherit'],
   });
-  const [said] = (await once(child.stdout, 'data')) as [Buffer];
+  const [said] = (await nextOutput(child.stdout)) as [Buffer];
   const ended = once(child, 'exit');
   return { child, said: said.toString().trim(), ended };
 }

@@ -17,7 +17,7 @@ import { MESH_MAIN, startMeshCommand } from '../../support/mesh/command.ts';
 import { freePort } from '../../support/mesh/free-port.ts';
 import { needs } from '../../support/needs.ts';
 import { scratch } from '../../support/scratch.ts';
-import { eventually } from '../../support/until.ts';
+import { eventually, nextOutput } from '../../support/until.ts';
 
 const manifest = (more: object = {}) =>
   JSON.stringify({
@@ -96,7 +96,7 @@ describe('where new files are private', () => {
         stdio: ['ignore', 'pipe', 'ignore'],
       });
     const up = start('up', '--json', '--port', '0');
-    await once(up.stdout, 'data');
+    await nextOutput(up.stdout);
     mkdirSync(folder.file('shop'));
     writeFileSync(folder.file('shop/server.js'), SERVER);
     const [exitCode] = (await once(start('run', 'shop', 'shop'), 'exit')) as [number];
@@ -129,7 +129,7 @@ describe('mesh exec', () => {
       cwd: world.file('.'),
     });
     const ended = once(sleep, 'exit');
-    await once(sleep.stdout as NodeJS.ReadableStream, 'data');
+    await nextOutput(sleep.stdout as NodeJS.ReadableStream);
     sleep.kill('SIGINT');
     expect(await ended).toEqual([130, null]);
   });

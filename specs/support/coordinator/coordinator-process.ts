@@ -7,7 +7,7 @@ import { writeCoordinatorConfig } from '../../../runtime/coordinator/coordinator
 import { ensureNodeKey } from '../../../runtime/coordinator/coordinator-identity.ts';
 import { startMeshCommand } from '../mesh/command.ts';
 import { scratch, type Scratch } from '../scratch.ts';
-import { until } from '../until.ts';
+import { until, untilPrinted } from '../until.ts';
 
 /** A short wait, so that a spec sees many recoveries. */
 const RECOVERY_WAIT_MS = 150;
@@ -76,7 +76,8 @@ export class CoordinatorProcess {
 
   /** Waits until it has said that. */
   says(text: string): Promise<void> {
-    return until(() => this.#text.includes(text), `${this.name} to say ${text}:\n${this.#text}`);
+    const what = () => `${this.name} to say ${text}:\n${this.#text}`;
+    return untilPrinted(this.#child, () => this.#text.includes(text), what);
   }
 
   /** Kills it at some moment of that time, and resolves when it is gone. */

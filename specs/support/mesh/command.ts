@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { text } from 'node:stream/consumers';
 import { MESH_MAIN } from '../bundled.ts';
 import { minimalEnv } from '../run-folder.ts';
-import { until } from '../until.ts';
+import { nextOutput, untilPrinted } from '../until.ts';
 
 export { MESH_MAIN };
 
@@ -47,7 +47,7 @@ export async function mesh(args: readonly string[], options: MeshRunOptions) {
 export async function meshUp(options: MeshRunOptions, ...args: readonly string[]) {
   const child = startMeshCommand(['up', '--json', ...args], options);
   child.stderr.resume();
-  const [line] = await once(child.stdout, 'data');
+  const [line] = await nextOutput(child.stdout);
   return { ...JSON.parse(String(line)), child };
 }
 
@@ -65,7 +65,7 @@ export function watchStderr(child: ChildProcess): (wanted: string) => Promise<st
   child.stderr.setEncoding('utf8').on('data', (piece) => (said += piece));
   return async (wanted) => {
     const what = () => `"${wanted}" in: ${said}`;
-    await until(() => said.includes(wanted), what);
+    await untilPrinted(child, () => said.includes(wanted), what);
     return said;
   };
 }

@@ -5,15 +5,17 @@
 import { execFileSync, spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, readFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { execa } from 'execa';
 import { MESH_MAIN } from '../bundled.ts';
 import type { MachineView } from '../../../runtime/mesh/servers/servers.ts';
 import { orGone } from '../../../runtime/workload/process/proc.ts';
+import { namespacePrefix } from '../run-folder.ts';
 import { scratch } from '../scratch.ts';
 import { shiftedClock } from '../shifted-clock.ts';
-import { until } from '../until.ts';
+import { until, untilPrinted } from '../until.ts';
 
 const LOAD = fileURLToPath(new URL('request-load.ts', import.meta.url));
 
@@ -101,7 +103,8 @@ function machineOf(prefix: string, index: number, folder: string, diskMb?: numbe
         said += text;
         log += text.replaceAll(/^(?=.)/gm, `${new Date().toISOString()} `);
       });
-      await until(
+      await untilPrinted(
+        child,
         () => said.includes('The mesh serves at') || child.exitCode !== null,
         () => `${name} serves: ${said}`,
       );
@@ -170,7 +173,8 @@ function followed(child: ChildProcess) {
   return {
     /** Resolves when it has printed that. */
     says: (text) =>
-      until(
+      untilPrinted(
+        child,
         () => said.includes(text),
         () => `"${text}" in: ${said}`,
       ),
@@ -235,7 +239,7 @@ export async function joinMachines(
 
 /** A lab of `size` machines; nothing of it is left afterwards. With `diskMb` each has a disk of its own. */
 export function openLab(size: number, { diskMb }: { diskMb?: number } = {}) {
-  const prefix = `mesh${process.pid}`;
+  const prefix = `${namespacePrefix(tmpdir())}${process.pid}`;
   const folder = scratch();
   ip('netns', 'add', prefix);
   ip('-n', prefix, 'link', 'add', 'br0', 'type', 'bridge');
@@ -244,6 +248,8 @@ export function openLab(size: number, { diskMb }: { diskMb?: number } = {}) {
   const machines = names.map((_, index) => machineOf(prefix, index + 1, folder.path, diskMb));
   return {
     machines,
+    /** The network namespace of the bridge. */
+    bridge: prefix,
     folder: folder.path,
     [Symbol.asyncDispose]: async () => {
       for (const name of names)

@@ -16,7 +16,7 @@ import { describe, expect, it, vi } from 'vitest';
 import { snapshot } from '../../../../runtime/workload/data/snapshot.ts';
 import { scratch } from '../../../support/scratch.ts';
 import { needs } from '../../../support/needs.ts';
-import { until } from '../../../support/until.ts';
+import { nextOutput, until } from '../../../support/until.ts';
 import { readStat } from '../../../../runtime/workload/process/proc.ts';
 
 describe('snapshot', () => {
@@ -46,7 +46,7 @@ describe('snapshot', () => {
       process.stdin.on('end', () => process.exit(0)).resume();`;
     using writer = spawn(process.execPath, ['-e', program], { cwd: dir.file('data') });
     const exit = once(writer, 'exit');
-    await once(writer.stdout, 'data');
+    await nextOutput(writer.stdout);
     await snapshot(dir.file('data'), dir.file('copy'), { writers: async () => [writer.pid] });
     writer.stdin.end();
     expect(await exit).toEqual([0, null]);
@@ -99,7 +99,7 @@ describe('snapshot', () => {
     using writer = spawn('sh', ['-c', 'exec 3>state.json; echo; read end'], {
       cwd: dir.file('data'),
     });
-    await once(writer.stdout, 'data');
+    await nextOutput(writer.stdout);
     // A file counts as being rewritten only for 3 s, which a busy machine could exceed.
     using _ = vi.spyOn(Date, 'now').mockReturnValue(Date.now());
     await snapshot(dir.file('data'), dir.file('copy'), {
@@ -123,7 +123,7 @@ describe('snapshot', () => {
         wait(3);
       }`;
     using writer = spawn(process.execPath, ['-e', program], { cwd: dir.file('data') });
-    await once(writer.stdout, 'data');
+    await nextOutput(writer.stdout);
     for (const copy of 'abcde') {
       await snapshot(dir.file('data'), dir.file(copy), { writers: async () => [writer.pid] });
       expect(readFileSync(dir.file(`${copy}/state.json`), 'utf8')).toBe('whole');
@@ -159,7 +159,7 @@ for n in range(1, 10**8):
     db.execute('update t set n = ?', (n,))
     if n == 1: print(flush=True)`;
       using writer = spawn('python3', ['-c', program], { cwd: dir.file('data') });
-      await once(writer.stdout, 'data');
+      await nextOutput(writer.stdout);
       await snapshot(dir.file('data'), dir.file('copy'), { writers: async () => [writer.pid] });
       expect(readStat(writer.pid).state).not.toBe('T');
       writer.kill();

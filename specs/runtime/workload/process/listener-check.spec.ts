@@ -3,6 +3,7 @@ import { createListenerCheck } from '../../../../runtime/workload/process/listen
 import { readBootId, readStat } from '../../../../runtime/workload/process/proc.ts';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { nextOutput } from '../../../support/until.ts';
 
 const LISTEN = `
 const server = require('net').createServer();
@@ -14,7 +15,7 @@ describe('createListenerCheck', () => {
     const child = spawn(process.execPath, ['-e', LISTEN], { stdio: ['ignore', 'pipe', 'inherit'] });
     const ended = once(child, 'exit');
     try {
-      const [line] = (await once(child.stdout, 'data')) as [Buffer];
+      const [line] = (await nextOutput(child.stdout)) as [Buffer];
       const pid = child.pid ?? 0;
       const { startTicks = 0 } = readStat(pid) ?? {};
       const identity = { pid, startTicks, bootId: readBootId(), token: 'none' };
@@ -30,7 +31,7 @@ describe('createListenerCheck', () => {
       expect(isListening(asked)).toBe(true);
       expect(lookups).toBe(1);
       child.kill('SIGUSR2');
-      await once(child.stdout, 'data');
+      await nextOutput(child.stdout);
       expect(await isListening(asked)).toBe(false);
     } finally {
       child.kill('SIGKILL');

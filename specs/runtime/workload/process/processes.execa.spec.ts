@@ -40,7 +40,7 @@ import { EXIT_POLL_MS } from '../../../../runtime/workload/process/exit-watcher.
 import { needs } from '../../../support/needs.ts';
 import { createRealWorld } from '../../../support/processes-worlds.ts';
 import { errorWith } from '../../../support/thrown-code.ts';
-import { until } from '../../../support/until.ts';
+import { nextOutput, until } from '../../../support/until.ts';
 
 type World = Awaited<ReturnType<typeof createRealWorld>>;
 
@@ -430,7 +430,7 @@ async function runtimeOf(modes: readonly ('keep' | 'kill')[], stays: boolean) {
     // The last one is left open for it by accident, as by a careless shell.
     stdio: ['ignore', 'pipe', 'inherit', 'pipe'],
   });
-  const [line] = (await once(runtime.stdout as Readable, 'data')) as [Buffer];
+  const [line] = (await nextOutput(runtime.stdout as Readable)) as [Buffer];
   return { runtime, identities: JSON.parse(line.toString()) as ProcessIdentity[] };
 }
 

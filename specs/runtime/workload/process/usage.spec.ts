@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { describe, expect, it } from 'vitest';
 import { usageOf } from '../../../../runtime/workload/process/usage.ts';
-import { until } from '../../../support/until.ts';
+import { nextOutput, until } from '../../../support/until.ts';
 
 describe('usageOf', () => {
   it('adds up the processes of a group, and leaves out what has ended', async () => {
@@ -15,7 +15,7 @@ describe('usageOf', () => {
       stdio: ['ignore', 'pipe', 'inherit'],
     });
     const pid = child.pid ?? 0;
-    await once(child.stdout, 'data');
+    await nextOutput(child.stdout);
     const usage = usageOf(new Set([pid])).get(pid);
     expect(usage?.cpuMs).toBeGreaterThan(0);
     // Two processes of Node take more than one can.
