@@ -144,7 +144,7 @@ it(
 
 it(
   'grows with its options, drains, and shrinks without losing quorum',
-  { ...needs('root', 'ip', 'etcd', 'curl'), tags: ['nightly'] },
+  needs('root', 'ip', 'etcd', 'curl'),
   async () => {
     await using lab = openLab(3);
     const [alpha, beta, gamma] = lab.machines;

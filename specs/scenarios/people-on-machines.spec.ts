@@ -11,7 +11,7 @@ import { eventually } from '../support/until.ts';
 
 afterEach(() => void vi.unstubAllEnvs());
 
-it('shares people among machines', needs('root', 'ip', 'etcd'), async () => {
+it('shares trust and users between servers', needs('root', 'ip', 'etcd', 'restic'), async () => {
   using folder = scratch();
   vi.stubEnv('MESH_AUTHORIZED_KEYS', folder.file('authorized_keys'));
   const keyOf = (name) => {
@@ -21,8 +21,29 @@ it('shares people among machines', needs('root', 'ip', 'etcd'), async () => {
   await using lab = openLab(2);
   const [alpha, beta] = lab.machines;
   await alpha.up('up', '--address', alpha.address, '--name', 'alpha');
+
+  // The second server deploys and backs up, although it joins after an app's signer was removed.
+  const [site, key, spore] = ['site', 'signer', 'old.spore'].map(folder.file);
+  const writeSite = (text) =>
+    put(site, { 'index.html': text, 'mesh.json': '{ "health": { "stableMs": 0 } }' });
+  execFileSync(process.execPath, [MESH_MAIN, 'keygen', 'signer'], {
+    cwd: folder.path,
+    stdio: 'pipe',
+  });
+  alpha.mesh('trust', 'add', `${key}.pub`);
+  writeSite('old');
+  alpha.mesh('build', site, '--key', `${key}.key`, '-o', spore);
+  alpha.mesh('run', 'site', spore);
+  alpha.mesh('trust', 'rm', 'signer');
   const [, ...command] = alpha.mesh('invite').trim().split(' ');
   await beta.up(...command, '--name', 'beta');
+  writeSite('new');
+  await beta.start('run', 'site', site);
+  expect(beta.get('/site/')).toBe('new');
+  await beta.feed('four words of mine', 'backup', folder.file('vault'));
+  const backups = JSON.parse(beta.mesh('backup', 'ls', '--json'));
+  expect(backups.map(({ isPartial }) => isPartial)).toEqual([undefined]);
+
   const peopleOn = ({ home }) => {
     const { people } = JSON.parse(readFileSync(join(home, 'people.json'), 'utf8'));
     return people.map(({ name, may }) => `${name} ${may}`).toSorted();
@@ -48,34 +69,3 @@ it('shares people among machines', needs('root', 'ip', 'etcd'), async () => {
   await bothHave('bob deploy', 'cem deploy');
   await eventually(() => expect(beta.mesh('tree')).toMatch(/─ trust .*last error/));
 });
-
-it(
-  "deploys and backs up on a server that joined after an app's signer was removed",
-  needs('root', 'ip', 'etcd', 'restic'),
-  async () => {
-    using folder = scratch();
-    await using lab = openLab(2);
-    const [alpha, beta] = lab.machines;
-    await alpha.up('up', '--address', alpha.address, '--name', 'alpha');
-    const [site, key, spore] = ['site', 'alice', 'old.spore'].map(folder.file);
-    const writeSite = (text) =>
-      put(site, { 'index.html': text, 'mesh.json': '{ "health": { "stableMs": 0 } }' });
-    execFileSync(process.execPath, [MESH_MAIN, 'keygen', 'alice'], {
-      cwd: folder.path,
-      stdio: 'pipe',
-    });
-    alpha.mesh('trust', 'add', `${key}.pub`);
-    writeSite('old');
-    alpha.mesh('build', site, '--key', `${key}.key`, '-o', spore);
-    alpha.mesh('run', 'site', spore);
-    alpha.mesh('trust', 'rm', 'alice');
-    const [, ...command] = alpha.mesh('invite').trim().split(' ');
-    await beta.up(...command, '--name', 'beta');
-    writeSite('new');
-    await beta.start('run', 'site', site);
-    expect(beta.get('/site/')).toBe('new');
-    await beta.feed('four words of mine', 'backup', folder.file('vault'));
-    const backups = JSON.parse(beta.mesh('backup', 'ls', '--json'));
-    expect(backups.map(({ isPartial }) => isPartial)).toEqual([undefined]);
-  },
-);

@@ -203,7 +203,7 @@ describe('mesh --host', needsSshd, () => {
     expect((await fetch(url)).status).toBe(200);
     child.kill('SIGINT');
     expect(await ended).toEqual([EXIT.interrupted, null]);
-    await expect(fetch(url)).rejects.toThrow();
+    await expect(fetch(url)).rejects.toMatchObject({ cause: { code: 'ECONNREFUSED' } });
   });
 
   it('names what is wrong, and the next step', async () => {

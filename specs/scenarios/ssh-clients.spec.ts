@@ -65,7 +65,7 @@ describe('a Mac and a server', needsSshd, () => {
     };
   });
 
-  it('applies a project, sends a secret and downloads data', { tags: ['nightly'] }, async () => {
+  it('applies a project, sends a secret and downloads data', async () => {
     put(ssh.laptop, {
       'site/index.html': 'site',
       'apps.toml': '[apps.site]\nsource = "site"\n',
@@ -103,10 +103,9 @@ describe('a Mac and a server', needsSshd, () => {
 
   it.for(['sh', 'zsh', 'fish', 'tcsh'])(
     'passes arguments and output unchanged through %s',
-    { tags: ['nightly'] },
     async (name, { skip }) => {
       const shell = programOnPath(name);
-      skip(shell === null, `${name} is missing (apt-get install ${name})`);
+      skip(shell === undefined, `${name} is missing (apt-get install ${name})`);
       loginWith(shell);
       const { stdout } = await type('exec', 'shop', '--', 'printf', '<%s>', ...AWKWARD);
       expect(stdout).toBe(AWKWARD.map((one) => `<${one}>`).join(''));

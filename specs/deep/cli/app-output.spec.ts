@@ -1,7 +1,6 @@
 /** The commands show what an app printed when it ran its release command or failed to start. */
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
-import { text } from 'node:stream/consumers';
 import { expect, it } from 'vitest';
 import { serveControl } from '../../../runtime/mesh/control/server.ts';
 import { readDependencies, recordDependencies } from '../../../runtime/workload/dependencies.fs.ts';
@@ -22,8 +21,9 @@ it.each([[[]], [['--detach']]])('`mesh run` %j prints the release output', async
   expect(stderr).toMatch(/^ +tables: 42\n +slow: 7$/m);
 });
 
-/** Restores an app that cannot start into a running mesh, and passes the command to `check`. */
-async function withRestore(check) {
+const REASON = /hello: .*code 3.*cannot open table 42/;
+
+it('`mesh restore` says why it waits for an app, and ends with that', needs('restic'), async () => {
   await using world = await meshWorld();
   const original = await world.start({ nodes: 1 });
   const binary = world.file('picky.mjs');
@@ -50,26 +50,18 @@ async function withRestore(check) {
   const restore = startMeshCommand(['restore', './vault'], { ...options, stdin: 'pipe' });
   try {
     restore.stdin.end('words');
-    await check(restore);
+    const printed = watchStderr(restore);
+    const closed = once(restore, 'close');
+    expect([await printed('table 42'), restore.exitCode]).toEqual([
+      expect.stringMatching(REASON),
+      null,
+    ]);
+    await closed;
+    const lastLine = (await printed('')).trimEnd().split('\n').at(-1);
+    expect([restore.exitCode, lastLine]).toEqual([1, expect.stringMatching(REASON)]);
     expect(readDependencies(world.file('new'))).toEqual(dependencies);
   } finally {
     if (restore.exitCode === null) await end(restore, 'SIGKILL');
     await end(up.child, 'SIGTERM');
   }
-}
-
-const REASON = /hello: .*code 3.*cannot open table 42/;
-
-it('`mesh restore` says why it is waiting for an app', needs('restic'), () =>
-  withRestore(async (restore) => expect(await watchStderr(restore)('table 42')).toMatch(REASON)),
-);
-
-it('`mesh restore` ends with the reason', { ...needs('restic'), tags: ['nightly'] }, () =>
-  withRestore(async (restore) => {
-    const [stderr] = await Promise.all([text(restore.stderr), once(restore, 'exit')]);
-    expect([restore.exitCode, stderr.trimEnd().split('\n').at(-1)]).toEqual([
-      1,
-      expect.stringMatching(REASON),
-    ]);
-  }),
-);
+});

@@ -15,7 +15,7 @@ import { needsSshd, startSshServer } from '../../support/ssh-server.ts';
 import { until } from '../../support/until.ts';
 
 const TOOLS = ['root', 'runc', 'skopeo', 'umoci', 'pasta', 'redis-server'] as const;
-const NIGHTLY = { tags: ['nightly'], ...needs(...TOOLS, 'docker-registry', 'postgres', 'restic') };
+const ALL_TOOLS = needs(...TOOLS, 'docker-registry', 'postgres', 'restic');
 
 /** Answers with its REDIS_URL, and does not start while it has BREAKS. */
 const CLIENT = {
@@ -73,7 +73,7 @@ describe('mesh db add', () => {
     },
   );
 
-  it('leaves nothing behind when it fails, and never takes over data', NIGHTLY, async () => {
+  it('leaves nothing behind when it fails, and never takes over data', ALL_TOOLS, async () => {
     await using world = await commandWorld();
     const { control } = world.mesh();
     await Promise.all([keyValueImage(world.file('redis')), buildImage(world.file('other'))]);
@@ -103,7 +103,7 @@ describe('mesh db add', () => {
 
   it(
     'works with --host, as do the secrets of a compose file',
-    { ...NIGHTLY, ...needsSshd },
+    { ...ALL_TOOLS, ...needsSshd },
     async () => {
       await using server = await startSshServer();
       await using registry = await startRegistry(join(server.laptop, 'registry'));
@@ -128,7 +128,7 @@ describe('mesh db add', () => {
     },
   );
 
-  it('adds a PostgreSQL that asks every client for its password', NIGHTLY, async () => {
+  it('adds a PostgreSQL that asks every client for its password', ALL_TOOLS, async () => {
     await using world = await commandWorld();
     await postgresImage(world.file('postgres'));
     await world.ok('db add postgres --for shop --image postgres');
@@ -151,7 +151,7 @@ describe('mesh db add', () => {
 });
 
 describe('a compose file with a web app, PostgreSQL and Redis', () => {
-  it('loses no request in a redeployment, and no row in a restore', NIGHTLY, async () => {
+  it('loses no request in a redeployment, and no row in a restore', ALL_TOOLS, async () => {
     await using world = await commandWorld();
     const stored: number[] = [];
     const failed: string[] = [];

@@ -23,7 +23,6 @@ import { put } from '../../support/scratch.ts';
 import { needsSshd, startSshServer } from '../../support/ssh-server.ts';
 import { until } from '../../support/until.ts';
 
-const NIGHTLY = { tags: ['nightly'] };
 const QUICK = { stableMs: 0, warmupMs: 0 };
 const VOLUME = { Volumes: { '/data': {} } };
 
@@ -297,100 +296,82 @@ describe('an image', NEEDS_IMAGES, () => {
     );
   });
 
-  it(
-    'is replaced and rolled back without a failed request, and keeps five packages',
-    NIGHTLY,
-    async () => {
-      const image = await build();
-      const archive = world.file('saved:1.tar');
-      execFileSync('skopeo', [
-        '--insecure-policy',
-        'copy',
-        '-q',
-        `oci:${image}`,
-        `docker-archive:${world.file('saved')}`,
-      ]);
-      fs.renameSync(world.file('saved'), archive);
-      const digests = [(await deploy('blue', archive)).deployment.digest];
-      const load = steadyLoad(`${world.mesh().edgeUrl}/blue/`, 50);
-      for (const word of 'abcdef')
-        digests.push((await deploy('blue', image, { command: word })).deployment.digest);
-      await ok('rollback', 'blue');
-      expect([await world.ask('blue'), (await load.stop()).failures]).toEqual(['e', []]);
-      const isStored = (digest: string) => fs.existsSync(join(paths().repo, `${digest}.spore`));
-      await until(() => !digests.slice(0, 2).some(isStored), 'the oldest packages to be removed');
-      expect(digests.filter(isStored)).toEqual(digests.slice(2));
-      await until(
-        () => !unpacked('blue').includes(`${digests[0]}-blue`),
-        'the first image to be removed',
-      );
-    },
-  );
+  it('is replaced and rolled back without a failed request, and keeps five packages', async () => {
+    const image = await build();
+    const archive = world.file('saved:1.tar');
+    execFileSync('skopeo', [
+      '--insecure-policy',
+      'copy',
+      '-q',
+      `oci:${image}`,
+      `docker-archive:${world.file('saved')}`,
+    ]);
+    fs.renameSync(world.file('saved'), archive);
+    const digests = [(await deploy('blue', archive)).deployment.digest];
+    const load = steadyLoad(`${world.mesh().edgeUrl}/blue/`, 50);
+    for (const word of 'abcdef')
+      digests.push((await deploy('blue', image, { command: word })).deployment.digest);
+    await ok('rollback', 'blue');
+    expect([await world.ask('blue'), (await load.stop()).failures]).toEqual(['e', []]);
+    const isStored = (digest: string) => fs.existsSync(join(paths().repo, `${digest}.spore`));
+    await until(() => !digests.slice(0, 2).some(isStored), 'the oldest packages to be removed');
+    expect(digests.filter(isStored)).toEqual(digests.slice(2));
+    await until(
+      () => !unpacked('blue').includes(`${digests[0]}-blue`),
+      'the first image to be removed',
+    );
+  });
 
-  it(
-    'is adopted after kill -9, replaced if runc is killed, and leaves nothing',
-    NIGHTLY,
-    async () => {
-      const onSignal = '$SIG{INT} = sub { print "last words\\n"; exit }; do "/serve.pl"';
-      await deploy(
-        'tough',
-        await build({ config: { StopSignal: '2', Entrypoint: ['perl', '-e', onSignal] } }),
-      );
-      const first = await world.pidOf('tough');
-      await world.restart('SIGKILL');
-      expect([await world.ask('tough'), await world.pidOf('tough')]).toEqual(['hello', first]);
-      await ok('restart', 'tough');
-      await until(
-        async () => (await ok('logs', 'tough')).includes('last words'),
-        'the stop signal',
-      );
-      await until(() => world.pidOf('tough').then(Boolean, () => false), 'one instance');
-      const second = await world.pidOf('tough');
-      process.kill(parentOf(second), 'SIGKILL');
-      await until(
-        async () => (await world.pidOf('tough').catch(() => second)) !== second,
-        'a new instance',
-      );
-      expect([await world.ask('tough'), fs.existsSync(`/proc/${second}`)]).toEqual([
-        'hello',
-        false,
-      ]);
-      await ok('stop', 'tough');
-      await until(() => !launchers().some((line) => line.includes('/tough-')), 'runc to exit');
-      await ok('rm', 'tough');
-      await until(() => unpacked('tough').length === 0, 'the image to be removed');
-      expect(fs.readFileSync('/proc/self/mountinfo', 'utf8')).not.toContain(paths().instances);
-    },
-  );
+  it('is adopted after kill -9, replaced if runc is killed, and leaves nothing', async () => {
+    const onSignal = '$SIG{INT} = sub { print "last words\\n"; exit }; do "/serve.pl"';
+    await deploy(
+      'tough',
+      await build({ config: { StopSignal: '2', Entrypoint: ['perl', '-e', onSignal] } }),
+    );
+    const first = await world.pidOf('tough');
+    await world.restart('SIGKILL');
+    expect([await world.ask('tough'), await world.pidOf('tough')]).toEqual(['hello', first]);
+    await ok('restart', 'tough');
+    await until(async () => (await ok('logs', 'tough')).includes('last words'), 'the stop signal');
+    await until(() => world.pidOf('tough').then(Boolean, () => false), 'one instance');
+    const second = await world.pidOf('tough');
+    process.kill(parentOf(second), 'SIGKILL');
+    await until(
+      async () => (await world.pidOf('tough').catch(() => second)) !== second,
+      'a new instance',
+    );
+    expect([await world.ask('tough'), fs.existsSync(`/proc/${second}`)]).toEqual(['hello', false]);
+    await ok('stop', 'tough');
+    await until(() => !launchers().some((line) => line.includes('/tough-')), 'runc to exit');
+    await ok('rm', 'tough');
+    await until(() => unpacked('tough').length === 0, 'the image to be removed');
+    expect(fs.readFileSync('/proc/self/mountinfo', 'utf8')).not.toContain(paths().instances);
+  });
 
-  it(
-    'has a terminal for exec, jobs and a memory limit',
-    { ...NIGHTLY, ...needs('script') },
-    async () => {
-      const image = await build({ config: { User: 'app' } });
-      await deploy('tools', image, { manifest: { nutrients: { memory_mb: 48 } } });
-      const code = 'print open(T, q(/dev/tty)) + (-t STDIN); exit 7';
-      const line = `${process.execPath} ${MESH_MAIN} exec tools -- perl -e '${code}'`;
-      const env = { ...process.env, MESH_HOME: paths().home, TERM: 'xterm' };
-      const { stdout, status } = spawnSync('script', ['-qec', line, '/dev/null'], {
-        env,
-        encoding: 'utf8',
-      });
-      expect([stdout.at(-1), status]).toEqual(['2', 7]);
-      await deploy('cron', image, {
-        entrypoint: ['perl', '-e', 'print "ran as $$\\n"'],
-        manifest: { schedule: '0 0 1 1 *' },
-      });
-      await ok('job', 'run', 'cron');
-      await until(async () => (await ok('logs', 'cron')).includes('ran as 1'), 'the job');
-      expect(await ok('exec', 'cron', '--', 'perl', '-e', 'print $$')).toBe('1');
-      const pid = await world.pidOf('tools');
-      await inside('tools', '$hog = "x" x $ENV{PORT} x 1e6; 1');
-      await until(() => !fs.existsSync(`/proc/${pid}`), 'the memory limit');
-    },
-  );
+  it('has a terminal for exec, jobs and a memory limit', needs('script'), async () => {
+    const image = await build({ config: { User: 'app' } });
+    await deploy('tools', image, { manifest: { nutrients: { memory_mb: 48 } } });
+    const code = 'print open(T, q(/dev/tty)) + (-t STDIN); exit 7';
+    const line = `${process.execPath} ${MESH_MAIN} exec tools -- perl -e '${code}'`;
+    const env = { ...process.env, MESH_HOME: paths().home, TERM: 'xterm' };
+    const { stdout, status } = spawnSync('script', ['-qec', line, '/dev/null'], {
+      env,
+      encoding: 'utf8',
+    });
+    expect([stdout.at(-1), status]).toEqual(['2', 7]);
+    await deploy('cron', image, {
+      entrypoint: ['perl', '-e', 'print "ran as $$\\n"'],
+      manifest: { schedule: '0 0 1 1 *' },
+    });
+    await ok('job', 'run', 'cron');
+    await until(async () => (await ok('logs', 'cron')).includes('ran as 1'), 'the job');
+    expect(await ok('exec', 'cron', '--', 'perl', '-e', 'print $$')).toBe('1');
+    const pid = await world.pidOf('tools');
+    await inside('tools', '$hog = "x" x $ENV{PORT} x 1e6; 1');
+    await until(() => !fs.existsSync(`/proc/${pid}`), 'the memory limit');
+  });
 
-  it('can read its certificate as the user of the image', NIGHTLY, async () => {
+  it('can read its certificate as the user of the image', async () => {
     const image = await build({ config: { User: 'app' } });
     const cwd = world.file('certified');
     put(cwd, { 'apps.toml': `[apps.tls]\nsource = "${image}"\nidentity = "required"` });
@@ -404,7 +385,7 @@ describe('an image', NEEDS_IMAGES, () => {
     expect(stdout).toBe('PRIVATE KEYCERTIFICATE');
   });
 
-  it('stops a first process that has no handler for the signal', NIGHTLY, async () => {
+  it('stops a first process that has no handler for the signal', async () => {
     const settings = {
       entrypoint: 'perl -e sleep',
       manifest: { type: 'worker', stopTimeoutMs: 3_600_000 },
@@ -415,62 +396,51 @@ describe('an image', NEEDS_IMAGES, () => {
     await until(() => !fs.existsSync(`/proc/${pid}`), 'the process to be killed');
   });
 
-  it(
-    'is restored from a backup on an empty server',
-    { ...NIGHTLY, ...needs('restic') },
-    async () => {
-      await using first = await appWorld();
-      await using second = await appWorld();
-      const run = async (one: AppWorld, ...args: string[]) => {
-        const { exitCode, stderr } = await command(args, {
-          cwd: one.file(''),
-          input: 'a long passphrase\n',
-        });
-        expect(exitCode, stderr).toBe(0);
-      };
-      await run(first, 'run', 'db', await build(), '--volume', '/data', '--image-port', '8000');
-      await first.ask(
-        'db',
-        perl('mkdir "/data/a", 0700; spit("/data/a/b", "row"); chown 70, 70, "/data/a"'),
-      );
-      await run(first, 'backup', world.file('backups'));
-      await second.mesh().stop();
-      await run(second, 'restore', world.file('backups'));
-      await second.restart('SIGTERM');
-      const state = perl('$ENV{PORT}, slurp("/data/a/b"), (stat "/data/a")[4]');
-      await until(
-        async () => (await second.ask('db', state)) === '8000 row 70',
-        'the restored app',
-      );
-    },
-  );
+  it('is restored from a backup on an empty server', needs('restic'), async () => {
+    await using first = await appWorld();
+    await using second = await appWorld();
+    const run = async (one: AppWorld, ...args: string[]) => {
+      const { exitCode, stderr } = await command(args, {
+        cwd: one.file(''),
+        input: 'a long passphrase\n',
+      });
+      expect(exitCode, stderr).toBe(0);
+    };
+    await run(first, 'run', 'db', await build(), '--volume', '/data', '--image-port', '8000');
+    await first.ask(
+      'db',
+      perl('mkdir "/data/a", 0700; spit("/data/a/b", "row"); chown 70, 70, "/data/a"'),
+    );
+    await run(first, 'backup', world.file('backups'));
+    await second.mesh().stop();
+    await run(second, 'restore', world.file('backups'));
+    await second.restart('SIGTERM');
+    const state = perl('$ENV{PORT}, slurp("/data/a/b"), (stat "/data/a")[4]');
+    await until(async () => (await second.ask('db', state)) === '8000 row 70', 'the restored app');
+  });
 
-  it(
-    'moves to another server with its owners',
-    { ...NIGHTLY, ...needs('ip', 'etcd', 'curl') },
-    async () => {
-      await using lab = openLab(2);
-      const [alpha, beta] = lab.machines;
-      fs.chmodSync(lab.folder, 0o711);
-      await alpha.up('up', '--address', alpha.address, '--name', 'alpha');
-      const { invitation } = await connectControl(alpha.home).invite();
-      await beta.up('up', '--join', invitation, '--name', 'beta');
-      alpha.mesh('run', 'db', await build({ config: VOLUME }));
-      const run = (code: string) => alpha.feed('', 'exec', 'db', '--', 'perl', '-e', code);
-      await run('mkdir "/data/a", 0700; chown 70, 70, "/data/a"');
-      alpha.mesh('data', 'move', 'db', 'beta');
-      expect(await run('print $ENV{MESH_NODE}, " ", (stat "/data/a")[4]')).toBe('beta 70');
-      await until(() => alpha.get('/db/').includes('hello'), 'the app on the other server');
-      // The lab kills only the processes in its own network namespaces.
-      alpha.mesh('stop', 'db');
-      await until(
-        () => spawnSync('pgrep', ['-f', `^runc --root ${lab.folder}/`]).status === 1,
-        'runc to exit',
-      );
-    },
-  );
+  it('moves to another server with its owners', needs('ip', 'etcd', 'curl'), async () => {
+    await using lab = openLab(2);
+    const [alpha, beta] = lab.machines;
+    fs.chmodSync(lab.folder, 0o711);
+    await alpha.up('up', '--address', alpha.address, '--name', 'alpha');
+    const { invitation } = await connectControl(alpha.home).invite();
+    await beta.up('up', '--join', invitation, '--name', 'beta');
+    alpha.mesh('run', 'db', await build({ config: VOLUME }));
+    const run = (code: string) => alpha.feed('', 'exec', 'db', '--', 'perl', '-e', code);
+    await run('mkdir "/data/a", 0700; chown 70, 70, "/data/a"');
+    alpha.mesh('data', 'move', 'db', 'beta');
+    expect(await run('print $ENV{MESH_NODE}, " ", (stat "/data/a")[4]')).toBe('beta 70');
+    await until(() => alpha.get('/db/').includes('hello'), 'the app on the other server');
+    // The lab kills only the processes in its own network namespaces.
+    alpha.mesh('stop', 'db');
+    await until(
+      () => spawnSync('pgrep', ['-f', `^runc --root ${lab.folder}/`]).status === 1,
+      'runc to exit',
+    );
+  });
 
-  it('is fetched on the laptop and sent with --host', { ...NIGHTLY, ...needsSshd }, async () => {
+  it('is fetched on the laptop and sent with --host', needsSshd, async () => {
     await using server = await startSshServer();
     await using registry = await startRegistry(world.file('open-registry'));
     fs.chmodSync(join(server.laptop, '../server'), 0o711);
