@@ -76,6 +76,8 @@ export function setup(): void {
   Object.assign(process.env, variablesFor(folder));
   // npm would otherwise ask the registry again for each of hundreds of pinned packages.
   if (!process.env['MESH_SOAK']) process.env['npm_config_prefer_offline'] = 'true';
+  // Vitest exits on the first signal. A second one, forwarded by npm, must not interrupt the cleanup.
+  for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => {});
   // Vitest skips the teardown after Ctrl-C, so this uses the exit event.
   process.once('exit', () => {
     removeLeftovers(folder);
