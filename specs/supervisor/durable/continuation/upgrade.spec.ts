@@ -75,12 +75,12 @@ describe.each(EARLIER)('an actor stored by %s', (_, release) => {
       await Promise.all([tree.stop(), world.run(1)]);
     };
     await run(stock(), { type: 'count' });
-    const value = release === undefined ? 'NULL' : `'${release}'`;
-    world.sql(
-      `UPDATE mesh_actor SET record = json_patch(record, json_object('release', ${value}))`,
-    );
-    const revisions = async () =>
-      (await world.store.load([{ path: 'shop/stock/1', rev: 0 }])).map(({ rev }) => rev);
+    const load = () => world.store.load([{ path: 'shop/stock/1', rev: 0 }]);
+    // Earlier versions stored no checksum, and a loaded record has none.
+    const [{ record }] = await load();
+    const earlier = JSON.stringify({ ...JSON.parse(record), release });
+    world.sql(`UPDATE mesh_actor SET record = '${earlier}'`);
+    const revisions = async () => (await load()).map(({ rev }) => rev);
     const stored = await revisions();
     await run(stock(() => void reorders++));
     expect([reorders, await revisions()]).toEqual([0, stored]);
