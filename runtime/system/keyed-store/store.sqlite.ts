@@ -93,6 +93,10 @@ const LOAD = `SELECT path, CAST(record AS TEXT) AS record, iif(a.path IS NULL, 0
     expires_at AS expiresAtMs, code IS NOT NULL AS isHeld, code AS heldCode, reason AS heldReason
   FROM (SELECT ?1 AS path) LEFT JOIN mesh_actor AS a USING (path) LEFT JOIN mesh_hold USING (path)
   WHERE iif(a.path IS NULL, ?2 > 0 OR (isHeld AND ?2 < 0), ${REV} > ?2)`;
+/** The number of messages in one INSERT. Each statement also has to update the sequence. */
+const INSERTED = 16;
+const ADD_LETTER = 'INSERT INTO mesh_mail VALUES (NULL, ?, ?, ?, ?)';
+const ADD_LETTERS = ADD_LETTER + ', (NULL, ?, ?, ?, ?)'.repeat(INSERTED - 1);
 const WRITE = `INSERT INTO mesh_actor AS a VALUES (?1, ?2, ?3, ?4, ?5, ?6)
   ON CONFLICT DO UPDATE SET rev = ?3, wake_at = ?4, expires_at = ?5, record = ?6 WHERE ${REV} + 1 = ?3`;
 const TOUCH = `UPDATE mesh_actor AS a SET wake_at = ? WHERE path = ? AND ${REV} = ?`;
@@ -142,8 +146,16 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
     withVersions<Process>(
       'SELECT node, name, coalesce(inbox, node) AS inbox, versions, moves FROM mesh_node ORDER BY node',
     );
-  const addLetter = ({ slot, path, event }: Letter) =>
-    run('INSERT INTO mesh_mail VALUES (NULL, ?, ?, ?, ?)', slot, path, clock.now(), event);
+  const addLetters = (added: readonly Letter[]): void => {
+    const nowMs = clock.now();
+    for (let at = 0; at < added.length;) {
+      const count = added.length - at >= INSERTED ? INSERTED : 1;
+      const values: SQLInputValue[] = [];
+      for (const { slot, path, event } of added.slice(at, (at += count)))
+        values.push(slot, path, nowMs, event);
+      run(count === 1 ? ADD_LETTER : ADD_LETTERS, ...values);
+    }
+  };
   /** Returns false if this batch or a later one was already counted. */
   const countBatch = (sender: number, batch: number): boolean => {
     const sql = `INSERT INTO mesh_sender VALUES (?1, ?2, ?3)
@@ -336,14 +348,17 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
         const isNew = countBatch(sender, batch);
         const add = 'INSERT OR IGNORE INTO mesh_id VALUES (?, ?, ?, ?, ?)';
         const added = 'SELECT 1 FROM mesh_id WHERE (path, id, sender, batch) = (?, ?, ?, ?)';
-        return posted.flatMap((letter, at) => {
+        const fresh: Letter[] = [];
+        const known = posted.flatMap((letter, at) => {
           if (letter.id !== undefined) {
             const row = [letter.path, letter.id, sender, batch];
             if (!(isNew ? run(add, ...row, clock.now()) : value(added, ...row))) return [at];
           }
-          if (isNew) addLetter(letter);
+          if (isNew) fresh.push(letter);
           return [];
         });
+        addLetters(fresh);
+        return known;
       }),
 
     backlog: async (after = 0, until = SEQ_MAX) =>
@@ -416,7 +431,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
             `DELETE FROM mesh_mail WHERE slot = ${ANSWER_SLOT} AND path IN ${LIST}`,
             JSON.stringify(changes.answered),
           );
-        for (const letter of changes.letters) addLetter(letter);
+        addLetters(changes.letters);
         for (const { path, event, reason } of changes.dead) bury(path, event, reason);
         for (const { path, record, code } of changes.quarantined) setAside(path, record, code);
         for (const { slot, version } of changes.versions)
