@@ -24,7 +24,10 @@ const AREAS: Readonly<Record<string, Area>> = {
   },
   xstate: {
     sources: ['supervisor/xstate/*.ts'],
-    specs: ['specs/supervisor/{xstate,durable,delivery}/**/*.spec.ts'],
+    specs: [
+      'specs/supervisor/{xstate,durable,delivery}/**/*.spec.ts',
+      'specs/runtime/charts/releases/**/*.spec.ts',
+    ],
     lines: 500,
   },
   access: {

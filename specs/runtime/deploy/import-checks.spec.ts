@@ -59,6 +59,7 @@ describe('an imported archive', () => {
     [['var/lib/shop/db', 'var/lib/shop/x'], ['db'], ['db', 'x'], ['note']],
     [['dump.sql'], ['db'], ['dump.sql'], ['warning']],
     [['data/db'], [], ['data'], ['warning']],
+    [['package.json'], [], ['package.json'], []],
   ])('with %j replaces %j by %j', async ([paths, current, names, events]) => {
     expect(await check(paths, current)).toEqual({ names, events });
   });

@@ -3,7 +3,7 @@ import { expect, it } from 'vitest';
 import { createMachine } from 'xstate';
 import { orderOf, shopOf } from '../../../support/cluster/shop.ts';
 import { clusterWorld } from '../../../support/cluster/world.ts';
-import { afterCrash, durable, program } from '../../../support/durable-world.ts';
+import { afterCrash, durable, outcomeOf, program } from '../../../support/durable-world.ts';
 import { MemoryJournal } from '../../../support/memory-journal.ts';
 import { never } from '../../../support/supervised.ts';
 import { VirtualClock } from '../../../support/virtual-clock.ts';
@@ -120,3 +120,16 @@ it.each([
   );
   expect(from).toEqual(expected);
 });
+
+it.each([
+  ['ids', 'resolved'],
+  ['states', 'MESH_ERR_SUPERVISOR_SPEC_INVALID'],
+])(
+  'decides on an unknown new name among the %s of a machine that spawns',
+  async (section, code) => {
+    const meta = { renamed: { [section]: { old: 'unknown' } } };
+    const logic = machineOf({ idle: {} }, { meta }).provide({ actors: { spawned: never } });
+    const start = async () => (await program(new MemoryJournal(), [durable(logic)])).tree.stop();
+    expect(await outcomeOf(start())).toBe(code);
+  },
+);

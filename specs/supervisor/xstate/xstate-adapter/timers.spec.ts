@@ -1,0 +1,13 @@
+import { expect, it } from 'vitest';
+import { setup } from 'xstate';
+import { SupervisedWorld, child } from '../../../support/supervised.ts';
+
+it('fires a timer with a negative delay at once', async () => {
+  const logic = setup({ delays: { past: -5 } }).createMachine({
+    initial: 'waiting',
+    states: { waiting: { after: { past: 'expired' } }, expired: {} },
+  });
+  await using world = await SupervisedWorld.up([child('a', { logic })]);
+  await world.clock.advance(0);
+  expect(world.tree.snapshotOf('root/a').value).toBe('expired');
+});
