@@ -17,17 +17,17 @@ export const CHART_ERRORS = {
   MESH_ERR_CHART_MODEL: {
     hint: 'Provide input, sample events and `serialize` with --model MODULE#EXPORT.',
     explain:
-      'The machine could not be tested: it needs an input, or it has more states than its ' +
+      'The machine could not be tested: it cannot start, it gives no test case, or it has more states than its ' +
       "model's `statesMax`. A model provides the `input`, sample events (`samples`), " +
       'results of invoked actors by name (`outputs`, `errors`) and the part of the context ' +
       'that distinguishes two states (`serialize: (context) => …`).',
   },
   MESH_ERR_CHART_TEST_FAILED: {
-    hint: 'Fix the error, or provide sample events with --model MODULE#EXPORT.',
+    hint: 'Fix the error. If an event lacks data, use --guess, or provide samples with --model MODULE#EXPORT.',
     explain:
-      'A guard or an action of the machine threw during the test. The message shows the ' +
-      'shortest path to the failure as a Mermaid diagram. Without a model, events have only a ' +
-      'type, so a machine that reads their data throws.',
+      'A guard or an action of the machine threw, a step never ended, or an invariant was false. ' +
+      'The message shows the shortest path to the failure. Without a model or `--guess`, events ' +
+      'have only a type, so a machine that reads their data throws.',
   },
   MESH_ERR_CHART_EXPLORE: {
     hint: 'Correct the machine or the option of `exploreTree` that the message names.',
@@ -58,7 +58,7 @@ export const CHART_ERRORS = {
       'time, which may be in the past.',
   },
   MESH_ERR_CHART_COVERAGE_LOW: {
-    hint: 'Provide sample events with --model MODULE#EXPORT, or lower --min.',
+    hint: 'Use --guess, provide sample events with --model MODULE#EXPORT, or lower --min.',
     explain:
       'Transition coverage is below `--min`. A guarded transition is only taken if a sample event ' +
       'has data that the guard accepts.',

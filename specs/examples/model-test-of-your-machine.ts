@@ -38,7 +38,7 @@ const tests = modelTests(turnstileMachine, {
   },
 });
 
-// With vitest: it.each(tests.cases)('$name', ({ run }) => run());
+// With Vitest: for (const { name, run } of tests.cases) it(name, run);
 for (const { name, run } of tests.cases) {
   await run();
   console.log(`ok  ${name}`);

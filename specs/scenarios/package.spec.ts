@@ -232,7 +232,7 @@ describe('mycelium-actors', registry, () => {
     cpSync(join(modules, 'mycelium-actors/examples'), empty.file('specs/examples'), {
       recursive: true,
     });
-    const used = ['typescript', 'croner', 'ws', '@types/ws'];
+    const used = ['typescript', 'croner', 'ws', '@types/ws', 'vitest'];
     await execa('npm', ['install', '--no-audit', '--no-fund', ...used], options);
     const flags = ['--strict', '--noEmit', '--allowImportingTsExtensions'];
     const sources = examples.map(({ path = '' }) => path);

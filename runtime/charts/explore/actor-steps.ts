@@ -4,7 +4,7 @@
  * starts a small tree from the record, with a journal that collects the messages instead of
  * delivering them.
  */
-import type { AnyStateMachine, EventObject } from 'xstate';
+import type { AnyStateMachine, EventObject, InspectionEvent } from 'xstate';
 import type { AnyChildSpec, ChildSpec, SupervisorSpec } from '../../../supervisor/child-spec.ts';
 import { RESUME_COMMAND } from '../../../supervisor/delivery/commands.ts';
 import type { Journal, JournalLetter } from '../../../supervisor/durable/journal.ts';
@@ -17,6 +17,7 @@ import type { DurableRecord } from '../../../supervisor/durable/record.ts';
 import { createTree } from '../../../supervisor/index.ts';
 import { VirtualClock, settle } from '../testing/virtual-clock.ts';
 import type { ExploredActor } from './explore.types.ts';
+import type { Reach } from './reach.ts';
 import { withStandIns, type EffectSink } from './stand-ins.ts';
 import { NO_TIMERS, boundsAfter, type TimerBounds, type TimerOrigin } from './timer-bounds.ts';
 
@@ -71,6 +72,7 @@ export class ActorSteps implements EffectSink {
   readonly child: ChildSpec;
   readonly unmodelled: Set<string>;
   readonly handlesResume: boolean;
+  readonly reach: Reach;
   readonly #resuming: AnyStateMachine;
   /** A copy that is not sent `mesh.resume`, because only a crash is a real restart. */
   readonly #continuing: AnyStateMachine;
@@ -80,7 +82,8 @@ export class ActorSteps implements EffectSink {
   #effects = noEffects();
   #promises = new Map<string, PromiseWithResolvers<unknown>>();
 
-  constructor(path: string, child: ChildSpec, unmodelled: Set<string>) {
+  constructor(path: string, child: ChildSpec, unmodelled: Set<string>, reach: Reach) {
+    this.reach = reach;
     this.path = path;
     this.child = child;
     this.unmodelled = unmodelled;
@@ -174,7 +177,8 @@ export class ActorSteps implements EffectSink {
     this.#effects = noEffects();
     this.#promises = new Map();
     const logic = cause.type === 'resume' ? this.#resuming : this.#continuing;
-    const tree = createTree(this.#specOf(logic), { clock, random: RANDOM, journal });
+    const inspect = (seen: InspectionEvent): void => this.reach.record(seen);
+    const tree = createTree(this.#specOf(logic), { clock, random: RANDOM, journal, inspect });
     tree.onReport((report) => {
       const ending = report.type === 'crash' ? report.reason : report;
       if ('cause' in ending) this.#effects.crash ??= ending.cause?.message ?? report.type;

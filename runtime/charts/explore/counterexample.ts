@@ -42,6 +42,7 @@ const OUTSIDE = 'outside';
 export function sequenceDiagramOf<World>(
   steps: readonly { readonly move?: Move<World>; readonly remarks: readonly Remark[] }[],
   violation: string,
+  dependsOnTimerOrder: boolean,
 ): string {
   const participants = [OUTSIDE];
   const alias = (path: string): string => {
@@ -83,6 +84,11 @@ export function sequenceDiagramOf<World>(
     'sequenceDiagram',
     ...participants.map((path) => `participant ${alias(path)} as ${clean(path)}`),
     ...lines,
+    ...(dependsOnTimerOrder
+      ? [
+          `Note over p0,p${participants.length - 1}: Check that the timers of different actors can fire in this order`,
+        ]
+      : []),
     `Note over p0,p${participants.length - 1}: Violation: ${clean(violation)}`,
   ].join('\n  ');
 }

@@ -50,6 +50,7 @@ export async function exploreTree<World = Record<string, never>>(
   const actors = new TreeActors(spec, unmodelled);
   const outside = new Outside(options, (path) => actors.at(path) !== undefined);
   const moves = new Moves(actors, outside, unmodelled);
+  for (const { to, json } of outside.arrivals) actors.at(to)?.reach.expect(json);
 
   let start: Node<World> = { ...(await moves.initial(options)), depth: 0, sources: [] };
   for (const sentence of options.replay ?? []) {
@@ -66,15 +67,26 @@ export async function exploreTree<World = Record<string, never>>(
   const path: Node<World>[] = [];
   for (let node = at; node; node = node.parent) path.unshift(node);
   const steps = path.flatMap(({ move }) => (move ? sentenceOf(move) : []));
+  const dependsOnTimerOrder = path.some(overtakesTimer);
   return {
     ...found,
     violation,
     steps,
-    mermaid: violation && sequenceDiagramOf(path, violation),
+    mermaid: violation && sequenceDiagramOf(path, violation, dependsOnTimerOrder),
     test: violation && regressionTestOf(steps),
     unmodelled: [...unmodelled],
+    unhandled: actors.reaches.flatMap((reach) => reach.unhandled()),
+    uncovered: actors.reaches.flatMap((reach) => reach.uncovered()),
+    dependsOnTimerOrder,
   };
 }
+
+/** Whether a timer fires while another actor has one running. */
+const overtakesTimer = <World>({ move, parent }: Node<World>): boolean =>
+  move?.type === 'timer' &&
+  Object.entries(parent?.state.actors ?? {}).some(
+    ([path, { timers }]) => path !== move.path && timers.length > 0,
+  );
 
 function checkLimits<World>(options: ExploreOptions<World>): void {
   for (const name of ['crashes', 'duplicates', 'earlyTimers', 'statesMax'] as const) {

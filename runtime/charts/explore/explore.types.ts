@@ -110,4 +110,16 @@ export interface Exploration extends ExploreProgress {
   readonly isComplete: boolean;
   /** The parts of the tree that the search could not model, one sentence each. */
   readonly unmodelled: readonly string[];
+  /**
+   * The events and messages for which their recipient never took a transition, as `path: type`. A
+   * misspelt event type appears here. A search that stops early lists more than a complete one.
+   */
+  readonly unhandled: readonly string[];
+  /** The transitions that the search never took, as `path: state: event`. */
+  readonly uncovered: readonly string[];
+  /**
+   * Whether a timer in `steps` fires while another actor has a timer running. The search does not
+   * compare the delays of different actors, so check that this order is possible.
+   */
+  readonly dependsOnTimerOrder: boolean;
 }

@@ -196,6 +196,7 @@ export class Moves<World> {
 
   async #deliver(step: Step<World>, { path, actionsRun }: Move<World>, json: string) {
     const steps = this.#actors.at(path);
+    steps?.reach.expect(json);
     const status = step.state.actors[path]?.snapshot.status;
     if (!steps)
       this.#unmodelled.add(`Messages to ${path} are dropped: it is not a modelled actor.`);

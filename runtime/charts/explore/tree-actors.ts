@@ -1,4 +1,5 @@
 /** Finds the machines of a supervisor spec that the search can model, by path. */
+import type { AnyStateMachine } from 'xstate';
 import {
   isSupervisorSpec,
   type AnyChildSpec,
@@ -8,12 +9,19 @@ import {
 import { kindAt } from '../../../supervisor/cluster/kind.ts';
 import { isMachine } from '../../../supervisor/xstate/xstate-shape.ts';
 import { ActorSteps } from './actor-steps.ts';
+import { Reach } from './reach.ts';
 
 export class TreeActors {
   /** The paths of the actors that start with the tree, in start order. */
   readonly fixed: string[] = [];
+  /** One for each fixed actor, and one for all the actors of a keyed supervisor. */
+  readonly reaches: Reach[] = [];
   readonly #byPath = new Map<string, ActorSteps>();
-  readonly #kinds: { readonly path: string; readonly template: ChildSpec }[] = [];
+  readonly #kinds: {
+    readonly path: string;
+    readonly template: ChildSpec;
+    readonly reach: Reach;
+  }[] = [];
   readonly #unmodelled: Set<string>;
 
   constructor(spec: SupervisorSpec, unmodelled: Set<string>) {
@@ -28,7 +36,10 @@ export class TreeActors {
       if (typeof spec.resume === 'object' && spec.resume.beginAnew)
         skip(`${path} resumes from its snapshot, and not through beginAnew.`);
       this.fixed.push(path);
-      this.#byPath.set(path, new ActorSteps(path, spec, this.#unmodelled));
+      this.#byPath.set(
+        path,
+        new ActorSteps(path, spec, this.#unmodelled, this.#reachOf(path, spec)),
+      );
       return;
     }
     const { strategy = 'one_for_one', keyed, children = [] } = spec;
@@ -37,8 +48,15 @@ export class TreeActors {
       if (strategy !== 'one_for_one')
         skip(`The ${strategy} strategy of ${path} is ignored: its children crash one at a time.`);
       for (const child of children) this.#add(child, `${path}/${child.id}`);
-    } else if (keyed && isMachine(template.logic)) this.#kinds.push({ path, template });
+    } else if (keyed && isMachine(template.logic))
+      this.#kinds.push({ path, template, reach: this.#reachOf(path, template) });
     else skip(`The children of ${path} are not keyed machines, so none is started.`);
+  }
+
+  #reachOf(path: string, { logic }: ChildSpec): Reach {
+    const reach = new Reach(path, logic as AnyStateMachine);
+    this.reaches.push(reach);
+    return reach;
   }
 
   /** Returns undefined if no modelled actor can have this path. */
@@ -46,7 +64,10 @@ export class TreeActors {
     let steps = this.#byPath.get(path);
     const kind = steps ? undefined : kindAt(this.#kinds, path);
     if (kind)
-      this.#byPath.set(path, (steps = new ActorSteps(path, kind.template, this.#unmodelled)));
+      this.#byPath.set(
+        path,
+        (steps = new ActorSteps(path, kind.template, this.#unmodelled, kind.reach)),
+      );
     return steps;
   }
 

@@ -4,13 +4,14 @@
  * @module testing
  */
 export { modelTests } from './model-tests.ts';
-export type { ModelTest, ModelTestOptions, ModelTests, SystemUnderTest } from './model-tests.ts';
+export type { ModelTestOptions, SystemUnderTest } from './model-tests.ts';
+export type { ModelTest, ModelTests } from './model.types.ts';
 export type { SentMessage } from './model-run.ts';
 export { testMachine, type MachineFailure, type MachineTest } from './test-machine.ts';
 export { edgePaths, exploreMachine, graphOptions, stateName } from './model-paths.ts';
 export type { EdgePath, GraphOptions, Model, ModelOptions, ThrownStep } from './model-paths.ts';
-export { createProbe, startTestTree } from './test-tree.ts';
-export type { Probe, TestTools, TestTree } from './test-tree.ts';
+export { createProbe, createPromiseProbe, startTestTree } from './test-tree.ts';
+export type { Probe, PromiseProbe, TestTools, TestTree } from './test-tree.ts';
 export { exploreTree } from '../explore/explore-tree.ts';
 export type * from '../explore/explore.types.ts';
 export { checkRelease } from '../releases/check-release.ts';

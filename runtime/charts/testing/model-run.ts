@@ -14,6 +14,7 @@ import {
 import { ANSWERS } from '../../../supervisor/reply.ts';
 import { inertScope } from './model-coverage.ts';
 import type { Step } from './model-paths.ts';
+import { pinned, type Moment } from './pinned.ts';
 
 /** A message that a machine sends with `sendTo`, `sendParent`, `forwardTo` or `reply`. */
 export interface SentMessage {
@@ -40,6 +41,8 @@ export interface RunOptions {
   /** Whether timers fire by the clock, rather than whenever the path says so. */
   readonly checkTimers?: boolean | undefined;
   readonly checkSent?: boolean;
+  /** The time and the random seed for the start and for each step. Default: the real ones. */
+  readonly moments?: readonly Moment[];
 }
 
 interface Timer {
@@ -78,16 +81,18 @@ export class ModelRun {
 
   constructor(machine: AnyStateMachine, options: RunOptions) {
     this.#options = options;
-    this.#state = this.#record(undefined, (scope) =>
-      machine.getInitialSnapshot(scope, options.input),
+    this.#state = pinned(options.moments?.[0], () =>
+      this.#record(undefined, (scope) => machine.getInitialSnapshot(scope, options.input)),
     );
   }
 
   /** The moves of a path, or undefined if earlier timers make the path impossible. */
   follow(path: readonly EventObject[]): Move[] | undefined {
     const moves = [this.#move()];
-    for (const event of path) {
-      const more = this.#options.checkTimers ? this.#onClock(event) : this.#apply(event);
+    for (const [at, event] of path.entries()) {
+      const more = pinned(this.#options.moments?.[at + 1], () =>
+        this.#options.checkTimers ? this.#onClock(event) : this.#apply(event),
+      );
       if (more === undefined) return undefined;
       moves.push(...more);
     }
@@ -226,6 +231,6 @@ const namedActor = (id: string): AnyActorRef => Object.assign(createEmptyActor()
 function populatedScope(from: AnyMachineSnapshot | undefined, id?: string): AnyActorScope {
   const scope = inertScope(from, id);
   Object.assign(scope.system, { get: namedActor });
-  Object.assign(scope.self, { _parent: namedActor('parent') }, from && { getSnapshot: () => from });
+  Object.assign(scope.self, { _parent: namedActor('parent') });
   return scope;
 }

@@ -1,8 +1,13 @@
 /** A supervision tree for tests, with a virtual clock and crashes on demand. */
-import type { CallbackActorLogic, EventObject } from 'xstate';
-import { fromCallback } from '../../../supervisor/xstate/xstate-five.ts';
+import type {
+  CallbackActorLogic,
+  EventObject,
+  NonReducibleUnknown,
+  PromiseActorLogic,
+} from 'xstate';
+import { fromCallback, fromPromise } from '../../../supervisor/xstate/xstate-five.ts';
 import { checkSupervisorSpec } from '../../../supervisor/check-spec.ts';
-import { hasKeyed } from '../../../supervisor/child-spec.ts';
+import { hasKeyed, type AnyChildSpec } from '../../../supervisor/child-spec.ts';
 import {
   createTree,
   type AsyncAttribution,
@@ -13,6 +18,7 @@ import {
   type TreeOf,
   type TreeOptions,
 } from '../../../supervisor/index.ts';
+import { openJournal } from '../../system/journal/journal.sqlite.ts';
 import { VirtualClock, settle } from './virtual-clock.ts';
 
 /** The extra methods of a test tree. */
@@ -68,9 +74,15 @@ class Crashes implements AsyncAttribution {
 /** A journal outlives its tree, so each tree that is given one needs its own suffix for message ids. */
 let journalRuns = 0;
 
+/** Whether a child needs a journal. Keyed actors have their own store. */
+const isDurable = (spec: AnyChildSpec): boolean =>
+  spec.type === 'supervisor'
+    ? !spec.keyed && (spec.children ?? []).some(isDurable)
+    : (spec.resume ?? 'fresh') !== 'fresh';
+
 /**
- * Starts a tree with a virtual clock and deterministic randomness. Keyed actors are stored in
- * memory.
+ * Starts a tree with a virtual clock and deterministic randomness. Without a `journal`, durable
+ * children and keyed actors are stored in memory, so they keep their state across a crash.
  *
  * @example
  * await using tree = await startTestTree({ id: 'shop', type: 'supervisor', children: [cart] });
@@ -86,12 +98,16 @@ export async function startTestTree<const Spec extends SupervisorSpec>(
   const reports: SupervisorReport[] = [];
   const run = options.journal ? (++journalRuns).toString(16) : '';
   const random = { fraction: () => 0.5, hex: (bytes: number) => run.padStart(2 * bytes, '0') };
-  const all = { warnsOfDeadLetters: true, random, ...options, clock, attribute: crashes };
   checkSupervisorSpec(spec);
+  // A child that is added later may be durable too.
+  const needsJournal = !options.journal && (isDurable(spec) || !hasKeyed(spec));
+  const own = needsJournal && { journal: openJournal({ path: ':memory:', clock }) };
+  const all = { warnsOfDeadLetters: true, random, ...options, ...own, clock, attribute: crashes };
   const tree = hasKeyed(spec)
     ? await (await import('../../system/keyed-store/keyed-tree.ts')).openKeyedTree(spec, all)
     : createTree(spec, all);
   tree.onReport((report) => reports.push(report));
+  if (own) void tree.ended.then(() => own.journal.close());
   await tree.start();
   const tools: TestTools = {
     reports,
@@ -152,5 +168,58 @@ export function createProbe<Event extends EventObject>(): Probe<Event> {
       await settle();
       if (events.length > 0) throw new Error(`Expected no event, found ${found()}.`);
     },
+  };
+}
+
+/** A test double for an invoked promise, which the test settles. */
+export interface PromiseProbe<Output, Input> {
+  /** Use this logic in `machine.provide`. */
+  readonly logic: PromiseActorLogic<Output, Input>;
+  /** The inputs of the calls that are neither settled nor cancelled, oldest first. */
+  readonly pending: readonly Input[];
+  /**
+   * Waits for pending work, resolves the oldest pending call, and lets the machine react. Returns
+   * the call's input. Rejects with an `Error` if no call is pending.
+   */
+  resolve(output: Output): Promise<Input>;
+  /** Like `resolve`, but rejects the call. */
+  reject(error: unknown): Promise<Input>;
+}
+
+/**
+ * Creates a promise probe.
+ *
+ * @example
+ * const charge = createPromiseProbe<{ receipt: string }, { cents: number }>();
+ * const logic = orderMachine.provide({ actors: { charge: charge.logic } });
+ * // Start the machine, and send it the event that invokes `charge`.
+ * expect(await charge.resolve({ receipt: 'r-1' })).toEqual({ cents: 500 });
+ */
+export function createPromiseProbe<Output = void, Input = NonReducibleUnknown>(): PromiseProbe<
+  Output,
+  Input
+> {
+  const calls = new Set<PromiseWithResolvers<Output> & { readonly input: Input }>();
+  const finish = async (how: (call: PromiseWithResolvers<Output>) => void): Promise<Input> => {
+    await settle();
+    const [call] = calls;
+    if (!call) throw new Error('Cannot settle the promise: no actor is waiting for it.');
+    calls.delete(call);
+    how(call);
+    await settle();
+    return call.input;
+  };
+  return {
+    logic: fromPromise<Output, Input>(({ input, signal }) => {
+      const call = { ...Promise.withResolvers<Output>(), input };
+      calls.add(call);
+      signal.addEventListener('abort', () => calls.delete(call));
+      return call.promise;
+    }),
+    get pending() {
+      return [...calls].map(({ input }) => input);
+    },
+    resolve: (output) => finish(({ resolve }) => resolve(output)),
+    reject: (error) => finish(({ reject }) => reject(error)),
   };
 }

@@ -126,6 +126,15 @@ describe('mesh machine check', () => {
 });
 
 describe('mesh machine test', () => {
+  it('guesses event data with --guess, and says why a transition was not taken', async () => {
+    using dir = scratch();
+    writeFileSync(dir.file('door.mjs'), DOOR);
+    const args = ['machine', 'test', './door.mjs#doorMachine', '--model', './door.mjs#doorModel'];
+    expect((await mesh(args, { cwd: dir.path })).stdout).toContain('No sample triggered it');
+    expect((await mesh([...args, '--guess'], { cwd: dir.path })).stdout).toContain(
+      '2 of 2 transitions',
+    );
+  });
   it('says what was taken and what was not, and writes it down where the charts look', async () => {
     using dir = scratch();
     writeFileSync(dir.file('door.mjs'), DOOR);

@@ -98,9 +98,15 @@ const IMPORT_TABLE: readonly ImportRow[] = [
     packages: ['preact', '@preact/signals'],
   },
   {
-    // Keyed actors of a test need a store, and the release check reads one.
-    from: /^runtime\/charts\/(testing\/test-tree|releases\/check-release)\.ts$/,
-    paths: ['machines/', 'supervisor/', 'runtime/charts/', 'runtime/system/keyed-store/'],
+    // Durable and keyed actors of a test need a store, and the release check reads one.
+    from: /^runtime\/charts\/(testing\/(test-tree|restore-run)|releases\/check-release)\.ts$/,
+    paths: [
+      'machines/',
+      'supervisor/',
+      'runtime/charts/',
+      'runtime/system/keyed-store/',
+      'runtime/system/journal/',
+    ],
     types: [],
     packages: ['node:', ANYTHING],
   },

@@ -114,6 +114,30 @@ describe('testMachine', () => {
     expect([...seen]).toEqual([1, 7]);
   });
 
+  it('reports a step that never ends, unless the machine allows that many microsteps', () => {
+    const counting = (options) =>
+      createMachine({
+        options,
+        context: { left: 0 },
+        on: { go: { actions: assign({ left: 10_001 }) } },
+        always: {
+          guard: ({ context }) => context.left > 0,
+          actions: assign({ left: ({ context }) => context.left - 1 }),
+        },
+      });
+    const { failures, whyUncovered } = testMachine(counting(undefined));
+    expect(failures).toMatchObject([
+      { event: 'go', message: expect.stringContaining('never ends') },
+    ]);
+    expect(whyUncovered['(machine): go']).toContain('never ends');
+    expect(testMachine(counting({ maxIterations: 20_000 })).failures).toEqual([]);
+  });
+
+  it('guesses the input of a machine that has no model and cannot start without one', () => {
+    const machine = createMachine({ context: ({ input }) => ({ at: input.at }), on: { go: {} } });
+    expect(testMachine(machine)).toMatchObject({ failures: [], uncovered: [] });
+  });
+
   it('walks a machine that has a parent, and a child with a systemId', () => {
     const child = createMachine({
       entry: sendParent({ type: 'hello' }),

@@ -1,6 +1,10 @@
 import { fromPromise, sendTo, setup } from 'xstate';
 import { describe, expect, it } from 'vitest';
-import { createProbe, startTestTree } from '../../../../runtime/charts/testing/index.ts';
+import {
+  createProbe,
+  createPromiseProbe,
+  startTestTree,
+} from '../../../../runtime/charts/testing/index.ts';
 
 const order = setup({
   types: {} as { events: { type: 'pay' } | { type: 'mesh.stop' } },
@@ -63,5 +67,59 @@ describe('createProbe', () => {
     await expect(it.bank.expect('refund')).rejects.toThrow(/refund.*charge/);
     expect(await it.bank.expect('charge')).toEqual({ type: 'charge' });
     await expect(it.bank.expect('charge')).rejects.toThrow('found nothing');
+  });
+});
+
+describe('a durable child of a test tree', () => {
+  const child = { id: 'order', logic: order, resume: 'snapshot' } as const;
+
+  it.each(['in the spec', 'added later'])(
+    'keeps its state across a crash if it is %s',
+    async (when) => {
+      const children = when === 'in the spec' ? [child] : [];
+      await using tree = await startTestTree({ id: 'shop', type: 'supervisor', children });
+      if (children.length === 0) await tree.startChild('shop', child);
+      await tree.advance(60_000);
+      await tree.crash('shop/order');
+      expect(tree.snapshotOf('shop/order')?.value).toBe('expired');
+    },
+  );
+});
+
+describe('createPromiseProbe', () => {
+  it('settles the call that a machine is waiting for, and forgets a cancelled one', async () => {
+    const charge = createPromiseProbe();
+    const logic = setup({ actors: { charge: charge.logic } }).createMachine({
+      initial: 'open',
+      states: {
+        open: { on: { pay: 'charging' } },
+        charging: {
+          invoke: {
+            src: 'charge',
+            input: ({ event }) => event.cents,
+            onError: 'open',
+            onDone: { guard: ({ event }) => event.output === 'ok', target: 'paid' },
+          },
+          after: { 1_000: 'open' },
+        },
+        paid: {},
+      },
+    });
+    await using tree = await startTestTree({
+      id: 'shop',
+      type: 'supervisor',
+      children: [{ id: 'order', logic }],
+    });
+    const pay = (cents) => tree.send('shop/order', { type: 'pay', cents });
+    pay(1);
+    await tree.advance(999);
+    expect(charge.pending).toEqual([1]);
+    await tree.advance(1);
+    await expect(charge.resolve('ok')).rejects.toThrow('no actor is waiting');
+    pay(2);
+    expect(await charge.reject(new Error('declined'))).toBe(2);
+    pay(3);
+    expect(await charge.resolve('ok')).toBe(3);
+    expect(tree.snapshotOf('shop/order')?.value).toBe('paid');
   });
 });

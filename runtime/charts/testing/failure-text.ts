@@ -1,0 +1,83 @@
+/** Describes a failure with the path that leads to it, and with the options that replace guesses. */
+import { inspect } from 'node:util';
+import { errorMessage } from '../../../machines/kernel/coded-error.ts';
+import { eventName, stateName } from './model-paths.ts';
+import { pathTo, type Visit } from './search/steps.ts';
+import { actorNameOf } from './search/stimuli.ts';
+
+/** Formats a value on one line, with actor refs and errors in short. */
+export function shown(value: unknown): string {
+  const short = (one: unknown, depth: number): unknown => {
+    const as = (text: string) => ({ [inspect.custom]: () => text });
+    if (typeof one !== 'object' || one === null || depth === 0) return one;
+    if ('sessionId' in one && 'id' in one) return as(`[actor ${String(one.id)}]`);
+    if (Array.isArray(one)) return one.map((item) => short(item, depth - 1));
+    const fields = Object.fromEntries(
+      Object.entries(one).map(([key, item]) => [key, short(item, depth - 1)]),
+    );
+    if (!(one instanceof Error)) return one.constructor === Object ? fields : one;
+    const made = `new Error(${inspect(one.message)})`;
+    return as(Object.keys(one).length > 0 ? `Object.assign(${made}, ${shown(fields)})` : made);
+  };
+  return inspect(short(value, 6), {
+    depth: 6,
+    breakLength: Infinity,
+    compact: true,
+    maxArrayLength: 10,
+  });
+}
+
+/** Returns an error that shows the path to `visit`, whose last step failed. */
+export function failureOf(visit: Visit, cause: unknown): Error {
+  const guessed = new Map<string, Set<string>>();
+  const lines = pathTo(visit).map(({ before, stimulus, event, state, depth }) => {
+    const { type: _, actorId: __, ...fields } = event;
+    const field = ['input', 'output', 'error'].find(
+      (one) => event.type.startsWith('xstate.') && one in event,
+    );
+    const data: unknown = field
+      ? event[field]
+      : Object.keys(fields).length > 0
+        ? fields
+        : undefined;
+    const isGuessed = stimulus.guess !== undefined && data !== undefined;
+    if (isGuessed) {
+      const option = !before?.state
+        ? 'input'
+        : field
+          ? `${field}s ${actorNameOf(before.state, event)}`
+          : 'events';
+      guessed.set(
+        option,
+        (guessed.get(option) ?? new Set<string>()).add(shown(field ? data : event)),
+      );
+    }
+    return [
+      `  ${depth}.`,
+      before?.state ? eventName(before.state, event) : 'start',
+      data !== undefined && shown(data),
+      isGuessed && '(guessed)',
+      stimulus.chance && '(later, and with other random numbers)',
+      state && stateName(state) && `→ ${stateName(state)}`,
+      depth === visit.depth && '✗',
+    ];
+  });
+  const options = [...guessed].map(([option, values]) => {
+    const [, kind, name] = /^(\w+) ?(.*)$/s.exec(option) ?? [];
+    const list = [...values].join(', ');
+    const key = /^\w+$/.test(name ?? '') ? name : inspect(name);
+    return `\n  ${kind}: ${kind === 'input' ? list : name ? `{ ${key}: [${list}] }` : `[${list}]`}`;
+  });
+  const last = visit.state ?? visit.before?.state;
+  const context = last && shown(last.context);
+  const parts = [
+    `${visit.before || visit.state ? '' : 'The machine cannot start: '}${errorMessage(cause)}`,
+    `Path to the failure:\n${lines.map((line) => line.filter(Boolean).join(' ')).join('\n')}`,
+    context &&
+      context !== '{}' &&
+      `Context ${visit.state ? 'after' : 'before'} the last step: ${context}`,
+    options.length > 0 &&
+      `If a guessed value cannot occur, replace it in these options:${options.join('')}`,
+  ];
+  return new Error(parts.filter(Boolean).join('\n\n'), { cause });
+}

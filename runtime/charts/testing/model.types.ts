@@ -1,0 +1,127 @@
+/** The result of `modelTests`, and the names and results of the actors in a machine's `setup`. */
+import type {
+  DoneActorEvent,
+  ErrorActorEvent,
+  InputFrom,
+  OutputFrom,
+  ProvidedActor,
+  StateMachine,
+} from 'xstate';
+
+/** One test: `it(name, run)`. */
+export interface ModelTest {
+  /** A unique name, such as `closed: open → ajar`. */
+  readonly name: string;
+  run(this: void): Promise<void>;
+}
+
+/** The tests of one machine. */
+export interface ModelTests {
+  readonly cases: readonly ModelTest[];
+  /** The transitions that no sample event triggers, as `state: event`. */
+  readonly uncovered: readonly string[];
+  /** For each entry of `uncovered`, why the transition was not taken and what to change. */
+  readonly whyUncovered: { readonly [transition: string]: string };
+  /**
+   * The names of the cases that `checkTimers` leaves out, or that `durable` cannot run in a tree.
+   * Usually, another timer on their path fires first.
+   */
+  readonly skipped: readonly string[];
+  /**
+   * False if the graph is too large or infinite, so that exploration stopped when it found nothing
+   * new.
+   */
+  readonly isComplete: boolean;
+}
+
+// oxlint-disable-next-line typescript/no-explicit-any -- Matches any of XState's type parameters.
+type _ = any;
+
+/** The actors in `setup`, or `never` if the machine's type does not name any. */
+type ActorsOf<TMachine> =
+  TMachine extends StateMachine<
+    _,
+    _,
+    _,
+    infer Actor extends ProvidedActor,
+    _,
+    _,
+    _,
+    _,
+    _,
+    _,
+    _,
+    _,
+    _,
+    _,
+    _
+  >
+    ? string extends Actor['src']
+      ? never
+      : Actor
+    : never;
+
+type KeysOf<Schema> = Schema extends { readonly states: infer States }
+  ? { [Key in keyof States]: Key | KeysOf<States[Key]> }[keyof States]
+  : never;
+
+/** An inline actor without an id is named after its state. */
+type StateKeysOf<TMachine> =
+  TMachine extends StateMachine<_, _, _, _, _, _, _, _, _, _, _, _, _, infer Schema, _>
+    ? KeysOf<Schema> & string
+    : never;
+
+/** Literal types are widened, as they are in samples that are kept in a variable. */
+type Widened<Value> = Value extends string
+  ? string
+  : Value extends number
+    ? number
+    : Value extends boolean
+      ? boolean
+      : Value extends (...args: never) => unknown
+        ? Value
+        : Value extends readonly (infer Item)[]
+          ? readonly Widened<Item>[]
+          : Value extends object
+            ? { readonly [Key in keyof Value]: Widened<Value[Key]> }
+            : Value;
+
+type Samples<Input, Output> =
+  | readonly Widened<Output>[]
+  | ((input: Input) => readonly Widened<Output>[]);
+
+/** One `Value` for each invoked actor, by name. */
+export type ByActor<TMachine, Value> = [ActorsOf<TMachine>] extends [never]
+  ? { readonly [name: string]: Value }
+  : { readonly [Name in ActorsOf<TMachine>['src'] | StateKeysOf<TMachine>]?: Value };
+
+/** Sample outputs for each invoked actor, by name. */
+export type OutputsOf<TMachine> = [ActorsOf<TMachine>] extends [never]
+  ? { readonly [name: string]: Samples<never, unknown> }
+  : {
+      readonly [Actor in ActorsOf<TMachine> as Actor['src']]?: Samples<
+        InputFrom<Actor['logic']>,
+        OutputFrom<Actor['logic']>
+      >;
+    } & {
+      readonly [Key in Exclude<StateKeysOf<TMachine>, ActorsOf<TMachine>['src']>]?: Samples<
+        never,
+        unknown
+      >;
+    };
+
+type DoneOf<Actor> = Actor extends ProvidedActor
+  ? DoneActorEvent<OutputFrom<Actor['logic']>, Actor['src'] | `${number}.${string}`>
+  : never;
+
+/** The intersection of all outputs. It adds nothing to a union that is narrowed by an actor's name. */
+type EveryOutput<Actor> = (
+  Actor extends ProvidedActor ? (output: OutputFrom<Actor['logic']>) => void : never
+) extends (output: infer All) => void
+  ? All
+  : never;
+
+/** The events with which the actors in `setup` finish or fail. Types do not know an `invoke`'s id. */
+export type ResultEventOf<TMachine> = [ActorsOf<TMachine>] extends [never]
+  ? never
+  : DoneOf<ActorsOf<TMachine>> | DoneActorEvent<EveryOutput<ActorsOf<TMachine>>> | ErrorActorEvent;

@@ -1,0 +1,15 @@
+import { modelTests } from 'mycelium-mesh/testing';
+import { expect, it } from 'vitest';
+import { checkoutMachine } from './checkout.machine.ts';
+
+const { cases, whyUncovered } = modelTests(checkoutMachine, {
+  durable: true,
+  always: {
+    'a card is tried at most three times': ({ context }) => context.attempts <= 3,
+    'a paid order has a receipt': (state) =>
+      !state.matches('paid') || state.context.receipt !== null,
+  },
+});
+
+for (const { name, run } of cases) it(name, run);
+it('covers every transition', () => expect(whyUncovered).toEqual({}));
