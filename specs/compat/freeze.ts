@@ -8,7 +8,9 @@ import { join, resolve } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { setup } from '../support/run-folder.ts';
 import { put } from '../support/scratch.ts';
-import { common, parseResults, recordingsOf, type Results } from './recording.ts';
+import { runSession } from './commands/run-session.ts';
+import { SESSIONS } from './commands/sessions.ts';
+import { common, generalized, parseResults, recordingsOf, type Results } from './recording.ts';
 import { RELEASES, ROOT, filesIn, frozen, projectOf, runProgram } from './releases.ts';
 
 const [given = ROOT, ...chosen] = process.argv.slice(2);
@@ -68,10 +70,24 @@ async function programs(kind: string, pattern: string): Promise<void> {
     );
 }
 
+async function commands(name: string): Promise<void> {
+  await record(`commands/${name}.jsonl`, async () => {
+    const { results, problems } = await runSession(checkout, SESSIONS[name]);
+    for (const problem of problems) {
+      console.error(`Not recorded: ${problem}`);
+      process.exitCode = 1;
+    }
+    return new Map([...results].map(([label, value]) => [label, generalized(value)]));
+  });
+}
+
 const PARTS = {
   examples,
   values: () => programs('values', '*.mjs'),
   fingerprints: () => programs('fingerprints', 'written.mjs'),
+  ...Object.fromEntries(
+    Object.keys(SESSIONS).map((name) => [`commands/${name}`, () => commands(name)]),
+  ),
   state: () => run(join(checkout, 'specs/compat/make-state.sh'), release),
   servers: () => run(process.execPath, frozen('make-servers.ts'), checkout, release),
 };
@@ -80,5 +96,7 @@ const unknown = chosen.find((name) => !(name in PARTS));
 if (unknown) throw new Error(`${unknown} is not one of ${Object.keys(PARTS).join(', ')}.`);
 setup();
 for (const name of chosen.length > 0 ? chosen : Object.keys(PARTS)) await PARTS[name]();
-writeFileSync(frozen('releases.json'), JSON.stringify(all));
-run(join(ROOT, 'node_modules/.bin/oxfmt'), frozen('releases.json'));
+if (all !== RELEASES) {
+  writeFileSync(frozen('releases.json'), JSON.stringify(all));
+  run(join(ROOT, 'node_modules/.bin/oxfmt'), frozen('releases.json'));
+}

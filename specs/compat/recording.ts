@@ -3,6 +3,7 @@
  * value of that type, and a list that starts with `<more>` may have further items, in any order.
  */
 import { existsSync, readFileSync } from 'node:fs';
+import { hostname } from 'node:os';
 import { isDeepStrictEqual } from 'node:util';
 import { RELEASES, frozen } from './releases.ts';
 
@@ -15,6 +16,7 @@ const ANY = '<any>';
 const VARYING =
   /^(message|hint|explain|summary|stack|mermaid|what|rev|pid|port|chars)$|(At|atMs|AtMs|geMs|inceMs|ntilMs|Bytes)$/;
 
+const isPlaceholder = (value: unknown) => typeof value === 'string' && /^<\w+>$/.test(value);
 const typeOf = (value: unknown): string =>
   `<${value === null ? 'null' : Array.isArray(value) ? 'array' : typeof value}>`;
 const isObject = (value: unknown) => typeOf(value) === '<object>';
@@ -29,6 +31,7 @@ export function parseResults(text: string): Results {
 /** Returns what two runs of one release have in common. */
 export function common(one, other, key = ''): unknown {
   if (typeOf(one) !== typeOf(other)) return ANY;
+  if (isPlaceholder(one) && one === other) return one;
   if (Array.isArray(one)) {
     if (one.length === other.length) return one.map((item, at) => common(item, other[at], key));
     const isShared = (item) => item !== MORE && other.some((it) => isDeepStrictEqual(item, it));
@@ -38,6 +41,32 @@ export function common(one, other, key = ''): unknown {
     return one === null || (one === other && !VARYING.test(key)) ? one : typeOf(one);
   const shared = Object.keys(one).filter((name) => name in other);
   return Object.fromEntries(shared.map((name) => [name, common(one[name], other[name], name)]));
+}
+
+/** Prose, paths, digests, dates, and the names and versions of this computer and release. */
+const VARYING_TEXT = /\s|^\/.|@|[0-9a-f]{16}|^\d{4}-\d\d-|^v?(?![01]\.0\.0$)\d+\.\d+\.\d+(-\w+)?$/;
+/** Fields that may be null or not, depending on the computer and on timing. */
+const UNKNOWN =
+  /^(\w+DiskBytes|cpuPercent|p95Ms|noSandbox|noImages|pasta|limits|hasStore|lastRecoveryFailure|clockOffsetMs|commit)$/;
+/** Sizes and measurements, which two runs can have in common by chance. */
+const MEASURED =
+  /^(fabric|pausedMs|duration|bytes|size|binary_size|connections|cpu\w*|memory(?!_mb)\w*|\w*(took|duration|commit)Ms)$/i;
+
+/** Reduces those parts of a command's output to their types. */
+export function generalized(value, isMeasured = false): unknown {
+  if (Array.isArray(value)) return value.map((item) => generalized(item, isMeasured));
+  if (isObject(value))
+    return Object.fromEntries(
+      Object.entries(value).map(([key, inner]) => [
+        key,
+        UNKNOWN.test(key) ? ANY : generalized(inner, isMeasured || MEASURED.test(key)),
+      ]),
+    );
+  const varies =
+    typeof value === 'string'
+      ? VARYING_TEXT.test(value) || value === hostname()
+      : isMeasured && typeof value === 'number';
+  return varies ? typeOf(value) : value;
 }
 
 /** Lists where today's value differs from a recorded one. Objects may have more fields. */

@@ -1,3 +1,4 @@
+import { format } from 'node:util';
 import { reply } from 'mycelium-mesh';
 import { assign, fromPromise, sendTo, setup } from 'xstate';
 
@@ -8,7 +9,7 @@ const add = (itemOf) => assign({ items: (args) => [...args.context.items, itemOf
 export const order = setup({
   actors: {
     charge: fromPromise(async ({ input }) => {
-      calls.push(`charge ${String(input)}`);
+      calls.push(format('charge %s', input));
       if (input === 'poor') throw new Error('declined');
       return 'receipt';
     }),
