@@ -153,7 +153,10 @@ export function beginNewWaits(actor: unknown, { release, waits = [] }: DurableRe
   const root = internals(actor);
   if (release === undefined) return;
   const known = new Set(waits);
-  visitMachines(root, (machine, address) => {
+  // List the machines first, because one that is invoked below starts its own waits.
+  const resumed = new Map<ActorInternals, string>();
+  visitMachines(root, (machine, address) => resumed.set(machine, address));
+  for (const [machine, address] of resumed)
     for (const node of activeNodesOf(machine)) {
       for (const timer of timersOf(node))
         if (!known.has(address + timer.id))
@@ -164,7 +167,6 @@ export function beginNewWaits(actor: unknown, { release, waits = [] }: DurableRe
       for (const invocation of node.invoke)
         if (!known.has(address + invocation.id)) invoke(machine, invocation);
     }
-  });
 }
 
 function invoke(machine: ActorInternals, { onSnapshot, ...invocation }: Invocation): void {

@@ -59,6 +59,10 @@ const running = (src: string, logic: unknown = never) => ({
   invoke: { src },
   actors: { [src]: logic },
 });
+const busyChild = createMachine(
+  { invoke: { src: 'quote' }, after: { 500: remind } },
+  { actors: { quote: call('quote') } },
+);
 const withAlways = (always: object): [Release, Release] => [
   { always },
   { always, ...inSubstate({}) },
@@ -114,6 +118,12 @@ describe('an unambiguous edit', () => {
       twoTimers,
       { after: { grace: expired, soon: remind }, delays: { soon: 500, grace: 3000 } },
       ['expired at 3000'],
+    ],
+    [
+      'a machine that makes a call and sets a timer is invoked',
+      {},
+      running('a', busyChild),
+      ['quote at 1000', 'reminded at 1500'],
     ],
     ['a timer moves into a substate', expiry, inSubstate(expiry), ['expired at 3000']],
     [
@@ -196,6 +206,12 @@ describe('an ambiguous edit', () => {
       { after: { trial: expired }, delays: { trial: 3000 } },
       { after: { grace: expired }, delays: { grace: 3000 } },
       ['expired at 4000'],
+    ],
+    [
+      'a named delay becomes a number',
+      { after: { grace: expired }, delays: { grace: 3000 } },
+      { after: { 5000: expired } },
+      ['expired at 6000'],
     ],
     ['a running call is replaced', running('quote'), invoking('price'), ['price at 1000']],
     [
