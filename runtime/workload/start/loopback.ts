@@ -27,12 +27,15 @@ interface Server {
 }
 
 const BIND = /^[ \t]*(?:ssl_)?bind\b/m;
+/** Gunicorn also accepts `file:PATH` and `python:MODULE`. */
+const CONFIG_OPTION = / (?:-[cC]|--config)[ =]["']?(file:|python:|\$PWD\/)?([\w./-]+)/;
 
 const SERVERS: readonly Server[] = [
   { program: 'next (?:start|dev)', add: `--hostname ${HOST}`, unless: / (?:-H|--hostname)/ },
   {
     program: 'gunicorn',
-    add: `--bind ${HOST}:${portOr(8000)}`,
+    // The option would override this variable, which the user may set after the deployment.
+    add: `$(case " $GUNICORN_CMD_ARGS" in *" -b"*|*" --bind"*) ;; *) echo --bind ${HOST}:${portOr(8000)};; esac)`,
     unless: / (?:-b|--bind)/,
     config: ['gunicorn.conf.py', BIND],
     variable: /\bGUNICORN_CMD_ARGS\b.{0,200}[ ='"](?:-b|--bind)/,
@@ -84,7 +87,8 @@ function serverOf(command: string): (Server & { readonly start: string }) | unde
 function isConfigured(folder: string, command: string, { config, variable }: Server): boolean {
   if (variable?.test(command) || variable?.test(textIn(folder, 'mesh.json'))) return true;
   if (config === undefined) return false;
-  const [, file = config[0]] = / (?:-[cC]|--config)[ =]([\w./-]+)/.exec(command) ?? [];
+  const [, prefix, name = config[0]] = CONFIG_OPTION.exec(command) ?? [];
+  const file = prefix === 'python:' ? `${name.replaceAll('.', '/')}.py` : name;
   return config[1].test(textIn(folder, file));
 }
 

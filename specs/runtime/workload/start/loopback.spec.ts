@@ -1,3 +1,5 @@
+import { execFileSync } from 'node:child_process';
+import { writeFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { findStart } from '../../../../runtime/workload/start-command.ts';
 import { put } from '../../../support/scratch.ts';
@@ -17,13 +19,6 @@ describe('a server that would listen on all addresses', () => {
   it.each([
     ['next start', 'next start --hostname 127.0.0.1'],
     ['npx next start -p $PORT', 'npx next start --hostname 127.0.0.1 -p $PORT'],
-    ['true && gunicorn a:b 2>&1', 'true && gunicorn --bind 127.0.0.1:${PORT:-8000} a:b 2>&1'],
-    ['uv run gunicorn a:b', 'uv run gunicorn --bind 127.0.0.1:${PORT:-8000} a:b'],
-    ['python3 -u -m gunicorn a', 'python3 -u -m gunicorn --bind 127.0.0.1:${PORT:-8000} a'],
-    [
-      'env GUNICORN_CMD_ARGS="-w 2" gunicorn a',
-      'env GUNICORN_CMD_ARGS="-w 2" gunicorn --bind 127.0.0.1:${PORT:-8000} a',
-    ],
     ['pnpm exec next start', 'pnpm exec next start --hostname 127.0.0.1'],
     ['npx --yes next start', 'npx --yes next start --hostname 127.0.0.1'],
     [
@@ -33,6 +28,19 @@ describe('a server that would listen on all addresses', () => {
     ['bundle exec rails s -p $PORT', 'bundle exec rails s -b ${BINDING:-127.0.0.1} -p $PORT'],
     ['bundle exec puma -p ${PORT:-3000}', 'bundle exec puma -b tcp://127.0.0.1:${PORT:-3000}'],
   ])('is bound to loopback: %s', (line, bound) => expect(lineOf(line)).toBe(bound));
+
+  it.each([
+    ['true && gunicorn a:b 2>&1', '', '--bind 127.0.0.1:80 a:b'],
+    ['python3 -u -m gunicorn a', '--backlog 9', '-u -m gunicorn --bind 127.0.0.1:80 a'],
+    ['env GUNICORN_CMD_ARGS="-w 2" gunicorn a', '', '--bind 127.0.0.1:80 a'],
+    ['uv run gunicorn a', '--workers=2 --bind=0.0.0.0:8000', 'run gunicorn a'],
+    ['gunicorn a', '-b :8000', 'a'],
+  ])('is bound by %s unless GUNICORN_CMD_ARGS=%j has an address', (line, variable, args) => {
+    for (const program of ['gunicorn', 'python3', 'uv'])
+      writeFileSync(folder.file(program), '#!/bin/sh\necho "$@"', { mode: 0o755 });
+    const env = { PATH: `${folder.path}:/usr/bin:/bin`, PORT: '80', GUNICORN_CMD_ARGS: variable };
+    expect(execFileSync('sh', ['-c', lineOf(line)], { env, encoding: 'utf8' })).toBe(`${args}\n`);
+  });
 
   it('is bound to loopback behind npm', () => {
     const files = { 'package.json': '{ "scripts": { "start": "true && next start" } }' };
@@ -68,6 +76,9 @@ describe('a server that would listen on all addresses', () => {
   it.each([
     ['gunicorn a:b', 'gunicorn.conf.py', 'bind = "0.0.0.0:" + os.environ["PORT"]'],
     ['gunicorn a:b', 'mesh.json', '{ "runtime": { "env": { "GUNICORN_CMD_ARGS": "-b :80" } } }'],
+    ['gunicorn -c "python:config.gunicorn" a:b', 'config/gunicorn.py', 'bind = "0.0.0.0:8000"'],
+    ['gunicorn --config=file:own.py a:b', 'own.py', 'bind = ["[::]:8000"]'],
+    ['puma -C "$PWD/own.rb"', 'own.rb', 'bind "tcp://0.0.0.0:3000"'],
     ['puma -p $PORT', 'config/puma.rb', 'bind "tcp://0.0.0.0:#{ENV["PORT"]}"'],
     ['streamlit run a.py', '.streamlit/config.toml', '[server]\naddress = "0.0.0.0"'],
   ])('keeps %s if %s has an address', (line, file, text) => {
