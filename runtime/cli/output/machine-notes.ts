@@ -12,7 +12,8 @@ export async function noteOpenPorts(
   const { isOpenToOthers } = await import('../../workload/process/tcp-listeners.ts');
   const { readEnvironment } = await import('../../workload/process/proc.ts');
   const open = instances.find(
-    ({ instance, pid, port }) =>
+    ({ instance, role, pid, port }) =>
+      role !== 'retired' &&
       pid !== null &&
       port !== null &&
       readEnvironment(pid)?.get('MESH_INSTANCE') === instance &&
