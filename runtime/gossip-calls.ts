@@ -11,6 +11,7 @@ import type {
 } from './deploy/peers.ts';
 import type { PeerView } from './gossip/message-view.ts';
 import type { RunningPeer, SyncStep } from './gossip/peer/peer-control.ts';
+import { withSafeProgress } from './system/process-logger.ts';
 
 export type {
   InvitedPeer,
@@ -49,7 +50,7 @@ export const invitePeer = async (
  * and if no confirmation arrives in time.
  */
 export const joinPeer = async (peer: RunningPeer, options: JoinPeerOptions): Promise<PeerView> =>
-  (await import('./deploy/peers.ts')).joinPeer(peer, options);
+  (await import('./deploy/peers.ts')).joinPeer(peer, withSafeProgress(options));
 
 /**
  * Fetches missed public messages from the contacts with the four-step handshake, and resolves to the last step of
@@ -62,4 +63,4 @@ export const joinPeer = async (peer: RunningPeer, options: JoinPeerOptions): Pro
  * const { received, peers } = await syncPeer(bob, { peer: 'alice' });
  */
 export const syncPeer = async (peer: RunningPeer, options?: SyncPeerOptions): Promise<SyncStep> =>
-  (await import('./deploy/peers.ts')).syncPeer(peer, options);
+  (await import('./deploy/peers.ts')).syncPeer(peer, withSafeProgress(options));

@@ -34,7 +34,7 @@ import type { Mesh } from './mesh/mesh.ts';
 import { inspected, type InspectOption, type WithInspector } from './start-inspected.ts';
 import type { Inspected } from './start-tree.ts';
 import { systemClock } from './system/clock.system.ts';
-import { withSafeLogger } from './system/process-logger.ts';
+import { withSafeLogger, withSafeProgress } from './system/process-logger.ts';
 
 export * from './actors.ts';
 export * from './coordinator-calls.ts';
@@ -143,7 +143,7 @@ export const deployFolder = async (
   mesh: DeployTarget,
   options: DeployFolderOptions,
 ): Promise<DeploymentProgress> =>
-  (await import('./deploy/deploy-folder.ts')).deployFolder(mesh, options);
+  (await import('./deploy/deploy-folder.ts')).deployFolder(mesh, withSafeProgress(options));
 
 /**
  * Deploys the apps of a project file that differ from what the mesh runs, like `mesh apply`.
@@ -159,7 +159,8 @@ export const deployFolder = async (
 export const applyProject = async (
   mesh: DeployTarget,
   options?: ApplyProjectOptions,
-): Promise<ApplyProjectResult> => (await import('./deploy/apply.ts')).applyProject(mesh, options);
+): Promise<ApplyProjectResult> =>
+  (await import('./deploy/apply.ts')).applyProject(mesh, withSafeProgress(options));
 
 /**
  * Starts a gossip peer in this process. The peer fetches missed messages from its contacts, answers

@@ -21,6 +21,7 @@ import type {
   VerifySporeOptions,
 } from './deploy/spores.ts';
 import type { DeploymentProgress } from './mesh/control/mesh-control.ts';
+import { withSafeProgress } from './system/process-logger.ts';
 import type { PackedSpore } from './workload/spore/pack.ts';
 
 export type { SporeCheck, SporeReport, StoredSpore } from '../actors/workload/ports/spore.ts';
@@ -93,7 +94,7 @@ export const untrustKey = async (options: UntrustKeyOptions): Promise<readonly T
  * const { path, digest } = await packSpore({ source: './shop', key: 'ci.key' });
  */
 export const packSpore = async (options: PackSporeOptions): Promise<PackedSpore> =>
-  (await import('./deploy/spores.ts')).packSpore(options);
+  (await import('./deploy/spores.ts')).packSpore(withSafeProgress(options));
 
 /**
  * Checks a spore's format, digest, signature, trust and policy, like `mesh verify`. A spore that fails a check
@@ -105,7 +106,7 @@ export const packSpore = async (options: PackSporeOptions): Promise<PackedSpore>
  * const { ok, checks } = await verifySpore({ home: '.mesh', file: 'shop-1.0.0.spore' });
  */
 export const verifySpore = async (options: VerifySporeOptions): Promise<SporeReport> =>
-  (await import('./deploy/spores.ts')).verifySpore(options);
+  (await import('./deploy/spores.ts')).verifySpore(withSafeProgress(options));
 
 /**
  * Verifies a spore and extracts it into a new folder, as an agent does before it starts an instance. `path` in the
@@ -115,7 +116,7 @@ export const verifySpore = async (options: VerifySporeOptions): Promise<SporeRep
  * and with MESH_ERR_CLI_OUTPUT if `to` exists.
  */
 export const extractSpore = async (options: ExtractSporeOptions): Promise<LocatedSpore> =>
-  (await import('./deploy/spores.ts')).extractSpore(options);
+  (await import('./deploy/spores.ts')).extractSpore(withSafeProgress(options));
 
 /**
  * Verifies a spore and stores it in the repo under its digest, like `mesh publish`. Idempotent.
@@ -128,7 +129,7 @@ export const extractSpore = async (options: ExtractSporeOptions): Promise<Locate
 export const publishSpore = async (
   options: SporeFileOptions,
 ): Promise<{ readonly digest: string }> =>
-  (await import('./deploy/spores.ts')).publishSpore(options);
+  (await import('./deploy/spores.ts')).publishSpore(withSafeProgress(options));
 
 /**
  * Lists the spores in the repo, sorted by digest.
@@ -158,4 +159,4 @@ export const deploySpore = async (
   mesh: DeployTarget,
   options: DeploySporeOptions,
 ): Promise<DeploymentProgress> =>
-  (await import('./deploy/deploy-spore.ts')).deploySpore(mesh, options);
+  (await import('./deploy/deploy-spore.ts')).deploySpore(mesh, withSafeProgress(options));

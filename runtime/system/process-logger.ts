@@ -1,6 +1,6 @@
 /** The default logger, which is also the fallback for a user's logger that fails. */
 import { errorMessage } from '../../machines/kernel/coded-error.ts';
-import { safeLogger, type LevelLogger } from '../../supervisor/callbacks.ts';
+import { catchingRejection, safeLogger, type LevelLogger } from '../../supervisor/callbacks.ts';
 import type { Logger } from '../../supervisor/index.ts';
 
 export const processLogger: Logger = ({ level, message, details }) => {
@@ -27,3 +27,19 @@ export const withSafeLogger = <Options extends { readonly logger?: Logger }>(
   owner: string,
 ): Options =>
   options.logger ? { ...options, logger: withFallback(options.logger, owner) } : options;
+
+/** Returns a call's options with an `onProgress` whose first rejection becomes a process warning. */
+export function withSafeProgress<Options>(options: Options): Options {
+  const { onProgress } = (options ?? {}) as { readonly onProgress?: (event: unknown) => unknown };
+  if (!onProgress) return options;
+  let hasFailed = false;
+  const failed = (error: unknown): void => {
+    const message = `\`onProgress\` failed: ${errorMessage(error)}`;
+    if (!hasFailed) processLogger({ level: 'error', message, details: error });
+    hasFailed = true;
+  };
+  return {
+    ...options,
+    onProgress: (event: unknown) => catchingRejection(onProgress(event), failed),
+  };
+}

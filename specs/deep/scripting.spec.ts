@@ -1,5 +1,6 @@
 /** Each step of the three flows as one exported call. */
 import { X509Certificate, createPrivateKey, randomBytes } from 'node:crypto';
+import { once } from 'node:events';
 import { existsSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import * as api from '../../runtime/index.ts';
@@ -123,6 +124,22 @@ describe('keys, spores and the repo', () => {
       'verifying.progressed',
       'extracting.progressed',
     ]);
+  });
+
+  it('continues if `onProgress` rejects, and warns', async () => {
+    using folder = scratch();
+    const { key } = await packed(folder);
+    writeFileSync(folder.file('shop/.env'), 'A=1');
+    const warning = once(process, 'warning');
+    const { digest } = await api.packSpore({
+      source: folder.file('shop'),
+      key: key.keyPath,
+      out: folder.file('again.spore'),
+      // oxlint-disable-next-line typescript/no-misused-promises
+      onProgress: () => Promise.reject(new Error('The chat is down.')),
+    });
+    expect(digest).toHaveLength(64);
+    expect(await warning).toMatchObject([{ message: '`onProgress` failed: The chat is down.' }]);
   });
 
   it.each(
