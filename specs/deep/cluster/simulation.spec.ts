@@ -82,7 +82,8 @@ describe('the simulation of keyed actors', () => {
 });
 
 describe('the simulation of keyed actors with bad neighbours', () => {
-  it.each(SEEDS)('keeps every healthy actor answering with seed %i', async (seed) => {
+  // In seed 59, the guilty actor starts while a healthy one is on its last trial.
+  it.each([...SEEDS, 59])('keeps every healthy actor answering with seed %i', async (seed) => {
     const { events, violations } = await runContainmentSeed(seed);
     expect(violations).toEqual([]);
     expect(events).toBeGreaterThan(20);
