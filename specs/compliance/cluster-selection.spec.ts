@@ -71,7 +71,11 @@ function selectionSuite(journalOf, openStore) {
     }
     expect(pathsOf(await cluster.deadLetters(PAUSED))).toEqual([PAUSED]);
     expect(pathsOf(await cluster.list(POOL, { after: PAUSED }))).toEqual([FREE]);
-    expect(pathsOf(await cluster.list(POOL, { after: 'a' }))).toEqual([PAUSED, FREE]);
+    for (const after of ['', 'a'])
+      expect(pathsOf(await cluster.list(POOL, { after }))).toEqual([PAUSED, FREE]);
+    await expect(cluster.list(POOL, { after: 4 })).rejects.toMatchObject({
+      code: 'MESH_ERR_CLUSTER_ARGUMENT_INVALID',
+    });
     expect((await cluster.overview()).supervisors.map(({ actors }) => actors)).toEqual([2, 2, 2]);
   });
 

@@ -1,0 +1,20 @@
+import { expect, it } from 'vitest';
+import { shopOf, troublesOf } from '../../../support/cluster/shop.ts';
+import { LEASE_MS, clusterWorld } from '../../../support/cluster/world.ts';
+
+it('evicts nobody after an outage that began between a heartbeat and the eviction', async () => {
+  let afterBeat;
+  await using world = clusterWorld({
+    plant: (store) => ({ ...store, beat: (...all) => store.beat(...all).finally(afterBeat) }),
+  });
+  const both = [await world.start('a', () => shopOf()), await world.start('b', () => shopOf())];
+  await world.run(2 * LEASE_MS);
+  afterBeat = () => {
+    afterBeat = undefined;
+    for (const process of both) process.cut(1.5 * LEASE_MS);
+  };
+  await world.run(6 * LEASE_MS);
+  expect(afterBeat).toBeUndefined();
+  const troubles = both.flatMap(({ reports }) => troublesOf(reports));
+  expect(troubles).not.toContain('MESH_ERR_CLUSTER_LEASE_LOST');
+});
