@@ -12,6 +12,7 @@ import { plainText } from '../../machines/kernel/terminal-text.ts';
 import { imageError } from '../../machines/workload/image-errors.ts';
 import { IMAGE_LAYOUT } from '../../machines/workload/image.schema.ts';
 import { FOLDER_BYTES_MAX } from '../../machines/workload/spore-limits.ts';
+import { guarded } from '../../supervisor/callbacks.ts';
 import { writeFailure } from '../system/durable.ts';
 import { orGone } from '../workload/process/proc.ts';
 import type { ProgressOptions } from './deploy-context.ts';
@@ -181,7 +182,10 @@ export async function inspectImage({ signal, onProgress }: ProgressOptions, requ
       const totalBytes = expected > 0 ? Math.max(expected, doneBytes) : 0;
       onProgress?.({ type: 'fetching.progressed', path: source, doneBytes, totalBytes });
     };
-    const timer = setInterval(check, PROGRESS_EVERY_MS);
+    const timer = setInterval(
+      guarded(check, (error) => full.abort(error)),
+      PROGRESS_EVERY_MS,
+    );
     // Debian's umoci cannot read zstd.
     const format = ['--format=oci', '--dest-compress', '--dest-compress-format=gzip'];
     const to = `oci:${IMAGE_LAYOUT.folder}:${IMAGE_LAYOUT.tag}`;
