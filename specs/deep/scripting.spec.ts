@@ -135,7 +135,7 @@ describe('keys, spores and the repo', () => {
       source: folder.file('shop'),
       key: key.keyPath,
       out: folder.file('again.spore'),
-      // oxlint-disable-next-line typescript/no-misused-promises
+      // oxlint-disable-next-line typescript/no-misused-promises -- JavaScript callers can do this.
       onProgress: () => Promise.reject(new Error('The chat is down.')),
     });
     expect(digest).toHaveLength(64);

@@ -14,7 +14,9 @@ describe('noteOpenPorts', () => {
       await using server = createServer().listen(0, '0.0.0.0');
       const child = spawn('/bin/cat', { env: { MESH_INSTANCE: 'shop-1' } });
       onTestFinished(() => void child.kill());
-      await Promise.all([once(server, 'listening'), once(child, 'spawn')]);
+      // Its environment can be read only once it runs.
+      child.stdin.write('\n');
+      await Promise.all([once(server, 'listening'), once(child.stdout, 'data')]);
       const { port } = server.address() as AddressInfo;
       const instance = { app: 'shop', instance: 'shop-1', role, pid: child.pid, port };
       const notes: string[] = [];

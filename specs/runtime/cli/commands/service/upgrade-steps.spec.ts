@@ -23,7 +23,9 @@ async function deployed(version: string, { fields = () => ({}), env = {}, ties }
   writeFileSync(`${home}/repo/${DIGEST}.spore`, zipOf(draftOf(manifest)));
   const environment = { ...env, MESH_INSTANCE: 'hello-1', MESH_SERVICE_DB: 'db:1' };
   const child = spawn('/bin/cat', { cwd: dir.path, env: environment });
-  await once(child, 'spawn');
+  // Its environment can be read only once it runs.
+  child.stdin.write('\n');
+  await once(child.stdout, 'data');
   onTestFinished(() => (child.kill(), dir[Symbol.dispose]()));
   const { pid } = child;
   const status = { app: 'hello', plan: { app: 'hello', digest: DIGEST, ties } };
