@@ -440,7 +440,10 @@ const servers: Session = {
     ['up --join $JOIN --name beta', on(2, { service: 'beta' })],
     [
       'node ls',
-      on(1, { until: (all) => all.length === 2 && all.every(({ state }) => state === 'alive') }),
+      on(1, {
+        until: (all) =>
+          all.length === 2 && all.every((one) => one.hasMajority && one.freeBytes !== null),
+      }),
     ],
     ['node promote alpha', on(1)],
     ['node demote beta', on(1)],
