@@ -76,6 +76,8 @@ export function failureOf(visit: Visit, cause: unknown): Error {
     context &&
       context !== '{}' &&
       `Context ${visit.state ? 'after' : 'before'} the last step: ${context}`,
+    Object(cause).name === 'ReferenceError' &&
+      "If this is a browser global, run the tests with a DOM, such as Vitest's `environment: 'jsdom'`.",
     options.length > 0 &&
       `If a guessed value cannot occur, replace it in these options:${options.join('')}`,
   ];

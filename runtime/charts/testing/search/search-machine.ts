@@ -13,6 +13,7 @@ import { ModelCoverage } from '../model-coverage.ts';
 import {
   createNovelty,
   eventName,
+  fieldsOf,
   keyOf,
   stateKey,
   stateName,
@@ -32,6 +33,8 @@ const WORK = { short: 500, long: 8_000, rounds: 16_000, judging: 4_000 };
 const PATHS_MAX = 3;
 /** The variants of such a path that are repeated with spies. */
 const SPIED_MAX = 12;
+/** The steps of one transition that are examined for whether they set a guard's fields. */
+const SETTERS_MAX = 6;
 const FIXED_NOW_MS = Date.UTC(2026, 0, 1, 12);
 
 export interface Findings {
@@ -107,6 +110,18 @@ function firstOfEach<Item>(
     return (counts.set(name, (counts.get(name) ?? 0) + 1).get(name) ?? 0) <= max;
   });
 }
+
+const stimuliOf = (visit: Visit): Stimulus[] => pathTo(visit).map(({ stimulus }) => stimulus);
+
+const isIn = (state: AnyMachineSnapshot | undefined, source = ''): boolean =>
+  state?._nodes.some(({ path }) => path.join('.') === source) ?? false;
+
+/** Whether the step could have taken the transition, had its guards decided otherwise. */
+const isNear = ({ source, event }: ChartTransition, visit: Visit): boolean =>
+  visit.taken.some((other) => other.startsWith(`${source}|${event}|`)) ||
+  (event === ''
+    ? !isIgnored(visit) && isIn(visit.state, source)
+    : accepts(event, visit.event.type) && isIn(visit.before?.state, source));
 
 const faultKey = ({ taken, fault }: Visit): string =>
   `${taken[0]} ${fault && errorMessage(fault.error).split('\n', 2).join()}`;
@@ -256,11 +271,7 @@ class Search {
     };
     for (const stimulus of stimuli.starts) add(steps.take(undefined, stimulus));
     drain();
-    for (const path of this.#rare) {
-      let visit: Visit | undefined;
-      for (const stimulus of path) if (!visit?.fault) visit = steps.take(visit, stimulus);
-      add(visit as Visit);
-    }
+    for (const path of this.#rare) add(steps.follow(undefined, path));
     drain();
     return round;
   }
@@ -286,9 +297,14 @@ class Search {
         this.#isExcused(visit, true);
     if (this.#guesser.summary() !== before) return true;
     const [dead, rare] = [deadTransitions(this.#machine), this.#rare.length];
-    for (const missed of transitionsOf(this.#machine))
-      if (!covered.has(missed.id) && !dead.has(missed.id))
-        this.#aimAt(missed, visits, covered, until);
+    const missed = transitionsOf(this.#machine).filter(({ id }) => !dead.has(id));
+    // Adding steps is much cheaper than varying values, so every transition gets that first.
+    const prepared = missed.map((one) =>
+      covered.has(one.id) || this.#steps.cost > until ? [] : this.#prepare(one, visits, covered),
+    );
+    for (const [at, one] of missed.entries())
+      if (!covered.has(one.id))
+        this.#aimAt(one, [...(prepared[at] ?? []), ...visits], covered, until);
     return this.#rare.length > rare || this.#guesser.summary() !== before;
   }
 
@@ -309,18 +325,61 @@ class Search {
     return this.#tried.size < this.#tried.add(key).size;
   }
 
+  /** Keeps the path if it takes a new transition. */
+  #keepIfNew(visit: Visit, covered: Set<string>): void {
+    if (visit.fault || visit.taken.every((one) => covered.has(one))) return;
+    for (const one of visit.taken) covered.add(one);
+    this.#rare.push(stimuliOf(visit));
+  }
+
+  /**
+   * Adds the steps that set a guard's context fields to the shortest path to that guard, as a user
+   * fills in a form. Returns the path that sets the most fields.
+   */
+  #prepare(missed: ChartTransition, visits: readonly Visit[], covered: Set<string>): Visit[] {
+    let best = visits.find((visit) => !visit.fault && isNear(missed, visit));
+    if (!best) return [];
+    const words = new Set(guardTextOf(this.#machine, missed).match(/\w+/g));
+    const valuesIn = (visit?: Visit): unknown[] =>
+      Object.entries(visit?.state?.context ?? {})
+        .filter(([key]) => words.has(key))
+        .flatMap(([key, value]) => fieldsOf(value, key, 3).map(([, one]) => one));
+    const textIn = (visit?: Visit): string => valuesIn(visit).map(String).join();
+    const placeOf = (one?: Visit) =>
+      keyOf([one?.state?.value, Object.keys(one?.state?.children ?? {})]);
+    const scoreOf = (visit: Visit): number =>
+      valuesIn(missed.event === '' ? visit : visit.before).filter(Boolean).length;
+    const setters = firstOfEach(
+      visits.filter((one) => one.before && !one.fault),
+      SETTERS_MAX,
+      ({ taken }) => taken.join(),
+    ).filter((one) => textIn(one) !== textIn(one.before));
+    for (const setter of firstOfEach(setters, 1, (one) => one.taken.join() + textIn(one))) {
+      const path: Visit[] = pathTo(best);
+      const at = path.findLastIndex(
+        (one) =>
+          (one !== best || missed.event === '') && isIn(one.state, setter.taken[0]?.split('|')[0]),
+      );
+      // The results of actors and timers cannot be sent at will.
+      if (at < 0 || setter.event.type.startsWith('xstate.')) continue;
+      const other = this.#steps.follow(path[at], [
+        setter.stimulus,
+        ...stimuliOf(best).slice(at + 1),
+      ]);
+      // A step that leaves the path could be followed by a result that nothing waits for.
+      const rest = pathTo(other).slice(at + 1, -1);
+      if (rest.some((one, index) => placeOf(one) !== placeOf(path[at + index]))) continue;
+      this.#keepIfNew(other, covered);
+      if (covered.has(missed.id)) break;
+      if (!other.fault && isNear(missed, other) && scoreOf(other) > scoreOf(best)) best = other;
+    }
+    return [best];
+  }
+
   /** Varies the paths that came closest to a transition, and keeps each that takes a new one. */
   #aimAt(missed: ChartTransition, visits: readonly Visit[], covered: Set<string>, until: number) {
-    const { id, source, event } = missed;
-    const isIn = (state?: AnyMachineSnapshot) =>
-      state?._nodes.some(({ path }) => path.join('.') === source);
-    const near = visits.filter(
-      (visit) =>
-        visit.taken.some((other) => other.startsWith(`${source}|${event}|`)) ||
-        (event === ''
-          ? !isIgnored(visit) && isIn(visit.state)
-          : accepts(event, visit.event.type) && isIn(visit.before?.state)),
-    );
+    const { id } = missed;
+    const near = visits.filter((visit) => isNear(missed, visit));
     if (near.length === 0 || !this.#isFirstTry(`${id} ${until}`)) return;
     const guard = guardTextOf(this.#machine, missed);
     const words = new Set(guard.match(/\w+/g));
@@ -335,7 +394,6 @@ class Search {
           score: [...shapes].filter(({ names }) => !names.isDisjointFrom(words)).length,
         };
       });
-    const keep = (visit: Visit) => this.#rare.push(pathTo(visit).map(({ stimulus }) => stimulus));
     const isPlausible = (visit: Visit) =>
       this.#variants.guessesIn(visit).every(({ choice }) => choice.doubt < 2);
     let failing: Visit | undefined;
@@ -343,17 +401,14 @@ class Search {
       let spiesLeft = SPIED_MAX;
       for (const other of this.#variants.toward(visit, guard)) {
         if (other.fault && other.taken[0] === id && isPlausible(other)) failing ??= other;
-        if (!other.fault && other.taken.some((one) => !covered.has(one))) {
-          for (const one of other.taken) covered.add(one);
-          keep(other);
-        }
+        this.#keepIfNew(other, covered);
         if (covered.has(id) || this.#steps.cost > until) return;
         // Another value may get further into a guard, which then reads more fields.
         if (spiesLeft-- > 0 && this.#spyOn([other]))
           return void this.#tried.delete(`${id} ${until}`);
       }
     }
-    if (failing) keep(failing);
+    if (failing) this.#rare.push(stimuliOf(failing));
   }
 }
 

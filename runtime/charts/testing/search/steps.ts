@@ -9,7 +9,7 @@ import type { Guess, Guesser, Spied } from './guesser.ts';
 import { learnFromContext } from './shape.ts';
 import { watched } from './watchdog.ts';
 
-/** Watching a step costs more than taking it, so only the first steps of each event type are watched. */
+/** Watching a step costs more than taking it, so only the first steps with each event type and shape are watched. */
 const WATCHED_MAX = 8;
 export const INIT = 'xstate.init';
 
@@ -98,7 +98,8 @@ export class Steps {
     };
     const from = before?.state;
     const parts = partsOf(from?.context ?? this.#machine.config.context);
-    const count = this.#counts.set(kind, (this.#counts.get(kind) ?? 0) + 1).get(kind) ?? 0;
+    const key = `${kind} ${guess?.shape.summary()}`;
+    const count = this.#counts.set(key, (this.#counts.get(key) ?? 0) + 1).get(key) ?? 0;
     pinned(moment, () => this.#compute(visit, from, count <= WATCHED_MAX));
     if (before && visit.fault?.error instanceof EndlessStep) this.#endless.set(kind, visit);
     const { state } = visit;
@@ -109,6 +110,13 @@ export class Steps {
     if (state && spied) learnFromContext(state.context, from?.context);
     this.cost += 1 + (from?._nodes.length ?? 0) / 12 + parts.size / 30 + visit.taken.length / 3;
     return visit;
+  }
+
+  /** Takes one or more steps, and stops at the first that fails. */
+  follow(from: Visit | undefined, stimuli: readonly Stimulus[]): Visit {
+    let visit = from;
+    for (const stimulus of stimuli) if (!visit?.fault) visit = this.take(visit, stimulus);
+    return visit as Visit;
   }
 
   #compute(visit: Visit, from: AnyMachineSnapshot | undefined, isWatched: boolean): void {

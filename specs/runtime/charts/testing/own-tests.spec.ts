@@ -88,6 +88,23 @@ describe('modelTests without a system under test', () => {
     expect(modelTests(going({ guard, target: 'b' }, { ids: ['k7'] })).uncovered).toEqual([]);
   });
 
+  it('fills in a long form, and carries its fields to a guard in a later state', () => {
+    const names = ['name', 'street', 'city', 'zip', 'phone', 'card', 'coupon', 'note'];
+    const setter = (name) => [name, { actions: assign({ [name]: ({ event }) => event.value }) }];
+    const guard = ({ context: { name, street, city, zip, phone, card } }) =>
+      name && street && city && zip && phone && card;
+    const machine = createMachine({
+      context: Object.fromEntries(names.map((name) => [name, ''])),
+      initial: 'form',
+      states: {
+        form: { on: { ...Object.fromEntries(names.map(setter)), next: 'review' } },
+        review: { on: { order: { guard, target: 'ordered' } } },
+        ordered: {},
+      },
+    });
+    expect(modelTests(machine).uncovered).toEqual([]);
+  });
+
   it('tries both results of a guard that is left to provide', () => {
     const isOpen = () => {
       throw new Error('Not implemented');
@@ -163,13 +180,15 @@ If a guessed value cannot occur, replace it in these options:
     ],
     ['an endless step', going({ actions: raise({ type: 'go' }) }), 'a: go', /never ends/],
     [
-      'an endless function',
-      storing(() => {
-        for (;;);
+      'a function that is endless for a value that is guessed after many steps',
+      storing(({ context, event }) => {
+        while (event.mode === 'on');
+        return (context.value ?? 0) + 1;
       }),
       'a: go',
       /still running/,
     ],
+    ['a missing browser global', storing(() => document.title), 'a: go', /not defined[^]*jsdom/],
     ['a shadowed transition', going(['b', { target: 'a' }]), 'a: go → a', /always wins/],
     [
       'a state that nothing leads to',
@@ -281,6 +300,20 @@ If a guessed value cannot occur, replace it in these options:
     expect(await failuresOf(machine)).toEqual({});
     expect(await failuresOf(machine, { durable: true })).toEqual({
       'a: go': expect.stringMatching(/durable actor crashes.*function[^]*1\. go.*✗/),
+    });
+  });
+
+  it('finds a context that a restore changes', async () => {
+    // A getter comes back as a plain value.
+    let reads = 0;
+    const machine = storing(() => ({
+      get reads() {
+        return ++reads;
+      },
+    }));
+    expect(await failuresOf(machine)).toEqual({});
+    expect(await failuresOf(machine, { durable: true })).toEqual({
+      'a: go': expect.stringMatching(/A restore changes the actor\n  from .*\n  to [^]*1\. go.*✗/),
     });
   });
 
