@@ -51,7 +51,7 @@ export class Outside<World> {
     if (outcomes.length > 0) return outcomes;
     throw chartError(
       'MESH_ERR_CHART_EXPLORE',
-      `The promise ${name} has no outcomes. Add them as in \`effects: { ${name}: { succeeds: () => {} } }\`.`,
+      `The promise ${name} has no outcomes. Add them as in \`effects: { ${/^\w+$/.test(name) ? name : `'${name}'`}: { succeeds: () => {} } }\`.`,
     );
   }
 

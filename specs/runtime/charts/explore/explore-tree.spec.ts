@@ -219,6 +219,12 @@ describe('the search reports', () => {
   it.each([
     ['inline logic', createMachine({ id: 'm', invoke: { src: promise } }), {}, 'state m'],
     ['a promise without outcomes', calling, {}, 'promise call'],
+    [
+      'a promise with a space in its name',
+      setup({ actors: { 'a b': promise } }).createMachine({ invoke: { src: 'a b' } }),
+      {},
+      "effects: { 'a b': {",
+    ],
     ['an async stand-in', calling, { effects: { call: { succeeds: async () => {} } } }, 'for call'],
     ['an unknown path', logger, { events: [to('b', 'x')] }, 't/b'],
     ['a world with a function', logger, { world: { f() {} } }, 'world'],
