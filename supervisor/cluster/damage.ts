@@ -12,8 +12,12 @@ const isEvent = (value: unknown): boolean => isObject(value) && typeof value['ty
 
 /** The lists in a record, each with the rule for its items. */
 const LISTS: Readonly<Record<string, (item: Fields) => boolean>> = {
-  deadlines: ({ of, to, event, dueAtMs }) =>
-    Array.isArray(of) && to !== undefined && isEvent(event) && typeof dueAtMs === 'number',
+  deadlines: ({ of, to, event, dueAtMs, leftMs }) =>
+    Array.isArray(of) &&
+    to !== undefined &&
+    isEvent(event) &&
+    typeof dueAtMs === 'number' &&
+    typeof leftMs === 'number',
   mail: ({ to, event }) => Array.isArray(to) && isEvent(event),
   history: Array.isArray,
 };
@@ -40,7 +44,7 @@ export function damageOf(kind: Kind, { path, record, isIntact }: ActorRow): Code
     return read.code === 'MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED' ? read : undefined;
   if (!isSnapshot(read.snapshot)) return damaged(path, 'its snapshot is incomplete');
   for (const [name, holds] of Object.entries(LISTS)) {
-    const list = (read as unknown as Fields)[name] ?? [];
+    const { [name]: list = [] } = read as unknown as Fields;
     if (!Array.isArray(list) || !list.every((item) => isObject(item) && holds(item)))
       return damaged(path, `the field \`${name}\` of its record is invalid`);
   }

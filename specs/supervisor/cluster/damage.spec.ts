@@ -35,6 +35,11 @@ describe('a corrupt row', () => {
     ['a child without a snapshot', rewrite({}, { children: { payment: {} } })],
     ['no state', rewrite({}, { value: undefined })],
     ['an invalid timer', rewrite({ deadlines: [null] })],
+    ['null in place of its timers', rewrite({ deadlines: null })],
+    [
+      'a timer without its delay',
+      rewrite({ deadlines: [{ of: [], to: [], event: { type: 'x' }, dueAtMs: 1 }] }),
+    ],
     ['invalid mail', rewrite({ mail: [7] })],
     ['an invalid history', rewrite({ history: 7 })],
   ])('with %s is quarantined, and other actors keep running', async (_, damage) => {
