@@ -179,8 +179,7 @@ export class Outbox {
       }
       if (letter.isSent) chars += letter.chars;
     }
-    if (wasBehind && typeof receiver === 'object')
-      receiver.durable?.finishCatchingUp();
+    if (wasBehind && typeof receiver === 'object') receiver.durable?.finishCatchingUp();
   }
 
   /** Whether a part of the child's backlog is still in the journal. */
