@@ -10,17 +10,24 @@ import { VirtualClock, settle } from '../../support/virtual-clock.ts';
 const log = assign({ log: ({ context, event }) => [...context.log, event.text] });
 const child = createMachine({
   after: { 500: { actions: sendParent({ type: 'log', text: 'child timer' }) } },
-  on: { echo: { actions: sendParent(({ event }) => ({ type: 'log', text: event.text })) } },
+  on: {
+    echo: { actions: sendParent(({ event }) => ({ ...event, type: 'again' })) },
+    again: { actions: sendParent(({ event }) => ({ ...event, type: 'log' })) },
+  },
 });
 const logic = setup({ actors: { child } }).createMachine({
   id: 'parent',
   context: { log: [] },
   invoke: { id: 'child', src: 'child' },
   after: { 300: { actions: assign({ log: ({ context }) => [...context.log, 'own timer'] }) } },
-  on: { log: { actions: log }, echo: { actions: forwardTo('child') } },
+  on: {
+    log: { actions: log },
+    echo: { actions: forwardTo('child') },
+    again: { actions: forwardTo('child') },
+  },
 });
 
-/** One message every 200 ms. The first is answered by the child machine. */
+/** One message every 200 ms. The child machine answers the first after two round trips. */
 const MESSAGES = [
   { type: 'echo', text: 'at 200' },
   { type: 'log', text: 'at 400' },

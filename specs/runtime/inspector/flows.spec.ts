@@ -1,0 +1,27 @@
+import { expect, it } from 'vitest';
+import { startTestTree } from '../../../runtime/charts/testing/index.ts';
+import { listFlows, waitForFlow } from '../../../runtime/inspector/flows.ts';
+import { laneGroups } from '../../../runtime/inspector/ui/flows/flow-diagram.ts';
+import { answerFlows } from '../../../runtime/inspector/views/flows-view.ts';
+import { FlowRecord } from '../../../runtime/system/flows/flow-log.ts';
+
+it('shows a tree only its own flows, and finds the newest of two that match', async () => {
+  const spec = { id: 'root', type: 'supervisor', children: [] };
+  await using tree = await startTestTree(spec);
+  await using other = await startTestTree(spec);
+  const [own, foreign] = [tree, other].map((source) => {
+    const record = new FlowRecord().open('recovery', 'one of two');
+    record.step(source, { from: 'a', to: 'b', name: 'ping' });
+    return record.id;
+  });
+  expect(listFlows({ tree })).toMatchObject([{ id: own }]);
+  expect(answerFlows({ what: 'flows' }, tree).flows).toMatchObject([{ id: own }]);
+  const shown = [own, foreign].map((id) => answerFlows({ what: 'flow', id }, tree)?.id);
+  expect(shown).toEqual([own, undefined]);
+  expect(await waitForFlow(({ title }) => title === 'one of two')).toMatchObject({ id: foreign });
+});
+
+it('keeps the lanes of adjacent groups with similar names apart', () => {
+  const lanes = ['web', 'web', 'web-2', undefined, undefined].map((group) => ({ group }));
+  expect(laneGroups(lanes).map(({ first }) => first)).toEqual([0, 2, 3, 4]);
+});
