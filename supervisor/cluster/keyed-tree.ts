@@ -332,6 +332,8 @@ class KeyedTree extends RootedTree {
     return new Promise((resolve, reject) => {
       assertEvent(path, event);
       if (this.#hasEnded) throw eventRefused(path, 'ended');
+      if (client !== undefined && typeof client?.query !== 'function')
+        throw eventRefused(path, 'client_is_not_a_pg_client');
       const storedId = idText(path, id);
       const letter = {
         slot: slotOf(kind, path),

@@ -155,7 +155,7 @@ export function placement(
   processes: readonly Process[],
 ): (slot: Slot) => number | undefined {
   const candidates = processes
-    .filter(({ versions }) => Object.hasOwn(versions, kind.path))
+    .filter(({ versions }) => versions && Object.hasOwn(versions, kind.path))
     .sort((a, b) => b.inbox - a.inbox)
     .map(({ node, name, versions }) => ({ node, seed: hashOf(name), own: versions[kind.path] }));
   return ({ slot, version }) => {

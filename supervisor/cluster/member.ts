@@ -12,6 +12,8 @@ import { EVERYBODY, type Joining } from './store.ts';
 
 /** Without notifications, other processes only notice a join or leave at their next heartbeat. */
 const BEAT_MS_MAX = 1000;
+const DISCONNECTED_HINT =
+  'Its connections closed before it stopped its tree. If it did not crash, call `tree.stop()` before it exits, or set `stopOnSignals`.';
 
 export class Member {
   /** Undefined between losing the lease and rejoining. */
@@ -137,12 +139,15 @@ export class Member {
     // Otherwise each restart of a proxy in front of the database would evict healthy processes.
     if (running.length > 0 && !this.#hasStarted) {
       this.#hasStarted = true;
-      if (await this.#evict(() => store.evictDisconnected?.())) return 0;
+      if (await this.#evict(() => store.evictDisconnected?.(), DISCONNECTED_HINT)) return 0;
     }
     return Math.min(leaseMs / 4, BEAT_MS_MAX);
   }
 
-  async #evict(evict: () => Promise<readonly string[]> | undefined): Promise<boolean> {
+  async #evict(
+    evict: () => Promise<readonly string[]> | undefined,
+    hint?: string,
+  ): Promise<boolean> {
     const { store, clock } = this.#scope;
     // For the same reason, an eviction must not be retried after an outage.
     const isFresh = () => clock.monotonicNow() - this.#beatenMs < this.#joining.leaseMs / 4;
@@ -150,13 +155,18 @@ export class Member {
       'Evicting',
       async () => (isFresh() && (await evict())) || [],
     );
-    for (const name of names) this.#reportLoss(name, 'Other processes take over its actors');
+    for (const name of names) this.#reportLoss(name, 'Other processes take over its actors', hint);
     if (names.length > 0) store.notify?.(EVERYBODY, 'layout');
     return names.length > 0;
   }
 
-  #reportLoss(name: string, result: string): void {
+  #reportLoss(name: string, result: string, hint?: string): void {
     const message = `Process ${name} has lost its lease. ${result}.`;
-    this.#scope.report(clusterError('MESH_ERR_CLUSTER_LEASE_LOST', message, { details: { name } }));
+    this.#scope.report(
+      clusterError('MESH_ERR_CLUSTER_LEASE_LOST', message, {
+        ...(hint && { hint }),
+        details: { name },
+      }),
+    );
   }
 }

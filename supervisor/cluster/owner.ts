@@ -19,6 +19,7 @@ import { storedLabel } from '../durable/state-label.ts';
 import { traceIn } from '../durable/stored-trace.ts';
 import { backoffDelayMs, type Supervisor, type TreeScope } from '../supervisor.ts';
 import { hasRunningPromise } from '../xstate/xstate-durable.ts';
+import { STOP_SIGNAL } from '../xstate/xstate-shape.ts';
 import { APPLIED, UNREADABLE, commandIn, decide, type Command } from './command.ts';
 import { Commits, type Loss } from './commits.ts';
 import { UNSTORED, type DirectRequest } from './direct-request.ts';
@@ -609,7 +610,7 @@ export class Owner {
     const { paths, nextMs } = await this.#loop.retry('Reading timers', () =>
       store.due({ slots, except, also: [] }, nowMs),
     );
-    this.#dueMs = paths.length === BATCH_MAX ? 0 : (nextMs ?? Infinity);
+    this.#dueMs = paths.length === BATCH_MAX ? 0 : (validTime(nextMs) ?? Infinity);
     return paths;
   }
 
@@ -713,7 +714,7 @@ export class Owner {
       // Start above the revision of any earlier actor with this key that cleanup has deleted.
       rev: row?.rev ?? Math.floor(this.#scope.clock.now()) * 1000,
       outlook: outlookOf(pool.kind, record),
-      wakeAtMs: row?.wakeAtMs ?? null,
+      wakeAtMs: validTime(row?.wakeAtMs),
       expiresAtMs: row?.expiresAtMs ?? null,
       state: undefined,
       child: undefined,
@@ -824,7 +825,8 @@ export class Owner {
         close();
       };
       const event = eventOf(letter, this.#host.tree);
-      if (!event) {
+      // XState handles its stop signal without a step, so the message would never be consumed.
+      if (!event || event.type === STOP_SIGNAL.type) {
         this.#deadLetter(letter, 'The stored message is not a valid event.');
         continue;
       }
@@ -1032,6 +1034,9 @@ export class Owner {
 const fillsBatch = (letters: readonly StoredLetter[]): boolean =>
   letters.length === MAIL_MAX ||
   3 * letters.reduce((sum, { event }) => sum + event.length, 0) >= BATCH_CHARS_MAX;
+
+/** A corrupt row can hold NaN or text, which would spoil every minimum that it is part of. */
+const validTime = (ms: number | null = null): number | null => (Number.isFinite(ms) ? ms : null);
 
 const unknown = (paths: Iterable<string>) => Array.from(paths, (path) => ({ path, rev: -1 }));
 

@@ -7,6 +7,9 @@ import { attemptsIn } from './attempt-rows.ts';
 import type { Connections, Query } from './connections.postgres.ts';
 import { firstPageSql } from './pages.ts';
 
+/** The byte of the mask `$1` for a row's slot. The slot of a corrupt row must not overflow. */
+export const MASK_BYTE = `substr($1::bytea, least(slot, ${2 ** 30}) + 1, 1)`;
+
 /** Selects the actors of the supervisor in the first parameter. */
 const BELOW = `path > $1 || '/' AND path < $1 || '0'`;
 const STATE = `coalesce(state, '${UNKNOWN_STATE}')`;
@@ -106,7 +109,7 @@ export function postgresOperations(connections: Connections, version: number): O
 
     commands(slots) {
       const open = `SELECT seq, path, command FROM @.mesh_command
-        WHERE result IS NULL AND substr($1::bytea, slot + 1, 1) = '\\x01' ORDER BY seq LIMIT ${BATCH_MAX}`;
+        WHERE result IS NULL AND ${MASK_BYTE} = '\\x01' ORDER BY seq LIMIT ${BATCH_MAX}`;
       return query(`SELECT seq, path, command FROM ${firstPageSql(open, 'command', 'seq')}`, slots);
     },
 

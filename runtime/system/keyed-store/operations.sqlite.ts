@@ -135,7 +135,11 @@ export function sqliteOperations(db: Database, clock: Clock): OperationsStore {
         JSON.stringify(seqs),
       ),
 
-    attempts: async () => attemptsIn(all('SELECT path, slot, attempts FROM mesh_attempt')),
+    attempts: async () =>
+      attemptsIn(
+        all(`SELECT path, slot, attempts FROM mesh_attempt
+          WHERE typeof(path) = 'text' AND typeof(attempts) = 'integer'`),
+      ),
 
     clearAttempts(node) {
       try {

@@ -42,7 +42,7 @@ import { SEQ_MAX, backlogSql } from './backlog.ts';
 import { REV, verified, withChecksum } from './checksum.ts';
 import { connectTo, type Connections } from './connections.postgres.ts';
 import { exceeding } from './dead-letter-rules.ts';
-import { postgresOperations } from './operations.postgres.ts';
+import { MASK_BYTE, postgresOperations } from './operations.postgres.ts';
 import { firstPageSql } from './pages.ts';
 import type { PostgresJournal } from './postgres-journal.ts';
 import { assertPrivileges } from './privileges.postgres.ts';
@@ -74,7 +74,7 @@ const SERVER_RUN = `extract(epoch FROM pg_postmaster_start_time())::text`;
 const MS = `interval '1 millisecond'`;
 const PROCESSES = `SELECT node, name, coalesce(inbox, node) AS inbox, versions, moves FROM @.mesh_node ORDER BY node`;
 /** Written with NOT IN, so that the planner expects many rows and walks the index in order. */
-const SELECTED = `(substr($1::bytea, slot + 1, 1) NOT IN ('', '\\x00') AND path <> ALL ($2::text[])
+const SELECTED = `(${MASK_BYTE} NOT IN ('', '\\x00') AND path <> ALL ($2::text[])
   OR path = ANY ($3::text[]))`;
 
 const NO_HOLDS = `(SELECT '' AS path, '' AS code, '' AS reason, now() AS at LIMIT 0)`;
@@ -240,9 +240,11 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
             `WITH added AS (
               INSERT INTO @.mesh_supervisor (id, path) SELECT coalesce(max(id), 0) + 1, $1 FROM @.mesh_supervisor
               ON CONFLICT DO NOTHING RETURNING id),
+            found AS (SELECT id FROM added UNION SELECT id FROM @.mesh_supervisor WHERE path = $1),
             slots AS (
-              INSERT INTO @.mesh_slot (slot) SELECT id * ${SLOTS} + generate_series(0, ${SLOTS - 1}) FROM added)
-            SELECT id FROM added UNION SELECT id FROM @.mesh_supervisor WHERE path = $1`,
+              INSERT INTO @.mesh_slot (slot) SELECT id * ${SLOTS} + generate_series(0, ${SLOTS - 1}) FROM found
+              ON CONFLICT DO NOTHING)
+            SELECT id FROM found`,
             path,
           );
           slots.push(...rows.map(({ id }) => id * SLOTS));

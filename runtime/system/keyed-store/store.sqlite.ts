@@ -231,11 +231,11 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
   };
 
   const register = (path: string): number => {
-    const isNew = run('INSERT OR IGNORE INTO mesh_supervisor (path) VALUES (?)', path) > 0;
+    run('INSERT OR IGNORE INTO mesh_supervisor (path) VALUES (?)', path);
     const first = SLOTS * value('SELECT id FROM mesh_supervisor WHERE path = ?', path);
     const slots = `WITH RECURSIVE n (slot) AS (SELECT ?1 UNION ALL SELECT slot + 1 FROM n LIMIT ${SLOTS})
-      INSERT INTO mesh_slot (slot) SELECT slot FROM n`;
-    if (isNew) run(slots, first);
+      INSERT OR IGNORE INTO mesh_slot (slot) SELECT slot FROM n`;
+    run(slots, first);
     return first;
   };
 
@@ -379,7 +379,8 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
 
     async due(of, nowMs) {
       const values = [...valuesOf(of), nowMs];
-      const from = `FROM mesh_actor WHERE ${SELECTED} AND path NOT IN (SELECT path FROM mesh_hold) AND wake_at`;
+      const from = `FROM mesh_actor WHERE ${SELECTED} AND typeof(path) = 'text'
+        AND path NOT IN (SELECT path FROM mesh_hold) AND wake_at`;
       const due = `SELECT path ${from} <= ?4 ORDER BY wake_at LIMIT ${BATCH_MAX}`;
       return {
         paths: all<{ path: string }>(due, ...values).map(({ path }) => path),
@@ -446,7 +447,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
             clock.now(),
           );
         const park = `UPDATE mesh_mail SET seq = seq - ${PARKED_OFFSET}
-          WHERE seq = ? AND path IN (SELECT path FROM mesh_hold)`;
+          WHERE seq = ? AND CAST(ifnull(path, '') AS TEXT) IN (SELECT path FROM mesh_hold)`;
         for (const seq of changes.parked) run(park, seq);
         for (const path of changes.woken)
           run('UPDATE mesh_actor SET wake_at = 0 WHERE path = ?', path);

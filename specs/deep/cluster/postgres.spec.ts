@@ -114,6 +114,16 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     expect(await everywhere(client)).toEqual(ORDERS.map(() => [1]));
   });
 
+  it('keep running beside corrupt slot numbers, and get missing slots back', async () => {
+    await (await start()).stop();
+    const slot = 2 ** 31 - 1;
+    await sql(`DELETE FROM @.mesh_slot WHERE slot > 1024;
+      INSERT INTO @.mesh_actor (path, slot, rev, wake_at) VALUES ('shop/order/a', ${slot}, 1, 0);
+      INSERT INTO @.mesh_mail (path, slot, event) VALUES ('shop/order/a', ${slot}, '{}');
+      INSERT INTO @.mesh_command (path, slot, command) VALUES ('shop/order/a', ${slot}, '{}')`);
+    expect(await itemsOf(await start(), ORDER)).toEqual([]);
+  });
+
   describe('after a process has lost its connections', () => {
     const holdsLock = (count) =>
       until(
@@ -143,7 +153,10 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
       await holdsLock(1);
       owner.kill('SIGKILL');
       await owner;
-      expect(await everywhere(await start())).toEqual(ORDERS.map(() => [1]));
+      const restarted = await start();
+      expect(await everywhere(restarted)).toEqual(ORDERS.map(() => [1]));
+      const { cause } = restarted.reports.find(({ type }) => type === 'cluster_error');
+      expect(cause.hint).toContain('stopOnSignals');
     });
 
     it('stay with a process that is connected, older, or from before a restart of the server', async () => {
@@ -233,6 +246,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
       const other = await connected(url);
       expect(await send(tree, 'shop/order/7', other)).toBe('MESH_ERR_CLUSTER_SETUP');
       expect((await other.query(`TABLE ${schema}.mesh_mail`)).rows).toEqual([]);
+      expect(await send(tree, ORDER, null)).toBe('MESH_ERR_JOURNAL_EVENT_REFUSED');
       await send(tree, ORDER, client);
       expect(await send(tree, ORDER, client)).toBe('MESH_ERR_CLUSTER_MAILBOX_FULL');
       const others = [{ id: 'one', logic: orderOf(), resume: 'snapshot' }];

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { add, itemsOf, shopOf, troublesOf } from '../../support/cluster/shop.ts';
+import { add, itemsOf, orderOf, shopOf, troublesOf } from '../../support/cluster/shop.ts';
 import { clusterWorld } from '../../support/cluster/world.ts';
 
 const [BAD, GOOD] = ['shop/order/bad', 'shop/order/good'];
@@ -66,6 +66,31 @@ describe('a corrupt row', () => {
     expect([items, troublesOf(reports)]).toEqual([[['tea'], ['tea']], []]);
   });
 
+  it('with a wake time that is not a number delays no timer', async () => {
+    await using world = clusterWorld();
+    const spec = () => shopOf({ logic: orderOf({ waitMs: 500 }), keyed: { sleepAfterMs: 10 } });
+    const first = await world.start('a', spec);
+    first.tree.send(BAD, add('tea'));
+    await world.run(10);
+    await Promise.all([first.tree.stop(), world.run(10)]);
+    world.sql(`UPDATE mesh_actor SET wake_at = 'soon'`);
+    const { tree } = await world.start('a', spec);
+    tree.send(GOOD, { type: 'wait' });
+    await world.run(100);
+    // This turn puts the actor to sleep.
+    tree.send('shop/order/other', add('tea'));
+    await world.run(1000);
+    expect(world.rows(`SELECT state FROM mesh_state WHERE path = '${GOOD}'`)).toEqual([
+      { state: 'reminded' },
+    ]);
+  });
+
+  it('of a slot that is missing is added again at the next start', async () => {
+    await using world = clusterWorld();
+    const { items } = await afterDamage(world, () => 'DELETE FROM mesh_slot WHERE slot > 1024');
+    expect(items).toEqual([['tea'], ['tea']]);
+  });
+
   it.each([
     [
       'a message without a valid path',
@@ -77,6 +102,20 @@ describe('a corrupt row', () => {
       `mesh_mail VALUES (NULL, 1024, '${BAD}', 0, NULL)`,
       { deadCount: 1 },
     ],
+    [
+      'a message without a path',
+      `mesh_mail VALUES (NULL, 1024, NULL, 0, '{}')`,
+      { heldCount: 1, oldest: [{ seq: expect.toSatisfy((seq) => seq < 0) }] },
+    ],
+    [
+      "a message with XState's stop signal",
+      `mesh_mail VALUES (NULL, 1024, '${BAD}', 0, '{"type":"xstate.stop"}')`,
+      { deadCount: 1 },
+    ],
+    ['a due actor without a path', `mesh_actor VALUES (NULL, 1024, 1, 0, NULL, '')`, {}],
+    ['a suspect without a path', `mesh_attempt VALUES (NULL, 1024, 1)`, {}],
+    ['a suspect with half an attempt', `mesh_attempt SELECT path, slot, 1.5 FROM mesh_actor`, {}],
+    ['a process without versions', `mesh_node (name, versions) VALUES ('b', 'null')`, {}],
     ['a command that is not JSON', `mesh_command VALUES (NULL, 1024, '${BAD}', '{', NULL, 0)`, {}],
   ])('such as %s stops no actor', async (_, row, overview) => {
     await using world = clusterWorld();

@@ -4,7 +4,12 @@ import { systemClock } from '../../../runtime/system/clock.system.ts';
 import { openJournal } from '../../../runtime/system/journal/journal.sqlite.ts';
 import { reply } from '../../../supervisor/index.ts';
 
-export const orderOf = ({ version, work = async () => {}, effect = () => {} } = {}) =>
+export const orderOf = ({
+  version,
+  work = async () => {},
+  effect = () => {},
+  waitMs = 3_600_000,
+} = {}) =>
   setup({ actors: { work: fromPromise(({ input }) => work(input)) } }).createMachine({
     id: 'order',
     version,
@@ -34,7 +39,7 @@ export const orderOf = ({ version, work = async () => {}, effect = () => {} } = 
     },
     states: {
       open: { on: { wait: 'waiting', work: 'working' } },
-      waiting: { after: { 3_600_000: 'reminded' } },
+      waiting: { after: { [waitMs]: 'reminded' } },
       reminded: {},
       working: { invoke: { src: 'work', input: ({ self }) => self.id, onDone: 'worked' } },
       worked: {},
