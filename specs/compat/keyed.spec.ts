@@ -2,7 +2,7 @@
  * Keyed actors of `shopOf()` as an earlier commit stored them. Order 42 has the item 1, the id `a`, and a letter that
  * waits; order 7 has a timer. In `keyed-2`, order 42 has the item 1 and is held, with the items 2 and 3 parked.
  * In `keyed-3`, it is paused instead, and also has a history and a dead letter with an id.
- * `specs/deep/cluster/postgres.spec.ts` opens the dumps of the same.
+ * `specs/deep/cluster/postgres.spec.ts` opens the dumps of the same. `keyed-refs` holds actors of `refs.mjs`.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { gunzipSync } from 'node:zlib';
@@ -10,8 +10,10 @@ import { expect, it, onTestFinished } from 'vitest';
 import { startTestTree } from '../../runtime/charts/testing/index.ts';
 import { openJournal } from '../../runtime/index.ts';
 import { systemClock } from '../../runtime/system/clock.system.ts';
+import { databaseOf } from '../../runtime/system/journal/journal.sqlite.ts';
 import { add, itemsOf, shopOf } from '../support/cluster/shop.ts';
 import { scratch } from '../support/scratch.ts';
+import { LOOKALIKES, refsShop } from './refs.mjs';
 
 function openCopy(folder, fixture) {
   const path = folder.file('shop.sqlite');
@@ -56,4 +58,28 @@ it('continues keyed actors from a file of format 1, with ids, mail and timers', 
   // The clock of a test starts a year before the file was written.
   await tree.advance(400 * 24 * 3_600_000);
   expect((await tree.read('shop/order/7')).value).toBe('reminded');
+});
+
+it.each(['shop/order/1', 'shop/one'])(
+  'restores the placeholders and escaped keys of %s',
+  async (path) => {
+    using folder = scratch();
+    await using tree = await startTestTree(refsShop, { journal: openCopy(folder, 'keyed-refs') });
+    expect(await tree.ask(path, { type: 'check' })).toMatchObject({
+      data: LOOKALIKES,
+      found: { isSelf: true, peer: 'shop/order/2', stopped: 'stopped', matches: true },
+    });
+  },
+);
+
+it('delivers a stored message with escaped keys, and verifies a stored checksum', async () => {
+  using folder = scratch();
+  const journal = openCopy(folder, 'keyed-refs');
+  databaseOf(journal).exec(
+    `UPDATE mesh_actor SET record = replace(record, '"plain"', '"plane"') WHERE path = 'shop/order/1'`,
+  );
+  await using tree = await startTestTree(refsShop, { journal });
+  await tree.cluster.resume('shop/order/2');
+  expect((await tree.ask('shop/order/2', { type: 'check' })).data).toEqual(LOOKALIKES);
+  expect((await tree.ask('shop/order/1', { type: 'check' })).data).toBeUndefined();
 });
