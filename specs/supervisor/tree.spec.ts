@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import { createMachine, sendTo } from 'xstate';
 import { SupervisedWorld, child } from '../support/supervised.ts';
 
 describe('kill', () => {
@@ -46,6 +47,18 @@ describe('an event', () => {
     await expect(world.tree.sendDurably('root/a', event)).rejects.toMatchObject(invalid);
     expect(world.children()).toEqual(['a:1']);
     expect(world.clock.pending).toBe(0);
+  });
+
+  it.each([
+    ['sendTo', sendTo(({ self }) => self, { type: 'xstate.stop' })],
+    ['self.send', ({ self }) => self.send({ type: 'xstate.stop' })],
+  ])("with XState's stop signal from %s crashes the actor", async (_, actions) => {
+    const logic = createMachine({ on: { quit: { actions } } });
+    await using world = await SupervisedWorld.up([child('a', { logic })]);
+    const codes = [];
+    world.tree.onReport(({ type, reason }) => type === 'crash' && codes.push(reason.cause.code));
+    await world.notify('a', 'quit');
+    expect([codes, world.children()]).toEqual([['MESH_ERR_SUPERVISOR_EVENT_INVALID'], ['a:2']]);
   });
 
   it('after stop is a dead letter, an operation is answered not_found, a start is refused', async () => {

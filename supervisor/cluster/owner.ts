@@ -825,7 +825,7 @@ export class Owner {
         close();
       };
       const event = eventOf(letter, this.#host.tree);
-      // XState handles its stop signal without a step, so the message would never be consumed.
+      // XState's stop signal crashes the actor outside a step, so it would never be consumed.
       if (!event || event.type === STOP_SIGNAL.type) {
         this.#deadLetter(letter, 'The stored message is not a valid event.');
         continue;

@@ -136,7 +136,7 @@ export const overviewOf = (store: ClusterStore): Promise<ClusterOverview> =>
     return {
       ...rest,
       processes: rest.processes.map((one) => {
-        const { [TAKES_COMMANDS]: _, ...versions } = one.versions;
+        const { [TAKES_COMMANDS]: _, ...versions } = { ...one.versions };
         return { ...one, versions };
       }),
       mail: { waiting, oldest: oldest.map(withEvent) },
