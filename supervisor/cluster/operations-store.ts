@@ -21,6 +21,8 @@ export interface OperationsStore {
   states(): Promise<readonly string[]>;
   /** Returns actors in the order of their paths. */
   list(supervisor: string, page: Page): Promise<readonly ListedActor[]>;
+  /** Returns when each of these actors entered its state, if it is indexed. */
+  entryTimes(paths: readonly string[]): Promise<readonly { path: string; sinceMs: number }[]>;
   /** Whether the actor has a row, a suspension, a quarantined record or a queued message. */
   exists(path: string): Promise<boolean>;
 

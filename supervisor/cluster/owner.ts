@@ -20,7 +20,15 @@ import { traceIn } from '../durable/stored-trace.ts';
 import { backoffDelayMs, type Supervisor, type TreeScope } from '../supervisor.ts';
 import { hasRunningPromise } from '../xstate/xstate-durable.ts';
 import { STOP_SIGNAL } from '../xstate/xstate-shape.ts';
-import { APPLIED, UNREADABLE, commandIn, decide, type Command } from './command.ts';
+import {
+  APPLIED,
+  SKIPPED,
+  UNREADABLE,
+  commandIn,
+  decide,
+  tooRecent,
+  type Command,
+} from './command.ts';
 import { Commits, type Loss } from './commits.ts';
 import { UNSTORED, type DirectRequest } from './direct-request.ts';
 import { damageOf } from './damage.ts';
@@ -390,11 +398,12 @@ export class Owner {
     this.#commandsMs = clock.monotonicNow() + Math.max(pollMs, COMMANDS_MS);
     const all = await this.#loop.retry('Reading commands', () => store.commands(this.#mask));
     if (all.length === 0) return;
-    const batch = [...new Map(all.toReversed().map((one) => [one.path, one])).values()];
+    const batch = new Map(all.toReversed().map((one) => [one.path, one]));
+    await this.#skipTooRecent(batch);
     // An actor is put to sleep only for a command that applies, so a refusal changes nothing.
     this.#ledger.flush();
     const accepted = new Map<string, StoredCommand>();
-    for (const stored of batch) {
+    for (const stored of batch.values()) {
       const actor = this.#actors.get(stored.path);
       const command = commandIn(stored.command);
       if (!command || !kindAt(kinds, stored.path)) {
@@ -410,6 +419,8 @@ export class Owner {
       else this.#commits.next(result.length).results.push({ seq: stored.seq, result });
     }
     await this.#sleep([...accepted.keys()].flatMap((path) => this.#actors.get(path) ?? []));
+    // An actor's last steps are in the index only now.
+    await this.#skipTooRecent(accepted);
     for await (const { paths, rows } of pagesOf(unknown(accepted.keys()), this.#loadRows)) {
       for (const path of paths) {
         const pool = this.#pools.get(kindAt(kinds, path)) as Pool;
@@ -420,6 +431,14 @@ export class Owner {
     await this.#commits.settled;
     this.#dueMs = 0;
     this.#commandsMs = 0;
+  }
+
+  async #skipTooRecent(commands: Map<string, StoredCommand>): Promise<void> {
+    const find = () => tooRecent(this.#scope.store, [...commands.values()]);
+    for (const { path, seq } of await this.#loop.retry('Reading commands', find)) {
+      commands.delete(path);
+      this.#commits.next(0).results.push({ seq, result: SKIPPED });
+    }
   }
 
   /** Adds a command for a sleeping actor to the next commit, together with its result. */

@@ -91,6 +91,12 @@ export function postgresOperations(connections: Connections, version: number): O
       return read(sql, supervisor, after, untilMs, limit, states ?? null);
     },
 
+    entryTimes: (paths) =>
+      read(
+        'SELECT path, since AS "sinceMs" FROM @.mesh_state WHERE path = ANY ($1::text[])',
+        paths,
+      ),
+
     async exists(path) {
       const sql = ['actor', 'hold', 'quarantine', 'mail'].map(
         (of) => `SELECT FROM @.mesh_${of} WHERE path = $1`,

@@ -105,6 +105,12 @@ export function sqliteOperations(db: Database, clock: Clock): OperationsStore {
         .map(([, actor]) => actor);
     },
 
+    entryTimes: async (paths) =>
+      all(
+        'SELECT path, since AS sinceMs FROM mesh_state WHERE path IN (SELECT value FROM json_each(?))',
+        JSON.stringify(paths),
+      ),
+
     exists: async (path) =>
       column(
         `SELECT 1 FROM mesh_actor WHERE path = ?1 UNION ALL SELECT 1 FROM mesh_hold WHERE path = ?1

@@ -1,5 +1,6 @@
 /** A command for a group, when things change between its selection and its arrival. */
 import { expect, it } from 'vitest';
+import { createMachine } from 'xstate';
 import { shopOf } from '../../../support/cluster/shop.ts';
 import { clusterWorld } from '../../../support/cluster/world.ts';
 
@@ -39,6 +40,38 @@ it.each(
     heldCode: null,
   });
 });
+
+it.each([
+  ['awake', 3_600_000],
+  ['asleep', 10],
+])(
+  'does not delete an old actor that has entered the state again and is %s',
+  async (_, sleepAfterMs) => {
+    const arrival = Promise.withResolvers();
+    await using world = clusterWorld({
+      plant: (store) => ({
+        ...store,
+        submit: (...all) => arrival.promise.then(() => store.submit(...all)),
+      }),
+    });
+    const logic = createMachine({
+      initial: 'open',
+      states: { open: { on: { flip: 'shut' } }, shut: { on: { flip: 'open' } } },
+    });
+    const { tree } = await world.start('a', () => shopOf({ logic, keyed: { sleepAfterMs } }));
+    for (const path of [MOVES, STAYS]) tree.send(path, { type: 'hello' });
+    await world.run(200);
+    const report = tree.cluster.delete({ supervisor: POOL, state: 'open', olderThanMs: 100 });
+    for (let flips = 0; flips < 2; flips++) {
+      await world.run(200);
+      tree.send(MOVES, { type: 'flip' });
+    }
+    await world.run(200);
+    arrival.resolve();
+    expect(await outcome(world, report)).toMatchObject({ applied: 1, skipped: 1 });
+    expect(await outcome(world, tree.cluster.list(POOL))).toMatchObject([{ path: MOVES }]);
+  },
+);
 
 it.each([
   [true, 'resume'],
