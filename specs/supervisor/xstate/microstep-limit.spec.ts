@@ -1,7 +1,9 @@
 /** @module-tag slow */
-import { assign, createMachine, raise, setup, type AnyStateMachine } from 'xstate';
+import { assign, createMachine, forwardTo, raise, setup, type AnyStateMachine } from 'xstate';
 import { describe, expect, it } from 'vitest';
 import { MICROSTEPS_MAX } from '../../../supervisor/xstate/microstep-limit.ts';
+import { shopOf } from '../../support/cluster/shop.ts';
+import { clusterWorld } from '../../support/cluster/world.ts';
 import { contextOf, durable, outcomeOf, program } from '../../support/durable-world.ts';
 import { MemoryJournal } from '../../support/memory-journal.ts';
 import { SupervisedWorld, child } from '../../support/supervised.ts';
@@ -82,6 +84,44 @@ describe('a step that never settles', () => {
       expect(await outcomeOf(world.tree.sendDurably('root/a', tooMany))).toBe(UNSETTLED);
     await settle();
     expect(contextOf(world)).toEqual({ left: 0 });
+  });
+
+  describe('in a child machine whose parent has no onError', () => {
+    const parent = setup({
+      actors: { inner: countdown({ options: { maxIterations: 5 } }) },
+    }).createMachine({
+      context: { handled: [] },
+      invoke: { id: 'inner', src: 'inner' },
+      on: {
+        count: {
+          actions: [
+            assign({ handled: ({ context, event }) => [...context.handled, event.left] }),
+            forwardTo('inner'),
+          ],
+        },
+      },
+    });
+    const count = (left: number) => ({ type: 'count', left });
+
+    it('rejects sendDurably, and the actor continues from its previous state', async () => {
+      await using world = await program(new MemoryJournal(), [durable(parent)]);
+      const outcomes = [];
+      for (const left of [1, 9, 2])
+        outcomes.push(await outcomeOf(world.tree.sendDurably('root/a', count(left))));
+      await settle();
+      expect(outcomes[1]).toBe('MESH_ERR_SUPERVISOR_CHILD_CRASHED');
+      expect([contextOf(world), world.children()]).toEqual([{ handled: [1, 2] }, ['a:2']]);
+    });
+
+    it("makes only that event of a keyed actor's batch a dead letter", async () => {
+      await using world = clusterWorld();
+      const { tree } = await world.start('a', () => shopOf({ logic: parent }));
+      for (const left of [1, 2, 9, 3]) tree.send('shop/order/1', count(left));
+      await world.run(2000);
+      const { dead } = await world.store.overview();
+      expect(dead.map(({ event }) => JSON.parse(event))).toEqual([count(9)]);
+      expect(tree.snapshotOf('shop/order/1').context).toEqual({ handled: [1, 2, 3] });
+    });
   });
 
   it("obeys the machine's own limit, whether higher or lower", async () => {
