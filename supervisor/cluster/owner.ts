@@ -295,10 +295,10 @@ export class Owner {
   }
 
   /** Returns the batch for a step that consumes these messages. */
-  #consume(seqs: readonly number[], chars: number): Changes {
-    if (seqs[0] === UNSTORED) return this.#commits.next(chars, this.#request);
+  #consume(seqs: readonly (number | string)[], chars: number): Changes {
+    if (Number(seqs[0]) === UNSTORED) return this.#commits.next(chars, this.#request);
     const changes = this.#commits.next(chars);
-    for (const seq of seqs) changes.consumed.push(seq);
+    for (const seq of seqs) changes.consumed.push(Number(seq));
     return changes;
   }
 
@@ -999,7 +999,7 @@ export class Owner {
     const expiresAtMs = expires ? this.#scope.clock.now() + kind.keepFinishedMs : null;
 
     const changes = this.#consume(
-      ids.map(Number),
+      ids,
       letters.reduce((sum, one) => sum + one.event.length, chars),
     );
     const wasUnchanged = changes.actors.get(path)?.isUnchanged ?? true;

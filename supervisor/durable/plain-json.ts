@@ -65,10 +65,9 @@ export function eventJsonOf(
   event: object,
   pathOf: (value: object) => string | undefined,
 ): string {
-  return (
-    plainJsonOf(event)?.replaceAll(MARK_PREFIX, HIDDEN_PREFIX) ??
-    toPlainJson(owner, refsToPaths(escaped(event, 'event'), pathOf))
-  );
+  const text = plainJsonOf(event);
+  if (text === undefined) return toPlainJson(owner, refsToPaths(escaped(event, 'event'), pathOf));
+  return text.includes(MARK_PREFIX) ? text.replaceAll(MARK_PREFIX, HIDDEN_PREFIX) : text;
 }
 
 /** Copies an event, with a placeholder for each ref that has a path. */

@@ -40,6 +40,7 @@ import { systemClock } from '../clock.system.ts';
 import { rowsOf } from './attempt-rows.ts';
 import { SEQ_MAX, backlogSql } from './backlog.ts';
 import { REV, verified, withChecksum } from './checksum.ts';
+import { binaryArray, tableOf } from './arrays.postgres.ts';
 import { connectTo, type Connections } from './connections.postgres.ts';
 import { exceeding } from './dead-letter-rules.ts';
 import { MASK_BYTE, postgresOperations } from './operations.postgres.ts';
@@ -92,23 +93,6 @@ const listOf = (sql: string): string => `(SELECT coalesce(json_agg(r), '[]') FRO
 function lettersWhere(where: string): string {
   const oldest = `SELECT seq, path, event FROM @.mesh_mail WHERE ${where} ORDER BY seq LIMIT (SELECT ${MAIL_MAX})`;
   return `SELECT seq, path, event FROM ${firstPageSql(oldest, 'event', 'seq', BATCH_CHARS_MAX)}`;
-}
-
-/**
- * Returns SQL for the rows as a table `r`, numbered by `n`, and adds one parameter per column. Each
- * column is sent as one string with a control character as separator, which is much cheaper than
- * escaping each value for an array.
- */
-function tableOf<Row>(
-  values: unknown[],
-  rows: readonly Row[],
-  types: { readonly [Column in keyof Row]?: 'text' | 'int' | 'bigint' | 'float8' },
-): string {
-  const columns = Object.entries(types).map(([name, type]) => {
-    const cells = rows.map((row) => row[name as keyof Row] ?? '\u0002');
-    return `string_to_array($${values.push(cells.join('\u0001'))}, chr(1), chr(2))::${type as string}[]`;
-  });
-  return `unnest(${columns.join(', ')}) WITH ORDINALITY AS r (${Object.keys(types).join(', ')}, n)`;
 }
 
 const FENCE = 'UPDATE @.mesh_node SET commits = $2 WHERE node = $1 AND commits < $2 RETURNING node';
@@ -433,11 +417,19 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       const parts = [condition ? CONDITION : FENCE];
       const json = (rows: readonly object[]) =>
         `json_to_recordset($${values.push(JSON.stringify(rows))})`;
-      const unchanged = [...actors.values()].filter(({ isUnchanged }) => isUnchanged);
-      if (actors.size > unchanged.length) {
-        const changed = [...actors.values()]
+      const written = [...actors.values()];
+      const unchanged = written.filter(({ isUnchanged }) => isUnchanged);
+      if (written.length > unchanged.length) {
+        const changed = written
           .filter(({ isUnchanged }) => !isUnchanged)
-          .map((row) => ({ ...row, record: withChecksum(row.record) }));
+          .map(({ path, slot, rev, wakeAtMs, expiresAtMs, record }) => ({
+            path,
+            slot,
+            rev,
+            wakeAtMs,
+            expiresAtMs,
+            record: withChecksum(record),
+          }));
         const table = tableOf(values, changed, {
           path: 'text',
           slot: 'int',
@@ -470,7 +462,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       // Use a subquery, so that the planner picks the index however many messages are queued.
       if (consumed.length > 0)
         parts.push(`DELETE FROM @.mesh_mail
-          WHERE seq = ANY ((SELECT $${values.push(`{${consumed.join(',')}}`)}::bigint[])::bigint[]) AND ${isAlive} RETURNING 1`);
+          WHERE seq = ANY ((SELECT $${values.push(binaryArray('bigint', consumed))}::bigint[])::bigint[]) AND ${isAlive} RETURNING 1`);
       if (letters.length > 0)
         parts.push(`INSERT INTO @.mesh_mail (slot, path, event) SELECT slot, path, event
           FROM ${tableOf(values, letters, { slot: 'int', path: 'text', event: 'text' })}
