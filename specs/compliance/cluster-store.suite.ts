@@ -252,7 +252,11 @@ export function clusterStoreSuite(open) {
       'a/1': [1, seqs.at(-1)],
       'a/2': [1, seqs.at(-2)],
     });
-    expect(await counted(seqs[0], seqs[2])).toEqual({ 'a/2': [2, seqs[2]] });
+    expect(await counted(seqs[0], seqs[2], 2)).toEqual({ 'a/2': [2, seqs[2]] });
+    expect(await counted(0, undefined, 1)).toEqual({
+      '': [1, seqs[0]],
+      'a/2': [COUNTED_MAX - 1, seqs.at(-3)],
+    });
   });
 
   it('verifies the revision of an unchanged or expired actor, and writes no record for it', async () => {

@@ -10,6 +10,11 @@ import { COUNTED_MAX, type Waiting } from './store.ts';
 const FRESH_MS = 1000;
 /** A closed range remembers only this many recipients, those with the most messages. */
 const PATHS_MAX = 500;
+/**
+ * A closed range also omits recipients with at most this share of a mailbox's capacity. They could
+ * fill their mailboxes only in a queue of 20 million messages.
+ */
+const NEGLIGIBLE_SHARE = 1 / 10_000;
 
 interface Bounded {
   readonly path: string;
@@ -25,6 +30,7 @@ interface Range {
 export class Backlog {
   readonly #scope: ClusterScope;
   readonly #loop: Loop;
+  readonly #few: number;
   /** Oldest first. */
   readonly #closed: Range[] = [];
   /** The sum of the closed ranges. */
@@ -42,6 +48,8 @@ export class Backlog {
   constructor(scope: ClusterScope, loop: Loop) {
     this.#scope = scope;
     this.#loop = loop;
+    const capacities = scope.kinds.map(({ capacity }) => capacity);
+    this.#few = Math.floor(Math.min(COUNTED_MAX, Math.min(...capacities) * NEGLIGIBLE_SHARE));
   }
 
   /** Returns the messages that do not fit into their mailboxes, and counts the others as queued. */
@@ -81,8 +89,8 @@ export class Backlog {
       const until = Math.max(...rows.map(({ last }) => last));
       const range = { after: this.#after, until, counts: new Map() };
       this.#after = until;
-      this.#closed.push(range);
       this.#replace(range, rows);
+      if (range.counts.size > 0) this.#closed.push(range);
     } else this.#newer = countsOf(rows);
   }
 
@@ -100,17 +108,20 @@ export class Backlog {
   async #recount(range: Range): Promise<void> {
     const rows = await this.#count(range.after, range.until);
     this.#replace(range, rows);
-    if (rows.length === 0) this.#closed.splice(this.#closed.indexOf(range), 1);
+    if (range.counts.size === 0) this.#closed.splice(this.#closed.indexOf(range), 1);
   }
 
   #replace(range: Range, rows: readonly Waiting[]): void {
     for (const [path, waiting] of range.counts) add(this.#older, path, -waiting);
-    range.counts = countsOf(rows.toSorted((a, b) => b.waiting - a.waiting).slice(0, PATHS_MAX));
+    const named = rows.filter(({ path }) => path !== '');
+    range.counts = countsOf(named.toSorted((a, b) => b.waiting - a.waiting).slice(0, PATHS_MAX));
     for (const [path, waiting] of range.counts) add(this.#older, path, waiting);
   }
 
   #count(after: number, until?: number): Promise<readonly Waiting[]> {
-    return this.#loop.retry('Storing messages', () => this.#scope.store.backlog(after, until));
+    return this.#loop.retry('Storing messages', () =>
+      this.#scope.store.backlog(after, until, this.#few),
+    );
   }
 }
 

@@ -53,9 +53,10 @@ export interface ClusterStore extends OperationsStore {
   postWith?(client: SqlClient, letter: Posted): Promise<boolean>;
   /**
    * Counts the first COUNTED_MAX messages with `after < seq <= until` by recipient. Parked messages
-   * count with their original `seq`.
+   * count with their original `seq`. If there are that many, recipients with at most `few` messages
+   * share one row with an empty path.
    */
-  backlog(after?: number, until?: number): Promise<readonly Waiting[]>;
+  backlog(after?: number, until?: number, few?: number): Promise<readonly Waiting[]>;
   /**
    * Returns the oldest unparked messages: at most MAIL_MAX, and about BATCH_CHARS_MAX characters.
    */

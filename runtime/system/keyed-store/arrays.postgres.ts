@@ -18,7 +18,9 @@ export function binaryArray(
   // The header has the dimensions, a flag for nulls, the element type, the length and the first index.
   [1, 1, oid, numbers.length, 1].forEach((word, at) => view.setInt32(4 * at, word));
   let at = 20;
-  for (const number of numbers) {
+  // An iterator would allocate an object for each number.
+  for (let index = 0; index < numbers.length; index++) {
+    const number = numbers[index];
     const isNull = typeof number !== 'number';
     view.setInt32(at, isNull ? -1 : bytes);
     at += 4;

@@ -352,8 +352,8 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
 
     postWith: (client, letter) => postWith(client, { schema, database }, letter),
 
-    backlog: (after = 0, until = SEQ_MAX) =>
-      query(backlogSql('@.mesh_mail', '$1::bigint', '$2::bigint'), after, until),
+    backlog: (after = 0, until = SEQ_MAX, few = 0) =>
+      query(backlogSql('@.mesh_mail', '$1::bigint', '$2::bigint', '$3::int'), after, until, few),
 
     mail: ({ slots, except, also }) =>
       query(lettersWhere(`seq > 0 AND ${SELECTED}`), slots, except, also),

@@ -361,8 +361,8 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
         return known;
       }),
 
-    backlog: async (after = 0, until = SEQ_MAX) =>
-      all(backlogSql('mesh_mail', '?1', '?2'), after, until),
+    backlog: async (after = 0, until = SEQ_MAX, few = 0) =>
+      all(backlogSql('mesh_mail', '?1', '?2', '?3'), after, until, few),
 
     mail: async (of) => letters(`seq > 0 AND ${SELECTED}`, ...valuesOf(of)),
 

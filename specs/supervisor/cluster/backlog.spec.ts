@@ -17,7 +17,7 @@ async function queue() {
   );
   const world = { store, statements: 0, [Symbol.asyncDispose]: () => store.close() };
   const retry = (_, call) => (world.statements++, call());
-  const backlog = new Backlog({ store, clock }, { retry });
+  const backlog = new Backlog({ store, clock, kinds: [{ capacity: WAITING }] }, { retry });
   world.fits = async (path, capacity) =>
     (await backlog.overflowOf([{ path, capacity }])).length === 0;
   await world.fits('healthy', 1);

@@ -11,7 +11,13 @@ const FITTING = 128;
 function outboxWorld() {
   const clock = new VirtualClock();
   const store = { post: async () => [], backlog: async () => [] };
-  const outbox = new Outbox({ store, clock, defer: queueMicrotask, posted: () => {} });
+  const outbox = new Outbox({
+    store,
+    clock,
+    kinds: [{ capacity: 0 }],
+    defer: queueMicrotask,
+    posted: () => {},
+  });
   const send = (capacity) =>
     outcomeOf(
       new Promise((resolve, reject) => {
@@ -46,6 +52,7 @@ describe('Outbox', () => {
     );
     const store = { post, backlog: async () => [] };
     const outbox = new Outbox({
+      kinds: [{ capacity: 0 }],
       store,
       clock: new VirtualClock(),
       defer: queueMicrotask,
