@@ -40,7 +40,7 @@ export function sqliteOperations(db: Database, clock: Clock): OperationsStore {
       all<{ name: string; versions: string }>(
         'SELECT name, versions FROM mesh_node WHERE lease_until IS NULL OR lease_until >= ?',
         clock.now(),
-      ).map(({ name, versions }) => ({ name, versions: JSON.parse(versions) })),
+      ).map(({ name, versions }) => ({ name, versions: parseVersions(versions) })),
 
     unindexed: async () =>
       JSON.parse(
@@ -186,4 +186,14 @@ export function sqliteOperations(db: Database, clock: Clock): OperationsStore {
         ).length;
       }),
   };
+}
+
+/** Parses the `versions` of a process. */
+export function parseVersions(text: string): Record<string, string> {
+  try {
+    return { ...(JSON.parse(text) as Record<string, string>) };
+  } catch {
+    // A process with a corrupt row gets no slots until its next heartbeat rewrites the row.
+    return {};
+  }
 }

@@ -41,7 +41,7 @@ import { rowsOf } from './attempt-rows.ts';
 import { SEQ_MAX, backlogSql } from './backlog.ts';
 import { REV, verified, withChecksum } from './checksum.ts';
 import { exceeding } from './dead-letter-rules.ts';
-import { sqliteOperations } from './operations.sqlite.ts';
+import { parseVersions, sqliteOperations } from './operations.sqlite.ts';
 import { firstPage, recordPage } from './pages.ts';
 
 /**
@@ -140,7 +140,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
   const leaseUntil = (leaseMs: number) => (leaseMs < Infinity ? clock.now() + leaseMs : null);
   const withVersions = <Row>(sql: string, ...values: SQLInputValue[]): Row[] =>
     all<{ versions: string }>(sql, ...values).map(
-      (row) => ({ ...row, versions: JSON.parse(row.versions) }) as Row,
+      (row) => ({ ...row, versions: parseVersions(row.versions) }) as Row,
     );
   const processes = () =>
     withVersions<Process>(

@@ -116,6 +116,7 @@ describe('a corrupt row', () => {
     ['a suspect without a path', `mesh_attempt VALUES (NULL, 1024, 1)`, {}],
     ['a suspect with half an attempt', `mesh_attempt SELECT path, slot, 1.5 FROM mesh_actor`, {}],
     ['a process without versions', `mesh_node (name, versions) VALUES ('b', 'null')`, {}],
+    ['a process with corrupt versions', `mesh_node (name, versions) VALUES ('b', '{')`, {}],
     ['a command that is not JSON', `mesh_command VALUES (NULL, 1024, '${BAD}', '{', NULL, 0)`, {}],
   ])('such as %s stops no actor', async (_, row, overview) => {
     await using world = clusterWorld();
