@@ -144,17 +144,17 @@ export function createOperations(scope: OperationsScope): ClusterOperations {
     const { pool, group, isHosted, timeoutMs } = await prepare(target, options);
     if (group && group.state === undefined && group.isHeld === undefined)
       throw invalid('a group', 'narrowed by `state` or `isHeld`');
-    const command = { ...given, isHeld: group?.isHeld };
     const report = { applied: 0, skipped: 0, queued: 0 };
     for await (const paths of pagesOf(target)) {
-      if (!isHosted && command.type === 'repair')
+      if (!isHosted && given.type === 'repair')
         throw clusterError(
           'MESH_ERR_CLUSTER_NOT_HOSTED',
           `Cannot repair ${paths[0]}: no running process can check the snapshot against its machine.`,
         );
       const targets = paths.map((path) => ({ path, slot: slotOf(pool, path) }));
       const untilMs = group?.olderThanMs === undefined ? undefined : untilMsOf(group);
-      const text = JSON.stringify({ ...command, state: group?.state, untilMs });
+      const command = { ...given, isHeld: group?.isHeld, untilMs };
+      const text = JSON.stringify({ ...command, state: group?.state });
       const seqs = await store.submit(targets, text);
       store.notify?.(EVERYBODY, 'command');
       scope.wake?.();
