@@ -33,6 +33,7 @@ import {
   type LoadedRow,
   type Process,
   type Slot,
+  type StoredLetter,
   type StoredOverview,
 } from '../../../supervisor/cluster/store.ts';
 import { QUARANTINED_MAX } from '../../../supervisor/index.ts';
@@ -41,7 +42,7 @@ import { rowsOf } from './attempt-rows.ts';
 import { SEQ_MAX, backlogSql } from './backlog.ts';
 import { REV, verified, withChecksum } from './checksum.ts';
 import { binaryArray, tableOf } from './arrays.postgres.ts';
-import { connectTo, type Connections } from './connections.postgres.ts';
+import { connectTo, type Connections, type Query } from './connections.postgres.ts';
 import { exceeding } from './dead-letter-rules.ts';
 import { MASK_BYTE, postgresOperations } from './operations.postgres.ts';
 import { firstPageSql } from './pages.ts';
@@ -89,10 +90,28 @@ const renumber = (
 
 const listOf = (sql: string): string => `(SELECT coalesce(json_agg(r), '[]') FROM (${sql}) AS r)`;
 
-/** The limit is a subquery, so that the planner walks the index instead of sorting, even without statistics. */
-function lettersWhere(where: string): string {
+/** Reads messages as one row, because `pg` spends more time on each row than on its bytes. */
+async function lettersWhere(
+  query: Query,
+  where: string,
+  ...values: unknown[]
+): Promise<StoredLetter[]> {
+  // The limit is a subquery, so that the planner walks the index instead of sorting, even without statistics.
   const oldest = `SELECT seq, path, event FROM @.mesh_mail WHERE ${where} ORDER BY seq LIMIT (SELECT ${MAIL_MAX})`;
-  return `SELECT seq, path, event FROM ${firstPageSql(oldest, 'event', 'seq', BATCH_CHARS_MAX)}`;
+  // Paths outlive their batch, so they are not slices of one string. A corrupt event stays invalid JSON.
+  const [found] = await query<{ seqs: number[] | null; paths: string[]; events: string }>(
+    `SELECT to_json(array_agg(seq)) AS seqs, to_json(array_agg(path)) AS paths,
+      string_agg(replace(event, chr(1), chr(2)), chr(1)) AS events
+    FROM (SELECT seq, path, event FROM ${firstPageSql(oldest, 'event', 'seq', BATCH_CHARS_MAX)}) AS page`,
+    ...values,
+  );
+  if (!found?.seqs) return [];
+  const events = found.events.split('\u0001');
+  return found.seqs.map((seq, at) => ({
+    seq,
+    path: found.paths[at] as string,
+    event: events[at] as string,
+  }));
 }
 
 const FENCE = 'UPDATE @.mesh_node SET commits = $2 WHERE node = $1 AND commits < $2 RETURNING node';
@@ -356,7 +375,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       query(backlogSql('@.mesh_mail', '$1::bigint', '$2::bigint', '$3::int'), after, until, few),
 
     mail: ({ slots, except, also }) =>
-      query(lettersWhere(`seq > 0 AND ${SELECTED}`), slots, except, also),
+      lettersWhere(query, `seq > 0 AND ${SELECTED}`, slots, except, also),
 
     ages: (seqs) =>
       query(
@@ -366,7 +385,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       ),
 
     answers: (prefix) =>
-      query(lettersWhere(`slot = ${ANSWER_SLOT} AND starts_with(path, $1)`), prefix),
+      lettersWhere(query, `slot = ${ANSWER_SLOT} AND starts_with(path, $1)`, prefix),
 
     async remove(seqs) {
       await query('DELETE FROM @.mesh_mail WHERE seq = ANY ($1::bigint[])', seqs);

@@ -440,6 +440,19 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     await until(() => connections.read('SELECT').catch(() => false));
   });
 
+  it('read the messages around one that contains the column separator', async () => {
+    const store = await open();
+    onTestFinished(() => store.close());
+    await sql(
+      `INSERT INTO @.mesh_mail (slot, path, event) VALUES (0, 'a', '1'), (0, 'b', chr(1)), (0, 'c', '3')`,
+    );
+    expect(await store.answers('')).toMatchObject([
+      { event: '1' },
+      { path: 'b' },
+      { seq: 3, path: 'c', event: '3' },
+    ]);
+  });
+
   it('forget ids, senders and answers by age', async () => {
     const store = await open();
     const counts = () =>
