@@ -11,7 +11,8 @@ import { controlOf } from './truth.ts';
 
 /** The apps whose volumes may be lost. The database is moved away in time, because the other apps build on it. */
 const LOSABLE = ['uploads', 'wiki', 'gallery'];
-const LOCKS = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'";
+const LOCKS =
+  "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND classid = 0 AND objid = 1";
 
 const usersOn = async (machine: Computer): Promise<string[]> =>
   JSON.parse(await machine.ok('mesh access ls --json')).map(({ name }) => name);
