@@ -2,6 +2,7 @@
 import { X509Certificate, createPrivateKey, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
+import { connect } from 'node:net';
 import { describe, expect, it } from 'vitest';
 import * as api from '../../runtime/index.ts';
 import { serveControl } from '../../runtime/mesh/control/server.ts';
@@ -40,8 +41,9 @@ async function expectInspector(service) {
   expect((await redeem(url)).ok).toBe(true);
   expect(invite()).not.toBe(url);
   await service.stop();
-  await expect(fetch(`http://127.0.0.1:${port}/`)).rejects.toMatchObject({
-    cause: { code: 'ECONNREFUSED' },
+  // `fetch` could reuse the connection of the login.
+  await expect(once(connect(port, '127.0.0.1'), 'connect')).rejects.toMatchObject({
+    code: 'ECONNREFUSED',
   });
 }
 

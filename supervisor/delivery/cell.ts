@@ -83,6 +83,7 @@ export interface CellDurability {
   /** Called when something changes outside a turn. */
   changed(): void;
   readonly deadlines: {
+    restoredAtMs: number | undefined;
     set(
       cell: Cell,
       id: string | undefined,

@@ -14,6 +14,8 @@ export interface Deadline {
 
 /** A deadline is kept until its event is handled, not just until it fires. */
 export class Deadlines {
+  /** While timers are restored, the time from which their delays count, so that they stay due at the same time. */
+  restoredAtMs: number | undefined;
   readonly #clock: Clock;
   readonly #byCell = new Map<Cell, Map<string, Deadline>>();
   #number = 0;
@@ -31,7 +33,7 @@ export class Deadlines {
   ): void {
     let own = this.#byCell.get(cell);
     if (!own) this.#byCell.set(cell, (own = new Map()));
-    const dueAtMs = this.#clock.now() + delayMs;
+    const dueAtMs = (this.restoredAtMs ?? this.#clock.now()) + delayMs;
     own.set(id ?? `mesh.timer.${this.#number++}`, { id, event, target, dueAtMs, delayMs });
   }
 

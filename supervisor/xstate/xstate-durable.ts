@@ -270,6 +270,7 @@ export function restoreFamily(
 ): void {
   const root = internals(cell.actor);
   const system = host.system as SystemInternals;
+  const tracked = cell.durability?.deadlines;
   for (const deadline of deadlines) {
     const { of, to, id } = deadline;
     const withPaths = pathsToRefs(deadline.event, (path) => system.get(path));
@@ -278,7 +279,10 @@ export function restoreFamily(
     const target =
       typeof to === 'string' ? (system.get(to) as Target | undefined) : actorAt(root, to);
     const waitMs = Math.min(deadline.leftMs, deadline.dueAtMs - nowMs);
-    if (source && target) system.scheduler.schedule(source, target, event, waitMs, id);
+    if (!source || !target) continue;
+    if (tracked) tracked.restoredAtMs = nowMs;
+    system.scheduler.schedule(source, target, event, waitMs, id);
+    if (tracked) tracked.restoredAtMs = undefined;
   }
   for (const { to, event } of mail) {
     const target = actorAt(root, to);

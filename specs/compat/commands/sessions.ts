@@ -196,7 +196,7 @@ const apps: Session = {
     ],
     ({ variables }) =>
       fetch(`http://127.0.0.1:${variables.PORT}/site/`).then((answer) => answer.text()),
-    ['logs site --access', { until: Boolean, ...first }],
+    ['logs site --access', { until: (lines) => [lines].flat().length > 0, ...first }],
     ['traffic site', { pick: (json) => numbersIn({ ...json, periods: [MORE] }) }],
     ['env set site B=2 C=3', last],
     ['secret set site TOKEN', { input: 'sesame', ...last }],
