@@ -181,7 +181,8 @@ const apps: Session = {
     ['run broken broken', { ...fails, ...last }],
     'rm broken',
     ['ps', { until: (rows) => rows.every(({ identity }) => identity?.state === 'valid') }],
-    ['top', first],
+    // The rows are sorted by load.
+    ['top', { pick: (rows) => [rows].flat().find(({ app }) => app === 'shop') }],
     'status',
     'status site',
     ['status nothing', fails],
