@@ -36,7 +36,6 @@ const LISTS = [
   [/^(type \w+Error: const \w+: \(code: )([\w" |]+), message: string, options\?: /, ' | '],
   [/^(type \w+Report: type \w+ = )\((.*)\)$/, ') | ('],
   [/^(type \w+Options\.readonly \w+\?: )([\w' |]+)$/, ' | '],
-  [/^(type testMachine: .*given\?: )(.*)\): MachineTest$/, ' | '],
   [/^(type Change: type Change = )(.*)$/, /(?<=[})]) \| (?=[{(])/],
   [/^(type \w+View\.readonly \w+: Pick<\w+, )([\w' |]+)> \| null$/, ' | '],
 ];
@@ -108,6 +107,40 @@ it.each([
   ]);
 });
 
+/**
+ * Types that changed on purpose in 0.4.0, each with the start of its line and the rest as it must be now. They accept
+ * more than before, except that the names and results of invoked actors are checked. See docs/install.md.
+ */
+const RETYPED = [
+  [
+    'type AnyModel: ',
+    'type AnyModel = Partial<ModelOptions<AnyStateMachine>> & { readonly guess?: boolean; }',
+  ],
+  ['type ModelOptions.readonly errors?', ': ByActor<TMachine, readonly unknown[]>'],
+  ['type ModelOptions.readonly outputs?', ': OutputsOf<TMachine>'],
+  ['type ModelOptions.readonly snapshots?', ': ByActor<TMachine, readonly object[]>'],
+  ['type ModelTestOptions.readonly events', '?: readonly EventFrom<TMachine>[]'],
+  [
+    'type ModelTestOptions.sut',
+    '?(this: void): SystemUnderTest<TMachine> | Promise<SystemUnderTest<TMachine>>',
+  ],
+  ['type Repair.readonly snapshot', ': object | null'],
+  [
+    'type SystemUnderTest.apply(',
+    'event: EventFrom<TMachine> | ResultEventOf<TMachine>, name?: string): void | Promise<void>',
+  ],
+  [
+    'type modelTests: ',
+    'function modelTests<TMachine extends AnyStateMachine>(machine: TMachine, { events: named, sut, coverage, durable, ...rest }?: ModelTestOptions<NoInfer<TMachine>>): ModelTests',
+  ],
+  [
+    'type testMachine: ',
+    'function testMachine<TMachine extends AnyStateMachine>(machine: TMachine, given?: TestModel<NoInfer<TMachine>> | readonly TestModel<NoInfer<TMachine>>[]): MachineTest',
+  ],
+];
+const isRetyped = (today, line) =>
+  RETYPED.some(([start, rest]) => line.startsWith(start) && today.has(start + rest));
+
 it('has all that earlier releases had', async () => {
   const today = new Set([...(await publicLines(root))].map(withoutHints));
   const gone = readdirSync(import.meta.dirname)
@@ -119,7 +152,7 @@ it('has all that earlier releases had', async () => {
         .split('\n')
         .map(withoutHints)
         .filter((line) => !today.has(line) && !takesMore(today, line) && !listsMore(today, line))
-        .filter((line) => !saysOtherwise(today, line))
+        .filter((line) => !saysOtherwise(today, line) && !isRetyped(today, line))
         .map((line) => `${path}: ${line}`),
     );
   if (gone.length > 0) expect.fail([...gone, WHAT_TO_DO].join('\n'));

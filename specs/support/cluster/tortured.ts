@@ -16,7 +16,7 @@ const FENCE = /UPDATE \S+mesh_node SET commits .*? RETURNING node/;
 const unfenced = (sql) =>
   sql
     .replace(FENCE, () => 'SELECT $1::int AS a, $2::int')
-    .replace(/CASE WHEN a.rev .*? END/, 'excluded.rev')
+    .replace(/CASE WHEN CASE WHEN a.rev .*? THEN excluded.rev END/, 'excluded.rev')
     .replace(/1 \/ \(.*::int FROM part0$/, 'FROM part0');
 
 let order;
