@@ -90,6 +90,15 @@ export function clusterStoreSuite(open) {
     expect([await commit(2, 2), await commit(4, 4)]).toEqual(['committed', 'evicted']);
   });
 
+  it('refuses as stale a commit that consumes a message of a paused actor', async () => {
+    await store.post(7, 1, [letter(1), letter(2)]);
+    const [paused, other] = (await store.mail(ALL)).map(({ seq }) => seq);
+    const holds = [{ path: 'a/1', slot: SLOT, code: 'MESH_ERR_CLUSTER_PAUSED', reason: 'why' }];
+    await store.commit(node, 1, changesOf({ rows: [], holds }));
+    expect(await store.commit(node, 2, changesOf({ consumed: [paused] }))).toBe('stale');
+    expect(await store.commit(node, 2, changesOf({ consumed: [other] }))).toBe('committed');
+  });
+
   it('stores a repeated batch once, and names the same duplicates', async () => {
     for (const _ of [1, 2]) await store.post(7, 1, [letter(0)]);
     await store.post(7, 2, [letter(1, 'x')]);

@@ -481,7 +481,8 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       // Use a subquery, so that the planner picks the index however many messages are queued.
       if (consumed.length > 0)
         parts.push(`DELETE FROM @.mesh_mail
-          WHERE seq = ANY ((SELECT $${values.push(binaryArray('bigint', consumed))}::bigint[])::bigint[]) AND ${isAlive} RETURNING 1`);
+          WHERE seq = ANY ((SELECT $${values.push(binaryArray('bigint', consumed))}::bigint[])::bigint[]) AND ${isAlive}
+            AND NOT EXISTS (SELECT FROM @.mesh_hold AS h WHERE h.path = mesh_mail.path AND code IN ${LASTING_HOLDS}) RETURNING 1`);
       if (letters.length > 0)
         parts.push(`INSERT INTO @.mesh_mail (slot, path, event) SELECT slot, path, event
           FROM ${tableOf(values, letters, { slot: 'int', path: 'text', event: 'text' })}

@@ -426,7 +426,10 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
             : run(WRITE, path, slot, rev, wakeAtMs, expiresAtMs, withChecksum(row.record));
           if (!written) throw new StaleCommit();
         }
-        if (remove(changes.consumed) < changes.consumed.length) throw new StaleCommit();
+        const consume = `DELETE FROM mesh_mail WHERE seq IN ${LIST} AND NOT EXISTS (
+          SELECT 1 FROM mesh_hold WHERE path = mesh_mail.path AND code IN ${LASTING_HOLDS})`;
+        if (run(consume, JSON.stringify(changes.consumed)) < changes.consumed.length)
+          throw new StaleCommit();
         if (changes.answered.length > 0)
           run(
             `DELETE FROM mesh_mail WHERE slot = ${ANSWER_SLOT} AND path IN ${LIST}`,
