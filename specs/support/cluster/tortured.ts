@@ -12,6 +12,8 @@ const [url, name, file, actors, release] = process.argv.slice(2);
 const log = openSync(file, 'a');
 const note = (line) => writeSync(log, `${line}\n`);
 const FENCE = /UPDATE \S+mesh_node SET commits .*? RETURNING node/;
+/** The part for unchanged actors has its own check, and its own column of paths. */
+const UNCHANGED = /a\.record IS NOT NULL/;
 
 const unfenced = (sql) =>
   sql
@@ -34,7 +36,7 @@ function sendsNote(values) {
 // On order, the process stops at the worst moment: with a commit in its hand that sends mail.
 const { query } = pg.Client.prototype;
 pg.Client.prototype.query = async function (sql, values) {
-  if (!order?.startsWith('pause') || !FENCE.test(sql) || !sendsNote(values))
+  if (!order?.startsWith('pause') || !FENCE.test(sql) || UNCHANGED.test(sql) || !sendsNote(values))
     return query.call(this, sql, values);
   const text = order === 'pause' ? sql : unfenced(sql);
   order = undefined;
