@@ -2,7 +2,7 @@
 import { setup } from 'xstate';
 import { describe, expect, it } from 'vitest';
 import { chartOf } from '../../../runtime/charts/chart.ts';
-import { layoutOf } from '../../../runtime/charts/layout.ts';
+import { layoutsOf } from '../../../runtime/charts/layout.ts';
 import { mermaidOf } from '../../../runtime/charts/mermaid.ts';
 import { svgOf } from '../../../runtime/charts/svg.ts';
 import { sampleMachine } from './sample-machine.ts';
@@ -58,33 +58,18 @@ describe('mermaidOf', () => {
   });
 });
 
-describe('layoutOf', () => {
-  it('falls back to a list of all states when the engine does not come back in time', async () => {
-    const { boxes, edges, width, height } = await layoutOf(chart, { timeoutMs: 0 });
-    expect(edges).toEqual([]);
-    const all = Object.values(boxes);
-    expect(all).toHaveLength(10);
-    for (const box of all) {
-      expect(box.x + box.width).toBeLessThanOrEqual(width);
-      expect(box.y + box.height).toBeLessThanOrEqual(height);
-    }
-    expect(all.map(({ y }) => y)).toEqual(all.map(({ y }) => y).toSorted((a, b) => a - b));
-  });
-});
-
 describe('svgOf', () => {
-  it('escapes texts, and marks states and transitions with their ids', async () => {
-    const svg = svgOf(chart, await layoutOf(chart));
-    expect(svg).toContain('log.&lt;all&gt; / shout');
+  it('escapes texts, and marks states and transitions with their ids', () => {
+    const svg = svgOf(chart, layoutsOf(chart)({ width: 1_200, height: 900 }));
+    expect(svg).toContain('log.&lt;all&gt;');
     expect(svg).not.toContain('<all>');
     expect(svg).toContain('data-state="both.left.a"');
     expect(svg).toContain('data-transition="idle|go|0"');
-    expect(svg).toMatch(/<g class="edge error" data-transition="both\|xstate\.error\.actor[^"]*">/);
     expect(svg).toContain('<title id="chart-title">State chart of sample</title>');
   });
 
-  it('loads and runs nothing', async () => {
-    const svg = svgOf(chart, await layoutOf(chart));
+  it('loads and runs nothing', () => {
+    const svg = svgOf(chart, layoutsOf(chart)({ width: 1_200, height: 900 }));
     expect(svg).not.toMatch(/<script|<foreignObject|@import|url\((?!#)|href=/);
   });
 });

@@ -82,8 +82,11 @@ const IMPORT_TABLE: readonly ImportRow[] = [
     paths: [
       'runtime/inspector/ui/',
       'runtime/charts/chart.ts',
-      'runtime/charts/elk-graph.ts',
       'runtime/charts/geometry.ts',
+      'runtime/charts/layout/',
+      'runtime/charts/focus.ts',
+      'runtime/charts/layout.ts',
+      'runtime/charts/plan.ts',
       'runtime/charts/mermaid.ts',
     ],
     types: [
