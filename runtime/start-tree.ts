@@ -1,6 +1,6 @@
 import type { CodedError } from '../machines/kernel/coded-error.ts';
 import type { LevelLogger } from '../supervisor/callbacks.ts';
-import { checkSupervisorSpec } from '../supervisor/check-spec.ts';
+import { checkedRoot } from '../supervisor/check-spec.ts';
 import type {
   AnyChildSpec,
   CheckedSpec,
@@ -11,6 +11,7 @@ import type {
   Tree,
   TreeOf,
   TreeOptions,
+  TreeSpec,
 } from '../supervisor/index.ts';
 import { OPTION_FIELDS, UnknownFields, type FieldsOf } from '../supervisor/unknown-fields.ts';
 import { inspectError } from './inspector/errors.ts';
@@ -91,21 +92,20 @@ export interface Inspected {
  * @example
  * const tree = await startTree({
  *   id: 'house',
- *   type: 'supervisor',
  *   children: [childSpec({ id: 'door', logic: doorMachine })],
  * });
  * tree.send('house/door', { type: 'open' });
  * await tree.stop();
  */
-export async function startTree<const Spec extends SupervisorSpec>(
+export async function startTree<const Spec extends TreeSpec>(
   spec: Spec & CheckedSpec<Spec>,
   options: StartTreeOptions & { readonly inspect: true | InspectorOptions },
 ): Promise<TreeOf<Spec> & Inspected>;
-export async function startTree<const Spec extends SupervisorSpec>(
+export async function startTree<const Spec extends TreeSpec>(
   spec: Spec & CheckedSpec<Spec>,
   options?: StartTreeOptions,
 ): Promise<TreeOf<Spec>>;
-export async function startTree<const Spec extends SupervisorSpec>(
+export async function startTree<const Spec extends TreeSpec>(
   spec: Spec & CheckedSpec<Spec>,
   {
     inspect = false,
@@ -115,6 +115,8 @@ export async function startTree<const Spec extends SupervisorSpec>(
     ...options
   }: StartTreeOptions = {},
 ): Promise<TreeOf<Spec>> {
+  // An invalid spec must not create or change the journal file.
+  const root = checkedRoot(spec);
   const logger = given ? withFallback(given, spec.id) : () => {};
   const own = isObserver(inspect) ? { inspect } : {};
   const page = inspect === true ? {} : !isObserver(inspect) && inspect;
@@ -129,7 +131,7 @@ export async function startTree<const Spec extends SupervisorSpec>(
   // Load the inspector before the tree starts, so that no transition is missed during the import.
   if (page) await import('./inspector/inspector.ts');
   const traced = tracing ? { tracer: await openTelemetryTracer() } : {};
-  const starting = startWithJournal(spec, {
+  const starting = startWithJournal(root, {
     warnsOfDeadLetters: true,
     ...traced,
     ...options,
@@ -213,8 +215,6 @@ async function startWithJournal(
   const { clock = systemClock, logger } = options;
   const onCorrupt = (error: CodedError): void =>
     logger({ level: 'error', message: error.message, details: error });
-  // An invalid spec must not create or change the file.
-  checkSupervisorSpec(spec);
   const own = openJournal({ path: journal, clock, onCorrupt });
   try {
     const tree = await startSystemTree(spec, { ...options, journal: own });

@@ -6,6 +6,7 @@ import {
   type AnyChildSpec,
   type ChildSpec,
   type SupervisorSpec,
+  type TreeSpec,
 } from './child-spec.ts';
 import { invalidSpec as invalid, supervisorError } from './errors.ts';
 import { HISTORY_MAX, type ResumeOptions } from './durable/resume-options.ts';
@@ -23,6 +24,23 @@ const WHILE_STARTING = ['deliver', 'stash'];
 const LEVELS_MAX = 100;
 /** The maximum ID length, which keeps paths readable. */
 const ID_CHARS_MAX = 200;
+
+/** Validates a tree, and returns its root. Throws `MESH_ERR_SUPERVISOR_SPEC_INVALID`. */
+export function checkedRoot(spec: TreeSpec): SupervisorSpec {
+  if (typeof spec !== 'object' || spec === null)
+    throw invalid('the root', 'the spec', spec, 'an object');
+  // A worker or a machine in place of the tree must not start as a supervisor without children.
+  if (spec.type === undefined && ('logic' in spec || 'transition' in spec))
+    throw invalid(
+      'the root',
+      'the spec',
+      'an actor',
+      'a supervisor: { id, children: [{ id, logic }] }',
+    );
+  const root = (spec.type === undefined ? { ...spec, type: 'supervisor' } : spec) as SupervisorSpec;
+  checkSupervisorSpec(root);
+  return root;
+}
 
 /** Validates a supervisor and all its descendants. Throws `MESH_ERR_SUPERVISOR_SPEC_INVALID`. */
 export function checkSupervisorSpec(
@@ -107,6 +125,8 @@ function checkWorker(spec: ChildSpec, path: string): void {
     logic !== null &&
     'transition' in logic &&
     'getInitialSnapshot' in logic;
+  if (!isLogic && 'children' in spec)
+    throw invalid(path, 'type', spec.type, "'supervisor' for a child that has children");
   if (!isLogic) throw invalid(path, 'logic', logic, 'XState actor logic');
   oneOf(path, 'type', spec.type, ['worker']);
   if ('keyed' in spec) throw invalid(path, 'keyed', 'a worker', 'set on its supervisor');
@@ -190,13 +210,15 @@ function checkDurability(
 
 function checkBackoff(path: string, { backoff }: ChildSpec): void {
   if (backoff === undefined) return;
-  checkNumber(path, 'backoff.minMs', backoff.minMs, 0, 'milliseconds ≥ 0', true);
-  checkNumber(path, 'backoff.maxMs', backoff.maxMs, backoff.minMs, 'at least minMs', true);
-  checkNumber(path, 'backoff.factor', backoff.factor, 1, 'a number ≥ 1', true);
-  checkNumber(path, 'backoff.jitter', backoff.jitter, 0, 'a number from 0 to 1', true);
-  if (backoff.jitter > 1)
+  if (typeof backoff !== 'object' || backoff === null)
+    throw invalid(path, 'backoff', backoff, 'an object, such as { minMs: 100 }');
+  checkNumber(path, 'backoff.minMs', backoff.minMs, 0, 'milliseconds ≥ 0');
+  checkNumber(path, 'backoff.maxMs', backoff.maxMs, backoff.minMs ?? 0, 'at least minMs');
+  checkNumber(path, 'backoff.factor', backoff.factor, 1, 'a number ≥ 1');
+  checkNumber(path, 'backoff.jitter', backoff.jitter, 0, 'a number from 0 to 1');
+  if ((backoff.jitter ?? 0) > 1)
     throw invalid(path, 'backoff.jitter', backoff.jitter, 'a number from 0 to 1');
-  checkNumber(path, 'backoff.resetAfterMs', backoff.resetAfterMs, 0, 'milliseconds ≥ 0', true);
+  checkNumber(path, 'backoff.resetAfterMs', backoff.resetAfterMs, 0, 'milliseconds ≥ 0');
 }
 
 function checkLifecycle(path: string, spec: AnyChildSpec): void {
@@ -237,9 +259,8 @@ function checkNumber(
   found: unknown,
   min: number,
   wanted: string,
-  isRequired = false,
 ): void {
-  if (found === undefined && !isRequired) return;
+  if (found === undefined) return;
   if (typeof found !== 'number' || !(found >= min)) throw invalid(path, field, found, wanted);
 }
 

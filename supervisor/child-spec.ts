@@ -55,18 +55,18 @@ export interface BoundedMailbox {
 
 /** Exponential backoff between the restarts of a child that keeps failing. */
 export interface Backoff {
-  /** The delay before the first restart, in milliseconds. */
+  /** The delay before the first restart, in milliseconds. Default: 50. */
   readonly minMs: number;
-  /** The maximum delay, in milliseconds. */
+  /** The maximum delay, in milliseconds. Default: 30,000, or `minMs` if that is larger. */
   readonly maxMs: number;
-  /** Each further failure multiplies the delay by this factor. */
+  /** Each further failure multiplies the delay by this factor. Default: 2. */
   readonly factor: number;
   /**
    * The largest fraction of the delay (0 to 1) that is randomly subtracted, so that children do not
-   * restart in lockstep.
+   * restart in lockstep. Default: 0.2.
    */
   readonly jitter: number;
-  /** The delay resets to `minMs` once the child has run for this many milliseconds. */
+  /** The delay resets to `minMs` once the child has run for this many milliseconds. Default: 60,000. */
   readonly resetAfterMs: number;
 }
 
@@ -127,8 +127,11 @@ export interface ChildSpec {
   ready?(this: void, snapshot: Snapshot<unknown>): boolean;
   /** How long the child may take to become ready, in milliseconds. Default: 30,000. */
   readonly startTimeoutMs?: number;
-  /** The delay between restarts. Default: restart immediately, as OTP does. */
-  readonly backoff?: Backoff;
+  /**
+   * The delay between restarts. Set only the fields that differ from the defaults. Without
+   * `backoff`, the child restarts immediately, as in OTP.
+   */
+  readonly backoff?: Partial<Backoff>;
   /**
    * `snapshot` makes the child durable if the tree has a journal: it saves every transition and
    * resumes from the saved state. Pass an options object for finer control. Default: `fresh`.
@@ -190,6 +193,11 @@ export interface SupervisorSpec {
   readonly significant?: boolean;
 }
 
+/** Describes a tree. Its root is always a supervisor, so `type` is optional. */
+export interface TreeSpec extends Omit<SupervisorSpec, 'type'> {
+  readonly type?: 'supervisor';
+}
+
 export interface KeyedOptions {
   /**
    * The idle time after which a child is unloaded from memory, in milliseconds. Default: 60,000.
@@ -236,6 +244,14 @@ export const PERIOD_MS_DEFAULT = 5000;
 export const SHUTDOWN_MS_DEFAULT = 5000;
 /** OTP waits forever for a child to start, but here every wait has a deadline. */
 export const START_TIMEOUT_MS_DEFAULT = 30_000;
+
+export const BACKOFF_DEFAULT: Backoff = {
+  minMs: 50,
+  maxMs: 30_000,
+  factor: 2,
+  jitter: 0.2,
+  resetAfterMs: 60_000,
+};
 
 export const isSupervisorSpec = (spec: AnyChildSpec): spec is SupervisorSpec =>
   spec.type === 'supervisor';

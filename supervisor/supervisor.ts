@@ -15,6 +15,7 @@ import { CodedError } from '../machines/kernel/coded-error.ts';
 import type { Random } from '../machines/kernel/random.ts';
 import { Child, type PastChildren } from './child.ts';
 import {
+  BACKOFF_DEFAULT,
   INTENSITY_DEFAULT,
   PERIOD_MS_DEFAULT,
   isSupervisorSpec,
@@ -419,7 +420,8 @@ export class Supervisor {
     const backoff = isSupervisorSpec(child.spec) ? undefined : child.spec.backoff;
     if (!backoff) return 0;
     const failures = (child.failures ??= { count: 0, readyAtMs: Infinity });
-    if (clock.monotonicNow() - failures.readyAtMs >= backoff.resetAfterMs) failures.count = 0;
+    const { resetAfterMs = BACKOFF_DEFAULT.resetAfterMs } = backoff;
+    if (clock.monotonicNow() - failures.readyAtMs >= resetAfterMs) failures.count = 0;
     failures.readyAtMs = Infinity;
     return backoffDelayMs(backoff, failures.count++, random);
   }
@@ -806,9 +808,14 @@ const countsOwnRestarts = ({ member, spec, supervisor }: Child): boolean =>
   member !== undefined && isRemembered(spec) && !supervisor.isGroup && !spec.significant;
 
 /** Returns the delay before consecutive restart number `attempt`, counted from 0. */
-export function backoffDelayMs(backoff: Backoff, attempt: number, random: Random): number {
-  const full = Math.min(backoff.maxMs, backoff.minMs * backoff.factor ** attempt);
-  return full * (1 - backoff.jitter * random.fraction());
+export function backoffDelayMs(backoff: Partial<Backoff>, attempt: number, random: Random): number {
+  const {
+    minMs = BACKOFF_DEFAULT.minMs,
+    maxMs = Math.max(minMs, BACKOFF_DEFAULT.maxMs),
+    factor = BACKOFF_DEFAULT.factor,
+    jitter = BACKOFF_DEFAULT.jitter,
+  } = backoff;
+  return Math.min(maxMs, minMs * factor ** attempt) * (1 - jitter * random.fraction());
 }
 
 /**

@@ -1,8 +1,8 @@
 import type { AnyActor, AnyActorRef, EventObject, Snapshot } from 'xstate';
 import { safeLogger } from './callbacks.ts';
 import type { Child } from './child.ts';
-import { checkNotKeyed, checkSupervisorSpec } from './check-spec.ts';
-import type { AnyChildSpec, SupervisorSpec, TemplateChild } from './child-spec.ts';
+import { checkNotKeyed, checkedRoot } from './check-spec.ts';
+import type { AnyChildSpec, SupervisorSpec, TemplateChild, TreeSpec } from './child-spec.ts';
 import { Cell } from './delivery/cell.ts';
 import { Asks, type AskOptions } from './delivery/asks.ts';
 import { DeadLetters, type DeadLetterReason } from './delivery/dead-letters.ts';
@@ -15,7 +15,7 @@ import { supervisorError } from './errors.ts';
 import { codedCause, exitReasonJson, type ExitReason } from './exit-reason.ts';
 import { assertEvent, sendToChild } from './delivery/mail.ts';
 import { Watchers, type DownEvent, type WatchEvent } from './watchers.ts';
-import { actorsOf } from './inspection/actors-of.ts';
+import { actorsOf, cellsOf } from './inspection/actors-of.ts';
 import { Inspection } from './inspection/inspection.ts';
 import type { InspectOptions, TreeInspection } from './inspection/inspection.types.ts';
 import { metricText } from './metric-text.ts';
@@ -24,7 +24,7 @@ import { Reports, type SupervisorReport } from './reports.ts';
 import { RunQueue, microtask } from './delivery/run-queue.ts';
 import { Supervisor, type TreeScope } from './supervisor.ts';
 import * as operations from './operations.ts';
-import type { DynamicPath } from './typed-tree.types.ts';
+import type { CheckedSpec, DynamicPath } from './typed-tree.types.ts';
 import type { SupervisorHandle, Tree } from './tree.types.ts';
 import { UnknownFields } from './unknown-fields.ts';
 import { NOT_YET } from './placement/thread-actor.ts';
@@ -35,11 +35,21 @@ import { ActorHost } from './xstate/xstate-adapter.ts';
  * Creates a supervision tree. Nothing runs until you call `start`. Throws
  * `MESH_ERR_SUPERVISOR_SPEC_INVALID` for an invalid spec.
  */
-export function createTree(spec: SupervisorSpec, options: TreeOptions): Tree {
-  checkSupervisorSpec(spec);
-  checkNotKeyed(spec, spec.id);
-  return new RootedTree(spec, options);
+export function createTree(spec: TreeSpec, options: TreeOptions): Tree {
+  const root = checkedRoot(spec);
+  checkNotKeyed(root, root.id);
+  return new RootedTree(root, options);
 }
+
+/**
+ * Returns the spec with its exact type, so that a program and its tests can share it and keep their
+ * typed paths and events.
+ *
+ * @example
+ * export const house = treeSpec({ id: 'house', children: [{ id: 'door', logic: doorMachine }] });
+ * export type House = TreeOf<typeof house>;
+ */
+export const treeSpec = <const Spec extends TreeSpec>(spec: Spec & CheckedSpec<Spec>): Spec => spec;
 
 /**
  * Lets a typed tree accept the path of a child that was added at run time. The path and its events
@@ -414,6 +424,12 @@ export class RootedTree implements Tree {
       };
       this.#scope.queue.post({ run });
     });
+  }
+
+  /** Crashes an actor as if it had thrown, for `startTestTree`. Returns false if none runs at `path`. */
+  failActor(path: string, error: unknown): boolean {
+    const cell = cellsOf(this.#root).find((one) => one.path === path && !one.exit);
+    return cell !== undefined && this.#scope.host.attribute(cell, error);
   }
 
   changeFlags(path: string, flags: operations.ChangedFlags) {

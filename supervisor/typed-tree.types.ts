@@ -19,6 +19,7 @@ import type {
   InputScope,
   SupervisorSpec,
   TemplateChild,
+  TreeSpec,
 } from './child-spec.ts';
 import type { AnswerTo, AskOptions } from './delivery/asks.ts';
 import type { DurableReceipt, SendDurably } from './durable/acknowledgements.ts';
@@ -52,15 +53,15 @@ type ChildPlaces<Child, Path extends string> = Child extends {
   ? PlacesOf<Child, `${Path}/${Id}`>
   : never;
 
-type Places<Root extends SupervisorSpec> = PlacesOf<Root, Root['id']>;
+type Places<Root extends TreeSpec> = PlacesOf<Root & { readonly type: 'supervisor' }, Root['id']>;
 
 /**
  * Every path in the static tree. Below a template, any ID is allowed and has the template's type.
  */
-export type PathOf<Root extends SupervisorSpec> = Places<Root>['path'];
+export type PathOf<Root extends TreeSpec> = Places<Root>['path'];
 
 /** The spec at a path. */
-type SpecAt<Root extends SupervisorSpec, Path extends string> =
+type SpecAt<Root extends TreeSpec, Path extends string> =
   Places<Root> extends infer Found
     ? Found extends Place<infer At, infer Spec>
       ? Path extends At
@@ -69,11 +70,11 @@ type SpecAt<Root extends SupervisorSpec, Path extends string> =
       : never
     : never;
 
-type LogicAt<Root extends SupervisorSpec, Path extends string> =
+type LogicAt<Root extends TreeSpec, Path extends string> =
   SpecAt<Root, Path> extends { readonly logic: infer Logic extends AnyActorLogic } ? Logic : never;
 
 /** The paths of all supervisors. */
-export type SupervisorPathOf<Root extends SupervisorSpec> =
+export type SupervisorPathOf<Root extends TreeSpec> =
   Places<Root> extends infer Found
     ? Found extends Place<infer At, { readonly type: 'supervisor' }>
       ? At
@@ -81,23 +82,20 @@ export type SupervisorPathOf<Root extends SupervisorSpec> =
     : never;
 
 /** The paths of all workers, which can receive events. */
-export type WorkerPathOf<Root extends SupervisorSpec> = Exclude<
-  PathOf<Root>,
-  SupervisorPathOf<Root>
->;
+export type WorkerPathOf<Root extends TreeSpec> = Exclude<PathOf<Root>, SupervisorPathOf<Root>>;
 
 /** The events that the child at a path accepts. */
-export type EventAt<Root extends SupervisorSpec, Path extends string> = EventFromLogic<
+export type EventAt<Root extends TreeSpec, Path extends string> = EventFromLogic<
   LogicAt<Root, Path>
 >;
 
 /** The snapshot type of the child at a path. */
-export type SnapshotAt<Root extends SupervisorSpec, Path extends string> = SnapshotFrom<
+export type SnapshotAt<Root extends TreeSpec, Path extends string> = SnapshotFrom<
   LogicAt<Root, Path>
 >;
 
 /** The events that the child at a path emits. */
-type EmittedAt<Root extends SupervisorSpec, Path extends string> = Path extends DynamicPath
+type EmittedAt<Root extends TreeSpec, Path extends string> = Path extends DynamicPath
   ? AnyEventObject
   : LogicAt<Root, Path> extends ActorLogic<
         infer _Snapshot,
@@ -110,7 +108,7 @@ type EmittedAt<Root extends SupervisorSpec, Path extends string> = Path extends 
     : never;
 
 /** The children that can be started under the supervisor at a path. */
-type NewChildAt<Root extends SupervisorSpec, Path extends string> =
+type NewChildAt<Root extends TreeSpec, Path extends string> =
   SpecAt<Root, Path> extends {
     readonly strategy: 'simple_one_for_one';
     readonly children: readonly [{ readonly logic: infer Logic extends AnyActorLogic }];
@@ -121,7 +119,7 @@ type NewChildAt<Root extends SupervisorSpec, Path extends string> =
 type AnySnapshot = ReturnType<Tree['snapshotOf']>;
 
 /** A `Tree` typed by its spec. Use `dynamicPath` for paths that exist only at run time. */
-export interface TypedTree<Root extends SupervisorSpec> extends Omit<
+export interface TypedTree<Root extends TreeSpec> extends Omit<
   Tree,
   | 'send'
   | 'sendDurably'
@@ -190,9 +188,7 @@ export interface TypedTree<Root extends SupervisorSpec> extends Omit<
 }
 
 /** The tree type for a spec: a `TypedTree` for a literal spec, and otherwise a plain `Tree`. */
-export type TreeOf<Root extends SupervisorSpec> = string extends Root['id']
-  ? Tree
-  : TypedTree<Root>;
+export type TreeOf<Root extends TreeSpec> = string extends Root['id'] ? Tree : TypedTree<Root>;
 
 /** Makes a type deeply readonly, so that it accepts a literal inferred as `const`. */
 type Constant<T> = T extends (...args: never) => unknown
@@ -245,15 +241,16 @@ type PlaceFault<Found> =
     ? FieldFault<Spec, Path> | (IsPattern<Path> extends true ? never : InputFault<Spec, Path>)
     : never;
 
-type Faults<Spec extends SupervisorSpec> = PlaceFault<Places<Spec>>;
+type Faults<Spec extends TreeSpec> = PlaceFault<Places<Spec>>;
 
 /**
  * `unknown` for a valid spec. If an input or field is wrong, an unsatisfiable type that describes
- * the problem.
+ * the problem. It is attached to `id`, because the compiler then prints only that field instead of
+ * the whole spec with the types of all its machines.
  */
-export type CheckedSpec<Spec extends SupervisorSpec> = [Faults<Spec>] extends [never]
+export type CheckedSpec<Spec extends TreeSpec> = [Faults<Spec>] extends [never]
   ? unknown
-  : { readonly 'wrong spec': Faults<Spec> };
+  : { readonly id: { readonly 'wrong spec': Faults<Spec> } };
 
 declare const dynamic: unique symbol;
 

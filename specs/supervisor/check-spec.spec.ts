@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { checkSupervisorSpec } from '../../supervisor/check-spec.ts';
+import { checkSupervisorSpec, checkedRoot } from '../../supervisor/check-spec.ts';
 import { childSpec, type AnyChildSpec, type SupervisorSpec } from '../../supervisor/index.ts';
 import { SupervisedWorld, child, obedientMachine } from '../support/supervised.ts';
 import { thrownBy } from '../support/thrown-code.ts';
@@ -69,14 +69,32 @@ const refusals: readonly (readonly [SupervisorSpec, string, string])[] = [
   [worker({ backoff: { ...backoff, maxMs: 0 } }), 'backoff.maxMs', 'root/a'],
   [worker({ backoff: { ...backoff, factor: 0.5 } }), 'backoff.factor', 'root/a'],
   [worker({ backoff: { ...backoff, jitter: 2 } }), 'backoff.jitter', 'root/a'],
-  [
-    worker({ backoff: { minMs: 1, maxMs: 2, factor: 2, jitter: 0 } }),
-    'backoff.resetAfterMs',
-    'root/a',
-  ],
+  [worker({ backoff: { resetAfterMs: -1 } }), 'backoff.resetAfterMs', 'root/a'],
+  [worker({ backoff: { maxMs: -1 } }), 'backoff.maxMs', 'root/a'],
+  [worker({ backoff: 100 }), 'backoff', 'root/a'],
+  [worker({ backoff: null }), 'backoff', 'root/a'],
+  [root({ children: [{ id: 'sub', children: [] }] }), 'type', 'root/sub'],
   [worker({ significant: true }), 'significant', 'root/a'],
   [worker({ significant: true, restart: 'transient' }), 'significant', 'root/a'],
 ];
+
+describe('checkedRoot', () => {
+  it('makes a root without a type a supervisor, and leaves the given spec unchanged', () => {
+    const spec = Object.freeze({ id: 'root', children: [child('a')] });
+    expect(checkedRoot(spec)).toEqual({ ...spec, type: 'supervisor' });
+  });
+
+  it.each([
+    ['nothing', undefined],
+    ['a worker', child('a')],
+    ['a machine', obedientMachine],
+    ['another type', { id: 'a', type: 'worker' }],
+  ])('refuses %s', (_, spec) => {
+    expect(thrownBy(() => checkedRoot(spec))).toMatchObject({
+      code: 'MESH_ERR_SUPERVISOR_SPEC_INVALID',
+    });
+  });
+});
 
 describe('checkSupervisorSpec', () => {
   it.each(refusals)('refuses %j by %s of %s', (spec, field, at) => {

@@ -52,7 +52,7 @@ export const fetchPrice = fromPromise<number, { article: string }>(() => Promise
 
 /** Every program has these at hand. */
 const MACHINES = `
-import { childSpec, dynamicPath, startTree, threadLogic } from 'mycelium-mesh';
+import { childSpec, dynamicPath, startTree, threadLogic, treeSpec } from 'mycelium-mesh';
 import type { ChildSpec, SupervisorSpec, Tree } from 'mycelium-mesh';
 import { bar, bell, door, fetchPrice, till } from './machines.ts';
 `;
@@ -60,7 +60,6 @@ import { bar, bell, door, fetchPrice, till } from './machines.ts';
 const TREE_MODULE = `${MACHINES}
 export const tree = await startTree({
   id: 'house',
-  type: 'supervisor',
   children: [
     { id: 'door', logic: door },
     { id: 'bell', logic: bell },
@@ -151,6 +150,18 @@ export const cash: number = actor.getSnapshot().context.cash;`,
     const tree = await startTree({ id: 'house', type: 'supervisor',
       children: ids.map((id) => ({ id, logic: door })) });
     tree.send(\`house/\${ids[0] ?? ''}\`, { type: 'open' });`,
+  'a spec that a program and its tests share': `${MACHINES}
+    import type { TreeOf } from 'mycelium-mesh';
+    import { exploreTree, startTestTree } from 'mycelium-mesh/testing';
+    const spec = treeSpec({ id: 'house', children: [{ id: 'door', logic: door, backoff: { minMs: 5 } }] });
+    const open = (tree: TreeOf<typeof spec>) => tree.send('house/door', { type: 'open' });
+    open(await startTree(spec));
+    open(await startTestTree(spec));
+    await exploreTree(spec);`,
+  'a function that passes any supervisor spec on': `${MACHINES}
+    import type { CheckedSpec, TreeOf } from 'mycelium-mesh/supervisor';
+    export const start = <const S extends SupervisorSpec>(spec: S & CheckedSpec<S>): Promise<TreeOf<S>> =>
+      startTree<S>(spec);`,
   'a child spec as a common one': `${MACHINES}
     const spec: ChildSpec = childSpec({ id: 'a', logic: till, input: { float: 1 } });
     await startTree({ id: 'house', type: 'supervisor', children: [spec] });`,
@@ -214,6 +225,19 @@ const REFUSED: Readonly<Record<string, readonly [program: string, message: RegEx
     /'string' is not assignable/,
   ],
   'input that is missing': [specWith(`{ id: 'a', logic: till }`), /house\/a needs an input/],
+  'input that is missing, with options': [
+    `${MACHINES} await startTree({ id: 'house', children: [{ id: 'a', logic: till }] }, { inspect: true });`,
+    /house\/a needs an input/,
+  ],
+  'input that is missing in a shared spec': [
+    `${MACHINES} treeSpec({ id: 'house', children: [{ id: 'a', logic: till }] });`,
+    /house\/a needs an input/,
+  ],
+  'an unknown path of a shared spec': [
+    `${MACHINES} const spec = treeSpec({ id: 'house', children: [{ id: 'a', logic: door }] });
+    (await startTree(spec)).send('house/b', { type: 'open' });`,
+    /'"house\/b"' is not assignable/,
+  ],
   'input of another type': [
     specWith(`{ id: 'a', logic: till, input: { float: 'much' } }`),
     /house\/a takes another input/,
@@ -276,5 +300,10 @@ describe('startTree takes', () => {
 describe('startTree refuses to compile', () => {
   it.each(Object.entries(REFUSED))('%s', (name, [, message]) => {
     expect(said[name]).toMatch(message);
+  });
+
+  it('reports a missing input without printing the types of the machines', () => {
+    const names = Object.keys(REFUSED).filter((name) => name.startsWith('input that is missing'));
+    for (const name of names) expect(said[name].length, said[name]).toBeLessThan(400);
   });
 });

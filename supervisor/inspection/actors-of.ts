@@ -4,30 +4,25 @@ import { cellOf, internals, srcOf } from '../xstate/xstate-shape.ts';
 import { timersOf } from './inspection.ts';
 import type { InspectedActor } from './inspection.types.ts';
 
-/**
- * Lists every running actor below a supervisor, including those that machines spawned or invoked.
- */
-export function actorsOf(root: Supervisor): InspectedActor[] {
-  const found: InspectedActor[] = [];
-  const look = (supervisor: Supervisor): void => {
-    for (const { nested, cell } of supervisor.table.values())
-      if (nested) look(nested);
-      else if (cell) collect(cell, found);
+/** Lists every running actor below a supervisor, including those that machines spawned or invoked. */
+export function cellsOf(supervisor: Supervisor, into: Cell[] = []): Cell[] {
+  const collect = (cell: Cell): void => {
+    if (!cell.actor) return;
+    into.push(cell);
+    for (const own of cell.owned ?? []) collect(cellOf(cell.host, internals(own)));
   };
-  look(root);
-  return found;
+  for (const { nested, cell } of supervisor.table.values())
+    if (nested) cellsOf(nested, into);
+    else if (cell) collect(cell);
+  return into;
 }
 
-function collect(cell: Cell, into: InspectedActor[]): void {
-  const { actor, path, incarnation, owned, host } = cell;
-  if (!actor) return;
-  const seen = {
-    path,
-    incarnation,
-    snapshot: internals(actor)._snapshot,
-    timers: () => timersOf(cell),
-  };
-  const src = srcOf(internals(actor));
-  into.push(src === undefined ? seen : { ...seen, src });
-  for (const own of owned ?? []) collect(cellOf(host, internals(own)), into);
-}
+export const actorsOf = (root: Supervisor): InspectedActor[] =>
+  cellsOf(root).flatMap((cell) => {
+    const { actor, path, incarnation } = cell;
+    if (!actor) return [];
+    const snapshot = internals(actor)._snapshot;
+    const seen = { path, incarnation, snapshot, timers: () => timersOf(cell) };
+    const src = srcOf(internals(actor));
+    return src === undefined ? seen : { ...seen, src };
+  });

@@ -1,6 +1,6 @@
 /** Searches the interleavings of a tree's actors breadth first, so a counterexample is a shortest one. */
-import { checkSupervisorSpec } from '../../../supervisor/check-spec.ts';
-import type { SupervisorSpec } from '../../../supervisor/index.ts';
+import { checkedRoot } from '../../../supervisor/check-spec.ts';
+import type { TreeSpec } from '../../../supervisor/index.ts';
 import { chartError } from '../errors.ts';
 import { settle } from '../testing/virtual-clock.ts';
 import { regressionTestOf, sentenceOf, sequenceDiagramOf } from './counterexample.ts';
@@ -41,13 +41,13 @@ const printProgress = ({ states, depth }: ExploreProgress): void =>
  * });
  */
 export async function exploreTree<World = Record<string, never>>(
-  spec: SupervisorSpec,
+  spec: TreeSpec,
   options: ExploreOptions<World> = {},
 ): Promise<Exploration> {
-  checkSupervisorSpec(spec);
+  const root = checkedRoot(spec);
   checkLimits(options);
   const unmodelled = new Set<string>();
-  const actors = new TreeActors(spec, unmodelled);
+  const actors = new TreeActors(root, unmodelled);
   const outside = new Outside(options, (path) => actors.at(path) !== undefined);
   const moves = new Moves(actors, outside, unmodelled);
   for (const { to, json } of outside.arrivals) actors.at(to)?.reach.expect(json);

@@ -6,18 +6,17 @@ import type {
   PromiseActorLogic,
 } from 'xstate';
 import { fromCallback, fromPromise } from '../../../supervisor/xstate/xstate-five.ts';
-import { checkSupervisorSpec } from '../../../supervisor/check-spec.ts';
+import { checkedRoot } from '../../../supervisor/check-spec.ts';
 import { hasKeyed, type AnyChildSpec } from '../../../supervisor/child-spec.ts';
 import {
   createTree,
-  type AsyncAttribution,
-  type AsyncScope,
   type CheckedSpec,
   type SupervisorReport,
-  type SupervisorSpec,
+  type TreeSpec,
   type TreeOf,
   type TreeOptions,
 } from '../../../supervisor/index.ts';
+import type { RootedTree } from '../../../supervisor/tree.ts';
 import { openJournal } from '../../system/journal/journal.sqlite.ts';
 import { VirtualClock, settle } from './virtual-clock.ts';
 
@@ -37,39 +36,7 @@ export interface TestTools extends AsyncDisposable {
 }
 
 /** A tree that is typed by its spec and has the test methods. */
-export type TestTree<Spec extends SupervisorSpec> = TreeOf<Spec> & TestTools;
-
-interface Owner {
-  readonly path: string;
-}
-
-/** Tracks running actors, so that an error can be injected into one. */
-class Crashes implements AsyncAttribution {
-  readonly #owners = new Map<string, Owner>();
-  #fail: ((owner: object, error: unknown) => boolean) | undefined;
-
-  scope(owner: object): AsyncScope {
-    this.#owners.set((owner as Owner).path, owner as Owner);
-    return { runInAsyncScope: (fn, thisArg, ...args) => fn.apply(thisArg as never, args) };
-  }
-
-  bind<Args extends unknown[]>(fn: (...args: Args) => void): (...args: Args) => void {
-    return fn;
-  }
-
-  onError(listener: (owner: object, error: unknown) => boolean): () => void {
-    this.#fail = listener;
-    return () => {
-      this.#fail = undefined;
-    };
-  }
-
-  crash(path: string, error: unknown): void {
-    const owner = this.#owners.get(path);
-    if (!owner || this.#fail?.(owner, error) !== true)
-      throw new Error(`Cannot crash ${path}: no actor is running at that path.`);
-  }
-}
+export type TestTree<Spec extends TreeSpec> = TreeOf<Spec> & TestTools;
 
 /** A journal outlives its tree, so each tree that is given one needs its own suffix for message ids. */
 let journalRuns = 0;
@@ -85,27 +52,26 @@ const isDurable = (spec: AnyChildSpec): boolean =>
  * children and keyed actors are stored in memory, so they keep their state across a crash.
  *
  * @example
- * await using tree = await startTestTree({ id: 'shop', type: 'supervisor', children: [cart] });
+ * await using tree = await startTestTree({ id: 'shop', children: [cart] });
  * await tree.crash('shop/cart');
  * await tree.advance(60_000);
  */
-export async function startTestTree<const Spec extends SupervisorSpec>(
+export async function startTestTree<const Spec extends TreeSpec>(
   spec: Spec & CheckedSpec<Spec>,
   options: Partial<Omit<TreeOptions, 'clock' | 'attribute'>> = {},
 ): Promise<TestTree<Spec>> {
   const clock = new VirtualClock();
-  const crashes = new Crashes();
   const reports: SupervisorReport[] = [];
   const run = options.journal ? (++journalRuns).toString(16) : '';
   const random = { fraction: () => 0.5, hex: (bytes: number) => run.padStart(2 * bytes, '0') };
-  checkSupervisorSpec(spec);
+  const root = checkedRoot(spec);
   // A child that is added later may be durable too.
-  const needsJournal = !options.journal && (isDurable(spec) || !hasKeyed(spec));
+  const needsJournal = !options.journal && (isDurable(root) || !hasKeyed(root));
   const own = needsJournal && { journal: openJournal({ path: ':memory:', clock }) };
-  const all = { warnsOfDeadLetters: true, random, ...options, ...own, clock, attribute: crashes };
-  const tree = hasKeyed(spec)
-    ? await (await import('../../system/keyed-store/keyed-tree.ts')).openKeyedTree(spec, all)
-    : createTree(spec, all);
+  const all = { warnsOfDeadLetters: true, random, ...options, ...own, clock };
+  const tree = hasKeyed(root)
+    ? await (await import('../../system/keyed-store/keyed-tree.ts')).openKeyedTree(root, all)
+    : createTree(root, all);
   tree.onReport((report) => reports.push(report));
   if (own) void tree.ended.then(() => own.journal.close());
   await tree.start();
@@ -114,7 +80,8 @@ export async function startTestTree<const Spec extends SupervisorSpec>(
     settle: () => settle(),
     advance: (ms) => clock.advance(ms),
     crash: async (path, error = new Error('crashed by a test')) => {
-      crashes.crash(path, error);
+      if (!(tree as RootedTree).failActor(path, error))
+        throw new Error(`Cannot crash ${path}: no actor is running at that path.`);
       await settle();
     },
     [Symbol.asyncDispose]: async () => {

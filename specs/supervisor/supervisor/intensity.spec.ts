@@ -130,6 +130,26 @@ describe('backoff', () => {
     expect(delays).toEqual([100, 200, 400, 800, 1000, 1000]);
   });
 
+  it.each([
+    [{}, [45, 90, 27_000]],
+    [{ jitter: 0, factor: 3 }, [50, 150, 30_000]],
+    [{ jitter: 0, minMs: 60_000, maxMs: undefined }, [60_000, 60_000, 60_000]],
+    [{ jitter: 0, maxMs: 10 }, [10, 10, 10]],
+  ])('takes the missing fields of %j from the defaults', (given, delays) => {
+    const random = { fraction: () => 0.5 };
+    expect([0, 1, 50].map((at) => backoffDelayMs(given, at, random))).toEqual(delays);
+  });
+
+  it('resets the delay after a minute by default', async () => {
+    const children = [child('a', { backoff: { jitter: 0 } })];
+    await using world = await SupervisedWorld.up(children, { intensity: 100 });
+    for (const ms of [50, 60_099, 60_200, 50]) {
+      await world.crash('a');
+      await world.clock.advance(ms);
+    }
+    expect(world.reports.flatMap(({ delayMs }) => delayMs ?? [])).toEqual([50, 100, 200, 50]);
+  });
+
   it('takes at most its jitter away, and never exceeds maxMs', () => {
     const random = seededRandom(7);
     for (let attempt = 0; attempt < 200; attempt++) {

@@ -1,4 +1,4 @@
-import { fromPromise, sendTo, setup } from 'xstate';
+import { createMachine, fromPromise, sendTo, setup } from 'xstate';
 import { describe, expect, it } from 'vitest';
 import {
   createProbe,
@@ -55,6 +55,14 @@ describe('startTestTree', () => {
     expect(it.tree.describe().children.map(({ incarnation }) => incarnation)).toEqual([1, 2]);
     expect(it.tree.reports.map(({ type }) => type)).toContain('restart');
     await expect(it.tree.crash('shop/nobody')).rejects.toThrow(/shop\/nobody.*no actor/);
+  });
+
+  it('crashes each incarnation of an actor that has handled no event', async () => {
+    const children = [{ id: 'idle', logic: createMachine({}) }];
+    await using tree = await startTestTree({ id: 'shop', intensity: 9, children });
+    await tree.crash('shop/idle');
+    await tree.crash('shop/idle');
+    expect(tree.describe().children).toMatchObject([{ incarnation: 3 }]);
   });
 });
 
