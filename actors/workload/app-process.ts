@@ -14,6 +14,7 @@ import { PORT_PLACEHOLDER, type StopSignal } from '../../machines/workload/manif
 import type { Revision } from '../../machines/workload/plan.ts';
 import type { WorkloadPorts } from './ports/instance.ts';
 import type { ProcessSpec } from './ports/process.ts';
+import { withTrial } from './trial.ts';
 
 /** The PATH of an app whose manifest does not set one. */
 const DEFAULT_PATH = '/usr/local/bin:/usr/bin:/bin';
@@ -274,7 +275,9 @@ export async function specOfOnce(
   record: InstanceRecord,
   signal: AbortSignal,
 ): Promise<ProcessSpec> {
-  const files = await ports.files.prepare(record, signal);
+  const prepared = await ports.files.prepare(record, signal);
+  // A release command runs new code, which must not take the keyed actors either.
+  const files = one.kind === 'release' ? await withTrial(ports, record, prepared) : prepared;
   const [command = files.command, ...args] = one.command ?? [files.command, ...files.args];
   const certificate = await certifyOnce(ports, one, record, files.settings, signal);
   const env = { ...files.env, ...one.env, ...certificate };

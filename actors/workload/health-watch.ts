@@ -168,12 +168,15 @@ async function probeStarting(
     : failed(`not ready: ${isReady.message}`);
 }
 
-/** Runs the app's health command, if it has one. */
+/** Waits for the release check of the app's keyed actors, and runs its health command, if any. */
 async function checkHealthCommand(
   ports: WorkloadPorts,
   watch: HealthWatch,
   signal: AbortSignal,
 ): Promise<StartProbe> {
+  const report = await ports.trials?.report(watch.owner.instance);
+  if (report?.isChecking || report?.refusal !== undefined)
+    return { fact: { type: 'health.failed', message: 'checking its release' }, isLast: false };
   const seen = watch.settings.healthCommand && (await probeByCommand(ports, watch, signal));
   return seen?.ok === false
     ? { fact: { type: 'health.failed', message: seen.message }, isLast: false }

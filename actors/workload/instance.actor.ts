@@ -1,7 +1,7 @@
 /** Binds the instance machine to processes, probes, files and the fabric. */
 import { fromCallback, fromPromise, type InputFrom } from 'xstate';
 import { pause } from '../../machines/kernel/clock.ts';
-import { workloadError } from '../../machines/workload/errors.ts';
+import { RELEASE_REFUSED, workloadError } from '../../machines/workload/errors.ts';
 import type {
   InstanceRecord,
   ProcessExit,
@@ -17,7 +17,7 @@ import type {
 import { instanceMachine } from '../../machines/workload/instance.machine.ts';
 import type { Reason } from '../../machines/workload/plan.ts';
 import { childSpec, type ChildSpec } from '../../supervisor/index.ts';
-import { killProcess, processSpecOf } from './app-process.ts';
+import { endProcesses, killProcess, processSpecOf } from './app-process.ts';
 import { createInstanceCertificates, type InstanceCertificates } from './certificate-keeper.ts';
 import { createHealthWatch, createStartWatch } from './health-watch.ts';
 import {
@@ -30,6 +30,7 @@ import {
 import { instancePath, pairPath } from './paths.ts';
 import { isUnavailable } from './ports/fabric.ts';
 import type { WorkloadPorts } from './ports/instance.ts';
+import { followTrial, withTrial } from './trial.ts';
 
 type Provided = NonNullable<Parameters<typeof instanceMachine.provide>[0]>;
 type Bindings = Required<NonNullable<Provided['actors']>>;
@@ -64,7 +65,8 @@ async function startProcess(
     taken === null
       ? undefined
       : { taken: await withOthersTaken(ports, taken), inward: [[port, own ?? port] as const] };
-  const spec = await processSpecOf(ports, record, files, toldPort, network);
+  const tried = await withTrial(ports, record, files);
+  const spec = await processSpecOf(ports, record, tried, toldPort, network);
   signal.throwIfAborted();
   if (answersAtPort(files.settings)) ports.ownPorts?.keep(record.instance, own);
   const MESH_SLOT = `${record.app}/${record.node}/${record.ordinal}`;
@@ -136,6 +138,7 @@ async function reap(
   const logTail =
     failure === null ? [] : await ports.logs.tail(record.app, record.instance, LOG_TAIL_LINES);
   const advice = failure === null ? '' : await explainTaken(ports, context);
+  const refusal = failure && (await ports.trials?.report(record.instance))?.refusal;
   await identities.release(record);
   // Continue on failure: a leftover directory is removed at the next start, but a leftover record
   // would look like an instance.
@@ -146,6 +149,8 @@ async function reap(
   await pruneLogs(ports, record.app).catch((error: unknown) =>
     ports.warn(`removing old logs of ${record.app}`, error),
   );
+  if (refusal)
+    return { code: RELEASE_REFUSED, message: refusal, instance: record.instance, logTail };
   return (
     failure && {
       ...failure,
@@ -166,7 +171,7 @@ const isCrash = ({ exitCode, signal, isOverMemory }: ProcessExit): boolean =>
     ? exitCode !== null && ![129, 130, 137, 143].includes(exitCode)
     : !/^SIG(?:KILL|TERM|INT|HUP)$/.test(signal));
 
-/** Reports the process's exit, and enforces its log size and memory limits. */
+/** Reports the process's exit, follows its trial, and enforces its log size and memory limits. */
 const createProcessWatch = (ports: WorkloadPorts) =>
   fromCallback<InstanceFact, ProcessWatch>(
     ({ input: { process, app, instance, memoryMb }, sendBack }) => {
@@ -181,7 +186,15 @@ const createProcessWatch = (ports: WorkloadPorts) =>
         ports.requests.setAvailable(instance, false, isCrash(exit));
         sendBack({ type: 'process.exited', exit });
       });
+      const ending = new AbortController();
+      void followTrial(
+        ports,
+        { app, instance },
+        () => endProcesses(ports, [process]),
+        ending.signal,
+      );
       return () => {
+        ending.abort();
         unwatch();
         if (unlimitMemory) unlimitMemory();
         unlimit();

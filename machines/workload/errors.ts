@@ -53,4 +53,7 @@ export const WORKLOAD_ERRORS = {
   },
 } as const satisfies ErrorTable;
 
+/** The code with which an app's keyed actors refuse a release. It is listed with their errors. */
+export const RELEASE_REFUSED = 'MESH_ERR_CLUSTER_RELEASE_REFUSED';
+
 export const workloadError = errorsOf(WORKLOAD_ERRORS);

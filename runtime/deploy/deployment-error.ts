@@ -1,7 +1,8 @@
 import type { CodedError } from '../../machines/kernel/coded-error.ts';
 import { plainText } from '../../machines/kernel/terminal-text.ts';
+import { RELEASE_REFUSED } from '../../machines/workload/errors.ts';
 import { IMAGE_ERRORS } from '../../machines/workload/image-errors.ts';
-import type { Outcome, Plan, Reason } from '../../machines/workload/plan.ts';
+import type { Deployment, Outcome, Plan, Reason } from '../../machines/workload/plan.ts';
 import type { DeploymentProgress } from '../mesh/control/mesh-control.ts';
 import { missingDataHint } from '../workload/data/errors.ts';
 import { DEPLOY_ERRORS, deployError } from './errors.ts';
@@ -195,8 +196,12 @@ const hasEnded = (reason: Reason | null): boolean => reason?.code === 'MESH_ERR_
 /** Only the start of a log line is searched, because some hints take more than linear time. */
 const SEARCHED_LENGTH_MAX = 1_000;
 
+const REFUSED =
+  'Declare renamed states in `meta.renamed`, or add `migrate`. To deploy it anyway and suspend the actors that do not fit, add to `mesh run`: --env MESH_ACCEPT=misfits';
+
 /** Returns a hint for the failure, if one is known. */
 export function hintFor(reason: Reason | null): { readonly hint?: string } {
+  if (reason?.code === RELEASE_REFUSED) return { hint: REFUSED };
   const [, withoutData] = /The data of (\S+) is missing/.exec(reason?.message ?? '') ?? [];
   if (withoutData !== undefined) return { hint: missingDataHint(withoutData) };
   if (/cannot have (?:its own network|a network of its own)/.test(reason?.message ?? ''))
@@ -233,6 +238,12 @@ export function hintFor(reason: Reason | null): { readonly hint?: string } {
   return isDone ? { hint: NOT_SERVING } : {};
 }
 
+/** An old package cannot be given a `migrate`, and `mesh rollback` has no `--env`. */
+const rollbackHint = (deployment: Deployment | undefined, reason: Reason | null) =>
+  reason?.code === RELEASE_REFUSED && deployment?.changes?.some(({ kind }) => kind === 'rollback')
+    ? `Deploy the old code as a new release, with a \`version\` and a \`migrate\` that fit the stored actors. To roll back anyway: mesh run APP ${deployment.digest.slice(0, 12)} --older --env MESH_ACCEPT=misfits`
+    : undefined;
+
 /** Builds the error for a deployment that did not succeed. */
 export function deploymentError(
   plan: Pick<Plan, 'app' | 'generation'>,
@@ -245,7 +256,9 @@ export function deploymentError(
     outcome === 'failed' && hasEnded(reason) && typeof reason?.exitCode === 'number';
   const hint = ENDED_BY_HAND.includes(outcome)
     ? RUN_AGAIN
-    : (hintFor(reason).hint ?? (isFirstEnd ? ENDED : DEPLOY_ERRORS[CODES[outcome]].hint));
+    : (rollbackHint(last?.deployment, reason) ??
+      hintFor(reason).hint ??
+      (isFirstEnd ? ENDED : DEPLOY_ERRORS[CODES[outcome]].hint));
   return deployError(
     CODES[outcome],
     `The deployment ${plan.app} generation ${String(plan.generation)} ${ENDS[outcome]}${why}.`,

@@ -142,6 +142,7 @@ describe('a launch', () => {
         'MESH_SERVICE_HELLO',
         'MESH_SLOT',
         'MESH_TOKEN',
+        'MESH_TRIAL_FILE',
         'MESH_VERSION',
         'NODE_OPTIONS',
         'PATH',

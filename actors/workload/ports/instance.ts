@@ -29,6 +29,26 @@ export interface SporeFiles {
   discard(instance: string): Promise<void>;
 }
 
+/** The files of instances whose deployment can still be reverted. They are removed with the instance. */
+export interface Trials {
+  /**
+   * Creates the files, and makes them visible to the instance. `kind` is the content of
+   * `MESH_TRIAL_FILE`: whether the previous release keeps running during the trial. Null creates no
+   * such file, because there is no release to return to.
+   */
+  begin(
+    instance: string,
+    files: PreparedFiles,
+    kind: 'standby' | 'alone' | null,
+  ): Promise<PreparedFiles>;
+  /** Removes `MESH_TRIAL_FILE`. Idempotent. */
+  end(instance: string): Promise<void>;
+  /** The instance's check of its release, or null if it was never on trial. Never rejects. */
+  report(
+    instance: string,
+  ): Promise<{ readonly isChecking?: boolean; readonly refusal?: string } | null>;
+}
+
 /** The proxy's part in stopping an instance. */
 interface RequestDrain {
   /**
@@ -85,6 +105,8 @@ export interface WorkloadPorts {
   readonly health: HealthProbe;
   readonly logs: LogFiles;
   readonly files: SporeFiles;
+  /** If absent, no instance is told that it is on trial. */
+  readonly trials?: Trials;
   readonly variables: Variables;
   readonly requests: RequestDrain & Rotation;
   /** Absent if the mesh has no Coordinator. */

@@ -1,4 +1,5 @@
 import { logLineText, plainText } from '../../../machines/kernel/terminal-text.ts';
+import { RELEASE_REFUSED } from '../../../machines/workload/errors.ts';
 import type { Reason } from '../../../machines/workload/plan.ts';
 import type { DeploymentProgress } from '../../mesh/control/mesh-control.ts';
 import { counted, shortDigest } from './format.ts';
@@ -11,6 +12,8 @@ import { paint } from './output.ts';
 export function evidence(last: DeploymentProgress): readonly string[] {
   const reason = last.reason ?? last.deployment.reason ?? null;
   const dim = (text: string): string => paint(process.stderr, 'dim', text);
+  // The error gives the whole reason, and the log would only repeat it in a stack trace.
+  if (reason?.code === RELEASE_REFUSED) return [dim(servingNow(last))];
   const lines: string[] = [];
   const tail = reason?.logTail?.slice(-20) ?? [];
   const where = [reason?.instance, reason?.node].filter((part) => part !== undefined).join(' on ');

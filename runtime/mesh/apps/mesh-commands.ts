@@ -404,14 +404,18 @@ async function rollbackTarget(
 
 /**
  * The values of `mesh run --env` belong to a version, so they return with it. The exception is a
- * name whose stored variable or secret has changed since then.
+ * name whose stored variable or secret has changed since then, and MESH_ACCEPT, which overrode the
+ * release check for the actors of that time.
  */
 function withRunVariablesOf(
   then: Configuration,
   { once: _replaced, ...stored }: Configuration,
 ): Configuration {
   const restored = Object.entries(then.once ?? {}).filter(
-    ([name]) => then.env[name] === stored.env[name] && then.secrets[name] === stored.secrets[name],
+    ([name]) =>
+      name !== 'MESH_ACCEPT' &&
+      then.env[name] === stored.env[name] &&
+      then.secrets[name] === stored.secrets[name],
   );
   return restored.length === 0 ? stored : { ...stored, once: Object.fromEntries(restored) };
 }
@@ -449,7 +453,7 @@ async function rollbackApp(
   const { digest, generation: rollbackTo, restart } = target;
   const then = await settingsAt(mesh, app, restart);
   const now = await settingsAt(mesh, app, plan.restart);
-  const configuration = withSettings ? then : withRunVariablesOf(then, now);
+  const configuration = withRunVariablesOf(then, withSettings ? then : now);
   return publish(mesh, {
     app,
     digest,

@@ -79,25 +79,28 @@ const VARIABLES_MAX = 256;
  * encrypted secret is a third longer than its value.
  */
 const VALUE_CHARACTERS_MAX = 130_000;
-export const variables = z
-  .record(
-    z
-      .string()
-      .max(128)
-      .regex(/^[A-Za-z_][A-Za-z0-9_]*$/, 'is not the name of an environment variable')
-      .regex(/^(?!PORT$|MESH_)/, 'is set by the mesh itself'),
-    // oxlint-disable-next-line no-control-regex -- NUL would end the text for the operating system.
-    z
-      .string()
-      .max(VALUE_CHARACTERS_MAX)
-      .regex(/^[^\0]*$/, 'contains a NUL character'),
-  )
-  .refine((record) => Object.keys(record).length <= VARIABLES_MAX, 'has too many variables');
+const variablesExcept = (reserved: RegExp) =>
+  z
+    .record(
+      z
+        .string()
+        .max(128)
+        .regex(/^[A-Za-z_][A-Za-z0-9_]*$/, 'is not the name of an environment variable')
+        .refine((name) => !reserved.test(name), 'is set by the mesh itself'),
+      // oxlint-disable-next-line no-control-regex -- NUL would end the text for the operating system.
+      z
+        .string()
+        .max(VALUE_CHARACTERS_MAX)
+        .regex(/^[^\0]*$/, 'contains a NUL character'),
+    )
+    .refine((record) => Object.keys(record).length <= VARIABLES_MAX, 'has too many variables');
+export const variables = variablesExcept(/^(?:PORT$|MESH_)/);
 
 const configurationSchema: z.ZodType<Configuration> = z.strictObject({
   env: variables,
   secrets: variables,
-  once: variables.exactOptional(),
+  // MESH_ACCEPT overrides the release check, so it can be set for one deployment only.
+  once: variablesExcept(/^(?:PORT$|MESH_(?!ACCEPT$))/).exactOptional(),
 });
 
 /** Truncates at a code point boundary, because half a surrogate pair cannot be encoded as UTF-8. */

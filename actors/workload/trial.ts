@@ -1,0 +1,100 @@
+/**
+ * An instance is on trial while its deployment can still be reverted. Its keyed actors then check
+ * the release against the stored state, and leave the work to the previous release.
+ */
+import { pause } from '../../machines/kernel/clock.ts';
+import { isDeployedWith } from '../../machines/workload/changes.ts';
+import type { InstanceRecord } from '../../machines/workload/instance-record.ts';
+import type { PreparedFiles } from '../../machines/workload/instance-rules.ts';
+import type { Deployment, Revision } from '../../machines/workload/plan.ts';
+import type { Fabric } from './ports/fabric.ts';
+import type { WorkloadPorts } from './ports/instance.ts';
+
+/** Only instances on trial poll. The interval adds to the pause in which their actors move. */
+const REVIEW_MS = 200;
+
+const isSame = (a: Revision | undefined, b: Revision): boolean =>
+  a?.digest === b.digest && a.restart === b.restart;
+
+interface Standing {
+  readonly app: string;
+  readonly history: readonly Deployment[];
+  /** The revision that a revert would return to. */
+  readonly accepted: Revision | undefined;
+}
+
+/**
+ * The standing of `app`, followed by that of the apps from the same Procfile. Their deployments can
+ * be reverted until all of them have succeeded.
+ */
+async function standingsOf(fabric: Fabric, app: string): Promise<Standing[]> {
+  const whole = (await fabric.plan(app))?.ties?.partOf ?? app;
+  const others = whole === app ? [] : [whole];
+  for (const name of await fabric.apps())
+    if (name !== app && name.startsWith(`${whole}-`))
+      if ((await fabric.plan(name))?.ties?.partOf === whole) others.push(name);
+  // Read `app` last, so that a revert in between cannot look like the success of all.
+  const histories = new Map<string, readonly Deployment[]>();
+  for (const name of [...others, app]) histories.set(name, await fabric.history(name));
+  const generation = histories.get(whole)?.[0]?.generation ?? 0;
+  const together = [...histories.values()]
+    .flatMap((history) => history.slice(0, 1))
+    .filter((one) => one.app === whole || isDeployedWith(one, generation));
+  const open = together.some(({ outcome }) => outcome === 'pending') ? together : [];
+  return [...histories].toReversed().map(([name, history]) => ({
+    app: name,
+    history,
+    accepted: history.find((one) => one.outcome === 'succeeded' && !open.includes(one)),
+  }));
+}
+
+/** Whether any server runs the accepted revision. A revert has no entry in the history. */
+async function isServing(fabric: Fabric, { app, history, accepted }: Standing): Promise<boolean> {
+  return (await fabric.endpoints(app)).some(({ generation }) => {
+    const deployment = history.find((one) => one.generation === generation);
+    return deployment === undefined || isSame(accepted, deployment);
+  });
+}
+
+/** Adds the trial's files and `MESH_TRIAL_FILE`, unless the revision is the accepted one. */
+export async function withTrial(
+  { fabric, trials }: WorkloadPorts,
+  record: InstanceRecord,
+  files: PreparedFiles,
+): Promise<PreparedFiles> {
+  if (trials === undefined) return files;
+  const standings = await standingsOf(fabric, record.app);
+  if (isSame(standings[0]?.accepted, record)) return files;
+  const earlier = standings.filter(({ accepted }) => accepted !== undefined);
+  if (earlier.length === 0) return trials.begin(record.instance, files, null);
+  const hasStandby =
+    (files.settings.type ?? 'web') === 'web' &&
+    (await fabric.plan(record.app))?.strategy === 'blue_green' &&
+    (await Promise.all(earlier.map((one) => isServing(fabric, one)))).includes(true);
+  return trials.begin(record.instance, files, hasStandby ? 'standby' : 'alone');
+}
+
+/**
+ * Ends the trial when the deployment has succeeded. Calls `stop` if the instance refuses its
+ * release, because the app may catch that error and look healthy. All state is in the fabric and in
+ * the instance's files, so a runtime that adopts the instance continues the trial.
+ */
+export async function followTrial(
+  { fabric, trials, clock, warn }: WorkloadPorts,
+  { app, instance }: Pick<InstanceRecord, 'app' | 'instance'>,
+  stop: () => Promise<void>,
+  signal: AbortSignal,
+): Promise<void> {
+  for (let isFailing = false; trials && !signal.aborted; await pause(clock, REVIEW_MS, signal))
+    try {
+      const report = await trials.report(instance);
+      if (report === null) return;
+      if (report.refusal !== undefined) return await stop();
+      const record = (await fabric.instances({ app })).find((one) => one.instance === instance);
+      const [own] = await standingsOf(fabric, app);
+      if (record && isSame(own?.accepted, record)) return await trials.end(instance);
+    } catch (error) {
+      if (!isFailing && !signal.aborted) warn(`following the trial of ${instance}`, error);
+      isFailing = true;
+    }
+}
