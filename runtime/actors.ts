@@ -18,6 +18,7 @@ export {
   reply,
   restoreState,
   threadLogic,
+  treeSpec,
   type Asked,
   type ChildSpec,
   type Cluster,
@@ -30,6 +31,7 @@ export {
   type Tree,
   type TreeInspection,
   type TreeOf,
+  type TreeSpec,
 } from '../supervisor/index.ts';
 export { CodedError, codeOf } from '../machines/kernel/coded-error.ts';
 

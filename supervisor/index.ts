@@ -21,6 +21,7 @@ export {
   type Strategy,
   type SupervisorSpec,
   type TemplateChild,
+  type TreeSpec,
   type TypedChildSpec,
 } from './child-spec.ts';
 export type * from './cluster/cluster.types.ts';
@@ -88,7 +89,7 @@ export { lineOf } from './reports.ts';
 export type { LastError, SupervisorReport, SupervisorReportType } from './reports.ts';
 export type { SupervisorSnapshot, SupervisorStatus } from './supervisor.ts';
 export { supervisorMachine, type SupervisorEvent } from './supervisor.machine.ts';
-export { createTree, dynamicPath } from './tree.ts';
+export { createTree, dynamicPath, treeSpec } from './tree.ts';
 export type { SupervisorHandle, Tree } from './tree.types.ts';
 export type {
   CheckedSpec,

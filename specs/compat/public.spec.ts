@@ -74,6 +74,8 @@ const saysOtherwise = (today, line) => {
   if (line.startsWith('JSON of ')) return some((one) => one.startsWith(`${line}.`));
   // A required argument has become optional.
   if (line.startsWith('command: ')) return today.has(line.replace(/<([\w-]+)>$/, '[$1]'));
+  // What took a supervisor's spec now takes a tree's, in which `type` is optional.
+  if (today.has(line.replace(/(extends|\(spec:) SupervisorSpec/, '$1 TreeSpec'))) return true;
   // A function has an overload that also accepts the optional `inspect`.
   const [, name, options, result] =
     /^type (\w+): \w+ \1(?:: )?\(options: (\w+)\)(?::| =>) (.*)$/.exec(line) ?? [];
@@ -115,6 +117,15 @@ const RETYPED = [
   [
     'type AnyModel: ',
     'type AnyModel = Partial<ModelOptions<AnyStateMachine>> & { readonly guess?: boolean; }',
+  ],
+  [
+    'type CheckedSpec: ',
+    "type CheckedSpec<Spec extends TreeSpec> = [Faults<Spec>] extends [never] ? unknown : { readonly id: { readonly 'wrong spec': Faults<Spec>; }; }",
+  ],
+  ['type ChildSpec.readonly backoff?', ': Partial<Backoff>'],
+  [
+    'type Places: ',
+    "type Places<Root extends TreeSpec> = PlacesOf<Root & { readonly type: 'supervisor'; }, Root['id']>",
   ],
   ['type ModelOptions.readonly errors?', ': ByActor<TMachine, readonly unknown[]>'],
   ['type ModelOptions.readonly outputs?', ': OutputsOf<TMachine>'],

@@ -7,7 +7,7 @@
  */
 import type { AnyActor, EventObject } from 'xstate';
 import { codeOf, type CodedError, type ErrorJson } from '../../machines/kernel/coded-error.ts';
-import type { Backoff } from '../child-spec.ts';
+import { BACKOFF_DEFAULT } from '../child-spec.ts';
 import type { Child } from '../child.ts';
 import { Asks, type Asked } from '../delivery/asks.ts';
 import { sendToChild } from '../delivery/mail.ts';
@@ -68,8 +68,6 @@ import {
 } from './store.ts';
 import { Survey } from './survey.ts';
 
-/** The backoff for a child whose spec has none. The first restart is immediate. */
-const BACKOFF: Backoff = { minMs: 50, maxMs: 30_000, factor: 2, jitter: 0.2, resetAfterMs: 60_000 };
 /**
  * An actor that has never saved a state has its messages dead-lettered after this many failed
  * starts (about a minute).
@@ -793,10 +791,12 @@ export class Owner {
 
   #backOff(actor: Loaded, child: Child, failure: string): void {
     const { random, clock, reports } = this.#host.tree;
-    const { backoff = BACKOFF } = actor.pool.kind.template;
+    const { backoff = BACKOFF_DEFAULT } = actor.pool.kind.template;
+    const { resetAfterMs = BACKOFF_DEFAULT.resetAfterMs } = backoff;
     const nowMs = clock.monotonicNow();
-    if (nowMs - actor.startedMs >= backoff.resetAfterMs) actor.failures = 0;
-    const isAtOnce = backoff === BACKOFF && actor.failures === 0;
+    if (nowMs - actor.startedMs >= resetAfterMs) actor.failures = 0;
+    // Without a `backoff` in the spec, the first restart is immediate.
+    const isAtOnce = backoff === BACKOFF_DEFAULT && actor.failures === 0;
     const delayMs = isAtOnce ? 0 : backoffDelayMs(backoff, actor.failures, random);
     const attempt = ++actor.failures;
     actor.failure = failure;
