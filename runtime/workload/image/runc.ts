@@ -88,9 +88,11 @@ function runSteps(spec: ProcessSpec, image: InstanceImage, bundle: string): stri
     ...['hosts', 'resolv.conf'].map((name) => ({ from: join(bundle, name), to: `/etc/${name}` })),
     ...image.files,
   ];
+  const inPlace = (paths: readonly string[] = []) =>
+    paths.map((path) => ({ from: path, to: path }));
   const mounts = {
-    writable: volumes,
-    readable,
+    writable: [...volumes, ...inPlace(spec.confinement?.writable)],
+    readable: [...readable, ...inPlace(spec.confinement?.readable)],
     credentials: credentialsOf(dirname(bundle), image),
   };
   save(join(bundle, 'config'), containerConfig(spec, image, mounts));

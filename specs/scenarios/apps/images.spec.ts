@@ -385,6 +385,27 @@ describe('an image', NEEDS_IMAGES, () => {
     expect(stdout).toBe('PRIVATE KEYCERTIFICATE');
   });
 
+  it('sees its trial begin and end, and can refuse its release', async () => {
+    const image = await build({ config: { User: 'app' } });
+    await deploy('tried', image);
+    const kind = () =>
+      inside('tried', '-e $ENV{MESH_TRIAL_FILE} ? slurp($ENV{MESH_TRIAL_FILE}) : "over"');
+    const refused = failure(
+      deploy('tried', image, { manifest: { health: { stableMs: 600_000 } } }),
+    );
+    await until(async () => (await kind()) === 'standby', 'the trial');
+    await inside(
+      'tried',
+      'spit("$ENV{MESH_TRIAL_FILE}.report", q({"state":"refused","message":"No."}))',
+    );
+    expect(await refused).toContain('MESH_ERR_CLUSTER_RELEASE_REFUSED');
+    const first = await inside('tried', '$ENV{MESH_DIGEST}');
+    await deploy('tried', image, { manifest: { health: { stableMs: 1 } } });
+    expect(await inside('tried', '$ENV{MESH_DIGEST}')).not.toBe(first);
+    await until(async () => (await kind()) === 'over', 'the end of the trial');
+    await ok('stop', 'tried');
+  });
+
   it('stops a first process that has no handler for the signal', async () => {
     const settings = {
       entrypoint: 'perl -e sleep',
