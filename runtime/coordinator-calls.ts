@@ -24,6 +24,7 @@ import type {
   SetManifestResult,
 } from './deploy/coordinator/set-manifest.ts';
 import type { CoordinatorReport, VerifyCoordinatorOptions } from './deploy/coordinator/verify.ts';
+import { forScript } from './script-hints.ts';
 import { withSafeProgress } from './system/process-logger.ts';
 
 export type { MeshManifest } from '../machines/coordinator/mesh-manifest.schema.ts';
@@ -62,7 +63,9 @@ export type { CoordinatorReport, VerifyCoordinatorOptions } from './deploy/coord
 export const initCoordinator = async (
   options: InitCoordinatorOptions,
 ): Promise<CoordinatorFolder> =>
-  (await import('./deploy/coordinator/init.ts')).initCoordinator(withSafeProgress(options));
+  (await import('./deploy/coordinator/init.ts'))
+    .initCoordinator(withSafeProgress(options))
+    .catch(forScript);
 
 /**
  * Reads the options for `startCoordinator` from a folder that `initCoordinator` or `mesh coordinator init`
@@ -73,7 +76,7 @@ export const initCoordinator = async (
 export const readCoordinatorOptions = async (
   options: CoordinatorFolderOptions,
 ): Promise<CoordinatorOptions> =>
-  (await import('./deploy/coordinator/init.ts')).readCoordinatorOptions(options);
+  (await import('./deploy/coordinator/init.ts')).readCoordinatorOptions(options).catch(forScript);
 
 /**
  * Attests a Coordinator and sets its manifest, like `mesh coordinator set-manifest`. Saves the seed shares, the CA
@@ -88,7 +91,9 @@ export const readCoordinatorOptions = async (
  * await setManifest({ folder, manifest: { ...manifest, trustDomain: 'shop.example' }, previous: transition });
  */
 export const setManifest = async (options: SetManifestOptions): Promise<SetManifestResult> =>
-  (await import('./deploy/coordinator/set-manifest.ts')).setManifest(withSafeProgress(options));
+  (await import('./deploy/coordinator/set-manifest.ts'))
+    .setManifest(withSafeProgress(options))
+    .catch(forScript);
 
 /**
  * Returns a Coordinator's active manifest, like `mesh coordinator manifest`. The Coordinator is not attested;
@@ -97,7 +102,9 @@ export const setManifest = async (options: SetManifestOptions): Promise<SetManif
  * Rejects with MESH_ERR_COORDINATOR_NO_MANIFEST or a MESH_ERR_TRANSPORT_* code.
  */
 export const getManifest = async (options: CoordinatorTarget): Promise<ActiveManifest> =>
-  (await import('./deploy/coordinator/set-manifest.ts')).getManifest(withSafeProgress(options));
+  (await import('./deploy/coordinator/set-manifest.ts'))
+    .getManifest(withSafeProgress(options))
+    .catch(forScript);
 
 /**
  * Verifies a spore and adds a policy for it to the active manifest and the owner's file, like `mesh coordinator
@@ -106,7 +113,9 @@ export const getManifest = async (options: CoordinatorTarget): Promise<ActiveMan
  * Rejects with the code of the spore's first failed check, or like `setManifest`.
  */
 export const allowSpore = async (options: AllowSporeOptions): Promise<AllowedSpore> =>
-  (await import('./deploy/coordinator/amend.ts')).allowSpore(withSafeProgress(options));
+  (await import('./deploy/coordinator/amend.ts'))
+    .allowSpore(withSafeProgress(options))
+    .catch(forScript);
 
 /**
  * Checks a Coordinator's evidence, history, manifest and CA certificates, like `mesh coordinator verify`, and
@@ -117,7 +126,9 @@ export const allowSpore = async (options: AllowSporeOptions): Promise<AllowedSpo
 export const verifyCoordinator = async (
   options: VerifyCoordinatorOptions,
 ): Promise<CoordinatorReport> =>
-  (await import('./deploy/coordinator/verify.ts')).verifyCoordinator(withSafeProgress(options));
+  (await import('./deploy/coordinator/verify.ts'))
+    .verifyCoordinator(withSafeProgress(options))
+    .catch(forScript);
 
 /**
  * Calls NewMeshCert as an initializer does. Verifies the spore, attests it with the node key of `home`, attests
@@ -131,7 +142,9 @@ export const verifyCoordinator = async (
  * const { cert, key, ca } = await newMeshCert({ home: '.mesh', coordinator, spore: digest });
  */
 export const newMeshCert = async (options: NewMeshCertOptions): Promise<MeshCert> =>
-  (await import('./deploy/coordinator/new-mesh-cert.ts')).newMeshCert(withSafeProgress(options));
+  (await import('./deploy/coordinator/new-mesh-cert.ts'))
+    .newMeshCert(withSafeProgress(options))
+    .catch(forScript);
 
 /**
  * Resolves when a Coordinator is ready. A Coordinator that has joined or restarted calls Recover on a ready peer
@@ -143,10 +156,9 @@ export const waitForCoordinator = async (
   coordinator: Pick<Coordinator, 'view'>,
   options?: WaitForCoordinatorOptions,
 ): Promise<CoordinatorView> =>
-  (await import('./deploy/coordinator/recover.ts')).waitForCoordinator(
-    coordinator,
-    withSafeProgress(options),
-  );
+  (await import('./deploy/coordinator/recover.ts'))
+    .waitForCoordinator(coordinator, withSafeProgress(options))
+    .catch(forScript);
 
 /**
  * Attests a Coordinator and recovers it with an owner's seed share, like `mesh coordinator recover`. Use it if no
@@ -158,4 +170,6 @@ export const waitForCoordinator = async (
 export const recoverCoordinator = async (
   options: RecoverCoordinatorOptions,
 ): Promise<RecoveredCoordinator> =>
-  (await import('./deploy/coordinator/recover.ts')).recoverCoordinator(withSafeProgress(options));
+  (await import('./deploy/coordinator/recover.ts'))
+    .recoverCoordinator(withSafeProgress(options))
+    .catch(forScript);

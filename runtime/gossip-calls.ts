@@ -11,6 +11,7 @@ import type {
 } from './deploy/peers.ts';
 import type { PeerView } from './gossip/message-view.ts';
 import type { RunningPeer, SyncStep } from './gossip/peer/peer-control.ts';
+import { forScript, withScriptHints } from './script-hints.ts';
 import { withSafeProgress } from './system/process-logger.ts';
 
 export type {
@@ -27,12 +28,12 @@ export type {
  * Rejects with MESH_ERR_PEER_NOT_RUNNING.
  */
 export const connectPeer = async (options: HomeOptions): Promise<RunningPeer> =>
-  (await import('./deploy/peers.ts')).connectPeer(options);
+  (await import('./deploy/peers.ts')).connectPeer(options).then(withScriptHints, forScript);
 
 /**
  * Creates an invitation to become a contact of `peer`, like `mesh peer invite`. Send it to the guest privately.
  *
- * Rejects with MESH_ERR_CLI_USAGE if the name is invalid or belongs to a contact.
+ * Rejects with MESH_ERR_CLI_USAGE if the name is invalid, or if it belongs to a contact and `reuse` is not set.
  *
  * @example
  * const { invitation } = await invitePeer(alice, { name: 'bob' });
@@ -41,7 +42,8 @@ export const connectPeer = async (options: HomeOptions): Promise<RunningPeer> =>
 export const invitePeer = async (
   peer: RunningPeer,
   options: InvitePeerOptions,
-): Promise<InvitedPeer> => (await import('./deploy/peers.ts')).invitePeer(peer, options);
+): Promise<InvitedPeer> =>
+  (await import('./deploy/peers.ts')).invitePeer(peer, options).catch(forScript);
 
 /**
  * Accepts an invitation, like `mesh peer join`. Resolves to the new contact once the inviting peer has confirmed.
@@ -50,7 +52,7 @@ export const invitePeer = async (
  * and if no confirmation arrives in time.
  */
 export const joinPeer = async (peer: RunningPeer, options: JoinPeerOptions): Promise<PeerView> =>
-  (await import('./deploy/peers.ts')).joinPeer(peer, withSafeProgress(options));
+  (await import('./deploy/peers.ts')).joinPeer(peer, withSafeProgress(options)).catch(forScript);
 
 /**
  * Fetches missed public messages from the contacts with the four-step handshake, and resolves to the last step of
@@ -63,4 +65,4 @@ export const joinPeer = async (peer: RunningPeer, options: JoinPeerOptions): Pro
  * const { received, peers } = await syncPeer(bob, { peer: 'alice' });
  */
 export const syncPeer = async (peer: RunningPeer, options?: SyncPeerOptions): Promise<SyncStep> =>
-  (await import('./deploy/peers.ts')).syncPeer(peer, withSafeProgress(options));
+  (await import('./deploy/peers.ts')).syncPeer(peer, withSafeProgress(options)).catch(forScript);

@@ -15,6 +15,7 @@ import type {
   AttestedConnection,
 } from './coordinator/attested-tls/connect.ts';
 import type { TlsIdentity } from './coordinator/attested-tls/tls-identity.ts';
+import type { CoordinatorLink, StartedCoordinator } from './coordinator/client/coordinator-link.ts';
 import type { CoordinatorOptions } from './coordinator/compose-coordinator.ts';
 import type {
   MeshApiClient,
@@ -23,6 +24,7 @@ import type {
 } from './coordinator/rpc/client.ts';
 import type { Coordinator } from './coordinator/start-coordinator.ts';
 import type { ApplyProjectOptions, ApplyProjectResult } from './deploy/apply.ts';
+import type { OpenCoordinatorOptions, OpenedCoordinator } from './deploy/coordinator/open.ts';
 import type { DeployTarget } from './deploy/deploy-context.ts';
 import type { DeployFolderOptions } from './deploy/deploy-folder.ts';
 import type { Peer, PeerOptions } from './gossip/peer/start-peer.ts';
@@ -31,6 +33,7 @@ import type { MeshOptions } from './mesh/compose.ts';
 import type { DeploymentProgress } from './mesh/control/mesh-control.ts';
 import type { OpenInspector } from './mesh/inspection.ts';
 import type { Mesh } from './mesh/mesh.ts';
+import { forScript, withScriptHints } from './script-hints.ts';
 import { inspected, type InspectOption, type WithInspector } from './start-inspected.ts';
 import type { Inspected } from './start-tree.ts';
 import { systemClock } from './system/clock.system.ts';
@@ -80,6 +83,7 @@ export { workloadTls, type WorkloadTlsOptions } from './coordinator/client/workl
 export { COORDINATOR_IDENTITY, EDGE_IDENTITY } from '../machines/coordinator/identities.ts';
 export type { Coordinator } from './coordinator/start-coordinator.ts';
 export type { CoordinatorOptions } from './coordinator/compose-coordinator.ts';
+export type { OpenCoordinatorOptions, OpenedCoordinator } from './deploy/coordinator/open.ts';
 export type { CoordinatorView } from './coordinator/coordinator-view.ts';
 export type { MeshApiClient, UserApiClient } from './coordinator/rpc/client.ts';
 export type { Peer, PeerOptions } from './gossip/peer/start-peer.ts';
@@ -87,6 +91,11 @@ export type { RunningPeer, SyncStep } from './gossip/peer/peer-control.ts';
 export type { MessageView, PeerInfo, PeerView } from './gossip/message-view.ts';
 export type { MeshPeerOptions } from './mesh/mesh-peer.ts';
 export type { Relay, RelayOptions } from './gossip/relay/relay.ts';
+
+type StartMeshOptions = Omit<MeshOptions, 'coordinator'> & {
+  /** The result of `openCoordinator` or `startCoordinator`, or the addresses and keys of Coordinators in other processes. Default: none. */
+  readonly coordinator?: StartedCoordinator | CoordinatorLink;
+};
 
 /**
  * Starts a mesh (agents, reverse proxy and control plane) in this process. Resolves when the proxy
@@ -102,13 +111,18 @@ export type { Relay, RelayOptions } from './gossip/relay/relay.ts';
  * await mesh.run({ app: 'hello', digest });
  * await mesh.stop();
  */
-export function startMesh(options: MeshOptions & WithInspector): Promise<Mesh & Inspected>;
-export function startMesh(options: MeshOptions & InspectOption): Promise<Mesh>;
-export async function startMesh(given: MeshOptions & InspectOption): Promise<Mesh> {
-  const options = withSafeLogger(given, 'the mesh');
+export function startMesh(options: StartMeshOptions & WithInspector): Promise<Mesh & Inspected>;
+export function startMesh(options: StartMeshOptions & InspectOption): Promise<Mesh>;
+export async function startMesh(given: StartMeshOptions & InspectOption): Promise<Mesh> {
+  const { coordinator, ...rest } = withSafeLogger(given, 'the mesh');
+  const link =
+    coordinator && (await import('./coordinator/client/coordinator-link.ts')).linkTo(coordinator);
+  const options = { ...rest, ...(link && { coordinator: link }) };
   let open: OpenInspector | undefined;
   const module = await import('./mesh/mesh.ts');
-  const mesh = await module.startMesh(options, (own) => (open = own));
+  const mesh = await module
+    .startMesh(options, (own) => (open = own))
+    .then(withScriptHints, forScript);
   return inspected(mesh, options, open);
 }
 
@@ -122,7 +136,7 @@ export async function startMesh(given: MeshOptions & InspectOption): Promise<Mes
  */
 export async function connectMesh(options: { readonly home: string }): Promise<DeployTarget> {
   const { connectControl } = await import('./mesh/control/client.ts');
-  const mesh = connectControl(resolve(options.home));
+  const mesh = withScriptHints(connectControl(resolve(options.home)));
   await mesh.info();
   return mesh;
 }
@@ -143,7 +157,9 @@ export const deployFolder = async (
   mesh: DeployTarget,
   options: DeployFolderOptions,
 ): Promise<DeploymentProgress> =>
-  (await import('./deploy/deploy-folder.ts')).deployFolder(mesh, withSafeProgress(options));
+  (await import('./deploy/deploy-folder.ts'))
+    .deployFolder(mesh, withSafeProgress(options))
+    .catch(forScript);
 
 /**
  * Deploys the apps of a project file that differ from what the mesh runs, like `mesh apply`.
@@ -160,7 +176,9 @@ export const applyProject = async (
   mesh: DeployTarget,
   options?: ApplyProjectOptions,
 ): Promise<ApplyProjectResult> =>
-  (await import('./deploy/apply.ts')).applyProject(mesh, withSafeProgress(options));
+  (await import('./deploy/apply.ts'))
+    .applyProject(mesh, withSafeProgress(options))
+    .catch(forScript);
 
 /**
  * Starts a gossip peer in this process. The peer fetches missed messages from its contacts, answers
@@ -184,7 +202,8 @@ export async function startPeer(given: PeerOptions & InspectOption): Promise<Pee
     import('./gossip/peer/start-peer.ts'),
     import('./inspector/feed/feed.ts'),
   ]);
-  return inspected(await peer.startPeer({ createFeed, ...options }), options);
+  const starting = peer.startPeer({ createFeed, ...options });
+  return inspected(await starting.then(withScriptHints, forScript), options);
 }
 
 /**
@@ -203,7 +222,7 @@ export function startRelay(options: RelayOptions & InspectOption): Promise<Relay
 export async function startRelay(given: RelayOptions & InspectOption): Promise<Relay> {
   const options = withSafeLogger(given, 'the relay');
   const module = await import('./gossip/relay/relay.ts');
-  return inspected(await module.startRelay(options), options);
+  return inspected(await module.startRelay(options).catch(forScript), options);
 }
 
 type WithoutClock<Options extends { readonly clock: unknown }> = Omit<Options, 'clock'> &
@@ -231,7 +250,33 @@ export async function startCoordinator(
 ): Promise<Coordinator> {
   const options = withSafeLogger(given, 'the Coordinator');
   const module = await import('./coordinator/start-coordinator.ts');
-  return inspected(await module.startCoordinator(options), options);
+  return inspected(await module.startCoordinator(options).catch(forScript), options);
+}
+
+/**
+ * Starts the Coordinator of the state directory `home`, and resolves when it is ready. The first call creates its folder,
+ * its owner keys and its first manifest. Later calls recover it from a ready peer, or else with the seed share in the
+ * folder. So anyone who can read the folder owns the Coordinator; to keep the keys elsewhere, use `startCoordinator`.
+ *
+ * Rejects like `initCoordinator`, `startCoordinator` and `recoverCoordinator`, and with
+ * MESH_ERR_COORDINATOR_NEEDS_RECOVERY after the timeout. The Coordinator is then stopped.
+ *
+ * @example
+ * await using coordinator = await openCoordinator({ home: '.mesh' });
+ * await using mesh = await startMesh({ home: '.mesh', coordinator });
+ */
+export function openCoordinator(
+  options: OpenCoordinatorOptions & WithInspector,
+): Promise<OpenedCoordinator & Inspected>;
+export function openCoordinator(
+  options: OpenCoordinatorOptions & InspectOption,
+): Promise<OpenedCoordinator>;
+export async function openCoordinator(
+  given: OpenCoordinatorOptions & InspectOption,
+): Promise<OpenedCoordinator> {
+  const options = withSafeLogger(withSafeProgress(given), 'the Coordinator');
+  const module = await import('./deploy/coordinator/open.ts');
+  return inspected(await module.openCoordinator(options).catch(forScript), options);
 }
 
 /**

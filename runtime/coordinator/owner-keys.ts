@@ -11,7 +11,7 @@ import {
   verify,
   type KeyObject,
 } from 'node:crypto';
-import { existsSync, mkdirSync } from 'node:fs';
+import { existsSync, mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { coordinatorError } from '../../machines/coordinator/errors.ts';
@@ -50,14 +50,25 @@ export const ownerKeyPath = (folder: string, owner: Owner): string => join(folde
  */
 export async function generateOwnerKey(folder: string, owner: Owner): Promise<OwnerKey> {
   const { privateKey } = await GENERATE[owner]();
-  const keyPath = ownerKeyPath(folder, owner);
-  const publicKeyPath = join(folder, `${owner}.pub`);
-  const publicKey = createPublicKey(privateKey);
+  const text = String(privateKey.export({ type: 'pkcs8', format: 'pem' }));
   mkdirSync(folder, { recursive: true, mode: 0o700 });
-  await writeKeyText(keyPath, String(privateKey.export({ type: 'pkcs8', format: 'pem' })), 0o600);
-  const text = String(publicKey.export({ type: 'spki', format: 'pem' }));
+  await writeKeyText(ownerKeyPath(folder, owner), text, 0o600);
+  return savePublicKey(folder, owner, privateKey);
+}
+
+/** Like `generateOwnerKey`, but keeps a private key that exists. */
+export async function reuseOwnerKey(folder: string, owner: Owner): Promise<OwnerKey> {
+  const keyPath = ownerKeyPath(folder, owner);
+  rmSync(join(folder, `${owner}.pub`), { force: true });
+  if (!existsSync(keyPath)) return generateOwnerKey(folder, owner);
+  return savePublicKey(folder, owner, readOwnerKey(keyPath, owner));
+}
+
+async function savePublicKey(folder: string, owner: Owner, key: KeyObject): Promise<OwnerKey> {
+  const publicKeyPath = join(folder, `${owner}.pub`);
+  const text = String(createPublicKey(key).export({ type: 'spki', format: 'pem' }));
   await writeKeyText(publicKeyPath, text, 0o644);
-  return { keyPath, publicKeyPath, publicKey: publicKey.export({ type: 'spki', format: 'der' }) };
+  return { keyPath: ownerKeyPath(folder, owner), publicKeyPath, publicKey: publicBytesOf(key) };
 }
 
 /**

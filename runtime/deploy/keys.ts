@@ -1,5 +1,8 @@
 /** Signing keys and the trust store, for the CLI and for scripts. Documented in `runtime/spore-calls.ts`. */
 import { mkdir } from 'node:fs/promises';
+import { join } from 'node:path';
+import { isName } from '../../machines/kernel/ids.ts';
+import { sporeError } from '../../machines/workload/spore-errors.ts';
 import type { TrustEntry } from '../../machines/workload/spore-rules.ts';
 import { ensureHome, homePaths } from '../system/home.ts';
 import * as keyFiles from '../workload/spore/keys.fs.ts';
@@ -13,6 +16,8 @@ export interface GenerateKeyOptions {
   readonly name: string;
   /** The folder for the files, created if it is missing. Default: the working directory. */
   readonly folder?: string | undefined;
+  /** Returns the key of this name if it exists, so that a script can run again. Default: false. */
+  readonly reuse?: boolean | undefined;
 }
 
 /** The files of a key pair that signs spores. */
@@ -28,9 +33,29 @@ export const generateKey = (options: GenerateKeyOptions): Promise<SigningKey> =>
   scriptCall('generateKey', options, ['name'], async () => {
     const { name, folder = '.' } = options;
     await mkdir(folder, { recursive: true, mode: 0o700 });
-    const { id, keyPath, publicKeyPath } = await keyFiles.generateKey(name, folder);
+    const create = options.reuse === true ? reuseKey : keyFiles.generateKey;
+    const { id, keyPath, publicKeyPath } = await create(name, folder);
     return { name, id, keyPath, publicKeyPath };
   });
+
+async function reuseKey(name: string, folder: string): Promise<Omit<SigningKey, 'name'>> {
+  if (!isName(name)) return keyFiles.generateKey(name, folder);
+  const { id, publicKey } = await keyFiles.ensureKey(name, folder);
+  const keyPath = join(folder, `${name}.key`);
+  const publicKeyPath = join(folder, `${name}.pub`);
+  // The process that created the private key may have been killed before it wrote the public one.
+  await keyFiles.generateIfMissing(publicKeyPath, () =>
+    keyFiles.writePublicKey(publicKeyPath, publicKey),
+  );
+  if (keyFiles.readPublicKey(publicKeyPath).id === id) return { id, keyPath, publicKeyPath };
+  throw sporeError(
+    'MESH_ERR_KEY_MALFORMED',
+    `${publicKeyPath} is not the public key of ${keyPath}.`,
+    {
+      hint: 'Move the public key away. The next call writes the right one.',
+    },
+  );
+}
 
 export interface TrustKeyOptions extends HomeOptions {
   /** The path of a `NAME.pub` file. The key is listed under that name. */

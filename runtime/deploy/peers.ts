@@ -10,6 +10,7 @@ import {
   invite,
   keepRelay,
   keptRelay,
+  newInvitation,
   readInvitation,
   type PeerInvitation,
 } from '../gossip/peer/invitations.ts';
@@ -46,6 +47,11 @@ export interface InvitePeerOptions {
   readonly name: string;
   /** The relay URLs as the guest reaches them. Default: the relays of the inviting peer. */
   readonly relays?: readonly string[] | undefined;
+  /**
+   * Accepts the name of an existing contact, so that a script can run again. The invitation then adds no contact: it only
+   * lets a peer that is already a contact join again. Default: false.
+   */
+  readonly reuse?: boolean | undefined;
 }
 
 export interface InvitedPeer {
@@ -57,13 +63,18 @@ export interface InvitedPeer {
 
 export const invitePeer = (peer: PeerApi, options: InvitePeerOptions): Promise<InvitedPeer> =>
   scriptCall('invitePeer', options, ['name'], async () => {
-    const name = await unusedName(peer, options.name);
+    const name = checkedName(options.name);
+    const isKnown = options.reuse === true && (await peer.peers()).some((one) => one.name === name);
+    if (!isKnown) await unusedName(peer, name);
     const { publicKey: key, meshId, home, ...info } = await peer.info();
     const { relays = info.relays.map(({ url }) => url) } = options;
     if (relays.length === 0)
       throw peerError('MESH_ERR_PEER_RELAY', `Cannot invite ${name}: no relay is specified.`);
     const from = { key, name: hostname().slice(0, 63), meshId, relays: [...relays] };
-    return { name, invitation: await invite(ensurePeerFolder(home), name, from), relays };
+    const invitation = isKnown
+      ? newInvitation(from).line
+      : await invite(ensurePeerFolder(home), name, from);
+    return { name, invitation, relays };
   });
 
 export interface JoinPeerOptions extends ProgressOptions {

@@ -86,7 +86,8 @@ async function certifierFor(options: MeshIdentitiesOptions): Promise<Certifier |
   const planned = () => plannedIn(builtIn.fabric, options.repo);
   if (!hasOwnCoordinator(paths.home))
     return new BuiltInCoordinator({ ...options, ...builtIn, planned, home: paths.home });
-  const found = 'This state directory has its own Coordinator. Specify it with --coordinator.';
+  const found =
+    'This state directory has its own Coordinator. Specify it with --coordinator, or in a script with the option `coordinator`.';
   options.warn('apps get no certificates', found);
   return undefined;
 }

@@ -29,6 +29,22 @@ export interface CoordinatorLink {
   readonly nodeKey?: string;
 }
 
+/** The result of `openCoordinator` or `startCoordinator`. */
+export interface StartedCoordinator {
+  readonly host: string;
+  readonly port: number;
+  readonly nodeKey: string;
+}
+
+export function linkTo(given: StartedCoordinator | CoordinatorLink): CoordinatorLink {
+  if ('addresses' in given) return given;
+  const { host, port, nodeKey } = given;
+  return {
+    addresses: [`${String(host).includes(':') ? `[${host}]` : host}:${port}`],
+    keys: [nodeKey],
+  };
+}
+
 /**
  * Returns the state directory's node key, and creates it (mode 0600) on first use. Rejects with
  * MESH_ERR_KEY_*.

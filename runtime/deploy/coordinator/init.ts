@@ -18,7 +18,12 @@ import {
 } from '../../coordinator/coordinator-identity.ts';
 import { createEtcdHistory } from '../../coordinator/history/history.etcd.ts';
 import { manifestOf, manifestText, withCoordinator } from '../../coordinator/manifest-template.ts';
-import { generateOwnerKey, ownerKeyPath, readOwnerKey } from '../../coordinator/owner-keys.ts';
+import {
+  generateOwnerKey,
+  ownerKeyPath,
+  readOwnerKey,
+  reuseOwnerKey,
+} from '../../coordinator/owner-keys.ts';
 import { etcdOfMesh } from '../../mesh/servers/mesh-etcd.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
 import { readPublicKey } from '../../workload/spore/keys.fs.ts';
@@ -97,20 +102,59 @@ export const initCoordinator = (options: InitCoordinatorOptions): Promise<Coordi
 export async function createFolder(
   options: InitCoordinatorOptions,
 ): Promise<Omit<CoordinatorFolder, 'options'>> {
-  const { home, join: owner } = options;
   const folder = folderOf(options);
-  const paths = coordinatorPaths(folder);
   const config = await configOf(options);
-  const peerKeys = (options.peerKeys ?? []).map((file) => hex(readPublicKey(file).publicKey));
   const { trustDomain = TRUST_DOMAIN } = options;
   // Validate the manifest's entries with placeholder keys, so that invalid ones leave no half-created folder.
   const placeholders = {
-    coordinatorKeys: [...peerKeys, '0'.repeat(64)],
+    coordinatorKeys: [...peerKeysOf(options), '0'.repeat(64)],
     workloadOwner: Buffer.of(),
   };
   manifestOf({ trustDomain, nodeKeys: [], workloads: [], ...placeholders });
   mkdirSync(folder, { recursive: true, mode: 0o700 });
   await writeCoordinatorConfig(folder, config);
+  return completeFolder(options, config, generateOwnerKey);
+}
+
+const peerKeysOf = ({ peerKeys = [] }: InitCoordinatorOptions): string[] =>
+  peerKeys.map((file) => hex(readPublicKey(file).publicKey));
+
+/** Creates the folder, or completes one whose creation was interrupted. Returns its path. */
+export async function ensureFolder(options: InitCoordinatorOptions): Promise<string> {
+  const folder = folderOf(options);
+  const paths = coordinatorPaths(folder);
+  // A node key without a configuration belongs to a Coordinator that has another owner, which the next line reports.
+  if (!existsSync(paths.config) && !existsSync(paths.nodeKey)) await createFolder(options);
+  else {
+    const config = readCoordinatorConfig(folder);
+    if (await isIncomplete(folder, config, options.join))
+      await completeFolder(options, config, reuseOwnerKey);
+  }
+  return folder;
+}
+
+async function isIncomplete(folder: string, config: CoordinatorConfig, owner: string | undefined) {
+  const { keys, journal } = coordinatorPaths(folder);
+  const manifest = join(owner ?? folder, 'manifest.json');
+  if (owner === undefined)
+    return (
+      config.history.folder === CONFIG_DEFAULTS.history.folder &&
+      !existsSync(journal) &&
+      !existsSync(manifest)
+    );
+  const nodeKey = hex((await ensureNodeKey(keys)).publicKey);
+  return withCoordinator(readManifestFile(manifest).manifest, nodeKey) !== undefined;
+}
+
+/** Creates the keys and the first manifest, or adds a joining Coordinator to its owner's manifest. */
+async function completeFolder(
+  options: InitCoordinatorOptions,
+  config: CoordinatorConfig,
+  ownerKey: typeof generateOwnerKey,
+): Promise<Omit<CoordinatorFolder, 'options'>> {
+  const { home, join: owner, trustDomain = TRUST_DOMAIN } = options;
+  const folder = folderOf(options);
+  const paths = coordinatorPaths(folder);
   const key = await ensureNodeKey(paths.keys);
   const made = {
     folder,
@@ -122,23 +166,23 @@ export async function createFolder(
     const isNamed = await admitCoordinator(owner, made.nodeKey, options);
     return { ...made, manifest: null, owners: null, isNamed };
   }
-  const owners = await ownersOf(paths.keys);
+  const [workload, seedShare] = await Promise.all([
+    ownerKey(paths.keys, 'workload-owner'),
+    ownerKey(paths.keys, 'seed-share-owner'),
+  ]);
   const manifest = join(folder, 'manifest.json');
   const template = manifestOf({
     trustDomain,
-    coordinatorKeys: [made.nodeKey, ...peerKeys],
+    coordinatorKeys: [made.nodeKey, ...peerKeysOf(options)],
     nodeKeys: [hex((await nodeKeyOf(home)).publicKey)],
     workloads: [],
-    workloadOwner: owners.workload.publicKey,
-    seedShareOwner: owners.seedShare.publicKey,
+    workloadOwner: workload.publicKey,
+    seedShareOwner: seedShare.publicKey,
   });
   const first =
     options.immutable === true ? { ...template, workloadOwnerKeyDigests: [] } : template;
   await writeFileAtomic(manifest, manifestText(first));
-  const files = {
-    workloadOwner: owners.workload.keyPath,
-    seedShareOwner: owners.seedShare.keyPath,
-  };
+  const files = { workloadOwner: workload.keyPath, seedShareOwner: seedShare.keyPath };
   return { ...made, manifest, owners: files };
 }
 
@@ -158,14 +202,6 @@ async function configOf(options: InitCoordinatorOptions): Promise<CoordinatorCon
   const port =
     options.port ?? (isSecond ? await freePort(CONFIG_DEFAULTS.port + 1) : CONFIG_DEFAULTS.port);
   return { ...CONFIG_DEFAULTS, ...(name !== undefined && { name }), host, port, history };
-}
-
-async function ownersOf(keys: string) {
-  const [workload, seedShare] = await Promise.all([
-    generateOwnerKey(keys, 'workload-owner'),
-    generateOwnerKey(keys, 'seed-share-owner'),
-  ]);
-  return { workload, seedShare };
 }
 
 /* Adding a Coordinator to a mesh whose owner's folder is on this server. */

@@ -1,6 +1,11 @@
 /** Calls NewMeshCert for a spore, as an agent does for an instance. Documented in `runtime/coordinator-calls.ts`. */
 import { askCoordinator } from '../../coordinator/client/ask-coordinator.ts';
-import { sourceOf, type CoordinatorLink } from '../../coordinator/client/coordinator-link.ts';
+import {
+  linkTo,
+  sourceOf,
+  type CoordinatorLink,
+  type StartedCoordinator,
+} from '../../coordinator/client/coordinator-link.ts';
 import { checkIssued, identityPem, newKey } from '../../coordinator/client/identity-files.ts';
 import { systemClock } from '../../system/clock.system.ts';
 import { deployError } from '../errors.ts';
@@ -9,9 +14,7 @@ import { trustedSpore, type SporeOptions } from '../spores.ts';
 
 export interface NewMeshCertOptions extends SporeOptions {
   /** The result of `startCoordinator`, or the addresses and keys of Coordinators in other processes. */
-  readonly coordinator:
-    | { readonly host: string; readonly port: number; readonly nodeKey: string }
-    | CoordinatorLink;
+  readonly coordinator: StartedCoordinator | CoordinatorLink;
   /** The instance name in the evidence. Default: the app's name. */
   readonly instance?: string | undefined;
 }
@@ -31,20 +34,18 @@ export interface MeshCert {
   readonly ca: string;
 }
 
-function linkOf(given: NewMeshCertOptions['coordinator']): CoordinatorLink {
-  if (typeof given !== 'object' || given === null || !('addresses' in given || 'host' in given))
-    throw deployError('MESH_ERR_CLI_USAGE', 'newMeshCert requires the option "coordinator".', {
-      hint: 'Pass the result of `startCoordinator`, or `{ addresses, keys }`.',
-    });
-  if ('addresses' in given) return given;
-  const { host, port, nodeKey } = given;
-  return { addresses: [`${host.includes(':') ? `[${host}]` : host}:${port}`], keys: [nodeKey] };
+function coordinatorOf({ coordinator: given }: NewMeshCertOptions): CoordinatorLink {
+  if (typeof given === 'object' && given !== null && ('addresses' in given || 'host' in given))
+    return linkTo(given);
+  throw deployError('MESH_ERR_CLI_USAGE', 'newMeshCert requires the option "coordinator".', {
+    hint: 'Pass the result of `openCoordinator` or `startCoordinator`, or `{ addresses, keys }`.',
+  });
 }
 
 export const newMeshCert = (options: NewMeshCertOptions): Promise<MeshCert> =>
   scriptCall('newMeshCert', options, ['home', 'spore'], async () => {
     const { home, signal = new AbortController().signal } = options;
-    const source = await sourceOf(linkOf(options.coordinator), home);
+    const source = await sourceOf(coordinatorOf(options), home);
     // The node key vouches for the spore, so verify it first.
     const { digest, manifest } = await trustedSpore(options);
     const { name: app, integrity } = manifest;

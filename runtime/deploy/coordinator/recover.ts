@@ -96,7 +96,8 @@ function shareOf(folder: string, owner: Uint8Array): string {
   if (only !== undefined) return only;
   throw deployError(
     'MESH_ERR_CLI_USAGE',
-    `Cannot recover: ${at} contains ${String(found.length)} seed shares, but none for this key. Specify one with --share.`,
+    `Cannot recover: ${at} contains ${String(found.length)} seed shares, but none for this key.`,
+    { hint: 'Specify one with --share.' },
   );
 }
 
@@ -105,7 +106,7 @@ export interface WaitForCoordinatorOptions extends ProgressOptions {
   readonly timeoutMs?: number | undefined;
 }
 
-const READY_TIMEOUT_MS = 60_000;
+export const READY_TIMEOUT_MS = 60_000;
 const POLL_MS = 50;
 
 export const waitForCoordinator = (
@@ -117,17 +118,20 @@ export const waitForCoordinator = (
     const over = deadlineOf(timeoutMs, options.signal);
     for (let reported = ''; ; await pause(POLL_MS)) {
       const view = await coordinator.view();
-      const { name, state, reason, lastRecoveryFailure } = view;
-      if (state === 'ready') return view;
-      const status = [`${state}:`, reason, lastRecoveryFailure?.message].join(' ').trim();
-      if (status !== reported) note(options, (reported = status));
-      if (over.aborted)
-        throw coordinatorError(
-          state === 'empty'
-            ? 'MESH_ERR_COORDINATOR_NO_MANIFEST'
-            : 'MESH_ERR_COORDINATOR_NEEDS_RECOVERY',
-          `The Coordinator ${name} was not ready after ${timeoutMs} ms. Its state is ${status}`,
-          { details: { state } },
-        );
+      if (view.state === 'ready') return view;
+      if (statusOf(view) !== reported) note(options, (reported = statusOf(view)));
+      if (over.aborted) throw notReady(view, timeoutMs);
     }
   });
+
+const statusOf = ({ state, reason, lastRecoveryFailure }: CoordinatorView): string =>
+  [`${state}:`, reason, lastRecoveryFailure?.message].join(' ').trim();
+
+export const notReady = (view: CoordinatorView, timeoutMs: number): Error =>
+  coordinatorError(
+    view.state === 'empty'
+      ? 'MESH_ERR_COORDINATOR_NO_MANIFEST'
+      : 'MESH_ERR_COORDINATOR_NEEDS_RECOVERY',
+    `The Coordinator ${view.name} was not ready after ${timeoutMs} ms. Its state is ${statusOf(view)}`,
+    { details: { state: view.state } },
+  );

@@ -206,6 +206,13 @@ async function keepHistory(
 const PENDING = '.set-manifest';
 const IDEMPOTENCY_BYTES = 32;
 
+/** Whether a call that set the folder's `manifest.json` as the first manifest was interrupted. */
+export function isFirstManifestPending(folder: string): boolean {
+  const path = join(folder, 'seed-shares', PENDING);
+  if (!existsSync(path)) return false;
+  return readFileSync(path, 'utf8').startsWith(`${sha256(manifestFor(folder, undefined).bytes)}::`);
+}
+
 /**
  * Returns the same key for every retry of a request until it succeeds. If the response to the first
  * SetManifest is lost, this key is what retrieves its seed shares.

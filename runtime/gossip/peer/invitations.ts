@@ -83,10 +83,19 @@ export async function invite(
   mkdirSync(paths.invited, { recursive: true, mode: 0o700 });
   for (const file of readdirSync(paths.invited).map((name) => join(paths.invited, name)))
     if (hasEnded(file)) rmSync(file, { force: true });
-  const token = randomBytes(TOKEN_BYTES).toString('base64url');
+  const { token, line } = newInvitation(from);
   await writeFileAtomic(fileOf(paths, token), guest, { mode: 0o600 });
+  return line;
+}
+
+/** Until its token is saved, an invitation adds no contact. */
+export function newInvitation(from: Omit<PeerInvitation, 'token' | 'endsAtMs'>) {
+  const token = randomBytes(TOKEN_BYTES).toString('base64url');
   const invitation: PeerInvitation = { ...from, token, endsAtMs: Date.now() + LIFE_MS };
-  return LINE_BEGINS + Buffer.from(JSON.stringify(invitation)).toString('base64url');
+  return {
+    token,
+    line: LINE_BEGINS + Buffer.from(JSON.stringify(invitation)).toString('base64url'),
+  };
 }
 
 /**

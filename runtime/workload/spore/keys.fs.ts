@@ -12,7 +12,7 @@ import {
   openSync,
   readFileSync,
 } from 'node:fs';
-import { rm } from 'node:fs/promises';
+import { readFile, rm } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import nacl from 'tweetnacl';
 import { codeOf, type CodedError } from '../../../machines/kernel/coded-error.ts';
@@ -65,13 +65,23 @@ export async function generateKey(name: string, dir = '.'): Promise<GeneratedKey
   const seed = secretKey.subarray(0, KEY_BYTES);
   await writeKeyText(keyPath, pem('PRIVATE KEY', PKCS8_PREFIX, seed), 0o600);
   try {
-    await writeKeyText(publicKeyPath, pem('PUBLIC KEY', SPKI_PREFIX, publicKey), 0o644);
+    await writePublicKey(publicKeyPath, publicKey);
   } catch (error) {
-    await rm(keyPath, { force: true });
-    throw error;
+    // A concurrent caller that reuses the private key may have written the same public key.
+    const isSame = await readFile(publicKeyPath, 'utf8').then(
+      (text) => text === pem('PUBLIC KEY', SPKI_PREFIX, publicKey),
+      () => false,
+    );
+    if (!isSame) {
+      await rm(keyPath, { force: true });
+      throw error;
+    }
   }
   return { name, id: keyId(publicKey), publicKey, keyPath, publicKeyPath };
 }
+
+export const writePublicKey = (path: string, publicKey: Uint8Array): Promise<void> =>
+  writeKeyText(path, pem('PUBLIC KEY', SPKI_PREFIX, publicKey), 0o644);
 
 /**
  * Calls `generate` if there is no key at `path`. A concurrent caller may create the key first, which is not an error.
