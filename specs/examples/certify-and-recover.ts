@@ -1,32 +1,26 @@
 import {
   allowSpore,
   generateKey,
-  initCoordinator,
   newMeshCert,
+  openCoordinator,
   packSpore,
-  setManifest,
-  startCoordinator,
   trustKey,
-  waitForCoordinator,
 } from 'mycelium-mesh';
 
 const home = '.mesh';
-const { keyPath, publicKeyPath } = await generateKey({ name: 'release' });
+const { keyPath, publicKeyPath } = await generateKey({ name: 'release', reuse: true });
 await trustKey({ home, publicKey: publicKeyPath });
 const { path: spore } = await packSpore({ source: './shop', key: keyPath });
 
-// The owner creates a Coordinator, sets its first manifest, and allows the package.
-const { folder, options } = await initCoordinator({ home, port: 0 });
-await using first = await startCoordinator(options);
-await setManifest({ folder });
-await allowSpore({ home, folder, spore });
+// The first run creates a Coordinator and its manifest. Later runs recover it with its seed share.
+await using first = await openCoordinator({ home, port: 0 });
+await allowSpore({ home, folder: first.folder, spore });
 
 // NewMeshCert. The result also has `cert`, `key` and `ca` for node:tls.
 const { spiffeId } = await newMeshCert({ home, coordinator: first, spore });
 console.log(spiffeId);
 
 // Recover. A second Coordinator shares the history, and gets the secrets from the first.
-const joined = await initCoordinator({ home, folder: 'second', join: folder, port: 0 });
-await using second = await startCoordinator({ ...joined.options, recoveryWaitMs: 100 });
-const { state, generation } = await waitForCoordinator(second);
+await using second = await openCoordinator({ home, folder: 'second', join: first.folder, port: 0 });
+const { state, generation } = await second.view();
 console.log(`${state} at generation ${generation}`);

@@ -1,4 +1,5 @@
 import { X509Certificate, createHash, generateKeyPairSync, randomBytes } from 'node:crypto';
+import { mkdtempDisposableSync } from 'node:fs';
 import {
   COORDINATOR_IDENTITY,
   connectMeshApi,
@@ -12,7 +13,9 @@ import {
 const sha256 = (bytes: Uint8Array): string => createHash('sha256').update(bytes).digest('hex');
 const SPORE = sha256(Buffer.from('the file hello.spore'));
 
-await using coordinator = await startCoordinator({ folder: 'coordinator' });
+// The owner's keys exist only in memory here, so each run starts a new Coordinator.
+using folder = mkdtempDisposableSync('coordinator-');
+await using coordinator = await startCoordinator({ folder: folder.path });
 const { host, port, nodeKey } = coordinator;
 
 // The first key may change the manifest. The second key decrypts the seed share for recovery.
@@ -48,7 +51,7 @@ await using workload = await connectMeshApi({
   host,
   port,
   identity: await createTlsIdentity(privateKey),
-  issuer: await createProcessIssuer('coordinator/keys/node.key', facts),
+  issuer: await createProcessIssuer(`${folder.path}/keys/node.key`, facts),
   validator,
 });
 

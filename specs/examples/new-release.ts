@@ -1,3 +1,4 @@
+import { mkdtempDisposableSync } from 'node:fs';
 import { startTree } from 'mycelium-mesh';
 import { createMachine, waitFor } from 'xstate';
 
@@ -21,13 +22,17 @@ const secondRelease = createMachine({
   states: { new: { on: { pay: 'packing' } }, packing: { after: { 10: 'sent' } }, sent: {} },
 });
 
+// Each run needs a new journal, because the first release cannot read what the second one stores.
+using folder = mkdtempDisposableSync('shop-');
+const journal = `${folder.path}/shop.sqlite`;
+
 const before = await startTree(
   {
     id: 'shop',
     type: 'supervisor',
     children: [{ id: 'order', logic: firstRelease, resume: 'snapshot' }],
   },
-  { journal: 'shop.sqlite', stopOnSignals: true },
+  { journal, stopOnSignals: true },
 );
 await before.sendDurably('shop/order', { type: 'pay' });
 await before.stop();
@@ -38,7 +43,7 @@ const after = await startTree(
     type: 'supervisor',
     children: [{ id: 'order', logic: secondRelease, resume: 'snapshot' }],
   },
-  { journal: 'shop.sqlite', stopOnSignals: true },
+  { journal, stopOnSignals: true },
 );
 const { context } = await waitFor(after.actor('shop/order'), ({ value }) => value === 'sent');
 console.log(`sent: ${context.item}, parcels: ${context.parcels}`);

@@ -34,5 +34,6 @@ const tree = await startTree(
   },
   { journal: 'post.sqlite', stopOnSignals: true },
 );
+// The journal remembers that the parcel was shipped. To see the output again, delete post.sqlite*.
 await toPromise(tree.actor('post/parcel'));
 await tree.stop();

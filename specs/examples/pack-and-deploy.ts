@@ -10,7 +10,7 @@ import {
 const home = '.mesh';
 
 // Build and publish. These calls need no running mesh.
-const { keyPath, publicKeyPath } = await generateKey({ name: 'release' });
+const { keyPath, publicKeyPath } = await generateKey({ name: 'release', reuse: true });
 await trustKey({ home, publicKey: publicKeyPath });
 const { path } = await packSpore({ source: './shop', key: keyPath });
 const { digest } = await publishSpore({ home, file: path });

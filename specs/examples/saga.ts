@@ -31,5 +31,6 @@ const tree = await startTree(
   },
   { journal: 'travel.sqlite', stopOnSignals: true },
 );
+// The journal remembers that the trip has finished, so a second run books nothing.
 await toPromise(tree.actor('travel/trip'));
 await tree.stop();
