@@ -13,6 +13,11 @@ export interface Cluster extends ClusterOperations {
   find(text: string, limit?: number): Promise<readonly KeyedActorView[]>;
   /** The logic of the keyed actor at this path; undefined for any other path. */
   logicOf(path: string): AnyActorLogic | undefined;
+  /**
+   * The revision of a keyed actor's snapshot from `read`, `getSnapshot` or `subscribe`, as in a
+   * receipt. It is 0 for the initial snapshot of an actor that has no commit.
+   */
+  revOf(snapshot: object): number;
 }
 
 /**

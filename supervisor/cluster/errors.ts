@@ -45,6 +45,12 @@ export const CLUSTER_ERRORS = {
       'A newer version of the machine has written to some slots, but only processes with older versions ' +
       'are running. They do not take these slots, so messages and timers for the actors in them are delayed.',
   },
+  MESH_ERR_CLUSTER_RELEASE_REFUSED: {
+    hint: 'Declare renames in `meta.renamed`, add `migrate` or raise `version`. To start anyway, set MESH_ACCEPT=misfits.',
+    explain:
+      'The release would suspend stored actors or keep them from finishing, or a higher version of ' +
+      'its machine has written to them. The tree did not start, and no actor was changed.',
+  },
   MESH_ERR_CLUSTER_RECORDS_MISFIT: {
     hint: 'Roll back, or release a compatible machine. `mesh machine check --journal` tests every stored actor.',
     explain:
@@ -125,7 +131,7 @@ export const CLUSTER_ERRORS = {
     hint: 'Await `sendDurably`, so that you do not send faster than the database can store.',
     explain:
       'This process has buffered 100,000 events, or 128 MiB, that the database has not stored ' +
-      'yet. This event was not stored.',
+      'yet, or it holds back 10,000 events until its release runs the actors. This event was not stored.',
   },
   MESH_ERR_CLUSTER_MAILBOX_FULL: {
     retryable: true,

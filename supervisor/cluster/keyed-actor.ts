@@ -26,6 +26,7 @@ export class Snapshots {
   /** Observers by path, each with the last `rev` that it was notified of. */
   readonly #observers = new Map<string, Map<Observer<Snapshot<unknown>>, number>>();
   readonly #restored = new WeakMap<ActorRow, Snapshot<unknown>>();
+  readonly #revs = new WeakMap<object, number>();
   #rows = new Map<string, ActorRow>();
   #olderRows = new Map<string, ActorRow>();
   #chars = 0;
@@ -173,7 +174,12 @@ export class Snapshots {
     const snapshot =
       this.#restored.get(row) ?? snapshotFrom(this.#kindOf(row), row.path, row.record);
     this.#restored.set(row, snapshot);
+    this.#revs.set(snapshot, row.rev);
     return snapshot;
+  }
+
+  revOf(snapshot: object): number {
+    return this.#revs.get(snapshot) ?? 0;
   }
 }
 

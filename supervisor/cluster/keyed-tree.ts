@@ -18,6 +18,7 @@ import { assertEvent } from '../delivery/mail.ts';
 import { microtask } from '../delivery/run-queue.ts';
 import {
   eventRefused,
+  isUntilApplied,
   type DurableReceipt,
   SEND_TIMEOUT_MS_DEFAULT,
   type SendDurably,
@@ -38,11 +39,20 @@ import { Member } from './member.ts';
 import { ClusterMetrics } from './metrics.ts';
 import { withId } from './operations-store.ts';
 import { createOperations } from './operations.ts';
-import { Outbox, eventText, idText } from './outbox.ts';
+import { Outbox, eventText, idText, type Outgoing } from './outbox.ts';
+import { Outcomes, type Post } from './outcomes.ts';
 import { eventOf, type OwnerHost } from './owner.ts';
 import { findActors, overviewOf } from './records.ts';
 import { Replies } from './replies.ts';
-import { ANSWER_SLOT, LOCAL_SLOT, type ClusterStore, type Joining, type Letter } from './store.ts';
+import {
+  ANSWER_SLOT,
+  LOCAL_SLOT,
+  hasOutcome,
+  type ClusterStore,
+  type Joining,
+  type Letter,
+} from './store.ts';
+import { Gate, UNREGISTERED, type Admission } from './trial.ts';
 import type { Cell } from '../delivery/cell.ts';
 
 /**
@@ -66,6 +76,8 @@ export interface Membership extends Joining, Pick<ClusterScope, 'watchExit'> {
   readonly owns: boolean;
   /** Opens the store. The tree closes it after it stops. */
   open(): Promise<ClusterStore>;
+  /** Decides how the release joins, before it writes anything. It rejects to refuse the release. */
+  admit?(store: ClusterStore, kinds: readonly Omit<Kind, 'firstSlot'>[]): Promise<Admission>;
 }
 
 /**
@@ -83,14 +95,35 @@ export async function createKeyedTree(
   if (membership.leaseMs < Infinity) checkAllDurableKeyed(spec, spec.id);
   const store = await membership.open();
   try {
-    const slots = await once('Joining', () => store.register(found.map(({ path }) => path)));
-    const kinds = found.map((kind, at) => ({ ...kind, firstSlot: slots[at] as number }));
-    const inbox = await once('Joining', () => store.join(membership));
-    return new KeyedTree(spec, options, membership, { store, kinds, inbox });
+    const admission = await once(
+      'Joining',
+      async () => (await membership.admit?.(store, found)) ?? {},
+    );
+    const slots = await once('Joining', () => firstSlotsOf(store, found, admission));
+    const kinds = found.map((kind, at) => ({ ...kind, firstSlot: slots[at] ?? UNREGISTERED }));
+    // A living predecessor keeps its actors during the trial, and then hands them over.
+    const mayReplace = !admission.trial || membership.leaseMs === Infinity;
+    const joining = { ...membership, replaces: membership.replaces && mayReplace };
+    const inbox = await once('Joining', () => store.join(joining));
+    return new KeyedTree(spec, options, membership, admission, { store, kinds, inbox });
   } catch (error) {
     await store.close();
     throw error;
   }
+}
+
+/** Registers the keyed supervisors and their releases. A trial only looks them up. */
+async function firstSlotsOf(
+  store: ClusterStore,
+  kinds: readonly Pick<Kind, 'path'>[],
+  { trial, releases = [] }: Admission,
+): Promise<readonly (number | undefined)[]> {
+  if (trial) {
+    const known = await store.supervisors();
+    return kinds.map(({ path }) => known.find((one) => one.path === path)?.firstSlot);
+  }
+  for (const release of releases) await store.saveRelease(release);
+  return store.register(kinds.map(({ path }) => path));
 }
 
 /**
@@ -109,6 +142,8 @@ class KeyedTree extends RootedTree {
   readonly #cluster: ClusterScope;
   readonly #member: Member;
   readonly #outbox: Outbox;
+  readonly #gate: Gate;
+  readonly #outcomes: Outcomes;
   readonly #snapshots: Snapshots;
   readonly #answers: Replies;
   readonly #metrics: ClusterMetrics;
@@ -122,6 +157,7 @@ class KeyedTree extends RootedTree {
     spec: SupervisorSpec,
     options: TreeOptions,
     membership: Membership,
+    admission: Admission,
     { store, kinds, inbox }: Pick<ClusterScope, 'store' | 'kinds' | 'inbox'>,
   ) {
     super(spec, options);
@@ -149,7 +185,8 @@ class KeyedTree extends RootedTree {
       tree: scope,
       supervisorOf: (kind) => {
         const supervisor = this.supervisorAt(kind.path);
-        return membership.owns && supervisor?.status === 'running' ? supervisor : undefined;
+        const mayRun = membership.owns && this.#gate.mayRun(kind);
+        return mayRun && supervisor?.status === 'running' ? supervisor : undefined;
       },
       createLedger: (journal, onOverdue) =>
         this.createLedger(options, journal, scope.host, reports, onOverdue),
@@ -163,11 +200,14 @@ class KeyedTree extends RootedTree {
         this.#nextCommit?.abort();
         this.#nextCommit = undefined;
         this.#posted(letters);
+        this.#outcomes.committed(changes);
         member.cleaner.runIfDue();
         return this.#answers.committed(changes);
       },
     };
-    const member = new Member(cluster, host, membership);
+    const member = new Member(cluster, host, membership, admission.trial);
+    this.#gate = new Gate(cluster, member, scope.asks, admission);
+    this.#outcomes = new Outcomes(cluster, scope);
     this.#cluster = cluster;
     this.#member = member;
     this.#metrics = new ClusterMetrics(cluster);
@@ -182,7 +222,9 @@ class KeyedTree extends RootedTree {
       ...createOperations({
         store,
         clock,
-        isHosted: membership.owns || undefined,
+        get isHosted() {
+          return (membership.owns && admission.trial?.isOver() !== false) || undefined;
+        },
         wake: () => member.owner?.readCommands(),
         nextCommit: () => (this.#nextCommit ??= new AbortController()).signal,
       }),
@@ -201,6 +243,7 @@ class KeyedTree extends RootedTree {
       },
       find: (text, limit) => findActors(store, kinds, text, limit),
       logicOf: (of) => this.#kindAt(of)?.template.logic,
+      revOf: (snapshot) => this.#snapshots.revOf(snapshot),
     };
     store.listen?.(inbox, (hint) => {
       if (hint === 'layout') member.beatNow();
@@ -238,6 +281,7 @@ class KeyedTree extends RootedTree {
       // The effects of the last commit may still send messages.
       await this.#member.owner?.settled();
       this.#hasEnded = true;
+      this.#gate.stop();
       await this.#outbox.drained();
       await once('Leaving', () => this.#member.leave());
     };
@@ -251,7 +295,8 @@ class KeyedTree extends RootedTree {
     await Promise.race([inOrder(), deadline]).catch(report);
     clock.clearTimeout(timer);
     this.#hasEnded = true;
-    for (const part of [this.#member, this.#outbox, this.#snapshots, this.#answers]) part.stop();
+    for (const part of [this.#gate, this.#member, this.#outbox, this.#outcomes]) part.stop();
+    for (const part of [this.#snapshots, this.#answers]) part.stop();
     await once('Leaving', () => store.close()).catch(report);
   }
 
@@ -295,7 +340,9 @@ class KeyedTree extends RootedTree {
   ) {
     const kind = this.#kindAt(path);
     const { inbox } = this.#cluster;
-    if (!kind && (this.#inboxAt(path) ?? inbox) === inbox)
+    const asker = kind ? undefined : this.#inboxAt(path);
+    // The reply to an `ask` with an ID goes through the store, which saves it.
+    if (!kind && (asker === undefined || (asker === inbox && !hasOutcome(path))))
       return super.mail(path, event, source, caller);
     const reject = (error: CodedError | undefined): void => {
       this.scope.asks.lost(event);
@@ -307,7 +354,7 @@ class KeyedTree extends RootedTree {
     }
     const { replyTo } = event as Asked<EventObject>;
     const isAsked = kind && typeof replyTo === 'string' && this.#inboxAt(replyTo) === inbox;
-    return this.#outbox.add({
+    return this.#post(kind, event, {
       replyTo: isAsked ? replyTo : undefined,
       slot: kind ? slotOf(kind, path) : ANSWER_SLOT,
       path,
@@ -315,9 +362,32 @@ class KeyedTree extends RootedTree {
       id: undefined,
       capacity: kind?.capacity ?? Infinity,
       deadlineMs: Infinity,
-      resolve: () => {},
+      resolve: () => void (asker === inbox && this.#answers.wake()),
       reject,
     });
+  }
+
+  /** Returns false if the message was rejected immediately. */
+  #post(
+    kind: Kind | undefined,
+    { type }: EventObject,
+    letter: Outgoing,
+    send = this.#add,
+  ): boolean {
+    return (kind && this.#gate.hold(kind, type, letter, send)) ?? send(letter);
+  }
+
+  readonly #add = (letter: Outgoing): boolean => this.#outbox.add(letter);
+
+  /** How a call that waits for an outcome sends its event. */
+  #poster(kind: Kind, path: string): Post {
+    return (event, wrap, letter) => {
+      if (this.#hasEnded) throw eventRefused(path, 'ended');
+      this.#answers.expect();
+      const text = wrap(this.#textOf(path, event));
+      const where = { slot: slotOf(kind, path), path, capacity: kind.capacity };
+      this.#post(kind, event, { ...letter, ...where, event: text, deadlineMs: Infinity });
+    };
   }
 
   override sendDurably(
@@ -332,6 +402,11 @@ class KeyedTree extends RootedTree {
     return new Promise((resolve, reject) => {
       assertEvent(path, event);
       if (this.#hasEnded) throw eventRefused(path, 'ended');
+      if (isUntilApplied(path, options)) {
+        const post = this.#poster(kind, path);
+        resolve(this.#outcomes.receipt({ path, event, id, timeoutMs, post }));
+        return;
+      }
       if (client !== undefined && typeof client?.query !== 'function')
         throw eventRefused(path, 'client_is_not_a_pg_client');
       const storedId = idText(path, id);
@@ -345,14 +420,22 @@ class KeyedTree extends RootedTree {
         resolve,
         reject,
       };
-      if (client === undefined) this.#outbox.add(letter);
-      else this.#outbox.addWith(client, letter).catch(reject);
+      const addWith =
+        client && ((one: Outgoing) => (void this.#outbox.addWith(client, one).catch(reject), true));
+      this.#post(kind, event, letter, addWith);
     });
   }
 
   override ask(path: string, event: EventObject, options?: AskOptions) {
+    const kind = options?.id === undefined ? undefined : this.#kindAt(path);
+    if (kind) return this.#askOnce(kind, path, event, options);
     this.#answers.expect();
     return super.ask(path, event, options);
+  }
+
+  async #askOnce(kind: Kind, path: string, event: EventObject, { id, timeoutMs }: AskOptions = {}) {
+    assertEvent(path, event);
+    return this.#outcomes.reply({ path, event, id, timeoutMs, post: this.#poster(kind, path) });
   }
 
   /** Notifies the recipients of newly stored messages. */

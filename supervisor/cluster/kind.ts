@@ -14,6 +14,8 @@ import { isNewer, type MachineTag } from '../durable/record.ts';
 import type { ResumeOptions } from '../durable/resume-options.ts';
 import { invalidSpec } from '../errors.ts';
 import { tagOf } from '../xstate/xstate-durable.ts';
+import { releaseOf } from '../xstate/xstate-release.ts';
+import { isMachine } from '../xstate/xstate-shape.ts';
 import {
   DEAD_LETTER_LIMITS,
   SLOTS,
@@ -40,6 +42,10 @@ export interface Kind {
   readonly firstSlot: number;
   readonly template: ChildSpec & { readonly resume: ResumeOptions };
   readonly tag: MachineTag;
+  /** The machine's event descriptors. Undefined for other logic. */
+  readonly events: readonly string[] | undefined;
+  /** Identifies the machine's version, structure and event types. */
+  readonly release: string;
   readonly sleepAfterMs: number;
   readonly keepFinishedMs: number;
   readonly keepIdleMs: number;
@@ -125,7 +131,9 @@ export function kindsOf(spec: SupervisorSpec, path = spec.id): Omit<Kind, 'first
     keepIdleMs,
     deadLetters: { keepMs: keepDeadLettersMs, min, max },
   };
-  return [{ path, template, tag, graceMs, awakeMax, capacity, ...limits }];
+  const events = isMachine(child.logic) ? child.logic.events : undefined;
+  const release = hashOf(JSON.stringify([tag, releaseOf(child.logic), events])).toString(36);
+  return [{ path, template, tag, events, release, graceMs, awakeMax, capacity, ...limits }];
 }
 
 export const keyOf = (kind: Pick<Kind, 'path'>, path: string): string =>

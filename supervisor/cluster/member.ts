@@ -6,9 +6,10 @@ import { Cleaner } from './cleaner.ts';
 import type { Loss } from './commits.ts';
 import { clusterError } from './errors.ts';
 import { Loop, Restarts, type ClusterScope } from './loop.ts';
-import { TAKES_COMMANDS } from './operations-store.ts';
+import { TAKES_COMMANDS, releaseKey } from './operations-store.ts';
 import { Owner, type OwnerHost } from './owner.ts';
-import { EVERYBODY, type Joining } from './store.ts';
+import { EVERYBODY, type Joining, type Process } from './store.ts';
+import type { Trial } from './trial.ts';
 
 /** Without notifications, other processes only notice a join or leave at their next heartbeat. */
 const BEAT_MS_MAX = 1000;
@@ -18,7 +19,10 @@ const DISCONNECTED_HINT =
 export class Member {
   /** Undefined between losing the lease and rejoining. */
   owner: Owner | undefined;
+  /** As of the last heartbeat. Undefined before the first. */
+  processes: readonly Process[] | undefined;
   readonly cleaner: Cleaner;
+  readonly #trial: Trial | undefined;
   readonly #scope: ClusterScope;
   readonly #host: OwnerHost;
   readonly #joining: Joining;
@@ -35,7 +39,8 @@ export class Member {
   #hasStarted = false;
 
   /** The process has already joined, with the node number `scope.inbox`. */
-  constructor(scope: ClusterScope, host: OwnerHost, joining: Joining) {
+  constructor(scope: ClusterScope, host: OwnerHost, joining: Joining, trial?: Trial) {
+    this.#trial = trial;
     this.#scope = scope;
     this.#host = host;
     // Two live processes with the same name must not keep evicting each other.
@@ -105,12 +110,13 @@ export class Member {
 
   async #beat(): Promise<number> {
     const { store, clock, kinds, inbox } = this.#scope;
-    const { leaseMs } = this.#joining;
+    const { leaseMs, name } = this.#joining;
     const owner = this.owner ?? (await this.#joinAgain());
     if (!owner) return this.#rejoinMs - clock.monotonicNow();
     const running = kinds.filter((kind) => this.#host.supervisorOf(kind));
     const versions = Object.fromEntries(running.map(({ path, tag }) => [path, tag.version ?? '']));
     if (running.length > 0) versions[TAKES_COMMANDS] = '';
+    for (const { path, release } of running) versions[releaseKey(path)] = release;
     const { node, awake, commitMs } = owner;
     const processes = await this.#heart.retry('Renewing the lease', () =>
       store.beat({ node, inbox, leaseMs, versions, awake, commitMs }),
@@ -119,6 +125,7 @@ export class Member {
       this.#lose(owner, 'evicted');
       return 0;
     }
+    this.processes = processes;
     const announced = JSON.stringify(versions);
     if (announced !== this.#announced) store.notify?.(EVERYBODY, 'layout');
     this.#announced = announced;
@@ -127,7 +134,8 @@ export class Member {
     this.#seen = seen;
     if (leaseMs === Infinity) return Infinity;
 
-    this.cleaner.runIfDue();
+    // A release on trial must not apply its limits for dead letters.
+    if (this.#trial?.isOver() !== false) this.cleaner.runIfDue();
     // After a database outage, all leases have expired. A process therefore evicts others only
     // after it has been connected for a whole lease.
     const nowMs = clock.monotonicNow();
@@ -137,8 +145,11 @@ export class Member {
       return 0;
     // Only a starting process evicts a disconnected one, which is probably its own predecessor.
     // Otherwise each restart of a proxy in front of the database would evict healthy processes.
-    if (running.length > 0 && !this.#hasStarted) {
-      this.#hasStarted = true;
+    // After a trial, the predecessor was not replaced by name, and may exit without leaving.
+    const isSuccessor =
+      this.#trial && processes.some((one) => one.name === name && one.inbox < inbox);
+    if (isSuccessor || (running.length > 0 && !this.#hasStarted)) {
+      this.#hasStarted ||= running.length > 0;
       if (await this.#evict(() => store.evictDisconnected?.(), DISCONNECTED_HINT)) return 0;
     }
     return Math.min(leaseMs / 4, BEAT_MS_MAX);

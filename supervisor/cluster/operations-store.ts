@@ -102,6 +102,11 @@ export interface Replayed extends Target {
 
 /** The key in a process's `versions` by which it announces that it takes commands. The store may use its value. */
 export const TAKES_COMMANDS = '//commands';
+/**
+ * The key in a process's `versions` whose value is its `Kind.release`. A process that has this key
+ * also saves outcomes.
+ */
+export const releaseKey = (supervisor: string): string => `//release/${supervisor}`;
 /** The owner of a slot that was released in good order. No process has this number. */
 export const RELEASED = 0;
 export const PAUSED = 'MESH_ERR_CLUSTER_PAUSED';
@@ -117,12 +122,21 @@ export const IS_RECIPIENT_GONE = `(reason IN ('${FINISHED}', '${DELETED}'))`;
 
 /**
  * A message carries its `sendDurably` ID in a first `type` field, which ends with a tab. `JSON.parse`
- * keeps only the second `type`, so no release, old or new, passes the ID to a machine.
+ * keeps only the second `type`, so no release, old or new, passes the ID to a machine. If the sender
+ * waits for a receipt, its address follows the tab, without the root's id.
  */
 export const ID_PREFIX = '{"type":[';
 
-export const withId = (event: string, id: string | undefined): string =>
-  id === undefined ? event : `${ID_PREFIX}${id}\t],${event.slice(1)}`;
+export const withId = (event: string, id: string | undefined, receiptTo?: string): string =>
+  id === undefined
+    ? event
+    : `${ID_PREFIX}${id}\t${receiptTo ? `,"${receiptTo}"` : ''}],${event.slice(1)}`;
+
+export function receiptToIn(event: string): string | undefined {
+  if (!event.startsWith(ID_PREFIX)) return undefined;
+  const at = event.indexOf('\t') + 1;
+  return event[at] === ',' ? event.slice(at + 2, event.indexOf('"]', at)) : undefined;
+}
 
 export const idIn = (event: string): string | undefined =>
   event.startsWith(ID_PREFIX) ? event.slice(ID_PREFIX.length, event.indexOf('\t')) : undefined;

@@ -221,5 +221,5 @@ export const letterTooLarge = (path: string, { length }: string): CodedError =>
     `it is ${length} characters long, and the limit is ${LETTER_CHARS_MAX}`,
   );
 
-const refused = (code: Parameters<typeof clusterError>[0], path: string, found: string) =>
+export const refused = (code: Parameters<typeof clusterError>[0], path: string, found: string) =>
   clusterError(code, `An event for ${path} was refused: ${found}.`, { details: { path } });

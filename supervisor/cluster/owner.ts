@@ -11,6 +11,7 @@ import { BACKOFF_DEFAULT } from '../child-spec.ts';
 import type { Child } from '../child.ts';
 import { Asks, type Asked } from '../delivery/asks.ts';
 import { sendToChild } from '../delivery/mail.ts';
+import type { Awaited } from '../durable/acknowledgements.ts';
 import type { Journal, JournalWrite } from '../durable/journal.ts';
 import type { Ledger } from '../durable/ledger.ts';
 import { fromEventJson } from '../durable/plain-json.ts';
@@ -41,6 +42,7 @@ import {
   FINISHED,
   KILLS_PROCESS,
   PAUSED,
+  receiptToIn,
   type StoredCommand,
   type Target,
 } from './operations-store.ts';
@@ -173,6 +175,8 @@ export class Owner {
   readonly #leaving = new Map<Loaded, number>();
   /** The version of each owned slot. */
   readonly #owned = new Map<number, string>();
+  /** The steps of this turn whose senders wait for a receipt, by the `seq` of their message. */
+  readonly #receipts = new Map<string, { readonly to: string; readonly isHandled: boolean }>();
   readonly #reportedMs = new Map<string, number>();
   #mask = new Uint8Array();
   #moves = 0;
@@ -851,7 +855,10 @@ export class Owner {
       }
       open++;
       const id = String(seq);
-      this.#ledger.acknowledgements.add(event, { path, id, deadlineMs: Infinity, resolve, reject });
+      const awaited: Awaited = { path, id, deadlineMs: Infinity, resolve, reject };
+      const to = receiptAddressOf(letter);
+      if (to) awaited.onStep = (isHandled) => void this.#receipts.set(id, { to, isHandled });
+      this.#ledger.acknowledgements.add(event, awaited);
       const { tracer } = this.#ledger;
       if (tracer) tracer.within(traceIn(letter.event), () => sendToChild(child, event, undefined));
       else sendToChild(child, event, undefined);
@@ -867,6 +874,7 @@ export class Owner {
       if (this.#backingOff.has(actor)) this.#backingOff.set(actor, 0);
     }
     await this.settled();
+    if (this.#receipts.size > 0) this.#receipts.clear();
     return applied;
   }
 
@@ -876,8 +884,9 @@ export class Owner {
     changes.dead.push({ path, event, reason: storedReason(why) });
     const parsed: Asked<EventObject> = eventOf(letter, this.#host.tree) ?? { type: '?' };
     this.#host.tree.letter(path, parsed, 'unhandled');
-    if (typeof parsed.replyTo !== 'string') return;
-    const address = parsed.replyTo + REFUSAL_SUFFIX;
+    const to = receiptAddressOf(letter) ?? parsed.replyTo;
+    if (typeof to !== 'string') return;
+    const address = to + REFUSAL_SUFFIX;
     const refusal = JSON.stringify({ type: 'mesh.refused', isFinished: why === FINISHED });
     if (this.#host.slotAt(address) === ANSWER_SLOT)
       changes.letters.push({ slot: ANSWER_SLOT, path: address, event: refusal });
@@ -1020,6 +1029,11 @@ export class Owner {
     actor.expiresAtMs = expiresAtMs;
     // A consumed message is never redelivered.
     for (const id of ids) actor.child?.durable?.ids.delete(id);
+    if (this.#receipts.size > 0)
+      for (const { to, isHandled } of ids.flatMap((id) => this.#receipts.get(id) ?? [])) {
+        const event = JSON.stringify({ type: 'mesh.receipt', isHandled, rev: actor.rev });
+        changes.letters.push({ slot: ANSWER_SLOT, path: to, event });
+      }
     for (const { path: to, event } of letters)
       if (event.length <= LETTER_CHARS_MAX)
         changes.letters.push({ slot: this.#host.slotAt(to) ?? LOCAL_SLOT, path: to, event });
@@ -1056,6 +1070,11 @@ const fillsBatch = (letters: readonly StoredLetter[]): boolean =>
 
 /** A corrupt row can hold NaN or text, which would spoil every minimum that it is part of. */
 const validTime = (ms: number | null = null): number | null => (Number.isFinite(ms) ? ms : null);
+
+function receiptAddressOf({ path, event }: StoredLetter): string | undefined {
+  const local = receiptToIn(event);
+  return local && path.slice(0, path.indexOf('/')) + local;
+}
 
 const unknown = (paths: Iterable<string>) => Array.from(paths, (path) => ({ path, rev: -1 }));
 

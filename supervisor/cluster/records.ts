@@ -15,8 +15,13 @@ import { restoreRefs } from '../xstate/xstate-refs.ts';
 import type { ClusterOverview, KeyedActorView, LetterView } from './cluster.types.ts';
 import { keyOf, type Kind } from './kind.ts';
 import { once } from './loop.ts';
-import { TAKES_COMMANDS } from './operations-store.ts';
-import { PARKED_OFFSET, SHOWN_MAX, type ClusterStore, type ShownLetter } from './store.ts';
+import {
+  PARKED_OFFSET,
+  SHOWN_MAX,
+  type ClusterStore,
+  type ShownLetter,
+  type StoredRelease,
+} from './store.ts';
 
 export interface Outlook {
   /**
@@ -83,7 +88,7 @@ export function entryOf(text: string | null | undefined): { state: string; saved
 }
 
 /** Returns the input for the actor's first start. */
-export const inputOf = ({ template: { input } }: Kind, path: string): unknown =>
+export const inputOf = ({ template: { input } }: Pick<Kind, 'template'>, path: string): unknown =>
   typeof input === 'function'
     ? catchingRejection(
         (input as (scope: InputScope) => unknown)({ path, incarnation: 1 }),
@@ -127,6 +132,17 @@ export function snapshotFrom(kind: Kind, path: string, text?: string | null): Sn
   }
 }
 
+/** Parses the rows of `mesh_release`. A corrupt row counts as missing, so the next start rewrites it. */
+export const releasesIn = (rows: readonly Record<'path' | 'release', string>[]): StoredRelease[] =>
+  rows.flatMap(({ path, release }) => {
+    const found = { ...parsed(release), path } as StoredRelease;
+    const lists = [found.events, found.finishing, found.accepted];
+    const isValid = lists.every(
+      (list = []) => Array.isArray(list) && list.every((one) => typeof one === 'string'),
+    );
+    return isValid && typeof found.id === 'string' ? found : [];
+  });
+
 export const overviewOf = (store: ClusterStore): Promise<ClusterOverview> =>
   once('Reading the cluster', async () => {
     const { waiting, oldest, deadCount, dead, heldCount, held, ...rest } = await store.overview();
@@ -136,8 +152,9 @@ export const overviewOf = (store: ClusterStore): Promise<ClusterOverview> =>
     return {
       ...rest,
       processes: rest.processes.map((one) => {
-        const { [TAKES_COMMANDS]: _, ...versions } = { ...one.versions };
-        return { ...one, versions };
+        // The other keys announce what the process can do.
+        const own = Object.entries({ ...one.versions }).filter(([key]) => !key.startsWith('//'));
+        return { ...one, versions: Object.fromEntries(own) };
       }),
       mail: { waiting, oldest: oldest.map(withEvent) },
       waitingSuspects: { count: suspects.length, paths: suspects.sort().slice(0, SHOWN_MAX) },

@@ -4,10 +4,31 @@
  * commit is delivered without reading it back, and a later commit deletes it.
  */
 import type { EventObject } from 'xstate';
+import type { Asks } from '../delivery/asks.ts';
 import type { TreeScope } from '../supervisor.ts';
 import { Loop, type ClusterScope } from './loop.ts';
 import { eventOf } from './owner.ts';
-import { MAIL_MAX, REFUSAL_SUFFIX, type Changes, type Letter } from './store.ts';
+import {
+  MAIL_MAX,
+  RECEIPT_SUFFIX,
+  REFUSAL_SUFFIX,
+  hasOutcome,
+  type Changes,
+  type Letter,
+} from './store.ts';
+
+const REFUSALS = {
+  finished: ['UNREACHABLE', 'the actor has finished'],
+  deleted: ['UNREACHABLE', 'the actor was deleted'],
+  dead_letter: ['UNANSWERED', 'it became a dead letter'],
+} as const;
+
+/** Tells the caller at this address that its event was not applied. */
+export function refuse(asks: Asks, address: string, reason: keyof typeof REFUSALS): void {
+  const [by, found] = REFUSALS[reason];
+  if (!address.endsWith(RECEIPT_SUFFIX)) asks.fail(address, by, found);
+  else asks.answer(address, { type: 'mesh.refused', reason } as EventObject);
+}
 
 export class Replies {
   readonly #scope: ClusterScope;
@@ -102,12 +123,10 @@ export class Replies {
     const event = this.#eventOf(letter);
     const { isFinished } = event as { isFinished?: boolean };
     if (path.endsWith(REFUSAL_SUFFIX))
-      asks.fail(
-        path.slice(0, -REFUSAL_SUFFIX.length),
-        isFinished ? 'UNREACHABLE' : 'UNANSWERED',
-        isFinished ? 'the actor has finished' : 'it became a dead letter',
-      );
-    else if (!asks.answer(path, event)) this.#tree.letter(path, event, 'late_answer');
+      refuse(asks, path.slice(0, -REFUSAL_SUFFIX.length), isFinished ? 'finished' : 'dead_letter');
+    // A late outcome is not lost, because a retry reads it.
+    else if (!asks.answer(path, event) && !hasOutcome(path))
+      this.#tree.letter(path, event, 'late_answer');
   }
 
   #eventOf(letter: Pick<Letter, 'event'>): EventObject {

@@ -49,6 +49,8 @@ export interface ClusterStore extends OperationsStore {
    * returns their indexes.
    */
   post(sender: number, batch: number, letters: readonly Posted[]): Promise<readonly number[]>;
+  /** Finds what became of the messages with these IDs. */
+  outcomes(ids: readonly Record<'path' | 'id', string>[]): Promise<readonly StoredOutcome[]>;
   /** Stores a message in the client's transaction. Returns true if its ID was already known. */
   postWith?(client: SqlClient, letter: Posted): Promise<boolean>;
   /**
@@ -92,6 +94,9 @@ export interface ClusterStore extends OperationsStore {
   paths(supervisor: string, after: string): Promise<readonly string[]>;
   /** Returns the release that last surveyed each slot. See `survey.ts`. */
   surveys(): Promise<readonly { readonly slot: number; readonly release: string }[]>;
+  /** Returns the release that last began to run each keyed supervisor. It skips corrupt rows. */
+  releases(): Promise<readonly StoredRelease[]>;
+  saveRelease(release: StoredRelease): Promise<void>;
   /** Commits atomically. A commit number that has already been written is skipped. */
   commit(node: number, number: number, changes: Changes): Promise<CommitResult>;
 
@@ -152,6 +157,12 @@ export const ANSWER_SLOT = 0;
  * has no request at such an address, so it cannot mistake the message for the reply.
  */
 export const REFUSAL_SUFFIX = '-refused';
+/** These end the addresses of an `ask` with an ID, and of a receipt. */
+export const REPLY_SUFFIX = '-reply';
+export const RECEIPT_SUFFIX = '-receipt';
+/** Whether `post` and `commit` also save the first message to this address as an ID's outcome. */
+export const hasOutcome = (address: string): boolean =>
+  address.endsWith(REPLY_SUFFIX) || address.endsWith(RECEIPT_SUFFIX);
 /**
  * Holds messages for durable children that are not keyed. Only a tree with a journal file has them.
  */
@@ -260,6 +271,38 @@ export interface Letter {
 
 export interface Posted extends Letter {
   readonly id: string | undefined;
+  /** The address whose first message is the outcome of this one. It is saved as long as the ID. */
+  readonly outcomeAt?: string | undefined;
+}
+
+export interface StoredOutcome {
+  /** The position of the ID in the question. */
+  readonly index: number;
+  readonly state: 'queued' | 'applied' | 'unknown';
+  /** The `outcomeAt` of the message that was stored with this ID. */
+  readonly firstAddress: string | null;
+  readonly outcome: string | null;
+  /** For an unknown ID, why its message became a dead letter. */
+  readonly reason: string | null;
+  /** The actor's current revision. */
+  readonly rev: number;
+}
+
+/** Describes the machine of a keyed supervisor, for the next release and for the dashboard. */
+export interface StoredRelease {
+  /** The supervisor's path. */
+  readonly path: string;
+  /** See `Kind.release`. */
+  readonly id: string;
+  readonly version?: string | undefined;
+  /** These three are undefined for logic that is not a machine. `chart` is the result of `chartOf`. */
+  readonly events?: readonly string[] | undefined;
+  readonly chart?: object | undefined;
+  readonly finishing?: readonly string[] | undefined;
+  /** A checksum of the source text of `migrate`. */
+  readonly migrate?: number | undefined;
+  /** The findings of the release check that an operator has overridden. */
+  readonly accepted?: readonly string[];
 }
 
 export interface StoredLetter extends Omit<Letter, 'slot'> {

@@ -41,7 +41,12 @@ export type AnswerTo<Event> = [DeclaredAnswer<Event>] extends [never]
 
 export interface AskOptions {
   /** The reply timeout in milliseconds. Must be positive and finite. Default: 5000. */
-  readonly timeoutMs?: number;
+  readonly timeoutMs?: number | undefined;
+  /**
+   * An idempotency key, for a durable or keyed actor. Requests with the same ID are applied only
+   * once, and each of them gets the first reply.
+   */
+  readonly id?: string | undefined;
 }
 
 interface Ask {
@@ -76,12 +81,13 @@ export class Asks {
     return this.#pending.size;
   }
 
-  /** Sends `event` with a reply address. See `Tree.ask` for the errors. */
+  /** Sends `event` with a reply address. The address ends with `suffix`. See `Tree.ask` for the errors. */
   ask(
     path: string,
     event: EventObject,
     { timeoutMs = ASK_TIMEOUT_MS_DEFAULT }: AskOptions,
-    send: (event: EventObject) => boolean,
+    send: (event: Asked<EventObject>) => boolean,
+    suffix = '',
   ): Promise<EventObject> {
     if (!(timeoutMs > 0) || timeoutMs === Infinity)
       throw failed(
@@ -99,7 +105,7 @@ export class Asks {
         event.type,
         `${ASKS_PENDING_MAX} requests are already pending`,
       );
-    const replyTo = `${this.#run}${++this.#number}`;
+    const replyTo = `${this.#run}${++this.#number}${suffix}`;
     const promise = Promise.withResolvers<EventObject>();
     const timer = this.#clock.setTimeout(
       () => this.fail(replyTo, 'TIMED_OUT', `there was no reply within ${timeoutMs} ms`),
@@ -111,7 +117,7 @@ export class Asks {
       if (!send({ ...event, replyTo } as Asked<EventObject>))
         this.fail(replyTo, 'UNREACHABLE', 'no actor could receive it');
     } catch (error) {
-      this.#forget(replyTo)?.promise.reject(error);
+      this.reject(replyTo, error);
     }
     return promise.promise;
   }
@@ -121,6 +127,20 @@ export class Asks {
     const ask = this.#forget(replyTo);
     ask?.promise.resolve(event);
     return ask !== undefined;
+  }
+
+  /** Delivers a reply to each request to `path` whose address ends with `suffix`. */
+  answerAll(path: string, suffix: string, event: EventObject): void {
+    for (const replyTo of this.#byPath.get(path) ?? [])
+      if (replyTo.endsWith(suffix)) this.answer(replyTo, event);
+  }
+
+  reject(replyTo: string, error: unknown): void {
+    this.#forget(replyTo)?.promise.reject(error);
+  }
+
+  isPending(replyTo: string): boolean {
+    return this.#pending.has(replyTo);
   }
 
   /** Whether the path is, or was, a reply address. */

@@ -1,6 +1,7 @@
 /** Tracks the senders that are waiting for an event to be committed. */
 import type { EventObject } from 'xstate';
 import type { Clock, TimerId } from '../../machines/kernel/clock.ts';
+import type { CodedError } from '../../machines/kernel/coded-error.ts';
 import { journalError } from './errors.ts';
 
 /** Options for `sendDurably`. */
@@ -9,6 +10,12 @@ export interface SendDurably {
   readonly id?: string;
   /** How long to wait for the commit, in milliseconds. Default: 5000. */
   readonly timeoutMs?: number;
+  /**
+   * With `applied`, the call resolves after the actor's step is committed, and its result has
+   * `isHandled`. With `stored`, a call to a keyed actor resolves once the event is in its mailbox.
+   * Default: `stored`.
+   */
+  readonly until?: 'stored' | 'applied' | undefined;
   /**
    * A `pg` client that is connected to the journal's database. The event is stored in the client's
    * transaction, so it is delivered only if that transaction commits. The recipient must be a keyed
@@ -29,6 +36,22 @@ export const SEND_TIMEOUT_MS_DEFAULT = 5000;
 export interface DurableReceipt {
   /** True if an event with this ID had already been applied, so this one was ignored. */
   readonly isDuplicate: boolean;
+  /**
+   * With `until: 'applied'`, whether a transition took the event. A duplicate reports the result of
+   * the first attempt, or undefined if that attempt did not ask for it.
+   */
+  readonly isHandled?: boolean | undefined;
+  /** With `until: 'applied'`, the revision of a keyed actor that includes the step. */
+  readonly rev?: number | undefined;
+}
+
+/** Throws `MESH_ERR_JOURNAL_EVENT_REFUSED` for an invalid `until`. */
+export function isUntilApplied(path: string, { until = 'stored', client }: SendDurably): boolean {
+  if (until === 'stored') return false;
+  if (until !== 'applied') throw eventRefused(path, 'until_is_not_stored_or_applied');
+  // The event would wait for the caller's transaction, and the transaction for the event.
+  if (client !== undefined) throw eventRefused(path, 'client_cannot_wait_until_applied');
+  return true;
 }
 
 /** An event in flight, tracked by object identity. */
@@ -44,6 +67,8 @@ export interface Awaited {
    * that returns it to the outbox.
    */
   readonly letter?: { readonly note: string; again(): void };
+  /** Called just before the step, with whether a transition will take the event. */
+  onStep?: (isHandled: boolean) => void;
   resolve(receipt: DurableReceipt): void;
   reject(error: unknown): void;
 }
@@ -146,14 +171,14 @@ export class Acknowledgements {
 const keyOf = ({ path, id }: Awaited): string => `${path}//${id}`;
 
 /** The error for an event that could not be stored. */
-export const eventRefused = (path: string, reason: string): Error =>
+export const eventRefused = (path: string, reason: string): CodedError =>
   journalError(
     'MESH_ERR_JOURNAL_EVENT_REFUSED',
     `An event for ${path} was not applied: ${reason.replaceAll('_', ' ')}.`,
     { details: { path, reason } },
   );
 
-const timedOut = (path: string): Error =>
+export const timedOut = (path: string): CodedError =>
   journalError(
     'MESH_ERR_JOURNAL_EVENT_TIMED_OUT',
     `An event for ${path} was not committed in time.`,

@@ -14,9 +14,9 @@ export const withTrace = (event: string, trace: string | undefined): string =>
     : `{${FIELD}${trace}"},${event.slice(1)}`;
 
 export function traceIn(event: string): string | undefined {
-  // Only an ID contains a tab, which `],` follows.
+  // Only an ID contains a tab, and its field ends at the next `],`.
   const tab = event.indexOf('\t');
-  const at = tab < 0 ? 1 : tab + 3;
+  const at = tab < 0 ? 1 : event.indexOf('],', tab) + 2;
   if (!event.startsWith(FIELD, at)) return undefined;
   return event.slice(at + FIELD.length, event.indexOf('"', at + FIELD.length));
 }

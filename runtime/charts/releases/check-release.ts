@@ -116,7 +116,7 @@ export async function checkRelease(
   checkRenamed(machine.id, machine);
   const check = new Check(old, machine, options);
   if (old.saved) for (const record of old.saved) check.record(undefined, JSON.stringify(record));
-  else check.stateNames();
+  else check.stateNames(old.root);
   if (journal !== undefined) {
     const { storedRecords } = await import('../../system/keyed-store/stored-records.ts');
     for await (const { path, record } of storedRecords(journal))
@@ -137,8 +137,10 @@ const NEWEST = String(Number.MAX_SAFE_INTEGER);
  */
 const FINDINGS_MAX = 100;
 
-class Check {
-  readonly #old: OldChart;
+/** Collects the findings for any number of records. */
+export class Check {
+  /** Without a name, a record of any machine is checked. */
+  readonly #old: Partial<OldChart>;
   readonly #machine: AnyStateMachine;
   readonly #options: CheckReleaseOptions;
   readonly #version: string | undefined;
@@ -148,7 +150,7 @@ class Check {
   readonly #counts = { reachable: 0, stored: 0 };
   #needsNewVersion = false;
 
-  constructor(old: OldChart, machine: AnyStateMachine, options: CheckReleaseOptions) {
+  constructor(old: Partial<OldChart>, machine: AnyStateMachine, options: CheckReleaseOptions) {
     this.#old = old;
     this.#machine = machine;
     this.#options = options;
@@ -171,12 +173,17 @@ class Check {
   }
 
   /** `path` is undefined for a record that is not stored. */
-  record(path: string | undefined, text: string): void {
-    const { migrate, input = {} } = this.#options;
+  record(
+    path: string | undefined,
+    text: string,
+    input = (): unknown => this.#options.input ?? {},
+  ): void {
+    const { migrate } = this.#options;
     const machine = this.#machine;
     const { machine: id, snapshot, version } = headOf(text);
     // A damaged record is quarantined by any release.
-    if ((id !== this.#old.name && id !== machine.id) || snapshot?.status !== 'active') return;
+    if ((id !== (this.#old.name ?? id) && id !== machine.id) || snapshot?.status !== 'active')
+      return;
     const states = leavesOf(snapshot.value);
     const resume = { version: this.#version ?? (migrate ? NEWEST : version), migrate } as object;
     try {
@@ -185,11 +192,7 @@ class Check {
         version: this.#version ?? version,
       });
       if (record instanceof CodedError) throw record;
-      const fitted = fitRecord(
-        'a record',
-        { record, text },
-        { logic: machine, resume, input: () => input },
-      );
+      const fitted = fitRecord('a record', { record, text }, { logic: machine, resume, input });
       const changes = fitted.changes.filter(
         (change): change is Problem & typeof change => change.type !== 'evaluates',
       );
@@ -211,9 +214,9 @@ class Check {
    * For a chart without records, the only possible check is whether each state still exists. It
    * uses an empty context.
    */
-  stateNames(): void {
+  stateNames(root: OldState): void {
     const { migrate = (snapshot) => snapshot } = this.#options;
-    for (const { leaf, value = {} } of placesIn(this.#old.root)) {
+    for (const { leaf, value = {} } of placesIn(root)) {
       if (leaf.type === 'final' && !leaf.id.includes('.')) continue;
       const snapshot = { status: 'active', value, context: {}, children: {}, historyValue: {} };
       try {

@@ -10,13 +10,15 @@ import { pause } from '../../../machines/kernel/clock.ts';
 import { CodedError, codeOf } from '../../../machines/kernel/coded-error.ts';
 import { clusterError } from '../../../supervisor/cluster/errors.ts';
 import { once } from '../../../supervisor/cluster/loop.ts';
+import type { ClusterStore } from '../../../supervisor/cluster/store.ts';
 import type { Cluster } from '../../../supervisor/index.ts';
 import { systemClock } from '../clock.system.ts';
 
-export type ClusterClient = Omit<Cluster, 'node' | 'logicOf'>;
+export type ClusterClient = Omit<Cluster, 'node' | 'logicOf' | 'revOf'>;
+type Served = ClusterClient & Pick<ClusterStore, 'releases'>;
 
 const METHODS = [
-  ...(['overview', 'find', 'count', 'list', 'get', 'history', 'deadLetters'] as const),
+  ...(['overview', 'find', 'count', 'list', 'get', 'history', 'deadLetters', 'releases'] as const),
   ...(['pause', 'resume', 'retry', 'delete', 'repair', 'replay'] as const),
 ];
 /** How often the program looks for a request, and shows that it is still working on one. */
@@ -51,7 +53,7 @@ async function readOwned(path: string, uid: number): Promise<string | undefined>
 /** Answers requests until the returned function is called. `journal` is the file's real path. */
 export function serveRequests(
   journal: string,
-  cluster: ClusterClient,
+  cluster: Served,
   onError: (error: unknown) => void,
 ): () => void {
   const path = requestFile(journal);
@@ -86,7 +88,7 @@ export function serveRequests(
 }
 
 /** Returns a client for the program that has locked this journal. */
-export function requestClient(journal: string): ClusterClient {
+export function requestClient(journal: string): Served {
   const calls = METHODS.map((method) => [
     method,
     (...args: unknown[]) =>
@@ -94,7 +96,7 @@ export function requestClient(journal: string): ClusterClient {
         send(await fs.realpath(journal), { id: randomUUID(), method, args }),
       ),
   ]);
-  return Object.fromEntries(calls) as ClusterClient;
+  return Object.fromEntries(calls) as Served;
 }
 
 async function send(journal: string, request: Request): Promise<unknown> {

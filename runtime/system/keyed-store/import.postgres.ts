@@ -21,6 +21,7 @@ const COPIED = {
   mesh_command: `slot, path, command, result, ${AT}`,
   mesh_mail: `slot, path, event, ${AT}`,
   mesh_id: `path, id, 0 AS sender, 0 AS batch, ${AT}`,
+  mesh_outcome: 'address, path, id, outcome',
   mesh_dead_letter: `path, event, reason, ${AT}`,
   mesh_quarantine: `path, record, code, ${AT}`,
 };

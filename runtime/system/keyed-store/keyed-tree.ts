@@ -1,13 +1,15 @@
 /** Chooses the store for a tree with keyed actors. Other trees never load this module. */
 import { hostname } from 'node:os';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
-import { createKeyedTree } from '../../../supervisor/cluster/keyed-tree.ts';
+import { createKeyedTree, type Membership } from '../../../supervisor/cluster/keyed-tree.ts';
+import type { ClusterStore } from '../../../supervisor/cluster/store.ts';
 import type { SupervisorSpec, Tree, TreeOptions } from '../../../supervisor/index.ts';
 import { databaseOf } from '../journal/journal.sqlite.ts';
 import { systemRandom } from '../random.system.ts';
 import { watchExit } from './clean-exit.ts';
 import { serveRequests } from './file-requests.ts';
 import type { PostgresJournal } from './postgres-journal.ts';
+import { admit, reportedToMesh } from './release.ts';
 
 /**
  * Stores keyed actors in PostgreSQL if it is configured, otherwise in the journal file, otherwise
@@ -15,12 +17,24 @@ import type { PostgresJournal } from './postgres-journal.ts';
  */
 export async function openKeyedTree(
   spec: SupervisorSpec,
-  options: TreeOptions,
+  { checkRelease = false, ...options }: TreeOptions & { readonly checkRelease?: boolean },
   postgres?: PostgresJournal,
 ): Promise<Tree> {
+  const { journal, clock, logger } = options;
+  const join = (membership: Membership): Promise<Tree> => {
+    // Actors in memory have no earlier release.
+    if (!postgres && !journal) return createKeyedTree(spec, options, membership);
+    const terms = { clock, logger, checkRelease, owns: membership.owns };
+    return reportedToMesh(() =>
+      createKeyedTree(spec, options, {
+        ...membership,
+        admit: (store, kinds) => admit(store, kinds, terms),
+      }),
+    );
+  };
   if (postgres) {
     const { name, leaseMs, owns } = postgres;
-    return createKeyedTree(spec, options, {
+    return join({
       name: name ?? `${hostname()}:${process.pid}:${systemRandom.hex(2)}`,
       leaseMs,
       owns,
@@ -29,21 +43,22 @@ export async function openKeyedTree(
       open: async () => (await import('./store.postgres.ts')).openPostgresStore(postgres),
     });
   }
-  const { journal, clock } = options;
-  const tree = await createKeyedTree(spec, options, {
+  let store: ClusterStore;
+  const tree = await join({
     name: 'local',
     leaseMs: Infinity,
     owns: true,
     watchExit: options.journal && watchExit,
     replaces: true,
-    open: async () => (await import('./store.sqlite.ts')).openSqliteStore(clock, journal),
+    open: async () => (store = (await import('./store.sqlite.ts')).openSqliteStore(clock, journal)),
   });
   const db = journal && databaseOf(journal);
   const file = db?.use(() => db.statement('PRAGMA database_list').get()?.['file']);
   if (file && tree.cluster) {
-    const stop = serveRequests(String(file), tree.cluster, (error) => {
+    const served = { ...tree.cluster, releases: () => store.releases() };
+    const stop = serveRequests(String(file), served, (error) => {
       const message = `Answering a request from \`mesh cluster\` failed: ${errorMessage(error)}`;
-      options.logger?.({ level: 'warn', message });
+      logger?.({ level: 'warn', message });
     });
     void tree.ended.then(stop, stop);
   }

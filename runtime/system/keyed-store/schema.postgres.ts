@@ -14,7 +14,8 @@ export interface Migration {
   /**
    * The oldest schema version whose programs still work after this step. It must be lower than the
    * step's own version, so that old and new processes can run side by side: add in one release, and
-   * remove in a later one.
+   * remove in a later one. A release on trial also migrates, so a step that raises this value must
+   * wait for the end of the trial.
    */
   readonly oldest: number;
 }
@@ -112,6 +113,18 @@ export const MIGRATIONS: readonly Migration[] = [
       CREATE INDEX ON @.mesh_command (seq) WHERE result IS NULL;
       -- How often an actor was started after the death of a process, without finishing its work.
       CREATE TABLE @.mesh_attempt (path text COLLATE "C" PRIMARY KEY, slot int NOT NULL, attempts int NOT NULL);
+    `,
+  },
+  {
+    oldest: 1,
+    sql: `
+      -- The first reply or receipt for an ID. Any release that deletes the ID also deletes this row.
+      CREATE TABLE @.mesh_outcome (
+        address text COLLATE "C" PRIMARY KEY, path text COLLATE "C" NOT NULL, id text COLLATE "C" NOT NULL, outcome text,
+        UNIQUE (path, id), FOREIGN KEY (path, id) REFERENCES @.mesh_id ON DELETE CASCADE
+      );
+      -- A StoredRelease as JSON for each keyed supervisor.
+      CREATE TABLE @.mesh_release (path text PRIMARY KEY, release text NOT NULL);
     `,
   },
 ];

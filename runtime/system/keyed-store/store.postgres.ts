@@ -13,6 +13,7 @@ import {
   RELEASED,
   TAKES_COMMANDS,
 } from '../../../supervisor/cluster/operations-store.ts';
+import { releasesIn } from '../../../supervisor/cluster/records.ts';
 import {
   ANSWER_KEPT_MS,
   ANSWER_SLOT,
@@ -30,6 +31,7 @@ import {
   type Changes,
   type ClusterStore,
   type Hint,
+  type Letter,
   type LoadedRow,
   type Process,
   type Slot,
@@ -45,6 +47,7 @@ import { binaryArray, tableOf } from './arrays.postgres.ts';
 import { connectTo, type Connections, type Query } from './connections.postgres.ts';
 import { exceeding } from './dead-letter-rules.ts';
 import { MASK_BYTE, postgresOperations } from './operations.postgres.ts';
+import { outcomesAmong, outcomesSql } from './outcomes.ts';
 import { firstPageSql } from './pages.ts';
 import type { PostgresJournal } from './postgres-journal.ts';
 import { assertPrivileges } from './privileges.postgres.ts';
@@ -114,6 +117,19 @@ async function lettersWhere(
   }));
 }
 
+/** The ID in a message's `event`. */
+const EVENT_ID = `split_part(substr(event, ${ID_PREFIX.length + 1}), chr(9), 1)`;
+
+/** Returns the part of a statement that saves the outcomes among these messages, if there are any. */
+function savingOutcomes(values: unknown[], letters: readonly Letter[], when: string): string[] {
+  const outcomes = outcomesAmong(letters);
+  if (outcomes.length === 0) return [];
+  return [
+    `UPDATE @.mesh_outcome SET outcome = r.event FROM ${tableOf(values, outcomes, { path: 'text', event: 'text' })}
+      WHERE address = r.path AND outcome IS NULL AND ${when}`,
+  ];
+}
+
 const FENCE = 'UPDATE @.mesh_node SET commits = $2 WHERE node = $1 AND commits < $2 RETURNING node';
 /** Follows the fence of a conditional commit. The limit is a subquery, as in `lettersWhere`. */
 const CONDITION = `INSERT INTO @.mesh_sender (sender, batch) SELECT $3, $4 FROM fence
@@ -135,7 +151,7 @@ function addOperations(parts: string[], values: unknown[], changes: Changes): vo
     const buried = add(
       `INSERT INTO @.mesh_dead_letter (path, event, reason) ${from} RETURNING path, event`,
     );
-    add(`DELETE FROM @.mesh_id WHERE (path, id) IN (SELECT path, split_part(substr(event, ${ID_PREFIX.length + 1}), chr(9), 1)
+    add(`DELETE FROM @.mesh_id WHERE (path, id) IN (SELECT path, ${EVENT_ID}
       FROM ${buried} WHERE starts_with(event, '${ID_PREFIX}'))`);
   };
   if (dead.length > 0)
@@ -343,21 +359,28 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
     async post(sender, batch, letters) {
       const values: unknown[] = [sender, batch];
       const columns = { slot: 'int', path: 'text', event: 'text' } as const;
-      const turn = `turn AS (INSERT INTO @.mesh_sender AS s (sender, batch) VALUES ($1, $2)
-        ON CONFLICT (sender) DO UPDATE SET batch = $2, at = now() WHERE s.batch < $2 RETURNING 1)`;
-      const store = 'INSERT INTO @.mesh_mail (slot, path, event) SELECT slot, path, event';
       const isTurn = 'EXISTS (SELECT FROM turn)';
+      const saved = savingOutcomes(values, letters, isTurn).map((part) => `, saved AS (${part})`);
+      const turn = `turn AS (INSERT INTO @.mesh_sender AS s (sender, batch) VALUES ($1, $2)
+        ON CONFLICT (sender) DO UPDATE SET batch = $2, at = now() WHERE s.batch < $2 RETURNING 1)${saved.join()}`;
+      const store = 'INSERT INTO @.mesh_mail (slot, path, event) SELECT slot, path, event';
       if (letters.every(({ id }) => id === undefined)) {
         const table = tableOf(values, letters, columns);
         await query(`WITH ${turn} ${store} FROM ${table} WHERE ${isTurn} ORDER BY n`, ...values);
         return [];
       }
-      const table = tableOf(values, letters, { ...columns, id: 'text' });
+      const isAwaited = letters.some(({ outcomeAt }) => outcomeAt);
+      const more = isAwaited
+        ? ({ id: 'text', outcomeAt: 'text' } as const)
+        : ({ id: 'text' } as const);
+      const table = tableOf(values, letters, { ...columns, ...more });
+      const awaited = `awaited AS (INSERT INTO @.mesh_outcome (address, path, id)
+        SELECT outcomeAt, path, id FROM letters JOIN fresh USING (path, id) WHERE outcomeAt IS NOT NULL),`;
       // All senders insert IDs in the same order, so they cannot deadlock.
       const sql = `WITH ${turn}, letters AS (SELECT * FROM ${table} WHERE ${isTurn}),
         fresh AS (INSERT INTO @.mesh_id (path, id, sender, batch)
           SELECT path, id, $1, $2 FROM letters WHERE id IS NOT NULL ORDER BY path COLLATE "C", id COLLATE "C"
-          ON CONFLICT DO NOTHING RETURNING path, id),
+          ON CONFLICT DO NOTHING RETURNING path, id), ${isAwaited ? awaited : ''}
         known AS (SELECT n FROM letters WHERE id IS NOT NULL AND (path, id) NOT IN (SELECT * FROM fresh)),
         stored AS (${store} FROM letters WHERE n NOT IN (SELECT n FROM known) ORDER BY n)
         SELECT (SELECT coalesce(json_agg(n - 1), '[]') FROM known) AS known FROM turn`;
@@ -365,8 +388,16 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       if (first) return first.known;
       // The batch was already stored, but the response was lost. Its own IDs do not count as
       // duplicates.
-      const again = `SELECT n FROM ${table} JOIN @.mesh_id USING (path, id) WHERE (sender, batch) <> ($1, $2)`;
-      return (await query<{ n: number }>(again, ...values)).map(({ n }) => n - 1);
+      const own: unknown[] = [sender, batch];
+      const again = `SELECT n FROM ${tableOf(own, letters, { path: 'text', id: 'text' })}
+        JOIN @.mesh_id USING (path, id) WHERE (sender, batch) <> ($1, $2)`;
+      return (await query<{ n: number }>(again, ...own)).map(({ n }) => n - 1);
+    },
+
+    outcomes(ids) {
+      const values: unknown[] = [];
+      const wanted = `SELECT n - 1 AS n, path, id FROM ${tableOf(values, ids, { path: 'text', id: 'text' })}`;
+      return read(outcomesSql('@.', wanted, EVENT_ID), ...values);
     },
 
     postWith: (client, letter) => postWith(client, { schema, database }, letter),
@@ -421,6 +452,14 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
     },
 
     surveys: () => query('SELECT slot, release FROM @.mesh_survey'),
+
+    releases: async () =>
+      version < 4 ? [] : releasesIn(await read('SELECT path, release FROM @.mesh_release')),
+
+    async saveRelease({ path, ...release }) {
+      const sql = `INSERT INTO @.mesh_release VALUES ($1, $2) ON CONFLICT (path) DO UPDATE SET release = $2`;
+      await query(sql, path, JSON.stringify(release));
+    },
 
     /**
      * The first part of the statement is the fence. The DELETE that evicts a process waits for a
@@ -487,6 +526,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
         parts.push(`INSERT INTO @.mesh_mail (slot, path, event) SELECT slot, path, event
           FROM ${tableOf(values, letters, { slot: 'int', path: 'text', event: 'text' })}
           WHERE ${isAlive} ORDER BY n`);
+      parts.push(...savingOutcomes(values, letters, isAlive));
       // A reader may be deleting the same replies, and waiting for it could deadlock.
       if (changes.answered.length > 0)
         parts.push(`DELETE FROM @.mesh_mail WHERE ctid = ANY (ARRAY(SELECT ctid FROM @.mesh_mail WHERE slot = ${ANSWER_SLOT}

@@ -8,10 +8,12 @@ import { clusterError } from '../../../supervisor/cluster/errors.ts';
 import { kindAt, slotOf } from '../../../supervisor/cluster/kind.ts';
 import {
   DELETED,
+  ID_PREFIX,
   LASTING_HOLDS,
   RELEASED,
   idIn,
 } from '../../../supervisor/cluster/operations-store.ts';
+import { releasesIn } from '../../../supervisor/cluster/records.ts';
 import {
   ANSWER_KEPT_MS,
   ANSWER_SLOT,
@@ -35,6 +37,7 @@ import {
   type Slot,
   type StoredLetter,
 } from '../../../supervisor/cluster/store.ts';
+import { isOutcomeEntry } from '../../../supervisor/durable/outcomes.ts';
 import { QUARANTINED_MAX, type Journal } from '../../../supervisor/index.ts';
 import { databaseOf, openJournal } from '../journal/journal.sqlite.ts';
 import { rowsOf } from './attempt-rows.ts';
@@ -42,6 +45,7 @@ import { SEQ_MAX, backlogSql } from './backlog.ts';
 import { REV, verified, withChecksum } from './checksum.ts';
 import { exceeding } from './dead-letter-rules.ts';
 import { parseVersions, sqliteOperations } from './operations.sqlite.ts';
+import { outcomesAmong, outcomesSql } from './outcomes.ts';
 import { firstPage, recordPage } from './pages.ts';
 
 /**
@@ -83,6 +87,9 @@ const SCHEMA = `
     seq INTEGER PRIMARY KEY AUTOINCREMENT, slot INTEGER, path TEXT, command TEXT, result TEXT, at REAL);
   CREATE INDEX IF NOT EXISTS mesh_command_open ON mesh_command (seq) WHERE result IS NULL;
   CREATE TABLE IF NOT EXISTS mesh_attempt (path TEXT PRIMARY KEY, slot INTEGER, attempts INTEGER);
+  CREATE TABLE IF NOT EXISTS mesh_outcome (address TEXT PRIMARY KEY, path TEXT, id TEXT, outcome TEXT,
+    UNIQUE (path, id), FOREIGN KEY (path, id) REFERENCES mesh_id ON DELETE CASCADE);
+  CREATE TABLE IF NOT EXISTS mesh_release (path TEXT PRIMARY KEY, release TEXT);
 `;
 
 const SELECTED = `(substr(?1, slot + 1, 1) = x'01' AND path NOT IN (SELECT value FROM json_each(?2))
@@ -100,6 +107,11 @@ const ADD_LETTERS = ADD_LETTER + ', (NULL, ?, ?, ?, ?)'.repeat(INSERTED - 1);
 const WRITE = `INSERT INTO mesh_actor AS a VALUES (?1, ?2, ?3, ?4, ?5, ?6)
   ON CONFLICT DO UPDATE SET rev = ?3, wake_at = ?4, expires_at = ?5, record = ?6 WHERE ${REV} + 1 = ?3`;
 const TOUCH = `UPDATE mesh_actor AS a SET wake_at = ? WHERE path = ? AND ${REV} = ?`;
+const OUTCOMES = outcomesSql(
+  '',
+  `SELECT key AS n, value ->> 'path' AS path, value ->> 'id' AS id FROM json_each(?)`,
+  `substr(event, ${ID_PREFIX.length + 1}, instr(event, char(9)) - ${ID_PREFIX.length + 1})`,
+);
 
 /** Takes one parameter, a JSON array. */
 const LIST = '(SELECT value FROM json_each(?))';
@@ -155,6 +167,8 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
         values.push(slot, path, nowMs, event);
       run(count === 1 ? ADD_LETTER : ADD_LETTERS, ...values);
     }
+    for (const { path, event } of outcomesAmong(added))
+      run('UPDATE mesh_outcome SET outcome = ? WHERE address = ? AND outcome IS NULL', event, path);
   };
   /** Returns false if this batch or a later one was already counted. */
   const countBatch = (sender: number, batch: number): boolean => {
@@ -264,7 +278,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
           slotOf(pool, path),
           withChecksum(record),
         );
-        for (const id of ids)
+        for (const id of ids.filter((one) => !isOutcomeEntry(one)))
           run(
             'INSERT OR IGNORE INTO mesh_id VALUES (?, ?, 0, 0, ?)',
             path,
@@ -353,6 +367,8 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
           if (letter.id !== undefined) {
             const row = [letter.path, letter.id, sender, batch];
             if (!(isNew ? run(add, ...row, clock.now()) : value(added, ...row))) return [at];
+            const awaited = 'INSERT OR REPLACE INTO mesh_outcome VALUES (?, ?, ?, NULL)';
+            if (isNew && letter.outcomeAt) run(awaited, letter.outcomeAt, letter.path, letter.id);
           }
           if (isNew) fresh.push(letter);
           return [];
@@ -360,6 +376,8 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
         addLetters(fresh);
         return known;
       }),
+
+    outcomes: async (ids) => all(OUTCOMES, JSON.stringify(ids, ['path', 'id'])),
 
     backlog: async (after = 0, until = SEQ_MAX, few = 0) =>
       all(backlogSql('mesh_mail', '?1', '?2', '?3'), after, until, few),
@@ -401,6 +419,13 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
     },
 
     surveys: async () => all('SELECT slot, release FROM mesh_survey'),
+
+    releases: async () => releasesIn(all('SELECT path, release FROM mesh_release')),
+
+    saveRelease: ({ path, ...release }) =>
+      atomic(() => {
+        run('INSERT OR REPLACE INTO mesh_release VALUES (?, ?)', path, JSON.stringify(release));
+      }),
 
     commit: (node, number, changes) =>
       atomic((): CommitResult => {

@@ -23,6 +23,7 @@ import { MIGRATIONS } from '../../../runtime/system/keyed-store/schema.postgres.
 import { openPostgresStore } from '../../../runtime/system/keyed-store/store.postgres.ts';
 import { clusterOperationsSuite } from '../../compliance/cluster-operations.suite.ts';
 import { changesOf, clusterStoreSuite } from '../../compliance/cluster-store.suite.ts';
+import { outcomesSuite, tillMachine } from '../../compliance/outcomes.suite.ts';
 import {
   add,
   faultyShopOf,
@@ -91,6 +92,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
 
   describe('openPostgresStore', () => clusterStoreSuite(open));
   describe('tree.cluster', () => clusterOperationsSuite((spec) => start({}, spec)));
+  describe('outcomes', () => outcomesSuite(ORDER, () => start({}, shopOf({ logic: tillMachine }))));
 
   it('need only a URL', async () => {
     const tree = await startTree(shopOf(), { journal: server.url });
@@ -384,6 +386,8 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
       { version: 1, oldest: 1 },
       { version: 2, oldest: 1 },
       { version: 3, oldest: 1 },
+      // A release on trial also migrates, so `oldest` cannot be raised without deferring that step.
+      { version: 4, oldest: 1 },
     ]);
     await (await open({ migrations: MIGRATIONS.slice(0, 1) })).close();
   });
@@ -517,7 +521,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
 
     it('do not join tables that 0.3.0 left without grants, until the owner has started once', async () => {
       const { app } = await grantVersionOne();
-      for (const version of [2, 3])
+      for (const version of [2, 3, 4])
         await sql(
           `${MIGRATIONS[version - 1].sql}; INSERT INTO @.mesh_schema VALUES (${version}, 1)`,
         );

@@ -1,0 +1,90 @@
+/**
+ * Keeps the first reply or receipt for an event ID of a durable actor that is not keyed. An outcome is
+ * stored as one more entry among the actor's IDs. It therefore expires with them, and every journal
+ * and every earlier release keeps it.
+ */
+import type { EventObject } from 'xstate';
+import { codeOf, errorMessage } from '../../machines/kernel/coded-error.ts';
+import type { AskOptions } from '../delivery/asks.ts';
+import type { TreeScope } from '../supervisor.ts';
+import type { DurableReceipt } from './acknowledgements.ts';
+import { fromPlainJson, plainJsonOf } from './plain-json.ts';
+
+/** A reply, the `isHandled` of a receipt, or null for a reply that could not be kept. */
+export type Outcome = EventObject | boolean | null;
+
+const MARK = '\0outcome\0';
+/** An actor's IDs stay in memory, so a longer reply is not kept. */
+const REPLY_CHARS_MAX = 64 * 1024;
+
+export const isOutcomeEntry = (id: unknown): boolean =>
+  typeof id === 'string' && id.startsWith(MARK);
+
+export function outcomeEntry(id: string, outcome: Outcome): string {
+  const text = plainJsonOf(outcome);
+  return `${MARK}${JSON.stringify(id)}\0${text && text.length <= REPLY_CHARS_MAX ? text : null}`;
+}
+
+export function outcomeIn(ids: Iterable<string>, id: string): Outcome | undefined {
+  const prefix = `${MARK}${JSON.stringify(id)}\0`;
+  for (const one of ids)
+    if (typeof one === 'string' && one.startsWith(prefix))
+      return fromPlainJson(one.slice(prefix.length)) as Outcome;
+  return undefined;
+}
+
+/** The address of an `ask` with an ID ends with the path and the ID, so a reply can follow a restart. */
+const suffixOf = (path: string, id: string): string => `//${JSON.stringify([path, id])}`;
+
+export function askedAt(address: string): [path: string, id: string] | undefined {
+  if (!address.endsWith('"]')) return undefined;
+  try {
+    const [path, id] = JSON.parse(address.slice(address.indexOf('//["') + 2)) as unknown[];
+    return typeof path === 'string' && typeof id === 'string' ? [path, id] : undefined;
+  } catch {
+    // It is the path of a child whose id ends in the same way.
+    return undefined;
+  }
+}
+
+/** Handles `ask` with an ID. `send` is `sendDurably` with that ID. */
+export function askOnce(
+  { asks, ledger }: TreeScope,
+  path: string,
+  event: EventObject,
+  options: AskOptions & { readonly id: string },
+  send: (asked: EventObject) => Promise<DurableReceipt>,
+): Promise<EventObject> {
+  const { id } = options;
+  const attempt = async (asked: EventObject, address: string): Promise<void> => {
+    if (typeof id !== 'string') return asks.fail(address, 'INVALID', 'its id is not a string');
+    // The actor may have finished since its first reply, and would then refuse the event.
+    if (ledger?.outcomeOf(path, id) !== undefined)
+      await new Promise((resolve) => ledger.afterCommit(resolve));
+    if (ledger?.outcomeOf(path, id) === undefined && !(await send(asked)).isDuplicate) return;
+    const outcome = ledger?.outcomeOf(path, id);
+    if (outcome && outcome !== true) asks.answer(address, outcome);
+    else if (outcome !== undefined)
+      asks.fail(address, 'UNANSWERED', 'its id belongs to an event whose reply was not kept');
+  };
+  const start = (asked: EventObject & { readonly replyTo?: string }): boolean => {
+    const address = asked.replyTo as string;
+    attempt(asked, address).catch((error: unknown) => {
+      const code = codeOf(error);
+      if (code === 'MESH_ERR_JOURNAL_EVENT_TIMED_OUT') return;
+      const by = code === 'MESH_ERR_JOURNAL_EVENT_REFUSED' ? 'UNREACHABLE' : 'UNANSWERED';
+      asks.fail(address, by, errorMessage(error).replace(/\.$/, ''));
+    });
+    return true;
+  };
+  return asks.ask(path, event, options, start, suffixOf(path, String(id)));
+}
+
+/** Keeps a reply to an `ask` with an ID, and delivers it to every attempt. Returns false for other paths. */
+export function replyOnce(scope: TreeScope, address: string, reply: EventObject): boolean {
+  const asked = askedAt(address);
+  if (!asked || !scope.asks.isAddress(address)) return false;
+  scope.ledger?.keep(...asked, reply);
+  scope.asks.answerAll(asked[0], suffixOf(...asked), reply);
+  return true;
+}
