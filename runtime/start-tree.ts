@@ -64,6 +64,12 @@ export interface StartTreeOptions extends Omit<
    * `@opentelemetry/api` package and a registered SDK. Default: `false`.
    */
   readonly tracing?: boolean;
+  /**
+   * Checks the machines of keyed actors against the stored actors first, and rejects with
+   * MESH_ERR_CLUSTER_RELEASE_REFUSED if they cannot continue. A deployment with `mesh` always
+   * checks. Default: `false`.
+   */
+  readonly checkRelease?: boolean;
 }
 
 /** The inspector of a tree that was started with `inspect`. */
@@ -148,6 +154,7 @@ const START_FIELDS = {
   ...OPTION_FIELDS,
   stopOnSignals: true,
   tracing: true,
+  checkRelease: true,
   inspect: {
     port: true,
     allowSend: true,

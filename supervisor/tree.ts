@@ -9,6 +9,7 @@ import { DeadLetters, type DeadLetterReason } from './delivery/dead-letters.ts';
 import { MailWarnings } from './delivery/warnings.ts';
 import { describeTree, type TreeNode } from './describe.ts';
 import { eventRefused, type DurableReceipt, type SendDurably } from './durable/acknowledgements.ts';
+import { askOnce, replyOnce } from './durable/outcomes.ts';
 import type { Journal } from './durable/journal.ts';
 import { Ledger, obstacleOf } from './durable/ledger.ts';
 import { supervisorError } from './errors.ts';
@@ -292,6 +293,11 @@ export class RootedTree implements Tree {
 
   async ask(path: string, event: EventObject, options: AskOptions = {}): Promise<EventObject> {
     assertEvent(path, event);
+    const { id } = options;
+    if (id !== undefined)
+      return askOnce(this.#scope, path, event, { ...options, id }, (asked) =>
+        this.sendDurably(path, asked, { id }),
+      );
     return this.#scope.asks.ask(path, event, options, (asked) => this.mail(path, asked, undefined));
   }
 
@@ -324,7 +330,7 @@ export class RootedTree implements Tree {
     const found = this.#find(path);
     if (found && !(found instanceof Supervisor)) return sendToChild(found, event, source, caller);
     const { asks } = this.#scope;
-    if (asks.answer(path, event)) return true;
+    if (replyOnce(this.#scope, path, event) || asks.answer(path, event)) return true;
     const absent = asks.isAddress(path) ? 'late_answer' : 'not_found';
     const reason = found ? 'supervisor' : absent;
     this.deadLetters.add({ path, event, reason, atMs: this.#scope.clock.now() });
