@@ -14,7 +14,11 @@ import { dirname, join, relative } from 'node:path';
 import { ROOT, exportOf, readManifest, writeJson } from './manifest.ts';
 
 const NAME = 'mycelium-actors';
-const ENTRIES = { '.': 'runtime/actors', './testing': 'runtime/charts/testing/index' };
+const ENTRIES = {
+  '.': 'runtime/actors',
+  './client': 'runtime/live/client',
+  './testing': 'runtime/charts/testing/index',
+};
 /** Bundled packages, by the names under which they are imported. */
 const BUNDLED: Readonly<Record<string, string>> = {
   '@dagrejs/dagre': 'dagre',

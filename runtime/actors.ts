@@ -6,6 +6,8 @@ export { startTree } from './start-tree.ts';
 export type { Inspected, StartTreeOptions, TreeInspector } from './start-tree.ts';
 export type { Inspector, InspectorOptions } from './inspector/inspector.types.ts';
 export { createThreads, type ThreadsOptions } from './system/threads/threads.node.ts';
+export { expose } from './live/expose.ts';
+export type { Exposed, ExposeOptions } from './live/live.types.ts';
 export { openJournal } from './system/journal/journal.sqlite.ts';
 export { postgresJournal } from './system/keyed-store/postgres-journal.ts';
 export type {
@@ -33,6 +35,7 @@ export {
   type TreeOf,
   type TreeSpec,
 } from '../supervisor/index.ts';
+export { keyed, type KeyedSpec } from '../supervisor/keyed.ts';
 export { CodedError, codeOf } from '../machines/kernel/coded-error.ts';
 
 /**

@@ -31,6 +31,7 @@ import { NOTICE_ERRORS } from '../mesh/notices/errors.ts';
 import { PEER_ERRORS } from '../gossip/errors.ts';
 import { RPC_ERRORS } from '../coordinator/rpc/errors.ts';
 import { INSPECT_ERRORS } from '../inspector/errors.ts';
+import { LIVE_ERRORS } from '../live/errors.ts';
 import { DATA_ERRORS } from '../workload/data/errors.ts';
 import { CLI_ERRORS } from './errors.ts';
 
@@ -39,6 +40,7 @@ export const ERROR_TABLES: Readonly<Record<string, ErrorTable>> = {
   kernel: KERNEL_ERRORS,
   supervisor: SUPERVISOR_ERRORS,
   cluster: CLUSTER_ERRORS,
+  live: LIVE_ERRORS,
   journal: JOURNAL_ERRORS,
   pool: POOL_ERRORS,
   spore: SPORE_ERRORS,

@@ -21,7 +21,7 @@ const ROOMS: readonly (readonly string[])[] = [
   ['cli'],
   ['deploy'],
   ['mesh'],
-  ['inspector'],
+  ['inspector', 'live'],
   ['coordinator', 'gossip'],
   ['workload'],
   ['edge'],

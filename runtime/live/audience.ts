@@ -1,0 +1,188 @@
+/** The clients that follow one actor through this process. They share one subscription. */
+import type { AnyMachineSnapshot, Subscription } from 'xstate';
+import { errorMessage } from '../../machines/kernel/coded-error.ts';
+import type { Tree } from '../../supervisor/index.ts';
+import { processLogger } from '../system/process-logger.ts';
+import { liveError } from './errors.ts';
+import type { Frame } from './live.types.ts';
+import { diff, reusing } from './patch.ts';
+
+/** Commits that follow each other more closely than this are shown together. */
+const FRAME_MS = 50;
+/** A comment this often keeps proxies from closing the stream, and shows clients that it works. */
+const HEARTBEAT_MS = 15_000;
+/** A stream ends after at most this long, so that `user` is asked again. */
+const STREAM_MS = 300_000;
+
+const encoder = new TextEncoder();
+const HEARTBEAT = encoder.encode(':\n\n');
+
+interface Watcher {
+  readonly user: unknown;
+  readonly endsMs: number;
+  /** Undefined until the actor has been read. */
+  stream?: ReadableStreamDefaultController<Uint8Array>;
+  sent?: { readonly rev: number; readonly state: object };
+  isBehind?: boolean;
+}
+
+export class Audience {
+  readonly #tree: Tree;
+  readonly #path: string;
+  readonly #view: (context: unknown, user: unknown) => unknown;
+  readonly #onClose: () => void;
+  readonly #watchers = new Set<Watcher>();
+  readonly #heartbeat = setInterval(() => this.#beat(), HEARTBEAT_MS).unref();
+  #subscription: Subscription | undefined;
+  #frameTimer: NodeJS.Timeout | undefined;
+  #rev = -1;
+  /** The newest commit, until `#state` is computed from it. */
+  #unread: AnyMachineSnapshot | undefined;
+  #state: { readonly status: string; readonly context?: unknown } = { status: 'active' };
+  #end: 'finished' | 'interrupted' | undefined;
+  #encoded = { text: '', bytes: HEARTBEAT };
+
+  constructor(
+    tree: Tree,
+    path: string,
+    view: (context: unknown, user: unknown) => unknown,
+    onClose: () => void,
+  ) {
+    this.#tree = tree;
+    this.#path = path;
+    this.#view = view;
+    this.#onClose = onClose;
+  }
+
+  /** Returns a stream of server-sent events, which starts with this user's whole view. */
+  async join(user: unknown, signal: AbortSignal): Promise<ReadableStream<Uint8Array>> {
+    // The random part keeps the clients that connected together from reconnecting together.
+    const endsMs = performance.now() + (STREAM_MS - HEARTBEAT_MS) * (1 - Math.random() / 5);
+    const watcher: Watcher = { user, endsMs };
+    this.#watchers.add(watcher);
+    const actor = this.#tree.actor(this.#path);
+    // Subscribe first, so that a deletion right after the read is noticed.
+    this.#subscription ??= actor.subscribe({
+      next: (snapshot: AnyMachineSnapshot) => this.#saw(snapshot),
+      complete: () => this.close((this.#unread ?? this.#state).status === 'done'),
+    });
+    try {
+      // A client that reconnects may have seen a commit that this process has not polled yet.
+      this.#saw((await this.#tree.read(this.#path)) ?? actor.getSnapshot());
+      const first = this.#end === 'interrupted' ? undefined : this.#frameFor(watcher);
+      if (!first) throw liveError('MESH_ERR_LIVE_UNAVAILABLE', 'The actor cannot be shown.');
+      signal.addEventListener('abort', () => this.#dismiss(watcher));
+      return new ReadableStream({
+        start: (stream) => {
+          stream.enqueue(first);
+          watcher.stream = stream;
+          if (this.#end || signal.aborted) this.#dismiss(watcher);
+        },
+        pull: () => void (watcher.isBehind && this.#update(watcher)),
+        cancel: () => this.#remove(watcher),
+      });
+    } catch (error) {
+      this.#remove(watcher);
+      throw error;
+    }
+  }
+
+  /** Ends all streams. Their clients reconnect, unless the actor has finished. */
+  close(isFinished = false): void {
+    if (this.#end) return;
+    this.#end = isFinished ? 'finished' : 'interrupted';
+    this.#subscription?.unsubscribe();
+    clearInterval(this.#heartbeat);
+    clearTimeout(this.#frameTimer);
+    this.#onClose();
+    for (const watcher of this.#watchers) {
+      if (isFinished) this.#update(watcher);
+      if (watcher.stream) this.#dismiss(watcher);
+    }
+  }
+
+  #saw(snapshot: AnyMachineSnapshot): void {
+    const rev = this.#tree.cluster?.revOf(snapshot) ?? 0;
+    if (rev <= this.#rev || this.#end) return;
+    this.#rev = rev;
+    this.#unread = snapshot;
+    // The timer keeps the clients from delaying the commit that reported this snapshot.
+    this.#frameTimer ??= setTimeout(() => this.#publish(), 0);
+  }
+
+  #publish(): void {
+    const rev = this.#rev;
+    this.#frameTimer = setTimeout(() => {
+      this.#frameTimer = undefined;
+      if (this.#rev !== rev) this.#publish();
+    }, FRAME_MS);
+    for (const watcher of this.#watchers) if (watcher.sent?.rev !== rev) this.#update(watcher);
+  }
+
+  /** A client that has not read its last frame is skipped, and later gets one frame for all it missed. */
+  #update(watcher: Watcher): void {
+    const { stream } = watcher;
+    if (!stream || !this.#watchers.has(watcher)) return;
+    watcher.isBehind = !this.#end && !stream.desiredSize;
+    if (watcher.isBehind) return;
+    const frame = this.#frameFor(watcher);
+    if (frame) stream.enqueue(frame);
+    else this.#dismiss(watcher);
+  }
+
+  /** Returns undefined if the view fails, which affects only this client. */
+  #frameFor(watcher: Watcher): Uint8Array | undefined {
+    try {
+      const state = this.#stateFor(watcher.user);
+      const { sent } = watcher;
+      const rev = this.#rev;
+      const isLast = this.#end === 'finished' || undefined;
+      const frame: Frame = sent
+        ? { rev, changes: diff(sent.state, state), isLast }
+        : { rev, state, isLast };
+      const text = JSON.stringify(frame);
+      if (text !== this.#encoded.text)
+        this.#encoded = { text, bytes: encoder.encode(`data: ${text}\n\n`) };
+      watcher.sent = { rev, state };
+      return this.#encoded.bytes;
+    } catch (error) {
+      const message = `The view of ${this.#path} failed: ${errorMessage(error)}`;
+      processLogger({ level: 'error', message, details: error });
+      return undefined;
+    }
+  }
+
+  #stateFor(user: unknown): object {
+    if (this.#unread) {
+      const { status, value, tags, context } = this.#unread;
+      const read = { value, tags: [...(tags ?? [])], context };
+      // A finished actor may be stored without its state. Its clients keep the last one.
+      const all = { ...(context === undefined ? this.#state : read), status };
+      this.#state = reusing(this.#state, all) as typeof all;
+      this.#unread = undefined;
+    }
+    const { context } = this.#state;
+    const view = context === undefined ? undefined : this.#view(context, user);
+    if (view instanceof Promise) {
+      view.catch(() => {});
+      throw new TypeError('`view` must not be asynchronous.');
+    }
+    return { ...this.#state, context: view };
+  }
+
+  #beat(): void {
+    for (const watcher of this.#watchers)
+      if (watcher.stream && watcher.endsMs < performance.now()) this.#dismiss(watcher);
+      else if (watcher.stream?.desiredSize) watcher.stream.enqueue(HEARTBEAT);
+  }
+
+  #dismiss(watcher: Watcher): void {
+    if (this.#watchers.has(watcher)) watcher.stream?.close();
+    this.#remove(watcher);
+  }
+
+  #remove(watcher: Watcher): void {
+    this.#watchers.delete(watcher);
+    if (this.#watchers.size === 0) this.close();
+  }
+}

@@ -1,0 +1,88 @@
+/** The types that connect a machine, its handler on the server and its client. */
+import type { EventObject, StateValue } from 'xstate';
+import type { Change } from './patch.ts';
+
+/** The part of Standard Schema that `expose` uses. Zod, Valibot and ArkType all implement it. */
+export interface Schema<Output = unknown> {
+  readonly '~standard': {
+    readonly types?: { readonly input: unknown; readonly output: Output } | undefined;
+    readonly validate: (value: unknown) => Validated | Promise<Validated>;
+  };
+}
+
+interface Validated {
+  readonly value?: unknown;
+  readonly issues?: readonly { readonly message: string; readonly path?: Path }[] | undefined;
+}
+type Path = readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
+type Nobody = undefined | null | false;
+
+/** The options of `expose`. All three are required, so nothing is exposed by default. */
+export interface ExposeOptions<Context, User, Events, View> {
+  /**
+   * Returns the caller as plain data, or nothing to refuse the request with status 403. The machine
+   * receives the result as `event.user`.
+   */
+  readonly user: (request: Request, key: string) => User | Nobody | Promise<User | Nobody>;
+  /** The event types that clients may send, each with a Standard Schema for its other fields. */
+  readonly events: Events;
+  /** Returns the part of the context that this user may see. The result is sent as JSON. */
+  readonly view: (context: Context, user: User) => View;
+}
+
+/** The parts of a machine's snapshot that every client sees. */
+export interface Chart {
+  readonly value: StateValue;
+  matches(value: StateValue): boolean;
+  hasTag(tag: string): boolean;
+}
+
+/** The fetch handler that `expose` returns. Pass its type to `connect`. */
+export interface Exposed<Event = EventObject, View = unknown, State = Chart> {
+  (request: Request): Promise<Response>;
+  /** Exists only as a type. */
+  readonly types?: { readonly event: Event; readonly view: View; readonly state: State };
+}
+
+/** The data of one server-sent event: the whole state at first, and then its changes. */
+export interface Frame {
+  readonly rev: number;
+  readonly state?: object;
+  readonly changes?: readonly Change[];
+  /** Set if the actor has finished, so that the client does not reconnect. */
+  readonly isLast?: true | undefined;
+}
+
+type PayloadOf<Event extends EventObject, Type> = Event extends unknown
+  ? Type extends Event['type']
+    ? Omit<Event, 'type' | 'user'>
+    : never
+  : never;
+
+/** For each listed type, a schema that produces the machine's event of that type. */
+export type SchemasFor<Event extends EventObject, Events> = {
+  readonly [Type in keyof Events]: Type extends Event['type']
+    ? Schema<PayloadOf<Event, Type>>
+    : never;
+};
+
+/** The type that a machine expects in `event.user`. */
+export type UserOf<Event> = [Extract<Event, { user: unknown }>] extends [never]
+  ? unknown
+  : Extract<Event, { user: unknown }>['user'];
+
+type FieldsOf<Of> = Of extends Schema ? NonNullable<Of['~standard']['types']>['input'] : never;
+
+/** The events that a client can send. An empty schema allows no field, not even `type`. */
+export type ClientEvent<Events> = {
+  [Type in keyof Events]: { type: Type } & (FieldsOf<Events[Type]> extends Record<string, never>
+    ? unknown
+    : FieldsOf<Events[Type]>);
+}[keyof Events];
+
+/** A value after it was sent as JSON, which turns a `Date` into a string. */
+export type Received<Value> = Value extends { toJSON(): infer Json }
+  ? Json
+  : Value extends object
+    ? { [Key in keyof Value]: Received<Value[Key]> }
+    : Value;

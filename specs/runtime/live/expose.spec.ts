@@ -1,0 +1,206 @@
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import { getRequestListener } from '@hono/node-server';
+import { afterEach, describe, expect, it, vi } from 'vitest';
+import { expose, keyed } from '../../../runtime/actors.ts';
+import { ROOM_OPTIONS, listMachine, startRooms } from '../../support/cluster/rooms.ts';
+import { until } from '../../support/until.ts';
+
+const add = (n) => ({ type: 'add', n });
+const textOf = async (reader) => new TextDecoder().decode((await reader.read()).value);
+const frameOf = async (reader) => JSON.parse((await textOf(reader)).slice('data:'.length));
+
+afterEach(() => void vi.useRealTimers().restoreAllMocks());
+
+describe('expose', () => {
+  it('needs a keyed supervisor and all three options', async () => {
+    await using rooms = await startRooms();
+    const { add: schema } = ROOM_OPTIONS.events;
+    for (const [path, change] of [
+      ['other', {}],
+      ['room', { user: undefined }],
+      ['room', { view: undefined }],
+      ['room', { events: undefined }],
+      ['room', { events: { add: {} } }],
+      ['room', { events: { 'mesh.stop': schema } }],
+    ])
+      expect(() => expose(rooms.tree, path, { ...ROOM_OPTIONS, ...change })).toThrow(
+        expect.objectContaining({ code: 'MESH_ERR_LIVE_SETUP' }),
+      );
+  });
+
+  it('refuses invalid requests, and stores nothing', async () => {
+    await using rooms = await startRooms();
+    const refused = (status) => ({ status, code: 'MESH_ERR_LIVE_REFUSED' });
+    for (const body of [
+      ...' null [] "add" {'.split(' '),
+      '['.repeat(30_000) + ']'.repeat(30_000),
+      ...['mesh.resume', 'xstate.done.actor.0', 'constructor', ['add']].map((type) => ({ type })),
+      ...['__proto__', 'mesh$$path'].map((name) => ({ ...add(1), inner: { [name]: 'room/2' } })),
+      { ...add(1), padding: 'é'.repeat(33_000) },
+    ])
+      expect(await rooms.post(1, body)).toMatchObject(refused(400));
+    expect(await rooms.post(1, add(1), { id: '' })).toMatchObject(refused(400));
+    expect(await rooms.post(1, add(1), { user: '' })).toMatchObject(refused(403));
+    for (const key of ['a%2Fb', '%00', '%E0', 'x'.repeat(201), ''])
+      expect(await rooms.post(key, add(1))).toMatchObject(refused(404));
+    expect((await rooms.request('/1')).status).toBe(403);
+    expect((await rooms.request('/1?user=ann', { method: 'PUT' })).status).toBe(405);
+    expect(await rooms.post(1, add('one'))).toMatchObject({
+      status: 422,
+      code: 'MESH_ERR_LIVE_EVENT_INVALID',
+      issues: [{ path: ['n'], message: expect.any(String) }],
+    });
+    expect(await rooms.tree.read('room/1')).toBeUndefined();
+  });
+
+  it("takes any Standard Schema, and sends the schema's output", async () => {
+    const issue = { message: 'Too low.', path: [{ key: 'n', input: 'private' }] };
+    const validate = async ({ n }) => (n > 0 ? { value: { n: n * 2 } } : { issues: [issue] });
+    await using rooms = await startRooms({ events: { add: { '~standard': { validate } } } });
+    expect((await rooms.post(1, add(0))).issues).toEqual([{ message: 'Too low.', path: ['n'] }]);
+    await rooms.post(1, add(2));
+    expect((await rooms.tree.read('room/1')).context.list).toMatchObject([{ n: 4 }]);
+  });
+
+  it('does not let a client choose the user or the address of a reply', async () => {
+    await using rooms = await startRooms();
+    await rooms.post('a%20b', { ...add(1), user: 'boss', replyTo: 'room/2', 'mesh.x': 1 });
+    const { context } = await rooms.tree.read('room/a b');
+    expect(context.list).toEqual([{ ...add(1), user: 'ann' }]);
+  });
+
+  it('gives a repeated key the first outcome, and keeps it apart from ids of the server', async () => {
+    await using rooms = await startRooms();
+    await rooms.tree.sendDurably('room/1', add(0), { id: 'same' });
+    const answers = await Promise.all([1, 1, 1].map((n) => rooms.post(1, add(n), { id: 'same' })));
+    await rooms.post(1, add(2));
+    answers.push(await rooms.post(1, add(1), { id: 'same' }));
+    for (const answer of answers)
+      expect(answer).toEqual({ status: 200, isHandled: true, rev: answers[0].rev });
+    expect((await rooms.tree.read('room/1')).context.list.map(({ n }) => n)).toEqual([0, 1, 2]);
+  });
+
+  it('reports a guard that says no, a crash, a finished actor and a stopped tree', async () => {
+    await using rooms = await startRooms();
+    expect(await rooms.post(1, { type: 'end' })).toMatchObject({ status: 200, isHandled: false });
+    const crashed = await rooms.post(1, { type: 'boom' });
+    expect(crashed).toMatchObject({ status: 422, code: 'MESH_ERR_LIVE_EVENT_FAILED' });
+    expect(crashed.message).not.toContain('secret');
+    expect((await rooms.tree.cluster.overview()).deadLetters.count).toBe(1);
+    expect(await rooms.post(1, { type: 'end' }, { user: 'boss' })).toMatchObject({
+      isHandled: true,
+    });
+    const gone = { status: 410, code: 'MESH_ERR_LIVE_ACTOR_GONE' };
+    expect(await rooms.post(1, add(1))).toMatchObject(gone);
+
+    const reader = (await rooms.request('/2?user=ann')).body.getReader();
+    await reader.read();
+    await rooms.tree.stop();
+    expect((await reader.read()).done).toBe(true);
+    const unavailable = { status: 503, code: 'MESH_ERR_LIVE_UNAVAILABLE' };
+    expect(await rooms.post(2, add(1))).toMatchObject(unavailable);
+    expect((await rooms.request('/2?user=ann')).status).toBe(503);
+  });
+
+  it('shows each user their own view, and creates no actor for a watcher', async () => {
+    await using rooms = await startRooms();
+    const [ann, boss] = [rooms.follow('/1?user=ann'), rooms.follow('/1?user=boss')];
+    await until(() => ann.seen.length > 0 && boss.seen.length > 0);
+    expect([ann.seen[0].context, boss.seen[0].context]).toEqual([
+      { list: [] },
+      { list: [], secret: 'hidden' },
+    ]);
+    expect(await rooms.tree.read('room/1')).toBeUndefined();
+    await ann.send(add(1));
+    await until(() => boss.numbers().length > 0 && ann.numbers().length > 0);
+    expect(JSON.stringify(ann.seen)).not.toContain('hidden');
+  });
+
+  it('ends only the stream of a user whose view fails, and logs why', async () => {
+    const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {});
+    const view = ({ list }, user) => ({ list, odd: user === 'bob' && list.length > 0 ? 1n : 1 });
+    await using rooms = await startRooms({ view });
+    const ann = rooms.follow('/1?user=ann');
+    const bob = (await rooms.request('/1?user=bob')).body.getReader();
+    await bob.read();
+    await ann.send(add(1));
+    expect((await bob.read()).done).toBe(true);
+    expect((await rooms.request('/1?user=bob')).status).toBe(503);
+    expect(warn.mock.calls[0][0]).toContain('room/1');
+    await until(() => ann.numbers().length === 1);
+    expect(ann.seen.map(({ connection }) => connection)).not.toContain('offline');
+  });
+
+  it('skips a client that does not read, and later sends it one difference', async () => {
+    await using rooms = await startRooms();
+    const slow = (await rooms.request('/1?user=ann')).body.getReader();
+    const quick = rooms.follow('/1?user=bob');
+    for (const n of [1, 2, 3]) {
+      await rooms.post(1, add(n));
+      await until(() => quick.numbers()?.length === n);
+    }
+    expect((await frameOf(slow)).state.context).toEqual({ list: [] });
+    expect((await frameOf(slow)).changes).toMatchObject([
+      [['context', 'list'], '+', [add(1), add(2), add(3)]],
+    ]);
+  });
+
+  it('sends heartbeats, and ends a stream within five minutes', async () => {
+    await using rooms = await startRooms();
+    vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval', 'performance'] });
+    const reader = (await rooms.request('/1?user=ann')).body.getReader();
+    await reader.read();
+    let seconds = 0;
+    do vi.advanceTimersByTime(15_000);
+    while ((seconds += 15) < 600 && (await textOf(reader)) === ':\n\n');
+    expect(seconds).toBeGreaterThan(200);
+    expect(seconds).toBeLessThanOrEqual(300);
+    expect(vi.getTimerCount()).toBe(0);
+  });
+
+  it('shows the initial state after the actor is deleted, and then its successor', async () => {
+    await using rooms = await startRooms();
+    const ann = rooms.follow('/1?user=ann');
+    for (const n of [1, 2]) await ann.send(add(n));
+    await until(() => ann.numbers()?.length === 2);
+    await rooms.tree.cluster.delete('room/1');
+    await until(() => ann.numbers().length === 0);
+    await rooms.post(1, add(3));
+    await until(() => ann.numbers().join() === '3');
+  });
+
+  it('works in node:http, and stops computing the view of a client that has left', async () => {
+    const viewed = [];
+    const view = ({ list }, user) => (viewed.push(user), { list });
+    await using rooms = await startRooms({ view });
+    const listener = getRequestListener(rooms.handler, { overrideGlobalObjects: false });
+    const server = createServer((...all) => void listener(...all)).listen(0, '127.0.0.1');
+    await once(server, 'listening');
+    using _ = { [Symbol.dispose]: () => server.close().closeAllConnections() };
+    const url = `http://127.0.0.1:${server.address().port}/rooms/1`;
+    const ann = rooms.follow(`${url}?user=ann`, { fetch });
+    await (await fetch(`${url}?user=bob`)).body.cancel();
+    await expect(ann.send({ ...add(1), text: 'x'.repeat(70_000) })).rejects.toMatchObject({
+      status: 400,
+    });
+    await until(async () => {
+      viewed.length = 0;
+      await ann.send(add(1));
+      return viewed.join() === 'ann';
+    });
+  });
+});
+
+describe('keyed', () => {
+  it("gives each field to the supervisor's options or to the template", () => {
+    const [logic, resume] = [listMachine, { from: 'snapshot', history: 5 }];
+    expect(keyed({ id: 'a', logic, keepIdleMs: 7, shutdown: 9, resume })).toEqual({
+      id: 'a',
+      type: 'supervisor',
+      strategy: 'simple_one_for_one',
+      keyed: { keepIdleMs: 7 },
+      children: [{ id: 'a', logic, shutdown: 9, resume }],
+    });
+  });
+});

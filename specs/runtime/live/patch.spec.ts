@@ -1,0 +1,51 @@
+import fc from 'fast-check';
+import { describe, expect, it } from 'vitest';
+import { apply, diff, reusing } from '../../../runtime/live/patch.ts';
+
+const sent = (value) => JSON.parse(JSON.stringify(value));
+
+/** Few names and letters, so that two values often have parts in common. */
+const { value } = fc.letrec((tie) => ({
+  value: fc.oneof(
+    { maxDepth: 3 },
+    fc.constantFrom('', 'a', 'ab', '\ud83d', '😀', 0, 1, NaN, null, undefined, true),
+    fc.constantFrom(new Date(0), new Date(1), new Set([1]), () => {}, { toJSON: () => ['a'] }),
+    fc.array(tie('value'), { maxLength: 4 }),
+    fc
+      .array(fc.tuple(fc.constantFrom('a', 'b', '0', '__proto__', 'constructor'), tie('value')))
+      .map(Object.fromEntries),
+  ),
+}));
+
+describe('diff', () => {
+  it('gives changes that turn the JSON of one value into the JSON of another', () => {
+    const property = fc.property(value, value, (a, b) => {
+      const [before, after] = [{ view: a }, { view: b }];
+      for (const next of [after, reusing(before, after)]) {
+        const changed = sent(diff(before, next)).reduce(
+          (all, one) => apply(all, one),
+          sent(before),
+        );
+        expect(changed).toEqual(sent(after));
+      }
+    });
+    fc.assert(property, { numRuns: 2000 });
+  });
+
+  it('sends only what was added to a string or an array', () => {
+    expect(diff({ text: 'ab', list: [{ n: 1 }] }, { text: 'abc', list: [{ n: 1 }, 2] })).toEqual([
+      [['text'], '+', 'c'],
+      [['list'], '+', [2]],
+    ]);
+  });
+});
+
+it('`reusing` and `apply` keep the identity of unchanged parts', () => {
+  const before = { kept: [{ n: 1 }], list: [{ n: 1 }] };
+  const after = { kept: [{ n: 1 }], list: [{ n: 1 }, { n: 2 }] };
+  for (const next of [reusing(before, after), apply(before, diff(before, after)[0])]) {
+    expect(next).toEqual(after);
+    expect(next.kept).toBe(before.kept);
+    expect(next.list[0]).toBe(before.list[0]);
+  }
+});
