@@ -28,6 +28,7 @@ export type * from './cluster/cluster.types.ts';
 export type { ChildStatus } from './child.ts';
 export type { AnswerTo, Asked, AskOptions, ReplyTo } from './delivery/asks.ts';
 export type { MailboxInfo } from './delivery/mail.ts';
+export { keyed, type KeyedSpec } from './keyed.ts';
 export { reply } from './reply.ts';
 export type { DeadLetter, DeadLetterReason, DeadLettersView } from './delivery/dead-letters.ts';
 export { stateText, type TreeNode } from './describe.ts';

@@ -133,6 +133,8 @@ export interface TypedTree<Root extends TreeSpec> extends Omit<
   | 'startChild'
   | 'watch'
 > {
+  /** Exists only as a type, so that a function can infer the spec from a tree that has an inspector. */
+  readonly '~spec'?: Root | TreeSpec;
   send<Path extends WorkerPathOf<Root> | DynamicPath>(
     path: Path,
     event: Path extends DynamicPath ? AnyEventObject : EventAt<Root, Path>,
