@@ -11,6 +11,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
+import { buildBrowser } from './build-browser.ts';
 import { ROOT, exportOf, readManifest, writeJson } from './manifest.ts';
 
 const NAME = 'mycelium-actors';
@@ -75,7 +76,7 @@ async function bundle(out: string): Promise<void> {
     build: {
       ssr: true,
       outDir: out,
-      target: 'node24',
+      target: 'node22',
       minify: true,
       rollupOptions: {
         input: Object.fromEntries(Object.entries(BUNDLED).map(([name, file]) => [file, name])),
@@ -160,17 +161,19 @@ export async function buildActors(from: string, out: string): Promise<void> {
     recursive: true,
   });
   await bundle(join(out, 'vendor'));
+  await buildBrowser(from, join(out, 'browser.js'));
   cpSync(join(ROOT, 'LICENSE'), join(out, 'LICENSE'));
   writePages(out);
-  const { version, license, type, engines, dependencies, peerDependencies } = readManifest(from);
+  const { version, license, type, dependencies, peerDependencies } = readManifest(from);
   const needed = ['@types/node', ...DEPENDENCIES].map((name) => [name, dependencies[name]]);
+  const main = exportOf(`./${ENTRIES['.']}`);
   const manifest = {
     name: NAME,
     version,
     description: 'Supervision, durable state and an inspector for XState actors.',
     license,
     type,
-    engines,
+    engines: { node: '>=22.20' },
     dependencies: Object.fromEntries(needed),
     // The layout engine is bundled.
     peerDependencies: {
@@ -183,6 +186,13 @@ export async function buildActors(from: string, out: string): Promise<void> {
       ...Object.fromEntries(
         Object.entries(ENTRIES).map(([name, path]) => [name, exportOf(`./${path}`)]),
       ),
+      // `node` comes first, because some tools set both conditions for code that runs on a server.
+      '.': {
+        types: main.types,
+        node: main.default,
+        browser: './browser.js',
+        default: main.default,
+      },
       './package.json': './package.json',
     },
   };

@@ -1,4 +1,5 @@
 /** The entry point of `mycelium-actors`: supervised actors, without the deployment platform. */
+import './system/node-version.ts';
 import type { Tree } from '../supervisor/index.ts';
 import type { Inspector, InspectorOptions } from './inspector/inspector.types.ts';
 

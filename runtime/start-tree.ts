@@ -1,11 +1,8 @@
 import type { CodedError } from '../machines/kernel/coded-error.ts';
-import type { LevelLogger } from '../supervisor/callbacks.ts';
 import { checkedRoot } from '../supervisor/check-spec.ts';
 import type {
-  AnyChildSpec,
   CheckedSpec,
   Journal,
-  LogLine,
   Logger,
   SupervisorSpec,
   Tree,
@@ -13,64 +10,20 @@ import type {
   TreeOptions,
   TreeSpec,
 } from '../supervisor/index.ts';
-import { OPTION_FIELDS, UnknownFields, type FieldsOf } from '../supervisor/unknown-fields.ts';
+import { UnknownFields } from '../supervisor/unknown-fields.ts';
 import { inspectError } from './inspector/errors.ts';
 import type { InspectorOptions } from './inspector/inspector.types.ts';
+import { START_FIELDS, isObserver, warnIfDurable, type StartTreeOptions } from './start-options.ts';
 import { systemClock } from './system/clock.system.ts';
 import { openJournal } from './system/journal/journal.sqlite.ts';
-import { postgresJournal, type PostgresJournal } from './system/keyed-store/postgres-journal.ts';
+import { postgresJournal } from './system/keyed-store/postgres-journal.ts';
 import { stayAliveUntil, stopAtSignals } from './system/process-lifetime.ts';
 import { processLogger, withFallback } from './system/process-logger.ts';
 import { startSystemTree } from './system/system-tree.ts';
 import { BUNDLE_HINT } from './system/threads/threads.node.ts';
 import { openTelemetryTracer } from './system/open-telemetry.ts';
 
-/** Options for `startTree`. Every option has a default. */
-export interface StartTreeOptions extends Omit<
-  Partial<TreeOptions>,
-  'journal' | 'inspect' | 'logger'
-> {
-  /**
-   * Receives the tree's log lines. It can also be `console`, or another object with `info`, `warn` and
-   * `error` methods. By default, `log` actions of machines go to standard output, as
-   * with `createActor`, and warnings and errors become process warnings.
-   */
-  readonly logger?: Logger | LevelLogger;
-  /**
-   * Storage for children with `resume: 'snapshot'`, whose state then survives restarts and `kill
-   * -9`. One of:
-   * - A path to a SQLite file, which is created if missing and closed when the tree stops.
-   * - A `Journal`, which the caller must close.
-   * - A `postgres://…` URL or `postgresJournal(…)`, which lets several processes share the children
-   *   of `keyed` supervisors.
-   */
-  readonly journal?: string | Journal | PostgresJournal | undefined;
-  /**
-   * Serves the inspector on 127.0.0.1 and keeps the process alive while the tree runs. `true` picks
-   * a free port and makes the inspector read-only. A function or observer instead receives XState's
-   * inspection events, as with `createActor`. Default: `false`.
-   */
-  readonly inspect?: boolean | InspectorOptions | TreeOptions['inspect'];
-  /**
-   * Stops the tree gracefully on SIGINT (Ctrl-C) and SIGTERM, like `stop()`. A program that awaits
-   * `ended` stays alive until the tree has stopped, and then has five seconds to exit before the
-   * signal terminates it. A second signal terminates it immediately. A program with its own
-   * listener for the signal is never terminated. Default: `false`.
-   */
-  readonly stopOnSignals?: boolean;
-  /**
-   * Records an OpenTelemetry span for each step of a durable actor, and stores the trace context
-   * with messages, so that a trace continues across processes and restarts. It needs the
-   * `@opentelemetry/api` package and a registered SDK. Default: `false`.
-   */
-  readonly tracing?: boolean;
-  /**
-   * Checks the machines of keyed actors against the stored actors first, and rejects with
-   * MESH_ERR_CLUSTER_RELEASE_REFUSED if they cannot continue. A deployment with `mesh` always
-   * checks. Default: `false`.
-   */
-  readonly checkRelease?: boolean;
-}
+export type { StartTreeOptions };
 
 /** The inspector of a tree that was started with `inspect`. */
 export interface TreeInspector {
@@ -93,7 +46,8 @@ export interface Inspected {
  * Rejects with MESH_ERR_SUPERVISOR_SPEC_INVALID before anything starts, or with
  * MESH_ERR_SUPERVISOR_START_FAILED after stopping the children that had already started. With
  * `journal`, it can also reject with the errors of `openJournal`; with `inspect`, with
- * MESH_ERR_INSPECT_PORT or MESH_ERR_INSPECT_PAGE.
+ * MESH_ERR_INSPECT_PORT or MESH_ERR_INSPECT_PAGE. In a browser, a journal, the inspector server,
+ * keyed actors and tracing reject with MESH_ERR_SUPERVISOR_RUNTIME_UNSUPPORTED.
  *
  * @example
  * const tree = await startTree({
@@ -150,26 +104,6 @@ export async function startTree<const Spec extends TreeSpec>(
   return tree as TreeOf<Spec>;
 }
 
-const START_FIELDS = {
-  ...OPTION_FIELDS,
-  stopOnSignals: true,
-  tracing: true,
-  checkRelease: true,
-  inspect: {
-    port: true,
-    allowSend: true,
-    title: true,
-    flows: true,
-    allowedHosts: true,
-    pageDir: true,
-  } satisfies FieldsOf<InspectorOptions>,
-} satisfies FieldsOf<StartTreeOptions>;
-
-const isObserver = (
-  inspect: StartTreeOptions['inspect'],
-): inspect is NonNullable<TreeOptions['inspect']> =>
-  typeof inspect === 'function' || (typeof inspect === 'object' && 'next' in inspect);
-
 /** Starts the inspector, and stops the tree if that fails. */
 async function show(tree: Tree, options: InspectorOptions, logger: Logger): Promise<void> {
   try {
@@ -188,17 +122,6 @@ async function show(tree: Tree, options: InspectorOptions, logger: Logger): Prom
   }
 }
 
-const NO_JOURNAL: LogLine = {
-  level: 'warn',
-  message:
-    'Some children set `resume`, but the tree has no `journal`, so their state is not saved.',
-};
-
-const isDurable = (spec: AnyChildSpec): boolean =>
-  spec.type === 'supervisor'
-    ? (spec.children ?? []).some(isDurable)
-    : (spec.resume ?? 'fresh') !== 'fresh';
-
 async function startWithJournal(
   spec: SupervisorSpec,
   {
@@ -209,7 +132,7 @@ async function startWithJournal(
 ): Promise<Tree> {
   if (journal === undefined) {
     const tree = await startSystemTree(spec, options);
-    if (isDurable(spec)) options.logger(NO_JOURNAL);
+    warnIfDurable(spec, options.logger);
     return tree;
   }
   if (typeof journal === 'object' && !('commit' in journal))

@@ -121,6 +121,12 @@ export const SUPERVISOR_ERRORS = {
       'The tree was started with `tracing: true`, but the optional peer dependency ' +
       '`@opentelemetry/api` is not installed. Nothing was started.',
   },
+  MESH_ERR_SUPERVISOR_RUNTIME_UNSUPPORTED: {
+    hint: 'Use a runtime that has this feature. The manual lists them in docs/runtimes.md.',
+    explain:
+      'The version of Node is too old, or a program in a browser asked for a journal, a worker ' +
+      'thread, keyed actors, tracing or the inspector server. Nothing was started.',
+  },
   MESH_ERR_SUPERVISOR_THREADS_MISSING: {
     hint: 'Use startTree, or pass the `threads` option to createTree.',
     explain:
@@ -182,6 +188,9 @@ export const SUPERVISOR_ERRORS = {
 
 /** Creates a supervisor error, with the family and hint from `SUPERVISOR_ERRORS`. */
 export const supervisorError = errorsOf(SUPERVISOR_ERRORS);
+
+export const runtimeUnsupported = (message: string): CodedError =>
+  supervisorError('MESH_ERR_SUPERVISOR_RUNTIME_UNSUPPORTED', message);
 
 /** The error for an invalid `field` in the spec at `path`. `wanted` describes the valid values. */
 export const invalidSpec = (

@@ -387,7 +387,7 @@ export class Supervisor {
   get #hasSignificantLeft(): boolean {
     return (
       this.counts.significant > 0 ||
-      this.table.values().some(({ spec, member }) => spec.significant && member?.setAside)
+      [...this.table.values()].some(({ spec, member }) => spec.significant && member?.setAside)
     );
   }
 

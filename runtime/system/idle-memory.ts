@@ -3,7 +3,7 @@
  * that start-up or a burst of work needed, up to three times the live data. No heap limit is set,
  * so throughput is unaffected.
  */
-import { flushCompileCache } from 'node:module';
+import modules from 'node:module';
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 
@@ -29,8 +29,9 @@ type Collect = (options: { type: 'major'; execution: 'sync'; flavor: 'last-resor
  * fraction of a core that the thread uses for background work when idle.
  */
 export function giveBackMemoryWhenIdle(upkeep: () => number = () => 0): Disposable {
-  // Bun has neither V8 nor event loop utilization.
-  if ('bun' in process.versions) return { [Symbol.dispose]: () => undefined };
+  // Bun and Deno have neither event loop utilization nor Node's compile cache.
+  if ('bun' in process.versions || 'deno' in process.versions)
+    return { [Symbol.dispose]: () => undefined };
   let keptBytes = 0;
   let creditMs = CREDIT_MS;
   let lookedMs = cpuMs();
@@ -44,7 +45,7 @@ export function giveBackMemoryWhenIdle(upkeep: () => number = () => 0): Disposab
     if (isIdle && creditMs > 0 && heldBytes() - keptBytes > GROWTH_BYTES) {
       const fromMs = cpuMs();
       // Otherwise Node keeps every module's compile cache in memory until the process exits.
-      flushCompileCache();
+      modules.flushCompileCache();
       collect();
       creditMs -= cpuMs() - fromMs;
       keptBytes = heldBytes();

@@ -1,4 +1,4 @@
-import { getCompileCacheDir } from 'node:module';
+import modules from 'node:module';
 
 /**
  * Returns the environment for a worker thread. Threads do not inherit a compile cache that the main
@@ -6,6 +6,7 @@ import { getCompileCacheDir } from 'node:module';
  * costs 30 MiB and 100 ms.
  */
 export function threadEnv(): NodeJS.ProcessEnv {
-  const folder = getCompileCacheDir();
+  // Deno and Node 20 have no compile cache.
+  const folder = modules.getCompileCacheDir?.();
   return folder === undefined ? process.env : { ...process.env, NODE_COMPILE_CACHE: folder };
 }

@@ -15,9 +15,10 @@ import {
   statSync,
 } from 'node:fs';
 import { dirname } from 'node:path';
-import { DatabaseSync, type StatementSync } from 'node:sqlite';
+import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import { CodedError, type CodedErrorOptions } from '../../../machines/kernel/coded-error.ts';
+import { sqlite } from './driver.ts';
 
 /** `foreign`: the file belongs to another program. `newer`: a newer version wrote it. */
 export type DatabaseFault = 'corrupt' | 'locked' | 'foreign' | 'newer' | 'unavailable';
@@ -186,7 +187,9 @@ export class Database {
   #open(): void {
     const { path, shared, bytesMax, isShrinkable = false } = this.#options;
     if (path !== ':memory:') makePrivate(path);
-    this.#connection = new DatabaseSync(path, { timeout: shared?.timeoutMs ?? LOCK_TIMEOUT_MS });
+    this.#connection = new (sqlite().DatabaseSync)(path, {
+      timeout: shared?.timeoutMs ?? LOCK_TIMEOUT_MS,
+    });
     try {
       // Set this before enabling the write-ahead log, which then needs no shared memory.
       if (!shared) this.exec('PRAGMA locking_mode = EXCLUSIVE');

@@ -1,0 +1,222 @@
+/** Each row of the table in docs/runtimes.md, with the packed `mycelium-actors` in a project outside of the clone. */
+import { once } from 'node:events';
+import { cpSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import { createServer } from 'node:http';
+import { dirname, join } from 'node:path';
+import { gzipSync } from 'node:zlib';
+import { execa } from 'execa';
+import { beforeAll, describe, expect, it } from 'vitest';
+import * as actors from '../../runtime/actors.ts';
+import { launchBrowser, openPage } from '../support/browser.ts';
+import { ROOT, needsRegistry } from '../support/built-package.ts';
+import { runDocument } from '../support/docs/run-document.ts';
+import { needs } from '../support/needs.ts';
+import { minimalEnv } from '../support/run-folder.ts';
+import { put, scratch } from '../support/scratch.ts';
+import { builtDist } from '../support/types/compile.ts';
+
+const registry = await needsRegistry();
+const manual = readFileSync(join(ROOT, 'docs/runtimes.md'), 'utf8');
+const UNSUPPORTED = 'MESH_ERR_SUPERVISOR_RUNTIME_UNSUPPORTED';
+let project, env;
+
+const run = (program, args, more = {}) =>
+  execa(program, args, { cwd: project.path, env: { ...env, ...more }, extendEnv: false });
+const nodeOf = (major) => project.file(`node_modules/node-${major}-${process.arch}/bin/node`);
+
+async function follow(title) {
+  const section = manual.split('\n## ').find((text) => text.startsWith(title));
+  expect(await runDocument(section, { cwd: project.path, env })).toEqual([]);
+}
+
+async function install() {
+  project = scratch();
+  builtDist();
+  const packed = await execa(process.execPath, [join(ROOT, '.ci/pack-actors.ts'), project.path]);
+  cpSync(join(ROOT, 'specs/support/runtimes'), project.path, { recursive: true });
+  const args = ['install', '--ignore-scripts', '--no-audit', '--no-fund', packed.stdout];
+  await execa('npm', args, { cwd: project.path });
+  // The old versions of Node must run only where a spec names them.
+  rmSync(project.file('node_modules/.bin/node'));
+  symlinkSync(join(ROOT, 'node_modules/vite'), project.file('node_modules/vite'));
+  const bins = [project.file('node_modules/.bin'), dirname(process.execPath)];
+  env = {
+    ...minimalEnv(),
+    PATH: [...bins, process.env['PATH']].join(':'),
+    HOME: project.file('home'),
+    NO_COLOR: '1',
+    DENO_NO_UPDATE_CHECK: '1',
+    npm_config_offline: 'true',
+    npm_config_update_notifier: 'false',
+  };
+  return () => project[Symbol.dispose]();
+}
+
+/** Each counter adds one, crashes and adds one. A durable counter keeps its count, also from the run before. */
+const seenInRun = (number) => ({
+  plain: 1,
+  durable: 2 * number,
+  thread: 1,
+  'keyed/a': 2 * number,
+  page: 200,
+  testTree: 1,
+  modelTest: 1,
+});
+
+const programWith = (journal, lateErrors) => `
+import { restartsAfter, useEverything } from './everything.mjs';
+const seen = await useEverything('${journal}');
+console.log(JSON.stringify({ ...seen, late: await restartsAfter(${JSON.stringify(lateErrors)}) }));`;
+
+const JEST_TESTS = `
+import { jest } from '@jest/globals';
+import { startTree } from 'mycelium-actors';
+import { createMachine, waitFor } from 'xstate';
+import { useEverything } from './everything.mjs';
+
+test('runs every part', async () => {
+  expect(await useEverything('jest.sqlite')).toEqual(${JSON.stringify(seenInRun(1))});
+}, 250_000);
+
+test('follows fake timers', async () => {
+  jest.useFakeTimers();
+  const logic = createMachine({ initial: 'a', states: { a: { after: { 3_600_000: 'b' } }, b: {} } });
+  const tree = await startTree({ id: 'top', children: [{ id: 'a', logic }] });
+  await jest.advanceTimersByTimeAsync(3_600_000);
+  await waitFor(tree.actor('top/a'), ({ value }) => value === 'b');
+  await tree.stop();
+}, 50_000);`;
+
+describe('mycelium-actors', registry, () => {
+  beforeAll(install);
+
+  it.each([
+    ['Node 24', () => [process.execPath], ['reject', 'throw']],
+    ['Node 22', () => [nodeOf(22)], ['reject', 'throw']],
+    ['Deno', () => ['deno', 'run', '--allow-all'], ['reject']],
+  ])('restarts each kind of actor on %s, and resumes in a second run', async (name, how, late) => {
+    const [program, ...flags] = how();
+    put(project.path, { 'all.js': programWith(`${name}.sqlite`, late) });
+    for (const number of [1, 2]) {
+      const { stdout, stderr } = await run(program, [...flags, 'all.js']);
+      expect(JSON.parse(stdout)).toEqual({ ...seenInRun(number), late: late.length });
+      expect(stderr.replaceAll(/.*(SQLite is an experimental|--trace-warnings).*\n?/g, '')).toBe(
+        '',
+      );
+    }
+  });
+
+  it('needs no permission on Deno, and prints no warning on Node 22, without a journal', async () => {
+    await follow('Deno');
+    expect(await run(nodeOf(22), ['main.js'])).toMatchObject({ stdout: 'active', stderr: '' });
+  });
+
+  it('declares the oldest Node that is tested', async () => {
+    const { stdout } = await run(nodeOf(22), ['--print', 'process.versions.node']);
+    const { engines } = JSON.parse(
+      readFileSync(project.file('node_modules/mycelium-actors/package.json'), 'utf8'),
+    );
+    expect(`${engines.node}.0`).toBe(`>=${stdout}`);
+  });
+
+  it.each(['', '/testing'])('names the required version on Node 20: %j', async (entry) => {
+    const args = ['--input-type=module', '--eval', `import 'mycelium-actors${entry}'`];
+    await expect(run(nodeOf(20), args)).rejects.toThrow(
+      new RegExp(`This is Node 20.*needs Node 22\\.20[^]*${UNSUPPORTED}`),
+    );
+  });
+
+  it('runs in Jest, which needs its flag', async () => {
+    await follow('Jest');
+    await expect(run('jest', ['restart'])).rejects.toThrow(
+      /Without the flag, Jest reports\s+"(.*?)"/.exec(manual)[1],
+    );
+    put(project.path, { 'all.test.js': JEST_TESTS });
+    await run('jest', ['all.test'], { NODE_OPTIONS: '--experimental-vm-modules' });
+  });
+
+  it('adds no more to a browser bundle than the manual says', async () => {
+    put(project.path, { 'size.js': "export { startTree } from 'mycelium-actors';" });
+    const flags = ['--bundle', '--minify', '--format=esm', '--external:xstate'];
+    const { stdout } = await run('esbuild', ['size.js', ...flags]);
+    const [, kilobytes] = /adds (\d+) KB/.exec(manual);
+    expect(gzipSync(stdout).length).toBeLessThanOrEqual(kilobytes * 1024);
+  });
+
+  describe('in a browser', needs('chromium'), () => {
+    let browser, origin;
+
+    beforeAll(async () => {
+      await follow('Browsers');
+      await run('esbuild', ['page.mjs', '--bundle', '--format=esm', '--outfile=out/page.js']);
+      const pageWith = (src) => `<div id="root"></div><script type="module" src="${src}"></script>`;
+      put(project.path, {
+        'index.html': pageWith('./app.jsx'),
+        'out/app.html': pageWith('./app.js'),
+        'out/page.html': pageWith('./page.js'),
+      });
+      const vite = ['node_modules/vite/bin/vite.js', 'build', '--base=./', '--logLevel=warn'];
+      expect(await run(process.execPath, vite)).toMatchObject({ stdout: '', stderr: '' });
+      const server = createServer(({ url }, response) => {
+        if (!/\.(js|html)$/.test(url)) return void response.end();
+        response.setHeader('content-type', url.endsWith('.js') ? 'text/javascript' : 'text/html');
+        response.end(readFileSync(project.file(url)));
+      }).listen(0, '127.0.0.1');
+      await once(server, 'listening');
+      origin = `http://127.0.0.1:${server.address().port}`;
+      browser = await launchBrowser();
+      return () => browser.close().finally(() => server.close());
+    });
+
+    async function check(name, argument) {
+      await using opened = await openPage(`${origin}/out/page.html`, browser);
+      const result = await opened.page.evaluate(`checks.${name}(${JSON.stringify(argument)})`);
+      expect(opened.errors).toEqual([]);
+      return result;
+    }
+
+    it.each([
+      ['esbuild', 'out/app.html'],
+      ['Vite', 'dist/index.html'],
+    ])('renders an actor with useSelector across a restart, built by %s', async (_, path) => {
+      await using opened = await openPage(`${origin}/${path}`, browser);
+      const { page, errors } = opened;
+      const warnings = [];
+      page.on('console', (message) => warnings.push(message.text()));
+      for (const [button, count] of [
+        ['Add', 1],
+        ['Add', 2],
+        ['Crash', 0],
+        ['Add', 1],
+      ]) {
+        await page.getByText(button).click();
+        await page.locator(`output:text-is("${count}")`).waitFor();
+      }
+      expect(errors).toEqual([]);
+      expect(warnings).toEqual([expect.stringContaining('Something broke.')]);
+    });
+
+    it('shows each incarnation to @statelyai/inspect, and starts from a stored snapshot', async () => {
+      const seen = await check('crashWithInspector');
+      expect(seen).toEqual({ n: 1, restored: 1, actors: 2, counts: [1, 2, 1] });
+    });
+
+    it('yields to the page while an actor is busy', async () => {
+      expect(await check('stopBusyActor')).toBe('shutdown');
+    });
+
+    it.each(['journal', 'inspector server', 'worker thread', 'keyed supervisor'])(
+      'names what is not available: %s',
+      async (what) => {
+        expect(await check('refusal', what)).toEqual({
+          code: UNSUPPORTED,
+          message: expect.stringContaining(`${what} is not available in a browser`),
+        });
+      },
+    );
+
+    it('exports the same names as in Node', async () => {
+      expect((await check('exports')).toSorted()).toEqual(Object.keys(actors).toSorted());
+    });
+  });
+});
