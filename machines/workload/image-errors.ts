@@ -6,7 +6,7 @@ export const IMAGE_ERRORS = {
     hint: 'Run `mesh doctor` on the server to see what images need.',
     explain:
       'This computer cannot fetch or run images. Fetching needs skopeo. Running needs runc, umoci, ' +
-      'pasta, a seccomp profile, /dev/net/tun and user namespaces. A mesh that is not root also ' +
+      'pasta, ip, a seccomp profile, /dev/net/tun and user namespaces. A mesh that is not root also ' +
       'needs newuidmap and a range in /etc/subuid and /etc/subgid.',
   },
   MESH_ERR_IMAGE_NOT_FOUND: {

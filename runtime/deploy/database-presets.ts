@@ -55,12 +55,7 @@ export const PRESETS: ReadonlyMap<string, Preset> = new Map<string, Preset>([
       suffix: 'db',
       variable: 'DATABASE_URL',
       passwords: ['POSTGRES_PASSWORD'],
-      env: {
-        POSTGRES_USER: 'app',
-        POSTGRES_DB: 'app',
-        // By default the image trusts 127.0.0.1, which is where all connections come from.
-        POSTGRES_INITDB_ARGS: '--auth-host=scram-sha-256',
-      },
+      env: { POSTGRES_USER: 'app', POSTGRES_DB: 'app' },
       // The image declares its volume, whose path differs from version 18 on.
       settings: { manifest: serving(5432, 'pg_isready -q -h 127.0.0.1 -U app') },
       urlOf: (secret, address) => `postgres://app:${secret}@${address}/app`,

@@ -12,7 +12,15 @@ import { freePort } from './mesh/free-port.ts';
 import { needs } from './needs.ts';
 import { until } from './until.ts';
 
-export const NEEDS_IMAGES = needs('root', 'runc', 'skopeo', 'umoci', 'pasta', 'docker-registry');
+export const NEEDS_IMAGES = needs(
+  'root',
+  'runc',
+  'skopeo',
+  'umoci',
+  'pasta',
+  'ip',
+  'docker-registry',
+);
 
 /** Maps a path to the file's content, or to the fields of its tar header. */
 type Layer = Readonly<Record<string, string | Buffer | Partial<Header>>>;
@@ -24,7 +32,7 @@ sub spit { open(my $f, '>', $_[0]) or return "$!"; print $f $_[1]; 'written' }
 sub fetch { socket(my $s, 2, 1, 0); connect($s, pack('Sn a4 x8', 2, $_[1], scalar gethostbyname($_[0]))) or return "$!";
   syswrite($s, "GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"); (<$s>)[-1] }
 socket(S, 2, 1, 0); bind(S, pack('Sn x12', 2, $ENV{PORT})) or die "bind: $!"; listen(S, 64); print "listening\n";
-while (1) { accept(C, S) or next; sysread(C, $asked, 9999); ($code) = $asked =~ m{^GET /\?(\S+)};
+while (1) { $peer = accept(C, S) or next; sysread(C, $asked, 9999); ($code) = $asked =~ m{^GET /\?(\S+)};
   $code =~ s/%(..)/chr hex $1/ge; $text = $code ? join(' ', eval $code) . $@ : $ARGV[0];
   syswrite(C, "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: " . length($text) . "\r\n\r\n$text"); close C }`;
 

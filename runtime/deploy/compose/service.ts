@@ -103,8 +103,6 @@ export function serviceOf(
     else if (isSecret || value === undefined) secrets.set(key, value);
     else env.set(key, value);
 
-  if (image !== undefined && program === 'postgres') requirePassword(env, notes);
-
   const variableOf = (reference: Reference): string => {
     const value = reference.value && compose.hidden.revealed(reference.value);
     const isFree = (key: string): boolean =>
@@ -165,18 +163,6 @@ export function serviceOf(
   const mounts = mountsOf(keys, compose, image === undefined ? (build ?? '.') : undefined, notes);
   const words = whole.length === 0 || (isOptions && image === undefined) ? [] : withShell(whole);
   return { name, app, keys, image, port, routes, mounts, env, secrets, words, fields, notes };
-}
-
-/**
- * The image trusts connections from 127.0.0.1, which is where all connections come from in the mesh.
- */
-function requirePassword(env: Map<string, string>, notes: string[]): void {
-  const args = env.get('POSTGRES_INITDB_ARGS') ?? '';
-  if (env.has('POSTGRES_HOST_AUTH_METHOD') || /--auth(?!-local)|-A/.test(args)) return;
-  env.set('POSTGRES_INITDB_ARGS', `${args} --auth-host=scram-sha-256`.trim());
-  notes.push(
-    '--auth-host is added, or every program on the server could log in without a password.',
-  );
 }
 
 function variablesOf(keys: Keys, { hidden }: Compose) {

@@ -119,14 +119,11 @@ export async function prepareImage(
   const links: Record<string, number> = {};
   for (const [address, other] of Object.entries(image.links)) links[address] = await portOf(other);
   const { env, cwd } = readLayout(files);
-  // PostgreSQL's image trusts 127.0.0.1, from which every program on this server would connect.
-  const isPostgres = 'PGDATA' in env && !('POSTGRES_HOST_AUTH_METHOD' in manifest.runtime.env);
-  const safe = isPostgres && { POSTGRES_INITDB_ARGS: '--auth-host=scram-sha-256' };
   const [command = '', ...args] = [...image.entrypoint, ...manifest.runtime.args];
   return {
     command,
     args,
-    env: { PATH: IMAGE_PATH, HOME, HOSTNAME: app, ...safe, ...env, ...manifest.runtime.env },
+    env: { PATH: IMAGE_PATH, HOME, HOSTNAME: app, ...env, ...manifest.runtime.env },
     folder,
     confinement: {
       user: root,

@@ -28,7 +28,29 @@ interface Profile {
   readonly defaultAction: string;
   readonly defaultErrnoRet?: number;
   readonly archMap: readonly { architecture: string; subArchitectures: string[] | null }[];
-  readonly syscalls: readonly { includes?: Condition; excludes?: Condition }[];
+  readonly syscalls: readonly { names: string[]; includes?: Condition; excludes?: Condition }[];
+}
+
+const CLONE_NEWUSER = 0x1000_0000;
+const [EPERM, ENOSYS] = [1, 38];
+
+/**
+ * Podman allows user namespaces, in which a program has every capability and reaches much more of
+ * the kernel. These rules forbid them, as Docker does. seccomp cannot read the flags of clone3, so
+ * that call appears to be missing, and libc falls back to clone.
+ */
+function userNamespaceRules(arch: string) {
+  const flag = (index: number, valueTwo: number) => [
+    { index, value: CLONE_NEWUSER, valueTwo, op: 'SCMP_CMP_MASKED_EQ' },
+  ];
+  const flagsAt = { unshare: 0, clone: arch === 's390x' ? 1 : 0 };
+  return [
+    ...Object.entries(flagsAt).flatMap(([name, at]) => [
+      { names: [name], action: 'SCMP_ACT_ALLOW', args: flag(at, 0) },
+      { names: [name], action: 'SCMP_ACT_ERRNO', errnoRet: EPERM, args: flag(at, CLONE_NEWUSER) },
+    ]),
+    { names: ['clone3'], action: 'SCMP_ACT_ERRNO', errnoRet: ENOSYS },
+  ];
 }
 
 /** Selects the rules of the profile that apply to these capabilities and this processor. */
@@ -40,16 +62,21 @@ function seccomp() {
   const name = `SCMP_ARCH_${{ amd64: 'X86_64', arm64: 'AARCH64' }[arch] ?? arch.toUpperCase()}`;
   const related = archMap.find(({ architecture }) => architecture === name)?.subArchitectures;
   const has = (capability: string): boolean => CAPABILITIES.includes(capability);
-  return {
-    ...defaults,
-    architectures: [name, ...(related ?? [])],
-    syscalls: syscalls.filter(
+  const own = userNamespaceRules(arch);
+  const replaced = own.flatMap(({ names }) => names);
+  const rules = syscalls
+    .filter(
       ({ includes = {}, excludes = {} }) =>
         (includes.caps ?? []).every(has) &&
         (includes.arches ?? [arch]).includes(arch) &&
         !excludes.caps?.some(has) &&
         !excludes.arches?.includes(arch),
-    ),
+    )
+    .map((rule) => ({ ...rule, names: rule.names.filter((one) => !replaced.includes(one)) }));
+  return {
+    ...defaults,
+    architectures: [name, ...(related ?? [])],
+    syscalls: [...rules.filter(({ names }) => names.length > 0), ...own],
   };
 }
 

@@ -20,8 +20,14 @@ import { imageRoot } from './users.ts';
 const BUNDLE = 'container';
 const IDENTITY = 'identity';
 
-/** The settings contain secrets, so runc reads them from a file that is already deleted. */
-const RUNC = 'rm config*; ln -s /proc/self/fd/3 config.json; exec runc --root "$0" --rootless=true';
+/**
+ * runc's settings contain secrets. They are stored among the instance's secret files, which are in
+ * memory, and the file is already deleted when runc reads it.
+ */
+export const RUNC_CONFIG = '.runc';
+const SECRETS = 'secrets';
+const CONFIG = `${SECRETS}/${RUNC_CONFIG}`;
+const RUNC = `rm ${CONFIG}*; ln -sf /proc/self/fd/3 config.json; exec runc --root "$0" --rootless=true`;
 
 /**
  * The arguments are the volumes. Each is entered before it is checked and mounted, so that it cannot
@@ -37,9 +43,9 @@ done <<END
 $(cat /proc/self/mounts)
 END
 [ "$found" ] || unshare --cgroup mount -t cgroup2 -o ro none /sys/fs/cgroup
-exec 3<config; ${RUNC} run app`;
+exec 3<${CONFIG}; ${RUNC} run app`;
 
-const EXEC = `set -e; if [ -t 0 ] && [ -t 1 ]; then exec 3<config-terminal; else exec 3<config; fi
+const EXEC = `set -e; if [ -t 0 ] && [ -t 1 ]; then exec 3<${CONFIG}-terminal; else exec 3<${CONFIG}; fi
 ${RUNC} exec --process /proc/self/fd/3 app`;
 
 /** runc would only exit with code 1. A path that the mesh cannot check is left to runc. */
@@ -58,15 +64,20 @@ function assertProgram({ command, env }: ProcessSpec, image: InstanceImage): voi
 
 /** Mounts secret files and the certificate at the paths that the environment variables name. */
 function credentialsOf(folder: string, { secrets }: InstanceImage): Mount[] {
-  const files = (orGone(() => fs.readdirSync(secrets)) ?? []).map((name) => join(secrets, name));
+  const files = fs
+    .readdirSync(secrets)
+    .filter((name) => !name.startsWith(RUNC_CONFIG))
+    .map((name) => join(secrets, name));
   // Many programs switch users before they read a secret. On the server, its directory protects it.
   for (const file of files) fs.chmodSync(file, 0o444);
   const all = [...files, join(folder, IDENTITY)].filter((path) => fs.existsSync(path));
   return all.map((path) => ({ from: path, to: path }));
 }
 
-const save = (path: string, config: object): void =>
-  fs.writeFileSync(path, JSON.stringify(config), { mode: 0o600 });
+function save(path: string, config: object): void {
+  fs.rmSync(path, { force: true });
+  fs.writeFileSync(path, JSON.stringify(config), { mode: 0o600, flag: 'wx' });
+}
 
 function makeFolder(path: string, mode: number): void {
   const root = imageRoot();
@@ -95,7 +106,7 @@ function runSteps(spec: ProcessSpec, image: InstanceImage, bundle: string): stri
     readable: [...readable, ...inPlace(spec.confinement?.readable)],
     credentials: credentialsOf(dirname(bundle), image),
   };
-  save(join(bundle, 'config'), containerConfig(spec, image, mounts));
+  save(join(bundle, CONFIG), containerConfig(spec, image, mounts));
   return [
     spec.onRuntimeDeath === 'kill' && !spec.isAttached ? ['setpriv', '--pdeathsig', 'KILL'] : [],
     ['unshare', '--pid', '--kill-child', '--mount-proc', 'sh', '-c', RUN, join(bundle, 'state')],
@@ -117,8 +128,8 @@ function execSteps(
     return [name, folder ? join(folder, '..', instance, value.slice(folder.length)) : value];
   });
   const config = processConfig({ ...spec, env: Object.fromEntries(moved) }, image);
-  save(join(bundle, 'config'), config);
-  if (spec.isAttached) save(join(bundle, 'config-terminal'), { ...config, terminal: true });
+  save(join(bundle, CONFIG), config);
+  if (spec.isAttached) save(join(bundle, `${CONFIG}-terminal`), { ...config, terminal: true });
   return [
     ['nsenter', `--target=${parentOf(pid)}`, '--mount', '--pid', '--net'],
     imageRoot() === null ? ['--user', '--preserve-credentials'] : [],
@@ -134,6 +145,8 @@ function execSteps(
 export function imageSteps(spec: ProcessSpec, image: InstanceImage): string[] {
   const bundle = join(spec.cwd, BUNDLE);
   makeFolder(bundle, 0o700);
+  fs.rmSync(join(bundle, SECRETS), { force: true });
+  fs.symlinkSync(image.secrets, join(bundle, SECRETS));
   return image.joins
     ? execSteps(spec, image, bundle, image.joins)
     : ['env', `--chdir=${bundle}`, ...runSteps(spec, image, bundle)];

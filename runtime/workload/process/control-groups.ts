@@ -14,7 +14,7 @@ import {
   statSync,
   writeFileSync,
 } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { ResourceLimits } from '../../../machines/workload/confinement.ts';
 import { orGone, parentOf } from './proc.ts';
@@ -64,13 +64,31 @@ export function findControlGroups(): ControlGroups | null {
   }
 }
 
+const mountPoint = (): string | undefined =>
+  linesOf('/proc/self/mountinfo')
+    .find((line) => line.includes(' - cgroup2 '))
+    ?.split(' ')[4];
+
+const groupOf = (pid: number | 'self'): string =>
+  linesOf(`/proc/${pid}/cgroup`)
+    .find((line) => line.startsWith('0::'))
+    ?.slice(3) ?? '/';
+
 function parentGroup(): string | null {
-  const mounts = readFileSync('/proc/self/mountinfo', 'latin1').split('\n');
-  const mount = mounts.find((line) => line.includes(' - cgroup2 '))?.split(' ')[4];
+  const mount = mountPoint();
   if (mount === undefined) return null;
-  const path = /^0::(.*)$/m.exec(readFileSync('/proc/self/cgroup', 'latin1'))?.[1] ?? '/';
-  const own = join(mount, path.replace(/\/runtime$/, ''));
-  return divisibleGroup(mount, own);
+  return divisibleGroup(mount, join(mount, groupOf('self').replace(/\/runtime$/, '')));
+}
+
+/**
+ * Moves running processes into the group of an instance's process, if it has one. The memory that
+ * they already use stays charged to their old group, so it takes nothing from the instance's limit.
+ */
+export function joinGroupOf(leader: number, pids: readonly number[]): void {
+  const [mount, group] = [mountPoint(), groupOf(leader)];
+  if (mount === undefined || basename(dirname(group)) !== NAME) return;
+  for (const pid of pids)
+    orGone(() => writeFileSync(join(mount, group, 'cgroup.procs'), String(pid)));
 }
 
 /**

@@ -7,11 +7,14 @@
 import { spawn, type ChildProcess } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { closeSync, openSync, readFileSync, readlinkSync, writeFileSync } from 'node:fs';
+import { closeSync, openSync, readFileSync, readlinkSync, statSync, writeFileSync } from 'node:fs';
 import { networkInterfaces } from 'node:os';
 import { text } from 'node:stream/consumers';
 import type { Address } from '../../../actors/workload/ports/process.ts';
 import { processError } from '../../../machines/workload/process-errors.ts';
+import { isStartedByRunc } from '../image/first-process.ts';
+import { inwardRoutes, outwardRoutes } from '../image/routes.ts';
+import { ipProgram } from '../image/support.ts';
 import { SUB_IDS } from '../image/users.ts';
 import { inheritedFds } from './inherited-fds.ts';
 import { orGone, parentOf } from './proc.ts';
@@ -26,6 +29,9 @@ const ADDRESSES = ['-a', '169.254.2.1', '-n', '24', '-g', '169.254.2.2'];
 const NAME_SERVER = '169.254.2.3';
 const MAC = ['-M', '9a:55:9a:55:9a:55'];
 const INTERFACE = 'mesh';
+const TO_LOOPBACK = '--host-lo-to-ns-lo';
+/** The servers that systemd-resolved asks on behalf of its stub at 127.0.0.53. */
+const UPSTREAM_SERVERS = '/run/systemd/resolve/resolv.conf';
 
 /** A host loopback port that is forwarded to a port of the instance. */
 export interface Forward extends Address {
@@ -73,7 +79,10 @@ const failure = (why: string): Error =>
 let masked: readonly number[] | undefined;
 
 /** Starts a tool without the runtime's file descriptors or environment, except for PATH. */
-function startTool([file = '', ...args]: readonly string[], input: number | 'pipe'): ChildProcess {
+function startTool(
+  [file = '', ...args]: readonly string[],
+  input: number | 'pipe' | 'ignore',
+): ChildProcess {
   using opened = new DisposableStack();
   const nothing = opened.adopt(openSync('/dev/null', 'r+'), closeSync);
   const stdio: ('ignore' | 'pipe' | number)[] = [input, 'pipe', 'pipe'];
@@ -85,30 +94,70 @@ function startTool([file = '', ...args]: readonly string[], input: number | 'pip
   return spawn(file, args, { stdio, env, cwd: '/', detached: true, timeout: TOOL_TIMEOUT_MS });
 }
 
-/** Resolves to null on success, or else to the last line of the tool's stderr. */
-async function faultOf(tool: ChildProcess): Promise<string | null> {
+/**
+ * Resolves to null on success, or else to the last lines of the tool's stderr. A tool that reports
+ * only `harmless` errors has succeeded.
+ */
+async function faultOf(tool: ChildProcess, harmless?: RegExp): Promise<string | null> {
   tool.stdout?.resume();
   const [said, [code]] = await Promise.all([
     tool.stderr === null ? '' : text(tool.stderr),
     once(tool, 'exit') as Promise<[number | null]>,
   ]);
-  const lines = said.split('\n').filter((line) => line !== '' && !line.includes('syslog'));
-  return code === 0 ? null : (lines.at(-1) ?? `it exited with code ${code}`);
+  const lines = said.split('\n').filter((line) => !/^$|syslog|^Command failed -/.test(line));
+  const faults = lines.filter((line) => !harmless?.test(line));
+  if (code === 0 || (code !== null && lines.length > 0 && faults.length === 0)) return null;
+  // Newer versions of pasta print the cause, and then the step that failed.
+  return faults.slice(-2).join('; ') || `it exited with code ${code}`;
+}
+
+let known: { readonly version: string; readonly options: readonly string[] } | undefined;
+
+/**
+ * Since passt 2024_10_30, a forwarded connection goes to the namespace's outer address unless an
+ * option is given that earlier versions refuse. passt may be upgraded while the mesh runs.
+ */
+async function loopbackOptions(): Promise<readonly string[]> {
+  const path = programOnPath('pasta') ?? '';
+  const version = `${path} ${orGone(() => statSync(path).ctimeMs)}`;
+  if (known?.version === version) return known.options;
+  const tool = startTool(['pasta', TO_LOOPBACK, '--version'], 'ignore');
+  const options = (await faultOf(tool)) === null ? [TO_LOOPBACK] : [];
+  if (tool.signalCode === null) known = { version, options };
+  return options;
+}
+
+const enterOf = (pid: number): [string, ...string[]] => [
+  programOnPath('nsenter') ?? 'nsenter',
+  `--target=${pid}`,
+  '--net',
+  ...(isRoot() ? [] : ['--user', '--preserve-credentials']),
+];
+
+async function addRoutes(pid: number, lines: readonly string[], family: string[] = []) {
+  const ip = [ipProgram() ?? 'ip', ...family, '-force', '-batch', '-'];
+  const tool = startTool([...enterOf(pid), ...ip], 'pipe');
+  tool.stdin?.on('error', () => undefined).end(`${lines.join('\n')}\n`);
+  // A port may be forwarded a second time.
+  const fault = await faultOf(tool, /File exists/);
+  if (fault !== null) throw failure(`ip reported: ${fault}`);
 }
 
 /**
  * Starts pasta for the network namespace of `pid`, trying each set of arguments in `ways` until one
- * works. pasta is ready once it forks.
+ * works, and returns the name of its network device. pasta is ready once it forks.
  */
 async function connect(
   pid: number,
   mark: string,
   { inward, outward }: Forwards,
   ways: readonly (readonly string[])[],
-): Promise<void> {
+): Promise<string> {
+  const device = `${INTERFACE}${randomBytes(4).toString('hex')}`;
   const line = [
     ['prlimit', `--locks=${mark}`, '--', 'pasta', '--quiet', '--no-map-gw'],
-    ['--no-netns-quit', '-I', `${INTERFACE}${randomBytes(4).toString('hex')}`],
+    ['--no-netns-quit', '-I', device],
+    await loopbackOptions(),
     inward.length === 0 ? ['-t', 'none'] : [],
     ...inward.map(({ host, port, to }) => ['-t', `${host}/${port}:${to}`]),
     ['-T', outward.join(',') || 'none', '-u', 'none', '-U', 'none'],
@@ -123,7 +172,7 @@ async function connect(
   const faults = new Set<string>();
   for (const way of ways) {
     const fault = await faultOf(startTool([...line, ...way], namespace));
-    if (fault === null) return;
+    if (fault === null) return device;
     faults.add(fault);
   }
   throw failure(`pasta reported: ${[...faults].join('; ')}`);
@@ -139,18 +188,25 @@ const withOrWithoutRoute = (way: readonly string[]): string[][] => [
  * Adds port forwards to the network namespace of an instance's process. Throws
  * MESH_ERR_PROCESS_SPAWN_FAILED.
  */
-export function forward(pid: number, mark: string, forwards: Forwards): Promise<void> {
+export async function forward(pid: number, mark: string, forwards: Forwards): Promise<void> {
   // A sandbox has its own user namespace, nested in the one that owns the network namespace.
   let outermost = pid;
   while (namespaceOf(parentOf(outermost)) === namespaceOf(pid) && hasOwnNetwork(outermost))
     outermost = parentOf(outermost);
-  if (!forwards.inward.some(({ host }) => host === '::1'))
-    return connect(outermost, mark, forwards, withOrWithoutRoute(ADDRESSES));
+  // The rules come first, so that no connection arrives without them.
+  for (const { host, to } of isStartedByRunc(pid) ? forwards.inward : [])
+    await addRoutes(outermost, inwardRoutes(host, [to]), [host === '::1' ? '-6' : '-4']);
   // Without a route, pasta disables IPv6 unless it is given an interface that has an IPv6 address.
   const ways = Object.entries(networkInterfaces())
     .filter(([, all = []]) => all.some(({ family }) => family === 'IPv6'))
     .map(([name]) => ['-i', name, '-a', 'fd00::2', '-g', 'fe80::1', ...MAC]);
-  return connect(outermost, mark, forwards, ways.slice(0, 4));
+  const isIpv6 = forwards.inward.some(({ host }) => host === '::1');
+  await connect(
+    outermost,
+    mark,
+    forwards,
+    isIpv6 ? ways.slice(0, 4) : withOrWithoutRoute(ADDRESSES),
+  );
 }
 
 /**
@@ -162,11 +218,17 @@ const HOLD =
   '{ [ -z "$0" ] || mount --bind "$0" /etc/resolv.conf; } && echo && read -r _';
 
 /**
- * Returns a resolv.conf that reaches a name server on the host's loopback, such as
- * systemd-resolved, through pasta. Returns null if there is no such name server.
+ * Returns a resolv.conf for a host whose name server is on its loopback, or else null. Like Docker,
+ * this bypasses systemd-resolved: Debian 12's AppArmor profile keeps pasta from finding its stub.
+ * Any other such server is reached through pasta.
  */
 function resolverSettings(): string | null {
-  const settings = orGone(() => readFileSync('/etc/resolv.conf', 'utf8')) ?? '';
+  const [settings = '', upstream = ''] = ['/etc/resolv.conf', UPSTREAM_SERVERS].map(
+    (path) => orGone(() => readFileSync(path, 'utf8')) ?? '',
+  );
+  const isStub = /^nameserver\s+(\S+)/m.exec(settings)?.[1] === '127.0.0.53';
+  const reachable = upstream.replaceAll(/^nameserver\s+(?:127\.|::1$|fe80:).*$/gm, '');
+  if (isStub && /^nameserver\s/m.test(reachable)) return reachable;
   const own = settings.replaceAll(/^nameserver\s+127\..*$/gm, `nameserver ${NAME_SERVER}`);
   return own === settings ? null : own;
 }
@@ -195,7 +257,7 @@ export async function openNetwork(
     if (found === null) throw failure(`${name === 'pasta' ? 'passt' : name} is not installed`);
     return found;
   };
-  const [, unshare = '', nsenter = ''] = ['pasta', 'unshare', 'nsenter', 'prlimit'].map(tool);
+  const [, unshare = ''] = ['pasta', 'unshare', 'nsenter', 'prlimit'].map(tool);
   if (!canMark()) throw failure('its processes cannot be marked');
   const settings = folder === null ? null : resolverSettings();
   const file = settings === null ? '' : `${folder}/resolv.conf`;
@@ -217,11 +279,19 @@ export async function openNetwork(
   const fault = await Promise.race([isReady, faultOf(holder)]);
   const { pid } = holder;
   if (fault !== null || pid === undefined) throw failure(fault ?? 'unshare did not start');
-  const names = settings === null ? [] : ['--dns-forward', NAME_SERVER];
-  await connect(pid, mark, forwards, withOrWithoutRoute(['--config-net', ...ADDRESSES, ...names]));
+  const names = settings?.includes(NAME_SERVER) ? ['--dns-forward', NAME_SERVER] : [];
+  const ways = withOrWithoutRoute(['--config-net', ...ADDRESSES, ...names]);
+  const device = await connect(pid, mark, forwards, ways);
+  if (isForImage) {
+    const ports = forwards.inward.map(({ to }) => to);
+    const hasIpv6 = orGone(() => readFileSync(`/proc/${pid}/net/if_inet6`))?.includes(' lo');
+    await addRoutes(pid, [
+      ...outwardRoutes(device, hasIpv6 === true),
+      ...inwardRoutes('127.0.0.1', ports),
+    ]);
+  }
   const kept = held.move();
-  const user = isRoot() ? [] : ['--user', '--preserve-credentials'];
-  const enter = [nsenter, `--target=${pid}`, '--net', ...user] as const;
+  const enter = enterOf(pid);
   return {
     // Entering a mount namespace resets the working directory to its root.
     enter: (cwd) =>

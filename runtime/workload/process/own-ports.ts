@@ -9,6 +9,7 @@ import type { ProcessIdentity } from '../../../machines/workload/instance-record
 import { processError } from '../../../machines/workload/process-errors.ts';
 import { systemRandom } from '../../system/random.system.ts';
 import { isStartedByRunc } from '../image/first-process.ts';
+import { joinGroupOf } from './control-groups.ts';
 import { forward, forwardsOf, hasOwnNetwork, openNetwork, type Forward } from './own-network.ts';
 import { orGone, readBootId, type ProcStat } from './proc.ts';
 import { membersOf, signalMember } from './process-group.ts';
@@ -73,6 +74,15 @@ export async function processesOf(identity: ProcessIdentity, endedAtTicks: numbe
       return null;
     },
   };
+}
+
+/** Makes an instance's limits apply to the work that pasta does for it. */
+export async function limitForwarders(identity: ProcessIdentity): Promise<void> {
+  const { forwarders } = await processesOf(identity);
+  joinGroupOf(
+    identity.pid,
+    forwarders.map(({ stat }) => stat.pid),
+  );
 }
 
 /**
@@ -151,6 +161,7 @@ export function createOwnPorts({ homeId, picker, folderOf }: OwnPortsOptions): O
       const added = { host, port: await picker.pick(), to };
       const outward = missing(instance, identity);
       await forward(identity.pid, markText(homeId, identity.token), { inward: [added], outward });
+      await limitForwarders(identity);
       return added;
     },
     async follow(instance, identity) {
@@ -163,6 +174,7 @@ export function createOwnPorts({ homeId, picker, folderOf }: OwnPortsOptions): O
           `${instance} cannot reach any additional ports on this server until it is restarted.`,
         );
       await forward(identity.pid, markText(homeId, identity.token), { inward: [], outward });
+      await limitForwarders(identity);
       return true;
     },
   };

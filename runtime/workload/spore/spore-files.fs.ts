@@ -39,6 +39,7 @@ import { hostsFor } from '../hosts-file.fs.ts';
 import { pathWithNode } from '../find-programs.ts';
 import { prepareImage } from '../image/prepare.ts';
 import { imagesIn, removeUnusedImages } from '../image/rootfs.ts';
+import { RUNC_CONFIG } from '../image/runc.ts';
 import { imageRoot } from '../image/users.ts';
 import { createInstanceSockets } from '../instance-sockets.fs.ts';
 import { createLaunchSettings } from '../launch-settings.fs.ts';
@@ -306,6 +307,8 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
         const { portOf = () => Promise.resolve(0) } = options;
         const wanted = { app, instance, digest, manifest, image, files, portOf };
         const prepared = await prepareImage(paths, wanted, signal);
+        // This creates the directory in which runc's settings are saved at launch.
+        secretFiles.write({ app, instance }, RUNC_CONFIG, '');
         return { ...prepared, settings: await launchSettings.keep(instance, digest, manifest) };
       }
       const user = ofApp !== null && manifest.security.root === true ? ROOT : ofApp;

@@ -62,7 +62,7 @@ services:
         source: 'docker://postgres:17',
         type: 'tcp',
         volumes: ['/var/lib/postgresql/data'],
-        env: { OPTIONS: 'a=b', POSTGRES_INITDB_ARGS: '--auth-host=scram-sha-256' },
+        env: { OPTIONS: 'a=b' },
         secretsFrom: 'compose.yaml#main_db',
       },
     });

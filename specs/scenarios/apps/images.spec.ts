@@ -1,5 +1,7 @@
 /** Container images as apps, with the real runc, skopeo, umoci, pasta and a registry on loopback. */
 import { execFileSync, spawnSync } from 'node:child_process';
+import { createSocket } from 'node:dgram';
+import { once } from 'node:events';
 import * as fs from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
@@ -12,6 +14,7 @@ import { homePaths } from '../../../runtime/system/home.ts';
 import { createWorkerPool } from '../../../runtime/system/pool/worker-pool.piscina.ts';
 import { imagesIn, unpackImage } from '../../../runtime/workload/image/rootfs.ts';
 import { architectureOf, assertImageRuns } from '../../../runtime/workload/image/support.ts';
+import { forwardsOf } from '../../../runtime/workload/process/own-network.ts';
 import { parentOf } from '../../../runtime/workload/process/proc.ts';
 import { appWorld, type AppWorld } from '../../support/apps/app-world.ts';
 import { LOGIN, NEEDS_IMAGES, buildImage, perl, startRegistry } from '../../support/images.ts';
@@ -128,6 +131,80 @@ describe('an image', NEEDS_IMAGES, () => {
     expect(await ok('exec', 'db', '--', 'perl', '-e', 'print $ENV{WEB}, " ", $$ > 1')).toMatch(
       /^http:\/\/127\.0\.0\.1:\d+\/\{address:nobody\} 1$/,
     );
+  });
+
+  it('sees its loopback address only on its own connections', async () => {
+    expect(await inside('web', 'unpack "x4 C4", $peer')).toBe('172 16 255 1');
+    const own = `socket(T, 2, 1, 0); connect(T, pack('Sn C4 x8', 2, 80, 127, 0, 0, 1));
+      $own = getsockname T; close T; unpack 'x4 C4', $own`;
+    expect(await inside('web', own)).toBe('127 0 0 1');
+    const asRoot = `print do { ${own.replace('80', '5432')} }`;
+    expect(await ok('exec', 'db', '--', 'perl', '-e', asRoot)).toBe('127001');
+  });
+
+  it.each([
+    ['127.0.0.1', "2, 1, 0); bind(S, pack('Sn C4 x8', 2, 81, 127, 0, 0, 1)", 'x4 H8', 'ac10ff01'],
+    ['::1', "10, 1, 0); bind(S, pack('Sn x19 C x4', 10, 81, 1)", 'x8 H8', 'fd00ac10'],
+  ])(
+    'is reached from outside at another port of %s',
+    needs('ipv6'),
+    async (_, bind, peer, from) => {
+      const script = `$SIG{TERM} = sub { exit }; socket(S, ${bind}); listen(S, 9);
+      while (1) { $from = unpack '${peer}', accept(C, S); sysread(C, $_, 9999);
+        syswrite(C, "HTTP/1.1 200 OK\\r\\nConnection: close\\r\\n\\r\\n$from"); close C }`;
+      const layers = [{ 'serve.pl': `$SIG{PIPE} = 'IGNORE'; ${script}` }];
+      const image = await build({ config: { ExposedPorts: {} }, layers });
+      await deploy(from, image, { manifest: { type: 'web' } });
+      expect(await world.ask(from)).toBe(from);
+      await ok('rm', from);
+    },
+  );
+
+  it.each([
+    ['udp4', '127.0.0.1', 2, "'Sn C4 x8', 2, PORT, 127, 0, 0, 1"],
+    ['udp6', '::1', 10, "'Sn x19 C x4', 10, PORT, 1"],
+  ] as const)(
+    "sends no %s to the server's loopback",
+    needs('ipv6'),
+    async (type, host, family, to) => {
+      await using server = createSocket(type).bind(0, host);
+      await once(server, 'listening');
+      const arrived: string[] = [];
+      server.on('message', (message) => arrived.push(String(message)));
+      const { port } = server.address();
+      // Option 25 is SO_BINDTODEVICE.
+      const code = `($device) = slurp('/proc/net/dev') =~ /(mesh\\w+):/; socket(U, ${family}, 2, 0);
+      $isBound = setsockopt(U, 1, 25, $device); send(U, 'image', 0, pack(${to.replace('PORT', String(port))})); $isBound`;
+      expect(await inside('web', code)).toBe('1');
+      // pasta has handled the datagram when it has relayed a later request.
+      await world.ask('web');
+      server.send('last', port, host);
+      await until(() => arrived.includes('last'));
+      expect(arrived).toEqual(['last']);
+    },
+  );
+
+  it('creates no user namespace', needs('x64'), async () => {
+    // unshare and clone with CLONE_NEWUSER, clone3, and unshare with CLONE_FS.
+    const calls = '[272, 0x10000000], [56, 0x10000011], [435, 0], [272, 0x200]';
+    const code = `map { syscall($$_[0], $$_[1], 0, 0, 0, 0) < 0 ? $! + 0 : 'ok' } ${calls}`;
+    expect(await inside('web', code)).toBe('1 1 38 ok');
+  });
+
+  it('has pasta in its cgroup', needs('control groups'), async () => {
+    const { port } = (await world.mesh().control.ps()).find(({ app }) => app === 'web');
+    const pasta = fs
+      .readdirSync('/proc')
+      .find((pid) => Number(pid) > 0 && forwardsOf(Number(pid))?.[0]?.port === port);
+    const groupOf = (pid) => /^0::.*/m.exec(fs.readFileSync(`/proc/${pid}/cgroup`, 'utf8'))[0];
+    expect(groupOf(pasta)).toContain('/mycelium-mesh/');
+    expect(groupOf(pasta)).toBe(groupOf(await world.pidOf('web')));
+  });
+
+  it("keeps runc's settings among the secret files, and only until it has started", async () => {
+    const runc = parentOf(await world.pidOf('web'));
+    const settings = fs.readlinkSync(`/proc/${runc}/fd/3`);
+    expect(settings).toMatch(new RegExp(`^${paths().secretFiles}/.* \\(deleted\\)$`));
   });
 
   it('keeps the owners in its volume through an export and an import', async () => {

@@ -7,6 +7,7 @@ import { listeningPorts } from '../../../runtime/workload/process/tcp-listeners.
 import { appWorld, type AppWorld } from '../../support/apps/app-world.ts';
 import { freePort } from '../../support/mesh/free-port.ts';
 import { needs } from '../../support/needs.ts';
+import { put, scratch } from '../../support/scratch.ts';
 import { until } from '../../support/until.ts';
 
 // Probe without our own code, so that a bug in it fails these specs instead of skipping them.
@@ -81,7 +82,7 @@ describe('a program with a port of its own', () => {
           `http.createServer((_, response) => response.end('side')).listen(${port}, () => server.listen(process.env.PORT))`,
         ),
     ],
-    ['that it finds taken', (port) => program('mine', `server.listen(${port})`)],
+    ['that it finds taken', (port) => program('mine', `server.listen(${port}, '127.0.0.1')`)],
     [
       'of which it says nothing',
       (port) => program('mine', `server.on('error', () => {}).listen(${port})`),
@@ -125,6 +126,36 @@ describe('a program with a port of its own', () => {
     },
   );
 });
+
+it.each([
+  ['127.0.0.53', ['192.0.2.53', 'fe80::1%2', '127.0.0.1'], ['192.0.2.53']],
+  ['127.0.0.53', [], ['169.254.2.3']],
+  ['127.0.0.1', ['192.0.2.53'], ['169.254.2.3']],
+  ['192.0.2.1', ['192.0.2.53'], ['192.0.2.1']],
+])(
+  'chooses name servers if the server has %s, and systemd-resolved %j',
+  needs('root', 'pasta'),
+  (own, upstream, expected) => {
+    const listOf = (servers) => servers.map((one) => `nameserver ${one}\n`).join('');
+    using folder = scratch();
+    put(folder.path, { own: listOf([own]), 'run/systemd/resolve/resolv.conf': listOf(upstream) });
+    const module = import.meta.resolve('../../../runtime/workload/process/own-network.ts');
+    const code = `const { openNetwork } = await import('${module}');
+    using network = await openNetwork('1000', { inward: [], outward: [] }, process.cwd());
+    const [file, ...args] = [...network.enter('/').flat(), 'cat', '/etc/resolv.conf'];
+    (await import('node:child_process')).execFileSync(file, args, { stdio: 'inherit' });`;
+    const setup = 'mount --bind own /etc/resolv.conf && mount --bind run /run && exec "$@"';
+    // pasta exits with the pid namespace.
+    const apart = ['--net', '--pid', '--fork', '--mount-proc', 'sh', '-c', setup, 'sh'];
+    const options = { cwd: folder.path, encoding: 'utf8' } as const;
+    const { stdout, stderr } = spawnSync(
+      'unshare',
+      [...apart, process.execPath, '-e', code],
+      options,
+    );
+    expect(stdout.match(/(?<=nameserver ).*/g), stderr).toEqual(expected);
+  },
+);
 
 it('reports why pasta failed on a server without a default route', needs('root', 'pasta'), () => {
   const module = import.meta.resolve('../../../runtime/workload/process/own-network.ts');

@@ -22,7 +22,7 @@ function configOf({ env = {}, ...fields } = {}) {
   const paths = Object.entries(env).map(([name, path]) => [name, folder.file(path)]);
   const spec = { command: '/app', args: [], cwd: folder.file('web-1'), token: 't' };
   imageSteps({ ...spec, env: Object.fromEntries(paths) }, image);
-  const text = readFileSync(folder.file('web-1/container/config'), 'utf8');
+  const text = readFileSync(folder.file('secrets/web-1/.runc'), 'utf8');
   return JSON.parse(text.replaceAll(folder.path, ''));
 }
 
