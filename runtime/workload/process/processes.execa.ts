@@ -34,7 +34,7 @@ import { ExitWatcher } from './exit-watcher.ts';
 import { GracefulStops } from './graceful-stops.ts';
 import { inheritedFds } from './inherited-fds.ts';
 import { openNetwork, type OpenNetwork } from './own-network.ts';
-import { portsToForward, processesOf } from './own-ports.ts';
+import { limitForwarders, portsToForward, processesOf } from './own-ports.ts';
 import { isRunning, orGone, readBootId, readStat, requireProc } from './proc.ts';
 import {
   confirm,
@@ -246,7 +246,9 @@ async function launch(spec: ProcessSpec, options: LaunchOptions): Promise<Proces
         ? 'the app exited before it was ready, possibly because its port is in use; retrying'
         : 'a port that the app needs is in use; starting';
     if (!image) note(spec, options, `${why} in its own network namespace`);
-    return await launchIn(network, spec, options);
+    const identity = await launchIn(network, spec, options);
+    await limitForwarders(identity);
+    return identity;
   } catch (error) {
     const nobody = { pid: -1, startTicks: 0, bootId: readBootId(), token: spec.token };
     for (const member of await membersOf(nobody, null)) signalMember(member, 'SIGKILL');
