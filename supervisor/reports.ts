@@ -32,7 +32,11 @@ export type SupervisorReport =
   /** A restarted child is ready. `restarts` counts its restarts since it was added. */
   | (ChildReport & { readonly type: 'restart'; readonly restarts: number })
   /** A child could not be started. */
-  | (ChildReport & { readonly type: 'start_error'; readonly cause: ErrorJson })
+  | (ChildReport & {
+      readonly type: 'start_error';
+      readonly cause: ErrorJson;
+      readonly stack?: string;
+    })
   /** A child crashed. */
   | (ChildReport & {
       readonly type: 'crash';
@@ -87,8 +91,11 @@ type BodyOf<Report> = Report extends SupervisorReport
   ? Omit<Report, 'atMs' | 'path' | 'incarnation' | 'type'>
   : never;
 
-/** A child's most recent error, with its code, hint and details if it had them. */
-export type LastError = ErrorCause & { readonly atMs: number };
+/**
+ * A child's most recent error, with its code, hint and details if it had them. `stack` is not
+ * enumerable, so it stays out of JSON.
+ */
+export type LastError = ErrorCause & { readonly atMs: number; readonly stack?: string };
 
 /** The last error is kept for at least this many children, and at most twice as many. */
 const LAST_ERRORS = 1000;
@@ -156,7 +163,11 @@ export class Reports extends Listeners<SupervisorReport> {
   }
 
   keepError(path: string, thrown: unknown): void {
-    this.#newerErrors.set(path, { atMs: this.#clock.now(), ...causeOf(thrown) });
+    const error = { atMs: this.#clock.now(), ...causeOf(thrown) };
+    // Formatting a stack costs as much as a restart, so it is done only for crashes that are logged.
+    if (this.#logger && this.#hasRoom())
+      Object.defineProperty(error, 'stack', { value: stackOf(thrown).stack });
+    this.#newerErrors.set(path, error);
     if (this.#newerErrors.size < LAST_ERRORS) return;
     this.#olderErrors = this.#newerErrors;
     this.#newerErrors = new Map();

@@ -307,7 +307,10 @@ export class Supervisor {
       return;
     }
     if (!isHeld(reason) || !this.spec.keyed)
-      reports.tell(child, 'start_error', () => ({ cause: codedCause(path, cause).toJSON() }));
+      reports.tell(child, 'start_error', () => ({
+        cause: codedCause(path, cause).toJSON(),
+        ...stackOf(cause),
+      }));
     if (this.isEnding || child.waiters) {
       child.enter('stopped');
       discardHeld(child);

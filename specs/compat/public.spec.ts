@@ -36,6 +36,7 @@ const LISTS = [
   [/^(type \w+Error: const \w+: \(code: )([\w" |]+), message: string, options\?: /, ' | '],
   [/^(type \w+Report: type \w+ = )\((.*)\)$/, ') | ('],
   [/^(type \w+Options\.readonly \w+\?: )([\w' |]+)$/, ' | '],
+  [/^(type FlowKind: type FlowKind = )(.*)$/, ' | '],
   [/^(type Change: type Change = )(.*)$/, /(?<=[})]) \| (?=[{(])/],
   [/^(type \w+View\.readonly \w+: Pick<\w+, )([\w' |]+)> \| null$/, ' | '],
 ];
@@ -49,7 +50,9 @@ const listsMore = (today, line) =>
     const [, name, items] = list.exec(line) ?? [];
     if (name === undefined) return false;
     const now = list.exec([...today].find((one) => one.startsWith(name)))?.[2].split(between);
-    return items.split(between).every((item) => now?.includes(item));
+    // An item may have got a member that can be left out.
+    const shorter = now?.map((item) => item.replace(/ readonly \w+\?: \w+; \}$/, ' }'));
+    return items.split(between).every((item) => now?.includes(item) || shorter?.includes(item));
   });
 
 it.each([
@@ -134,6 +137,10 @@ const RETYPED = [
   [
     'type ModelTestOptions.sut',
     '?(this: void): SystemUnderTest<TMachine> | Promise<SystemUnderTest<TMachine>>',
+  ],
+  [
+    'type startInspector: ',
+    'const startInspector: (tree: Tree | readonly Tree[], options?: InspectorOptions) => Promise<Inspector>',
   ],
   ['type Repair.readonly snapshot', ': object | null'],
   [
