@@ -11,6 +11,7 @@ import { Fifo } from '../../../supervisor/delivery/fifo.ts';
 import { RunQueue } from '../../../supervisor/delivery/run-queue.ts';
 import type { Cell, CellOwner } from '../../../supervisor/delivery/cell.ts';
 import { MailWarnings } from '../../../supervisor/delivery/warnings.ts';
+import { stateText } from '../../../supervisor/describe.ts';
 import { supervisorError } from '../../../supervisor/errors.ts';
 import type { ExitReason, Logger, ThreadSnapshot } from '../../../supervisor/index.ts';
 import { assertClonable } from '../../../supervisor/placement/thread-logic.ts';
@@ -139,7 +140,9 @@ const owner: CellOwner = {
 };
 
 function ended(reason: ExitReason): void {
-  const fact = { type: 'thread.ended', reason: packReason(reason) } as const;
+  const { value } = (cell?.actor?.getSnapshot() ?? {}) as { readonly value?: unknown };
+  const site = show && value ? { path, event: show.event, state: stateText(value) } : undefined;
+  const fact = { type: 'thread.ended', reason: packReason(reason, site) } as const;
   const hasSnapshot = cell?.actor !== undefined && reason.type !== 'error';
   notify(hasSnapshot && cell ? { ...fact, snapshot: snapshotOf(cell) } : fact);
 }

@@ -162,7 +162,8 @@ class NodeThread implements ThreadLink {
     this.#worker = worker;
     this.#turn = setTimeout(() => this.#leaveStart(), START_TURN_MS);
     this.#turn.unref();
-    worker.on('message', (facts: readonly WireFact[]) => this.#onMessage(facts));
+    // Under `node --watch`, Node also posts an object for each module that the thread loads.
+    worker.on('message', (facts: WireFact[]) => Array.isArray(facts) && this.#onMessage(facts));
     worker.on('error', (error) => this.#fail(this.#causeOf(error)));
     worker.on('exit', (code) => this.#exited(code));
     for (const message of this.#early) worker.postMessage(message, []);

@@ -63,7 +63,25 @@ type WireReason =
   | { readonly type: 'normal'; readonly output?: unknown }
   | { readonly type: 'shutdown' }
   | { readonly type: 'killed' }
-  | { readonly type: 'error'; readonly cause: WireError };
+  | { readonly type: 'error'; readonly cause: WireError; readonly site?: CrashSite | undefined };
+
+/** The event that a thread's machine was handling when it crashed, and its state. */
+export interface CrashSite {
+  readonly path: string;
+  readonly event: string;
+  readonly state: string;
+}
+
+const CRASH_SITES_MAX = 1_000;
+/** The latest crash of each path, with the stack that identifies it. */
+const crashSites = new Map<string, CrashSite & { readonly stack: string }>();
+
+/** Returns where a thread's machine crashed, given the path and the stack of the crash report. */
+export function crashSiteOf(path: string, stack = ''): Omit<CrashSite, 'path'> | undefined {
+  const site = crashSites.get(path);
+  const isSame = site?.stack.startsWith(stack) && (stack !== '' || site.stack === '');
+  return site && isSame ? { event: site.event, state: site.state } : undefined;
+}
 
 /**
  * A serialized error: JSON for a coded error, name, message and stack for any other `Error`, and
@@ -89,12 +107,17 @@ export function unpackError(wire: WireError): unknown {
   return error;
 }
 
-export function packReason(reason: ExitReason): WireReason {
-  if (reason.type === 'error') return { type: 'error', cause: packError(reason.cause) };
+export function packReason(reason: ExitReason, site?: CrashSite): WireReason {
+  if (reason.type === 'error') return { type: 'error', cause: packError(reason.cause), site };
   return reason.type === 'normal'
     ? { type: 'normal', output: reason.output }
     : { type: reason.type };
 }
 
-export const unpackReason = (wire: WireReason): ExitReason =>
-  wire.type === 'error' ? { type: 'error', cause: unpackError(wire.cause) } : wire;
+export function unpackReason(wire: WireReason): ExitReason {
+  if (wire.type !== 'error') return wire;
+  if (crashSites.size >= CRASH_SITES_MAX) crashSites.clear();
+  const stack = ('stack' in wire.cause && wire.cause.stack) || '';
+  if (wire.site) crashSites.set(wire.site.path, { ...wire.site, stack });
+  return { type: 'error', cause: unpackError(wire.cause) };
+}
