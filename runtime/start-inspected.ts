@@ -27,7 +27,7 @@ export async function inspected<Started extends Service>(
   service: Started,
   { inspect = false, logger }: InspectOption & { readonly logger?: Logger },
   open = async (options: InspectorOptions): Promise<Inspector> =>
-    (await import('./inspector/inspector.ts')).startInspector(service.tree, options, {
+    (await import('./inspector/inspector.ts')).joinInspector(service.tree, options, {
       onAudit: (path, text) => logger?.({ level: 'warn', message: `audit: ${path}: ${text}` }),
     }),
 ): Promise<Started> {

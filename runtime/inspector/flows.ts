@@ -17,16 +17,18 @@ export interface WaitForFlowOptions {
 }
 
 const WAIT_MS_DEFAULT = 60_000;
+/** Reading the log also looks for published packages, which nothing announces. */
+const POLL_MS = 250;
 
 /**
- * Returns the deployments, certificate requests, recoveries and gossip syncs of this process, oldest first. The newest
+ * Returns the flows of this process, such as deployments, certificate requests and gossip syncs, oldest first. The newest
  * 100 of each kind are kept.
  *
  * @example
  * for (const { title, outcome } of listFlows({ kind: 'deployment' })) console.log(title, outcome);
  */
 export const listFlows = ({ kind, tree }: FlowFilter = {}): Flow[] =>
-  flowRecords(tree)
+  flowRecords(tree && [tree])
     .filter((record) => kind === undefined || record.summary().kind === kind)
     .map((record) => record.flow());
 
@@ -46,6 +48,7 @@ export async function waitForFlow(
   let isLate = false;
   const onAbort = (): void => wake();
   const timer = setTimeout(() => ((isLate = true), wake()), timeoutMs);
+  const poll = setInterval(() => flowRecords(), POLL_MS);
   const stop = onFlowChange((record) => (changed.add(record), wake()));
   signal?.addEventListener('abort', onAbort);
   try {
@@ -63,6 +66,7 @@ export async function waitForFlow(
     }
   } finally {
     clearTimeout(timer);
+    clearInterval(poll);
     stop();
     signal?.removeEventListener('abort', onAbort);
   }

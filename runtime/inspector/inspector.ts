@@ -1,51 +1,149 @@
-/** Serves the inspector for a tree or a recording on loopback. */
+/** Serves the inspector for trees or a recording on loopback. */
 import { randomBytes } from 'node:crypto';
 import { Worker } from 'node:worker_threads';
-import { CodedError } from '../../machines/kernel/coded-error.ts';
+import { CodedError, codeOf } from '../../machines/kernel/coded-error.ts';
 import type { Tree } from '../../supervisor/index.ts';
 import { inspectError } from './errors.ts';
+import { isWatchMode, leaveForNextRun, previousRun } from './follow.ts';
 import type { Inspector, InspectorOptions } from './inspector.types.ts';
 import { pageDir } from './page-dir.ts';
-import { Recorder } from './recorder/recorder.ts';
+import { rootOf } from './recorder/trees.ts';
 import type { LocalServerOptions, ToMain, ToServer } from './server/link.types.ts';
-import { Session, type InspectorSources } from './session.ts';
+import { Session, type InspectorSources, type Member } from './session.ts';
 
 /** The server thread's heap limit in MiB. Exceeding it terminates only that thread. */
 const HEAP_MB_MAX = 1_024;
 
+/** One server, and the trees that it shows. */
+interface Page {
+  readonly session: Session;
+  readonly options: InspectorOptions;
+  readonly follows: boolean;
+  readonly server: Promise<ServerThread & { readonly ended: Promise<void> }>;
+}
+
+/** The pages that later trees of this process may join, each with the lowest free number. */
+const sharedPages = new Map<number, Page>();
+
 /**
- * Starts the web inspector for a running tree, on 127.0.0.1. Recording adds a constant cost per
- * event and does not change the tree's behaviour. Rejects with MESH_ERR_INSPECT_PORT or
- * MESH_ERR_INSPECT_PAGE.
+ * Starts the web inspector for a running tree, on a server of its own on 127.0.0.1. Recording adds a
+ * constant cost per event and does not change the tree's behaviour. Rejects with
+ * MESH_ERR_INSPECT_PORT or MESH_ERR_INSPECT_PAGE.
  */
-export async function startInspector(
+export function startInspector(
   tree: Tree,
   options: InspectorOptions = {},
   sources: InspectorSources = {},
 ): Promise<Inspector> {
-  // Start recording first, so that the tree's first steps are captured while the server starts.
-  const recorder = sources.recordsAtOnce === false ? undefined : new Recorder(tree);
-  const { worker, port } = await serveLocally(options, {
-    title: options.title ?? tree.path,
-    canSend: options.allowSend ?? false,
-    hasMesh: sources.mesh !== undefined,
-    hasCluster: tree.cluster !== undefined,
-  }).catch((error: unknown) => {
-    recorder?.close();
-    throw error;
-  });
-  const session = new Session(tree, worker, { ...sources, flows: options.flows }, recorder);
+  const member = memberOf(tree, options, sources);
+  return inspectorOf(openPage(member, options), [tree.path], tree);
+}
+
+/**
+ * Like `startInspector`, but the tree joins the page of the other trees in this process, unless its
+ * options ask for a server of its own. Of several trees, `title` applies to the first.
+ */
+export async function joinInspector(
+  trees: Tree | readonly Tree[],
+  options: InspectorOptions = {},
+  sources: InspectorSources = {},
+): Promise<Inspector> {
+  const [tree, ...others] = new Set([trees].flat());
+  if (tree === undefined)
+    throw inspectError('MESH_ERR_INSPECT_UNKNOWN', 'startInspector needs at least one tree.');
+  const member = memberOf(tree, options, sources);
+  const { title: _, ...untitled } = options;
+  const found = sharedPages
+    .values()
+    .find((page) => suits(page, options) && page.session.hasRoomFor(member));
+  const page = found ?? openSharedPage(member, options);
+  const name = found?.session.add(member) ?? tree.path;
+  const names = others.map((other) => page.session.add(memberOf(other, untitled, sources)));
+  return inspectorOf(page, [name, ...names], tree);
+}
+
+/** A tree that asks for a port, or for other server settings, gets a server of its own. */
+const suits = ({ options, follows }: Page, wanted: InspectorOptions): boolean =>
+  !wanted.port &&
+  wanted.pageDir === options.pageDir &&
+  String(wanted.allowedHosts ?? '') === String(options.allowedHosts ?? '') &&
+  (wanted.follow ?? follows) === follows;
+
+function openSharedPage(first: Member, options: InspectorOptions): Page {
+  let number = 0;
+  while (sharedPages.has(number)) number++;
+  const page = openPage(first, options, (options.follow ?? isWatchMode()) ? number : undefined);
+  sharedPages.set(number, page);
+  const forget = (): boolean => sharedPages.delete(number);
+  void page.server.then(({ ended }) => ended.then(forget), forget);
+  return page;
+}
+
+const memberOf = (tree: Tree, options: InspectorOptions, sources: InspectorSources): Member => ({
+  ...sources,
+  ...options,
+  tree,
+  allowSend: options.allowSend ?? false,
+});
+
+/** With `followedAs`, the page takes over from the page of that number in the previous run. */
+function openPage(first: Member, options: InspectorOptions, followedAs?: number): Page {
+  const session = new Session(first.tree, undefined, first);
+  const serve = (port: number | undefined, followKey?: string) =>
+    serveLocally({ ...options, port: port ?? 0 }, { title: '', hasMesh: false, followKey });
+  const follow = async (number: number): Promise<ServerThread> => {
+    const before = previousRun(number);
+    try {
+      if (before && (options.port || before.port) === before.port)
+        return await serve(before.port, before.key);
+    } catch (error) {
+      if (codeOf(error) !== 'MESH_ERR_INSPECT_PORT') throw error;
+    }
+    const key = newToken();
+    const thread = await serve(options.port, key);
+    leaveForNextRun(number, { port: thread.port, key });
+    return thread;
+  };
+  const server = (followedAs === undefined ? serve(options.port) : follow(followedAs)).then(
+    (thread) => {
+      session.serveBy(thread.worker);
+      return { ...thread, ended: endOf(thread.worker) };
+    },
+    async (error: unknown) => {
+      await session.close();
+      throw error;
+    },
+  );
+  return { session, server, options, follows: followedAs !== undefined };
+}
+
+async function inspectorOf(
+  { session, server }: Page,
+  names: readonly string[],
+  tree: Tree,
+): Promise<Inspector> {
+  const [name = ''] = names;
+  const { worker, port, ended } = await server;
+  const left = Promise.withResolvers<void>();
+  let closing: Promise<void> | undefined;
   return {
     port,
-    invite: () => inviteTo(worker, port),
+    invite: () => inviteTo(worker, port, name),
     inviteStately: () => {
       const token = newToken();
+      session.statelyTree = tree;
       worker.postMessage({ type: 'inviteStately', token } satisfies ToServer, []);
       return `ws://127.0.0.1:${port}/stately?token=${token}`;
     },
-    audit: (path, text) => session.audit(path, text),
-    ended: endOf(worker),
-    close: () => session.close(),
+    audit: (path, text) =>
+      session.audit(rootOf(path) === tree.path ? name + path.slice(tree.path.length) : path, text),
+    ended: Promise.race([ended, left.promise]),
+    close: () => {
+      if (!closing) worker.postMessage({ type: 'invite', tree: name } satisfies ToServer, []);
+      return (closing ??= Promise.all(names.map((one) => session.remove(one))).then(() =>
+        left.resolve(),
+      ));
+    },
   };
 }
 
@@ -60,7 +158,6 @@ export async function startReplay(
 ): Promise<Omit<Inspector, 'audit' | 'inviteStately'>> {
   const { worker, port } = await serveLocally(options, {
     title: '',
-    canSend: false,
     hasMesh: false,
     recording,
   });
@@ -76,9 +173,9 @@ export async function startReplay(
 
 const newToken = (): string => randomBytes(24).toString('base64url');
 
-function inviteTo(worker: Worker, port: number): string {
+function inviteTo(worker: Worker, port: number, tree = ''): string {
   const token = newToken();
-  worker.postMessage({ type: 'invite', token } satisfies ToServer, []);
+  worker.postMessage({ type: 'invite', tree, token } satisfies ToServer, []);
   return `http://127.0.0.1:${port}/?token=${token}`;
 }
 
@@ -108,10 +205,12 @@ export interface ServerThread {
  */
 export async function serveInThread(worker: Worker, where: string): Promise<ServerThread> {
   const { promise, resolve, reject } = Promise.withResolvers<ToMain>();
-  worker.once('message', resolve);
+  // Under `node --watch`, Node also posts a message for each module that the thread loads.
+  const onMessage = (message: ToMain): void => void ('type' in message && resolve(message));
+  worker.on('message', onMessage);
   worker.once('error', reject);
   const first = await promise;
-  worker.removeListener('error', reject);
+  worker.off('error', reject).off('message', onMessage);
   if (first.type === 'listening') return { worker, port: first.port };
   await worker.terminate();
   if (first.type === 'failed' && first.error) throw CodedError.fromJSON(first.error);

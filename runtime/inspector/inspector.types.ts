@@ -1,14 +1,22 @@
 /** The inspector's public types. */
 
 export interface InspectorOptions {
-  /** The port on 127.0.0.1. Default 0, which picks a free port. */
+  /**
+   * The port on 127.0.0.1. Default 0, which joins the page of the other inspected trees in this
+   * process, or picks a free port.
+   */
   readonly port?: number;
   /** Whether the UI may send events to actors. Each sent event is logged. Default false. */
   readonly allowSend?: boolean;
-  /** The title shown in the header. Defaults to the root's path. */
+  /** The title shown in the header, or on the root's row if the tree joins a page. Defaults to the root's path. */
   readonly title?: string;
   /**
-   * What the Flows view lists: the flows in which this tree took part, or those of every mesh, Coordinator and peer in
+   * Whether an open page stays logged in when the same parent process starts this script again.
+   * Default: true under `node --watch`, and otherwise false.
+   */
+  readonly follow?: boolean;
+  /**
+   * What the Flows view lists: the flows in which the page's trees took part, or those of every mesh, Coordinator and peer in
    * this process. Default `tree`.
    */
   readonly flows?: 'tree' | 'process';
@@ -34,6 +42,6 @@ export interface Inspector {
   audit(path: string, text: string): void;
   /** Resolves when the inspector is closed or its thread exits. The tree keeps running. */
   readonly ended: Promise<void>;
-  /** Stops the inspector. Idempotent. */
+  /** Takes the tree off the page, and stops the server if no other tree is on it. Idempotent. */
   close(): Promise<void>;
 }

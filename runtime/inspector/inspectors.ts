@@ -1,6 +1,6 @@
 import type { Tree } from '../../supervisor/index.ts';
 import { inspectError } from './errors.ts';
-import { startInspector } from './inspector.ts';
+import { joinInspector, startInspector } from './inspector.ts';
 import type { Inspector, InspectorOptions } from './inspector.types.ts';
 import type { InspectorSources } from './session.ts';
 
@@ -61,13 +61,16 @@ export class Inspectors {
    * requested.
    */
   async invite({ stately = false, ...options }: InvitationOptions = {}): Promise<Invitation> {
-    const inspector = await this.open(options);
+    const inspector = await this.open(options, startInspector);
     const invitation = { url: inspector.invite(), port: inspector.port };
     return stately ? { ...invitation, statelyUrl: inspector.inviteStately() } : invitation;
   }
 
-  /** Returns the inspector that `invite` links to. */
-  async open(options: InspectorOptions): Promise<Inspector> {
+  /** Returns the inspector that `invite` links to. By default, a new one joins the page of this process. */
+  async open(
+    options: InspectorOptions,
+    start: typeof startInspector = joinInspector,
+  ): Promise<Inspector> {
     const mode = options.allowSend ?? false;
     const running = await this.#running.get(mode);
     const hasOtherFlows = options.flows !== undefined && options.flows !== this.#flows.get(mode);
@@ -75,12 +78,18 @@ export class Inspectors {
       this.#running.delete(mode);
       await running.close();
     }
-    return this.#running.get(mode) ?? this.#start(mode, options);
+    return (
+      this.#running.get(mode) ??
+      this.#track(mode, options, start(this.#tree, options, this.#sources))
+    );
   }
 
   /** Tracks the inspector until it exits, so that the next link starts a new one after a crash. */
-  #start(mode: boolean, options: InspectorOptions): Promise<Inspector> {
-    const started = startInspector(this.#tree, options, this.#sources);
+  #track(
+    mode: boolean,
+    options: InspectorOptions,
+    started: Promise<Inspector>,
+  ): Promise<Inspector> {
     this.#running.set(mode, started);
     this.#flows.set(mode, options.flows ?? 'tree');
     const forget = (): void => {

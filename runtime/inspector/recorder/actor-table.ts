@@ -1,14 +1,14 @@
-/** Tracks a tree's actors and which of them changed since the last delta. */
+/** Tracks the actors of a page's trees, and which of them changed since the last delta. */
 import type { Snapshot } from 'xstate';
 import type {
+  ChildInfo,
   InspectedActor,
   LastError,
-  Tree,
   TreeInspection,
   TreeNode,
 } from '../../../supervisor/index.ts';
 import { leavesOf } from '../ui/names.ts';
-import type { ActorRow, ChildExit, LogRow, Step } from '../ui/wire.types.ts';
+import type { ActorRow, ChildExit, Crash, LogRow, Step } from '../ui/wire.types.ts';
 import {
   ChartRegistry,
   machineOfSnapshot,
@@ -16,6 +16,8 @@ import {
   activeOf,
   type KnownChart,
 } from './chart-registry.ts';
+import { EndedActors } from './ended-actors.ts';
+import { rootOf, type Trees } from './trees.ts';
 
 /** A log row that can still be modified. */
 export type OpenRow = { -readonly [Key in keyof LogRow]: LogRow[Key] };
@@ -31,7 +33,7 @@ export interface KeptStep {
 export interface Actor {
   readonly path: string;
   readonly kind: ActorRow['kind'];
-  /** The `src` name of a spawned or invoked actor. */
+  /** The `src` name of a spawned or invoked actor, or the label of a root. */
   src: string | undefined;
   incarnation: number;
   snapshot: Snapshot<unknown> | undefined;
@@ -41,6 +43,12 @@ export interface Actor {
   state: string | undefined;
   restarts: number;
   lastError?: LastError;
+  /** Whether this incarnation has exited. */
+  isOver: boolean;
+  /** The latest crash of this or an earlier incarnation. */
+  crash?: Crash | undefined;
+  /** The key of the previous incarnation among the ended actors. */
+  previous?: string | undefined;
   /** A supervisor's recent child exits, oldest first. */
   exits?: ChildExit[];
   events: number;
@@ -67,6 +75,7 @@ const newActor = (path: string, kind: ActorRow['kind'], sinceMs: number): Actor 
   status: 'running',
   state: undefined,
   restarts: 0,
+  isOver: false,
   events: 0,
   sinceMs,
   isDirty: false,
@@ -107,7 +116,7 @@ export function rowOf(actor: Actor): ActorRow {
 const INVOKED = /^\d+\.[^.]+\.?(.*)$/;
 
 function labelOf({ path, kind, src, chart }: Actor): string | undefined {
-  if (kind !== 'own') return undefined;
+  if (kind !== 'own') return kind === 'supervisor' ? src : undefined;
   const id = idOf(path);
   // XState also generates ids for anonymous spawned actors. An explicit id needs no label.
   if (/^x:\d+$/.test(id)) return `${src ?? chart?.chart.name ?? 'spawned'} ${id}`;
@@ -124,23 +133,33 @@ function stateOf(snapshot: Snapshot<unknown>): string {
   return leavesOf(active).join(', ');
 }
 
+/** Returns the row of an ended actor, which has its key as its path. */
+export const endedRowOf = ([key, actor]: readonly [string, Actor]): ActorRow => ({
+  ...rowOf(actor),
+  path: key,
+  endedFrom: actor.path,
+  ...(actor.status === 'stopped' && actor.snapshot?.status === 'done' && { status: 'done' }),
+});
+
+type Started = Extract<TreeInspection, { type: 'actor.started' | 'actor.restarted' }>;
 type Described = Extract<TreeInspection, { type: 'tree.described' }>;
 
 export class ActorTable {
   readonly charts = new ChartRegistry();
-  readonly #tree: Tree;
+  readonly ended = new EndedActors();
+  readonly #trees: Trees;
   readonly #actors = new Map<string, Actor>();
   #dirty: Actor[] = [];
   readonly #gone = new Set<string>();
-  /** The paths of actors that have stopped and may not restart. */
-  readonly #stopped = new Set<string>();
+  /** The paths of the actors that have stopped or restarted since the last `settle`. */
+  readonly #unsettled = new Set<string>();
 
-  constructor(tree: Tree) {
-    this.#tree = tree;
+  constructor(trees: Trees) {
+    this.#trees = trees;
   }
 
   get hasChanges(): boolean {
-    return this.#dirty.length > 0 || this.#gone.size > 0;
+    return this.#dirty.length > 0 || this.#gone.size > 0 || this.ended.isChanged;
   }
 
   all(): IterableIterator<Actor> {
@@ -184,6 +203,7 @@ export class ActorTable {
   /** Loads the actors that existed when recording began. */
   describe({ tree, actors, atMs }: Described): void {
     this.#describe(tree);
+    this.at(tree.path, tree.kind, atMs).src = this.#trees.get(tree.path)?.label;
     for (const seen of actors) {
       const { path, incarnation, snapshot, src } = seen;
       const actor = this.at(path, 'own', atMs);
@@ -193,24 +213,42 @@ export class ActorTable {
     }
   }
 
-  started(path: string, atMs: number, incarnation: number, src: string | undefined): void {
+  started({ type, path, atMs, incarnation, src }: Started): void {
     const actor = this.at(path, this.#kindOf(path), atMs);
-    actor.src = src;
+    if (actor.isOver) this.renew(actor, type === 'actor.restarted');
+    if (actor.kind === 'own') actor.src = src;
     actor.sinceMs = atMs;
     actor.status = 'running';
-    this.#stopped.delete(path);
-    this.take(actor, incarnation, this.#tree.snapshotOf(path));
+    this.take(actor, incarnation, this.#trees.snapshotOf(path) ?? actor.snapshot);
   }
 
-  stopped(path: string, atMs: number): void {
+  /** Reuses the entry of an actor that has exited for the next actor at its path. */
+  renew(actor: Actor, isRestart: boolean): void {
+    actor.previous = this.#keep(actor);
+    Object.assign(actor, { isOver: false, status: 'running', snapshot: undefined });
+    this.#unsettled.add(actor.path);
+    if (isRestart) return;
+    // Another actor has taken the path, so it must not inherit a history.
+    Object.assign(actor, { events: 0, chart: undefined, crash: undefined, lastError: undefined });
+    actor.steps.length = 0;
+  }
+
+  stopped(path: string, atMs: number, crash?: Crash): void {
     const actor = this.at(path, this.#kindOf(path), atMs);
+    if (crash) actor.crash = crash;
+    if (crash || !actor.isOver) actor.status = crash ? 'crashed' : 'stopped';
     actor.sinceMs = atMs;
-    actor.status = 'stopped';
+    actor.isOver = true;
     actor.row = undefined;
     this.changed(actor);
-    this.#stopped.add(path);
+    this.#unsettled.add(path);
     // The children of a crashed machine stop without inspection entries of their own.
     for (const own of actor.owned ?? []) this.stopped(own, atMs);
+  }
+
+  /** Ends the actors of a tree that has left the page. */
+  removeTree(name: string): void {
+    for (const actor of this.#actors.values()) if (rootOf(actor.path) === name) this.#remove(actor);
   }
 
   /** Rebuilds the rows from the tree after inspection entries were lost. */
@@ -219,18 +257,20 @@ export class ActorTable {
     const look = (node: TreeNode): void => {
       known.add(node.path);
       const actor = this.at(node.path, node.kind, node.sinceMs);
-      this.take(actor, node.incarnation, this.#tree.snapshotOf(node.path));
+      this.take(actor, node.incarnation, this.#trees.snapshotOf(node.path));
       for (const child of node.children) look(child);
     };
-    const tree = this.#tree.describe();
-    this.#describe(tree);
-    look(tree);
-    for (const { path, kind } of this.#actors.values())
-      if (!known.has(kind === 'own' ? (parentOf(path) ?? path) : path)) this.#remove(path);
+    for (const tree of this.#trees.describe()) {
+      this.#describe(tree);
+      look(tree);
+    }
+    for (const actor of this.#actors.values())
+      if (!known.has(actor.kind === 'own' ? (parentOf(actor.path) ?? '') : actor.path))
+        this.#remove(actor);
   }
 
   takeChanges(): { readonly actors: readonly ActorRow[]; readonly gone: readonly string[] } {
-    this.#removeForgotten();
+    this.settle();
     const changed = this.#dirty;
     this.#dirty = [];
     for (const actor of changed) actor.isDirty = false;
@@ -246,36 +286,54 @@ export class ActorTable {
     const actor = this.at(node.path, node.kind, node.sinceMs);
     const { status, restarts, sinceMs, state, incarnation, lastError } = node;
     Object.assign(actor, { status, restarts, sinceMs, state, incarnation, lastError });
+    actor.isOver = status === 'stopped' || status === 'restarting';
     for (const child of node.children) this.#describe(child);
   }
 
   #kindOf(path: string): ActorRow['kind'] {
-    if (this.#tree.supervisor(path) !== undefined) return 'supervisor';
-    return this.#tree.supervisor(parentOf(path) ?? path) === undefined ? 'own' : 'worker';
+    if (this.#trees.supervisor(path) !== undefined) return 'supervisor';
+    const parent = parentOf(path) ?? path;
+    // The parent may have exited by now.
+    const isSupervised = this.#actors.get(parent)?.kind === 'supervisor';
+    return isSupervised || this.#trees.supervisor(parent) ? 'worker' : 'own';
   }
 
   /**
-   * Removes stopped actors, unless their supervisor still lists them. Each supervisor is queried
-   * once.
+   * Takes restart counts from the supervisors, and removes the stopped actors that they no longer
+   * list. Each supervisor is queried once.
    */
-  #removeForgotten(): void {
-    const known = new Map<string, ReadonlySet<string>>();
-    const idsOf = (supervisor: string): ReadonlySet<string> => {
-      const ids =
-        known.get(supervisor) ?? new Set(this.#tree.whichChildren(supervisor).map(({ id }) => id));
-      known.set(supervisor, ids);
-      return ids;
-    };
-    for (const path of this.#stopped) {
-      const parent = parentOf(path);
-      if (parent !== null && !idsOf(parent).has(idOf(path))) this.#remove(path);
+  settle(): void {
+    const known = new Map<string, ReadonlyMap<string, ChildInfo>>();
+    for (const path of this.#unsettled) {
+      const [actor, parent] = [this.#actors.get(path), parentOf(path)];
+      if (actor === undefined || parent === null) continue;
+      if (!known.has(parent))
+        known.set(parent, new Map(this.#trees.whichChildren(parent).map((one) => [one.id, one])));
+      const child = known.get(parent)?.get(idOf(path));
+      if (child) actor.restarts = child.restarts;
+      else if (actor.isOver) this.#remove(actor);
     }
-    this.#stopped.clear();
+    this.#unsettled.clear();
   }
 
-  #remove(path: string): void {
+  #remove(actor: Actor): void {
+    const { path } = actor;
+    this.#keep(actor);
     this.#actors.delete(path);
     this.#actors.get(parentOf(path) ?? '')?.owned?.delete(path);
     this.#gone.add(path);
+  }
+
+  /** Copies an actor to the ended ones, unless it is an effect that went well or only fell asleep. */
+  #keep(actor: Actor): string | undefined {
+    const { path, kind, chart, snapshot, steps } = actor;
+    const status = actor.status === 'crashed' ? 'crashed' : 'stopped';
+    const isRoutine =
+      kind === 'worker'
+        ? snapshot?.status !== 'done' &&
+          this.#trees.at(path, (tree, own) => tree.cluster?.logicOf(own))
+        : chart === undefined;
+    if (isRoutine && status !== 'crashed' && !this.ended.watched.has(path)) return undefined;
+    return this.ended.add({ ...actor, status, isOver: true, steps: [...steps], timed: undefined });
   }
 }

@@ -1,22 +1,34 @@
 /**
- * Records a tree for the inspector: the newest log rows, one row per actor, and each actor's recent
+ * Records trees for the inspector: the newest log rows, one row per actor, and each actor's recent
  * steps. The cost per event is constant, and a context is only serialized when it is viewed.
  */
 import type { AnyMachineSnapshot, EventObject } from 'xstate';
 import { lastRunOf } from '../../../machines/background/periodic.machine.ts';
-import type { ErrorCause } from '../../../machines/kernel/coded-error.ts';
+import { causeOf, type ErrorCause } from '../../../machines/kernel/coded-error.ts';
+import { SECRET } from '../../../machines/kernel/secrets.ts';
 import type { SupervisorReport, Tree, TreeInspection } from '../../../supervisor/index.ts';
 import type {
   ActorDetails,
   ActorRow,
+  Crash,
+  Json,
   LogKind,
   LogRow,
   MachineRow,
   Step,
   Accepted,
 } from '../ui/wire.types.ts';
+import { crashSiteOf } from '../../system/threads/wire.ts';
 import { isInternal } from '../ui/tree-rows.ts';
-import { ActorTable, rowOf, type Actor, type KeptStep, type OpenRow } from './actor-table.ts';
+import {
+  ActorTable,
+  endedRowOf,
+  idOf,
+  rowOf,
+  type Actor,
+  type KeptStep,
+  type OpenRow,
+} from './actor-table.ts';
 import { LOG_ROWS_MAX, Ring, STEPS_MAX, UNWATCHED_STEPS_MAX } from './ring.ts';
 import {
   activeOf,
@@ -27,8 +39,9 @@ import {
   type ChartRegistry,
   type KnownChart,
 } from './chart-registry.ts';
-import { payloadOf, shown } from './redact.ts';
+import { isHiddenField, payloadOf, shown } from './redact.ts';
 import { recordExit, supervisorDetails } from './supervision.ts';
+import { Trees } from './trees.ts';
 
 /** The changes since the previous delta. */
 export interface Delta {
@@ -36,9 +49,12 @@ export interface Delta {
   readonly actors: readonly ActorRow[];
   readonly gone: readonly string[];
   readonly log: readonly LogRow[];
+  /** All ended actors, if the list has changed. */
+  readonly ended?: readonly ActorRow[];
 }
 
 type Taken = Extract<TreeInspection, { type: 'transition.taken' }>;
+type Delivered = Extract<TreeInspection, { type: 'event.delivered' }>;
 type Moved = Extract<TreeInspection, { type: `actor.${string}` }>;
 
 const KIND_OF: Readonly<Record<Moved['type'], LogKind>> = {
@@ -51,16 +67,20 @@ const KIND_OF: Readonly<Record<Moved['type'], LogKind>> = {
 const TIMERS_MAX = 20;
 /** The most supervisor reports that can wait to be written to the log. */
 const REPORTED_MAX = 100;
+/** The most crashes that can wait for their inspection entry, which may have been lost. */
+const CRASHES_WAITING_MAX = 4_096;
+
+type OpenCrash = { -readonly [Key in keyof Crash]: Crash[Key] };
 
 /** Called for each step of every actor. */
 export type OnStep = (path: string, step: Omit<Step, 'context'>, context: unknown) => void;
 
 export class Recorder {
-  readonly #tree: Tree;
+  readonly #trees: Trees;
   readonly #table: ActorTable;
   readonly #onStep: OnStep | undefined;
   readonly #log = new Log();
-  readonly #end: readonly (() => void)[];
+  readonly close: () => void;
   /** Whether entries were lost, so that the rows must be rebuilt. */
   #isBehind = false;
   #cursor = 0;
@@ -69,36 +89,36 @@ export class Recorder {
    * event that caused it.
    */
   readonly #reported: Omit<LogRow, 'seq'>[] = [];
+  /** Reported crashes by path and incarnation, until the entry of their exit arrives. */
+  readonly #crashes = new Map<string, OpenCrash>();
   #watched: ReadonlySet<string> = new Set();
 
   /** If `onStep` is given, steps are passed to it instead of being stored. */
-  constructor(tree: Tree, onStep?: OnStep) {
-    this.#tree = tree;
-    this.#table = new ActorTable(tree);
+  constructor(trees: Tree | Trees, onStep?: OnStep) {
+    this.#trees = trees instanceof Trees ? trees : new Trees(trees);
+    this.#table = new ActorTable(this.#trees);
     this.#onStep = onStep;
-    this.#end = [
-      tree.inspect((seen) => this.#see(seen)),
-      tree.onReport((report) => this.#onMessage(report)),
-    ];
+    this.close = this.#trees.observe({
+      onEntry: (seen) => this.#see(seen),
+      onReport: (report) => this.#onMessage(report),
+      onRemoved: (name) => this.#table.removeTree(name),
+    });
   }
 
   get charts(): ChartRegistry {
     return this.#table.charts;
   }
 
-  close(): void {
-    for (const end of this.#end) end();
-  }
-
   /** Returns the full state. Later deltas continue from it. */
   all(): Delta {
     this.#takeFresh();
-    return { cursor: ++this.#cursor, gone: [], ...this.peek() };
+    return { cursor: ++this.#cursor, gone: [], ...this.peek(), ...this.#takeEnded(true) };
   }
 
   /** Like `all`, but without advancing the cursor. */
   peek(): { readonly actors: readonly ActorRow[]; readonly log: readonly LogRow[] } {
     this.#writeReported();
+    this.#table.settle();
     return { actors: [...this.#table.all()].map(rowOf), log: this.#log.all() };
   }
 
@@ -106,8 +126,14 @@ export class Recorder {
   delta(): Delta | undefined {
     this.#writeReported();
     if (!this.#table.hasChanges && !this.#log.hasFresh) return undefined;
-    const { actors, gone, log } = this.#takeFresh();
-    return { cursor: ++this.#cursor, actors, gone, log };
+    return { cursor: ++this.#cursor, ...this.#takeFresh(), ...this.#takeEnded() };
+  }
+
+  #takeEnded(isAll = false): Pick<Delta, 'ended'> {
+    const { ended } = this.#table;
+    if (!ended.isChanged && !isAll) return {};
+    ended.isChanged = false;
+    return { ended: ended.all().map(endedRowOf) };
   }
 
   /** Discards pending changes while there are no viewers. */
@@ -122,13 +148,24 @@ export class Recorder {
       const steps = paths.has(path) ? undefined : this.#table.get(path)?.steps;
       steps?.splice(0, steps.length - UNWATCHED_STEPS_MAX);
     }
-    this.#watched = paths;
+    this.#watched = this.#table.ended.watched = paths;
   }
 
   detailsOf(path: string): ActorDetails | undefined {
     const actor = this.#table.get(path);
-    if (actor === undefined) return undefined;
-    const { snapshot, chart, incarnation, status, steps, timed, lastError } = actor;
+    return actor && this.#details(path, actor);
+  }
+
+  /** Returns the details of an ended actor by its key, or of the newest one that had this path. */
+  endedDetailsOf(path: string): ActorDetails | undefined {
+    const found = this.#table.ended.find(path);
+    return found && { ...this.#details(path, found[1]), ended: endedRowOf(found) };
+  }
+
+  #details(path: string, actor: Actor): ActorDetails {
+    const { snapshot, chart, incarnation, status, steps, timed, lastError, previous } = actor;
+    // Of a crash before the recorder started, the tree remembers only the error.
+    const crash = actor.crash ?? (lastError && crashOf(lastError.atMs, lastError, lastError.stack));
     const timers = (timed?.timers?.() ?? [])
       .filter(({ dueAtMs }) => Number.isFinite(dueAtMs))
       .toSorted((a, b) => a.dueAtMs - b.dueAtMs)
@@ -136,12 +173,17 @@ export class Recorder {
       .map(({ event: { type }, dueAtMs }) => ({ event: chart?.names.get(type) ?? type, dueAtMs }));
     const shownSteps = steps.map((step) => (step.shown ??= shownStep(step, chart)));
     const lastRunAtMs = lastRunOf(snapshot);
-    const supervisor = supervisorDetails(this.#tree, this.#table, path, reasonOf);
+    const supervisor = supervisorDetails(this.#trees, this.#table, path, reasonOf);
     return {
       path,
       incarnation,
       status,
       ...factsOf(snapshot, chart),
+      ...(actor.isOver && { accepts: [] }),
+      ...(snapshot?.output !== undefined &&
+        !isInternal(actor.path) && { output: outputOf(snapshot.output, actor) }),
+      ...(crash && { crash }),
+      ...(previous !== undefined && { previous }),
       steps: shownSteps,
       timers,
       ...(supervisor && { supervisor }),
@@ -242,23 +284,53 @@ export class Recorder {
   }
 
   #move(seen: Moved): void {
-    const { type, path, atMs, incarnation } = seen;
+    const { type, path, atMs } = seen;
     const reason = seen.type === 'actor.stopped' ? seen.reason : undefined;
     this.#log.write({
       ...line(seen, KIND_OF[type]),
       text: reason === undefined ? type.slice('actor.'.length) : `stopped: ${reason.type}`,
       ...(reason?.cause ? { detail: reasonOf(reason.cause) } : {}),
     });
-    if (seen.type === 'actor.stopped') this.#table.stopped(path, atMs);
-    else this.#table.started(path, atMs, incarnation, seen.src);
+    if (seen.type === 'actor.stopped') this.#table.stopped(path, atMs, this.#takeCrash(seen));
+    else this.#table.started(seen);
   }
 
-  #deliver(seen: Extract<TreeInspection, { type: 'event.delivered' }>): void {
+  /** Returns the crash that ended an incarnation, completed with its event and state. */
+  #takeCrash({ path, incarnation }: Moved): Crash | undefined {
+    const key = `${incarnation} ${path}`;
+    const crash = this.#crashes.get(key);
+    if (crash === undefined) return undefined;
+    this.#crashes.delete(key);
+    const actor = this.#table.get(path);
+    if (actor?.chart === undefined && actor?.row === undefined) return crash;
+    const { row, chart, snapshot } = actor;
+    // A thread may have been handling an earlier event than the one that was delivered last.
+    if (row && !threadShowOf(snapshot)) crash.event = row.text;
+    if (row?.detail !== undefined && row.text === crash.event) crash.detail = row.detail;
+    if (crash.event !== undefined) crash.event = chart?.names.get(crash.event) ?? crash.event;
+    if (chart) crash.state ??= rowOf(actor).state;
+    return crash;
+  }
+
+  /** A spawned or invoked actor has no supervisor, so its error arrives as its parent's event. */
+  #failOwn({ atMs, event, source = '' }: Delivered): void {
+    const actor = this.#table.get(source);
+    if (actor?.kind !== 'own') return;
+    const { error } = event as { readonly error?: unknown };
+    const crash = crashOf(atMs, causeOf(error), error instanceof Error ? error.stack : undefined);
+    const { state } = rowOf(actor);
+    this.#table.stopped(source, atMs, actor.chart ? { ...crash, state } : crash);
+  }
+
+  #deliver(seen: Delivered): void {
     const actor = this.#table.at(seen.path, 'own', seen.atMs);
     actor.events++;
     this.#table.changed(actor);
     const row = this.#eventLine(seen, 'event', actor);
-    if (seen.source !== undefined) row.source = seen.source;
+    if (seen.source !== undefined) {
+      row.source = seen.source;
+      if (row.text.startsWith('xstate.error.')) this.#failOwn(seen);
+    }
     // Its state is filled in when the event has been handled.
     actor.row = this.#log.write(row);
   }
@@ -266,6 +338,9 @@ export class Recorder {
   #step(seen: Taken): void {
     const { path, incarnation, snapshot, event, transitions } = seen;
     const actor = this.#table.at(path, 'own', seen.atMs);
+    // A state that is re-entered creates its new child before it stops the old one.
+    if (actor.isOver && event.type === 'xstate.init' && snapshot.status === 'active')
+      this.#table.renew(actor, false);
     this.#table.take(actor, incarnation, snapshot);
     const { row, chart } = actor;
     actor.row = undefined;
@@ -296,13 +371,17 @@ export class Recorder {
       const row = { atMs, kind, path, text: type, name: type.replace('_', ' '), detail, ...more };
       if (this.#reported.push(row) > REPORTED_MAX) this.#writeReported();
     };
-    recordExit(this.#tree, this.#table, report, reasonOf);
-    if (type === 'restart' && actor) actor.restarts = report.restarts;
+    recordExit(this.#trees, this.#table, report, reasonOf);
     if (type === 'crash' || type === 'start_error') {
       const reason = type === 'crash' ? report.reason : { type, cause: report.cause };
       const text = `${type}: ${JSON.stringify(shown(reason)).slice(0, 200)}`;
-      write('crash', reason.cause ? reasonOf(reason.cause) : reason.type, { text });
-      if (actor) actor.status = 'crashed';
+      const crash: OpenCrash = {
+        ...crashOf(atMs, reason.cause ?? { message: `${path} was ${reason.type}.` }, report.stack),
+        ...this.#trees.at(path, (_, own) => crashSiteOf(own, report.stack)),
+      };
+      if (this.#crashes.size >= CRASHES_WAITING_MAX) this.#crashes.clear();
+      this.#crashes.set(`${report.incarnation} ${path}`, crash);
+      write('crash', reason.cause ? reasonOf(reason.cause) : reason.type, { text, crash });
       if (actor && reason.cause) actor.lastError = { ...reason.cause, atMs };
     } else if (type === 'backoff')
       write('timer', `attempt ${report.attempt}`, { dueAtMs: atMs + report.delayMs });
@@ -310,6 +389,19 @@ export class Recorder {
     if (actor) this.#table.changed(actor);
   }
 }
+
+/** Keeps only the frames of the stack, because its first lines repeat the message unredacted. */
+function crashOf(atMs: number, error: ErrorCause, stack = ''): Crash {
+  // A linked clone is not in node_modules, but its frames are not the user's either.
+  const own = new URL('../../../supervisor/', import.meta.url).href;
+  const lines = stack.replaceAll(own, 'supervisor/').split('\n');
+  const frames = lines.flatMap((text) => /^\s+at (.+)/.exec(text)?.[1] ?? []);
+  return { atMs, message: reasonOf(error), frames: shown(frames) as string[] };
+}
+
+/** The whole result of an actor with a name such as `fetchToken` is a secret. */
+const outputOf = (output: unknown, { path, src = '' }: Actor): Json =>
+  isHiddenField(`${src} ${idOf(path)}`, output) ? SECRET : shown(output);
 
 /** Joins the messages of an error and its causes, without duplicates. */
 function reasonOf(error: ErrorCause): string {

@@ -1,8 +1,9 @@
 /** Collects the data for a supervisor's view: its flags, and why its children were restarted. */
-import type { SupervisorReport, Tree } from '../../../supervisor/index.ts';
+import type { SupervisorReport } from '../../../supervisor/index.ts';
 import type { ErrorCause } from '../../../machines/kernel/coded-error.ts';
 import type { ChildExit, SupervisorDetails } from '../ui/wire.types.ts';
 import { parentOf, type ActorTable } from './actor-table.ts';
+import type { Trees } from './trees.ts';
 
 /** The exits that are kept per supervisor. */
 const EXITS_MAX = 50;
@@ -13,7 +14,7 @@ type Describe = (error: ErrorCause) => string;
 
 /** Adds a report to the history of the child's supervisor. */
 export function recordExit(
-  tree: Tree,
+  trees: Trees,
   table: ActorTable,
   report: SupervisorReport,
   describe: Describe,
@@ -41,7 +42,7 @@ export function recordExit(
   else if (type === 'intensity') settle(report.child, 'gave_up');
   else if (type === 'set_aside') settle(path, 'suspended');
   else if (type === 'restart' && !settle(path, 'restarted')) {
-    const strategy = tree.supervisor(supervisor.path)?.info()?.strategy;
+    const strategy = trees.supervisor(supervisor.path)?.info()?.strategy;
     if (strategy === 'one_for_all' || strategy === 'rest_for_one')
       add(`A sibling exited, and the strategy is ${strategy}.`, 'restarted');
   } else if (type !== 'restart') return;
@@ -50,19 +51,20 @@ export function recordExit(
 
 /** Returns undefined unless a supervisor is running at `path`. */
 export function supervisorDetails(
-  tree: Tree,
+  trees: Trees,
   table: ActorTable,
-  path: string,
+  supervisor: string,
   describe: Describe,
 ): SupervisorDetails | undefined {
-  const info = tree.supervisor(path)?.info();
+  const info = trees.supervisor(supervisor)?.info();
   if (info === undefined) return undefined;
   const { strategy, intensity, periodMs, recentRestarts, spec } = info;
-  const children = tree.whichChildren(path);
-  const recorded = table.get(path)?.exits ?? [];
+  const children = trees.whichChildren(supervisor);
+  const recorded = table.get(supervisor)?.exits ?? [];
   const known = new Set(recorded.map((exit) => exit.path));
   // Of the restarts before the recorder started, the tree remembers each child's last error.
-  const earlier = children.flatMap(({ path, restarts }): ChildExit[] => {
+  const earlier = children.flatMap(({ id, restarts }): ChildExit[] => {
+    const path = `${supervisor}/${id}`;
     const error = restarts > 0 && !known.has(path) ? table.get(path)?.lastError : undefined;
     return error ? [{ path, atMs: error.atMs, reason: describe(error), outcome: 'restarted' }] : [];
   });

@@ -207,6 +207,13 @@ function look(app: Hono<Env>, options: AppOptions): void {
     answered(context, ask(context, { what: 'actor', path: context.req.param('path') })),
   );
   app.get('/api/flows', (context) => answered(context, ask(context, { what: 'flows' })));
+  // A sample changes nothing in the mesh, so a read-only inspector may take one.
+  app.post('/api/flows/sample', (context) => {
+    const machine = context.req.query('machine');
+    return machine === undefined
+      ? answered(context, ask(context, { what: 'sample' }))
+      : elsewhere.get(machine, context.req.path, 'POST');
+  });
   app.get('/api/flows/:id', (context) =>
     answered(context, ask(context, { what: 'flow', id: Number(context.req.param('id')) })),
   );

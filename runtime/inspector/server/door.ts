@@ -1,6 +1,7 @@
 /** Authentication for the inspector, the dashboard and the feed. */
 import type { Hono } from 'hono';
 import { isAllowedHost } from '../../system/allowed-hosts.ts';
+import { FOLLOW_KEY_HEADER, RUN_HEADER } from '../ui/session-protocols.ts';
 import { type Env, type InspectCode, refuse } from './answers.ts';
 import { type Sessions, isSameOrigin } from './sessions.ts';
 import type { DoorHeaders, Visitor } from './visitor.ts';
@@ -26,8 +27,8 @@ export interface SessionDoorOptions {
   readonly sessions: Sessions;
   /** Additional hostnames to accept, in the format of `isAllowedHost`. */
   readonly allowedHosts: readonly string[];
-  /** Whether viewers may also change apps and send events. Default false. */
-  readonly canSend?: boolean;
+  /** Read at each request. By default, viewers may change nothing. */
+  readonly rights?: Pick<Visitor, 'canSend' | 'canChange'>;
 }
 
 /** A generous limit on the size of a token. */
@@ -38,14 +39,21 @@ const TOKEN_BYTES_MAX = 4_096;
  *
  *     POST /api/session   the token as the body → 204, and the session in the header becomes valid
  *     GET  /api/session   204 if the session is valid
+ *
+ * If the inspector follows restarts, the last route also returns the ID of this run to anyone, and
+ * the key to a valid session.
  */
-export function sessionDoor({ sessions, allowedHosts, canSend = false }: SessionDoorOptions): Door {
+export function sessionDoor({ sessions, allowedHosts, rights }: SessionDoorOptions): Door {
   const visitor: Visitor = {
     seesAll: true,
-    canChange: canSend,
-    canSend,
+    get canChange() {
+      return rights?.canChange === true;
+    },
+    get canSend() {
+      return rights?.canSend === true;
+    },
     mayLook: () => true,
-    mayChange: () => canSend,
+    mayChange: () => visitor.canChange,
   };
   return {
     isOwnHost: ({ host }) => isAllowedHost(host, allowedHosts),
@@ -63,11 +71,13 @@ export function sessionDoor({ sessions, allowedHosts, canSend = false }: Session
               'The token is invalid or has already been used.',
             );
       });
-      app.get('/api/session', (context) =>
-        sessions.isIn(context.req.header())
-          ? context.body(null, 204)
-          : refuse(context, 'MESH_ERR_INSPECT_TOKEN', 'The request has no valid session.'),
-      );
+      app.get('/api/session', (context) => {
+        if (sessions.followKey !== undefined) context.header(RUN_HEADER, sessions.run);
+        if (!sessions.isIn(context.req.header()))
+          return refuse(context, 'MESH_ERR_INSPECT_TOKEN', 'The request has no valid session.');
+        context.header(FOLLOW_KEY_HEADER, sessions.followKey);
+        return context.body(null, 204);
+      });
     },
   };
 }

@@ -32,11 +32,11 @@ export class Elsewhere {
     this.#ask = ask;
   }
 
-  /** Forwards a GET request. */
-  async get(machine: string, path: string): Promise<Response> {
+  /** Forwards a request without a body. */
+  async get(machine: string, path: string, method = 'GET'): Promise<Response> {
     try {
       const { origin, session } = await this.#enter(machine);
-      const answer = await fetch(`${origin}${path}`, optionsWith(session));
+      const answer = await fetch(`${origin}${path}`, { ...optionsWith(session), method });
       if (answer.status === 401) throw new Error('The remote inspector was restarted.');
       const headers = { 'Content-Type': answer.headers.get('content-type') ?? '' };
       return new Response(await answer.arrayBuffer(), { status: answer.status, headers });

@@ -13,7 +13,7 @@ import { CodedError } from '../../../machines/kernel/coded-error.ts';
 import { createApp } from './app.ts';
 import { type Door } from './door.ts';
 import { Elsewhere } from './elsewhere.ts';
-import type { Question, ServerOptions, ToMain, ToServer } from './link.types.ts';
+import type { Head, Question, ServerOptions, ToMain, ToServer } from './link.types.ts';
 import { Questions } from './answers.ts';
 import { Recordings, ReplayViewer } from './recordings.ts';
 import { Rows } from './rows.ts';
@@ -25,7 +25,8 @@ export interface InspectorServerOptions extends ServerOptions {
   readonly door: Door;
   readonly listen: ListenOptions;
   /** Called with each new one-time token from the main thread. */
-  readonly onInvite?: (token: string) => void;
+  readonly onInvite?: (token: string | undefined, tree: string | undefined) => void;
+  readonly onHead?: (head: Head) => void;
 }
 
 const notify = (message: ToMain): void => parentPort?.postMessage(message, []);
@@ -89,8 +90,12 @@ export async function serveInspector(options: InspectorServerOptions): Promise<v
       case 'inviteStately':
         stately.invite(message.token);
         return;
+      case 'head':
+        options.onHead?.(message.head);
+        viewers.tellHead(message.head);
+        return;
       case 'invite':
-        onInvite?.(message.token);
+        onInvite?.(message.token, message.tree);
     }
   };
   parentPort?.on('message', onMessage);

@@ -9,9 +9,13 @@ import { Sessions } from './sessions.ts';
 giveBackMemoryWhenIdle();
 const options = workerData as LocalServerOptions;
 const sessions = new Sessions();
+sessions.followKey = options.followKey;
+const rights = { canSend: false, canChange: false };
 await serveInspector({
   ...options,
-  door: sessionDoor({ ...options, sessions }),
+  door: sessionDoor({ ...options, sessions, rights }),
   listen: { host: '127.0.0.1', port: options.port },
-  onInvite: (token) => sessions.invite(token),
+  onInvite: (token, tree) => sessions.invite(token, tree),
+  onHead: ({ sendsTo, canChange }) =>
+    Object.assign(rights, { canSend: sendsTo.length > 0, canChange }),
 });

@@ -18,8 +18,16 @@ export interface ServerOptions {
 /** The `workerData` of a local inspector on 127.0.0.1. */
 export interface LocalServerOptions extends ServerOptions {
   readonly port: number;
-  readonly canSend: boolean;
   readonly allowedHosts: readonly string[];
+  /** The secret with which an open page logs in to the script's next run. See `follow.ts`. */
+  readonly followKey?: string | undefined;
+}
+
+/** What changes when a tree joins or leaves a local inspector. */
+export interface Head extends Pick<ServerOptions, 'title' | 'hasMesh' | 'hasCluster'> {
+  /** The names of the trees that accept events. */
+  readonly sendsTo: readonly string[];
+  readonly canChange: boolean;
 }
 
 export type ToServer =
@@ -29,11 +37,14 @@ export type ToServer =
   | { readonly type: 'answer'; readonly id: number; readonly error: ErrorJson }
   | { readonly type: 'view'; readonly message: Extract<ServerMessage, { type: 'view' }> }
   | { readonly type: 'sent'; readonly viewer: number; readonly message: ServerMessage }
-  | { readonly type: 'invite' | 'inviteStately'; readonly token: string }
+  | { readonly type: 'head'; readonly head: Head }
+  /** Replaces the tree's unused token, or only revokes it if there is no `token`. */
+  | { readonly type: 'invite'; readonly tree?: string; readonly token?: string }
+  | { readonly type: 'inviteStately'; readonly token: string }
   | { readonly type: 'stately'; readonly receiver: number; readonly frames: readonly string[] };
 
 export type FlowsQuestion =
-  | { readonly what: 'flows' }
+  | { readonly what: 'flows' | 'sample' }
   | { readonly what: 'flow'; readonly id: number }
   | { readonly what: 'flowChart'; readonly machine: string };
 

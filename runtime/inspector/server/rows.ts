@@ -11,6 +11,7 @@ export class Rows {
   readonly #log = new Ring<LogRow>(LOG_ROWS_MAX);
   readonly #deltas = new Ring<Delta>(DELTAS_MAX);
   cursor = 0;
+  ended: readonly ActorRow[] = [];
 
   apply(delta: Delta, isAll: boolean): void {
     if (isAll) {
@@ -22,6 +23,7 @@ export class Rows {
     for (const path of delta.gone) this.#actors.delete(path);
     for (const row of delta.log) this.#log.push(row);
     this.cursor = delta.cursor;
+    this.ended = delta.ended ?? this.ended;
   }
 
   actors(): ActorRow[] {

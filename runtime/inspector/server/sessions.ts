@@ -4,7 +4,7 @@
  * browsers send cookies to every port of a host (RFC 6265, section 8.5), so every app on this
  * server would receive it.
  */
-import { hash } from 'node:crypto';
+import { createHmac, hash, randomBytes } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
 import { SESSION_PROTOCOL } from '../ui/session-protocols.ts';
 import { isSameSecret } from '../../system/untrusted-input.ts';
@@ -38,7 +38,11 @@ export class OneTimeToken {
 }
 
 export class Sessions {
-  readonly #invitation = new OneTimeToken();
+  /** If set, `HMAC-SHA256(followKey, run + id)` in hex opens the session `id`. See `follow.ts`. */
+  followKey: string | undefined;
+  readonly run = randomBytes(16).toString('hex');
+  /** Each tree's unused token. */
+  readonly #invitations = new Map<string, string>();
   /** The hashes of the session ids, oldest first. */
   readonly #known: Set<string>;
   readonly #onOpened: (hashes: readonly string[]) => void;
@@ -52,9 +56,18 @@ export class Sessions {
     this.#onOpened = onOpened;
   }
 
-  /** Lets the first client that presents this token open a session. */
-  invite(token: string): void {
-    this.#invitation.issue(token);
+  /** Lets the first client that presents this token open a session, and revokes the tree's previous token. */
+  invite(token: string | undefined, tree = ''): void {
+    if (token === undefined) this.#invitations.delete(tree);
+    else this.#invitations.set(tree, token);
+  }
+
+  #accepts(token: string, session: string): boolean {
+    for (const [tree, issued] of this.#invitations)
+      if (isSameSecret(token, issued)) return this.#invitations.delete(tree);
+    if (this.followKey === undefined) return false;
+    const hmac = createHmac('sha256', this.followKey).update(this.run + session);
+    return isSameSecret(token, hmac.digest('hex'));
   }
 
   /**
@@ -64,7 +77,7 @@ export class Sessions {
   open(headers: AccessHeaders, token: string): boolean {
     if (this.isIn(headers)) return true;
     const session = sessionIn(headers);
-    if (session === undefined || !SESSION.test(session) || !this.#invitation.use(token))
+    if (session === undefined || !SESSION.test(session) || !this.#accepts(token, session))
       return false;
     this.#known.add(hash('sha256', session));
     for (const oldest of this.#known)

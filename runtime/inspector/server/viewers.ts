@@ -8,7 +8,7 @@ import { appKeptBy } from '../ui/tree-rows.ts';
 import type { ViewName, AppView, Views, WorkloadLine, WorkloadsView } from '../ui/views.types.ts';
 import type { ClientMessage, ServerMessage } from '../ui/wire.types.ts';
 import type { Visitor } from './visitor.ts';
-import type { ToMain } from './link.types.ts';
+import type { Head, ToMain } from './link.types.ts';
 import type { Rows } from './rows.ts';
 import { refuseFrame, write } from './websocket-router.ts';
 
@@ -43,6 +43,7 @@ export class Viewers {
   readonly #viewers = new Map<number, Viewer>();
   #next = 1;
   #isLooking = false;
+  #head: Head | undefined;
 
   constructor(options: ViewersOptions) {
     this.#options = options;
@@ -81,6 +82,13 @@ export class Viewers {
         if (own.actors.length + own.gone.length + own.log.length > 0)
           write(viewer.socket, JSON.stringify({ type: 'delta', ...own }));
       }
+  }
+
+  /** Greets the viewers again, because a tree has joined or left. */
+  tellHead(head: Head): void {
+    this.#head = head;
+    for (const viewer of this.#viewers.values())
+      if (viewer.cursor !== undefined) this.#catchUp(viewer);
   }
 
   tellWatchers(path: string, message: ServerMessage): void {
@@ -189,9 +197,11 @@ export class Viewers {
    * arrive.
    */
   #catchUp(viewer: Viewer): void {
-    const { rows, title, hasMesh, hasCluster } = this.#options;
+    const { rows, title, hasMesh, hasCluster, sendsTo } = { ...this.#options, ...this.#head };
     const { canSend, canChange, seesAll } = viewer.visitor;
-    const head = { type: 'all', title, canSend, canChange, seesAll, hasMesh, hasCluster };
+    const editorUrl = (seesAll && process.env['MESH_EDITOR_URL']) || undefined;
+    const rights = { canSend, canChange, seesAll, sendsTo };
+    const head = { type: 'all', title, ...rights, hasMesh, hasCluster, editorUrl };
     if (!seesAll || viewer.only?.length === 0) {
       write(viewer.socket, JSON.stringify({ ...head, cursor: 0, actors: [], log: [] }));
       return;
@@ -205,7 +215,8 @@ export class Viewers {
     if (missed === undefined) {
       const all = { cursor: rows.cursor, actors: rows.actors(), gone: [], log: rows.log() };
       const { cursor, actors, log } = viewer.only ? rowsOf(viewer.only, all) : all;
-      write(viewer.socket, JSON.stringify({ ...head, cursor, actors, log }));
+      const ended = viewer.only ? [] : rows.ended;
+      write(viewer.socket, JSON.stringify({ ...head, cursor, actors, log, ended }));
     } else
       for (const delta of missed) write(viewer.socket, JSON.stringify({ type: 'delta', ...delta }));
   }

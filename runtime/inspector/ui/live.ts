@@ -1,13 +1,23 @@
 /** The WebSocket stream from the inspector server. It reconnects automatically. */
 import { batch, effect, signal } from '@preact/signals';
 import { withChanges } from './app-changes.ts';
-import { loadChart, loadCluster, loadMachines, loadMembers, ofSource } from './ask.ts';
+import {
+  loadChart,
+  loadCluster,
+  loadCoverage,
+  loadMachines,
+  loadMembers,
+  ofSource,
+} from './ask.ts';
 import {
   canChange,
   frozen,
   canSend,
   charts,
   chosenMachine,
+  coverages,
+  earlierLog,
+  editorUrl,
   go,
   hasCluster,
   hasMesh,
@@ -16,6 +26,7 @@ import {
   lastChange,
   liveActors,
   liveDetails,
+  liveEnded,
   liveLog,
   machines,
   members,
@@ -25,19 +36,24 @@ import {
   route,
   say,
   seesAll,
+  sendsTo,
   title,
   views,
   whyAbsent,
 } from './store.ts';
 import { ACTOR_PAGES, routeOf, type PageName } from './route.ts';
 import { hasLogins } from './login.ts';
-import { isAccepted, openSocket, session } from './session.ts';
+import { followsRestarts, isAccepted, openSocket, run, session } from './session.ts';
 import type { ViewName } from './views.types.ts';
 import type { ClientMessage, Json, ServerMessage } from './wire.types.ts';
 
 /** The most log rows kept in the browser. The server has the same limit. */
 const LOG_ROWS_MAX = 20_000;
 const RECONNECT_MS = 1_000;
+/** How often a page that follows restarts looks for the next run. */
+const FOLLOW_MS = 200;
+/** The most log rows kept from earlier runs. */
+const EARLIER_ROWS_MAX = 1_000;
 /** The close code used when switching to another source, such as a recording. */
 const REPLACED = 4_000;
 /** The close code that the server sends when the user's permissions have changed. */
@@ -50,7 +66,7 @@ const ASK_PERIOD_MS = 2_000;
  */
 const PINGS_MAX = 5;
 const RESTARTED =
-  'The inspector was restarted. Run `mesh inspect` and open the address that it prints.';
+  'The inspector was restarted. Open the new link that your script or `mesh inspect` prints.';
 const VIEWS: Readonly<Partial<Record<PageName, ViewName>>> = {
   apps: 'workloads',
   nodes: 'mesh',
@@ -89,6 +105,11 @@ export function connect(): void {
   effect(() => {
     if (session.value === null) forget();
   });
+  let shownRun = run.peek();
+  run.subscribe((next) => {
+    if (next !== shownRun) batch(startOver);
+    shownRun = next;
+  });
   effect(sendResume);
   effect(sendWatch);
   effect(sendFollow);
@@ -97,7 +118,7 @@ export function connect(): void {
     document.title = `${title.value} · ${route.value.subject ?? route.value.page}`;
   });
   effect(() => {
-    if (route.value.page === 'machines') void loadMachines();
+    if (route.value.page === 'machines' && isLive.value) void loadMachines();
   });
   effect(() => {
     if (isLive.value && hasMesh.value && seesAll.value) void loadMembers();
@@ -114,6 +135,8 @@ function pollAndPing(): void {
   if (page === 'cluster') void loadCluster();
   const chart = page === 'machines' ? chosenMachine.value?.key : liveDetails.value?.machine;
   if (chart && (page === 'machines' || page === 'actors')) void loadChart(chart);
+  // Tests may have run since.
+  if (chart && page === 'machines') void loadCoverage(chart);
 }
 
 function open(): void {
@@ -145,11 +168,33 @@ function open(): void {
   });
   opened.addEventListener('close', ({ code }) => {
     isLive.value = false;
+    if (followsRestarts() && isOpened && code !== REPLACED) return void awaitServer();
     if (!isOpened) void explainRefusal(id !== null);
     else if (hasLogins) void isAccepted();
     if (code === PERMISSIONS_CHANGED) forget();
     setTimeout(open, code === REPLACED || code === PERMISSIONS_CHANGED ? 0 : RECONNECT_MS);
   });
+}
+
+/** Polls over HTTP, because browsers delay a WebSocket by seconds after a few have failed. */
+async function awaitServer(): Promise<void> {
+  const accepted = await isAccepted();
+  if (accepted === true) return open();
+  if (accepted === false) say(RESTARTED, true);
+  setTimeout(() => void awaitServer(), accepted === false ? RECONNECT_MS : FOLLOW_MS);
+}
+
+/** Shows the script's next run with the same route, zoom and pins. Its machines may have changed. */
+function startOver(): void {
+  const line = { atMs: Date.now(), kind: 'restart', path: '', text: 'restarted' } as const;
+  const rows = [...liveLog.value.slice(-EARLIER_ROWS_MAX), line];
+  forgetActors();
+  earlierLog.value = rows.map((row, at) => ({ ...row, seq: at - rows.length }));
+  charts.value = new Map();
+  coverages.value = new Map();
+  const { page, subject } = route.value;
+  // Steps and ended actors are numbered anew.
+  go({ at: null, subject: page === 'actors' ? (subject?.replace(/#\d+$/, '') ?? null) : subject });
 }
 
 /** Clears all data, so that the next user does not see the previous user's. */
@@ -167,7 +212,8 @@ function forgetActors(): void {
   batch(() => {
     frozen.value = null;
     liveActors.value = new Map();
-    liveLog.value = [];
+    liveEnded.value = [];
+    liveLog.value = earlierLog.value = [];
     liveDetails.value = null;
     machines.value = null;
   });
@@ -271,6 +317,8 @@ function applyAll(message: Extract<ServerMessage, { type: 'all' }>): void {
   batch(() => {
     title.value = message.title;
     canSend.value = message.canSend;
+    sendsTo.value = message.sendsTo;
+    editorUrl.value = message.editorUrl;
     canChange.value = message.canChange ?? message.canSend;
     seesAll.value = message.seesAll ?? true;
     recording.value = message.recording ?? null;
@@ -279,7 +327,8 @@ function applyAll(message: Extract<ServerMessage, { type: 'all' }>): void {
     const isElsewhere = !seesAll.value && route.value.page !== 'apps';
     if ((hasMesh.value && location.hash === '') || isElsewhere) openApps();
     liveActors.value = new Map(message.actors.map((row) => [row.path, row]));
-    liveLog.value = message.log;
+    liveEnded.value = message.ended ?? [];
+    liveLog.value = [...earlierLog.value, ...message.log];
     cursor = message.cursor;
     isGreeted.value = true;
   });
@@ -293,6 +342,7 @@ function openApps(): void {
 
 function applyDelta(delta: Extract<ServerMessage, { type: 'delta' }>): void {
   cursor = delta.cursor;
+  if (delta.ended) liveEnded.value = delta.ended;
   if (delta.actors.length > 0 || delta.gone.length > 0) {
     const next = new Map(liveActors.value);
     for (const row of delta.actors) next.set(row.path, row);

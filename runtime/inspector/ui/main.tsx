@@ -1,6 +1,7 @@
 import { render } from 'preact';
 import { followFlows } from './flows/flow-store.ts';
 import { connect } from './live.ts';
+import { CrashDialog } from './parts/crash.tsx';
 import { Page } from './parts/page.tsx';
 import { followTheme } from './parts/theme.ts';
 import { WithSession } from './parts/with-session.tsx';
@@ -23,6 +24,7 @@ if (place)
   render(
     <WithSession command="mesh inspect">
       <Page />
+      <CrashDialog />
     </WithSession>,
     place,
   );

@@ -23,6 +23,8 @@ export interface Route {
   readonly recording: string | null;
   /** The server being inspected. Absent for the server that hosts the dashboard. */
   readonly machine?: string | undefined;
+  /** The only agent that the Flows view shows. */
+  readonly agent?: string | undefined;
 }
 
 /** More lanes would not fit side by side. */
@@ -54,8 +56,10 @@ export function routeOf(hash: string): Route {
   const parameters = new URLSearchParams(query);
   const at = Number(parameters.get('at') ?? Number.NaN);
   const machine = SERVER_PAGES.includes(page) ? parameters.get('machine') : null;
+  const agent = page === 'flows' ? parameters.get('agent') : null;
   return {
     ...(machine !== null && { machine }),
+    ...(agent !== null && { agent }),
     page,
     subject: rest.length > 0 && page === name ? rest.join('/') : null,
     at: Number.isInteger(at) ? at : null,
@@ -66,7 +70,7 @@ export function routeOf(hash: string): Route {
 }
 
 /** Tolerates a stray percent sign in a hand-typed URL. */
-function decoded(part: string): string {
+export function decoded(part: string): string {
   try {
     return decodeURIComponent(part);
   } catch {
@@ -76,7 +80,16 @@ function decoded(part: string): string {
 }
 
 /** Returns the URL hash for a route. */
-export function hashOf({ page, subject, at, filter, pins, recording, machine }: Route): string {
+export function hashOf({
+  page,
+  subject,
+  at,
+  filter,
+  pins,
+  recording,
+  machine,
+  agent,
+}: Route): string {
   const path = subject === null ? '' : `/${subject.split('/').map(encoded).join('/')}`;
   const parameters = new URLSearchParams();
   if (at !== null) parameters.set('at', String(at));
@@ -84,6 +97,7 @@ export function hashOf({ page, subject, at, filter, pins, recording, machine }: 
   for (const pin of pins) parameters.append('pin', pin);
   if (recording !== null) parameters.set('recording', recording);
   if (machine !== undefined && SERVER_PAGES.includes(page)) parameters.set('machine', machine);
+  if (agent !== undefined && page === 'flows') parameters.set('agent', agent);
   const query = parameters.toString().replaceAll('%2F', '/');
   return `#/${page}${path}${query === '' ? '' : `?${query}`}`;
 }

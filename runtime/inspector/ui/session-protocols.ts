@@ -11,3 +11,7 @@ export const protocolsOf = (session: string): string[] => [
   LIVE_PROTOCOL,
   `${SESSION_PROTOCOL}${session}`,
 ];
+
+/** The response headers of `GET /api/session` with which a page follows a restart. */
+export const RUN_HEADER = 'Mesh-Run';
+export const FOLLOW_KEY_HEADER = 'Mesh-Follow-Key';

@@ -5,7 +5,7 @@
  */
 import { effect, signal } from '@preact/signals';
 import { account, findAccount, hasLogins, lookAgain } from './login.ts';
-import { LIVE_PROTOCOL, protocolsOf } from './session-protocols.ts';
+import { FOLLOW_KEY_HEADER, LIVE_PROTOCOL, RUN_HEADER, protocolsOf } from './session-protocols.ts';
 
 const KEY = 'mesh-session';
 /** The storage key of the token that opened the session. */
@@ -21,6 +21,11 @@ const COOKIE = 'cookie';
 
 /** Undefined while the session is being looked up, and null if there is none. */
 export const session = signal<string | null | undefined>(undefined);
+
+/** Opens a session with the script's next run. It is never stored or sent. See `../follow.ts`. */
+let followKey: string | null = null;
+/** The ID of the run that the session belongs to. */
+export const run = signal<string | null>(null);
 
 const tabs = new BroadcastChannel(KEY);
 const entered = Promise.withResolvers<void>();
@@ -82,10 +87,10 @@ async function redeem(): Promise<void> {
 }
 
 /** Returns 32 random bytes in hex. */
-const randomText = (): string =>
-  Array.from(crypto.getRandomValues(new Uint8Array(32)), (byte) =>
-    byte.toString(16).padStart(2, '0'),
-  ).join('');
+const randomText = (): string => hex(crypto.getRandomValues(new Uint8Array(32)));
+
+const hex = (bytes: Uint8Array): string =>
+  Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('');
 
 async function adopt(given: string): Promise<boolean> {
   if (given !== session.value && !(await isValid(given))) return false;
@@ -95,17 +100,40 @@ async function adopt(given: string): Promise<boolean> {
   return true;
 }
 
+const askAbout = (id: string, init?: RequestInit): Promise<Response> =>
+  fetch('/api/session', { ...init, headers: { Authorization: `Bearer ${id}` } });
+
 /** Returns whether the server accepts the session. A restarted server does not. */
 async function isValid(given: string): Promise<boolean> {
-  const response = await fetch('/api/session', { headers: { Authorization: `Bearer ${given}` } });
-  return response.ok;
+  const { ok, headers } = await askAbout(given);
+  if (!ok) return false;
+  // Whatever listens on the port later cannot replace the key.
+  followKey ??= headers.get(FOLLOW_KEY_HEADER);
+  run.value = headers.get(RUN_HEADER);
+  return true;
+}
+
+export const followsRestarts = (): boolean => followKey !== null && isSecureContext;
+
+/** Opens a new session if the server is a later run of the same script. */
+async function followRestart(): Promise<boolean> {
+  const next = (await askAbout('')).headers.get(RUN_HEADER);
+  if (next === null || followKey === null) return false;
+  const [id, encoder] = [randomText(), new TextEncoder()];
+  const algorithm = { name: 'HMAC', hash: 'SHA-256' };
+  const key = await crypto.subtle.importKey('raw', encoder.encode(followKey), algorithm, false, [
+    'sign',
+  ]);
+  const token = await crypto.subtle.sign('HMAC', key, encoder.encode(next + id));
+  const { ok } = await askAbout(id, { method: 'POST', body: hex(new Uint8Array(token)) });
+  return ok && adopt(id);
 }
 
 /** Returns whether the current session is valid, or undefined if the server does not respond. */
 export async function isAccepted(): Promise<boolean | undefined> {
   if (hasLogins) return lookAgain();
   try {
-    return await isValid(session.value ?? '');
+    return (await isValid(session.value ?? '')) || (followsRestarts() && (await followRestart()));
   } catch {
     // The server is unreachable, so the session may still be valid.
     return undefined;

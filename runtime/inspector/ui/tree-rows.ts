@@ -28,9 +28,36 @@ export function childrenOf(actors: ReadonlyMap<string, ActorRow>): Children {
   return children;
 }
 
+/** Returns the path of the closest ancestor that is among `actors`. */
+export function nearestAbove(path: string, actors: ReadonlyMap<string, unknown>): string | null {
+  const above = path.slice(0, Math.max(0, path.lastIndexOf('/')));
+  return above === '' ? null : actors.has(above) ? above : nearestAbove(above, actors);
+}
+
+export const isEndedGroup = (path: string): boolean => path.endsWith('/#ended');
+
+/** Adds the ended actors, newest first, under a row "Ended (n)" in their closest running ancestor. */
+export function withEnded(
+  actors: ReadonlyMap<string, ActorRow>,
+  ended: readonly ActorRow[],
+): ReadonlyMap<string, ActorRow> {
+  if (ended.length === 0) return actors;
+  const all = new Map(actors);
+  const groups = Map.groupBy(ended.toReversed(), ({ path }) => nearestAbove(path, actors));
+  for (const [parent, rows] of groups) {
+    const path = `${parent ?? ''}/#ended`;
+    const crashes = rows.filter(({ status }) => status === 'crashed').length;
+    const [id, state] = [`Ended (${rows.length})`, crashes > 0 ? `${crashes} crashed` : ''];
+    const counts = { restarts: 0, events: 0, sinceMs: 0 };
+    all.set(path, { path, id, parent, kind: 'own', machine: null, state, status: '', ...counts });
+    for (const row of rows) all.set(row.path, { ...row, parent: path });
+  }
+  return all;
+}
+
 /**
  * Returns the rows whose parents are expanded. With a filter, it returns the matches and their
- * ancestors.
+ * ancestors. `closed` holds the toggled rows, and a group of ended actors starts collapsed.
  */
 export function treeRows(
   children: Children,
@@ -41,7 +68,7 @@ export function treeRows(
   const visit = (row: ActorRow, depth: number, place: number, siblings: number): boolean => {
     const start = rows.length;
     const below = children.get(row.path) ?? [];
-    const isOpen = passes !== undefined || !closed.has(row.path);
+    const isOpen = passes !== undefined || closed.has(row.path) === isEndedGroup(row.path);
     rows.push({ row, depth, isOpen, isLeaf: below.length === 0, place, siblings });
     let isWanted = passes === undefined || passes(row);
     if (isOpen)

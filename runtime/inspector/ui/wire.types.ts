@@ -31,6 +31,20 @@ export interface ActorRow {
   readonly events: number;
   /** When the status last changed, in milliseconds since the epoch. */
   readonly sinceMs: number;
+  /** The path that an ended actor had. Its `path` is then a unique key, such as `shop/order#12`. */
+  readonly endedFrom?: string;
+}
+
+export interface Crash {
+  readonly atMs: number;
+  readonly message: string;
+  /** The frames of the stack trace, innermost first, such as `pay (file:///app/order.ts:12:9)`. */
+  readonly frames: readonly string[];
+  /** The event that the actor was handling, and that event's payload. */
+  readonly event?: string;
+  readonly detail?: string;
+  /** The state in which the actor received that event. */
+  readonly state?: string;
 }
 
 export type LogKind =
@@ -65,6 +79,7 @@ export interface LogRow {
   readonly state?: string;
   /** The guard that blocked the event. */
   readonly refusedBy?: string;
+  readonly crash?: Crash;
 }
 
 /** An event that a machine has a transition for in its current state. */
@@ -137,6 +152,14 @@ export interface ActorDetails {
   /** When a background task last ran successfully. */
   readonly lastRunAtMs?: number;
   readonly lastError?: { readonly atMs: number; readonly message: string };
+  /** The latest crash of this or an earlier incarnation. */
+  readonly crash?: Crash;
+  /** The result of an actor that has finished. */
+  readonly output?: Json;
+  /** The row of an actor that is no longer in the tree. */
+  readonly ended?: ActorRow;
+  /** The key of the previous incarnation, which may have been evicted since. */
+  readonly previous?: string;
   /** Delayed events, the next one first. */
   readonly timers?: readonly { readonly event: string; readonly dueAtMs: number }[];
 }
@@ -166,6 +189,10 @@ export type ServerMessage =
       readonly title: string;
       /** Whether events may be sent to actors. */
       readonly canSend: boolean;
+      /** The names of the trees that accept events. Defaults to all trees if `canSend` is set. */
+      readonly sendsTo?: readonly string[];
+      /** The URL prefix that opens a file in the user's editor. */
+      readonly editorUrl?: string;
       /** Whether apps may be changed. Defaults to `canSend`. */
       readonly canChange?: boolean;
       /** Whether the user may see more than apps. Default true. */
@@ -177,6 +204,8 @@ export type ServerMessage =
       readonly cursor: number;
       readonly actors: readonly ActorRow[];
       readonly log: readonly LogRow[];
+      /** The newest actors that are no longer in the tree. */
+      readonly ended?: readonly ActorRow[];
       /** Present if the rows come from a recording. Seek in it with `at`. */
       readonly recording?: RecordingInfo;
     }
@@ -187,6 +216,8 @@ export type ServerMessage =
       readonly actors: readonly ActorRow[];
       readonly gone: readonly string[];
       readonly log: readonly LogRow[];
+      /** All ended actors, if the list has changed. */
+      readonly ended?: readonly ActorRow[];
       /**
        * In a recording, the position that the rows now reflect. The log was already sent with
        * `all`.

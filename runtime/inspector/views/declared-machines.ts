@@ -18,7 +18,7 @@ interface Spec {
  * them or any running machine can invoke or spawn by name.
  */
 export function declaredMachines(
-  tree: Tree,
+  tree: Pick<Tree, 'supervisor'>,
   actors: Iterable<Actor>,
   builtIn: readonly AnyStateMachine[],
 ): Map<string, AnyStateMachine> {

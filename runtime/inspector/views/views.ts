@@ -45,8 +45,8 @@ export async function viewOf(
 
 /** Polls the followed views, one poll at a time, and reports those that changed. */
 export class FollowedViews {
-  readonly #source: MeshSource | undefined;
-  readonly #logs: OpenLogs | undefined;
+  #source: MeshSource | undefined;
+  #logs: OpenLogs | undefined;
   readonly #notify: (view: ViewName, body: Views[ViewName]) => void;
   /** The JSON last sent for each view. */
   readonly #lastSent = new Map<ViewName, string>();
@@ -60,9 +60,17 @@ export class FollowedViews {
     source: MeshSource | undefined,
     notify: (view: ViewName, body: Views[ViewName]) => void,
   ) {
+    this.#notify = notify;
+    this.use(source);
+  }
+
+  /** Replaces the source, when a mesh joins or leaves the page. */
+  use(source: MeshSource | undefined): void {
+    if (source === this.#source) return;
+    this.#logs?.keep([]);
     this.#source = source;
     this.#logs = source && new OpenLogs(source);
-    this.#notify = notify;
+    this.follow(this.#followed);
   }
 
   /**
@@ -168,16 +176,16 @@ class OpenLogs {
   }
 }
 
-/** Reads a statechart's coverage from the files in a directory. Throws MESH_ERR_CHART_COVERAGE. */
+/** Reads a statechart's coverage from the files in some directories. Throws MESH_ERR_CHART_COVERAGE. */
 export async function coverageView(
   chart: Chart,
-  folder: string | undefined,
+  ...folders: readonly string[]
 ): Promise<CoverageView> {
-  const files = folder === undefined ? [] : await coverageIn(folder, chart.name);
+  const files = (await Promise.all(folders.map((one) => coverageIn(one, chart.name)))).flat();
   const hash = chartHash(chart);
   const isCurrent = files.some((file) => file.hash === hash);
   if (files.length === 0) {
-    const hint = `Run \`mesh machine test ${chart.name} --coverage\`, or pass a coverage file to \`modelTests\`.`;
+    const hint = `Run \`mesh machine test --coverage\` on it, or let \`modelTests\` write a coverage file to \`${folders[0]}\`.`;
     return { available: false, why: `No test run has recorded coverage for ${chart.name}.`, hint };
   }
   const { transitions } = isCurrent

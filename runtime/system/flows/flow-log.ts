@@ -35,6 +35,15 @@ export interface StepReport extends Omit<FlowStep, 'seq' | 'atMs' | 'states'> {
   readonly isInAction?: boolean;
 }
 
+/** The flows that a mesh records only when somebody asks for them. */
+export interface FlowsOnDemand {
+  /** Records the packages that were published since the last call. */
+  findPublished(): void;
+  /** Starts to record a sample of requests, and returns for how long. Undefined without an access log. */
+  sampleRequests(): number | undefined;
+}
+
+const onDemand = new Map<FlowSource, FlowsOnDemand>();
 const listed = new Map<FlowKind, FlowRecord[]>();
 const sources = new WeakSet<FlowSource>();
 const listeners = new Set<(record: FlowRecord) => void>();
@@ -52,12 +61,19 @@ export class FlowRecord {
   #outcome: FlowOutcome = 'running';
   #code: string | undefined;
   #stepCount = 0;
-  readonly #startedAtMs = Date.now();
-  #updatedAtMs = this.#startedAtMs;
+  readonly #isPast: boolean;
+  readonly #startedAtMs: number;
+  #updatedAtMs: number;
   readonly #participants = new Map<string, FlowParticipant>();
   readonly #steps: FlowStep[] = [];
   /** Weak, so that the log does not keep a stopped tree in memory. */
   readonly #sources = new WeakSet<FlowSource>();
+
+  /** A flow that is recorded afterwards is given its own time, and is not updated later. */
+  constructor(pastMs?: number) {
+    this.#startedAtMs = this.#updatedAtMs = pastMs ?? Date.now();
+    this.#isPast = pastMs !== undefined;
+  }
 
   get id(): number {
     return this.#id;
@@ -123,12 +139,14 @@ export class FlowRecord {
 
   /** Returns a copy. */
   flow(): Flow {
-    const diagram = { participants: [...this.#participants.values()], steps: this.#steps };
+    // A lane that was added later still goes beside the others of its group.
+    const groups = Map.groupBy(this.#participants.values(), (one) => one.group ?? one);
+    const diagram = { participants: [...groups.values()].flat(), steps: this.#steps };
     return { ...this.summary(), ...structuredClone(diagram) };
   }
 
   #changed(): void {
-    this.#updatedAtMs = Date.now();
+    if (!this.#isPast) this.#updatedAtMs = Date.now();
     if (this.isOpened) for (const listener of listeners) listener(this);
   }
 }
@@ -159,12 +177,23 @@ export function addFlowSource(source: FlowSource): void {
 export const isFlowSource = (tree: Tree): boolean =>
   sources.has(tree) || sources.has(supervisionOf(tree));
 
-/** Oldest first. With `tree`, only the flows in which that tree took part. */
-export const flowRecords = (tree?: Tree): FlowRecord[] =>
-  [...listed.values()]
+/** Registers a mesh's flows until the result is disposed. */
+export function addFlowsOnDemand(source: FlowSource, flows: FlowsOnDemand): Disposable {
+  onDemand.set(source, flows);
+  return { [Symbol.dispose]: () => void onDemand.delete(source) };
+}
+
+export const flowsOnDemandOf = (tree: Tree): FlowsOnDemand | undefined =>
+  onDemand.get(supervisionOf(tree));
+
+/** Oldest first. With `trees`, only the flows in which one of them took part. */
+export function flowRecords(trees?: readonly Tree[]): FlowRecord[] {
+  for (const flows of onDemand.values()) flows.findPublished();
+  return [...listed.values()]
     .flat()
-    .filter((record) => tree === undefined || record.involves(tree))
+    .filter((record) => trees?.some((tree) => record.involves(tree)) ?? true)
     .toSorted((a, b) => a.id - b.id);
+}
 
 export const flowChart = (machine: string): Chart | undefined => charts.get(machine);
 

@@ -1,7 +1,10 @@
 /** A recorded flow. It is plain JSON, and holds names, counts and error codes but no keys or message bodies. */
 import type { StateValue } from 'xstate';
 
-export type FlowKind = 'deployment' | 'certificate' | 'recovery' | 'sync';
+export type FlowKind = 'deployment' | 'certificate' | 'recovery' | 'sync' | 'publish' | 'request';
+
+/** In an update, blue is the old version's instance, and green is the new version's. */
+type Colour = 'blue' | 'green';
 
 export type FlowOutcome = 'running' | 'succeeded' | 'failed' | 'refused' | 'superseded';
 
@@ -11,6 +14,7 @@ export interface FlowParticipant {
   readonly name: string;
   /** Neighbouring participants with the same group are drawn in one box, such as the parts of one Coordinator. */
   readonly group?: string;
+  readonly colour?: Colour;
 }
 
 /** The state that an actor was in when a step was recorded. */
@@ -36,6 +40,8 @@ export interface FlowStep {
   readonly isFailure?: true;
   /** The step happened in another process. This process saw its result, such as a stored package or a signed reply. */
   readonly isInferred?: true;
+  /** The instance that the step is about. */
+  readonly colour?: Colour;
   /** The actors that handled the step. */
   readonly states: readonly FlowState[];
 }
@@ -55,7 +61,7 @@ export interface FlowSummary {
   readonly stepCount: number;
 }
 
-/** One deployment, certificate request, Coordinator recovery or gossip sync. */
+/** One published package, deployment, sample of requests, certificate request, Coordinator recovery or gossip sync. */
 export interface Flow extends FlowSummary {
   readonly participants: readonly FlowParticipant[];
   readonly steps: readonly FlowStep[];

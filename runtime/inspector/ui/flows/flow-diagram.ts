@@ -39,6 +39,17 @@ export function laneGroups(participants: readonly FlowParticipant[]): LaneGroup[
   return groups;
 }
 
+/** Keeps the lanes of one group and those without a group, and the steps between them. */
+export function onlyGroup(
+  flow: Flow,
+  group: string | undefined,
+): Pick<Flow, 'participants' | 'steps'> {
+  if (!flow.participants.some((lane) => group !== undefined && lane.group === group)) return flow;
+  const participants = flow.participants.filter((lane) => (lane.group ?? group) === group);
+  const ids = new Set(participants.map(({ id }) => id));
+  return { participants, steps: flow.steps.filter(({ from, to }) => ids.has(from) && ids.has(to)) };
+}
+
 /** The number of steps that were dropped before the step at `index`. */
 export const droppedBefore = (steps: readonly FlowStep[], index: number): number =>
   (steps[index]?.seq ?? 0) - (steps[index - 1]?.seq ?? 0) - 1;

@@ -1,7 +1,8 @@
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import type { Flow, FlowStep } from '../../../system/flows/flow.types.ts';
 import { duration } from '../names.ts';
-import { droppedBefore, laneGroups } from './flow-diagram.ts';
+import { route } from '../store.ts';
+import { droppedBefore, laneGroups, onlyGroup } from './flow-diagram.ts';
 
 const LANE_WIDTH = { min: 88, max: 300 };
 const ROW_HEIGHT = 29;
@@ -36,7 +37,7 @@ export function FlowSequence({ flow, selected, isFollowing, onSelect }: Sequence
       current?.querySelector('[aria-pressed=true]')?.scrollIntoView({ block: 'nearest' });
     else if (current && isFollowing) current.scrollTop = current.scrollHeight;
   }, [selected, isFollowing && flow.stepCount]);
-  const { participants, steps } = flow;
+  const { participants, steps } = onlyGroup(flow, route.value.agent);
   const fitting = Math.floor((room - LEFT) / participants.length);
   const laneWidth = Math.min(LANE_WIDTH.max, Math.max(LANE_WIDTH.min, fitting));
   const width = Math.max(room, LEFT + participants.length * laneWidth);
@@ -66,10 +67,10 @@ export function FlowSequence({ flow, selected, isFollowing, onSelect }: Sequence
             {group.name}
           </span>
         ))}
-        {participants.map(({ id, name }) => (
+        {participants.map(({ id, name, colour = '' }) => (
           <span
             key={id}
-            class="flow-head"
+            class={`flow-head ${colour}`}
             title={name}
             style={{ left: `${xOf(id)}px`, maxWidth: `${laneWidth - 4}px` }}
           >
@@ -81,8 +82,8 @@ export function FlowSequence({ flow, selected, isFollowing, onSelect }: Sequence
         {groups.map((group) => (
           <rect key={group.x} class="group" x={group.x} width={group.width} height={height} />
         ))}
-        {participants.map(({ id }) => (
-          <path key={id} class="lane" d={`M${xOf(id)} 0V${height}`} />
+        {participants.map(({ id, colour = '' }) => (
+          <path key={id} class={`lane ${colour}`} d={`M${xOf(id)} 0V${height}`} />
         ))}
         {steps.map((step, index) => (
           <g
@@ -92,7 +93,7 @@ export function FlowSequence({ flow, selected, isFollowing, onSelect }: Sequence
             role="button"
             tabindex={0}
             aria-pressed={step.seq === selected}
-            aria-label={`${[step.name, noteOf(steps, index)].join(' ').trim()}, from ${nameOf(step.from)} to ${nameOf(step.to)}`}
+            aria-label={`${[step.name, noteOf(flow, step)].join(' ').trim()}, from ${nameOf(step.from)} to ${nameOf(step.to)}`}
             onClick={() => onSelect(step)}
             onKeyDown={(event) => {
               if (event.key !== 'Enter' && event.key !== ' ') return;
@@ -104,7 +105,7 @@ export function FlowSequence({ flow, selected, isFollowing, onSelect }: Sequence
             <rect class="hit" width={width} height={ROW_HEIGHT} />
             <Arrow
               step={step}
-              note={noteOf(steps, index)}
+              note={noteOf(flow, step)}
               start={xOf(step.from)}
               end={xOf(step.to)}
               width={width}
@@ -121,8 +122,8 @@ export function FlowSequence({ flow, selected, isFollowing, onSelect }: Sequence
   );
 }
 
-const classOf = ({ isReply, isFailure, isInferred }: FlowStep): string =>
-  ['flow-step', isReply && 'reply', isFailure && 'failure', isInferred && 'inferred']
+const classOf = ({ isReply, isFailure, isInferred, colour }: FlowStep): string =>
+  ['flow-step', colour, isReply && 'reply', isFailure && 'failure', isInferred && 'inferred']
     .filter(Boolean)
     .join(' ');
 
@@ -131,9 +132,11 @@ function offsetText(ms: number): string {
   return `${ms < 0 ? '−' : '+'}${size < 60_000 ? `${(size / 1_000).toFixed(2)} s` : duration(size)}`;
 }
 
-function noteOf(steps: readonly FlowStep[], index: number): string {
-  const { detail, isInferred } = steps[index] ?? {};
-  const dropped = droppedBefore(steps, index);
+function noteOf({ steps, kind }: Flow, step: FlowStep): string {
+  const { detail } = step;
+  // The bar says it once for a flow in which every step is inferred.
+  const isInferred = step.isInferred && kind !== 'publish';
+  const dropped = droppedBefore(steps, steps.indexOf(step));
   return [detail, isInferred && 'inferred', dropped > 0 && `after ${dropped} dropped steps`]
     .filter(Boolean)
     .join(', ');

@@ -2,8 +2,8 @@
 import { effect, signal } from '@preact/signals';
 import type { Flow, FlowSummary } from '../../../system/flows/flow.types.ts';
 import { ofSource } from '../ask.ts';
-import { request } from '../session.ts';
-import { hasFlows, isLive, recording, route, seesAll, type DrawnChart } from '../store.ts';
+import { request, run } from '../session.ts';
+import { hasFlows, sendsTo, isLive, recording, route, seesAll, type DrawnChart } from '../store.ts';
 import { flowToFollow } from './flow-diagram.ts';
 import type { FlowsView } from './flows.types.ts';
 
@@ -65,10 +65,12 @@ export async function loadFlowChart(machine: string): Promise<void> {
 
 /** The first request also finds out whether this tree has a Flows view. */
 export function followFlows(): void {
+  run.subscribe(() => (flowCharts.value = new Map()));
   effect(() => {
     if (!isLive.value || !seesAll.value || recording.value) return undefined;
     const isOpen = route.value.page === 'flows';
-    if (isOpen || flows.peek() === undefined) void load();
+    // `sendsTo` is replaced whenever a tree joins the page, which may bring flows.
+    if (isOpen || flows.peek() === undefined || (sendsTo.value && !hasFlows.peek())) void load();
     if (!isOpen) return undefined;
     const timer = setInterval(() => void load(), POLL_MS);
     return () => clearInterval(timer);

@@ -7,6 +7,7 @@ import type {
   FlowStep,
   FlowSummary,
 } from '../../../system/flows/flow.types.ts';
+import { sampleRequests } from '../ask.ts';
 import { counted, leavesOf, timeOfDay } from '../names.ts';
 import { ChartFrame } from '../parts/chart/chart-frame.tsx';
 import { save } from '../parts/chart/exports.tsx';
@@ -15,13 +16,15 @@ import { Empty } from '../parts/panel.tsx';
 import type { Severity } from '../parts/severity.ts';
 import { Verdict } from '../parts/status.tsx';
 import { hashOf } from '../route.ts';
-import { go, isLive, route, zoom } from '../store.ts';
-import { flowToMermaid } from './flow-diagram.ts';
+import { go, hasMesh, isLive, route, zoom } from '../store.ts';
+import { flowToMermaid, onlyGroup } from './flow-diagram.ts';
 import { FlowSequence } from './flow-sequence.tsx';
 import { flowCharts, flows, isOfKind, loadFlowChart, shownFlow } from './flow-store.ts';
 
 const KINDS: Readonly<Record<FlowKind, string>> = {
+  publish: 'Packages',
   deployment: 'Deployments',
+  request: 'Requests',
   certificate: 'Certificates',
   recovery: 'Recoveries',
   sync: 'Gossip syncs',
@@ -93,7 +96,39 @@ function FlowList() {
           </li>
         ))}
       </ul>
+      {hasMesh.value && (
+        <p class="foot">
+          <button
+            type="button"
+            title="Record how the proxy routes the next requests"
+            onClick={() => {
+              go({ subject: null, at: null, filter: filter && 'request' });
+              void sampleRequests();
+            }}
+          >
+            Sample requests
+          </button>
+        </p>
+      )}
     </section>
+  );
+}
+
+/** Narrows a deployment to one agent. */
+function AgentSelect({ flow }: { readonly flow: Flow }) {
+  const agents = [...new Set(flow.participants.flatMap(({ group }) => group ?? []))].toSorted();
+  if (agents.length < 2 || !['deployment', 'request'].includes(flow.kind)) return null;
+  return (
+    <select
+      aria-label="Agent"
+      value={agents.find((name) => name === route.value.agent) ?? ''}
+      onChange={({ currentTarget }) => go({ agent: currentTarget.value || undefined, at: null })}
+    >
+      <option value="">All agents</option>
+      {agents.map((name) => (
+        <option key={name}>{name}</option>
+      ))}
+    </select>
   );
 }
 
@@ -126,8 +161,8 @@ function StateChart({ state }: { readonly state: FlowState }) {
 function StepPanel({ flow, step }: { readonly flow: Flow; readonly step: FlowStep }) {
   const [chosen, choose] = useState<string>();
   const state = step.states.find(({ path }) => path === chosen) ?? step.states[0];
-  const index = flow.steps.indexOf(step);
-  const move = (by: number) => () => go({ at: (flow.steps[index + by] ?? step).seq });
+  const { steps } = onlyGroup(flow, route.value.agent);
+  const move = (by: number) => () => go({ at: (steps[steps.indexOf(step) + by] ?? step).seq });
   return (
     <section class="panel flow-state" aria-label="Statechart at this step">
       <div class="bar">
@@ -176,8 +211,8 @@ function NoFlow() {
     return <Empty title="Loading…" />;
   return subject === null ? (
     <Empty title="No flows yet">
-      Deployments, certificate requests, Coordinator recoveries and gossip syncs appear here as they
-      happen.
+      Packages, deployments, certificate requests, Coordinator recoveries and gossip syncs appear
+      here as they happen.
     </Empty>
   ) : (
     <Empty title={`Flow ${subject} was not found`}>
@@ -192,7 +227,9 @@ export function FlowsPage() {
   const flow =
     subject === null || subject === String(shownFlow.value?.id) ? shownFlow.value : undefined;
   const step = subject === null ? undefined : flow?.steps.find(({ seq }) => seq === at);
-  const isWide = (flow?.participants.length ?? 0) > LANES_BESIDE_CHART_MAX;
+  const isWide =
+    flow !== undefined &&
+    onlyGroup(flow, route.value.agent).participants.length > LANES_BESIDE_CHART_MAX;
   return (
     <>
       <FlowList />
@@ -203,10 +240,14 @@ export function FlowsPage() {
               <div class="bar">
                 <h2>{flow.title}</h2>
                 <Outcome flow={flow} />
-                <span class="soft">{flow.code ?? counted(flow.stepCount, 'step')}</span>
+                <span class="soft">
+                  {flow.code ?? counted(flow.stepCount, 'step')}
+                  {flow.kind === 'publish' && ', inferred from the package'}
+                </span>
+                <span class="push" />
+                <AgentSelect flow={flow} />
                 <button
                   type="button"
-                  class="push"
                   title="Export as a Mermaid sequence diagram"
                   onClick={() =>
                     save(`${flow.kind}-${flow.id}.mmd`, 'text/plain', flowToMermaid(flow))

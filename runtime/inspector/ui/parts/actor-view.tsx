@@ -14,8 +14,9 @@ import {
 } from '../store.ts';
 import { eventName, nameOf, counted, shortState } from '../names.ts';
 import type { ActorDetails, ActorRow } from '../wire.types.ts';
-import { overviewOf } from '../tree-rows.ts';
+import { isEndedGroup, overviewOf } from '../tree-rows.ts';
 import { ChartFrame } from './chart/chart-frame.tsx';
+import { CrashBanner } from './crash.tsx';
 import { Empty, Figure } from './panel.tsx';
 import { Facts } from './facts.tsx';
 import { Icon } from './icon.tsx';
@@ -73,6 +74,10 @@ function Absent({ path }: { readonly path: string | null }) {
     <section class="panel view" aria-label={path === null ? 'Overview' : 'Statechart'}>
       {path === null ? (
         <Overview />
+      ) : isEndedGroup(path) ? (
+        <Empty title="Ended actors">
+          The newest 100 actors that have finished, stopped or crashed stay readable.
+        </Empty>
       ) : whyAbsent.value ? (
         <Empty title={`${path} cannot be read`}>{whyAbsent.value}</Empty>
       ) : (
@@ -93,6 +98,7 @@ function Bar({ shown, row }: { readonly shown: ActorDetails; readonly row?: Acto
     <div class="bar">
       <h2>{row ? nameOf(row) : shown.path.split('/').at(-1)}</h2>
       {row && <Status status={shownStatus(row)} />}
+      {shown.ended && <span class="chip plain">ended</span>}
       {shown.saved && <span class="chip plain">last commit</span>}
       {shown.machine !== null && (
         <a
@@ -127,12 +133,13 @@ export function ActorView() {
   const shown = details.value;
   const { subject } = route.value;
   if (!shown || shown.path !== subject) return <Absent path={subject} />;
-  const row = actors.value.get(shown.path);
+  const row = shown.ended ?? actors.value.get(shown.path);
   const given = row ? { shown, row } : { shown };
   return (
     <>
       <section class={`panel view ${isHeld.value ? 'still' : ''}`} aria-label="Statechart">
         <Bar {...given} />
+        <CrashBanner shown={shown} />
         <Picture {...given} />
         {!shown.saved && (shown.machine !== null || recording.value) && (
           <Scrubber steps={shown.steps} />
@@ -174,21 +181,19 @@ function List({ title, rows, count }: ListProps) {
  */
 function Overview() {
   const all = overviewOf(shownActors.value.values());
+  // Restarts count even if their actors are hidden.
+  const { restarts, crashed, troubled } = overviewOf(actors.value.values());
   return (
     <div class="overview">
       <dl class="figures">
         <Figure name="actors" value={String(shownActors.value.size)} />
         <Figure name="supervisors" value={String(all.supervisors)} />
         <Figure name="state machines" value={String(all.machines)} />
-        <Figure name="restarts" value={String(all.restarts)} isHot={all.restarts > 0} />
-        <Figure name="crashed" value={String(all.crashed)} isHot={all.crashed > 0} />
+        <Figure name="restarts" value={String(restarts)} isHot={restarts > 0} />
+        <Figure name="crashed" value={String(crashed)} isHot={crashed > 0} />
       </dl>
       <div class="lists">
-        <List
-          title="Restarted"
-          rows={all.troubled}
-          count={(row) => counted(row.restarts, 'restart')}
-        />
+        <List title="Restarted" rows={troubled} count={(row) => counted(row.restarts, 'restart')} />
         <List title="Busiest" rows={all.busiest} count={(row) => counted(row.events, 'event')} />
       </div>
       <p class="fine">

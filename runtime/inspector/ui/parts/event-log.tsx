@@ -2,6 +2,7 @@ import { useEffect, useMemo, useState, useRef } from 'preact/hooks';
 import {
   actors,
   details,
+  earlierLog,
   go,
   hasChecks,
   hasInternals,
@@ -22,6 +23,7 @@ import type { LogKind, LogRow } from '../wire.types.ts';
 import { openRecording } from '../ask.ts';
 import { Empty, useWindow } from './panel.tsx';
 import { save } from './chart/exports.tsx';
+import { CrashLinks } from './crash.tsx';
 import { Icon } from './icon.tsx';
 import { RecordingScrubber } from './scrubber.tsx';
 import { Sequence } from './sequence.tsx';
@@ -52,6 +54,8 @@ const SIGNS: Readonly<Record<LogKind, string>> = {
   audit: '✎',
 };
 
+const isRestartLine = ({ kind, path }: LogRow): boolean => kind === 'restart' && path === '';
+
 /** Returns the display name of the actor at a path, prefixed with its parent. */
 const called = (path: string): string => {
   const row = actors.peek().get(path);
@@ -77,6 +81,12 @@ function Time({ row: { seq, atMs, path } }: { readonly row: LogRow }) {
 }
 
 function Line({ row, place }: { readonly row: LogRow; readonly place: number }) {
+  if (isRestartLine(row))
+    return (
+      <div class="row restarted" style={{ top: `${place * ROW_HEIGHT}px` }} role="row">
+        <span role="cell">The script restarted at {clock(row.atMs)}</span>
+      </div>
+    );
   const isThen =
     row.seq === route.value.at && (recording.value || row.path === route.value.subject);
   return (
@@ -100,6 +110,7 @@ function Line({ row, place }: { readonly row: LogRow; readonly place: number }) 
       </span>
       <span role="cell" class="what">
         {lineText(row)}
+        {row.crash && <CrashLinks crash={row.crash} />}
         {row.refusedBy !== undefined && <i> ✗ {row.refusedBy}</i>}
         {row.detail !== undefined && <small> {row.detail}</small>}
         {row.dueAtMs !== undefined && <small>: fires {due(row.dueAtMs, row.atMs)}</small>}
@@ -137,7 +148,7 @@ function Tabs() {
 
 function Bar({ isWhole, wanted, onWant, rows }: BarProps) {
   const { subject } = route.value;
-  const ofSubject = `path:${subject ?? ''}`.toLowerCase();
+  const ofSubject = `path:${details.value?.ended?.endedFrom ?? subject ?? ''}`.toLowerCase();
   const jsonl = (): void =>
     save(
       'mesh-events.jsonl',
@@ -250,8 +261,16 @@ export function EventLog({ isWhole }: { readonly isWhole: boolean }) {
     );
     if (hasTimers.value || /(^|[\s:])timer/i.test(wanted)) return passes;
     return (row: LogRow) =>
-      !isTimerNoise(row, (path) => actors.peek().get(path)) && (passes?.(row) ?? true);
-  }, [wanted, hasMesh.value, hasInternals.value, hasChecks.value, hasTimers.value]);
+      !isTimerNoise(row, (path) => actors.peek().get(path)) &&
+      (isRestartLine(row) || (passes?.(row) ?? true));
+  }, [
+    wanted,
+    hasMesh.value,
+    hasInternals.value,
+    hasChecks.value,
+    hasTimers.value,
+    earlierLog.value,
+  ]);
   const rows = useFiltered(log.value, test);
   const onWant = isWhole ? (filter: string) => go({ filter }) : setOwn;
   return (

@@ -3,12 +3,14 @@ import type { ComponentChild } from 'preact';
 import {
   actors,
   canSend,
+  endedActors,
   go,
   hasMesh,
   isHeld,
   linkTo,
   recording,
   route,
+  sendsTo,
   shownAtMs,
   shownStep,
   step,
@@ -47,6 +49,10 @@ function Path({ path }: { readonly path: string }) {
   );
 }
 
+/** Each tree of a page has its own `allowSend`. */
+const maySend = (): boolean =>
+  canSend.value && (sendsTo.value?.includes(route.value.subject?.split('/')[0] ?? '') ?? true);
+
 function Possible({
   one,
   onSend,
@@ -60,8 +66,8 @@ function Possible({
       <button
         type="button"
         class="event"
-        disabled={!canSend.value || recording.value !== null}
-        title={canSend.value ? 'Send this event…' : 'The inspector is read-only'}
+        disabled={!maySend() || recording.value !== null}
+        title={maySend() ? 'Send this event…' : 'The inspector is read-only'}
         onClick={() => onSend(event)}
       >
         <Icon name={isEnabled ? 'send' : 'cross'} />
@@ -79,6 +85,35 @@ function Possible({
 const possibleFirst = (all: readonly Accepted[]): Accepted[] =>
   all.toSorted((a, b) => Number(b.isEnabled) - Number(a.isEnabled));
 
+/** An actor's restarts, or those below a supervisor, and links to its other incarnations. */
+function Restarts({ shown, own }: { readonly shown: ActorDetails; readonly own: number }) {
+  const { path, supervisor, ended, previous } = shown;
+  let below = 0;
+  if (supervisor)
+    for (const row of actors.value.values())
+      if (row.path.startsWith(`${path}/`)) below += row.restarts;
+  const links = [
+    endedActors.value.some((row) => row.path === previous) && ([previous, 'previous'] as const),
+    actors.value.has(ended?.endedFrom ?? '') && ([ended?.endedFrom, 'current'] as const),
+  ].filter((link) => link !== false);
+  return (
+    <>
+      <dt>restarts</dt>
+      <dd class={own + below > 0 ? 'hot' : ''} data-count="restarts">
+        {below === 0 ? own : `${own > 0 ? `${own}, and ` : ''}${below} of its children`}
+      </dd>
+      {links.map(([to, name]) => (
+        <>
+          <dt>{name === 'current' ? 'now' : 'before'}</dt>
+          <dd>
+            <a href={linkTo('actors', to)}>{name} incarnation</a>
+          </dd>
+        </>
+      ))}
+    </>
+  );
+}
+
 function Numbers({ shown, row }: { readonly shown: ActorDetails; readonly row?: ActorRow }) {
   const at = step.value;
   const active = at && leavesOf(at.active);
@@ -86,7 +121,7 @@ function Numbers({ shown, row }: { readonly shown: ActorDetails; readonly row?: 
     <dl>
       <dt>path</dt>
       <dd>
-        <Path path={shown.path} />
+        <Path path={row?.endedFrom ?? shown.path} />
       </dd>
       <dt>state</dt>
       <dd class="mono">{active?.join(', ') ?? row?.state ?? shown.saved?.state}</dd>
@@ -120,23 +155,17 @@ function Numbers({ shown, row }: { readonly shown: ActorDetails; readonly row?: 
       ) : (
         <>
           <dt>{row?.status ?? shown.status}</dt>
-          <dd>{row ? `for ${duration(Math.max(0, shownAtMs.value - row.sinceMs))}` : ''}</dd>
-          <dt>restarts</dt>
-          <dd class={row && row.restarts > 0 ? 'hot' : ''} data-count="restarts">
-            {row?.restarts ?? 0}
+          <dd>
+            {row &&
+              (row.endedFrom
+                ? ago(row.sinceMs, shownAtMs.value)
+                : `for ${duration(Math.max(0, shownAtMs.value - row.sinceMs))}`)}
           </dd>
+          <Restarts shown={shown} own={row?.restarts ?? 0} />
           {shown.lastRunAtMs !== undefined && (
             <>
               <dt>last run</dt>
               <dd data-fact="last-run">{ago(shown.lastRunAtMs, shownAtMs.value)}</dd>
-            </>
-          )}
-          {shown.lastError && (
-            <>
-              <dt>last error</dt>
-              <dd class="hot" data-fact="last-error">
-                {shown.lastError.message} ({ago(shown.lastError.atMs, shownAtMs.value)})
-              </dd>
             </>
           )}
           <dt>events</dt>
@@ -215,7 +244,7 @@ export function Facts({ shown, row }: { readonly shown: ActorDetails; readonly r
                 <Possible key={one.event} one={one} onSend={setChosen} />
               ))}
             </ul>
-            {!canSend.value && recording.value === null && (
+            {!maySend() && recording.value === null && (
               <p class="fine">
                 The inspector is read-only. Use{' '}
                 <code>
@@ -224,6 +253,12 @@ export function Facts({ shown, row }: { readonly shown: ActorDetails; readonly r
                 to send events.
               </p>
             )}
+          </>
+        )}
+        {!at && shown.output !== undefined && (
+          <>
+            <h3>Output</h3>
+            <JsonView value={shown.output} before={undefined} />
           </>
         )}
         {(shown.machine !== null || shown.context !== null) && (

@@ -6,16 +6,18 @@ import {
   hasCluster,
   hasInternals,
   hasMesh,
+  hiddenRestarts,
   isHeld,
   route,
   rows,
   select,
+  selectedPath,
   shownActors,
   showsInternals,
   toggle,
 } from '../store.ts';
 import { counted, nameOf, shortState } from '../names.ts';
-import type { TreeRow } from '../tree-rows.ts';
+import { isEndedGroup, type TreeRow } from '../tree-rows.ts';
 import type { ActorRow } from '../wire.types.ts';
 import { Icon } from './icon.tsx';
 import { Empty, useWindow } from './panel.tsx';
@@ -30,12 +32,14 @@ const stateOf = ({ machine, state, status }: ActorRow): string =>
 
 function Line({ line, place }: { readonly line: TreeRow; readonly place: number }) {
   const { row, depth, isOpen, isLeaf } = line;
-  const isSelected = row.path === route.value.subject;
+  const isSelected = row.path === selectedPath.value;
+  const isGroup = isEndedGroup(row.path);
+  const restarts = row.restarts + (hiddenRestarts.value.get(row.path) ?? 0);
   const isPinned = route.value.pins.includes(row.path);
   return (
     <div
       id={`actor:${row.path}`}
-      class={`row ${row.kind} ${isSelected ? 'selected' : ''} ${stateOf(row) === '' ? 'plain' : ''}`}
+      class={`row ${row.kind} ${row.endedFrom ? 'ended' : ''} ${isSelected ? 'selected' : ''} ${stateOf(row) === '' ? 'plain' : ''}`}
       role="treeitem"
       aria-level={depth + 1}
       aria-posinset={line.place}
@@ -43,9 +47,9 @@ function Line({ line, place }: { readonly line: TreeRow; readonly place: number 
       aria-selected={isSelected}
       aria-expanded={isLeaf ? undefined : isOpen}
       style={{ top: `${place * ROW_HEIGHT}px` }}
-      title={row.path}
-      onClick={() => select(row.path)}
-      onDblClick={() => toggle(row.path)}
+      title={isGroup ? undefined : (row.endedFrom ?? row.path)}
+      onClick={() => (isGroup ? toggle : select)(row.path)}
+      onDblClick={() => isGroup || toggle(row.path)}
     >
       <span class="name" style={{ paddingLeft: `${depth * INDENT}px` }}>
         <span
@@ -57,16 +61,16 @@ function Line({ line, place }: { readonly line: TreeRow; readonly place: number 
         >
           {isLeaf ? '' : isOpen ? '▾' : '▸'}
         </span>
-        <Sign status={shownStatus(row)} />
+        {!isGroup && <Sign status={shownStatus(row)} />}
         <span class="id">{nameOf(row)}</span>
-        {row.restarts > 0 && (
-          <b class="hot" title={`${row.restarts} restarts`}>
-            ↻{row.restarts}
+        {restarts > 0 && !row.endedFrom && (
+          <b class="hot" title={counted(restarts, 'restart')}>
+            ↻{restarts}
           </b>
         )}
         {isPinned && <Icon name="pin" />}
       </span>
-      <span class="state" title={row.state}>
+      <span class={isGroup ? 'state hot' : 'state'} title={row.state}>
         {stateOf(row)}
       </span>
       <span class="count soft">{row.events > 0 ? row.events : ''}</span>
@@ -120,7 +124,7 @@ const bottomOf = ({ scrollTop, clientHeight }: HTMLElement): number => scrollTop
 export function Tree() {
   const all = rows.value;
   const { box, first, last, onScroll } = useWindow(all.length, ROW_HEIGHT);
-  const { subject, filter } = route.value;
+  const [subject, { filter }] = [selectedPath.value, route.value];
   const isThere = subject !== null && actors.value.has(subject);
   const isDrawn = all.slice(first, last).some(({ row }) => row.path === subject);
   useEffect(() => {

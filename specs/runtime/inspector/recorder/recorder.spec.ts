@@ -296,6 +296,8 @@ describe('Recorder, of an actor in a thread', () => {
     world.send({ type: 'crash' });
     await until(() => world.incarnation === 2);
     await until(() => shown(recorder)?.incarnation === 2 && shown(recorder)?.active[0] === 'up');
+    expect(shown(recorder).crash).toMatchObject({ event: 'crash', state: 'up' });
+    expect(shown(recorder).crash.frames[0]).toMatch(/specs\/support\/threads\/.*:\d+:\d+/);
     expect(recorder.machines()).toMatchObject([{ key: 'probe', name: 'probe', actors: 1 }]);
     expect(recorder.all().actors).toMatchObject([
       { path: 'r', machine: null },

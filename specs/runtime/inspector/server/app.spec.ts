@@ -94,6 +94,7 @@ const REQUESTS = [
   ['GET', '/api/machines/:key/coverage', '/api/machines/door/coverage', '', REFUSED],
   ['GET', '/api/actors/:path{.+}', '/api/actors/mesh/shop', '', REFUSED],
   ['GET', '/api/flows', '/api/flows', '', REFUSED],
+  ['POST', '/api/flows/sample', '/api/flows/sample', '', REFUSED],
   ['GET', '/api/flows/:id', '/api/flows/1', '', REFUSED],
   ['GET', '/api/flows/charts/:name', '/api/flows/charts/instance', '', REFUSED],
   ['GET', '/api/cluster', '/api/cluster?find=4', '', REFUSED],

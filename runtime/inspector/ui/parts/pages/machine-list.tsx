@@ -160,9 +160,9 @@ export function MachineList() {
   const [painting, setPainting] = useState<Painting>('standing');
   const rows = machineRows.value;
   const chosen = chosenMachine.value;
-  const keys = rows?.map(({ key }) => key).join(' ') ?? '';
+  const keys = rows?.map(({ key }) => key).join('\n') ?? '';
   useEffect(() => {
-    for (const key of keys.split(' ').filter(Boolean)) void loadCoverage(key);
+    for (const key of keys.split('\n').filter(Boolean)) void loadCoverage(key);
   }, [keys]);
   if (!rows || !chosen)
     return (

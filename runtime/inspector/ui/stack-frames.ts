@@ -1,0 +1,25 @@
+/** Parses the frames of a V8 stack trace, and links those in the user's own files to an editor. */
+import { decoded } from './route.ts';
+
+export interface Frame {
+  /** The function's name, or '' for an anonymous one. */
+  readonly name: string;
+  /** The file, line and column, such as `/app/order.ts:12:9`. */
+  readonly place: string;
+  /** Absent for Node's own modules, for dependencies and for code without a file. */
+  readonly href?: string;
+}
+
+/** Parses `pay (file:///app/order.ts:12:9)` or `/app/order.ts:12:9`. */
+export function frameOf(text: string, editorUrl = 'vscode://file'): Frame {
+  const [, name = '', where = text] = /^(.*?) \((.*)\)$/.exec(text) ?? [];
+  const [, file = '', position = ''] = /^(?:async )?(.*?)(?:\?[^/]*)?(:\d+:\d+)$/.exec(where) ?? [];
+  const url = file.startsWith('/')
+    ? `file://${file.split('/').map(encodeURIComponent).join('/')}`
+    : file;
+  const path = url.startsWith('file:') ? URL.parse(url)?.pathname : undefined;
+  if (path === undefined) return { name, place: where };
+  const place = decoded(path) + position;
+  if (path.includes('/node_modules/')) return { name, place };
+  return { name, place, href: editorUrl.replace(/\/$/, '') + path + position };
+}
