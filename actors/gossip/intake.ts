@@ -149,7 +149,11 @@ export async function settle(
  * Verifies one batch of quarantined messages whose author's key has arrived. Returns true if more
  * are ready.
  */
-export async function backfill(ports: Ports, signal?: AbortSignal): Promise<boolean> {
+export async function backfill(
+  ports: Ports,
+  signal?: AbortSignal,
+  onStored?: (count: number) => void,
+): Promise<boolean> {
   const waiting = await ports.store.backfillable(BACKFILL_BATCH);
   if (waiting.length === 0) return false;
   const [first] = waiting;
@@ -165,6 +169,7 @@ export async function backfill(ports: Ports, signal?: AbortSignal): Promise<bool
   );
   const counts = await settle(ports, settlement);
   ports.counters.count('messagesBackfilled', counts.stored);
+  onStored?.(counts.stored);
   const isProgress = counts.stored + settlement.rejected.length > 0;
   return isProgress && waiting.length === BACKFILL_BATCH;
 }

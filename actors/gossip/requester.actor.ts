@@ -119,15 +119,22 @@ async function storeAccepted(
   ports: GossipPorts,
   { settlement, refused, duplicates }: Accepted,
   signal: AbortSignal,
-): Promise<StoredCounts> {
-  if (!isSettlement(settlement)) return { stored: 0, quarantined: 0, duplicates, refused };
+): Promise<{ readonly counts: StoredCounts; readonly backfilled?: number }> {
+  if (!isSettlement(settlement))
+    return { counts: { stored: 0, quarantined: 0, duplicates, refused } };
   const counts = await settle(ports, settlement);
-  let isMore = Object.keys(settlement.keys).length > 0;
-  while (isMore && !signal.aborted) isMore = await backfill(ports, signal);
+  const hasKeys = Object.keys(settlement.keys).length > 0;
+  let backfilled = 0;
+  const onStored = (count: number): void => void (backfilled += count);
+  for (let isMore = hasKeys; isMore && !signal.aborted;)
+    isMore = await backfill(ports, signal, onStored);
   return {
-    ...counts,
-    duplicates: counts.duplicates + duplicates,
-    refused: counts.refused + refused,
+    counts: {
+      ...counts,
+      duplicates: counts.duplicates + duplicates,
+      refused: counts.refused + refused,
+    },
+    ...(hasKeys && { backfilled }),
   };
 }
 
@@ -156,9 +163,9 @@ export function createRequesterLogic(ports: GossipPorts) {
       delivery === null ? UNDECIDED : verifyDelivery(ports, peer, { asked, delivery }, signal),
     ),
     storeAccepted: fromPromise(async ({ input: { peer, accepted }, signal }) => {
-      const counts = await storeAccepted(ports, accepted ?? UNDECIDED, signal);
-      ports.report?.({ type: 'stored', peer, counts });
-      return counts;
+      const stored = await storeAccepted(ports, accepted ?? UNDECIDED, signal);
+      ports.report?.({ type: 'stored', peer, ...stored });
+      return stored.counts;
     }),
     closeSession: fromPromise(async ({ input: { peer, session, outcome } }) => {
       ports.report?.({ type: 'closed', peer, outcome });

@@ -45,6 +45,13 @@ interface Session {
   posted?: Omit<StepReport, 'from' | 'to'>;
 }
 
+/** The relay requests with which peers fetch and post their messages. */
+const FETCH = 'GET /inbox';
+const posting = ({ name, detail }: { readonly name: string; readonly detail: string }) => ({
+  name,
+  detail: `POST /envelopes, ${detail}`,
+});
+
 const sessions = new WeakMap<FlowRecord, Session>();
 
 const senderOf = ({ type }: Message): Role =>
@@ -152,16 +159,19 @@ export class SyncFlows {
       if (!local.has('requester')) flow.setOutcome('failed', report.code);
     } else if (type === 'sending') {
       session.posted = arrow;
-      step({ ...arrow, from: role, to: 'relay', actors: [actor] });
+      step({ ...posting(arrow), from: role, to: 'relay', actors: [actor] });
       // A responder is never told that the session is over, so its part is complete with each answer.
       if (!local.has('requester')) flow.setOutcome('succeeded');
     } else {
       if (!local.has(other)) {
         const isAnswerToPosted = posted !== undefined && posted.name !== 'MeshDelivery';
-        if (isAnswerToPosted)
+        if (isAnswerToPosted) {
+          step({ name: FETCH, from: other, to: 'relay', isInferred: true });
           step({ ...posted, from: 'relay', to: other, isReply: true, isInferred: true });
-        step({ ...arrow, from: other, to: 'relay', isInferred: true });
+        }
+        step({ ...posting(arrow), from: other, to: 'relay', isInferred: true });
       }
+      step({ name: FETCH, from: role, to: 'relay', actors: [actor] });
       // This records the state in which the message arrives. A busy tree may handle it much later.
       step({ ...arrow, from: 'relay', to: role, isReply: true, actors: [actor] });
     }
@@ -190,6 +200,8 @@ export class SyncFlows {
         ([name, count]) => count > 0 || name === 'stored',
       );
       work('Store messages', counts.map(([name, count]) => `${count} ${name}`).join(', '));
+      if (report.backfilled !== undefined)
+        work('Backfill signatures', `${counted(report.backfilled, 'earlier message')} verified`);
     } else {
       const [outcome, fallback] = OUTCOMES[report.outcome];
       const code = outcome === 'succeeded' ? undefined : (context?.code ?? fallback);

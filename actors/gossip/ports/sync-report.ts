@@ -8,7 +8,8 @@ export type SyncReport = { readonly peer: string } & (
   | { readonly type: 'unsent'; readonly message: MetaQuestion | MetaAnswer; readonly code: string }
   | { readonly type: 'compared'; readonly missing: number }
   | { readonly type: 'verified'; readonly valid: number; readonly authors: readonly string[] }
-  | { readonly type: 'stored'; readonly counts: StoredCounts }
+  /** `backfilled` counts the quarantined messages that the delivery's keys verified. Absent without keys. */
+  | { readonly type: 'stored'; readonly counts: StoredCounts; readonly backfilled?: number }
   | { readonly type: 'closed'; readonly outcome: SessionOutcome }
   /** This peer does not answer, because `peer` has exceeded a limit. */
   | { readonly type: 'refused'; readonly session: string; readonly code: string }

@@ -210,6 +210,22 @@ describe('a delivery', () => {
     expect(world.peer.ports?.counters.counts().byPeer).toEqual({ [world.puppet.id]: 1 });
   });
 
+  it('reports how many earlier messages its keys have verified', async () => {
+    const reports: unknown[] = [];
+    const plant = (ports) => ({ ...ports, report: (report) => void reports.push(report) });
+    const world = new PuppetWorld({ bug: { name: 'reports', seed: 0, plant } });
+    await world.runFor(3 * SECOND);
+    const letter = world.make({ seq: 99 }, stranger);
+    const earlier = world.make({ kind: 'direct', recipientId: world.peer.id }, stranger);
+    world.relay.post({ id: stranger.id, publicKey: '0'.repeat(64) }, [addressed(earlier)]);
+    world.say(world.page({ message_ids: [letter.header.message_id] }));
+    await world.runFor(SECOND);
+    const keys = { [stranger.id]: Buffer.from(stranger.publicKey).toString('hex') };
+    world.say(world.delivery({ envelopes: [letter], sender_keys: keys }));
+    await world.runFor(SECOND);
+    expect(reports).toContainEqual(expect.objectContaining({ type: 'stored', backfilled: 1 }));
+  });
+
   it('with the key of another for an author brings nothing verified', async () => {
     const world = await waitingWorld((own) => [own.make({ seq: 99 }, stranger).header.message_id]);
     const letter = world.oracle.genuine.values().find(({ header }) => header.seq === 99);

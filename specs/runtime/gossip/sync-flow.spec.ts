@@ -22,8 +22,10 @@ it('marks the arrows of a peer in another process as inferred, and ignores an un
   ).toEqual([
     [
       ['requester', 'relay', 'MessageRequest', false],
+      ['responder', 'relay', 'GET /inbox', true],
       ['relay', 'responder', 'MessageRequest', true],
       ['responder', 'relay', 'MeshAvailable', true],
+      ['requester', 'relay', 'GET /inbox', false],
       ['relay', 'requester', 'MeshAvailable', false],
     ],
   ]);
