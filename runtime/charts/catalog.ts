@@ -1,8 +1,7 @@
 /** Looks up machines: built-in ones by name, and any others by module path. */
-import { resolve } from 'node:path';
-import { pathToFileURL } from 'node:url';
 import type { AnyStateMachine } from 'xstate';
 import { chartError } from './errors.ts';
+import { loadModule, machinesOfModule } from './load-module.ts';
 import type { ModelOptions } from './testing/model-paths.ts';
 
 interface CatalogRow {
@@ -125,41 +124,17 @@ export async function builtInModels(
   return machines[name as keyof typeof machines].models as readonly ModelOptions<AnyStateMachine>[];
 }
 
-/** Checks the shape, so that machines from another copy of XState are recognized too. */
-function isMachine(value: unknown): value is AnyStateMachine {
-  const { root, config, implementations } = (value ?? {}) as Partial<AnyStateMachine>;
-  return root?.states !== undefined && config !== undefined && implementations !== undefined;
-}
-
 async function machineOfModule(name: string): Promise<AnyStateMachine> {
-  const [path = '', wanted] = name.split('#');
-  const exports = Object.entries(await moduleOf(name, path));
-  const found = exports.filter(
-    (entry): entry is [string, AnyStateMachine] =>
-      isMachine(entry[1]) && (wanted === undefined || entry[0] === wanted),
-  );
-  const [first, ...others] = found;
-  if (first !== undefined && others.length === 0) return first[1];
-  const names = found.map(([key]) => key).join(', ');
-  throw chartError(
-    'MESH_ERR_CHART_MODULE',
-    first === undefined
-      ? `${name} does not export a machine${wanted === undefined ? '' : ' with that name'}.`
-      : `${name} exports several machines: ${names}.`,
-  );
+  const found = await machinesOfModule(name);
+  const [first, ...others] = found.values();
+  if (first !== undefined && others.length === 0) return first;
+  const names = [...found.keys()].join(', ');
+  throw chartError('MESH_ERR_CHART_MODULE', `${name} exports several machines: ${names}.`);
 }
 
-/**
- * Imports a module by a path relative to the working directory, which runs its code. Throws
- * MESH_ERR_CHART_MODULE.
- */
-export async function moduleOf(name: string, path: string): Promise<Record<string, unknown>> {
-  try {
-    return (await import(pathToFileURL(resolve(path)).href)) as Record<string, unknown>;
-  } catch (cause) {
-    throw chartError('MESH_ERR_CHART_MODULE', `Loading ${name} failed.`, { cause });
-  }
-}
+/** Returns a module's exports. Its code runs, but its trees do not start. Throws MESH_ERR_CHART_MODULE. */
+export const moduleOf = async (name: string, path: string): Promise<Record<string, unknown>> =>
+  (await loadModule(name, path)).exports;
 
 /**
  * Loads a test model from `MODULE#EXPORT`, or from the module's default or only export. Throws

@@ -12,7 +12,7 @@ export const CHART_ERRORS = {
     hint: 'Export the machine and specify it, as in `./door.machine.ts#doorMachine`.',
     explain:
       'The module could not be loaded, exports no machine, or exports several and you did not ' +
-      'specify one. Loading a module runs its code, so load only modules that you trust.',
+      'specify one. Loading a module runs its top-level code, except that no tree starts, so load only modules that you trust.',
   },
   MESH_ERR_CHART_MODEL: {
     hint: 'Provide input, sample events and `serialize` with --model MODULE#EXPORT.',
