@@ -1,39 +1,72 @@
 /** Formats a chart as a Mermaid state diagram, which Git hosts and editors can render. */
-import { statesOf, type Chart, type ChartState, type ChartTransition } from './chart.ts';
+import { captionOf, statesOf, type Chart, type ChartState, type ChartTransition } from './chart.ts';
 
 /** Returns a `stateDiagram-v2` with a trailing newline. */
 export function mermaidOf({ name, root }: Chart): string {
-  const transitions = [...statesOf(root)].flatMap((state) => state.transitions);
-  const lines = [
-    `---`,
-    `title: ${name}`,
-    `---`,
-    'stateDiagram-v2',
-    ...blockOf(root).map((line) => `  ${line}`),
-    ...transitions.flatMap(arrowsOf).map((line) => `  ${line}`),
-  ];
-  return `${lines.join('\n')}\n`;
+  const aliases = aliasesOf(root);
+  const aliasOf = (id: string): string => aliases.get(id) ?? '';
+  const blockOf = (state: ChartState): string[] => {
+    const head = `state "${stateText(state.key)}" as ${aliasOf(state.id)}`;
+    const inside = state.states.flatMap((child, index) => [
+      ...(state.type === 'parallel' && index > 0 ? ['--'] : []),
+      ...blockOf(child),
+      ...(child.type === 'final' ? [`${aliasOf(child.id)} --> [*]`] : []),
+    ]);
+    if (state.initial !== undefined) inside.unshift(`[*] --> ${aliasOf(state.initial)}`);
+    if (inside.length === 0)
+      return [head, ...notesOf(state).map((note) => `${aliasOf(state.id)} : ${stateText(note)}`)];
+    return [`${head} {`, ...inside.map((line) => `  ${line}`), '}'];
+  };
+  const arrows = [...statesOf(root)]
+    .flatMap((state) => state.transitions)
+    .flatMap((one) =>
+      one.targets.map(
+        (to) => `${aliasOf(one.source)} --> ${aliasOf(to)} : ${stateText(captionOf(one))}`,
+      ),
+    );
+  // The title is YAML, in which a JSON string is always valid. A directive would be read before it.
+  const quoted = JSON.stringify(name).replace(
+    /[#%<\u007f-\u009f]/g,
+    (one) => `\\u${one.charCodeAt(0).toString(16).padStart(4, '0')}`,
+  );
+  const title = /^(?!null$|true$|false$)[a-z(][\w().-]*$/i.test(name) ? name : quoted;
+  const body = [...blockOf(root), ...arrows].map((line) => `  ${line}\n`);
+  return `---\ntitle: ${title}\n---\nstateDiagram-v2\n${body.join('')}`;
 }
 
-/** Mermaid splits ids at dots. The root's id is empty, so it gets a reserved alias. */
-const aliasOf = (id: string): string => (id === '' ? 'root_' : id.replaceAll('.', '__'));
+/** Mermaid's keywords, its own ids, and the ids that it would look up on a plain object. */
+const RESERVED =
+  /^(?:state|statediagram|note|end|as|class|classdef|style|click|href|default|scale|hide|acctitle|accdescr|root|constructor|tostring|valueof|hasownproperty|__proto__)$|direction$|_(?:start|end)$/i;
 
-/** Statements end at a semicolon, and a hash starts an entity. */
+/** Gives each state an id that Mermaid accepts, and that stays as close to its own as possible. */
+function aliasesOf(root: ChartState): Map<string, string> {
+  const taken = new Set<string>();
+  return new Map(
+    statesOf(root).map(({ id }) => {
+      const stem = id.replaceAll('.', '__').replace(/\W/g, '_') || 'root';
+      let alias = stem;
+      for (let nth = 1; RESERVED.test(alias) || taken.has(alias); nth++)
+        alias = `${stem}_${nth > 1 ? nth : ''}`;
+      taken.add(alias);
+      return [id, alias];
+    }),
+  );
+}
+
+const entityOf = (sign: string): string => `#${sign.codePointAt(0)};`;
+
+/** Escapes what would end a statement, or start an entity, a comment, HTML or a formula. */
 export const escaped = (text: string): string =>
-  text.replace(/[#;]/g, (one) => `#${one.charCodeAt(0)};`);
+  text.replace(/[\s\p{Cc}]+/gu, ' ').replace(/[#;<]|&(?=[\w#])|([%$])(?=\1)/g, entityOf);
 
-function blockOf(state: ChartState): string[] {
-  const head = `state ${JSON.stringify(escaped(state.key))} as ${aliasOf(state.id)}`;
-  const inside = state.states.flatMap((child, index) => [
-    ...(state.type === 'parallel' && index > 0 ? ['--'] : []),
-    ...blockOf(child),
-    ...(child.type === 'final' ? [`${aliasOf(child.id)} --> [*]`] : []),
-  ]);
-  if (state.initial !== undefined) inside.unshift(`[*] --> ${aliasOf(state.initial)}`);
-  if (inside.length === 0)
-    return [head, ...notesOf(state).map((note) => `${aliasOf(state.id)} : ${escaped(note)}`)];
-  return [`${head} {`, ...inside.map((line) => `  ${line}`), '}'];
-}
+/** In a state diagram, text is also Markdown, may be quoted, and must not look like a directive. */
+export const stateText = (text: string): string =>
+  escaped(text)
+    .replace(
+      /["`*\\:{}~]|\[(?=\[)|(?<=\])\(|(?<![^\W_])_|_(?![^\W_])|(?<=direction) |^[-+>=]|(?<=^\d+)[.)]/gi,
+      entityOf,
+    )
+    .trim() || '#32;';
 
 /** One line for each entry action, exit action, invocation and targetless transition of a state. */
 export function notesOf(state: ChartState): string[] {
@@ -45,8 +78,5 @@ export function notesOf(state: ChartState): string[] {
   ];
 }
 
-const effectOf = ({ label, actions }: ChartTransition): string =>
-  actions.length === 0 ? label : `${label} / ${actions.join(', ')}`;
-
-const arrowsOf = ({ source, targets, label }: ChartTransition): string[] =>
-  targets.map((target) => `${aliasOf(source)} --> ${aliasOf(target)} : ${escaped(label)}`);
+const effectOf = (one: ChartTransition): string =>
+  one.actions.length === 0 ? captionOf(one) : `${captionOf(one)} / ${one.actions.join(', ')}`;

@@ -126,10 +126,10 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     await at.page.getByRole('button', { name: 'Coverage' }).click();
     await at.page.getByText('transitions are covered by specs').waitFor();
     expect(await at.page.locator('.edge.covered').count()).toBe(1);
-    expect(await at.page.locator('.edge.covered .tally').textContent()).toBe('✓3');
+    expect(await at.page.locator('.edge.covered .tally').textContent()).toBe('✓3 ');
     const missed = at.page.locator('.edge.missed .tally');
-    expect(await missed.allTextContents()).toEqual(['✗', '✗', '✗']);
-    expect(await at.page.locator('.note.covered').textContent()).toBe('✓knock / ring');
+    expect(await missed.allTextContents()).toEqual(['✗ ', '✗ ', '✗ ']);
+    expect(await at.page.locator('.state .note.covered').textContent()).toBe('✓1 knock / ring');
     await at.page.getByRole('cell', { name: '33 %' }).waitFor();
   });
 
@@ -456,7 +456,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
       'door',
       'Pin',
       'Scrollable statechart',
-      'Zoom out',
+      'Focus',
     ]);
   });
 });

@@ -34,39 +34,45 @@ describe("the inspector's views in Chromium", needs('chromium'), () => {
     await at.litIs('closed');
   });
 
-  it('lists a machine that is not running, and opens it collapsed', async () => {
+  it('lists a large machine that is not running, and opens it with an overview', async () => {
     const mesh = { ...sampleMesh(), machines: async () => [await findMachine('agent-app')] };
     await using at = await pageWorld(browser, { sources: { mesh }, hash: '#/machines' });
-    const state = (id: string) => at.page.locator(`[data-state="${id}"]`);
+    const state = (id: string) => at.page.locator(`[data-state="${id}"]`).first();
+    const overview = at.page.getByRole('group', { name: 'Overview of the states' });
     await at.page.getByRole('link', { name: 'agent-app' }).click();
-    await button(at.page, 'launching').waitFor();
-    expect(await at.page.locator('[data-state*="."], .minimap').count()).toBe(0);
-    await button(at.page, 'launching').click();
-    await state('launching.probing').hover();
-    await at.page.getByRole('tooltip').getByText('after 10 min → settling').waitFor();
-    expect(await faultsOf(at.page)).toEqual([]);
-    await button(at.page, 'launching').press('Enter');
-    await state('launching.probing').waitFor({ state: 'detached' });
-    await button(at.page, 'Full chart').click();
+    await state('recovering').waitFor();
+    expect(await overview.getByRole('button').allTextContents()).toEqual(
+      expect.arrayContaining(['idle', 'launching', 'ready', 'draining', 'stopped']),
+    );
+    await overview.getByRole('button', { name: 'ready' }).press('Enter');
     await state('ready.steady').waitFor();
+    expect(await state('launching.probing').count()).toBe(0);
+    expect(await faultsOf(at.page)).toEqual([]);
+    await button(at.page, 'Full chart').click();
+    await state('launching.probing').waitFor();
+    await at.page.getByText('mesh.stop', { exact: true }).hover();
+    expect(await at.page.locator('.state.target').getAttribute('data-state')).toBe('detached');
     expect(at.errors).toEqual([]);
   });
 
-  it('marks the collapsed state that contains the active state', async () => {
-    await using at = await pageWorld(browser);
-    const steps = Array.from({ length: 14 }, (_, nth) => [
-      `step${nth}`,
-      { on: { next: `step${(nth + 1) % 14}` } },
-    ]);
-    const busy = { initial: 'step0', states: Object.fromEntries(steps) };
-    const logic = createMachine({ id: 'long', initial: 'busy', states: { busy, idle: {} } });
-    await at.tree.startChild('house', { id: 'long', logic });
-    await at.select('long');
-    at.tree.send('house/long', { type: 'next' });
-    await at.page.locator('.lit[data-state=busy]', { hasText: 'step1' }).waitFor();
-    expect(await at.lit()).toEqual(['busy']);
-    await button(at.page, 'busy').click();
-    await at.litIs('busy.step1');
+  it('resizes its panes, remembers their sizes, and gives the chart the whole window', async () => {
+    await using at = await pageWorld(browser, { hash: '#/actors/house/door' });
+    const box = (selector: string) => at.page.locator(selector).boundingBox();
+    await at.page.locator('svg.chart').waitFor();
+    const [tree, log] = [await box('.tree'), await box('.log')];
+    await at.page.getByRole('separator', { name: 'Width of the sidebar' }).press('ArrowRight');
+    await at.page.mouse.move(log.x + 200, log.y - 4);
+    await at.page.mouse.down();
+    await at.page.mouse.move(log.x + 200, log.y - 104);
+    await at.page.mouse.up();
+    await at.page.reload();
+    await at.page.locator('svg.chart').waitFor();
+    expect((await box('.tree')).width).toBe(tree.width + 20);
+    expect((await box('.log')).height).toBe(log.height + 100);
+    await at.page.keyboard.press('f');
+    expect(await box('.view')).toEqual({ x: 0, y: 0, ...at.page.viewportSize() });
+    await at.page.keyboard.press('Escape');
+    expect((await box('.view')).x).toBeGreaterThan(tree.width);
   });
 
   it('has column headings in the event log, and shows timers on request', async () => {

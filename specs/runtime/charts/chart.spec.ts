@@ -1,4 +1,6 @@
+import { runInNewContext } from 'node:vm';
 import { describe, expect, it } from 'vitest';
+import { and, createMachine } from 'xstate';
 import { chartOf, statesOf, type ChartState } from '../../../runtime/charts/chart.ts';
 import { sampleMachine } from './sample-machine.ts';
 
@@ -13,6 +15,26 @@ const labels = (id: string): string[] =>
   state(id).transitions.map(({ label, targets }) => [label, ...targets].join(' > '));
 
 describe('chartOf', () => {
+  const isNamed = () => true;
+  it.each([
+    ['({ context }) => context.count > 3', 'context.count > 3'],
+    [
+      'function ({ event }) {\n  // Why.\n  return event.url === "http://a";\n}',
+      'event.url === "http://a"',
+    ],
+    [
+      '(args) => { const { n } = args.context; return n; }',
+      '{ const { n } = args.context; return n; }',
+    ],
+  ])('gives the inline guard %j its source text, and keeps its name', (source, guardSource) => {
+    const { guard } = runInNewContext(`({ guard: ${source} })`);
+    const on = { a: { guard }, b: { guard: and([guard, isNamed]) }, c: { guard: isNamed } };
+    const [a, b, c] = chartOf(createMachine({ on })).root.transitions;
+    expect(a).toMatchObject({ guard: 'guard', label: 'a [guard]', guardSource });
+    expect(b?.guardSource).toBe(`and(${guardSource}, isNamed)`);
+    expect(c).not.toHaveProperty('guardSource');
+  });
+
   it('has every state, parents before their children', () => {
     expect([...byId.keys()]).toEqual([
       '',

@@ -2,7 +2,7 @@
 import { setup } from 'xstate';
 import { describe, expect, it } from 'vitest';
 import { chartOf } from '../../../runtime/charts/chart.ts';
-import { layoutsOf } from '../../../runtime/charts/layout.ts';
+import { pictureOf } from '../../../runtime/charts/layout/layout.ts';
 import { mermaidOf } from '../../../runtime/charts/mermaid.ts';
 import { svgOf } from '../../../runtime/charts/svg.ts';
 import { sampleMachine } from './sample-machine.ts';
@@ -60,7 +60,7 @@ describe('mermaidOf', () => {
 
 describe('svgOf', () => {
   it('escapes texts, and marks states and transitions with their ids', () => {
-    const svg = svgOf(chart, layoutsOf(chart)({ width: 1_200, height: 900 }));
+    const svg = svgOf(chart, pictureOf(chart));
     expect(svg).toContain('log.&lt;all&gt;');
     expect(svg).not.toContain('<all>');
     expect(svg).toContain('data-state="both.left.a"');
@@ -69,7 +69,7 @@ describe('svgOf', () => {
   });
 
   it('loads and runs nothing', () => {
-    const svg = svgOf(chart, layoutsOf(chart)({ width: 1_200, height: 900 }));
+    const svg = svgOf(chart, pictureOf(chart));
     expect(svg).not.toMatch(/<script|<foreignObject|@import|url\((?!#)|href=/);
   });
 });

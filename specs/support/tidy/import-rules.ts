@@ -67,12 +67,7 @@ const IMPORT_TABLE: readonly ImportRow[] = [
   },
   {
     from: WORKER,
-    paths: [
-      'runtime/system/',
-      'runtime/workload/spore/',
-      'runtime/charts/dagre-layout.ts',
-      'machines/',
-    ],
+    paths: ['runtime/system/', 'runtime/workload/spore/', 'machines/'],
     types: ['actors/', 'runtime/charts/'],
     packages: ['node:', ANYTHING],
   },
@@ -84,9 +79,6 @@ const IMPORT_TABLE: readonly ImportRow[] = [
       'runtime/charts/chart.ts',
       'runtime/charts/geometry.ts',
       'runtime/charts/layout/',
-      'runtime/charts/focus.ts',
-      'runtime/charts/layout.ts',
-      'runtime/charts/plan.ts',
       'runtime/charts/mermaid.ts',
     ],
     types: [

@@ -7,6 +7,7 @@ const PATHS = {
   plus: 'M8 3v10M3 8h10',
   minus: 'M3 8h10',
   fit: 'M2 6V2h4M10 2h4v4M14 10v4h-4M6 14H2v-4',
+  expand: 'M9.500 2H14v4.500M14 2 9.500 6.500M6.500 14H2V9.500M2 14l4.500-4.500',
   download: 'M8 2v8M4.500 7 8 10.500 11.500 7M2.500 13.500h11',
   theme: 'M8 2a6 6 0 1 0 0 12ZM8 2a6 6 0 0 1 0 12',
   keys: 'M1.500 4h13v8h-13ZM4 7h.5M7 7h.5M10 7h.5M5 9.800h6',

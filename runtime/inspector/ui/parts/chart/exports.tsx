@@ -1,4 +1,5 @@
 import type { RefObject } from 'preact';
+import { xmlText } from '../../../../charts/geometry.ts';
 import { mermaidOf } from '../../../../charts/mermaid.ts';
 import type { DrawnChart } from '../../store.ts';
 import { Icon } from '../icon.tsx';
@@ -90,5 +91,5 @@ function standAlone(svg: SVGSVGElement): string {
   const style = document.createElementNS('http://www.w3.org/2000/svg', 'style');
   style.textContent = rules;
   copy.prepend(style);
-  return `${new XMLSerializer().serializeToString(copy)}\n`;
+  return `${xmlText(new XMLSerializer().serializeToString(copy))}\n`;
 }

@@ -1,0 +1,132 @@
+/**
+ * Lays out some states with their neighbours: incoming transitions on the left, outgoing ones on the
+ * right. It needs no layout engine, so it works for a chart of any size.
+ */
+import type { Chart, ChartState } from '../chart.ts';
+import { READABLE, scaleIn } from '../geometry.ts';
+import type { Layout, PlacedEdge, PlacedState, Size } from '../geometry.ts';
+import { bestOf } from './place.ts';
+import { arrowsOf, lineagesOf, transitionsIn, type Arrow } from './plan.ts';
+import { headOf, labelOf, linesOf, nameOf, notesOf } from './text.ts';
+
+const GAP = 6;
+const LEAD = 16;
+/** What has arrows. The view shows less until it is readable. Transitions without an arrow are listed. */
+const SIDES = ['both', 'outgoing', 'none'] as const;
+const COLUMNS = [1, 2, 3, 4, 5];
+
+/** `ids` are the states to show, outermost first. */
+export function focusOf({ root }: Chart, ids: readonly string[], room: Size): Layout {
+  const lineages = lineagesOf(root);
+  const arrows = arrowsOf(transitionsIn(root)).filter(({ from, to }) => from !== to);
+  const rowOf = ({ transitions }: Arrow, id: string, beside: ChartState) => {
+    const title = nameOf(id, beside) || 'any state';
+    const box = {
+      ...headOf(title, []),
+      state: lineages.get(id)?.at(-1) ?? root,
+      title,
+      isNeighbour: true,
+    };
+    const label = labelOf(transitions.flatMap((one) => linesOf(one, false)));
+    return { transitions, box, label, height: Math.max(box.height, label.height) + GAP };
+  };
+  type Row = ReturnType<typeof rowOf>;
+  const blockOf = (state: ChartState, sides: (typeof SIDES)[number]) => {
+    const { id, transitions } = state;
+    const isLeaf = !ids.some((other) => lineages.get(other)?.at(-2) === state);
+    // The transitions of ancestors are listed, so that the innermost states stand out.
+    const drawn = sides === 'none' || !isLeaf ? [] : arrows;
+    const outgoing = drawn.filter(({ from }) => from === id);
+    const entered = (to: string) => to === id || lineages.get(to)?.at(-1)?.initial === id;
+    const incoming = sides === 'both' ? drawn.filter(({ to }) => entered(to)) : [];
+    const listed = transitions.filter((t) => !outgoing.some((one) => one.transitions.includes(t)));
+    const title = nameOf(id) || root.key;
+    const notes = notesOf(state, listed, sides === 'none');
+    const rows = [
+      incoming.map((a) => rowOf(a, a.from, state)),
+      outgoing.map((a) => rowOf(a, a.to, state)),
+    ];
+    const heights = rows.map((side) => side.reduce((sum, row) => sum + row.height, 0));
+    return { state, title, notes, rows, heights, isLeaf };
+  };
+  type Block = ReturnType<typeof blockOf>;
+  const heightOf = ({ title, notes, heights }: Block, width = 0): number =>
+    Math.max(headOf(title, notes, width).height, ...heights);
+  const widest = (rows: Row[], part: 'box' | 'label'): number =>
+    Math.max(0, ...rows.map((row) => row[part].width + LEAD));
+
+  const draw = (blocks: Block[], count: number): Layout => {
+    const [states, edges]: [PlacedState[], PlacedEdge[]] = [[], []];
+    const [above, leaves] = [blocks.filter((b) => !b.isLeaf), blocks.filter((b) => b.isLeaf)];
+    const place = (
+      { state, title, notes }: Block,
+      x: number,
+      y: number,
+      width: number,
+      least = 0,
+    ) => {
+      const { lines, height } = headOf(title, notes, width);
+      states.push({ state, title, lines, x, y, width, height: Math.max(height, least) });
+    };
+    const total = leaves.reduce((sum, one) => sum + heightOf(one), 0);
+    let [passed, left, top, bottom] = [0, 0, 0, 0];
+    // Ancestors share the top rows. One with many notes gets a whole row, and puts them in columns.
+    for (const block of above.filter(({ notes }) => notes.length > 0)) {
+      const { width, height } = headOf(
+        block.title,
+        block.notes,
+        block.notes.length > 4 ? room.width : 0,
+      );
+      if (left > 0 && left + width > room.width / READABLE) [left, top] = [0, bottom];
+      place(block, left, top, width);
+      [left, bottom] = [left + width + GAP, Math.max(bottom, top + height + GAP)];
+    }
+    [left, top] = [0, bottom + (bottom > 0 ? GAP : 0)];
+    const columns = Map.groupBy(leaves, (one) =>
+      Math.floor((((passed += heightOf(one)) - heightOf(one) / 2) / total) * count),
+    );
+    for (const column of columns.values()) {
+      const [ins = [], outs = []] = [0, 1].map((side) => column.flatMap((b) => b.rows[side] ?? []));
+      const width = Math.max(...column.map(({ title, notes }) => headOf(title, notes).width));
+      const x = left + widest(ins, 'box') + widest(ins, 'label');
+      const end = x + width + widest(outs, 'label') + LEAD;
+      let y = top;
+      for (const block of column) {
+        const height = heightOf(block, width);
+        place(block, x, y, width, height);
+        for (const [side, rows] of block.rows.entries()) {
+          let rowTop = y + (height - (block.heights[side] ?? 0)) / 2;
+          for (const { transitions, box, label, height: own } of rows) {
+            const middle = (rowTop += own) - own / 2;
+            const [from, to] =
+              side === 0 ? [left + widest(ins, 'box') - LEAD, x] : [x + width, end];
+            states.push({
+              ...box,
+              x: side === 0 ? from - box.width : to,
+              y: middle - box.height / 2,
+            });
+            edges.push({
+              transitions,
+              points: [from, to].map((at) => ({ x: at, y: middle })),
+              label: { ...label, x: from + LEAD - 4, y: middle - label.height / 2 },
+            });
+          }
+        }
+        y += height + GAP;
+      }
+      left = Math.max(x + width, outs.length > 0 ? end + widest(outs, 'box') : 0) + GAP;
+    }
+    const width = Math.max(...states.map((box) => box.x + box.width));
+    const height = Math.max(...states.map((box) => box.y + box.height));
+    return { width, height, states, edges, isFocus: true };
+  };
+
+  const shown = ['', ...ids].flatMap((id) => lineages.get(id)?.at(-1) ?? []);
+  const all = SIDES.flatMap((sides) => {
+    const blocks = [...new Set(shown)].map((state) => blockOf(state, sides));
+    return COLUMNS.map((count) => draw(blocks, count));
+  });
+  return (
+    all.find((one) => scaleIn(room, one) >= READABLE) ?? bestOf(all, (one) => scaleIn(room, one))
+  );
+}

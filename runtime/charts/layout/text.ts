@@ -1,0 +1,97 @@
+/** The text in a chart's boxes. Sizes assume a monospace font, so no browser is needed to measure it. */
+import { guardOf, triggerOf, type ChartState, type ChartTransition } from '../chart.ts';
+import type { Line, PlacedLine, Size } from '../geometry.ts';
+
+/** Character width and line height, in SVG user units. */
+export const TITLE = { width: 7.3, height: 18 } as const;
+const NOTE = { width: 6.1, height: 12 } as const;
+export const PADDING = 8;
+/** A longer line is wrapped before its guard or target. */
+const WRAP_AT = 30;
+/** A part that is still longer is truncated. The page shows all of it in a tooltip. */
+const CHARACTERS_MAX = 44;
+
+export const cut = (text: string, most = CHARACTERS_MAX): string =>
+  text.length > most ? `${text.slice(0, most - 1).toWellFormed()}…` : text;
+
+/** East Asian characters and emoji take two columns. A guard keeps one free for its ✗ mark. */
+const columnsOf = (text: string): number =>
+  text.length + (text.match(/[\u1100-\u11ff\u2e80-\ud7af\uf900-\uffef]| \[/g)?.length ?? 0);
+
+/** The event name, the guard and an optional ending, on as few lines as is readable. */
+export function linesOf(one: ChartTransition, isBrief: boolean, ending = ''): Line[] {
+  const guard = guardOf(one);
+  const lines = [cut(triggerOf(one))];
+  const most = isBrief ? WRAP_AT : CHARACTERS_MAX;
+  for (const part of [guard === undefined ? '' : ` [${cut(guard, most)}]`, cut(ending)]) {
+    const joined = `${lines.at(-1)}${part}`;
+    if (part === '' || joined.length <= WRAP_AT) lines[lines.length - 1] = joined;
+    else lines.push(part);
+  }
+  return lines.map((text) => ({ text, transition: one.id }));
+}
+
+/** A state's name, with its parent's name unless it is a sibling of `beside`. */
+export function nameOf(id: string, beside?: ChartState): string {
+  const parent = beside?.id.slice(0, -beside.key.length) ?? '';
+  return cut(
+    id
+      .slice(id.startsWith(parent) ? parent.length : 0)
+      .split('.')
+      .slice(-2)
+      .join('.'),
+  );
+}
+
+/** The lines below a state's name. A brief chart leaves out tags, actions and invocations. */
+export function notesOf(state: ChartState, listed: readonly ChartTransition[], isBrief: boolean) {
+  const rows = [
+    ['#', state.tags],
+    ['entry / ', state.entry],
+    ['exit / ', state.exit],
+    ['invoke ', state.invokes],
+  ] as const;
+  const targetOf = (id: string): string => nameOf(id, state) || 'start';
+  const endingOf = ({ source, targets, actions }: ChartTransition): string => {
+    if (targets.length === 0)
+      return isBrief || actions.length === 0 ? '' : ` / ${actions.join(', ')}`;
+    return targets.join() === source ? ' ↺' : ` → ${targets.map(targetOf).join(', ')}`;
+  };
+  return [
+    ...rows
+      .filter(([, names]) => !isBrief && names.length > 0)
+      .map(([word, names]): Line => ({ text: cut(word + names.join(', ')) })),
+    ...listed.flatMap((one) => linesOf(one, isBrief, endingOf(one))),
+  ];
+}
+
+const widthOf = (lines: readonly Line[]): number =>
+  Math.ceil(Math.max(0, ...lines.map(({ text }) => columnsOf(text))) * NOTE.width);
+
+/** A box of text. The positions of its lines are relative to its corner. */
+export interface Text extends Size {
+  readonly lines: readonly PlacedLine[];
+}
+
+export const labelOf = (lines: readonly Line[]): Text => ({
+  width: widthOf(lines) + 8,
+  height: lines.length * NOTE.height + 3,
+  lines: lines.map((line, index) => ({ ...line, x: 4, y: (index + 1) * NOTE.height - 1 })),
+});
+
+/** A state's name and notes. The notes form columns if `room` is wide enough for several. */
+export function headOf(title: string, notes: readonly Line[], room = 0): Text {
+  const step = widthOf(notes) + 2 * PADDING;
+  const rows = Math.ceil(notes.length / Math.max(1, Math.floor(room / step)));
+  let [column, row] = [0, 0];
+  const lines = notes.map((line) => {
+    // A wrapped line starts with a space, and stays below the line that it continues.
+    if (row >= rows && !line.text.startsWith(' ')) [column, row] = [column + 1, 0];
+    return { ...line, x: PADDING + column * step, y: TITLE.height + ++row * NOTE.height - 1 };
+  });
+  return {
+    width: Math.max(Math.ceil(columnsOf(title) * TITLE.width) + 2 * PADDING, (column + 1) * step),
+    height: Math.max(TITLE.height, ...lines.map(({ y }) => y)) + 6,
+    lines,
+  };
+}

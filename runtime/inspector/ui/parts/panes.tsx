@@ -1,0 +1,71 @@
+/** The sizes of the panes on the Actors page. The browser remembers them. */
+import { effect, signal } from '@preact/signals';
+
+/** Whether the statechart fills the window. */
+export const isMaximised = signal(false);
+effect(() => void document.body.classList.toggle('maximised', isMaximised.value));
+
+/** In CSS pixels. `sign` is 1 if the pane grows as its divider moves right or down. */
+const PANES = {
+  side: { label: 'Width of the sidebar', axis: 'x', sign: 1, initial: 300, least: 220 },
+  tree: { label: 'Height of the actor tree', axis: 'y', sign: 1, initial: 340, least: 90 },
+  log: { label: 'Height of the event log', axis: 'y', sign: -1, initial: 160, least: 46 },
+} as const;
+type Pane = keyof typeof PANES;
+
+const KEY_STEPS: Readonly<Record<string, number>> = {
+  ArrowLeft: -20,
+  ArrowUp: -20,
+  ArrowRight: 20,
+  ArrowDown: 20,
+};
+/** The room that a pane leaves for the others. */
+const REST_MIN = 240;
+
+const sizes = signal<Partial<Record<Pane, number>>>({});
+const mostOf = (pane: Pane): number =>
+  (PANES[pane].axis === 'x' ? innerWidth : innerHeight) - REST_MIN;
+
+function apply(pane: Pane, wanted: number): void {
+  const size = Math.round(Math.max(PANES[pane].least, Math.min(wanted, mostOf(pane))));
+  sizes.value = { ...sizes.peek(), [pane]: size };
+  document.body.style.setProperty(`--${pane}`, `${size}px`);
+}
+
+for (const pane of Object.keys(PANES) as Pane[])
+  apply(pane, Number(localStorage.getItem(`mesh-pane-${pane}`)) || PANES[pane].initial);
+
+/** Resizes a pane by dragging or with the arrow keys. A double click resets it. */
+export function Divider({ pane }: { readonly pane: Pane }) {
+  const { label, axis, sign, initial, least } = PANES[pane];
+  const size = sizes.value[pane] ?? initial;
+  const resize = (wanted: number): void => {
+    apply(pane, wanted);
+    localStorage.setItem(`mesh-pane-${pane}`, String(sizes.peek()[pane]));
+  };
+  return (
+    <div
+      class={`divider of-${pane}`}
+      role="separator"
+      tabIndex={0}
+      aria-label={label}
+      aria-orientation={axis === 'x' ? 'vertical' : 'horizontal'}
+      aria-valuenow={size}
+      aria-valuemin={least}
+      aria-valuemax={mostOf(pane)}
+      onDblClick={() => resize(initial)}
+      onPointerDown={({ currentTarget, pointerId }) => currentTarget.setPointerCapture(pointerId)}
+      onPointerMove={(event) => {
+        if (!event.currentTarget.hasPointerCapture(event.pointerId)) return;
+        const place = event.currentTarget.getBoundingClientRect()[axis] + 4;
+        resize((sizes.peek()[pane] ?? size) + sign * (event[axis] - place));
+      }}
+      onKeyDown={(event) => {
+        const step = KEY_STEPS[event.key];
+        if (step === undefined) return;
+        event.stopPropagation();
+        resize(size + sign * step);
+      }}
+    />
+  );
+}

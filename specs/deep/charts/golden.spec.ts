@@ -1,0 +1,57 @@
+/** The pictures of every machine, and of random ones. After you change a machine, run `npx vitest run charts/golden --update`. */
+import fc from 'fast-check';
+import { describe, expect, it } from 'vitest';
+import { MACHINES } from '../../../runtime/charts/catalog.ts';
+import { chartOf } from '../../../runtime/charts/chart.ts';
+import { READABLE, scaleIn } from '../../../runtime/charts/geometry.ts';
+import { focusOf } from '../../../runtime/charts/layout/focus.ts';
+import { layoutsOf, pictureOf } from '../../../runtime/charts/layout/layout.ts';
+import { lineagesOf } from '../../../runtime/charts/layout/plan.ts';
+import { svgOf } from '../../../runtime/charts/svg.ts';
+import { faultsIn, namedIn, overlapsIn } from '../../support/chart-faults.ts';
+import { machineOf, randomChart } from '../../support/random-charts.ts';
+
+/** What a window of 1280×800 leaves for the focus view below an overview. */
+const ROOM = { width: 940, height: 270 };
+
+describe.each(Object.entries(MACHINES))('the chart of %s', (name, { load }) => {
+  it('is drawn as before, with every transition and without overlaps', async () => {
+    const chart = chartOf(await load());
+    const layout = pictureOf(chart);
+    expect(faultsIn(chart, layout)).toEqual([]);
+    await expect(svgOf(chart, layout)).toMatchFileSnapshot(`golden/${name}.svg`);
+  });
+
+  it('shows every transition of each state and its ancestors in a readable focus view', async () => {
+    const chart = chartOf(await load());
+    for (const [id, lineage] of lineagesOf(chart.root)) {
+      const layout = focusOf(
+        chart,
+        lineage.map((state) => state.id),
+        ROOM,
+      );
+      const missing = lineage
+        .flatMap(({ transitions }) => transitions)
+        .filter((one) => !namedIn(layout).has(one.id));
+      expect([...missing, ...overlapsIn(layout)], id).toEqual([]);
+      expect(scaleIn(ROOM, layout), id).toBeGreaterThanOrEqual(READABLE);
+    }
+  });
+});
+
+describe('layoutsOf', () => {
+  it('draws random nested machines with every transition and without overlaps', () => {
+    const property = fc.property(fc.infiniteStream(fc.nat()), (numbers) => {
+      const root = randomChart((sides) => numbers.next().value % sides);
+      const release = {
+        clock: undefined,
+        log: () => {},
+        isNew: () => false,
+        declares: () => false,
+      };
+      const chart = chartOf(machineOf(root, release));
+      expect(faultsIn(chart, layoutsOf(chart)({ width: 940, height: 465 }).layout())).toEqual([]);
+    });
+    fc.assert(property, { numRuns: 25, endOnFailure: true });
+  });
+});
