@@ -164,7 +164,9 @@ export class Audience {
     const { context } = this.#state;
     const view = context === undefined ? undefined : this.#view(context, user);
     if (view instanceof Promise) {
-      view.catch(() => {});
+      view.catch(() => {
+        // The error below names the mistake, and a rejection must not end the process.
+      });
       throw new TypeError('`view` must not be asynchronous.');
     }
     return { ...this.#state, context: view };

@@ -230,7 +230,7 @@ export function connect(
       throw failure('MESH_ERR_LIVE_NOT_SENT', `${QUEUE_MAX} events are already waiting.`);
     queued++;
     const sent = queue.then(() => post(body, () => Math.max(0, endsMs - performance.now())));
-    queue = sent.catch(() => {}).then(() => queued--);
+    queue = Promise.allSettled([sent]).then(() => queued--);
     const { isHandled, rev } = await sent;
     await shown(rev);
     return { isHandled };
