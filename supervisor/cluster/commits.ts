@@ -48,6 +48,8 @@ export const noChanges = (): Changes => ({
 export class Commits {
   /** The duration of the last commit. */
   lastMs = 0;
+  /** The number of the last commit that has ended. */
+  count = 0;
   /**
    * Resolves when all changes so far are committed. Never resolves if the process is evicted first.
    */
@@ -80,6 +82,7 @@ export class Commits {
       );
       if (result === 'committed' || result === 'refused') {
         this.lastMs = clock.monotonicNow() - startedMs;
+        this.count = number;
         this.#uncommitted -= group.steps;
         if (result === 'committed') onCommitted(changes);
         group.done.resolve();

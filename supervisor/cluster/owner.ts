@@ -67,6 +67,7 @@ import {
   type Selection,
   type Slot,
   type StoredLetter,
+  type Written,
 } from './store.ts';
 import { Survey } from './survey.ts';
 
@@ -180,6 +181,11 @@ export class Owner {
   readonly #reportedMs = new Map<string, number>();
   #mask = new Uint8Array();
   #moves = 0;
+  /**
+   * Set after a write that may have restored parked messages, until they are consumed. A former
+   * primary would show only the newer messages, so reads must prove that they include this write.
+   */
+  #unparked: Written | undefined;
   #isBalanced = true;
   /**
    * No sleeping actor is due before this wall-clock time. Only the owner changes their timers, so
@@ -334,7 +340,7 @@ export class Owner {
     let readMs = 0;
     const letters = await this.#loop.retry('Reading messages', () => {
       readMs = clock.now();
-      return store.mail(selection);
+      return store.mail(selection, this.#unparked);
     });
     if (due.length > 0) for (const path of await this.#expire(due, letters)) wanted.delete(path);
     for (const { path } of letters) wanted.add(path);
@@ -350,6 +356,11 @@ export class Owner {
       const storedMs = await this.#storedTimes(letters);
       this.#fireTimers(letters, storedMs, readMs);
       applied = await this.#deliver(letters, storedMs);
+      if (this.#unparked && applied > 0 && applied === letters.length) {
+        const isAll = selection.except.length === 0 && !fillsBatch(letters);
+        if (isAll && this.#mask.every((bit, slot) => bit === selection.slots[slot]))
+          this.#unparked = undefined;
+      }
     }
     await this.#sleep([...this.#dueToSleep(), ...this.#held]);
     // After a lone message, reading again would most likely find nothing. A new one wakes the loop.
@@ -431,8 +442,13 @@ export class Owner {
       await this.#commits.settled;
     }
     await this.#commits.settled;
+    this.#unparked = this.#written;
     this.#dueMs = 0;
     this.#commandsMs = 0;
+  }
+
+  get #written(): Written {
+    return { node: this.node, commits: this.#commits.count, moves: this.#moves };
   }
 
   async #skipTooRecent(commands: Map<string, StoredCommand>): Promise<void> {
@@ -561,6 +577,7 @@ export class Owner {
     if (take.length + give.length === 0) return;
     const move = { node: this.node, number: ++this.#moves, take, give };
     await this.#loop.retry('Moving slots', () => store.move(move));
+    this.#unparked = this.#written;
     store.notify?.(EVERYBODY, 'layout');
     if (take.length > 0)
       this.#probation.inherit(take, await this.#loop.retry('Moving slots', () => store.attempts()));

@@ -60,9 +60,10 @@ export interface ClusterStore extends OperationsStore {
    */
   backlog(after?: number, until?: number, few?: number): Promise<readonly Waiting[]>;
   /**
-   * Returns the oldest unparked messages: at most MAIL_MAX, and about BATCH_CHARS_MAX characters.
+   * Returns the oldest unparked messages: at most MAIL_MAX, and about BATCH_CHARS_MAX characters. With
+   * `after`, a server that lacks those writes returns none.
    */
-  mail(of: Selection): Promise<readonly StoredLetter[]>;
+  mail(of: Selection, after?: Written): Promise<readonly StoredLetter[]>;
   /**
    * Returns the ages of these messages, on the database's clock. It is separate from `mail` so that
    * ordinary events do not pay for it.
@@ -323,6 +324,9 @@ export interface Selection {
   readonly except: readonly string[];
   readonly also: readonly string[];
 }
+
+/** The numbers of a commit and a move that a process has written. */
+export type Written = Readonly<Record<'node' | 'commits' | 'moves', number>>;
 
 export interface ActorRow {
   readonly path: string;

@@ -405,8 +405,21 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
     backlog: (after = 0, until = SEQ_MAX, few = 0) =>
       query(backlogSql('@.mesh_mail', '$1::bigint', '$2::bigint', '$3::int'), after, until, few),
 
-    mail: ({ slots, except, also }) =>
-      lettersWhere(query, `seq > 0 AND ${SELECTED}`, slots, except, also),
+    mail({ slots, except, also }, after) {
+      if (!after) return lettersWhere(query, `seq > 0 AND ${SELECTED}`, slots, except, also);
+      const where = `seq > 0 AND ${SELECTED}
+        AND EXISTS (SELECT FROM @.mesh_node WHERE node = $4 AND commits >= $5 AND moves >= $6)`;
+      return lettersWhere(
+        query,
+        where,
+        slots,
+        except,
+        also,
+        after.node,
+        after.commits,
+        after.moves,
+      );
+    },
 
     ages: (seqs) =>
       query(

@@ -382,6 +382,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
     backlog: async (after = 0, until = SEQ_MAX, few = 0) =>
       all(backlogSql('mesh_mail', '?1', '?2', '?3'), after, until, few),
 
+    // A file has no replica, so it always has the writes in `after`.
     mail: async (of) => letters(`seq > 0 AND ${SELECTED}`, ...valuesOf(of)),
 
     ages: async (seqs) =>
