@@ -3,6 +3,7 @@ import type { Sample } from '../metric-text.ts';
 import { clusterError } from './errors.ts';
 import { Loop, type ClusterScope } from './loop.ts';
 import { DEAD_LETTER_LIMITS, type DeadLetterRule } from './store.ts';
+import type { Trial } from './trial.ts';
 
 const CLEAN_UP_MS = 60_000;
 /** These take the place of Infinity. Each database can calculate with them. */
@@ -11,13 +12,16 @@ const COUNT_MAX = 2 ** 31 - 1;
 
 export class Cleaner {
   readonly #scope: ClusterScope;
+  readonly #trial: Trial | undefined;
   readonly #loop: Loop;
   /** The number of dead letters that this process has deleted by each rule. */
   readonly #dropped = new Map<DeadLetterRule, number>();
   #cleanedMs = -Infinity;
 
-  constructor(scope: ClusterScope) {
+  /** A release on trial deletes nothing, because its limits for dead letters may be reverted. */
+  constructor(scope: ClusterScope, trial?: Trial) {
     this.#scope = scope;
+    this.#trial = trial;
     for (const { path, deadLetters } of [
       ...scope.kinds,
       { path: '', deadLetters: DEAD_LETTER_LIMITS },
@@ -52,6 +56,7 @@ export class Cleaner {
 
   async #turn(): Promise<number> {
     const { store, clock } = this.#scope;
+    if (this.#trial?.isOver() === false) return Infinity;
     const rules = [...this.#dropped.keys()];
     const { hasMore } = await this.#loop.retry('Cleaning up', async () => {
       const cleaned = await store.cleanUp(clock.now(), rules);

@@ -48,7 +48,7 @@ export class Member {
     this.#node = scope.inbox;
     this.#steadySinceMs = this.#beatenMs = scope.clock.monotonicNow();
     this.#heart = new Loop(scope, 'heartbeat', () => this.#beat());
-    this.cleaner = new Cleaner(scope);
+    this.cleaner = new Cleaner(scope, trial);
     this.#own();
   }
 
@@ -134,8 +134,7 @@ export class Member {
     this.#seen = seen;
     if (leaseMs === Infinity) return Infinity;
 
-    // A release on trial must not apply its limits for dead letters.
-    if (this.#trial?.isOver() !== false) this.cleaner.runIfDue();
+    this.cleaner.runIfDue();
     // After a database outage, all leases have expired. A process therefore evicts others only
     // after it has been connected for a whole lease.
     const nowMs = clock.monotonicNow();

@@ -105,6 +105,7 @@ export class Gate {
 
   stop(): void {
     this.#loop.stop();
+    this.#releaseAll();
     for (const { letter } of [...this.#held.values()].flat())
       letter.reject(eventRefused(letter.path, 'ended'));
     this.#held.clear();
@@ -143,13 +144,17 @@ export class Gate {
       const isGone = hosts?.every(({ versions }) => versions[releaseKey(kind.path)] !== id);
       if (this.mayRun(kind) && (isGone || id === kind.release)) this.#running.delete(kind.path);
     }
+    this.#releaseAll();
+    return this.#closed.size + this.#running.size + this.#count === 0 ? Infinity : POLL_MS;
+  }
+
+  #releaseAll(): void {
     for (const [path, all] of this.#held) {
       const left: Held[] = [];
       for (const one of all) if (!this.#release(one, left.length > 0)) left.push(one);
       if (left.length > 0) this.#held.set(path, left);
       else this.#held.delete(path);
     }
-    return this.#closed.size + this.#running.size + this.#count === 0 ? Infinity : POLL_MS;
   }
 
   async #open(due: readonly Kind[]): Promise<void> {

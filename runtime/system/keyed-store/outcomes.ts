@@ -6,7 +6,7 @@ import { REV } from './checksum.ts';
 export function outcomesAmong(letters: readonly Letter[]): readonly Letter[] {
   const found = letters.filter(({ slot, path }) => slot === ANSWER_SLOT && hasOutcome(path));
   if (found.length < 2) return found;
-  return [...new Map(found.reverse().map((letter) => [letter.path, letter])).values()];
+  return [...new Map(found.toReversed().map((letter) => [letter.path, letter])).values()];
 }
 
 /**
