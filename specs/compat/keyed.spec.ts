@@ -2,6 +2,7 @@
  * Keyed actors of `shopOf()` as an earlier commit stored them. Order 42 has the item 1, the id `a`, and a letter that
  * waits; order 7 has a timer. In `keyed-2`, order 42 has the item 1 and is held, with the items 2 and 3 parked.
  * In `keyed-3`, it is paused instead, and also has a history and a dead letter with an id.
+ * In `keyed-4`, it has the items 1 and 2, a receipt for the id `a`, and a reply from in between for the id `b`.
  * `specs/deep/cluster/postgres.spec.ts` opens the dumps of the same. `keyed-refs` holds actors of `refs.mjs`.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -11,7 +12,7 @@ import { startTestTree } from '../../runtime/charts/testing/index.ts';
 import { openJournal } from '../../runtime/index.ts';
 import { systemClock } from '../../runtime/system/clock.system.ts';
 import { databaseOf } from '../../runtime/system/journal/journal.sqlite.ts';
-import { add, itemsOf, shopOf } from '../support/cluster/shop.ts';
+import { add, itemsOf, orderOf, shopOf } from '../support/cluster/shop.ts';
 import { scratch } from '../support/scratch.ts';
 import { LOOKALIKES, refsShop } from './refs.mjs';
 
@@ -25,6 +26,19 @@ function openCopy(folder, fixture) {
   onTestFinished(() => journal.close());
   return journal;
 }
+
+it('repeats the outcomes in a file of format 4, and those of an actor that is not keyed', async () => {
+  using folder = scratch();
+  const others = [{ id: 'one', logic: orderOf(), resume: 'snapshot' }];
+  const journal = openCopy(folder, 'keyed-4');
+  await using tree = await startTestTree(shopOf({ others }), { journal });
+  for (const path of ['shop/order/42', 'shop/one']) {
+    const receipt = await tree.sendDurably(path, add(1), { id: 'a', until: 'applied' });
+    expect(receipt).toMatchObject({ isDuplicate: true, isHandled: true });
+    expect((await tree.ask(path, { type: 'get' }, { id: 'b' })).items).toEqual([1]);
+    expect(await itemsOf(tree, path)).toEqual([1, 2]);
+  }
+});
 
 it('keeps an actor from a file of format 3 paused, with its history, dead letter and mail', async () => {
   using folder = scratch();

@@ -1,4 +1,5 @@
 /** The events and requests that simulated processes send to healthy keyed actors, and the rules for the answers. */
+import { isDeepStrictEqual } from 'node:util';
 import { slotOf } from '../../supervisor/cluster/kind.ts';
 import { SLOTS } from '../../supervisor/cluster/store.ts';
 import { audit, numbering } from '../support/cluster/audit.ts';
@@ -14,6 +15,7 @@ export function keyedTraffic({ random, store, rows }, isAlive) {
   const below = (count) => Math.floor(random() * count);
   const [acknowledged, effects, violations] = [[], [], []];
   const open = new Set();
+  let calls = 0;
   const senders = new Map();
   /** For each key and sender, the highest number that a receipt or an answer has shown to be stored. */
   const stored = Array.from({ length: ACTORS }, () => ({}));
@@ -96,7 +98,49 @@ export function keyedTraffic({ random, store, rows }, isAlive) {
     if (random() < 0.2) ask(process, key, { type: 'get' }, event);
   }
 
+  /** The calls with an id and an outcome that no other process has repeated yet. */
+  const repeatable = [];
+
+  /** Every attempt must get the same outcome, and only after the step is committed. */
+  function attempt(process, one) {
+    const { key, event, id, isAsk } = one;
+    const path = `shop/order/${key}`;
+    const call = isAsk
+      ? process.tree.ask(path, event, { ...PATIENT, id })
+      : process.tree.sendDurably(path, event, { ...PATIENT, id, until: 'applied' });
+    expect(process, `outcome of ${id}`, call, ({ isDuplicate, ...outcome }) => {
+      const [{ rev, record }] = rows(`SELECT rev, record FROM mesh_actor WHERE path = '${path}'`);
+      const isAdd = event.type === 'add';
+      const isRight = isAsk
+        ? outcome.last[event.from] === event.n
+        : outcome.isHandled === isAdd && outcome.rev <= rev;
+      if (!isRight) violations.push(`${id} got the outcome ${JSON.stringify(outcome)}`);
+      if (!isDeepStrictEqual((one.outcome ??= outcome), outcome))
+        violations.push(`${id} got two different outcomes`);
+      if (isDuplicate === false && ++one.firsts > 1) violations.push(`${id} was new twice`);
+      if (!isAdd) return;
+      if (!(JSON.parse(record).snapshot.context.last[event.from] >= event.n))
+        violations.push(`${id} got its outcome before its commit`);
+      confirm(key, event.from, event.n);
+    });
+  }
+
+  /** Makes a call with an id and an outcome, or repeats one that any process has stored. */
+  function sendWithOutcome(process) {
+    const isStored = ({ id }) => rows(`SELECT 1 FROM mesh_id WHERE id = '"${id}"'`).length > 0;
+    const at = random() < 0.5 ? repeatable.findLastIndex(isStored) : -1;
+    if (at >= 0) return attempt(process, ...repeatable.splice(at, 1));
+    const key = below(random() < 0.5 ? 2 : ACTORS);
+    const isAsk = random() < 0.4;
+    const event = isAsk || random() < 0.8 ? nextOf(process, key) : { type: 'unknown' };
+    const one = { key, event, isAsk, id: `call ${++calls}`, firsts: 0 };
+    repeatable.push(one);
+    attempt(process, one);
+    if (random() < 0.2) attempt(process, one);
+  }
+
   return {
+    sendWithOutcome,
     acknowledged,
     violations,
     effect: (line) => effects.push(line),

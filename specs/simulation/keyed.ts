@@ -14,6 +14,8 @@ const LEASES_MAX = 30;
 export async function runKeyedSeed(seed, plant) {
   // A request skips the mailbox only if its actor is awake in an idle process. These seeds make that common.
   const isCalm = seed % 4 === 3;
+  // These seeds add releases on trial, and calls that have an id and an outcome.
+  const isDeploying = seed % 8 !== 7 && seed % 2 === 1;
   await using world = clusterWorld({
     seed,
     faults: 0.04,
@@ -24,7 +26,7 @@ export async function runKeyedSeed(seed, plant) {
   const { clock, random, store } = world;
   const below = (count) => Math.floor(random() * count);
   const pick = (...choices) => choices[below(choices.length)];
-  const traffic = keyedTraffic(world, (process) => processes.includes(process));
+  const traffic = keyedTraffic(world, (process) => processes.includes(process) && !process.isGone);
   const { effect, violations } = traffic;
   const keyed = { sleepAfterMs: isCalm ? 60_000 : pick(0, 300, 60_000) };
   const maxChildren = isCalm ? 100 : pick(3, 100);
@@ -34,6 +36,7 @@ export async function runKeyedSeed(seed, plant) {
     name = `p${started}`,
     version = isCalm ? '1' : pick('1', '1', '2'),
     release = pick('old', 'old', 'renamed', 'renamed', isCalm ? 'old' : 'faulty'),
+    trial = undefined,
   ) {
     const specOf = (own) => {
       const logic = auditedOf({
@@ -42,13 +45,38 @@ export async function runKeyedSeed(seed, plant) {
         effect,
         work: () => pause(own, 300),
         isRenamed: release === 'renamed',
+        more: release === 'reverted' ? { on: { novel: { actions: () => {} } } } : {},
       });
       return (release === 'faulty' ? faultyShopOf : shopOf)({ logic, keyed, maxChildren });
     };
     started++;
-    return Object.assign(await world.start(name, specOf, { skewMs: below(400) - 200 }), {
-      release,
-    });
+    const process = await world.start(name, specOf, { skewMs: below(400) - 200, trial });
+    return Object.assign(process, { release });
+  }
+
+  /** Starts and ends trials. A release that will be reverted has version 3, and a new event type. */
+  async function deploy() {
+    for (const process of processes.filter(({ isOnTrial }) => isOnTrial)) {
+      const { release, tree } = process;
+      if (world.rows(`SELECT 1 FROM mesh_slot WHERE owner = ${tree.cluster.node ?? -1}`).length > 0)
+        violations.push(`${process.name} owns slots during its trial`);
+      if (release === 'reverted' && isAwake(process) && random() < 0.2)
+        tree.send(`shop/order/${below(ACTORS)}`, { type: 'novel' });
+      if (random() > 0.1) continue;
+      if (release !== 'reverted') process.isOnTrial = false;
+      else {
+        processes.splice(processes.indexOf(process), 1);
+        if (isAwake(process) && random() < 0.5) void tree.stop();
+        else process.kill();
+      }
+    }
+    const written = world.rows(`SELECT 1 FROM mesh_slot WHERE version = '3'
+      UNION SELECT 1 FROM mesh_release WHERE release ->> 'version' = '3'
+      UNION SELECT 1 FROM mesh_mail WHERE event LIKE '%"novel"%'`);
+    if (written.length > 0) violations.push('a reverted release has written to the store');
+    if (random() > 0.08) return;
+    const [version, release] = pick(['3', 'reverted'], [isCalm ? '1' : '2', 'renamed']);
+    processes.push(await start(pick(...processes).name, version, release, 'standby'));
   }
 
   const processes = [
@@ -61,6 +89,10 @@ export async function runKeyedSeed(seed, plant) {
     const awake = processes.filter(isAwake);
     if (!isCalm || random() < 0.15) awake.forEach(traffic.send);
     else if (awake.length > 0) traffic.converse(pick(...awake), awake);
+    if (isDeploying) {
+      for (const process of awake) if (random() < 0.4) traffic.sendWithOutcome(process);
+      await deploy();
+    }
     await world.run(below(200));
     const at = below(processes.length);
     const victim = processes[at];
@@ -71,6 +103,7 @@ export async function runKeyedSeed(seed, plant) {
     else if (fault === 3) for (const process of processes) process.cut(ms / 2);
     else if (fault === 4) processes.push(await start(victim.name));
     else if (fault < 8) {
+      victim.isGone = true;
       if (fault === 5 && isAwake(victim)) void victim.tree.stop();
       else victim.kill();
       processes[at] = await start(pick(victim.name, undefined));
@@ -86,7 +119,7 @@ export async function runKeyedSeed(seed, plant) {
   world.faults = 0;
   // Only the renamed release can continue every actor.
   for (const process of processes.splice(0))
-    if (process.release === 'renamed') processes.push(process);
+    if (process.release === 'renamed') processes.push(Object.assign(process, { isOnTrial: false }));
     else process.kill();
   processes.push(await start('last', '2', 'renamed'));
   for (const process of processes) traffic.finish(process);

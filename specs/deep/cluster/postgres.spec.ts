@@ -1,6 +1,6 @@
 /** Keyed actors on a real server. Each spec has a schema of its own. */
 import { once } from 'node:events';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
 import { gunzipSync } from 'node:zlib';
 import { execa } from 'execa';
@@ -14,6 +14,7 @@ import {
   expect,
   it,
   onTestFinished,
+  vi,
 } from 'vitest';
 import { createMachine, waitFor } from 'xstate';
 import { checkRelease, savedRelease } from '../../../runtime/charts/testing/index.ts';
@@ -79,6 +80,32 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     return Object.assign(tree, { reports });
   }
 
+  /** A refused release, and then a trial that passes, with a receipt from each side. */
+  async function deployThrough(url) {
+    using folder = scratch();
+    const options = { url, name: 'web-0' };
+    const apply = (tree, id) =>
+      tree.sendDurably(ORDER, add(id), { id, until: 'applied', timeoutMs: HOUR });
+    const versionIn = async (tree) =>
+      (await tree.ask(ORDER, { type: 'get' }, { timeoutMs: HOUR })).version;
+    const old = await start(options, shopOf({ logic: orderOf({ version: '1' }) }));
+    const receipt = await apply(old, 'a');
+    writeFileSync(folder.file('trial'), 'standby');
+    vi.stubEnv('MESH_TRIAL_FILE', folder.file('trial'));
+    onTestFinished(() => vi.unstubAllEnvs());
+    await expect(start(options, faultyShopOf())).rejects.toMatchObject({
+      code: 'MESH_ERR_CLUSTER_RELEASE_REFUSED',
+    });
+    const next = await start(options, shopOf({ logic: orderOf({ version: '2' }) }));
+    expect(await apply(next, 'a')).toEqual({ ...receipt, isDuplicate: true });
+    expect(await apply(next, 'b')).toMatchObject({ isDuplicate: false, isHandled: true });
+    expect(await versionIn(next)).toBe('1');
+    rmSync(folder.file('trial'));
+    await until(async () => (await versionIn(next)) === '2');
+    expect(troublesOf([...old.reports, ...next.reports])).toEqual([]);
+    await Promise.all([old.stop(), next.stop()]);
+  }
+
   beforeAll(async () => {
     server = await startPostgres();
     admin = new pg.Pool({ connectionString: server.url }).on('error', () => {});
@@ -93,6 +120,36 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
   describe('openPostgresStore', () => clusterStoreSuite(open));
   describe('tree.cluster', () => clusterOperationsSuite((spec) => start({}, spec)));
   describe('outcomes', () => outcomesSuite(ORDER, () => start({}, shopOf({ logic: tillMachine }))));
+
+  it('move to a new release only after its trial', () => deployThrough(server.url));
+
+  it('are not given messages by a server that lacks the writes of their owner', async () => {
+    const store = await open();
+    const node = await store.join({ name: 'a', leaseMs: HOUR, replaces: false });
+    await store.post(node, 1, [{ slot: 1024, path: ORDER, event: '{}' }]);
+    await store.commit(node, 1, changesOf());
+    const all = { slots: new Uint8Array(2048).fill(1), except: [], also: [] };
+    const count = async (commits, moves) =>
+      (await store.mail(all, { node, commits, moves })).length;
+    expect([await count(1, 0), await count(2, 0), await count(1, 1)]).toEqual([1, 0, 0]);
+    await store.close();
+  });
+
+  it('explain why an event with a receipt was not applied', async () => {
+    const tree = await start();
+    const apply = (event, id) =>
+      tree
+        .sendDurably(ORDER, event, { id, until: 'applied', timeoutMs: HOUR })
+        .catch(({ details }) => details.reason);
+    const crashes = [1, 2].map(() => apply({ type: 'crash' }, 'a'));
+    expect(await Promise.all(crashes)).toEqual(['dead_letter', 'dead_letter']);
+    await apply(add(1), 'b');
+    await tree.cluster.pause(ORDER, { timeoutMs: HOUR });
+    const queued = apply(add(2), 'c');
+    await until(async () => (await sql('TABLE @.mesh_outcome')).length === 2);
+    await tree.cluster.delete(ORDER, { timeoutMs: HOUR });
+    expect([await queued, await sql('TABLE @.mesh_outcome')]).toEqual(['deleted', []]);
+  });
 
   it('need only a URL', async () => {
     const tree = await startTree(shopOf(), { journal: server.url });
@@ -568,6 +625,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
       for (const path of ORDERS) expect(await itemsOf(b, path)).toEqual([1]);
       expect(troublesOf(b.reports)).toEqual([]);
       await b.stop();
+      await deployThrough(url);
       expect(log).not.toContain('when not linked');
     } finally {
       pooler.kill('SIGKILL');
@@ -620,6 +678,16 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     const group = { supervisor: 'shop/order', state: 'open', isHeld: true };
     expect(await tree.cluster.resume(group, { timeoutMs: HOUR })).toMatchObject({ applied: 1 });
     expect(await itemsOf(tree, ORDER)).toEqual([1, 2, 3]);
+  });
+
+  it('repeat the outcomes in a dump of format 4', async () => {
+    await restoreDump('keyed-4');
+    await sql('UPDATE @.mesh_id SET at = now()');
+    const tree = await start();
+    const options = { id: 'a', until: 'applied', timeoutMs: HOUR };
+    expect(await tree.sendDurably(ORDER, add(1), options)).toMatchObject({ isHandled: true });
+    const answer = await tree.ask(ORDER, { type: 'get' }, { id: 'b', timeoutMs: HOUR });
+    expect([answer.items, await itemsOf(tree, ORDER)]).toEqual([[1], [1, 2]]);
   });
 
   it('are read by the release check, which needs no right to write and creates no tables', async () => {

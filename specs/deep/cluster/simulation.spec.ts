@@ -64,12 +64,22 @@ const PLANTED = {
       return changes.condition && result === 'committed' ? 'refused' : result;
     },
   }),
+  'saves no outcomes': (store) => ({
+    ...store,
+    post: (sender, batch, letters) =>
+      store.post(
+        sender,
+        batch,
+        letters.map((letter) => ({ ...letter, outcomeAt: undefined })),
+      ),
+  }),
+  'forgets which release runs the actors': (store) => ({ ...store, releases: async () => [] }),
   'forgets timers': (store) => ({ ...store, due: async () => ({ paths: [], nextMs: null }) }),
 };
 
 describe('the simulation of keyed actors', () => {
-  // Seed 79 reads a suspension that has already ended.
-  it.each([...SEEDS, 79])('breaks no promise with seed %i', async (seed) => {
+  // Seed 79 reads a suspension that has already ended. Seed 30007 reads messages from before a resume.
+  it.each([...SEEDS, 79, 30_007])('breaks no promise with seed %i', async (seed) => {
     const { events, violations } = await runKeyedSeed(seed);
     expect(violations).toEqual([]);
     expect(events).toBeGreaterThan(50);

@@ -57,9 +57,26 @@ export function clusterWorld({
     return rows(evict).map(({ name }) => name);
   }
 
-  /** `specOf` gets the clock of the process. */
-  async function start(name, specOf, { owns = true, skewMs = 0 } = {}) {
+  /**
+   * `specOf` gets the clock of the process. With `trial` ('standby' or 'alone'), the process is on trial
+   * until its `isOnTrial` is cleared.
+   */
+  async function start(name, specOf, { owns = true, skewMs = 0, trial } = {}) {
     const process = { name, reports: [], pausedUntil: 0, cutUntil: 0, isStarted: false };
+    process.isOnTrial = trial !== undefined;
+    const admit = async (_, kinds) => ({
+      releases: kinds.map(({ path, release, tag, events }) => ({
+        path,
+        id: release,
+        ...tag,
+        events,
+      })),
+      trial: trial && {
+        running: await store.releases(),
+        isAlone: trial === 'alone',
+        isOver: () => !process.isOnTrial,
+      },
+    });
     process.pause = (ms) => (process.pausedUntil = Math.max(process.pausedUntil, clock.now() + ms));
     process.kill = () => process.pause(Infinity);
     process.cut = (ms) => (process.cutUntil = clock.now() + ms);
@@ -85,12 +102,16 @@ export function clusterWorld({
               known.some(({ path, rev }) => path === row.path && rev < row.rev),
             )
           : store.load(known),
-      async mail(of) {
+      async mail(of, after) {
         const last = lastMail;
         lastMail = undefined;
-        if (lag?.untilMs > clock.now() && isDeepStrictEqual(last?.of, of)) return last.letters;
+        const hasWrites = ({ node, commits, moves }) =>
+          node === after.node && commits >= after.commits && moves >= after.moves;
+        if (lag?.untilMs > clock.now() && isDeepStrictEqual(last?.of, of))
+          return !after || last.nodes.some(hasWrites) ? last.letters : [];
+        const nodes = rows('SELECT node, commits, moves FROM mesh_node');
         const letters = await store.mail(of);
-        lastMail = letters.length > 0 ? { of, letters } : last;
+        lastMail = letters.length > 0 ? { of, letters, nodes } : last;
         return letters;
       },
     };
@@ -142,7 +163,7 @@ export function clusterWorld({
     process.tree = await createKeyedTree(
       specOf(own),
       { clock: own, random: { fraction: random }, onReport: (one) => process.reports.push(one) },
-      { name, owns, replaces: owns, leaseMs: LEASE_MS, open: async () => connection },
+      { name, owns, replaces: owns, leaseMs: LEASE_MS, admit, open: async () => connection },
     );
     process.isStarted = true;
     await process.tree.start();

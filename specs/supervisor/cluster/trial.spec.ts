@@ -1,0 +1,164 @@
+import { expect, it } from 'vitest';
+import { assign, createMachine } from 'xstate';
+import { pause } from '../../../machines/kernel/clock.ts';
+import { add, itemsOf, orderOf, shopOf, troublesOf } from '../../support/cluster/shop.ts';
+import { LEASE_MS, clusterWorld } from '../../support/cluster/world.ts';
+
+const ORDER = 'shop/order/42';
+const STANDBY = { trial: 'standby' };
+const PATIENT = { timeoutMs: 600_000 };
+
+/** Version 2 has the new event type `gift`. */
+function nextShop(options) {
+  const { config, implementations } = orderOf({ version: '2' });
+  const gift = { actions: assign({ items: ({ context }) => [...context.items, 'gift'] }) };
+  const logic = createMachine({ ...config, on: { ...config.on, gift } }, implementations);
+  return shopOf({ logic, ...options });
+}
+
+const withStock = () => {
+  const [order] = shopOf().children;
+  return shopOf({ others: [{ ...order, id: 'stock' }] });
+};
+
+async function settled(world, promise, ms = 500) {
+  const [result] = await Promise.all([promise.catch((error) => error), world.run(ms)]);
+  return result;
+}
+
+const dump = (world) =>
+  ['supervisor', 'slot', 'release', 'survey', 'actor', 'dead_letter'].map((table) =>
+    world.rows(`SELECT * FROM mesh_${table}`),
+  );
+
+it('writes nothing during a trial that is reverted, and reaches the actors of the running release', async () => {
+  await using world = clusterWorld();
+  const old = await world.start('a', () => shopOf());
+  for (const event of [add(1), { type: 'crash' }]) old.tree.send(ORDER, event);
+  await world.run(500);
+  const before = dump(world);
+  const others = withStock().children.slice(1);
+  const spec = nextShop({ keyed: { deadLettersMax: 0 }, others });
+  const { tree } = await world.start('a', () => spec, STANDBY);
+  tree.send(ORDER.replace('42', '7'), { type: 'gift' });
+  tree.send('shop/stock/1', add(1));
+  expect(await settled(world, tree.ask(ORDER, { type: 'get' }), 3 * LEASE_MS)).toEqual({
+    type: 'items',
+    items: [1],
+  });
+  await settled(world, tree.stop());
+  expect(dump(world)).toEqual(before);
+  expect(tree.deadLetters.count).toBe(2);
+  expect(troublesOf(old.reports)).toEqual([]);
+});
+
+it('hands the actors over after the trial, once their promises have settled', async () => {
+  await using world = clusterWorld();
+  let calls = 0;
+  const specOf = (version) => (clock) => {
+    const work = () => (calls++, pause(clock, 5000));
+    return shopOf({ logic: orderOf({ version, work }), child: { shutdown: 60_000 } });
+  };
+  const old = await world.start('a', specOf('1'));
+  old.tree.send(ORDER, { type: 'work' });
+  const next = await world.start('a', specOf('2'), STANDBY);
+  await world.run(500);
+  next.isOnTrial = false;
+  await world.run(6000);
+  expect(await settled(world, old.tree.ask(ORDER, { type: 'get' }))).toMatchObject({
+    version: '2',
+  });
+  expect(calls).toBe(1);
+  expect(troublesOf([...old.reports, ...next.reports])).toEqual([]);
+  expect(await world.store.releases()).toMatchObject([{ version: '2' }]);
+});
+
+it('does not wait for the lease of a predecessor that exits without leaving', async () => {
+  await using world = clusterWorld({ seesDisconnects: true });
+  const old = await world.start('a', (clock) =>
+    shopOf({ logic: orderOf({ work: () => pause(clock, 60_000) }), child: { shutdown: 60_000 } }),
+  );
+  old.tree.send(ORDER, { type: 'work' });
+  const next = await world.start('a', () => nextShop(), STANDBY);
+  await world.run(500);
+  next.isOnTrial = false;
+  await world.run(500);
+  old.kill();
+  await world.run(LEASE_MS / 2);
+  expect(world.rows('SELECT DISTINCT owner FROM mesh_slot')).toEqual([
+    { owner: next.tree.cluster.node },
+  ]);
+});
+
+it('holds a new event type back, with the later events for its actor, until the slot has moved', async () => {
+  await using world = clusterWorld();
+  const old = await world.start('a', () => shopOf());
+  await world.run(200);
+  const next = await world.start('a', () => nextShop(), STANDBY);
+  for (const event of [add(1), { type: 'gift' }, add(2)]) next.tree.send(ORDER, event);
+  next.tree.send('shop/order/7', add(7));
+  await world.run(500);
+  expect(await settled(world, itemsOf(old.tree, ORDER))).toEqual([1]);
+  expect(await settled(world, itemsOf(old.tree, 'shop/order/7'))).toEqual([7]);
+  // The trial is over, but the old release has not noticed, and still owns the slot.
+  old.pause(LEASE_MS / 2);
+  next.isOnTrial = false;
+  await world.run(LEASE_MS / 4);
+  expect(world.rows('SELECT * FROM mesh_mail WHERE slot > 0')).toEqual([]);
+  expect(await settled(world, itemsOf(next.tree, ORDER), 2000)).toEqual([1, 'gift', 2]);
+});
+
+it('drops a held event when its call times out, and holds at most 10,000', async () => {
+  await using world = clusterWorld();
+  await world.start('a', () => shopOf());
+  await world.run(200);
+  const next = await world.start('a', () => nextShop(), STANDBY);
+  const { tree } = next;
+  const [gift, soon] = [{ type: 'gift' }, { timeoutMs: 200 }];
+  const calls = [
+    tree.sendDurably(ORDER, gift, soon),
+    tree.sendDurably(ORDER, gift, { ...soon, until: 'applied' }),
+    tree.ask(ORDER, gift, soon),
+  ];
+  const results = await settled(world, Promise.allSettled(calls));
+  expect(results.map(({ reason }) => reason.code)).toEqual([
+    'MESH_ERR_JOURNAL_EVENT_TIMED_OUT',
+    'MESH_ERR_JOURNAL_EVENT_TIMED_OUT',
+    'MESH_ERR_SUPERVISOR_ASK_TIMED_OUT',
+  ]);
+  tree.send('shop/order/7', gift);
+  for (let count = 1; count < 10_000; count++) tree.send('shop/order/7', { type: 'unknown' });
+  await expect(tree.sendDurably(ORDER, gift)).rejects.toMatchObject({
+    code: 'MESH_ERR_CLUSTER_OUTBOX_FULL',
+  });
+  next.isOnTrial = false;
+  await world.run(1000);
+  expect(await settled(world, itemsOf(tree, ORDER))).toEqual([]);
+});
+
+it('runs a new supervisor as soon as the program waits for it, and leaves the others alone', async () => {
+  await using world = clusterWorld();
+  const old = await world.start('a', () => shopOf());
+  await world.run(200);
+  const { tree } = await world.start('a', withStock, STANDBY);
+  await settled(world, tree.sendDurably('shop/stock/1', add(1), PATIENT));
+  expect(await settled(world, itemsOf(tree, 'shop/stock/1'))).toEqual([1]);
+  await settled(world, itemsOf(tree, ORDER));
+  expect(world.rows('SELECT DISTINCT owner FROM mesh_slot WHERE slot < 2048')).toEqual([
+    { owner: old.tree.cluster.node },
+  ]);
+});
+
+it.each([
+  ['alone', [1]],
+  ['standby', undefined],
+])('in the mode %s, answers %j while no other process runs the actors', async (trial, items) => {
+  await using world = clusterWorld();
+  const old = await world.start('a', () => shopOf());
+  await settled(world, old.tree.stop());
+  const { tree } = await world.start('a', () => nextShop(), { trial });
+  await settled(world, tree.sendDurably(ORDER, add(1)));
+  expect(world.rows('SELECT * FROM mesh_actor')).toEqual([]);
+  const answer = await settled(world, tree.ask(ORDER, { type: 'get' }, { timeoutMs: 400 }));
+  expect(answer.items).toEqual(items);
+});
