@@ -57,9 +57,7 @@ export interface HomePaths {
   readonly services: string;
   /** The key that encrypts app secrets. */
   readonly secrets: string;
-  /**
-   * Secrets that are passed to instances as files. Stored in memory if the server has `/dev/shm`.
-   */
+  /** Secrets that are passed to instances as files. Stored in memory where the server allows it. */
   readonly secretFiles: string;
   /** Transition counts for each state machine, shown in the inspector's statecharts. */
   readonly coverage: string;
@@ -68,9 +66,22 @@ export interface HomePaths {
 /** shm_overview(7) */
 const SHARED_MEMORY = '/dev/shm';
 
+/** systemd creates this directory for a system service that does not run as root. */
+export const SERVICE_RUNTIME = '/run/mycelium-mesh';
+
+/** Returns the places for secret files in memory, the best one first. */
+export function secretFolders(homeId: string): string[] {
+  // logind removes an ordinary user's files from /dev/shm when that user logs out.
+  const isOurs = statSync(SERVICE_RUNTIME, { throwIfNoEntry: false })?.uid === process.getuid?.();
+  return [...(isOurs ? [SERVICE_RUNTIME] : []), SHARED_MEMORY]
+    .filter((folder) => existsSync(folder))
+    .map((folder) => join(folder, `mycelium-mesh-${homeId}`));
+}
+
 /** Returns the paths in a state directory without creating anything. */
 export function homePaths(home: string): HomePaths {
   const root = resolve(home);
+  const id = homeIdOf(root);
   return {
     home: root,
     socket: join(root, 'mesh.sock'),
@@ -80,7 +91,7 @@ export function homePaths(home: string): HomePaths {
     journal: join(root, 'journal.sqlite'),
     repo: join(root, 'repo'),
     trust: join(root, 'trust.json'),
-    instances: join(appsFolder(), homeIdOf(root)),
+    instances: join(appsFolder(), id),
     oldInstances: join(root, 'instances'),
     logs: join(root, 'logs'),
     data: join(root, 'data'),
@@ -91,9 +102,7 @@ export function homePaths(home: string): HomePaths {
     jobs: join(root, 'jobs'),
     services: join(root, 'services'),
     secrets: join(root, 'keys', 'secrets'),
-    secretFiles: existsSync(SHARED_MEMORY)
-      ? join(SHARED_MEMORY, `mycelium-mesh-${homeIdOf(root)}`)
-      : join(appsFolder(), homeIdOf(root), '@secrets'),
+    secretFiles: secretFolders(id)[0] ?? join(appsFolder(), id, '@secrets'),
     coverage: join(root, 'coverage'),
   };
 }

@@ -20,7 +20,7 @@ import { fabricError } from '../../machines/workload/fabric-errors.ts';
 import type { InstanceRecord } from '../../machines/workload/instance-record.ts';
 import type { Configuration } from '../../machines/workload/plan.ts';
 import { createFileAtomic } from '../system/durable.ts';
-import type { HomePaths } from '../system/home.ts';
+import { secretFolders, type HomePaths } from '../system/home.ts';
 import type { EarlierRelease } from './earlier-release.fs.ts';
 import { appUser } from './process/app-user.ts';
 import { withAddresses } from './services.fs.ts';
@@ -73,9 +73,17 @@ export function createSecretFiles(
   { secretFiles, instances }: Pick<HomePaths, 'secretFiles' | 'instances'>,
   homeId: string,
 ) {
+  // An instance that was adopted from another runtime may have its files in another place. Any user
+  // can create folders in shared memory, so check the owner.
+  const places = (): string[] =>
+    [...new Set([secretFiles, ...secretFolders(homeId)])].filter(
+      (place) => lstatSync(place, { throwIfNoEntry: false })?.uid === process.getuid?.(),
+    );
   const remove = (instance: string): void => {
-    rmSync(join(secretFiles, instance), { recursive: true, force: true });
-    if (existsSync(secretFiles) && readdirSync(secretFiles).length === 0) rmdirSync(secretFiles);
+    for (const place of places()) {
+      rmSync(join(place, instance), { recursive: true, force: true });
+      if (readdirSync(place).length === 0) rmdirSync(place);
+    }
   };
   return {
     /** Idempotent. */
@@ -108,8 +116,8 @@ export function createSecretFiles(
     },
     /** Removes the secret files of all instances except those in `keep`. */
     sweep(keep: ReadonlySet<string>): void {
-      if (!existsSync(secretFiles)) return;
-      for (const instance of readdirSync(secretFiles)) if (!keep.has(instance)) remove(instance);
+      for (const instance of places().flatMap((place) => readdirSync(place)))
+        if (!keep.has(instance)) remove(instance);
     },
   };
 }

@@ -1,7 +1,8 @@
 /** Generates the systemd units of a mesh: systemd.service(5), systemd.socket(5). */
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { homedir } from 'node:os';
 import { addressText, type ListenAddress } from '../../edge/listen-address.ts';
+import { SERVICE_RUNTIME } from '../../system/home.ts';
 
 export interface ServiceSettings {
   /** Node, the `mesh` script, and the arguments of `mesh up`. */
@@ -95,10 +96,12 @@ WantedBy=sockets.target
 
 /**
  * The chown runs as root, although the service does not. On a server without these cgroup files,
- * apps run without limits.
+ * apps run without limits. The runtime directory holds the secret files of apps, which outlive a
+ * restart of the service.
  */
 const ownSlice = (user: string): string =>
-  `User=${user}\nSlice=${SLICE}\nExecStartPre=-+/bin/chown ${user} ${SLICE_FILES.join(' ')}\n`;
+  `User=${user}\nSlice=${SLICE}\nExecStartPre=-+/bin/chown ${user} ${SLICE_FILES.join(' ')}\n` +
+  `RuntimeDirectory=${basename(SERVICE_RUNTIME)}\nRuntimeDirectoryMode=0700\nRuntimeDirectoryPreserve=yes\n`;
 
 export function serviceUnit(settings: ServiceSettings): string {
   const { command, reload, folder, environment, isSystem, runAs } = settings;

@@ -71,6 +71,8 @@ describe('units of the service', () => {
   it('give another user a group that she may divide, beside the one of the service', () => {
     const unit = serviceUnit(SETTINGS);
     expect(linesOf(unit, 'Slice')).toEqual(['Slice=mesh.slice']);
+    expect(unit).toContain('\nRuntimeDirectory=mycelium-mesh\n');
+    expect(unit).toContain('\nRuntimeDirectoryPreserve=yes\n');
     expect(linesOf(unit, 'ExecStartPre')).toEqual([
       'ExecStartPre=-+/bin/chown alice /sys/fs/cgroup/mesh.slice ' +
         '/sys/fs/cgroup/mesh.slice/cgroup.procs /sys/fs/cgroup/mesh.slice/cgroup.subtree_control',
