@@ -9,7 +9,7 @@ import type { HomePaths } from '../../system/home.ts';
 import { asImageRoot, isImageData, withImageUsers } from '../image/users.ts';
 import { TEMPORARY } from '../process/app-user.ts';
 import { isIn } from '../process/program.ts';
-import { findSandbox } from '../process/sandbox.ts';
+import { findSandbox, runtimeFolders } from '../process/sandbox.ts';
 
 export interface AppRights {
   /** The app's UID, also used as its GID. Null means the runtime's user. */
@@ -76,7 +76,9 @@ async function mountsFor<Folders extends Readonly<Record<string, string>>>(
   folders: Folders,
   programs: readonly string[],
 ): Promise<Confined<Folders>> {
-  const { bwrap, canMount } = await findSandbox();
+  const { canMount, ...sandbox } = await findSandbox();
+  // The tool switches to the app's user itself, which such a sandbox would not allow.
+  const bwrap = sandbox.switchesUserFirst && user !== null ? null : sandbox.bwrap;
   const isMounted = bwrap !== null || (canMount && user !== null);
   const places = Object.entries<string>(folders).map(([name, folder]) => {
     const from = realpathSync(folder);
@@ -88,7 +90,7 @@ async function mountsFor<Folders extends Readonly<Record<string, string>>>(
     const pairs = places.flatMap(({ from, to }) => [from, to]);
     return { wrapper: ['unshare', '--mount', 'sh', '-c', MOUNT, 'sh', ...pairs, '--'], seen };
   }
-  const covered = [...hidden, ...TEMPORARY, `/run/user/${process.getuid?.() ?? 0}`]
+  const covered = [...hidden, ...TEMPORARY, ...runtimeFolders()]
     .filter((folder) => existsSync(folder))
     .map((folder) => realpathSync(folder));
   const shown = programs.filter((file) => covered.some((folder) => isIn(folder, file)));

@@ -25,6 +25,10 @@ export const TEMPORARY = ['/tmp', '/var/tmp'];
 /** Returns the uids from which app users are chosen. */
 export const appUserRange = (): typeof FREE | undefined => [FREE, FEW].find(isMapped);
 
+/** Whether the mesh gives this uid to apps, builds or the users of images. */
+export const isAppUser = (uid: number): boolean =>
+  uid >= FREE.first || (uid >= FEW.first && uid < FEW.first + FEW.count);
+
 /** Returns null if the runtime is not root or no uid range is available. */
 export function appUser(homeId: string, app: string): number | null {
   if (process.getuid?.() !== 0) return null;
@@ -33,6 +37,12 @@ export function appUser(homeId: string, app: string): number | null {
   const number = createHash('sha256').update(`${homeId}/${app}`).digest().readUInt32BE();
   return range.first + (number % range.count);
 }
+
+/** The options of setpriv(1) that switch to an app's user. */
+export const userFlags = (user: number | null): readonly string[] =>
+  user === null
+    ? []
+    : [`--reuid=${user}`, `--regid=${user}`, '--clear-groups', '--inh-caps=-all', '--no-new-privs'];
 
 /** Whether the range is mapped in this user namespace (user_namespaces(7)). */
 function isMapped({ first, count }: typeof FREE): boolean {

@@ -11,7 +11,7 @@ import {
   writeSync,
   type BigIntStats,
 } from 'node:fs';
-import { basename, dirname } from 'node:path';
+import { dirname } from 'node:path';
 import type { execa as Execa } from 'execa';
 import type { Unsubscribe } from '../../../actors/workload/ports/fabric.ts';
 import type {
@@ -28,7 +28,7 @@ import type { ProcessIdentity } from '../../../machines/workload/instance-record
 import { processError } from '../../../machines/workload/process-errors.ts';
 import { isStartedByRunc } from '../image/first-process.ts';
 import { imageSteps, outwardOf } from '../image/runc.ts';
-import { TEMPORARY, reachable } from './app-user.ts';
+import { reachable, userFlags } from './app-user.ts';
 import { findControlGroups, type ControlGroups } from './control-groups.ts';
 import { ExitWatcher } from './exit-watcher.ts';
 import { GracefulStops } from './graceful-stops.ts';
@@ -45,8 +45,8 @@ import {
   signalMember,
 } from './process-group.ts';
 import { canMark, markText } from './process-mark.ts';
-import { PATH_DEFAULT, isIn, programOnPath, resolveProgram } from './program.ts';
-import { findSandbox, sandboxArgs, sandboxedPid } from './sandbox.ts';
+import { PATH_DEFAULT, programOnPath, resolveProgram } from './program.ts';
+import { findSandbox, sandboxSteps, sandboxedPid, toolInside } from './sandbox.ts';
 import { createStartQueue } from './start-queue.ts';
 import { dropOwned, loopbackListeners, portsOf } from './tcp-listeners.ts';
 import { usageOf } from './usage.ts';
@@ -583,7 +583,7 @@ export async function commandLineOf(
   if (spec.confinement?.image) return imageCommandOf(spec, spec.confinement.image, tools, network);
   const { instance, cwd, confinement, onRuntimeDeath } = spec;
   const sandbox = confinement === undefined ? undefined : await findSandbox();
-  const { bwrap = null, hasPerms = true, canMount = false } = sandbox ?? {};
+  const { bwrap = null, canMount = false } = sandbox ?? {};
   const path = spec.env['PATH'] ?? PATH_DEFAULT;
   const isSandboxed = bwrap !== null && confinement !== undefined;
   const found = resolveProgram({ instance, command: spec.command, path, cwd });
@@ -600,26 +600,19 @@ export async function commandLineOf(
   const user = confinement?.user ?? null;
   const given = { ...spec.env, MESH_TOKEN: spec.token };
   const { env, back } = isSandboxed || user !== null ? hide(given) : { env: given, back: null };
-  // A sandbox has its own /tmp, so a tool that the runtime finds there does not exist inside.
-  const inside = (tool: string): string =>
-    isSandboxed && TEMPORARY.some((folder) => isIn(folder, tool))
-      ? (programOnPath(basename(tool), PATH_DEFAULT) ?? tool)
-      : tool;
-  if (back !== null) steps.unshift([inside(shell()), '-c', back, 'sh']);
+  if (back !== null) steps.unshift([isSandboxed ? toolInside('sh') : shell(), '-c', back, 'sh']);
   const diesWithParent = onRuntimeDeath === 'kill';
   const privileges = [
     ...userFlags(user),
     ...(diesWithParent && !isSandboxed ? ['--pdeathsig', 'KILL'] : []),
   ];
-  if (privileges.length > 0) steps.unshift([inside(resolveSetpriv(instance)), ...privileges, '--']);
-  if (isSandboxed && programs) {
+  const setpriv = privileges.length > 0 ? resolveSetpriv(instance) : null;
+  if (isSandboxed && sandbox && programs) {
     // Start a new session, as for an unsandboxed process.
-    if (!spec.isAttached) steps.unshift([inside(programOnPath('setsid') ?? 'setsid')]);
-    steps.unshift([
-      bwrap,
-      ...sandboxArgs(confinement, { cwd, programs, diesWithParent, hasPerms }),
-    ]);
-  }
+    if (!spec.isAttached) steps.unshift([toolInside('setsid')]);
+    const options = { cwd, programs, diesWithParent };
+    steps.unshift(...sandboxSteps({ ...sandbox, bwrap }, confinement, options));
+  } else if (setpriv !== null) steps.unshift([setpriv, ...privileges, '--']);
   steps.unshift(...preparing(spec, { isSandboxed, canMount }, groupOf(spec, tools)));
   steps.unshift(...(network?.enter(cwd) ?? []));
   if (tools.prlimit !== null) steps.unshift([tools.prlimit, `--locks=${markOf(spec)}`, '--']);
@@ -723,11 +716,6 @@ function refuseNul(spec: ProcessSpec): void {
     { details: { instance: spec.instance } },
   );
 }
-
-const userFlags = (user: number | null): readonly string[] =>
-  user === null
-    ? []
-    : [`--reuid=${user}`, `--regid=${user}`, '--clear-groups', '--inh-caps=-all', '--no-new-privs'];
 
 /**
  * Searches the runtime's PATH rather than the app's, because setpriv runs on behalf of the runtime.

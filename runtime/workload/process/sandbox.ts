@@ -14,10 +14,11 @@ import {
 import { dirname } from 'node:path';
 import { promisify } from 'node:util';
 import { DATA_PATH, type Confinement } from '../../../machines/workload/confinement.ts';
+import { SERVICE_RUNTIME } from '../../system/home.ts';
 import { isLauncher } from '../image/first-process.ts';
-import { TEMPORARY } from './app-user.ts';
+import { TEMPORARY, appUser, closedFolder, userFlags } from './app-user.ts';
 import { orGone } from './proc.ts';
-import { isIn, programOnPath } from './program.ts';
+import { PATH_DEFAULT, isIn, programOnPath } from './program.ts';
 import { visiblePrograms, type VisiblePrograms } from './visible-programs.ts';
 
 const execute = promisify(execFile);
@@ -40,9 +41,8 @@ const rootEntries = (): string[] =>
       : ['--ro-bind-try', path, path];
   });
 
-/** The results of `findSandbox` for each PATH. */
-const withBwrap = new Map<string, Promise<Sandbox>>();
-const withoutBwrap = new Map<string, Promise<Sandbox>>();
+/** The last result of `findSandbox` for each PATH, and the state of the server that it applies to. */
+const tried = new Map<string, { readonly state: string; readonly sandbox: Promise<Sandbox> }>();
 
 /** The sandboxing features available on this server. */
 export interface Sandbox {
@@ -56,33 +56,49 @@ export interface Sandbox {
   readonly hasPerms: boolean;
   /** Whether a process can get its own mount namespace without bubblewrap. */
   readonly canMount: boolean;
+  /**
+   * Whether the programs in a sandbox have no capabilities, as under Ubuntu's AppArmor profile
+   * bwrap-userns-restrict. They cannot change their user then, so the app's user starts bubblewrap.
+   */
+  readonly switchesUserFirst: boolean;
 }
 
 /**
- * Tests bubblewrap and caches the result. A running mesh notices when bubblewrap is installed, and
- * uses it for the next instance. Never rejects.
+ * Tests bubblewrap and caches the result. A running mesh notices when bubblewrap is installed or
+ * its AppArmor profile is loaded, and adapts the next instance. Never rejects.
  */
 export function findSandbox(): Promise<Sandbox> {
   const bwrap = programOnPath('bwrap');
   const path = process.env['PATH'] ?? '';
+  const profiles = orGone(() => readFileSync('/sys/kernel/security/apparmor/profiles', 'latin1'));
+  const state = `${bwrap !== null} ${profiles?.includes('unpriv_bwrap (enforce)')}`;
+  const known = tried.get(path);
   // If bubblewrap is removed, apps must fail to start rather than silently lose their sandbox.
-  const known = withBwrap.get(path) ?? (bwrap === null ? withoutBwrap.get(path) : undefined);
-  if (known !== undefined) return known;
-  const tried = tryOut(bwrap);
-  (bwrap === null ? withoutBwrap : withBwrap).set(path, tried);
-  return tried;
+  if (known !== undefined && (known.state === state || bwrap === null)) return known.sandbox;
+  const sandbox = tryOut(bwrap);
+  tried.set(path, { state, sandbox });
+  return sandbox;
 }
 
 async function tryOut(bwrap: string | null): Promise<Sandbox> {
   const unshare = process.getuid?.() === 0 ? programOnPath('unshare') : null;
-  const [fault, canMount] = await Promise.all([
-    bwrap === null ? 'bubblewrap is not installed' : faultOf(bwrap, true),
-    unshare !== null && succeeds(unshare, ['--mount', 'true']),
-  ]);
-  const hasPerms = fault?.includes('--perms') !== true;
-  const missing = hasPerms || bwrap === null ? fault : await faultOf(bwrap, false);
+  const mounting = unshare !== null && succeeds(unshare, ['--mount', 'true']);
+  const way = { hasPerms: true, switchesUserFirst: false };
+  const attempt = async () =>
+    bwrap === null ? 'bubblewrap is not installed' : faultOf({ bwrap, ...way });
+  let missing = await attempt();
+  way.hasPerms = missing?.includes('--perms') !== true;
+  if (!way.hasPerms) missing = await attempt();
+  way.switchesUserFirst = missing?.includes('setpriv: ') === true;
+  if (way.switchesUserFirst) missing = await attempt();
   const advice = missing === null ? null : adviceFor(bwrap);
-  return { bwrap: missing === null ? bwrap : null, missing, advice, hasPerms, canMount };
+  return {
+    bwrap: missing === null ? bwrap : null,
+    missing,
+    advice,
+    ...way,
+    canMount: await mounting,
+  };
 }
 
 /** Returns null if the kernel has no such setting. */
@@ -100,7 +116,7 @@ export function adviceFor(
   if (bwrap === null)
     return 'Install bubblewrap to isolate apps from each other: apt-get install bubblewrap';
   if (isRoot)
-    return 'Allow the mesh to create namespaces and mounts. In a container, this requires privileged mode.';
+    return 'Allow the mesh to create namespaces and mounts. In a container, this requires privileged mode. To see what AppArmor denies, run: journalctl -g DENIED';
   if (setting('kernel.apparmor_restrict_unprivileged_userns') === '1')
     return (
       'AppArmor blocks user namespaces. Allow them for bubblewrap, then restart the mesh: ' +
@@ -133,14 +149,17 @@ const TRIAL: Confinement = {
   data: { from: '/etc', to: DATA_PATH },
 };
 
-async function faultOf(bwrap: string, hasPerms: boolean): Promise<string | null> {
+type Way = Pick<Sandbox, 'hasPerms' | 'switchesUserFirst'> & { readonly bwrap: string };
+
+async function faultOf(way: Way): Promise<string | null> {
   if (programOnPath('setsid') === null) return 'setsid is not installed';
   if (childrenOf(process.pid) === null) return 'the kernel does not list child processes in /proc';
   try {
-    const file = programOnPath('true') ?? '/bin/true';
-    const programs = visiblePrograms(file, '', TRIAL);
-    const args = sandboxArgs(TRIAL, { cwd: '/', programs, diesWithParent: true, hasPerms });
-    await execute(bwrap, [...args, file], { timeout: TRIAL_TIMEOUT_MS });
+    const file = toolInside('true');
+    const user = programOnPath('setpriv') === null ? null : appUser('', '@trial');
+    const options = { cwd: '/', programs: visiblePrograms(file, '', TRIAL), diesWithParent: true };
+    const [tool = '', ...args] = sandboxSteps(way, { ...TRIAL, user }, options).flat();
+    await execute(tool, [...args, file], { timeout: TRIAL_TIMEOUT_MS });
     return null;
   } catch (error) {
     const { stderr = '' } = error as { readonly stderr?: string };
@@ -165,20 +184,73 @@ function foldersTo(path: string, empty: readonly string[]): string[] {
   return isMissing ? [...foldersTo(parent, empty), parent] : [];
 }
 
-/** Returns the bubblewrap arguments that precede the program. */
-export function sandboxArgs(
+/** A sandbox has its own /tmp, so a tool that the runtime finds there does not exist inside. */
+export function toolInside(name: string): string {
+  const tool = programOnPath(name) ?? name;
+  const isHidden = TEMPORARY.some((folder) => isIn(folder, tool));
+  return (isHidden ? programOnPath(name, PATH_DEFAULT) : null) ?? tool;
+}
+
+/** Exists only in the mount namespace of one instance, apart from its empty mount point. */
+const STAGE = '/run/mycelium-sandbox';
+
+/** Mounts the paths that precede `--` at $0/1, $0/2 and so on, then runs the remaining arguments. */
+const STAGE_PATHS =
+  'mount -t tmpfs -o mode=755,X-mount.mkdir tmpfs "$0" || exit; n=0; while [ "$1" != -- ]; do ' +
+  'to=$0/$((n += 1)); if [ -d "$1" ]; then mkdir "$to"; else : >"$to"; fi; ' +
+  'mount --rbind "$1" "$to" || exit; shift; done; shift; exec "$@"';
+
+interface SandboxOptions {
+  readonly cwd: string;
+  readonly programs: VisiblePrograms;
+  readonly diesWithParent: boolean;
+}
+
+/** Returns the commands that precede the program. They create its sandbox and switch to its user. */
+export function sandboxSteps(
+  { bwrap, hasPerms, switchesUserFirst }: Way,
+  confinement: Confinement,
+  options: SandboxOptions,
+): (readonly [string, ...string[]])[] {
+  const { user, hidden } = confinement;
+  const asUser = user === null ? [] : [[toolInside('setpriv'), ...userFlags(user), '--'] as const];
+  if (user === null || !switchesUserFirst)
+    return [[bwrap, ...sandboxArgs(confinement, { ...options, hasPerms })], ...asUser];
+  // The app's user cannot enter the parents of some paths, so root mounts them where it can.
+  const staged: string[] = [];
+  const source = (path: string): string => `${STAGE}/${staged.push(path)}`;
+  const above = hidden.filter(existsSync).flatMap((path) => closedFolder(dirname(path)) ?? []);
+  const closed = [...new Set([...options.programs.closed, ...above])];
+  const programs = { ...options.programs, closed };
+  const args = sandboxArgs(confinement, { ...options, programs, hasPerms, source });
+  return [
+    [programOnPath('unshare') ?? 'unshare', '--mount', '--propagation', 'slave', '--'],
+    [toolInside('sh'), '-c', STAGE_PATHS, STAGE, ...staged, '--'],
+    ...asUser,
+    [bwrap, ...args],
+  ];
+}
+
+/** The directories with the sockets and secret files of the mesh's user. */
+export const runtimeFolders = (): string[] => [
+  `/run/user/${process.getuid?.() ?? 0}`,
+  SERVICE_RUNTIME,
+];
+
+/** `source` returns the path at which bubblewrap finds a file or directory of the server. */
+function sandboxArgs(
   confinement: Confinement,
   {
     cwd,
     programs: { file, closed, needed, isAlone },
     diesWithParent,
     hasPerms,
-  }: { cwd: string; programs: VisiblePrograms; diesWithParent: boolean; hasPerms: boolean },
+    source = (path) => path,
+  }: SandboxOptions & { readonly hasPerms: boolean; readonly source?: (path: string) => string },
 ): string[] {
   const { hidden, writable, temp, passwd, hosts, data } = confinement;
   const readable = [...confinement.readable, ...needed];
-  const user = `/run/user/${process.getuid?.() ?? 0}`;
-  const covered = [...closed, ...hidden, user].filter(
+  const covered = [...closed, ...hidden, ...runtimeFolders()].filter(
     (folder) =>
       existsSync(folder) &&
       ![...TEMPORARY, ...closed].some((one) => one !== folder && isIn(one, folder)),
@@ -190,21 +262,24 @@ export function sandboxArgs(
   const parents = new Set(
     [...read, ...writable, ...dataPaths].flatMap((path) => foldersTo(path, empty)),
   );
+  const ownTemp = source(temp);
   // Without an explicit mode, a tmpfs is writable only by the user who starts bubblewrap.
-  const withoutMode = confinement.user === null ? ['--tmpfs'] : ['--bind', temp];
+  const withoutMode = confinement.user === null ? ['--tmpfs'] : ['--bind', ownTemp];
   const sharedMemory = hasPerms ? ['--perms', '1777', '--tmpfs'] : withoutMode;
   return [
     ...(data ? rootEntries() : ROOT),
     ...OWN,
     ...(existsSync(SHARED_MEMORY) ? [...sharedMemory, SHARED_MEMORY] : []),
-    ...TEMPORARY.filter(existsSync).flatMap((folder) => ['--bind', temp, folder]),
-    ...(passwd === null ? [] : ['--ro-bind', passwd, '/etc/passwd']),
-    ...(hosts !== undefined && existsSync(hosts) ? ['--ro-bind', hosts, '/etc/hosts'] : []),
+    ...TEMPORARY.filter(existsSync).flatMap((folder) => ['--bind', ownTemp, folder]),
+    ...(passwd === null ? [] : ['--ro-bind', source(passwd), '/etc/passwd']),
+    ...(hosts !== undefined && existsSync(hosts) ? ['--ro-bind', source(hosts), '/etc/hosts'] : []),
     ...covered.flatMap((folder) => ['--tmpfs', folder]),
     ...[...parents].flatMap((folder) => ['--dir', folder]),
-    ...read.flatMap((path) => ['--ro-bind', path, path]),
-    ...writable.flatMap((path) => ['--bind', path, path]),
-    ...(data ? [...dataPaths.flatMap((to) => ['--bind', data.from, to]), '--remount-ro', '/'] : []),
+    ...read.flatMap((path) => ['--ro-bind', source(path), path]),
+    ...writable.flatMap((path) => ['--bind', source(path), path]),
+    ...(data
+      ? [...dataPaths.flatMap((to) => ['--bind', source(data.from), to]), '--remount-ro', '/']
+      : []),
     ...covered.flatMap((folder) => ['--remount-ro', folder]),
     ...(diesWithParent ? ['--die-with-parent'] : []),
     '--chdir',

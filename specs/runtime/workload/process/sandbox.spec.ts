@@ -1,11 +1,11 @@
 import { execFileSync, spawnSync } from 'node:child_process';
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { chmodSync, chownSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { programOnPath } from '../../../../runtime/workload/process/program.ts';
 import {
   adviceFor,
   findSandbox,
-  sandboxArgs,
+  sandboxSteps,
 } from '../../../../runtime/workload/process/sandbox.ts';
 import { visiblePrograms } from '../../../../runtime/workload/process/visible-programs.ts';
 import { needs } from '../../../support/needs.ts';
@@ -28,7 +28,7 @@ describe('findSandbox', needs('bwrap'), () => {
     skip(probe.status !== 0, 'bwrap cannot create namespaces (allow user namespaces for it)');
     using dir = scratch();
     withoutOption(dir.path, '--perms');
-    const { bwrap, hasPerms } = await findSandbox();
+    const sandbox = await findSandbox();
     const temp = dir.file('temp');
     mkdirSync(temp);
     const confinement = {
@@ -40,15 +40,58 @@ describe('findSandbox', needs('bwrap'), () => {
       passwd: null,
       data: null,
     };
-    const args = sandboxArgs(confinement, {
+    const [bwrap, ...args] = sandboxSteps(sandbox, confinement, {
       cwd: '/',
       programs: visiblePrograms('/bin/sh', '', confinement),
       diesWithParent: true,
-      hasPerms,
-    });
+    }).flat();
     const line = [...args, '/bin/sh', '-c', 'echo shared >/dev/shm/x && cat /dev/shm/x'];
     expect(execFileSync(bwrap, line, { encoding: 'utf8' })).toBe('shared\n');
   });
+
+  it(
+    'runs an app as its user if sandboxed programs have no capabilities',
+    needs('root'),
+    async () => {
+      // This option has the effect of Ubuntu's AppArmor profile. The app's user must reach the script.
+      using made = new DisposableStack();
+      const tools = made.use(scratch()).path;
+      chmodSync(tools, 0o755);
+      const script = `#!/bin/sh\nexec ${programOnPath('bwrap')} --cap-drop ALL "$@"\n`;
+      writeFileSync(`${tools}/bwrap`, script, { mode: 0o755 });
+      vi.stubEnv('PATH', `${tools}:${process.env['PATH']}`);
+      const user = 0x7000_0001;
+      // The app's user cannot enter the parent of its directories.
+      const dir = made.use(scratch());
+      chmodSync(dir.path, 0o700);
+      const [temp, volume] = [dir.file('temp'), dir.file('volume')];
+      for (const folder of [temp, volume]) {
+        mkdirSync(folder);
+        chownSync(folder, user, user);
+      }
+      const confinement = {
+        user,
+        hidden: [],
+        readable: [],
+        writable: [],
+        temp,
+        passwd: null,
+        data: { from: volume, to: '/mesh-data' },
+      };
+      const [tool, ...args] = sandboxSteps(await findSandbox(), confinement, {
+        cwd: '/',
+        programs: visiblePrograms('/bin/sh', '', confinement),
+        diesWithParent: true,
+      }).flat();
+      execFileSync(tool, [
+        ...args,
+        '/bin/sh',
+        '-c',
+        '{ id -u; cat /proc/1/comm; } > /mesh-data/seen',
+      ]);
+      expect(readFileSync(`${volume}/seen`, 'utf8')).toBe(`${user}\nbwrap\n`);
+    },
+  );
 
   it('does without one that refuses what an instance needs, and says why', async () => {
     using dir = scratch();
