@@ -110,7 +110,7 @@ async function send(journal: string, request: Request): Promise<unknown> {
     await using file = await fs.open(draft, PRIVATE.flag, PRIVATE.mode);
     await file.writeFile(JSON.stringify(request));
     // The program's user can replace the path with a symlink, so root must use the descriptor.
-    if (process.getuid?.() === 0) await file.chown(uid, gid);
+    if (process.geteuid?.() === 0) await file.chown(uid, gid);
     let isPlaced = false;
     for (let aliveMs = Date.now(); Date.now() - aliveMs < SILENCE_MS;) {
       // A link appears with its whole content, and never replaces the request of another command.

@@ -1,15 +1,17 @@
 /** The `mesh cluster` commands that find, show and change keyed actors. */
 import { readFile } from 'node:fs/promises';
 import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
+import { shellWord } from '../../../../machines/kernel/shell-word.ts';
 import { BATCH_MAX } from '../../../../supervisor/cluster/store.ts';
 import type { ActorFilter, CommandReport, Repair } from '../../../../supervisor/index.ts';
 import type { ClusterClient } from '../../../system/keyed-store/file-requests.ts';
+import { prepareToActAsOwner } from '../../act-as-owner.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { count as countOption, milliseconds, text } from '../../option-values.ts';
 import { age, counted, duration } from '../../output/format.ts';
 import { table } from '../../output/table.ts';
-import { withCluster } from './cluster-journal.ts';
+import { placeOf, withCluster } from './cluster-journal.ts';
 
 const AGE_MS_MAX = 100 * 365 * 24 * 3_600_000;
 const LIMIT_DEFAULT = 100;
@@ -79,7 +81,7 @@ export function listActors(invocation: Invocation): Promise<void> {
       one.heldReason ?? '-',
     ]);
     if (rows.length === limit)
-      invocation.out.note(`For the next page, add --after ${rows.at(-1)?.path}`);
+      invocation.out.note(`For the next page, add --after ${shellWord(rows.at(-1)?.path ?? '')}`);
   });
 }
 
@@ -139,6 +141,9 @@ function assertConfirmed({ options }: Invocation, verb: string, total: number, n
   );
 }
 
+/** Without --yes, a command with a filter only counts. */
+const accessOf = ({ options }: Invocation) => (options['yes'] === true ? 'write' : 'read');
+
 const commandOf =
   (verb: 'pause' | 'resume' | 'retry' | 'delete', done: string): Run =>
   (invocation) => {
@@ -147,14 +152,21 @@ const commandOf =
     if (filter && filter.state === undefined && !filter.isHeld)
       throw cliError('MESH_ERR_CLI_USAGE', '--older-than also needs --state or --suspended.');
     if (filter && verb === 'resume') Object.assign(filter, { isHeld: true });
-    return withCluster(invocation, async (cluster) => {
-      if (filter) {
-        const total = (await cluster.count(path, filter)).reduce((sum, one) => sum + one.actors, 0);
-        assertConfirmed(invocation, verb, total, 'actor');
-      }
-      const result = await cluster[verb](filter ? { ...filter, supervisor: path } : path);
-      report(invocation, result, done, 'actor');
-    });
+    return withCluster(
+      invocation,
+      async (cluster) => {
+        if (filter) {
+          const total = (await cluster.count(path, filter)).reduce(
+            (sum, one) => sum + one.actors,
+            0,
+          );
+          assertConfirmed(invocation, verb, total, 'actor');
+        }
+        const result = await cluster[verb](filter ? { ...filter, supervisor: path } : path);
+        report(invocation, result, done, 'actor');
+      },
+      filter ? accessOf(invocation) : 'write',
+    );
   };
 
 export const pause = commandOf('pause', 'Paused');
@@ -165,25 +177,30 @@ export const remove = commandOf('delete', 'Deleted');
 export const replay: Run = (invocation) => {
   const { target = '' } = invocation.args;
   const filter = filterOf(invocation) ?? (invocation.options['all'] === true ? {} : undefined);
-  return withCluster(invocation, async (cluster) => {
-    if (filter && invocation.options['yes'] !== true) {
-      let [total, after] = [0, 0];
-      for (let isFull = true; isFull;) {
-        const page = await cluster.deadLetters(target, { ...filter, after, limit: BATCH_MAX });
-        total += page.length;
-        after = page.at(-1)?.seq ?? 0;
-        isFull = page.length === BATCH_MAX;
+  return withCluster(
+    invocation,
+    async (cluster) => {
+      if (filter && invocation.options['yes'] !== true) {
+        let [total, after] = [0, 0];
+        for (let isFull = true; isFull;) {
+          const page = await cluster.deadLetters(target, { ...filter, after, limit: BATCH_MAX });
+          total += page.length;
+          after = page.at(-1)?.seq ?? 0;
+          isFull = page.length === BATCH_MAX;
+        }
+        assertConfirmed(invocation, 'replay', total, 'dead letter');
       }
-      assertConfirmed(invocation, 'replay', total, 'dead letter');
-    }
-    const one = /^\d+$/.test(target) ? Number(target) : target;
-    const result = await cluster.replay(filter ? { ...filter, supervisor: target } : one);
-    report(invocation, result, 'Replayed', 'dead letter');
-  });
+      const one = /^\d+$/.test(target) ? Number(target) : target;
+      const result = await cluster.replay(filter ? { ...filter, supervisor: target } : one);
+      report(invocation, result, 'Replayed', 'dead letter');
+    },
+    filter ? accessOf(invocation) : 'write',
+  );
 };
 
 export const repair: Run = async (invocation) => {
   const { path = '', file = '' } = invocation.args;
+  prepareToActAsOwner(placeOf(invocation));
   let edited: Repair & { readonly path?: string };
   try {
     edited = { ...JSON.parse(await readFile(file, 'utf8')) };
@@ -193,12 +210,15 @@ export const repair: Run = async (invocation) => {
       'MESH_ERR_CLI_INPUT',
       `Cannot repair ${path} from ${file}: ${errorMessage(cause)}.`,
       {
-        hint: `Create the file with \`mesh cluster show ${path}\`, and edit its \`snapshot\`.`,
+        hint: `Create the file with \`mesh cluster show ${shellWord(path)}\`, and edit its \`snapshot\`.`,
       },
     );
   }
   const { rev, snapshot } = edited;
-  await withCluster(invocation, async (cluster) =>
-    report(invocation, await cluster.repair(path, { rev, snapshot }), 'Repaired', 'actor'),
+  await withCluster(
+    invocation,
+    async (cluster) =>
+      report(invocation, await cluster.repair(path, { rev, snapshot }), 'Repaired', 'actor'),
+    'write',
   );
 };

@@ -32,7 +32,7 @@ export const ls: Run = (invocation) => {
 };
 
 export const restore: Run = (invocation) =>
-  withStore(invocation, async (store) => {
+  withStore(invocation, 'write', async (store) => {
     const { args, out } = invocation;
     const { path = '' } = args;
     const result = await once(`Restoring ${path}`, () => store.restore(path));
@@ -58,7 +58,7 @@ export const importFile: Run = async (invocation) => {
   const { args, out } = invocation;
   const { file = '' } = args;
   const target = postgresOf(invocation);
-  await withFile(file, async (store, journal) => {
+  await withFile(file, 'read', async (store, journal) => {
     if ((await store.overview()).supervisors.length === 0)
       throw cliError('MESH_ERR_CLI_INPUT', `Cannot import ${file}: it contains no keyed actors.`, {
         hint: 'Add `keyed` to the spec, and start the program once with this file.',

@@ -1,19 +1,14 @@
-import { existsSync } from 'node:fs';
-import {
-  stateText,
-  restoreState,
-  type QuarantinedRecord,
-  type Journal,
-} from '../../../../supervisor/index.ts';
-import { systemClock } from '../../../system/clock.system.ts';
-import { openJournal } from '../../../system/journal/journal.sqlite.ts';
+import { stateText, restoreState, type QuarantinedRecord } from '../../../../supervisor/index.ts';
 import type { Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
+import { withJournalFile } from '../../journal-file.ts';
 import { age } from '../../output/format.ts';
 import { table } from '../../output/table.ts';
 
 export const ls: Run = async ({ args, out }) => {
-  const rows = withJournal(args['file'] ?? '', (journal) => journal.quarantined());
+  const rows = await withJournalFile(args['file'] ?? '', 'read', (journal) =>
+    journal.quarantined(),
+  );
   if (rows.length === 0) out.note('There are no quarantined snapshots.');
   if (rows.length === 0 && !out.json) return;
   out.data(rows, (rows) =>
@@ -37,7 +32,9 @@ function stateOf({ record }: QuarantinedRecord): string {
 /** Restores an actor's quarantined snapshot, once the program is able to resume from it. */
 export const restore: Run = async ({ args, out }) => {
   const { file = '', path = '' } = args;
-  const isRestored = withJournal(file, (journal) => restoreState(journal, path, Date.now()));
+  const isRestored = await withJournalFile(file, 'write', (journal) =>
+    restoreState(journal, path, Date.now()),
+  );
   if (!isRestored)
     throw cliError(
       'MESH_ERR_CLI_INPUT',
@@ -51,21 +48,3 @@ export const restore: Run = async ({ args, out }) => {
     'The actor resumes from the restored snapshot at its next start. Its previous snapshot is now quarantined.',
   );
 };
-
-/**
- * Calls `use` with the journal in the file, which must exist and must not be in use by another
- * program.
- */
-function withJournal<Result>(path: string, use: (journal: Journal) => Result): Result {
-  if (!existsSync(path))
-    throw cliError(
-      'MESH_ERR_CLI_INPUT',
-      `Cannot open the journal ${path}: the file does not exist.`,
-    );
-  const journal = openJournal({ path, clock: systemClock });
-  try {
-    return use(journal);
-  } finally {
-    journal.close();
-  }
-}

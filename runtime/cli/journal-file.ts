@@ -1,0 +1,124 @@
+/** Opens a SQLite journal that a user names on the command line. It often belongs to an app. */
+import * as fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
+import { CodedError, codeOf } from '../../machines/kernel/coded-error.ts';
+import { journalError, type Journal } from '../../supervisor/index.ts';
+import { systemClock } from '../system/clock.system.ts';
+import { openJournal } from '../system/journal/journal.sqlite.ts';
+import { SQLITE, sqliteCodeOf } from '../system/sqlite/database.ts';
+import { actAsOwner, prepareToActAsOwner } from './act-as-owner.ts';
+import { cliError } from './errors.ts';
+
+export type Access = 'read' | 'write';
+
+const MAGIC = 'SQLite';
+/** A writer that was just killed may still hold its lock. */
+const LOCK_TIMEOUT_MS = 250;
+/** The number of attempts to copy a file that a running program keeps changing. */
+const COPIES_MAX = 5;
+
+/** A text that may be a mistyped connection string, such as `host=db password=…` or `me:pw@db`. */
+const mayHavePassword = (text: string): boolean => /=|:.*@/s.test(text);
+
+function refusal(path: string, why: string): Error {
+  if (!mayHavePassword(path))
+    return cliError('MESH_ERR_CLI_INPUT', `Cannot open the journal ${path}: ${why}.`);
+  return cliError('MESH_ERR_CLI_INPUT', `Cannot open the journal: ${why}.`, {
+    hint: 'Specify a SQLite file, or a URL of the form postgres://USER:PASSWORD@HOST/DATABASE.',
+  });
+}
+
+/** Returns a descriptor. `openJournal` would treat a file that is not a database as corrupt, and rename it. */
+function openChecked(path: string, typed: string, opened: DisposableStack): number {
+  let fd;
+  try {
+    fd = opened.adopt(fs.openSync(path, fs.constants.O_NONBLOCK), fs.closeSync);
+  } catch (error) {
+    const code = codeOf(error);
+    if (code === 'EACCES') throw refusal(typed, `user ${process.geteuid?.()} may not read it`);
+    throw refusal(typed, code === 'ENOENT' ? 'the file does not exist' : String(code));
+  }
+  const head = Buffer.alloc(MAGIC.length);
+  if (fs.fstatSync(fd).isFile()) fs.readSync(fd, head, { position: 0 });
+  if (head.toString() !== MAGIC) throw refusal(typed, 'it is not a SQLite database');
+  return fd;
+}
+
+/** An exclusive, read-only connection fails before it creates a file, unless it finds a lock first. */
+function isLocked(path: string): boolean {
+  try {
+    using database = new DatabaseSync(path, { readOnly: true, timeout: LOCK_TIMEOUT_MS });
+    database.exec('PRAGMA locking_mode = EXCLUSIVE; PRAGMA schema_version');
+    return false;
+  } catch (error) {
+    return sqliteCodeOf(error) === SQLITE.busy;
+  }
+}
+
+/** Returns the path of a private copy, which exists until `kept` is disposed of. */
+export function copyJournal(typed: string, kept: DisposableStack, { ifUnlocked = false } = {}) {
+  prepareToActAsOwner(typed);
+  const folder = fs.mkdtempSync(join(tmpdir(), 'mesh-journal-'));
+  kept.defer(() => fs.rmSync(folder, { recursive: true, force: true }));
+  const copy = join(folder, 'journal');
+  for (let attempt = 0; attempt < COPIES_MAX; attempt++) {
+    using opened = new DisposableStack();
+    let file, log, before;
+    {
+      using owner = actAsOwner(typed);
+      file = openChecked(owner.path, typed, opened);
+      if (ifUnlocked && isLocked(owner.path))
+        throw journalError(
+          'MESH_ERR_JOURNAL_LOCKED',
+          `Cannot open ${typed}: another program has it open.`,
+        );
+      before = fs.fstatSync(file).mtimeMs;
+      const wal = `${fs.realpathSync(owner.path)}-wal`;
+      if (fs.existsSync(wal))
+        log = opened.adopt(fs.openSync(wal, fs.constants.O_NONBLOCK), fs.closeSync);
+    }
+    for (const [fd, to] of [
+      [file, copy],
+      [log, `${copy}-wal`],
+    ] as const) {
+      fs.rmSync(to, { force: true });
+      if (fd === undefined || !fs.fstatSync(fd).isFile()) continue;
+      fs.copyFileSync(`/dev/fd/${fd}`, to, fs.constants.COPYFILE_FICLONE);
+      fs.chmodSync(to, 0o600);
+    }
+    // The file and its write-ahead log fit together only if no checkpoint happened in between.
+    if (fs.fstatSync(file).mtimeMs === before) return copy;
+  }
+  throw refusal(typed, 'it changed during each attempt to copy it');
+}
+
+/**
+ * With `read`, `use` gets a copy, because even opening a journal changes its file. Throws
+ * MESH_ERR_CLI_INPUT, and MESH_ERR_JOURNAL_LOCKED if a program has the journal open.
+ */
+export async function withJournalFile<Result>(
+  typed: string,
+  access: Access,
+  use: (journal: Journal) => Result | Promise<Result>,
+): Promise<Result> {
+  using kept = new DisposableStack();
+  const path =
+    access === 'read'
+      ? copyJournal(typed, kept, { ifUnlocked: true })
+      : kept.use(actAsOwner(typed)).path;
+  if (access === 'write') openChecked(path, typed, kept);
+  const onCorrupt = (cause: CodedError): never => {
+    if (access === 'write') throw cause;
+    throw journalError('MESH_ERR_JOURNAL_CORRUPT', `The database ${typed} is damaged.`);
+  };
+  try {
+    const journal = openJournal({ path, clock: systemClock, onCorrupt });
+    kept.defer(() => journal.close());
+    return await use(journal);
+  } catch (error) {
+    if (error instanceof CodedError) error.message = error.message.replaceAll(path, typed);
+    throw error;
+  }
+}
