@@ -4,7 +4,7 @@
  */
 import { cliError } from '../errors.ts';
 import { type Platform } from '../release/archive.ts';
-import { TOOLS, type PackageManager, type Tool } from './setup-tools.ts';
+import { FIND_PACKAGES, TOOLS, type PackageManager, type Tool } from './setup-tools.ts';
 
 /** Ports that a mesh may need. */
 const PORTS = [80, 443, 8080] as const;
@@ -35,7 +35,11 @@ say user "\${SUDO_USER:-$(id -un)}"
 say uid "$(id -u)"
 say sudo "$(command -v sudo)"
 say systemd "$([ -d /run/systemd/system ] && echo yes)"
-for one in ${TOOLS.map(({ program }) => program).join(' ')}; do command -v $one > /dev/null || say missing $one; done
+wanted=
+for one in ${TOOLS.map(({ program, name }) => `${program}:${name}`).join(' ')}; do
+  command -v \${one%:*} > /dev/null || { say missing \${one%:*}; [ $one = npm:npm ] || wanted="$wanted \${one#*:}"; }
+done
+${FIND_PACKAGES}
 for one in apt-get dnf; do command -v $one > /dev/null && say manager $one; done
 say tar "$(command -v tar > /dev/null && command -v gzip)"
 room() { at=$1; while [ ! -d "$at" ]; do at=$(dirname "$at"); done; df -Pk "$at" | awk 'NR == 2 { print $4 }'; }
@@ -91,6 +95,8 @@ export interface ServerFacts {
   readonly hasSystemd: boolean;
   readonly hasTar: boolean;
   readonly missingTools: readonly Tool[];
+  /** The missing tools for which the server's package sources are known to have no package. */
+  readonly unavailableTools: readonly Tool[];
   /** Null if the server has no package manager that setup can use. */
   readonly packageManager: PackageManager | null;
   /** Free bytes for releases, and in the user's home directory. */
@@ -167,6 +173,7 @@ export function factsIn(text: string, host: string, nowS: number): ServerFacts {
     hasSystemd: first('systemd') === 'yes',
     hasTar: first('tar') !== '',
     missingTools: TOOLS.filter(({ program }) => given.get('missing')?.includes(program)),
+    unavailableTools: TOOLS.filter(({ name }) => given.get('unavailable')?.includes(name)),
     packageManager: (['apt-get', 'dnf'] as const).find((one) => one === first('manager')) ?? null,
     room: kilobytes('room'),
     roomAtHome: kilobytes('roomAtHome'),

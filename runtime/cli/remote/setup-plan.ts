@@ -85,7 +85,9 @@ export function planSetup(facts: ServerFacts, wish: SetupOptions): SetupPlan {
     !wish.hasService || (isRunning && !isOutdated) ? null : isRunning ? 'renew' : 'install';
   const rule = facts.root === 'password' && !facts.mayRunMesh;
   const changes: (readonly [string, string])[] = [];
-  const canInstall = (tool: Tool) => facts.packageManager !== null || !isFromDistribution(tool);
+  const canInstall = (tool: Tool) =>
+    !isFromDistribution(tool) ||
+    (facts.packageManager !== null && !facts.unavailableTools.includes(tool));
   const chosen = facts.missingTools.filter((tool) => wish.tools?.includes(tool));
   const tools = chosen.filter(canInstall);
   for (const { name, purpose } of tools) changes.push([name, `is installed; it ${purpose}`]);
@@ -121,9 +123,10 @@ export function planSetup(facts: ServerFacts, wish: SetupOptions): SetupPlan {
       ...notesOn(facts, host, result),
       ...(wish.tools === undefined ? facts.missingTools : chosen)
         .filter((tool) => !canInstall(tool))
-        .map(
-          ({ name, purpose }) =>
-            `${host} has neither apt nor dnf, so install ${name} yourself. It ${purpose}.`,
+        .map(({ name, purpose }) =>
+          facts.packageManager === null
+            ? `${host} has neither apt nor dnf, so install ${name} yourself. It ${purpose}.`
+            : `${facts.name} on ${host} has no package ${name}, so install it yourself if you need it. It ${purpose}.`,
         ),
     ],
     tools,

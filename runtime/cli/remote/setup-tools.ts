@@ -2,7 +2,7 @@
 import { cliError } from '../errors.ts';
 import { quoted } from '../output/format.ts';
 
-/** `name` is the package name for both apt and dnf. `program` shows whether it is installed. */
+/** `name` is the package name for apt and, except for iproute2, for dnf. `program` shows whether it is installed. */
 export const TOOLS = [
   { name: 'bubblewrap', program: 'bwrap', purpose: 'runs each app in a sandbox' },
   { name: 'git', program: 'git', purpose: 'lets you deploy with `git push`' },
@@ -15,6 +15,7 @@ export const TOOLS = [
     program: 'pasta',
     purpose: 'gives container images and apps with a fixed port their own network',
   },
+  { name: 'iproute2', program: 'ip', purpose: 'routes connections to container images' },
 ] as const;
 
 export type Tool = (typeof TOOLS)[number];
@@ -44,6 +45,30 @@ export function toolsIn(value: string): readonly Tool[] {
   });
 }
 
+/** Enough to download a distribution's package lists. */
+const LISTS_TIMEOUT_S = 60;
+
+/**
+ * Shell code that reports each package in $wanted that the server's sources lack. It reports nothing
+ * if the sources cannot be read. A new server's lists are often incomplete, so a package that is not
+ * in them is looked up again in a temporary copy of the current lists.
+ */
+export const FIND_PACKAGES = `
+lacking() { for one in $wanted; do "$@" $one 2> /dev/null | grep -q . || echo $one; done; }
+if [ -z "$wanted" ]; then :
+elif command -v apt-get > /dev/null; then
+  wanted=$(lacking apt-cache madison)
+  if [ -n "$wanted" ] && lists=$(mktemp -d); then
+    set -- -o Dir::State::Lists="$lists" -o Dir::Cache="$lists"
+    chmod 755 "$lists"; mkdir "$lists/partial"
+    timeout ${LISTS_TIMEOUT_S} apt-get -qq "$@" -o APT::Update::Error-Mode=any -o Acquire::Retries=0 -o Acquire::Languages=none update > /dev/null 2>&1 &&
+      for one in $(lacking apt-cache "$@" madison); do say unavailable $one; done
+    rm -rf "$lists"
+  fi
+elif found=$(timeout ${LISTS_TIMEOUT_S} dnf -q repoquery --qf '%{name}\\n' $wanted 2> /dev/null); then
+  for one in $wanted; do echo "$found iproute2" | grep -qw $one || say unavailable $one; done
+fi < /dev/null`;
+
 /** A new server often runs unattended upgrades, which hold the lock of dpkg for minutes. */
 const APT = 'DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=300';
 
@@ -52,7 +77,8 @@ const APT = 'DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=3
  * package that the distribution lacks must not keep setup from installing the rest.
  */
 export function packagesScript(manager: PackageManager, tools: readonly Tool[]): string {
-  const names = tools.map(({ name }) => name).join(' ');
+  const all = tools.map(({ name }) => name).join(' ');
+  const names = manager === 'dnf' ? all.replace('iproute2', 'iproute') : all;
   const install =
     manager === 'dnf' ? 'dnf install -q -y' : `${APT} install -y --no-install-recommends`;
   return `{

@@ -18,6 +18,7 @@ const FRESH = {
   hasSystemd: true,
   hasTar: true,
   missingTools: [],
+  unavailableTools: [],
   packageManager: 'apt-get',
   room: 4e9,
   roomAtHome: 4e9,
@@ -185,5 +186,20 @@ describe('planSetup', () => {
     expect(() => planSetup(SET_UP, { ...WISH, version: '1.1.9' })).toThrow(
       errorWith('MESH_ERR_CLI_SETUP', /me@server.*1\.2\.0.*1\.1\.9/),
     );
+  });
+});
+
+describe('a package that the distribution lacks', () => {
+  const facts = {
+    ...SET_UP,
+    missingTools: toolsIn('git,passt'),
+    unavailableTools: toolsIn('passt'),
+  };
+
+  it('is neither offered nor installed, and the plan says so', () => {
+    expect(planSetup(facts, WISH).offered).toEqual(toolsIn('git'));
+    const { tools, notes } = planSetup(facts, { ...WISH, tools: TOOLS });
+    expect(tools).toEqual(toolsIn('git'));
+    expect(notes).toContainEqual(expect.stringContaining('no package passt'));
   });
 });
