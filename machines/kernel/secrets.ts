@@ -29,3 +29,7 @@ export const withoutValues = <Given extends object>(given: Given): Given =>
   (Array.isArray(given)
     ? given.map(() => SECRET)
     : Object.fromEntries(Object.keys(given).map((name) => [name, SECRET]))) as Given;
+
+/** Redacts the arguments of a command, keeping its program. */
+export const withoutArguments = (command: readonly string[]): string[] =>
+  command.map((word, at) => (at === 0 ? word : SECRET));

@@ -14,6 +14,7 @@ import {
   symlinkSync,
 } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { shellWord } from '../../machines/kernel/shell-word.ts';
 import type { HomePaths } from '../system/home.ts';
 import { dataError } from './data/errors.ts';
 
@@ -41,7 +42,7 @@ export function ensureDataFolder(paths: Paths): void {
       'MESH_ERR_DATA_MISSING',
       `The app data directory is missing: ${data} points to ${readlinkSync(data)}, which does not exist.`,
       {
-        hint: `Mount its disk. If the data is permanently lost: rm ${data}`,
+        hint: `Mount its disk. If the data is permanently lost: rm ${shellWord(data)}`,
       },
     );
   renewDataFolder(paths);

@@ -24,10 +24,7 @@ describe('a Mac and a server', needsSshd, () => {
   let onMac: { cwd: string; env: Record<string, string> };
   const type = (...args: string[]) => mesh(['--host', 'server', ...args], onMac);
   const loginWith = (shell: string): void =>
-    ssh.put(
-      'login',
-      `echo 'Now using node [v24] {ok}'; SHELL=${shell} exec ${shell} -c "$SSH_ORIGINAL_COMMAND"`,
-    );
+    ssh.put('login', `echo 'Now using node [v24] {ok}'; exec ${shell} -c "$SSH_ORIGINAL_COMMAND"`);
 
   beforeAll(async () => {
     if (needsSshd.skip === true) return undefined;

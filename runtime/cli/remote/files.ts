@@ -2,6 +2,7 @@
 import { open } from 'node:fs/promises';
 import { basename } from 'node:path';
 import { type z } from 'zod';
+import { shellWord } from '../../../machines/kernel/shell-word.ts';
 import { CodedError, codeOf } from '../../../machines/kernel/coded-error.ts';
 import { writeAtomically } from '../../system/durable.ts';
 import { VERSION } from '../../system/version.ts';
@@ -59,7 +60,7 @@ export class RemoteFiles implements AsyncDisposable {
     if (hello === undefined) throw await olderError(host);
     if (hello.version !== VERSION)
       out.note(
-        `${host} has mesh ${hello.version}, but the local version is ${VERSION}. To install it on the server, run: mesh --host ${host} setup`,
+        `${host} has mesh ${hello.version}, but the local version is ${VERSION}. To install it on the server, run: mesh --host ${shellWord(host)} setup`,
       );
     return new RemoteFiles(out, channel, run, hello);
   }
@@ -167,6 +168,6 @@ async function olderError(host: string) {
   return cliError(
     'MESH_ERR_CLI_HOST',
     `${host} has mesh ${version || 'of an unknown version'}, which cannot receive files from the local version, ${VERSION}.`,
-    { hint: `Install this version on the server with \`mesh --host ${host} setup\`.` },
+    { hint: `Install this version on the server with \`mesh --host ${shellWord(host)} setup\`.` },
   );
 }

@@ -5,20 +5,21 @@
 import { cliError } from '../errors.ts';
 
 export interface LoginShell {
-  readonly isPosix: boolean;
+  /** False for a restricted key, whose commands no shell reads. */
+  readonly runsAnyCommand: boolean;
   readonly greets: boolean;
 }
 
 /** Every shell reads this command in the same way. */
 export const SHELL_PROBE = `sh -c 'echo "mesh-shell=$SHELL"'`;
 
-/** Parses the output of SHELL_PROBE. A restricted key refuses it, and expects POSIX quoting. */
+/**
+ * Parses the output of SHELL_PROBE. A restricted key refuses it, and expects POSIX quoting. The name
+ * of the shell proves nothing, because a forced command may start another one.
+ */
 export function loginShellIn(output: string): LoginShell {
-  const found = /mesh-shell=(.*)/.exec(output);
-  return {
-    isPosix: found === null || /(?:^|\/)(?:a|ba|da|k|mk|z)?sh$/.test(found[1] ?? ''),
-    greets: found !== null && found.index > 0,
-  };
+  const at = output.indexOf('mesh-shell=');
+  return { runsAnyCommand: at !== -1, greets: at > 0 };
 }
 
 /** In single quotes, fish interprets backslashes, and csh interprets `!` and line breaks. */

@@ -6,6 +6,7 @@ import { existsSync } from 'node:fs';
 import { dirname } from 'node:path';
 import type { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
+import { shellWord } from '../../../machines/kernel/shell-word.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { Preview } from '../../deploy/dry-run.ts';
 import { cliError } from '../errors.ts';
@@ -95,7 +96,7 @@ async function deploy(host: string, line: CommandLine): Promise<ExitCode> {
         `The connection to ${host} closed while ${app} was being deployed.`,
         {
           cause,
-          hint: `The deployment continues on the server. Check the result with \`mesh --host ${host} status ${app}\`.`,
+          hint: `The deployment continues on the server. Check the result with \`mesh --host ${shellWord(host)} status ${app}\`.`,
         },
       );
     },
@@ -104,7 +105,7 @@ async function deploy(host: string, line: CommandLine): Promise<ExitCode> {
   // With a terminal, the remote command has already printed this note.
   else if (exitCode !== EXIT.timedOut && !hasTerminal())
     line.out.note(
-      `Detached: the deployment of ${app} continues. See the result with \`mesh --host ${host} status ${app}\`.`,
+      `Detached: the deployment of ${app} continues. See the result with \`mesh --host ${shellWord(host)} status ${app}\`.`,
     );
   return exitCode;
 }
@@ -147,7 +148,7 @@ async function apply(host: string, line: CommandLine): Promise<ExitCode> {
   const exitCode = await runThere(host, line.with(['-'], options), { input });
   if (GOES_ON.has(exitCode))
     line.out.note(
-      `Detached: the deployment continues on the server. See the result with \`mesh --host ${host} status\`.`,
+      `Detached: the deployment continues on the server. See the result with \`mesh --host ${shellWord(host)} status\`.`,
     );
   return exitCode;
 }

@@ -2,6 +2,7 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { shellWord } from '../../../machines/kernel/shell-word.ts';
 import type { Preview } from '../../deploy/dry-run.ts';
 import { packSource } from '../../deploy/publish.ts';
 import { createRepo } from '../../workload/spore/repo.fs.ts';
@@ -27,7 +28,7 @@ export async function previewHere(
     throw cliError(
       'MESH_ERR_CLI_HOST',
       `The release of mesh on ${host} cannot preview a project without storing its packages.`,
-      { hint: `Install this version on the server with \`mesh --host ${host} setup\`.` },
+      { hint: `Install this version on the server with \`mesh --host ${shellWord(host)} setup\`.` },
     );
   const isPrebuilt = !needsPacking(source);
   const folder = await mkdtemp(join(tmpdir(), 'mesh-plan-'));

@@ -10,6 +10,7 @@ import { createInterface } from 'node:readline';
 import { Transform } from 'node:stream';
 import { text as textOf } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
+import { shellWord } from '../../../machines/kernel/shell-word.ts';
 import { VERSION } from '../../system/version.ts';
 import type { Invocation, Run } from '../command.ts';
 import { cliError } from '../errors.ts';
@@ -295,7 +296,7 @@ async function sayNext(
     );
   if (wish.isBehindProxy) out.note(nginxText(result.port));
   out.note(
-    `Point your app's DNS record to ${address}, then deploy a local directory:\n  mesh --host ${host} run shop ./shop --host shop.example.com`,
+    `Point your app's DNS record to ${address}, then deploy a local directory:\n  mesh --host ${shellWord(host)} run shop ./shop --host shop.example.com`,
   );
 }
 

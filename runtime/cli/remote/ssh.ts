@@ -10,6 +10,7 @@ import { homedir, tmpdir, userInfo } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { promisify } from 'node:util';
+import { shellWord } from '../../../machines/kernel/shell-word.ts';
 import { withTimeout } from '../../../machines/kernel/clock.ts';
 import type { CodedError } from '../../../machines/kernel/coded-error.ts';
 import { systemClock } from '../../system/clock.system.ts';
@@ -276,7 +277,7 @@ export async function startSsh(
   if (command !== null && skipsGreeting === true) args.push(withMark(command));
   else if (command !== null)
     args.push(
-      dependsOnShell(command) && !(await loginShellOf(host)).isPosix
+      dependsOnShell(command) && (await loginShellOf(host)).runsAnyCommand
         ? forAnyShell(command)
         : command,
     );
@@ -318,7 +319,7 @@ export async function startSsh(
 
 const missingError = (host: string): CodedError =>
   cliError('MESH_ERR_CLI_HOST', `The \`mesh\` program was not found on ${host}.`, {
-    hint: `Install it with \`mesh --host ${host} setup\`.`,
+    hint: `Install it with \`mesh --host ${shellWord(host)} setup\`.`,
   });
 
 /**
@@ -360,11 +361,11 @@ const REASONS: readonly (readonly [RegExp, string, string])[] = [
 
 function connectionError(host: string, given: string): CodedError {
   const { to, port } = destinationOf(host);
-  const destination = port === undefined ? to : `-p ${port} ${to}`;
+  const destination = port === undefined ? shellWord(to) : `-p ${port} ${shellWord(to)}`;
   const [, reason, hint] = REASONS.find(([pattern]) => pattern.test(given)) ?? [];
   return cliError(
     'MESH_ERR_CLI_HOST',
     `Could not connect to ${host} over SSH${reason === undefined ? '' : `: ${reason}`}.`,
-    hint === undefined ? {} : { hint: hint.replace('HOST', destination) },
+    hint === undefined ? {} : { hint: hint.replace('HOST', () => destination) },
   );
 }

@@ -72,7 +72,7 @@ export async function receivePush(options: Push, deploy: Deploy): Promise<void> 
     if (isGone) return;
     note(options, `${branch} was stored but not deployed: only ${deployed} is deployed.`);
     if (await isUnborn(repository))
-      note(options, `To deploy it: git push REMOTE ${branch}:${deployed}`);
+      note(options, `To deploy it: git push REMOTE ${shellWord(`${branch}:${deployed}`)}`);
     return;
   }
   const lock = await acquireDeployLock(options, repository);

@@ -5,6 +5,7 @@
 import { readFileSync, statSync } from 'node:fs';
 import { basename } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
+import { shellWord } from '../../../../machines/kernel/shell-word.ts';
 import { codeOf } from '../../../../machines/kernel/coded-error.ts';
 import { isName } from '../../../../machines/kernel/ids.ts';
 import { accessError } from '../../../mesh/access/errors.ts';
@@ -241,7 +242,7 @@ export const add: Run = async (invocation) => {
     out.note('This key only signs packages. To log in, the user also needs an SSH key.');
   else if (record.may === 'deploy')
     out.note(
-      `They can deploy from their computer with: mesh --host ${await whereToLogIn()} run ${record.apps?.[0] ?? 'APP'} FOLDER`,
+      `They can deploy from their computer with: mesh --host ${shellWord(await whereToLogIn())} run ${record.apps?.[0] ?? 'APP'} FOLDER`,
     );
   if ((await invocation.settings()).edge.pageHost !== undefined)
     out.note(`To create a dashboard login link, run: mesh access link ${name}`);

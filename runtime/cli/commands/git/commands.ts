@@ -1,6 +1,7 @@
 /** `mesh git create`, `ls` and `rm`, and the server side of a push. */
 import { isIPv6 } from 'node:net';
 import { hostname, userInfo } from 'node:os';
+import { shellWord } from '../../../../machines/kernel/shell-word.ts';
 import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
 import type { Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
@@ -48,9 +49,9 @@ export const create: Run = async ({ args, options, home, out }) => {
   // to run.
   const isSudo = process.env['SUDO_USER'] !== undefined && !machine.startsWith('root@');
   const commands = [
-    `git remote add mesh ${url}`,
+    `git remote add mesh ${shellWord(url)}`,
     ...(isSudo ? [`git config remote.mesh.receivepack 'mesh git receive-pack'`] : []),
-    `git push mesh ${branch}`,
+    `git push mesh ${shellWord(branch)}`,
   ];
   out.data({ app, branch, url, repository, commands }, ({ commands }) => commands.join('\n'));
   out.note(

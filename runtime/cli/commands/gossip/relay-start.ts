@@ -1,4 +1,5 @@
 import { join } from 'node:path';
+import { shellWord } from '../../../../machines/kernel/shell-word.ts';
 import { ensureHome } from '../../../system/home.ts';
 import { startRelay } from '../../../gossip/relay/relay.ts';
 import { serveTree } from '../../../mesh/control/standalone.ts';
@@ -35,7 +36,9 @@ export const run: Run = async (invocation) => {
     served.use(await serveTree({ home, name: 'relay', tree: relay.tree, logger: logger.line }));
     const url = publicUrls?.[0] ?? relay.url;
     out.data({ url, pid: process.pid, home }, () => url);
-    out.note(`The relay is listening. Peers connect with --relay ${url}. Press Ctrl-C to stop it.`);
+    out.note(
+      `The relay is listening. Peers connect with --relay ${shellWord(url)}. Press Ctrl-C to stop it.`,
+    );
     if (host === undefined && publicUrls === undefined)
       out.note(
         'The relay is reachable only from this computer. To accept remote peers: --host 0.0.0.0',

@@ -1,4 +1,5 @@
 /** Chooses the supervision tree that `mesh tree`, `mesh inspect` and `mesh inspect record` show. */
+import { shellWord } from '../../../../machines/kernel/shell-word.ts';
 import { currentPerson } from '../../../mesh/access/current-person.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
 import {
@@ -27,7 +28,9 @@ export async function inspectedBy({ home, options, out }: Invocation): Promise<T
   const given = text(options['of']);
   const name = given ?? running[0] ?? MESH;
   if (given === undefined && running.length > 1)
-    out.note(`Showing ${name}. To show another service: --of ${running.slice(1).join(', --of ')}`);
+    out.note(
+      `Showing ${name}. To show another service: --of ${running.slice(1).map(shellWord).join(', --of ')}`,
+    );
   if (name === MESH) return connectControl(home);
   if (services.includes(name)) return connectService(home, name);
   throw controlError('MESH_ERR_CONTROL_UNREACHABLE', `No service named ${name} runs in ${home}.`, {

@@ -124,7 +124,7 @@ function banner(
     ...(feedUrl === null ? [] : [['messages', strong(feedUrl)] as const]),
     ...(adminUrl === null ? [] : [['metrics', `${adminUrl}/metrics`] as const]),
     ['coordinator', coordinatorText(coordinator)],
-    ['try', `curl -s ${appUrl}`],
+    ['try', `curl -s ${shellWord(appUrl)}`],
     ['', `${mesh$} status`],
     ['', `${mesh$} logs hello -f`],
     ['', `${mesh$} run hello ${shortDigest(demo.digests[0])} --older   (roll back to 1.0.0)`],
