@@ -19,6 +19,11 @@ jobs:
       image: debian:12
       # The specs create network namespaces, mounts and systemd containers.
       options: --privileged --init
+      # The container's own files are on overlayfs, which cannot hold the changes to an image that an app runs.
+      volumes:
+        - /tmp
+        - /var/tmp
+        - /var/lib/mycelium-mesh
     steps:
       - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git libatomic1
       - uses: actions/checkout@v5
