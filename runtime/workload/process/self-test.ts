@@ -1,0 +1,142 @@
+/**
+ * Starts a sandboxed program and a container for `mesh doctor`, through the code that starts
+ * instances. Each resolves a host name and exits.
+ */
+import { execFile } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import * as fs from 'node:fs';
+import { dirname, join } from 'node:path';
+import { promisify } from 'node:util';
+import type { Processes } from '../../../actors/workload/ports/process.ts';
+import { withTimeout } from '../../../machines/kernel/clock.ts';
+import { errorMessage } from '../../../machines/kernel/coded-error.ts';
+import type { Confinement } from '../../../machines/workload/confinement.ts';
+import { systemClock } from '../../system/clock.system.ts';
+import type { HomePaths } from '../../system/home.ts';
+import { hiddenFromApps } from '../data/app-rights.ts';
+import { LOWER } from '../image/rootfs.ts';
+import { whyNoImages, type Obstacle } from '../image/support.ts';
+import { imageRoot } from '../image/users.ts';
+import { removeAppFiles } from '../remove-app-files.ts';
+import { appUser } from './app-user.ts';
+import { orGone } from './proc.ts';
+import { PATH_DEFAULT } from './program.ts';
+
+/** Allows for three name servers that do not answer. */
+const PROGRAM_TIMEOUT_MS = 30_000;
+const KERNEL_LOG_TIMEOUT_MS = 5_000;
+/** statfs(2) */
+const OVERLAYFS_SUPER_MAGIC = 0x794c_7630;
+const SCRIPT = 'getent ahosts "$0" >/dev/null && echo resolved; echo finished';
+/** The container's image is empty, so it uses the server's programs. */
+const PROGRAMS = ['/usr', '/bin', '/lib', '/lib64'];
+
+export type Outcome = { readonly resolves: boolean } | Obstacle;
+
+export interface SelfTest {
+  readonly app: Outcome;
+  readonly image: Outcome;
+}
+
+/** Resolves to the kernel's AppArmor denials, as far as this user may read them. */
+const denials = (): Promise<readonly string[]> =>
+  promisify(execFile)('dmesg', { timeout: KERNEL_LOG_TIMEOUT_MS, maxBuffer: 2 ** 26 }).then(
+    ({ stdout }) => stdout.match(/audit\(.*apparmor="DENIED".*/g) ?? [],
+    () => [],
+  );
+
+async function explain(said: string, folder: string, sinceMs: number): Promise<Obstacle> {
+  if (said.includes('mount:') && fs.statfsSync(folder).type === OVERLAYFS_SUPER_MAGIC)
+    return {
+      why: `${folder} is on overlayfs, which cannot hold the changes to an image`,
+      hint: 'Set MESH_APPS_DIR to a directory on another file system. In a container, mount a volume there.',
+    };
+  const isNew = (line: string) => Number.parseFloat(line.slice('audit('.length)) * 1_000 >= sinceMs;
+  const [, profile] = /profile="(.*?)"/.exec((await denials()).findLast(isNew) ?? '') ?? [];
+  const isEnabled = orGone(() =>
+    fs.readFileSync('/sys/module/apparmor/parameters/enabled', 'utf8'),
+  );
+  const denied = 'To see what AppArmor denies, run: sudo journalctl -g DENIED';
+  if (profile !== undefined)
+    return { why: `the AppArmor profile ${profile} denied an operation (${said})`, hint: denied };
+  const mayBeDenied = isEnabled?.startsWith('Y') && /permission denied|not permitted/i.test(said);
+  return { why: said, hint: mayBeDenied ? denied : 'Fix that error, and run `mesh doctor` again.' };
+}
+
+type Confine = (folder: string, secrets: string, paths: HomePaths) => Confinement;
+
+const asApp: Confine = (folder, secrets, paths) => {
+  const user = appUser('', '@doctor');
+  const temp = join(folder, 'tmp');
+  fs.mkdirSync(temp, { mode: 0o700 });
+  if (user !== null) fs.chownSync(temp, user, user);
+  fs.chmodSync(folder, 0o755);
+  const [hidden, readable] = [hiddenFromApps(paths), [folder, secrets]];
+  return { user, hidden, readable, writable: [temp], temp, passwd: null, data: null };
+};
+
+const asImage: Confine = (folder, secrets) => {
+  const rootfs = join(folder, LOWER);
+  fs.mkdirSync(rootfs);
+  const files = PROGRAMS.filter(fs.existsSync).map((path) => ({ from: path, to: path }));
+  const user = { uid: 0, gid: 0, additionalGids: [] };
+  const image = { rootfs, user, cwd: '/', isReadOnly: false, volumes: [], files, secrets };
+  const none = { hidden: [], readable: [], writable: [], passwd: null, data: null };
+  return { ...none, user: imageRoot(), temp: join(folder, 'tmp'), image: { ...image, links: {} } };
+};
+
+async function attempt(processes: Processes, paths: HomePaths, host: string, confine: Confine) {
+  const token = randomBytes(16).toString('hex');
+  // No app has this name, and the next runtime removes the directories if this one is killed.
+  const instance = `doctor.${token.slice(0, 8)}`;
+  const [folder, secrets] = [join(paths.instances, instance), join(paths.secretFiles, instance)];
+  const logPath = join(folder, 'log');
+  await using made = new AsyncDisposableStack();
+  for (const path of [folder, secrets]) {
+    const isFirst = !fs.existsSync(dirname(path));
+    fs.mkdirSync(path, { recursive: true, mode: 0o711 });
+    // A mesh that starts meanwhile may be using the parent.
+    if (isFirst) made.defer(() => fs.promises.rmdir(dirname(path)).catch(() => undefined));
+    made.defer(() => removeAppFiles(path));
+  }
+  // The kernel stamps its log with a clock that lags by a few milliseconds.
+  const sinceMs = Date.now() - 50;
+  const run = async (): Promise<void> => {
+    const cwd = fs.realpathSync(folder);
+    const identity = await processes.spawn({
+      instance,
+      command: '/bin/sh',
+      args: ['-c', SCRIPT, host],
+      env: { PATH: PATH_DEFAULT, MESH_APP: 'doctor', RES_OPTIONS: 'timeout:2 attempts:1' },
+      cwd,
+      token,
+      logPath,
+      onRuntimeDeath: 'keep',
+      confinement: confine(cwd, secrets, paths),
+    });
+    await new Promise((resolve) => made.defer(processes.watchExit(identity, resolve)));
+  };
+  made.defer(() => processes.endAll(token));
+  const failure = await withTimeout(systemClock, PROGRAM_TIMEOUT_MS, run()).catch(errorMessage);
+  const lines = (orGone(() => fs.readFileSync(logPath, 'utf8')) ?? '').trim().split('\n');
+  if (lines.includes('finished')) return { resolves: lines.includes('resolved') };
+  return explain(
+    lines[0] || (failure ?? 'the test program did not finish'),
+    dirname(paths.instances),
+    sinceMs,
+  );
+}
+
+/** `host` is the name to resolve. Leaves nothing behind, and never rejects. */
+export async function selfTest(
+  processes: Processes,
+  paths: HomePaths,
+  host: string,
+): Promise<SelfTest> {
+  const run = (confine: Confine): Promise<Outcome> =>
+    attempt(processes, paths, host, confine).catch((error: unknown) => ({
+      why: errorMessage(error),
+      hint: 'Make sure that the mesh can write to that directory, or set MESH_APPS_DIR.',
+    }));
+  return { app: await run(asApp), image: (await whyNoImages()) ?? (await run(asImage)) };
+}
