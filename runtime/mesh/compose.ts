@@ -3,8 +3,6 @@
  * builds the supervision tree.
  */
 import type { WorkerPool } from '../../actors/pool/ports.ts';
-import { statSync } from 'node:fs';
-import { join } from 'node:path';
 import { workerPoolSpec } from '../../actors/pool/worker-pool.actor.ts';
 import { agentChildSpec, createAgentLogic } from '../../actors/workload/agent.actor.ts';
 import { edgeChildSpec } from '../../actors/workload/edge.actor.ts';
@@ -380,10 +378,6 @@ function nodesOf(machines: Servers | undefined, { nodes }: MeshOptions): readonl
   return machines.isRemoved ? [] : machines.identity.settings.nodes;
 }
 
-/** When a package was written to this server's repo. */
-const storedAtMs = ({ repo }: HomePaths, digest: string): number | undefined =>
-  statSync(join(repo, `${digest}.spore`), { throwIfNoEntry: false })?.mtimeMs;
-
 const journalOf = (paths: HomePaths, { clock, warn }: WorkloadPorts): Journal =>
   openJournal({
     path: paths.journal,
@@ -437,7 +431,7 @@ export async function composeMesh(
   if (options.edge?.pageHost !== undefined) publishPage(routes, options.edge.pageHost);
   const { fabric, clock, random } = ports;
   await machines?.contact();
-  const flows = new DeploymentFlows(ports, (digest) => storedAtMs(paths, digest));
+  const flows = new DeploymentFlows(ports, paths.repo);
   const recorded = flows.agentPorts(ports);
   const nodes = nodesOf(machines, options);
   const capacity = options.nodeCapacity ?? { cpuMilli: 0, memoryMb: 0 };
@@ -451,6 +445,8 @@ export async function composeMesh(
     options.port ?? EDGE_PORT_DEFAULT,
     stack,
   );
+  const onDemand = flows.onDemand(clock, edgeOfMesh.accessLog);
+  stack.defer(() => onDemand[Symbol.dispose]());
   const children = {
     pool: workerPoolSpec(threads),
     coordinator: (coordinator ?? identities?.builtIn)?.spec,

@@ -11,8 +11,8 @@ import {
 import type { EdgeTarget } from '../../actors/workload/ports/edge.ts';
 import type { Fabric } from '../../actors/workload/ports/fabric.ts';
 import type { WorkloadPorts } from '../../actors/workload/ports/instance.ts';
+import type { Clock } from '../../machines/kernel/clock.ts';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
-import type { Digest } from '../../machines/kernel/ids.ts';
 import { counted } from '../../machines/kernel/quantities.ts';
 import type { InstanceRecord } from '../../machines/workload/instance-record.ts';
 import type { InstanceChange } from '../../machines/workload/instance-rules.ts';
@@ -21,6 +21,7 @@ import type {
   Outcome,
   Plan,
   PlanRequest,
+  Revision,
   Slot,
   SlotReport,
   SlotState,
@@ -28,10 +29,14 @@ import type {
 import {
   FlowRecord,
   addFlowSource,
+  addFlowsOnDemand,
   type FlowSource,
   type StepReport,
 } from '../system/flows/flow-log.ts';
-import type { FlowOutcome } from '../system/flows/flow.types.ts';
+import type { FlowOutcome, FlowParticipant } from '../system/flows/flow.types.ts';
+import type { AccessFiles } from './logs/access-files.fs.ts';
+import { PublishFlows } from './publish-flow.ts';
+import { RequestFlows } from './request-flow.ts';
 
 const LANES = ['CLI', 'Repo', 'Fabric', 'Edge'].map((name) => ({ id: name.toLowerCase(), name }));
 const LISTENER = `${EDGE}/listener`;
@@ -58,8 +63,12 @@ interface App {
   plan: Plan;
   /** The newest flow. It also receives later events, such as a crash and the respawn. */
   flow?: FlowRecord;
+  /** The plan that started `flow`, if it replaces running instances. */
+  green?: Plan | undefined;
   /** Stops waiting for the deployment's outcome. Undefined if the flow did not start with a plan. */
   unwatch?: (() => void) | undefined;
+  /** The number of the app's instances in the edge's routing table. */
+  endpoints?: number;
   /** The last assignment and report of each slot, and the edge's targets. They are sent again without a change. */
   readonly seen: Map<string, string>;
 }
@@ -68,7 +77,7 @@ interface App {
 export class DeploymentFlows {
   readonly #tree: FlowSource;
   readonly #fabric: Fabric;
-  readonly #storedAtMs: (digest: Digest) => number | undefined;
+  readonly #published: PublishFlows;
   readonly #apps = new Map<string, App>();
   readonly #commands = new Map<string, Command>();
   readonly #nodes = new Set<string>();
@@ -78,11 +87,8 @@ export class DeploymentFlows {
   readonly #probed = new Map<number, { readonly record: InstanceRecord; isAsked: boolean }>();
 
   /** Create it before anything else watches the fabric, so that a flow exists when the agents receive its plan. */
-  constructor(
-    { tree, fabric }: Pick<WorkloadPorts, 'tree' | 'fabric'>,
-    storedAtMs: (digest: Digest) => number | undefined,
-  ) {
-    [this.#tree, this.#fabric, this.#storedAtMs] = [tree, fabric, storedAtMs];
+  constructor({ tree, fabric }: Pick<WorkloadPorts, 'tree' | 'fabric'>, repo: string) {
+    [this.#tree, this.#fabric, this.#published] = [tree, fabric, new PublishFlows(tree, repo)];
     addFlowSource(tree);
     let isFirst = true;
     fabric.watchPlans((plans) => {
@@ -91,6 +97,26 @@ export class DeploymentFlows {
       for (const plan of plans) this.#onPlan(plan, isFirst);
       isFirst = false;
     });
+  }
+
+  /** Offers publish flows and samples of requests, until the result is disposed. */
+  onDemand(clock: Clock, accessLog: AccessFiles | undefined): Disposable {
+    const requests =
+      accessLog &&
+      new RequestFlows({
+        tree: this.#tree,
+        clock,
+        accessLog,
+        endpointsOf: (app) => this.#apps.get(app)?.endpoints ?? 0,
+        agentOf: (instance) => this.#instances.get(instance)?.node,
+      });
+    const stack = new DisposableStack();
+    stack.defer(() => requests?.stop());
+    const findPublished = (): void => this.#published.find();
+    stack.use(
+      addFlowsOnDemand(this.#tree, { findPublished, sampleRequests: () => requests?.start() }),
+    );
+    return stack;
   }
 
   /** The fabric for commands. */
@@ -175,6 +201,7 @@ export class DeploymentFlows {
     const app = this.#apps.get(name);
     const instances = targets.map(({ instance }) => instance).join();
     if (app === undefined || !isNew(app, 'routes', instances)) return;
+    app.endpoints = targets.length;
     const detail = counted(targets.length, 'instance');
     app.flow?.step(this.#tree, {
       from: 'fabric',
@@ -265,6 +292,8 @@ export class DeploymentFlows {
     app.unwatch = undefined;
     if (app.flow?.isRunning) app.flow.setOutcome('superseded');
     const flow = (app.flow = this.#open(titleOf(plan, before, command), command, before));
+    const isUpdate = plan.intent === 'run' && before?.intent === 'run' && !isSame(before, plan);
+    app.green = isUpdate ? plan : undefined;
     const detail = `generation ${plan.generation}`;
     flow.step(this.#tree, {
       from: 'fabric',
@@ -278,6 +307,8 @@ export class DeploymentFlows {
   }
 
   #open(title: string, command?: Command, before?: Plan): FlowRecord {
+    // The package's own flow comes first.
+    const storedAtMs = command && 'digest' in command && this.#published.deployed(command.digest);
     const flow = new FlowRecord().open('deployment', title).declare(...LANES);
     if (command === undefined) return flow;
     const send = (name: string, detail: string): void =>
@@ -289,9 +320,9 @@ export class DeploymentFlows {
     const { digest, budget, min, max, rollbackTo } = command;
     const isNewPackage = rollbackTo === undefined && digest !== before?.digest;
     // The CLI writes to the repo from its own process.
-    const atMs = isNewPackage ? this.#storedAtMs(digest) : undefined;
     const put = { from: 'cli', to: 'repo', name: 'Put', detail: digest.slice(0, 12) };
-    if (atMs !== undefined) flow.step(this.#tree, { ...put, atMs, isInferred: true });
+    if (isNewPackage && storedAtMs)
+      flow.step(this.#tree, { ...put, atMs: storedAtMs, isInferred: true });
     if (budget)
       send(
         'SetBudget',
@@ -391,22 +422,57 @@ export class DeploymentFlows {
     ]);
   }
 
-  #ofSlot(slot: Slot, from: Lane, to: Lane, arrow: Arrow, actors = [pairPath(slot)]): void {
+  #ofSlot(
+    slot: Slot | InstanceRecord,
+    from: Lane,
+    to: Lane,
+    arrow: Arrow,
+    actors = [pairPath(slot)],
+  ): void {
     const app = this.#apps.get(slot.app);
     if (app === undefined) return;
     const { node: group } = slot;
-    const idOf = (lane: Lane): string =>
-      lane === 'agent' || lane === 'service' ? `${lane}:${group}` : lane;
+    const { green } = app;
+    const isBlue = green !== undefined && 'token' in slot && !isSame(slot, green);
+    const idOf = (lane: Lane): string => {
+      if (lane === 'service' && isBlue) return `blue:${group}`;
+      return lane === 'agent' || lane === 'service' ? `${lane}:${group}` : lane;
+    };
+    const colour = green && 'token' in slot && ({ colour: isBlue ? 'blue' : 'green' } as const);
     // The app was deployed before this process started.
     app.flow ??= this.#open(`Respawn ${slot.app} ${app.plan.version}`);
     app.flow
       .declare(
         { id: idOf('agent'), name: 'Agent', group },
-        { id: idOf('service'), name: 'service', group },
+        ...this.#serviceLanes(slot, green, isBlue ? slot : undefined),
       )
-      .step(this.#tree, { ...arrow, from: idOf(from), to: idOf(to), actors });
+      .step(this.#tree, { ...arrow, ...colour, from: idOf(from), to: idOf(to), actors });
+  }
+
+  /** In an update, an agent's old and new instances each have a lane. */
+  #serviceLanes(
+    { app, node: group }: Slot,
+    green?: Plan,
+    blue?: InstanceRecord,
+  ): FlowParticipant[] {
+    const id = `service:${group}`;
+    if (green === undefined) return [{ id, name: 'service', group }];
+    const old =
+      blue ??
+      this.#instances
+        .values()
+        .find((one) => one.app === app && one.node === group && !isSame(one, green));
+    return [
+      ...(old
+        ? [{ id: `blue:${group}`, name: `blue ${old.version}`, group, colour: 'blue' } as const]
+        : []),
+      { id, name: `green ${green.version}`, group, colour: 'green' },
+    ];
   }
 }
+
+const isSame = (a: Revision, b: Revision): boolean =>
+  a.digest === b.digest && a.restart === b.restart;
 
 /** Remembers the value, and returns whether it differs from the previous one. */
 function isNew({ seen }: App, key: string, value: string): boolean {

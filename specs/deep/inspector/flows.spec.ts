@@ -15,6 +15,8 @@ import {
   recoveredPair,
   sync,
 } from '../../support/inspector/flows-world.ts';
+import { plainPage } from '../../support/inspector/inspector-world.ts';
+import { bearer, sessionOf } from '../../support/inspector/session.ts';
 import { certifiedWorld } from '../../support/mesh/certified-world.ts';
 import { until } from '../../support/until.ts';
 
@@ -26,6 +28,7 @@ const stateAt = (flow: Flow, name: string, machine: string) =>
 describe('deployment flows', () => {
   it('records a deployment, a blue/green update, a crash, a revert and a refused plan', async () => {
     await using world = await flowMesh({ builtInCoordinator: true });
+    await using ui = await plainPage();
     const { mesh } = world;
     const deployments = () => listFlows({ tree: mesh.tree, kind: 'deployment' });
     await mesh.configure({ app: 'hello', env: { PLAIN: 'canary' }, secrets: { TOKEN: 'canary' } });
@@ -65,8 +68,35 @@ describe('deployment flows', () => {
     expect(arrowsOf(update).filter((arrow) => /Register|Drain|SIG|Exit/.test(arrow))).toEqual([
       'Agent → Fabric: RegisterEndpoint',
       'Agent → Edge: Drain',
-      'Agent → service: SIGTERM',
-      'service → Agent: ProcessExit',
+      'Agent → blue 1.0.0: SIGTERM',
+      'blue 1.0.0 → Agent: ProcessExit',
+    ]);
+    expect(arrowsOf(update)).toContain('Agent → green 1.1.0: Start process');
+    const colourOf = (name: string) => update.steps.find((step) => step.name === name).colour;
+    expect([colourOf('RegisterEndpoint'), colourOf('Drain')]).toEqual(['green', 'blue']);
+
+    const published = listFlows({ tree: mesh.tree, kind: 'publish' });
+    expect(published.map(({ title, id }, at) => [title, id < deployments()[at].id])).toEqual([
+      ['Build and publish hello 1.0.0', true],
+      ['Build and publish hello 1.1.0', true],
+    ]);
+    expect(published[1].steps.at(-1).detail).toBe(update.steps[0].detail);
+
+    const { url } = await mesh.inspect({ pageDir: ui.folder });
+    const init = { method: 'POST', headers: bearer(await sessionOf(url)) };
+    expect((await fetch(new URL('/api/flows/sample', url), init)).status).toBe(200);
+    for (let at = 0; at < 12; at++) await (await fetch(`${mesh.edgeUrl}/hello/a?q=canary`)).text();
+    const sample = await waitForFlow(
+      ({ kind, outcome }) => kind === 'request' && outcome !== 'running',
+    );
+    const [{ instance }] = await mesh.ps();
+    expect([count(sample, 'GET'), sample.steps[0].detail]).toEqual([10, '/hello/a']);
+    expect(arrowsOf(sample).slice(0, 5)).toEqual([
+      'Client → Edge: GET',
+      'Edge → Edge: Endpoints',
+      `Edge → ${instance}: Proxy`,
+      `${instance} → Edge: 200`,
+      'Edge → Client: 200',
     ]);
 
     const [{ pid }] = await mesh.ps();
@@ -207,17 +237,23 @@ describe('sync flows', () => {
     expect(flow).toMatchObject({ kind: 'sync', outcome: 'succeeded' });
     expect(arrowsOf(flow)).toEqual([
       'Peer alice → Relay: MessageRequest',
+      'Peer bob → Relay: GET /inbox',
       'Relay → Peer bob: MessageRequest',
       'Peer bob → Relay: MeshAvailable',
+      'Peer alice → Relay: GET /inbox',
       'Relay → Peer alice: MeshAvailable',
       'Peer alice → Peer alice: Check dedup index',
       'Peer alice → Relay: MeshRequest',
+      'Peer bob → Relay: GET /inbox',
       'Relay → Peer bob: MeshRequest',
       'Peer bob → Relay: MeshDelivery',
+      'Peer alice → Relay: GET /inbox',
       'Relay → Peer alice: MeshDelivery',
       'Peer alice → Peer alice: Verify signatures',
       'Peer alice → Peer alice: Store messages',
+      'Peer alice → Peer alice: Backfill signatures',
     ]);
+    expect(flow.steps[0].detail).toContain('POST /envelopes');
     expect(flow.steps.some(({ isInferred }) => isInferred)).toBe(false);
     // The delivery may overtake the relay's confirmation of the request.
     expect(stateAt(flow, 'MeshDelivery', 'requester')).toBeOneOf([

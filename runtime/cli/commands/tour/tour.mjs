@@ -60,8 +60,9 @@ const STEPS = [
       await trustKey({ home, publicKey: key.publicKeyPath });
       blue = await publish('1.0.0');
       green = await publish('2.0.0');
+      expectFlow('publish', 'succeeded', ['Pack', 'Sign', 'Put']);
     },
-    look: 'Open the link above if you have not yet. Flows stays empty until the next step.',
+    look: 'Open the link above if you have not yet. Flows shows how each version was built and published.',
   },
   {
     title: 'Deploy on three agents',
@@ -85,7 +86,8 @@ const STEPS = [
       expect('the agents of the next three requests', agents.slice(3), agents.slice(0, 3));
       ok(`Six requests went to ${agents.join(', ')}`);
     },
-    look: () => `Try it in another terminal: curl ${mesh.edgeUrl}/hello/`,
+    look: () =>
+      `In Flows, click Sample requests. Then run this a few times in another terminal:\ncurl ${mesh.edgeUrl}/hello/`,
   },
   {
     title: 'Blue/green update',
@@ -100,7 +102,7 @@ const STEPS = [
       expectFlow('deployment', 'succeeded', ['RegisterEndpoint', 'Drain', 'SIGTERM']);
       ok(countsText(counts));
     },
-    look: 'In Flows, each agent registers its new instance before it drains and stops the old one.',
+    look: 'In Flows, each agent registers its green instance before it drains and stops the blue one.\nChoose one agent above the diagram to see only its steps.',
   },
   {
     title: 'Kill a process',
@@ -145,7 +147,9 @@ const STEPS = [
         folder: join(folder, 'first'),
         port: 0,
       });
-      coordinator = running.use(await startCoordinator(first.options));
+      coordinator = running.use(
+        await startCoordinator({ ...first.options, inspect: { title: 'first Coordinator' } }),
+      );
       await setManifest({ folder: first.folder });
       await allowSpore({ home, folder: first.folder, spore: green });
       const certificate = await newMeshCert({ home, coordinator, spore: green, signal });
@@ -176,7 +180,13 @@ const STEPS = [
     async run() {
       const where = { home, name: 'second', folder: join(folder, 'second'), port: 0 };
       const { options } = await initCoordinator({ ...where, join: first.folder });
-      const second = running.use(await startCoordinator({ ...options, recoveryWaitMs: 100 }));
+      const second = running.use(
+        await startCoordinator({
+          ...options,
+          recoveryWaitMs: 100,
+          inspect: { title: 'second Coordinator' },
+        }),
+      );
       const { authority } = await waitForCoordinator(second, { timeoutMs: TIMEOUT_MS, signal });
       const { fingerprint } = (await coordinator.view()).authority.root;
       expect('the root certificate of the second one', authority.root.fingerprint, fingerprint);
@@ -189,9 +199,17 @@ const STEPS = [
     title: 'Catch up after being offline',
     about: 'Peers gossip signed posts through a relay. Alice knows Bob, but has never met Carol.',
     async run() {
-      const relay = running.use(await startRelay({ path: join(folder, 'relay.sqlite'), port: 0 }));
+      const relay = running.use(
+        await startRelay({ path: join(folder, 'relay.sqlite'), port: 0, inspect: true }),
+      );
       const start = async (name) =>
-        running.use(await startPeer({ home: join(folder, name), relay: relay.url }));
+        running.use(
+          await startPeer({
+            home: join(folder, name),
+            relay: relay.url,
+            inspect: { title: `peer ${name}` },
+          }),
+        );
       const [bob, carol] = [await start('bob'), await start('carol')];
       alice = await start('alice');
       for (const [name, guest] of Object.entries({ alice, carol })) {
@@ -409,7 +427,7 @@ let current = 'Starting the mesh';
 let earlierFlows;
 try {
   const options = { home, nodes: 3, port: 0, onRuntimeDeath: 'kill' };
-  // With `flows: 'process'`, the inspector also shows the flows of the Coordinators and peers.
+  // The Coordinators and peers join this page. `flows: 'process'` keeps their flows after they stop.
   mesh = running.use(await startMesh({ ...options, inspect: { flows: 'process' } }));
   say(styleText('bold', `The Mycelium Mesh tour: ${STEPS.length} steps, about five minutes`));
   say(`It runs in ${folder}, which is deleted at the end. Ctrl-C stops it.`);
