@@ -23,6 +23,7 @@ import { metricText } from './metric-text.ts';
 import type { TreeOptions } from './ports.ts';
 import { Reports, type SupervisorReport } from './reports.ts';
 import { RunQueue, microtask } from './delivery/run-queue.ts';
+import { heldStart } from './start-hook.ts';
 import { Supervisor, type TreeScope } from './supervisor.ts';
 import * as operations from './operations.ts';
 import type { CheckedSpec, DynamicPath } from './typed-tree.types.ts';
@@ -217,6 +218,8 @@ export class RootedTree implements Tree {
 
   start(): Promise<void> {
     if (this.#hasEnded) return Promise.reject(startAborted(this.path, 'has already stopped'));
+    const held = heldStart(this.#root.spec);
+    if (held) return held;
     if (!this.#isStarted) {
       this.#isStarted = true;
       const { host, queue } = this.#scope;
