@@ -4,6 +4,7 @@ import { describe, expect, it } from 'vitest';
 import { houseOf, loadHouse } from './support/tidy/house.ts';
 import { IMPORT_RULES } from './support/tidy/import-rules.ts';
 import { NAME_RULES } from './support/tidy/name-rules.ts';
+import { PRIVILEGE_RULES } from './support/tidy/privilege-rules.ts';
 import { PROOF_RULES } from './support/tidy/proof-rules.ts';
 import { formatViolation, type Rule } from './support/tidy/rule.ts';
 import { WORD_RULES } from './support/tidy/word-rules.ts';
@@ -13,6 +14,7 @@ const RULES: readonly Rule[] = [
   ...NAME_RULES,
   ...IMPORT_RULES,
   ...WORLD_RULES,
+  ...PRIVILEGE_RULES,
   ...WORD_RULES,
   ...PROOF_RULES,
 ];

@@ -2,6 +2,7 @@
  * Restricts the control API to one user: authorizes each call, and removes other apps from results
  * and errors.
  */
+import { shellWord } from '../../../machines/kernel/shell-word.ts';
 import { CodedError, codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { Plan } from '../../../machines/workload/plan.ts';
 import type { LogRequest, LogStep, MeshControl, RunRequest } from '../control/mesh-control.ts';
@@ -148,7 +149,7 @@ function limitedRun(person: Person, request: RunRequest, plan: Plan | undefined)
     'MESH_ERR_ACCESS_REFUSED',
     `${person.name} may not assign the host ${host}${path === '/' ? '' : path} to ${app}.`,
     {
-      hint: `Deploy without --host, or ask the administrator to run: mesh access set ${person.name} --host ${host}`,
+      hint: `Deploy without --host, or ask the administrator to run: mesh access set ${person.name} --host ${shellWord(host)}`,
     },
   );
 }

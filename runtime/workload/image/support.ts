@@ -3,6 +3,7 @@ import { execFile } from 'node:child_process';
 import { accessSync, constants, existsSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { promisify } from 'node:util';
+import { shellWord } from '../../../machines/kernel/shell-word.ts';
 import { imageError } from '../../../machines/workload/image-errors.ts';
 import { closedFolder } from '../process/app-user.ts';
 import { orGone } from '../process/proc.ts';
@@ -89,7 +90,7 @@ export async function assertImageRuns(architecture: string, instances: string): 
   const closed = imageRoot() === null ? null : closedFolder(dirname(instances));
   const isClosed = closed !== null && {
     why: `the users of an image cannot enter ${closed}`,
-    hint: `Run \`chmod o+x ${closed}\`, or set MESH_APPS_DIR to a directory elsewhere.`,
+    hint: `Run \`chmod o+x ${shellWord(closed)}\`, or set MESH_APPS_DIR to a directory elsewhere.`,
   };
   const obstacle = (await whyNoImages()) ?? isClosed;
   if (!obstacle) return;
