@@ -8,11 +8,13 @@ import { codeOf } from '../../machines/kernel/coded-error.ts';
 import type { TreeNode } from '../../supervisor/index.ts';
 import { DEFAULT_LIMITS, connectionBounds, openFilesMax } from '../edge/limits.ts';
 import { connectControl } from '../mesh/control/client.ts';
+import { systemClock } from '../system/clock.system.ts';
 import { homePaths } from '../system/home.ts';
 import { initAdvice } from '../system/init-process.ts';
 import type { MeshInfo } from '../workload/mesh-status.ts';
 import { findControlGroups } from '../workload/process/control-groups.ts';
 import { isUnsandboxed, isolationHere, type Isolation } from '../workload/process/isolation.ts';
+import { selfTest, type Outcome, type SelfTest } from '../workload/process/self-test.ts';
 import { createTrustStore } from '../workload/spore/trust.fs.ts';
 import { checkMachines } from './commands/node/checks.ts';
 import type { Settings } from './config.ts';
@@ -35,6 +37,8 @@ export interface Finding {
 const NODE_RANGE = '>=24.19';
 /** cpu, memory and pids. */
 const CONTROLLERS_ALL = 3;
+/** A name that always exists (RFC 2606). */
+const HOST_DEFAULT = 'example.com';
 /** Enough for a few packages, their extracted files and their logs. */
 const FREE_BYTES_MIN = 512 * 1024 * 1024;
 
@@ -65,6 +69,8 @@ export async function checkAll(settings: Settings): Promise<readonly Finding[]> 
   const mesh = await runningMesh(settings.home);
   // A running mesh may have a different user and PATH than this command.
   const isolation = mesh.info?.isolation ?? (await isolationHere());
+  const host = process.env['MESH_DOCTOR_HOST'] || HOST_DEFAULT;
+  const tested = await selfTestOf(settings.home, mesh.info, host);
   return [
     checkNode(),
     checkPlatform(),
@@ -79,9 +85,10 @@ export async function checkAll(settings: Settings): Promise<readonly Finding[]> 
     checkConnections(settings, mesh.info),
     await checkTrust(settings.home),
     await checkEvidence(),
-    checkIsolation(isolation, await unsandboxedApps(settings.home, mesh.info)),
+    checkIsolation(isolation, tested?.app, await unsandboxedApps(settings.home, mesh.info)),
     await checkNetworks(isolation),
-    ...checkImages(isolation),
+    ...checkImages(isolation, tested?.image),
+    ...checkNames(tested, host),
     checkLimits(mesh.info),
     checkProgram(
       isolation,
@@ -96,11 +103,48 @@ export async function checkAll(settings: Settings): Promise<readonly Finding[]> 
   ];
 }
 
+/** Resolves to undefined if the running mesh cannot test itself, because it is too old or hangs. */
+async function selfTestOf(home: string, mesh: MeshInfo | null, host: string) {
+  if (mesh !== null)
+    return connectControl(home)
+      .selfTest({ host })
+      .catch(() => undefined);
+  if (process.platform !== 'linux') return undefined;
+  const { createProcesses } = await import('../workload/process/processes.execa.ts');
+  return selfTest(createProcesses({ clock: systemClock }), homePaths(home), host);
+}
+
+/** Reports whether the programs that could start have resolved the name. */
+function checkNames(tested: SelfTest | undefined, host: string): readonly Finding[] {
+  if (tested === undefined || 'why' in tested.app) return [];
+  const { app, image } = tested;
+  if (!app.resolves)
+    return [
+      notice(
+        'dns',
+        `apps cannot resolve ${host}`,
+        'Check /etc/resolv.conf. On a closed network, set MESH_DOCTOR_HOST to a name that exists there.',
+      ),
+    ];
+  if ('why' in image) return [ok('dns', `apps resolve ${host}`)];
+  if (image.resolves) return [ok('dns', `apps and images resolve ${host}`)];
+  return [
+    notice(
+      'dns',
+      `apps resolve ${host}, but images do not`,
+      'Images need a name server that is not on the loopback interface. Add one to /etc/resolv.conf or to systemd-resolved.',
+    ),
+  ];
+}
+
 /** Reports how apps are isolated from each other and from the mesh. */
 function checkIsolation(
   { hasOwnUsers, noSandbox }: Isolation,
+  outcome: Outcome | undefined,
   outside: readonly string[],
 ): Finding {
+  if (outcome !== undefined && 'why' in outcome)
+    return failed('isolation', `a test app did not start: ${outcome.why}`, outcome.hint);
   const users = hasOwnUsers ? 'each app runs as its own user' : "apps run as the mesh's user";
   if (noSandbox !== null)
     return notice(
@@ -130,7 +174,8 @@ async function unsandboxedApps(home: string, mesh: MeshInfo | null): Promise<rea
 }
 
 /** Images are optional, so a missing tool is only a notice. */
-function checkImages({ noImages }: Isolation): readonly Finding[] {
+function checkImages(isolation: Isolation, outcome: Outcome | undefined): readonly Finding[] {
+  const noImages = outcome !== undefined && 'why' in outcome ? outcome : isolation.noImages;
   if (noImages === undefined) return [];
   if (noImages !== null)
     return [notice('images', `container images cannot run: ${noImages.why}`, noImages.hint)];

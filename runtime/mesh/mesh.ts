@@ -16,6 +16,7 @@ import { VERSION } from '../system/version.ts';
 import type { MeshAddresses, MeshInfo } from '../workload/mesh-status.ts';
 import { findControlGroups } from '../workload/process/control-groups.ts';
 import { isolationHere } from '../workload/process/isolation.ts';
+import { selfTest } from '../workload/process/self-test.ts';
 import { certificateControl } from './certificates/certificate-control.ts';
 import { backgroundSpec, openFeatures, type Features } from './background.ts';
 import { MeshResources, composeMesh, type MeshOptions, type MeshParts } from './compose.ts';
@@ -269,6 +270,7 @@ function controlOf(
       return { ...(await info), isolation, ...(lastOverload && { lastOverload }) };
     },
     upgrade,
+    selfTest: ({ host }) => selfTest(parts.ports.processes, parts.paths, host),
     ...appCommands(parts),
     job: (app) => jobs.view(app),
     runJob: (app, signal) => jobs.run(app, signal),

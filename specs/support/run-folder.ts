@@ -16,6 +16,8 @@ const variablesFor = (folder: string) => ({
   XDG_CACHE_HOME: join(folder, 'cache'),
   XDG_CONFIG_HOME: join(folder, 'config'),
   NODE_COMPILE_CACHE: join(import.meta.dirname, '../../node_modules/.cache/compiled'),
+  // /etc/hosts has this name, so `mesh doctor` sends no query to a name server.
+  MESH_DOCTOR_HOST: 'localhost',
   NODE_OPTIONS: `--conditions=${SOURCE_CONDITION}`,
 });
 

@@ -56,6 +56,7 @@ export const RULES = {
   testReceiver: 'administrator',
   openRelay: 'administrator',
   upgrade: 'administrator',
+  selfTest: 'administrator',
   setBudget: 'administrator',
   invite: 'administrator',
   shareAccess: 'administrator',

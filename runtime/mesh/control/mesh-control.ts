@@ -15,6 +15,7 @@ import type {
 } from '../../../machines/workload/plan.ts';
 import type { CommandLine } from '../../../actors/workload/ports/process.ts';
 import type { TreeNode } from '../../../supervisor/index.ts';
+import type { SelfTest } from '../../workload/process/self-test.ts';
 import type { CoordinatorView } from '../../coordinator/coordinator-view.ts';
 import type { Invitation, InvitationOptions, SendRequest } from '../../inspector/inspectors.ts';
 import type {
@@ -242,6 +243,8 @@ export interface MeshControl
    * MESH_ERR_CLI_UPGRADE and the current runtime keeps running.
    */
   upgrade(request: UpgradeRequest): Promise<{ readonly pid: number }>;
+  /** Starts a sandboxed program and a container on this server, and has each resolve `host`. */
+  selfTest(request: { readonly host: string }): Promise<SelfTest>;
   /**
    * Enables the mesh's gossip peer for invited contacts. If no external relay is configured, the
    * mesh runs its own (`isOwn`). `at` is the `HOST` or `HOST:PORT` at which contacts reach this

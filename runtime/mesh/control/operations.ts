@@ -26,6 +26,8 @@ const TIMEOUT_MS = 30_000;
 export const RELEASE_TIMEOUT_MS = 1_800_000;
 /** Allows time for the new runtime to read its configuration. */
 const UPGRADE_TIMEOUT_MS = 70_000;
+/** Each of the two programs has its own, shorter timeout. */
+const SELF_TEST_TIMEOUT_MS = 120_000;
 /** Removal waits for every instance to drain, which can take five and a half minutes. */
 const REMOVE_TIMEOUT_MS = 340_000;
 /** Allows time for another server to replicate all plans first. */
@@ -121,6 +123,12 @@ export const MESH_API: SocketApi<MeshControl> = {
         z.strictObject({
           program: z.tuple([z.string().startsWith('/'), z.string().startsWith('/')]),
         }),
+    },
+    selfTest: {
+      method: 'POST',
+      path: '/v1/self-test',
+      timeoutMs: SELF_TEST_TIMEOUT_MS,
+      input: (z) => z.strictObject({ host: z.string().max(253) }),
     },
     ps: question('/v1/instances'),
     machines: question('/v1/machines'),
