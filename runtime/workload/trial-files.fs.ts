@@ -25,7 +25,7 @@ async function put(path: string, text: string, mode: number): Promise<void> {
 
 export function createTrials(folderOf: (instance: string) => string): Trials {
   // The inner folder is open to all, because a program in an image may switch users. On the server,
-  // the outer folder keeps other users out.
+  // the outer folder keeps other users out. The app's user may start bubblewrap, which lists it.
   const fileOf = (instance: string): string => join(folderOf(instance), 'trial', 'files', 'trial');
   return {
     async begin(instance, files, kind) {
@@ -34,7 +34,7 @@ export function createTrials(folderOf: (instance: string) => string): Trials {
       const { confinement, env } = files;
       await rm(outer, { recursive: true, force: true });
       await mkdir(inner, { recursive: true });
-      await Promise.all([chmod(outer, 0o710), chmod(inner, 0o755)]);
+      await Promise.all([chmod(outer, 0o750), chmod(inner, 0o755)]);
       if (confinement?.user) await chown(outer, 0, confinement.user);
       await put(report, '', 0o666);
       if (kind !== null) await put(file, kind, 0o644);
