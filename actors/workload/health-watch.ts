@@ -380,7 +380,8 @@ async function probeByCommand(
   const failed = (how: string): ProbeResult => ({
     ok: false,
     status: null,
-    message: `${command.join(' ')} ${how}`,
+    // The arguments may contain a password, and this message ends up in recordings and alerts.
+    message: `${command[0]} ${how}`,
   });
   const late = new AbortController();
   const timer = ports.clock.setTimeout(() => late.abort(), COMMAND_TIMEOUT_MS);

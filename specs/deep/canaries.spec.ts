@@ -108,6 +108,16 @@ describe('what a manifest gives a process', () => {
     const failed = await deploy(running, crashing, { app: 'crash', min: 1, max: 1 });
     expect(JSON.stringify(failed)).toContain('postgres://shop:(secret)@db/shop');
 
+    const commands = {
+      health: { command: ['false', 'canary-9'], startTimeoutMs: 1_000 },
+      release: ['true', 'canary-9'],
+      backup: ['true', 'canary-9'],
+      data: true,
+    };
+    const checked = await world.spore({ name: 'checked', version: '1.0.0', manifest: commands });
+    const unhealthy = await deploy(running, checked, { app: 'checked', min: 1, max: 1 });
+    expect(canariesIn(JSON.stringify(unhealthy))).toEqual([]);
+
     const file = expectSecrets(await running.ps(), world.home);
 
     const headers = bearer(session);

@@ -1,5 +1,10 @@
 /** Prepares contexts and events for display by redacting secrets and limiting depth and length. */
-import { SECRET, withoutPasswords, withoutValues } from '../../../machines/kernel/secrets.ts';
+import {
+  SECRET,
+  withoutArguments,
+  withoutPasswords,
+  withoutValues,
+} from '../../../machines/kernel/secrets.ts';
 import type { Json } from '../ui/wire.types.ts';
 
 const SECRET_NAME = new RegExp(
@@ -14,6 +19,8 @@ const SECRET_VARIABLE = /key|auth|dsn|webhook|signature|salt/i;
  * secret.
  */
 const PROCESS_FIELDS = /^(args|argv|arguments|env|environment|logTail)$/i;
+/** Lists of a program and its arguments, of which only the program is shown. */
+const COMMAND_FIELDS = /command(?:_?line)?$|^(?:cmd|entrypoint|release|backup)$/i;
 const DEPTH_MAX = 6;
 const ENTRIES_MAX = 50;
 const TEXT_MAX = 500;
@@ -139,10 +146,15 @@ function showEntries(
 /** Whether any part of a field is hidden because of its name. */
 export const isHiddenField = (key: string, item: unknown): boolean =>
   (!isHarmless(key, item) && SECRET_NAME.test(key)) ||
-  (typeof item === 'object' && item !== null && PROCESS_FIELDS.test(key));
+  (typeof item === 'object' && item !== null && PROCESS_FIELDS.test(key)) ||
+  isCommand(key, item);
+
+const isCommand = (key: string, item: unknown): item is readonly string[] =>
+  Array.isArray(item) && typeof item[0] === 'string' && COMMAND_FIELDS.test(key);
 
 function showField(key: string, item: unknown, depth: number, budget: Budget): Json {
   if (!isHarmless(key, item) && SECRET_NAME.test(key)) return SECRET;
+  if (isCommand(key, item)) return show(withoutArguments(item), depth + 1, budget);
   const isProcessField = typeof item === 'object' && item !== null && PROCESS_FIELDS.test(key);
   return show(isProcessField ? withoutValues(item) : item, depth + 1, budget);
 }

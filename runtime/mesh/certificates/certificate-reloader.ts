@@ -164,7 +164,7 @@ export class CertificateReloader {
     if (exitCode === 0 || this.#closing.signal.aborted) return;
     const [said = 'no output'] = await ports.logs.tail(record.app, name, 1);
     const how = exitCode === null ? 'was terminated' : `exited with code ${exitCode}`;
-    throw new Error(`${command.join(' ')} ${how}: ${said}`);
+    throw new Error(`${command[0]} ${how}: ${said}`);
   }
 
   /**

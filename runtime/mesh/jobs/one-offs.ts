@@ -72,7 +72,7 @@ export async function release(
   const how = signal === null ? `exited with code ${exitCode}` : `was terminated by ${signal}`;
   throw fabricError(
     'MESH_ERR_FABRIC_RELEASE',
-    `The release command of ${app} failed: ${command.join(' ')} ${how}.`,
+    `The release command of ${app} failed: ${command[0]} ${how}.`,
     { details: { app, instance, exitCode, signal, logTail } },
   );
 }

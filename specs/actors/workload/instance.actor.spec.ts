@@ -396,7 +396,7 @@ describe('a health command', () => {
     await using _ = world;
     await world.clock.advance(DEFAULT_SETTINGS.startTimeoutMs + 20_000);
     const [deployment] = await world.ports.fabric.history('hello');
-    expect(deployment?.reason?.lastProbe).toMatch(/^pg_isready -p \{port\} exited with code 2/);
+    expect(deployment?.reason?.lastProbe).toMatch(/^pg_isready exited with code 2/);
   });
 });
 
