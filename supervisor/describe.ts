@@ -39,6 +39,8 @@ export interface TreeNode {
    * The reason why a durable child is suspended: it kept failing, or its saved state is
    * incompatible with its machine.
    */
+  readonly suspended?: ErrorJson;
+  /** @deprecated Use `suspended`. */
   readonly setAside?: ErrorJson;
 }
 
@@ -73,8 +75,13 @@ function describeChild(child: Child): TreeNode {
     children: nested ? childrenOf(nested) : [],
     ...(child.mailbox ? { mailbox: child.mailbox.info(waitingMail(child)) } : {}),
     ...(lastError ? { lastError } : {}),
-    ...(child.member?.setAside ? { setAside: child.member.setAside.toJSON() } : {}),
+    ...suspensionOf(child),
   };
+}
+
+export function suspensionOf({ member }: Child): Pick<TreeNode, 'suspended' | 'setAside'> {
+  const suspended = member?.setAside?.toJSON();
+  return suspended ? { suspended, setAside: suspended } : {};
 }
 
 const waitingMail = ({ cell, held }: Child): number => (cell?.size ?? 0) + (held?.size ?? 0);

@@ -16,6 +16,7 @@ import {
   type SupervisorSpec,
   type TemplateChild,
 } from './child-spec.ts';
+import { suspensionOf } from './describe.ts';
 import { invalidSpec, supervisorError } from './errors.ts';
 import { NOT_FOUND, type Supervisor } from './supervisor.ts';
 
@@ -79,6 +80,8 @@ export interface ChildInfo {
    * The reason why a durable child is suspended: it kept failing, or its saved state is
    * incompatible with its machine.
    */
+  readonly suspended?: ErrorJson;
+  /** @deprecated Use `suspended`. */
   readonly setAside?: ErrorJson;
 }
 
@@ -300,7 +303,7 @@ export const whichChildren = (supervisor: Supervisor | undefined): ChildInfo[] =
     incarnation: child.incarnation,
     restarts: child.restarts,
     sinceMs: child.sinceMs,
-    ...(child.member?.setAside ? { setAside: child.member.setAside.toJSON() } : {}),
+    ...suspensionOf(child),
   }));
 
 export function supervisorInfo(supervisor: Supervisor | undefined): SupervisorInfo | undefined {

@@ -23,6 +23,8 @@ interface ChildReport {
   /** The child's path, or the supervisor's for a report about the supervisor itself. */
   readonly path: string;
   readonly incarnation: number;
+  /** The reason for the suspension, if this is the report that a durable child was suspended. */
+  readonly suspended?: ErrorJson;
 }
 
 /** A lifecycle event of a child or a supervisor. */
@@ -64,7 +66,7 @@ export type SupervisorReport =
       readonly periodMs: number;
       readonly child: string;
     })
-  /** A durable child was suspended. Its siblings keep running. */
+  /** A durable child was suspended. Its siblings keep running. Test `suspended` instead of this type. */
   | (ChildReport & { readonly type: 'set_aside'; readonly cause: ErrorJson })
   /** The supervisor gave up and escalated to its parent. `to` is undefined for the root. */
   | (ChildReport & {

@@ -478,7 +478,8 @@ export class Supervisor {
     if (isAdded || durable?.options.failuresMax === undefined)
       this.scope.ledger?.forgetFailures(path);
     if (retryAfterMs !== undefined) child.arm(retryAfterMs, () => this.#retry(child));
-    this.scope.reports.tell(child, 'set_aside', () => ({ cause: error.toJSON() }));
+    const suspended = error.toJSON();
+    this.scope.reports.tell(child, 'set_aside', () => ({ suspended, cause: suspended }));
   }
 
   #retryDelayMs(child: Child): number {

@@ -241,11 +241,16 @@ describe('a durable child that keeps failing', () => {
     const delays = world.reports.flatMap(({ type, cause }) =>
       type === 'set_aside' ? [cause.details.retryAfterMs] : [],
     );
+    const suspended = { code: 'MESH_ERR_SUPERVISOR_CHILD_SET_ASIDE' };
     const full = [1, 2, 4, 8, 16, 32, 60, 60].map((seconds) => seconds * 1000);
     expect(full.filter((ms, at) => !(delays[at] <= ms && delays[at] >= 0.8 * ms))).toEqual([]);
     expect(world.tree.describe().children).toMatchObject([
-      { status: 'stopped', setAside: { code: 'MESH_ERR_SUPERVISOR_CHILD_SET_ASIDE' } },
+      { status: 'stopped', suspended, setAside: suspended },
     ]);
+    expect(world.tree.whichChildren('root')).toMatchObject([{ suspended }]);
+    expect(world.reports.filter((report) => report.suspended)).toMatchObject(
+      delays.map(() => ({ type: 'set_aside', suspended })),
+    );
     isBroken = false;
     await world.clock.advance(60_000);
     expect([contextOf(world), world.tree.whichChildren('root')[0].setAside]).toEqual([
