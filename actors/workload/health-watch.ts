@@ -174,7 +174,7 @@ async function checkHealthCommand(
   watch: HealthWatch,
   signal: AbortSignal,
 ): Promise<StartProbe> {
-  const report = await ports.trials?.report(watch.owner.instance);
+  const report = await ports.actorFiles?.report(watch.owner.instance);
   if (report?.isChecking || report?.refusal !== undefined)
     return { fact: { type: 'health.failed', message: 'checking its release' }, isLast: false };
   const seen = watch.settings.healthCommand && (await probeByCommand(ports, watch, signal));

@@ -65,7 +65,8 @@ async function startProcess(
     taken === null
       ? undefined
       : { taken: await withOthersTaken(ports, taken), inward: [[port, own ?? port] as const] };
-  const tried = await withTrial(ports, record, files);
+  const offered = (await ports.actorFiles?.offer(record.app, files)) ?? files;
+  const tried = await withTrial(ports, record, offered);
   const spec = await processSpecOf(ports, record, tried, toldPort, network);
   signal.throwIfAborted();
   if (answersAtPort(files.settings)) ports.ownPorts?.keep(record.instance, own);
@@ -138,7 +139,7 @@ async function reap(
   const logTail =
     failure === null ? [] : await ports.logs.tail(record.app, record.instance, LOG_TAIL_LINES);
   const advice = failure === null ? '' : await explainTaken(ports, context);
-  const refusal = failure && (await ports.trials?.report(record.instance))?.refusal;
+  const refusal = failure && (await ports.actorFiles?.report(record.instance))?.refusal;
   await identities.release(record);
   // Continue on failure: a leftover directory is removed at the next start, but a leftover record
   // would look like an instance.
@@ -149,7 +150,7 @@ async function reap(
   await pruneLogs(ports, record.app).catch((error: unknown) =>
     ports.warn(`removing old logs of ${record.app}`, error),
   );
-  if (refusal)
+  if (typeof refusal === 'string')
     return { code: RELEASE_REFUSED, message: refusal, instance: record.instance, logTail };
   return (
     failure && {

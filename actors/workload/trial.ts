@@ -58,20 +58,20 @@ async function isServing(fabric: Fabric, { app, history, accepted }: Standing): 
 
 /** Adds the trial's files and `MESH_TRIAL_FILE`, unless the revision is the accepted one. */
 export async function withTrial(
-  { fabric, trials }: WorkloadPorts,
+  { fabric, actorFiles }: WorkloadPorts,
   record: InstanceRecord,
   files: PreparedFiles,
 ): Promise<PreparedFiles> {
-  if (trials === undefined) return files;
+  if (actorFiles === undefined) return files;
   const standings = await standingsOf(fabric, record.app);
   if (isSame(standings[0]?.accepted, record)) return files;
   const earlier = standings.filter(({ accepted }) => accepted !== undefined);
-  if (earlier.length === 0) return trials.begin(record.instance, files, null);
+  if (earlier.length === 0) return actorFiles.beginTrial(record.instance, files, null);
   const hasStandby =
     (files.settings.type ?? 'web') === 'web' &&
     (await fabric.plan(record.app))?.strategy === 'blue_green' &&
     (await Promise.all(earlier.map((one) => isServing(fabric, one)))).includes(true);
-  return trials.begin(record.instance, files, hasStandby ? 'standby' : 'alone');
+  return actorFiles.beginTrial(record.instance, files, hasStandby ? 'standby' : 'alone');
 }
 
 /**
@@ -80,19 +80,19 @@ export async function withTrial(
  * the instance's files, so a runtime that adopts the instance continues the trial.
  */
 export async function followTrial(
-  { fabric, trials, clock, warn }: WorkloadPorts,
+  { fabric, actorFiles, clock, warn }: WorkloadPorts,
   { app, instance }: Pick<InstanceRecord, 'app' | 'instance'>,
   stop: () => Promise<void>,
   signal: AbortSignal,
 ): Promise<void> {
-  for (let isFailing = false; trials && !signal.aborted; await pause(clock, REVIEW_MS, signal))
+  for (let isFailing = false; actorFiles && !signal.aborted; await pause(clock, REVIEW_MS, signal))
     try {
-      const report = await trials.report(instance);
+      const report = await actorFiles.report(instance);
       if (report === null) return;
       if (report.refusal !== undefined) return await stop();
       const record = (await fabric.instances({ app })).find((one) => one.instance === instance);
       const [own] = await standingsOf(fabric, app);
-      if (record && isSame(own?.accepted, record)) return await trials.end(instance);
+      if (record && isSame(own?.accepted, record)) return await actorFiles.endTrial(instance);
     } catch (error) {
       if (!isFailing && !signal.aborted) warn(`following the trial of ${instance}`, error);
       isFailing = true;

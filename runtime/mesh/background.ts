@@ -7,6 +7,7 @@ import { periodic, type PeriodicTask } from '../../actors/background/periodic.ac
 import { BACKGROUND_ID } from '../../actors/workload/paths.ts';
 import type { AnyChildSpec, SupervisorSpec } from '../../supervisor/index.ts';
 import { SAMPLE_MS } from '../inspector/views/usage-history.ts';
+import { AppActors } from './actors/app-actors.ts';
 import { pruneVersions } from './apps/orphans.ts';
 import { CertificateReloader } from './certificates/certificate-reloader.ts';
 import type { MeshParts } from './compose.ts';
@@ -17,6 +18,7 @@ import type { TeamPage } from './team-page/team-page.ts';
 import { Measurements } from './usage/measurements.ts';
 
 export interface Features {
+  readonly actors: AppActors;
   readonly data: MeshData;
   readonly jobs: Jobs;
   readonly measurements: Measurements;
@@ -53,15 +55,16 @@ export function openFeatures(parts: MeshParts, stack: AsyncDisposableStack): Fea
   // here.
   open(parts.packages).watch(parts.machines && ((app) => pruneVersions(parts, app)));
   const measurements = open(new Measurements(parts));
-  const notices = open(new Notices(parts, measurements.noticesElsewhere));
+  const actors = open(new AppActors(parts));
+  const notices = open(new Notices(parts, measurements.noticesElsewhere, actors.problems));
   measurements.notices = () => notices.own();
-  return { data, jobs, measurements, notices, reloader };
+  return { actors, data, jobs, measurements, notices, reloader };
 }
 
 /** The subtree `mesh/background`. A feature that is not configured has no child. */
 export function backgroundSpec(
   { clock, machines, https, identities, packages }: MeshParts,
-  { data: { backups, moves, expire }, jobs, measurements, notices, reloader }: Features,
+  { actors, data: { backups, moves, expire }, jobs, measurements, notices, reloader }: Features,
   page: TeamPage,
 ): SupervisorSpec {
   const task = (
@@ -89,6 +92,9 @@ export function backgroundSpec(
     task('package-gc', 600_000, () => packages.sweep()),
     identities && task('certificate-reload', 2_000, () => reloader.poll(identities)),
     task('usage', SAMPLE_MS, () => measurements.sample(), atOnce),
+    task('app-actors', 60_000, () => actors.check(), {
+      shutdown: 'brutal_kill',
+    }),
     ...page.children,
     // Stops first, so that the shutdown of the others raises no alert.
     task('notices', 5_000, (signal) => notices.poll(signal), atOnce),

@@ -73,7 +73,7 @@ import { createRepo } from '../workload/spore/repo.fs.ts';
 import { storedManifests } from '../workload/spore/stored-manifests.fs.ts';
 import { createSporeFiles } from '../workload/spore/spore-files.fs.ts';
 import { createTrustStore } from '../workload/spore/trust.fs.ts';
-import { createTrials } from '../workload/trial-files.fs.ts';
+import { createActorFiles } from '../workload/actor-files.fs.ts';
 import { composeEdge, httpsOf, type EdgeSettings } from './ingress/compose-edge.ts';
 import type { LastEdge } from './ingress/last-edge.ts';
 import { findMachines, forgetMesh } from './servers/find-machines.ts';
@@ -281,7 +281,7 @@ async function createPorts(
       earlier,
       isCoordinatorBuiltIn: identities?.builtIn !== undefined,
     }),
-    trials: createTrials((instance) => instanceFolder(paths, instance)),
+    actorFiles: createActorFiles(paths),
     clock,
     random,
     warn,

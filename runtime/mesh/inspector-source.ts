@@ -52,6 +52,8 @@ export function inspectorSource(
       return (await controlFor(by, since)).scale({ ...request, ...(origin && { origin }) });
     },
     stopApp: async (app, by, since) => (await controlFor(by, since)).stopApp(app, originOf(by)),
+    actors: (app, question) =>
+      mesh().actors({ app, method: 'order' in question ? 'order' : 'page', args: [question] }),
     settings: (app) => mesh().settings(app),
     manifest: async (digest) => {
       const found = manifests.get(digest) ?? (await manifestOf(parts, digest));

@@ -256,7 +256,7 @@ function endingsOf(
 
 function controlOf(
   parts: MeshParts,
-  { data, jobs, measurements, notices }: Features,
+  { actors, data, jobs, measurements, notices }: Features,
   inspection: InspectionControl,
   peer: MeshPeer | undefined,
   info: Promise<MeshInfo>,
@@ -279,6 +279,8 @@ function controlOf(
     ps: () => instanceRows(parts, { withJobs: true }),
     ...machineControl(parts),
     ...data.control,
+    actors: actors.actors,
+    actorProblems: actors.actorProblems,
     ...certificateControl(parts),
     ...measurements.control,
     apps: async () =>

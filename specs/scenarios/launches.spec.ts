@@ -134,6 +134,7 @@ describe('a launch', () => {
       expect(names.toSorted()).toEqual([
         'HOME',
         'LANG',
+        'MESH_ACTORS_FILE',
         'MESH_APP',
         'MESH_DIGEST',
         'MESH_HOME_ID',

@@ -29,20 +29,22 @@ export interface SporeFiles {
   discard(instance: string): Promise<void>;
 }
 
-/** The files of instances whose deployment can still be reverted. They are removed with the instance. */
-export interface Trials {
+/** The files through which the mesh and the keyed actors of an app inform each other. */
+export interface ActorFiles {
+  /** Gives an instance `MESH_ACTORS_FILE`, in which it can say where its journal is. */
+  offer(app: string, files: PreparedFiles): Promise<PreparedFiles>;
   /**
-   * Creates the files, and makes them visible to the instance. `kind` is the content of
+   * Gives an instance the files of a trial, which are removed with it. `kind` is the content of
    * `MESH_TRIAL_FILE`: whether the previous release keeps running during the trial. Null creates no
    * such file, because there is no release to return to.
    */
-  begin(
+  beginTrial(
     instance: string,
     files: PreparedFiles,
     kind: 'standby' | 'alone' | null,
   ): Promise<PreparedFiles>;
   /** Removes `MESH_TRIAL_FILE`. Idempotent. */
-  end(instance: string): Promise<void>;
+  endTrial(instance: string): Promise<void>;
   /** The instance's check of its release, or null if it was never on trial. Never rejects. */
   report(
     instance: string,
@@ -105,8 +107,8 @@ export interface WorkloadPorts {
   readonly health: HealthProbe;
   readonly logs: LogFiles;
   readonly files: SporeFiles;
-  /** If absent, no instance is told that it is on trial. */
-  readonly trials?: Trials;
+  /** If absent, the mesh knows nothing of an app's keyed actors. */
+  readonly actorFiles?: ActorFiles;
   readonly variables: Variables;
   readonly requests: RequestDrain & Rotation;
   /** Absent if the mesh has no Coordinator. */

@@ -1,9 +1,12 @@
-/** The routes of the Cluster page. Commands need the same permission as sending an event. */
+/**
+ * The routes of the Cluster page, and with `?app=NAME` of an app's Actors tab. Commands need the
+ * permission to send events, or to change that app.
+ */
 import type { Context, Hono } from 'hono';
 import { z } from 'zod';
 import { jsonIn } from '../../../machines/kernel/json.ts';
 import { answered, refuse, type Answer, type Env } from './answers.ts';
-import type { Question } from './link.types.ts';
+import type { ClusterQuestion, Question } from './link.types.ts';
 
 /** A repair carries a whole snapshot. */
 const BODY_BYTES_MAX = 8 * 1024 * 1024;
@@ -30,8 +33,12 @@ const COMMAND = z.discriminatedUnion('command', [
 
 export function addClusterRoutes(
   app: Hono<Env>,
-  ask: (context: Context<Env>, question: Question) => Promise<Answer>,
+  askTree: (context: Context<Env>, question: Question) => Promise<Answer>,
 ): void {
+  const ask = (context: Context<Env>, question: ClusterQuestion): Promise<Answer> => {
+    const [name, by] = [context.req.query('app'), context.get('visitor').name];
+    return askTree(context, name ? { what: 'appActors', app: name, question, by } : question);
+  };
   app.get('/api/cluster', (context) => {
     const { find = '', supervisor, state, suspended, after } = context.req.query();
     const isHeld = suspended === 'true' || undefined;
@@ -43,7 +50,10 @@ export function addClusterRoutes(
   );
   for (const what of ['preview', 'command'] as const)
     app.post(`/api/cluster/${what}`, async (context) => {
-      if (!context.get('visitor').canSend)
+      const [visitor, name] = [context.get('visitor'), context.req.query('app')];
+      if (name && !(visitor.canChange && visitor.mayChange(name)))
+        return refuse(context, 'MESH_ERR_INSPECT_READ_ONLY', 'This dashboard is read-only.');
+      if (!name && !visitor.canSend)
         return refuse(
           context,
           'MESH_ERR_INSPECT_READ_ONLY',

@@ -3,9 +3,11 @@ import { forgetCounts } from '../../../supervisor/cluster/state-counts.ts';
 import type { Cluster, CommandReport, Tree } from '../../../supervisor/index.ts';
 import { inspectError } from '../errors.ts';
 import { shown } from '../recorder/redact.ts';
+import type { Question } from '../server/link.types.ts';
 import type { CommandPreview, KeyedCommand, StoredActorView } from '../ui/views.types.ts';
 import { lineOf } from './cluster-view.ts';
 import { masked, unmasked } from './masked-snapshot.ts';
+import type { MeshSource } from './mesh-source.types.ts';
 
 const DEAD_LETTERS_SHOWN = 20;
 const DEAD_LETTERS_COUNTED = 1000;
@@ -70,6 +72,23 @@ export async function runCommand(
   } finally {
     forgetCounts(cluster);
   }
+}
+
+/** Passes a request of an app's Actors tab to the mesh, and the outcome of a command to `audit`. */
+export async function askAppActors(
+  mesh: MeshSource | undefined,
+  { app, question, by }: Extract<Question, { what: 'appActors' }>,
+  audit: (path: string, text: string) => void,
+): Promise<unknown> {
+  const answer = mesh?.actors?.(app, question);
+  if (question.what !== 'command') return answer;
+  const { command, target } = question.order;
+  const what = `${command} ${JSON.stringify(target)} from the dashboard${by ? ` by ${by}` : ''}`;
+  void answer?.then(
+    (report) => audit(app, `${what}: ${shown(JSON.stringify(report)) as string}`),
+    (error: unknown) => audit(app, `${what} failed: ${shown(error) as string}`),
+  );
+  return answer;
 }
 
 async function apply(cluster: Cluster, order: KeyedCommand): Promise<CommandReport> {

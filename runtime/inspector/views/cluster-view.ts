@@ -98,7 +98,7 @@ export async function withStoredActors(
 }
 
 /** Returns the top machine's states in a state label, with their ancestors. */
-const activeIn = (label: string): Set<string> =>
+export const activeIn = (label: string): Set<string> =>
   new Set(
     (label.split(' > ')[0] ?? '')
       .split(',')

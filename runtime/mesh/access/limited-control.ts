@@ -69,6 +69,7 @@ function filteredControl(
     silentMachines: () => control.silentMachines(),
     ps: async () => (await control.ps()).filter(isVisible),
     apps: async () => (await control.apps()).filter(isVisible),
+    actorProblems: async (request) => (await control.actorProblems(request)).filter(isVisible),
     machines: async () =>
       (await control.machines()).map((one) => ({ ...one, data: one.data.filter(isVisible) })),
     async instanceUsage() {

@@ -21,6 +21,7 @@ import type {
 } from '../../../machines/workload/plan.ts';
 import { isPackageMissing } from '../../../machines/workload/spore-errors.ts';
 import { manifestFor } from '../../../machines/workload/ties.ts';
+import { forgetAnnouncement } from '../../workload/actor-files.fs.ts';
 import { dataNameIn, usersOf } from '../../workload/data/names.ts';
 import { removeData } from '../../workload/data/records.ts';
 import { assertImageRuns } from '../../workload/image/support.ts';
@@ -553,6 +554,7 @@ async function forgetApp(mesh: MeshParts, app: string, withData: boolean): Promi
   const { ports, accessLog, services, paths } = mesh;
   await mesh.jobRuns.forget(app);
   await ports.logs.discard(app);
+  await forgetAnnouncement(paths, app);
   for (const name of [app, ...(await services.forget(app))]) await accessLog?.discard(name);
   if (withData) await removeData(paths, app);
   await mesh.packages.forget(app, withData);

@@ -16,6 +16,7 @@ import type {
 import type { CommandLine } from '../../../actors/workload/ports/process.ts';
 import type { TreeNode } from '../../../supervisor/index.ts';
 import type { SelfTest } from '../../workload/process/self-test.ts';
+import type { ActorsControl } from '../actors/actors-control.ts';
 import type { CoordinatorView } from '../../coordinator/coordinator-view.ts';
 import type { Invitation, InvitationOptions, SendRequest } from '../../inspector/inspectors.ts';
 import type {
@@ -235,7 +236,7 @@ export interface MeshInvitation extends Invitation {
 
 /** Controls a running mesh. Methods reject with coded errors, such as MESH_ERR_FABRIC_UNKNOWN_APP. */
 export interface MeshControl
-  extends CertificateControl, DataControl, NoticeControl, PageControl, UsageControl {
+  extends ActorsControl, CertificateControl, DataControl, NoticeControl, PageControl, UsageControl {
   info(): Promise<MeshInfo>;
   /**
    * Starts a new runtime, which takes over without dropping requests once it has read its

@@ -6,6 +6,7 @@ import { isDigest, isName } from '../../../machines/kernel/ids.ts';
 import { isInternal } from '../../../supervisor/delivery/commands.ts';
 import type { Operation, SocketApi } from '../../system/socket/operation.ts';
 import { TAIL_LINES_MAX } from '../../workload/logs/log-tail.ts';
+import { ACTORS_OPERATIONS } from '../actors/actors-control.ts';
 import { CERTIFICATE_OPERATIONS } from '../certificates/certificate-operations.ts';
 import { DATA_OPERATIONS } from '../data/data-control.ts';
 import { NOTICE_OPERATIONS } from '../notices/notice-control.ts';
@@ -103,6 +104,7 @@ export const MESH_API: SocketApi<MeshControl> = {
   program: 'mesh',
   requestBytesMax: 1024 * 1024,
   operations: {
+    ...ACTORS_OPERATIONS,
     ...CERTIFICATE_OPERATIONS,
     ...DATA_OPERATIONS,
     ...NOTICE_OPERATIONS,

@@ -23,7 +23,7 @@ import { sendMail } from './mail.ts';
 import { messageOf, oneLine, testMessage, type Message } from './message.ts';
 import type { NoticeControl, NoticesView, ReceiverView, TroubleView } from './notice-control.ts';
 import { noticesPath, readNotices, writeNotices, type NoticeState } from './notice-file.ts';
-import { Observer } from './observe.ts';
+import { Observer, type ActorsProblems } from './observe.ts';
 import {
   nameFor,
   placeOf,
@@ -101,13 +101,17 @@ export class Notices implements NoticeControl {
   readonly #elsewhere: () => ReadonlyMap<string, NoticesView>;
 
   /** `elsewhere` returns the latest alert state reported by each other server. */
-  constructor(parts: MeshParts, elsewhere: () => ReadonlyMap<string, NoticesView>) {
+  constructor(
+    parts: MeshParts,
+    elsewhere: () => ReadonlyMap<string, NoticesView>,
+    actors?: ActorsProblems,
+  ) {
     this.#parts = parts;
     this.#elsewhere = elsewhere;
     this.#machine = parts.machines === undefined ? hostname() : parts.machine;
     this.#state = readNotices(parts.paths, parts.ports.warn);
     this.#saved = this.#state;
-    this.#observer = new Observer(parts);
+    this.#observer = new Observer(parts, actors);
     this.#shared = new SharedReceivers(parts);
   }
 

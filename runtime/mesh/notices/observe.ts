@@ -20,6 +20,7 @@ import type {
 } from '../../../machines/workload/plan.ts';
 import type { Https } from '../../edge/tls/https.ts';
 import { endsOf, phraseOf } from '../../inspector/views/workloads-view.ts';
+import type { ActorsProblem } from '../actors/actors-control.ts';
 import { isHeard } from '../apps/mesh-view.ts';
 import { obstacleOf } from '../apps/obstacles.ts';
 import { certificateRows, certificateWarnings } from '../certificates/certificate-view.ts';
@@ -53,6 +54,8 @@ const STRANDED_MS = 30_000;
 const STARTED = ['launching', 'candidate_ready', 'serving'] as const;
 /** The window in which crashes are counted. */
 const CRASHES_MS = 10 * 60_000;
+/** Journals are read once a minute, and a problem that can end by itself must be seen twice. */
+const ACTORS_MS = 75_000;
 const LOG_LINES = 20;
 /** Yield to the event loop after this many apps, so that requests are not delayed. */
 const APPS_A_TURN = 50;
@@ -80,7 +83,11 @@ interface KnownApp {
   readonly newest: Deployment | undefined;
 }
 
+/** The last problems that this server found with the keyed actors of each app. */
+export type ActorsProblems = ReadonlyMap<string, readonly ActorsProblem[]>;
+
 export class Observer {
+  readonly #actors: ActorsProblems;
   readonly #parts: MeshParts;
   readonly #apps = new Map<string, KnownApp>();
   #plans: readonly Plan[] = [];
@@ -97,7 +104,8 @@ export class Observer {
   readonly #pendingQueries = new Set<string>();
   readonly #unwatch: () => void;
 
-  constructor(parts: MeshParts) {
+  constructor(parts: MeshParts, actors: ActorsProblems = new Map()) {
+    this.#actors = actors;
     this.#parts = parts;
     this.#unwatch = parts.fabric.watchPlans((plans) => (this.#plans = plans));
   }
@@ -164,6 +172,11 @@ export class Observer {
   async #checkApp(found: Found, plan: Plan, open: ReadonlySet<string>): Promise<void> {
     const { fabric } = this.#parts;
     const { app, generation } = plan;
+    for (const { kind, text, command } of this.#actors.get(app) ?? []) {
+      const about = { key: `actors ${kind} ${app}`, kind: 'crash', app, isShared: false } as const;
+      const graceMs = kind === 'suspended' ? 0 : ACTORS_MS;
+      found.troubles.push({ ...about, text: `${app}: ${text}`, command, graceMs });
+    }
     const known = this.#apps.get(app);
     const isCurrent = known?.generation === generation && known.newest?.outcome !== 'pending';
     const newest = isCurrent ? known.newest : (await fabric.history(app))[0];

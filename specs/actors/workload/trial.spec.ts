@@ -4,7 +4,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { followTrial, withTrial } from '../../../actors/workload/trial.ts';
 import { DEFAULT_SETTINGS } from '../../../machines/workload/instance-rules.ts';
 import { DIGEST_A, instanceRecord } from '../../../runtime/charts/models/workload-samples.ts';
-import { createTrials } from '../../../runtime/workload/trial-files.fs.ts';
+import { createActorFiles } from '../../../runtime/workload/actor-files.fs.ts';
 import { inMemory, join, planRequest } from '../../support/fabric-world.ts';
 import { scratch } from '../../support/scratch.ts';
 import { until } from '../../support/until.ts';
@@ -21,10 +21,15 @@ async function trialWorld() {
     folder[Symbol.dispose]();
   });
   const { fabric, clock } = world;
-  const trials = createTrials((instance) => folder.file(instance));
+  const trials = createActorFiles({ instances: folder.path, oldInstances: folder.path });
   let reviews = 0;
   const counted = { ...trials, report: (instance) => (reviews++, trials.report(instance)) };
-  const ports = { fabric, clock, trials: counted, warn: (_, error) => expect.fail(String(error)) };
+  const ports = {
+    fabric,
+    clock,
+    actorFiles: counted,
+    warn: (_, error) => expect.fail(String(error)),
+  };
   await join(world, 'node-1', 'node-2');
   await fabric.publishPlan(planRequest({ processes: [WORKER] }));
   for (const app of ['hello', WORKER.app]) await fabric.endDeployment(app, 1, 'succeeded', null);
@@ -92,10 +97,8 @@ describe('the report of a trial', () => {
       change(`${file}.report`);
       return trials.report('hello-1');
     };
-    for (const text of ['null', '{', refusal(7), refusal('x'.repeat(9_000))])
-      expect(await reportAfter((path) => writeFileSync(path, text))).toEqual(
-        text === refusal(7) ? { isChecking: false } : {},
-      );
+    for (const text of ['null', '{', refusal('x'.repeat(9_000))])
+      expect(await reportAfter((path) => writeFileSync(path, text))).toEqual({});
     writeFileSync(`${file}.other`, refusal('No.'));
     expect(await reportAfter((path) => symlinkSync(`${file}.other`, path))).toEqual({});
     expect(await reportAfter((path) => execFileSync('mkfifo', [path]))).toEqual({});

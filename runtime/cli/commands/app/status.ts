@@ -3,6 +3,7 @@ import type { SlotReport } from '../../../../machines/workload/plan.ts';
 import type { EdgeFailure } from '../../../edge/telemetry.ts';
 import type { HostCertificate } from '../../../edge/tls/acme.ts';
 import type { AppDisk } from '../../../inspector/ui/views.types.ts';
+import type { ActorsProblem } from '../../../mesh/actors/actors-control.ts';
 import { connectControl, type ControlClient } from '../../../mesh/control/client.ts';
 import { lastGoodText } from '../../../mesh/data/backup-settings.ts';
 import type { AppStatus } from '../../../workload/mesh-status.ts';
@@ -29,7 +30,11 @@ import { table } from '../../output/table.ts';
 const RECENT = 5;
 
 /** `disk` is absent until disk usage has been measured. */
-type Shown = AppStatus & { readonly disk?: AppDisk | undefined };
+type Shown = AppStatus & {
+  readonly disk?: AppDisk | undefined;
+  /** Absent if there are none. */
+  readonly actorProblems?: readonly ActorsProblem[] | undefined;
+};
 
 /** Shows one app in detail, or one line per app. */
 export const run: Run = async (invocation) => {
@@ -43,10 +48,15 @@ export const run: Run = async (invocation) => {
   await noteFailingReceivers(control, out);
   if (app === undefined) await noteBackup(control, out);
   const asked = app === undefined ? control.apps() : control.status(app).then((one) => [one]);
-  const [found, disks] = await Promise.all([noteMissing(invocation, asked), disksOf(control)]);
+  const [found, disks, problems] = await Promise.all([
+    noteMissing(invocation, asked),
+    disksOf(control),
+    actorProblemsOf(control, app),
+  ]);
   const apps = found.map((one) => ({
     ...one,
     ...(disks.has(one.app) && { disk: disks.get(one.app) }),
+    ...(problems.has(one.app) && { actorProblems: problems.get(one.app) }),
   }));
   const [status] = apps;
   if (app === undefined || status === undefined) return listApps(out, apps);
@@ -56,6 +66,15 @@ export const run: Run = async (invocation) => {
   if (status.state === 'stopped')
     out.note(`To start it again: mesh run ${status.app} ${shortDigest(status.plan.digest)}`);
 };
+
+async function actorProblemsOf(control: ControlClient, app: string | undefined) {
+  const problems = await control.actorProblems({ app }).catch((error: unknown) => {
+    // An older runtime does not watch actors.
+    if (codeOf(error) === 'MESH_ERR_CONTROL_UNKNOWN_ROUTE') return [];
+    throw error;
+  });
+  return Map.groupBy(problems, (one) => one.app);
+}
 
 async function noteBackup(control: ControlClient, out: Output): Promise<void> {
   try {
@@ -87,7 +106,7 @@ function listApps(out: Output, apps: readonly Shown[]): void {
         ...(hasDisk ? ['disk'] : []),
         'why',
       ],
-      apps.map(({ app, state, endpoints, plan, deployments, disk, why }) => {
+      apps.map(({ app, state, endpoints, plan, deployments, disk, why, actorProblems }) => {
         const deployed = deployments.find(({ changes }) => changes?.[0]?.kind !== 'stop');
         return [
           app,
@@ -97,7 +116,7 @@ function listApps(out: Output, apps: readonly Shown[]): void {
           shortDigest(plan.digest),
           deployed === undefined ? '-' : age(deployed.startedAtMs, Date.now()),
           ...(hasDisk ? [disk ? byteCount(disk.totalBytes) : '-'] : []),
-          why ?? '',
+          why ?? actorProblems?.map(({ text }) => text).join('; ') ?? '',
         ];
       }),
     ),
@@ -175,6 +194,8 @@ function textOf(status: Shown, nowMs: number): string {
       plan.strategy,
   ];
   parts.push(...servingText(deployments, nowMs));
+  for (const { text, command } of status.actorProblems ?? [])
+    parts.push(`actors: ${text}. See: ${command}`);
   if (plan.hosts) parts.push(`hosts: ${plan.hosts.map(claimText).join(', ')}`);
   if (status.disk) parts.push(diskText(status.disk));
   if (instances.length > 0)

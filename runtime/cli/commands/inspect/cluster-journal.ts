@@ -16,6 +16,7 @@ import { actAsOwner } from '../../act-as-owner.ts';
 import type { Invocation } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { withJournalFile, type Access } from '../../journal-file.ts';
+import { appClient } from './cluster-app.ts';
 
 const CONNECTION_STRING = /^(?:jdbc:)?postgres(?:ql)?:|^[^/]*\bpassword\s*=/i;
 
@@ -28,12 +29,15 @@ export async function withCluster(
   use: (cluster: ClusterClient) => Promise<void>,
   access: Access = 'read',
 ): Promise<void> {
+  const ofApp = appClient(invocation);
+  if (ofApp) return use(ofApp);
   const place = placeOf(invocation);
   const isHosted = place.includes('://') ? undefined : false;
   try {
     await withStore(invocation, access, (store) =>
       use({
         ...createOperations({ store, clock: systemClock, isHosted }),
+        releases: () => store.releases(),
         overview: () => overviewOf(store),
         find: async (key) => findActors(store, (await overviewOf(store)).supervisors, key),
       }),
@@ -53,7 +57,8 @@ export function placeOf({ args }: Invocation): string {
         hint: 'The journal is the last argument.',
       });
   const place = args['journal'] ?? process.env['DATABASE_URL'];
-  if (!place) throw cliError('MESH_ERR_CLI_USAGE', 'Specify the journal, or set DATABASE_URL.');
+  if (!place)
+    throw cliError('MESH_ERR_CLI_USAGE', 'Specify the journal or --app, or set DATABASE_URL.');
   return place;
 }
 

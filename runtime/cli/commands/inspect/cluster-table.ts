@@ -6,10 +6,10 @@ const JOURNAL = {
   summary: 'postgres://… URL or SQLite file (default: DATABASE_URL)',
 };
 const ACTOR = { name: '<path>', summary: 'path of the actor, as in `mesh cluster ls`' };
-const SCHEMA: OptionSpec = {
-  flags: '--schema <name>',
-  summary: 'PostgreSQL schema (default mesh)',
-};
+const PLACE: readonly OptionSpec[] = [
+  { flags: '--app <name>', summary: 'use the journal of this app; a file is then in its volume' },
+  { flags: '--schema <name>', summary: 'PostgreSQL schema (default mesh)' },
+];
 const FILTER: readonly OptionSpec[] = [
   { flags: '--state <state>', summary: 'select the actors in this state or its substates' },
   { flags: '--suspended', summary: 'select suspended and paused actors' },
@@ -56,10 +56,10 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
       SUPERVISOR,
       { flags: '--after <path>', summary: 'continue the list after this actor' },
       LIMIT,
-      SCHEMA,
+      ...PLACE,
     ],
     examples: [
-      'mesh cluster ls',
+      'mesh cluster ls --app shop',
       'mesh cluster ls postgres://shop@db/shop --find 42',
       'mesh cluster ls --state charging --older-than 1h',
     ],
@@ -69,21 +69,21 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
     name: 'cluster count',
     summary: 'count keyed actors by state',
     args: [JOURNAL],
-    options: [...FILTER, SUPERVISOR, SCHEMA],
+    options: [...FILTER, SUPERVISOR, ...PLACE],
     load: async () => (await actors()).count,
   },
   {
     name: 'cluster show',
     summary: "print a keyed actor's stored snapshot and revision as JSON",
     args: [ACTOR, JOURNAL],
-    options: [SCHEMA],
+    options: PLACE,
     load: async () => (await actors()).show,
   },
   {
     name: 'cluster history',
     summary: "list a keyed actor's latest steps",
     args: [ACTOR, JOURNAL],
-    options: [SCHEMA],
+    options: PLACE,
     load: async () => (await actors()).history,
   },
   ...CHANGES.map(([verb, run, summary, filter]) => ({
@@ -96,7 +96,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
       },
       JOURNAL,
     ],
-    options: [...FILTER, YES, SCHEMA],
+    options: [...FILTER, YES, ...PLACE],
     examples: [
       `mesh cluster ${verb} shop/order/42`,
       `mesh cluster ${verb} shop/order ${filter} --yes`,
@@ -107,7 +107,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
     name: 'cluster repair',
     summary: "replace a keyed actor's snapshot with an edited copy",
     args: [ACTOR, { name: '<file>', summary: 'edited output of `mesh cluster show`' }, JOURNAL],
-    options: [SCHEMA],
+    options: PLACE,
     examples: ['mesh cluster repair shop/order/42 order.json'],
     load: async () => (await actors()).repair,
   },
@@ -119,7 +119,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
       ...FILTER,
       { flags: '--after <number>', summary: 'continue the list after this dead letter' },
       LIMIT,
-      SCHEMA,
+      ...PLACE,
     ],
     load: async () => (await actors()).deadLetters,
   },
@@ -138,7 +138,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
       ...FILTER,
       { flags: '--all', summary: "select all of the supervisor's actors" },
       YES,
-      SCHEMA,
+      ...PLACE,
     ],
     examples: ['mesh cluster replay 17', 'mesh cluster replay shop/order --all --yes'],
     load: async () => (await actors()).replay,
@@ -150,15 +150,15 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
       { name: '<file>', summary: 'journal file of a stopped tree' },
       { name: '[journal]', summary: 'postgres://… (default: DATABASE_URL)' },
     ],
-    options: [SCHEMA],
-    examples: ['mesh cluster import shop.sqlite'],
+    options: PLACE,
+    examples: ['mesh cluster import shop.sqlite', 'mesh cluster import shop.sqlite --app shop'],
     load: async () => (await import('./cluster.ts')).importFile,
   },
   {
     name: 'cluster restore',
     summary: "restore a keyed actor's quarantined snapshot",
     args: [ACTOR, JOURNAL],
-    options: [SCHEMA],
+    options: PLACE,
     examples: ['mesh cluster restore shop/order/42'],
     load: async () => (await import('./cluster.ts')).restore,
   },

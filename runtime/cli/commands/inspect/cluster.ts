@@ -4,11 +4,12 @@ import type { ClusterOverview, KeyedActorView } from '../../../../supervisor/ind
 import { importActors } from '../../../system/keyed-store/import.postgres.ts';
 import { databaseOf } from '../../../system/journal/journal.sqlite.ts';
 import type { Database } from '../../../system/sqlite/database.ts';
-import type { Run } from '../../command.ts';
+import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { age, duration } from '../../output/format.ts';
 import { table } from '../../output/table.ts';
 import { filterOf, listActors } from './cluster-actors.ts';
+import { appCaller } from './cluster-app.ts';
 import { postgresOf, withCluster, withFile, withStore } from './cluster-journal.ts';
 
 export const ls: Run = (invocation) => {
@@ -31,10 +32,8 @@ export const ls: Run = (invocation) => {
   });
 };
 
-export const restore: Run = (invocation) =>
-  withStore(invocation, 'write', async (store) => {
-    const { args, out } = invocation;
-    const { path = '' } = args;
+export async function restoreIn(invocation: Invocation, path: string): Promise<void> {
+  await withStore(invocation, 'write', async (store) => {
     const result = await once(`Restoring ${path}`, () => store.restore(path));
     if (result === 'not_found')
       throw cliError(
@@ -48,24 +47,38 @@ export const restore: Run = (invocation) =>
       throw cliError('MESH_ERR_CLI_INPUT', `Cannot restore ${path}: a running process owns it.`, {
         hint: 'Stop the processes that host actors first. Messages are queued in the meantime.',
       });
-    out.data({ path }, () => path);
-    out.note(
-      'The actor resumes from the restored snapshot at the next start. Its previous snapshot is now quarantined.',
-    );
   });
+}
 
-export const importFile: Run = async (invocation) => {
+export const restore: Run = async (invocation) => {
   const { args, out } = invocation;
-  const { file = '' } = args;
+  const { path = '' } = args;
+  await (appCaller(invocation)?.('restore', path) ?? restoreIn(invocation, path));
+  out.data({ path }, () => path);
+  out.note(
+    'The actor resumes from the restored snapshot at the next start. Its previous snapshot is now quarantined.',
+  );
+};
+
+/** Resolves to the number of actors. */
+export async function importInto(invocation: Invocation): Promise<number> {
+  const { file = '' } = invocation.args;
   const target = postgresOf(invocation);
+  let actors = 0;
   await withFile(file, 'read', async (store, journal) => {
     if ((await store.overview()).supervisors.length === 0)
       throw cliError('MESH_ERR_CLI_INPUT', `Cannot import ${file}: it contains no keyed actors.`, {
         hint: 'Add `keyed` to the spec, and start the program once with this file.',
       });
-    const actors = await importActors(databaseOf(journal) as Database, target);
-    out.data({ actors }, () => `Actors imported: ${actors}.`);
+    actors = await importActors(databaseOf(journal) as Database, target);
   });
+  return actors;
+}
+
+export const importFile: Run = async (invocation) => {
+  const call = appCaller(invocation, invocation.args['file']);
+  const actors = await (call?.<number>('import') ?? importInto(invocation));
+  invocation.out.data({ actors }, () => `Actors imported: ${actors}.`);
 };
 
 function overviewText(overview: ClusterOverview): string {

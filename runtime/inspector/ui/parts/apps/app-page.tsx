@@ -1,4 +1,4 @@
-import { linkTo, linkToActor, mayChangeApps, now, seesAll, views } from '../../store.ts';
+import { linkToActor, mayChangeApps, now, seesAll, views } from '../../store.ts';
 import { counted, duration, when, day } from '../../names.ts';
 import type {
   AppDisk,
@@ -14,6 +14,7 @@ import { Unavailable } from '../pages/offer.tsx';
 import { Verdict } from '../status.tsx';
 import { Panel } from '../panel.tsx';
 import { APP_STATES, isFailing, versionOf, sentence, versionsBefore } from './app-look.ts';
+import { Crumbs } from './app-actors.tsx';
 import { AppLog } from './app-log.tsx';
 import { shortUrl } from './app-row.tsx';
 import { Runs, Schedule } from './job.tsx';
@@ -78,18 +79,6 @@ export function AppPage({ name }: { readonly name: string }) {
     </>
   );
 }
-
-const Crumbs = ({ name }: { readonly name: string }) => (
-  <>
-    <a class="crumb" href={linkTo('apps')}>
-      Apps
-    </a>
-    <span class="crumb" aria-hidden="true">
-      /
-    </span>
-    <h2>{name}</h2>
-  </>
-);
 
 const Head = ({ app }: { readonly app: WorkloadLine }) => (
   <div class="title">

@@ -3,13 +3,14 @@ import { signal } from '@preact/signals';
 import { useEffect, useState } from 'preact/hooks';
 import type { CommandReport } from '../../../../../supervisor/cluster/cluster.types.ts';
 import { askCluster, loadCluster } from '../../ask.ts';
+import { clusterApp, mayCommand, subjectOf } from '../../cluster-scope.ts';
 import { ago, counted, duration } from '../../names.ts';
-import { canSend, cluster, go, linkTo, now } from '../../store.ts';
+import { cluster, go, linkTo, now } from '../../store.ts';
 import type { CommandPreview, KeyedCommand, StoredActorView } from '../../views.types.ts';
 import { Dialog, Table } from '../panel.tsx';
 
 /** The command that is waiting for confirmation. */
-export const proposed = signal<KeyedCommand | null>(null);
+export const proposed = signal<KeyedCommand | undefined>(undefined);
 
 const COMMANDS = {
   pause: ['Pause', 'Running promises are aborted, and messages are queued until you resume.'],
@@ -23,8 +24,8 @@ const COMMANDS = {
 const CommandButton = (order: KeyedCommand) => (
   <button
     type="button"
-    disabled={!canSend.value}
-    title={canSend.value ? COMMANDS[order.command][1] : 'The inspector is read-only'}
+    disabled={!mayCommand.value}
+    title={mayCommand.value ? COMMANDS[order.command][1] : 'The inspector is read-only'}
     onClick={() => (proposed.value = order)}
   >
     {COMMANDS[order.command][0]}…
@@ -64,7 +65,7 @@ export function CommandDialog({ order }: { readonly order: KeyedCommand }) {
   const [fault, setFault] = useState('');
   const [isBusy, setBusy] = useState(false);
   const [verb, effect] = COMMANDS[order.command];
-  const close = (): void => void (proposed.value = null);
+  const close = (): void => void (proposed.value = undefined);
   useEffect(() => {
     void askCluster<CommandPreview>('preview', order).then((found) => {
       if (typeof found === 'string') return setFault(found);
@@ -129,7 +130,7 @@ export function CommandDialog({ order }: { readonly order: KeyedCommand }) {
 
 export function ActorDialog({ path }: { readonly path: string }) {
   const [actor, setActor] = useState<StoredActorView | string>('Loading…');
-  const close = (): void => go({ subject: null });
+  const close = (): void => go({ subject: subjectOf() });
   // Reload whenever the page has been refreshed.
   useEffect(() => {
     void askCluster<StoredActorView>(`actor?path=${encodeURIComponent(path)}`).then(setActor);
@@ -146,10 +147,24 @@ export function ActorDialog({ path }: { readonly path: string }) {
   );
 }
 
-const Stored = ({ path, state, heldCode, heldReason, history, deadLetters }: StoredActorView) => (
+const Stored = ({
+  path,
+  state,
+  heldCode,
+  heldReason,
+  history,
+  deadLetters,
+  context,
+}: StoredActorView) => (
   <>
     <p>
-      State: <code>{state}</code> · <a href={linkTo('actors', path)}>Statechart and context</a>
+      State: <code>{state}</code>
+      {!clusterApp.value && (
+        <>
+          {' '}
+          · <a href={linkTo('actors', path)}>Statechart and context</a>
+        </>
+      )}
     </p>
     {heldCode !== null && (
       <p class="hot breaks">
@@ -157,6 +172,17 @@ const Stored = ({ path, state, heldCode, heldReason, history, deadLetters }: Sto
       </p>
     )}
     <Commands target={path} />
+    {context !== undefined && (
+      <pre
+        class="scrolled"
+        tabIndex={0}
+        role="region"
+        aria-label="Context"
+        style={{ whiteSpace: 'pre' }}
+      >
+        {JSON.stringify(context, null, 2)}
+      </pre>
+    )}
     <h3>History</h3>
     {history.length === 0 ? (
       <p class="soft">

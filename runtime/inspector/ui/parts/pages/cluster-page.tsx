@@ -1,8 +1,10 @@
 import { useEffect } from 'preact/hooks';
 import { loadCluster } from '../../ask.ts';
+import { clusterActor, clusterApp, linkToStored } from '../../cluster-scope.ts';
 import { ago, counted, due, duration, figure } from '../../names.ts';
-import { cluster, clusterPage, go, linkTo, now, route } from '../../store.ts';
+import { cluster, clusterPage, go, now, route } from '../../store.ts';
 import type { ClusterView } from '../../views.types.ts';
+import { Crumbs, StoredChart } from '../apps/app-actors.tsx';
 import { Icon } from '../icon.tsx';
 import { Empty, Hint, Panel, Table } from '../panel.tsx';
 import { Verdict } from '../status.tsx';
@@ -13,11 +15,23 @@ type Known = Extract<ClusterView, { available: true }>;
 
 /** The processes that share a journal, their keyed actors, queued messages and dead letters. */
 export function ClusterPage() {
-  const { subject } = route.value;
+  const [app, actor] = [clusterApp.value, clusterActor.value];
+  // Another app must not show these actors, or run a command that was meant for them.
+  useEffect(
+    () => () => void (cluster.value = clusterPage.value = proposed.value = undefined),
+    [app],
+  );
   return (
     <>
-      <Sections />
-      {subject !== null && <ActorDialog key={subject} path={subject} />}
+      <div class="stack">
+        {app && (
+          <div class="title wide">
+            <Crumbs name={app} tab="actors" />
+          </div>
+        )}
+        <Sections key={app} />
+      </div>
+      {actor && <ActorDialog key={actor} path={actor} />}
       {proposed.value && <CommandDialog order={proposed.value} />}
     </>
   );
@@ -26,18 +40,22 @@ export function ClusterPage() {
 function Sections() {
   const view = cluster.value;
   useEffect(() => void loadCluster(), [route.value.filter, clusterPage.value]);
+  const what = clusterApp.value ? 'actors' : 'cluster';
   if (!view?.available)
     return (
-      <section class="panel" aria-label="Cluster">
-        <Empty title={view ? 'The cluster cannot be read' : 'Loading the cluster…'}>
+      <section class="panel wide" aria-label="Cluster">
+        <Empty title={view ? `The ${what} cannot be read` : `Loading the ${what}…`}>
           {view && <Hint text={`${view.why} ${view.hint}`} />}
         </Empty>
       </section>
     );
   return (
-    <div class="stack">
+    <>
       <States {...view} />
       {view.listed && <Listed {...view.listed} />}
+      {view.charts?.map((one) => (
+        <StoredChart key={one.path} {...one} />
+      ))}
       {view.held.count > 0 && <Held {...view} />}
       {view.waitingSuspects.count > 0 && <Suspects {...view} />}
       <Actors {...view} />
@@ -57,13 +75,13 @@ function Sections() {
           </Table>
         </Panel>
       )}
-    </div>
+    </>
   );
 }
 
 const Path = ({ path }: { readonly path: string }) => (
   <th scope="row">
-    <a href={linkTo('actors', path)}>{path}</a>
+    <a href={linkToStored(path)}>{path}</a>
   </th>
 );
 

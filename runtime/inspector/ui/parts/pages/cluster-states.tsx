@@ -1,4 +1,5 @@
 /** The stored actors counted by state, and a page of the actors in the selected state. */
+import { linkToStored, subjectOf } from '../../cluster-scope.ts';
 import { ago, counted, due, figure } from '../../names.ts';
 import { clusterPage, linkTo, now } from '../../store.ts';
 import type { ClusterPage, ClusterView } from '../../views.types.ts';
@@ -15,7 +16,7 @@ export const Choose = ({ page, text }: { readonly page: ClusterPage; readonly te
 
 export const Manage = ({ path }: { readonly path: string }) => (
   <td>
-    <a href={linkTo('cluster', path)} aria-label={`Manage ${path}`}>
+    <a href={linkTo('cluster', subjectOf(path))} aria-label={`Manage ${path}`}>
       Manage
     </a>
   </td>
@@ -73,7 +74,7 @@ export function Listed({ page, rows, hasMore }: NonNullable<Known['listed']>) {
           {rows.map(({ path, state: label, sinceMs, wakeAtMs, heldReason }) => (
             <tr key={path}>
               <th scope="row">
-                <a href={linkTo('actors', path)}>{path}</a>
+                <a href={linkToStored(path)}>{path}</a>
               </th>
               <td class="mono">
                 {label}

@@ -1,0 +1,23 @@
+/** Sends the calls of a `mesh cluster` command to the mesh, which opens the journal of `--app`. */
+import { connectControl } from '../../../mesh/control/client.ts';
+import type { ClusterClient } from '../../../system/keyed-store/file-requests.ts';
+import type { Invocation } from '../../command.ts';
+import { cliError } from '../../errors.ts';
+import { text } from '../../option-values.ts';
+
+/** Returns undefined without `--app`. `file` is a SQLite file in the app's volume. */
+export function appCaller({ args, options, home }: Invocation, file = args['journal']) {
+  const [app, schema] = [text(options['app']), text(options['schema'])];
+  if (app === undefined) return undefined;
+  if (args['journal']?.includes('://'))
+    throw cliError('MESH_ERR_CLI_USAGE', '--app cannot be combined with a PostgreSQL URL.');
+  return <Result>(method: string, ...given: unknown[]) =>
+    connectControl(home).actors({ app, method, args: given, file, schema }) as Promise<Result>;
+}
+
+export function appClient(invocation: Invocation): ClusterClient | undefined {
+  const call = appCaller(invocation);
+  return (
+    call && new Proxy({} as ClusterClient, { get: (_, name) => call.bind(null, String(name)) })
+  );
+}

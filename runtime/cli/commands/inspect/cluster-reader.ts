@@ -1,0 +1,96 @@
+/**
+ * The program with which the mesh opens an app's journal; see `mesh/actors/journal-readers.ts`. It
+ * answers each line of input with one line. It loads all its code first, because the app's user may
+ * not be able to read it.
+ */
+import { existsSync, lstatSync, symlinkSync } from 'node:fs';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import 'pg';
+import { withoutPasswords } from '../../../../machines/kernel/secrets.ts';
+import { plainText } from '../../../../machines/kernel/terminal-text.ts';
+import { asCoded } from '../../../deploy/errors.ts';
+import { answerAppActors } from '../../../inspector/views/app-actors-view.ts';
+import type { ReaderCall } from '../../../mesh/actors/journal-readers.ts';
+import { requestClient, type ClusterClient } from '../../../system/keyed-store/file-requests.ts';
+import type { Invocation } from '../../command.ts';
+import { cliError } from '../../errors.ts';
+import { counted } from '../../output/format.ts';
+import { withCluster } from './cluster-journal.ts';
+import { importInto, restoreIn } from './cluster.ts';
+
+/** The app answers for its SQLite file, so the numbers may be anything. */
+async function problemsOf(cluster: ClusterClient): Promise<string[][]> {
+  const { supervisors, held } = await cluster.overview();
+  const such = (path: unknown) => plainText(String(path).slice(0, 200));
+  const unowned = supervisors.filter((one) => one.unowned > 0);
+  const slots = unowned.reduce((sum, one) => sum + Number(one.unowned), 0);
+  const [first] = held.newest;
+  return [
+    slots > 0 && [
+      'unowned',
+      `${counted(slots, 'slot')} without an owner, in ${such(unowned[0]?.path)}`,
+    ],
+    held.count > 0 && [
+      'suspended',
+      `${counted(Number(held.count), 'suspended actor')}, such as ${such(first?.path)}`,
+    ],
+  ].filter((one) => one !== false);
+}
+
+let hasDropped = false;
+
+function dropPrivileges({ rights }: ReaderCall, path = '/'): void {
+  // In the user namespace of images, any user may own the journal.
+  const user = rights.isImage
+    ? (lstatSync(path, { throwIfNoEntry: false })?.uid ?? 0)
+    : rights.user;
+  if (hasDropped || user === null) return;
+  process.setgroups?.([]);
+  process.setgid?.(user);
+  process.setuid?.(user);
+  hasDropped = true;
+}
+
+async function answer(call: ReaderCall): Promise<unknown> {
+  const { method, args, url, schema, volume = '', mayLock } = call;
+  const file = call.file && join(volume, join('/', call.file));
+  // A read works on a temporary copy of a stopped app's file, and the sandbox has no other place for it.
+  if (file) process.env['TMPDIR'] = volume;
+  if (file && !existsSync('/dev/fd')) symlinkSync('/proc/self/fd', '/dev/fd');
+  dropPrivileges(call, file);
+  const invocation = {
+    args: { journal: url ?? file, file },
+    options: { schema },
+  } as never as Invocation;
+  if (method === 'import') return importInto(invocation);
+  if (method === 'restore') return restoreIn(invocation, String(args[0]));
+  const access = /^(?:pause|resume|retry|delete|repair|replay|order)$/.test(method)
+    ? 'write'
+    : 'read';
+  let result: unknown;
+  const use = async (cluster: ClusterClient): Promise<void> => {
+    const own = Object.hasOwn(cluster, method) && cluster[method as keyof ClusterClient];
+    if (method === 'problems') result = await problemsOf(cluster);
+    else if (method === 'page' || method === 'order')
+      result = await answerAppActors(cluster, args[0] as never);
+    else if (own) result = await (own as (...all: readonly unknown[]) => unknown)(...args);
+    else throw cliError('MESH_ERR_CLI_USAGE', `There is no method named ${method}.`);
+  };
+  await (file && !mayLock ? use(requestClient(file)) : withCluster(invocation, use, access));
+  return result;
+}
+
+if (import.meta.main)
+  for await (const line of createInterface({ input: process.stdin })) {
+    const call = JSON.parse(line) as ReaderCall;
+    const said = await answer(call).then(
+      (result) => ({ result }),
+      (thrown: unknown) => {
+        const { code, message, hint } = asCoded(thrown);
+        const inVolume = call.volume ? message.replaceAll(`${call.volume}/`, '') : message;
+        return { error: { code, message: withoutPasswords(inVolume), hint } };
+      },
+    );
+    process.stdout.write(`${JSON.stringify(said)}\n`);
+  }

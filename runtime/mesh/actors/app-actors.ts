@@ -1,0 +1,184 @@
+/** Finds the journal of an app's keyed actors, on whichever server can read it, and watches it. */
+import { lstatSync } from 'node:fs';
+import { join, relative } from 'node:path';
+import { withTimeout } from '../../../machines/kernel/clock.ts';
+import { errorMessage } from '../../../machines/kernel/coded-error.ts';
+import { volumeFolder } from '../../../machines/workload/image.schema.ts';
+import type { Plan } from '../../../machines/workload/plan.ts';
+import { dataNameOf } from '../../../machines/workload/ties.ts';
+import { clusterError } from '../../../supervisor/cluster/errors.ts';
+import { readAnnouncement } from '../../workload/actor-files.fs.ts';
+import { hiddenFromApps, rightsOn } from '../../workload/data/app-rights.ts';
+import { appUser } from '../../workload/process/app-user.ts';
+import { isIn } from '../../workload/process/program.ts';
+import { createVariables } from '../../workload/secrets.fs.ts';
+import { unknownApp } from '../apps/mesh-view.ts';
+import type { MeshParts } from '../compose.ts';
+import { answering, askMachine } from '../data/transfer.ts';
+import { dataElsewhere } from '../jobs/machine-jobs.ts';
+import { COMMAND_TIMEOUT_MS, type ActorsProblem, type ActorsRequest } from './actors-control.ts';
+import { JournalReaders, type Limits, type ReaderCall } from './journal-readers.ts';
+
+const MIB = 1024 * 1024;
+/** The proxy's thread parses each answer, so the requests that repeat get small ones. */
+const POLLED: Limits = { timeoutMs: 60_000, bytesMax: MIB };
+const COMMAND: Limits = { timeoutMs: COMMAND_TIMEOUT_MS, bytesMax: 16 * MIB };
+/** How many journals are checked at once. */
+const CHECKS_MAX = 4;
+/** After this long, a user gets the last known problems of the apps that have not answered. */
+const CHECKING_MS = 5_000;
+
+export class AppActors {
+  readonly #mesh: MeshParts;
+  readonly #readers = new JournalReaders();
+  readonly #checks = new Map<string, Promise<void>>();
+  #isClosed = false;
+  /** The last results for the apps that this server watches. */
+  readonly problems = new Map<string, readonly ActorsProblem[]>();
+
+  constructor(mesh: MeshParts) {
+    this.#mesh = mesh;
+    mesh.machines?.route('actors', answering(this.#callHere.bind(this)));
+    mesh.machines?.route('actor-problems', answering(this.#problemsHere.bind(this)));
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    this.#readers.close();
+  }
+
+  actors = async (request: ActorsRequest): Promise<unknown> => {
+    const machine = await this.#elsewhere(request.app);
+    if (machine === undefined) return this.#callHere(request);
+    return askMachine(this.#mesh, machine, '/actors', { body: request });
+  };
+
+  actorProblems = async ({ app }: { app?: string | undefined }): Promise<ActorsProblem[]> => {
+    const others = (this.#mesh.machines?.others() ?? []).map((machine) =>
+      askMachine<ActorsProblem[]>(this.#mesh, machine, '/actor-problems', {
+        body: { app },
+        signal: AbortSignal.timeout(2 * CHECKING_MS),
+        // A server that is unreachable or runs an earlier release is reported elsewhere.
+      }).catch(() => []),
+    );
+    return (await Promise.all([this.#problemsHere({ app }), ...others])).flat();
+  };
+
+  /** Reads the journals that this server watches, or that of one app. */
+  async check(only?: string): Promise<void> {
+    const apps = await this.#mesh.fabric.apps();
+    for (const app of this.problems.keys()) if (!apps.includes(app)) this.problems.delete(app);
+    const left = apps.filter((app) => app === (only ?? app));
+    const work = async (): Promise<void> => {
+      for (let app; !this.#isClosed && (app = left.shift());) {
+        const name = app;
+        const check =
+          this.#checks.get(app) ?? this.#check(app).finally(() => this.#checks.delete(name));
+        this.#checks.set(app, check);
+        await check;
+      }
+    };
+    await Promise.all(Array.from({ length: CHECKS_MAX }, work));
+  }
+
+  async #problemsHere({ app }: { app?: string | undefined }): Promise<ActorsProblem[]> {
+    await withTimeout(this.#mesh.clock, CHECKING_MS, this.check(app));
+    return [...this.problems.values()].flat().filter((one) => one.app === (app ?? one.app));
+  }
+
+  async #check(app: string): Promise<void> {
+    const { fabric, paths } = this.#mesh;
+    const { digest } = await readAnnouncement(paths, app);
+    // Slots are without an owner for a moment in every deployment.
+    if (digest && (await fabric.history(app))[0]?.outcome === 'pending') return;
+    const isWatched =
+      digest !== undefined &&
+      digest === (await fabric.plan(app))?.digest &&
+      (await fabric.endpoints(app)).length > 0 &&
+      (await this.#elsewhere(app).catch(() => '')) === undefined;
+    if (!isWatched) return void this.problems.delete(app);
+    const found = (await this.#callHere({ app, method: 'problems', args: [] }).catch(
+      (error: unknown) => [['unreadable', errorMessage(error).slice(0, 300).replace(/\.$/, '')]],
+    )) as [ActorsProblem['kind'], string][];
+    const command = `mesh cluster ls --app ${app}`;
+    this.problems.set(
+      app,
+      found.map(([kind, text]) => ({ app, kind, text, command })),
+    );
+  }
+
+  /** The server with the app's volume, or else the first that runs the app. Undefined for this one. */
+  async #elsewhere(app: string): Promise<string | undefined> {
+    const { fabric, machines, machine: here } = this.#mesh;
+    if (machines === undefined) return undefined;
+    const [first] = (await fabric.endpoints(app))
+      .map(({ node }) => machines.machineOf(node) ?? here)
+      .filter((machine) => !machines.isSilent(machine))
+      .toSorted();
+    return (await dataElsewhere(this.#mesh, app)) ?? (first === here ? undefined : first);
+  }
+
+  async #callHere({ app, method, args, ...given }: ActorsRequest): Promise<unknown> {
+    const { fabric, paths, ports } = this.#mesh;
+    const plan = await fabric.plan(app);
+    if (plan === null) throw unknownApp(app);
+    const announced = await readAnnouncement(paths, app);
+    const file = given.file ?? announced.file;
+    const usesUrl = file === undefined || method === 'import';
+    const isPolled = method === 'problems' || method === 'page';
+    const call: ReaderCall = {
+      method,
+      args,
+      schema: given.schema ?? announced.schema,
+      url: usesUrl ? await this.#urlOf(plan, announced.variable) : undefined,
+      mayLock: (await fabric.endpoints(app)).length === 0 && (!isPolled || plan.intent === 'stop'),
+      rights: { user: appUser(ports.homeId, dataNameOf(plan)), hidden: hiddenFromApps(paths) },
+      ...(file !== undefined && (await this.#inVolume(plan, file))),
+    };
+    // An app that has moved on to PostgreSQL no longer holds the file that was named.
+    const mayLock = call.mayLock || (given.file !== undefined && announced.file === undefined);
+    return this.#readers.ask(app, { ...call, mayLock }, isPolled ? POLLED : COMMAND);
+  }
+
+  async #urlOf({ app, restart, digest }: Plan, variable = 'DATABASE_URL'): Promise<string> {
+    const { fabric, secrets, services, earlier, repo } = this.#mesh;
+    const { runtime, image } = await repo.manifest(digest);
+    const variables = createVariables(fabric, secrets, { services, earlier });
+    const url = { ...runtime.env, ...(await variables.of({ app, restart, instance: '' })) }[
+      variable
+    ];
+    if (!/^postgres(?:ql)?:\/\//i.test(String(url)))
+      throw noJournal(
+        `${app} has started no keyed actors, and has no PostgreSQL URL in DATABASE_URL.`,
+      );
+    // An image reaches a linked database at an address that exists only in its container.
+    const [link, other] =
+      Object.entries(image?.links ?? {}).find(([one]) => URL.parse(`${url}`)?.host === one) ?? [];
+    return other
+      ? `${url}`.replace(`${link}`, `127.0.0.1:${await services.portOf(other)}`)
+      : `${url}`;
+  }
+
+  /** Only the reader resolves `file`, in a sandbox that shows nothing else of any app. */
+  async #inVolume(
+    plan: Plan,
+    file: string,
+  ): Promise<Pick<ReaderCall, 'file' | 'volume' | 'rights'>> {
+    const { paths, repo } = this.#mesh;
+    const { image } = await repo.manifest(plan.digest);
+    const data = join(paths.data, dataNameOf(plan));
+    const mount = image?.volumes.findLast((one) => isIn(one, file)) ?? image?.volumes[0];
+    const volume = mount === undefined ? data : join(data, volumeFolder(mount));
+    if (file.startsWith('/') && !isIn(mount ?? '/dev/null', file))
+      throw noJournal(`The journal of ${plan.app} is not in its volume.`);
+    if (lstatSync(volume, { throwIfNoEntry: false })?.isDirectory() !== true)
+      throw noJournal(`${plan.app} has no volume.`);
+    const inside = file.startsWith('/') ? relative(mount ?? '', file) : file;
+    return { file: inside, volume, rights: rightsOn(paths, data) };
+  }
+}
+
+const noJournal = (message: string): Error =>
+  clusterError('MESH_ERR_CLUSTER_SETUP', message, {
+    hint: 'Pass DATABASE_URL, or a file in MESH_DATA_DIR, as the `journal` of `startTree`.',
+  });

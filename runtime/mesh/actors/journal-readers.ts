@@ -1,0 +1,128 @@
+/**
+ * The processes that open the journals of apps. An app controls its database and its files, so each
+ * reader has the app's rights, a limited heap and a deadline, and the size of its answer is limited.
+ */
+import { spawn, type ChildProcessByStdio } from 'node:child_process';
+import type { Readable, Writable } from 'node:stream';
+import { fileURLToPath } from 'node:url';
+import { CodedError } from '../../../machines/kernel/coded-error.ts';
+import { clusterError } from '../../../supervisor/cluster/errors.ts';
+import { confine, type AppRights } from '../../workload/data/app-rights.ts';
+
+const PROGRAM = fileURLToPath(
+  new URL('../../cli/commands/inspect/cluster-reader.ts', import.meta.url),
+);
+/** This package and its dependencies, in case they are in a folder that apps cannot see. */
+const CODE = /^.*?\/node_modules\/|^.*\/(?=runtime\/cli\/)/.exec(PROGRAM)?.[0] ?? PROGRAM;
+const HEAP_MB = 256;
+/** Longer than the dashboard's polling interval, so that an open page reuses its reader. */
+const IDLE_MS = 10_000;
+const READERS_PER_APP_MAX = 4;
+
+/** One line of a reader's input. */
+export interface ReaderCall {
+  readonly method: string;
+  readonly args: readonly unknown[];
+  readonly url?: string | undefined;
+  readonly schema?: string | undefined;
+  /** The SQLite journal, relative to `volume`. */
+  readonly file?: string | undefined;
+  /** The folder of the app's files: on the server for `ask`, and in its sandbox for the reader. */
+  readonly volume?: string | undefined;
+  /** If false, the reader only asks the running app, so that it cannot take the lock from it. */
+  readonly mayLock: boolean;
+  readonly rights: AppRights;
+}
+
+export interface Limits {
+  readonly timeoutMs: number;
+  readonly bytesMax: number;
+}
+
+type Reader = ChildProcessByStdio<Writable, Readable, null>;
+
+export class JournalReaders {
+  readonly #all = new Map<
+    Reader,
+    { app: string; key: string; idle?: NodeJS.Timeout | undefined }
+  >();
+
+  /** Rejects with the reader's error, or with MESH_ERR_CLUSTER_UNAVAILABLE. */
+  async ask(app: string, call: ReaderCall, limits: Limits): Promise<unknown> {
+    const { rights, volume } = call;
+    const folders: { volume?: string } = volume === undefined ? {} : { volume };
+    const { wrapper, seen } = await confine(rights, folders, [process.execPath, CODE]);
+    const reader = this.#take(app, wrapper, JSON.stringify([wrapper, rights, volume]));
+    const line = await exchange(reader, JSON.stringify({ ...call, ...seen }), limits).catch(
+      (why: unknown) => {
+        this.#end(reader);
+        throw unreadable(app, String(why));
+      },
+    );
+    const state = this.#all.get(reader);
+    if (state) state.idle = setTimeout(() => this.#end(reader), IDLE_MS).unref();
+    const { result, error } = JSON.parse(line) as { result?: unknown; error?: unknown };
+    if (error) throw CodedError.fromJSON(error);
+    return result ?? null;
+  }
+
+  close(): void {
+    for (const reader of this.#all.keys()) this.#end(reader);
+  }
+
+  #take(app: string, wrapper: readonly string[], key: string): Reader {
+    const own = [...this.#all].filter(([, state]) => state.app === app);
+    const [free, state] = own.find(([, one]) => one.idle && one.key === key) ?? [];
+    clearTimeout(state?.idle);
+    if (!free && own.length >= READERS_PER_APP_MAX)
+      throw unreadable(app, `${READERS_PER_APP_MAX} other requests are in progress`);
+    const [file, ...args] = [
+      ...wrapper,
+      process.execPath,
+      `--max-old-space-size=${HEAP_MB}`,
+      PROGRAM,
+    ];
+    const env = { PATH: process.env['PATH'] ?? '' };
+    const reader = free ?? spawn(file, args, { env, cwd: '/', stdio: ['pipe', 'pipe', 'ignore'] });
+    if (!free) {
+      // `close` follows an error, and fails the exchange.
+      for (const source of [reader, reader.stdin]) source.on('error', () => undefined);
+      reader.once('close', () => this.#all.delete(reader));
+    }
+    this.#all.set(reader, { app, key });
+    return reader;
+  }
+
+  #end(reader: Reader): void {
+    this.#all.delete(reader);
+    reader.kill('SIGKILL');
+  }
+}
+
+const unreadable = (app: string, why: string): Error =>
+  clusterError('MESH_ERR_CLUSTER_UNAVAILABLE', `The journal of ${app} cannot be read: ${why}.`, {
+    hint: `Check the app's database, and its log: mesh logs ${app}`,
+  });
+
+/** Sends a line, and resolves to the line that answers it. Rejects with the reason as a clause. */
+async function exchange(reader: Reader, line: string, limits: Limits): Promise<string> {
+  const { timeoutMs, bytesMax } = limits;
+  const { promise, resolve, reject } = Promise.withResolvers<string>();
+  const chunks: Buffer[] = [];
+  let bytes = 0;
+  const onData = (chunk: Buffer): void => {
+    chunks.push(chunk);
+    if ((bytes += chunk.length) > bytesMax) reject(`the answer is larger than ${bytesMax} bytes`);
+    else if (chunk.includes('\n')) resolve(Buffer.concat(chunks).toString());
+  };
+  const onClose = (): void => reject('the process that reads it has crashed');
+  const timer = setTimeout(reject, timeoutMs, `there was no answer within ${timeoutMs / 1_000} s`);
+  reader.once('close', onClose).stdout.on('data', onData);
+  reader.stdin.write(`${line}\n`);
+  try {
+    return await promise;
+  } finally {
+    clearTimeout(timer);
+    reader.off('close', onClose).stdout.off('data', onData);
+  }
+}

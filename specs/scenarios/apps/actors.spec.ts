@@ -1,0 +1,158 @@
+/** An app with keyed actors, from SQLite to PostgreSQL, as its operator sees it. */
+import * as fs from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { homePaths } from '../../../runtime/system/home.ts';
+import { appWorld, type AppWorld } from '../../support/apps/app-world.ts';
+import { openPage } from '../../support/browser.ts';
+import { builtPackage } from '../../support/built-package.ts';
+import { install } from '../../support/cluster/shop-folder.ts';
+import { faultsOf } from '../../support/inspector/page-world.ts';
+import { needs } from '../../support/needs.ts';
+import { startPostgres } from '../../support/postgres.ts';
+import { eventually } from '../../support/until.ts';
+
+const PASSWORD = 'canary-password';
+
+const server = (waiting: string) => `
+  import { createServer } from 'node:http';
+  import { createMachine } from 'xstate';
+  import { postgresJournal, reply, startTree } from 'mycelium-mesh';
+  const { DATABASE_URL: url, MESH_DATA_DIR, OWNS } = process.env;
+  const done = reply(() => ({ type: 'done' }));
+  const logic = createMachine({ id: 'order', context: { item: 'tea', token: 'canary-token' }, initial: 'open', states: {
+    open: { on: { place: { target: '${waiting}', actions: done }, look: { actions: done } } },
+    ${waiting}: { on: { approve: { target: 'paid', actions: done } } }, paid: {} } });
+  const order = { id: 'order', type: 'supervisor', strategy: 'simple_one_for_one', keyed: {}, children: [{ id: 'order', logic, resume: 'snapshot' }] };
+  const journal = url ? postgresJournal({ url, owns: OWNS !== 'no' }) : MESH_DATA_DIR + '/shop.sqlite';
+  const tree = await startTree({ id: 'shop', type: 'supervisor', children: [order] }, { journal, stopOnSignals: true });
+  const server = createServer(async (request, response) => {
+    const [, key, type] = request.url.split('/');
+    response.end(key ? (await tree.ask('shop/order/' + key, { type }, { timeoutMs: 600_000 })).type : 'ok');
+  }).listen(process.env.PORT, '127.0.0.1');
+  await tree.ended;
+  server.close();`;
+
+describe('the keyed actors of an app', needs('postgres', 'chromium', 'bwrap'), () => {
+  let world: AppWorld;
+  let postgres: Awaited<ReturnType<typeof startPostgres>>;
+  beforeAll(async () => {
+    [world, postgres] = await Promise.all([appWorld(), startPostgres()]);
+    const { actors } = await builtPackage();
+    fs.cpSync(actors, world.file('shop/node_modules/mycelium-mesh'), { recursive: true });
+    for (const name of ['xstate', 'pg']) install(world.file('shop'), name);
+    await world.deploy('shop', {
+      'package.json': JSON.stringify({
+        type: 'module',
+        engines: { node: '>=24' },
+        scripts: { start: 'node server.js' },
+      }),
+      'mesh.json': JSON.stringify({ data: true, health: { stableMs: 200 } }),
+      'server.js': server('approval'),
+    });
+    for (const path of ['/1/place', '/2/place', '/3/look']) await world.ask('shop', path);
+  });
+  afterAll(async () => {
+    await world?.[Symbol.asyncDispose]();
+    await postgres?.[Symbol.asyncDispose]();
+  });
+
+  async function ok(...args: string[]): Promise<string> {
+    const { exitCode, stdout, stderr } = await world.run(...args);
+    expect(exitCode, stderr).toBe(0);
+    return stdout;
+  }
+  const cluster = (...args: string[]) => ok('cluster', ...args, '--app', 'shop');
+  const problems = async () =>
+    (await world.mesh().control.actorProblems({})).map((one) => one.kind);
+  const volume = () => join(homePaths(world.file('.mesh')).data, 'shop');
+
+  it('are listed, changed and reported through a running SQLite app', async () => {
+    await eventually(async () => expect(await cluster('count')).toMatch(/approval +2/));
+    await eventually(async () => expect(await problems()).toEqual([]));
+    await cluster('pause', 'shop/order/1');
+    await eventually(async () =>
+      expect(await ok('status', 'shop')).toContain('1 suspended actor, such as shop/order/1'),
+    );
+    expect((await world.run('doctor')).stdout).toContain('shop: 1 suspended actor');
+    await eventually(async () =>
+      expect((await world.mesh().control.notices()).troubles).toMatchObject([
+        { app: 'shop', command: 'mesh cluster ls --app shop' },
+      ]),
+    );
+  });
+
+  it('have a tab with their statechart and the commands', async () => {
+    const { control } = world.mesh();
+    await using opened = await openPage((await control.inspect({ allowSend: true })).url);
+    const { page } = opened;
+    page.setDefaultTimeout(120_000);
+    await page.getByRole('link', { name: 'shop', exact: true }).click();
+    await page
+      .getByRole('navigation', { name: 'Views of shop' })
+      .getByRole('link', { name: 'Actors' })
+      .click();
+    await page.locator('.stored-chart .state.lit[data-state=approval]').waitFor();
+    expect(await faultsOf(page)).toEqual([]);
+    await page.getByRole('link', { name: 'Manage shop/order/1' }).first().click();
+    await page.getByLabel('Context').getByText('tea').waitFor();
+    expect(await page.content()).not.toContain('canary');
+    await page.getByRole('button', { name: 'Resume…' }).click();
+    await page.getByRole('button', { name: 'Resume', exact: true }).click();
+    await page.getByText('Applied: 1.').waitFor();
+    // A request that is slow on a busy computer gets status 503, and is repeated.
+    expect(opened.errors.filter((one) => !one.includes('503'))).toEqual([]);
+    await eventually(async () => expect(await problems()).toEqual([]));
+  });
+
+  it('refuse a release that renames their state', async () => {
+    world.put('shop', { 'server.js': server('review') });
+    const { exitCode, stderr } = await world.run('run', 'shop', 'shop');
+    expect([exitCode, stderr]).toEqual([
+      1,
+      expect.stringMatching(/reverted: .*approval.*shop\/order\/[12]/),
+    ]);
+    await eventually(async () => expect(await world.ask('shop', '/3/look')).toBe('done'));
+  });
+
+  it('are read without a change while the app is stopped, and never through its links', async () => {
+    await ok('stop', 'shop');
+    await eventually(async () => expect(await world.mesh().control.ps()).toEqual([]));
+    const files = () =>
+      fs.readdirSync(volume()).map((name) => [name, fs.readFileSync(join(volume(), name), 'hex')]);
+    const before = files();
+    expect(await cluster('count')).toMatch(/approval +2/);
+    expect(files()).toEqual(before);
+
+    const outside = world.file('.mesh/outside.sqlite');
+    fs.copyFileSync(join(volume(), 'shop.sqlite'), outside);
+    fs.symlinkSync(outside, join(volume(), 'link.sqlite'));
+    const linked = await world.run('cluster', 'count', 'link.sqlite', '--app', 'shop');
+    expect(linked.stderr).toContain('MESH_ERR_CLI_INPUT');
+  });
+
+  it('move to PostgreSQL, whose password is never printed', async () => {
+    const url = postgres.url.replace('@', `:${PASSWORD}@`);
+    await world.mesh().control.configure({ app: 'shop', secrets: { DATABASE_URL: url } });
+    expect(await cluster('import', 'shop.sqlite')).toContain('3');
+    await world.deploy('shop', { 'server.js': server('approval') });
+    expect(await world.ask('shop', '/2/approve')).toBe('done');
+    await eventually(async () => expect(await cluster('ls')).toContain('shop/node-1/0'));
+    fs.writeFileSync(
+      world.file('edit.json'),
+      (await cluster('show', 'shop/order/1')).replace('tea', 'coffee'),
+    );
+    await cluster('repair', 'shop/order/1', 'edit.json');
+    expect(await cluster('show', 'shop/order/1')).toContain('coffee');
+
+    await ok('env', 'set', 'shop', 'OWNS=no');
+    await eventually(async () => expect(await problems()).toEqual(['unowned']));
+    expect(await ok('status')).toMatch(/running .*slots without an owner, in shop\/order/);
+
+    await postgres.crash();
+    const { stdout, stderr } = await world.run('cluster', 'ls', '--app', 'shop');
+    expect(stderr).toContain('MESH_ERR_CLUSTER_UNAVAILABLE');
+    await eventually(async () => expect(await problems()).toEqual(['unreadable']));
+    expect(stdout + stderr + (await ok('status', 'shop', '--json'))).not.toContain(PASSWORD);
+  });
+});
