@@ -84,10 +84,10 @@ export function treeRows(
 
 /** The root's built-in children. Any other child was added by the user. */
 const OWN =
-  /^mesh\/(?:worker-pool|coordinator|edge|agents|rollouts|deployment-controller|gossip)(?:\/|$)/;
+  /^mesh(?:~\d+)?\/(?:worker-pool|coordinator|edge|agents|rollouts|deployment-controller|gossip)(?:\/|$)/;
 /** The agents, apps, instances and rollouts, without their child actors. */
 const OF_APPS =
-  /^mesh\/(?:agents(?:\/[^/]+(?:\/(?:@instances(?:\/[^/]+)?|[^/@][^/]*))?)?|rollouts(?:\/[^/]+)?)$/;
+  /^mesh(?:~\d+)?\/(?:agents(?:\/[^/]+(?:\/(?:@instances(?:\/[^/]+)?|[^/@][^/]*))?)?|rollouts(?:\/[^/]+)?)$/;
 
 /** Returns whether the actor at `path` is one of the mesh's internal actors. */
 export const isInternal = (path: string): boolean => OWN.test(path) && !OF_APPS.test(path);

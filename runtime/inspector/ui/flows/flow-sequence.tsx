@@ -4,7 +4,9 @@ import { duration } from '../names.ts';
 import { route } from '../store.ts';
 import { droppedBefore, laneGroups, onlyGroup } from './flow-diagram.ts';
 
-const LANE_WIDTH = { min: 88, max: 300 };
+const LANE_WIDTH = { min: 88, max: 360 };
+/** A deployment's lanes have short names, so those of three agents fit side by side. */
+const DEPLOYMENT_LANE_WIDTH_MIN = 68;
 const ROW_HEIGHT = 29;
 /** The width of the column of times. */
 const LEFT = 72;
@@ -39,7 +41,10 @@ export function FlowSequence({ flow, selected, isFollowing, onSelect }: Sequence
   }, [selected, isFollowing && flow.stepCount]);
   const { participants, steps } = onlyGroup(flow, route.value.agent);
   const fitting = Math.floor((room - LEFT) / participants.length);
-  const laneWidth = Math.min(LANE_WIDTH.max, Math.max(LANE_WIDTH.min, fitting));
+  const least = flow.kind === 'deployment' ? DEPLOYMENT_LANE_WIDTH_MIN : LANE_WIDTH.min;
+  const laneWidth = Math.min(LANE_WIDTH.max, Math.max(least, fitting));
+  // A sample is recorded after its first request has ended.
+  const zeroMs = flow.kind === 'request' ? (flow.steps[0]?.atMs ?? 0) : flow.startedAtMs;
   const width = Math.max(room, LEFT + participants.length * laneWidth);
   const height = steps.length * ROW_HEIGHT + 16;
   const xOf = (id: string): number =>
@@ -74,7 +79,7 @@ export function FlowSequence({ flow, selected, isFollowing, onSelect }: Sequence
             title={name}
             style={{ left: `${xOf(id)}px`, maxWidth: `${laneWidth - 4}px` }}
           >
-            {name}
+            {colour && laneWidth < name.length * 9 ? colour : name}
           </span>
         ))}
       </div>
@@ -114,7 +119,7 @@ export function FlowSequence({ flow, selected, isFollowing, onSelect }: Sequence
         ))}
         {steps.map(({ seq, atMs }, index) => (
           <text key={seq} class="time" x={LEFT - 8} y={28 + index * ROW_HEIGHT} text-anchor="end">
-            {offsetText(atMs - flow.startedAtMs)}
+            {flow.kind !== 'publish' && offsetText(atMs - zeroMs)}
           </text>
         ))}
       </svg>

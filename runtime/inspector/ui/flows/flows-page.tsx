@@ -88,9 +88,7 @@ function FlowList() {
               aria-current={flow.id === shownId ? 'true' : undefined}
             >
               <strong title={flow.title}>{flow.title}</strong>
-              <span class="soft">
-                {timeOfDay(flow.startedAtMs)} · {flow.kind}
-              </span>
+              <span class="soft">{timeOfDay(flow.startedAtMs)}</span>
               <Outcome flow={flow} />
             </a>
           </li>

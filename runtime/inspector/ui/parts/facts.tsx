@@ -100,7 +100,7 @@ function Restarts({ shown, own }: { readonly shown: ActorDetails; readonly own: 
     <>
       <dt>restarts</dt>
       <dd class={own + below > 0 ? 'hot' : ''} data-count="restarts">
-        {below === 0 ? own : `${own > 0 ? `${own}, and ` : ''}${below} of its children`}
+        {below === 0 ? own : `${own > 0 ? `${own}, and ` : ''}${below} among its children`}
       </dd>
       {links.map(([to, name]) => (
         <>

@@ -4,6 +4,7 @@ import { describe, expect, it } from 'vitest';
 import { startTestTree } from '../../../../runtime/charts/testing/index.ts';
 import { STEPS_MAX } from '../../../../runtime/inspector/recorder/ring.ts';
 import { Recorder } from '../../../../runtime/inspector/recorder/recorder.ts';
+import { Trees } from '../../../../runtime/inspector/recorder/trees.ts';
 import { World, placed } from '../../../support/threads/thread-world.ts';
 import { until } from '../../../support/until.ts';
 
@@ -125,6 +126,19 @@ describe('Recorder', () => {
     ]);
     await tree.crash('s/o');
     expect(recorder.delta().gone).toEqual([actors[3].path]);
+  });
+
+  it("shows no payloads of a second mesh's own actors", async () => {
+    const spec = { id: 'mesh', children: [{ id: 'gossip', logic: doorMachine }] } as const;
+    await using first = await startTestTree(spec);
+    await using second = await startTestTree(spec);
+    const trees = new Trees(first);
+    const recorder = new Recorder(trees);
+    trees.add(second);
+    second.send('mesh/gossip', { type: 'open', text: 'canary' });
+    await second.settle();
+    expect(recorder.all().log).toMatchObject([{ path: 'mesh~2/gossip', state: 'open' }]);
+    expect(JSON.stringify(recorder.all())).not.toContain('canary');
   });
 
   it("shows no payloads of the mesh's own actors", async () => {
