@@ -355,7 +355,8 @@ class KeyedTree extends RootedTree {
     const { replyTo } = event as Asked<EventObject>;
     const isAsked = kind && typeof replyTo === 'string' && this.#inboxAt(replyTo) === inbox;
     return this.#post(kind, event, {
-      replyTo: isAsked ? replyTo : undefined,
+      // A reply that must be saved cannot skip the store.
+      replyTo: isAsked && !hasOutcome(replyTo) ? replyTo : undefined,
       slot: kind ? slotOf(kind, path) : ANSWER_SLOT,
       path,
       event: this.#textOf(path, event),
@@ -383,7 +384,7 @@ class KeyedTree extends RootedTree {
   #poster(kind: Kind, path: string): Post {
     return (event, wrap, letter) => {
       if (this.#hasEnded) throw eventRefused(path, 'ended');
-      this.#answers.expect();
+      this.#answers.expect(this.scope.asks.pending === 1);
       const text = wrap(this.#textOf(path, event));
       const where = { slot: slotOf(kind, path), path, capacity: kind.capacity };
       this.#post(kind, event, { ...letter, ...where, event: text, deadlineMs: Infinity });

@@ -56,10 +56,13 @@ export class Replies {
     );
   }
 
-  /** Called for each request, so that its reply is found even if the hint is lost. */
-  expect(): void {
+  /**
+   * Called for each request, so that its reply is found even if the hint is lost. If it is the only
+   * pending request, a poll that was planned for earlier ones is postponed.
+   */
+  expect(isOnly = false): void {
     const { clock, pollMs } = this.#scope;
-    if (this.#pollAtMs < Infinity || pollMs === Infinity) return;
+    if ((this.#pollAtMs < Infinity && !isOnly) || pollMs === Infinity) return;
     this.#pollAtMs = clock.monotonicNow() + pollMs;
     this.#loop.wake();
   }

@@ -16,6 +16,11 @@ import { refused, type Outgoing } from './outbox.ts';
 import type { StoredRelease } from './store.ts';
 
 const POLL_MS = 100;
+/**
+ * A predecessor that should be running gets this long to restart before a release on trial takes its
+ * place. It is shorter than the default timeout of a request.
+ */
+const RESTART_MS = 3000;
 /** A trial takes seconds, so these limits are a tenth of the outbox's. */
 const HELD_MAX = 10_000;
 const HELD_CHARS_MAX = 16 * 1024 * 1024;
@@ -51,8 +56,8 @@ export class Gate {
   readonly #asks: Asks;
   readonly #admission: Admission;
   readonly #loop: Loop;
-  /** The kinds that this process may not run yet. */
-  readonly #closed: Set<Kind>;
+  /** The kinds that this process may not run yet, and when another process last ran each. */
+  readonly #closed: Map<Kind, number>;
   /** The closed kinds on whose actors the program has waited. */
   readonly #wanted = new Set<Kind>();
   /** The earlier releases that may still run actors, by supervisor. */
@@ -68,7 +73,7 @@ export class Gate {
     this.#member = member;
     this.#asks = asks;
     this.#admission = admission;
-    this.#closed = new Set(trial && scope.kinds);
+    this.#closed = new Map(trial && scope.kinds.map((kind) => [kind, scope.clock.monotonicNow()]));
     this.#running = new Map(trial?.running.map((release) => [release.path, release]));
     this.#loop = new Loop(scope, 'trial', () => this.#turn());
   }
@@ -133,10 +138,16 @@ export class Gate {
 
   async #turn(): Promise<number> {
     const { trial } = this.#admission;
-    // If no other process runs the actors, a health check that asks one would wait for itself.
-    const isNeeded = (kind: Kind): boolean =>
-      (trial?.isAlone || !this.#running.has(kind.path)) && this.#hostsOf(kind)?.length === 0;
-    const due = trial?.isOver() ? [...this.#closed] : [...this.#wanted].filter(isNeeded);
+    const nowMs = this.#scope.clock.monotonicNow();
+    const due: Kind[] = [];
+    for (const [kind, hostedMs] of this.#closed) {
+      const isHosted = this.#hostsOf(kind)?.length !== 0;
+      if (isHosted) this.#closed.set(kind, nowMs);
+      const mayReturn =
+        !trial?.isAlone && kind.firstSlot !== UNREGISTERED && nowMs - hostedMs < RESTART_MS;
+      // If no other process runs the actors, a health check that asks one would wait for itself.
+      if (trial?.isOver() || (this.#wanted.has(kind) && !isHosted && !mayReturn)) due.push(kind);
+    }
     if (due.length > 0) await this.#open(due);
     for (const kind of this.#scope.kinds) {
       const id = this.#running.get(kind.path)?.id;
@@ -159,15 +170,14 @@ export class Gate {
 
   async #open(due: readonly Kind[]): Promise<void> {
     const { store, kinds } = this.#scope;
-    const added = kinds.filter(({ firstSlot }) => firstSlot === UNREGISTERED);
     const releases = this.#admission.releases?.filter((one) =>
       due.some(({ path }) => path === one.path),
     );
     const slots = await this.#loop.retry('Taking over the actors', async () => {
       for (const release of releases ?? []) await store.saveRelease(release);
-      return added.length > 0 ? store.register(added.map(({ path }) => path)) : [];
+      return store.register(kinds.map(({ path }) => path));
     });
-    added.forEach((kind, at) => Object.assign(kind, { firstSlot: slots[at] }));
+    kinds.forEach((kind, at) => Object.assign(kind, { firstSlot: slots[at] }));
     for (const kind of due) {
       this.#closed.delete(kind);
       this.#wanted.delete(kind);

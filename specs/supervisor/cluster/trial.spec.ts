@@ -152,13 +152,18 @@ it('runs a new supervisor as soon as the program waits for it, and leaves the ot
 it.each([
   ['alone', [1]],
   ['standby', undefined],
-])('in the mode %s, answers %j while no other process runs the actors', async (trial, items) => {
-  await using world = clusterWorld();
-  const old = await world.start('a', () => shopOf());
-  await settled(world, old.tree.stop());
-  const { tree } = await world.start('a', () => nextShop(), { trial });
-  await settled(world, tree.sendDurably(ORDER, add(1)));
-  expect(world.rows('SELECT * FROM mesh_actor')).toEqual([]);
-  const answer = await settled(world, tree.ask(ORDER, { type: 'get' }, { timeoutMs: 400 }));
-  expect(answer.items).toEqual(items);
-});
+])(
+  'in the mode %s, answers %j at first if no other process runs the actors',
+  async (trial, items) => {
+    await using world = clusterWorld();
+    const old = await world.start('a', () => shopOf());
+    await settled(world, old.tree.stop());
+    const { tree } = await world.start('a', () => nextShop(), { trial });
+    await settled(world, tree.sendDurably(ORDER, add(1)));
+    expect(world.rows('SELECT * FROM mesh_actor')).toEqual([]);
+    const answer = await settled(world, tree.ask(ORDER, { type: 'get' }, { timeoutMs: 400 }));
+    expect(answer.items).toEqual(items);
+    // A release that fixes a crash loop must be able to pass its health check.
+    expect(await settled(world, itemsOf(tree, ORDER), 3000)).toEqual([1]);
+  },
+);
