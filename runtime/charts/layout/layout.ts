@@ -10,7 +10,7 @@ const ARROWS_MAX = 250;
 /** With more arrows than this, a chart is clearer without the repeated ones. */
 const FEW_ARROWS = 10;
 /** A chart that must shrink further is too large to scroll through. */
-const SCROLLED_MIN = 0.7;
+const SCROLLED_MIN = 0.64;
 /** The same for a chart with more transitions than this. */
 const SCROLLED_TRANSITIONS_MAX = 50;
 /** No other style makes a chart this many times larger than the first. */

@@ -106,7 +106,7 @@ class Grid {
     else if (reserved.lines.length > 0) {
       const head = this.#search(reserved, to, centreOf(reserved));
       this.#occupy(head, 1);
-      const tail = this.#search(reserved, from, head.points[0], isInward);
+      const tail = this.#search(reserved, from, centreOf(reserved), isInward);
       this.#occupy(head, -1);
       // The two halves do not pay for the way through the label.
       if (place && direct.cost < head.cost + tail.cost + COST.bend)
@@ -169,10 +169,11 @@ class Grid {
       : this.#cellsIn(start))
       for (const direction of DIRECTIONS) {
         const [point, next] = [this.#pointOf(cell), cell + (steps[direction] ?? 0)];
+        // Moving along a label's text is cheap, so that arrows meet it at its ends.
         if (anchor)
           offer(
             4 * cell + direction,
-            Math.round(distance({ ...anchor, width: 0, height: 0 }, point)),
+            Math.round(Math.abs(point.x - anchor.x) * 0.6 + Math.abs(point.y - anchor.y)),
             -1,
           );
         else if (this.#owners[cell] === home && distance(start, this.#pointOf(next)) > 0)
