@@ -40,8 +40,8 @@ export { keyed, type KeyedSpec } from '../supervisor/keyed.ts';
 export { CodedError, codeOf } from '../machines/kernel/coded-error.ts';
 
 /**
- * Serves the inspector for a running tree on 127.0.0.1. The tree's behaviour is unchanged, and
- * recording adds a constant cost per event.
+ * Serves the inspector for running trees on 127.0.0.1, on the same page as the other inspected trees
+ * of this process. Their behaviour is unchanged, and recording adds a constant cost per event.
  *
  * Rejects with MESH_ERR_INSPECT_PORT if the port cannot be opened, and with MESH_ERR_INSPECT_PAGE
  * if the inspector's files are unavailable.
@@ -51,6 +51,6 @@ export { CodedError, codeOf } from '../machines/kernel/coded-error.ts';
  * console.log(inspector.invite());
  */
 export const startInspector = async (
-  tree: Tree,
+  tree: Tree | readonly Tree[],
   options: InspectorOptions = {},
-): Promise<Inspector> => (await import('./inspector/inspector.ts')).startInspector(tree, options);
+): Promise<Inspector> => (await import('./inspector/inspector.ts')).joinInspector(tree, options);

@@ -62,6 +62,7 @@ export const START_FIELDS = {
     allowSend: true,
     title: true,
     flows: true,
+    follow: true,
     allowedHosts: true,
     pageDir: true,
   } satisfies FieldsOf<InspectorOptions>,

@@ -110,8 +110,8 @@ export async function startTree<const Spec extends TreeSpec>(
 /** Starts the inspector, and stops the tree if that fails. */
 async function show(tree: Tree, options: InspectorOptions, logger: Logger): Promise<void> {
   try {
-    const { startInspector } = await import('./inspector/inspector.ts');
-    const inspector = await startInspector(tree, options, {
+    const { joinInspector } = await import('./inspector/inspector.ts');
+    const inspector = await joinInspector(tree, options, {
       onAudit: (path, text) => logger({ level: 'warn', message: `audit: ${path}: ${text}` }),
     });
     void tree.ended.then(() => inspector.close());

@@ -98,6 +98,16 @@ const logRow = {
   dueAtMs: z.number().exactOptional(),
   state: TEXT.exactOptional(),
   refusedBy: TEXT.exactOptional(),
+  crash: z
+    .object({
+      atMs: z.number(),
+      message: TEXT,
+      frames: TEXTS.readonly(),
+      event: TEXT.exactOptional(),
+      detail: TEXT.exactOptional(),
+      state: TEXT.exactOptional(),
+    })
+    .exactOptional(),
 };
 
 const step = {
