@@ -21,7 +21,6 @@ const stockMachine = setup({
 const tree = await startTree(
   {
     id: 'shop',
-    type: 'supervisor',
     children: [{ id: 'stock', logic: stockMachine }],
   },
   { stopOnSignals: true },

@@ -6,7 +6,7 @@ const logic = fromTransition((sum: number, { by }: { type: 'add'; by: number }) 
   return sum + by;
 }, 0);
 const tree = await startTree(
-  { id: 'app', type: 'supervisor', children: [{ id: 'sum', logic }] },
+  { id: 'app', children: [{ id: 'sum', logic }] },
   { stopOnSignals: true },
 );
 tree.subscribe('app/sum', ({ context }) => console.log(context));

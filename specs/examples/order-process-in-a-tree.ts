@@ -5,7 +5,6 @@ import { orderMachine } from './machines/order.machine.ts';
 const tree = await startTree(
   {
     id: 'shop',
-    type: 'supervisor',
     children: [{ id: 'order', logic: orderMachine, input: { item: 'a book', cents: 1_200 } }],
   },
   { stopOnSignals: true },

@@ -28,7 +28,6 @@ const orderMachine = setup({
 const bank = createProbe<{ type: 'charge'; cents: number }>();
 await using tree = await startTestTree({
   id: 'shop',
-  type: 'supervisor',
   children: [
     { id: 'bank', logic: bank.logic },
     { id: 'order', logic: orderMachine },
