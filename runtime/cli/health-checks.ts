@@ -80,6 +80,7 @@ export async function checkAll(settings: Settings): Promise<readonly Finding[]> 
     mesh.finding,
     ...(mesh.info === null ? [] : await checkMachines(settings.home)),
     ...(mesh.info === null ? [] : await checkSupervision(settings.home)),
+    ...(mesh.info === null ? [] : await checkAppActors(settings.home)),
     checkInit(mesh.info?.pid ?? process.pid),
     await checkPort(settings.port, mesh.info),
     checkConnections(settings, mesh.info),
@@ -352,6 +353,17 @@ async function checkSupervision(home: string): Promise<readonly Finding[]> {
     const { message, hint } = asCoded(thrown);
     return [notice(check, message, hint)];
   }
+}
+
+/** An operator may have paused the suspended actors, so only slots without an owner are a failure. */
+async function checkAppActors(home: string): Promise<readonly Finding[]> {
+  // An older runtime does not watch actors, and another check reports one that does not respond.
+  const problems = await connectControl(home)
+    .actorProblems({})
+    .catch(() => []);
+  return problems.map(({ app, kind, text, command }) =>
+    (kind === 'unowned' ? failed : notice)('actors', `${app}: ${text}`, `See: ${command}`),
+  );
 }
 
 function checkInit(pid: number): Finding {

@@ -13,7 +13,8 @@ import { type RemoteFiles } from './files.ts';
  * Commands whose input files are uploaded. Coordinator commands are excluded, so that their keys
  * are never copied.
  */
-const READ = /^(access (add|set)|data import|notify add|publish|secret set|send|trust add|verify)$/;
+const READ =
+  /^(access (add|set)|cluster repair|data import|notify add|publish|secret set|send|trust add|verify)$/;
 /** Commands that write a file, with the default file name that `--out` overrides. */
 const WRITTEN: Readonly<Record<string, (line: CommandLine) => string>> = {
   'data export': ({ operands: [app = ''] }) => `${app}-data.tar.gz`,

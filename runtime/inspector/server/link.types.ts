@@ -55,12 +55,21 @@ export type Question =
   | { readonly what: 'traffic'; readonly app: string; readonly startsMs: readonly number[] }
   | { readonly what: 'machine' | 'coverage'; readonly key: string }
   | { readonly what: 'view'; readonly view: ViewName }
-  | { readonly what: 'cluster'; readonly find: string; readonly page?: ClusterPage | undefined }
-  | { readonly what: 'stored'; readonly path: string }
-  | { readonly what: 'preview' | 'command'; readonly order: KeyedCommand }
+  | ClusterQuestion
+  | {
+      readonly what: 'appActors';
+      readonly app: string;
+      readonly question: ClusterQuestion;
+      readonly by?: string | undefined;
+    }
   | AppChange
   | { readonly what: 'run'; readonly app: string; readonly by?: string }
   | { readonly what: 'actor'; readonly path: string };
+
+export type ClusterQuestion =
+  | { readonly what: 'cluster'; readonly find: string; readonly page?: ClusterPage | undefined }
+  | { readonly what: 'stored'; readonly path: string }
+  | { readonly what: 'preview' | 'command'; readonly order: KeyedCommand };
 
 /** An action on an app. `by` is the logged-in user, and is absent for local access. */
 export type AppChange = {

@@ -457,6 +457,12 @@ export type ClusterView = Offer<
     readonly found: readonly KeyedActorView[];
     readonly hasMore: boolean;
     readonly states: readonly (StateCount & { readonly supervisor: string })[];
+    /** For an app: the stored statechart of each keyed supervisor, and the actors in its states. */
+    readonly charts?: readonly {
+      readonly path: string;
+      readonly chart: unknown;
+      readonly counts: Readonly<Record<string, number>>;
+    }[];
     /** Present if the request selected a page. */
     readonly listed?: {
       readonly page: ClusterPage;
@@ -473,6 +479,8 @@ export interface ClusterPage extends Omit<ActorGroup, 'olderThanMs'> {
 
 export interface StoredActorView extends Omit<StoredActor, 'snapshot'> {
   readonly deadLetters: readonly LetterLine[];
+  /** Only for an app, whose actors the Actors page cannot show. */
+  readonly context?: unknown;
 }
 
 /** An operator's command for an actor's path, a group, or the number of a dead letter. */

@@ -6,6 +6,7 @@ import type { Plan } from '../../../machines/workload/plan.ts';
 import type { InstanceEvent } from '../../workload/instance-events.ts';
 import type { AppLog } from '../../workload/logs/app-log.ts';
 import type { AppStatus, CertificateView, MeshInfo } from '../../workload/mesh-status.ts';
+import type { ClusterQuestion } from '../server/link.types.ts';
 import type { FeedMessage } from '../ui/feed/wire.types.ts';
 import type {
   AppDisk,
@@ -76,6 +77,8 @@ export interface MeshSource {
     readonly env: Readonly<Record<string, string>>;
     readonly secrets: readonly string[];
   }>;
+  /** Answers a request of the Cluster page from an app's journal. */
+  actors?(app: string, question: ClusterQuestion): Promise<unknown>;
   /** Returns the manifest of a published package, or undefined if it cannot be read. */
   manifest?(digest: Digest): Promise<AppManifest | undefined>;
   /** Undefined if the app is not a job, is stopped, or cannot be read. */

@@ -14,8 +14,8 @@ import type { ClusterStore } from '../../../supervisor/cluster/store.ts';
 import type { Cluster } from '../../../supervisor/index.ts';
 import { systemClock } from '../clock.system.ts';
 
-export type ClusterClient = Omit<Cluster, 'node' | 'logicOf' | 'revOf'>;
-type Served = ClusterClient & Pick<ClusterStore, 'releases'>;
+export type ClusterClient = Omit<Cluster, 'node' | 'logicOf' | 'revOf'> &
+  Pick<ClusterStore, 'releases'>;
 
 const METHODS = [
   ...(['overview', 'find', 'count', 'list', 'get', 'history', 'deadLetters', 'releases'] as const),
@@ -53,7 +53,7 @@ async function readOwned(path: string, uid: number): Promise<string | undefined>
 /** Answers requests until the returned function is called. `journal` is the file's real path. */
 export function serveRequests(
   journal: string,
-  cluster: Served,
+  cluster: ClusterClient,
   onError: (error: unknown) => void,
 ): () => void {
   const path = requestFile(journal);
@@ -88,7 +88,7 @@ export function serveRequests(
 }
 
 /** Returns a client for the program that has locked this journal. */
-export function requestClient(journal: string): Served {
+export function requestClient(journal: string): ClusterClient {
   const calls = METHODS.map((method) => [
     method,
     (...args: unknown[]) =>
@@ -96,7 +96,7 @@ export function requestClient(journal: string): Served {
         send(await fs.realpath(journal), { id: randomUUID(), method, args }),
       ),
   ]);
-  return Object.fromEntries(calls) as Served;
+  return Object.fromEntries(calls) as ClusterClient;
 }
 
 async function send(journal: string, request: Request): Promise<unknown> {

@@ -6,6 +6,7 @@ import type { ClusterStore } from '../../../supervisor/cluster/store.ts';
 import type { SupervisorSpec, Tree, TreeOptions } from '../../../supervisor/index.ts';
 import { databaseOf } from '../journal/journal.sqlite.ts';
 import { systemRandom } from '../random.system.ts';
+import { announceJournal } from './announce.ts';
 import { watchExit } from './clean-exit.ts';
 import { serveRequests } from './file-requests.ts';
 import type { PostgresJournal } from './postgres-journal.ts';
@@ -34,7 +35,7 @@ export async function openKeyedTree(
   };
   if (postgres) {
     const { name, leaseMs, owns } = postgres;
-    return join({
+    const shared = await join({
       name: name ?? `${hostname()}:${process.pid}:${systemRandom.hex(2)}`,
       leaseMs,
       owns,
@@ -42,6 +43,8 @@ export async function openKeyedTree(
       replaces: owns && name !== undefined,
       open: async () => (await import('./store.postgres.ts')).openPostgresStore(postgres),
     });
+    announceJournal(postgres);
+    return shared;
   }
   let store: ClusterStore;
   const tree = await join({
@@ -55,6 +58,7 @@ export async function openKeyedTree(
   const db = journal && databaseOf(journal);
   const file = db?.use(() => db.statement('PRAGMA database_list').get()?.['file']);
   if (file && tree.cluster) {
+    announceJournal({ file: String(file) });
     const served = { ...tree.cluster, releases: () => store.releases() };
     const stop = serveRequests(String(file), served, (error) => {
       const message = `Answering a request from \`mesh cluster\` failed: ${errorMessage(error)}`;

@@ -40,6 +40,7 @@ const MOUNTS = 'mounts directories whose parents no app can change';
 const USES_APP_FOLDERS: Readonly<Record<string, string>> = {
   'cli/commands/app/app.ts': TOP_ONLY,
   'deploy/app-data.ts': BY_COPIER,
+  'mesh/actors/app-actors.ts': BY_COPIER,
   'mesh/apps/mesh-commands.ts': TOP_ONLY,
   'mesh/data/app-data.ts': BY_COPIER,
   'mesh/data/backup-format.ts': TOP_ONLY,
@@ -49,6 +50,7 @@ const USES_APP_FOLDERS: Readonly<Record<string, string>> = {
   'mesh/jobs/exec-programs.ts': 'writes to a new directory before the app runs in it',
   'mesh/usage/disk.ts': "runs du as the app's user",
   'system/home-place.ts': TOP_ONLY,
+  'workload/actor-files.fs.ts': 'lets the app write to one file, but not to its directory',
   'workload/data-folder.fs.ts': TOP_ONLY,
   'workload/data/mount.ts': TOP_ONLY,
   'workload/data/records.ts': TOP_ONLY,
@@ -60,7 +62,6 @@ const USES_APP_FOLDERS: Readonly<Record<string, string>> = {
   'workload/process/processes.execa.ts': MOUNTS,
   'workload/process/sandbox.ts': MOUNTS,
   'workload/process/visible-programs.ts': 'only compares the paths',
-  'workload/trial-files.fs.ts': 'lets the app write to one file, but not to its directory',
 };
 
 /** Expressions for a volume, or for a directory that an instance can write to. */
