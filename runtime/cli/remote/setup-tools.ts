@@ -54,15 +54,18 @@ const LISTS_TIMEOUT_S = 60;
  * in them is looked up again in a temporary copy of the current lists.
  */
 export const FIND_PACKAGES = `
-lacking() { for one in $wanted; do "$@" $one 2> /dev/null | grep -q . || echo $one; done; }
+lacking() {
+  found=$(apt-cache "$@" madison $wanted 2> /dev/null) || return
+  for one in $wanted; do echo "$found" | grep -q "^ *$one |" || echo $one; done
+}
 if [ -z "$wanted" ]; then :
 elif command -v apt-get > /dev/null; then
-  wanted=$(lacking apt-cache madison)
+  wanted=$(lacking)
   if [ -n "$wanted" ] && lists=$(mktemp -d); then
     set -- -o Dir::State::Lists="$lists" -o Dir::Cache="$lists"
     chmod 755 "$lists"; mkdir "$lists/partial"
     timeout ${LISTS_TIMEOUT_S} apt-get -qq "$@" -o APT::Update::Error-Mode=any -o Acquire::Retries=0 -o Acquire::Languages=none update > /dev/null 2>&1 &&
-      for one in $(lacking apt-cache "$@" madison); do say unavailable $one; done
+      for one in $(lacking "$@"); do say unavailable $one; done
     rm -rf "$lists"
   fi
 elif found=$(timeout ${LISTS_TIMEOUT_S} dnf -q repoquery --qf '%{name}\\n' $wanted 2> /dev/null); then

@@ -43,7 +43,7 @@ export const disruptionsOf = (tools: Tools) => {
       const id = `relayed${books.version}`;
       await office.visit(near, 'uploads', `/put/${id}`, 'POST');
       expect(await office.visit(far, 'uploads', '/all')).toContain(id);
-      const { exitCode, stdout } = await near.sh('mesh doctor 2>&1');
+      const { exitCode, stdout } = await near.sh('MESH_DOCTOR_HOST=localhost mesh doctor 2>&1');
       expect(exitCode, stdout).not.toBe(0);
       expect(stdout).toContain('cannot connect to');
       await release('web', near);
