@@ -172,7 +172,8 @@ function checkResume(path: string, { resume, placement, logic }: ChildSpec): voi
     throw invalid(path, 'resume.history', history, `an integer from 0 to ${HISTORY_MAX}`);
   if (remember !== undefined && typeof remember !== 'boolean')
     throw invalid(path, 'resume.remember', remember, 'true or false');
-  oneOf(path, 'resume.onMisfit', resume.onMisfit, ['hold', 'fresh']);
+  if (resume.onMisfit !== 'hold')
+    oneOf(path, 'resume.onMisfit', resume.onMisfit, ['suspend', 'fresh']);
   checkDurability(path, durability, placement === 'thread');
   if (version !== undefined && typeof version !== 'string')
     throw invalid(path, 'resume.version', version, 'a string');

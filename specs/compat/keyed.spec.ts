@@ -44,7 +44,9 @@ it('keeps an actor from a file of format 3 paused, with its history, dead letter
   using folder = scratch();
   await using tree = await startTestTree(shopOf(), { journal: openCopy(folder, 'keyed-3') });
   const { cluster } = tree;
-  expect(await cluster.count('shop/order')).toEqual([{ state: 'open', actors: 2, held: 1 }]);
+  expect(await cluster.count('shop/order')).toEqual([
+    { state: 'open', actors: 2, suspended: 1, held: 1 },
+  ]);
   expect(await cluster.history('shop/order/42')).toMatchObject([
     { event: 'add' },
     { event: 'get' },

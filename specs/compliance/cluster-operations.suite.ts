@@ -40,9 +40,9 @@ export function clusterOperationsSuite(start) {
     await delivered(tree);
     await tree.cluster.pause(orders[1]);
     expect(await count(POOL)).toEqual([
-      { state: 'pastDue > waiting', actors: 3, held: 1 },
-      { state: 'active', actors: 2, held: 0 },
-      { state: 'past.a.x,past.b', actors: 1, held: 0 },
+      { state: 'pastDue > waiting', actors: 3, suspended: 1, held: 1 },
+      { state: 'active', actors: 2, suspended: 0, held: 0 },
+      { state: 'past.a.x,past.b', actors: 1, suspended: 0, held: 0 },
     ]);
     for (const [page, keys] of [
       [{}, [0, 1, 2, 3, 4, 5]],
@@ -53,6 +53,8 @@ export function clusterOperationsSuite(start) {
       [{ state: 'past.b' }, [3]],
       [{ state: 'waiting' }, []],
       [{ isHeld: true }, [1]],
+      [{ suspended: true }, [1]],
+      [{ state: 'pastDue', suspended: false }, [0, 2]],
       [{ isHeld: true, state: 'active' }, []],
       [{ state: 'active', olderThanMs: 3_600_000 }, []],
     ])
@@ -60,7 +62,24 @@ export function clusterOperationsSuite(start) {
         keys.map((key) => orders[key]),
       );
     expect(await count(POOL, { olderThanMs: 3_600_000 })).toEqual([]);
-    expect(await count(POOL, { isHeld: true })).toMatchObject([{ actors: 1, held: 1 }]);
+    expect(await count(POOL, { isHeld: true })).toMatchObject([
+      { actors: 1, suspended: 1, held: 1 },
+    ]);
+
+    const suspended = { code: 'MESH_ERR_CLUSTER_PAUSED', reason: expect.any(String) };
+    expect(await count(POOL, { suspended: true })).toMatchObject([{ actors: 1 }]);
+    expect(await list(POOL, { limit: 2 })).toMatchObject([{ suspended: null }, { suspended }]);
+    expect(await tree.cluster.get(orders[1])).toMatchObject({ suspended });
+    expect(await tree.cluster.find(orders[1])).toMatchObject([
+      { suspended: { reason: suspended.reason } },
+    ]);
+    expect(await tree.cluster.overview()).toMatchObject({
+      suspended: { count: 1, newest: [suspended] },
+    });
+    await expect(list(POOL, { suspended: true, isHeld: false })).rejects.toMatchObject({
+      code: 'MESH_ERR_CLUSTER_ARGUMENT_INVALID',
+    });
+    expect(await tree.cluster.resume({ supervisor: POOL, suspended: true })).toEqual(ONE);
   });
 
   it('keeps an actor paused over a restart, and resumes its promise and its messages in order', async () => {
@@ -104,7 +123,9 @@ export function clusterOperationsSuite(start) {
     });
     expect(await settle(tree, orders)).toEqual(orders.map(() => [1]));
     expect(await tree.cluster.delete(group)).toMatchObject({ applied: 3 });
-    expect(await tree.cluster.count(POOL)).toEqual([{ state: 'open', actors: 2, held: 0 }]);
+    expect(await tree.cluster.count(POOL)).toEqual([
+      { state: 'open', actors: 2, suspended: 0, held: 0 },
+    ]);
   });
 
   it('deletes an actor, and keeps its queued messages as dead letters', async () => {
@@ -290,6 +311,8 @@ export function clusterOperationsSuite(start) {
     expect(new Set(await Promise.all(invalid.map(refusal)))).toEqual(
       new Set(['MESH_ERR_CLUSTER_ARGUMENT_INVALID']),
     );
-    expect(await cluster.count(POOL)).toEqual([{ state: 'open', actors: 1, held: 0 }]);
+    expect(await cluster.count(POOL)).toEqual([
+      { state: 'open', actors: 1, suspended: 0, held: 0 },
+    ]);
   });
 }

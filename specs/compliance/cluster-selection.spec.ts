@@ -66,7 +66,7 @@ function selectionSuite(journalOf, openStore) {
       ).toEqual([
         paths,
         paths,
-        paths.length ? [{ state: 'waiting', actors: paths.length, held }] : [],
+        paths.length ? [{ state: 'waiting', actors: paths.length, suspended: held, held }] : [],
       ]);
     }
     expect(pathsOf(await cluster.deadLetters(PAUSED))).toEqual([PAUSED]);
@@ -92,7 +92,9 @@ function selectionSuite(journalOf, openStore) {
     expect((await cluster.overview()).mail.waiting).toBe(1);
     expect(await cluster.delete(group)).toMatchObject({ applied: 1 });
     for (const pool of [POOLS[0], POOLS[2]]) {
-      expect(await cluster.count(pool)).toEqual([{ state: 'waiting', actors: 2, held: 1 }]);
+      expect(await cluster.count(pool)).toEqual([
+        { state: 'waiting', actors: 2, suspended: 1, held: 1 },
+      ]);
       expect(await cluster.deadLetters(pool)).toHaveLength(2);
     }
   });

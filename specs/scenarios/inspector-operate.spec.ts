@@ -31,8 +31,8 @@ describe('operating keyed actors in the inspector', needs('chromium'), () => {
     await sendAll((at) => ({ type: 'pay', voucher: at < STUCK ? VOUCHER : null }));
     await eventually(async () =>
       expect(await buggy.cluster.count('shop/order')).toEqual([
-        { state: 'paid', actors: ORDERS - STUCK, held: 0 },
-        { state: 'charging', actors: STUCK, held: STUCK },
+        { state: 'paid', actors: ORDERS - STUCK, suspended: 0, held: 0 },
+        { state: 'charging', actors: STUCK, suspended: STUCK, held: STUCK },
       ]),
     );
     for (const text of ['first', 'second']) await sendAll(() => ({ type: 'note', text }));

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { checkSupervisorSpec, checkedRoot } from '../../supervisor/check-spec.ts';
+import { onMisfitOf } from '../../supervisor/durable/resume-options.ts';
 import { childSpec, type AnyChildSpec, type SupervisorSpec } from '../../supervisor/index.ts';
 import { SupervisedWorld, child, obedientMachine } from '../support/supervised.ts';
 import { thrownBy } from '../support/thrown-code.ts';
@@ -104,6 +105,15 @@ describe('checkSupervisorSpec', () => {
         details: expect.objectContaining({ path: at, field }),
       }),
     );
+  });
+
+  it.each(['suspend', 'hold'])('accepts onMisfit: %s, which overrides the default', (onMisfit) => {
+    const resume = { from: 'snapshot', onMisfit, remember: false };
+    checkSupervisorSpec(worker({ resume }));
+    expect([onMisfitOf(resume), onMisfitOf({ ...resume, onMisfit: undefined })]).toEqual([
+      'hold',
+      'fresh',
+    ]);
   });
 
   it('looks at the whole tree before anything is started', () => {

@@ -72,6 +72,8 @@ export interface ActorFilter {
   /** Selects the actors that have been in their state for at least this long. */
   readonly olderThanMs?: number | undefined;
   /** Selects only suspended actors, or only the others. */
+  readonly suspended?: boolean | undefined;
+  /** @deprecated Use `suspended`. */
   readonly isHeld?: boolean | undefined;
 }
 
@@ -81,7 +83,7 @@ export interface ActorPage<Cursor = string> extends ActorFilter {
   readonly limit?: number | undefined;
 }
 
-/** The actors of a keyed supervisor that match a filter. Except in `replay`, it needs `state` or `isHeld`. */
+/** The actors of a keyed supervisor that match a filter. Except in `replay`, it needs `state` or `suspended`. */
 export interface ActorGroup extends ActorFilter {
   readonly supervisor: string;
 }
@@ -120,6 +122,8 @@ export interface StateCount {
   readonly state: string;
   readonly actors: number;
   /** How many of the actors are suspended. */
+  readonly suspended: number;
+  /** @deprecated Use `suspended`. */
   readonly held: number;
 }
 
@@ -130,8 +134,11 @@ export interface ListedActor {
   readonly sinceMs: number | null;
   /** When the actor's next timer or its expiry is due, or 0 while it has work in progress. */
   readonly wakeAtMs: number | null;
-  /** The error code of the suspension, such as `MESH_ERR_CLUSTER_PAUSED`, or null. */
+  /** Why the actor is suspended, with an error code such as `MESH_ERR_CLUSTER_PAUSED`, or null. */
+  readonly suspended: { readonly code: string; readonly reason: string } | null;
+  /** @deprecated Use `suspended`. */
   readonly heldCode: string | null;
+  /** @deprecated Use `suspended`. */
   readonly heldReason: string | null;
 }
 
@@ -167,6 +174,8 @@ export interface ClusterOverview {
    * Actors that are suspended because of an error in their code. They keep their state and their
    * messages.
    */
+  readonly suspended: { readonly count: number; readonly newest: readonly SuspendedActorView[] };
+  /** @deprecated Use `suspended`. */
   readonly held: { readonly count: number; readonly newest: readonly HeldActorView[] };
   /**
    * Actors that wait for their turn to start, because their process died repeatedly while they had
@@ -205,6 +214,9 @@ export interface KeyedSupervisorView {
   readonly actors: number;
 }
 
+export type SuspendedActorView = HeldActorView;
+
+/** @deprecated Use `SuspendedActorView`. */
 export interface HeldActorView {
   readonly path: string;
   /** The code of the error that suspended the actor. `reason` is its message. */
@@ -233,6 +245,8 @@ export interface KeyedActorView {
   /** The number of queued messages. */
   readonly waiting: number;
   /** Why the actor is suspended, or null if it is not. */
+  readonly suspended: { readonly reason: string } | null;
+  /** @deprecated Use `suspended`. */
   readonly heldReason: string | null;
   /** The size of the actor's record in characters. */
   readonly chars: number;

@@ -1,6 +1,7 @@
 /** Validates the arguments of `ClusterOperations`. A misspelled filter must not widen a group. */
 import type { CodedError } from '../../machines/kernel/coded-error.ts';
 import { RECORD_CHARS_MAX } from '../durable/journal.ts';
+import type { ActorFilter } from './cluster.types.ts';
 import { clusterError } from './errors.ts';
 import { BATCH_MAX } from './store.ts';
 
@@ -17,13 +18,15 @@ const TEXT: Rule = [
 ];
 const MS: Rule = ['milliseconds ≥ 0', (value) => Number.isFinite(value) && Number(value) >= 0];
 const INTEGER: Rule = ['an integer', Number.isSafeInteger];
+const FLAG: Rule = ['true or false', (value) => typeof value === 'boolean'];
 
 export const SEQ = optional(INTEGER);
 export const OPTIONS = { timeoutMs: optional(MS) };
 export const FILTER = {
   state: optional(TEXT),
   olderThanMs: optional(MS),
-  isHeld: optional(['true or false', (value) => typeof value === 'boolean']),
+  suspended: optional(FLAG),
+  isHeld: optional(FLAG),
 };
 export const GROUP = { ...FILTER, supervisor: TEXT };
 export const PAGE = {
@@ -38,6 +41,7 @@ const IGNORED: Rule = ['anything', () => true];
 export const REPAIR = {
   path: optional(TEXT),
   state: IGNORED,
+  suspended: IGNORED,
   heldCode: IGNORED,
   heldReason: IGNORED,
   history: IGNORED,
@@ -65,6 +69,13 @@ function isJson(value: unknown, depth = 0): boolean {
 
 export const invalid = (what: string, wanted: string): CodedError =>
   clusterError('MESH_ERR_CLUSTER_ARGUMENT_INVALID', `Invalid argument: ${what} must be ${wanted}.`);
+
+/** Reads the `suspended` filter under either of its names. */
+export function suspendedIn({ suspended, isHeld = suspended }: ActorFilter = {}) {
+  if (suspended !== undefined && isHeld !== suspended)
+    throw invalid('`isHeld`', 'omitted if `suspended` is set');
+  return isHeld;
+}
 
 /** Returns `given`, or throws `MESH_ERR_CLUSTER_ARGUMENT_INVALID`. */
 export function checked<Given extends object>(

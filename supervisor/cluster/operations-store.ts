@@ -12,7 +12,10 @@ export interface OperationsStore {
    */
   unindexed(): Promise<readonly number[]>;
   /** Counts the indexed actors that entered their state by `untilMs`. */
-  counts(supervisor: string, untilMs: number): Promise<readonly Omit<StateCount, 'held'>[]>;
+  counts(
+    supervisor: string,
+    untilMs: number,
+  ): Promise<readonly Pick<StateCount, 'state' | 'actors'>[]>;
   /** Counts the suspended actors in the same way. `unsaved` of them have no row. */
   heldCounts(supervisor: string, untilMs: number): Promise<readonly HeldCount[]>;
   /** Counts the rows of a supervisor's actors, indexed or not. */
@@ -20,7 +23,7 @@ export interface OperationsStore {
   /** Returns all labels in the state index. */
   states(): Promise<readonly string[]>;
   /** Returns actors in the order of their paths. */
-  list(supervisor: string, page: Page): Promise<readonly ListedActor[]>;
+  list(supervisor: string, page: Page): Promise<readonly Omit<ListedActor, 'suspended'>[]>;
   /** Returns when each of these actors entered its state, if it is indexed. */
   entryTimes(paths: readonly string[]): Promise<readonly { path: string; sinceMs: number }[]>;
   /** Whether the actor has a row, a suspension, a quarantined record or a queued message. */
@@ -46,7 +49,7 @@ export interface OperationsStore {
   replay(letters: readonly Replayed[]): Promise<number>;
 }
 
-interface HeldCount extends Omit<StateCount, 'actors'> {
+interface HeldCount extends Pick<StateCount, 'state' | 'held'> {
   readonly unsaved: number;
 }
 

@@ -13,6 +13,7 @@ import type {
   ClusterOperations,
   CommandOptions,
   CommandReport,
+  ListedActor,
   StateCount,
 } from './cluster.types.ts';
 import { APPLIED, SKIPPED, type Command } from './command.ts';
@@ -26,7 +27,17 @@ import {
   type Replayed,
   type StoredDeadLetter,
 } from './operations-store.ts';
-import { FILTER, GROUP, OPTIONS, PAGE, REPAIR, SEQ, checked, invalid } from './operations-input.ts';
+import {
+  FILTER,
+  GROUP,
+  OPTIONS,
+  PAGE,
+  REPAIR,
+  SEQ,
+  checked,
+  invalid,
+  suspendedIn,
+} from './operations-input.ts';
 import { entryOf, parsed, withEvent } from './records.ts';
 import { BATCH_MAX, EVERYBODY, SLOTS, type ClusterStore } from './store.ts';
 
@@ -114,7 +125,7 @@ export function createOperations(scope: OperationsScope): ClusterOperations {
   }
 
   async function list(supervisor: string, filter: ActorFilter, after: string, limit: number) {
-    const { state, isHeld } = filter;
+    const [state, isHeld] = [filter.state, suspendedIn(filter)];
     const states =
       state === undefined
         ? undefined
@@ -142,8 +153,8 @@ export function createOperations(scope: OperationsScope): ClusterOperations {
 
   async function run(target: string | ActorGroup, given: Command, options?: CommandOptions) {
     const { pool, group, isHosted, timeoutMs } = await prepare(target, options);
-    if (group && group.state === undefined && group.isHeld === undefined)
-      throw invalid('a group', 'narrowed by `state` or `isHeld`');
+    if (group && group.state === undefined && suspendedIn(group) === undefined)
+      throw invalid('a group', 'narrowed by `state` or `suspended`');
     const report = { applied: 0, skipped: 0, queued: 0 };
     for await (const paths of pagesOf(target)) {
       if (!isHosted && given.type === 'repair')
@@ -153,7 +164,7 @@ export function createOperations(scope: OperationsScope): ClusterOperations {
         );
       const targets = paths.map((path) => ({ path, slot: slotOf(pool, path) }));
       const untilMs = group?.olderThanMs === undefined ? undefined : untilMsOf(group);
-      const command = { ...given, isHeld: group?.isHeld, untilMs };
+      const command = { ...given, isHeld: suspendedIn(group), untilMs };
       const text = JSON.stringify({ ...command, state: group?.state });
       const seqs = await store.submit(targets, text);
       store.notify?.(EVERYBODY, 'command');
@@ -204,7 +215,7 @@ export function createOperations(scope: OperationsScope): ClusterOperations {
   }
 
   async function* deadLettersOf(path: string, filter: ActorPage<number> = {}) {
-    const { state, isHeld } = filter;
+    const [state, isHeld] = [filter.state, suspendedIn(filter)];
     const [paths, untilMs] = [await rangeOf(path), untilMsOf(filter)];
     for (let after = filter.after ?? 0; ;) {
       const page = await store.deadLetters({ paths, after, limit: DEAD_PAGE });
@@ -227,10 +238,11 @@ export function createOperations(scope: OperationsScope): ClusterOperations {
   }
 
   async function count(supervisor: string, filter: ActorFilter = {}): Promise<StateCount[]> {
-    const { state, isHeld, olderThanMs } = checked('filter', filter, FILTER);
+    const { state, olderThanMs } = checked('filter', filter, FILTER);
+    const isHeld = suspendedIn(filter);
     const pool = await poolAt(supervisor);
     const untilMs = untilMsOf(filter);
-    const counts = new Map<string, StateCount>();
+    const counts = new Map<string, Omit<StateCount, 'suspended'>>();
     const add = (label: string, actors: number, held: number): void => {
       const sum = counts.get(label) ?? { actors: 0, held: 0 };
       counts.set(label, { state: label, actors: sum.actors + actors, held: sum.held + held });
@@ -251,6 +263,7 @@ export function createOperations(scope: OperationsScope): ClusterOperations {
           : { ...one, actors: one.actors - one.held, held: 0 };
       })
       .filter((one) => one.actors > 0 && (state === undefined || isInState(one.state, state)))
+      .map((one) => ({ ...one, suspended: one.held }))
       .sort((a, b) => b.actors - a.actors || (a.state < b.state ? -1 : 1));
   }
 
@@ -266,6 +279,7 @@ export function createOperations(scope: OperationsScope): ClusterOperations {
       path,
       state: entryOf(rev === 0 ? undefined : record).state,
       rev,
+      suspended: suspensionOf(row),
       heldCode,
       heldReason,
       snapshot,
@@ -287,7 +301,8 @@ export function createOperations(scope: OperationsScope): ClusterOperations {
           ...PAGE,
         });
         await poolAt(supervisor);
-        return list(supervisor, page, after, limit);
+        const rows = await list(supervisor, page, after, limit);
+        return rows.map((row) => ({ ...row, suspended: suspensionOf(row) }));
       }),
     get: (path) => once('Reading the actor', () => get(path)),
     history: async (path) => (await once('Reading the actor', () => get(path))).history,
@@ -326,6 +341,9 @@ export function createOperations(scope: OperationsScope): ClusterOperations {
       }),
   };
 }
+
+const suspensionOf = ({ heldCode, heldReason }: Pick<ListedActor, 'heldCode' | 'heldReason'>) =>
+  heldCode === null ? null : { code: heldCode, reason: heldReason ?? '' };
 
 const notFound = (message: string, path: string): CodedError =>
   clusterError('MESH_ERR_CLUSTER_NOT_FOUND', message, { details: { path } });

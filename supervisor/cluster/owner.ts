@@ -806,7 +806,7 @@ export class Owner {
     };
     this.#commits.next(0).holds.push({ path, slot, code, reason: storedReason(reason) });
     this.#held.add(actor);
-    this.#host.tree.reports.tell(child, 'set_aside', () => ({ cause }));
+    this.#host.tree.reports.tell(child, 'set_aside', () => ({ suspended: cause, cause }));
     this.#loop.wake();
   }
 

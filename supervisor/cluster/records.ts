@@ -158,6 +158,7 @@ export const overviewOf = (store: ClusterStore): Promise<ClusterOverview> =>
       }),
       mail: { waiting, oldest: oldest.map(withEvent) },
       waitingSuspects: { count: suspects.length, paths: suspects.sort().slice(0, SHOWN_MAX) },
+      suspended: { count: heldCount, newest: held },
       held: { count: heldCount, newest: held },
       deadLetters: { count: deadCount, newest: dead.map(withEvent) },
     };
@@ -196,7 +197,8 @@ export async function findActors(
         const { snapshot, savedAtMs = 0 } = parsed(record ?? '{"snapshot":{"status":"done"}}');
         const state = stateText(snapshot?.value ?? snapshot?.status ?? '?');
         const isFinished = snapshot?.status === 'done';
-        found.push({ ...row, state, isFinished, savedAtMs, chars: record?.length ?? 0 });
+        const suspended = row.heldReason === null ? null : { reason: row.heldReason };
+        found.push({ ...row, suspended, state, isFinished, savedAtMs, chars: record?.length ?? 0 });
         if (endsPage) after = row.path;
       }
     }

@@ -407,7 +407,7 @@ export interface ShownLetter extends Omit<LetterView, 'event'> {
 
 export interface StoredOverview extends Omit<
   ClusterOverview,
-  'mail' | 'deadLetters' | 'held' | 'waitingSuspects'
+  'mail' | 'deadLetters' | 'held' | 'suspended' | 'waitingSuspects'
 > {
   readonly waiting: number;
   readonly oldest: readonly ShownLetter[];

@@ -51,12 +51,13 @@ export interface ResumeOptions {
    */
   beginAnew?(this: void, past: Past): unknown;
   /**
-   * The action to take if the saved state is incompatible with this release of the machine. `hold`
+   * The action to take if the saved state is incompatible with this release of the machine. `suspend`
    * suspends the actor and keeps its state and messages. `fresh` quarantines the state and starts
-   * from scratch. Default: `hold`, or `fresh` with `beginAnew`. With `remember: false`, the default
+   * from scratch. Default: `suspend`, or `fresh` with `beginAnew`. With `remember: false`, the default
    * is to keep any state that the machine can start from, and to start from scratch otherwise.
+   * `hold` is a deprecated name for `suspend`.
    */
-  readonly onMisfit?: 'hold' | 'fresh';
+  readonly onMisfit?: 'suspend' | 'fresh' | 'hold';
   /**
    * The number of consecutive crashes right after resuming before the snapshot is quarantined.
    * Default: 3. With the default, a child added by `startChild` is suspended instead and keeps its
@@ -77,7 +78,7 @@ export interface ResumeOptions {
 }
 
 export const onMisfitOf = ({ onMisfit, beginAnew, remember }: ResumeOptions): 'hold' | 'fresh' =>
-  onMisfit ?? (beginAnew || remember === false ? 'fresh' : 'hold');
+  (onMisfit ? onMisfit === 'fresh' : beginAnew || remember === false) ? 'fresh' : 'hold';
 
 /** Whether the actor keeps its state after an ambiguous change, because the default would reset it. */
 export const isLenient = ({ onMisfit, remember }: Partial<ResumeOptions>): boolean =>

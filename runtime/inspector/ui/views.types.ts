@@ -473,7 +473,7 @@ export type ClusterView = Offer<
 >;
 
 /** The actors of a group whose paths come after `after`. */
-export interface ClusterPage extends Omit<ActorGroup, 'olderThanMs'> {
+export interface ClusterPage extends Omit<ActorGroup, 'olderThanMs' | 'suspended'> {
   readonly after?: string | undefined;
 }
 

@@ -5,7 +5,7 @@ import { inspectError } from '../errors.ts';
 import { shown } from '../recorder/redact.ts';
 import type { Question } from '../server/link.types.ts';
 import type { CommandPreview, KeyedCommand, StoredActorView } from '../ui/views.types.ts';
-import { lineOf } from './cluster-view.ts';
+import { lineOf, redacted } from './cluster-view.ts';
 import { masked, unmasked } from './masked-snapshot.ts';
 import type { MeshSource } from './mesh-source.types.ts';
 
@@ -21,13 +21,9 @@ function clusterOf({ cluster }: Tree): Cluster {
 
 export async function storedActorView(tree: Tree, path: string): Promise<StoredActorView> {
   const cluster = clusterOf(tree);
-  const { snapshot: _, heldReason, ...actor } = await cluster.get(path);
+  const { snapshot: _, ...actor } = await cluster.get(path);
   const letters = await cluster.deadLetters(path, { limit: DEAD_LETTERS_SHOWN });
-  return {
-    ...actor,
-    heldReason: heldReason && (shown(heldReason) as string),
-    deadLetters: letters.map(lineOf),
-  };
+  return { ...redacted(actor), deadLetters: letters.map(lineOf) };
 }
 
 /** Returns what a user must see before confirming a command. Changes nothing. */

@@ -1,7 +1,7 @@
 /** Reads keyed actors from their journal, including those that are asleep or in another process. */
 import type { AnyStateMachine } from 'xstate';
 import { stateCounts } from '../../../supervisor/cluster/state-counts.ts';
-import type { Cluster, LetterView, Tree } from '../../../supervisor/index.ts';
+import type { Cluster, KeyedActorView, LetterView, Tree } from '../../../supervisor/index.ts';
 import { machineOfSnapshot, type ChartRegistry } from '../recorder/chart-registry.ts';
 import { factsOf, type Recorder } from '../recorder/recorder.ts';
 import { payloadOf, shown } from '../recorder/redact.ts';
@@ -22,10 +22,13 @@ export const lineOf = ({
   ...(reason && { reason: shown(reason) as string }),
 });
 
-const redacted = <Actor extends { heldReason: string | null }>(actor: Actor): Actor => ({
-  ...actor,
-  heldReason: actor.heldReason && (shown(actor.heldReason) as string),
-});
+export function redacted<Actor extends Pick<KeyedActorView, 'suspended' | 'heldReason'>>(
+  actor: Actor,
+): Actor {
+  if (!actor.heldReason) return actor;
+  const reason = shown(actor.heldReason) as string;
+  return { ...actor, suspended: { ...actor.suspended, reason }, heldReason: reason };
+}
 
 async function listed(cluster: Cluster, page: ClusterPage) {
   const { supervisor, ...filter } = page;
@@ -52,6 +55,7 @@ export async function clusterView(
     cluster.overview(),
     cluster.find(text, FOUND_MAX + 1),
   ]);
+  const newest = held.newest.map((one) => ({ ...one, reason: shown(one.reason) as string }));
   return {
     available: true,
     ...rest,
@@ -60,10 +64,8 @@ export async function clusterView(
     ...(page && { listed: await listed(cluster, page) }),
     mail: { count: mail.waiting, rows: mail.oldest.map(lineOf) },
     deadLetters: { count: deadLetters.count, rows: deadLetters.newest.map(lineOf) },
-    held: {
-      ...held,
-      newest: held.newest.map((one) => ({ ...one, reason: shown(one.reason) as string })),
-    },
+    suspended: { ...held, newest },
+    held: { ...held, newest },
     found: found.slice(0, FOUND_MAX).map(redacted),
     hasMore: found.length > FOUND_MAX,
   };

@@ -31,7 +31,13 @@ it('changes the actors of a running program, and a group only with --yes', async
     json('dead-letters shop/order'),
   ]);
   expect(unconfirmed.stderr).toMatch(/ 2 actors[^]*MESH_ERR_CLI_USAGE/);
-  expect(counts[0]).toEqual({ supervisor: 'shop/order', state: 'waiting', actors: 2, held: 0 });
+  expect(counts[0]).toEqual({
+    supervisor: 'shop/order',
+    state: 'waiting',
+    actors: 2,
+    suspended: 0,
+    held: 0,
+  });
   expect(steps[0]).toMatchObject({ event: 'wait', state: 'waiting' });
   expect(await json(`replay ${dead[0].seq}`)).toMatchObject({ applied: 1 });
 

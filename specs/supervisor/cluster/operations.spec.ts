@@ -31,7 +31,7 @@ it('applies a command that timed out once another process takes over', async () 
   const paused = cluster.pause(WAITING, { timeoutMs: 100 });
   expect(await outcome(world, paused, 3 * LEASE_MS)).toBe('MESH_ERR_CLUSTER_COMMAND_PENDING');
   expect(await outcome(world, cluster.count(POOL))).toEqual([
-    { state: 'waiting', actors: 20, held: 20 },
+    { state: 'waiting', actors: 20, suspended: 20, held: 20 },
   ]);
 });
 
@@ -66,14 +66,15 @@ it('refuses commands beside an earlier release, and indexes what that release wr
   expect(await outcome(world, cluster.count(POOL))).toContainEqual({
     state: 'unknown',
     actors: 1,
+    suspended: 0,
     held: 0,
   });
 
   await world.start('b', () => shopOf());
   await world.run(2 * LEASE_MS);
   expect(await outcome(world, cluster.count(POOL))).toEqual([
-    { state: 'waiting', actors: 19, held: 0 },
-    { state: 'reminded', actors: 1, held: 0 },
+    { state: 'waiting', actors: 19, suspended: 0, held: 0 },
+    { state: 'reminded', actors: 1, suspended: 0, held: 0 },
   ]);
 });
 

@@ -51,8 +51,8 @@ it('suspends only the actor whose promise kills the process, until it is resumed
   expect([service.deaths, await counted]).toEqual([
     6,
     [
-      { state: 'worked', actors: 10, held: 0 },
-      { state: 'working', actors: 1, held: 1 },
+      { state: 'worked', actors: 10, suspended: 0, held: 0 },
+      { state: 'working', actors: 1, suspended: 1, held: 1 },
     ],
   ]);
   expect(await world.store.attempts()).toMatchObject([{ path: BAD }]);

@@ -144,7 +144,7 @@ function actorsText(actors: readonly KeyedActorView[]): string {
     ['actor', 'state', 'process', 'saved', 'due', 'mail'],
     actors.map(({ path, state, process, savedAtMs, wakeAtMs, waiting, heldReason }) => [
       path,
-      heldReason === null ? state : `${state} (held)`,
+      heldReason === null ? state : `${state} (suspended)`,
       process ?? '-',
       savedAtMs > 0 ? `${age(savedAtMs, nowMs)} ago` : '-',
       wakes(wakeAtMs),

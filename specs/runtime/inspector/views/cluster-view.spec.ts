@@ -42,6 +42,7 @@ it('shows why an actor is held, although its record cannot be read', async () =>
     newest: [{ path, reason }],
   });
   expect((await savedDetails(tree, path, new Recorder(tree).charts)).saved).toMatchObject({
+    suspended: { reason },
     heldReason: reason,
     waiting: 1,
   });
