@@ -173,7 +173,7 @@ export async function buildActors(from: string, out: string): Promise<void> {
     description: 'Supervision, durable state and an inspector for XState actors.',
     license,
     type,
-    engines: { node: '>=22.20' },
+    engines: { node: '^22.20 || >=24.19' },
     dependencies: Object.fromEntries(needed),
     // The layout engine is bundled.
     peerDependencies: {

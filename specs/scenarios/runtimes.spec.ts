@@ -116,7 +116,7 @@ describe('mycelium-actors', registry, () => {
     const { engines } = JSON.parse(
       readFileSync(project.file('node_modules/mycelium-actors/package.json'), 'utf8'),
     );
-    expect(`${engines.node}.0`).toBe(`>=${stdout}`);
+    expect(`${engines.node.split(' ')[0]}.0`).toBe(`^${stdout}`);
   });
 
   it.each(['', '/testing'])('names the required version on Node 20: %j', async (entry) => {
