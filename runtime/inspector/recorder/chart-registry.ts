@@ -3,6 +3,7 @@ import type { AnyMachineSnapshot, AnyStateMachine, StateValue, Snapshot } from '
 import { shownByThread, type TransitionDefinition } from '../../../supervisor/index.ts';
 import {
   chartOf,
+  guardOf,
   statesOf,
   triggerOf,
   transitionIdOf,
@@ -137,8 +138,8 @@ export function refusalOf(
 ): string | undefined {
   const states = [...activeOf(snapshot).toReversed(), ''];
   for (const state of states)
-    for (const { event: descriptor, guard } of transitions.get(state) ?? [])
-      if (guard !== undefined && fits(descriptor, event)) return guard;
+    for (const one of transitions.get(state) ?? [])
+      if (one.guard !== undefined && fits(one.event, event)) return guardOf(one);
   return undefined;
 }
 

@@ -18,6 +18,7 @@ import type {
   Step,
   Accepted,
 } from '../ui/wire.types.ts';
+import { guardOf } from '../../charts/chart.ts';
 import { crashSiteOf } from '../../system/threads/wire.ts';
 import { isInternal } from '../ui/tree-rows.ts';
 import {
@@ -488,8 +489,9 @@ function acceptedBy(
 ): Accepted[] {
   const guards = new Map<string, string | undefined>();
   for (const state of ['', ...active])
-    for (const { event, guard } of transitions.get(state) ?? [])
-      if (isSendable(event) && guards.get(event) === undefined) guards.set(event, guard);
+    for (const one of transitions.get(state) ?? [])
+      if (isSendable(one.event) && guards.get(one.event) === undefined)
+        guards.set(one.event, guardOf(one));
   return [...guards].map(([event, guard]) => {
     const isEnabled = canTake(snapshot, { type: event });
     return isEnabled || guard === undefined ? { event, isEnabled } : { event, isEnabled, guard };

@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import {
   flowToFollow,
   flowToMermaid,
+  onlyGroup,
 } from '../../../../../runtime/inspector/ui/flows/flow-diagram.ts';
 
 const code = (point: number): string => `#${point};`;
@@ -46,5 +47,16 @@ describe('flowToFollow', () => {
       { id: 2, outcome: 'succeeded', updatedAtMs: laterMs },
     ];
     expect(flowToFollow(flows, 1).id).toBe(followed);
+  });
+});
+
+describe('onlyGroup', () => {
+  it("keeps one agent's steps and the shared ones, or all if the flow has no such agent", () => {
+    const participants = [{ id: 'f' }, { id: 'a', group: 'node-1' }, { id: 'b', group: 'node-10' }];
+    const steps = ['ff', 'fa', 'fb', 'bf', 'aa'].map(([from, to]) => ({ from, to }));
+    const shown = (group: string) =>
+      onlyGroup({ participants, steps }, group).steps.map(({ from, to }) => from + to);
+    expect(shown('node-1')).toEqual(['ff', 'fa', 'aa']);
+    expect(shown('node-2')).toHaveLength(5);
   });
 });
