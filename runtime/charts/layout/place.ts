@@ -64,7 +64,15 @@ export function shapesOf(
   const [title, notes] = [cut(state.key), isBare ? [] : notesOf(state, listed, isBrief)];
   const own = { state, title, isInitial, x: 0, y: 0 };
   if (state.states.length === 0) {
-    const { lines, ...size } = headOf(title, notes);
+    const { lines, ...head } = headOf(title, notes);
+    // A state with many arrows needs room for them on its sides.
+    const ends = isBare
+      ? 0
+      : Math.min(14, arrows.filter(({ from, to }) => from === state.id || to === state.id).length);
+    const size = {
+      width: Math.max(head.width, 13 * ends),
+      height: Math.max(head.height, 6 * ends),
+    };
     return [{ ...size, cost: 0, states: [{ ...own, ...size, lines }], labels: [] }];
   }
   const isFirst = ({ id }: ChartState): boolean => id === state.initial;
@@ -95,7 +103,13 @@ export function shapesOf(
         links.map((link) => ({ ...link, ...turn(link) })),
         gaps,
       );
-      return foldsOf(column, links, gaps).map(({ boxes, cost, ...inner }) => {
+      const folds = foldsOf(column, links, gaps);
+      // Many arrows need lanes between the states, if there is room.
+      if (!isBare && links.length > 1.5 * parts.length) {
+        for (const fold of folds) fold.cost += 0.08;
+        folds.push(...foldsOf(column, links, { ...gaps, states: 70, labels: 44 }));
+      }
+      return folds.map(({ boxes, cost, ...inner }) => {
         const body = turn(inner);
         const { lines, ...head } = headOf(title, notes, body.width + 2 * gaps.margin);
         const top = (isBare && state.id === '' ? 8 : head.height) + gaps.margin - 8;

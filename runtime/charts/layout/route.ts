@@ -3,7 +3,13 @@
  * fits beside the others there, and otherwise passes the place reserved for the label.
  * Obstacles are expensive and not forbidden, so there is always a route.
  */
-import type { Box, PlacedEdge, PlacedState, Point } from '../geometry.ts';
+import {
+  initialMarkOf,
+  type Box,
+  type PlacedEdge,
+  type PlacedState,
+  type Point,
+} from '../geometry.ts';
 import type { Label, Shape } from './place.ts';
 import { isWithin, lineagesOf } from './plan.ts';
 import { headOf } from './text.ts';
@@ -82,6 +88,7 @@ class Grid {
       // Keep clear of the frame, which also leaves room for arrowheads.
       for (const y of [box.y, box.y + box.height]) this.#clear({ ...box, y, height: 0 }, 0);
       for (const x of [box.x, box.x + box.width]) this.#clear({ ...box, x, width: 0 }, 1);
+      if (box.isInitial) this.#add(initialMarkOf(box).box, 0, COST.shared);
       if (box.state.states.length === 0) continue;
       const texts = [{ ...headOf(box.title, []), x: 0, y: 0 }];
       for (const line of box.lines)
@@ -165,7 +172,10 @@ class Grid {
     let at = 0;
     const steps = [1, this.#columns, -1, -this.#columns];
     for (const cell of anchor
-      ? [this.#cellAt(anchor), ...this.#cellsIn(start, -6)]
+      ? [
+          this.#cellAt(anchor),
+          ...this.#cellsIn({ ...start, x: start.x + 8, width: start.width - 16 }, -6),
+        ]
       : this.#cellsIn(start))
       for (const direction of DIRECTIONS) {
         const [point, next] = [this.#pointOf(cell), cell + (steps[direction] ?? 0)];

@@ -8,7 +8,7 @@ effect(() => void document.body.classList.toggle('maximised', isMaximised.value)
 /** In CSS pixels. `sign` is 1 if the pane grows as its divider moves right or down. */
 const PANES = {
   side: { label: 'Width of the sidebar', axis: 'x', sign: 1, initial: 300, least: 220 },
-  tree: { label: 'Height of the actor tree', axis: 'y', sign: 1, initial: 340, least: 90 },
+  tree: { label: 'Height of the actor tree', axis: 'y', sign: 1, initial: 300, least: 90 },
   log: { label: 'Height of the event log', axis: 'y', sign: -1, initial: 160, least: 46 },
 } as const;
 type Pane = keyof typeof PANES;
