@@ -43,6 +43,29 @@ describe('mesh machine graph', () => {
     expect(readFileSync(dir.file('edge.svg'), 'utf8')).toMatch(/^<svg .*<\/svg>\n$/s);
   });
 
+  it.each([
+    ['awaits its tree', 'await startTree(spec, { journal: "shop.sqlite" });'],
+    ['starts its tree later', 'export { billing }; setTimeout(() => startTree(spec), 20);'],
+    [
+      'creates its tree itself',
+      'export { billing }; await createTree(spec, { clock, random: {} }).start(); export const late = 1;',
+    ],
+  ])('starts no actor of a script that %s', async (_, ending) => {
+    using dir = scratch();
+    const script = `import { writeFileSync } from 'node:fs';
+      import { createMachine } from '${XSTATE}';
+      import { startTree } from '${new URL('../../../runtime/actors.ts', import.meta.url)}';
+      import { createTree } from '${new URL('../../../supervisor/index.ts', import.meta.url)}';
+      import { systemClock as clock } from '${new URL('../../../runtime/system/clock.system.ts', import.meta.url)}';
+      const billing = createMachine({ id: 'billing', entry: () => writeFileSync('charged', '') });
+      const spec = { id: 'shop', children: [{ id: 'billing', logic: billing }] };
+      ${ending}`;
+    writeFileSync(dir.file('app.mjs'), script);
+    const { exitCode, stdout } = await mesh(['machine', 'graph', 'app.mjs'], { cwd: dir.path });
+    expect([exitCode, stdout]).toEqual([0, expect.stringContaining('title: billing')]);
+    expect(['charged', 'shop.sqlite'].filter((name) => existsSync(dir.file(name)))).toEqual([]);
+  });
+
   it('draws a machine of somebody else, by the path of its module', async () => {
     using dir = scratch();
     writeFileSync(dir.file('door.mjs'), MODULE);

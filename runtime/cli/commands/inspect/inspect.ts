@@ -74,7 +74,10 @@ export const openRecording: Run = async (invocation) => {
   const { args, out } = invocation;
   const port = count(invocation, 'port', PORTS);
   const path = args['file'] ?? '';
-  const replay = await startReplay(await textOf(path), port === undefined ? {} : { port });
+  const options = port === undefined ? {} : { port };
+  const replay = /\.[cm]?[jt]s(#|$)/.test(path)
+    ? await (await import('../../../inspector/stepper/stepper.ts')).inspectMachine(path, options)
+    : await startReplay(await textOf(path), options);
   const signals = onSignals();
   try {
     const url = replay.invite();

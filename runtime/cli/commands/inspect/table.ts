@@ -46,10 +46,16 @@ export const INSPECT_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'inspect open',
     isService: true,
-    summary: 'show a recording in a browser; no running mesh needed',
-    args: [{ name: '<file>', summary: 'recording created by `mesh inspect record`' }],
+    summary: 'replay a recording or step through a machine; no running mesh needed',
+    args: [
+      {
+        name: '<file>',
+        summary:
+          'recording created by `mesh inspect record`, or a machine as MODULE or MODULE#EXPORT',
+      },
+    ],
     options: [{ flags: '--port <port>', summary: 'port on 127.0.0.1 (default: any free port)' }],
-    examples: ['mesh inspect open night.jsonl'],
+    examples: ['mesh inspect open night.jsonl', 'mesh inspect open ./door.machine.ts'],
     load: async () => (await import('./inspect.ts')).openRecording,
   },
   {

@@ -1,0 +1,29 @@
+/** Loads a machine file, and replays steps on request. Each version of the file gets a new thread. */
+import { parentPort, workerData } from 'node:worker_threads';
+import { errorMessage } from '../../../machines/kernel/coded-error.ts';
+import { machinesOfModule } from '../../charts/load-module.ts';
+import type { Position, Walk } from '../ui/stepper/wire.types.ts';
+import { replaySteps } from './replay-steps.ts';
+
+export type FromWorker = { file: string } | { position: Position } | { failure: string };
+
+const tell = (message: FromWorker): void => parentPort?.postMessage(message, []);
+
+/** The stack of a syntax error starts with the place in the source. */
+function failureOf(error: unknown): string {
+  const { cause } = error as Error;
+  const stack =
+    cause instanceof Error
+      ? `\n${cause.stack?.replace(/\n +at .*(?:node:|load-module).*/g, '')}`
+      : '';
+  return errorMessage(error) + stack;
+}
+
+const loaded = machinesOfModule(workerData as string, (file) => tell({ file }));
+// Each request reports the failure.
+loaded.catch(() => {});
+parentPort?.on('message', (walk: Walk) => {
+  loaded
+    .then((machines) => tell({ position: replaySteps(machines, walk) }))
+    .catch((error: unknown) => tell({ failure: failureOf(error) }));
+});

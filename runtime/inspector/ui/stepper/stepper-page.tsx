@@ -1,0 +1,180 @@
+import { useState } from 'preact/hooks';
+import { triggerOf } from '../../../charts/chart.ts';
+import { transitionsIn } from '../../../charts/layout/plan.ts';
+import { ChartFrame } from '../parts/chart/chart-frame.tsx';
+import { JsonView } from '../parts/facts.tsx';
+import { IconButton, Mark } from '../parts/icon.tsx';
+import { useKeys } from '../parts/keys.tsx';
+import { Divider } from '../parts/panes.tsx';
+import { switchTheme } from '../parts/theme.ts';
+import { fault, position, START, trail, walk } from './stepper-store.ts';
+import type { Position, WalkStep } from './wire.types.ts';
+
+const goTo = (at: number) => (): void => void walk({ ...trail.value, at });
+
+/** Changes the step at `at`, and keeps the later ones. */
+function amend(at: number, change: Partial<WalkStep>): void {
+  const steps = trail.value.steps.map((one, index) => (index === at ? { ...one, ...change } : one));
+  void walk({ ...trail.value, steps });
+}
+
+/** Edits the data of the step that is shown. The step is replayed whenever the text is valid. */
+function DataField({ at }: { readonly at: number }) {
+  const [text, setText] = useState(JSON.stringify(trail.value.steps[at]?.data) ?? '');
+  const [isValid, setValid] = useState(true);
+  const edit = (value: string): void => {
+    setText(value);
+    try {
+      amend(at, { data: value.trim() === '' ? undefined : JSON.parse(value) });
+      setValid(true);
+    } catch {
+      setValid(false);
+    }
+  };
+  return (
+    <label>
+      <h3>{at === 0 ? 'Input' : 'Event data, output or error'} (JSON)</h3>
+      <textarea
+        rows={2}
+        value={text}
+        spellcheck={false}
+        aria-invalid={!isValid}
+        onInput={({ currentTarget }) => edit(currentTarget.value)}
+      />
+      {!isValid && <p class="problem">This is not valid JSON.</p>}
+    </label>
+  );
+}
+
+function Details({ shown: { guards, effects, context, problems } }: { readonly shown: Position }) {
+  const { steps, at } = trail.value;
+  return (
+    <div class="scrolled">
+      <ol aria-label="Steps">
+        {steps.map(({ label }, index) => (
+          <li key={index}>
+            <button type="button" aria-pressed={index === at} onClick={goTo(index)}>
+              {label}
+            </button>
+            {problems[index] && (
+              <p class="problem" role="alert">
+                Skipped: {problems[index]}
+              </p>
+            )}
+          </li>
+        ))}
+      </ol>
+      <DataField key={`${at} ${steps[at]?.transition} ${trail.value.machine}`} at={at} />
+      {guards.length > 0 && <h3>Guards</h3>}
+      {guards.map(({ transition, text, result, actual }) => (
+        <label key={transition} class="guard">
+          <input
+            type="checkbox"
+            checked={result}
+            onChange={() => amend(at, { forced: { ...steps[at]?.forced, [transition]: !result } })}
+          />
+          <span>
+            <code>{text}</code> {actual && <em>forced; the guard {actual}</em>}
+          </span>
+        </label>
+      ))}
+      {effects.length > 0 && <h3>Effects (not run)</h3>}
+      <ul class="moments">
+        {effects.map((text, index) => (
+          <li key={index}>{text}</li>
+        ))}
+      </ul>
+      <h3>Context</h3>
+      <JsonView value={context} before={undefined} />
+    </div>
+  );
+}
+
+function Chart({ shown: { chart, active, taken, status } }: { readonly shown: Position }) {
+  const { steps, at } = trail.value;
+  const onTake = (transition: string): void => {
+    const clicked = transitionsIn(chart.root).find(({ id }) => id === transition);
+    const step = { transition, label: clicked ? triggerOf(clicked) : transition };
+    void walk({ ...trail.value, steps: [...steps.slice(0, at + 1), step], at: at + 1 });
+  };
+  const hint = {
+    done: 'The machine has finished.',
+    error: 'The machine cannot start. It may need input.',
+  }[status];
+  return (
+    <section class="panel view" aria-label="Statechart">
+      <ChartFrame
+        drawn={{ chart }}
+        light={{ active, taken, pulse: at, ...(status === 'active' && { onTake }) }}
+      />
+      <div class="bar scrubber">
+        <IconButton icon="back" name="Back" disabled={at === 0} onClick={goTo(at - 1)} />
+        <IconButton
+          icon="forward"
+          name="Forward"
+          disabled={at === steps.length - 1}
+          onClick={goTo(at + 1)}
+        />
+        <button
+          type="button"
+          onClick={() => void walk({ ...trail.value, steps: steps.slice(0, 1), at: 0 })}
+        >
+          Reset
+        </button>
+        <span class="soft" role="status">
+          {hint ?? 'Click a highlighted event to take its transition.'}
+        </span>
+      </div>
+    </section>
+  );
+}
+
+/** Steps through a machine that is not running. */
+export function StepperPage() {
+  useKeys();
+  const shown = position.value;
+  return (
+    <>
+      <header>
+        <span class="brand">
+          <Mark />
+          <h1>{shown?.chart.name}</h1>
+        </span>
+        <span class="chip plain">no actor is running</span>
+        <div class="tools">
+          {shown && shown.machines.length > 1 && (
+            <select
+              aria-label="Machine"
+              value={shown.machine}
+              onChange={({ currentTarget }) =>
+                void walk({ ...START, machine: currentTarget.value })
+              }
+            >
+              {shown.machines.map((name) => (
+                <option key={name}>{name}</option>
+              ))}
+            </select>
+          )}
+          <IconButton icon="theme" name="Toggle theme" onClick={switchTheme} />
+        </div>
+      </header>
+      {fault.value && (
+        <pre class="offer bad" role="alert">
+          {fault.value}
+        </pre>
+      )}
+      {shown && (
+        <main class="stepper">
+          <Chart shown={shown} />
+          <section class="panel facts" aria-label="Steps and details">
+            <div class="bar">
+              <h2>Steps</h2>
+            </div>
+            <Details shown={shown} />
+          </section>
+          <Divider pane="side" />
+        </main>
+      )}
+    </>
+  );
+}

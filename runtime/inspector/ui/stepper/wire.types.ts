@@ -1,0 +1,47 @@
+/**
+ * The protocol of the page that steps through a machine. The page keeps the steps, and the server
+ * replays them for each request, so the position survives an edit and a restart.
+ *
+ *     GET  /api/stepper   {version}, which changes with the machine's source
+ *     POST /api/stepper   Walk → Position
+ */
+import type { Chart } from '../../../charts/chart.ts';
+import type { Json } from '../wire.types.ts';
+
+/** The first step is the start. Each later one takes a transition. */
+export interface WalkStep {
+  readonly transition: string;
+  /** The machine's input, the fields of an event, or the output or error of an invoked actor. */
+  readonly data?: unknown;
+  /** The results to use in place of guards, by transition id. */
+  readonly forced?: Readonly<Record<string, boolean>> | undefined;
+}
+
+export interface Walk {
+  /** Defaults to the first machine of the file. */
+  readonly machine?: string | undefined;
+  readonly steps: readonly WalkStep[];
+}
+
+export interface GuardResult {
+  readonly transition: string;
+  readonly text: string;
+  readonly result: boolean;
+  /** If the result was forced: what the guard itself returned or threw. */
+  readonly actual?: string;
+}
+
+/** The state after the last step, and what that step did. */
+export interface Position {
+  readonly machine: string;
+  readonly machines: readonly string[];
+  readonly chart: Chart;
+  readonly active: readonly string[];
+  readonly status: string;
+  readonly context: Json;
+  readonly taken: readonly string[];
+  readonly effects: readonly string[];
+  readonly guards: readonly GuardResult[];
+  /** For each step: why it was skipped, or null. */
+  readonly problems: readonly (string | null)[];
+}
