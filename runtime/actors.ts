@@ -1,11 +1,14 @@
 /** The entry point of `mycelium-actors`: supervised actors, without the deployment platform. */
 import './system/node-version.ts';
+import type { AnyStateMachine } from 'xstate';
 import type { Tree } from '../supervisor/index.ts';
 import type { Inspector, InspectorOptions } from './inspector/inspector.types.ts';
+import type { MachineInspector } from './inspector/stepper/stepper.types.ts';
 
 export { startTree } from './start-tree.ts';
 export type { Inspected, StartTreeOptions, TreeInspector } from './start-tree.ts';
 export type { Inspector, InspectorOptions } from './inspector/inspector.types.ts';
+export type { MachineInspector } from './inspector/stepper/stepper.types.ts';
 export { createThreads, type ThreadsOptions } from './system/threads/threads.node.ts';
 export { expose } from './live/expose.ts';
 export type { Exposed, ExposeOptions } from './live/live.types.ts';
@@ -53,4 +56,25 @@ export { CodedError, codeOf } from '../machines/kernel/coded-error.ts';
 export const startInspector = async (
   tree: Tree | readonly Tree[],
   options: InspectorOptions = {},
+<<<<<<< Updated upstream
 ): Promise<Inspector> => (await import('./inspector/inspector.ts')).joinInspector(tree, options);
+=======
+): Promise<Inspector> => (await import('./inspector/inspector.ts')).startInspector(tree, options);
+
+/**
+ * Serves a page on 127.0.0.1 on which you step through a machine by clicking its events. No actor
+ * starts and no effect runs. A path or file URL, optionally with `#EXPORT`, is loaded again after each
+ * edit: its top-level code runs, but no tree starts.
+ *
+ * Rejects with MESH_ERR_CHART_MODULE, MESH_ERR_INSPECT_PORT or MESH_ERR_INSPECT_PAGE.
+ *
+ * @example
+ * const { url } = await inspectMachine('./door.machine.ts');
+ * console.log(url);
+ */
+export const inspectMachine = async (
+  machine: AnyStateMachine | string | URL,
+  options: Pick<InspectorOptions, 'port' | 'allowedHosts'> = {},
+): Promise<MachineInspector> =>
+  (await import('./inspector/stepper/stepper.ts')).inspectMachine(machine, options);
+>>>>>>> Stashed changes

@@ -32,6 +32,7 @@ export const threadLogic = unavailable(
   'A worker thread',
   'Use the logic itself as the child, or start a second tree in a Web Worker.',
 );
+export const inspectMachine = unavailable('inspectMachine');
 export const startInspector = unavailable(
   'The inspector server',
   'Pass `inspect: createBrowserInspector().inspect` from `@statelyai/inspect`.',

@@ -11,6 +11,7 @@ import { RECORDING_BYTES_MAX } from '../recording/bounds.ts';
 import type { ViewName } from '../ui/views.types.ts';
 import type { Json } from '../ui/wire.types.ts';
 import { answered, refuse, refused, type Env, type Answer } from './answers.ts';
+import { addChartRoutes } from './chart-routes.ts';
 import { addClusterRoutes } from './cluster-routes.ts';
 import type { Door } from './door.ts';
 import type { Elsewhere } from './elsewhere.ts';
@@ -197,9 +198,6 @@ function look(app: Hono<Env>, options: AppOptions): void {
     return context.body(`${lines.join('\n')}\n`, 200, { 'Content-Type': 'application/x-ndjson' });
   });
   app.get('/api/machines', (context) => answered(context, ask(context, { what: 'machines' })));
-  app.get('/api/machines/:key', (context) =>
-    answered(context, ask(context, { what: 'machine', key: context.req.param('key') })),
-  );
   app.get('/api/machines/:key/coverage', (context) =>
     answered(context, ask(context, { what: 'coverage', key: context.req.param('key') })),
   );
@@ -217,9 +215,7 @@ function look(app: Hono<Env>, options: AppOptions): void {
   app.get('/api/flows/:id', (context) =>
     answered(context, ask(context, { what: 'flow', id: Number(context.req.param('id')) })),
   );
-  app.get('/api/flows/charts/:name', (context) =>
-    answered(context, ask(context, { what: 'flowChart', machine: context.req.param('name') })),
-  );
+  addChartRoutes(app, ask);
   addClusterRoutes(app, ask);
   const answerView = (context: Context<Env>, view: ViewName): Promise<Response> =>
     answered(

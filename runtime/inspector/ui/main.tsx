@@ -6,6 +6,8 @@ import { Page } from './parts/page.tsx';
 import { followTheme } from './parts/theme.ts';
 import { WithSession } from './parts/with-session.tsx';
 import { enter } from './session.ts';
+import { StepperPage } from './stepper/stepper-page.tsx';
+import { followSource } from './stepper/stepper-store.ts';
 // Vite bundles the stylesheets into one file.
 import './style/base.css';
 import './style/frame.css';
@@ -17,16 +19,18 @@ import './style/pages.css';
 import './style/posts.css';
 import './style/apps.css';
 import './style/team.css';
+import './style/stepper.css';
 
+const isStepper = document.querySelector('meta[name=mesh-stepper]') !== null;
 followTheme();
 const place = document.getElementById('page');
 if (place)
   render(
-    <WithSession command="mesh inspect">
-      <Page />
+    <WithSession command={isStepper ? 'mesh inspect open FILE' : 'mesh inspect'}>
+      {isStepper ? <StepperPage /> : <Page />}
       <CrashDialog />
     </WithSession>,
     place,
   );
-followFlows();
-void enter().then(connect);
+if (!isStepper) followFlows();
+void enter().then(isStepper ? followSource : connect);

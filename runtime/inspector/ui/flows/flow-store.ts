@@ -1,7 +1,7 @@
 /** The data of the Flows view. It is polled only while the view is open. */
 import { effect, signal } from '@preact/signals';
 import type { Flow, FlowSummary } from '../../../system/flows/flow.types.ts';
-import { ofSource } from '../ask.ts';
+import { ofSource, WITHOUT_LAYOUT } from '../ask.ts';
 import { request, run } from '../session.ts';
 import { hasFlows, sendsTo, isLive, recording, route, seesAll, type DrawnChart } from '../store.ts';
 import { flowToFollow } from './flow-diagram.ts';
@@ -20,7 +20,7 @@ export const isOfKind = ({ kind }: FlowSummary): boolean => ['', kind].includes(
 /** Undefined if the request fails. The header reports a lost connection, and the next poll tries again. */
 async function get<Body>(path: string): Promise<Body | undefined> {
   try {
-    const response = await request(`/api/flows${path}${ofSource()}`);
+    const response = await request(`/api/flows${path}${ofSource()}`, WITHOUT_LAYOUT);
     return response.ok ? ((await response.json()) as Body) : undefined;
   } catch {
     // `fetch` rejects if there is no connection.

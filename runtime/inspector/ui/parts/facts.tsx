@@ -291,7 +291,7 @@ const isObject = (value: Json | undefined): value is { readonly [key: string]: J
   typeof value === 'object' && value !== null && !Array.isArray(value);
 
 /** Renders JSON with one field per line, and marks changed fields with a bar and a dot. */
-const JsonView = ({ value, before }: JsonViewProps) => (
+export const JsonView = ({ value, before }: JsonViewProps) => (
   <div class="json">{isObject(value) ? fieldsOf(value, before) : <div>{leaf(value)}</div>}</div>
 );
 
