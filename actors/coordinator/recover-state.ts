@@ -41,6 +41,42 @@ export async function recoverFromPeer(
   });
 }
 
+/**
+ * Moves a stale state to the newest manifest without a peer, because the Coordinator that set it has lost its mesh key. The
+ * new key is derived from the previous one, so all Coordinators that continue from the same state get the same key.
+ * Rejects with MESH_ERR_COORDINATOR_PEER_REFUSED if the new manifest would not let this Coordinator recover from a peer.
+ */
+export async function recoverWithOwnSeed(
+  ports: CoordinatorPorts,
+  signal: AbortSignal,
+): Promise<StateSummary> {
+  const summary = await resetState(ports, signal, async ({ manifest, record }) => {
+    const { held } = ports.cell;
+    if (held === null || held.ancestors.has(record.transition))
+      throw coordinatorError(
+        'MESH_ERR_COORDINATOR_STATE_CHANGED',
+        'Another recovery finished first.',
+      );
+    try {
+      const validator = ports.validators.validatorFor(manifest.referenceValues);
+      authoriseCoordinator(manifest, await ports.attestSelf(validator, signal));
+    } catch (cause) {
+      if (!(cause instanceof CodedError)) throw cause;
+      const message = `No peer is ready, and the new manifest does not accept this Coordinator: ${cause.message}`;
+      throw coordinatorError('MESH_ERR_COORDINATOR_PEER_REFUSED', message, { cause });
+    }
+    return {
+      engine: held.engine,
+      meshKey: ports.keys.nextMeshKey(held.meshKey, record.transition),
+    };
+  });
+  ports.warn(
+    `generation ${summary.generation} has a new mesh CA key`,
+    'No peer was ready to provide the key.',
+  );
+  return summary;
+}
+
 /** A recovery request from the owner of a seed share. */
 export interface UserRecovery {
   readonly seed: Secret;

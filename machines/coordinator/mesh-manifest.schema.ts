@@ -21,7 +21,7 @@ import { revokedSchema, rootListOf, rootSchema } from './roots.ts';
 export const MESH_MANIFEST_BYTES_MAX = 256 * 1024;
 /** Size limit for each policy document sent with a manifest. */
 export const POLICY_BYTES_MAX = 256 * 1024;
-const POLICIES_MAX = 1024;
+export const POLICIES_MAX = 1024;
 /** Names per policy. Some TLS stacks reject certificates with more. */
 const SAN_MAX = 32;
 

@@ -2,17 +2,18 @@
  * Peer recovery, on the side that needs the state: wait, check, discover peers, try each with its
  * own timeout, and wait again. This machine decides which peer to ask and when to abandon a round.
  * The Recover exchange with one peer is an effect that leaves the old state untouched unless it
- * succeeds. Bound by `actors/coordinator/recovery.actor.ts`.
+ * succeeds. If no peer serves the new state, a Coordinator that still has the seed continues alone.
+ * Bound by `actors/coordinator/recovery.actor.ts`.
  */
 import { assign, setup } from 'xstate';
-import { unbound } from '../kernel/unbound.ts';
+import { unbound, unboundWatch } from '../kernel/unbound.ts';
 import { messageOf, type RecoveryFailure } from './errors.ts';
 import type { StateSummary } from './stateguard.machine.ts';
 
 export interface RecoveryInput {
   /** A number in [0, 1) that spreads the first waits of Coordinators started together. */
   readonly jitter: number;
-  /** Delay before each round. Default: `WAIT_MS`. */
+  /** A fixed delay before each round. Default: no delay at first, and then one that grows to `WAIT_MS`. */
   readonly waitMs?: number;
 }
 
@@ -27,7 +28,18 @@ export type RecoveryResult =
   | { readonly type: 'recovered'; readonly state: StateSummary }
   | ({ readonly type: 'failed' } & RecoveryReason);
 
+export interface StateCheck {
+  readonly isNeeded: boolean;
+  /** Whether an older state, and so the seed, is in memory. */
+  readonly hasSeed?: boolean;
+  readonly jitter: number;
+}
+
 export interface RecoveryContext extends Required<RecoveryInput> {
+  /** Whether the first round starts as soon as the state is outdated. */
+  readonly isEager: boolean;
+  /** Set from the first round that is needed until the state is current again. */
+  readonly behind: { readonly hasSeed: boolean; readonly waitedMs: number } | null;
   /** Peers of this round that were not asked yet, by name. */
   readonly peers: readonly string[];
   readonly failure: RecoveryReason | null;
@@ -35,10 +47,15 @@ export interface RecoveryContext extends Required<RecoveryInput> {
 }
 
 type RecoveryCommand = { type: 'mesh.stop' };
-export type RecoveryEvent = RecoveryCommand;
+export type RecoveryFact = { type: 'state.outdated' } | { type: 'state.current' };
+export type RecoveryEvent = RecoveryCommand | RecoveryFact;
 
-/** Long enough for a burst of new manifests to settle. */
+/** The longest delay between rounds. */
 const WAIT_MS = 15_000;
+/** The first retry. The Coordinator that stored a manifest serves it a moment after its peers see it. */
+const RETRY_MS = 250;
+/** How long peers get before a Coordinator continues alone. One failed connection must not cause a second CA key. */
+const ALONE_AFTER_MS = 2_000;
 /** The wait varies by this fraction, so that peers do not all ask at the same time. */
 const WAIT_JITTER = 0.2;
 /** Timeout for comparing the in-memory state with the history. */
@@ -53,14 +70,23 @@ const PEERS_MAX = 32;
 export const jitteredMs = (jitter: number, waitMs = WAIT_MS): number =>
   Math.round(waitMs * (1 + WAIT_JITTER * (2 * jitter - 1)));
 
+const delayOf = ({ isEager, behind, waitMs }: RecoveryContext): number =>
+  isEager && behind !== null ? Math.min(Math.max(behind.waitedMs, RETRY_MS), waitMs) : waitMs;
+
+/** After `state_changed`, a peer is serving, so the next round can still get the state from it. */
+const canContinueAlone = ({ behind, failure }: RecoveryContext): boolean =>
+  behind?.hasSeed === true &&
+  behind.waitedMs >= ALONE_AFTER_MS &&
+  failure?.reason !== 'state_changed';
+
 /** Trying another peer only helps if this peer caused the failure. */
 const canAskNext = (result: RecoveryResult): boolean =>
   result.type === 'failed' &&
   ['peer_refused', 'wrong_seed', 'state_changed'].includes(result.reason);
 
-const outcomeOf = (result: RecoveryResult): Pick<RecoveryContext, 'failure' | 'recovered'> =>
+const outcomeOf = (result: RecoveryResult): Partial<RecoveryContext> =>
   result.type === 'recovered'
-    ? { failure: null, recovered: result.state }
+    ? { failure: null, recovered: result.state, behind: null }
     : { failure: { reason: result.reason, message: result.message }, recovered: null };
 
 const NO_PEERS: RecoveryReason = { reason: 'no_peers', message: 'No peer is known.' };
@@ -68,19 +94,30 @@ const NO_PEERS: RecoveryReason = { reason: 'no_peers', message: 'No peer is know
 export const recoveryMachine = setup({
   types: {} as { input: RecoveryInput; context: RecoveryContext; events: RecoveryEvent },
   actors: {
-    checkState: unbound<
-      { readonly isNeeded: boolean; readonly jitter: number },
-      Record<string, never>
-    >('checkState'),
+    checkState: unbound<StateCheck, Record<string, never>>('checkState'),
+    watchState: unboundWatch<RecoveryFact, Record<string, never>>('watchState'),
     discoverPeers: unbound<readonly string[], Record<string, never>>('discoverPeers'),
     recoverFromPeer: unbound<RecoveryResult, { peer: string }>('recoverFromPeer'),
+    continueAlone: unbound<RecoveryResult, Record<string, never>>('continueAlone'),
   },
   guards: {
     canAskNext: (_, { result }: { result: RecoveryResult }) => canAskNext(result),
     hasPeers: ({ context }) => context.peers.length > 0,
+    isFirstRound: ({ context }) => context.isEager && context.behind === null,
+    canContinueAlone: ({ context }) => canContinueAlone(context),
   },
   actions: {
-    assignJitter: assign((_, { jitter }: { jitter: number }) => ({ jitter })),
+    assignCheck: assign(({ context }, { isNeeded, hasSeed = false, jitter }: StateCheck) => ({
+      jitter,
+      behind: isNeeded ? { hasSeed, waitedMs: context.behind?.waitedMs ?? 0 } : null,
+    })),
+    countWait: assign(({ context, context: { behind } }) => ({
+      behind: behind && {
+        ...behind,
+        waitedMs: Math.min(behind.waitedMs + delayOf(context), WAIT_MS),
+      },
+    })),
+    assignCurrent: assign({ behind: null }),
     // Keep the previous round's failure visible until this round has a result.
     assignPeers: assign(({ context }, { peers }: { peers: readonly string[] }) => ({
       peers: peers.slice(0, PEERS_MAX),
@@ -91,16 +128,18 @@ export const recoveryMachine = setup({
     assignNoPeers: assign({ failure: NO_PEERS }),
   },
   delays: {
-    wait: ({ context: { jitter, waitMs } }) => jitteredMs(jitter, waitMs),
+    wait: ({ context }) => jitteredMs(context.jitter, delayOf(context)),
     CHECK_TIMEOUT_MS,
     DISCOVER_TIMEOUT_MS,
     PEER_TIMEOUT_MS,
   },
 }).createMachine({
   id: 'recovery',
-  context: ({ input: { jitter, waitMs = WAIT_MS } }) => ({
+  context: ({ input: { jitter, waitMs } }) => ({
     jitter,
-    waitMs,
+    waitMs: waitMs ?? WAIT_MS,
+    isEager: waitMs === undefined,
+    behind: null,
     peers: [],
     failure: null,
     recovered: null,
@@ -108,7 +147,14 @@ export const recoveryMachine = setup({
   initial: 'waiting',
   on: { 'mesh.stop': '.stopped' },
   states: {
-    waiting: { after: { wait: 'checking' } },
+    waiting: {
+      invoke: { src: 'watchState', input: {} },
+      on: {
+        'state.outdated': { guard: 'isFirstRound', target: 'checking' },
+        'state.current': { actions: 'assignCurrent' },
+      },
+      after: { wait: { target: 'checking', actions: 'countWait' } },
+    },
     checking: {
       invoke: {
         src: 'checkState',
@@ -117,17 +163,11 @@ export const recoveryMachine = setup({
           {
             guard: ({ event }) => event.output.isNeeded,
             target: 'discovering',
-            actions: {
-              type: 'assignJitter',
-              params: ({ event }) => ({ jitter: event.output.jitter }),
-            },
+            actions: { type: 'assignCheck', params: ({ event }) => event.output },
           },
           {
             target: 'waiting',
-            actions: {
-              type: 'assignJitter',
-              params: ({ event }) => ({ jitter: event.output.jitter }),
-            },
+            actions: { type: 'assignCheck', params: ({ event }) => event.output },
           },
         ],
       },
@@ -154,7 +194,11 @@ export const recoveryMachine = setup({
       after: { DISCOVER_TIMEOUT_MS: { target: 'waiting', actions: 'assignNoPeers' } },
     },
     choosing: {
-      always: [{ guard: 'hasPeers', target: 'trying' }, { target: 'waiting' }],
+      always: [
+        { guard: 'hasPeers', target: 'trying' },
+        { guard: 'canContinueAlone', target: 'continuing' },
+        { target: 'waiting' },
+      ],
     },
     trying: {
       invoke: {
@@ -196,6 +240,17 @@ export const recoveryMachine = setup({
           ],
         },
       },
+    },
+    continuing: {
+      invoke: {
+        src: 'continueAlone',
+        input: {},
+        onDone: {
+          target: 'waiting',
+          actions: { type: 'assignOutcome', params: ({ event }) => ({ result: event.output }) },
+        },
+      },
+      after: { PEER_TIMEOUT_MS: 'waiting' },
     },
     stopped: { type: 'final' },
   },

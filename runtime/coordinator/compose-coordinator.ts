@@ -2,6 +2,7 @@
  * Assembles one Coordinator: it creates the adapters, binds the machines to them and builds the
  * supervision subtree.
  */
+import { randomBytes } from 'node:crypto';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import {
@@ -101,7 +102,10 @@ export interface CoordinatorOptions {
    * The lifetime of a leaf certificate, which should be renewed halfway through. Default: 24 hours.
    */
   readonly leafLifetimeMs?: number;
-  /** The delay before each round of recovery requests to peers. Default: 15 s, with 20% jitter. */
+  /**
+   * A fixed delay before each round of recovery requests to peers, with 20% jitter. Default: the first round starts at
+   * once, and the delay then grows from 0.25 s to 15 s.
+   */
   readonly recoveryWaitMs?: number;
   readonly limits?: Partial<ListenerLimits>;
   readonly rpcLimits?: Partial<RpcLimits>;
@@ -238,6 +242,11 @@ export function composeWith(
     keys: nodeKeyring,
     authorities: createAuthorities(clock, { ...options, engineOfRoot: place.engineOfRoot }),
     validators: createValidatorSource({ clock, collateral }),
+    attestSelf: async (validator, signal) => {
+      const reportData = randomBytes(64);
+      const evidence = await issuer.issue(reportData, signal, validator.accepts);
+      return validator.validate(evidence, reportData, signal);
+    },
     directory: peers,
     transport: createRecoveryTransport({
       identity,

@@ -3,6 +3,7 @@ import {
   createPublicKey,
   generateKeyPairSync,
   hash,
+  hkdfSync,
   publicEncrypt,
   randomBytes,
   verify,
@@ -20,7 +21,7 @@ import { Secret } from '../../actors/coordinator/secret.ts';
 import { coordinatorError } from '../../machines/coordinator/errors.ts';
 import { latestMessage, type LatestRecord } from '../../machines/coordinator/transition.ts';
 import type { Digest } from '../../machines/kernel/ids.ts';
-import { createSeedEngine } from './seed-engine.ts';
+import { createSeedEngine, deterministicKey, KEY_SEED_BYTES } from './seed-engine.ts';
 
 /**
  * The allowed RSA sizes for a seed share owner. Smaller keys are weak, and larger ones are slow
@@ -29,6 +30,7 @@ import { createSeedEngine } from './seed-engine.ts';
 const RSA_BITS = { least: 2048, most: 8192 };
 /** The OAEP label, so that no other ciphertext for the same key can pass as a share. */
 const SHARE_LABEL = Buffer.from('mycelium-mesh/seed-share/v1');
+const NEXT_KEY_LABEL = 'mycelium-mesh/next-mesh-key/v1';
 const P384 = 'secp384r1';
 
 /** The RSA-OAEP options for sealing and opening a share. */
@@ -47,6 +49,10 @@ export const nodeKeyring: Keyring = {
   createMeshKey: () => {
     const { privateKey } = generateKeyPairSync('ec', { namedCurve: P384 });
     return new Secret(privateKey.export({ type: 'pkcs8', format: 'der' }));
+  },
+  nextMeshKey: (previous, transition) => {
+    const seed = hkdfSync('sha256', previous.reveal(), transition, NEXT_KEY_LABEL, KEY_SEED_BYTES);
+    return new Secret(deterministicKey(Buffer.from(seed)).export({ type: 'pkcs8', format: 'der' }));
   },
   isSignedBy,
   sealShares,

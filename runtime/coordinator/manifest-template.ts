@@ -2,10 +2,13 @@ import { createHash } from 'node:crypto';
 import { COORDINATOR_IDENTITY, EDGE_IDENTITY } from '../../machines/coordinator/identities.ts';
 import {
   isUsableSan,
+  MESH_MANIFEST_BYTES_MAX,
+  POLICIES_MAX,
   parseMeshManifest,
   policyOf,
   type MeshManifest,
 } from '../../machines/coordinator/mesh-manifest.schema.ts';
+import { appIdentity } from './app-identity.ts';
 
 /** The entries of a first manifest. Keys are 64 hex digits unless stated otherwise. */
 export interface ManifestTemplate {
@@ -125,24 +128,54 @@ const policyFor = (
 });
 
 /**
- * Adds a policy for a spore, accepting the same node keys as the edge's policy. Returns `undefined`
- * if the spore already has one. Throws MESH_ERR_COORDINATOR_MANIFEST_INVALID if the manifest
- * becomes too large.
+ * Adds a policy for a spore, accepting the same node keys as the edge's policy, and keeps only the app's newest `keep`
+ * builds. Returns `undefined` if nothing changes. Throws MESH_ERR_COORDINATOR_MANIFEST_INVALID for an invalid entry.
  */
 export function allowing(
   manifest: MeshManifest,
   workload: ManifestTemplate['workloads'][number],
+  keep = Infinity,
 ): MeshManifest | undefined {
-  if (policyOf(manifest, workload.digest) !== undefined) return undefined;
+  const { digest, app } = workload;
+  const known = policyOf(manifest, digest);
+  const surplus = (buildsIn(manifest).get(app) ?? [])
+    .filter((one) => one !== digest)
+    .toReversed()
+    .slice(keep - 1);
+  if (known !== undefined && surplus.length === 0) return undefined;
   const agents = policyOf(manifest, EDGE_IDENTITY)?.nodeKeys ?? [];
-  const policy = policyFor(workload, manifest.trustDomain, agents);
-  return parseMeshManifest({
-    ...manifest,
-    policies: withOwnNames(manifest.trustDomain, {
-      ...manifest.policies,
-      [workload.digest]: policy,
-    }),
+  const policy = known ?? policyFor(workload, manifest.trustDomain, agents);
+  const policies = withOwnNames(manifest.trustDomain, { ...manifest.policies, [digest]: policy });
+  for (const one of surplus) delete policies[one];
+  const next = { ...manifest, policies };
+  makeRoom(next);
+  return parseMeshManifest(next);
+}
+
+/** The digests of each app's builds, oldest first. A policy with measurements names a guest, not a build. */
+function buildsIn({ policies }: MeshManifest): Map<string, string[]> {
+  const builds = Object.keys(policies).filter((digest) => {
+    const { role, name = '', measurements } = policies[digest] ?? {};
+    return role === 'workload' && measurements === undefined && digest !== appIdentity(name);
   });
+  return Map.groupBy(builds, (digest) => policies[digest]?.name ?? '');
+}
+
+/** Room for the other changes of a manifest, such as revocations. */
+const SPARE_BYTES = 16 * 1024;
+
+/** While the manifest is full, removes the oldest build of the app that has the most. Every app keeps its newest builds. */
+function makeRoom(manifest: MeshManifest): void {
+  const isOver = (spareBytes: number): boolean =>
+    Buffer.byteLength(manifestText(manifest)) + spareBytes > MESH_MANIFEST_BYTES_MAX ||
+    Object.keys(manifest.policies).length > POLICIES_MAX;
+  if (!isOver(0)) return;
+  while (isOver(SPARE_BYTES)) {
+    const [most = []] = [...buildsIn(manifest).values()].toSorted((a, b) => b.length - a.length);
+    const [oldest] = most;
+    if (oldest === undefined || most.length <= VERSIONS_MAX) return;
+    Reflect.deleteProperty(manifest.policies, oldest);
+  }
 }
 
 /**

@@ -17,7 +17,7 @@ import { coordinatorError } from '../../machines/coordinator/errors.ts';
 import { latestMessage } from '../../machines/coordinator/transition.ts';
 
 /** The size of a key's seed: 1.5 times the size of the curve's order. */
-const KEY_SEED_BYTES = 72;
+export const KEY_SEED_BYTES = 72;
 const WORKLOAD_SECRET_BYTES = 32;
 /** A serial number must be positive and at most 20 octets (RFC 5280 §4.1.2.2). */
 const SERIAL_BYTES = 16;

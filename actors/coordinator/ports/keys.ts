@@ -40,6 +40,8 @@ export interface Keyring {
   engineOf(seed: Secret, salt: Secret): SeedEngine;
   /** A new random P-384 key, PKCS #8. */
   createMeshKey(): Secret;
+  /** Derives the key of a later transition from an earlier key. The seed does not reveal it. */
+  nextMeshKey(previous: Secret, transition: Digest): Secret;
   /** Whether the key of that SubjectPublicKeyInfo signed the record. */
   isSignedBy(signingKey: Uint8Array, record: LatestRecord): boolean;
   /**

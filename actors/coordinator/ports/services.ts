@@ -1,7 +1,7 @@
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import type { Random } from '../../../machines/kernel/random.ts';
 import type { StateCell } from '../state-cell.ts';
-import type { ValidatorSource } from './attestation.ts';
+import type { ProvenIdentity, Validator, ValidatorSource } from './attestation.ts';
 import type { Authorities } from './authority.ts';
 import type { MinimumGenerationStore, History } from './history.ts';
 import type { Keyring } from './keys.ts';
@@ -44,11 +44,13 @@ export interface CoordinatorPorts {
   readonly keys: Keyring;
   readonly authorities: Authorities;
   readonly validators: ValidatorSource;
+  /** Validates this Coordinator's own evidence, as a peer would. */
+  readonly attestSelf: (validator: Validator, signal: AbortSignal) => Promise<ProvenIdentity>;
   readonly directory: PeerDirectory;
   readonly transport: RecoveryTransport;
   readonly clock: Clock;
   readonly random: Random;
-  /** Delay before each round of peer recovery. Default: 15 s. */
+  /** A fixed delay before each round of peer recovery. */
   readonly recoveryWaitMs?: number;
   /** Called for each recovery step, for logging. Must not throw. */
   readonly trace?: (step: RecoverStep, transition: string) => void;

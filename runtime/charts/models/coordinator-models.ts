@@ -37,15 +37,16 @@ export const stateguardModel: ModelOptions<typeof stateguardMachine> = {
   outputs: { readHistory: Object.values(GUARD_VIEWS) },
 };
 
-/** A recovery in which every peer fails. */
+/** A recovery with a fixed delay, in which every peer fails. */
 export const recoveryModel: ModelOptions<typeof recoveryMachine> = {
-  input: { jitter: 0.5 },
-  samples: [{ type: 'mesh.stop' }],
+  input: { jitter: 0.5, waitMs: 15_000 },
+  samples: [{ type: 'state.outdated' }, { type: 'state.current' }, { type: 'mesh.stop' }],
   outputs: {
     checkState: [
-      { isNeeded: true, jitter: 0 },
-      { isNeeded: false, jitter: 0.5 },
+      { isNeeded: true, hasSeed: true, jitter: 0 },
+      { isNeeded: false, hasSeed: true, jitter: 0.5 },
     ],
+    continueAlone: [{ type: 'failed', reason: 'store_unavailable', message: 'It failed.' }],
     discoverPeers: [[], ['a'], ['a', 'b']],
     recoverFromPeer: RECOVERY_FAILURES.filter((reason) => reason !== 'no_peers').map((reason) => ({
       type: 'failed',
@@ -60,11 +61,19 @@ export const successfulRecoveryModel: ModelOptions<typeof recoveryMachine> = {
   ...recoveryModel,
   outputs: {
     ...recoveryModel.outputs,
+    continueAlone: [{ type: 'recovered', state: SUMMARY }],
     recoverFromPeer: [
       { type: 'recovered', state: SUMMARY },
       ...RECOVERY_FAILURES.map((reason) => ({ type: 'failed', reason, message: 'It failed.' })),
     ],
   },
+};
+
+/** A recovery with the default delays, which finds no peer. */
+export const lonelyRecoveryModel: ModelOptions<typeof recoveryMachine> = {
+  ...recoveryModel,
+  input: { jitter: 0.5 },
+  outputs: { ...recoveryModel.outputs, discoverPeers: [[]] },
 };
 
 /** The address and certificate of the sample listener. */

@@ -31,6 +31,7 @@ import {
   coordinatorFrontModel,
   stateguardModel,
   successfulRecoveryModel,
+  lonelyRecoveryModel,
 } from './coordinator-models.ts';
 import { etcdModel } from './etcd-model.ts';
 import {
@@ -89,7 +90,7 @@ export const machines: {
   instance: withModels(instanceMachine, instanceModel(false), instanceModel(true)),
   outbox: withModels(outboxMachine, outboxModel),
   periodic: withModels(periodicMachine, periodicModel),
-  recovery: withModels(recoveryMachine, successfulRecoveryModel),
+  recovery: withModels(recoveryMachine, successfulRecoveryModel, lonelyRecoveryModel),
   requester: withModels(
     requesterMachine,
     requesterModel(),

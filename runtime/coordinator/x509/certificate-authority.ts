@@ -25,7 +25,7 @@ import { coordinatorError } from '../../../machines/coordinator/errors.ts';
 import { isUsableSan } from '../../../machines/coordinator/mesh-manifest.schema.ts';
 import { rootsAt } from '../../../machines/coordinator/roots.ts';
 import type { Clock } from '../../../machines/kernel/clock.ts';
-import { deterministicKey, rootSerialOf } from '../seed-engine.ts';
+import { deterministicKey, KEY_SEED_BYTES, rootSerialOf } from '../seed-engine.ts';
 import {
   authorityKeyIdentifier,
   basicConstraints,
@@ -84,8 +84,6 @@ export const createAuthorities = (
     return under('');
   },
 });
-
-const KEY_SEED_BYTES = 72;
 
 const meshKeyUnder = (meshKey: Secret, rootId: string): KeyObject =>
   deterministicKey(

@@ -1,9 +1,14 @@
 /** Adds one entry to the active manifest and to the owner's file. Documented in `runtime/coordinator-calls.ts`. */
 import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { MeshManifest } from '../../../machines/coordinator/mesh-manifest.schema.ts';
+import { shortDigest } from '../../../machines/kernel/ids.ts';
 import { allowing, manifestText } from '../../coordinator/manifest-template.ts';
 import type { UserApiClient } from '../../coordinator/rpc/client.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
+import { note, warn } from '../deploy-context.ts';
+import { deployError } from '../errors.ts';
 import { scriptCall } from '../script-call.ts';
 import type { SporeOptions } from '../spores.ts';
 import {
@@ -13,6 +18,7 @@ import {
   workloadOwnerKey,
   type CoordinatorTarget,
 } from './connection.ts';
+import { asOnlyOwner, finishChange, manifestPathIn, setAndRecord } from './owner-manifest.ts';
 import { activeManifestOf, setAndKeep, type ActiveManifest } from './set-manifest.ts';
 
 /** Returns the manifest with the entry added, or `undefined` if it already has the entry. */
@@ -25,7 +31,13 @@ export interface AmendOptions extends CoordinatorTarget {
   readonly key?: string | undefined;
 }
 
-export interface AllowSporeOptions extends AmendOptions, SporeOptions {}
+export interface AllowSporeOptions extends AmendOptions, SporeOptions {
+  /**
+   * How many builds of the app stay allowed, including this one. Older builds get no new certificates, so keep those that
+   * run or that you may roll back to. Default: all, until the manifest is full.
+   */
+  readonly keep?: number | undefined;
+}
 
 export interface AllowedSpore {
   readonly app: string;
@@ -40,9 +52,36 @@ export const allowSpore = (options: AllowSporeOptions): Promise<AllowedSpore> =>
     const { trustedSpore } = await import('../spores.ts');
     const { digest, manifest } = await trustedSpore(options);
     const workload = { digest, app: manifest.name };
-    const { transition, generation } = await amendActive(options, (one) => allowing(one, workload));
+    const { change, reportRemoved } = allowChange(workload, options);
+    const { transition, generation } = await amendActive(options, change);
+    reportRemoved();
     return { ...workload, transition, generation };
   });
+
+/** Returns the change that allows a build, and a function that reports the builds that its last call removed. */
+export function allowChange(
+  workload: { readonly digest: string; readonly app: string },
+  options: Pick<AllowSporeOptions, 'keep' | 'onProgress'>,
+) {
+  const { keep } = options;
+  if (keep !== undefined && !(Number.isInteger(keep) && keep >= 1))
+    throw deployError('MESH_ERR_CLI_USAGE', `keep must be an integer of at least 1, got ${keep}.`);
+  let removed: string[] = [];
+  const change: Change = (before) => {
+    const after = allowing(before, workload, keep);
+    removed = Object.entries(before.policies)
+      .filter(([digest]) => after && !Object.hasOwn(after.policies, digest))
+      .map(([digest, { name }]) => `${name} ${shortDigest(digest)}`);
+    return after;
+  };
+  const reportRemoved = (): void => {
+    if (removed.length === 0) return;
+    const builds = removed.length > 3 ? `${removed.length} builds` : removed.join(', ');
+    if (keep !== undefined) note(options, `No longer allowed: ${builds}.`);
+    else warn(options, `The manifest is full, so it no longer allows the oldest: ${builds}.`);
+  };
+  return { change, reportRemoved };
+}
 
 /** Returns the active manifest, or undefined if none has been set. */
 export const activeManifestIfAny = async (
@@ -50,31 +89,45 @@ export const activeManifestIfAny = async (
 ): Promise<ActiveManifest | undefined> =>
   (await client.userApi.getStatus({})).state === 'empty' ? undefined : activeManifestOf(client);
 
+/** How often a change is applied again if another owner has set a manifest in the meantime. */
+const CONFLICT_RETRIES = 5;
+
 /**
  * Applies only this change to the active manifest, and then to the owner's file. The whole file is set only if no manifest
  * has been set yet. The last call of `change` receives the active manifest.
  */
-export async function amendActive(options: AmendOptions, change: Change) {
-  const { folder, onProgress, manifest: path = join(folder, 'manifest.json') } = options;
-  const { manifest } = readManifestFile(path);
+export const amendActive = (options: AmendOptions, change: Change) =>
+  asOnlyOwner(options.folder, async () => {
+    for (let retries = CONFLICT_RETRIES; ; retries--)
+      try {
+        return await amendOnce(options, change);
+      } catch (error) {
+        if (retries === 0 || codeOf(error) !== 'MESH_ERR_COORDINATOR_MANIFEST_CONFLICT')
+          throw error;
+      }
+  });
+
+async function amendOnce(options: AmendOptions, change: Change) {
+  const { folder, onProgress, manifest: path = manifestPathIn(folder) } = options;
+  let { manifest } = readManifestFile(path);
+  await using client = await connectTo(options, workloadOwnerKey(folder, options.key));
+  await prove(client, change(manifest) ?? manifest);
+  const active = await activeManifestIfAny(client);
+  if (active && (await finishChange(path, Buffer.from(active.text)))) ({ manifest } = active);
   const changed = change(manifest);
   const wanted = changed ?? manifest;
-  await using client = await connectTo(options, workloadOwnerKey(folder, options.key));
-  await prove(client, wanted);
-  const active = await activeManifestIfAny(client);
   const next = active ? change(active.manifest) : wanted;
-  const set =
+  const bytes = Buffer.from(next ? manifestText(next) : (active?.text ?? ''));
+  const previous = active?.transition ?? '';
+  const shares = join(folder, 'seed-shares');
+  const setNext = async () =>
     next &&
-    (await setAndKeep(client, {
-      folder,
-      shares: join(folder, 'seed-shares'),
-      manifest: new TextEncoder().encode(manifestText(next)),
-      policies: [],
-      previous: active?.transition ?? '',
-      onProgress,
-    }));
+    setAndKeep(client, { folder, shares, manifest: bytes, policies: [], previous, onProgress });
+  // Verification compares bytes, so a file that differs only in order or layout gets the active manifest's.
+  const isInStep = isDeepStrictEqual(wanted, next ?? active?.manifest);
+  const set = isInStep ? await setAndRecord(path, bytes, setNext) : await setNext();
   // The step that can be rejected comes first, so that a failure leaves the file unchanged.
-  if (changed) await writeFileAtomic(path, manifestText(changed));
+  if (changed && !isInStep) await writeFileAtomic(path, manifestText(changed));
   const { transition = '', generation = 0 } = set ?? active ?? {};
   const hasNewShares = set && active?.manifest.seedShareOwnerKeys.length !== set.shares.length;
   return {

@@ -1,5 +1,5 @@
 /** Creates a Coordinator's folder. Documented in `runtime/coordinator-calls.ts`. */
-import { mkdirSync, existsSync, writeFileSync } from 'node:fs';
+import { mkdirSync, existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { nodeKeyOf } from '../../coordinator/client/coordinator-link.ts';
 import {
@@ -18,22 +18,17 @@ import {
 } from '../../coordinator/coordinator-identity.ts';
 import { createEtcdHistory } from '../../coordinator/history/history.etcd.ts';
 import { manifestOf, manifestText, withCoordinator } from '../../coordinator/manifest-template.ts';
-import {
-  generateOwnerKey,
-  ownerKeyPath,
-  readOwnerKey,
-  reuseOwnerKey,
-} from '../../coordinator/owner-keys.ts';
+import { generateOwnerKey, ownerKeyPath, reuseOwnerKey } from '../../coordinator/owner-keys.ts';
 import { etcdOfMesh } from '../../mesh/servers/mesh-etcd.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
 import { readPublicKey } from '../../workload/spore/keys.fs.ts';
 import type { CoordinatorOptions } from '../../coordinator/compose-coordinator.ts';
 import { freePort } from '../../system/free-port.ts';
-import { note, type HomeOptions, type ProgressOptions } from '../deploy-context.ts';
+import type { HomeOptions, ProgressOptions } from '../deploy-context.ts';
 import { deployError } from '../errors.ts';
 import { scriptCall } from '../script-call.ts';
-import { connectTo, prove, readBytes, readManifestFile } from './connection.ts';
-import { activeManifestOf, setAndKeep } from './set-manifest.ts';
+import { amendActive, type Change } from './amend.ts';
+import { readManifestFile } from './connection.ts';
 
 const TRUST_DOMAIN = 'mesh.local';
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
@@ -244,7 +239,7 @@ async function checkHistoryToJoin(
 /**
  * Adds the node key to the active manifest. Returns false if the owner's key or a running
  * Coordinator is not on this server, in which case the owner must add it. Throws the errors of
- * `setAndKeep`.
+ * `amendActive`.
  */
 async function admitCoordinator(
   owner: string,
@@ -255,22 +250,7 @@ async function admitCoordinator(
   const address = existsSync(keyPath) ? await runningIn(owner) : undefined;
   if (address === undefined) return false;
   const { onProgress, signal } = options;
-  const key = readOwnerKey(keyPath, 'workload-owner');
-  await using client = await connectTo({ folder: owner, address, signal }, key);
-  const expected = join(owner, 'manifest.json');
-  const { manifest: active, transition: previous, text } = await activeManifestOf(client);
-  // Use the owner's key only with a Coordinator that the owner's own manifest lists.
-  await prove(client, readManifestFile(expected).manifest);
-  const next = withCoordinator(active, nodeKey);
-  if (next === undefined) return true;
-  const manifest = new TextEncoder().encode(manifestText(next));
-  const shares = join(owner, 'seed-shares');
-  await setAndKeep(client, { folder: owner, shares, manifest, policies: [], previous, onProgress });
-  if (Buffer.from(text).equals(readBytes(expected))) writeFileSync(expected, manifest);
-  else
-    note(
-      options,
-      `${expected} differs from the active manifest. To print the active one: mesh coordinator manifest`,
-    );
+  const change: Change = (manifest) => withCoordinator(manifest, nodeKey);
+  await amendActive({ folder: owner, address, onProgress, signal }, change);
   return true;
 }

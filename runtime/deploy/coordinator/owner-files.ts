@@ -29,8 +29,11 @@ const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 const manifestName = (generation: number): string => `manifest-${String(generation)}.json`;
 
 /** Fetches the whole history, in as many requests as needed. */
-export async function wholeHistory({ userApi }: Pick<UserApiClient, 'userApi'>) {
-  let whole = await userApi.getManifests({ firstGeneration: 1n });
+export async function wholeHistory(
+  { userApi }: Pick<UserApiClient, 'userApi'>,
+  start?: GetManifestsResponse,
+) {
+  let whole = start ?? (await userApi.getManifests({ firstGeneration: 1n }));
   while (whole.manifests.length < whole.generation) {
     const firstGeneration = BigInt(whole.manifests.length + 1);
     const next = await userApi.getManifests({ firstGeneration });
@@ -42,6 +45,23 @@ export async function wholeHistory({ userApi }: Pick<UserApiClient, 'userApi'>) 
     whole = { ...next, manifests, transitionHashes, firstGeneration: 1n };
   }
   return whole;
+}
+
+/** Like `wholeHistory`, for `keepMesh`. The manifests that `folder` already has are not fetched, and are left empty. */
+export async function historyAfter(folder: string, client: Pick<UserApiClient, 'userApi'>) {
+  const known = keptTransitions(folder);
+  const before = known.slice(0, -1);
+  const isComplete = known.every((_, index) => existsSync(join(folder, manifestName(index + 1))));
+  if (before.length === 0 || !isComplete) return wholeHistory(client);
+  const page = await client.userApi.getManifests({ firstGeneration: BigInt(known.length) });
+  // Each transition is a hash of all earlier ones, so one comparison covers them.
+  if (hex(page.transitionHashes[0] ?? new Uint8Array()) !== known.at(-1))
+    return wholeHistory(client);
+  return wholeHistory(client, {
+    ...page,
+    manifests: [...before.map(() => new Uint8Array()), ...page.manifests],
+    transitionHashes: [...before.map((id) => Buffer.from(id, 'hex')), ...page.transitionHashes],
+  });
 }
 
 /** Saves the history to the folder. Manifests that are already saved are not rewritten. */

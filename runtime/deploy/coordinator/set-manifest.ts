@@ -26,14 +26,15 @@ import {
   makeFolder,
   readSignature,
   refuseSecondMesh,
-  wholeHistory,
+  historyAfter,
   writeAuthority,
   writeTo,
   type ManifestSignature,
 } from './owner-files.ts';
+import { asOnlyOwner, manifestPathIn, setAndRecord } from './owner-manifest.ts';
 
 export interface SetManifestOptions extends CoordinatorTarget {
-  /** A manifest, or the path of one. Default: `manifest.json` in `folder`. */
+  /** A manifest, or the path of one. It replaces `manifest.json` in `folder`, which is the default. */
   readonly manifest?: string | MeshManifest | undefined;
   /** The transition of the active manifest, or its first digits. Required for every manifest except the first. */
   readonly previous?: string | undefined;
@@ -59,21 +60,36 @@ export interface SetManifestResult {
 }
 
 export const setManifest = (options: SetManifestOptions): Promise<SetManifestResult> =>
-  scriptCall('setManifest', options, ['folder'], async () => {
-    const { folder, onProgress } = options;
-    const { bytes, manifest } = manifestFor(folder, options.manifest);
-    const policies = (options.policies ?? []).map(readBytes);
-    const shares = resolve(options.out ?? join(folder, 'seed-shares'));
-    await using client = await connectTo(options, workloadOwnerKey(folder, options.key));
-    await prove(client, manifest);
-    const signature =
-      options.signature === undefined ? undefined : readSignature(options.signature);
-    const previous = signature?.previous ?? (await previousOf(options.previous ?? '', client));
+  scriptCall('setManifest', options, ['folder'], () =>
+    asOnlyOwner(options.folder, () => set(options)),
+  );
+
+async function set(options: SetManifestOptions): Promise<SetManifestResult> {
+  const { folder, onProgress } = options;
+  const { bytes, manifest } = manifestFor(folder, options.manifest);
+  const policies = (options.policies ?? []).map(readBytes);
+  const shares = resolve(options.out ?? join(folder, 'seed-shares'));
+  await using client = await connectTo(options, workloadOwnerKey(folder, options.key));
+  await prove(client, manifest);
+  const signature = options.signature === undefined ? undefined : readSignature(options.signature);
+  const previous = signature?.previous ?? (await previousOf(options.previous ?? '', client));
+  const request = { folder, shares, manifest: bytes, policies, previous, signature, onProgress };
+  const setOnce = async (): Promise<SetManifestResult> => {
     const done = previous === '' ? await setBefore(client, join(folder, 'verified'), bytes) : null;
-    if (done !== null) return { ...done, shares: [] };
-    const request = { folder, shares, manifest: bytes, policies, previous, signature, onProgress };
-    return await setAndKeep(client, request);
+    return done === null ? setAndKeep(client, request) : { ...done, shares: [] };
+  };
+  const path = manifestPathIn(folder);
+  const { manifest: given = path } = options;
+  if (!existsSync(path) || (typeof given === 'string' && resolve(given) === resolve(path)))
+    return await setOnce();
+  // The file may have edits that were never set, and so exist nowhere else.
+  return await setAndRecord(path, bytes, async () => {
+    const result = await setOnce();
+    if (!readFileSync(path).equals(bytes))
+      await writeTo(folder, 'manifest.json.old', readFileSync(path));
+    return result;
   });
+}
 
 export interface ActiveManifest {
   readonly generation: number;
@@ -191,7 +207,7 @@ async function keepHistory(
   options: ProgressOptions,
 ): Promise<void> {
   try {
-    const history = await wholeHistory(client);
+    const history = await historyAfter(kept, client);
     checkRoot(history, join(kept, 'root-ca.pem'));
     await keepMesh(kept, history);
   } catch (error) {

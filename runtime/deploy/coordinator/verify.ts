@@ -10,6 +10,7 @@ import type { MeshManifest } from '../../../machines/coordinator/mesh-manifest.s
 import { scriptCall } from '../script-call.ts';
 import { connectTo, manifestFor, prove, type CoordinatorTarget } from './connection.ts';
 import { checkRoot, keepMesh, keptTransitions, wholeHistory } from './owner-files.ts';
+import { asOnlyOwner, finishChange, manifestPathIn } from './owner-manifest.ts';
 
 export interface VerifyCoordinatorOptions extends CoordinatorTarget {
   /** The expected manifest, or its path. Default: `manifest.json` in `folder`. */
@@ -33,24 +34,31 @@ export interface CoordinatorReport {
 }
 
 export const verifyCoordinator = (options: VerifyCoordinatorOptions): Promise<CoordinatorReport> =>
-  scriptCall('verifyCoordinator', options, ['folder'], async () => {
-    const { bytes, manifest } = manifestFor(options.folder, options.manifest);
-    const target = resolve(options.out ?? join(options.folder, 'verified'));
-    await using client = await connectTo(options);
-    const evidence = await checked('evidence', () => prove(client, manifest));
-    const answer = await wholeHistory(client);
-    const checks: MeshCheck[] = [
-      evidence,
-      await checked('history', () => checkHistory(answer, keptTransitions(target))),
-      await checked('manifest', () => checkManifest(answer, bytes)),
-      await checked('authority', () => checkAuthority(answer)),
-      await checked('root', () => checkRoot(answer, join(target, 'root-ca.pem'))),
-    ];
-    const ok = checks.every((check) => check.ok);
-    // Save nothing if a check failed, so that unverified data cannot be mistaken for verified data.
-    const files = ok ? await keepMesh(target, answer) : null;
-    return { ok, checks, files };
-  });
+  scriptCall('verifyCoordinator', options, ['folder'], () =>
+    asOnlyOwner(options.folder, () => verify(options)),
+  );
+
+async function verify(options: VerifyCoordinatorOptions): Promise<CoordinatorReport> {
+  const { folder, manifest: given = manifestPathIn(folder) } = options;
+  const { bytes, manifest } = manifestFor(folder, given);
+  const target = resolve(options.out ?? join(folder, 'verified'));
+  await using client = await connectTo(options);
+  const evidence = await checked('evidence', () => prove(client, manifest));
+  const answer = await wholeHistory(client);
+  const active = answer.manifests.at(-1) ?? new Uint8Array();
+  const isOwn = evidence.ok && typeof given === 'string' && (await finishChange(given, active));
+  const checks: MeshCheck[] = [
+    evidence,
+    await checked('history', () => checkHistory(answer, keptTransitions(target))),
+    await checked('manifest', () => checkManifest(answer, isOwn ? active : bytes)),
+    await checked('authority', () => checkAuthority(answer)),
+    await checked('root', () => checkRoot(answer, join(target, 'root-ca.pem'))),
+  ];
+  const ok = checks.every((check) => check.ok);
+  // Save nothing if a check failed, so that unverified data cannot be mistaken for verified data.
+  const files = ok ? await keepMesh(target, answer) : null;
+  return { ok, checks, files };
+}
 
 /** The result of one check, with the reason if it failed. */
 export interface MeshCheck {

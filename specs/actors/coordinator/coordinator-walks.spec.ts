@@ -6,7 +6,10 @@ import {
   recoveryMachine,
   type RecoveryResult,
 } from '../../../machines/coordinator/recovery.machine.ts';
-import { recoveryModel } from '../../../runtime/charts/models/coordinator-models.ts';
+import {
+  lonelyRecoveryModel,
+  recoveryModel,
+} from '../../../runtime/charts/models/coordinator-models.ts';
 import type { Gates } from '../../support/model/gates.ts';
 import { held } from '../../support/model/held.ts';
 import { modelWalk } from '../../support/model/model-walk.suite.ts';
@@ -40,6 +43,9 @@ function recoveryWorld(gates: Gates) {
   let jitter = 0;
   const ports = {
     cell: {
+      held: { record: {} },
+      view: () => ({ isSuperseded: false }),
+      onStatus: () => () => {},
       get published() {
         fault.check();
         return { status: isNeeded ? 'recovering' : 'ready' };
@@ -47,9 +53,15 @@ function recoveryWorld(gates: Gates) {
     },
     random: { fraction: () => jitter },
     directory: { peers: (signal: AbortSignal) => gates.wait('discoverPeers', signal) },
-    history: { latest: () => gates.wait('recoverFromPeer') },
+    history: { latest: () => gates.wait('latest') },
     warn: () => {},
   } as unknown as CoordinatorPorts;
+  const attempt = {
+    done: (result: RecoveryResult) => {
+      gates.fail('latest', ERROR_OF[result.type === 'failed' ? result.reason : '']?.());
+    },
+    fail: (error: unknown) => gates.fail('latest', error),
+  };
   return {
     logic: held(createRecoveryLogic(ports), gates, ['checkState']),
     effects: {
@@ -63,18 +75,14 @@ function recoveryWorld(gates: Gates) {
           gates.open('checkState', undefined);
         },
       },
-      recoverFromPeer: {
-        done: (result: RecoveryResult) => {
-          const reason = result.type === 'failed' ? result.reason : '';
-          gates.fail('recoverFromPeer', ERROR_OF[reason]?.());
-        },
-      },
+      recoverFromPeer: attempt,
+      continueAlone: attempt,
     },
   };
 }
 
 modelWalk(recoveryMachine, {
-  models: [recoveryModel],
+  models: [recoveryModel, lonelyRecoveryModel],
   bind: recoveryWorld,
   // The binding words a failure as its error does.
   essence: ({ failure, ...context }) => ({ ...context, failure: failure?.reason }),

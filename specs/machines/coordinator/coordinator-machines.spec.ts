@@ -78,13 +78,29 @@ const askedPeers = (s) =>
     .filter((one) => one.did('recoverFromPeer'))
     .map((one) => one.last('recoverFromPeer').peer);
 const knownPeers = (s) => roundOf(s)[0].event.output;
+const lastCheck = (s) => s.path().findLast(({ on }) => on === 'done checkState')?.event.output;
+const jitterOf = (s) => (lastCheck(s)?.jitter === 0 ? 0.8 : 1);
+/** The steps since the first check that found the state outdated. */
+function whileBehind(s) {
+  const isCurrent = (one) =>
+    (one.on === 'state.current' && one.was('waiting')) ||
+    one.event.output?.isNeeded === false ||
+    one.event.output?.type === 'recovered';
+  const steps = s.path().slice(s.path().findLastIndex(isCurrent) + 1);
+  const first = steps.findIndex(({ event }) => event.output?.isNeeded);
+  return first === -1 ? [] : steps.slice(first);
+}
+const failedRounds = (s) => whileBehind(s).filter(({ on }) => on === 'done checkState').length;
+const retries = (s) => whileBehind(s).filter(({ on }) => on === 'after wait').length;
 
 machineSuite(recoveryMachine, {
   ...successfulRecoveryModel,
+  input: { jitter: 0.5 },
   variants: [
     {
       outputs: {
         ...successfulRecoveryModel.outputs,
+        checkState: [{ isNeeded: true, hasSeed: false, jitter: 0.5 }],
         recoverFromPeer: [],
         discoverPeers: [Array.from({ length: 33 }, (_, at) => `peer-${at}`)],
       },
@@ -103,13 +119,31 @@ machineSuite(recoveryMachine, {
       (s) => s.was('trying') && s.did('recoverFromPeer'),
       (s) => isPeerFault(s) && askedPeers(s.previous).length < Math.min(32, knownPeers(s).length),
     ),
-    'waits 15 s between rounds, less the latest jitter': when(
-      (s) => s.is('waiting'),
+    'waits 15 s while its state is current, less the latest jitter': when(
+      (s) => s.is('waiting') && !s.was('waiting') && !failedRounds(s),
+      (s) => s.timers.wait === 15_000 * jitterOf(s),
+    ),
+    'retries after 250 ms, and doubles the delay up to 15 s': when(
+      (s) => s.is('waiting') && !s.was('waiting') && failedRounds(s) > 0,
       (s) =>
         s.timers.wait ===
-        (s.path().findLast(({ on }) => on === 'done checkState')?.event.output.jitter === 0
-          ? 12_000
-          : 15_000),
+        [250, 250, 500, 1_000, 2_000, 4_000, 8_000, 15_000][Math.min(7, retries(s))] * jitterOf(s),
+    ),
+    'starts the first round as soon as its state is outdated, and no other one': iff(
+      (s) => s.on === 'state.outdated' && s.was('waiting') && s.is('checking'),
+      (s) => s.on === 'state.outdated' && s.was('waiting') && failedRounds(s) === 0,
+    ),
+    'continues alone only with the seed, after four retries, if no peer is serving': when(
+      (s) => s.did('continueAlone'),
+      (s) => lastCheck(s).hasSeed && retries(s) >= 4 && s.event.output?.reason !== 'state_changed',
+    ),
+    'continues alone if it has the seed and finds no peer after four retries': when(
+      (s) =>
+        s.on === 'done discoverPeers' &&
+        s.event.output.length === 0 &&
+        lastCheck(s).hasSeed &&
+        retries(s) >= 4,
+      (s) => s.did('continueAlone'),
     ),
     'records either the recovered state or the reason for the failure': when(
       'done recoverFromPeer',
@@ -117,11 +151,11 @@ machineSuite(recoveryMachine, {
         after.recovered === (output.state ?? null) && after.failure?.reason === output.reason,
     ),
     'counts a timeout as a refusal': when(
-      'after PEER_TIMEOUT_MS',
+      (s) => s.on === 'after PEER_TIMEOUT_MS' && s.was('trying'),
       (s) => s.after.failure.reason === 'peer_refused',
     ),
     'says so when it finds no peer, and otherwise keeps the last failure': when(
-      (s) => s.was('discovering') && !s.is('stopped'),
+      (s) => s.was('discovering') && !s.is('stopped') && !s.is('discovering'),
       (s) =>
         s.is('trying')
           ? s.after.failure === s.before.failure

@@ -159,10 +159,12 @@ export class Member {
       keys: nodeKeyring,
       authorities: createAuthorities(world.clock),
       validators: noValidators,
+      attestSelf: async () => provenAs(this.identity),
       directory: { peers: async () => world.readyPeersOf(this) },
       transport: world.transportOf(this),
       clock: world.clock,
       random: world.random,
+      ...(!world.asksAtOnce && { recoveryWaitMs: 15_000 }),
       warn: (what, error) => world.warnings.push({ what, error }),
     };
     this.ports = options.wrap?.(ports) ?? ports;
@@ -200,6 +202,8 @@ export class CoordinatorWorld implements AsyncDisposable {
   readonly members: Member[] = [];
   readonly warnings: { readonly what: string; readonly error: unknown }[] = [];
   readonly log: LogLine[] = [];
+  /** By default members wait 15 s before each round, so that a spec can act before they recover. */
+  asksAtOnce = false;
   /** What a spec does to the answers of peers. */
   tamper: (response: RecoverResponse, peer: Member) => RecoverResponse = (response) => response;
 

@@ -5,12 +5,13 @@ import { join, resolve } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import {
   parseMeshManifest,
+  POLICIES_MAX,
   type MeshManifest,
 } from '../../../../machines/coordinator/mesh-manifest.schema.ts';
 import { codeOf } from '../../../../machines/kernel/coded-error.ts';
 import { shellWord } from '../../../../machines/kernel/shell-word.ts';
 import { coordinatorPaths } from '../../../coordinator/coordinator-identity.ts';
-import { allowing, manifestText } from '../../../coordinator/manifest-template.ts';
+import { manifestText } from '../../../coordinator/manifest-template.ts';
 import {
   generateOwnerKey,
   ownerKeyPath,
@@ -20,17 +21,19 @@ import {
 } from '../../../coordinator/owner-keys.ts';
 import {
   activeManifestIfAny,
+  allowChange,
   amendActive,
   type Change,
 } from '../../../deploy/coordinator/amend.ts';
 import { connectTo, readManifestFile } from '../../../deploy/coordinator/connection.ts';
 import { keptTransitions } from '../../../deploy/coordinator/owner-files.ts';
 import { checkSpore } from '../../../deploy/spores.ts';
+import { asOnlyOwner } from '../../../deploy/coordinator/owner-manifest.ts';
 import { writeFileAtomic } from '../../../system/durable.ts';
 import { generateIfMissing } from '../../../workload/spore/keys.fs.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
-import { text } from '../../option-values.ts';
+import { count, text } from '../../option-values.ts';
 import { shortDigest } from '../../output/format.ts';
 import { withPool } from '../../worker-pool.ts';
 import { commandFor, folderOf, notesTo, targetOf } from './target.ts';
@@ -43,10 +46,16 @@ export const allow: Run = async (invocation) => {
   const { args, out } = invocation;
   const given = args['file'] ?? '';
   const path = manifestPathOf(invocation);
-  const { manifest } = readManifestFile(path);
+  readManifestFile(path);
   const { digest, app } = await verified(given, invocation.home);
-  const change: Change = (one) => allowing(one, { digest, app });
-  const { isNew, transition, next } = await amend(invocation, manifest, change, ['allow', given]);
+  const keep = count(invocation, 'keep', { min: 1, max: POLICIES_MAX });
+  const { change, reportRemoved } = allowChange(
+    { digest, app },
+    { keep, onProgress: notesTo(out) },
+  );
+  const again = ['allow', given, ...(keep === undefined ? [] : ['--keep', String(keep)])];
+  const { isNew, transition, next } = await amend(invocation, change, again);
+  reportRemoved();
   const result = { manifest: path, identity: digest, app, isNew };
   out.data({ ...result, ...(transition && { transition }) }, () => digest);
   out.note(`${path} ${isNew ? 'now' : 'already'} allows ${app} (${shortDigest(digest)}). ${next}`);
@@ -76,7 +85,7 @@ export const addOwner: Run = async (invocation) => {
     );
   const owner: Owner = `${kind}-owner`;
   const path = manifestPathOf(invocation);
-  const { manifest } = readManifestFile(path);
+  readManifestFile(path);
   const folder = resolve(args['folder'] ?? coordinatorPaths(folderOf(invocation)).keys);
   const key = ownerKeyPath(folder, owner);
   await generateIfMissing(key, async () => {
@@ -86,7 +95,7 @@ export const addOwner: Run = async (invocation) => {
   });
   const change = withOwner(owner, publicBytesOf(readOwnerKey(key, owner)));
   const again = ['add-owner', kind, folder];
-  const { isNew, transition, next } = await amend(invocation, manifest, change, again);
+  const { isNew, transition, next } = await amend(invocation, change, again);
   out.data({ manifest: path, key, isNew, ...(transition && { transition }) }, () => key);
   out.note(
     `${path} ${isNew ? 'now' : 'already'} lists the key ${key}. Keep a copy of the key elsewhere. ${next}`,
@@ -127,15 +136,18 @@ interface Amended {
 /** `again` holds this command's arguments, for the hint to repeat it with `--set`. */
 async function amend(
   invocation: Invocation,
-  manifest: MeshManifest,
   change: Change,
   again: readonly string[],
 ): Promise<Amended> {
   if (invocation.options['set'] === true) return setChange(invocation, change);
-  const changed = change(manifest);
-  const next = await nextStep(invocation, changed ?? manifest, change, again);
-  if (changed) await writeFileAtomic(manifestPathOf(invocation), manifestText(changed));
-  return { next, isNew: changed !== undefined };
+  return asOnlyOwner(folderOf(invocation), async () => {
+    const path = manifestPathOf(invocation);
+    const { manifest } = readManifestFile(path);
+    const next = await nextStep(invocation, change(manifest) ?? manifest, change, again);
+    const changed = change(manifest);
+    if (changed) await writeFileAtomic(path, manifestText(changed));
+    return { next, isNew: changed !== undefined };
+  });
 }
 
 interface ActiveManifest {

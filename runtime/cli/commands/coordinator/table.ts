@@ -86,7 +86,8 @@ export const COORDINATOR_COMMANDS: readonly CommandSpec[] = [
       },
       {
         flags: '--recovery-wait-ms <ms>',
-        summary: 'delay between recovery attempts (default 15000)',
+        summary:
+          'fixed delay before each recovery attempt (default 15000 at most, and none before the first)',
       },
     ],
     examples: ['mesh coordinator start', 'mesh coordinator start --listen 0.0.0.0:7443'],
@@ -150,7 +151,14 @@ export const COORDINATOR_COMMANDS: readonly CommandSpec[] = [
         summary: 'package file, or digest of a published package; it is verified first',
       },
     ],
-    options: AMENDING,
+    options: [
+      ...AMENDING,
+      {
+        flags: '--keep <count>',
+        summary:
+          "keep only this many of the app's newest builds, including this one (default: all that fit)",
+      },
+    ],
     examples: ['mesh coordinator allow hello-1.spore --set'],
     load: async () => (await import('./amend.ts')).allow,
   },

@@ -1,12 +1,18 @@
 /** The owner's functions against a real Coordinator whose state differs from the owner's files. */
+import { hash } from 'node:crypto';
 import { appendFileSync, cpSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from 'vitest';
-import { allowing, manifestText } from '../../../../runtime/coordinator/manifest-template.ts';
-import { amendActive } from '../../../../runtime/deploy/coordinator/amend.ts';
+import {
+  allowing,
+  manifestOf,
+  manifestText,
+} from '../../../../runtime/coordinator/manifest-template.ts';
+import { allowChange, amendActive } from '../../../../runtime/deploy/coordinator/amend.ts';
 import {
   getManifest,
   initCoordinator,
+  openCoordinator,
   recoverCoordinator,
   setManifest,
   startCoordinator,
@@ -113,5 +119,122 @@ describe('the owner of a Coordinator', { tags: ['slow'] }, () => {
       code: 'MESH_ERR_HISTORY_ROLLED_BACK',
     });
     expect(await recoverCoordinator({ ...owner, force: true })).toMatchObject({ transition });
+  });
+});
+
+describe("the owner's manifest file", { tags: ['slow'] }, () => {
+  let root, coordinator, folder, path;
+  const isVerified = async () => (await verifyCoordinator({ folder })).ok;
+  const active = () => getManifest({ folder });
+
+  beforeAll(async () => {
+    root = scratch();
+    coordinator = await openCoordinator({ home: root.file('home'), port: 0 });
+    ({ folder } = coordinator);
+    path = join(folder, 'manifest.json');
+    return async () => {
+      await coordinator.stop();
+      root[Symbol.dispose]();
+    };
+  });
+
+  it('stays equal to the active manifest when changes and verifications overlap', async () => {
+    const calls = ['1', '2', '3', '4'].flatMap((digit) => [
+      amendActive({ folder }, allow(digit)),
+      isVerified(),
+    ]);
+    expect((await Promise.all(calls)).every(Boolean)).toBe(true);
+    expect(await active()).toMatchObject({ generation: 5, text: readFileSync(path, 'utf8') });
+    // The copy of the history was extended one manifest at a time.
+    expect(readFileSync(join(folder, 'verified/manifest-2.json'), 'utf8')).toContain('app-');
+  });
+
+  it('follows a manifest that is set as an object, and its earlier text is kept', async () => {
+    const { manifest, transition: previous } = await active();
+    appendFileSync(path, '\n');
+    const before = readFileSync(path, 'utf8');
+    await setManifest({ folder, manifest: allow('5')(manifest), previous });
+    expect(await isVerified()).toBe(true);
+    expect(readFileSync(`${path}.old`, 'utf8')).toBe(before);
+  });
+
+  it('is completed after a change that was killed before it wrote the file', async () => {
+    const before = readFileSync(path);
+    await amendActive({ folder }, allow('6'));
+    writeFileSync(`${path}.next`, readFileSync(path));
+    writeFileSync(path, before);
+    expect(await isVerified()).toBe(true);
+    expect(readFileSync(path, 'utf8')).toBe((await active()).text);
+  });
+
+  it('is repaired by the next change if it lists the same builds in another order', async () => {
+    const { manifest } = await active();
+    const policies = Object.fromEntries(Object.entries(manifest.policies).toReversed());
+    writeFileSync(path, manifestText({ ...manifest, policies }));
+    expect(await isVerified()).toBe(false);
+    await amendActive({ folder }, allow('6'));
+    expect(await isVerified()).toBe(true);
+  });
+
+  it('never takes over the change of another owner, so that verify still reports it', async () => {
+    const other = root.file('other');
+    cpSync(folder, other, { recursive: true });
+    await Promise.all([
+      amendActive({ folder: other, address: coordinator }, allow('7')),
+      amendActive({ folder }, allow('8')),
+    ]);
+    expect((await active()).text).toMatch(/app-7[^]*app-8|app-8[^]*app-7/);
+    expect(readFileSync(path, 'utf8')).not.toContain('app-7');
+    expect(await isVerified()).toBe(false);
+  });
+});
+
+describe('allowChange', () => {
+  const digestOf = (number) => hash('sha256', String(number));
+  const empty = manifestOf({
+    trustDomain: 'mesh.local',
+    coordinatorKeys: ['1'.repeat(64)],
+    nodeKeys: ['2'.repeat(64)],
+    workloads: [{ app: 'blog', digest: digestOf('blog') }],
+    workloadOwner: Buffer.of(1),
+  });
+  const buildsOf = ({ policies }, app) =>
+    Object.keys(policies).filter((digest) => policies[digest].name === app);
+
+  function release(manifest, number, keep, events = []) {
+    const options = { keep, onProgress: (event) => events.push(event) };
+    const { change, reportRemoved } = allowChange(
+      { app: 'shop', digest: digestOf(number) },
+      options,
+    );
+    const next = change(manifest);
+    reportRemoved();
+    return next ?? manifest;
+  }
+
+  it('keeps the newest builds of that app, and always the one that is allowed', () => {
+    const five = [1, 2, 3, 4, 5].reduce((manifest, number) => release(manifest, number), empty);
+    expect(buildsOf(release(five, 6, 3), 'shop')).toEqual([4, 5, 6].map(digestOf));
+    const rolledBack = release(five, 2, 2);
+    expect(buildsOf(rolledBack, 'shop')).toEqual([2, 5].map(digestOf));
+    expect(buildsOf(rolledBack, 'blog')).toHaveLength(1);
+    expect(() => release(five, 6, 0)).toThrow(
+      expect.objectContaining({ code: 'MESH_ERR_CLI_USAGE' }),
+    );
+  });
+
+  it('removes the oldest builds of a full manifest, with a warning', () => {
+    const [[, policy]] = Object.entries(release(empty, 0).policies).slice(-1);
+    const builds = Array.from({ length: 770 }, (_, number) => [digestOf(number), policy]);
+    let manifest = { ...empty, policies: { ...empty.policies, ...Object.fromEntries(builds) } };
+    const events = [];
+    let number = 770;
+    while (events.length === 0 && number < 1_100)
+      manifest = release(manifest, number++, undefined, events);
+    expect(events).toMatchObject([{ type: 'warning' }]);
+    expect(Buffer.byteLength(manifestText(manifest))).toBeLessThanOrEqual(256 * 1024);
+    const kept = buildsOf(manifest, 'shop');
+    expect(kept).toEqual(Array.from(kept, (_, at) => digestOf(number - kept.length + at)));
+    expect([kept.length > 600, buildsOf(manifest, 'blog').length]).toEqual([true, 1]);
   });
 });
