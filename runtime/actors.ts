@@ -56,10 +56,7 @@ export { CodedError, codeOf } from '../machines/kernel/coded-error.ts';
 export const startInspector = async (
   tree: Tree | readonly Tree[],
   options: InspectorOptions = {},
-<<<<<<< Updated upstream
 ): Promise<Inspector> => (await import('./inspector/inspector.ts')).joinInspector(tree, options);
-=======
-): Promise<Inspector> => (await import('./inspector/inspector.ts')).startInspector(tree, options);
 
 /**
  * Serves a page on 127.0.0.1 on which you step through a machine by clicking its events. No actor
@@ -77,4 +74,3 @@ export const inspectMachine = async (
   options: Pick<InspectorOptions, 'port' | 'allowedHosts'> = {},
 ): Promise<MachineInspector> =>
   (await import('./inspector/stepper/stepper.ts')).inspectMachine(machine, options);
->>>>>>> Stashed changes
