@@ -143,7 +143,8 @@ async function next(
   expect(printed.stdout).toMatch(
     /^POLICY +ROLE +SPIFFE ID +IDENTITY\n *coordinator +coordinator +spiffe:\/\/next/m,
   );
-  const outdated = await json('coordinator', 'verify');
+  expect(await json('coordinator', 'verify')).toMatchObject({ ok: true });
+  const outdated = await json('coordinator', 'verify', '--manifest', join(at, 'manifest.json.old'));
   expect(outdated).toMatchObject({
     exitCode: 4,
     error: {
