@@ -61,6 +61,7 @@ const chartState: z.ZodType<ChartState> = z.lazy(() =>
           source: TEXT,
           targets: TEXTS,
           guard: TEXT.exactOptional(),
+          guardSource: TEXT.exactOptional(),
           actions: TEXTS,
           label: TEXT,
         }),
