@@ -112,7 +112,9 @@ type StartMeshOptions = Omit<MeshOptions, 'coordinator'> & {
  * await mesh.stop();
  */
 export function startMesh(options: StartMeshOptions & WithInspector): Promise<Mesh & Inspected>;
+export function startMesh(options: MeshOptions & WithInspector): Promise<Mesh & Inspected>;
 export function startMesh(options: StartMeshOptions & InspectOption): Promise<Mesh>;
+export function startMesh(options: MeshOptions & InspectOption): Promise<Mesh>;
 export async function startMesh(given: StartMeshOptions & InspectOption): Promise<Mesh> {
   const { coordinator, ...rest } = withSafeLogger(given, 'the mesh');
   const link =

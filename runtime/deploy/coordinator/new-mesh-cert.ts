@@ -4,7 +4,6 @@ import {
   linkTo,
   sourceOf,
   type CoordinatorLink,
-  type StartedCoordinator,
 } from '../../coordinator/client/coordinator-link.ts';
 import { checkIssued, identityPem, newKey } from '../../coordinator/client/identity-files.ts';
 import { systemClock } from '../../system/clock.system.ts';
@@ -14,7 +13,9 @@ import { trustedSpore, type SporeOptions } from '../spores.ts';
 
 export interface NewMeshCertOptions extends SporeOptions {
   /** The result of `startCoordinator`, or the addresses and keys of Coordinators in other processes. */
-  readonly coordinator: StartedCoordinator | CoordinatorLink;
+  readonly coordinator:
+    | { readonly host: string; readonly port: number; readonly nodeKey: string }
+    | CoordinatorLink;
   /** The instance name in the evidence. Default: the app's name. */
   readonly instance?: string | undefined;
 }
