@@ -328,12 +328,12 @@ export class ActorTable {
   #keep(actor: Actor): string | undefined {
     const { path, kind, chart, snapshot, steps } = actor;
     const status = actor.status === 'crashed' ? 'crashed' : 'stopped';
+    const isKeyed = (): unknown => this.#trees.at(path, (tree, own) => tree.cluster?.logicOf(own));
     const isRoutine =
       kind === 'worker'
-        ? snapshot?.status !== 'done' &&
-          this.#trees.at(path, (tree, own) => tree.cluster?.logicOf(own))
-        : chart === undefined;
-    if (isRoutine && status !== 'crashed' && !this.ended.watched.has(path)) return undefined;
+        ? snapshot?.status !== 'done' && isKeyed()
+        : chart === undefined && !this.ended.watched.has(path);
+    if (isRoutine && status !== 'crashed') return undefined;
     return this.ended.add({ ...actor, status, isOver: true, steps: [...steps], timed: undefined });
   }
 }

@@ -154,7 +154,10 @@ export class Recorder {
 
   detailsOf(path: string): ActorDetails | undefined {
     const actor = this.#table.get(path);
-    return actor && this.#details(path, actor);
+    if (actor === undefined) return undefined;
+    // A keyed actor leaves the tree between two incarnations.
+    const previous = actor.previous ?? this.#table.ended.find(path)?.[0];
+    return this.#details(path, { ...actor, previous });
   }
 
   /** Returns the details of an ended actor by its key, or of the newest one that had this path. */

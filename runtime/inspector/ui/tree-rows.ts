@@ -106,6 +106,8 @@ export function isTimerNoise(
 ): boolean {
   if (kind === 'timer') return text.startsWith('timer.');
   if (!['event', 'start', 'stop'].includes(kind) || /error|reject|: /.test(text)) return false;
+  // A Coordinator checks at intervals whether it needs to recover.
+  if (/^coordinator.*\.recovery\.(checking|waiting)\b/.test(`${path} ${text}`)) return true;
   const parent = path.slice(0, path.lastIndexOf('/'));
   const task = kind === 'event' ? [path, parent] : [parent];
   return task.some((one) => actorOf(one)?.machine === 'periodic');
