@@ -37,7 +37,7 @@ it(
     /** Resolves when processes of these names are all that there are, and share all slots. */
     const sharedBy = (...names) =>
       eventually(async () => {
-        const said = await alpha.start('cluster', 'ls', server.url, '--json');
+        const said = await beta.start('cluster', 'ls', '--app', 'shop', '--json');
         const { processes, supervisors } = JSON.parse(said);
         expect(processes.map(({ name }) => name).toSorted()).toEqual(names);
         expect(processes.filter(({ slots }) => slots === 0)).toEqual([]);

@@ -98,10 +98,14 @@ describe('the report of a trial', () => {
       return trials.report('hello-1');
     };
     for (const text of ['null', '{', refusal('x'.repeat(9_000))])
-      expect(await reportAfter((path) => writeFileSync(path, text))).toEqual({});
+      expect(await reportAfter((path) => writeFileSync(path, text))).toEqual({ isChecking: false });
     writeFileSync(`${file}.other`, refusal('No.'));
-    expect(await reportAfter((path) => symlinkSync(`${file}.other`, path))).toEqual({});
-    expect(await reportAfter((path) => execFileSync('mkfifo', [path]))).toEqual({});
+    expect(await reportAfter((path) => symlinkSync(`${file}.other`, path))).toEqual({
+      isChecking: false,
+    });
+    expect(await reportAfter((path) => execFileSync('mkfifo', [path]))).toEqual({
+      isChecking: false,
+    });
     expect(await reportAfter((path) => writeFileSync(path, refusal('No.')))).toEqual({
       refusal: 'No.',
     });

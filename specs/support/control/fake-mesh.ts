@@ -136,6 +136,7 @@ const questions = (store: Store) => ({
   describe: async () => TREE,
   trees: async () => ({ answers: [{ machine: 'local', answer: TREE }], silent: [] }),
   instanceUsage: async () => ({ answers: [], silent: [] }),
+  actorProblems: async () => [],
   diskUsage: async () => ({ apps: [], missing: [] }),
   async *record() {
     yield '{"format":"mesh-recording","version":1,"writer":"0","title":"mesh","startedAtMs":0}';

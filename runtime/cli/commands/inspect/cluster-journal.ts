@@ -29,9 +29,8 @@ export async function withCluster(
   use: (cluster: ClusterClient) => Promise<void>,
   access: Access = 'read',
 ): Promise<void> {
-  const ofApp = appClient(invocation);
+  const [place, ofApp] = [placeOf(invocation), appClient(invocation)];
   if (ofApp) return use(ofApp);
-  const place = placeOf(invocation);
   const isHosted = place.includes('://') ? undefined : false;
   try {
     await withStore(invocation, access, (store) =>
@@ -49,13 +48,15 @@ export async function withCluster(
   }
 }
 
-export function placeOf({ args }: Invocation): string {
+/** Returns an empty string with `--app`, because only the mesh knows that place. */
+export function placeOf({ args, options }: Invocation): string {
   // Errors repeat the other arguments, so none of them may be the connection string.
   for (const [name, value] of Object.entries(args))
     if (name !== 'journal' && CONNECTION_STRING.test(value ?? ''))
       throw cliError('MESH_ERR_CLI_USAGE', `The argument <${name}> is a connection string.`, {
         hint: 'The journal is the last argument.',
       });
+  if (options['app'] !== undefined) return '';
   const place = args['journal'] ?? process.env['DATABASE_URL'];
   if (!place)
     throw cliError('MESH_ERR_CLI_USAGE', 'Specify the journal or --app, or set DATABASE_URL.');

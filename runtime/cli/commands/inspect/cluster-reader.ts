@@ -48,6 +48,8 @@ function dropPrivileges({ rights }: ReaderCall, path = '/'): void {
   if (hasDropped || user === null) return;
   process.setgroups?.([]);
   process.setgid?.(user);
+  // The capabilities in a user namespace are lost only by a switch away from its user 0.
+  if (rights.isImage) process.setuid?.(0);
   process.setuid?.(user);
   hasDropped = true;
 }

@@ -22,6 +22,7 @@ function meshWithTwoApps(ties) {
     ...Object.fromEntries(answers),
     ps: async () => rows,
     apps: async () => rows,
+    actorProblems: async () => rows,
     notices: async () => ({ receivers: [{ name: 'ops' }], troubles: [...rows, { app: null }] }),
     machines: async () => [{ name: 'alpha', data: rows }],
     status: async (app) => ({ app, plan: { hosts: [HOST], ties } }),
@@ -49,6 +50,7 @@ describe('limitedControl', () => {
     expect(row).toMatchObject({ app: 'site' });
     expect(await control.ps()).toHaveLength(1);
     expect(await control.apps()).toHaveLength(1);
+    expect(await control.actorProblems({})).toMatchObject([{ app: 'site' }]);
     const { receivers, troubles } = await control.notices();
     expect([receivers, troubles.map(({ app }) => app)]).toEqual([[], ['site']]);
     expect(await control.machines()).toMatchObject([{ data: [{ app: 'site' }] }]);
@@ -124,7 +126,7 @@ describe('limitedControl', () => {
 
 describe('the authorization of every operation', () => {
   const FILTERED =
-    'info silentMachines ps apps machines instanceUsage diskUsage logs notices pageLink pageLogOut';
+    'info silentMachines ps apps actorProblems machines instanceUsage diskUsage logs notices pageLink pageLogOut';
   const VIEWING = 'status history endpoints follow job traffic';
   const CHANGING = 'settings run configure scale rollback restart stopApp runJob exec';
   const ALL_APPS = { ...ALICE, apps: null };
