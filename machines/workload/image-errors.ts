@@ -1,4 +1,5 @@
 import { errorsOf } from '../kernel/coded-error.ts';
+import { plainText } from '../kernel/terminal-text.ts';
 
 /** Errors of container images. */
 export const IMAGE_ERRORS = {
@@ -39,7 +40,8 @@ export const IMAGE_ERRORS = {
   },
   MESH_ERR_IMAGE_TOO_LARGE: {
     hint: 'Use a smaller image, and keep large data in a volume.',
-    explain: 'An image may have 2 GiB of compressed layers, and 8 GiB when it is unpacked.',
+    explain:
+      'An image may have 256 layers with 2 GiB of compressed data, and 1,000,000 files with 8 GiB when it is unpacked.',
   },
   MESH_ERR_IMAGE_USER: {
     hint: 'Set `user` in apps.toml to a user of the image, or to a number up to 65535.',
@@ -60,3 +62,6 @@ export const IMAGE_ERRORS = {
 } as const;
 
 export const imageError = errorsOf(IMAGE_ERRORS);
+
+export const damagedImage = (why: string): Error =>
+  imageError('MESH_ERR_IMAGE_INVALID', `The image is damaged: ${plainText(why)}.`);

@@ -29,6 +29,12 @@ export const SPORE_ERRORS = {
       'limits allow. Sizes are checked before anything is inflated, and inflating stops at the ' +
       'declared size.',
   },
+  MESH_ERR_SPORE_TOO_COMPLEX: {
+    hint: "Shorten the app's PATH, and remove circular symlinks from its files.",
+    explain:
+      'Before it starts an app, the mesh looks up its program, its user and its version of Node in ' +
+      'the package or image. It stops a lookup after 10 seconds, so that other apps are not affected.',
+  },
   MESH_ERR_SPORE_DATA: {
     hint: 'Fetch the spore again: its bytes were damaged.',
     explain:

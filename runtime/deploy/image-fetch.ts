@@ -10,12 +10,14 @@ import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { byteCount } from '../../machines/kernel/quantities.ts';
 import { plainText } from '../../machines/kernel/terminal-text.ts';
 import { imageError } from '../../machines/workload/image-errors.ts';
+import { IMAGE_LIMITS, imageTooLarge } from '../../machines/workload/image-limits.ts';
 import { IMAGE_LAYOUT } from '../../machines/workload/image.schema.ts';
 import { FOLDER_BYTES_MAX } from '../../machines/workload/spore-limits.ts';
 import { guarded } from '../../supervisor/callbacks.ts';
 import { writeFailure } from '../system/durable.ts';
 import { orGone } from '../workload/process/proc.ts';
 import type { ProgressOptions } from './deploy-context.ts';
+import { assertUnpackable } from './image-size.ts';
 import { imageTransport } from './source-kind.ts';
 
 const INSPECT_TIMEOUT_MS = 120_000;
@@ -40,6 +42,7 @@ const manifestSchema = z.object({
   layers: z.array(z.object({ size: z.number() })).default([]),
 });
 const configSchema = platform.extend({
+  rootfs: z.object({ diff_ids: line }).nullish(),
   config: z.preprocess(
     (config) => config ?? {},
     z.object({
@@ -170,8 +173,9 @@ export async function inspectImage({ signal, onProgress }: ProgressOptions, requ
   const digest = repository && `sha256:${hash('sha256', raw)}`;
   const name = digest ? `${repository}@${digest}` : tagged;
   const text = await skopeo(request, ['inspect', '--raw', '--config', ...tls(), name], signal);
-  const { config, ...found } = parsed(source, configSchema, text);
+  const { config, rootfs, ...found } = parsed(source, configSchema, text);
   assertPlatform(request, [found]);
+  if ((rootfs?.diff_ids?.length ?? 0) > IMAGE_LIMITS.layers) throw imageTooLarge('layers');
   const expected = layers.reduce((sum, { size }) => sum + size, 0);
   if (digest && expected > FOLDER_BYTES_MAX) throw tooLarge(source);
   const copy = async (): Promise<void> => {
@@ -194,6 +198,7 @@ export async function inspectImage({ signal, onProgress }: ProgressOptions, requ
     await skopeo(request, args, ending).finally(() => clearInterval(timer));
     check();
     full.signal.throwIfAborted();
+    await assertUnpackable(join(folder, IMAGE_LAYOUT.folder, 'blobs/sha256'), signal);
   };
   return { config, digest, copy };
 }

@@ -267,7 +267,7 @@ async function createPorts(
   const ofFiles = { paths, homeId, secretFiles, repo, trust, pool, rootApps, visibleDirs };
   const onDisk = createSporeFiles({
     ...ofFiles,
-    portOf: (app) => services.portOf(app),
+    portOf: (app, instance) => services.portOf(app, instance),
     tiesOf: (...of) => fabric.ties(...of),
   });
   const files = stack.use(holdable(onDisk));

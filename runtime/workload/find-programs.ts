@@ -82,8 +82,7 @@ function withFolders(
  */
 export function pathWithNode(folder: string, runtime: Runtime): string | undefined {
   if (runtime.args?.includes(SITE_PLACEHOLDER) === true) return undefined;
-  // This runs in the process that serves all apps, so it does not evaluate workspace patterns. An
-  // app in a workspace is always packed from its workspace root.
+  // An app in a workspace is always packed from its workspace root, so its patterns are not needed.
   const start = startOf(folder, runtime, '', (cwd) => (cwd === folder ? undefined : folder));
   if (!isOfNode(start, start.programs)) return undefined;
   const { file } = chooseNode(start, nodeOn(start));

@@ -137,13 +137,15 @@ export const createVariables = (
     earlier,
   }: {
     readonly files?: Pick<SecretFiles, 'write'>;
-    readonly services?: { environment(): Promise<Record<string, string>> | Record<string, string> };
+    readonly services?: {
+      environment(instance: string): Promise<Record<string, string>> | Record<string, string>;
+    };
     readonly earlier?: Pick<EarlierRelease, 'expansionOf'>;
   } = {},
 ): Variables => ({
   async of(record, configuration) {
     const found = configuration ?? (await fabric.configuration(record.app, record.restart));
-    const addresses = (await services?.environment()) ?? {};
+    const addresses = (await services?.environment(record.instance)) ?? {};
     // A Procfile process inherits the values of its app.
     const { partOf = record.app } = await fabric.ties(record.app, record.restart);
     const expanded = (name: string, stored: string, text: string, kind?: 'file'): string =>

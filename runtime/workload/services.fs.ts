@@ -75,12 +75,16 @@ export function referencesIn(value: string): {
 /** The prefix of a marker file. Earlier releases ignore names that start with a dot. */
 export const PROXIED_MARK = '.proxied-';
 
+/** Marks a name that has no app, and keeps its port only while an instance has its address. */
+const UNUSED_MARK = '.unused-';
+
 /** Stores each name's port in its own file in a folder. */
 export class KeptPorts {
   readonly #folder: string;
   readonly #picker: PortPicker;
   readonly #ports = new Map<string, number>();
   readonly #recent = new Set<string>();
+  readonly #unused = new Set<string>();
 
   constructor(folder: string, picker: PortPicker) {
     this.#folder = folder;
@@ -89,6 +93,7 @@ export class KeptPorts {
       const port = name.startsWith('.') ? 0 : Number(readFileSync(join(folder, name), 'utf8'));
       if (port > 0) this.#ports.set(name, port);
       if (name.startsWith(PROXIED_MARK)) this.#recent.add(name.slice(PROXIED_MARK.length));
+      if (name.startsWith(UNUSED_MARK)) this.#unused.add(name.slice(UNUSED_MARK.length));
     }
   }
 
@@ -123,9 +128,26 @@ export class KeptPorts {
   /** Assigns a service its first port, and records that this release did so. */
   async assignFirst(name: string): Promise<number> {
     this.#recent.add(name);
-    const port = await this.assign(name);
+    const port = await this.assign(name, this.get(name));
     await writeFileAtomic(join(this.#folder, `${PROXIED_MARK}${name}`), '');
     return port;
+  }
+
+  isUnused(name: string): boolean {
+    return this.#unused.has(name);
+  }
+
+  /** Gives a name without an app a port, or keeps its port. The next app of that name is a new one. */
+  async reserve(name: string): Promise<number> {
+    const port = await this.assignFirst(name);
+    this.#unused.add(name);
+    await writeFileAtomic(join(this.#folder, `${UNUSED_MARK}${name}`), '');
+    return port;
+  }
+
+  markUsed(name: string): void {
+    if (this.#unused.delete(name))
+      rmSync(join(this.#folder, `${UNUSED_MARK}${name}`), { force: true });
   }
 
   /** Whether the name got its port from a release in which TCP services always listened directly. */
@@ -136,6 +158,7 @@ export class KeptPorts {
   /** Idempotent. */
   forget(name: string): void {
     if (this.#ports.delete(name)) rmSync(join(this.#folder, name), { force: true });
+    this.markUsed(name);
     if (this.#recent.delete(name))
       rmSync(join(this.#folder, `${PROXIED_MARK}${name}`), { force: true });
   }

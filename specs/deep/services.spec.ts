@@ -124,6 +124,29 @@ describe('MESH_SERVICE_NAME', { tags: ['slow'] }, () => {
     expect(await tcp(address)).toBe('db 2.0.0');
   });
 
+  it('stays with a removed app until the instances that have it are gone', async () => {
+    await using world = await servicesWorld();
+    await world.run('older');
+    await world.run('db', { type: 'tcp' });
+    const { MESH_SERVICE_DB: address } = await world.found();
+    const isHeld = () => {
+      const other = createServer().listen(Number(address.split(':')[1]), '127.0.0.1');
+      return once(other, 'listening').then(
+        () => !other.close(),
+        () => true,
+      );
+    };
+    await world.mesh().remove('db');
+    expect(await isHeld()).toBe(true);
+    await world.restart();
+    expect(await isHeld()).toBe(true);
+    await world.run('db', { type: 'tcp' }, { version: '2.0.0' });
+    expect(await tcp(address)).toBe('db 2.0.0');
+    await world.mesh().remove('db');
+    await world.mesh().remove('shop');
+    expect(await isHeld()).toBe(false);
+  });
+
   it('leads to no other process that listens on the port of an instance', async () => {
     await using world = await servicesWorld();
     await world.run('db-leaving', { type: 'tcp', health: { stableMs: 20, intervalMs: 60_000 } });

@@ -38,7 +38,7 @@ while (1) { $peer = accept(C, S) or next; sysread(C, $asked, 9999); ($code) = $a
 
 const digestOf = (bytes: string | Buffer): string => `sha256:${hash('sha256', bytes)}`;
 
-async function layerOf(files: Layer) {
+export async function layerOf(files: Layer) {
   const archive = pack();
   const mtime = new Date(0);
   for (const [name, one] of Object.entries(files))

@@ -11,8 +11,8 @@ import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
 import type { Plan, ProcessRequest, Ties } from '../../../machines/workload/plan.ts';
 import { processApp } from '../../../machines/workload/ties.ts';
+import { inspect } from '../../workload/inspection/inspect.ts';
 import { processName } from '../../workload/procfile-processes.ts';
-import { readProcfile } from '../../workload/procfile.ts';
 import { APP_FOLDER, unpackedIn, unpackedName } from '../../workload/spore/unpacked.fs.ts';
 import type { MeshParts } from '../compose.ts';
 import { manifestOf } from '../data/data-guards.ts';
@@ -159,7 +159,9 @@ async function whyIdle(
   // If the files are on another server, assume that the process was already in the Procfile.
   const wasThere =
     !existsSync(folder) ||
-    [...(readProcfile(folder)?.processes.keys() ?? [])].some((line) => processName(line) === name);
+    [...((await inspect(app, 'procfile', [folder]))?.processes.keys() ?? [])].some(
+      (line) => processName(line) === name,
+    );
   return wasThere ? `${app} has run without it so far` : undefined;
 }
 

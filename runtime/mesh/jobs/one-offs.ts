@@ -20,7 +20,7 @@ import type { MeshParts } from '../compose.ts';
 import { RELEASE_TIMEOUT_MS } from '../control/operations.ts';
 import type { ExecRequest } from '../control/mesh-control.ts';
 import { askMachine } from '../data/transfer.ts';
-import { withAppPrograms } from './exec-programs.ts';
+import { inspect } from '../../workload/inspection/inspect.ts';
 import { execOn } from './machine-exec.ts';
 import { dataHomeOf } from '../../workload/data/names.ts';
 import { dataElsewhere } from './machine-jobs.ts';
@@ -96,7 +96,7 @@ export async function* execInApp(
   const instance = nameOneOff(ports, one);
   const record = recordOf(ports, one, instance);
   try {
-    const spec = withAppPrograms(await specOfOnce(ports, one, record, signal));
+    const spec = await inspect(app, 'execPrograms', [await specOfOnce(ports, one, record, signal)]);
     const env = { ...spec.env, ...(terminal !== undefined && { TERM: terminal }) };
     const { file, args, ...of } = await ports.processes.commandLine({
       ...spec,

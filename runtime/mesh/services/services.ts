@@ -1,9 +1,10 @@
 /**
  * Service discovery. Each app with a port gets a stable address on every server, published as
  * MESH_SERVICE_NAME. The mesh listens on that address and passes HTTP to the edge and everything
- * else to `Relays`. The mesh never releases the address, so no other app can take it. The exception
- * is a TCP service in `directServices`, which listens on the address itself on its own server, so
- * that its connections survive a restart of the mesh.
+ * else to `Relays`. The mesh holds the address, so no other app can take it, even after the app is
+ * removed, until the last instance that was given the address has exited. The exception is a
+ * running TCP service in `directServices`, which listens on the address itself on its own server,
+ * so that its connections survive a restart of the mesh.
  */
 import { once } from 'node:events';
 import { unwatchFile, watchFile } from 'node:fs';
@@ -28,6 +29,7 @@ import { MACHINE_HOSTS, writeHosts } from '../../workload/hosts-file.fs.ts';
 import { createListenerCheck } from '../../workload/process/listener-check.ts';
 import { listeningPorts } from '../../workload/process/tcp-listeners.ts';
 import { KeptPorts, serviceVariable } from '../../workload/services.fs.ts';
+import { GivenAddresses } from './given-addresses.ts';
 import { dropServiceSockets, listenAsService } from './service-sockets.ts';
 import { Relays, type RelayOptions } from './tcp-proxy.ts';
 
@@ -88,6 +90,7 @@ export const instanceIn = (name: string): string => name.split('+')[0] ?? name;
 export class Services implements PortPicker, Routes {
   readonly #options: ServicesOptions;
   readonly #ports: KeptPorts;
+  readonly #given: GivenAddresses;
   readonly #relays: Relays;
   readonly #listeners = new Map<string, Server>();
   readonly #accepted = new Set<Socket>();
@@ -114,6 +117,7 @@ export class Services implements PortPicker, Routes {
     this.#hasPredecessor = options.predecessorDrained !== undefined;
     void options.predecessorDrained?.then(() => (this.#hasPredecessor = false));
     this.#ports = new KeptPorts(options.paths.services, options.picker);
+    this.#given = new GivenAddresses(options.paths.instances);
     this.#relays = new Relays({
       ...options,
       isListening: createListenerCheck({
@@ -194,9 +198,10 @@ export class Services implements PortPicker, Routes {
     clock.clearTimeout(timer);
   }
 
-  /** The MESH_SERVICE_NAME variables, with values such as `127.0.0.1:10300`. */
-  async environment(): Promise<Record<string, string>> {
+  /** The MESH_SERVICE_NAME variables of an instance, with values such as `127.0.0.1:10300`. */
+  async environment(instance: string): Promise<Record<string, string>> {
     await this.#reconcileAll(PACKAGES_WAIT_MS);
+    this.#given.add(instance, [...this.#modes.keys()]);
     return Object.fromEntries(
       [...this.#modes.keys()].flatMap((name) => {
         const port = this.#ports.get(name);
@@ -205,9 +210,12 @@ export class Services implements PortPicker, Routes {
     );
   }
 
-  /** Returns the port of an app's address, and reserves one if the app is not deployed yet. */
-  portOf(app: string): Promise<number> {
-    return this.#inTurn(async () => this.#ports.get(app) ?? this.#ports.assignFirst(app));
+  /** Gives an instance the port of an app's address, and holds one if the app is not deployed yet. */
+  async portOf(app: string, instance: string): Promise<number> {
+    this.#given.add(instance, [app]);
+    const port = await this.#inTurn(async () => this.#ports.get(app) ?? this.#ports.reserve(app));
+    await this.#reconcile();
+    return this.#ports.get(app) ?? port;
   }
 
   async pick(service?: string): Promise<number> {
@@ -333,8 +341,8 @@ export class Services implements PortPicker, Routes {
   }
 
   /**
-   * Frees the addresses of a removed app, and resolves to the names of its additional ports.
-   * Idempotent.
+   * Frees the addresses of a removed app as soon as no instance has them, and resolves to the names
+   * of its additional ports. Idempotent.
    */
   async forget(app: string): Promise<readonly string[]> {
     await this.#reconcile();
@@ -342,7 +350,18 @@ export class Services implements PortPicker, Routes {
     const further = this.#ports
       .names()
       .filter((name) => name.startsWith(`${app}-`) && isName(name) && isLeft(name));
-    for (const name of [app, ...further]) this.#ports.forget(name);
+    await this.#inTurn(async () => {
+      const names = [app, ...further].filter((name) => isLeft(name) && this.#ports.get(name));
+      const given = this.#given.among(names);
+      for (const name of names)
+        // Removing an app must work on a full disk.
+        if (given.has(name))
+          await this.#ports
+            .reserve(name)
+            .catch((error: unknown) => this.#options.warn(`keeping the address of ${name}`, error));
+        else this.#ports.forget(name);
+    });
+    await this.#reconcile();
     return further;
   }
 
@@ -392,6 +411,7 @@ export class Services implements PortPicker, Routes {
           ),
         ),
       );
+      await this.#holdUnserved(isTaken).catch(failed('holding the addresses of removed apps'));
       await this.#forgetInstances().catch(failed('freeing the ports of instances'));
       try {
         for (const [app, { said, ports }] of this.#published)
@@ -437,7 +457,22 @@ export class Services implements PortPicker, Routes {
       for (const name of Object.keys(manifest.ports ?? {}))
         this.#modes.set(portService(plan.app, name), { plan, way: 'edge' });
     }
-    for (const name of before.keys()) if (!this.#modes.has(name)) this.#closeListener(name);
+  }
+
+  /** Listens on the addresses that no app serves, as long as an instance may connect to them. */
+  async #holdUnserved(isTaken: (port: number) => boolean): Promise<void> {
+    const unserved = [...new Set([...this.#ports.names(), ...this.#listeners.keys()])].filter(
+      (name) => name === instanceIn(name) && !this.#modes.has(name),
+    );
+    const given = this.#given.among(unserved);
+    for (const name of unserved) {
+      const port = this.#ports.get(name);
+      if (port === undefined || !given.has(name)) {
+        this.#closeListener(name);
+        if (this.#ports.isUnused(name) && !this.#plans.has(name)) this.#ports.forget(name);
+      } else if (!this.#listeners.has(name) && (this.#hasPredecessor || !isTaken(port)))
+        await this.#listen(name, port);
+    }
   }
 
   async #reconcileListener(
@@ -448,11 +483,14 @@ export class Services implements PortPicker, Routes {
   ): Promise<void> {
     const { fabric, machines, clock, predecessorDrained } = this.#options;
     const port = this.#ports.get(name) ?? (await this.#ports.assignFirst(name));
+    this.#ports.markUsed(name);
     const isElsewhere = async (): Promise<boolean> =>
       (await fabric.assignments(app)).every(({ node }) => machines?.machineOf(node) !== undefined);
     const isOnOtherPort = this.#endpointsOf(app).some(({ url }) => !url.endsWith(`:${port}`));
     const isWanted =
-      way !== 'direct' || isOnOtherPort || (intent === 'run' && (await isElsewhere()));
+      way !== 'direct' ||
+      isOnOtherPort ||
+      (intent === 'run' ? await isElsewhere() : this.#given.among([name]).size > 0);
     if (!isWanted) return this.#closeListener(name);
     if (this.#listeners.has(name)) return;
     const retry = (): void => {

@@ -2,22 +2,19 @@
 import { lstatSync } from 'node:fs';
 import { chmod, chown, mkdir, realpath, rename, symlink } from 'node:fs/promises';
 import { join } from 'node:path';
+import type { WorkerPool } from '../../../actors/pool/ports.ts';
 import type { InstanceImage } from '../../../machines/workload/confinement.ts';
 import { imageError } from '../../../machines/workload/image-errors.ts';
-import {
-  packedFile,
-  volumeFolder,
-  type ImageManifest,
-} from '../../../machines/workload/image.schema.ts';
+import { volumeFolder, type ImageManifest } from '../../../machines/workload/image.schema.ts';
 import type { PreparedFiles } from '../../../machines/workload/instance-rules.ts';
 import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
 import type { HomePaths } from '../../system/home.ts';
 import { ensureData } from '../data/mount.ts';
-import { orGone } from '../process/proc.ts';
+import { inspect } from '../inspection/inspect.ts';
 import { removeAppFiles } from '../remove-app-files.ts';
 import { inTurn, unpackedName } from '../spore/unpacked.fs.ts';
 import { restoreOwners, stagingIn } from './owners.ts';
-import { LOWER, findIn, imageTool, imagesIn, readLayout, unpackImage, userIn } from './rootfs.ts';
+import { LOWER, imageTool, imagesIn, unpackImage } from './rootfs.ts';
 import { assertImageRuns } from './support.ts';
 import { imageRoot } from './users.ts';
 
@@ -33,7 +30,7 @@ async function createVolume(paths: Paths, to: string, seed: string | null, signa
   await mkdir(staging, { mode: 0o755 });
   try {
     if (root !== null) await chown(staging, root, root);
-    if (seed !== null && lstatSync(seed).isDirectory())
+    if (seed !== null)
       await imageTool(staging, ['sh', '-c', 'cp -a "$0/." . && sync -f .', seed], signal);
     // Moving a directory needs permission to write to it, which only root has without a namespace.
     await (root === null ? imageTool('/', ['mv', '-T', staging, to], signal) : rename(staging, to));
@@ -44,33 +41,20 @@ async function createVolume(paths: Paths, to: string, seed: string | null, signa
 
 async function prepareVolumes(
   paths: Paths,
-  { app, rootfs, volumes }: { app: string; rootfs: string; volumes: readonly string[] },
+  app: string,
+  seeds: ReadonlyMap<string, string | null>,
   signal: AbortSignal,
 ): Promise<InstanceImage['volumes']> {
   const { from: data = '' } = (await ensureData(paths, app, imageRoot())) ?? {};
   await restoreOwners(paths, data, signal);
-  const mounts = volumes.map((to) => ({ from: join(data, volumeFolder(to)), to }));
+  const mounts = [...seeds.keys()].map((to) => ({ from: join(data, volumeFolder(to)), to }));
   for (const { from, to } of mounts) {
     const stat = lstatSync(from, { throwIfNoEntry: false });
-    if (stat === undefined)
-      await createVolume(
-        paths,
-        from,
-        orGone(() => findIn(rootfs, to)),
-        signal,
-      );
+    if (stat === undefined) await createVolume(paths, from, seeds.get(to) ?? null, signal);
     else if (!stat.isDirectory())
       throw imageError('MESH_ERR_IMAGE_VOLUME', `The volume ${to} of ${app} is not a directory.`);
   }
   return mounts;
-}
-
-function filesIn(files: string, image: ImageManifest): InstanceImage['files'] {
-  return image.files.map((to, index) => {
-    const from = findIn(files, packedFile(index));
-    if (from !== null) return { from, to };
-    throw imageError('MESH_ERR_IMAGE_INVALID', `The package lacks the file for ${to}.`);
-  });
 }
 
 interface ImageInstance {
@@ -81,14 +65,15 @@ interface ImageInstance {
   readonly image: ImageManifest;
   /** The package's verified files. */
   readonly files: string;
+  readonly pool: WorkerPool;
   /** Resolves to the port of an app's service address. The app need not be deployed yet. */
-  readonly portOf: (app: string) => Promise<number>;
+  readonly portOf: (app: string, instance: string) => Promise<number>;
 }
 
 /** The instance's directory must exist. See image-errors.ts for the errors. */
 export async function prepareImage(
   paths: Paths,
-  { app, instance, digest, manifest, image, files, portOf }: ImageInstance,
+  { app, instance, digest, manifest, image, files, pool, portOf }: ImageInstance,
   signal: AbortSignal,
 ): Promise<Omit<PreparedFiles, 'settings'>> {
   await assertImageRuns(image.architecture, paths.instances);
@@ -98,8 +83,9 @@ export async function prepareImage(
   const rootfs = join(unpacked, 'rootfs');
   // Create the link first, so that the image is not pruned as unused.
   await symlink(rootfs, join(folder, LOWER));
-  await unpackImage(files, unpacked, signal);
-  const { home: HOME, ...user } = userIn(rootfs, image.user);
+  await unpackImage(pool, { app, files, folder: unpacked }, signal);
+  const { env, cwd, seeds, ...contents } = await inspect(app, 'image', [files, rootfs, image]);
+  const { home: HOME, ...user } = contents.user;
   const root = imageRoot();
   if (root === null && user.uid !== 0 && manifest.identity === 'required')
     throw imageError(
@@ -112,13 +98,12 @@ export async function prepareImage(
     await chown(folder, 0, root + user.uid);
     await chmod(folder, 0o751);
   }
-  const wanted = { app, rootfs, volumes: image.volumes };
   const volumes = manifest.data
-    ? await inTurn(join(paths.data, app), () => prepareVolumes(paths, wanted, signal))
+    ? await inTurn(join(paths.data, app), () => prepareVolumes(paths, app, seeds, signal))
     : [];
   const links: Record<string, number> = {};
-  for (const [address, other] of Object.entries(image.links)) links[address] = await portOf(other);
-  const { env, cwd } = readLayout(files);
+  for (const [address, other] of Object.entries(image.links))
+    links[address] = await portOf(other, instance);
   const [command = '', ...args] = [...image.entrypoint, ...manifest.runtime.args];
   return {
     command,
@@ -139,7 +124,7 @@ export async function prepareImage(
         cwd,
         isReadOnly: manifest.security.read_only_fs,
         volumes,
-        files: filesIn(files, image),
+        files: contents.files,
         secrets: join(paths.secretFiles, instance),
         links,
       },

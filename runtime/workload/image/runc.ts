@@ -4,15 +4,14 @@
  * killed, the others exit and the mounts disappear.
  */
 import * as fs from 'node:fs';
-import { basename, dirname, join, resolve } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import type { ProcessSpec } from '../../../actors/workload/ports/process.ts';
-import { plainText } from '../../../machines/kernel/terminal-text.ts';
 import type { InstanceImage, Mount } from '../../../machines/workload/confinement.ts';
-import { imageError } from '../../../machines/workload/image-errors.ts';
 import { linkPort } from '../../../machines/workload/image.schema.ts';
-import { orGone, parentOf } from '../process/proc.ts';
-import { isIn } from '../process/program.ts';
-import { LOWER, findIn } from './rootfs.ts';
+import { secretFolders } from '../../system/home.ts';
+import { inspect } from '../inspection/inspect.ts';
+import { parentOf } from '../process/proc.ts';
+import { LOWER } from './rootfs.ts';
 import { containerConfig, processConfig } from './runc-config.ts';
 import { imageRoot } from './users.ts';
 
@@ -48,20 +47,6 @@ exec 3<${CONFIG}; ${RUNC} run app`;
 const EXEC = `set -e; if [ -t 0 ] && [ -t 1 ]; then exec 3<${CONFIG}-terminal; else exec 3<${CONFIG}; fi
 ${RUNC} exec --process /proc/self/fd/3 app`;
 
-/** runc would only exit with code 1. A path that the mesh cannot check is left to runc. */
-function assertProgram({ command, env }: ProcessSpec, image: InstanceImage): void {
-  const folders = command.includes('/') ? [''] : (env['PATH'] ?? '').split(':');
-  const isThere = folders
-    .map((folder) => resolve(image.cwd, folder, command))
-    .some(
-      (path) =>
-        [...image.volumes, ...image.files].some(({ to }) => to === path || isIn(to, path)) ||
-        orGone(() => findIn(image.rootfs, path) !== null) !== false,
-    );
-  if (!isThere)
-    throw imageError('MESH_ERR_IMAGE_PROGRAM', `The image has no program ${plainText(command)}.`);
-}
-
 /** Mounts secret files and the certificate at the paths that the environment variables name. */
 function credentialsOf(folder: string, { secrets }: InstanceImage): Mount[] {
   const files = fs
@@ -87,7 +72,6 @@ function makeFolder(path: string, mode: number): void {
 }
 
 function runSteps(spec: ProcessSpec, image: InstanceImage, bundle: string): string[] {
-  assertProgram(spec, image);
   const volumes = image.volumes.map(({ from, to }) => ({ from: join(bundle, basename(from)), to }));
   for (const name of ['upper', 'work', 'rootfs']) makeFolder(join(bundle, name), 0o755);
   for (const { from } of volumes) makeFolder(from, 0o755);
@@ -122,10 +106,17 @@ function execSteps(
   { instance, pid }: NonNullable<InstanceImage['joins']>,
 ): string[] {
   // Only the running instance's secret files and certificate are mounted.
-  const own = [image.secrets, dirname(bundle)];
+  // An earlier release may have stored those secret files in another place.
+  const secrets = [dirname(image.secrets), ...secretFolders(spec.env['MESH_HOME_ID'] ?? '')].map(
+    (place) => join(place, instance),
+  );
+  const places = [
+    [image.secrets, secrets.find((one) => fs.existsSync(one)) ?? secrets[0]],
+    [dirname(bundle), join(bundle, '../..', instance)],
+  ] as const;
   const moved = Object.entries(spec.env).map(([name, value]) => {
-    const folder = own.find((one) => value.startsWith(`${one}/`));
-    return [name, folder ? join(folder, '..', instance, value.slice(folder.length)) : value];
+    const [own = '', running = ''] = places.find(([one]) => value.startsWith(`${one}/`)) ?? [];
+    return [name, running + value.slice(own.length)];
   });
   const config = processConfig({ ...spec, env: Object.fromEntries(moved) }, image);
   save(join(bundle, CONFIG), config);
@@ -139,10 +130,11 @@ function execSteps(
 }
 
 /**
- * Writes runc's bundle and returns the command that starts the program as its grandchild. Throws
- * MESH_ERR_IMAGE_PROGRAM.
+ * Writes runc's bundle and returns the command that starts the program as its grandchild. Rejects
+ * with MESH_ERR_IMAGE_PROGRAM.
  */
-export function imageSteps(spec: ProcessSpec, image: InstanceImage): string[] {
+export async function imageSteps(spec: ProcessSpec, image: InstanceImage): Promise<string[]> {
+  if (!image.joins) await inspect(spec.env['MESH_APP'] ?? '', 'imageProgram', [spec, image]);
   const bundle = join(spec.cwd, BUNDLE);
   makeFolder(bundle, 0o700);
   fs.rmSync(join(bundle, SECRETS), { force: true });

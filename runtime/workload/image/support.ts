@@ -1,6 +1,6 @@
 /** Checks whether this server can run images. Nothing else needs these tools. */
 import { execFile } from 'node:child_process';
-import { accessSync, constants, existsSync } from 'node:fs';
+import { accessSync, constants, existsSync, statfsSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { promisify } from 'node:util';
 import { shellWord } from '../../../machines/kernel/shell-word.ts';
@@ -11,6 +11,8 @@ import { programOnPath } from '../process/program.ts';
 import { asImageRoot, hasSubIds, imageRoot } from './users.ts';
 
 const TRIAL_TIMEOUT_MS = 10_000;
+/** statfs(2). The kernel does not accept overlayfs as the upper layer of another overlay. */
+const OVERLAYFS = 0x794c_7630;
 
 /** Podman's default profile, which is installed with skopeo. */
 export const SECCOMP_PROFILE = '/usr/share/containers/seccomp.json';
@@ -92,7 +94,11 @@ export async function assertImageRuns(architecture: string, instances: string): 
     why: `the users of an image cannot enter ${closed}`,
     hint: `Run \`chmod o+x ${shellWord(closed)}\`, or set MESH_APPS_DIR to a directory elsewhere.`,
   };
-  const obstacle = (await whyNoImages()) ?? isClosed;
+  const isOverlay = orGone(() => statfsSync(instances).type) === OVERLAYFS && {
+    why: `${instances} is on overlayfs`,
+    hint: 'Set MESH_APPS_DIR to a directory on another file system, such as a volume of the container.',
+  };
+  const obstacle = (await whyNoImages()) ?? (isClosed || isOverlay);
   if (!obstacle) return;
   const { why, hint } = obstacle;
   throw imageError('MESH_ERR_IMAGE_UNSUPPORTED', `This server cannot run images: ${why}.`, {

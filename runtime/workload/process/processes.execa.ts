@@ -28,7 +28,8 @@ import type { ProcessIdentity } from '../../../machines/workload/instance-record
 import { processError } from '../../../machines/workload/process-errors.ts';
 import { isStartedByRunc } from '../image/first-process.ts';
 import { imageSteps, outwardOf } from '../image/runc.ts';
-import { reachable, userFlags } from './app-user.ts';
+import { inspect } from '../inspection/inspect.ts';
+import { userFlags } from './app-user.ts';
 import { findControlGroups, type ControlGroups } from './control-groups.ts';
 import { ExitWatcher } from './exit-watcher.ts';
 import { GracefulStops } from './graceful-stops.ts';
@@ -45,12 +46,12 @@ import {
   signalMember,
 } from './process-group.ts';
 import { canMark, markText } from './process-mark.ts';
-import { PATH_DEFAULT, programOnPath, resolveProgram } from './program.ts';
+import { programOnPath, resolveProgram } from './program.ts';
 import { findSandbox, sandboxSteps, sandboxedPid, toolInside } from './sandbox.ts';
 import { createStartQueue } from './start-queue.ts';
 import { dropOwned, loopbackListeners, portsOf } from './tcp-listeners.ts';
 import { usageOf } from './usage.ts';
-import { howToShow, visiblePrograms } from './visible-programs.ts';
+import { howToShow, pathOfMesh } from './visible-programs.ts';
 
 /** How long `reap` tries before it rejects. */
 const REAP_TIMEOUT_MS = 5_000;
@@ -584,11 +585,12 @@ export async function commandLineOf(
   const { instance, cwd, confinement, onRuntimeDeath } = spec;
   const sandbox = confinement === undefined ? undefined : await findSandbox();
   const { bwrap = null, canMount = false } = sandbox ?? {};
-  const path = spec.env['PATH'] ?? PATH_DEFAULT;
   const isSandboxed = bwrap !== null && confinement !== undefined;
-  const found = resolveProgram({ instance, command: spec.command, path, cwd });
-  const programs = isSandboxed ? visiblePrograms(found, path, confinement) : undefined;
-  const file = programs?.file ?? reachable(found, spec);
+  const app = spec.env['MESH_APP'] ?? instance;
+  const { file, programs } = await inspect(app, 'program', [
+    spec,
+    isSandboxed ? pathOfMesh() : null,
+  ]);
   const refused = programs?.refused;
   if (refused?.program !== undefined)
     throw processError(
@@ -622,12 +624,12 @@ export async function commandLineOf(
 }
 
 /** The app's environment is in runc's settings, so it cannot affect the wrapper tools. */
-function imageCommandOf(
+async function imageCommandOf(
   spec: ProcessSpec,
   image: InstanceImage,
   tools: Tools,
   network: OpenNetwork | null,
-): LaunchCommand {
+): Promise<LaunchCommand> {
   const {
     cwd,
     token: MESH_TOKEN,
@@ -637,7 +639,7 @@ function imageCommandOf(
     tools.prlimit === null ? [] : [tools.prlimit, `--locks=${markOf(spec)}`, '--'],
     network?.enter(cwd).flat() ?? [],
     [shell(), '-c', PREPARE, groupOf(spec, tools), '', ''],
-    imageSteps(spec, image),
+    await imageSteps(spec, image),
   ].flat();
   const env = { PATH: process.env['PATH'] ?? '', MESH_HOME_ID, MESH_TOKEN };
   return { file, args, env, cwd, tools: [shell()], isSandboxed: true, invisible: [] };

@@ -36,11 +36,11 @@ import { moveDataOutside } from '../data-folder.fs.ts';
 import { hiddenFromApps } from '../data/app-rights.ts';
 import { ensureData } from '../data/mount.ts';
 import { hostsFor } from '../hosts-file.fs.ts';
-import { pathWithNode } from '../find-programs.ts';
 import { prepareImage } from '../image/prepare.ts';
 import { imagesIn, removeUnusedImages } from '../image/rootfs.ts';
 import { RUNC_CONFIG } from '../image/runc.ts';
 import { imageRoot } from '../image/users.ts';
+import { inspect } from '../inspection/inspect.ts';
 import { createInstanceSockets } from '../instance-sockets.fs.ts';
 import { createLaunchSettings } from '../launch-settings.fs.ts';
 import { TEMPORARY, appUser, whyUnreachable } from '../process/app-user.ts';
@@ -67,7 +67,7 @@ export interface SporeFilesOptions {
   /** Returns the ties for instances with this restart count. Default: none. */
   readonly tiesOf?: (app: string, restart: number) => Promise<Ties>;
   /** Resolves to the port of an app's service address, for the links of images. */
-  readonly portOf?: (app: string) => Promise<number>;
+  readonly portOf?: (app: string, instance: string) => Promise<number>;
   /** The apps that may run as root if their manifest requests it. Default: none. */
   readonly rootApps?: readonly string[];
   /** See `Confinement.visible`. Default: none. */
@@ -305,7 +305,16 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
       const manifest = manifestFor(app, placed.manifest, ties);
       if (image) {
         const { portOf = () => Promise.resolve(0) } = options;
-        const wanted = { app, instance, digest, manifest, image, files, portOf };
+        const wanted = {
+          app,
+          instance,
+          digest,
+          manifest,
+          image,
+          files,
+          pool: options.pool,
+          portOf,
+        };
         const prepared = await prepareImage(paths, wanted, signal);
         // This creates the directory in which runc's settings are saved at launch.
         secretFiles.write({ app, instance }, RUNC_CONFIG, '');
@@ -325,7 +334,8 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
       const named = (text: string): string =>
         Object.entries(places).reduce((all, [name, value]) => all.replaceAll(name, value), text);
       const { command, args } = manifest.runtime;
-      const PATH = manifest.integrity.files && pathWithNode(files, manifest.runtime);
+      const PATH =
+        manifest.integrity.files && (await inspect(app, 'pathWithNode', [files, manifest.runtime]));
       const env: Record<string, string> = { ...manifest.runtime.env, ...(PATH && { PATH }) };
       return {
         settings: await launchSettings.keep(instance, digest, manifest),

@@ -16,7 +16,7 @@ import { textIn } from './found.ts';
 const VERSION_TIMEOUT_MS = 10_000;
 /** The Node versions that run TypeScript natively. */
 const RUNS_TYPESCRIPT = '^22.18 || >=23.6';
-/** These limit the time that an app's files can take from the process that serves all apps. */
+/** These keep the choice within the budget of an inspection, whatever the size of the app. */
 const RANGE_LENGTH_MAX = 256;
 const DEPENDENCIES_MAX = 1_000;
 const PACKAGE_BYTES_MAX = 2 * 1024 * 1024;

@@ -3,9 +3,11 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import * as fs from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import { IMAGE_LIMITS } from '../../../machines/workload/image-limits.ts';
 import { applyProject } from '../../../runtime/deploy/apply.ts';
 import { deployFolder } from '../../../runtime/deploy/deploy-folder.ts';
 import type { ImageSettings } from '../../../runtime/deploy/image-source.ts';
@@ -30,10 +32,14 @@ const QUICK = { stableMs: 0, warmupMs: 0 };
 const VOLUME = { Volumes: { '/data': {} } };
 
 describe('an image', NEEDS_IMAGES, () => {
+  const guardReport = join(tmpdir(), 'main-thread-guard');
   let world: AppWorld;
   let pool: ReturnType<typeof createWorkerPool>;
   beforeAll(async () => {
-    world = await appWorld();
+    const guard = import.meta.resolve('../../support/main-thread-guard.ts');
+    vi.stubEnv('NODE_OPTIONS', `${process.env.NODE_OPTIONS ?? ''} --import=${guard}`);
+    vi.stubEnv('MESH_SPEC_GUARD', guardReport);
+    world = await appWorld().finally(() => vi.unstubAllEnvs());
     pool = createWorkerPool();
     fs.chmodSync(world.file(''), 0o711);
   });
@@ -131,6 +137,15 @@ describe('an image', NEEDS_IMAGES, () => {
     expect(await ok('exec', 'db', '--', 'perl', '-e', 'print $ENV{WEB}, " ", $$ > 1')).toMatch(
       /^http:\/\/127\.0\.0\.1:\d+\/\{address:nobody\} 1$/,
     );
+  });
+
+  it('keeps its link to an app that is removed and deployed again', async () => {
+    await ok('rm', 'db');
+    await deploy(
+      'db',
+      await build({ config: { Cmd: ['rows'], ExposedPorts: { '5432/tcp': {} } } }),
+    );
+    expect(await inside('web', 'fetch("db", 5432)')).toBe('rows');
   });
 
   it('sees its loopback address only on its own connections', async () => {
@@ -261,6 +276,7 @@ describe('an image', NEEDS_IMAGES, () => {
       { layers: [{ sh: { type: 'symlink', linkname: '/bin/sh' } }] },
       { entrypoint: '/sh' },
     ],
+    ['257 layers', 'MESH_ERR_IMAGE_TOO_LARGE', { layers: Array.from({ length: 256 }, () => ({})) }],
     ['no command', 'MESH_ERR_IMAGE_PROGRAM', {}, { entrypoint: [] }],
     [
       'two links with one port',
@@ -353,16 +369,27 @@ describe('an image', NEEDS_IMAGES, () => {
     expect(stdout, stderr).toBe('1');
   });
 
-  it('is not unpacked beyond the size limit, or without the tools', async () => {
+  const unpack = async (to: string, limits = {}) => {
     await buildImage(world.file('large/oci'));
-    const unpacking = unpackImage(
-      world.file('large'),
-      world.file('unpacked/large'),
-      new AbortController().signal,
-      1e6,
-    );
-    expect(await failure(unpacking)).toMatch(/^MESH_ERR_IMAGE_TOO_LARGE/);
-    expect(fs.readdirSync(world.file('unpacked'))).toEqual([]);
+    const places = { app: 'large', files: world.file('large'), folder: join(to, 'large') };
+    const { signal } = new AbortController();
+    const said = await failure(unpackImage(pool, places, signal, { ...IMAGE_LIMITS, ...limits }));
+    return [said.split(' ')[0], ...fs.readdirSync(to)];
+  };
+
+  it('is not unpacked onto a disk that it would fill', needs('mount'), async () => {
+    const disk = world.file('disk');
+    fs.mkdirSync(disk);
+    for (const options of ['size=65m', 'nr_inodes=4000']) {
+      execFileSync('mount', ['-t', 'tmpfs', '-o', options, 'none', disk]);
+      using _ = { [Symbol.dispose]: () => void execFileSync('umount', [disk]) };
+      expect(await unpack(disk)).toEqual(['MESH_ERR_SPORE_NO_SPACE']);
+    }
+  });
+
+  it('is not unpacked beyond the limits, or without the tools', async () => {
+    for (const limits of [{ bytes: 1e6 }, { files: 10 }])
+      expect(await unpack(world.file('unpacked'), limits)).toEqual(['MESH_ERR_IMAGE_TOO_LARGE']);
     using _ = { [Symbol.dispose]: () => void vi.unstubAllEnvs() };
     vi.stubEnv('PATH', world.file('large'));
     expect(await failure(assertImageRuns(architectureOf(), '/'))).toMatch(
@@ -397,6 +424,17 @@ describe('an image', NEEDS_IMAGES, () => {
       () => !unpacked('blue').includes(`${digests[0]}-blue`),
       'the first image to be removed',
     );
+  });
+
+  it("is never read by the mesh's main thread, and neither is a folder", async () => {
+    await world.deploy('plain', {
+      'package.json': '{ "engines": { "node": ">=18" } }',
+      Procfile: 'web: node server.js',
+      'server.js': "require('http').createServer((q, r) => r.end()).listen(process.env.PORT);",
+    });
+    await ok('exec', 'plain', '--', 'true');
+    await ok('rm', 'plain');
+    expect(fs.readFileSync(guardReport, 'utf8')).toBe('');
   });
 
   it('is adopted after kill -9, replaced if runc is killed, and leaves nothing', async () => {

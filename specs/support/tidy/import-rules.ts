@@ -1,6 +1,6 @@
 /** Who may import whom: the table of ARCHITECTURE.md. */
 import type { House } from './house.ts';
-import type { Rule, Violation } from './rule.ts';
+import { perFile, type Rule, type Violation } from './rule.ts';
 import { importsOf, resolveImport, type Import } from './syntax.ts';
 
 interface ImportRow {
@@ -279,4 +279,47 @@ const noCircles: Rule = {
   },
 };
 
-export const IMPORT_RULES: readonly Rule[] = [importTable, noCircles];
+/** Modules that read an app's files or decode a package, and take as long as its author wants. */
+const READERS =
+  /^runtime\/workload\/(inspection\/(?!inspect\.ts)|start\/|spore\/(reader|list-folder|ignore-rules|checkout|pack)\.ts|(find-programs|folder-manifest|procfile|procfile-processes|start-command|start-line|workspace)\.ts)/;
+/** The same kind of function, in modules that have other exports too. */
+const READING = new Set(['visiblePrograms', 'reachable']);
+const NOT_READING = new Set(['processName']);
+const IN_MESH_PROCESS = /^runtime\/(mesh|inspector|coordinator|gossip|workload|edge)\//;
+
+const inspectedOnly: Rule = {
+  name: 'a mesh reads packages and images only through inspect()',
+  reason:
+    "The mesh's main thread is the proxy of all apps, and a crafted package can occupy it for minutes.",
+  check: perFile(
+    ({ path, isTypeScript }) =>
+      isTypeScript &&
+      IN_MESH_PROCESS.test(path) &&
+      !READERS.test(path) &&
+      !path.endsWith('.worker.ts') &&
+      // Its trial run looks up a program of the server.
+      path !== 'runtime/workload/process/sandbox.ts',
+    (file, report) => {
+      for (const { specifier, values, isTypeOnly, line } of importsOf(file)) {
+        const isReader = READERS.test(resolveImport(file.path, specifier) ?? '');
+        const isHarmless = values.length > 0 && values.every((name) => NOT_READING.has(name));
+        if (isReader ? !isTypeOnly && !isHarmless : values.some((name) => READING.has(name)))
+          report(
+            line,
+            'Add this function to inspection/inspect.worker.ts, and call it with inspect().',
+          );
+      }
+    },
+  ),
+  planted: [
+    "import { readProcfile } from '../workload/procfile.ts';",
+    "await import('../workload/inspection/image-contents.ts');",
+    "import { visiblePrograms } from '../workload/process/visible-programs.ts';",
+  ].map((text) => ({ files: { 'runtime/mesh/a.ts': `${text}\n` }, at: 'runtime/mesh/a.ts:1' })),
+  clean: {
+    'runtime/mesh/a.ts': "import { inspect } from '../workload/inspection/inspect.ts';\n",
+    'runtime/deploy/a.ts': "import { readProcfile } from '../workload/procfile.ts';\n",
+  },
+};
+
+export const IMPORT_RULES: readonly Rule[] = [importTable, noCircles, inspectedOnly];

@@ -47,7 +47,7 @@ const USES_APP_FOLDERS: Readonly<Record<string, string>> = {
   'mesh/data/data-guards.ts': TOP_ONLY,
   'mesh/data/data-moves.ts': TOP_ONLY,
   'mesh/data/restore.ts': TOP_ONLY,
-  'mesh/jobs/exec-programs.ts': 'writes to a new directory before the app runs in it',
+  'workload/inspection/exec-programs.ts': 'writes to a new directory before the app runs in it',
   'mesh/usage/disk.ts': "runs du as the app's user",
   'system/home-place.ts': TOP_ONLY,
   'workload/actor-files.fs.ts': 'lets the app write to one file, but not to its directory',

@@ -1,11 +1,11 @@
 import { mkdirSync, readdirSync, symlinkSync } from 'node:fs';
 import { expect, it } from 'vitest';
+import { removeUnusedImages } from '../../../../runtime/workload/image/rootfs.ts';
 import {
   findIn,
   readLayout,
-  removeUnusedImages,
   userIn,
-} from '../../../../runtime/workload/image/rootfs.ts';
+} from '../../../../runtime/workload/inspection/image-contents.ts';
 import { scratchPerSpec } from '../../../support/scratch-per-spec.ts';
 import { put } from '../../../support/scratch.ts';
 import { codeThrownBy } from '../../../support/thrown-code.ts';

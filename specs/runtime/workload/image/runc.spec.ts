@@ -5,7 +5,7 @@ import { imageSteps, outwardOf } from '../../../../runtime/workload/image/runc.t
 import { needs } from '../../../support/needs.ts';
 import { put, scratch } from '../../../support/scratch.ts';
 
-function configOf({ env = {}, ...fields } = {}) {
+async function configOf({ env = {}, ...fields } = {}) {
   using folder = scratch();
   put(folder.path, { 'rootfs/app': '', 'secrets/web-1/KEY': '', 'web-1/identity/key.pem': '' });
   const image = {
@@ -21,15 +21,15 @@ function configOf({ env = {}, ...fields } = {}) {
   };
   const paths = Object.entries(env).map(([name, path]) => [name, folder.file(path)]);
   const spec = { command: '/app', args: [], cwd: folder.file('web-1'), token: 't' };
-  imageSteps({ ...spec, env: Object.fromEntries(paths) }, image);
+  await imageSteps({ ...spec, env: Object.fromEntries(paths) }, image);
   const text = readFileSync(folder.file('secrets/web-1/.runc'), 'utf8');
   return JSON.parse(text.replaceAll(folder.path, ''));
 }
 
 // The seccomp profile is installed with skopeo.
 describe('imageSteps', needs('skopeo'), () => {
-  it('mounts only volumes as writable, and each parent before the paths inside it', () => {
-    const binds = configOf().mounts.filter(({ type }) => type === 'bind');
+  it('mounts only volumes as writable, and each parent before the paths inside it', async () => {
+    const binds = (await configOf()).mounts.filter(({ type }) => type === 'bind');
     const modes = binds.map(({ destination, options }) => [destination, options.join(' ')]);
     const [rw, ro, noexec] = ['rw', 'ro', 'ro noexec'].map((mode) => `rbind nosuid nodev ${mode}`);
     expect(Object.fromEntries(modes)).toEqual({
@@ -49,21 +49,21 @@ describe('imageSteps', needs('skopeo'), () => {
     ]);
   });
 
-  it.each([true, false])('follows a read-only setting of %s', (isReadOnly) => {
-    const { root, mounts } = configOf({ isReadOnly });
+  it.each([true, false])('follows a read-only setting of %s', async (isReadOnly) => {
+    const { root, mounts } = await configOf({ isReadOnly });
     const hasOwnTmp = mounts.some(({ destination }) => destination === '/tmp');
     expect([root.readonly, hasOwnTmp]).toEqual([isReadOnly, isReadOnly]);
   });
 
-  it.each([0, 999])('gives capabilities only to user 0 (user %i)', (uid) => {
-    const { bounding, effective, permitted } = configOf({ user: { uid, gid: 0 } }).process
+  it.each([0, 999])('gives capabilities only to user 0 (user %i)', async (uid) => {
+    const { bounding, effective, permitted } = (await configOf({ user: { uid, gid: 0 } })).process
       .capabilities;
     expect(bounding).toContain('CAP_CHOWN');
     expect([effective, permitted]).toEqual(uid === 0 ? [bounding, bounding] : [[], []]);
   });
 
-  it('allows no system call that needs a capability which the instance lacks', () => {
-    const { syscalls, architectures } = configOf().linux.seccomp;
+  it('allows no system call that needs a capability which the instance lacks', async () => {
+    const { syscalls, architectures } = (await configOf()).linux.seccomp;
     const allowed = syscalls.filter(({ action }) => action === 'SCMP_ACT_ALLOW');
     const actionsOf = (name) =>
       syscalls.filter(({ names }) => names.includes(name)).map(({ action }) => action);
@@ -74,9 +74,9 @@ describe('imageSteps', needs('skopeo'), () => {
   });
 });
 
-it("points a second program at the running instance's credentials, and at no other path", () => {
+it("points a second program at the running instance's credentials, and at no other path", async () => {
   const env = { KEY: 'secrets/web-1/KEY', CERT: 'web-1/identity', OTHER: 'web-10/identity' };
-  expect(configOf({ env, joins: { instance: 'web-0', pid: process.pid } }).env).toEqual([
+  expect((await configOf({ env, joins: { instance: 'web-0', pid: process.pid } })).env).toEqual([
     'KEY=/secrets/web-0/KEY',
     'CERT=/web-0/identity',
     'OTHER=/web-10/identity',

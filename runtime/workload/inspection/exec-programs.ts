@@ -13,8 +13,8 @@ import {
 import { join } from 'node:path';
 import type { ProcessSpec } from '../../../actors/workload/ports/process.ts';
 import { shellWord } from '../../../machines/kernel/shell-word.ts';
-import { PATH_DEFAULT, isIn } from '../../workload/process/program.ts';
-import { readStart } from '../../workload/spore/file-identity.ts';
+import { PATH_DEFAULT, isIn } from '../process/program.ts';
+import { readStart } from '../spore/file-identity.ts';
 
 const SCRIPTS_MAX = 500;
 const HEAD_BYTES = 1_000;

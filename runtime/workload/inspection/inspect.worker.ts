@@ -1,0 +1,40 @@
+/** Runs the inspections of inspect.ts. Each is synchronous, so that it can be interrupted. */
+import { runInNewContext } from 'node:vm';
+import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import { sporeError } from '../../../machines/workload/spore-errors.ts';
+
+/** A thread loads only the modules that it needs, because it starts with every deployment. */
+const LOADERS = {
+  blobs: async () => (await import('./image-contents.ts')).blobsOf,
+  image: async () => (await import('./image-contents.ts')).contentsOf,
+  imageProgram: async () => (await import('./image-contents.ts')).assertProgram,
+  program: async () => (await import('./app-program.ts')).findProgram,
+  execPrograms: async () => (await import('./exec-programs.ts')).withAppPrograms,
+  pathWithNode: async () => (await import('../find-programs.ts')).pathWithNode,
+  procfile: async () => (await import('../procfile.ts')).readProcfile,
+};
+
+export type Inspections = {
+  [Name in keyof typeof LOADERS]: Awaited<ReturnType<(typeof LOADERS)[Name]>>;
+};
+
+export interface Order {
+  readonly app: string;
+  readonly name: keyof Inspections;
+  readonly args: readonly unknown[];
+  readonly budgetMs: number;
+}
+
+export async function run({ app, name, args, budgetMs }: Order): Promise<unknown> {
+  const look = await LOADERS[name]();
+  try {
+    return runInNewContext('look(...args)', { look, args }, { timeout: budgetMs });
+  } catch (error) {
+    if (codeOf(error) !== 'ERR_SCRIPT_EXECUTION_TIMEOUT') throw error;
+    throw sporeError(
+      'MESH_ERR_SPORE_TOO_COMPLEX',
+      `Inspecting the files of ${app} took longer than ${budgetMs / 1_000} s.`,
+      { details: { app, inspection: name } },
+    );
+  }
+}
