@@ -1,0 +1,176 @@
+/** Exports with awkward names, read by Mermaid itself and by Chromium's XML parser. */
+import { createRequire } from 'node:module';
+import type { Page } from 'playwright-core';
+import { beforeAll, describe, expect, it } from 'vitest';
+import { createMachine, initialTransition, transition } from 'xstate';
+import { MACHINES } from '../../runtime/charts/catalog.ts';
+import { chartOf } from '../../runtime/charts/chart.ts';
+import { sequenceDiagramOf } from '../../runtime/charts/explore/counterexample.ts';
+import { pictureOf } from '../../runtime/charts/layout/layout.ts';
+import { mermaidOf } from '../../runtime/charts/mermaid.ts';
+import { svgOf } from '../../runtime/charts/svg.ts';
+import { pathMermaid } from '../../runtime/charts/testing/model-paths.ts';
+import { flowToMermaid } from '../../runtime/inspector/ui/flows/flow-diagram.ts';
+import { openPage } from '../support/browser.ts';
+import { needs } from '../support/needs.ts';
+
+const NAMES = [
+  [
+    'awaiting payment',
+    'awaiting_payment',
+    'in-review',
+    'note',
+    'Note',
+    'state',
+    'end',
+    'as',
+    'root',
+    'root_',
+  ],
+  [
+    'class',
+    'classDef',
+    'style',
+    'click',
+    'default',
+    'scale',
+    'accTitle',
+    'toString',
+    'root_start',
+    '404',
+  ],
+  [
+    'direction',
+    'direction LR',
+    'a: b',
+    'a:::b',
+    'say "hi"',
+    "it's",
+    'a;b#c',
+    '%% x',
+    '%%{init: {}}%%',
+    '{x}',
+  ],
+  [
+    '<b>x</b>',
+    '<<fork>>',
+    '[[choice]]',
+    '[*]',
+    'a --> b',
+    '--',
+    '__init__',
+    '**b**',
+    '`c`',
+    'a &amp; b',
+  ],
+  [
+    '支払い',
+    '完了',
+    '🙂',
+    'two\nlines',
+    'back\\slash',
+    '$$x$$',
+    '1. one',
+    '- dash',
+    'style a:#f00;',
+    '[a](b)',
+  ],
+];
+const plain = (name: string): string => name.replace('\n', ' ');
+
+/** Each name is a state, an event, a guard and an action. One state is nested. */
+const machineOf = (names: string[]) =>
+  createMachine({
+    id: `id: ${names.join(' ')}`,
+    initial: names[0],
+    states: Object.fromEntries(
+      names.map((name, at) => [
+        name,
+        {
+          id: `n${at}`,
+          entry: name,
+          on: { [name]: { target: `#n${(at + 1) % names.length}`, guard: name } },
+          ...(at === 3 && { initial: name, states: { [name]: {} } }),
+        },
+      ]),
+    ),
+  });
+
+describe('exports', needs('chromium'), () => {
+  let page: Page;
+  /** Renders a diagram, and returns its texts and the number of its boxes. */
+  const render = (source: string) =>
+    page.evaluate(async (text) => {
+      document.body.innerHTML = (await globalThis.mermaid.render('diagram', text)).svg;
+      const texts = [...document.querySelectorAll('p, text')].flatMap((one) =>
+        (one.innerText ?? one.textContent).split('\n'),
+      );
+      return { texts, boxes: document.querySelectorAll('.statediagram-state').length };
+    }, source);
+  const parse = (source: string) =>
+    page.evaluate(async (text) => (await globalThis.mermaid.parse(text)).diagramType, source);
+
+  beforeAll(async () => {
+    const opened = await openPage('about:blank');
+    ({ page } = opened);
+    await page.addScriptTag({
+      path: createRequire(import.meta.url).resolve('@mermaid-js/tiny/dist/mermaid.tiny.js'),
+    });
+    return () => opened[Symbol.asyncDispose]();
+  });
+
+  it.each(NAMES.map((names) => [names]))(
+    'Mermaid shows the names %j as they are',
+    async (names) => {
+      const machine = machineOf(names);
+      const { texts, boxes } = await render(mermaidOf(chartOf(machine)));
+      const wanted = names.map(plain).flatMap((name) => [name, `${name} [${name}]`]);
+      expect(wanted.filter((text) => !texts.includes(text))).toEqual([]);
+      // The root and the nested state count too.
+      expect(boxes).toBe(names.length + 2);
+    },
+  );
+
+  it('Mermaid reads the paths of tests, counterexamples and flows with those names', async () => {
+    const names = NAMES.flat();
+    const machine = machineOf(names).provide({
+      guards: Object.fromEntries(names.map((name) => [name, () => true])),
+    });
+    const [start] = initialTransition(machine);
+    let to = start;
+    const steps = names.map((type) => ({
+      from: to,
+      event: { type },
+      to: ([to] = transition(machine, to, { type }))[0],
+    }));
+    expect(await parse(pathMermaid(start, steps))).toMatch(/^state/);
+    const moves = names.map((path) => ({
+      move: { type: 'arrive', path, arrival: { event: { type: path } } },
+      remarks: [],
+    }));
+    expect(await parse(sequenceDiagramOf(moves, names.join(), false))).toBe('sequence');
+    const participants = names.map((name) => ({ id: name, name, group: name }));
+    const arrows = names.map((name, at) => ({ seq: at + 1, from: name, to: names[0], name }));
+    expect(await parse(flowToMermaid({ title: names.join(), participants, steps: arrows }))).toBe(
+      'sequence',
+    );
+  });
+
+  it('Mermaid reads every built-in machine, and rejects a name that is not escaped', async () => {
+    for (const { load } of Object.values(MACHINES))
+      expect(await parse(mermaidOf(chartOf(await load())))).toMatch(/^state/);
+    await expect(parse('stateDiagram-v2\n  [*] --> in-review\n')).rejects.toThrow(/error on line/);
+  });
+
+  it('the SVG is well-formed, even with control characters', async () => {
+    const chart = chartOf(machineOf([...NAMES[3], 'bell\u0007', 'half\ud83d']));
+    const keys = await page.evaluate(
+      (text) => {
+        const parsed = new DOMParser().parseFromString(text, 'image/svg+xml');
+        return [...parsed.querySelectorAll('parsererror, .key')].map((one) => one.textContent);
+      },
+      svgOf(chart, pictureOf(chart)),
+    );
+    expect(keys).toEqual(expect.arrayContaining([...NAMES[3], 'bell\ufffd', 'half\ufffd']));
+  });
+});
