@@ -8,6 +8,7 @@ const LONGEST = [
   'scenarios/machine-failures.',
   'scenarios/replaced-runtime.',
   'scenarios/notices.',
+  'scenarios/live-actors.',
   'scenarios/laptop.',
   'cli/app-output.',
   'scenarios/apps/images.',

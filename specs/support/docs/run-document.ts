@@ -8,6 +8,8 @@ import { matchesOutput, stepsOf, type Step } from './transcript.ts';
 export interface DocumentRun extends ShellOptions {
   /** Replaced in commands and expected output, such as a port that is taken here. */
   readonly replace?: Readonly<Record<string, string>>;
+  /** Called after each block that worked, for what the reader does outside of the shell. */
+  readonly afterBlock?: (block: Block) => Promise<void>;
 }
 
 /** The faults found; empty when everything happened as the document says. */
@@ -22,6 +24,7 @@ export async function runDocument(markdown: string, options: DocumentRun): Promi
       faults.push(...(await runBlock(shell, block)));
     else if (block.path !== undefined && block.language !== 'ts')
       await writeBlock(join(options.cwd, block.path), block);
+    if (faults.length === 0) await options.afterBlock?.(block);
   }
   return faults;
 }
