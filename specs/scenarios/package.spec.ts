@@ -371,8 +371,13 @@ describe('what is supported', () => {
     await follow(made, 'Vite');
   });
 
+  it('Express serves exposed actors', { ...registry, ...needs('curl') }, async () => {
+    using made = await projectWith('express@5.3.0', '@hono/node-server@2.2.0', 'valibot@1.6.0');
+    await follow(made, 'Express');
+  });
+
   it('Next.js serves a route handler', { ...nightly, ...needs('curl') }, async () => {
-    using made = await projectWith('next@16.5.3', 'react@19.3.1', 'react-dom@19.3.1');
+    using made = await projectWith('next@16.5.3', 'react@19.3.1', 'react-dom@19.3.1', 'zod@4.6.7');
     await follow(made, 'Next.js');
   });
 
