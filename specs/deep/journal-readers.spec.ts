@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { startTree } from '../../runtime/index.ts';
 import { JournalReaders } from '../../runtime/mesh/actors/journal-readers.ts';
+import { systemClock } from '../../runtime/system/clock.system.ts';
 import { rightsOn } from '../../runtime/workload/data/app-rights.ts';
 import { imageRoot } from '../../runtime/workload/image/users.ts';
 import { add, shopOf } from '../support/cluster/shop.ts';
@@ -21,7 +22,7 @@ const coded = (code: string, message = /./) => ({ code, message: expect.stringMa
 
 /** A volume with one order. `owner` gets the volume's folder, and `user` its contents. */
 async function readerWorld(owner: number, user = owner) {
-  const [folder, readers] = [scratch(), new JournalReaders()];
+  const [folder, readers] = [scratch(), new JournalReaders(systemClock)];
   onTestFinished(() => (readers.close(), folder[Symbol.dispose]()));
   const [data, volume] = [folder.file('data'), folder.file('data/volume')];
   fs.mkdirSync(volume, { recursive: true, mode: 0o700 });

@@ -30,7 +30,7 @@ const CHECKING_MS = 5_000;
 
 export class AppActors {
   readonly #mesh: MeshParts;
-  readonly #readers = new JournalReaders();
+  readonly #readers: JournalReaders;
   readonly #checks = new Map<string, Promise<void>>();
   #isClosed = false;
   /** The last results for the apps that this server watches. */
@@ -38,6 +38,7 @@ export class AppActors {
 
   constructor(mesh: MeshParts) {
     this.#mesh = mesh;
+    this.#readers = new JournalReaders(mesh.clock);
     mesh.machines?.route('actors', answering(this.#callHere.bind(this)));
     mesh.machines?.route('actor-problems', answering(this.#problemsHere.bind(this)));
   }

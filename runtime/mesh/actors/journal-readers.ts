@@ -5,6 +5,7 @@
 import { spawn, type ChildProcessByStdio } from 'node:child_process';
 import type { Readable, Writable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
+import { withTimeout, type Clock, type TimerId } from '../../../machines/kernel/clock.ts';
 import { CodedError } from '../../../machines/kernel/coded-error.ts';
 import { clusterError } from '../../../supervisor/cluster/errors.ts';
 import { confine, type AppRights } from '../../workload/data/app-rights.ts';
@@ -42,10 +43,12 @@ export interface Limits {
 type Reader = ChildProcessByStdio<Writable, Readable, null>;
 
 export class JournalReaders {
-  readonly #all = new Map<
-    Reader,
-    { app: string; key: string; idle?: NodeJS.Timeout | undefined }
-  >();
+  readonly #clock: Clock;
+  readonly #all = new Map<Reader, { app: string; key: string; idle?: TimerId }>();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
 
   /** Rejects with the reader's error, or with MESH_ERR_CLUSTER_UNAVAILABLE. */
   async ask(app: string, call: ReaderCall, limits: Limits): Promise<unknown> {
@@ -53,14 +56,13 @@ export class JournalReaders {
     const folders: { volume?: string } = volume === undefined ? {} : { volume };
     const { wrapper, seen } = await confine(rights, folders, [process.execPath, CODE]);
     const reader = this.#take(app, wrapper, JSON.stringify([wrapper, rights, volume]));
-    const line = await exchange(reader, JSON.stringify({ ...call, ...seen }), limits).catch(
-      (why: unknown) => {
-        this.#end(reader);
-        throw unreadable(app, String(why));
-      },
-    );
+    const line = await exchange(this.#clock, reader, JSON.stringify({ ...call, ...seen }), limits);
+    if (typeof line !== 'string') {
+      this.#end(reader);
+      throw unreadable(app, line.why);
+    }
     const state = this.#all.get(reader);
-    if (state) state.idle = setTimeout(() => this.#end(reader), IDLE_MS).unref();
+    if (state) state.idle = this.#clock.setTimeout(() => this.#end(reader), IDLE_MS);
     const { result, error } = JSON.parse(line) as { result?: unknown; error?: unknown };
     if (error) throw CodedError.fromJSON(error);
     return result ?? null;
@@ -72,8 +74,8 @@ export class JournalReaders {
 
   #take(app: string, wrapper: readonly string[], key: string): Reader {
     const own = [...this.#all].filter(([, state]) => state.app === app);
-    const [free, state] = own.find(([, one]) => one.idle && one.key === key) ?? [];
-    clearTimeout(state?.idle);
+    const [free, state] = own.find(([, one]) => one.idle !== undefined && one.key === key) ?? [];
+    if (state?.idle !== undefined) this.#clock.clearTimeout(state.idle);
     if (!free && own.length >= READERS_PER_APP_MAX)
       throw unreadable(app, `${READERS_PER_APP_MAX} other requests are in progress`);
     const [file, ...args] = [
@@ -87,13 +89,15 @@ export class JournalReaders {
     if (!free) {
       // `close` follows an error, and fails the exchange.
       for (const source of [reader, reader.stdin]) source.on('error', () => undefined);
-      reader.once('close', () => this.#all.delete(reader));
+      reader.once('close', () => this.#end(reader));
     }
     this.#all.set(reader, { app, key });
     return reader;
   }
 
   #end(reader: Reader): void {
+    const { idle } = this.#all.get(reader) ?? {};
+    if (idle !== undefined) this.#clock.clearTimeout(idle);
     this.#all.delete(reader);
     reader.kill('SIGKILL');
   }
@@ -104,25 +108,22 @@ const unreadable = (app: string, why: string): Error =>
     hint: `Check the app's database, and its log: mesh logs ${app}`,
   });
 
-/** Sends a line, and resolves to the line that answers it. Rejects with the reason as a clause. */
-async function exchange(reader: Reader, line: string, limits: Limits): Promise<string> {
+/** Sends a line, and resolves to the line that answers it, or to the reason why there is none. */
+async function exchange(clock: Clock, reader: Reader, line: string, limits: Limits) {
   const { timeoutMs, bytesMax } = limits;
-  const { promise, resolve, reject } = Promise.withResolvers<string>();
+  const { promise, resolve } = Promise.withResolvers<string | { why: string }>();
   const chunks: Buffer[] = [];
   let bytes = 0;
   const onData = (chunk: Buffer): void => {
     chunks.push(chunk);
-    if ((bytes += chunk.length) > bytesMax) reject(`the answer is larger than ${bytesMax} bytes`);
+    bytes += chunk.length;
+    if (bytes > bytesMax) resolve({ why: `the answer is larger than ${bytesMax} bytes` });
     else if (chunk.includes('\n')) resolve(Buffer.concat(chunks).toString());
   };
-  const onClose = (): void => reject('the process that reads it has crashed');
-  const timer = setTimeout(reject, timeoutMs, `there was no answer within ${timeoutMs / 1_000} s`);
+  const onClose = (): void => resolve({ why: 'the process that reads it has crashed' });
   reader.once('close', onClose).stdout.on('data', onData);
   reader.stdin.write(`${line}\n`);
-  try {
-    return await promise;
-  } finally {
-    clearTimeout(timer);
-    reader.off('close', onClose).stdout.off('data', onData);
-  }
+  const answer = await withTimeout(clock, timeoutMs, promise);
+  reader.off('close', onClose).stdout.off('data', onData);
+  return answer ?? { why: `there was no answer within ${timeoutMs / 1_000} s` };
 }

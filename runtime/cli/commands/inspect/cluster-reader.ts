@@ -24,7 +24,7 @@ async function problemsOf(cluster: ClusterClient): Promise<string[][]> {
   const { supervisors, held } = await cluster.overview();
   const such = (path: unknown) => plainText(String(path).slice(0, 200));
   const unowned = supervisors.filter((one) => one.unowned > 0);
-  const slots = unowned.reduce((sum, one) => sum + Number(one.unowned), 0);
+  const slots = unowned.reduce((sum, one) => sum + Number(one.unowned as unknown), 0);
   const [first] = held.newest;
   return [
     slots > 0 && [
@@ -33,7 +33,7 @@ async function problemsOf(cluster: ClusterClient): Promise<string[][]> {
     ],
     held.count > 0 && [
       'suspended',
-      `${counted(Number(held.count), 'suspended actor')}, such as ${such(first?.path)}`,
+      `${counted(Number(held.count as unknown), 'suspended actor')}, such as ${such(first?.path)}`,
     ],
   ].filter((one) => one !== false);
 }
