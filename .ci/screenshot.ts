@@ -99,7 +99,7 @@ async function composeActor(page: Page, home: string): Promise<void> {
   await page.locator('svg.chart').waitFor();
   await mesh(home, 'restart', 'hello');
   await filterTree(page, '');
-  await page.locator('svg.chart .lit[data-state=ready]', { hasText: 'steady' }).waitFor();
+  await page.locator('.lit[data-state="ready.steady"]').first().waitFor();
   await page.getByRole('button', { name: 'Only this actor' }).click();
   await page.evaluate('document.activeElement.blur()');
   await page.mouse.move(0, 0);

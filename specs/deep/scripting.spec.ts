@@ -303,7 +303,10 @@ describe('gossip', () => {
     expect(await bob.messages({ kind: 'public' })).toMatchObject([{ text: 'missed' }]);
     expect(await api.syncPeer(bob)).toMatchObject({ peers: [{ outcome: 'interval' }] });
 
-    await expectInspector(alice);
+    // Alice shares the relay's page, so the port stays open.
+    expect(alice.inspector.port).toBe(relay.inspector.port);
+    expect((await redeem(alice.inspector.url)).ok).toBe(true);
+    await alice.stop();
     await expectRefusal(api.syncPeer(bob, { now: true, timeoutMs: 50 }), 'MESH_ERR_PEER_SYNC');
     const stop = new AbortController();
     const aborted = api.syncPeer(bob, {
