@@ -23,7 +23,7 @@ export { keyed } from '../../supervisor/keyed.ts';
 export { reply } from '../../supervisor/reply.ts';
 export { dynamicPath, treeSpec } from '../../supervisor/tree.ts';
 
-export const openJournal = unavailable(
+const noJournal = unavailable(
   'A journal',
   "To keep state, store `getPersistedSnapshot()` and pass it as the child's `snapshot`.",
 );
@@ -38,8 +38,9 @@ export const startInspector = unavailable(
   'Pass `inspect: createBrowserInspector().inspect` from `@statelyai/inspect`.',
 );
 export {
-  openJournal as postgresJournal,
-  openJournal as restoreState,
+  noJournal as openJournal,
+  noJournal as postgresJournal,
+  noJournal as restoreState,
   threadLogic as createThreads,
 };
 
@@ -64,7 +65,7 @@ const random = {
 export async function startTree(spec: TreeSpec, given: StartTreeOptions = {}): Promise<Tree> {
   const { journal, inspect, tracing, logger: log = console, ...options } = given;
   const root = checkedRoot(spec);
-  if (journal !== undefined) openJournal();
+  if (journal !== undefined) noJournal();
   if (inspect && !isObserver(inspect)) startInspector();
   if (hasKeyed(root)) unavailable('A keyed supervisor')();
   if (tracing) unavailable('Tracing')();
