@@ -73,7 +73,7 @@ const MECHANISMS =
 const opensDatabase = perFile(isInRuntime(OPENS_DATABASES), (file, report) => {
   if (!/openJournal|Database/.test(file.text)) return;
   walk(file.program, (node) => {
-    const isCall = node.type === 'CallExpression' || node.type === 'NewExpression';
+    const isCall = nodesIn(node, 'arguments').length > 0;
     if (isCall && OPENERS.has(nameOf(nodeIn(node, 'callee')) ?? ''))
       report(file.lineAt(node.start), MECHANISMS);
   });
