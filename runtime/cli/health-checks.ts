@@ -8,7 +8,6 @@ import { codeOf } from '../../machines/kernel/coded-error.ts';
 import type { TreeNode } from '../../supervisor/index.ts';
 import { DEFAULT_LIMITS, connectionBounds, openFilesMax } from '../edge/limits.ts';
 import { connectControl } from '../mesh/control/client.ts';
-import { systemClock } from '../system/clock.system.ts';
 import { homePaths } from '../system/home.ts';
 import { initAdvice } from '../system/init-process.ts';
 import type { MeshInfo } from '../workload/mesh-status.ts';
@@ -70,7 +69,14 @@ export async function checkAll(settings: Settings): Promise<readonly Finding[]> 
   // A running mesh may have a different user and PATH than this command.
   const isolation = mesh.info?.isolation ?? (await isolationHere());
   const host = process.env['MESH_DOCTOR_HOST'] || HOST_DEFAULT;
-  const tested = await selfTestOf(settings.home, mesh.info, host);
+  const untested: Finding[] = [];
+  const tested = await selfTestOf(settings.home, mesh.info, host).catch((error: unknown) => {
+    const found = `no test app was started: ${asCoded(error).message}`;
+    untested.push(
+      notice('self-test', found, 'If the mesh is of an earlier release, run: mesh upgrade'),
+    );
+    return undefined;
+  });
   return [
     checkNode(),
     checkPlatform(),
@@ -90,6 +96,7 @@ export async function checkAll(settings: Settings): Promise<readonly Finding[]> 
     await checkNetworks(isolation),
     ...checkImages(isolation, tested?.image),
     ...checkNames(tested, host),
+    ...untested,
     checkLimits(mesh.info),
     checkProgram(
       isolation,
@@ -104,15 +111,10 @@ export async function checkAll(settings: Settings): Promise<readonly Finding[]> 
   ];
 }
 
-/** Resolves to undefined if the running mesh cannot test itself, because it is too old or hangs. */
+/** A running mesh tests itself, because it may have another user, PATH and app directory. */
 async function selfTestOf(home: string, mesh: MeshInfo | null, host: string) {
-  if (mesh !== null)
-    return connectControl(home)
-      .selfTest({ host })
-      .catch(() => undefined);
-  if (process.platform !== 'linux') return undefined;
-  const { createProcesses } = await import('../workload/process/processes.execa.ts');
-  return selfTest(createProcesses({ clock: systemClock }), homePaths(home), host);
+  if (mesh !== null) return connectControl(home).selfTest({ host });
+  return process.platform === 'linux' ? selfTest(homePaths(home), host) : undefined;
 }
 
 /** Reports whether the programs that could start have resolved the name. */

@@ -270,7 +270,7 @@ function controlOf(
       return { ...(await info), isolation, ...(lastOverload && { lastOverload }) };
     },
     upgrade,
-    selfTest: ({ host }) => selfTest(parts.ports.processes, parts.paths, host),
+    selfTest: ({ host }) => selfTest(parts.paths, host),
     ...appCommands(parts),
     job: (app) => jobs.view(app),
     runJob: (app, signal) => jobs.run(app, signal),

@@ -20,6 +20,7 @@ import { imageRoot } from '../image/users.ts';
 import { removeAppFiles } from '../remove-app-files.ts';
 import { appUser } from './app-user.ts';
 import { orGone } from './proc.ts';
+import { createProcesses } from './processes.execa.ts';
 import { PATH_DEFAULT } from './program.ts';
 
 /** Allows for three name servers that do not answer. */
@@ -127,12 +128,9 @@ async function attempt(processes: Processes, paths: HomePaths, host: string, con
   );
 }
 
-/** `host` is the name to resolve. Leaves nothing behind, and never rejects. */
-export async function selfTest(
-  processes: Processes,
-  paths: HomePaths,
-  host: string,
-): Promise<SelfTest> {
+/** `host` is the name to resolve. Leaves nothing behind. Throws MESH_ERR_PROCESS_PLATFORM_UNSUPPORTED. */
+export async function selfTest(paths: HomePaths, host: string): Promise<SelfTest> {
+  const processes = createProcesses({ clock: systemClock });
   const run = (confine: Confine): Promise<Outcome> =>
     attempt(processes, paths, host, confine).catch((error: unknown) => ({
       why: errorMessage(error),

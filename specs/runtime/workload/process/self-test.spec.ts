@@ -1,9 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { systemClock } from '../../../../runtime/system/clock.system.ts';
 import { homePaths } from '../../../../runtime/system/home.ts';
-import { createProcesses } from '../../../../runtime/workload/process/processes.execa.ts';
 import { programOnPath } from '../../../../runtime/workload/process/program.ts';
 import { selfTest } from '../../../../runtime/workload/process/self-test.ts';
 import { needs } from '../../../support/needs.ts';
@@ -15,7 +13,7 @@ afterEach(() => vi.unstubAllEnvs());
 async function testIn(apps: string) {
   vi.stubEnv('MESH_APPS_DIR', apps);
   const paths = homePaths(`${apps}-home`);
-  const result = await selfTest(createProcesses({ clock: systemClock }), paths, 'localhost');
+  const result = await selfTest(paths, 'localhost');
   expect([paths.instances, paths.secretFiles].filter(existsSync)).toEqual([]);
   return result;
 }
