@@ -77,7 +77,7 @@ export function askOnce(
     });
     return true;
   };
-  return asks.ask(path, event, options, start, suffixOf(path, String(id)));
+  return asks.ask(path, event, options, start, suffixOf(path, typeof id === 'string' ? id : ''));
 }
 
 /** Keeps a reply to an `ask` with an ID, and delivers it to every attempt. Returns false for other paths. */

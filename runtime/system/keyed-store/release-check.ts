@@ -5,7 +5,7 @@ import { inputOf } from '../../../supervisor/cluster/records.ts';
 import type { ClusterStore, StoredRelease } from '../../../supervisor/cluster/store.ts';
 import { onMisfitOf } from '../../../supervisor/durable/resume-options.ts';
 import { isMachine } from '../../../supervisor/xstate/xstate-shape.ts';
-import { Check, type Finding, type Migrate } from '../../charts/releases/check-release.ts';
+import { Check, type Finding } from '../../charts/releases/check-release.ts';
 import type { Candidate, Terms } from './release.ts';
 
 /** This many actors of each state are checked before all the others. */
@@ -25,7 +25,7 @@ export async function checkStored(
   const endMs = clock.monotonicNow() + budgetMs;
   const check = new Check({ finishing: old?.finishing ?? [] }, logic, {
     // As at run time, a machine without a version never migrates.
-    migrate: version === undefined ? undefined : (resume.migrate as Migrate | undefined),
+    migrate: version === undefined ? undefined : resume.migrate,
     version,
     accept: ['ends', 'begins', 'shifts'],
   });
