@@ -146,7 +146,7 @@ type Described = Extract<TreeInspection, { type: 'tree.described' }>;
 
 export class ActorTable {
   readonly charts = new ChartRegistry();
-  readonly ended = new EndedActors();
+  readonly ended = new EndedActors<Actor>();
   readonly #trees: Trees;
   readonly #actors = new Map<string, Actor>();
   #dirty: Actor[] = [];

@@ -1,11 +1,10 @@
 /** Keeps the newest actors that have finished, stopped or crashed, so that they stay readable. */
-import type { Actor } from './actor-table.ts';
 
 const ENDED_MAX = 100;
 /** While there are no more crashes than this, only other actors are evicted. */
 const CRASHES_SPARED = 50;
 
-export class EndedActors {
+export class EndedActors<Actor extends { readonly path: string; readonly status: string }> {
   /** The paths and keys that viewers have selected. Their actors are not evicted. */
   watched: ReadonlySet<string> = new Set();
   isChanged = false;
