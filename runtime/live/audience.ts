@@ -5,7 +5,7 @@ import type { Tree } from '../../supervisor/index.ts';
 import { processLogger } from '../system/process-logger.ts';
 import { liveError } from './errors.ts';
 import type { Frame } from './live.types.ts';
-import { diff, reusing } from './patch.ts';
+import { changeAlike, diff, reusing } from './patch.ts';
 
 /** Commits that follow each other more closely than this are shown together. */
 const FRAME_MS = 50;
@@ -17,12 +17,17 @@ const STREAM_MS = 300_000;
 const encoder = new TextEncoder();
 const HEARTBEAT = encoder.encode(':\n\n');
 
+/** One commit as one user sees it. `state` has the whole context, which `view` replaces. */
+type Shown = { readonly rev: number; readonly state: object; readonly view: unknown };
+
+const stateOf = ({ state, view }: Shown): object => ({ ...state, context: view });
+
 interface Watcher {
   readonly user: unknown;
   readonly endsMs: number;
   /** Undefined until the actor has been read. */
   stream?: ReadableStreamDefaultController<Uint8Array>;
-  sent?: { readonly rev: number; readonly state: object };
+  sent?: Shown;
   isBehind?: boolean;
 }
 
@@ -40,7 +45,7 @@ export class Audience {
   #unread: AnyMachineSnapshot | undefined;
   #state: { readonly status: string; readonly context?: unknown } = { status: 'active' };
   #end: 'finished' | 'interrupted' | undefined;
-  #encoded = { text: '', bytes: HEARTBEAT };
+  #lastFrame: { readonly from: Shown; readonly to: Shown; readonly bytes: Uint8Array } | undefined;
 
   constructor(
     tree: Tree,
@@ -133,18 +138,21 @@ export class Audience {
   /** Returns undefined if the view fails, which affects only this client. */
   #frameFor(watcher: Watcher): Uint8Array | undefined {
     try {
-      const state = this.#stateFor(watcher.user);
-      const { sent } = watcher;
-      const rev = this.#rev;
+      const from = watcher.sent;
+      const to = (watcher.sent = this.#shownTo(watcher.user));
       const isLast = this.#end === 'finished' || undefined;
-      const frame: Frame = sent
-        ? { rev, changes: diff(sent.state, state), isLast }
-        : { rev, state, isLast };
-      const text = JSON.stringify(frame);
-      if (text !== this.#encoded.text)
-        this.#encoded = { text, bytes: encoder.encode(`data: ${text}\n\n`) };
-      watcher.sent = { rev, state };
-      return this.#encoded.bytes;
+      const last = this.#lastFrame;
+      // Most views change in the same way, so most clients can share one frame.
+      const isSameStep = from && from.rev === last?.from.rev && to.rev === last.to.rev && !isLast;
+      if (isSameStep && changeAlike(last.from.view, last.to.view, from.view, to.view))
+        return last.bytes;
+      const { rev } = to;
+      const frame: Frame = from
+        ? { rev, changes: diff(stateOf(from), stateOf(to)), isLast }
+        : { rev, state: stateOf(to), isLast };
+      const bytes = encoder.encode(`data: ${JSON.stringify(frame)}\n\n`);
+      if (from) this.#lastFrame = { from, to, bytes };
+      return bytes;
     } catch (error) {
       const message = `The view of ${this.#path} failed: ${errorMessage(error)}`;
       processLogger({ level: 'error', message, details: error });
@@ -152,7 +160,7 @@ export class Audience {
     }
   }
 
-  #stateFor(user: unknown): object {
+  #shownTo(user: unknown): Shown {
     if (this.#unread) {
       const { status, value, tags, context } = this.#unread;
       const read = { value, tags: [...(tags ?? [])], context };
@@ -169,7 +177,7 @@ export class Audience {
       });
       throw new TypeError('`view` must not be asynchronous.');
     }
-    return { ...this.#state, context: view };
+    return { rev: this.#rev, state: this.#state, view };
   }
 
   #beat(): void {

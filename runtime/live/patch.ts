@@ -45,6 +45,21 @@ export function diff(before: unknown, after: unknown, path: readonly Key[] = [])
 }
 
 /**
+ * Whether `diff(a, b)` certainly equals `diff(c, d)`: each field is unchanged in both pairs, or has
+ * identical values in both. This takes far less time than `diff`.
+ */
+export function changeAlike(a: unknown, b: unknown, c: unknown, d: unknown): boolean {
+  if (!isPlain(a) || !isPlain(b) || !isPlain(c) || !isPlain(d)) return false;
+  for (const fields of [a, b, c, d])
+    for (const key in fields) {
+      const isAlike =
+        a[key] === b[key] ? c[key] === d[key] : a[key] === c[key] && b[key] === d[key];
+      if (!isAlike || key === 'toJSON') return false;
+    }
+  return true;
+}
+
+/**
  * Returns a value equal to `after` that reuses the unchanged parts of `before`. Each commit is parsed
  * from scratch, so without this, `diff` would compare the whole state again for every client.
  */

@@ -117,6 +117,22 @@ describe('expose', () => {
     expect(JSON.stringify(ann.seen)).not.toContain('hidden');
   });
 
+  it("never sends one user's changes to another", async () => {
+    const view = ({ list }, user) => ({
+      count: list.length,
+      own: list.findLast((one) => one.user === user)?.n,
+    });
+    await using rooms = await startRooms({ view });
+    const refs = ['ann', 'bob', 'eve'].map((user) => rooms.follow(`/1?user=${user}`));
+    for (const [count, user] of ['eve', 'ann', 'bob'].entries()) {
+      await until(() => refs.every((ref) => ref.getSnapshot().context?.count === count));
+      await rooms.post(1, add(count), { user });
+    }
+    await until(() => refs.every((ref) => ref.getSnapshot().context.count === 3));
+    const shown = refs.map(({ seen }) => [...new Set(seen.map(({ context }) => context.own))]);
+    expect(shown).toEqual([1, 2, 0].map((n) => [undefined, n]));
+  });
+
   it('ends only the stream of a user whose view fails, and logs why', async () => {
     const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {});
     const view = ({ list }, user) => ({ list, odd: user === 'bob' && list.length > 0 ? 1n : 1 });

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { apply, diff, reusing } from '../../../runtime/live/patch.ts';
+import { apply, changeAlike, diff, reusing } from '../../../runtime/live/patch.ts';
 
 const sent = (value) => JSON.parse(JSON.stringify(value));
 
@@ -48,4 +48,29 @@ it('`reusing` and `apply` keep the identity of unchanged parts', () => {
     expect(next.kept).toBe(before.kept);
     expect(next.list[0]).toBe(before.list[0]);
   }
+});
+
+it('`changeAlike` holds only for pairs that have the same changes', () => {
+  const toJSON = function () {
+    return [this.a + this.b];
+  };
+  const values = fc.constantFrom(1, 2, undefined);
+  const view = fc.record(
+    { a: values, b: values, toJSON: fc.constant(toJSON) },
+    { requiredKeys: [], noNullPrototype: true },
+  );
+  const changesOf = (a, b) =>
+    diff({ view: a }, { view: b })
+      .map((one) => JSON.stringify(one))
+      .sort();
+  const property = fc.property(view, view, view, (a, other, change) => {
+    const [b, c, d] = [
+      { ...a, ...change },
+      { ...a, ...other },
+      { ...a, ...other, ...change },
+    ];
+    if (changeAlike(a, b, c, d)) expect(changesOf(a, b)).toEqual(changesOf(c, d));
+  });
+  fc.assert(property, { numRuns: 1000 });
+  expect(changeAlike({ a: 1, b: 1 }, { a: 1, b: 2 }, { a: 7, b: 1 }, { a: 7, b: 2 })).toBe(true);
 });
