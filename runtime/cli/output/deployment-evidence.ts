@@ -27,8 +27,10 @@ export function evidence(last: DeploymentProgress): readonly string[] {
 }
 
 function servingNow({ servingDigests, deployment }: DeploymentProgress): string {
-  if (servingDigests.length > 0)
-    return `still serving: ${servingDigests.map(shortDigest).join(', ')}`;
+  // Some instances of the reverted version may not have given their traffic back yet.
+  const others = servingDigests.filter((digest) => digest !== deployment.digest);
+  const serving = deployment.outcome === 'reverted' && others.length > 0 ? others : servingDigests;
+  if (serving.length > 0) return `still serving: ${serving.map(shortDigest).join(', ')}`;
   // The new version exited after the switch, and the previous one is not yet known to be serving.
   if (deployment.outcome === 'reverted') return 'rolling back to the previous version';
   return 'no instance is serving';
