@@ -79,6 +79,20 @@ export async function whyNoImages(): Promise<Obstacle | null> {
   }
 }
 
+/** Like `whyNoImages`, but also checks the directory of all instances, which must exist. */
+export async function whyNoImagesIn(instances: string): Promise<Obstacle | null> {
+  const closed = imageRoot() === null ? null : closedFolder(dirname(instances));
+  const isClosed = closed !== null && {
+    why: `the users of an image cannot enter ${closed}`,
+    hint: `Run \`chmod o+x ${shellWord(closed)}\`, or set MESH_APPS_DIR to a directory elsewhere.`,
+  };
+  const isOverlay = orGone(() => statfsSync(instances).type) === OVERLAYFS && {
+    why: `${instances} is on overlayfs`,
+    hint: 'Set MESH_APPS_DIR to a directory on another file system, such as a volume of the container.',
+  };
+  return (await whyNoImages()) ?? (isClosed || isOverlay || null);
+}
+
 /**
  * `instances` is the directory of all instances. Rejects with MESH_ERR_IMAGE_UNSUPPORTED or
  * MESH_ERR_IMAGE_PLATFORM.
@@ -89,17 +103,8 @@ export async function assertImageRuns(architecture: string, instances: string): 
       'MESH_ERR_IMAGE_PLATFORM',
       `The image is for ${architecture}, but this server is ${architectureOf()}.`,
     );
-  const closed = imageRoot() === null ? null : closedFolder(dirname(instances));
-  const isClosed = closed !== null && {
-    why: `the users of an image cannot enter ${closed}`,
-    hint: `Run \`chmod o+x ${shellWord(closed)}\`, or set MESH_APPS_DIR to a directory elsewhere.`,
-  };
-  const isOverlay = orGone(() => statfsSync(instances).type) === OVERLAYFS && {
-    why: `${instances} is on overlayfs`,
-    hint: 'Set MESH_APPS_DIR to a directory on another file system, such as a volume of the container.',
-  };
-  const obstacle = (await whyNoImages()) ?? (isClosed || isOverlay);
-  if (!obstacle) return;
+  const obstacle = await whyNoImagesIn(instances);
+  if (obstacle === null) return;
   const { why, hint } = obstacle;
   throw imageError('MESH_ERR_IMAGE_UNSUPPORTED', `This server cannot run images: ${why}.`, {
     hint,

@@ -15,7 +15,7 @@ import { systemClock } from '../../system/clock.system.ts';
 import type { HomePaths } from '../../system/home.ts';
 import { hiddenFromApps } from '../data/app-rights.ts';
 import { LOWER } from '../image/rootfs.ts';
-import { whyNoImages, type Obstacle } from '../image/support.ts';
+import { whyNoImagesIn, type Obstacle } from '../image/support.ts';
 import { imageRoot } from '../image/users.ts';
 import { removeAppFiles } from '../remove-app-files.ts';
 import { appUser } from './app-user.ts';
@@ -26,8 +26,6 @@ import { PATH_DEFAULT } from './program.ts';
 /** Allows for three name servers that do not answer. */
 const PROGRAM_TIMEOUT_MS = 30_000;
 const KERNEL_LOG_TIMEOUT_MS = 5_000;
-/** statfs(2) */
-const OVERLAYFS_SUPER_MAGIC = 0x794c_7630;
 const SCRIPT = 'getent ahosts "$0" >/dev/null && echo resolved; echo finished';
 /** The container's image is empty, so it uses the server's programs. */
 const PROGRAMS = ['/usr', '/bin', '/lib', '/lib64'];
@@ -46,12 +44,7 @@ const denials = (): Promise<readonly string[]> =>
     () => [],
   );
 
-async function explain(said: string, folder: string, sinceMs: number): Promise<Obstacle> {
-  if (said.includes('mount:') && fs.statfsSync(folder).type === OVERLAYFS_SUPER_MAGIC)
-    return {
-      why: `${folder} is on overlayfs, which cannot hold the changes to an image`,
-      hint: 'Set MESH_APPS_DIR to a directory on another file system. In a container, mount a volume there.',
-    };
+async function explain(said: string, sinceMs: number): Promise<Obstacle> {
   const isNew = (line: string) => Number.parseFloat(line.slice('audit('.length)) * 1_000 >= sinceMs;
   const [, profile] = /profile="(.*?)"/.exec((await denials()).findLast(isNew) ?? '') ?? [];
   const isEnabled = orGone(() =>
@@ -100,6 +93,8 @@ async function attempt(processes: Processes, paths: HomePaths, host: string, con
     if (isFirst) made.defer(() => fs.promises.rmdir(dirname(path)).catch(() => undefined));
     made.defer(() => removeAppFiles(path));
   }
+  const obstacle = confine === asImage ? await whyNoImagesIn(paths.instances) : null;
+  if (obstacle !== null) return obstacle;
   // The kernel stamps its log with a clock that lags by a few milliseconds.
   const sinceMs = Date.now() - 50;
   const run = async (): Promise<void> => {
@@ -121,11 +116,7 @@ async function attempt(processes: Processes, paths: HomePaths, host: string, con
   const failure = await withTimeout(systemClock, PROGRAM_TIMEOUT_MS, run()).catch(errorMessage);
   const lines = (orGone(() => fs.readFileSync(logPath, 'utf8')) ?? '').trim().split('\n');
   if (lines.includes('finished')) return { resolves: lines.includes('resolved') };
-  return explain(
-    lines[0] || (failure ?? 'the test program did not finish'),
-    dirname(paths.instances),
-    sinceMs,
-  );
+  return explain(lines[0] || (failure ?? 'the test program did not finish'), sinceMs);
 }
 
 /** `host` is the name to resolve. Leaves nothing behind. Throws MESH_ERR_PROCESS_PLATFORM_UNSUPPORTED. */
@@ -136,5 +127,5 @@ export async function selfTest(paths: HomePaths, host: string): Promise<SelfTest
       why: errorMessage(error),
       hint: 'Make sure that the mesh can write to that directory, or set MESH_APPS_DIR.',
     }));
-  return { app: await run(asApp), image: (await whyNoImages()) ?? (await run(asImage)) };
+  return { app: await run(asApp), image: await run(asImage) };
 }

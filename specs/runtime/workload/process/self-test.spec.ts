@@ -28,7 +28,7 @@ describe('selfTest', needs('root', 'mount', 'bwrap', 'runc', 'skopeo', 'umoci', 
     });
   });
 
-  it('names overlayfs if that keeps the container from starting', async () => {
+  it('names overlayfs as the reason why no container can start', async () => {
     using dir = scratch();
     execFileSync('chmod', ['755', dir.path]);
     for (const name of ['lower', 'upper', 'work', 'apps']) mkdirSync(dir.file(name));
