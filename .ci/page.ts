@@ -19,14 +19,16 @@ const sources = join(ROOT, 'runtime', 'inspector', 'ui');
 /** The default output folder, next to the code that serves the UI. */
 const PAGE = join(ROOT, 'runtime', 'inspector', 'dist');
 
-/** Checks the sources of both UIs, because they share styles. */
+/** Checks the sources of both UIs, because they share styles, and the code that lays out their charts. */
 function isFresh(out: string): boolean {
   const page = join(out, 'index.html');
   if (!existsSync(page)) return false;
   const builtAt = statSync(page).mtimeMs;
-  return readdirSync(sources, { recursive: true, encoding: 'utf8' })
-    .map((name) => statSync(join(sources, name)))
-    .every((file) => file.mtimeMs <= builtAt);
+  return [sources, join(ROOT, 'runtime', 'charts')].every((folder) =>
+    readdirSync(folder, { recursive: true, encoding: 'utf8' }).every(
+      (name) => statSync(join(folder, name)).mtimeMs <= builtAt,
+    ),
+  );
 }
 
 /**

@@ -87,7 +87,13 @@ export function focusOf({ root }: Chart, ids: readonly string[], room: Size): La
     );
     for (const column of columns.values()) {
       const [ins = [], outs = []] = [0, 1].map((side) => column.flatMap((b) => b.rows[side] ?? []));
-      const width = Math.max(...column.map(({ title, notes }) => headOf(title, notes).width));
+      // Without arrows, a long list has room for several columns of its own.
+      const spare = ins.length + outs.length === 0 ? room.width / columns.size : 0;
+      const width = Math.max(
+        ...column.map(
+          ({ title, notes }) => headOf(title, notes, notes.length > 8 ? spare : 0).width,
+        ),
+      );
       const x = left + widest(ins, 'box') + widest(ins, 'label');
       const end = x + width + widest(outs, 'label') + LEAD;
       let y = top;

@@ -85,6 +85,16 @@ describe('overviewsOf', () => {
 });
 
 describe('focusOf', () => {
+  it('fits a state with many transitions', () => {
+    const targets = statesFrom(40, () => ({}));
+    const on = Object.fromEntries(Object.keys(targets).map((id) => [`open.${id}`, id]));
+    const chart = chartFrom({ initial: 'idle', states: { idle: { on }, ...targets } });
+    const room = { width: 940, height: 270 };
+    const layout = focusOf(chart, ['idle'], room);
+    expect(scaleIn(room, layout)).toBeGreaterThanOrEqual(READABLE);
+    expect([namedIn(layout).size, overlapsIn(layout)]).toEqual([40, []]);
+  });
+
   it('fits many parallel regions', () => {
     const region = (nth) => ({
       initial: 'off',
