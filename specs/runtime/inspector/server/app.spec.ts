@@ -3,6 +3,8 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { describe, expect, it } from 'vitest';
 import { WebSocket } from 'ws';
+import { createMachine } from 'xstate';
+import { chartOf } from '../../../../runtime/charts/chart.ts';
 import { createApp } from '../../../../runtime/inspector/server/app.ts';
 import { Elsewhere } from '../../../../runtime/inspector/server/elsewhere.ts';
 import { Recordings } from '../../../../runtime/inspector/server/recordings.ts';
@@ -44,6 +46,8 @@ const WORKLOADS = {
 const APP = { available: true, app: line('shop'), environment: [{ name: 'LOG', value: 'debug' }] };
 const bodyOf = (question) => {
   if (question.view === 'workloads') return WORKLOADS;
+  if (['machine', 'flowChart'].includes(question.what))
+    return { chart: chartOf(createMachine({})) };
   return question.view?.startsWith('app/') ? APP : { asked: question };
 };
 
