@@ -82,10 +82,11 @@ let masked: readonly number[] | undefined;
 function startTool(
   [file = '', ...args]: readonly string[],
   input: number | 'pipe' | 'ignore',
+  output: number | 'pipe' = 'pipe',
 ): ChildProcess {
   using opened = new DisposableStack();
   const nothing = opened.adopt(openSync('/dev/null', 'r+'), closeSync);
-  const stdio: ('ignore' | 'pipe' | number)[] = [input, 'pipe', 'pipe'];
+  const stdio: ('ignore' | 'pipe' | number)[] = [input, output, 'pipe'];
   for (const fd of (masked ??= inheritedFds())) {
     while (stdio.length < fd) stdio.push('ignore');
     stdio[fd] = nothing;
@@ -162,16 +163,18 @@ async function connect(
     ...inward.map(({ host, port, to }) => ['-t', `${host}/${port}:${to}`]),
     ['-T', outward.join(',') || 'none', '-u', 'none', '-U', 'none'],
     // pasta drops the capability to inspect root's processes before it opens the namespace, so pass
-    // the namespace as stdin.
+    // the namespace as stdin. Its AppArmor profile in Debian 12 forbids inspecting any process, and
+    // newer versions close all other descriptors, so the user namespace is its stdout.
     ['--netns', '/proc/self/fd/0'],
-    isRoot() ? ['--runas', '0'] : ['--userns', `/proc/${pid}/ns/user`],
+    isRoot() ? ['--runas', '0'] : ['--userns', '/proc/self/fd/1'],
   ].flat();
   using opened = new DisposableStack();
-  const namespace = opened.adopt(openSync(`/proc/${pid}/ns/net`, 'r'), closeSync);
+  const open = (kind: string) => opened.adopt(openSync(`/proc/${pid}/ns/${kind}`, 'r'), closeSync);
+  const [namespace, user] = [open('net'), isRoot() ? ('pipe' as const) : open('user')];
   // Any of the attempts may be the one that shows the real cause.
   const faults = new Set<string>();
   for (const way of ways) {
-    const fault = await faultOf(startTool([...line, ...way], namespace));
+    const fault = await faultOf(startTool([...line, ...way], namespace, user));
     if (fault === null) return device;
     faults.add(fault);
   }
