@@ -36,7 +36,7 @@ export type Detail = 'roomy' | 'tight' | 'brief' | 'bare';
 export const bestOf = <T>(all: readonly T[], score: (one: T) => number): T =>
   all.reduce((best, one) => (score(one) > score(best) ? one : best));
 
-export const moved = <T extends Point>(one: T, by: Point): T => ({
+const moved = <T extends Point>(one: T, by: Point): T => ({
   ...one,
   x: one.x + by.x,
   y: one.y + by.y,

@@ -156,7 +156,7 @@ export class AppActors {
     const [link, other] =
       Object.entries(image?.links ?? {}).find(([one]) => URL.parse(`${url}`)?.host === one) ?? [];
     return other
-      ? `${url}`.replace(`${link}`, `127.0.0.1:${await services.portOf(other)}`)
+      ? `${url}`.replace(`${link}`, `127.0.0.1:${await services.portOf(other, '')}`)
       : `${url}`;
   }
 

@@ -17,7 +17,9 @@ export class GivenAddresses {
     this.#instances = instances;
   }
 
+  /** An empty name stands for the mesh itself, which needs an address only for a moment. */
   add(instance: string, names: readonly string[]): void {
+    if (instance === '') return;
     this.#known.delete(instance);
     const path = join(this.#instances, instance, FILE);
     orGone(() => appendFileSync(path, `${names.join('\n')}\n`, { mode: 0o600 }));
