@@ -17,10 +17,10 @@ import type { StoredRelease } from './store.ts';
 
 const POLL_MS = 100;
 /**
- * A predecessor that should be running gets this long to restart before a release on trial takes its
- * place. It is shorter than the default timeout of a request.
+ * If the earlier release has not run the actors within this time, it does not have them. The time is
+ * shorter than the default timeout of a request.
  */
-const RESTART_MS = 3000;
+const APPEAR_MS = 3000;
 /** A trial takes seconds, so these limits are a tenth of the outbox's. */
 const HELD_MAX = 10_000;
 const HELD_CHARS_MAX = 16 * 1024 * 1024;
@@ -56,7 +56,7 @@ export class Gate {
   readonly #asks: Asks;
   readonly #admission: Admission;
   readonly #loop: Loop;
-  /** The kinds that this process may not run yet, and when another process last ran each. */
+  /** The kinds that this process may not run yet, and until when it expects a predecessor to run each. */
   readonly #closed: Map<Kind, number>;
   /** The closed kinds on whose actors the program has waited. */
   readonly #wanted = new Set<Kind>();
@@ -73,7 +73,8 @@ export class Gate {
     this.#member = member;
     this.#asks = asks;
     this.#admission = admission;
-    this.#closed = new Map(trial && scope.kinds.map((kind) => [kind, scope.clock.monotonicNow()]));
+    const untilMs = scope.clock.monotonicNow() + APPEAR_MS;
+    this.#closed = new Map(trial && scope.kinds.map((kind) => [kind, untilMs]));
     this.#running = new Map(trial?.running.map((release) => [release.path, release]));
     this.#loop = new Loop(scope, 'trial', () => this.#turn());
   }
@@ -140,13 +141,13 @@ export class Gate {
     const { trial } = this.#admission;
     const nowMs = this.#scope.clock.monotonicNow();
     const due: Kind[] = [];
-    for (const [kind, hostedMs] of this.#closed) {
-      const isHosted = this.#hostsOf(kind)?.length !== 0;
-      if (isHosted) this.#closed.set(kind, nowMs);
-      const mayReturn =
-        !trial?.isAlone && kind.firstSlot !== UNREGISTERED && nowMs - hostedMs < RESTART_MS;
+    for (const [kind, untilMs] of this.#closed) {
+      const hosts = this.#hostsOf(kind)?.length;
+      // If the predecessor crashes, its actors wait for its restart or for the end of the trial.
+      if (hosts) this.#closed.set(kind, Infinity);
+      const mayReturn = !trial?.isAlone && kind.firstSlot !== UNREGISTERED && nowMs < untilMs;
       // If no other process runs the actors, a health check that asks one would wait for itself.
-      if (trial?.isOver() || (this.#wanted.has(kind) && !isHosted && !mayReturn)) due.push(kind);
+      if (trial?.isOver() || (this.#wanted.has(kind) && hosts === 0 && !mayReturn)) due.push(kind);
     }
     if (due.length > 0) await this.#open(due);
     for (const kind of this.#scope.kinds) {

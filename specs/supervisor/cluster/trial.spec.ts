@@ -52,6 +52,25 @@ it('writes nothing during a trial that is reverted, and reaches the actors of th
   expect(troublesOf(old.reports)).toEqual([]);
 });
 
+it.each(['kill', 'stop'])(
+  'leaves the actors to a predecessor that restarts after a %s',
+  async (end) => {
+    await using world = clusterWorld();
+    const old = await world.start('a', () => shopOf());
+    await world.run(200);
+    const { tree } = await world.start('a', () => nextShop(), STANDBY);
+    await settled(world, itemsOf(tree, ORDER));
+    if (end === 'kill') old.kill();
+    else await settled(world, old.tree.stop());
+    tree.send(ORDER, add(1));
+    const answer = tree.ask(ORDER, { type: 'get' }, PATIENT);
+    await world.run(3 * LEASE_MS + 5000);
+    await world.start('a', () => shopOf());
+    expect(await settled(world, answer, 2000)).toEqual({ type: 'items', items: [1] });
+    expect(world.rows("SELECT * FROM mesh_slot WHERE version = '2'")).toEqual([]);
+  },
+);
+
 it('hands the actors over after the trial, once their promises have settled', async () => {
   await using world = clusterWorld();
   let calls = 0;
@@ -163,7 +182,7 @@ it.each([
     expect(world.rows('SELECT * FROM mesh_actor')).toEqual([]);
     const answer = await settled(world, tree.ask(ORDER, { type: 'get' }, { timeoutMs: 400 }));
     expect(answer.items).toEqual(items);
-    // A release that fixes a crash loop must be able to pass its health check.
+    // The earlier release may not have these actors, and the new one must be able to pass its health check.
     expect(await settled(world, itemsOf(tree, ORDER), 3000)).toEqual([1]);
   },
 );
