@@ -110,6 +110,7 @@ export async function waitForDeployment(
     );
   if (last !== undefined) onProgress?.({ type: 'deployment.ended', progress: last });
   if (last?.deployment.outcome !== 'succeeded') throw deploymentError(plan, last);
+  if (last.warning) note(options, last.warning);
   return last;
 }
 

@@ -79,7 +79,9 @@ export function createActorFiles(paths: Paths): ActorFiles {
     endTrial: (instance) => rm(trialOf(instance), { force: true }),
     async report(instance) {
       const fields = await readFields(`${trialOf(instance)}.report`);
-      if (fields?.['state'] === 'refused') return { refusal: plainText(fields['message'] ?? '') };
+      const message = plainText(fields?.['message'] ?? '');
+      if (fields?.['state'] === 'refused') return { refusal: message };
+      if (message) return { warning: message };
       return fields && { isChecking: fields['state'] === 'checking' };
     },
   };

@@ -7,7 +7,7 @@ export const CLUSTER_ERRORS = {
     explain:
       'The journal cannot be used for keyed actors: the package `pg` is not installed, an option ' +
       'is invalid, the database is not in UTF-8, the role lacks privileges, a client is connected to ' +
-      'another database, or the target of an import is in use.',
+      'another database, a feature needs tables that the role may not add, or the target of an import is in use.',
   },
   MESH_ERR_CLUSTER_UNAVAILABLE: {
     retryable: true,

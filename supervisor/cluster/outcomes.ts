@@ -89,6 +89,8 @@ export class Outcomes {
   async #request({ path, event, id, timeoutMs, post }: Call, suffix: string) {
     const { asks, clock } = this.#tree;
     const isAsk = suffix === REPLY_SUFFIX;
+    const { outdated } = this.#scope.store;
+    if (outdated) throw outdated(isAsk ? 'An `ask` with an id' : 'A receipt');
     let waiting: Waiting | undefined;
     const send = (asked: Asked<EventObject>): boolean => {
       const address = asked.replyTo as string;

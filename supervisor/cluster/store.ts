@@ -3,6 +3,7 @@
  * effect, even later, so every call is safe to repeat. The adapters are in
  * `runtime/system/keyed-store/`.
  */
+import type { CodedError } from '../../machines/kernel/coded-error.ts';
 import type { SqlClient } from '../durable/acknowledgements.ts';
 import type {
   ClusterOverview,
@@ -14,6 +15,9 @@ import type {
 import type { Attempt, OperationsStore } from './operations-store.ts';
 
 export interface ClusterStore extends OperationsStore {
+  /** Set if the store has no tables for outcomes and releases. Returns the error for a feature that needs them. */
+  readonly outdated?: ((feature: string) => CodedError) | undefined;
+
   /** Creates any missing slots for these keyed supervisors. Returns the first slot of each. */
   register(supervisors: readonly string[]): Promise<readonly number[]>;
 

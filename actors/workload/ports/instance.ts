@@ -48,7 +48,11 @@ export interface ActorFiles {
   /** The instance's check of its release, or null if it was never on trial. Never rejects. */
   report(
     instance: string,
-  ): Promise<{ readonly isChecking?: boolean; readonly refusal?: string } | null>;
+  ): Promise<{
+    readonly isChecking?: boolean;
+    readonly refusal?: string;
+    readonly warning?: string;
+  } | null>;
 }
 
 /** The proxy's part in stopping an instance. */

@@ -561,6 +561,20 @@ async function forgetApp(mesh: MeshParts, app: string, withData: boolean): Promi
   await pruneVersions(mesh, app);
 }
 
+/** Adds a warning from the release check of the deployment's instances on this server. */
+async function withWarning(
+  { fabric, ports }: MeshParts,
+  progress: DeploymentProgress,
+): Promise<DeploymentProgress> {
+  const { app, generation } = progress.deployment;
+  for (const one of await fabric.instances({ app })) {
+    const report =
+      one.generation === generation ? await ports.actorFiles?.report(one.instance) : null;
+    if (report?.warning) return { ...progress, warning: report.warning };
+  }
+  return progress;
+}
+
 /**
  * Yields the current progress and then each change, until the deployment finishes. Intermediate
  * states may be skipped.
@@ -582,7 +596,9 @@ async function* followDeployment(
       wake = Promise.withResolvers<void>();
       const progress = await progressWith(mesh, app, generation, processes);
       if (progress === null) return;
-      yield progress;
+      yield progress.deployment.outcome === 'succeeded'
+        ? await withWarning(mesh, progress)
+        : progress;
       if (progress.deployment.outcome !== 'pending') return;
       await wake.promise;
     }

@@ -166,6 +166,8 @@ export interface DeploymentProgress {
   readonly servingDigests: readonly string[];
   /** What a pending deployment is waiting for, if its instances have no server to run on. */
   readonly waiting?: string;
+  /** After a success, what the release check of the app's keyed actors has warned about. */
+  readonly warning?: string;
   readonly reason: Reason | null;
 }
 

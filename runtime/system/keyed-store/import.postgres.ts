@@ -8,7 +8,7 @@ import { BATCH_CHARS_MAX, BATCH_MAX, SLOTS } from '../../../supervisor/cluster/s
 import type { Database } from '../sqlite/database.ts';
 import { connectTo, type Query } from './connections.postgres.ts';
 import type { PostgresJournal } from './postgres-journal.ts';
-import { MIGRATIONS, migrate } from './schema.postgres.ts';
+import { MIGRATIONS, migrate, tablesOutdated } from './schema.postgres.ts';
 
 const AT = `strftime('%Y-%m-%dT%H:%M:%fZ', at / 1000, 'unixepoch') AS at`;
 
@@ -36,7 +36,9 @@ export async function importActors(
 ): Promise<number> {
   const connections = await connectTo(url, schema);
   const copyAll = async (query: Query): Promise<number> => {
-    await migrate(query, schema, MIGRATIONS, true);
+    const version = await migrate(query, schema, MIGRATIONS, true);
+    if (version < 4 && from.statement('SELECT 1 FROM mesh_outcome').get())
+      throw tablesOutdated('Importing receipts and replies', schema, version);
     const used = await query(`SELECT FROM @.mesh_actor UNION ALL SELECT FROM @.mesh_mail
       UNION ALL SELECT FROM @.mesh_node LIMIT 1`);
     if (used.length > 0)
@@ -79,5 +81,5 @@ async function copy(from: Database, query: Query, table: string, selected: strin
     chars = 0;
     await insert();
   }
-  await insert();
+  if (rows.length > 0) await insert();
 }

@@ -25,11 +25,11 @@ export async function openKeyedTree(
   const join = (membership: Membership): Promise<Tree> => {
     // Actors in memory have no earlier release.
     if (!postgres && !journal) return createKeyedTree(spec, options, membership);
-    const terms = { clock, logger, checkRelease, owns: membership.owns };
-    return reportedToMesh(() =>
+    const terms = { clock, checkRelease, owns: membership.owns };
+    return reportedToMesh(logger, (reported) =>
       createKeyedTree(spec, options, {
         ...membership,
-        admit: (store, kinds) => admit(store, kinds, terms),
+        admit: (store, kinds) => admit(store, kinds, { ...terms, logger: reported }),
       }),
     );
   };

@@ -40,7 +40,11 @@ export async function admit(
   const file = process.env['MESH_TRIAL_FILE'];
   const running = await store.releases();
   const isChecked = Boolean(file) || terms.checkRelease;
-  const releases = terms.owns ? await changedReleases(store, kinds, running, isChecked, terms) : [];
+  const outdated = store.outdated?.('This release was not checked, because the check');
+  if (outdated && isChecked && terms.owns)
+    terms.logger?.({ level: 'warn', message: `${outdated.message} ${outdated.hint}` });
+  const releases =
+    terms.owns && !outdated ? await changedReleases(store, kinds, running, isChecked, terms) : [];
   const mode = file ? contentOf(file) : undefined;
   if (!file || mode === undefined) return { releases };
   let isOver = false;
@@ -52,10 +56,17 @@ export async function admit(
   return { releases, trial };
 }
 
-/** Tells `mesh` how the admission goes, because the program may catch the error. */
-export async function reportedToMesh<Result>(start: () => Promise<Result>): Promise<Result> {
+/**
+ * Tells `mesh` how the admission goes, because the program may catch the error. The deployment shows
+ * the first warning that `start` logs.
+ */
+export async function reportedToMesh<Result>(
+  logger: Terms['logger'],
+  start: (logger: Terms['logger']) => Promise<Result>,
+): Promise<Result> {
   const file = process.env['MESH_TRIAL_FILE'];
-  if (!file) return start();
+  if (!file) return start(logger);
+  let warning: string | undefined;
   const report = (state: string, message?: string): void => {
     try {
       // The refusal of another tree in this process stands.
@@ -67,12 +78,15 @@ export async function reportedToMesh<Result>(start: () => Promise<Result>): Prom
   };
   report('checking');
   try {
-    return await start();
+    return await start((entry) => {
+      warning ??= entry.message;
+      return logger?.(entry);
+    });
   } catch (error) {
     if (codeOf(error) === REFUSED) report('refused', errorMessage(error));
     throw error;
   } finally {
-    report('passed');
+    report('passed', warning);
   }
 }
 

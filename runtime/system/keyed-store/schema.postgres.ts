@@ -18,6 +18,8 @@ export interface Migration {
    * wait for the end of the trial.
    */
   readonly oldest: number;
+  /** A role that may not run this step continues without it, and without the features that need it. */
+  readonly isOptional?: boolean;
 }
 
 /** One step per schema version. Never change a released step. */
@@ -117,6 +119,7 @@ export const MIGRATIONS: readonly Migration[] = [
   },
   {
     oldest: 1,
+    isOptional: true,
     sql: `
       -- The first reply or receipt for an ID. Any release that deletes the ID also deletes this row.
       CREATE TABLE @.mesh_outcome (
@@ -134,10 +137,20 @@ export const tablesOf = (migrations: readonly Migration[]): string[] =>
   migrations.flatMap(({ sql }) => sql.match(/(?<=CREATE TABLE @\.)\w+/g) ?? []);
 
 const INSUFFICIENT_PRIVILEGE = '42501';
+const MIGRATE_HINT =
+  'Start the program once with the role that owns the schema, and then restart its other processes. Other roles keep their grants.';
+
+/** The error for a feature that needs a step that this role has skipped. */
+export const tablesOutdated = (feature: string, schema: string, version: number) =>
+  clusterError(
+    'MESH_ERR_CLUSTER_SETUP',
+    `${feature} needs newer tables than version ${version} in schema ${schema}, and this role may not migrate them.`,
+    { hint: MIGRATE_HINT },
+  );
 
 /**
  * Migrates the tables and returns their version. Must run in a transaction that holds the schema
- * lock. Needs no CREATE privilege if the tables are up to date. Rejects with
+ * lock. Needs no CREATE privilege if only optional steps are missing. Rejects with
  * MESH_ERR_JOURNAL_SCHEMA_NEWER or MESH_ERR_CLUSTER_SETUP.
  */
 export async function migrate(
@@ -175,24 +188,27 @@ export async function migrate(
     });
   }
   if (!found.hasSchema) await query(`CREATE SCHEMA "${schema}"`);
-  for (const [at, step] of migrations.entries()) {
-    if (at < version) continue;
-    await query(step.sql).catch((cause: unknown) => {
-      if (codeOf(cause) !== INSUFFICIENT_PRIVILEGE) throw cause;
-      throw clusterError(
-        'MESH_ERR_CLUSTER_UNAVAILABLE',
-        `Migrating the tables in schema ${schema} from version ${version} to ${migrations.length} failed: ${errorMessage(cause)}.`,
-        {
-          cause,
-          hint: 'Start the program once with the role that owns the schema. Other roles keep their grants.',
-        },
+  let reached = version;
+  for (const { sql, oldest, isOptional } of migrations.slice(version))
+    try {
+      await query(
+        `SAVEPOINT step; ${sql}; INSERT INTO @.mesh_schema (version, oldest) VALUES (${reached + 1}, ${oldest})`,
       );
-    });
-    await query('INSERT INTO @.mesh_schema (version, oldest) VALUES ($1, $2)', at + 1, step.oldest);
-  }
+      reached++;
+    } catch (cause) {
+      if (codeOf(cause) !== INSUFFICIENT_PRIVILEGE) throw cause;
+      if (!isOptional)
+        throw clusterError(
+          'MESH_ERR_CLUSTER_UNAVAILABLE',
+          `Migrating the tables in schema ${schema} from version ${version} to ${migrations.length} failed: ${errorMessage(cause)}.`,
+          { cause, hint: MIGRATE_HINT },
+        );
+      await query('ROLLBACK TO step');
+      break;
+    }
   await copyGrants(query, schema, {
     added: tablesOf(migrations.slice(1)),
     created: tablesOf(migrations.slice(version)),
   });
-  return Math.max(version, migrations.length);
+  return reached;
 }

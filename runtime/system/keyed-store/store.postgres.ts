@@ -51,7 +51,7 @@ import { outcomesAmong, outcomesSql } from './outcomes.ts';
 import { firstPageSql } from './pages.ts';
 import type { PostgresJournal } from './postgres-journal.ts';
 import { assertPrivileges } from './privileges.postgres.ts';
-import { MIGRATIONS, migrate, tablesOf } from './schema.postgres.ts';
+import { MIGRATIONS, migrate, tablesOf, tablesOutdated } from './schema.postgres.ts';
 import { postWith } from './transaction.postgres.ts';
 
 /**
@@ -250,6 +250,8 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
 
   return {
     ...postgresOperations(connections, version),
+
+    outdated: version < 4 ? (feature) => tablesOutdated(feature, schema, version) : undefined,
 
     register: (supervisors) =>
       exclusively(async (query) => {

@@ -576,6 +576,33 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
       ).toEqual([{ table_name: 'mesh_actor' }]);
     });
 
+    it("keep working on 0.3.0's tables, without receipts and the release check", async () => {
+      const { app } = await grantVersionOne();
+      await (await open({ migrations: MIGRATIONS.slice(0, 3) })).close();
+      const warnings = [];
+      const tree = await startTree(shopOf(), {
+        journal: postgresJournal({ url: server.url.replace('mesh@', `${app}@`), schema }),
+        checkRelease: true,
+        logger: ({ level, message }) => level === 'warn' && warnings.push(message),
+      });
+      trees.push(tree);
+      const once = { id: 'a', timeoutMs: HOUR };
+      const calls = await Promise.allSettled([
+        tree.sendDurably(ORDER, add(1), { ...once, until: 'applied' }),
+        tree.ask(ORDER, { type: 'get' }, once),
+        tree.sendDurably(ORDER, add(2), once),
+      ]);
+      const code = 'MESH_ERR_CLUSTER_SETUP';
+      expect(calls.map(({ reason }) => reason?.code)).toEqual([code, code, undefined]);
+      expect(await itemsOf(tree, ORDER)).toEqual([2]);
+      expect(warnings[0]).toMatch(/^This release was not checked.*version 3.*owns the schema/);
+      // It saves the outcomes of other processes as soon as the owner has migrated the tables.
+      const owner = await start({ owns: false });
+      const apply = () => owner.sendDurably(ORDER, add(3), { ...once, id: 'b', until: 'applied' });
+      await apply();
+      expect(await apply()).toMatchObject({ isDuplicate: true, isHandled: true });
+    });
+
     it('do not join tables that 0.3.0 left without grants, until the owner has started once', async () => {
       const { app } = await grantVersionOne();
       for (const version of [2, 3, 4])

@@ -11,6 +11,8 @@ const SERVER = `
   const fs = require('fs'), file = process.env.MESH_TRIAL_FILE;
   if (file && fs.existsSync('misfit') && process.env.MESH_ACCEPT !== 'misfits')
     fs.writeFileSync(file + '.report', JSON.stringify({ state: 'refused', message: 'Order 42 does not fit.\\x1b[2J' }));
+  else if (file && fs.existsSync('misfit'))
+    fs.writeFileSync(file + '.report', JSON.stringify({ state: 'passed', message: 'It starts anyway.' }));
   const trial = () => file ? (fs.existsSync(file) ? fs.readFileSync(file, 'utf8') : 'over') : 'none';
   require('http').createServer((request, response) => {
     if (request.url === '/exit') process.exit(1);
@@ -72,7 +74,10 @@ describe('a trial', () => {
     expect(stderr).not.toMatch(/\p{Cc}\[2J|of the log/u);
     expect(await world.ask('chat')).toBe('one over');
 
-    await world.deploy('chat', {}, '--env', 'MESH_ACCEPT=misfits');
+    expect(await world.run('run', 'chat', 'chat', '--env', 'MESH_ACCEPT=misfits')).toMatchObject({
+      exitCode: 0,
+      stderr: expect.stringContaining('It starts anyway.'),
+    });
     expect((await world.run('env', 'set', 'chat', 'MESH_ACCEPT=misfits')).exitCode).not.toBe(0);
     expect(await world.run('rollback', 'chat')).toMatchObject({ exitCode: 0 });
     // The override of generation 4 does not return with its package.
