@@ -11,6 +11,7 @@ import { systemClock } from '../../runtime/system/clock.system.ts';
 import { rightsOn } from '../../runtime/workload/data/app-rights.ts';
 import { imageRoot } from '../../runtime/workload/image/users.ts';
 import { add, shopOf } from '../support/cluster/shop.ts';
+import { freePort } from '../support/mesh/free-port.ts';
 import { needs } from '../support/needs.ts';
 import { scratch } from '../support/scratch.ts';
 import { until } from '../support/until.ts';
@@ -49,6 +50,9 @@ describe('JournalReaders', needs('root', 'bwrap'), () => {
       await expect(ask({ file })).rejects.toMatchObject(coded('MESH_ERR_CLI_INPUT'));
     await expect(ask({ method: 'constructor' })).rejects.toMatchObject(coded('MESH_ERR_CLI_USAGE'));
     expect(await ask({})).toMatchObject(ONE_ORDER);
+    await expect(ask({ method: 'restore', mayLock: false })).rejects.toMatchObject(
+      coded('MESH_ERR_JOURNAL_LOCKED', /app is running/),
+    );
     await expect(ask({}, { bytesMax: 10 })).rejects.toMatchObject(
       coded('MESH_ERR_CLUSTER_UNAVAILABLE', /larger/),
     );
@@ -76,4 +80,17 @@ describe('JournalReaders', needs('root', 'bwrap'), () => {
     );
     expect(answers.toSorted()).toEqual(['in progress', ...Array(4).fill('no answer')]);
   });
+});
+
+it("connects to PostgreSQL although the app's user cannot read the mesh's code", async () => {
+  const unreadable = `import { registerHooks } from 'node:module';
+    registerHooks({ resolve: (name, context, next) => next(process.stdin.bytesRead ? '/' + name : name, context) });`;
+  const url = `postgres://shop@127.0.0.1:${await freePort()}/shop`;
+  const reader = join(import.meta.dirname, '../../runtime/cli/commands/inspect/cluster-reader.ts');
+  const answer = execFileSync(
+    process.execPath,
+    ['--import', `data:text/javascript,${encodeURIComponent(unreadable)}`, reader],
+    { input: JSON.stringify({ method: 'problems', args: [], url, rights: { user: null } }) },
+  );
+  expect(String(answer)).toContain('ECONNREFUSED');
 });

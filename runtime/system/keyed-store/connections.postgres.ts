@@ -341,9 +341,12 @@ export async function connectTo(
   };
 }
 
-async function loadPg() {
+let loaded: typeof import('pg').default | undefined;
+
+/** Imports `pg` only once, because each import reads the package's folder, which a process may have lost access to. */
+export async function loadPg() {
   try {
-    return (await import('pg')).default;
+    return (loaded ??= (await import('pg')).default);
   } catch (cause) {
     if (!codeOf(cause)?.endsWith('MODULE_NOT_FOUND')) throw cause;
     throw clusterError(

@@ -6,12 +6,13 @@
 import { existsSync, lstatSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import 'pg';
 import { withoutPasswords } from '../../../../machines/kernel/secrets.ts';
 import { plainText } from '../../../../machines/kernel/terminal-text.ts';
+import { journalError } from '../../../../supervisor/index.ts';
 import { asCoded } from '../../../deploy/errors.ts';
 import { answerAppActors } from '../../../inspector/views/app-actors-view.ts';
 import type { ReaderCall } from '../../../mesh/actors/journal-readers.ts';
+import { loadPg } from '../../../system/keyed-store/connections.postgres.ts';
 import { requestClient, type ClusterClient } from '../../../system/keyed-store/file-requests.ts';
 import type { Invocation } from '../../command.ts';
 import { cliError } from '../../errors.ts';
@@ -65,6 +66,14 @@ async function answer(call: ReaderCall): Promise<unknown> {
     args: { journal: url ?? file, file },
     options: { schema },
   } as never as Invocation;
+  if (file && !mayLock && (method === 'import' || method === 'restore'))
+    throw journalError(
+      'MESH_ERR_JOURNAL_LOCKED',
+      `The app is running, and has ${call.file} open.`,
+      {
+        hint: 'Stop the app with `mesh stop`, and run the command again.',
+      },
+    );
   if (method === 'import') return importInto(invocation);
   if (method === 'restore') return restoreIn(invocation, String(args[0]));
   const access = /^(?:pause|resume|retry|delete|repair|replay|order)$/.test(method)
@@ -83,7 +92,8 @@ async function answer(call: ReaderCall): Promise<unknown> {
   return result;
 }
 
-if (import.meta.main)
+if (import.meta.main) {
+  await loadPg();
   for await (const line of createInterface({ input: process.stdin })) {
     const call = JSON.parse(line) as ReaderCall;
     const said = await answer(call).then(
@@ -96,3 +106,4 @@ if (import.meta.main)
     );
     process.stdout.write(`${JSON.stringify(said)}\n`);
   }
+}
