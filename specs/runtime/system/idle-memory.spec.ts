@@ -23,6 +23,18 @@ const programWith = (upkeep) => `
 `;
 
 describe('giveBackMemoryWhenIdle', () => {
+  it('does nothing on a Node that cannot measure the CPU time of a thread', async () => {
+    const program = `
+      import { giveBackMemoryWhenIdle } from '${MODULE}';
+      delete process.threadCpuUsage;
+      giveBackMemoryWhenIdle();
+    `;
+    const args = ['--input-type=module', '-e', program];
+    await expect(promisify(execFile)(process.execPath, args)).resolves.toMatchObject({
+      stdout: '',
+    });
+  });
+
   it.for([0, 0.4])(
     'shrinks the heap after a burst beside an upkeep of %f, leaves no flag set, and keeps no process alive',
     { tags: ['slow'] },
