@@ -33,7 +33,7 @@ const lamp = createMachine({
   states: { off: { after: { 2_000: 'on' } }, on: { after: { 2_000: 'off' } } },
 });
 const tree = await mycelium.startTree(
-  { id: 'house', type: 'supervisor', children: [{ id: 'lamp', logic: lamp }] },
+  { id: 'house', children: [{ id: 'lamp', logic: lamp }] },
   { inspect: true, stopOnSignals: true },
 );
 console.log(`${news?.text}\nOpen ${tree.inspector.url} and press Ctrl-C when you are done.`);
