@@ -38,7 +38,7 @@ const REMEDIES: Readonly<Record<string, string>> = {
   MESH_ERR_CLI_PROJECT_FAILED: 'See the remaining changes with the option `dryRun`.',
   MESH_ERR_CONTROL_UNREACHABLE: 'Start the mesh first, or correct the option `home`.',
   MESH_ERR_CONTROL_ALREADY_RUNNING:
-    'Stop the other process, or choose another `home` or `folder`. To use a running mesh, call `connectMesh`.',
+    'Stop the other process, or choose another `home`. To use a running mesh, call `connectMesh`.',
   MESH_ERR_COORDINATOR_MANIFEST_CONFLICT:
     'Call `getManifest`, merge your changes, and pass its `transition` as the option `previous`.',
   MESH_ERR_FABRIC_HOST_TAKEN:

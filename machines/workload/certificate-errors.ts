@@ -17,7 +17,7 @@ export const CERTIFICATE_ERRORS = {
       'otherwise any server could pose as the Coordinator.',
   },
   MESH_ERR_CERTIFICATE_REFUSED: {
-    hint: "Look up the Coordinator's error code in the message. Often the mesh manifest has no policy for the package.",
+    hint: "Look up the Coordinator's error code in the message. If the manifest does not list the package, add it with `mesh coordinator allow FILE --set`.",
     explain:
       'The Coordinator refused to issue the certificate: the mesh manifest has no policy for ' +
       'this spore, does not list the key of this node, or requires hardware attestation. The ' +

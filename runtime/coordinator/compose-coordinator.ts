@@ -163,7 +163,7 @@ export async function composeCoordinator(
   place: CoordinatorPlace,
 ): Promise<CoordinatorParts> {
   // Two Coordinators that shared a key and a minimum generation could impersonate each other.
-  const lock = lockHome(options.folder);
+  const lock = lockHome(options.folder, 'Coordinator');
   try {
     const parts = composeWith(await openStores(options), options, place);
     const close = async (): Promise<void> => {

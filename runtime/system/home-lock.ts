@@ -9,11 +9,11 @@ import { tryLock, type FileLock } from './sqlite/file-lock.sqlite.ts';
 const CONTENTION_MS = 250;
 
 /**
- * Locks the state directory so that only one mesh runs in it. Throws
+ * Locks the state directory so that only one mesh, or one Coordinator, runs in it. Throws
  * MESH_ERR_CONTROL_ALREADY_RUNNING or MESH_ERR_CONTROL_COPY. The lock is released
  * when the process exits, even after SIGKILL.
  */
-export function lockHome(home: string): FileLock {
+export function lockHome(home: string, service: 'mesh' | 'Coordinator' = 'mesh'): FileLock {
   const paths = ensureHome(home);
   const holder = `${paths.lock}.pid`;
   let lock: FileLock | undefined;
@@ -32,8 +32,11 @@ export function lockHome(home: string): FileLock {
   const pid = pidIn(holder);
   throw controlError(
     'MESH_ERR_CONTROL_ALREADY_RUNNING',
-    `A mesh is already running in ${paths.home}${pid === null ? '' : `, as process ${String(pid)}`}.`,
-    { details: { home: paths.home, pid } },
+    `A ${service} is already running in ${paths.home}${pid === null ? '' : `, as process ${String(pid)}`}.`,
+    {
+      details: { home: paths.home, pid },
+      ...(service === 'Coordinator' && { hint: 'Stop that Coordinator, or use another folder.' }),
+    },
   );
 }
 

@@ -10,6 +10,7 @@ describe('scriptHint', () => {
       'Start the relay with --public-url URL, as planned.',
       'Start the relay with the option `publicUrls`, as planned.',
     ],
+    ['Add it with `mesh coordinator allow FILE --set`.', 'Add it with `allowSpore`.'],
     ['Add it with `mesh trust add NAME.pub`.', 'Add it with `trustKey`.'],
     [
       'Restore it with `mesh coordinator recover --history FOLDER`.',

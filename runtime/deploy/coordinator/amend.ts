@@ -1,6 +1,6 @@
 /** Adds one entry to the active manifest and to the owner's file. Documented in `runtime/coordinator-calls.ts`. */
 import { join } from 'node:path';
-import { isDeepStrictEqual } from 'node:util';
+import { inspect, isDeepStrictEqual } from 'node:util';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { MeshManifest } from '../../../machines/coordinator/mesh-manifest.schema.ts';
 import { shortDigest } from '../../../machines/kernel/ids.ts';
@@ -65,7 +65,10 @@ export function allowChange(
 ) {
   const { keep } = options;
   if (keep !== undefined && !(Number.isInteger(keep) && keep >= 1))
-    throw deployError('MESH_ERR_CLI_USAGE', `keep must be an integer of at least 1, got ${keep}.`);
+    throw deployError(
+      'MESH_ERR_CLI_USAGE',
+      `keep must be an integer of at least 1, got ${inspect(keep)}.`,
+    );
   let removed: string[] = [];
   const change: Change = (before) => {
     const after = allowing(before, workload, keep);

@@ -54,8 +54,10 @@ export async function connectTo(
   key?: KeyObject,
 ): Promise<UserApiClient> {
   const { folder, signal } = target;
-  const { address = () => addressIn(folder, 'Call `startCoordinator`, or pass `address`.') } =
-    target;
+  const {
+    address = () =>
+      addressIn(folder, 'Call `openCoordinator` or `startCoordinator`, or pass `address`.'),
+  } = target;
   const { host, port } = typeof address === 'function' ? await address() : address;
   const identity = key && createTlsIdentity(systemClock.now(), key);
   const client = await connectUserApi({

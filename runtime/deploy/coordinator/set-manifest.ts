@@ -189,9 +189,10 @@ export async function setAndKeep(
     }),
   });
   const files = await keepShares(shares, answer);
-  if (files.length > 0) await client.userApi.confirmSeedShares({ idempotencyKey });
   const authority = await writeAuthority(shares, answer);
   await keepHistory(join(folder, 'verified'), client, { onProgress });
+  // The Coordinator now forgets its response. From here on, `setBefore` recognizes a retry by the saved history.
+  if (files.length > 0) await client.userApi.confirmSeedShares({ idempotencyKey });
   rmSync(join(shares, PENDING), { force: true });
   const transition = Buffer.from(answer.transitionHash).toString('hex');
   return { transition, generation: Number(answer.generation), ...authority, shares: files };

@@ -1,6 +1,6 @@
 /** The owner's functions against a real Coordinator whose state differs from the owner's files. */
 import { hash } from 'node:crypto';
-import { appendFileSync, cpSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, cpSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from 'vitest';
 import {
@@ -138,6 +138,14 @@ describe("the owner's manifest file", { tags: ['slow'] }, () => {
     };
   });
 
+  it('cannot be opened by a second Coordinator', async () => {
+    await expect(openCoordinator({ home: root.file('home'), port: 0 })).rejects.toMatchObject({
+      code: 'MESH_ERR_CONTROL_ALREADY_RUNNING',
+      message: expect.stringContaining('A Coordinator is already running'),
+      hint: expect.not.stringContaining('connectMesh'),
+    });
+  });
+
   it('stays equal to the active manifest when changes and verifications overlap', async () => {
     const calls = ['1', '2', '3', '4'].flatMap((digit) => [
       amendActive({ folder }, allow(digit)),
@@ -218,6 +226,7 @@ describe('allowChange', () => {
     const rolledBack = release(five, 2, 2);
     expect(buildsOf(rolledBack, 'shop')).toEqual([2, 5].map(digestOf));
     expect(buildsOf(rolledBack, 'blog')).toHaveLength(1);
+    expect(() => release(five, 6, '2')).toThrow("got '2'");
     expect(() => release(five, 6, 0)).toThrow(
       expect.objectContaining({ code: 'MESH_ERR_CLI_USAGE' }),
     );
@@ -236,5 +245,25 @@ describe('allowChange', () => {
     const kept = buildsOf(manifest, 'shop');
     expect(kept).toEqual(Array.from(kept, (_, at) => digestOf(number - kept.length + at)));
     expect([kept.length > 600, buildsOf(manifest, 'blog').length]).toEqual([true, 1]);
+  });
+});
+
+describe('openCoordinator', { tags: ['slow'] }, () => {
+  it('completes a first run that ended before it had saved the history', async () => {
+    using root = scratch();
+    const home = root.file('home');
+    const { folder } = await initCoordinator({ home, port: 0 });
+    // A file in place of the folder causes a warning at that step, and the warning ends the call.
+    const verified = join(folder, 'verified');
+    writeFileSync(verified, '');
+    const onProgress = ({ message }) => {
+      if (message.startsWith('Cannot save the history')) throw new Error('Interrupted.');
+    };
+    await expect(openCoordinator({ home, onProgress })).rejects.toThrow('Interrupted.');
+    rmSync(verified);
+
+    await using coordinator = await openCoordinator({ home });
+    expect(await coordinator.view()).toMatchObject({ state: 'ready', generation: 1 });
+    expect(existsSync(join(verified, 'transitions'))).toBe(true);
   });
 });
