@@ -40,9 +40,12 @@ export const rightsOn = (
   isImage: isImageData(folder),
 });
 
-/** Mounts the pairs of paths that precede `--` on an empty /dev, then runs the remaining arguments. */
+/**
+ * Mounts the pairs of paths that precede `--` on an empty /dev, then runs the remaining arguments.
+ * A shell cannot start a background job without /dev/null, and one maps the users of images.
+ */
 const MOUNT =
-  'mount -t tmpfs -o mode=755 tmpfs /dev || exit; while [ "$1" != -- ]; do ' +
+  'mount -t tmpfs -o mode=755 tmpfs /dev && : >/dev/null || exit; while [ "$1" != -- ]; do ' +
   'mkdir "$2" && mount --bind "$1" "$2" || exit; shift 2; done; shift; exec "$@"';
 
 const READ_ONLY = ['--ro-bind', '/', '/', '--unshare-pid', '--unshare-ipc', '--die-with-parent'];

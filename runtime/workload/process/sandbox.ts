@@ -159,7 +159,9 @@ async function faultOf(way: Way): Promise<string | null> {
     const user = programOnPath('setpriv') === null ? null : appUser('', '@trial');
     const options = { cwd: '/', programs: visiblePrograms(file, '', TRIAL), diesWithParent: true };
     const [tool = '', ...args] = sandboxSteps(way, { ...TRIAL, user }, options).flat();
-    await execute(tool, [...args, file], { timeout: TRIAL_TIMEOUT_MS });
+    // Like an app, the trial runs as another user and without the mesh's environment.
+    const env = { PATH: process.env['PATH'] ?? '' };
+    await execute(tool, [...args, file], { env, timeout: TRIAL_TIMEOUT_MS });
     return null;
   } catch (error) {
     const { stderr = '' } = error as { readonly stderr?: string };
