@@ -1,9 +1,10 @@
 /** Chooses the layout of a chart for the space that is available, in Node or in the browser. */
 import type { Chart, ChartState } from '../chart.ts';
-import { READABLE, scaleIn, type Layout, type Size } from '../geometry.ts';
+import { READABLE, scaleIn, type Box, type Layout, type Point, type Size } from '../geometry.ts';
 import { bestOf, shapesOf, type Detail, type Shape } from './place.ts';
 import { lineagesOf, planOf, transitionsIn, type Arrows } from './plan.ts';
 import { routesOf } from './route.ts';
+import { labelOf, linesOf } from './text.ts';
 
 /** Dagre would take many seconds for more arrows. A chart that needs more has none, and lists its transitions. */
 const ARROWS_MAX = 250;
@@ -108,20 +109,36 @@ export function overviewsOf({ root }: Chart): (room: Size) => Layout {
   return drawerOf(collapsed(root, 1), 'main', 'bare').layoutIn;
 }
 
-/** The `layout` field of the REST API: boxes by state id, and an edge for each transition between two states. */
+/**
+ * The `layout` field of the REST API: boxes by state id, and an edge to each initial state and to each
+ * target of a transition. A transition that the picture lists in its state gets a straight, unrouted edge.
+ */
 export function jsonLayoutOf(chart: Chart) {
-  const { width, height, states, edges } = pictureOf(chart, 'all');
-  const boxes = states.map(({ state, x, y, width, height }) => [state.id, { x, y, width, height }]);
-  return {
-    width,
-    height,
-    boxes: Object.fromEntries(boxes) as unknown,
-    edges: edges.flatMap(({ transitions, points, label: { x, y, width, height } }) =>
-      transitions.map(({ id, label: text }) => ({
-        id,
-        points,
-        label: { x, y, width, height, text },
-      })),
-    ),
-  };
+  const { width, height, states, edges: arrows } = pictureOf(chart, 'all');
+  const boxes = new Map(states.map((one) => [one.state.id, boxOf(one)]));
+  const placeOf = (id: string): Box => boxes.get(id) ?? { x: 0, y: 0, width, height };
+  const edges: { id: string; points: readonly Point[]; label?: Box & { text: string } }[] = [];
+  for (const { state, ...from } of states) {
+    if (state.initial !== undefined) {
+      const [id, { x, y }] = [`${state.id}|initial`, placeOf(state.initial)];
+      const dot = { x: x - 8, y: y + 1 };
+      boxes.set(id, { x: dot.x - 3, y: dot.y - 3, width: 6, height: 6 });
+      edges.push({ id, points: [dot, { x, y: y + 12 }] });
+    }
+    for (const one of state.transitions)
+      for (const [index, to] of one.targets.entries()) {
+        const arrow = arrows.find((some) => some.to === to && some.transitions.includes(one));
+        const { x, y } = placeOf(to);
+        const start = { x: from.x + from.width, y: from.y };
+        const points = arrow?.points ?? [start, { x, y }];
+        const box = arrow?.label ?? { ...from, ...labelOf(linesOf(one, false)) };
+        const label = { ...boxOf(box), text: one.label };
+        edges.push(
+          index > 0 ? { id: `${one.id}|${index}`, points } : { id: one.id, points, label },
+        );
+      }
+  }
+  return { width, height, boxes: Object.fromEntries(boxes), edges };
 }
+
+const boxOf = ({ x, y, width, height }: Box): Box => ({ x, y, width, height });

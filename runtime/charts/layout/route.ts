@@ -125,7 +125,7 @@ class Grid {
     this.#cover(label, 1);
     const { x, y, width, height, lines } = label;
     const points = ways.flatMap((way) => way.points);
-    return { transitions, points, label: { x, y, width, height, lines } };
+    return { to, transitions, points, label: { x, y, width, height, lines } };
   }
 
   /** Finds a free place for a label on a way, preferably on a straight part not far from the source. */

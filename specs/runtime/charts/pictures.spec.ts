@@ -1,8 +1,8 @@
 /** @module-tag slow */
-import { setup } from 'xstate';
+import { createMachine, setup } from 'xstate';
 import { describe, expect, it } from 'vitest';
 import { chartOf } from '../../../runtime/charts/chart.ts';
-import { pictureOf } from '../../../runtime/charts/layout/layout.ts';
+import { jsonLayoutOf, pictureOf } from '../../../runtime/charts/layout/layout.ts';
 import { mermaidOf } from '../../../runtime/charts/mermaid.ts';
 import { svgOf } from '../../../runtime/charts/svg.ts';
 import { sampleMachine } from './sample-machine.ts';
@@ -71,5 +71,29 @@ describe('svgOf', () => {
   it('loads and runs nothing', () => {
     const svg = svgOf(chart, pictureOf(chart));
     expect(svg).not.toMatch(/<script|<foreignObject|@import|url\((?!#)|href=/);
+  });
+});
+
+describe('jsonLayoutOf', () => {
+  it('has an edge to every target and initial state, also where the picture has no arrow', () => {
+    const machine = createMachine({
+      initial: 'a',
+      on: { down: '.a' },
+      states: {
+        a: { on: { self: 'a', none: {}, both: { target: ['b.left', 'b.right'] } } },
+        b: { type: 'parallel', states: { left: { on: { up: '#(machine).b' } }, right: {} } },
+      },
+    });
+    const { edges, boxes } = jsonLayoutOf(chartOf(machine));
+    expect(edges.map(({ id, label }) => [id, label?.text])).toEqual([
+      ['|initial', undefined],
+      ['|down|0', 'down'],
+      ['a|self|0', 'self'],
+      ['a|both|0', 'both'],
+      ['a|both|0|1', undefined],
+      ['b.left|up|0', 'up'],
+    ]);
+    expect(edges.filter(({ points }) => points.length < 2)).toEqual([]);
+    expect(boxes).toHaveProperty(['|initial']);
   });
 });
