@@ -72,6 +72,7 @@ const STATUS_OF: Readonly<Record<string, ContentfulStatusCode>> = {
   MESH_ERR_INSPECT_BUSY: 503,
   MESH_ERR_CLUSTER_UNAVAILABLE: 503,
   MESH_ERR_INSPECT_FAILED: 500,
+  MESH_ERR_INSPECT_PAGE: 500,
 };
 
 /**

@@ -1,12 +1,11 @@
 /** The inspector's HTTP routes: static files and the REST API. */
-import { createReadStream } from 'node:fs';
 import { readFile, stat } from 'node:fs/promises';
 import { extname, join, normalize } from 'node:path';
-import { Readable } from 'node:stream';
 import { Hono, type Context } from 'hono';
 import { z } from 'zod';
 import { CodedError } from '../../../machines/kernel/coded-error.ts';
 import { jsonIn } from '../../../machines/kernel/json.ts';
+import { inspectError } from '../errors.ts';
 import { RECORDING_BYTES_MAX } from '../recording/bounds.ts';
 import type { ViewName } from '../ui/views.types.ts';
 import type { Json } from '../ui/wire.types.ts';
@@ -297,11 +296,11 @@ async function page(context: Context<Env>, pageDir: string, head: string): Promi
   // A missing file falls back to `index.html`.
   const found = await stat(wanted).catch(() => undefined);
   const path = found?.isFile() ? wanted : join(pageDir, 'index.html');
-  if (head !== '' && path.endsWith('.html')) {
-    const text = await readFile(path, 'utf8');
-    return context.html(text.replace('<head>', `<head>${head}`));
-  }
+  const body = await readFile(path).catch((cause: unknown) => {
+    throw inspectError('MESH_ERR_INSPECT_PAGE', 'The web UI could not be read.', { cause });
+  });
+  if (head !== '' && path.endsWith('.html'))
+    return context.html(body.toString().replace('<head>', `<head>${head}`));
   const type = TYPES[extname(path)] ?? 'application/octet-stream';
-  const body = Readable.toWeb(createReadStream(path)) as ReadableStream;
   return context.body(body, 200, { 'Content-Type': type });
 }

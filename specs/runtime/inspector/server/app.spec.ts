@@ -168,6 +168,12 @@ describe('createApp', () => {
     expect(await (await request('operator', 'GET', '/api/workloads')).json()).toEqual(WORKLOADS);
   });
 
+  it('answers with an error if the files of the page are missing', async () => {
+    const response = await world().request('operator', 'GET', '/');
+    expect(response.status).toBe(500);
+    expect((await response.json()).error.code).toBe('MESH_ERR_INSPECT_PAGE');
+  });
+
   it('says who wants a change', async () => {
     const { request, asked } = world();
     await request('bob', 'POST', '/api/workloads/shop/scale', '{"instances":3}');
