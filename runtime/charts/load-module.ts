@@ -49,6 +49,7 @@ async function load(href: string, onFile?: (url: string) => void): Promise<Loade
   const handover = `import * as all from ${JSON.stringify(href)};globalThis[Symbol.for(${JSON.stringify(key)})]=all`;
   const ending = `\nimport ${JSON.stringify(`data:text/javascript,${encodeURIComponent(handover)}`)};`;
   let entry: string | undefined;
+  let hasEnding = false;
   const hooks = registerHooks({
     resolve(specifier, context, next) {
       const found = next(specifier, context);
@@ -59,6 +60,7 @@ async function load(href: string, onFile?: (url: string) => void): Promise<Loade
       onFile?.(url);
       const found = next(url, context);
       if (url !== entry || !found.format?.startsWith('module')) return found;
+      hasEnding = true;
       return { ...found, source: Buffer.from(found.source as string).toString() + ending };
     },
   });
@@ -69,8 +71,16 @@ async function load(href: string, onFile?: (url: string) => void): Promise<Loade
     specs.push(spec);
     void nextTurn().then(() => resolve(shared[Symbol.for(key)] ?? {}));
   };
+  // A syntax error may quote or blame the ending. Parsing the file again without it gives the real one.
+  const reparse = async (error: unknown): Promise<never> => {
+    if (!(error instanceof SyntaxError) || !hasEnding || Symbol.for(key) in shared) throw error;
+    await import(`${href}?unchanged`).catch((real: Error) => {
+      throw Object.assign(real, { stack: real.stack?.replace('?unchanged', '') });
+    });
+    throw error;
+  };
   try {
-    loading.run(collect, () => import(href)).then(resolve, reject);
+    loading.run(collect, () => import(href).catch(reparse)).then(resolve, reject);
     return { exports: initialized(await promise), specs };
   } finally {
     clearTimeout(timer);

@@ -87,6 +87,13 @@ describe('mesh machine graph', () => {
     expect(JSON.parse(run.stdout)).toMatchObject({ error: { code } });
   });
 
+  it('reports the syntax error of the file as it was written', async () => {
+    using dir = scratch();
+    writeFileSync(dir.file('open.mjs'), 'export function open() {\n');
+    const run = await mesh(['machine', 'graph', './open.mjs'], { cwd: dir.path });
+    expect(run.stderr).toContain('Unexpected end of input');
+  });
+
   it('asks for a name where a module exports several machines', async () => {
     using dir = scratch();
     writeFileSync(dir.file('two.mjs'), `${MODULE}export const again = doorMachine;\n`);
