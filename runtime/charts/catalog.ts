@@ -129,7 +129,7 @@ async function machineOfModule(name: string): Promise<AnyStateMachine> {
   const [first, ...others] = found.values();
   if (first !== undefined && others.length === 0) return first;
   const names = [...found.keys()].join(', ');
-  throw chartError('MESH_ERR_CHART_MODULE', `${name} exports several machines: ${names}.`);
+  throw chartError('MESH_ERR_CHART_MODULE', `${name} has several machines: ${names}.`);
 }
 
 /** Returns a module's exports. Its code runs, but its trees do not start. Throws MESH_ERR_CHART_MODULE. */

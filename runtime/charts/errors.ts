@@ -9,7 +9,7 @@ export const CHART_ERRORS = {
       'JavaScript or TypeScript file extension.',
   },
   MESH_ERR_CHART_MODULE: {
-    hint: 'Export the machine and specify it, as in `./door.machine.ts#doorMachine`.',
+    hint: 'Select a machine by its export or its child id, as in `./door.machine.ts#doorMachine`.',
     explain:
       'The module could not be loaded, exports no machine, or exports several and you did not ' +
       'specify one. Loading a module runs its top-level code, except that no tree starts, so load only modules that you trust.',
