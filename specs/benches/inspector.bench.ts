@@ -50,10 +50,10 @@ const late =
 
 /** Processor time of the program: what else runs on the machine has no part in it. */
 const cpuSeconds =
-  (who: Who): Measure =>
+  (who: Who, viewer?: 'ours' | 'stately'): Measure =>
   async () => {
     await using program = await startProgram(who);
-    using _seen = who === 'ours' || who === 'stately' ? await watch(who, program.url) : undefined;
+    using _seen = viewer && (await watch(viewer, program.url));
     const seconds = await program.cpuSeconds(FLAT_EVENTS);
     return seconds;
   };
@@ -121,10 +121,11 @@ const costRow = (pages: SharedPages): BenchRow => ({
   metric: `CPU of ${FLAT_EVENTS.toLocaleString('en')} events of ${ACTORS.toLocaleString('en')} actors, with a viewer`,
   unit: 's',
   better: 'less',
-  ours: pages.alone(cpuSeconds('ours')),
+  ours: pages.alone(cpuSeconds('ours', 'ours')),
   peers: {
-    'ours, nobody looks': pages.alone(cpuSeconds('nobody')),
-    [`XState with ${STATELY}`]: pages.alone(cpuSeconds('stately')),
+    'ours, no viewer': pages.alone(cpuSeconds('ours')),
+    'ours, no inspector': pages.alone(cpuSeconds('nobody')),
+    [`XState with ${STATELY}`]: pages.alone(cpuSeconds('stately', 'stately')),
     'XState alone': pages.alone(cpuSeconds('xstate')),
   },
 });
