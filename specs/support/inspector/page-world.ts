@@ -83,7 +83,9 @@ export async function pageWorld(browser: Browser, options: PageWorldOptions = {}
     chosen: (name: string) =>
       page.locator('[role=treeitem][aria-selected=true]', { hasText: name }),
     open: async (name: string) => {
-      const link = (to: string) => page.getByRole('navigation').getByRole('link', { name: to });
+      // An app's own navigation, further down, also has a link called Actors.
+      const links = page.getByRole('navigation');
+      const link = (to: string) => links.getByRole('link', { name: to }).first();
       if (VIEWS_OF_ACTORS.includes(name)) await link('Actors').click();
       await link(name).click();
     },
