@@ -4,6 +4,7 @@
  */
 import { Socket } from 'node:net';
 import tls from 'node:tls';
+import type Pg from 'pg';
 import type { ClientConfig, Pool, PoolClient } from 'pg';
 import { pause, withTimeout } from '../../../machines/kernel/clock.ts';
 import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
@@ -341,7 +342,7 @@ export async function connectTo(
   };
 }
 
-let loaded: typeof import('pg').default | undefined;
+let loaded: typeof Pg | undefined;
 
 /** Imports `pg` only once, because each import reads the package's folder, which a process may have lost access to. */
 export async function loadPg() {
