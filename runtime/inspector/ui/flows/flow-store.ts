@@ -3,7 +3,7 @@ import { effect, signal } from '@preact/signals';
 import type { Flow, FlowSummary } from '../../../system/flows/flow.types.ts';
 import { ofSource, WITHOUT_LAYOUT } from '../ask.ts';
 import { request, run } from '../session.ts';
-import { hasFlows, sendsTo, isLive, recording, route, seesAll, type DrawnChart } from '../store.ts';
+import { hasFlows, sendsTo, isLive, route, seesAll, type DrawnChart } from '../store.ts';
 import { flowToFollow } from './flow-diagram.ts';
 import type { FlowsView } from './flows.types.ts';
 
@@ -67,7 +67,7 @@ export async function loadFlowChart(machine: string): Promise<void> {
 export function followFlows(): void {
   run.subscribe(() => (flowCharts.value = new Map()));
   effect(() => {
-    if (!isLive.value || !seesAll.value || recording.value) return undefined;
+    if (!isLive.value || !seesAll.value || route.value.recording !== null) return undefined;
     const isOpen = route.value.page === 'flows';
     // `sendsTo` is replaced whenever a tree joins the page, which may bring flows.
     if (isOpen || flows.peek() === undefined || (sendsTo.value && !hasFlows.peek())) void load();
