@@ -72,12 +72,12 @@ async function load(href: string, onFile?: (url: string) => void): Promise<Loade
     void nextTurn().then(() => resolve(shared[Symbol.for(key)] ?? {}));
   };
   // A syntax error may quote or blame the ending. Parsing the file again without it gives the real one.
-  const reparse = async (error: unknown): Promise<never> => {
-    if (!(error instanceof SyntaxError) || !hasEnding || Symbol.for(key) in shared) throw error;
+  const reparse = async (cause: unknown): Promise<never> => {
+    if (!(cause instanceof SyntaxError) || !hasEnding || Symbol.for(key) in shared) throw cause;
     await import(`${href}?unchanged`).catch((real: Error) => {
       throw Object.assign(real, { stack: real.stack?.replace('?unchanged', '') });
     });
-    throw error;
+    throw cause;
   };
   try {
     loading.run(collect, () => import(href).catch(reparse)).then(resolve, reject);
