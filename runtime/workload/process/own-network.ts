@@ -23,6 +23,8 @@ import { programOnPath } from './program.ts';
 
 /** Each tool normally finishes in a few milliseconds. */
 const TOOL_TIMEOUT_MS = 10_000;
+/** The process that holds a new namespace must outlive all the tools that set it up. */
+const HOLD_TIMEOUT_MS = 12 * TOOL_TIMEOUT_MS;
 
 /** Link-local addresses, so that they do not shadow an address of the host or its neighbors. */
 const ADDRESSES = ['-a', '169.254.2.1', '-n', '24', '-g', '169.254.2.2'];
@@ -83,6 +85,7 @@ function startTool(
   [file = '', ...args]: readonly string[],
   input: number | 'pipe' | 'ignore',
   output: number | 'pipe' = 'pipe',
+  timeout = TOOL_TIMEOUT_MS,
 ): ChildProcess {
   using opened = new DisposableStack();
   const nothing = opened.adopt(openSync('/dev/null', 'r+'), closeSync);
@@ -92,7 +95,7 @@ function startTool(
     stdio[fd] = nothing;
   }
   const env = { PATH: process.env['PATH'] ?? '' };
-  return spawn(file, args, { stdio, env, cwd: '/', detached: true, timeout: TOOL_TIMEOUT_MS });
+  return spawn(file, args, { stdio, env, cwd: '/', detached: true, timeout });
 }
 
 /**
@@ -108,6 +111,7 @@ async function faultOf(tool: ChildProcess, harmless?: RegExp): Promise<string | 
   const lines = said.split('\n').filter((line) => !/^$|syslog|^Command failed -/.test(line));
   const faults = lines.filter((line) => !harmless?.test(line));
   if (code === 0 || (code !== null && lines.length > 0 && faults.length === 0)) return null;
+  if (tool.killed) return 'it did not finish in time';
   // Newer versions of pasta print the cause, and then the step that failed.
   return faults.slice(-2).join('; ') || `it exited with code ${code}`;
 }
@@ -273,6 +277,8 @@ export async function openNetwork(
       ['sh', '-c', HOLD, file],
     ].flat(),
     'pipe',
+    'pipe',
+    HOLD_TIMEOUT_MS,
   );
   using held = new DisposableStack();
   held.defer(() => void holder.stdin?.destroy());

@@ -167,3 +167,15 @@ it('reports why pasta failed on a server without a default route', needs('root',
     /^MESH_ERR_PROCESS_SPAWN_FAILED .*\b(tun|TUNSETIFF)\b/,
   );
 });
+
+it('keeps a namespace whose setup outlasts the limit of one tool', needs('root', 'pasta'), () => {
+  const module = import.meta.resolve('../../../runtime/workload/process/own-network.ts');
+  const code = `const { openNetwork } = await import('${module}');
+    using network = await openNetwork('1000', { inward: [], outward: [] }, null);
+    await (await import('node:timers/promises')).setTimeout(10_500);
+    const [file, ...args] = [...network.enter('/').flat(), 'echo', 'entered'];
+    (await import('node:child_process')).execFileSync(file, args, { stdio: 'inherit' });`;
+  const apart = ['--net', '--pid', '--fork', '--mount-proc', process.execPath, '-e', code];
+  const { stdout, stderr } = spawnSync('unshare', apart, { encoding: 'utf8' });
+  expect(stdout, stderr).toBe('entered\n');
+});
