@@ -79,6 +79,12 @@ const asImage: Confine = (folder, secrets) => {
   return { ...none, user: imageRoot(), temp: join(folder, 'tmp'), image: { ...image, links: {} } };
 };
 
+const withCause = (error: unknown): string =>
+  error instanceof Error && error.cause !== undefined
+    ? `${error.message} ${errorMessage(error.cause)}`
+    : errorMessage(error);
+
+/** Resolves to null if a mesh that was starting has removed the test's directory. */
 async function attempt(processes: Processes, paths: HomePaths, host: string, confine: Confine) {
   const token = randomBytes(16).toString('hex');
   // No app has this name, and the next runtime removes the directories if this one is killed.
@@ -113,19 +119,23 @@ async function attempt(processes: Processes, paths: HomePaths, host: string, con
     await new Promise((resolve) => made.defer(processes.watchExit(identity, resolve)));
   };
   made.defer(() => processes.endAll(token));
-  const failure = await withTimeout(systemClock, PROGRAM_TIMEOUT_MS, run()).catch(errorMessage);
+  const failure = await withTimeout(systemClock, PROGRAM_TIMEOUT_MS, run()).catch(withCause);
   const lines = (orGone(() => fs.readFileSync(logPath, 'utf8')) ?? '').trim().split('\n');
   if (lines.includes('finished')) return { resolves: lines.includes('resolved') };
+  if (!fs.existsSync(folder)) return null;
   return explain(lines[0] || (failure ?? 'the test program did not finish'), sinceMs);
 }
 
 /** `host` is the name to resolve. Leaves nothing behind. Throws MESH_ERR_PROCESS_PLATFORM_UNSUPPORTED. */
 export async function selfTest(paths: HomePaths, host: string): Promise<SelfTest> {
   const processes = createProcesses({ clock: systemClock });
-  const run = (confine: Confine): Promise<Outcome> =>
+  const once = (confine: Confine): Promise<Outcome | null> =>
     attempt(processes, paths, host, confine).catch((error: unknown) => ({
       why: errorMessage(error),
       hint: 'Make sure that the mesh can write to that directory, or set MESH_APPS_DIR.',
     }));
+  const run = async (confine: Confine): Promise<Outcome> =>
+    (await once(confine)) ??
+    (await once(confine)) ?? { why: 'its directory was removed', hint: 'Run `mesh doctor` again.' };
   return { app: await run(asApp), image: await run(asImage) };
 }

@@ -50,4 +50,15 @@ describe('selfTest', needs('root', 'mount', 'bwrap', 'runc', 'skopeo', 'umoci', 
     vi.stubEnv('PATH', `${dir.path}:${process.env['PATH']}`);
     expect((await testIn(dir.file('apps'))).app).toMatchObject({ why: 'bwrap: no luck' });
   });
+
+  it('tries again if a mesh that starts meanwhile removes its directory', async () => {
+    using dir = scratch();
+    execFileSync('chmod', ['755', dir.path]);
+    const sweep = `mkdir ${dir.file('swept')} && rm -r ${dir.file('apps')}/*/doctor.*`;
+    const script = `#!/bin/sh\ncase "$*" in *doctor.*) ${sweep};; esac 2>/dev/null\nexec ${programOnPath('bwrap')} "$@"\n`;
+    writeFileSync(dir.file('bwrap'), script, { mode: 0o755 });
+    vi.stubEnv('PATH', `${dir.path}:${process.env['PATH']}`);
+    expect((await testIn(dir.file('apps'))).app).toEqual({ resolves: true });
+    expect(existsSync(dir.file('swept'))).toBe(true);
+  });
 });
