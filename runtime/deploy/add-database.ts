@@ -8,6 +8,7 @@ import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import type { CommandLine } from '../../actors/workload/ports/process.ts';
+import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { homePaths } from '../system/home.ts';
 import { tryLock } from '../system/sqlite/file-lock.sqlite.ts';
 import { variables } from '../workload/fabric/arguments.schema.ts';
@@ -159,12 +160,22 @@ async function add(mesh: DeployTarget, context: DeployContext, wanted: Wanted, i
     else note(context, `${app} is not running. It gets ${variable} at its next start.`);
     return true;
   } catch (error) {
+    let isRemoved = false;
     try {
       // While the app has the URL, it may already have written to the database.
-      if (!hasData && !(await namesOf(app)).includes(variable)) await remove(mesh, wanted);
+      if (!hasData && !(await namesOf(app)).includes(variable)) {
+        await remove(mesh, wanted);
+        isRemoved = true;
+      }
     } catch (cause) {
       warn(context, `${name} was not removed again: ${asCoded(cause).message}`);
     }
+    const code = codeOf(error);
+    // These errors say that the deployment continues.
+    if (isRemoved && (code === 'MESH_ERR_CLI_DETACHED' || code === 'MESH_ERR_CLI_TIMED_OUT'))
+      throw deployError(code, `${name} was not ready yet, and was not added.`, {
+        hint: 'Run the command again, with a longer --timeout if necessary.',
+      });
     throw error;
   }
 }

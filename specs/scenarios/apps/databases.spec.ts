@@ -99,6 +99,10 @@ describe('mesh db add', () => {
     await world.ok('rm shop-redis');
     expect(await world.errorOf(`${add} --variable OTHER`)).toBe(CONFLICT);
     expect((await control.describeData('shop-redis')).entries).toHaveLength(1);
+
+    const late = 'db add redis --for blog --image redis --timeout 1'.split(' ');
+    const { stderr } = await mesh(late, { cwd: world.file('.') });
+    expect(stderr).toContain('blog-redis was not ready yet, and was not added.');
   });
 
   it(
