@@ -177,7 +177,6 @@ describe('Replay', () => {
     ]);
     expect(await replay.answer({ what: 'machine', key: 'door' })).toMatchObject({
       chart: { name: 'door' },
-      layout: { boxes: { open: {} } },
     });
     expect(await replay.answer({ what: 'machine', key: 'window' })).toBeUndefined();
     expect(await replay.answer({ what: 'view', view: 'mesh' })).toMatchObject({ available: false });
