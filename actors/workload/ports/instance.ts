@@ -46,9 +46,7 @@ export interface ActorFiles {
   /** Removes `MESH_TRIAL_FILE`. Idempotent. */
   endTrial(instance: string): Promise<void>;
   /** The instance's check of its release, or null if it was never on trial. Never rejects. */
-  report(
-    instance: string,
-  ): Promise<{
+  report(instance: string): Promise<{
     readonly isChecking?: boolean;
     readonly refusal?: string;
     readonly warning?: string;
