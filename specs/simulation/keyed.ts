@@ -36,7 +36,7 @@ export async function runKeyedSeed(seed, plant) {
     name = `p${started}`,
     version = isCalm ? '1' : pick('1', '1', '2'),
     release = pick('old', 'old', 'renamed', 'renamed', isCalm ? 'old' : 'faulty'),
-    trial = undefined,
+    trial?,
   ) {
     const specOf = (own) => {
       const logic = auditedOf({

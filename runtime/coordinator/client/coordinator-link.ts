@@ -40,7 +40,7 @@ export function linkTo(given: StartedCoordinator | CoordinatorLink): Coordinator
   if ('addresses' in given) return given;
   const { host, port, nodeKey } = given;
   return {
-    addresses: [`${String(host).includes(':') ? `[${host}]` : host}:${port}`],
+    addresses: [`${host.includes(':') ? `[${host}]` : host}:${port}`],
     keys: [nodeKey],
   };
 }

@@ -15,8 +15,8 @@ it('shows a tree only its own flows, and finds the newest of two that match', as
     return record.id;
   });
   expect(listFlows({ tree })).toMatchObject([{ id: own }]);
-  expect(answerFlows({ what: 'flows' }, tree).flows).toMatchObject([{ id: own }]);
-  const shown = [own, foreign].map((id) => answerFlows({ what: 'flow', id }, tree)?.id);
+  expect(answerFlows({ what: 'flows' }, [{ tree }]).flows).toMatchObject([{ id: own }]);
+  const shown = [own, foreign].map((id) => answerFlows({ what: 'flow', id }, [{ tree }])?.id);
   expect(shown).toEqual([own, undefined]);
   expect(await waitForFlow(({ title }) => title === 'one of two')).toMatchObject({ id: foreign });
 });
