@@ -100,13 +100,8 @@ describe.each(MOMENTS)('a Coordinator that dies %s a call is done', (moment) => 
         setManifest(dying(member.ports, crash), request),
       );
       const again = await world.restart(member);
-      await world.advance(25_000);
-      // Only a Coordinator that died has the mesh key of the new state; the old one is at a peer.
-      if (again.status !== 'ready') {
-        expect([peer.status, again.status]).toEqual(['stale', 'recovering']);
-        await recoverWithShares(world, again, first);
-        await world.advance(20_000);
-      }
+      // The peer continues with its seed in its second round, and the other recovers in its next one.
+      await world.advance(60_000);
       expect(world.statuses()).toEqual(['ready', 'ready']);
       const states = [again, peer].map(({ ports }) => ports.cell.take());
       expect(states[0]?.record).toEqual(states[1]?.record);
