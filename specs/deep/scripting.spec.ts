@@ -262,7 +262,11 @@ describe('Coordinators', () => {
       'MESH_ERR_COORDINATOR_MANIFEST_CONFLICT',
     );
     const { transition } = await api.setManifest({ folder, manifest: next, previous });
-    expect(await api.verifyCoordinator({ folder })).toMatchObject({ ok: false, files: null });
+    expect(await api.verifyCoordinator({ folder })).toMatchObject({ ok: true });
+    expect(await api.verifyCoordinator({ folder, manifest })).toMatchObject({
+      ok: false,
+      files: null,
+    });
     await expectInspector(first);
 
     await using restarted = await api.startCoordinator(await api.readCoordinatorOptions({ home }));

@@ -2,7 +2,7 @@
 import { lstatSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { withTimeout } from '../../../machines/kernel/clock.ts';
-import { errorMessage } from '../../../machines/kernel/coded-error.ts';
+import { CodedError, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { volumeFolder } from '../../../machines/workload/image.schema.ts';
 import type { Plan } from '../../../machines/workload/plan.ts';
 import { dataNameOf } from '../../../machines/workload/ties.ts';
@@ -89,17 +89,22 @@ export class AppActors {
 
   async #check(app: string): Promise<void> {
     const { fabric, paths } = this.#mesh;
-    const { digest } = await readAnnouncement(paths, app);
+    const { digest, file, variable } = await readAnnouncement(paths, app);
     // Slots are without an owner for a moment in every deployment.
     if (digest && (await fabric.history(app))[0]?.outcome === 'pending') return;
     const isWatched =
       digest !== undefined &&
+      (file ?? variable) !== undefined &&
       digest === (await fabric.plan(app))?.digest &&
       (await fabric.endpoints(app)).length > 0 &&
       (await this.#elsewhere(app).catch(() => '')) === undefined;
     if (!isWatched) return void this.problems.delete(app);
     const found = (await this.#callHere({ app, method: 'problems', args: [] }).catch(
-      (error: unknown) => [['unreadable', errorMessage(error).slice(0, 300).replace(/\.$/, '')]],
+      // An app may build its journal's address itself. That is no fault, although the mesh cannot watch it.
+      (error: unknown) =>
+        error instanceof CodedError && error.hint === NO_JOURNAL_HINT
+          ? []
+          : [['unreadable', errorMessage(error).slice(0, 300).replace(/\.$/, '')]],
     )) as [ActorsProblem['kind'], string][];
     const command = `mesh cluster ls --app ${app}`;
     this.problems.set(
@@ -150,7 +155,7 @@ export class AppActors {
     ];
     if (!/^postgres(?:ql)?:\/\//i.test(String(url)))
       throw noJournal(
-        `${app} has started no keyed actors, and has no PostgreSQL URL in DATABASE_URL.`,
+        `The mesh knows no journal of ${app}: its variable ${variable} has no PostgreSQL URL.`,
       );
     // An image reaches a linked database at an address that exists only in its container.
     const [link, other] =
@@ -179,7 +184,8 @@ export class AppActors {
   }
 }
 
+const NO_JOURNAL_HINT =
+  'Pass DATABASE_URL, or a file in MESH_DATA_DIR, as the `journal` of `startTree`.';
+
 const noJournal = (message: string): Error =>
-  clusterError('MESH_ERR_CLUSTER_SETUP', message, {
-    hint: 'Pass DATABASE_URL, or a file in MESH_DATA_DIR, as the `journal` of `startTree`.',
-  });
+  clusterError('MESH_ERR_CLUSTER_SETUP', message, { hint: NO_JOURNAL_HINT });

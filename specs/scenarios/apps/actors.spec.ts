@@ -24,7 +24,8 @@ const server = (waiting: string) => `
     open: { on: { place: { target: '${waiting}', actions: done }, look: { actions: done } } },
     ${waiting}: { on: { approve: { target: 'paid', actions: done } } }, paid: {} } });
   const order = { id: 'order', type: 'supervisor', strategy: 'simple_one_for_one', keyed: {}, children: [{ id: 'order', logic, resume: 'snapshot' }] };
-  const journal = url ? postgresJournal({ url, owns: OWNS !== 'no' }) : MESH_DATA_DIR + '/shop.sqlite';
+  const built = OWNS === 'built' && (process.env.BUILT_URL = url + '?application_name=shop');
+  const journal = url ? postgresJournal({ url: built || url, owns: OWNS !== 'no' }) : MESH_DATA_DIR + '/shop.sqlite';
   const tree = await startTree({ id: 'shop', type: 'supervisor', children: [order] }, { journal, stopOnSignals: true });
   const server = createServer(async (request, response) => {
     const [, key, type] = request.url.split('/');
@@ -144,6 +145,13 @@ describe('the keyed actors of an app', needs('postgres', 'chromium', 'bwrap'), (
     );
     await cluster('repair', 'shop/order/1', 'edit.json');
     expect(await cluster('show', 'shop/order/1')).toContain('coffee');
+
+    // The mesh cannot know a URL that the app builds itself, and that is no reason for an alert.
+    await ok('env', 'set', 'shop', 'OWNS=built');
+    await eventually(async () => {
+      expect((await world.run('cluster', 'ls', '--app', 'shop')).stderr).toContain('BUILT_URL');
+    });
+    expect(await problems()).toEqual([]);
 
     await ok('env', 'set', 'shop', 'OWNS=no');
     await eventually(async () => expect(await problems()).toEqual(['unowned']));
