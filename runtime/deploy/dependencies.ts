@@ -6,7 +6,7 @@ import { portService } from '../mesh/services/services.ts';
 import type { Dependencies } from '../workload/dependencies.fs.ts';
 import type { EarlierRelease } from '../workload/earlier-release.fs.ts';
 import type { AppStatus } from '../workload/mesh-status.ts';
-import { referencesIn, serviceVariable } from '../workload/services.fs.ts';
+import { referencesIn, serviceVariable, UNUSED_MARK } from '../workload/services.fs.ts';
 import { projectError, type Project } from './apps-file.ts';
 import { stepsOf, type MeshState, type Step } from './steps.ts';
 
@@ -15,7 +15,9 @@ export const addressTimes = (folder: string): ReadonlyMap<string, number> =>
   new Map(
     (existsSync(folder) ? readdirSync(folder) : []).flatMap((name) => {
       const stat = statSync(join(folder, name), { throwIfNoEntry: false });
-      return stat === undefined ? [] : [[name, Math.floor(stat.mtimeMs)] as const];
+      // A port that is only held for a removed app is no address yet.
+      const isHeld = existsSync(join(folder, `${UNUSED_MARK}${name}`));
+      return stat === undefined || isHeld ? [] : [[name, Math.floor(stat.mtimeMs)] as const];
     }),
   );
 

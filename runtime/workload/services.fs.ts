@@ -76,7 +76,7 @@ export function referencesIn(value: string): {
 export const PROXIED_MARK = '.proxied-';
 
 /** Marks a name that has no app, and keeps its port only while an instance has its address. */
-const UNUSED_MARK = '.unused-';
+export const UNUSED_MARK = '.unused-';
 
 /** Stores each name's port in its own file in a folder. */
 export class KeptPorts {

@@ -36,5 +36,7 @@ const tree = await mycelium.startTree(
   { id: 'house', children: [{ id: 'lamp', logic: lamp }] },
   { inspect: true, stopOnSignals: true },
 );
+// With a listener of its own, the script gets as long as it needs to stop the services above.
+for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => {});
 console.log(`${news?.text}\nOpen ${tree.inspector.url} and press Ctrl-C when you are done.`);
 await tree.ended;
