@@ -87,7 +87,7 @@ export const COORDINATOR_COMMANDS: readonly CommandSpec[] = [
       {
         flags: '--recovery-wait-ms <ms>',
         summary:
-          'fixed delay before each recovery attempt (default 15000 at most, and none before the first)',
+          'longest delay between recovery attempts; if you set it, every attempt waits this long (default 15000)',
       },
     ],
     examples: ['mesh coordinator start', 'mesh coordinator start --listen 0.0.0.0:7443'],
