@@ -6,13 +6,21 @@ import { cliError } from '../../errors.ts';
 import { text } from '../../option-values.ts';
 
 /** Returns undefined without `--app`. `file` is a SQLite file in the app's volume. */
-export function appCaller({ args, options, home }: Invocation, file = args['journal']) {
+export function appCaller(invocation: Invocation, file = invocation.args['journal']) {
+  // Reading `home` checks the state directory, which a command on a journal does not use.
+  const { options } = invocation;
   const [app, schema] = [text(options['app']), text(options['schema'])];
   if (app === undefined) return undefined;
   if (args['journal']?.includes('://'))
     throw cliError('MESH_ERR_CLI_USAGE', '--app cannot be combined with a PostgreSQL URL.');
   return <Result>(method: string, ...given: unknown[]) =>
-    connectControl(home).actors({ app, method, args: given, file, schema }) as Promise<Result>;
+    connectControl(invocation.home).actors({
+      app,
+      method,
+      args: given,
+      file,
+      schema,
+    }) as Promise<Result>;
 }
 
 export function appClient(invocation: Invocation): ClusterClient | undefined {
