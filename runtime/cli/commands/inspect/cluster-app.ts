@@ -8,7 +8,7 @@ import { text } from '../../option-values.ts';
 /** Returns undefined without `--app`. `file` is a SQLite file in the app's volume. */
 export function appCaller(invocation: Invocation, file = invocation.args['journal']) {
   // Reading `home` checks the state directory, which a command on a journal does not use.
-  const { options } = invocation;
+  const { args, options } = invocation;
   const [app, schema] = [text(options['app']), text(options['schema'])];
   if (app === undefined) return undefined;
   if (args['journal']?.includes('://'))
