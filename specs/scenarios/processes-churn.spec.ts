@@ -30,7 +30,8 @@ describe('Processes by execa', () => {
       expect(all.flat()).toEqual(all.map(() => ({ exitCode: null, signal: 'SIGKILL' })));
     }
     expect(await processes.strays(homeId, new Set())).toEqual([]);
-    expect(readdirSync('/proc/self/fd').length).toBeLessThanOrEqual(before);
+    // The threads that look up programs hold descriptors until they have been idle for a while.
+    await until(() => readdirSync('/proc/self/fd').length <= before, 'the descriptors to close');
     expect(ownZombies()).toEqual([]);
   });
 });
