@@ -5,6 +5,7 @@ import { SharedRuns } from '../../../../runtime/mesh/jobs/shared-runs.ts';
 import { etcdKey } from '../../../support/etcd-key.ts';
 import { JOBS, jobsWorld } from '../../../support/jobs-world.ts';
 import { scratch } from '../../../support/scratch.ts';
+import { until } from '../../../support/until.ts';
 import { placeVolume } from '../../../support/volume-world.ts';
 
 it.each([true, false])('records nothing if it is stopped during its admission (%s)', async (is) => {
@@ -21,6 +22,8 @@ it('does not time out a run that is already being stopped', async () => {
   await using world = await jobsWorld({ manifest, mode: 'no_listen,ignore_sigterm' });
   await world.runByHand();
   await world.finish(world.runs.end('hello'), 1_000);
+  // The virtual deadline of `end` can pass while the history is being written to a real disk.
+  await until(() => world.runs.rows().length === 0);
   expect(world.history()).toMatchObject([{ isInterrupted: true, failure: null }]);
 });
 
