@@ -1044,8 +1044,6 @@ export class Owner {
       changes.states.set(path, { path, state: storedLabel(state), sinceMs, expiresAtMs });
     }
     actor.expiresAtMs = expiresAtMs;
-    // A consumed message is never redelivered.
-    for (const id of ids) actor.child?.durable?.ids.delete(id);
     if (this.#receipts.size > 0)
       for (const { to, isHandled } of ids.flatMap((id) => this.#receipts.get(id) ?? [])) {
         const event = JSON.stringify({ type: 'mesh.receipt', isHandled, rev: actor.rev });

@@ -63,8 +63,10 @@ export class Deadlines {
     };
   }
 
-  *all(): Generator<readonly [Cell, Deadline]> {
+  all(): (readonly [Cell, Deadline])[] {
+    const all: (readonly [Cell, Deadline])[] = [];
     for (const [cell, own] of this.#byCell)
-      for (const deadline of own.values()) yield [cell, deadline];
+      for (const deadline of own.values()) all.push([cell, deadline]);
+    return all;
   }
 }

@@ -35,20 +35,20 @@ export interface DurableRecord {
   readonly format: number;
   /** The machine's `id`, or the kind of logic if it has no ID. */
   readonly machine: string;
-  readonly version?: string;
+  readonly version?: string | undefined;
   readonly savedAtMs: number;
   /** The result of XState's `getPersistedSnapshot`. */
   readonly snapshot: unknown;
   /** The machine's fingerprint, from `releaseOf`. */
-  readonly release?: string;
+  readonly release?: string | undefined;
   /** The delayed transitions and invocations of the active states. */
-  readonly waits?: readonly string[];
-  readonly deadlines?: readonly SavedDeadline[];
-  readonly mail?: readonly SavedLetter[];
+  readonly waits?: readonly string[] | undefined;
+  readonly deadlines?: readonly SavedDeadline[] | undefined;
+  readonly mail?: readonly SavedLetter[] | undefined;
   /** The number of consecutive crashes right after resuming from this record. */
-  readonly failures?: number;
+  readonly failures?: number | undefined;
   /** The latest steps, oldest first, if `resume.history` is set. */
-  readonly history?: readonly SavedStep[];
+  readonly history?: readonly SavedStep[] | undefined;
 }
 
 export type SavedStep = readonly [atMs: number, event: string, state: string];

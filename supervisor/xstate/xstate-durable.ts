@@ -121,10 +121,10 @@ export function stateOf(
   const waits = release === undefined ? [] : waitsOf(root);
   return {
     snapshot,
-    ...(release === undefined ? {} : { release }),
-    ...(waits.length > 0 ? { waits } : {}),
-    ...(saved.length > 0 ? { deadlines: saved } : {}),
-    ...(mail.length > 0 ? { mail } : {}),
+    release,
+    waits: waits.length > 0 ? waits : undefined,
+    deadlines: saved.length > 0 ? saved : undefined,
+    mail: mail.length > 0 ? mail : undefined,
     actorIds,
   };
 }
