@@ -66,7 +66,10 @@ export async function processSpecOf(
   const logPath = await ports.logs
     .prepare(record.app, record.instance)
     .catch((error: unknown) => withoutLog(ports, record, error));
-  const further = Object.entries((await ports.ports.further?.(record)) ?? {});
+  const inImage = files.confinement?.image?.ports;
+  const further = Object.entries((await ports.ports.further?.(record)) ?? {}).map(
+    ([name, outer]) => [name, Number(inImage?.[name] ?? outer), outer] as const,
+  );
   const withPort = (text: string): string =>
     further.reduce(
       (all, [name, number]) => all.replaceAll(`{port:${name}}`, String(number)),
@@ -105,7 +108,7 @@ export async function processSpecOf(
     ...(network && {
       network: {
         ...network,
-        inward: [...network.inward, ...further.map(([, one]) => [one, one] as const)],
+        inward: [...network.inward, ...further.map(([, one, outer]) => [outer, one] as const)],
       },
     }),
     ...(files.confinement && { confinement: files.confinement }),

@@ -52,7 +52,7 @@ export function sizeBytes(typed: string, bareBytes = 1): number | undefined {
 const SETTINGS = [
   { name: /(?:[a-z]Ms|_ms)$/, read: durationMs, unit: 1 },
   { name: /^(?:timeout|ttl)$|[a-z](?:Seconds|_seconds)$/, read: durationMs, unit: 1_000 },
-  { name: /[a-z](?:BytesMax|_bytes_max)$/, read: sizeBytes, unit: 1 },
+  { name: /[a-z](?:BytesMax|_bytes_max)$|^shmBytes$/, read: sizeBytes, unit: 1 },
   { name: /^memory(?:_mb|Mb)?$/, read: sizeBytes, unit: 1024 ** 2 },
 ] as const;
 

@@ -57,6 +57,13 @@ export interface InstanceImage {
   readonly secrets: string;
   /** Maps an address such as `db:5432` to a port on the server's loopback interface. */
   readonly links: Readonly<Record<string, number>>;
+  /** The address of each host name in `links`. Default: 127.0.0.1. */
+  readonly hosts?: Readonly<Record<string, string>>;
+  /** The additional ports inside the container, by name. */
+  readonly ports?: Readonly<Record<string, number | 'auto'>> | undefined;
+  readonly shmBytes?: number | undefined;
+  /** The directories that the `backup` command writes to, one for each volume. */
+  readonly dumps?: readonly Mount[];
   /** The running instance to start the program in. If absent, a new container is created. */
   readonly joins?: { readonly instance: string; readonly pid: number };
 }

@@ -47,11 +47,12 @@ export const IMAGE_ERRORS = {
     hint: 'Set `user` in apps.toml to a user of the image, or to a number up to 65535.',
     explain:
       "The user or group that the image should run as is not in the image's /etc/passwd or " +
-      '/etc/group, or its ID is greater than 65535.',
+      '/etc/group, or its ID is greater than 65535. The same limit applies to the owners of files.',
   },
   MESH_ERR_IMAGE_PROGRAM: {
     hint: 'Set `command` or `entrypoint` in apps.toml to a program that the image contains.',
-    explain: 'The image has no command, or it does not contain the program that should be started.',
+    explain:
+      'The image has no command, does not contain the program that should be started, or lacks a secret that the command refers to.',
   },
   MESH_ERR_IMAGE_VOLUME: {
     hint: 'Export the data with `mesh data export`, fix the archive, and import it again.',

@@ -28,6 +28,9 @@ const place = z
   .refine((path) => !/^\/(?:proc|sys|dev)(?:\/|$)/.test(path), 'must not be in /proc, /sys or /dev')
   .refine((path) => !path.isWellFormed() || volumeFolder(path).length <= 255, 'is too long');
 
+/** In a command of an image, stands for the value of one of the app's secrets or variables. */
+export const SECRET_PLACEHOLDER = /\{secret:([A-Za-z_][\w.-]*)\}/g;
+
 export const linkPort = (link: string): number => Number(link.split(':')[1]);
 
 const link = z
@@ -63,20 +66,26 @@ export type ImageManifest = z.output<typeof imageSchema>;
 
 interface WithImage {
   readonly image?: ImageManifest;
-  readonly port?: number;
+  readonly ports?: Readonly<Record<string, number | 'auto'>>;
+  readonly shmBytes?: number;
   readonly data?: boolean;
   readonly health: { readonly port?: number };
   readonly security: { readonly root?: boolean };
 }
 
-const NOT_FOR_IMAGES = ['keep', 'dataName', 'backup', 'processes', 'ports'];
+/** Whether an image's command has a secret, or the password option of Redis and Valkey. */
+export const hasPassword = (of: { image?: ImageManifest; runtime: { args: string[] } }): boolean =>
+  /\{secret:|requirepass/.test([of.image?.entrypoint, of.runtime.args].flat().join(' '));
+
+const NOT_FOR_IMAGES = ['keep', 'dataName', 'processes'];
 
 /** Reports the fields of a manifest that conflict with its image. */
 export function checkImage(manifest: WithImage, context: z.RefinementCtx): void {
-  const { image, port, data, health, security } = manifest;
-  if (image === undefined) return;
+  const { image, ports = {}, data, health, security } = manifest;
   const refuse = (path: string, message: string): void =>
     context.addIssue({ code: 'custom', path: [path], message });
+  if (image === undefined && 'shmBytes' in manifest) refuse('shmBytes', 'needs an image');
+  if (image === undefined) return;
   const others = [
     ...NOT_FOR_IMAGES.filter((name) => name in manifest),
     ...(health.port === undefined ? [] : ['health.port']),
@@ -84,16 +93,5 @@ export function checkImage(manifest: WithImage, context: z.RefinementCtx): void 
   ];
   for (const name of others) refuse(name, 'cannot be set for an image');
   if (image.volumes.length > 0 && data !== true) refuse('volumes', 'need "data": true');
-  // All links are forwarded on the instance's loopback interface, so only the port tells them apart.
-  const apps = new Map<number, string>();
-  for (const [address, app] of Object.entries(image.links)) {
-    const other = apps.get(linkPort(address)) ?? app;
-    apps.set(linkPort(address), app);
-    if (linkPort(address) !== port && other === app) continue;
-    const user = other === app ? 'the app itself' : `the link to ${other}`;
-    refuse(
-      'links',
-      `${address} has the same port as ${user}; use {address:${app}} in an environment variable instead`,
-    );
-  }
+  if (Object.values(ports).includes('auto')) refuse('ports', 'must be numbers for an image');
 }

@@ -123,7 +123,7 @@ const env = z
     z
       .string()
       .max(128)
-      .regex(/^[A-Za-z_][A-Za-z0-9_]*$/, 'is not a valid environment variable name')
+      .regex(/^[A-Za-z_][\w.-]*$/, 'is not a valid environment variable name')
       .regex(/^(?!MESH_)/, 'is set by the mesh itself'),
     withoutNul.max(32_768),
   )
@@ -255,11 +255,7 @@ const optional = {
   release: commandLine.exactOptional(),
   /** Environment variables that must be set with `mesh env` or `mesh secret`. */
   needs: z
-    .array(
-      z
-        .string()
-        .regex(/^[A-Za-z_][A-Za-z0-9_]{0,127}$/, 'is not a valid environment variable name'),
-    )
+    .array(z.string().regex(/^[A-Za-z_][\w.-]{0,127}$/, 'is not a valid environment variable name'))
     .max(64)
     .exactOptional(),
   /**
@@ -290,6 +286,8 @@ const optional = {
   stopTimeoutMs: milliseconds(0).exactOptional(),
   /** Set by the mesh when it packs a container image. */
   image: imageSchema.exactOptional(),
+  /** The size of /dev/shm in an image. Default: 64 MiB. */
+  shmBytes: z.int().min(1).exactOptional(),
   slo: slo.exactOptional(),
   identity: identity.exactOptional(),
   onRenewal: onRenewal.exactOptional(),

@@ -16,6 +16,7 @@ export const TOOLS = [
     purpose: 'gives container images and apps with a fixed port their own network',
   },
   { name: 'iproute2', program: 'ip', purpose: 'routes connections to container images' },
+  { name: 'iptables', program: 'iptables', purpose: "gives an image's links their own addresses" },
 ] as const;
 
 export type Tool = (typeof TOOLS)[number];

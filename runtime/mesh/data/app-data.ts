@@ -17,6 +17,7 @@ import type { InstanceRecord } from '../../../machines/workload/instance-record.
 import { REMOVED_MACHINE } from '../../../machines/workload/plan.ts';
 import { manifestFor } from '../../../machines/workload/ties.ts';
 import { syncFolder } from '../../system/durable.ts';
+import { instanceFolder } from '../../system/home.ts';
 import { ensureDataFolder, renewDataFolder } from '../../workload/data-folder.fs.ts';
 import { rightsOn } from '../../workload/data/app-rights.ts';
 import { openCopier, type CopyPlaces } from '../../workload/data/copier.ts';
@@ -33,6 +34,7 @@ import {
   swapData,
 } from '../../workload/data/replaced.ts';
 import { snapshot } from '../../workload/data/snapshot.ts';
+import { DUMP_PATH, dumpsIn, emptyDumps, resetDumps } from '../../workload/image/dumps.ts';
 import { readEnvironment } from '../../workload/process/proc.ts';
 import { membersOf } from '../../workload/process/process-group.ts';
 import { removeAppFiles } from '../../workload/remove-app-files.ts';
@@ -199,9 +201,14 @@ export class AppData {
       const users = await usersOf(fabric, app);
       for (const active of await this.#instancesOf(users)) {
         const ties = await fabric.ties(active.app, active.restart);
-        const { backup } = manifestFor(active.app, await repo.manifest(active.digest), ties);
+        const { backup, image } = manifestFor(active.app, await repo.manifest(active.digest), ties);
         if (active.role !== 'active' || backup === undefined) continue;
-        await this.#dump({ active, name: app }, backup, to, signal);
+        await this.#dump(
+          { active, data: folder, isImage: image !== undefined },
+          backup,
+          to,
+          signal,
+        );
         return { app, byCommand: true, pausedMs: 0 };
       }
       const onPause = (isPaused: boolean): void => {
@@ -256,21 +263,25 @@ export class AppData {
   }
 
   async #dump(
-    { active, name }: { readonly active: InstanceRecord; readonly name: string },
+    { active, data, isImage }: { active: InstanceRecord; data: string; isImage: boolean },
     command: readonly string[],
     to: string,
     signal: AbortSignal,
   ): Promise<void> {
-    const { ports } = this.#mesh;
+    const { ports, paths } = this.#mesh;
     const { app } = active;
-    const dump = join(this.#pathOf(name), DUMP);
+    const from = isImage ? dumpsIn(instanceFolder(paths, active.instance)) : data;
+    const clear = () => (isImage ? resetDumps(from, data) : removeAppFiles(join(data, DUMP)));
     const one: OneOff = {
       ...active,
       kind: 'backup',
-      command: ['/bin/sh', '-c', WITH_DUMP, 'sh', ...command],
+      ...(isImage
+        ? { command, env: { MESH_BACKUP_DIR: DUMP_PATH } }
+        : { command: ['/bin/sh', '-c', WITH_DUMP, 'sh', ...command] }),
     };
     const instance = nameOneOff(ports, one);
     const late = AbortSignal.timeout(COMMAND_TIMEOUT_MS);
+    await clear();
     try {
       const exit = await runOnce(ports, one, instance, AbortSignal.any([signal, late]));
       for (const ending of [signal, late]) ending.throwIfAborted();
@@ -280,20 +291,22 @@ export class AppData {
           : `was terminated by ${exit.signal}`;
       if (exit.exitCode === 0) {
         // Copy the dump instead of moving it, because the app could keep changing moved files.
-        await using copier = await openCopier(this.#placesOf(this.#pathOf(name)), signal);
-        if (await copier.call('enter', DUMP)) {
+        await using copier = await openCopier(this.#placesOf(from), signal);
+        const [empty] = isImage ? await emptyDumps(from) : [];
+        if (isImage ? empty === undefined : await copier.call('enter', DUMP)) {
           await copier.call('scan');
           const [changed] = await copier.call('update', 'paused', []);
           if (changed === undefined) return await copier.moveTo(to);
           fault = `exited while ${changed} was still being written`;
-        } else fault = 'wrote nothing to MESH_BACKUP_DIR';
+        } else fault = `wrote nothing to MESH_BACKUP_DIR${empty ? ` for the volume ${empty}` : ''}`;
       }
       throw dataError('MESH_ERR_DATA_COPY', `The backup command of ${app} ${fault}.`, {
         hint: `See its output with: mesh logs ${app}`,
         details: { app, instance, logTail: await ports.logs.tail(app, instance, LOG_LINES) },
       });
     } finally {
-      await removeAppFiles(dump);
+      // An instance that has exited takes its directory along.
+      if (existsSync(from)) await clear();
     }
   }
 

@@ -123,11 +123,23 @@ export class Services implements PortPicker, Routes {
       isListening: createListenerCheck({
         processOf: async (app, name) =>
           (this.#lastRecords ?? (await options.fabric.instances({ app }))).find(
-            (one) => one.instance === name,
+            (one) => one.instance === instanceIn(name),
           )?.process ?? undefined,
       }),
-      endpointsOf: (app) =>
-        this.#modes.get(app)?.plan.intent === 'run' ? this.#endpointsOf(app) : undefined,
+      endpointsOf: (name) => this.#relayedTo(name),
+    });
+  }
+
+  /** `name` is an app, or an additional port of an image. */
+  #relayedTo(name: string): readonly Endpoint[] | undefined {
+    const { app = name, intent } = this.#modes.get(name)?.plan ?? {};
+    if (intent !== 'run') return undefined;
+    if (app === name) return this.#endpointsOf(app);
+    return this.#endpointsOf(app).map((one) => {
+      const instance = portOfInstance(one.instance, name.slice(app.length + 1));
+      // Another server looks up the port by that name.
+      const port = this.#options.machines?.machineOf(one.node) ? 1 : this.#ports.get(instance);
+      return { ...one, instance, url: `tcp://127.0.0.1:${port}` };
     });
   }
 
@@ -243,7 +255,7 @@ export class Services implements PortPicker, Routes {
   }: InstanceRecord): Promise<Record<string, number>> {
     const { repo, fabric } = this.#options;
     const ties = await fabric.ties(app, restart);
-    const { ports = {} } = manifestFor(app, await repo.manifest(digest), ties);
+    const { ports = {}, image } = manifestFor(app, await repo.manifest(digest), ties);
     const wanted = Object.entries(ports);
     if (wanted.length === 0) return {};
     // A one-off command has no instance record and serves nothing.
@@ -252,7 +264,7 @@ export class Services implements PortPicker, Routes {
     for (const [name, port] of wanted)
       given[name] = await this.#ports.assign(
         portOfInstance(instance, name),
-        port === 'auto' ? undefined : port,
+        port === 'auto' || image ? undefined : port,
       );
     return given;
   }
@@ -455,7 +467,11 @@ export class Services implements PortPicker, Routes {
           way: routingModeOf(plan, manifest, this.#mayBeDirect(plan.app)),
         });
       for (const name of Object.keys(manifest.ports ?? {}))
-        this.#modes.set(portService(plan.app, name), { plan, way: 'edge' });
+        // The port of an image may have any protocol.
+        this.#modes.set(portService(plan.app, name), {
+          plan,
+          way: manifest.image ? 'relay' : 'edge',
+        });
     }
   }
 
@@ -536,7 +552,7 @@ export class Services implements PortPicker, Routes {
       const { type, serve } = this.#manifestOf(app) ?? {};
       // Do not sniff other protocols for TLS: they may wait for the server to speak first, or start
       // with any byte.
-      const speaksTls = way === 'relay' && type !== 'tcp' && serve?.tls === 'mesh';
+      const speaksTls = way === 'relay' && app === name && type !== 'tcp' && serve?.tls === 'mesh';
       if (this.#options.tls === undefined || !(speaksTls || way === 'edge')) return pass();
       return this.#options.tls.accept(socket, { app, port, speaksTls }, pass);
     });

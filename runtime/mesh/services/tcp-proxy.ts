@@ -155,7 +155,8 @@ export class Relays {
     for (; ; await pause(clock, POLL_MS)) {
       const nowMs = clock.monotonicNow();
       const left = [...this.#all].filter(
-        (one) => !one.client.destroyed && (instance === undefined || one.instance === instance),
+        ({ client, instance: to }) =>
+          !client.destroyed && (instance === undefined || to?.split('+')[0] === instance),
       );
       for (const one of left) if (nowMs >= endMs || isIdle(one, nowMs)) one.client.destroy();
       if (left.every(({ client }) => client.destroyed)) return;

@@ -85,7 +85,7 @@ const variablesExcept = (reserved: RegExp) =>
       z
         .string()
         .max(128)
-        .regex(/^[A-Za-z_][A-Za-z0-9_]*$/, 'is not the name of an environment variable')
+        .regex(/^[A-Za-z_][\w.-]*$/, 'is not the name of an environment variable')
         .refine((name) => !reserved.test(name), 'is set by the mesh itself'),
       // oxlint-disable-next-line no-control-regex -- NUL would end the text for the operating system.
       z

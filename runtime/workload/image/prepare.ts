@@ -3,7 +3,7 @@ import { lstatSync } from 'node:fs';
 import { chmod, chown, mkdir, realpath, rename, symlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { WorkerPool } from '../../../actors/pool/ports.ts';
-import type { InstanceImage } from '../../../machines/workload/confinement.ts';
+import type { ImageUser, InstanceImage } from '../../../machines/workload/confinement.ts';
 import { imageError } from '../../../machines/workload/image-errors.ts';
 import { volumeFolder, type ImageManifest } from '../../../machines/workload/image.schema.ts';
 import type { PreparedFiles } from '../../../machines/workload/instance-rules.ts';
@@ -13,6 +13,8 @@ import { ensureData } from '../data/mount.ts';
 import { inspect } from '../inspection/inspect.ts';
 import { removeAppFiles } from '../remove-app-files.ts';
 import { inTurn, unpackedName } from '../spore/unpacked.fs.ts';
+import { createDumps } from './dumps.ts';
+import { resolveLinks } from './links.ts';
 import { restoreOwners, stagingIn } from './owners.ts';
 import { LOWER, imageTool, imagesIn, unpackImage } from './rootfs.ts';
 import { assertImageRuns } from './support.ts';
@@ -23,15 +25,22 @@ const IMAGE_PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 
 type Paths = Pick<HomePaths, 'home' | 'instances' | 'data' | 'secretFiles'>;
 
+/** An empty volume keeps the owner from the image only if the app runs as root, and can change it. */
+const SEED = `{ [ -z "$0" ] || cp -a "$0/." .; } &&
+{ [ "$1" = 0 ] || [ -n "$(ls -A)" ] || chown "+$1:+$2" .; } && sync -f .`;
+
 /** Creates a volume with the files that the image has at its path. */
-async function createVolume(paths: Paths, to: string, seed: string | null, signal: AbortSignal) {
+async function createVolume(
+  paths: Paths,
+  { to, seed, user }: { to: string; seed: string; user: ImageUser },
+  signal: AbortSignal,
+) {
   const staging = stagingIn(paths);
   const root = imageRoot();
   await mkdir(staging, { mode: 0o755 });
   try {
     if (root !== null) await chown(staging, root, root);
-    if (seed !== null)
-      await imageTool(staging, ['sh', '-c', 'cp -a "$0/." . && sync -f .', seed], signal);
+    await imageTool(staging, ['sh', '-c', SEED, seed, `${user.uid}`, `${user.gid}`], signal);
     // Moving a directory needs permission to write to it, which only root has without a namespace.
     await (root === null ? imageTool('/', ['mv', '-T', staging, to], signal) : rename(staging, to));
   } finally {
@@ -42,7 +51,7 @@ async function createVolume(paths: Paths, to: string, seed: string | null, signa
 async function prepareVolumes(
   paths: Paths,
   app: string,
-  seeds: ReadonlyMap<string, string | null>,
+  { seeds, user }: { seeds: ReadonlyMap<string, string | null>; user: ImageUser },
   signal: AbortSignal,
 ): Promise<InstanceImage['volumes']> {
   const { from: data = '' } = (await ensureData(paths, app, imageRoot())) ?? {};
@@ -50,7 +59,8 @@ async function prepareVolumes(
   const mounts = [...seeds.keys()].map((to) => ({ from: join(data, volumeFolder(to)), to }));
   for (const { from, to } of mounts) {
     const stat = lstatSync(from, { throwIfNoEntry: false });
-    if (stat === undefined) await createVolume(paths, from, seeds.get(to) ?? null, signal);
+    if (stat === undefined)
+      await createVolume(paths, { to: from, seed: seeds.get(to) ?? '', user }, signal);
     else if (!stat.isDirectory())
       throw imageError('MESH_ERR_IMAGE_VOLUME', `The volume ${to} of ${app} is not a directory.`);
   }
@@ -99,11 +109,8 @@ export async function prepareImage(
     await chmod(folder, 0o751);
   }
   const volumes = manifest.data
-    ? await inTurn(join(paths.data, app), () => prepareVolumes(paths, app, seeds, signal))
+    ? await inTurn(join(paths.data, app), () => prepareVolumes(paths, app, { seeds, user }, signal))
     : [];
-  const links: Record<string, number> = {};
-  for (const [address, other] of Object.entries(image.links))
-    links[address] = await portOf(other, instance);
   const [command = '', ...args] = [...image.entrypoint, ...manifest.runtime.args];
   return {
     command,
@@ -126,7 +133,10 @@ export async function prepareImage(
         volumes,
         files: contents.files,
         secrets: join(paths.secretFiles, instance),
-        links,
+        ...(await resolveLinks(app, manifest, (service) => portOf(service, instance))),
+        ports: manifest.ports,
+        shmBytes: manifest.shmBytes,
+        dumps: manifest.backup ? await createDumps(folder, image.volumes) : [],
       },
     },
   };

@@ -11,7 +11,8 @@ import { promisify } from 'node:util';
 import type { WorkerPool } from '../../../actors/pool/ports.ts';
 import { attemptAll } from '../../../machines/kernel/attempt-all.ts';
 import { byteCount } from '../../../machines/kernel/quantities.ts';
-import { damagedImage } from '../../../machines/workload/image-errors.ts';
+import { plainText } from '../../../machines/kernel/terminal-text.ts';
+import { damagedImage, imageError } from '../../../machines/workload/image-errors.ts';
 import { IMAGE_LIMITS, imageTooLarge } from '../../../machines/workload/image-limits.ts';
 import { IMAGE_LAYOUT } from '../../../machines/workload/image.schema.ts';
 import { sporeError } from '../../../machines/workload/spore-errors.ts';
@@ -20,7 +21,7 @@ import { inspect } from '../inspection/inspect.ts';
 import { removeAppFiles } from '../remove-app-files.ts';
 import { isLeftover } from '../spore/repo-temp.fs.ts';
 import { inTurn, partialIn } from '../spore/unpacked.fs.ts';
-import { asImageRoot, imageRoot } from './users.ts';
+import { IMAGE_USERS, asImageRoot, imageRoot } from './users.ts';
 
 const TOOL_TIMEOUT_MS = 1_800_000;
 const MEASURE_EVERY_MS = 2_000;
@@ -84,6 +85,13 @@ async function unpackInto(
     signal.throwIfAborted();
     const { stderr = '' } = cause as { readonly stderr?: string };
     const said = stderr.trim().split('\n').at(-1)?.replace(/^\W+/, '') || 'umoci failed';
+    const file = /chown .*?\/rootfs(\/.*|): invalid argument/.exec(said)?.[1];
+    if (file !== undefined)
+      throw imageError(
+        'MESH_ERR_IMAGE_USER',
+        `The owner or group of ${plainText(file || '/')} in the image is above the limit of ${IMAGE_USERS - 1}.`,
+        { hint: 'Rebuild the image with lower IDs: use tar --no-same-owner, or COPY --chown.' },
+      );
     if (!said.includes('no space left')) throw damagedImage(said);
     throw writeFailure('Unpacking the image', Object.assign(new Error(said), { code: 'ENOSPC' }));
   });

@@ -5,6 +5,8 @@
 import { existsSync, readFileSync } from 'node:fs';
 import type { ProcessSpec } from '../../../actors/workload/ports/process.ts';
 import type { InstanceImage, Mount } from '../../../machines/workload/confinement.ts';
+import { imageError } from '../../../machines/workload/image-errors.ts';
+import { SECRET_PLACEHOLDER } from '../../../machines/workload/image.schema.ts';
 import { SECCOMP_PROFILE, architectureOf } from './support.ts';
 import { IMAGE_USERS, imageRoot } from './users.ts';
 
@@ -85,11 +87,17 @@ export function processConfig(
   { command, args, env, token }: ProcessSpec,
   { user, cwd }: InstanceImage,
 ) {
+  const valueOf = (placeholder: string, name: string): string => {
+    if (Object.hasOwn(env, name)) return env[name] ?? '';
+    throw imageError('MESH_ERR_IMAGE_PROGRAM', `A command has ${placeholder}, which is not set.`, {
+      hint: `Set it with: mesh secret set ${env['MESH_APP']} ${name}`,
+    });
+  };
   const held = user.uid === 0 ? CAPABILITIES : [];
   return {
     user,
     cwd,
-    args: [command, ...args],
+    args: [command, ...args.map((word) => word.replaceAll(SECRET_PLACEHOLDER, valueOf))],
     env: Object.entries({ ...env, MESH_TOKEN: token }).map((pair) => pair.join('=')),
     capabilities: { bounding: CAPABILITIES, effective: held, permitted: held },
   };
@@ -133,7 +141,7 @@ export function containerConfig(
       fresh('proc', '/proc', 'nosuid noexec nodev'),
       fresh('tmpfs', '/dev', 'nosuid strictatime mode=755 size=65536k'),
       fresh('devpts', '/dev/pts', 'nosuid noexec newinstance ptmxmode=0666 mode=0620 gid=5'),
-      fresh('tmpfs', '/dev/shm', 'nosuid noexec nodev mode=1777 size=65536k'),
+      fresh('tmpfs', '/dev/shm', `nosuid noexec nodev mode=1777 size=${image.shmBytes ?? '64m'}`),
       fresh('mqueue', '/dev/mqueue', 'nosuid noexec nodev'),
       // Only the owner of a network namespace may mount a new sysfs.
       bind('ro noexec')({ from: '/sys', to: '/sys' }),

@@ -7,7 +7,6 @@ import * as fs from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import type { ProcessSpec } from '../../../actors/workload/ports/process.ts';
 import type { InstanceImage, Mount } from '../../../machines/workload/confinement.ts';
-import { linkPort } from '../../../machines/workload/image.schema.ts';
 import { secretFolders } from '../../system/home.ts';
 import { inspect } from '../inspection/inspect.ts';
 import { parentOf } from '../process/proc.ts';
@@ -75,9 +74,9 @@ function runSteps(spec: ProcessSpec, image: InstanceImage, bundle: string): stri
   const volumes = image.volumes.map(({ from, to }) => ({ from: join(bundle, basename(from)), to }));
   for (const name of ['upper', 'work', 'rootfs']) makeFolder(join(bundle, name), 0o755);
   for (const { from } of volumes) makeFolder(from, 0o755);
-  const names = Object.keys(image.links).map((link) => link.split(':')[0]);
-  const hosts = `127.0.0.1 localhost ${spec.env['MESH_APP']} ${names.join(' ')}\n::1 ip6-localhost\n`;
-  fs.writeFileSync(join(bundle, 'hosts'), hosts);
+  const names = { localhost: '127.0.0.1', [spec.env['MESH_APP'] ?? '']: '127.0.0.1' };
+  const hosts = Object.entries({ ...names, ...image.hosts, 'ip6-localhost': '::1' });
+  fs.writeFileSync(join(bundle, 'hosts'), hosts.map(([name, at]) => `${at} ${name}\n`).join(''));
   fs.chmodSync(join(bundle, 'hosts'), 0o644);
   const readable = [
     ...['hosts', 'resolv.conf'].map((name) => ({ from: join(bundle, name), to: `/etc/${name}` })),
@@ -86,7 +85,7 @@ function runSteps(spec: ProcessSpec, image: InstanceImage, bundle: string): stri
   const inPlace = (paths: readonly string[] = []) =>
     paths.map((path) => ({ from: path, to: path }));
   const mounts = {
-    writable: [...volumes, ...inPlace(spec.confinement?.writable)],
+    writable: [...volumes, ...(image.dumps ?? []), ...inPlace(spec.confinement?.writable)],
     readable: [...readable, ...inPlace(spec.confinement?.readable)],
     credentials: credentialsOf(dirname(bundle), image),
   };
@@ -142,18 +141,4 @@ export async function imageSteps(spec: ProcessSpec, image: InstanceImage): Promi
   return image.joins
     ? execSteps(spec, image, bundle, image.joins)
     : ['env', `--chdir=${bundle}`, ...runSteps(spec, image, bundle)];
-}
-
-/**
- * Returns the server's ports that the instance can reach, in pasta's notation: each link at the
- * port that the image expects, and the addresses of apps.
- */
-export function outwardOf({ env, network }: ProcessSpec, { links }: InstanceImage): string[] {
-  const services = Object.entries(env)
-    .filter(([name]) => name.startsWith('MESH_SERVICE_'))
-    .map(([, address]) => [linkPort(address), linkPort(address)] as const);
-  const linked = Object.entries(links).map(([link, port]) => [linkPort(link), port] as const);
-  const ports = new Map([...services, ...linked]);
-  for (const [, own] of network?.inward ?? []) ports.delete(own);
-  return [...ports].map((pair) => pair.join(':'));
 }

@@ -20,9 +20,9 @@ export const SECCOMP_PROFILE = '/usr/share/containers/seccomp.json';
 /** Maps each program that images need to its Debian package. */
 const TOOLS = { runc: 'runc', umoci: 'umoci', pasta: 'passt' };
 
-/** Some distributions install it outside the PATH of an ordinary user. */
-export const ipProgram = (): string | null =>
-  programOnPath('ip') ?? programOnPath('ip', '/usr/sbin:/sbin');
+/** Some distributions install network tools outside the PATH of an ordinary user. */
+export const systemProgram = (name: string): string | null =>
+  programOnPath(name) ?? programOnPath(name, '/usr/sbin:/sbin');
 
 /** Translates Node's name for a processor to the name that images use. */
 export const architectureOf = (arch: string = process.arch): string =>
@@ -37,7 +37,7 @@ function missingPart(): Obstacle | null {
   const isRoot = imageRoot() !== null;
   const tools = { ...TOOLS, ...(!isRoot && { newuidmap: 'uidmap' }) };
   const missing = Object.entries(tools).filter(([name]) => programOnPath(name) === null);
-  if (ipProgram() === null) missing.push(['ip', 'iproute2']);
+  if (systemProgram('ip') === null) missing.push(['ip', 'iproute2']);
   if (!existsSync(SECCOMP_PROFILE)) missing.push([SECCOMP_PROFILE, 'skopeo']);
   if (missing.length > 0)
     return {

@@ -13,8 +13,9 @@ import { text } from 'node:stream/consumers';
 import type { Address } from '../../../actors/workload/ports/process.ts';
 import { processError } from '../../../machines/workload/process-errors.ts';
 import { isStartedByRunc } from '../image/first-process.ts';
+import { LINK_ROUTE, natProgram } from '../image/links.ts';
 import { inwardRoutes, outwardRoutes } from '../image/routes.ts';
-import { ipProgram } from '../image/support.ts';
+import { systemProgram } from '../image/support.ts';
 import { SUB_IDS } from '../image/users.ts';
 import { inheritedFds } from './inherited-fds.ts';
 import { orGone, parentOf } from './proc.ts';
@@ -47,6 +48,8 @@ export interface Forwards {
    * makes the host's port 10300 available as 5432.
    */
   readonly outward: readonly (number | string)[];
+  /** The NAT rules for an image's links. */
+  readonly nat?: string;
 }
 
 const isRoot = (): boolean => process.getuid?.() === 0;
@@ -140,7 +143,7 @@ const enterOf = (pid: number): [string, ...string[]] => [
 ];
 
 async function addRoutes(pid: number, lines: readonly string[], family: string[] = []) {
-  const ip = [ipProgram() ?? 'ip', ...family, '-force', '-batch', '-'];
+  const ip = [systemProgram('ip') ?? 'ip', ...family, '-force', '-batch', '-'];
   const tool = startTool([...enterOf(pid), ...ip], 'pipe');
   tool.stdin?.on('error', () => undefined).end(`${lines.join('\n')}\n`);
   // A port may be forwarded a second time.
@@ -297,7 +300,14 @@ export async function openNetwork(
     await addRoutes(pid, [
       ...outwardRoutes(device, hasIpv6 === true),
       ...inwardRoutes('127.0.0.1', ports),
+      ...(forwards.nat === undefined ? [] : [LINK_ROUTE]),
     ]);
+  }
+  if (forwards.nat !== undefined) {
+    const iptables = startTool([...enterOf(pid), natProgram()], 'pipe');
+    iptables.stdin?.on('error', () => undefined).end(forwards.nat);
+    const said = await faultOf(iptables);
+    if (said !== null) throw failure(`iptables reported: ${said}`);
   }
   const kept = held.move();
   const enter = enterOf(pid);

@@ -27,7 +27,8 @@ import type { InstanceImage } from '../../../machines/workload/confinement.ts';
 import type { ProcessIdentity } from '../../../machines/workload/instance-record.ts';
 import { processError } from '../../../machines/workload/process-errors.ts';
 import { isStartedByRunc } from '../image/first-process.ts';
-import { imageSteps, outwardOf } from '../image/runc.ts';
+import { outwardOf } from '../image/links.ts';
+import { imageSteps } from '../image/runc.ts';
 import { inspect } from '../inspection/inspect.ts';
 import { userFlags } from './app-user.ts';
 import { findControlGroups, type ControlGroups } from './control-groups.ts';
@@ -234,9 +235,9 @@ async function launch(spec: ProcessSpec, options: LaunchOptions): Promise<Proces
   const { taken = [], inward = [] } = spec.network ?? {};
   const forwards = {
     inward: inward.map(([port, to]) => ({ host: '127.0.0.1' as const, port, to })),
-    outward: image
+    ...(image
       ? outwardOf(spec, image)
-      : portsToForward(taken, spec.env).filter((port) => !inward.flat().includes(port)),
+      : { outward: portsToForward(taken, spec.env).filter((one) => !inward.flat().includes(one)) }),
   };
   const folder = spec.confinement === undefined ? spec.cwd : dirname(spec.confinement.temp);
   try {
@@ -583,6 +584,14 @@ export async function commandLineOf(
   refuseNul(spec);
   if (spec.confinement?.image) return imageCommandOf(spec, spec.confinement.image, tools, network);
   const { instance, cwd, confinement, onRuntimeDeath } = spec;
+  // A shell passes the variables on, and it would drop these.
+  const dotted = Object.keys(spec.env).find((name) => /[.-]/.test(name));
+  if (dotted !== undefined)
+    throw processError(
+      'MESH_ERR_PROCESS_SPAWN_FAILED',
+      `Starting ${instance} failed: only an image can have a variable with a dot or a hyphen, such as ${dotted}.`,
+      { hint: `Remove it with: mesh env rm ${spec.env['MESH_APP']} ${dotted}` },
+    );
   const sandbox = confinement === undefined ? undefined : await findSandbox();
   const { bwrap = null, canMount = false } = sandbox ?? {};
   const isSandboxed = bwrap !== null && confinement !== undefined;

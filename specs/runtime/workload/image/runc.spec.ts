@@ -1,7 +1,8 @@
 /** The configuration that runc gets. No container runs. */
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import { imageSteps, outwardOf } from '../../../../runtime/workload/image/runc.ts';
+import { outwardOf } from '../../../../runtime/workload/image/links.ts';
+import { imageSteps } from '../../../../runtime/workload/image/runc.ts';
 import { needs } from '../../../support/needs.ts';
 import { put, scratch } from '../../../support/scratch.ts';
 
@@ -87,7 +88,7 @@ it("points a second program at the running instance's credentials, and at no oth
 it("forwards links and service addresses, except for the instance's own ports", () => {
   const env = { MESH_SERVICE_A: '127.0.0.1:7001', MESH_SERVICES: '127.0.0.1:7002' };
   const links = { 'db:5432': 7003, 'web:80': 7004 };
-  expect(outwardOf({ env, network: { inward: [[7005, 80]] } }, { links })).toEqual([
+  expect(outwardOf({ env, network: { inward: [[7005, 80]] } }, { links }).outward).toEqual([
     '7001:7001',
     '5432:7003',
   ]);
