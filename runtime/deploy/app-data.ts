@@ -1,5 +1,5 @@
 /** Exports, replaces and moves an app's data from outside the mesh process. */
-import { closeSync, existsSync, fsyncSync, openSync, readdirSync, rmSync } from 'node:fs';
+import { closeSync, existsSync, fsyncSync, openSync, rmSync, statSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -8,6 +8,7 @@ import { randomBytes } from 'node:crypto';
 import { attemptAll } from '../../machines/kernel/attempt-all.ts';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { isName } from '../../machines/kernel/ids.ts';
+import { volumeFolder, volumesAmong } from '../../machines/workload/image.schema.ts';
 import type { Plan } from '../../machines/workload/plan.ts';
 import { dataNameOf } from '../../machines/workload/ties.ts';
 import { connectControl } from '../mesh/control/client.ts';
@@ -23,18 +24,23 @@ import { specialFileIn, unpackInto } from '../workload/data/incoming.ts';
 import { checkData } from '../workload/data/records.ts';
 import { REPLACED_KEPT_DAYS } from '../workload/data/replaced.ts';
 import { snapshot } from '../workload/data/snapshot.ts';
-import { readEnvironment } from '../workload/process/proc.ts';
+import { orGone, readEnvironment } from '../workload/process/proc.ts';
 import { findStrays } from '../workload/process/process-group.ts';
 import { removeAppFiles } from '../workload/remove-app-files.ts';
+import { readStart } from '../workload/spore/file-identity.ts';
 import { note, type DeployTarget, type ProgressOptions } from './deploy-context.ts';
 import { deployError } from './errors.ts';
 import { checkImport } from './import-checks.ts';
 import { originHere, withOrigin } from './origin.ts';
+import { runningManifest } from './running-image.ts';
+import { LISTING, completeData, placeVolume } from './volume-import.ts';
 
 const STOP_POLL_MS = 50;
 /** The longest time an instance may take to drain and exit. */
 const STOP_TIMEOUT_MS = 330_000;
 const POLL_MS = 250;
+/** Enough for millions of files, and less than the longest string. */
+const LISTING_CHARACTERS_MAX = 500_000_000;
 /** After this time, the app's current state is reported even if it is degraded. */
 const START_TIMEOUT_MS = 60_000;
 
@@ -112,20 +118,16 @@ function openOutput(path: string): number {
   }
 }
 
-/** Creates `folder` with the new content of the data called `name`. */
-export type FillData = (folder: string, name: string) => Promise<void>;
+/** Creates `folder` with the new content of the data called `name`. May resolve to tar's listing. */
+export type FillData = (folder: string, name: string) => Promise<string | void>;
 
-/** Reads a file that `exportAppData` wrote. */
+/** Reads a tar archive, with or without gzip, or a directory. */
 export const fromArchive =
   (file: string): FillData =>
   async (folder) => {
-    await runTar(`Reading ${file}`, await unpackInto(folder, '-z'), { inputFile: file });
+    const listing = await unpack(file, folder);
     // tar also succeeds on input that is shorter than one header. An exported empty volume has `./`.
-    const listing = { file: 'tar', args: ['-tzf', '-'] };
-    if (
-      readdirSync(folder).length === 0 &&
-      (await runTar(`Reading ${file}`, listing, { inputFile: file, stdout: 'pipe' })) === ''
-    )
+    if (!listing)
       throw deployError('MESH_ERR_CLI_INPUT', `${file} is empty or is not a tar archive.`, {
         hint: 'Specify a file from `mesh data export`. To load a database dump, run the client of that database with `mesh exec`.',
       });
@@ -136,13 +138,37 @@ export const fromArchive =
         `Cannot import ${file}: ${special} is not a file, directory or link.`,
         { hint: 'Remove that entry from the archive, then try again.' },
       );
+    return listing;
   };
+
+async function unpack(file: string, folder: string): Promise<string | undefined> {
+  const attempt = `Reading ${file}`;
+  const stat = orGone(() => statSync(file));
+  if (!stat?.isDirectory()) {
+    // A pipe cannot be read twice.
+    const start = stat?.isFile() ? orGone(() => readStart(file, 262)) : null;
+    const flags = start?.toString('latin1').endsWith('ustar') ? LISTING : ['-z', ...LISTING];
+    return runTar(attempt, await unpackInto(folder, ...flags), { inputFile: file, stdout: 'pipe' });
+  }
+  // tar follows no link in the directory, and fails if a file changes while it is read.
+  const archive = `${folder}.tar`;
+  const output = openOutput(archive);
+  try {
+    await runTar(attempt, { file: 'tar', args: ['-cS', '-C', file, '.'] }, { stdout: output });
+    return await unpack(archive, folder);
+  } finally {
+    closeSync(output);
+    rmSync(archive);
+  }
+}
 
 interface ReplaceOptions<Result> extends Pick<ProgressOptions, 'onProgress'> {
   /** Creates the new data. A string is the ID of replaced data to bring back. */
   readonly fill: FillData | string;
   /** Whether to compare the new data with the volume first. */
   readonly isChecked?: boolean;
+  /** The volume of an image that a plain archive replaces. Default: the only one. */
+  readonly volume?: string | undefined;
   /** Waits for the deployments that restart the apps. If it rejects, the old data is restored. */
   readonly follow: (plans: readonly Plan[]) => Promise<Result>;
 }
@@ -172,22 +198,37 @@ export async function replaceAppData<Result>(
     servers.length > 0 && !servers.some(({ data }) => data.some((one) => one.app === name));
   const folder = join(paths.data, `.import-${id}`);
   const take = (step: ImportStep['step']): Promise<void> => control.importData({ app, id, step });
+  const current = before?.entries ?? [];
+  const running = toStart(users);
+  let isStopped = false;
   renewDataFolder(paths);
   try {
     if (isNew) {
-      await fill(folder, name);
-      if (options.isChecked)
-        await checkImport(folder, { app, current: before?.entries ?? [] }, options);
+      const listing = await fill(folder, name);
+      const manifest = await runningManifest(control, control.home, app);
+      const volumes = manifest ? (manifest.image?.volumes ?? []) : volumesAmong(current);
+      const placed = listing && (await placeVolume(folder, listing, { ...options, app, volumes }));
+      const known = placed ? [volumeFolder(placed.volume)] : current;
+      if (options.isChecked) await checkImport(folder, { app, current: known }, options);
+      if (placed && volumesAmong(current).some((path) => path !== placed.volume)) {
+        // The other volumes must not change after they are copied.
+        isStopped = true;
+        await stopped(control, users);
+        for await (const copy of control.copyData(app)) {
+          await completeData(folder, placed.rows, copy.folder);
+          break;
+        }
+      } else if (placed) await completeData(folder, placed.rows);
       await take('stage');
     }
     await stopped(control, users);
   } catch (error) {
     if (isNew) await removeAppFiles(folder);
+    if (isStopped) await restartAll(control, running);
     throw error;
   }
   // After the swap, `folder` holds the old data, so no failure may remove it.
   await take('swap');
-  const running = toStart(users);
   let result: Result | undefined;
   try {
     if (running.length > 0) result = await options.follow(await restartAll(control, running));
@@ -333,6 +374,7 @@ async function runTar(
     stdin: (input?.fd ?? 'ignore') as 'ignore',
     stdout: (stdout ?? 'ignore') as 'ignore',
     reject: false,
+    maxBuffer: LISTING_CHARACTERS_MAX,
   });
   if (!failed) return output;
   const isMissing = codeOf(cause) === 'ENOENT' || stderr.includes('execvp tar');

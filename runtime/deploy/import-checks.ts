@@ -1,6 +1,6 @@
 /** Compares an unpacked archive with the volume that it is about to replace. */
 import { readdirSync, type Dirent } from 'node:fs';
-import { chmod, rename } from 'node:fs/promises';
+import { chmod, mkdir, rename } from 'node:fs/promises';
 import { join } from 'node:path';
 import { removeAppFiles } from '../workload/remove-app-files.ts';
 import { note, type ProgressOptions } from './deploy-context.ts';
@@ -9,7 +9,7 @@ import { deployError } from './errors.ts';
 const SOURCE_FILES = new Set(['mesh.json', 'Procfile', 'package.json', 'manage.py', 'go.mod']);
 
 /** Omits the metadata files that macOS adds to archives. */
-const entriesOf = (folder: string): Dirent[] =>
+export const entriesOf = (folder: string): Dirent[] =>
   readdirSync(folder, { withFileTypes: true }).filter(
     ({ name }) => !/^\.(?:_|DS_Store$)/.test(name),
   );
@@ -19,6 +19,20 @@ const hasFiles = (folder: string): boolean =>
   entriesOf(folder).some(
     (one) => !one.isDirectory() || one.name.includes('\uFFFD') || hasFiles(join(folder, one.name)),
   );
+
+/** Keeps only the directory `inner` of `folder`, and moves it to the top or to the name `to`. */
+export async function unwrap(folder: string, inner: string, to = ''): Promise<void> {
+  const from = join(`${folder}-outer`, inner);
+  await rename(folder, `${folder}-outer`);
+  try {
+    // Moving a directory needs permission to write to it and to its parent.
+    if (inner !== '') for (const path of [join(from, '..'), from]) await chmod(path, 0o700);
+    if (to !== '') await mkdir(folder, { mode: 0o700 });
+    await rename(from, join(folder, to));
+  } finally {
+    await removeAppFiles(`${folder}-outer`);
+  }
+}
 
 /**
  * Throws MESH_ERR_CLI_INPUT if `folder` is plainly not the app's data, and removes directories that
@@ -48,15 +62,7 @@ export async function checkImport(
   }
   if (isKnown()) {
     if (wrapper === '') return;
-    await rename(folder, `${folder}-outer`);
-    try {
-      // Moving a directory needs permission to write to it and to its parent.
-      for (const path of [join(wrapper, '..'), wrapper])
-        await chmod(join(`${folder}-outer`, path), 0o700);
-      await rename(join(`${folder}-outer`, wrapper), folder);
-    } finally {
-      await removeAppFiles(`${folder}-outer`);
-    }
+    await unwrap(folder, wrapper);
     return note(
       options,
       `The archive wraps the data in ${wrapper}/. Importing that directory's contents.`,

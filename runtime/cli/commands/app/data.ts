@@ -92,6 +92,7 @@ export async function importWith(
   const exitCode = await replaceAppData(connectControl(home), app, {
     fill,
     isChecked,
+    volume: text(invocation.options['volume']),
     follow: (plans) => followAll(invocation, plans),
     onProgress: eventPrinter(out),
   });

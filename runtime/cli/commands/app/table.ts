@@ -298,15 +298,16 @@ export const APP_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'data import',
     summary: "replace an app's data; the app is stopped during the import",
-    args: [APP, { name: '<file>', summary: 'file created by `mesh data export`' }],
+    args: [APP, { name: '<file>', summary: 'export, or tar archive or folder of a volume' }],
     options: [
+      { flags: '--volume <path>', summary: "image's volume to replace (default: the only one)" },
       {
         flags: '--force',
         summary: "import the archive as it is, even if it does not look like the app's data",
       },
       ...FOLLOW.slice(1),
     ],
-    examples: ['mesh data import shop backup.tar.gz'],
+    examples: ['mesh data import shop backup.tar.gz', 'mesh data import wiki up.tar --volume /up'],
     load: async () => (await import('./data.ts')).importData,
   },
   {
