@@ -4,6 +4,7 @@ import { hash } from 'node:crypto';
 import { existsSync, readdirSync, statSync, symlinkSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { join, resolve } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { z } from 'zod';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
@@ -16,14 +17,20 @@ import { FOLDER_BYTES_MAX } from '../../machines/workload/spore-limits.ts';
 import { guarded } from '../../supervisor/callbacks.ts';
 import { writeFailure } from '../system/durable.ts';
 import { orGone } from '../workload/process/proc.ts';
-import type { ProgressOptions } from './deploy-context.ts';
+import { note, type ProgressOptions } from './deploy-context.ts';
 import { assertUnpackable } from './image-size.ts';
+import { keepLayers, seedLayers } from './layer-cache.ts';
 import { imageTransport } from './source-kind.ts';
 
 const INSPECT_TIMEOUT_MS = 120_000;
 const COPY_TIMEOUT_MS = 3_600_000;
 const PROGRESS_EVERY_MS = 200;
 const OUTPUT_BYTES_MAX = 8 * 1024 ** 2;
+/** The waits before the second, third and fourth attempt. */
+const RETRY_MS = [1_000, 2_000, 4_000];
+/** The errors of a busy registry or a dropped connection. skopeo itself retries only status 429. */
+const PASSING =
+  /(?:code|status)\D{0,30}\b(?:408|50[0234])\b|connection reset|broken pipe|\bEOF\b|timeout|stream error|temporary failure|server misbehaving/i;
 
 /** Captures the repository of `docker://[HOST[:PORT]/]NAME[:TAG][@DIGEST]`, and the digest. */
 const REFERENCE =
@@ -85,13 +92,18 @@ function failureOf({ source }: ImageRequest, cause: unknown): Error {
     return writeFailure(`Copying ${source}`, Object.assign(new Error(said), { code: 'ENOSPC' }));
   if (!source.startsWith('docker://') || /digest did not match/i.test(said))
     return imageError('MESH_ERR_IMAGE_INVALID', message);
+  if (/too ?many ?requests|(?:code|status)\D{0,30}\b429\b/i.test(said))
+    return imageError('MESH_ERR_IMAGE_FETCH', `The registry's rate limit was reached. ${message}`, {
+      hint: 'Registries limit anonymous downloads per IP address. Run `skopeo login REGISTRY` on this computer for a higher limit, or try again later.',
+    });
   if (/unauthorized|denied|authentication required|invalid username/i.test(said))
     return imageError('MESH_ERR_IMAGE_LOGIN', message);
   const isUnknown = /(?:manifest|name) unknown|invalid reference|(?:code|status):? 404/i.test(said);
   return imageError(isUnknown ? 'MESH_ERR_IMAGE_NOT_FOUND' : 'MESH_ERR_IMAGE_FETCH', message);
 }
 
-async function skopeo(request: ImageRequest, args: readonly string[], signal?: AbortSignal) {
+async function skopeo(request: ImageRequest, args: readonly string[], context: ProgressOptions) {
+  const { signal } = context;
   const { architecture, folder: cwd } = request;
   const all = [
     ...(POLICIES.some((path) => existsSync(path)) ? [] : ['--insecure-policy']),
@@ -104,11 +116,19 @@ async function skopeo(request: ImageRequest, args: readonly string[], signal?: A
   const options = { timeout, signal, maxBuffer: OUTPUT_BYTES_MAX };
   const auth = process.env['REGISTRY_AUTH_FILE'];
   const env = { ...process.env, ...(auth && { REGISTRY_AUTH_FILE: resolve(auth) }) };
-  try {
-    return (await promisify(execFile)('skopeo', all, { ...options, cwd, env })).stdout;
-  } catch (cause) {
-    signal?.throwIfAborted();
-    throw failureOf(request, cause);
+  for (const waits = [...RETRY_MS]; ;) {
+    try {
+      return (await promisify(execFile)('skopeo', all, { ...options, cwd, env })).stdout;
+    } catch (cause) {
+      signal?.throwIfAborted();
+      const error = failureOf(request, cause);
+      const said = error.message.replaceAll(request.source.slice('docker://'.length), '');
+      const waitMs =
+        codeOf(error) === 'MESH_ERR_IMAGE_FETCH' && PASSING.test(said) && waits.shift();
+      if (!waitMs) throw error;
+      note(context, `${error.message} Trying again.`);
+      await pause(waitMs, undefined, { signal }).catch(() => signal?.throwIfAborted());
+    }
   }
 }
 
@@ -162,23 +182,26 @@ function nameOf({ source, folder, pinned }: ImageRequest): { name: string; repos
  * Reads an image's configuration, and returns a function that copies exactly that image. The
  * configuration is read first, because the conversion to OCI drops HEALTHCHECK.
  */
-export async function inspectImage({ signal, onProgress }: ProgressOptions, request: ImageRequest) {
+export async function inspectImage(context: ProgressOptions, request: ImageRequest) {
+  const { signal, onProgress } = context;
   const { source, folder } = request;
   const { name: tagged, repository } = nameOf(request);
   const tls = (prefix = '') => (LOOPBACK.test(source) ? [`--${prefix}tls-verify=false`] : []);
-  const raw = await skopeo(request, ['inspect', '--raw', ...tls(), tagged], signal);
+  const raw = await skopeo(request, ['inspect', '--raw', ...tls(), tagged], context);
   const { manifests = [], layers } = parsed(source, manifestSchema, raw);
   const platforms = manifests.flatMap((one) => one.platform ?? []);
   assertPlatform(request, platforms);
   const digest = repository && `sha256:${hash('sha256', raw)}`;
   const name = digest ? `${repository}@${digest}` : tagged;
-  const text = await skopeo(request, ['inspect', '--raw', '--config', ...tls(), name], signal);
+  const text = await skopeo(request, ['inspect', '--raw', '--config', ...tls(), name], context);
   const { config, rootfs, ...found } = parsed(source, configSchema, text);
   assertPlatform(request, [found]);
-  if ((rootfs?.diff_ids?.length ?? 0) > IMAGE_LIMITS.layers) throw imageTooLarge('layers');
+  const diffIds = rootfs?.diff_ids ?? [];
+  if (diffIds.length > IMAGE_LIMITS.layers) throw imageTooLarge('layers');
   const expected = layers.reduce((sum, { size }) => sum + size, 0);
   if (digest && expected > FOLDER_BYTES_MAX) throw tooLarge(source);
   const copy = async (): Promise<void> => {
+    if (digest) await seedLayers(folder, diffIds);
     const full = new AbortController();
     const check = (): void => {
       const doneBytes = bytesIn(join(folder, IMAGE_LAYOUT.folder));
@@ -195,7 +218,8 @@ export async function inspectImage({ signal, onProgress }: ProgressOptions, requ
     const to = `oci:${IMAGE_LAYOUT.folder}:${IMAGE_LAYOUT.tag}`;
     const args = ['copy', '--quiet', '--remove-signatures', ...format, ...tls('src-'), name, to];
     const ending = AbortSignal.any([full.signal, ...(signal ? [signal] : [])]);
-    await skopeo(request, args, ending).finally(() => clearInterval(timer));
+    await skopeo(request, args, { ...context, signal: ending }).finally(() => clearInterval(timer));
+    if (digest) await keepLayers(folder, diffIds);
     check();
     full.signal.throwIfAborted();
     await assertUnpackable(join(folder, IMAGE_LAYOUT.folder, 'blobs/sha256'), signal);
