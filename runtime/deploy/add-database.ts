@@ -128,7 +128,7 @@ async function add(mesh: DeployTarget, context: DeployContext, wanted: Wanted, i
   if (isAsked && source !== undefined && source !== image)
     throw conflict(
       `${name} already runs ${source}`,
-      'Add the other version with --name and --variable, and move the data with a dump.',
+      `To update it, run: mesh run ${name} ${image}. For a version that cannot read its data, add a second database with --name and --variable.`,
     );
   const digest =
     status?.plan.digest ??

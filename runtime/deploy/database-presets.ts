@@ -1,4 +1,8 @@
-/** How `mesh db add` runs the official image of each database. */
+/** How `mesh db add` runs the official image of each database, and how updates keep those settings. */
+import { isDeepStrictEqual } from 'node:util';
+import { hasPassword } from '../../machines/workload/image.schema.ts';
+import type { SporeManifest } from '../../machines/workload/manifest.schema.ts';
+import { deployError } from './errors.ts';
 import type { ImageSettings } from './image-source.ts';
 
 export interface Preset {
@@ -18,7 +22,10 @@ export interface Preset {
 /** A database may need this long to write its buffers when it stops. */
 const STOP_TIMEOUT_MS = 60_000;
 
-/** The check uses TCP, because the images initialize their data with a server that has no port. */
+/**
+ * The check uses TCP, because the images initialize their data with a server that has no port. It
+ * also identifies the databases that are already deployed, so its text must not change.
+ */
 const serving = (port: number, check: string) => ({
   type: 'tcp',
   port,
@@ -83,3 +90,30 @@ export const PRESETS: ReadonlyMap<string, Preset> = new Map<string, Preset>([
   ['redis', keyValue('redis', 'docker.io/library/redis:8')],
   ['valkey', keyValue('valkey', 'docker.io/valkey/valkey:8')],
 ]);
+
+/**
+ * Names the settings that the next version must keep: a kind of database, or `command` if the app's
+ * own command has a password.
+ */
+export function keptBy(manifest: SporeManifest | undefined): string | undefined {
+  if (manifest?.image === undefined) return undefined;
+  const { command } = manifest.health;
+  for (const [kind, { settings }] of PRESETS)
+    if (isDeepStrictEqual(settings.manifest?.['health'], { command })) return kind;
+  return hasPassword(manifest) ? 'command' : undefined;
+}
+
+/** Adds the settings that `keptBy` has named to those of `mesh run`. Throws MESH_ERR_DEPLOY_DATABASE. */
+export function withKept(app: string, given: ImageSettings, kept = ''): ImageSettings {
+  if (kept === 'command' && (given.command ?? given.entrypoint) === undefined)
+    throw deployError('MESH_ERR_DEPLOY_DATABASE', `${app} would lose the secret in its command.`, {
+      hint: 'To update it, change its source in apps.toml and run: mesh apply --pull',
+    });
+  const { settings = {} } = PRESETS.get(kept) ?? {};
+  return {
+    ...settings,
+    ...given,
+    ...(settings.volumes && { volumes: [...settings.volumes, ...(given.volumes ?? [])] }),
+    ...(settings.manifest && { manifest: { ...settings.manifest, ...given.manifest } }),
+  };
+}

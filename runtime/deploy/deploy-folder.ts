@@ -2,6 +2,7 @@
 import { existsSync } from 'node:fs';
 import type { Plan } from '../../machines/workload/plan.ts';
 import type { DeploymentProgress, RunRequest } from '../mesh/control/mesh-control.ts';
+import { keptBy, withKept } from './database-presets.ts';
 import { deployCall } from './deploy-call.ts';
 import type { DeployTarget } from './deploy-context.ts';
 import {
@@ -14,6 +15,7 @@ import { deployError } from './errors.ts';
 import { imageOf, type ImageSettings } from './image-source.ts';
 import { originOf } from './origin.ts';
 import { publishSource } from './publish.ts';
+import { runningManifest } from './running-image.ts';
 
 /** `origin` defaults to the current user and the folder's Git commit. */
 export interface DeployFolderOptions extends Omit<RunRequest, 'digest' | 'newerOnly'>, WaitOptions {
@@ -62,12 +64,13 @@ export function startFolder(mesh: DeployTarget, options: DeployFolderOptions): P
       throw deployError('MESH_ERR_CLI_INPUT', `The folder "${folder}" does not exist.`);
     // Contact the mesh first, so that nothing is packed or stored if it is not running.
     const info = await mesh.info();
+    const kept = image && keptBy(await runningManifest(mesh, mesh.home, app));
     const [origin, digest] = await Promise.all([
       request.origin ?? originOf(folder),
       publishSource(context, {
         app,
         path: folder,
-        image,
+        image: image && withKept(app, image, kept),
         process,
         createdAt,
         committed,

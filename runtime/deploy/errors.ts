@@ -68,7 +68,7 @@ export const DEPLOY_ERRORS = {
   MESH_ERR_DEPLOY_DATABASE: {
     hint: 'Choose other names with --name and --variable.',
     explain:
-      '`mesh db add` never replaces an app, a volume, a variable or a secret that already exists, and never changes the version of a database. It also refuses an image without a volume.',
+      '`mesh db add` never replaces an app, a volume, a variable or a secret that already exists, and never changes the version of a database. It also refuses an image without a volume. `mesh run` refuses to drop a command that has a secret.',
   },
   MESH_ERR_DEPLOY_CANCELLED: {
     hint: 'Repeat the call to deploy.',

@@ -20,6 +20,8 @@ export const helloSchema = z.object({
   imageArch: z.string().exactOptional(),
   /** Whether `mesh apply` has the option `--previews`. */
   takesPreviews: z.boolean().exactOptional(),
+  /** See `keptBy`. */
+  kept: z.string().exactOptional(),
   /** The image that the app runs. */
   image: z
     .object({ package: z.string(), source: z.string(), digest: z.string(), inputs: z.string() })

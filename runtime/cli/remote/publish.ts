@@ -9,6 +9,7 @@ import { ensureKey, keyInText, readKey } from '../../workload/spore/keys.fs.ts';
 import { removeLeftovers, tempName } from '../../workload/spore/repo-temp.fs.ts';
 import type { KeyFile } from '../../workload/spore/signing.ts';
 import { text } from '../option-values.ts';
+import { withKept } from '../../deploy/database-presets.ts';
 import { originOf } from '../../deploy/origin.ts';
 import { eventPrinter } from '../output/deploy-events.ts';
 import { byteCount } from '../output/format.ts';
@@ -57,12 +58,14 @@ export const forServer = (
 export async function publishThere(
   host: string,
   line: CommandLine,
-  { app, source, start, image }: Source,
+  { app, source, start, image: given }: Source,
 ): Promise<Published> {
-  const isNew = needsPacking({ app, source, image });
+  const isNew = needsPacking({ app, source, image: given });
   const key = isNew ? await signingKey() : undefined;
   await using files = await RemoteFiles.connect(line.out, host, app);
   await noteBoth(line, files, host, source);
+  // A project file has all of the app's settings.
+  const image = given && line.name !== 'apply' ? withKept(app, given, files.hello.kept) : given;
   const {
     digest = '',
     path = '',

@@ -26,11 +26,12 @@ import { type Invocation, type Run } from '../command.ts';
 import { currentPerson } from '../../mesh/access/current-person.ts';
 import { EXIT, exitCodeOf } from '../exit-code.ts';
 import { byteCount } from '../output/format.ts';
+import { keptBy } from '../../deploy/database-presets.ts';
 import { asCoded } from '../../deploy/errors.ts';
 import { withDeployContext } from '../worker-pool.ts';
 import { publishReceived, trustFor } from '../../deploy/publish.ts';
 import { assertRoom, pushTooLarge, sizeOnDisk } from '../../deploy/push-limits.ts';
-import { runningImage } from '../../deploy/running-image.ts';
+import { runningImage, runningManifest } from '../../deploy/running-image.ts';
 import { Channel } from './channel.ts';
 import { requestSchema, type Answer, type PackageRequest } from './messages.ts';
 import { receiveFile, sendFile, type Offer } from './transfer.ts';
@@ -66,7 +67,12 @@ export const run: Run = async (invocation) => {
     const arch = existsSync(ensureHome(home.value).machine) ? {} : { arch: process.arch };
     const image =
       limits && app ? await runningImage(connectControl(home.value), home.value, app) : undefined;
-    const ofImages = { image, imageArch: process.arch };
+    const running = limits && app && runningManifest(connectControl(home.value), home.value, app);
+    const ofImages = {
+      image,
+      kept: running ? keptBy(await running) : undefined,
+      imageArch: process.arch,
+    };
     await channel.send({
       version: VERSION,
       takesPreviews: true,

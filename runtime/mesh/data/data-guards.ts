@@ -5,6 +5,8 @@ import { mkdir, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { Digest } from '../../../machines/kernel/ids.ts';
+import { fabricError } from '../../../machines/workload/fabric-errors.ts';
+import { hasPassword } from '../../../machines/workload/image.schema.ts';
 import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
 import { REMOVED_MACHINE } from '../../../machines/workload/plan.ts';
 import { isPackageMissing } from '../../../machines/workload/spore-errors.ts';
@@ -66,6 +68,12 @@ export async function refuseWithoutData(
   const homes = await fabric.dataHomes();
   const plan = await fabric.plan(app);
   const before = plan && (await manifestOf(mesh, plan.digest));
+  // This is the entry point that `mesh db add` gives Redis and Valkey. A file may hold the password.
+  const isOfDbAdd = before?.image?.entrypoint.some((word) => word.includes('yes\nrequirepass $'));
+  if (isOfDbAdd && manifest.image?.files.length === 0 && !hasPassword(manifest))
+    throw fabricError('MESH_ERR_FABRIC_INVALID', `This version of ${app} would have no password.`, {
+      hint: `Update it with this release of mesh: mesh run ${app} docker://IMAGE`,
+    });
   const isKeeping = !plan || (before && manifestFor(app, before, plan.ties).data) === true;
   const had = isKeeping ? homes.find((one) => one.app === dataNameOf(plan ?? { app })) : undefined;
   const home = homes.find((one) => one.app === dataName);
