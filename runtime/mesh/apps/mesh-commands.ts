@@ -257,7 +257,7 @@ async function runApp(mesh: MeshParts, request: RunRequest): Promise<Plan> {
   const last = await mesh.fabric.plan(app);
   // Two instances cannot run side by side if they write the same files or bind the same port.
   const isFixed =
-    (port !== undefined && !manifest.image) || Object.values(ports).some((one) => one !== 'auto');
+    !manifest.image && (port !== undefined || Object.values(ports).some((one) => one !== 'auto'));
   const isSingleton = data || type === 'tcp' || isFixed;
   const strategy =
     request.strategy ?? (isSingleton ? 'stop_first' : (last?.strategy ?? 'blue_green'));
