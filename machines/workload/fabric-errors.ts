@@ -43,13 +43,13 @@ export const FABRIC_ERRORS = {
   },
   MESH_ERR_FABRIC_JOB_RUNNING: {
     retryable: true,
-    hint: 'Wait for the current run to finish (see `mesh ps`), or set "overlap": true in mesh.json.',
+    hint: "Wait for the current run to finish (see `mesh ps`), or set overlap to true in the job's settings.",
     explain:
       'Another run of the job is active, on this server or on another one, and the manifest ' +
       'does not allow runs to overlap. No run was started.',
   },
   MESH_ERR_FABRIC_JOB_TIMED_OUT: {
-    hint: 'Read its output with `mesh logs APP`, or raise "jobTimeoutMs" in mesh.json.',
+    hint: "Read its output with `mesh logs APP`, or raise jobTimeoutMs in the job's settings.",
     explain:
       'A job run exceeded `jobTimeoutMs` in its manifest and was stopped. The run counts as ' +
       'failed, regardless of its exit code.',

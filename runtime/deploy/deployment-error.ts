@@ -199,8 +199,30 @@ const SEARCHED_LENGTH_MAX = 1_000;
 const REFUSED =
   'Declare renamed states in `meta.renamed`, or add `migrate`. To deploy it anyway and suspend the actors that do not fit, add to `mesh run`: --env MESH_ACCEPT=misfits';
 
+const IMAGE_ENDED =
+  'Fix the error above. Set variables with `mesh secret set APP NAME`, and the command, user and volumes in apps.toml. For a command that is meant to exit, set there: once = true, type = "worker"';
+const IMAGE_NOT_LISTENING =
+  'The container does not accept connections on its port. In apps.toml, set the right port, or type = "worker" if it has none, or raise health.startTimeoutMs if it starts slowly.';
+/** Marks the hints that only apply to an app from a folder. */
+const OF_FOLDER = /Procfile|mesh\.json|package|folder|chmod|CRLF|TMPDIR|in PORT/;
+
 /** Returns a hint for the failure, if one is known. */
-export function hintFor(reason: Reason | null): { readonly hint?: string } {
+export function hintFor(reason: Reason | null, isImage = false): { readonly hint?: string } {
+  const { hint } = generalHint(reason);
+  if (hint === undefined) return {};
+  if (!isImage || !OF_FOLDER.test(hint) || reason?.code.startsWith('MESH_ERR_IMAGE'))
+    return { hint };
+  if (!STATUS_HINTS.some(([, one]) => one === hint))
+    return {
+      hint:
+        reason?.lastProbe?.startsWith('connection refused') && !hasEnded(reason)
+          ? IMAGE_NOT_LISTENING
+          : IMAGE_ENDED,
+    };
+  return { hint: hint.replaceAll('mesh.json', 'apps.toml').replaceAll(/"([\w-]+)": /g, '$1 = ') };
+}
+
+function generalHint(reason: Reason | null): { readonly hint?: string } {
   if (reason?.code === RELEASE_REFUSED) return { hint: REFUSED };
   const [, withoutData] = /The data of (\S+) is missing/.exec(reason?.message ?? '') ?? [];
   if (withoutData !== undefined) return { hint: missingDataHint(withoutData) };
@@ -254,11 +276,12 @@ export function deploymentError(
   const why = reason === null ? '' : `: ${reason.message.replace(/\.$/, '')}`;
   const isFirstEnd =
     outcome === 'failed' && hasEnded(reason) && typeof reason?.exitCode === 'number';
+  const ended = last?.isImage ? IMAGE_ENDED : ENDED;
   const hint = ENDED_BY_HAND.includes(outcome)
     ? RUN_AGAIN
     : (rollbackHint(last?.deployment, reason) ??
-      hintFor(reason).hint ??
-      (isFirstEnd ? ENDED : DEPLOY_ERRORS[CODES[outcome]].hint));
+      hintFor(reason, last?.isImage).hint ??
+      (isFirstEnd ? ended : DEPLOY_ERRORS[CODES[outcome]].hint));
   return deployError(
     CODES[outcome],
     `The deployment ${plan.app} generation ${String(plan.generation)} ${ENDS[outcome]}${why}.`,

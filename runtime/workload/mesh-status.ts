@@ -37,6 +37,8 @@ export interface AppStatus {
    * The trust store ID of the key that signed the plan's spore. Null if the spore cannot be read.
    */
   readonly signedBy: string | null;
+  /** True if the plan's package is a container image. */
+  readonly isImage?: boolean;
   readonly budget: Budget | null;
   readonly slots: readonly SlotReport[];
   readonly endpoints: readonly Endpoint[];

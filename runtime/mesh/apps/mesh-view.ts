@@ -158,6 +158,12 @@ export function viewOf({ fabric }: MeshParts, app: string): AppView {
   return seen;
 }
 
+const imageFlag = ({ repo }: MeshParts, digest: Digest) =>
+  repo.manifest(digest).then(
+    ({ image }) => image && { isImage: true },
+    () => undefined,
+  );
+
 async function signerOf({ repo }: MeshParts, digest: Digest): Promise<string | null> {
   try {
     const { integrity } = await repo.manifest(digest);
@@ -247,6 +253,7 @@ export async function appStatus(
     ...(await stateOfApp(mesh, view).catch(failedWith)),
     plan: view.plan,
     signedBy: await signerOf(mesh, view.plan.digest),
+    ...(await imageFlag(mesh, view.plan.digest)),
     budget: await mesh.fabric.budget(app),
     slots: view.reports,
     endpoints: (await mesh.fabric.endpoints(app)).filter((one) => isHeard(mesh, one)),
@@ -287,5 +294,6 @@ export async function progressOf(
     slots: current,
     servingDigests: [...new Set(digests)],
     reason: deployment.reason,
+    ...(deployment.reason && (await imageFlag(mesh, deployment.digest))),
   };
 }

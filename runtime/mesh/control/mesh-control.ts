@@ -168,6 +168,8 @@ export interface DeploymentProgress {
   readonly waiting?: string;
   /** After a success, what the release check of the app's keyed actors has warned about. */
   readonly warning?: string;
+  /** True if the deployment has a `reason`, and its package is a container image. */
+  readonly isImage?: boolean;
   readonly reason: Reason | null;
 }
 
@@ -296,6 +298,8 @@ export interface MeshControl
    * generation. Rejects with MESH_ERR_FABRIC_NO_ROLLBACK.
    */
   settings(app: string, generation?: number): Promise<AppSettings>;
+  /** Returns the names in `secrets` whose stored value is different. An address in a stored value matches any host. */
+  differingSecrets(request: Pick<ConfigureRequest, 'app' | 'secrets'>): Promise<readonly string[]>;
   scale(request: ScaleRequest): Promise<Plan>;
   /**
    * Rolls back to the code of `generation`, by default the last successful one with a different

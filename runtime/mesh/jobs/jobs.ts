@@ -267,7 +267,7 @@ export class Jobs {
 
 const notAJob = (app: string): Error =>
   fabricError('MESH_ERR_FABRIC_INVALID', `${app} is not a deployed job.`, {
-    hint: 'A job needs a "schedule" in its mesh.json and must not be stopped.',
+    hint: 'A job needs a schedule, and must not be stopped.',
   });
 
 /** The number of scheduled times after `sinceMs` and up to `untilMs`, and the last of them (`sinceMs` if none). */

@@ -116,3 +116,23 @@ describe('evidence', () => {
     expect(evidence(last).at(-1)).toBe(text);
   });
 });
+
+describe('the hints for an image', () => {
+  const exited = { code: 'MESH_ERR_INSTANCE_EXITED', exitCode: 1 };
+  const unhealthy = { code: 'MESH_ERR_INSTANCE_NOT_HEALTHY' };
+  it.each([
+    [exited, 'command'],
+    [{ ...exited, exitCode: 0 }, 'once = true'],
+    [{ ...exited, logTail: ['mkdir: Permission denied'] }, 'user'],
+    [{ ...exited, logTail: ['no such table: users'] }, 'command'],
+    [{ ...unhealthy, lastProbe: 'connection refused' }, 'port'],
+    [{ ...unhealthy, lastProbe: 'HTTP 404' }, 'health.path'],
+    [{ ...unhealthy, lastProbe: 'no valid response' }, 'type = "tcp"'],
+  ])('name apps.toml instead of the files of a folder, after %j', (reason, words) => {
+    const last = { deployment: { outcome: 'failed' }, reason: { message: '', ...reason } };
+    const { hint } = deploymentError({ app: 'a', generation: 1 }, { ...last, isImage: true });
+    expect(hint).toContain(words);
+    expect(hint).toContain('apps.toml');
+    expect(hint).not.toMatch(/Procfile|mesh\.json/);
+  });
+});

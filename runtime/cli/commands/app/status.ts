@@ -140,7 +140,8 @@ export function inUrgency<App extends Pick<AppStatus, 'app' | 'state'>>(
 }
 
 /** Returns advice for a failing app, or undefined for any other app. */
-function adviceFor({ app, state, why, plan, slots, deployments }: AppStatus): string | undefined {
+function adviceFor(status: AppStatus): string | undefined {
+  const { app, state, why, plan, slots, deployments, isImage } = status;
   // If the app's data is unavailable, the reason already includes the commands to run.
   if (!TROUBLED.includes(state) || why?.startsWith('Its data ')) return undefined;
   // A deployed job: either a run has failed, or the job cannot run and the reason says what to do.
@@ -155,7 +156,7 @@ function adviceFor({ app, state, why, plan, slots, deployments }: AppStatus): st
     ({ outcome, digest }) => outcome === 'succeeded' && digest !== last?.digest,
   );
   return (
-    hintFor(reason ?? null).hint?.replaceAll(/\bAPP\b/g, app) ??
+    hintFor(reason ?? null, isImage).hint?.replaceAll(/\bAPP\b/g, app) ??
     `Check its logs: mesh logs ${app}${canRollBack ? `. Roll back to the previous version: mesh rollback ${app}` : ''}`
   );
 }
