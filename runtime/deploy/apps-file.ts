@@ -26,7 +26,7 @@ const FAULTS_MAX = 100;
  */
 export const MANIFEST_FIELDS = (
   'type port ports data dataName keep backup release schedule timeZone overlap stopSignal stopTimeoutMs ' +
-  'jobTimeoutMs withoutMajority drainTimeoutMs health nutrients edge serve security identity onRenewal'
+  'jobTimeoutMs withoutMajority drainTimeoutMs health nutrients edge serve security identity onRenewal shmBytes'
 ).split(' ');
 
 export const hostText = ({ host, path, port }: HostClaim): string =>
@@ -60,7 +60,7 @@ const instances = z
   .optional();
 const env = z.record(z.string(), value).pipe(variables).default({});
 const secrets = z
-  .array(z.string().regex(/^[A-Za-z_]\w*$/, 'must be a name, without a value'))
+  .array(z.string().regex(/^[A-Za-z_][\w.-]*$/, 'must be a name, without a value'))
   .default([]);
 const PROCESSES_FORM =
   'must be counts such as { worker = 2 }, or tables with instances, env and secrets';
@@ -69,6 +69,9 @@ const line = z.union([z.string(), z.array(z.string())], 'must be a string or a l
 
 const appSchema = z.looseObject({
   source: z.string('must be the path of a folder, a program or a package, or an image').min(1),
+  project: nameSchema.optional(),
+  formerName: nameSchema.optional(),
+  once: z.boolean().optional(),
   process: z.string().min(1).optional(),
   command: z
     .union([z.string().trim().min(1), z.array(z.string())], 'must be a command line')
@@ -103,6 +106,7 @@ const appSchema = z.looseObject({
   initialSecrets: variables.optional(),
 });
 const fileSchema = z.strictObject({
+  project: nameSchema.optional(),
   apps: z.record(nameSchema, appSchema, 'must be tables such as [apps.shop]'),
 });
 const KEYS = [...Object.keys(appSchema.shape), ...MANIFEST_FIELDS];
@@ -111,11 +115,12 @@ export type ProjectApp = z.output<typeof appSchema>;
 /** The apps by name, in file order. */
 export type Project = ReadonlyMap<string, ProjectApp>;
 
-export function projectError(attempt: string, all: readonly string[]): Error {
+export function projectError(attempt: string, all: readonly string[], hint?: string): Error {
   const faults = all.slice(0, FAULTS_MAX);
   const more = all.length > FAULTS_MAX ? '; and more' : '';
   return deployError('MESH_ERR_CLI_PROJECT_INVALID', `${attempt}: ${faults.join('; ')}${more}.`, {
     details: { faults },
+    ...(hint && { hint }),
   });
 }
 
@@ -158,7 +163,8 @@ export function parseProject(text: string, file: string): Project {
     });
     throw projectError(`Reading ${file}`, faults);
   }
-  const project = new Map(Object.entries(parsed.data.apps));
+  const { apps, ...ofAll } = parsed.data;
+  const project = new Map(Object.entries(apps).map(([app, said]) => [app, { ...ofAll, ...said }]));
   const faults = [...faultsOf(project).take(FAULTS_MAX + 1)];
   if (faults.length > 0) throw projectError(`Reading ${file}`, faults);
   startOrder(new Map([...project].map(([app, { after }]) => [app, after])), `Reading ${file}`);

@@ -5,12 +5,14 @@
 import { basename } from 'node:path';
 import { z } from 'zod';
 import { isName } from '../../machines/kernel/ids.ts';
-import type { WrittenApp } from './apps-file.ts';
+import type { Project, WrittenApp } from './apps-file.ts';
 import { composeError } from './compose/keys.ts';
 import { connect } from './compose/links.ts';
 import { loadCompose } from './compose/load.ts';
 import { labelsOf } from './compose/routes.ts';
 import { appName, imageName, serviceOf, type Service } from './compose/service.ts';
+
+type Env = NodeJS.ProcessEnv;
 
 /** Reverse proxies that read their routes from Docker, and their certificate helpers. */
 const PROXY_IMAGE =
@@ -19,19 +21,30 @@ const PROXY_IMAGE =
 const PROXY_GUARD =
   /\.http\.middlewares|_HTTP_MIDDLEWARES|htpasswd|vhost\.d|traefik\.(?:ya?ml|toml)/i;
 
-/** SSH, SMTP, LDAP, SQL Server and Kafka. */
-const OTHER_PROTOCOLS = [22, 25, 465, 587, 1025, 389, 1433, 9092];
+/** LDAP, SQL Server and Kafka. */
+const OTHER_PROTOCOLS = [389, 1433, 9092];
 
-const WORKER_COMMAND = /worker|celery|sidekiq|queue|cron|schedule|consume|sleep|tail -f/;
+/** Options such as `--workers 4` do not count. */
+const WORKER =
+  /(?<!-[a-z]{0,9})(?:worker|celery|sidekiq|queue|cron|schedule|consume)|-worker\b(?!-)|sleep (?:inf|\d+$)|tail -f/;
+const SERVER = /\b(?:serve|server|runserver|start|[a-z]{2,5}corn|puma|nginx|httpd)\b/;
 
-/** `file` locates `.env` and the other files. Throws MESH_ERR_CLI_PROJECT_INVALID. */
-function convert(text: string, file: string, env: NodeJS.ProcessEnv) {
+/**
+ * `file` locates `.env` and the other files. `name` replaces the name of the project, and is empty
+ * for none. Throws MESH_ERR_CLI_PROJECT_INVALID.
+ */
+function convert(text: string, file: string, env: Env, name?: string, saved?: Project) {
   const compose = loadCompose(text, file, env);
-  for (const [app, same] of Map.groupBy(compose.services.keys(), appName))
+  const project = name ?? appName(compose.name);
+  const appOf = (service: string) =>
+    [...new Set([project, appName(service)])].filter(Boolean).join('-');
+  for (const [app, same] of Map.groupBy(compose.services.keys(), appOf))
     if (same.length > 1 || !isName(app))
       throw composeError(file, `${same.join(' and ')} cannot be called "${app}" in the mesh`);
   const labels = new Map([...compose.services.values()].flatMap((keys) => [...labelsOf(keys)]));
-  const all = [...compose.services].map(([name, keys]) => serviceOf(compose, name, keys, labels));
+  const all = [...compose.services].map(([one, keys]) =>
+    serviceOf(compose, one, appOf(one), keys, labels),
+  );
   const { proxies = [], services = [] } = Object.groupBy(all, ({ image }) =>
     PROXY_IMAGE.test(imageName(image)) ? 'proxies' : 'services',
   );
@@ -48,18 +61,27 @@ function convert(text: string, file: string, env: NodeJS.ProcessEnv) {
     const found = PROXY_GUARD.exec([...words, ...env.keys(), ...paths].join(' '));
     return found ? [`the configuration of ${name} (${found[0]})`] : [];
   });
-  return { services, once: connect(services), notes, guards };
+  return { project, services, ...connect(services, saved), notes, guards };
 }
 
-/** Converts a compose file to app tables. Throws MESH_ERR_CLI_PROJECT_INVALID. */
-export function draftOf(text: string, file: string, env = process.env): readonly WrittenApp[] {
-  const { services, once, notes, guards } = convert(text, file, env);
+/** Converts a compose file to app tables. `isScoped` adds the project. Throws MESH_ERR_CLI_PROJECT_INVALID. */
+export function draftOf(text: string, file: string, env = process.env, isScoped = false) {
+  const converted = convert(text, file, env, isScoped ? undefined : '');
+  const { project, services, once, called, notes, guards } = converted;
+  const webs = new Set(
+    Map.groupBy(services, ({ image }) => image)
+      .values()
+      .map(webAmong),
+  );
   const shared = dataNames(services);
   const claimed = new Set<string>();
-  return services.map((service, index) => {
+  return services.map((service, index): WrittenApp => {
     const { app, image, port, keys, secrets, fields } = service;
     const hosts = hostsOf(service, guards, claimed);
-    const kind = once.has(service) ? runningOnce(service) : serving(service, services);
+    const kind =
+      once.has(service) || (!called.has(service) && mayRunOnce(service))
+        ? runningOnce(service, once.has(service))
+        : serving(service, called.has(service) || webs.has(service));
     const data = dataOf(service, shared.get(service));
     const isReadAgain = file !== '-' && [...secrets.values()].some((one) => one !== undefined);
     const rest = keys.rest();
@@ -80,6 +102,7 @@ export function draftOf(text: string, file: string, env = process.env): readonly
       app,
       comments: [...new Set(comments)],
       fields: {
+        ...(project && { project, formerName: appName(service.name) }),
         ...fields,
         ...(image !== undefined && { port }),
         ...kind,
@@ -93,27 +116,54 @@ export function draftOf(text: string, file: string, env = process.env): readonly
   });
 }
 
-/** Returns the values of the secrets of each service, as far as the compose file has them. */
-export function secretsIn(text: string, file: string) {
-  return new Map(convert(text, file, process.env).services.map((one) => [one.name, one.secrets]));
+/**
+ * Returns the values of the secrets of each service, as far as the compose file has them. Their
+ * addresses match `saved`, the draft of the project `name`.
+ */
+export function secretsIn(text: string, file: string, saved?: Project, name = '') {
+  const { services } = convert(text, file, process.env, name, saved);
+  return new Map(services.map((one) => [one.name, one.secrets]));
 }
 
-function serving(service: Service, all: readonly Service[]): object {
-  const { name, app, image, port, routes, keys, words, secrets, fields, notes } = service;
-  const isWorker = port === undefined && routes.hosts.length === 0;
+const isPortless = ({ port, ports, routes }: Service): boolean =>
+  port === undefined && ports.length + routes.hosts.length === 0;
+
+/** Among the services of one image, returns the one that most likely listens on the image's port. */
+function webAmong(same: readonly Service[]): Service | undefined {
+  const nameOf = ({ name }: Service) => (same.length > 1 ? name.replaceAll('-', ' ') : '');
+  const likely = same.filter((one) => !WORKER.test([nameOf(one), ...one.words].join(' ')));
+  const serves = (one: Service) => !isPortless(one) || SERVER.test(one.words.join(' '));
+  return likely.find(serves) ?? likely.find(({ words }) => words.length === 0) ?? likely[0];
+}
+
+/** Long-running services can have `restart: "no"` too, so the service must not look like one. */
+function mayRunOnce(service: Service): boolean {
+  const line = service.words.join(' ');
+  if (
+    SERVER.test(line) ||
+    WORKER.test(line) ||
+    service.keys.namesIn('healthcheck').includes('test')
+  )
+    return false;
+  return (
+    service.keys.peek('restart', z.string()) === 'no' &&
+    isPortless(service) &&
+    !!(service.image ?? line)
+  );
+}
+
+/** `isWeb` is false if the service probably does not listen on the port of its image. */
+function serving(service: Service, isWeb: boolean): object {
+  const { image, port, keys, secrets, fields, notes } = service;
+  const isWorker = isPortless(service);
   if (isWorker && keys.peek('restart', z.string())?.startsWith('no'))
     notes.push(
-      'The mesh restarts an app that exits. If this service runs once, make its command a release, or add a schedule.',
+      `The mesh restarts an app that exits. If this service runs once, ${image ? 'set once = true and type = "worker"' : 'make its command a release'}.`,
     );
   if (fields['type'] === 'tcp' && secrets.size === 0)
     notes.push('Every program on the server can connect to this service. Give it a password.');
-  // An image declares its own port, but may not listen on it when it is used in another way.
-  const isShared = all.some((one) => one !== service && one.image === image);
-  if (image !== undefined && !(isWorker && (isShared || WORKER_COMMAND.test(words.join(' '))))) {
-    if (isWorker && all.length > 1)
-      notes.push(
-        `The port is unknown. An app that calls ${name} needs the link "${name}:PORT" = "${app}".`,
-      );
+  if (image !== undefined && (!isWorker || isWeb)) {
+    if (port === undefined) notes.push("The port is the one in the image's EXPOSE.");
     return OTHER_PROTOCOLS.includes(port ?? 0) ? { type: 'tcp' } : {};
   }
   notes.push(
@@ -125,18 +175,22 @@ function serving(service: Service, all: readonly Service[]): object {
 }
 
 /** An app without instances runs only its release command, before the apps that come after it. */
-function runningOnce({ image, fields, keys, words, notes }: Service): object {
-  if (image !== undefined && fields['entrypoint'] === undefined && words.length > 0)
-    notes.push(
-      "release does not use the image's ENTRYPOINT. If the command needs it, put it first.",
-    );
+function runningOnce({ image, keys, words, notes }: Service, isAwaited: boolean): object {
   keys.take('restart', z.string());
+  const worker = { type: 'worker', port: undefined, health: undefined, instances: 0 };
+  if (image !== undefined) {
+    const isCertain = isAwaited || words.length > 0;
+    notes.push(
+      `This service runs once whenever its image or command changes${isCertain ? '' : ', unless its image has a port'}. If it keeps running, remove once${isCertain ? ' and instances' : ''}.`,
+    );
+    return { once: true, ...(isCertain && worker) };
+  }
   notes.push(
     words.length > 0
       ? 'This service runs once: its release command runs whenever this app changes.'
       : 'This service runs once, but its command is in the image. Add it: release = ["PROGRAM", "ARGUMENT"]',
   );
-  return { type: 'worker', port: undefined, health: undefined, instances: 0, release: words };
+  return { ...worker, release: words };
 }
 
 function hostsOf({ routes, notes }: Service, ofProxy: readonly string[], claimed: Set<string>) {

@@ -21,7 +21,7 @@ const VALUE_CHARACTERS_MAX = 1024 * 1024;
 /** The maximum nesting depth of `${A:-${B:-…}}`. */
 const NESTING_MAX = 16;
 
-const NAME = /^[A-Za-z_]\w*$/;
+const NAME = /^[A-Za-z_][\w.]*$/;
 /**
  * A line without a value may be part of a secret, so only names matching this pattern are shown.
  */
@@ -68,7 +68,7 @@ export function parseEnvFile(
     if (NAME.test(name)) variables.set(name, value);
     else
       context.note(
-        'is skipped: a name may contain only letters, digits and _, and must not start with a digit',
+        'is skipped: a name may contain only letters, digits, _ and dots, and must start with a letter or _',
       );
   }
   return { variables: Object.fromEntries(variables), notes: [...notes] };

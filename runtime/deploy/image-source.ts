@@ -19,13 +19,12 @@ import { tempName } from '../workload/spore/repo-temp.fs.ts';
 import { note, warn, type DeployContext, type ProgressOptions } from './deploy-context.ts';
 import { deployError } from './errors.ts';
 import { inspectImage, type ImageConfig } from './image-fetch.ts';
+import { checkedPort, mainPort, SIDE_PORTS, TCP_PORTS } from './image-ports.ts';
 import type { RunningImage } from './running-image.ts';
 import { isImageSource } from './source-kind.ts';
 
-/** MySQL, PostgreSQL, RabbitMQ, Redis, NATS, MQTT, memcached and MongoDB do not speak HTTP. */
-const TCP_PORTS = [3306, 5432, 5672, 6379, 4222, 1883, 11_211, 27_017];
 /** Databases initialize their volume at the first start. */
-const START_TIMEOUT_MS = 120_000;
+export const START_TIMEOUT_MS = 120_000;
 const HOUR_MS = 3_600_000;
 
 /** Overrides what the image says, as the same keys do in a compose file. */
@@ -140,13 +139,21 @@ function healthOf({ Healthcheck: check }: ImageConfig) {
   };
 }
 
-function servingOf({ ExposedPorts }: ImageConfig, given: Readonly<Record<string, unknown>>) {
+function servingOf(config: ImageConfig, given: Readonly<Record<string, unknown>>) {
   if (given['type'] === 'worker' || given['schedule'] !== undefined) return {};
-  const exposed = ExposedPorts.filter((one) => /^(?!22\b)\d+(?:\/tcp)?$/.test(one)).map((one) =>
-    Number.parseInt(one),
+  const further: unknown[] = [22, ...Object.values(given['ports'] ?? {})];
+  const exposed = config.ExposedPorts.filter((one) => /^\d+(?:\/tcp)?$/.test(one))
+    .map((one) => Number.parseInt(one))
+    .filter((one) => !further.includes(one))
+    .toSorted((a, b) => a - b);
+  const checked = checkedPort(config.Healthcheck?.Test?.join(' ') ?? '');
+  const web = mainPort(
+    exposed,
+    exposed.find((one) => one === checked),
   );
-  const preferred = exposed.includes(80) ? 80 : exposed.toSorted((a, b) => a - b)[0];
-  const port = given['port'] ?? preferred;
+  const usual = exposed.find((one) => !SIDE_PORTS.includes(one));
+  const port =
+    given['port'] ?? (TCP_PORTS.includes(usual ?? 0) && web !== 80 ? usual : web) ?? exposed[0];
   if (port === undefined) return given['type'] === undefined ? { type: 'worker' } : {};
   return { port, ...(TCP_PORTS.includes(Number(port)) && { type: 'tcp' }) };
 }
@@ -180,7 +187,10 @@ function manifestOf(
     ...(given['stopSignal'] === undefined && stopSignalOf(context, config)),
     ...(volumes.length > 0 && { data: true }),
   };
-  return patched(manifest, given) as SporeManifestSource;
+  const { once, ...fields } = given;
+  const whole = patched(manifest, fields) as SporeManifestSource;
+  const runsOnce = once === true && whole.type === 'worker';
+  return runsOnce ? { ...whole, release: [...entrypoint, ...args] } : whole;
 }
 
 type Packing = Pick<FolderPackOptions, 'key' | 'outPath' | 'unpackTo'> & {

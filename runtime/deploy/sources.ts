@@ -22,6 +22,11 @@ import { unchangedPackage, type ImageOptions } from './image-source.ts';
 import type { RunningImage } from './running-image.ts';
 import { isImageSource, isSource } from './source-kind.ts';
 
+const OUTSIDE_PACKAGE =
+  'project formerName once after hosts instances processes strategy env secrets initialSecrets'.split(
+    ' ',
+  );
+
 interface Source {
   readonly app: string;
   readonly path: string;
@@ -36,50 +41,41 @@ interface Source {
  * is packed. `runningOf` finds the image that an app runs, whose digest is then kept.
  */
 export async function publishProject(
-  project: Project,
+  written: Project,
   file: string,
   publish: (source: Source) => Promise<string>,
   runningOf?: (app: string) => Promise<RunningImage | undefined>,
 ): Promise<Project> {
+  const project = await withSecrets(written, file);
   const sources = [...project].map(([app, said]) => ({ said, ...sourceOf(file, app, project) }));
-  const initial = await initialSecretsOf(project, file);
   const published = new Map<string, ProjectApp>();
   for (const { said, ...one } of sources) {
-    const { after, hosts, instances, processes, strategy, env, secrets } = said;
     const image = one.image && { ...one.image, running: await runningOf?.(one.app) };
     const known = isDigest(said.source) ? said.source : image && unchangedPackage(one.path, image);
     const source = known ?? (await publish({ ...one, ...(image && { image }) }));
-    published.set(one.app, {
-      source,
-      after,
-      hosts,
-      instances,
-      processes,
-      strategy,
-      env,
-      secrets,
-      ...initial.get(one.app),
-    });
+    const kept = Object.entries(said).filter(([key]) => OUTSIDE_PACKAGE.includes(key));
+    published.set(one.app, { ...Object.fromEntries(kept), source } as ProjectApp);
   }
   return published;
 }
 
-/** Reads the values of `secretsFrom`. The compose file may be gone once the secrets are set. */
-async function initialSecretsOf(project: Project, file: string) {
-  const found = new Map<string, Pick<ProjectApp, 'initialSecrets'>>();
+/** Adds the values of `secretsFrom`. The compose file may be gone once the secrets are set. */
+export async function withSecrets(project: Project, file: string): Promise<Project> {
+  const found = new Map(project);
   const files = new Map<string, ReturnType<typeof secretsIn>>();
-  for (const [app, { secrets, secretsFrom, initialSecrets }] of project) {
-    if (initialSecrets) found.set(app, { initialSecrets });
-    const [name, service = ''] = secretsFrom?.split('#') ?? [];
+  for (const [app, said] of project) {
+    const [name, service = ''] = said.secretsFrom?.split('#') ?? [];
     const path = name && typedPath(name, dirname(file));
     if (!path || !existsSync(path)) continue;
     const compose = await import('./compose-file.ts');
-    if (!files.has(path)) files.set(path, compose.secretsIn(await readText(path), path));
+    const prefix = said.project && app.startsWith(said.project) ? said.project : '';
+    if (!files.has(path))
+      files.set(path, compose.secretsIn(await readText(path), path, project, prefix));
     const values = files.get(path)?.get(service);
-    const known = secrets
+    const known = said.secrets
       .map((one) => [one, values?.get(one)])
       .filter(([, one]) => one !== undefined);
-    found.set(app, { initialSecrets: Object.fromEntries(known) });
+    found.set(app, { ...said, secretsFrom: undefined, initialSecrets: Object.fromEntries(known) });
   }
   return found;
 }
@@ -91,7 +87,7 @@ function sourceOf(file: string, app: string, project: Project): Source {
     ? said.source
     : typedPath(said.source, dirname(file));
   const fields = Object.entries(said).filter(([key]) => MANIFEST_FIELDS.includes(key));
-  const { command, entrypoint, user, volumes, files, links } = said;
+  const { command, entrypoint, user, volumes, files, links, once } = said;
   if (isImageSource(path)) {
     if (said.process !== undefined) throw refusal('an image has no Procfile processes');
     const local = Object.entries(files ?? {}).map(([to, from]) => [
@@ -110,11 +106,11 @@ function sourceOf(file: string, app: string, project: Project): Source {
       app,
       path,
       start: undefined,
-      image: { ...settings, manifest: Object.fromEntries(fields) },
+      image: { ...settings, manifest: { ...Object.fromEntries(fields), ...(once && { once }) } },
     };
   }
   const [ofImages] =
-    Object.entries({ entrypoint, user, volumes, files, links }).find(
+    Object.entries({ entrypoint, user, volumes, files, links, once }).find(
       ([, one]) => one !== undefined,
     ) ?? [];
   if (ofImages !== undefined) throw refusal(`${ofImages} needs an image as the source`);

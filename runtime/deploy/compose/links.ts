@@ -1,6 +1,10 @@
 /** Orders the services of a compose file, and keeps their names reachable for each other. */
 import { z } from 'zod';
+import { isName } from '../../../machines/kernel/ids.ts';
+import { portService } from '../../mesh/services/services.ts';
 import { inCapitals } from '../../workload/services.fs.ts';
+import type { Project } from '../apps-file.ts';
+import { SIDE_PORTS } from '../image-ports.ts';
 import { portIn } from './routes.ts';
 import type { Service } from './service.ts';
 
@@ -9,7 +13,9 @@ const ADDRESS_NAME = /HOST|UR[LI]|ADDR|SERVER|DSN|ENDPOINT|BROKER|BACKEND|UPSTRE
 /** A host name, with the `//` or `@` before it and the port after it, if any. */
 const ADDRESS = /(?<=^|[\s,;=]|(\/\/|@))([\w.-]+)(?::(\d+))?(?=$|[\s,;/?])/g;
 /** Beyond this number, a service is linked only to those that it names. */
-const LINKS_MAX = 32;
+const SERVICES_MAX = 32;
+/** The limits of a manifest. */
+const [LINKS_MAX, PORTS_MAX] = [64, 8];
 
 /** One service's use of another's name. */
 interface Use {
@@ -27,30 +33,47 @@ function namesOf({ name, keys }: Service): string[] {
   return [name, keys.take('container_name', text) ?? [], aliases].flat();
 }
 
-function* usesOf(service: Service, byHost: ReadonlyMap<string, Service>): Generator<Use> {
+function* usesOf(service: Service, find: (host: string) => Service | undefined): Generator<Use> {
   const values = new Map([...service.env, ...service.secrets]);
   for (const [variable, value = ''] of [...values, ['', service.words.join(' ')] as const])
-    for (const [, before, host = '', port] of value.matchAll(ADDRESS)) {
-      const to = byHost.get(host);
+    for (const { 1: before, 2: host = '', 3: port, index } of value.matchAll(ADDRESS)) {
+      const to = find(host);
       const isAddress = port ?? before ?? (ADDRESS_NAME.test(variable) || undefined);
-      if (to === undefined || to === service || isAddress === undefined) continue;
+      if (to === undefined || isAddress === undefined) continue;
       const beside = values.get(variable.replace(/HOST(?:NAME)?/, 'PORT'));
-      const usual = value.includes(`http://${host}`) ? 80 : undefined;
+      const usual = before === '//' && value.endsWith('http://', index) ? 80 : undefined;
       yield { host, to, port: portIn(port ?? beside) ?? usual, ...(variable && { variable }) };
     }
 }
 
-/** Sets `after` and `links`, and marks the services that others wait for to finish. */
-export function connect(services: readonly Service[]): ReadonlySet<Service> {
+/** Sorts each service after its dependencies, as far as cycles allow. */
+function sorted(services: Iterable<Service>, needs: (service: Service) => Iterable<Service>) {
+  const [seen, order] = [new Set<Service>(), new Map<Service, number>()];
+  const visit = (service: Service): void => {
+    if (seen.has(service)) return;
+    seen.add(service);
+    for (const other of needs(service)) visit(other);
+    order.set(service, order.size);
+  };
+  for (const service of services) visit(service);
+  return order;
+}
+
+/**
+ * Sets `after`, `links` and `ports`. Returns the services that others wait for to finish, and those
+ * that others call. `saved` is an earlier draft, whose links apply.
+ */
+export function connect(services: readonly Service[], saved?: Project) {
   const byName = new Map(services.map((one) => [one.name, one]));
   const byHost = new Map(services.flatMap((one) => namesOf(one).map((name) => [name, one])));
   const after = new Map(services.map((one) => [one, new Set<Service>()]));
   const once = new Set<Service>();
+  const called = new Set<Service>();
   const uses = new Map<Service, Use[]>();
   for (const service of services) {
     const { keys, notes } = service;
     const aliases = (keys.take('links', z.array(text)) ?? []).map((one) => one.split(':'));
-    const hosts = new Map(byHost);
+    const hosts = new Map<string, Service>();
     const named: Use[] = [];
     const listed = [...keys.namesIn('depends_on').map((name) => [name]), ...aliases];
     for (const [name = '', host = name] of listed) {
@@ -64,61 +87,82 @@ export function connect(services: readonly Service[]): ReadonlySet<Service> {
       after.get(service)?.add(to);
       hosts.set(host, to);
       if (condition === 'service_completed_successfully') once.add(to);
-      else named.push({ host, to, port: undefined });
+      else
+        for (const port of [undefined, ...to.ports.filter((one) => one !== to.port)])
+          named.push({ host, to, port });
+      if (condition === 'service_healthy') called.add(to);
     }
-    uses.set(service, [...usesOf(service, hosts), ...named]);
+    const found = [...usesOf(service, (host) => hosts.get(host) ?? byHost.get(host))];
+    for (const { to, port } of found) {
+      // A name of the service itself is often its public URL, which says nothing about its port.
+      if (to === service) continue;
+      called.add(to);
+      if (to.image === undefined || !SIDE_PORTS.includes(port ?? 0)) to.port ??= port;
+    }
+    uses.set(service, [...found, ...named]);
   }
-  const waitsFor = (from: Service, to: Service): boolean => {
-    const reached = new Set([from]);
-    for (const one of reached) for (const next of after.get(one) ?? []) reached.add(next);
-    return reached.has(to);
-  };
-  for (const [service, all] of uses)
-    for (const { to, port } of all) {
-      to.port ??= port;
-      if (after.get(service)?.has(to) === false && !waitsFor(to, service))
-        after.get(service)?.add(to);
-    }
+  const needs = (service: Service) =>
+    new Set([...(after.get(service) ?? []), ...(uses.get(service) ?? []).map(({ to }) => to)]);
+  // A name in a variable orders two services only if `depends_on` allows that order.
+  const order = sorted(sorted(services, needs).keys(), (service) => after.get(service) ?? []);
+  const served = services.filter((to) => to.port !== undefined && !once.has(to));
+  const others = served.length > SERVICES_MAX ? [] : served;
   for (const [service, all] of uses) {
-    service.fields['after'] = [...(after.get(service) ?? [])].map(({ app }) => app);
-    const others = services
-      .filter((to) => to !== service && to.port !== undefined && !once.has(to))
-      .map((to) => ({ host: to.name, to, port: to.port }));
-    link(service, all, others);
+    const isEarlier = (to: Service) =>
+      after.get(service)?.has(to) === true || Number(order.get(to)) < Number(order.get(service));
+    service.fields['after'] = [...needs(service)].filter(isEarlier).map(({ app }) => app);
+    const own = all.filter(({ to, port }) => to !== service || (service.image && port === to.port));
+    link(service, own, others, saved);
   }
-  return once;
+  return { once, called };
 }
 
-/** `others` are linked if their port is free, because a file in the image may name them. */
-function link(service: Service, uses: readonly Use[], others: readonly Use[]): void {
+/** Returns the name of the address that leads to a port of `to`, and adds that port if necessary. */
+function addressOf(to: Service, port: number): string | undefined {
+  if (port === to.port || to.image === undefined) return to.app;
+  const ports = { ...(to.fields['ports'] as object), [`p${port}`]: port };
+  const name = portService(to.app, `p${port}`);
+  if (Object.keys(ports).length > PORTS_MAX || !isName(name)) return undefined;
+  to.fields['ports'] = ports;
+  return name;
+}
+
+/** `others` are linked too, because a file in the image may name them. */
+function link(service: Service, uses: Use[], others: Service[], saved?: Project): void {
   const { image, notes, env, secrets } = service;
   const links = new Map<string, string>();
-  const owners = new Map([[service.port, service]]);
+  const table = saved?.get(service.app);
   const isLinked = ({ host, to, port = to.port }: Use): boolean => {
-    if (image === undefined || port === undefined || (owners.get(port) ?? to) !== to) return false;
-    owners.set(port, to);
-    links.set(`${host}:${port}`, to.app);
-    return true;
+    const key = `${host}:${port}`;
+    const isFull = links.size === LINKS_MAX && !links.has(key);
+    if (!image || !port || isFull || (table && !table.links?.[key])) return false;
+    const address = addressOf(to, port);
+    if (address !== undefined) links.set(key, address);
+    return address !== undefined;
   };
   const mentioned = new Set(uses.filter(({ variable }) => variable).map(({ to }) => to));
-  for (const use of uses) {
-    const { host, to, variable, port = to.port } = use;
-    if (port !== to.port) notes.push(`${host}:${port} now leads to port ${to.port} of ${to.app}.`);
-    if (isLinked(use)) continue;
+  const unlinked = uses.filter((use) => !isLinked(use) && use.to !== service);
+  for (const [variable, same] of Map.groupBy(unlinked, (use) => use.variable)) {
     const values = env.has(variable ?? '') ? env : secrets;
-    const value = values.get(variable ?? '');
-    const replaced = value?.replaceAll(ADDRESS, (whole, before, name, written) =>
-      name === host && (before ?? written) !== undefined ? `{address:${to.app}}` : whole,
-    );
-    if (variable !== undefined && replaced?.includes(`{address:${to.app}}`))
-      values.set(variable, replaced);
-    else if (variable !== undefined || (image !== undefined && !mentioned.has(to)))
-      notes.push(
-        port === undefined && image !== undefined
-          ? `The port of ${host} is unknown. If this app calls it, add to links: "${host}:PORT" = "${to.app}"`
-          : `${variable ?? 'This service'} refers to ${host}, which is not a host name here. Its host and port are in $MESH_SERVICE_${inCapitals(to.app)}.`,
+    const byHost = new Map(same.map((use) => [use.host, use]));
+    const replaced = values
+      .get(variable ?? '')
+      ?.replaceAll(ADDRESS, (all, before, host, port) =>
+        (before ?? port) && byHost.has(host) ? `{address:${byHost.get(host)?.to.app}}` : all,
       );
+    if (variable !== undefined) values.set(variable, replaced);
+    if (replaced?.includes('{address:')) continue;
+    for (const { host, to, port = to.port } of byHost.values())
+      if (variable !== undefined || (image !== undefined && !mentioned.has(to)))
+        notes.push(
+          port === undefined && image !== undefined
+            ? `The port of ${host} is unknown. If this app calls it, add to links: "${host}:PORT" = "${to.app}"`
+            : `${variable ?? 'This service'} refers to ${host}, which is not a host name here. Its host and port are in $MESH_SERVICE_${inCapitals(to.app)}.`,
+        );
   }
-  if (others.length < LINKS_MAX) others.forEach(isLinked);
+  for (const { host, to, port = to.port } of uses)
+    if (port !== to.port && !(image && to.image))
+      notes.push(`${host}:${port} now leads to port ${to.port} of ${to.app}.`);
+  for (const to of others) if (to !== service) isLinked({ host: to.name, to, port: to.port });
   service.fields['links'] = Object.fromEntries(links);
 }

@@ -3,7 +3,7 @@
  * (https://github.com/compose-spec/compose-spec).
  */
 import { existsSync, statSync } from 'node:fs';
-import { dirname, isAbsolute, join, relative, resolve } from 'node:path';
+import { basename, dirname, isAbsolute, join, relative, resolve } from 'node:path';
 import type { YAMLError } from 'yaml';
 import { z } from 'zod';
 import { pastedIn } from '../../../machines/kernel/pasted.ts';
@@ -22,6 +22,8 @@ const DEPTH_MAX = 32;
 /** Paths are relative to the folder of the first file. */
 export interface Compose {
   readonly folder: string;
+  /** The project's name, as Docker Compose determines it. */
+  readonly name: string;
   readonly services: ReadonlyMap<string, Keys>;
   /** The top-level `configs` and `secrets` that are files, by `KIND.NAME`. */
   readonly files: ReadonlyMap<string, string>;
@@ -30,7 +32,7 @@ export interface Compose {
   readonly notes: ReadonlySet<string>;
 }
 
-interface Loading extends Compose {
+interface Loading extends Omit<Compose, 'name'> {
   readonly services: Map<string, Keys>;
   readonly files: Map<string, string>;
   readonly notes: Set<string>;
@@ -79,7 +81,13 @@ export function loadCompose(source: string, file: string, env: NodeJS.ProcessEnv
   const outer = { file, folder: loading.folder, scope: shell, hasEnvFile: false, depth: 0 };
   const place = withEnvFiles(loading, outer, undefined);
   loading.count(Buffer.byteLength(source));
-  addProject(loading, [documentOf(loading, source, place)], place);
+  const document = documentOf(loading, source, place);
+  const own = new Keys(withValues(loading, { name: document['name'] }, place, []), file);
+  const project =
+    place.scope('COMPOSE_PROJECT_NAME') ??
+    own.peek('name', text) ??
+    basename(resolve(dirname(file)));
+  addProject(loading, [document], place);
   const override = file.replace(/\.(ya?ml)$/, '.override.$1');
   if (override !== file && existsSync(override))
     loading.notes.add(
@@ -94,7 +102,7 @@ export function loadCompose(source: string, file: string, env: NodeJS.ProcessEnv
       `The service ${name} is left out, because its profile is not active. To include it, set COMPOSE_PROFILES=${profiles[0]}.`,
     );
   }
-  return loading;
+  return { ...loading, name: project };
 }
 
 function read(loading: Loading, path: string, { file }: Place): string {

@@ -2,6 +2,8 @@
 import { z } from 'zod';
 import { durationMs, sizeBytes } from '../../../machines/kernel/quantities.ts';
 import { variables } from '../../workload/fabric/arguments.schema.ts';
+import { checkedPort, mainPort } from '../image-ports.ts';
+import { START_TIMEOUT_MS } from '../image-source.ts';
 import { shellLine, wordsAt } from './commands.ts';
 import type { Keys } from './keys.ts';
 import type { Compose } from './load.ts';
@@ -15,32 +17,32 @@ export interface Service {
   readonly keys: Keys;
   /** Undefined if the service is built from a folder. */
   readonly image: string | undefined;
-  /** The port inside the container, if the file or the image's name reveals it. */
+  /** The main port inside the container, if the file or the image's name reveals it. */
   port: number | undefined;
+  /** All ports that the file declares. */
+  readonly ports: readonly number[];
   readonly routes: Routes;
   readonly mounts: Mounts;
   readonly env: Map<string, string>;
   /** A secret without a value must be set by the user. */
   readonly secrets: Map<string, string | undefined>;
-  /** The entry point and the command together, with their secrets as variables. */
+  /** The entry point and the command together, with references in place of secrets. */
   readonly words: readonly string[];
   readonly fields: Record<string, unknown>;
   readonly notes: string[];
 }
 
-/** Images that do not speak HTTP, with their port and the program that gets their options. */
-const TCP_IMAGES: readonly (readonly [RegExp, number, string?])[] = [
-  [/^(?:postgres(?:ql)?|postgis|pgvector|pgvecto-rs|timescaledb(?:-ha)?)$/, 5432, 'postgres'],
-  [/^mysql$/, 3306, 'mysqld'],
-  [/^mariadb$/, 3306, 'mariadbd'],
-  [/^redis(?:-stack-server)?$/, 6379, 'redis-server'],
-  [/^valkey$/, 6379, 'valkey-server'],
-  [/^mongo(?:db)?$/, 27_017, 'mongod'],
-  [/^memcached$/, 11_211, 'memcached'],
+/** Images that do not speak HTTP, with their port. */
+const TCP_IMAGES: readonly (readonly [RegExp, number])[] = [
+  [/^(?:postgres(?:ql)?|postgis|pgvector|pgvecto-rs|timescaledb(?:-ha)?)$/, 5432],
+  [/^(?:mysql|mariadb)$/, 3306],
+  [/^(?:redis(?:-stack-server)?|valkey)$/, 6379],
+  [/^mongo(?:db)?$/, 27_017],
+  [/^memcached$/, 11_211],
   [/^rabbitmq$/, 5672],
   [/^eclipse-mosquitto$/, 1883],
   [/^nats$/, 4222],
-  [/fpm/, 9000],
+  [/^(?!.*nginx).*fpm/, 9000],
 ];
 const STOP_SIGNAL = /^(?:SIG)?(TERM|INT|QUIT|USR1|USR2|WINCH)$/;
 const HOUR_MS = 3_600_000;
@@ -68,37 +70,31 @@ export const imageName = (image = ''): string =>
 export function serviceOf(
   compose: Compose,
   name: string,
+  app: string,
   keys: Keys,
   allLabels: ReadonlyMap<string, string>,
 ): Service {
-  const app = appName(name);
   const notes: string[] = [];
   const build = keys.take('build.context', text);
   const tag = keys.take('image', text);
   const image = build === undefined ? tag : undefined;
   const kind = /:[^/]*fpm/.test(image ?? '') ? 'fpm' : imageName(image);
-  const [, usualPort, program] = TCP_IMAGES.find(([one]) => one.test(kind)) ?? [];
+  const [, usualPort] = TCP_IMAGES.find(([one]) => one.test(kind)) ?? [];
   const all = variablesOf(keys, compose);
   const plain = new Map([...all].map(([key, { value }]) => [key, value ?? null]));
   const { invalid, ...routes } = routesOf(keys, plain, allLabels);
   if (invalid.length > 0) notes.push(`These hosts cannot be routed: ${invalid.join(', ')}.`);
   const ports = portsOf(keys, notes);
   const test = JSON.stringify(keys.peek('healthcheck.test', z.unknown()) ?? '');
-  const checked = /http:\/\/(?:localhost|127\.0\.0\.1):(\d+)/.exec(test)?.[1];
-  const port =
-    routes.port ??
-    ports.find((one) => one === (usualPort ?? 80)) ??
-    ports.find((one) => one !== 22 && one !== 443) ??
-    ports[0] ??
-    usualPort ??
-    portIn(plain.get('PORT') ?? checked);
-  const others = ports.filter((one) => one !== port);
-  if (others.length > 0) notes.push(`Only port ${port} is served, not ${others.join(', ')}.`);
+  // RabbitMQ's management port is often the only one that is published.
+  const declared = ports.includes(usualPort ?? 0) ? [] : ports.filter((one) => one !== 15_672);
+  const checked = usualPort ? undefined : (portIn(plain.get('PORT') ?? '') ?? checkedPort(test));
+  const port = routes.port ?? mainPort(declared, checked) ?? usualPort;
   const [env, secrets] = [new Map<string, string>(), new Map<string, string | undefined>()];
   for (const [key, { value, isSecret }] of all)
     if (OF_PROXY.test(key) || (key === 'PORT' && image !== undefined && value === String(port)))
       continue;
-    else if (!variables.safeParse({ [key]: value ?? '' }).success)
+    else if (!variables.safeParse({ [key]: value ?? '' }).success || (!image && /\W/.test(key)))
       notes.push(`The variable ${key} cannot be set here.`);
     else if (isSecret || value === undefined) secrets.set(key, value);
     else env.set(key, value);
@@ -119,9 +115,13 @@ export function serviceOf(
       words.map((word) => compose.hidden.partsOf(word)),
       variableOf,
     );
-  const hasSecrets = (words: readonly string[]) => words.some((word) => word.includes('\0'));
-  const withShell = (words: readonly string[]): readonly string[] =>
-    hasSecrets(words) ? ['sh', '-c', `exec ${lineOf(words)}`] : words;
+  const withSecrets = (words: readonly string[]): string[] =>
+    words.map((word) =>
+      compose.hidden
+        .partsOf(word)
+        .map((part) => (typeof part === 'string' ? part : `{secret:${variableOf(part)}}`))
+        .join(''),
+    );
 
   const entrypoint = wordsAt(keys, 'entrypoint', notes);
   const command = wordsAt(keys, 'command', notes);
@@ -133,21 +133,13 @@ export function serviceOf(
       notes.push(`Set command: the Dockerfile's ENTRYPOINT, followed by ${lineOf(whole)}`);
       return {};
     }
-    if (isOptions && !(hasSecrets(whole) && program))
-      notes.push("The command holds only options. They are passed to the image's entry point.");
-    if (!hasSecrets(whole))
-      return {
-        entrypoint: entrypoint && lineOf(entrypoint),
-        command: command?.length ? lineOf(command) : undefined,
-      };
-    notes.push(
-      `The command reads secrets, so it runs through sh. Check that the image has sh${entrypoint ? '' : ' and that its entry point accepts a program'}.`,
-    );
-    const words = withShell(isOptions && program ? [program, ...whole] : whole);
-    return { [entrypoint ? 'entrypoint' : 'command']: lineOf(words) };
+    return {
+      entrypoint: entrypoint && lineOf(withSecrets(entrypoint)),
+      command: command?.length ? lineOf(withSecrets(command)) : undefined,
+    };
   };
   const fields: Record<string, unknown> = {
-    source: image === undefined ? (build ?? `./${app}`) : `docker://${image}`,
+    source: image === undefined ? (build ?? `./${appName(name)}`) : `docker://${image}`,
     ...start(),
     type: usualPort === undefined ? undefined : 'tcp',
     ...(image !== undefined && { user: keys.take('user', text) }),
@@ -156,13 +148,17 @@ export function serviceOf(
     ),
     stopTimeoutMs: keys.convert('stop_grace_period', timeIn),
     instances: keys.convert('deploy.replicas', countIn) ?? keys.convert('scale', countIn),
-    health: image === undefined ? undefined : healthOf(keys, withShell),
+    health: image === undefined ? undefined : healthOf(keys, withSecrets),
     nutrients: limitsOf(keys),
+    shmBytes: image && keys.convert('shm_size', (one) => sizeBytes(one) || undefined),
   };
   keys.convert('restart', (policy) => /^(?:always|unless-stopped)$/.exec(policy) ?? undefined);
   const mounts = mountsOf(keys, compose, image === undefined ? (build ?? '.') : undefined, notes);
-  const words = whole.length === 0 || (isOptions && image === undefined) ? [] : withShell(whole);
-  return { name, app, keys, image, port, routes, mounts, env, secrets, words, fields, notes };
+  const isPlain = !whole.some((word) => word.includes('\0'));
+  const ofFolder = () => (isOptions ? [] : isPlain ? whole : ['sh', '-c', `exec ${lineOf(whole)}`]);
+  const words = image === undefined ? ofFolder() : withSecrets(whole);
+  const found = { port, ports, routes, mounts, env, secrets, words, fields, notes };
+  return { name, app, keys, image, ...found };
 }
 
 function variablesOf(keys: Keys, { hidden }: Compose) {
@@ -201,7 +197,7 @@ function portsOf(keys: Keys, notes: string[]): number[] {
   return [...new Set(inner.filter((one) => one !== undefined))];
 }
 
-function healthOf(keys: Keys, withShell: (words: readonly string[]) => readonly string[]): object {
+function healthOf(keys: Keys, withSecrets: (words: string[]) => string[]): object {
   keys.convert('healthcheck.disable', (one) => (one === 'false' ? one : undefined));
   if (keys.peek('healthcheck.disable', text) === 'true') return {};
   const schema = z.union([text.transform((line) => ['CMD-SHELL', line]), z.array(text)]);
@@ -211,12 +207,13 @@ function healthOf(keys: Keys, withShell: (words: readonly string[]) => readonly 
   const intervalMs = keys.convert('healthcheck.interval', (one) => timeIn(one) || undefined);
   const failuresMax = keys.convert('healthcheck.retries', (one) => countIn(one) || undefined);
   const startMs = keys.convert('healthcheck.start_period', timeIn) ?? 0;
+  // Docker never stops a container that starts slowly, so the checks can only extend the limit.
+  const limitMs = startMs + Math.max(START_TIMEOUT_MS, (intervalMs ?? 30_000) * (failuresMax ?? 3));
   return defined({
-    command: withShell(kind === 'CMD' ? words : ['sh', '-c', words.join(' ')]),
+    command: withSecrets(kind === 'CMD' ? words : ['sh', '-c', words.join(' ')]),
     intervalMs,
     failuresMax,
-    // Compose gives up after this time. Its defaults are 30 seconds and 3 retries.
-    startTimeoutMs: Math.min(HOUR_MS, startMs + (intervalMs ?? 30_000) * (failuresMax ?? 3)),
+    startTimeoutMs: limitMs > START_TIMEOUT_MS ? Math.min(HOUR_MS, limitMs) : undefined,
   });
 }
 

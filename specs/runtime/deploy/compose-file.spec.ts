@@ -39,7 +39,7 @@ services:
     <<: *app
     labels: ["traefik.http.routers.web.rule=Host(\`shop.example.com\`)"]
     deploy: { replicas: 2 }
-    environment: { API: 1.10, PORT: 80, OUTSIDE: ~, DB_URL: "postgres://a:swordfish@main_db/a" }
+    environment: { API: 1.10, PORT: 80, a.b: c, OUTSIDE: ~, DB_URL: "postgres://a:swordfish@main_db/a" }
   mails:
     <<: *app
     command: [node, mails.js, two words]
@@ -68,7 +68,12 @@ services:
     });
     expect(text).not.toContain('swordfish');
     expect(secrets.get('web').get('DB_URL')).toBe('postgres://a:swordfish@{address:main-db}/a');
-    for (const note of ['MESH_SERVICE_MAIN_DB', 'variable PORT', 'mesh secret set web OUTSIDE'])
+    for (const note of [
+      'MESH_SERVICE_MAIN_DB',
+      'variable PORT',
+      'variable a.b',
+      'mesh secret set web OUTSIDE',
+    ])
       expect(notes).toContain(note);
   });
 
@@ -122,11 +127,7 @@ services:
 
   it('keeps the secret in the options of an image out of the file', () => {
     const { app, secrets } = one({ image: 'redis', command: '--requirepass ${PASS:-swordfish}' });
-    expect(argumentsOf(app.command)).toEqual([
-      'sh',
-      '-c',
-      'exec redis-server --requirepass "${PASS}"',
-    ]);
+    expect(argumentsOf(app.command)).toEqual(['--requirepass', '{secret:PASS}']);
     expect(secrets.get('a')).toEqual(new Map([['PASS', 'swordfish']]));
   });
 
@@ -173,7 +174,7 @@ services:
     });
   });
 
-  it('links names and aliases, and uses the address where a port is taken', () => {
+  it('links names and aliases, also on a port that the app uses itself', () => {
     const { apps } = converted(`services:
       web:
         image: web
@@ -185,8 +186,109 @@ services:
       db: { image: postgres, container_name: pg }`);
     expect(apps.web).toMatchObject({ port: 80, after: ['db', 'api', 'search'] });
     expect([apps.mails.type, apps.api.type]).toEqual(['worker', undefined]);
-    expect(apps.web.env.API).toBe('http://{address:api}/v1');
-    expect(apps.web.links).toEqual({ 'pg:5432': 'db', 'db:5432': 'db', 'search:7700': 'search' });
+    expect(apps.web.env.API).toBe('http://api/v1');
+    expect(apps.web.links).toEqual({
+      'pg:5432': 'db',
+      'db:5432': 'db',
+      'api:80': 'api',
+      'search:7700': 'search',
+    });
+  });
+
+  it('links several ports of a service, and leaves the web port of a mail server to its image', () => {
+    const { apps } = converted(`services:
+      web: { image: web, depends_on: [store], environment: { SMTP_HOST: mail, SMTP_PORT: 1025 } }
+      store: { image: store, expose: [9000, 9001] }
+      mail: { image: mail }`);
+    expect(apps.web.links).toEqual({
+      'mail:1025': 'mail-p1025',
+      'store:9000': 'store',
+      'store:9001': 'store-p9001',
+    });
+    expect(apps.store).toMatchObject({ port: 9_000, ports: { p9001: 9_001 } });
+    expect([apps.mail.port, apps.mail.type, apps.mail.ports]).toEqual([
+      undefined,
+      undefined,
+      { p1025: 1_025 },
+    ]);
+  });
+
+  it('keeps the address in a secret of an earlier draft that has no link for it', () => {
+    const compose =
+      'services: { a: { image: a, environment: [URL=http://u:pw@b:80/] }, b: { image: b } }';
+    const saved = parseProject('[apps.a]\nsource = "docker://a"', '');
+    expect(secretsIn(compose, 'compose.yaml', saved).get('a').get('URL')).toBe(
+      'http://u:pw@{address:b}/',
+    );
+  });
+
+  it.each([
+    ['', {}, 'my-blog-'],
+    ['name: Wiki_2', {}, 'wiki-2-'],
+    ['name: wiki', { COMPOSE_PROJECT_NAME: 'shop' }, 'shop-'],
+    ['name: wiki', { COMPOSE_PROJECT_NAME: '' }, ''],
+  ])('names the apps after the project, with "%s" and %j', (name, env, prefix) => {
+    const compose = `${name}\nservices: { web: { image: a, depends_on: [db] }, db: { image: postgres } }`;
+    const [web, db] = draftOf(compose, '/absent/My Blog/compose.yaml', env, true);
+    expect([web.app, db.app]).toEqual([`${prefix}web`, `${prefix}db`]);
+    expect(web.fields).toMatchObject({ after: [db.app], links: { 'db:5432': db.app } });
+    expect(db.fields.formerName).toBe(prefix ? 'db' : undefined);
+  });
+
+  const checking = (url) => ({ healthcheck: { test: ['CMD', 'curl', '-f', url] } });
+  it.each([
+    [{ ports: ['2222:22'] }, undefined],
+    [{ ports: ['2222:22'], ...checking('http://127.0.0.1:3000') }, 3_000],
+    [{ ports: ['22000:22000'], ...checking('localhost:8384/health') }, 8_384],
+    [{ ports: ['80:8080'], ...checking('http://localhost:9000/ready') }, 8_080],
+    [checking('http://localhost/'), 80],
+    [checking('https://localhost:8443/'), undefined],
+    [{ image: 'rabbitmq', ports: ['15672:15672'] }, 5_672],
+    [{ image: 'postgres', expose: ['5433'] }, 5_433],
+  ])('finds the port of %j', (service, port) => {
+    expect(one({ image: 'a', ...service }).app.port).toBe(port);
+  });
+
+  it.each([
+    [{}, { command: 'worker' }],
+    [{ command: 'gunicorn --workers 4 shop' }, { command: 'celery -A shop' }],
+    [{ command: 'server' }, {}],
+    [{}, { command: 'php artisan horizon' }],
+  ])('serves %j, but not %j with the same image', (web, other) => {
+    const services = { other: { image: 'a', ...other }, web: { image: 'a', ...web } };
+    const { apps } = converted(JSON.stringify({ services }));
+    expect([apps.web.type, apps.other.type]).toEqual([undefined, 'worker']);
+  });
+
+  it.each([
+    [{ command: 'mc mb store/files' }, true, 'worker'],
+    [{}, true, undefined],
+    [{ command: 'npm start' }, undefined, undefined],
+    [{ ports: ['80'] }, undefined, undefined],
+    [{ image: 'postgres' }, undefined, 'tcp'],
+  ])('decides whether %j with restart: "no" runs once', (service, once, type) => {
+    const { app } = one({ image: 'a', restart: 'no', ...service });
+    expect([app.once, app.type]).toEqual([once, type]);
+  });
+
+  it.each([
+    [{ interval: '2s', retries: '5' }, undefined],
+    [{ interval: '2s', start_period: '10s' }, 130_000],
+    [{ interval: '1m', retries: '5' }, 300_000],
+  ])('never lowers the start timeout for %j', (check, startTimeoutMs) => {
+    const { app } = one({ image: 'a', healthcheck: { test: 'a', ...check } });
+    expect(app.health.startTimeoutMs).toBe(startTimeoutMs);
+  });
+
+  it('orders services that all name each other, and respects depends_on', () => {
+    const names = Array.from({ length: 80 }, (_, at) => `s${at}`);
+    const service = { image: 'a', environment: { PEERS: names.map((name) => `${name}:1`).join() } };
+    const services = Object.fromEntries(names.map((name) => [name, service]));
+    services.s79 = { ...service, depends_on: ['s0'] };
+    const { apps } = converted(JSON.stringify({ services }));
+    expect(apps.s79.after).toContain('s0');
+    expect(Object.keys(apps.s0.links)).toHaveLength(64);
+    expect(apps.s0.env.PEERS).toMatch(/s63:1,\{address:s64\}/);
   });
 
   it('converts health checks, limits and mounts of an image', () => {
@@ -195,6 +297,8 @@ services:
       healthcheck: { test: 'a || b', interval: '5s', retries: '2', start_period: '1m30s' },
       deploy: { resources: { limits: { cpus: '0.5', memory: '1g' } } },
       stop_signal: 'INT',
+      shm_size: '256mb',
+      environment: ['discovery.type=single', 'keystore.password=swordfish'],
       volumes: ['./data:/var/lib/a', './init:/docker-entrypoint-initdb.d', '/run/a.sock:/a.sock'],
     };
     const { app, notes } = one(service, { 'data/a': '', 'init/a.sql': '' });
@@ -202,6 +306,9 @@ services:
       health: { command: ['sh', '-c', 'a || b'], intervalMs: 5_000, failuresMax: 2 },
       nutrients: { cpu_milli: 500, memory_mb: 1_024 },
       stopSignal: 'SIGINT',
+      shmBytes: 268_435_456,
+      env: { 'discovery.type': 'single' },
+      secrets: ['keystore.password'],
       volumes: ['/var/lib/a'],
       files: { '/docker-entrypoint-initdb.d': './init' },
     });
