@@ -74,6 +74,8 @@ export interface Origin {
   readonly subject?: string;
   /** Whether there were uncommitted changes. */
   readonly isChanged?: boolean;
+  /** The project whose `mesh apply` made the app. Later deployments inherit it. */
+  readonly project?: string;
 }
 
 /** Names of variables or of secrets, never their values. */

@@ -4,11 +4,12 @@ import { dirname } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 import type { Origin, Plan } from '../../machines/workload/plan.ts';
+import { dataNameOf } from '../../machines/workload/ties.ts';
 import type { MeshControl } from '../mesh/control/mesh-control.ts';
 import { homePaths } from '../system/home.ts';
 import { recordDependencies } from '../workload/dependencies.fs.ts';
 import { earlierRelease } from '../workload/earlier-release.fs.ts';
-import { APPS_FILE, parseProject, readText } from './apps-file.ts';
+import { APPS_FILE, parseProject, readText, type Project } from './apps-file.ts';
 import { addressTimes, addressTimesOfMesh, stepsWithDependencies } from './dependencies.ts';
 import { deployCall } from './deploy-call.ts';
 import { note, warn, type DeployTarget, type ProjectChanges } from './deploy-context.ts';
@@ -23,9 +24,10 @@ import { asCoded, deployError } from './errors.ts';
 import { readState } from './mesh-state.ts';
 import { originHere, originOf } from './origin.ts';
 import { replaceVariables, type ProcessStep } from './process-settings.ts';
+import { namesInMesh, renamed } from './project-names.ts';
 import { publishFile, publishSource } from './publish.ts';
 import { runningImage } from './running-image.ts';
-import { publishProject } from './sources.ts';
+import { publishProject, withSecrets } from './sources.ts';
 import { countsIn, hostsIn, settingsIn, type MeshState, type Step } from './steps.ts';
 
 /** `timeoutMs` applies to each app. */
@@ -38,6 +40,8 @@ export interface ApplyProjectOptions extends WaitOptions {
   readonly dryRun?: boolean | undefined;
   /** Fetches the images that the tags refer to now. By default, an app keeps its digest until `source` changes. */
   readonly pull?: boolean | undefined;
+  /** Takes over existing apps of the same or the former name, whichever project they belong to. Default false. */
+  readonly adopt?: boolean | undefined;
   /** Recorded in the history of each app. Default: the current user and the Git commit of the file's folder. */
   readonly origin?: Origin | undefined;
 }
@@ -55,8 +59,10 @@ export function applyProject(
 ): Promise<ApplyProjectResult> {
   const { file = APPS_FILE, dryRun = false, onProgress, signal, timeoutMs } = options;
   return deployCall(control, options, async (context) => {
-    const written = parseProject(options.text ?? (await readText(file)), file);
+    const text = options.text ?? (await readText(file));
+    const read = await withSecrets(parseProject(text, file), file);
     const mesh = await control.info();
+    const written = renamed(read, await namesInMesh(control, read, options.adopt));
     const origin = dryRun ? {} : originHere(options.origin ?? (await originOf(dirname(file))));
     const previewed = await manifestsOf(context.home, previews);
     const project = await publishProject(
@@ -87,7 +93,8 @@ export function applyProject(
       assignedAtMs,
       earlier,
     );
-    for (const text of warnings) warn(context, text);
+    for (const one of warnings) warn(context, one);
+    await reportDrift(control, context, project);
     const apps = steps.map(({ app, changes }) => ({ app, changes }));
     const others = [...before.plans.values()]
       .filter(({ app, ties }) => !project.has(app) && ties?.partOf === undefined)
@@ -120,6 +127,21 @@ export function applyProject(
   });
 }
 
+async function reportDrift(control: MeshControl, options: WaitOptions, project: Project) {
+  for (const [app, { initialSecrets: secrets = {} }] of project)
+    try {
+      if (Object.keys(secrets).length === 0) continue;
+      for (const name of await control.differingSecrets({ app, secrets }))
+        warn(
+          options,
+          `The secret ${name} of ${app} differs from its value in the compose file or .env, and was not changed. To change it: mesh secret set ${app} ${name}`,
+        );
+    } catch (error) {
+      // A mesh of an earlier release cannot compare secrets.
+      warn(options, `The secrets of ${app} were not compared: ${asCoded(error).message}`);
+    }
+}
+
 /** A rollout has no signal, because rolling back must not be interrupted. */
 interface Rollout extends Omit<WaitOptions, 'signal'> {
   readonly control: MeshControl;
@@ -136,17 +158,21 @@ export async function rollOut(
   steps: readonly Step[],
   signal?: AbortSignal,
 ): Promise<void> {
-  const { control, origin } = rollout;
+  const { control } = rollout;
   const published: Plan[] = [];
   const touched: ProcessStep[] = [];
-  for (const { app, request, processes = [], secrets } of steps)
+  for (const { app, request, processes = [], secrets } of steps) {
+    const origin = { ...rollout.origin, ...request.origin };
+    let isVolumeNew = false;
     try {
       signal?.throwIfAborted();
+      isVolumeNew = await createsVolume(rollout, request).catch(() => false);
       const restart = secrets && (await control.configure({ app, secrets, origin }));
       if (restart) await succeeded(rollout, restart, signal);
       const plan = await control.run({ ...request, origin });
       published.push(plan);
       await succeeded(rollout, plan, signal);
+      isVolumeNew = false;
       for (const one of processes) {
         touched.push(one);
         await setUpProcess(rollout, one, signal);
@@ -167,6 +193,11 @@ export async function rollOut(
       }
       // This app's plan may have been published even though no response arrived.
       const isKnown = published.at(-1)?.app === app;
+      // A program that was interrupted while it initialized its volume would take it for complete.
+      if (isVolumeNew && (isKnown || codeOf(cause) === 'MESH_ERR_FABRIC_RELEASE'))
+        await removeVolume(rollout, app).catch((error: unknown) =>
+          left.push(`The new volume of ${app} was not deleted: ${asCoded(error).message}`),
+        );
       if (!isKnown && /CONTROL_(?!INVALID)|UNAVAILABLE/.test(asCoded(cause).code))
         left.push(`The mesh did not respond: see \`mesh status ${app}\`.`);
       throw deployError(
@@ -175,6 +206,23 @@ export async function rollOut(
         { details: { app, left }, ...(!isInterrupted && { cause, hint: asCoded(cause).hint }) },
       );
     }
+  }
+}
+
+async function createsVolume({ control, before }: Rollout, { app, digest }: Step['request']) {
+  const { data, dataName = app } = before.manifests.get(digest) ?? {};
+  if (data !== true || dataName !== app || before.plans.has(app)) return false;
+  const { entries, replaced } = await control.describeData(app);
+  return entries.length + replaced.length === 0;
+}
+
+async function removeVolume(rollout: Rollout, app: string): Promise<void> {
+  const { control } = rollout;
+  // The app still exists if someone else has changed it, and may share the volume with an earlier one.
+  if ((await control.apps()).some(({ plan }) => dataNameOf(plan) === app)) return;
+  if ((await control.describeData(app)).entries.length === 0) return;
+  await control.remove(app, true, true);
+  note(rollout, `Deleted the volume that the failed first deployment of ${app} created.`);
 }
 
 async function setUpProcess(rollout: Rollout, step: ProcessStep, signal?: AbortSignal) {

@@ -15,6 +15,9 @@ import { projectError, type Project, type WrittenApp } from './apps-file.ts';
 import { note, type DeployContext } from './deploy-context.ts';
 import { hostsIn, processesIn, settingsIn, type MeshState } from './steps.ts';
 
+export const ownersIn = (statuses: readonly AppStatus[]) =>
+  new Map(statuses.map(({ app, deployments }) => [app, deployments[0]?.origin?.project]));
+
 /**
  * Reads all plans, and the settings and manifests of the apps in `project` (default: all apps).
  * `previewed` has the manifests of a dry run, by digest.
@@ -57,7 +60,7 @@ export async function readState(
           ]);
       }
   }
-  return { plans, settings, manifests, distrusted };
+  return { plans, settings, manifests, distrusted, owners: ownersIn(statuses) };
 }
 
 /** The apps that are not stopped, as entries of a project file. */
@@ -94,12 +97,14 @@ function exportedProcess(plan: Plan, mesh: MeshState): unknown {
 
 function exported(plan: Plan, mesh: MeshState): WrittenApp {
   const { app, digest, version, strategy } = plan;
+  const project = mesh.owners?.get(app);
   const { type, data, dataName, schedule } = mesh.manifests.get(digest) ?? {};
   const packed = Object.entries({ version, type, data, dataName, schedule })
     .filter(([, value]) => value !== undefined)
     .map(([key, value]) => `${key} = ${JSON.stringify(value)}`);
   const fields = {
     source: digest,
+    ...(project && { project }),
     hosts: hostsIn(plan),
     ...(schedule === undefined && { instances: instancesOf(plan), strategy }),
     processes: Object.fromEntries(

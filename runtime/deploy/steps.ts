@@ -26,6 +26,8 @@ export interface MeshState {
   readonly manifests: ReadonlyMap<string, SporeManifest>;
   /** The digests in `manifests` whose signing key is no longer trusted. */
   readonly distrusted?: ReadonlySet<string>;
+  /** The project that each app belongs to, if any. */
+  readonly owners?: ReadonlyMap<string, string | undefined>;
 }
 
 export interface Step {
@@ -68,9 +70,15 @@ export function stepsOf(project: Project, mesh: MeshState): readonly Step[] {
   if (faults.length > 0) throw projectError('The project cannot be applied', faults);
   const order = startOrder(waitsFor, 'Release the moving host in a separate apply first');
   return [...project]
-    .map(([app, said]) => withMovingHosts(stepOf(app, said, mesh), project, mesh))
+    .map(([app, said]) => withMovingHosts(stepOf(app, withOnce(said, mesh), mesh), project, mesh))
     .toSorted((one, other) => order.indexOf(one.app) - order.indexOf(other.app));
 }
+
+/** An app that runs `once` has no instances, unless its image turned out to have a port. */
+const withOnce = (said: ProjectApp, { manifests }: MeshState): ProjectApp =>
+  said.once && manifests.get(said.source)?.type === 'worker'
+    ? { ...said, instances: { min: 0, max: 0 } }
+    : said;
 
 /** A host that moves between apps stays with the old app until the new app is healthy. */
 function withMovingHosts(step: Step, project: Project, { plans }: MeshState): Step {
@@ -117,7 +125,7 @@ function* faultsOf(app: string, said: ProjectApp, mesh: MeshState): Generator<st
 }
 
 function stepOf(app: string, said: ProjectApp, mesh: MeshState): Step {
-  const { source, instances, strategy, hosts, env } = said;
+  const { source, project, instances, strategy, hosts, env } = said;
   const steps = processStepsOf(app, said, mesh);
   const processes = Object.fromEntries([
     ...Object.entries(said.processes ?? {}).filter(([, one]) => typeof one === 'number'),
@@ -137,6 +145,7 @@ function stepOf(app: string, said: ProjectApp, mesh: MeshState): Step {
   );
   const changes = [
     ...ofPackage,
+    ...(plan && project && mesh.owners?.get(app) !== project ? [`join project ${project}`] : []),
     ...(plan ? planChanges(plan, said) : []),
     ...(plan ? processChanges(plan, said, mesh) : []),
     ...listChanges('host', hostsIn(plan), hosts),
@@ -156,6 +165,7 @@ function stepOf(app: string, said: ProjectApp, mesh: MeshState): Step {
     ...instances,
     ...(said.processes && { processes }),
     ...(strategy && { strategy }),
+    ...(project && { origin: { project } }),
   };
   return {
     app,

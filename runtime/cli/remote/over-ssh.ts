@@ -8,6 +8,7 @@ import type { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { shellWord } from '../../../machines/kernel/shell-word.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import type { Project } from '../../deploy/apps-file.ts';
 import type { Preview } from '../../deploy/dry-run.ts';
 import { cliError } from '../errors.ts';
 import { EXIT, type ExitCode } from '../exit-code.ts';
@@ -18,7 +19,7 @@ import { type CommandLine, parseCommandLine } from './command-line.ts';
 import { type ThereOptions } from './named-files.ts';
 import { type Target } from './host.ts';
 import { afterMark } from './login-shell.ts';
-import { loginShellOf, meshCommand, startSsh } from './ssh.ts';
+import { loginShellOf, meshCommand, outputOf, startSsh } from './ssh.ts';
 import { forgetUnderWay, noteUnderWay, reportEnds } from './under-way.ts';
 
 /**
@@ -117,11 +118,22 @@ async function deploy(host: string, line: CommandLine): Promise<ExitCode> {
 async function apply(host: string, line: CommandLine): Promise<ExitCode> {
   const { APPS_FILE, parseProject, projectText, readText } =
     await import('../../deploy/apps-file.ts');
-  const { publishProject } = await import('../../deploy/sources.ts');
+  const { renamed } = await import('../../deploy/project-names.ts');
+  const { publishProject, withSecrets } = await import('../../deploy/sources.ts');
   const { publishThere } = await import('./publish.ts');
   const { originOf } = await import('../../deploy/origin.ts');
   const [file = APPS_FILE] = line.operands;
-  const written = parseProject(await readText(file, readStdin), file);
+  const textOf = (apps: Project) =>
+    projectText([...apps].map(([app, fields]) => ({ app, fields })));
+  let written = await withSecrets(parseProject(await readText(file, readStdin), file), file);
+  // Packages contain the names of apps, so the server has to choose the names first.
+  if (written.values().some(({ formerName }) => formerName !== undefined)) {
+    const command = meshCommand(line.with(['-'], { names: true }));
+    const { output, status, speak } = await outputOf(host, command, textOf(written));
+    if (status !== EXIT.ok) return (speak(), process.stdout.write(output), status as ExitCode);
+    const names = JSON.parse(output.slice(output.lastIndexOf('{'))) as Record<string, string>;
+    written = renamed(written, new Map(Object.entries(names)));
+  }
   const runningOf = async (app: string) => {
     const { RemoteFiles } = await import('./files.ts');
     await using files = await RemoteFiles.connect(line.out, host, app);
@@ -141,7 +153,7 @@ async function apply(host: string, line: CommandLine): Promise<ExitCode> {
     line.options['pull'] === true ? undefined : runningOf,
   );
   const origin = JSON.stringify(await originOf(dirname(file)));
-  const text = projectText([...project].map(([app, fields]) => ({ app, fields })));
+  const text = textOf(project);
   const hasPreviews = previews.length > 0;
   const input = hasPreviews ? JSON.stringify({ text, previews }) : text;
   const options = { origin, pull: undefined, ...(hasPreviews && { previews: true }) };

@@ -230,9 +230,14 @@ export async function loginShellOf(host: string): Promise<LoginShell> {
   return shell;
 }
 
-/** Runs a remote command without input, and holds back its stderr. Throws MESH_ERR_CLI_HOST. */
-export async function outputOf(host: string, command: string) {
-  const run = await startSsh(host, command, { stdio: ['ignore', 'pipe'], isSilent: true });
+/** Runs a remote command and holds back its stderr. Throws MESH_ERR_CLI_HOST. */
+export async function outputOf(host: string, command: string, input?: string) {
+  const run = await startSsh(host, command, {
+    stdio: [input ? 'pipe' : 'ignore', 'pipe'],
+    isSilent: true,
+  });
+  // A command that exits before reading its input reports its own error.
+  run.child.stdin?.on('error', () => undefined).end(input);
   const output = run.child.stdout === null ? '' : await text(run.child.stdout);
   return { output, status: await run.ended, speak: () => run.speak() };
 }

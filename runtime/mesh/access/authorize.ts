@@ -41,6 +41,7 @@ export const RULES = {
   pageLink: 'filtered',
   pageLogOut: 'filtered',
   actors: 'administrator',
+  differingSecrets: 'administrator',
   remove: 'administrator',
   copyData: 'administrator',
   describeData: 'administrator',

@@ -72,6 +72,7 @@ export const appCommands = (mesh: MeshParts) =>
     restart: (...request) => restartApp(mesh, ...request),
     configure: (...request) => configureApp(mesh, ...request),
     settings: (...request) => settingsOf(mesh, ...request),
+    differingSecrets: (...request) => differingSecrets(mesh, ...request),
     follow: (...request) => followDeployment(mesh, ...request),
     stopApp: (app, origin) => mesh.fabric.stopApp(app, origin),
   }) satisfies Partial<MeshControl>;
@@ -133,6 +134,7 @@ async function publishKept(mesh: MeshParts, request: Wanted, counts: Counts): Pr
     releaseOutput = await release(mesh, next, manifest.release, settings, access.signal);
   }
   const rescued = await rescueDatabases(mesh, request.app);
+  const unfinished = await unfinishedVolume(mesh, request.app, manifest);
   await authorized();
   const plan = await fabric.publishPlan({
     ...request,
@@ -145,12 +147,22 @@ async function publishKept(mesh: MeshParts, request: Wanted, counts: Counts): Pr
   await pruneVersions(mesh, request.app).catch((error: unknown) =>
     ports.warn('removing the files of old versions', error),
   );
-  const warnings = [...(rescued.warnings ?? []), ...(others?.warnings ?? [])];
+  const warnings = [...(rescued.warnings ?? []), ...(others?.warnings ?? []), ...unfinished];
   return {
     ...plan,
     ...(warnings.length > 0 && { warnings }),
     ...(releaseOutput && { releaseOutput }),
   };
+}
+
+/** A database that was stopped during its first start takes its half-written volume for complete. */
+async function unfinishedVolume({ fabric }: MeshParts, app: string, manifest: SporeManifest) {
+  if (!manifest.data || !(manifest.image ?? manifest.type === 'tcp')) return [];
+  const history = await fabric.history(app);
+  if (history.length === 0 || history.some(({ outcome }) => outcome === 'succeeded')) return [];
+  return [
+    `The first deployment of ${app} did not succeed, so its volume may be half initialized. To start with an empty one: mesh rm ${app} --data`,
+  ];
 }
 
 export function refuseMissing(
@@ -221,6 +233,19 @@ async function settingsOf(
   const found = await fabric.configuration(app, then?.restart);
   const secrets = Object.keys(found?.secrets ?? {}).toSorted();
   return { env: { ...found?.env, ...found?.once }, secrets };
+}
+
+/** The host of a URL, or the address that replaces it. */
+const HOST = /\{address:[a-z0-9-]+\}|(?<=@|\/\/)[\w.-]+(?::\d+)?(?=$|[/?,;\s])/g;
+
+async function differingSecrets(mesh: MeshParts, { app, secrets = {} }: ConfigureRequest) {
+  const stored = (await mesh.fabric.configuration(app))?.secrets ?? {};
+  return Object.entries(secrets).flatMap(([name, given]) => {
+    const value = Object.hasOwn(stored, name) ? mesh.secrets.open(stored[name] ?? '') : given;
+    const isLinked =
+      value.includes('{address:') && value.replace(HOST, '') === given.replace(HOST, '');
+    return value === given || isLinked ? [] : name;
+  });
 }
 
 const noCoordinator = (app: string, digest: string): Error =>

@@ -67,6 +67,7 @@ const origin = (z: Z) =>
       commit: z.string().optional(),
       subject: z.string().optional(),
       isChanged: z.boolean().optional(),
+      project: z.string().optional(),
       userSince: z.string().optional(),
     })
     .optional();
@@ -282,6 +283,12 @@ export const MESH_API: SocketApi<MeshControl> = {
       takes: ['app', 'generation'],
       timeoutMs: TIMEOUT_MS,
       input: (z) => z.strictObject({ app: app(z), generation: z.int().min(1).optional() }),
+    },
+    differingSecrets: {
+      method: 'POST',
+      path: '/v1/apps/:app/secrets/comparisons',
+      timeoutMs: TIMEOUT_MS,
+      input: (z) => z.strictObject({ app: app(z), secrets: variables(z) }),
     },
     configure: {
       method: 'POST',

@@ -118,6 +118,7 @@ const originSchema: z.ZodType<Origin> = z.object({
   commit: cutTo(64).exactOptional(),
   subject: cutTo(200).exactOptional(),
   isChanged: z.boolean().exactOptional(),
+  project: nameSchema.exactOptional(),
 });
 
 export const stopSchema = z.strictObject({

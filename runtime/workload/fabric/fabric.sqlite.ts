@@ -635,14 +635,15 @@ function settingsThen(db: Database, app: string, generation: number) {
   return { generation, ...(settings && { settings }) };
 }
 
-/** A digest keeps its commit, whoever redeploys it. */
-function originOf(db: Database, { app, digest }: PlanRow, origin?: Origin): Origin | null {
+/** A digest keeps its commit, and an app keeps its project, whoever redeploys it. */
+function originOf(db: Database, { app, digest }: PlanRow, given?: Origin): Origin | null {
+  const earlier = rows.deploymentRows(db, app);
+  const project = given?.project ?? earlier[0]?.origin?.project;
+  const origin = project === undefined ? given : { ...given, project };
   if (origin?.commit !== undefined) return origin;
-  const known = rows
-    .deploymentRows(db, app)
-    .find((row) => row.digest === digest && row.origin?.commit !== undefined);
+  const known = earlier.find((row) => row.digest === digest && row.origin?.commit !== undefined);
   if (!known?.origin) return origin ?? null;
-  const { by: _by, onBehalfOf: _onBehalfOf, ...commit } = known.origin;
+  const { by: _by, onBehalfOf: _onBehalfOf, project: _project, ...commit } = known.origin;
   return { ...origin, ...commit };
 }
 

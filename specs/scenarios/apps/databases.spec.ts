@@ -124,8 +124,12 @@ describe('mesh db add', () => {
           'services: { shop: { build: shop, expose: [80], environment: [TOKEN=/1] } }',
       });
       await type('db', 'add', 'redis', '--for', 'shop', '--image', image);
-      put(server.laptop, { 'apps.toml': await type('convert', 'compose.yaml') });
-      await type('apply');
+      // The app keeps the name that it had before the project got one.
+      for (const name of ['', 'office']) {
+        put(server.laptop, { '.env': `COMPOSE_PROJECT_NAME=${name}` });
+        put(server.laptop, { 'apps.toml': await type('convert', 'compose.yaml') });
+        expect(await type('apply')).toContain(name ? 'shop: join project office' : 'shop: new');
+      }
       expect(await (await fetch(`${server.edgeUrl}/shop/`)).text()).toMatch(
         /^redis:\/\/default:\w{48}@127\.0\.0\.1:\d+\/1$/,
       );
@@ -166,7 +170,8 @@ describe('a compose file with a web app, PostgreSQL and Redis', () => {
       registry.push(await keyValueImage(world.file('redis')), 'redis:7');
       const shop = await shopImage(world.file('shop'));
       for (const tag of [1, 2]) registry.push(shop, `shop:${tag}`);
-      const compose = `services:
+      const compose = `name: shop
+services:
   web:
     image: ${registry.host}/shop:\${TAG}
     ports: ["8000:80"]
@@ -199,7 +204,7 @@ volumes: { rows: }`;
       const load = Array.from({ length: 3 }, async () => {
         while (!ending.signal.aborted) {
           const number = count++;
-          const answer = await world.ask('web', `/?${number}`, '').catch(String);
+          const answer = await world.ask('shop-web', `/?${number}`, '').catch(String);
           if (/^v\d$/.test(answer)) stored.push(number);
           else failed.push(answer);
           versions.add(answer);
@@ -207,7 +212,7 @@ volumes: { rows: }`;
       });
       try {
         const changed = (await apply(2)).filter(({ changes }) => changes.length > 0);
-        expect(changed.map(({ app }) => app)).toEqual(['web']);
+        expect(changed.map(({ app }) => app)).toEqual(['shop-web']);
         await until(() => stored.length > 10 && versions.has('v2'), 'writes to the new version');
         saved = [...stored];
         await world.ok('backup ./backups');
@@ -224,11 +229,11 @@ volumes: { rows: }`;
     await empty.mesh().stop();
     await empty.ok(`restore ${world.file('backups')}`);
     await empty.restart();
-    await until(async () => (await empty.ask('web', '/rows')).includes('\n'));
-    const lists = (await empty.ask('web', '/rows')).split('\n').map((line) => line.split(' '));
+    await until(async () => (await empty.ask('shop-web', '/rows')).includes('\n'));
+    const lists = (await empty.ask('shop-web', '/rows')).split('\n').map((line) => line.split(' '));
     expect(lists).toHaveLength(2);
     for (const rows of lists)
       expect(saved.filter((number) => !rows.includes(String(number)))).toEqual([]);
-    expect(await empty.ask('web', '/?0', '')).toBe('v2');
+    expect(await empty.ask('shop-web', '/?0', '')).toBe('v2');
   });
 });

@@ -1,16 +1,16 @@
 /** `mesh apply`, `mesh export` and `mesh convert`. */
 import { dirname, join } from 'node:path';
 import { applyProject } from '../../../deploy/apply.ts';
-import { APPS_FILE, projectText, readText, type WrittenApp } from '../../../deploy/apps-file.ts';
+import { APPS_FILE, parseProject, projectText, readText } from '../../../deploy/apps-file.ts';
 import type { OnProgress } from '../../../deploy/deploy-context.ts';
 import { parsePreviews } from '../../../deploy/dry-run.ts';
 import { exportProject } from '../../../deploy/mesh-state.ts';
+import { namesInMesh } from '../../../deploy/project-names.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
 import type { Run } from '../../command.ts';
 import { originOption } from '../../option-values.ts';
 import { timeoutMsOf } from '../../output/follow-deployment.ts';
 import { counted } from '../../output/format.ts';
-import type { Output } from '../../output/output.ts';
 import { onSignals, type Signals } from '../../signals.ts';
 import { readStdin } from '../../stdin.ts';
 import { withDeployContext } from '../../worker-pool.ts';
@@ -19,6 +19,11 @@ export const apply: Run = async (invocation) => {
   const { args, options, home, out } = invocation;
   const file = args['file'] ?? APPS_FILE;
   const input = await readText(file, readStdin);
+  const adopt = options['adopt'] === true;
+  if (options['names'] === true) {
+    const names = [...(await namesInMesh(connectControl(home), parseProject(input, file), adopt))];
+    return out.data(Object.fromEntries(names), () => JSON.stringify(Object.fromEntries(names)));
+  }
   const remote = options['previews'] === true ? parsePreviews(input) : undefined;
   const dryRun = options['plan'] === true || remote !== undefined;
   const interrupted = new AbortController();
@@ -26,6 +31,7 @@ export const apply: Run = async (invocation) => {
     file,
     text: remote?.text ?? input,
     dryRun,
+    adopt,
     pull: options['pull'] === true,
     origin: originOption(invocation),
     timeoutMs: timeoutMsOf(invocation),
@@ -56,21 +62,20 @@ export const apply: Run = async (invocation) => {
 
 export const exportApps: Run = async (invocation) => {
   const { home, out } = invocation;
-  print(
-    out,
-    await withDeployContext(invocation, (context) => exportProject(connectControl(home), context)),
+  const apps = await withDeployContext(invocation, (context) =>
+    exportProject(connectControl(home), context),
   );
+  // TOML already escapes control characters, and the values must not be altered.
+  out.data({ apps }, () => projectText(apps));
 };
 
 export const convert: Run = async ({ args: { file = '' }, out }) => {
   const { draftOf } = await import('../../../deploy/compose-file.ts');
-  print(out, draftOf(await readText(file, readStdin), file));
+  const text = await readText(file, readStdin);
+  const scoped = draftOf(text, file, process.env, true);
+  // `apps` keeps the names without the project, which scripts rely on.
+  out.data(out.json && { apps: draftOf(text, file), scoped }, () => projectText(scoped));
   out.note(
     `This is a draft. Save it as ${join(dirname(file), APPS_FILE)}, read its comments, then run: mesh apply --plan`,
   );
 };
-
-function print(out: Output, apps: readonly WrittenApp[]): void {
-  // TOML already escapes control characters, and the values must not be altered.
-  out.data({ apps }, () => projectText(apps));
-}

@@ -11,6 +11,8 @@ export const PROJECT_COMMANDS: readonly CommandSpec[] = [
     options: [
       { flags: '--plan', summary: 'only print what would change' },
       { flags: '--pull', summary: 'update images to what their tags refer to now' },
+      { flags: '--adopt', summary: 'take over existing apps that this project did not make' },
+      { flags: '--names', summary: 'print the former names that apps keep', isHidden: true },
       { flags: '--timeout <seconds>', summary: 'maximum time to wait per app (default 600)' },
       { flags: '--origin <json>', summary: 'as for `mesh run`', isHidden: true },
       {

@@ -1,0 +1,103 @@
+/** Which apps a project may change, on a real mesh. Apps without instances start no process. */
+import { describe, expect, it } from 'vitest';
+import { applyProject } from '../../runtime/index.ts';
+import { parseProject } from '../../runtime/deploy/apps-file.ts';
+import { renamed } from '../../runtime/deploy/project-names.ts';
+import { deploy, meshWorld } from '../support/mesh/world.ts';
+import { put } from '../support/scratch.ts';
+import { errorWith } from '../support/thrown-code.ts';
+
+const refusal = (words) => errorWith('MESH_ERR_CLI_PROJECT_INVALID', words);
+
+async function startWorld() {
+  const world = await meshWorld();
+  const mesh = await world.start({ nodes: 1 });
+  put(world.file('app'), { 'index.html': 'Hello' });
+  const warnings = [];
+  const onProgress = (event) => warnings.push(JSON.stringify(event));
+  const applyText = (text, options = {}) =>
+    applyProject(mesh, { file: world.file('apps.toml'), text, onProgress, ...options });
+  /** Writes the tables as `mesh convert` does. An empty project gives those of release 0.3.0. */
+  const apply = async (project, services, options = {}) => {
+    const tables = Object.entries(services).map(
+      ([name, more]) =>
+        `[apps.${project && `${project}-`}${name}]\nsource = "app"\ninstances = 0\n${more}\n` +
+        (project && `project = "${project}"\nformerName = "${name}"\n`),
+    );
+    return (await applyText(tables.join(''), options)).apps.map(({ app }) => app);
+  };
+  return { ...world, mesh, apply, applyText, warnings };
+}
+
+describe('applyProject', () => {
+  it('keeps the names of an earlier deployment, and keeps other projects away from it', async () => {
+    await using world = await startWorld();
+    const { apply, applyText, mesh, warnings } = world;
+    const db = (password) => `initialSecrets.PASSWORD = "${password}"`;
+    const blog = { db: db('one'), web: 'env.TITLE = "blog"' };
+    await apply('', blog);
+
+    expect(await apply('wiki', { db: db('two'), pages: '' })).toEqual(['wiki-db', 'wiki-pages']);
+    for (const twin of [{ db: db('two') }, { web: 'env.TITLE = "news"' }, { cache: '' }])
+      await expect(apply('news', { ...blog, ...twin })).rejects.toThrow(refusal('unclear'));
+    const adopted = await apply('news', { db: db('two') }, { adopt: true, dryRun: true });
+    expect(adopted).toEqual(['db']);
+
+    expect(await apply('blog', blog)).toEqual(['db', 'web']);
+    await mesh.stopApp('db');
+    expect(await apply('news', blog, { dryRun: true })).toEqual(['news-db', 'news-web']);
+    await expect(apply('', blog)).rejects.toThrow(refusal('db belongs to the project blog'));
+    await expect(applyText('project = "shop"\napps.wiki-db.source = "app"')).rejects.toThrow(
+      refusal('wiki-db belongs to the project wiki'),
+    );
+
+    warnings.length = 0;
+    expect(await apply('blog', { ...blog, cache: '' })).toEqual(['db', 'web', 'blog-cache']);
+    expect(warnings.join()).not.toContain('differs');
+    await apply('blog', { ...blog, db: db('swordfish') });
+    expect(warnings.join()).toContain('The secret PASSWORD of db differs');
+    expect(warnings.join()).not.toContain('swordfish');
+
+    await mesh.configure({ app: 'a', secrets: { URL: 'db://me:pw@{address:db}/x' } });
+    const differing = (URL) => mesh.differingSecrets({ app: 'a', secrets: { URL } });
+    expect(await differing('db://me:pw@db:5432/x')).toEqual([]);
+    expect(await differing('db://me:new@db:5432/x')).toEqual(['URL']);
+  });
+
+  it('deletes a volume that a failed first deployment created, and no other', async () => {
+    await using world = await startWorld();
+    const { applyText, mesh } = world;
+    const command = 'touch $MESH_DATA_DIR/half; exit 1';
+    const text = `[apps.db]\nsource = "app"\ntype = "tcp"\ndata = true\ncommand = "${command}"`;
+    const entriesAfterApply = async () => {
+      await expect(applyText(text)).rejects.toMatchObject({ details: { left: [] } });
+      return (await mesh.describeData('db')).entries;
+    };
+    expect(await entriesAfterApply()).toEqual([]);
+
+    const runtime = { command: 'sh', args: ['-c', command, '{binary}'] };
+    const manifest = { type: 'tcp', data: true, runtime };
+    const digest = await world.spore({ name: 'db', version: '1.0.0', manifest });
+    await deploy(mesh, digest, { app: 'db' });
+    const { warnings } = await mesh.run({ app: 'db', digest, min: 0, max: 0 });
+    expect(warnings).toEqual([expect.stringContaining('mesh rm db --data')]);
+    await mesh.remove('db');
+    expect(await entriesAfterApply()).toEqual(['half']);
+  });
+});
+
+it('renames the references to an app and to its ports, and nothing else', () => {
+  const text = `[apps]
+a-db = { source = "a-db" }
+a-web = { source = ".", after = ["a-db"], links = { "db:1" = "a-db-p1" }, env = { A = "a-db {address:a-db} $MESH_SERVICE_A_DB {address:a-db2}" } }`;
+  expect(
+    Object.fromEntries(renamed(parseProject(text, ''), new Map([['a-db', 'db']]))),
+  ).toMatchObject({
+    db: { source: 'a-db' },
+    'a-web': {
+      after: ['db'],
+      links: { 'db:1': 'db-p1' },
+      env: { A: 'a-db {address:db} $MESH_SERVICE_DB {address:a-db2}' },
+    },
+  });
+});
