@@ -21,6 +21,13 @@ const POLL_MS = 100;
  * shorter than the default timeout of a request.
  */
 const APPEAR_MS = 3000;
+/**
+ * After the earlier release has died, requests wait this long. By default, a trial ends sooner, and a
+ * health check that asks an actor may take longer.
+ */
+const RETURN_MS = 10_000;
+/** Actors that nobody asks wait this long. By default, an unhealthy release is reverted sooner. */
+const UNOWNED_MS_MAX = 60_000;
 /** A trial takes seconds, so these limits are a tenth of the outbox's. */
 const HELD_MAX = 10_000;
 const HELD_CHARS_MAX = 16 * 1024 * 1024;
@@ -56,8 +63,9 @@ export class Gate {
   readonly #asks: Asks;
   readonly #admission: Admission;
   readonly #loop: Loop;
-  /** The kinds that this process may not run yet, and until when it expects a predecessor to run each. */
-  readonly #closed: Map<Kind, number>;
+  /** The kinds that this process may not run yet, and when it last saw another process run each. */
+  readonly #closed: Map<Kind, number | undefined>;
+  readonly #startedMs: number;
   /** The closed kinds on whose actors the program has waited. */
   readonly #wanted = new Set<Kind>();
   /** The earlier releases that may still run actors, by supervisor. */
@@ -73,8 +81,8 @@ export class Gate {
     this.#member = member;
     this.#asks = asks;
     this.#admission = admission;
-    const untilMs = scope.clock.monotonicNow() + APPEAR_MS;
-    this.#closed = new Map(trial && scope.kinds.map((kind) => [kind, untilMs]));
+    this.#startedMs = scope.clock.monotonicNow();
+    this.#closed = new Map(trial && scope.kinds.map((kind) => [kind, undefined]));
     this.#running = new Map(trial?.running.map((release) => [release.path, release]));
     this.#loop = new Loop(scope, 'trial', () => this.#turn());
   }
@@ -141,13 +149,15 @@ export class Gate {
     const { trial } = this.#admission;
     const nowMs = this.#scope.clock.monotonicNow();
     const due: Kind[] = [];
-    for (const [kind, untilMs] of this.#closed) {
+    for (const [kind, seenMs] of this.#closed) {
       const hosts = this.#hostsOf(kind)?.length;
-      // If the predecessor crashes, its actors wait for its restart or for the end of the trial.
-      if (hosts) this.#closed.set(kind, Infinity);
-      const mayReturn = !trial?.isAlone && kind.firstSlot !== UNREGISTERED && nowMs < untilMs;
+      if (hosts) this.#closed.set(kind, nowMs);
+      const isNew = kind.firstSlot === UNREGISTERED;
+      const askedMs = trial?.isAlone || isNew ? 0 : seenMs === undefined ? APPEAR_MS : RETURN_MS;
       // If no other process runs the actors, a health check that asks one would wait for itself.
-      if (trial?.isOver() || (this.#wanted.has(kind) && hosts === 0 && !mayReturn)) due.push(kind);
+      const waitMs = this.#wanted.has(kind) ? askedMs : isNew ? Infinity : UNOWNED_MS_MAX;
+      const isUnowned = hosts === 0 && nowMs - (seenMs ?? this.#startedMs) >= waitMs;
+      if (trial?.isOver() || isUnowned) due.push(kind);
     }
     if (due.length > 0) await this.#open(due);
     for (const kind of this.#scope.kinds) {

@@ -71,6 +71,25 @@ it.each(['kill', 'stop'])(
   },
 );
 
+it.each([
+  ['is asked', 10_000],
+  ['is not asked', 60_000],
+])('takes over from a dead predecessor if an actor %s, after %i ms', async (_, waitMs) => {
+  await using world = clusterWorld({ seesDisconnects: true });
+  const old = await world.start('a', () => shopOf());
+  await world.run(200);
+  const { tree } = await world.start('a', () => nextShop(), STANDBY);
+  await world.run(5000);
+  old.kill();
+  const answer = waitMs === 10_000 && tree.ask(ORDER, { type: 'get' }, PATIENT);
+  const owned = () => world.rows(`SELECT 1 FROM mesh_slot WHERE owner = ${tree.cluster.node}`);
+  await world.run(waitMs - 1000);
+  expect(owned()).toEqual([]);
+  await world.run(3000);
+  expect(owned()).not.toEqual([]);
+  await answer;
+});
+
 it('hands the actors over after the trial, once their promises have settled', async () => {
   await using world = clusterWorld();
   let calls = 0;
