@@ -83,7 +83,7 @@ export const keyValueImage = (folder: string, name = 'redis'): Promise<string> =
   databaseImage(folder, {
     programs: [`${name}-server`, `${name}-cli`],
     data: [],
-    script: '',
+    script: `case "$1" in -*) set -- ${name}-server "$@";; esac`,
     config: {
       Cmd: [`${name}-server`],
       ExposedPorts: { '6379/tcp': {} },

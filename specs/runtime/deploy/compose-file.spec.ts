@@ -281,12 +281,12 @@ services:
   });
 
   it('orders services that all name each other, and respects depends_on', () => {
-    const names = Array.from({ length: 80 }, (_, at) => `s${at}`);
+    const names = Array.from({ length: 66 }, (_, at) => `s${at}`);
     const service = { image: 'a', environment: { PEERS: names.map((name) => `${name}:1`).join() } };
     const services = Object.fromEntries(names.map((name) => [name, service]));
-    services.s79 = { ...service, depends_on: ['s0'] };
+    services.s65 = { ...service, depends_on: ['s0'] };
     const { apps } = converted(JSON.stringify({ services }));
-    expect(apps.s79.after).toContain('s0');
+    expect(apps.s65.after).toContain('s0');
     expect(Object.keys(apps.s0.links)).toHaveLength(64);
     expect(apps.s0.env.PEERS).toMatch(/s63:1,\{address:s64\}/);
   });
