@@ -229,7 +229,7 @@ Architecture: ${architecture}
 Maintainer: ${MAINTAINER}
 Installed-Size: ${Math.ceil(bytes / 1024)}
 Depends: libc6 (>= 2.28), libstdc++6 (>= 7)
-Suggests: bubblewrap, passt, restic
+Suggests: bubblewrap, iptables, passt, restic
 Section: admin
 Priority: optional
 Description: runs services on your own servers

@@ -20,6 +20,7 @@ import type { Settings } from './config.ts';
 import { becomeOwner } from './machine-owner.ts';
 import { byteCount, counted, logFailureText } from './output/format.ts';
 import { asCoded } from '../deploy/errors.ts';
+import { systemProgram } from '../workload/image/support.ts';
 import { programOnPath } from '../workload/process/program.ts';
 import { checkIsOurs } from './safe-folder.ts';
 
@@ -182,7 +183,8 @@ function checkImages(isolation: Isolation, outcome: Outcome | undefined): readon
   if (noImages === undefined) return [];
   if (noImages !== null)
     return [notice('images', `container images cannot run: ${noImages.why}`, noImages.hint)];
-  if (programOnPath('skopeo') !== null) return [ok('images', 'container images can run')];
+  const links = systemProgram('iptables') ? '' : '; without iptables, their links share 127.0.0.1';
+  if (programOnPath('skopeo') !== null) return [ok('images', `container images can run${links}`)];
   return [
     notice(
       'images',

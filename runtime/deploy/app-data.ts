@@ -72,7 +72,7 @@ export async function exportAppData(home: string, app: string, path: string): Pr
 
 const noData = (app: string): Error =>
   deployError('MESH_ERR_CLI_USAGE', `${app} has no persistent volume.`, {
-    hint: 'To give an app a persistent volume, set "data": true in its mesh.json.',
+    hint: 'To give an app a persistent volume, set "data": true in its manifest. For an image, use --volume or "volumes".',
   });
 
 /**

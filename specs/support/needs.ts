@@ -100,6 +100,7 @@ const NEEDS = {
   runc: program('runc'),
   skopeo: program('skopeo'),
   umoci: program('umoci'),
+  iptables: program('iptables'),
   'docker-registry': program('docker-registry'),
   script: program('script'),
   'ssh-keygen': program('ssh-keygen'),

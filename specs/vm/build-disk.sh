@@ -27,7 +27,7 @@ printf '%s\n' virtio_pci virtio_blk ext4 | put /usr/share/initramfs-tools/module
 inside apt-get -qq update
 inside apt-get -qq install -y --no-install-recommends \
   linux-image-cloud-amd64 systemd systemd-sysv dbus dbus-user-session libpam-systemd udev kmod apparmor \
-  openssh-server sudo curl ca-certificates iproute2 procps dnsmasq-base busybox-static runc skopeo umoci uidmap
+  openssh-server sudo curl ca-certificates iproute2 iptables procps dnsmasq-base busybox-static runc skopeo umoci uidmap
 
 # The guest's only package source has bubblewrap and passt, which `mesh setup` installs, and no git.
 rm -rf "$root/srv/apt" "$root/srv/profiles"

@@ -338,7 +338,7 @@ export class Services implements PortPicker, Routes {
       if (port !== undefined && !names.includes(port))
         throw refusal(
           `the host ${host} points to the port ${port}, which the app does not declare`,
-          `Add "ports": { "${port}": "auto" } to its mesh.json, or change its hosts.`,
+          `Add ${port} to the app's "ports", or change its hosts.`,
         );
     for (const name of [app, ...names.map((port) => portService(app, port))]) {
       if (!isName(name)) throw refusal(`the name ${name} is too long`, 'Rename the port.');

@@ -89,7 +89,7 @@ async function copyConsistently(
         `The changes in ${from} could not be copied within the maximum pause of ${PAUSE_MS_MAX / 1_000} s.`,
         {
           cause,
-          hint: 'Set "backup" in mesh.json to a command that saves the data, or stop the app first. A SQLite database in WAL mode needs no pause.',
+          hint: 'Set the app\'s "backup" to a command that saves the data, or stop the app first. A SQLite database in WAL mode needs no pause.',
         },
       );
     } finally {

@@ -19,6 +19,7 @@ import { architectureOf, assertImageRuns } from '../../../runtime/workload/image
 import { forwardsOf } from '../../../runtime/workload/process/own-network.ts';
 import { parentOf } from '../../../runtime/workload/process/proc.ts';
 import { appWorld, type AppWorld } from '../../support/apps/app-world.ts';
+import { keyValueImage } from '../../support/debian-images.ts';
 import { LOGIN, NEEDS_IMAGES, buildImage, perl, startRegistry } from '../../support/images.ts';
 import { MESH_MAIN, end, mesh as command, meshUp } from '../../support/mesh/command.ts';
 import { openLab } from '../../support/mesh/lab.ts';
@@ -148,6 +149,49 @@ describe('an image', NEEDS_IMAGES, () => {
     expect(await inside('web', 'fetch("db", 5432)')).toBe('rows');
   });
 
+  it('gives each linked name its own address and ports', needs('iptables'), async () => {
+    // The second port does not speak HTTP.
+    const smtp = `fork or do { socket(M, 2, 1, 0); bind(M, pack('Sn x12', 2, 25)); listen(M, 9);
+      while (accept(C, M)) { sysread(C, $_, 999); syswrite(C, '220'); close C } }; do '/serve.pl'`;
+    const image = await build();
+    await deploy('mail', image, {
+      entrypoint: ['perl', '-e', smtp, 'mail'],
+      manifest: { ports: { smtp: 25 } },
+    });
+    const links = { 'mail:80': 'mail', 'mail:25': 'mail-smtp', 'db:80': 'db', 'self:80': 'site' };
+    await deploy('site', image, { links });
+    const code = `fetch("mail", 80), fetch("mail", 25), fetch("db", 80), fetch("db", 25),
+      fetch("localhost", 25), unpack("C4", gethostbyname "self")`;
+    expect(await inside('site', code)).toBe(
+      'mail 220 rows Connection refused Connection refused 127 0 0 1',
+    );
+    for (const app of ['site', 'mail']) await ok('rm', app);
+  });
+
+  it('gets secret arguments, dotted variables, its shared memory and a writable volume', async () => {
+    await world.mesh().control.configure({
+      app: 'search',
+      env: { 'node.rack-id': '7' },
+      secrets: { KEY: `$& "a` },
+    });
+    await deploy(
+      'search',
+      await build({ config: { User: 'app' }, layers: [{ empty: { type: 'directory' } }] }),
+      {
+        command: ['--key={secret:KEY}'],
+        volumes: ['/empty', '/new'],
+        manifest: { shmBytes: '256MB' },
+      },
+    );
+    const code = `@ARGV, $ENV{"node.rack-id"}, slurp("/proc/mounts") =~ m{ /dev/shm .*size=(\\w+)},
+      map spit("/$_/a", ""), qw(empty new)`;
+    expect(await inside('search', code)).toBe('--key=$& "a 7 262144k written written');
+    expect(await failure(deploy('search', await build(), { volumes: ['/empty', '/new'] }))).toMatch(
+      /^MESH_ERR_DEPLOY_DATABASE/,
+    );
+    await ok('rm', 'search', '--data');
+  });
+
   it('sees its loopback address only on its own connections', async () => {
     expect(await inside('web', 'unpack "x4 C4", $peer')).toBe('172 16 255 1');
     const own = `socket(T, 2, 1, 0); connect(T, pack('Sn C4 x8', 2, 80, 127, 0, 0, 1));
@@ -242,6 +286,44 @@ describe('an image', NEEDS_IMAGES, () => {
     );
   });
 
+  it('imports a folder into one volume, and is saved by its backup command', async () => {
+    const save = `open F, ">$ENV{MESH_BACKUP_DIR}$_/dump" and print F $$ > 1 for '/data', grep -e '/data/both', '/up'`;
+    await deploy('wiki', await build({ config: VOLUME }), {
+      volumes: ['/up'],
+      manifest: { backup: ['perl', '-e', save] },
+    });
+    await inside('wiki', 'spit("/data/both", "kept"), chown 70, 71, "/data/both"');
+    put(world.file('docker/_data'), { 'a "ü"': 'moved' });
+    execFileSync('chown', ['-R', '999:998', world.file('docker/_data')]);
+    expect((await world.run('data', 'import', 'wiki', 'docker')).stderr).toContain('--volume');
+    await ok('data', 'import', 'wiki', 'docker', '--volume', '/up');
+    const list =
+      'map { my $at = $_; opendir D, $at; $at, map "$at/$_", grep /\\w/, readdir D } qw(/data /up)';
+    const owners = () =>
+      inside('wiki', `map { join(":", (stat)[4, 5]), -f $_ ? slurp($_) : () } ${list}`);
+    expect(await owners()).toBe('0:0 70:71 kept 999:998 999:998 moved');
+    await ok('data', 'export', 'wiki', '-o', 'wiki.tar.gz');
+    await inside('wiki', 'unlink "/data/both"');
+    expect((await world.run('data', 'export', 'wiki')).stderr).toContain('for the volume /up');
+    await ok('data', 'import', 'wiki', 'wiki.tar.gz');
+    expect(await owners()).toBe('0:0 0:0 1 999:998 0:0 1');
+    await ok('rm', 'wiki', '--data');
+  });
+
+  it('keeps the settings of a database when it is updated', needs('redis-server'), async () => {
+    const redis = await keyValueImage(world.file('redis'));
+    await ok('db', 'add', 'redis', '--for', 'cart', '--image', redis);
+    const first = await world.pidOf('cart-redis');
+    await ok('run', 'cart-redis', redis, '--volume', '/more');
+    expect(await world.pidOf('cart-redis')).not.toBe(first);
+    const ask = 'redis-cli ping; REDISCLI_AUTH=$REDIS_PASSWORD redis-cli config get appendonly';
+    expect(await ok('exec', 'cart-redis', '--', 'sh', '-c', ask)).toMatch(/^NOAUTH[^]*\nyes/);
+    expect(await failure(apply(`[apps.cart-redis]\nsource = "${redis}"`))).toContain(
+      'would have no password',
+    );
+    await ok('rm', 'cart-redis', '--data');
+  });
+
   it('is fetched with the login of the auth file, and keeps its digest until it is pulled', async () => {
     await using registry = await startRegistry(world.file('registry'), true);
     const source = registry.push(await build({ config: { Cmd: ['one'] } }), 'shop:1');
@@ -279,12 +361,18 @@ describe('an image', NEEDS_IMAGES, () => {
     ['257 layers', 'MESH_ERR_IMAGE_TOO_LARGE', { layers: Array.from({ length: 256 }, () => ({})) }],
     ['no command', 'MESH_ERR_IMAGE_PROGRAM', {}, { entrypoint: [] }],
     [
-      'two links with one port',
-      'MESH_ERR_SPORE_MANIFEST',
+      'a link that takes its port',
+      'MESH_ERR_IMAGE_UNSUPPORTED',
       {},
-      { links: { 'a:81': 'a', 'b:81': 'b' } },
+      { links: { 'localhost:80': 'a' } },
     ],
-    ['a link with its own port', 'MESH_ERR_SPORE_MANIFEST', {}, { links: { 'a:80': 'a' } }],
+    ['an automatic port', 'MESH_ERR_SPORE_MANIFEST', {}, { manifest: { ports: { a: 'auto' } } }],
+    ['a secret that is not set', 'MESH_ERR_IMAGE_PROGRAM', {}, { command: '{secret:NONE}' }],
+    [
+      'a file owner above 65535',
+      'MESH_ERR_IMAGE_USER',
+      { layers: [{ large: { type: 'directory', uid: 65_536 } }] },
+    ],
     ['a relative volume', 'MESH_ERR_SPORE_MANIFEST', {}, { volumes: ['/a/../..'] }],
     [
       "another app's volume",
@@ -593,5 +681,19 @@ describe('an image', NEEDS_IMAGES, () => {
     });
     expect(await type('apply')).toBe('hello 1');
     expect(await type('apply', '--pull')).toBe('newer 1');
+    put(server.laptop, {
+      'apps.toml': `[apps.far]\nsource = "${source}"\nvolumes = ["/kept"]\ncommand = "{secret:MESH_APP}"`,
+    });
+    expect(await type('apply')).toBe('far 1');
+    const { stderr } = await server.type(
+      '--host',
+      'server',
+      'run',
+      'far',
+      source,
+      '--volume',
+      '/kept',
+    );
+    expect(stderr).toContain('MESH_ERR_DEPLOY_DATABASE');
   });
 });
