@@ -3,6 +3,7 @@
  * messages written with a wrong clock.
  */
 import { fromPromise } from 'xstate';
+import type { Envelope } from '../../machines/gossip/envelope.ts';
 import { pause } from '../../machines/kernel/clock.ts';
 import { PRUNE_BATCH_MAX, PRUNE_INTERVAL_MS } from '../../machines/gossip/session-limits.ts';
 import { childSpec } from '../../supervisor/index.ts';
@@ -10,7 +11,7 @@ import { EXPIRY_ID } from './paths.ts';
 import type { GossipPorts } from './ports/services.ts';
 import { backfill } from './intake.ts';
 
-type Ports = Pick<GossipPorts, 'clock' | 'store' | 'signer' | 'verifier' | 'counters'>;
+type Ports = Pick<GossipPorts, 'clock' | 'store' | 'signer' | 'verifier' | 'counters' | 'renew'>;
 
 /** Messages that are signed again in one transaction. */
 const REDATED_MAX = 100;
@@ -43,6 +44,7 @@ export const createExpiryLogic = (ports: Ports) =>
 /** Processes one batch in one transaction. Returns true if more work is ready. */
 async function sweep(ports: Ports, signal: AbortSignal): Promise<boolean> {
   const nowMs = ports.clock.provenNow();
+  if (nowMs !== null && ports.renew) await ports.renew(nowMs);
   // Prune only by a confirmed time, so that a clock jump never deletes messages.
   const pruned = nowMs === null ? 0 : await ports.store.prune(nowMs, PRUNE_BATCH_MAX);
   ports.counters.count('pruned', pruned);
@@ -59,23 +61,28 @@ async function redate({ store, signer }: Ports, nowMs: number): Promise<void> {
   for (;;) {
     const found = await store.misdated(signer.peerId, nowMs, REDATED_MAX);
     if (found.length === 0) return;
-    const redated = found.map(({ header, body }) => {
+    const redated = found.map(({ header, ...rest }) => {
       const { reply_to: replyTo, message_id: id } = header;
-      const envelope = signer.sign({
-        kind: header.kind,
-        recipientId: header.recipient_id,
-        body: Buffer.from(body, 'base64'),
-        createdAtMs: nowMs,
-        seq: header.seq,
-        ttlSeconds: header.ttl_seconds,
-        ...(replyTo === undefined ? {} : { replyTo: ids.get(replyTo) ?? replyTo }),
-      });
+      const reply = replyTo === undefined ? {} : { reply_to: ids.get(replyTo) ?? replyTo };
+      const envelope = signedAgain(signer, { ...rest, header: { ...header, ...reply } }, nowMs);
       ids.set(id, envelope.header.message_id);
       return { id, envelope };
     });
-    await store.replaceOwn(redated, nowMs);
+    await store.replace(redated, nowMs);
   }
 }
+
+/** The same message with a new timestamp, and therefore a new ID. */
+export const signedAgain = (signer: Ports['signer'], { header, body }: Envelope, nowMs: number) =>
+  signer.sign({
+    kind: header.kind,
+    recipientId: header.recipient_id,
+    body: Buffer.from(body, 'base64'),
+    createdAtMs: nowMs,
+    seq: header.seq,
+    ttlSeconds: header.ttl_seconds,
+    ...(header.reply_to === undefined ? {} : { replyTo: header.reply_to }),
+  });
 
 export const expiryChildSpec = (logic: ReturnType<typeof createExpiryLogic>) =>
   childSpec({

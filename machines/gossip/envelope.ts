@@ -43,6 +43,10 @@ const ENVELOPE_KINDS = ['public', 'direct', 'group', 'meta'] as const;
 export const wantsReceipt = ({ kind }: { readonly kind: string }): boolean =>
   kind === 'direct' || kind === 'group';
 
+/** A post gives way to other traffic, because a sync also delivers it. A key change (`seq` 0) does not. */
+export const isOptional = ({ kind, seq }: Pick<EnvelopeHeader, 'kind' | 'seq'>): boolean =>
+  kind === 'public' && seq > 0;
+
 /** A SHA-256 or a raw key. */
 export const SHA256_HEX = /^[0-9a-f]{64}$/;
 const BASE64 = /^[A-Za-z0-9+/]*(?:[AQgw]==|[AEIMQUYcgkosw048]=)?$/;

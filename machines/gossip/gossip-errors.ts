@@ -63,9 +63,9 @@ export const GOSSIP_ERRORS = {
       'an empty page that was not the last, or IDs that it never delivered.',
   },
   MESH_ERR_GOSSIP_CURSOR: {
-    hint: 'Start a new session.',
+    hint: 'Start a new session, or read again from row 0 and skip the ids that you have handled.',
     explain:
-      "The request's cursor was not issued by this peer. A cursor refers to a row in the store, " +
+      'A sync cursor or tail position was not issued by this peer. It refers to a row in the store, ' +
       'so it becomes invalid when the store is replaced.',
   },
   MESH_ERR_GOSSIP_QUARANTINE: {

@@ -33,8 +33,10 @@ export const REQUESTED_IDS_MAX = 1000;
 /** Total size of the envelopes in one `mesh_delivery`; 683 KiB in base64. */
 export const DELIVERY_BYTES_MAX = 512 * 1024;
 
-/** Messages stored per author: two a minute for a week. Further messages are rejected. */
+/** Posts stored per author: two a minute for a week. Other messages may double this number. */
 export const AUTHOR_MESSAGES_MAX = 20_000;
+/** How long a sender keeps an expired message, and the ID of a request: longer than a seasonal closure. */
+export const SENDER_MEMORY_MS = 90 * 24 * 60 * 60_000;
 /** Envelopes quarantined per author whose key is unknown. This bounds the cost of forgeries. */
 export const QUARANTINE_PER_AUTHOR_MAX = 64;
 /** Envelopes quarantined in total. */

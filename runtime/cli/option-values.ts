@@ -29,7 +29,7 @@ export function count(
   const value = options[name];
   if (value === undefined) return undefined;
   const digits = String(inUnitOf(name, value));
-  const number = /^\d{1,9}$/.test(digits) ? Number(digits) : NaN;
+  const number = /^\d{1,16}$/.test(digits) ? Number(digits) : NaN;
   if (number >= range.min && number <= range.max) return number;
   throw cliError(
     'MESH_ERR_CLI_USAGE',

@@ -83,8 +83,8 @@ export const PEER_ERRORS = {
       'digits are needed.',
   },
   MESH_ERR_PEER_MESSAGE: {
-    hint: 'Give a text of 1 byte to 64 KiB in UTF-8, and a lifetime of 1 second to 7 days.',
-    explain: 'The message is empty, too long or not UTF-8, or has an invalid lifetime.',
+    hint: 'Give a text of 1 byte to 64 KiB in UTF-8, a lifetime of 1 second to 7 days, and an unused id.',
+    explain: 'The text is empty, too long or not UTF-8, or the lifetime or the id is invalid.',
   },
 } as const satisfies ErrorTable;
 

@@ -7,7 +7,7 @@
 export interface MessageView {
   /**
    * The position in the feed, from which a reader can resume. Increases whenever a message arrives
-   * or becomes verified.
+   * or becomes verified or readable. Rows are not consecutive.
    */
   readonly row: number;
   /** 64 hex digits. */
@@ -36,6 +36,15 @@ export interface MessageView {
    * False while the author's key is unknown, in which case anyone could have written the message.
    */
   readonly isVerified: boolean;
+  /**
+   * The message is verified, and its author is a contact now. False for this peer's own messages,
+   * and for a message from a former key that arrived after the key change.
+   */
+  readonly isContact: boolean;
+  /** Numbers the author's direct messages to this recipient from 1. Null for other messages, and from 0.3.0 or earlier. */
+  readonly sequence: number | null;
+  /** How many of the author's direct messages just before this one never arrived. */
+  readonly missed: number;
   /** This peer wrote the message. */
   readonly isOwn: boolean;
   /** The message has not been viewed with `mesh msg ls` or in the web feed. */
@@ -102,7 +111,8 @@ export interface DeliveryView {
   readonly recipientName: string | null;
   /**
    * `sent`: the relay accepted the message. `refused`: it is not retried unless the user resends
-   * it.
+   * it. A direct or group message that expired without a receipt is `refused` for good, with the
+   * code MESH_ERR_ENVELOPE_EXPIRED.
    */
   readonly state: 'waiting' | 'sent' | 'refused';
   /**
@@ -122,6 +132,7 @@ export interface DeliveryView {
  */
 export function progressOf({ kind, deliveries }: Pick<MessageView, 'kind' | 'deliveries'>): string {
   const stages = Map.groupBy(deliveries, ({ state, arrivedAt, code }) => {
+    if (state === 'refused' && code === 'MESH_ERR_ENVELOPE_EXPIRED') return 'expired';
     if (state !== 'sent') return code === null ? state : `${state}: ${code}`;
     if (kind === 'public') return '';
     return arrivedAt ? 'arrived' : 'at the relay';

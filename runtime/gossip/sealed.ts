@@ -32,9 +32,10 @@ export interface DirectEnds {
   readonly otherKey: Uint8Array;
 }
 
-/** Encrypts a text for one peer. Throws MESH_ERR_SEALED_KEY. */
-export function sealDirect(text: Uint8Array, ends: DirectEnds): Uint8Array {
+/** Encrypts a text for one peer, with a nonce that begins with `prefix`. Throws MESH_ERR_SEALED_KEY. */
+export function sealDirect(text: Uint8Array, ends: DirectEnds, prefix?: Uint8Array): Uint8Array {
   const nonce = nacl.randomBytes(NONCE_BYTES);
+  if (prefix) nonce.set(prefix);
   return joined(DIRECT, nonce, nacl.box.after(text, nonce, sharedKey(ends)));
 }
 

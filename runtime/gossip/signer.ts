@@ -88,6 +88,10 @@ export class OwnKeys implements Signer {
     return this.#of(peerId)?.secretKey;
   }
 
+  signerOf(peerId: string): Signer | undefined {
+    return this.#of(peerId)?.signer;
+  }
+
   /** Signs with this key from now on. */
   renew(secretKey: Uint8Array): void {
     this.#former = [this.#newest, ...this.#former];

@@ -272,7 +272,7 @@ function specify(create: MakePeerStoreWorld): void {
       await store.settleOutgoing([result]);
       expect(idsOf(await store.misdated(ann.id, NOW_MS, 10))).toEqual(idsOf([old, future]));
       const fresh = publicMessage(ann, 1);
-      await store.replaceOwn([{ id: old.header.message_id, envelope: fresh }], NOW_MS);
+      await store.replace([{ id: old.header.message_id, envelope: fresh }], NOW_MS);
       const next = await world.open();
       expect(idsOf(await next.misdated(ann.id, NOW_MS, 10))).toEqual(idsOf([future]));
       expect(await next.dueOutgoing(NOW_MS, 10)).toMatchObject([{ envelope: fresh }]);

@@ -208,7 +208,7 @@ export class MemoryPeerStore extends MemoryMail implements PeerStore {
       : ttl * 1_000 > boot.ms;
   }
 
-  async replaceOwn(
+  async replace(
     items: readonly { readonly id: string; readonly envelope: Envelope }[],
     nowMs: number,
   ): Promise<void> {

@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import type { Random } from '../../machines/kernel/random.ts';
 import { EVERYBODY, type Envelope } from '../../machines/gossip/envelope.ts';
 import { REQUESTERS_MAX, RESPONDERS_MAX } from '../../machines/gossip/session-limits.ts';
-import { createPublisher } from '../../actors/gossip/publisher.ts';
+import { createPublisher } from '../support/gossip/publisher.ts';
 import { createPeerKey, makeEnvelope, type PeerKey } from '../../runtime/gossip/envelope-crypto.ts';
 import nacl from 'tweetnacl';
 import { seededRandom } from '../support/supervised.ts';

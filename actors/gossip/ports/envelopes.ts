@@ -61,19 +61,3 @@ export interface EnvelopeVerifier {
    */
   verify(checks: readonly EnvelopeCheck[], signal?: AbortSignal): Promise<readonly boolean[]>;
 }
-
-/** Publishes as this peer. Used by the mesh itself, the dashboard and the CLI. */
-export interface Publisher {
-  /**
-   * Signs and stores a public message, and resolves with its ID once it is durable. Contacts
-   * receive it immediately, other peers when they sync. Throws MESH_ERR_ENVELOPE_TOO_LARGE.
-   */
-  post(body: Uint8Array, options?: PublishOptions): Promise<string>;
-}
-
-interface PublishOptions {
-  /** Default: the maximum of seven days. */
-  readonly ttlSeconds?: number;
-  /** ID of the message being replied to. */
-  readonly replyTo?: string;
-}

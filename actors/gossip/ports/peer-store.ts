@@ -13,7 +13,7 @@ export interface PeerStore {
    * messages count as missing, because a peer that announces one also has its author's key.
    */
   missingOf(ids: readonly string[]): Promise<readonly string[]>;
-  /** Returns the IDs that are stored and verified, in order. */
+  /** Returns the IDs that are stored and verified, even if not in the feed yet, in order. */
   heldAmong(ids: readonly string[]): Promise<readonly string[]>;
   /** Returns the indices of the pairs that have a tombstone. */
   tombstonesAmong(
@@ -77,8 +77,8 @@ export interface PeerStore {
    * future-dated at `nowMs`, or look expired although they are newer than their timestamp.
    */
   misdated(ownId: string, nowMs: number, limit: number): Promise<readonly Envelope[]>;
-  /** Replaces the message with each `id` by its new envelope, in the feed and the outbox. */
-  replaceOwn(
+  /** Replaces the message with each `id` by its new envelope, in the outbox and at the end of the feed. */
+  replace(
     items: readonly { readonly id: string; readonly envelope: Envelope }[],
     nowMs: number,
   ): Promise<void>;
@@ -258,6 +258,8 @@ export interface FeedItem {
   readonly row: number;
   readonly envelope: Envelope;
   readonly isVerified: boolean;
+  /** The author's direct messages just before this one that never arrived. Default: 0. */
+  readonly missed?: number;
   readonly storedAtMs: number;
 }
 
@@ -285,7 +287,7 @@ export type OutboxResult = Pick<Delivery, 'messageId' | 'recipient'> &
 
 /**
  * The delivery status of one of this peer's messages for one recipient. Kept until the message
- * expires.
+ * expires. A direct or group message that expires without a receipt stays as `refused`.
  */
 export interface Delivery {
   readonly messageId: string;

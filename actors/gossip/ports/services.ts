@@ -1,3 +1,4 @@
+import type { Envelope } from '../../../machines/gossip/envelope.ts';
 import type { Random } from '../../../machines/kernel/random.ts';
 import type { Tree } from '../../../supervisor/index.ts';
 import type { GossipCounters } from '../counters.ts';
@@ -41,6 +42,10 @@ export interface GossipPorts {
   /** Path of the supervisor that `gossipTree` describes. */
   readonly root: string;
   readonly counters: GossipCounters;
+  /** Whether this peer has the key of a group message. Otherwise it sends no receipt yet. Default: true. */
+  readonly isReadable?: (envelope: Envelope) => boolean;
+  /** Repeats the messages that must not expire. Called before expired messages are removed. */
+  readonly renew?: (nowMs: number) => Promise<void>;
   /** Receives each step of a sync. Must not throw. */
   readonly report?: (report: SyncReport) => void;
   /** Reports errors that have no caller to receive them. */

@@ -92,6 +92,7 @@ export const connectPeer = (socket: string): RunningPeer => connectSocket(socket
 /** A contact name in any script. Some scripts need joiner characters. */
 export const PEER_NAME = /^[\p{L}\p{N}][\p{L}\p{M}\p{N}\p{Join_Control} ._'’-]{0,62}$/u;
 const WHO_CHARS_MAX = 128;
+const ID_CHARS_MAX = 256;
 const SEARCH_CHARS_MAX = 1_000;
 /** Timeout for a query or a single-transaction change. */
 const TIMEOUT_MS = 30_000;
@@ -100,7 +101,9 @@ type Z = typeof zod;
 const who = (z: Z) => z.string().max(WHO_CHARS_MAX);
 /** A feed row number. Rows stay far below the safe integer limit. */
 const row = (z: Z) => z.int().min(0);
+const filtered = (z: Z) => z.strictObject({ after: row(z), isContact: z.boolean().optional() });
 const message = (z: Z) => ({
+  id: z.string().min(1).max(ID_CHARS_MAX).exactOptional(),
   text: z.string().max(BODY_BYTES_MAX),
   ttlSeconds: z.int().min(1).max(TTL_SECONDS_MAX).exactOptional(),
   replyTo: who(z).exactOptional(),
@@ -189,7 +192,7 @@ export const PEER_API: SocketApi<RunningPeer> = {
     tail: operation('tail', {
       takes: ['after'],
       timeoutMs: null,
-      input: (z) => z.strictObject({ after: row(z) }),
+      input: (z) => z.strictObject({ after: z.union([row(z), filtered(z)], 'must be a row') }),
     }),
     sync: operation('sync', {
       timeoutMs: null,

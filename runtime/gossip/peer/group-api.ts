@@ -2,19 +2,23 @@
  * Group operations (create, invite, join, rotate the key, leave), and the handling of updates from
  * other members.
  */
-import { randomBytes } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
+import { sendReceipts } from '../../../actors/gossip/inbox.actor.ts';
 import { EVERYBODY, type Envelope } from '../../../machines/gossip/envelope.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { peerIdOf } from '../envelope-crypto.ts';
 import { peerError } from '../errors.ts';
 import type { GroupView } from '../message-view.ts';
+import { metaCodec } from '../meta-codec.ts';
 import { findAuthor } from './find.ts';
 import {
   groupsIn,
   invitationIn,
   invitationText,
+  KEYS_MAX,
+  keyAfter,
   nameOf,
   othersOf,
   readGroup,
@@ -23,10 +27,11 @@ import {
   writeGroup,
   type Group,
 } from './groups.ts';
-import type { GroupRequest } from './peer-control.ts';
+import type { GroupRequest, PeerApi } from './peer-control.ts';
 import { namesIn, rowsOf, textOf, type RowParts } from './rows.ts';
 
-const KEY_BYTES = 32;
+/** A member is asked for a group's key, and is answered, at most once in this time. */
+const ASK_EVERY_MS = 24 * 60 * 60_000;
 /** Messages read per batch. */
 const BATCH_MAX = 1_000;
 
@@ -86,17 +91,15 @@ export async function changeGroup(
   }
   switch (change) {
     case 'create':
-      return rowOf(
-        parts,
-        await save({ name, keys: [randomBytes(KEY_BYTES)], members: [], error: null }),
-      );
+      return rowOf(parts, await save({ name, keys: [keyAfter([])], members: [], error: null }));
     case 'join': {
       for (let latest = await invitedTo(parts, name); ;) {
         const { row } = latest;
         const group = await save(latest);
         // An update that arrived before the group was saved was ignored, so check again.
         latest = await invitedTo(parts, name);
-        if (latest.row === row) return rowOf(parts, group);
+        if (latest.row === row)
+          return confirmReadable(parts, group).then(() => rowOf(parts, group));
       }
     }
     case 'invite': {
@@ -112,7 +115,7 @@ export async function changeGroup(
       const group = readGroup(paths.groups, name);
       const without = peer === '' ? '' : await findAuthor(store, peer);
       const members = group.members.filter((member) => memberId(member) !== without);
-      const next = await save({ ...group, keys: [randomBytes(KEY_BYTES), ...group.keys], members });
+      const next = await save({ ...group, keys: [keyAfter(group.keys), ...group.keys], members });
       await share(next, members);
       return rowOf(parts, next);
     }
@@ -191,21 +194,34 @@ export const groupRows = (
  */
 export function followGroups(
   parts: RowParts,
+  api: Pick<PeerApi, 'send'>,
   onDirect: (envelope: Envelope) => Promise<void>,
   onError: (error: unknown) => void,
 ): () => Promise<void> {
   const { store } = parts;
   let from: number | undefined;
   let isWaiting = false;
+  // A peer that needs only to join a group confirms its messages, too.
+  const invited = { name: '', keys: [] as Uint8Array[], members: [], error: null };
   let work = Promise.resolve();
+  const send: SendDirect = (to, text) => {
+    const day = Math.floor(parts.clock.now() / ASK_EVERY_MS);
+    return api.send({ to, text, id: hash('sha256', `${to} ${day} ${text}`) });
+  };
   const look = async (): Promise<void> => {
     isWaiting = false;
     if (from === undefined) await findMembers(parts);
     from ??= await store.mark('groups');
     for (;;) {
-      const items = await store.sealedAfter('direct', from, BATCH_MAX);
+      const items = await store.sealedAfter(null, from, BATCH_MAX);
       for (const { envelope } of items) {
-        await applyUpdate(parts, envelope);
+        if (envelope.header.kind === 'group') {
+          if (isReadable(parts, envelope, invited)) await confirm(parts, envelope);
+          else if (!isReadable(parts, envelope)) await askForKeys(parts, envelope, send);
+          continue;
+        }
+        const key = await applyUpdate(parts, envelope, send);
+        if (key) invited.keys = [Buffer.from(key, 'hex'), ...invited.keys].slice(0, KEYS_MAX);
         await onDirect(envelope);
       }
       const last = items.at(-1);
@@ -249,16 +265,52 @@ async function findMembers(parts: RowParts): Promise<void> {
   }
 }
 
-async function applyUpdate(parts: RowParts, envelope: Envelope): Promise<void> {
+/** False for a group message whose key this peer lacks. */
+export const isReadable = ({ own, paths }: RowParts, envelope: Envelope, only?: Group): boolean =>
+  envelope.header.kind !== 'group' ||
+  textOf(envelope, {}, { own, groups: only ? [only] : groupsIn(paths.groups) }).group !== null;
+
+/** Confirms the messages that waited for these keys, and gives them new rows, so that readers see them. */
+async function confirmReadable(parts: RowParts, group: Group): Promise<void> {
+  const { store, own, clock } = parts;
+  const found: { id: string; envelope: Envelope }[] = [];
+  for await (const { envelope } of sealedMessages(parts, 'group'))
+    if (!own.isOwn(envelope.header.sender_id) && isReadable(parts, envelope, group))
+      found.push({ id: envelope.header.message_id, envelope });
+  await store.replace(found, clock.now());
+  for (const { envelope } of found) await confirm(parts, envelope);
+}
+
+const confirm = ({ store, clock, own: signer }: RowParts, envelope: Envelope): Promise<void> =>
+  sendReceipts({ store, clock, signer, meta: metaCodec }, [{ envelope }]);
+
+/** A member used a key that this peer has missed, and the member who made that key may never return. */
+async function askForKeys(parts: RowParts, { header }: Envelope, send: SendDirect): Promise<void> {
+  const members = [parts.own.publicKey, parts.own.publicKey];
+  for (const group of groupsIn(parts.paths.groups))
+    if (group.members.some((member) => memberId(member) === header.sender_id))
+      await send(header.sender_id, invitationText({ name: group.name, key: null, members }));
+}
+
+/** Returns the key of an invitation to a group that this peer has not joined. */
+async function applyUpdate(parts: RowParts, envelope: Envelope, send: SendDirect) {
   const { own, paths } = parts;
   const told = await invitationOf(parts, envelope);
   const group = told && groupsIn(paths.groups).find(({ name }) => name === told.invitation.name);
   const next = group && updated(group, told.from, own.publicKey, told.invitation);
-  if (next === undefined) return;
-  const added = next.members.filter((member) => !group?.members.includes(member));
+  if (!told || !group || !next) return group ? null : told?.invitation.key;
+  if (told.invitation.key === null && told.invitation.members.length > 1) {
+    const [name, key] = [group.name, Buffer.from(group.keys[0] ?? []).toString('hex')];
+    await send(memberId(told.from), invitationText({ name, key, members: [...group.members] }));
+    return null;
+  }
+  const added = next.members.filter((member) => !group.members.includes(member));
   // Send before saving, so that after a crash the members still count as new.
   if (added.length > 0) await sendSince(parts, next, added, envelope.header.created_at);
   await writeGroup(paths.groups, next);
+  const keys = next.keys.filter((key) => !group.keys.includes(key));
+  if (keys.length > 0) await confirmReadable(parts, { ...next, keys });
+  return null;
 }
 
 /**

@@ -8,6 +8,7 @@
  * Members learn of a group, new keys and each other through invitations, which are direct messages
  * that match `invitationSchema`.
  */
+import { randomBytes } from 'node:crypto';
 import { mkdirSync, readFileSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
@@ -23,7 +24,7 @@ const GROUP_NAME = /^[\p{L}\p{N}][\p{L}\p{M}\p{N}_-]{0,49}$/u;
 const GROUPS_MAX = 64;
 const MEMBERS_MAX = 256;
 /** Former keys that are kept. */
-const KEYS_MAX = 16;
+export const KEYS_MAX = 16;
 
 /** A group that this peer is a member of. */
 export interface Group {
@@ -112,6 +113,7 @@ const invitationSchema = z.strictObject({
   name: z.string().regex(GROUP_NAME),
   /**
    * Null if the sender is leaving the group, or has changed its own key to the one in `members`.
+   * A sender that lists its own key twice asks for the group's key; earlier releases change nothing.
    */
   key: signingKeySchema.nullable(),
   members: z.array(signingKeySchema).max(MEMBERS_MAX),
@@ -150,8 +152,29 @@ export function updated(
     return { ...group, members: [...others, ...invitation.members.slice(0, 1)] };
   }
   const key = Buffer.from(invitation.key, 'hex');
-  const former = group.keys.filter((one) => !key.equals(one));
-  return { ...group, keys: [key, ...former], members: othersOf(invitation.members, from, own) };
+  const members = othersOf(invitation.members, from, own);
+  // An update can be weeks late. It must not drop a newer member, or bring back an excluded one.
+  const at = group.keys.findIndex((one) => key.equals(one));
+  if (at >= 0) return at > 0 ? group : { ...group, members: [...group.members, ...members] };
+  const isOlder = (generationOf(key) ?? Infinity) < (generationOf(group.keys[0] ?? key) ?? 0);
+  if (isOlder) return { ...group, keys: group.keys.toSpliced(1, 0, key) };
+  return { ...group, keys: [key, ...group.keys], members };
+}
+
+/** A key begins with this marker and a two-byte generation, which orders keys. 208 bits are random. */
+const KEY_MARKER = Buffer.from('Mkey');
+const KEY_BYTES = 32;
+
+/** Undefined for a key that an earlier release or the user made. */
+const generationOf = (key: Uint8Array): number | undefined =>
+  KEY_MARKER.equals(key.subarray(0, 4)) ? Buffer.from(key).readUInt16BE(4) : undefined;
+
+/** Generates the key that follows these. */
+export function keyAfter(keys: readonly Uint8Array[]): Uint8Array {
+  const key = randomBytes(KEY_BYTES);
+  const generation = Math.max(0, ...keys.map((one) => generationOf(one) ?? 0)) + 1;
+  key.writeUInt16BE(Math.min(generation, 0xffff), KEY_MARKER.copy(key));
+  return key;
 }
 
 /** The sender plus the listed members, without this peer. */

@@ -1,8 +1,8 @@
 /** Peer operations that need only the store: post, send, list, and manage contacts. */
+import { hash } from 'node:crypto';
 import type { EnvelopeDraft } from '../../../actors/gossip/ports/envelopes.ts';
 import type { PeerRecord, PeerStore } from '../../../actors/gossip/ports/peer-store.ts';
-import { createPublisher, pushToContacts, storeOwn } from '../../../actors/gossip/publisher.ts';
-import { EVERYBODY, type Envelope } from '../../../machines/gossip/envelope.ts';
+import { EVERYBODY } from '../../../machines/gossip/envelope.ts';
 import { BODY_BYTES_MAX, TTL_SECONDS_MAX } from '../../../machines/gossip/limits.ts';
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import { isAcceptableKey } from '../../system/ed25519.ts';
@@ -10,12 +10,13 @@ import { pastedHex } from '../../system/saved-text.ts';
 import { peerIdOf } from '../envelope-crypto.ts';
 import { peerError } from '../errors.ts';
 import type { PeerInfo, PeerView, RelayRow } from '../message-view.ts';
+import { positionBytes, type Position } from '../position.ts';
 import { SEALED_OVERHEAD_BYTES, sealDirect, sealGroup } from '../sealed.ts';
 import type { OwnKeys } from '../signer.ts';
 import type { PeopleStore } from '../store/people.ts';
 import { MESSAGES_MAX, findAuthor, findMessage, findMessages, findPeer } from './find.ts';
 import { changeGroup, groupRows, memberId, tellMembers, type SendDirect } from './group-api.ts';
-import { groupsIn, readGroup, invitationText } from './groups.ts';
+import { groupsIn, readGroup, invitationIn, invitationText } from './groups.ts';
 import type { PeerApi, PostRequest, SendRequest } from './peer-control.ts';
 import { ensureNextKey, useNextKey, type PeerPaths } from './peer-home.ts';
 import { namesIn, rowsOf, deliveryRow, peerRow } from './rows.ts';
@@ -36,7 +37,6 @@ export interface PeerApiParts {
 /** Creates a peer's API. The caller must close the store. */
 export function createPeerApi(parts: PeerApiParts): PeerApi {
   const { store, own } = parts;
-  const publisher = createPublisher({ ...parts, signer: own });
   const send = (request: SendRequest) => sendSealed(parts, request);
   const sendText = (to: string, text: string) => send({ to, text });
   let changing: Promise<void> | undefined;
@@ -67,10 +67,8 @@ export function createPeerApi(parts: PeerApiParts): PeerApi {
     },
     post: async (request) => {
       const body = bytesOf(request.text, BODY_BYTES_MAX);
-      const replyTo = await resolveReplyTo(parts, request);
-      const id = await publisher.post(body, { ttlSeconds: lifetimeOf(request), ...replyTo });
-      if (request.isKept === true) await store.keep(id, true);
-      return { id };
+      const to = { kind: 'public', recipientId: EVERYBODY } as const;
+      return publish(parts, request, to, () => body, await contactsOf(store));
     },
     send,
     reply: async ({ id, ...request }) => {
@@ -151,20 +149,39 @@ async function sendSealed(
   if (peerId === undefined && group === undefined)
     throw peerError('MESH_ERR_PEER_MESSAGE', 'Cannot send the message: specify a peer or a group.');
   const otherKey = Buffer.from((await store.keysOf([peerId ?? '']))[peerId ?? ''] ?? '', 'hex');
-  const body = group
-    ? sealGroup(text, group.key)
-    : sealDirect(text, { secretKey: own.secretKey, otherKey });
+  const ends = () => ({ secretKey: own.secretKey, otherKey });
+  const seal = (at?: Position): Uint8Array =>
+    group ? sealGroup(text, group.key) : sealDirect(text, ends(), at && positionBytes(at));
   const recipients = peerId === undefined ? (group?.members ?? []).map(memberId) : [peerId];
-  const envelope = await sign(
-    parts,
-    { kind: group ? 'group' : 'direct', recipientId: peerId ?? EVERYBODY, body },
-    { ...request, ...(await resolveReplyTo(parts, request)) },
-  );
-  if (recipients.length > 0 && !isNote) await store.addOutgoing(envelope, recipients);
-  // Queue before storing, so that a crash in between loses only the local copy.
-  await storeOwn(store, envelope, own.publicKey, parts.clock.now());
-  const id = envelope.header.message_id;
-  if (request.isKept === true) await store.keep(id, true);
+  const to = { kind: group ? 'group' : 'direct', recipientId: peerId ?? EVERYBODY } as const;
+  return publish(parts, request, to, seal, isNote ? [] : recipients);
+}
+
+const contactsOf = async (store: PeerStore): Promise<string[]> =>
+  (await store.peers()).map(({ peerId }) => peerId);
+
+/** Signs, stores and queues a message in one transaction, unless its `id` has been used. */
+async function publish(
+  parts: PeerApiParts,
+  request: SendRequest,
+  to: Pick<EnvelopeDraft, 'kind' | 'recipientId'>,
+  bodyAt: (position?: Position) => Uint8Array,
+  recipients: readonly string[],
+): Promise<{ readonly id: string }> {
+  const { store, own, clock } = parts;
+  const { id: key, text, isKept = false } = request;
+  const reply = await resolveReplyTo(parts, request);
+  const draft = { ...to, ...reply, ttlSeconds: lifetimeOf(request) };
+  const digest = hash('sha256', JSON.stringify([to.kind, request.to, request.group, text]));
+  const id = await store.publish({
+    sign: (seq, at) => own.sign({ ...draft, body: bodyAt(at), createdAtMs: clock.now(), seq }),
+    publicKey: own.publicKey,
+    recipients,
+    // Group updates are repeated until they arrive, so they would disturb the numbering.
+    isOrdered: to.kind === 'direct' && recipients.length > 0 && !invitationIn(text),
+    isKept,
+    ...(key && { request: { key, digest } }),
+  });
   return { id };
 }
 
@@ -243,19 +260,6 @@ function lifetimeOf({ ttlSeconds = TTL_SECONDS_MAX }: PostRequest): number {
   );
 }
 
-const sign = async (
-  { own, store, clock }: PeerApiParts,
-  to: Pick<EnvelopeDraft, 'kind' | 'recipientId' | 'body'>,
-  request: PostRequest,
-): Promise<Envelope> =>
-  own.sign({
-    ...to,
-    createdAtMs: clock.now(),
-    seq: await store.nextSeq(),
-    ttlSeconds: lifetimeOf(request),
-    ...(request.replyTo === undefined ? {} : { replyTo: request.replyTo }),
-  });
-
 /**
  * Rotates this peer's key, notifying group members and then all contacts. After a crash, the
  * rotation is repeated from the start with the same new key.
@@ -269,9 +273,9 @@ async function changeOwnKey(parts: PeerApiParts, send: SendDirect): Promise<void
     await tellMembers(parts, group, invitationText({ name: group.name, key: null, members }), send);
   own.renew(secretKey);
   const nowMs = clock.now();
-  const envelope = own.keyChange(former.peerId, nowMs);
-  await storeOwn(store, envelope, former.publicKey, nowMs);
-  await pushToContacts(store, envelope);
+  const sign = () => own.keyChange(former.peerId, nowMs);
+  await store.publish({ sign, publicKey: former.publicKey, recipients: await contactsOf(store) });
+  await store.setMark('rotated', nowMs);
   await useNextKey(paths);
 }
 

@@ -10,6 +10,11 @@ import type {
 
 /** A public message. */
 export interface PostRequest {
+  /**
+   * Makes a retry safe: for 90 days, a call with the same `id` sends nothing and resolves to the
+   * first message's ID. 1 to 256 characters. In `reply`, `id` is the message being replied to.
+   */
+  readonly id?: string;
   readonly text: string;
   /** Lifetime in seconds. Default: the maximum of seven days. */
   readonly ttlSeconds?: number;
@@ -138,7 +143,7 @@ export interface PeerApi {
   messages(query?: MessageQuery): Promise<readonly MessageView[]>;
   /** Marks all messages up to `row` as read. */
   markRead(row: number): Promise<{ readonly row: number }>;
-  /** Lists the deliveries that the relay rejected permanently, newest first. */
+  /** Lists the deliveries that expired or that the relay rejected permanently, newest first. */
   deadLetters(): Promise<readonly DeliveryView[]>;
   /** Retries a pending or refused message now. Resolves to the number of deliveries retried. */
   resend(id: string): Promise<{ readonly deliveries: number }>;
@@ -146,8 +151,16 @@ export interface PeerApi {
 
 /** The API of a running peer. */
 export interface PeerControl extends PeerApi {
-  /** Yields messages after row `after` as they arrive, oldest first, until the signal aborts. */
+  /**
+   * Yields messages after row `after` as they arrive, oldest first, until the signal aborts or the
+   * peer stops. Rejects with MESH_ERR_GOSSIP_CURSOR if this peer never had that row.
+   */
   tail(after: number, signal?: AbortSignal): AsyncIterable<MessageView>;
+  /** With `isContact: true`, yields only the messages of current contacts. */
+  tail(
+    from: number | { readonly after: number; readonly isContact?: boolean },
+    signal?: AbortSignal,
+  ): AsyncIterable<MessageView>;
   /**
    * Syncs with contacts now, querying each at most once per interval, and yields progress until all
    * sessions have ended. Rejects with MESH_ERR_PEER_RELAY if there is no relay, or with

@@ -6,13 +6,16 @@ import type {
   PeerStore,
 } from '../../../actors/gossip/ports/peer-store.ts';
 import { EVERYBODY, expiresAt, type Envelope } from '../../../machines/gossip/envelope.ts';
+import { gossipError } from '../../../machines/gossip/gossip-errors.ts';
 import { bodyOf } from '../envelope-crypto.ts';
 import type { DeliveryView, MessageView, PeerView } from '../message-view.ts';
+import { positionOf } from '../position.ts';
 import { openDirect, openGroup } from '../sealed.ts';
 import { newKeyIn, type OwnKeys } from '../signer.ts';
 import type { PeopleStore } from '../store/people.ts';
 import { invitationIn, groupsIn, type Group } from './groups.ts';
 import { isAnswer } from './invitations.ts';
+import type { PeerControl } from './peer-control.ts';
 import type { PeerPaths } from './peer-home.ts';
 
 /** The keys available for decrypting messages. */
@@ -21,7 +24,7 @@ export interface Opener {
   readonly groups: readonly Group[];
 }
 
-const utf8 = new TextDecoder('utf-8', { fatal: true });
+const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 export const iso = (ms: number): string => new Date(ms).toISOString();
 const isoOrNull = (ms: number | null): string | null => (ms === null ? null : iso(ms));
 
@@ -32,6 +35,7 @@ export interface RowParts {
   readonly store: PeerStore & PeopleStore;
   readonly paths: PeerPaths;
   readonly own: OwnKeys;
+  readonly clock: { now(): number };
 }
 
 /** Characters quoted from the message being replied to. */
@@ -50,6 +54,7 @@ export async function rowsOf(
   const keys = await keysFor(store, all);
   const names = await namesIn(store);
   const successors = new Map((await store.successors()).map((one) => [one.formerId, one]));
+  const contacts = new Set((await store.peers()).map(({ peerId }) => peerId));
   const ids = items.map(({ envelope }) => envelope.header.message_id);
   const [readRow, kept] = [await store.mark('read'), await store.keptAmong(ids)];
   const answered = new Map(
@@ -59,7 +64,7 @@ export async function rowsOf(
     ]),
   );
   const deliveries = await deliveriesOf(store, items, own, names);
-  return items.map(({ row, envelope, isVerified, storedAtMs }): MessageView => {
+  return items.map(({ row, envelope, isVerified, storedAtMs, missed = 0 }): MessageView => {
     const { header } = envelope;
     const body = bodyOf(envelope);
     const { text, group } = textOf(envelope, keys, opener);
@@ -69,14 +74,14 @@ export async function rowsOf(
     const invitation = invitationIn(text);
     const change = successors.get(header.sender_id);
     const name = names.get(header.sender_id) ?? null;
+    // Anyone who obtained the former key could have written messages that arrived after the change.
+    const isSuspect = row > (change?.row ?? row);
     return {
       row,
       id: header.message_id,
       kind: header.kind === 'meta' ? 'public' : header.kind,
       author: idOf(header.sender_id),
-      // Anyone who obtained the former key could have written messages that arrived after the
-      // change.
-      authorName: name !== null && row > (change?.row ?? row) ? `${name} (former key)` : name,
+      authorName: name !== null && isSuspect ? `${name} (former key)` : name,
       recipient: header.recipient_id === EVERYBODY ? null : idOf(header.recipient_id),
       recipientName: names.get(header.recipient_id) ?? null,
       group,
@@ -87,6 +92,9 @@ export async function rowsOf(
       expiresAt: iso(expiresAt(header)),
       storedAt: iso(storedAtMs),
       isVerified,
+      isContact: isVerified && !isSuspect && contacts.has(idOf(header.sender_id)),
+      sequence: positionOf(envelope)?.sequence ?? null,
+      missed,
       isOwn,
       isUnread: !isOwn && row > readRow,
       isLate: !isOwn && storedAtMs - header.created_at > LATE_MS,
@@ -153,6 +161,7 @@ export function textLine(text: string | null): string | null {
   if (invitation === undefined) return text;
   const { name, key, members } = invitation;
   if (key !== null) return `(shares the group ${name})`;
+  if (members.length > 1) return `(asks for the key of ${name})`;
   return members.length === 0 ? `(leaves the group ${name})` : `(has a new key in ${name})`;
 }
 
@@ -231,9 +240,12 @@ const PAGE = 200;
  */
 export async function* tailOf(
   parts: RowParts,
-  after: number,
+  from: Parameters<PeerControl['tail']>[0],
   signal?: AbortSignal,
 ): AsyncGenerator<MessageView> {
+  const { after, isContact = false } = typeof from === 'number' ? { after: from } : from;
+  if (!signal?.aborted && after > (await parts.store.lastRow()))
+    throw gossipError('MESH_ERR_GOSSIP_CURSOR', `This peer's store has never had row ${after}.`);
   let arrival = Promise.withResolvers<void>();
   const wake = (): void => {
     arrival.resolve();
@@ -247,7 +259,8 @@ export async function* tailOf(
       // iteration.
       arrival = Promise.withResolvers();
       const items = await parts.store.feed(row, PAGE);
-      for (const message of await rowsOf(parts, items)) yield message;
+      for (const message of await rowsOf(parts, items))
+        if (message.isContact || !isContact) yield message;
       row = items.at(-1)?.row ?? row;
       if (items.length === 0 && !isLeft()) await arrival.promise;
     }

@@ -22,14 +22,16 @@ import { metaCodec } from '../meta-codec.ts';
 import { createReconciler } from '../reconcile/reconciler.ts';
 import { openPeerStore } from '../store/peer-store.sqlite.ts';
 import { SyncFlows } from '../sync-flow.ts';
+import { withCheckedArguments } from './arguments.ts';
 import { PEER_API } from './control-socket.ts';
-import { followGroups } from './group-api.ts';
+import { followGroups, isReadable } from './group-api.ts';
 import { acceptedBy, isAnswer } from './invitations.ts';
 import { createPeerApi } from './peer-api.ts';
 import type { CreateFeed, PeerControl, RunningPeer } from './peer-control.ts';
 import { ensurePeerFolder, openOwnKeys } from './peer-home.ts';
 import { hostIn, ownHost, type PeerHost, type HostTree } from './peer-host.ts';
 import { openRelays, postToFirst } from './relays.ts';
+import { renew } from './renewal.ts';
 import { tailOf, textOf, type RowParts } from './rows.ts';
 import { SessionNotes, syncRound } from './sync-round.ts';
 
@@ -91,10 +93,11 @@ const MESH_ID_DEFAULT = 'mesh';
  */
 export async function startPeer(options: PeerOptions): Promise<Peer> {
   const { home, clock: wallClock = systemClock, random = systemRandom } = options;
+  if (typeof home !== 'string') throw peerError('MESH_ERR_PEER_HOME', '`home` must be a path.');
   const clock = new PeerClock(wallClock);
   const paths = ensurePeerFolder(home);
   const own = await openOwnKeys(home, options.meshId ?? MESH_ID_DEFAULT);
-  const urls = [options.relay].flat();
+  const urls = [options.relay].flat().map(String);
   const warn = (what: string, error: unknown): void =>
     options.logger?.({ level: 'warn', message: `${what}: ${String(error)}`, details: error });
   let opened: PeerStore | undefined;
@@ -128,6 +131,8 @@ export async function startPeer(options: PeerOptions): Promise<Peer> {
       tree: peerHost.supervision,
       root,
       counters,
+      isReadable: (envelope) => isReadable(parts, envelope),
+      renew: (nowMs) => renew(parts, nowMs).catch((error) => warn('repeating keys', error)),
       report,
       warn,
     };
@@ -163,6 +168,7 @@ export async function startPeer(options: PeerOptions): Promise<Peer> {
     const feed = options.createFeed?.(control, paths.pages);
     const unfollow = followGroups(
       parts,
+      api,
       (envelope) => addGuest(parts, control, envelope),
       (error) => warn('processing a group update or an accepted invitation', error),
     );
@@ -179,7 +185,13 @@ export async function startPeer(options: PeerOptions): Promise<Peer> {
     );
     void feed?.resume().catch((error: unknown) => warn('reopening the web feed', error));
     let ending: Promise<void> | undefined;
+    const stopped = new AbortController();
+    void peerHost.ended.then(() => stopped.abort());
+    const tail: PeerControl['tail'] = (after, signal) =>
+      tailOf(parts, after, AbortSignal.any([stopped.signal, signal ?? stopped.signal]));
+    const checked = withCheckedArguments({ ...running, tail });
     const end = async (): Promise<void> => {
+      stopped.abort();
       await socket.close();
       await feed?.close();
       await peerHost.stop();
@@ -188,7 +200,7 @@ export async function startPeer(options: PeerOptions): Promise<Peer> {
       await store.close();
     };
     const stop = (): Promise<void> => (ending ??= end());
-    return { ...running, tree, store, ended: peerHost.ended, stop, [Symbol.asyncDispose]: stop };
+    return { ...checked, tree, store, ended: peerHost.ended, stop, [Symbol.asyncDispose]: stop };
   } catch (error) {
     await started?.stop();
     await opened?.close();

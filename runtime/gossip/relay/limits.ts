@@ -43,11 +43,11 @@ export interface RelayLimits {
   readonly envelopesBurst: number;
   /** Peers tracked by the rate limiter. The least recently seen is evicted first. */
   readonly ratedPeersMax: number;
-  /** Quotas for one inbox, in total and per sender. */
+  /** Quotas for one inbox, in total and per sender. Public posts may fill only half of each. */
   readonly inboxItemsMax: number;
   readonly inboxBytesMax: number;
   readonly inboxItemsOfSenderMax: number;
-  /** Quotas for one sender, across all inboxes. */
+  /** Quotas for one sender, across all inboxes. Public posts may fill only half of each. */
   readonly senderItemsMax: number;
   readonly senderBytesMax: number;
   /** Wake-up sockets per peer, and in total. */

@@ -32,6 +32,8 @@ export interface Mail {
   /** Raw public key, lower-case hex. */
   readonly senderKey: string;
   readonly expiresAtMs: number;
+  /** Accepted only while less than half of each quota is in use. */
+  readonly isOptional?: boolean;
   /**
    * The canonical envelope as received. Kept as bytes to avoid several string copies of a large
    * one.
@@ -287,16 +289,18 @@ class SqliteRelayStore implements RelayStore {
       this.#db.get('SELECT 1 AS one FROM settled WHERE recipient = ? AND id = ?', recipient, id);
     if (isKnown !== undefined) return 'duplicate';
     const bytes = mail.envelope.length;
+    const share = mail.isOptional ? 0.5 : 1;
     const inbox = this.#usage('r', recipient);
     const ofPair = this.#usage('p', Buffer.concat([recipient, sender]));
     const isInboxFull =
-      inbox.items >= quotas.inboxItemsMax ||
-      inbox.bytes + bytes > quotas.inboxBytesMax ||
-      ofPair.items >= quotas.inboxItemsOfSenderMax;
+      inbox.items >= share * quotas.inboxItemsMax ||
+      inbox.bytes + bytes > share * quotas.inboxBytesMax ||
+      ofPair.items >= share * quotas.inboxItemsOfSenderMax;
     if (isInboxFull) return 'inboxFull';
     const ofSender = this.#usage('s', sender);
     const isSenderFull =
-      ofSender.items >= quotas.senderItemsMax || ofSender.bytes + bytes > quotas.senderBytesMax;
+      ofSender.items >= share * quotas.senderItemsMax ||
+      ofSender.bytes + bytes > share * quotas.senderBytesMax;
     if (isSenderFull) return 'senderFull';
     this.#db.run(
       'INSERT INTO items (recipient, id, sender, sender_key, expires_at, bytes, text) ' +

@@ -19,7 +19,12 @@ import { Hono, type Context } from 'hono';
 import type { ContentfulStatusCode } from 'hono/utils/http-status';
 import { WebSocketServer, type WebSocket } from 'ws';
 import { z } from 'zod';
-import { expiresAt, refuseUntimely, EVERYBODY } from '../../../machines/gossip/envelope.ts';
+import {
+  expiresAt,
+  isOptional,
+  refuseUntimely,
+  EVERYBODY,
+} from '../../../machines/gossip/envelope.ts';
 import { relayError } from '../../../machines/gossip/relay-errors.ts';
 import type { Clock, TimerId } from '../../../machines/kernel/clock.ts';
 import { CodedError } from '../../../machines/kernel/coded-error.ts';
@@ -185,6 +190,7 @@ function validateLine(
       sender: sender.peer,
       senderKey: sender.key,
       expiresAtMs: expiresAt(header),
+      isOptional: isOptional(header),
       envelope: bytes,
     };
   } catch (error) {

@@ -2,6 +2,7 @@
  * A peer's messages, keys, sessions and outbox in one SQLite file: WAL, every commit synced, one
  * process. Writes in the same turn share one sync.
  */
+import { statSync } from 'node:fs';
 import type {
   PeerStore,
   ItemResult,
@@ -14,6 +15,8 @@ import type {
 import {
   canonicalEnvelope,
   expiresAt,
+  isOptional,
+  type Envelope,
   type EnvelopeHeader,
 } from '../../../machines/gossip/envelope.ts';
 import { gossipError } from '../../../machines/gossip/gossip-errors.ts';
@@ -22,6 +25,7 @@ import {
   PROTOCOL_BEGAN_MS,
   AUTHOR_MESSAGES_MAX,
   QUARANTINE_MAX,
+  SENDER_MEMORY_MS,
   QUARANTINE_PER_AUTHOR_MAX,
 } from '../../../machines/gossip/limits.ts';
 import { CLOCK_SKEW_MS } from '../../../machines/gossip/session-limits.ts';
@@ -30,11 +34,16 @@ import type { CodedError } from '../../../machines/kernel/coded-error.ts';
 import type { Random } from '../../../machines/kernel/random.ts';
 import { bootTime, type BootTime } from '../../system/boot-time.ts';
 import { systemRandom } from '../../system/random.system.ts';
+import { databaseError } from '../../system/sqlite/errors.ts';
 import { GroupDatabase } from '../../system/sqlite/group-database.ts';
+import { peerError } from '../errors.ts';
+import { positionOf } from '../position.ts';
 import { newKeyIn } from '../signer.ts';
-import { peopleOf, succeed, type PeopleStore } from './people.ts';
-import { prune } from './pruning.ts';
+import { addOrdering, hold, nextPosition, release } from './ordering.ts';
+import { keep, peopleOf, succeed, type OwnMessage, type PeopleStore } from './people.ts';
+import { EXPIRED, LAPSED, NOT_EXPIRED, prune } from './pruning.ts';
 import { queriesOf } from './queries.ts';
+import { checkStamp, restamp, stampOf } from './restore-check.ts';
 import {
   countIn,
   keepKey,
@@ -49,6 +58,7 @@ import {
   textOrNull,
   numberOrNull,
   textIn,
+  UNDER_WAY,
   type Row,
 } from './rows.ts';
 import { APPLICATION_ID, MIGRATIONS, KINDS, RULES, DELIVERY_STATES } from './schema.ts';
@@ -75,8 +85,8 @@ export interface SqlitePeerStoreOptions extends PeerStoreTime {
   /** Whether to run an integrity check on open. Default: true. */
   readonly isChecked?: boolean;
   /**
-   * Called with MESH_ERR_DATABASE_CORRUPT when a corrupt file was renamed and replaced. Default:
-   * emit a process warning.
+   * Called with MESH_ERR_DATABASE_CORRUPT when the file was corrupt or emptied, and is replaced.
+   * Default: emit a process warning.
    */
   readonly onCorrupt?: (error: CodedError) => void;
 }
@@ -86,7 +96,7 @@ const BYTES_MAX_DEFAULT = 8 * 1024 ** 3;
 const EPOCH_BYTES = 6;
 /** Messages that may wait for the relay, one per recipient: a week of one a minute. */
 export const OUTBOX_MAX = 10_000;
-/** Total outbox rows. Beyond this, the oldest sent or refused rows are removed. */
+/** Total outbox rows. Beyond this, the oldest completed rows are removed. */
 const DELIVERIES_MAX = 50_000;
 /** Only this many of the newest refused deliveries are listed. */
 const REFUSED_LISTED_MAX = 1000;
@@ -96,10 +106,11 @@ const POST_TIMES_MAX = 1000;
 const REASON_MAX = 500;
 
 const [WAITING, SENT, REFUSED] = [0, 1, 2];
-/**
- * Selects outbox rows that await the relay or a receipt. Must match the `outbox_due` index exactly.
- */
-const UNDER_WAY = "state <> 2 AND text <> ''";
+/** Selects the outbox rows for which `isOptional` holds. */
+const OPTIONAL =
+  "iif(text = '', 0, text ->> '$.header.kind' = 'public' AND text ->> '$.header.seq' > 0)";
+/** The `due_at` of a message that is sent before all posts, which start at 0. */
+const FIRST = -1;
 
 /** Tombstones kept. Evicting the oldest costs at most one repeated verification. */
 export const TOMBSTONES_MAX = 65_536;
@@ -113,15 +124,22 @@ export async function openPeerStore(
 ): Promise<PeerStore & PeopleStore> {
   const { path, clock, random = systemRandom, bytesMax = BYTES_MAX_DEFAULT } = options;
   const onCorrupt = options.onCorrupt ?? ((error: CodedError) => process.emitWarning(error));
+  let damage: CodedError | undefined;
+  const wasUsed = statSync(path, { throwIfNoEntry: false })?.size === 0 || stampOf(path) > 0;
   const db = new GroupDatabase({
     path,
     applicationId: APPLICATION_ID,
     migrations: MIGRATIONS,
     bytesMax,
     isChecked: options.isChecked ?? true,
-    setAside: { clock, onCorrupt },
+    setAside: { clock, onCorrupt: (error) => (damage = error) },
   });
+  const lost = `The database ${path} was emptied or deleted. Its contacts and messages are lost.`;
+  if (damage || (wasUsed && db.read(() => counter(db, 'epoch')) === 0))
+    onCorrupt(damage ?? databaseError('MESH_ERR_DATABASE_CORRUPT', lost, { details: { path } }));
   const epoch = await db.write(() => {
+    if (!db.get("SELECT 1 AS one FROM sqlite_schema WHERE name = 'held'")) addOrdering(db);
+    checkStamp(db, path, clock.now());
     if (counter(db, 'epoch') === 0)
       setCounter(db, 'epoch', Number.parseInt(random.hex(EPOCH_BYTES), 16) + 1);
     return counter(db, 'epoch').toString(16);
@@ -129,65 +147,56 @@ export async function openPeerStore(
   const { boot: readBoot = bootTime, isTimeKnown = () => false } = options;
   const feedListeners = new Set<(row: number) => void>();
   const outgoingListeners = new Set<() => void>();
+  let hasGrown = false;
   /** Notifies `tailOf` (the web feed and `mesh msg tail`), `followGroups` and the reconciler. */
-  const notifyFeed = (row: number): void =>
+  const notifyFeed = (row: number): void => {
+    if (!hasGrown) restamp(db, path);
     db.afterCommit(() => {
+      hasGrown = true;
       for (const listener of feedListeners) listener(row);
     });
+  };
   /** Notifies `actors/gossip/outbox.actor.ts`, which has no other way to learn of a new message. */
   const notifyOutbox = (): void =>
     db.afterCommit(() => {
       for (const listener of outgoingListeners) listener();
     });
 
+  const nextSeq = (): number => {
+    // If the clock may be wrong, record the time since boot, which later gives the message's real age.
+    const at = isTimeKnown() ? null : readBoot();
+    const seq = counter(db, 'seq') + 1;
+    setCounter(db, 'seq', seq);
+    if (at !== null) db.run('INSERT INTO posts VALUES (?, ?, ?)', seq, at.bootId, at.ms);
+    db.run('DELETE FROM posts WHERE seq <= ?', seq - POST_TIMES_MAX);
+    return seq;
+  };
+  const publish = ({ sign, publicKey, recipients, request, ...options }: OwnMessage): string => {
+    const before = request && db.get('SELECT * FROM requests WHERE key = ?', request.key);
+    if (before && before['digest'] === request.digest) return hexIn(before, 'id');
+    if (before)
+      throw peerError('MESH_ERR_PEER_MESSAGE', `Another message has the id ${request.key}.`);
+    const [nowMs, to = ''] = [clock.now(), ...recipients];
+    const envelope = sign(nextSeq(), options.isOrdered ? nextPosition(db, to, nowMs) : undefined);
+    const { message_id: id, sender_id: from, kind } = envelope.header;
+    const own = { ...NOTHING, nowMs, keys: { [from]: publicKey }, verified: [{ envelope, from }] };
+    if (settle(db, own, notifyFeed).verified[0] === 'unwanted') throw full(id, 'unexpired');
+    // Contacts fetch a public message with their next sync if it does not fit.
+    if (!enqueue(db, envelope, recipients, notifyOutbox) && kind !== 'public') throw full(id);
+    if (options.isKept) keep(db, id, true);
+    const values = request && [request.key, request.digest, octets(id), nowMs + SENDER_MEMORY_MS];
+    if (values) db.run('INSERT INTO requests VALUES (?, ?, ?, ?)', ...values);
+    return id;
+  };
+
   return {
-    nextSeq: () =>
-      db.write(() => {
-        // If the clock may be wrong, record the time since boot, which later gives the message's
-        // real age.
-        const at = isTimeKnown() ? null : readBoot();
-        const seq = counter(db, 'seq') + 1;
-        setCounter(db, 'seq', seq);
-        if (at !== null) db.run('INSERT INTO posts VALUES (?, ?, ?)', seq, at.bootId, at.ms);
-        db.run('DELETE FROM posts WHERE seq <= ?', seq - POST_TIMES_MAX);
-        return seq;
-      }),
+    nextSeq: () => db.write(nextSeq),
+    publish: (message) => db.write(() => publish(message)),
     settle: (settlement) => db.write(() => settle(db, settlement, notifyFeed)),
     addOutgoing: (envelope, recipients) =>
       db.write(() => {
-        const { header } = envelope;
-        const id = octets(header.message_id);
-        const fresh = recipients
-          .map(octets)
-          .filter(
-            (recipient) =>
-              db.get(
-                'SELECT 1 AS one FROM outbox WHERE id = ? AND recipient = ?',
-                id,
-                recipient,
-              ) === undefined,
-          );
-        if (fresh.length === 0) return;
-        const max = header.kind === 'meta' ? OUTBOX_MAX / 2 : OUTBOX_MAX;
-        if (countOutgoing(db, 'waiting') + fresh.length > max)
-          throw gossipError(
-            'MESH_ERR_GOSSIP_OUTBOX_FULL',
-            `Cannot queue message ${header.message_id} for ${fresh.length} recipients: the outbox is limited to ${max} messages.`,
-          );
-        const text = canonicalEnvelope(envelope);
-        for (const recipient of fresh)
-          db.run(
-            'INSERT INTO outbox (id, recipient, expires_at, text) VALUES (?, ?, ?, ?)',
-            id,
-            recipient,
-            expiresAt(header),
-            text,
-          );
-        db.run(
-          'DELETE FROM outbox WHERE state <> 0 AND seq <= (SELECT max(seq) FROM outbox) - ?',
-          DELIVERIES_MAX,
-        );
-        notifyOutbox();
+        if (!enqueue(db, envelope, recipients, notifyOutbox))
+          throw full(envelope.header.message_id);
       }),
     dueOutgoing: async (nowMs, limit) =>
       db.read(() =>
@@ -203,7 +212,7 @@ export async function openPeerStore(
             envelope: envelopeOf(row['text']),
             recipient: hexIn(row, 'recipient'),
             attempts: numberIn(row, 'attempts'),
-            dueAtMs: numberIn(row, 'due_at'),
+            dueAtMs: Math.max(0, numberIn(row, 'due_at')),
           })),
       ),
     nextOutgoingAtMs: async (nowMs) =>
@@ -212,7 +221,7 @@ export async function openPeerStore(
           `SELECT due_at FROM outbox WHERE ${UNDER_WAY} AND expires_at > ? ORDER BY due_at, seq LIMIT 1`,
           nowMs,
         );
-        return row === undefined ? null : numberIn(row, 'due_at');
+        return row === undefined ? null : Math.max(0, numberIn(row, 'due_at'));
       }),
     settleOutgoing: (results) =>
       db.write(() => {
@@ -252,22 +261,22 @@ export async function openPeerStore(
       }),
     deliveries: async (ids) =>
       db.read(() =>
-        ids === undefined
-          ? db
-              .all(`${DELIVERY} WHERE state = 2 ORDER BY seq DESC LIMIT ?`, REFUSED_LISTED_MAX)
-              .map(deliveryOf)
-          : ids.flatMap((id) =>
-              db.all(`${DELIVERY} WHERE id = ? ORDER BY seq`, octets(id)).map(deliveryOf),
-            ),
+        (
+          ids?.flatMap((id) =>
+            db.all(`${DELIVERY} id = ? ORDER BY seq`, clock.now(), octets(id)),
+          ) ?? db.all(DEAD_LETTERS, clock.now())
+        ).map(deliveryOf),
       ),
     resend: (messageId) =>
       db.write(() => {
+        const due = `due_at = iif(${OPTIONAL}, 0, ${FIRST})`;
         const count =
           messageId === undefined
-            ? db.run(`UPDATE outbox SET due_at = 0 WHERE ${UNDER_WAY} AND due_at > 0`)
+            ? db.run(`UPDATE outbox SET ${due} WHERE ${UNDER_WAY} AND due_at > 0`)
             : db.run(
-                "UPDATE outbox SET state = iif(state = 1, 1, 0), due_at = 0 WHERE text <> '' AND id = ?",
+                `UPDATE outbox SET state = iif(state = 1, 1, 0), ${due} WHERE text <> '' AND id = ? AND ${NOT_EXPIRED} AND NOT (${LAPSED})`,
                 octets(messageId),
+                clock.now(),
               );
         if (count > 0) notifyOutbox();
         return count;
@@ -299,7 +308,7 @@ export async function openPeerStore(
               '(created_at > ?2 + ?4 OR (expires_at <= ?2 AND (created_at < ?3 OR created_at < stored_at - ?4 ' +
               "OR EXISTS (SELECT 1 FROM posts WHERE seq = json_extract(text, '$.header.seq') AND " +
               'iif(boot_id = ?6, created_at < ?2 - (?7 - boot_ms) - ?4, expires_at - created_at > ?7))))) ' +
-              'AND NOT EXISTS (SELECT 1 FROM outbox WHERE outbox.id = messages.id AND outbox.state = 1) ' +
+              `AND NOT EXISTS (SELECT 1 FROM outbox WHERE outbox.id = messages.id AND (state = 1 OR NOT ${NOT_EXPIRED})) ` +
               'ORDER BY messages.row LIMIT ?5',
             octets(ownId),
             nowMs,
@@ -311,33 +320,37 @@ export async function openPeerStore(
           )
           .map((row) => envelopeOf(row['text']));
       }),
-    replaceOwn: (items, nowMs) =>
+    replace: (items, nowMs) =>
       db.write(() => {
         // Clamp future timestamps, because `stored_at` never decreases and later messages would
         // inherit them.
         db.run('UPDATE messages SET stored_at = ?1 WHERE stored_at > ?1', nowMs);
+        const kept = items.filter(({ id }) =>
+          db.get(`${ROW_OF} AND kept`, prefixOf(id), octets(id)),
+        );
         for (const { id, envelope } of items) {
-          const row = db.get('SELECT row FROM messages WHERE id = ?', octets(id))?.[
-            'row'
-          ] as number;
+          const [old, next] = [octets(id), octets(envelope.header.message_id)];
+          const row = Number(db.get(ROW_OF, prefixOf(id), old)?.['row'] ?? 0);
           db.run('DELETE FROM messages WHERE row = ?', row);
           db.run('DELETE FROM envelopes WHERE row = ?', row);
-          db.run('DELETE FROM posts WHERE seq = ?', envelope.header.seq);
+          if (!next.equals(old)) db.run('DELETE FROM posts WHERE seq = ?', envelope.header.seq);
+          if (!next.equals(old)) db.run('UPDATE requests SET id = ? WHERE id = ?', next, old);
           const sender = octets(envelope.header.sender_id);
           db.run('UPDATE keys SET messages = messages - 1 WHERE peer_id = ?', sender);
           db.run(
             'UPDATE outbox SET id = ?, text = ?, expires_at = ?, state = 0, due_at = 0 WHERE id = ?',
-            octets(envelope.header.message_id),
+            next,
             canonicalEnvelope(envelope),
             expiresAt(envelope.header),
-            octets(id),
+            old,
           );
         }
         const verified = items.map(({ envelope }) => ({
           envelope,
           from: envelope.header.sender_id,
         }));
-        settle(db, { nowMs, keys: {}, verified, quarantined: [], rejected: [] }, notifyFeed);
+        settle(db, { ...NOTHING, nowMs, verified }, notifyFeed);
+        for (const { envelope } of kept) keep(db, envelope.header.message_id, true);
         notifyOutbox();
       }),
 
@@ -396,14 +409,47 @@ export async function openPeerStore(
     ...peopleOf(db),
     onFeed: (listener) => subscribe(feedListeners, listener),
     onOutgoing: (listener) => subscribe(outgoingListeners, listener),
-    prune: (nowMs, limit) => db.write(() => prune(db, nowMs, limit)),
+    prune: (nowMs, limit) =>
+      db.write(() => {
+        settle(db, { ...NOTHING, nowMs }, notifyFeed, true);
+        return prune(db, nowMs, limit);
+      }),
     counts: async () => db.read(() => countsOf(db)),
     close: async () => {
       feedListeners.clear();
       outgoingListeners.clear();
+      // If this fails, the next start takes the store for a restored one, which is safe.
+      const stamped = hasGrown && db.write(() => restamp(db, path)).catch(() => undefined);
       db.close();
+      await stamped;
     },
   };
+}
+
+const NOTHING = { keys: {}, verified: [], quarantined: [], rejected: [] } as const;
+const ROW_OF = 'SELECT row FROM messages WHERE prefix = ? AND id = ?';
+
+const full = (id: string, state = 'unsent'): CodedError =>
+  gossipError('MESH_ERR_GOSSIP_OUTBOX_FULL', `Cannot queue ${id}: too many ${state} messages.`);
+
+/** Queues a message for all recipients, or returns false. Call it inside a write. */
+function enqueue(db: GroupDatabase, envelope: Envelope, to: readonly string[], wake: () => void) {
+  const { header } = envelope;
+  const id = octets(header.message_id);
+  const queued = 'SELECT 1 AS one FROM outbox WHERE id = ? AND recipient = ?';
+  const fresh = to.map(octets).filter((recipient) => !db.get(queued, id, recipient));
+  if (fresh.length === 0) return true;
+  const max = header.kind === 'meta' ? OUTBOX_MAX / 2 : OUTBOX_MAX;
+  const excess = (): number => countOutgoing(db, 'waiting') + fresh.length - max;
+  // The oldest posts make room. Their recipients fetch them with a sync instead.
+  if (!isOptional(header) && excess() > 0) db.run(EVICT_POSTS, excess());
+  if (excess() > 0) return false;
+  const [dueAt, sequence] = [isOptional(header) ? 0 : FIRST, positionOf(envelope)?.sequence];
+  const values = [expiresAt(header), canonicalEnvelope(envelope), dueAt, sequence ?? null];
+  for (const recipient of fresh) db.run(INSERT_OUTGOING, id, recipient, ...values);
+  db.run(TRIM_OUTBOX);
+  wake();
+  return true;
 }
 
 function subscribe<Listener>(listeners: Set<Listener>, listener: Listener): () => void {
@@ -422,9 +468,14 @@ const countsOf = (db: GroupDatabase) => ({
   deadLetters: countOutgoing(db, 'refused'),
 });
 
+const INSERT_OUTGOING =
+  'INSERT INTO outbox (id, recipient, expires_at, text, due_at, sequence) VALUES (?, ?, ?, ?, ?, ?)';
+const EVICT_POSTS = `DELETE FROM outbox WHERE seq IN (SELECT seq FROM outbox WHERE state = 0 AND ${OPTIONAL} ORDER BY seq LIMIT ?)`;
+const TRIM_OUTBOX = `DELETE FROM outbox WHERE text = '' AND seq <= (SELECT max(seq) FROM outbox) - ${DELIVERIES_MAX}`;
 const INSERT_MESSAGE =
-  'INSERT INTO messages (row, id, prefix, sender, kind, created_at, expires_at, stored_at) ' +
-  'VALUES (?, ?, ?, ?, ?, ?, ?, ?)';
+  'INSERT INTO messages (row, id, prefix, sender, kind, created_at, expires_at, stored_at, missed) ' +
+  'VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)';
+const EXTEND_KEY = 'UPDATE keys SET expires_at = max(expires_at, ?) WHERE peer_id = ?';
 const INSERT_ENVELOPE = 'INSERT INTO envelopes (row, text) VALUES (?, ?)';
 const INSERT_QUARANTINED =
   'INSERT INTO quarantine (row, id, signature, sender, via, expires_at, stored_at, text) ' +
@@ -439,6 +490,7 @@ function settle(
   db: GroupDatabase,
   { nowMs, keys, verified, quarantined, rejected }: Settlement,
   onGrown: (row: number) => void,
+  isSweep = false,
 ): SettlementResult {
   const firstRow = counter(db, 'row');
   let row = firstRow;
@@ -460,7 +512,18 @@ function settle(
     return { id, messages: found ? numberIn(found, 'messages') : 0, neededUntil: 0 };
   };
 
-  const store = ({ envelope }: VerifiedItem): ItemResult => {
+  const append = (envelope: Envelope, heldMs = 0, missed = 0): void => {
+    const { header } = envelope;
+    const [id, sender] = [octets(header.message_id), octets(header.sender_id)];
+    // The time that a message was held does not count against the time for reading it.
+    const endsAt = expiresAt(header) + heldMs;
+    const values = [sender, kindNumber(header), header.created_at, endsAt, storedAt, missed];
+    db.run(INSERT_MESSAGE, ++row, id, prefixOf(header.message_id), ...values);
+    db.run(INSERT_ENVELOPE, row, canonicalEnvelope(envelope));
+    if (heldMs > 0) db.run(EXTEND_KEY, endsAt, sender);
+  };
+
+  const store = ({ envelope, from }: VerifiedItem): ItemResult => {
     const { header } = envelope;
     const id = octets(header.message_id);
     const author = authors.get(header.sender_id) ?? readAuthor(octets(header.sender_id));
@@ -469,27 +532,20 @@ function settle(
     if (hasQuarantined) db.run('DELETE FROM quarantine WHERE id = ?', id);
     if (hasMessage(db, header.message_id, id)) return 'duplicate';
     if (hasEnded && isEnded(id)) return 'duplicate';
-    if (blocked.has(header.sender_id) || author.messages >= AUTHOR_MESSAGES_MAX) {
+    const max = (isOptional(header) ? 1 : 2) * AUTHOR_MESSAGES_MAX;
+    if (blocked.has(header.sender_id) || author.messages >= max) {
       // Mark the ID as ended, so that it is not requested again.
       db.run(INSERT_ENDED, id, expiresAt(header) + 2 * CLOCK_SKEW_MS);
       return 'unwanted';
     }
     author.messages++;
-    row++;
-    db.run(
-      INSERT_MESSAGE,
-      row,
-      id,
-      prefixOf(header.message_id),
-      author.id,
-      kindNumber(header),
-      header.created_at,
-      expiresAt(header),
-      storedAt,
-    );
-    db.run(INSERT_ENVELOPE, row, canonicalEnvelope(envelope));
+    const position = from === header.sender_id ? undefined : positionOf(envelope);
+    if (position) release(db, nowMs, append, hold(db, envelope, position, nowMs));
+    else append(envelope);
     const newKey = newKeyIn(envelope);
-    if (newKey !== undefined) succeed(db, header.sender_id, newKey, { nowMs: storedAt, row });
+    if (newKey === undefined) return 'stored';
+    succeed(db, header.sender_id, newKey, { nowMs: storedAt, row });
+    release(db, nowMs, append);
     return 'stored';
   };
 
@@ -516,6 +572,8 @@ function settle(
 
   for (const [peerId, key] of Object.entries(keys)) keepKey(db, peerId, key, nowMs);
   const result = { verified: verified.map(store), quarantined: quarantined.map(quarantine) };
+  // A held message may have waited long enough.
+  if (isSweep) release(db, nowMs, append);
   const update = 'UPDATE keys SET messages = ?, expires_at = max(expires_at, ?) WHERE peer_id = ?';
   for (const { id, messages, neededUntil } of authors.values())
     db.run(update, messages, neededUntil, id);
@@ -552,7 +610,9 @@ const countOutgoing = (db: GroupDatabase, state: (typeof DELIVERY_STATES)[number
     'n',
   );
 
-const DELIVERY = 'SELECT id, recipient, state, arrived_at, attempts, code, reason FROM outbox';
+/** A peer that is not running has not yet recorded what has expired. */
+const DELIVERY = `SELECT id, recipient, state, arrived_at, attempts, code, reason, ${LAPSED} AS lapsed FROM outbox WHERE`;
+const DEAD_LETTERS = `${DELIVERY} state = 2 OR lapsed ORDER BY seq DESC LIMIT ${REFUSED_LISTED_MAX}`;
 
 const deliveryOf = (row: Row): Delivery => ({
   messageId: hexIn(row, 'id'),
@@ -562,6 +622,7 @@ const deliveryOf = (row: Row): Delivery => ({
   attempts: numberIn(row, 'attempts'),
   code: textOrNull(row, 'code'),
   reason: textOrNull(row, 'reason'),
+  ...(row['lapsed'] === 1 && { state: 'refused', ...EXPIRED }),
 });
 
 const peerOf = (row: Row): PeerRecord => ({

@@ -1,11 +1,15 @@
 /** The user's own state: rules for authors, kept messages and read positions. */
 import type { FeedItem } from '../../../actors/gossip/ports/peer-store.ts';
+import type { Envelope } from '../../../machines/gossip/envelope.ts';
 import { CLOCK_SKEW_MS } from '../../../machines/gossip/session-limits.ts';
 import type { GroupDatabase } from '../../system/sqlite/group-database.ts';
 import { peerIdOf } from '../envelope-crypto.ts';
+import type { Position } from '../position.ts';
+import { LAPSED } from './pruning.ts';
 import { feedItemOf } from './queries.ts';
 import {
   counter,
+  envelopeOf,
   hexIn,
   numberIn,
   octets,
@@ -16,15 +20,33 @@ import {
 } from './rows.ts';
 import { KINDS, RULES } from './schema.ts';
 
+type SealedKind = 'direct' | 'group';
 type Rule = (typeof RULES)[number];
 
-/** A named position in the feed. */
-type Mark = 'read' | 'groups';
+/** A named position in the feed, or for `rotated` the time of this peer's last key change. */
+type Mark = 'read' | 'groups' | 'rotated';
+
+export interface OwnMessage {
+  /** Runs inside the transaction. */
+  readonly sign: (seq: number, position?: Position) => Envelope;
+  readonly publicKey: string;
+  readonly recipients: readonly string[];
+  /** Whether the message gets the next position for its only recipient. */
+  readonly isOrdered?: boolean;
+  readonly isKept?: boolean;
+  /** The caller's ID, and a hash of its request. A repeated request changes nothing. */
+  readonly request?: { readonly key: string; readonly digest: string };
+}
 
 /**
  * Store operations that the gossip protocol itself does not need. Every write is one transaction.
  */
 export interface PeopleStore {
+  /**
+   * Numbers, stores and queues one of this peer's messages, and resolves to its ID. Rejects with
+   * MESH_ERR_GOSSIP_OUTBOX_FULL, or with MESH_ERR_PEER_MESSAGE if its key was used for another one.
+   */
+  publish(message: OwnMessage): Promise<string>;
   successors(): Promise<readonly Successor[]>;
   /** Replaces the key of the contact with `formerId`. */
   succeed(formerId: string, publicKey: string, nowMs: number): Promise<void>;
@@ -47,17 +69,23 @@ export interface PeopleStore {
    * Returns up to `limit` verified messages whose ID starts with `prefix` (at least six digits).
    */
   findMessages(prefix: string, limit: number): Promise<readonly FeedItem[]>;
-  /** Returns up to `limit` verified messages of one kind after `row`, oldest first. */
-  sealedAfter(kind: 'direct' | 'group', row: number, limit: number): Promise<readonly FeedItem[]>;
+  /** Returns up to `limit` verified messages of one kind (null: both) after `row`, oldest first. */
+  sealedAfter(kind: SealedKind | null, row: number, limit: number): Promise<readonly FeedItem[]>;
   /** Counts messages from other authors after the `read` mark, up to `max`. */
   countUnread(ownIds: readonly string[], max: number): Promise<number>;
+  /** The newest row that the feed has ever had. */
+  lastRow(): Promise<number>;
+  /** Returns the unnumbered messages that expired without a receipt since the last `prune`. */
+  lapsed(nowMs: number): Promise<readonly Envelope[]>;
   /** 0 before the first `setMark`. */
   mark(name: Mark): Promise<number>;
   /** A mark only moves forward. */
   setMark(name: Mark, row: number): Promise<void>;
 }
 
-export const peopleOf = (db: GroupDatabase): PeopleStore => ({
+const UNNUMBERED = `SELECT text FROM outbox WHERE ${LAPSED} AND sequence IS NULL ORDER BY +seq`;
+
+export const peopleOf = (db: GroupDatabase): Omit<PeopleStore, 'publish'> => ({
   successors: async () =>
     db.read(() =>
       db.all('SELECT * FROM successors ORDER BY row, peer_id').map((row) => ({
@@ -79,16 +107,7 @@ export const peopleOf = (db: GroupDatabase): PeopleStore => ({
         })),
     ),
   setRule: (peerId, rule) => db.write(() => setRule(db, peerId, rule)),
-  keep: (messageId, isKept) =>
-    db.write(
-      () =>
-        db.run(
-          'UPDATE messages SET kept = ? WHERE prefix = ? AND id = ?',
-          isKept ? 1 : 0,
-          prefixOf(messageId),
-          octets(messageId),
-        ) > 0,
-    ),
+  keep: (messageId, isKept) => db.write(() => keep(db, messageId, isKept)),
   keptAmong: async (messageIds) =>
     db.read(() => {
       const kept = 'SELECT 1 AS one FROM messages WHERE prefix = ? AND id = ? AND kept = 1';
@@ -113,9 +132,9 @@ export const peopleOf = (db: GroupDatabase): PeopleStore => ({
         .all(
           'SELECT messages.row AS row, text, stored_at FROM messages ' +
             'JOIN envelopes ON envelopes.row = messages.row ' +
-            'WHERE messages.row > ? AND kind = ? ORDER BY messages.row LIMIT ?',
+            'WHERE messages.row > ? AND coalesce(kind = ?, kind > 0) ORDER BY messages.row LIMIT ?',
           row,
-          KINDS.indexOf(kind),
+          kind && KINDS.indexOf(kind),
           limit,
         )
         .map((found) => feedItemOf({ ...found, verified: 1 })),
@@ -132,12 +151,21 @@ export const peopleOf = (db: GroupDatabase): PeopleStore => ({
       );
       return Number(found?.['n'] ?? 0);
     }),
+  lastRow: async () => db.read(() => counter(db, 'row')),
+  lapsed: async (nowMs) =>
+    db.read(() => db.all(UNNUMBERED, nowMs).map((row) => envelopeOf(row['text']))),
   mark: async (name) => db.read(() => counter(db, `${name}_row`)),
   setMark: (name, row) =>
     db.write(() => {
       if (row > counter(db, `${name}_row`)) setCounter(db, `${name}_row`, row);
     }),
 });
+
+/** Call it inside a write. Returns false for an unknown message. */
+export function keep(db: GroupDatabase, messageId: string, isKept: boolean): boolean {
+  const values = [isKept ? 1 : 0, prefixOf(messageId), octets(messageId)];
+  return db.run('UPDATE messages SET kept = ? WHERE prefix = ? AND id = ?', ...values) > 0;
+}
 
 function setRule(db: GroupDatabase, peerId: string, rule: Rule | null): void {
   const id = octets(peerId);
@@ -164,6 +192,7 @@ function setRule(db: GroupDatabase, peerId: string, rule: Rule | null): void {
   db.run('DELETE FROM envelopes WHERE row IN (SELECT row FROM messages WHERE sender = ?)', id);
   db.run('DELETE FROM messages WHERE sender = ?', id);
   db.run('DELETE FROM quarantine WHERE sender = ?', id);
+  db.run('DELETE FROM held WHERE author = ?', id);
   db.run('DELETE FROM peers WHERE peer_id = ?', id);
   db.run('UPDATE keys SET messages = 0 WHERE peer_id = ?', id);
 }
@@ -206,7 +235,7 @@ export function succeed(
   db: GroupDatabase,
   formerId: string,
   publicKey: string,
-  { nowMs, row = counter(db, 'row') }: { readonly nowMs: number; readonly row?: number },
+  { nowMs, row }: { readonly nowMs: number; readonly row?: number },
 ): void {
   const former = octets(formerId);
   const next = octets(peerIdOf(octets(publicKey)));
@@ -227,6 +256,17 @@ export function succeed(
     former,
   );
   db.run('UPDATE successors SET successor = ? WHERE successor = ?', next, former);
-  db.run('INSERT OR REPLACE INTO successors VALUES (?, ?, ?)', former, next, row);
+  db.run(
+    'INSERT OR REPLACE INTO successors VALUES (?, ?, ?)',
+    former,
+    next,
+    row ?? counter(db, 'row'),
+  );
   db.run('DELETE FROM successors WHERE peer_id = successor');
+  // Only a signed change has a row. Its author kept its store, so the numbering continues.
+  if (row === undefined) return;
+  for (const table of ['streams', 'held'])
+    db.run(`UPDATE OR REPLACE ${table} SET author = ? WHERE author = ?`, next, former);
+  const names = [next, former].map((id) => `sent ${id.toString('hex')}`);
+  db.run('UPDATE OR IGNORE counters SET name = ? WHERE name = ?', ...names);
 }

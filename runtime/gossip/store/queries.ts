@@ -28,10 +28,10 @@ const PUBLIC_ONE =
 
 const HIDDEN = '(SELECT peer_id FROM rules UNION ALL SELECT unhex(value) FROM json_each(:notOf))';
 const FEED =
-  'SELECT messages.row AS row, text, stored_at, 1 AS verified FROM messages ' +
+  'SELECT messages.row AS row, text, stored_at, 1 AS verified, missed FROM messages ' +
   'JOIN envelopes ON envelopes.row = messages.row WHERE messages.row > :after AND messages.row < :before ' +
   `AND (:kind IS NULL OR kind = :kindAt) AND sender NOT IN ${HIDDEN} ` +
-  'UNION ALL SELECT row, text, stored_at, 0 FROM quarantine WHERE row > :after AND row < :before ' +
+  'UNION ALL SELECT row, text, stored_at, 0, 0 FROM quarantine WHERE row > :after AND row < :before ' +
   `AND (:kind IS NULL OR text ->> '$.header.kind' = :kind) AND sender NOT IN ${HIDDEN} `;
 
 const ofKind = (kind: FeedKind | undefined) =>
@@ -195,4 +195,5 @@ export const feedItemOf = (row: Row): FeedItem => ({
   envelope: envelopeOf(row['text']),
   isVerified: row['verified'] === 1,
   storedAtMs: numberIn(row, 'stored_at'),
+  ...(Boolean(row['missed']) && { missed: numberIn(row, 'missed') }),
 });

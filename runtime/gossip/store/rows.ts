@@ -6,6 +6,9 @@ import type { GroupDatabase } from '../../system/sqlite/group-database.ts';
 
 export type Row = Readonly<Record<string, unknown>>;
 
+/** Selects outbox rows that await the relay or a receipt. Must match the partial indexes exactly. */
+export const UNDER_WAY = "state <> 2 AND text <> ''";
+
 export const octets = (hex: string): Buffer => Buffer.from(hex, 'hex');
 
 /** The indexed prefix of an ID: six bytes, which fit in a safe integer. */
@@ -14,10 +17,11 @@ const PREFIX_DIGITS = 12;
 /** The index key of an ID. */
 export const prefixOf = (id: string): number => Number.parseInt(id.slice(0, PREFIX_DIGITS), 16);
 
-/** Whether a verified message with this ID is stored. */
+/** Whether a verified message with this ID is stored, in the feed or held back. */
 export const hasMessage = (db: GroupDatabase, id: string, bytes: Uint8Array): boolean =>
-  db.get('SELECT 1 AS one FROM messages WHERE prefix = ? AND id = ?', prefixOf(id), bytes) !==
-  undefined;
+  db.get(HAS_MESSAGE, prefixOf(id), bytes) !== undefined;
+const HAS_MESSAGE =
+  'SELECT 1 FROM messages WHERE prefix = ?1 AND id = ?2 UNION ALL SELECT 1 FROM held WHERE id = ?2';
 
 /** Reads a blob column as hex. */
 export function hexIn(row: Row, column: string): string {

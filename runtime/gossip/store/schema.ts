@@ -173,4 +173,24 @@ const VERSION_5 = `
   ALTER TABLE rules ADD COLUMN contact TEXT;
 `;
 
+/**
+ * Additions to version 5 that earlier releases ignore, so that they can still open the file.
+ * - `held` and `streams` order received direct messages, and `outbox.sequence` numbers sent ones.
+ * - `messages.missed` counts the direct messages just before this one that never arrived.
+ * - `requests` has the IDs that callers gave to `post` and `send`.
+ */
+export const ADDITIONS = `
+  CREATE TABLE held (
+    id BLOB PRIMARY KEY, author BLOB NOT NULL, stream INTEGER NOT NULL, sequence INTEGER NOT NULL,
+    oldest INTEGER NOT NULL, until INTEGER NOT NULL, stored_at INTEGER NOT NULL, text TEXT NOT NULL
+  ) STRICT;
+  CREATE INDEX held_order ON held (author, stream, sequence, oldest, until);
+  CREATE TABLE streams (author BLOB, stream INTEGER, last INTEGER, PRIMARY KEY (stream, author)) STRICT;
+  CREATE TABLE requests (key TEXT PRIMARY KEY, digest TEXT, id BLOB, expires_at INTEGER) STRICT;
+  CREATE INDEX requests_expiry ON requests (expires_at);
+  ALTER TABLE messages ADD COLUMN missed INTEGER NOT NULL DEFAULT 0;
+  ALTER TABLE outbox ADD COLUMN sequence INTEGER;
+  CREATE INDEX outbox_order ON outbox (recipient, sequence, expires_at) WHERE state <> 2 AND text <> '';
+`;
+
 export const MIGRATIONS = [VERSION_1, VERSION_2, VERSION_3, VERSION_4, VERSION_5];

@@ -1,6 +1,6 @@
 /** Two peers, one of which dies at the first moment of a session, at the second, and so on. */
 import { describe, expect, it } from 'vitest';
-import { createPublisher } from '../../../actors/gossip/publisher.ts';
+import { createPublisher } from '../../support/gossip/publisher.ts';
 import { QUERY_INTERVAL_MS } from '../../../machines/gossip/session-limits.ts';
 import { samplePeer } from '../../support/gossip/letters.ts';
 import { seededRandom } from '../../support/supervised.ts';

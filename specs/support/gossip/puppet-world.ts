@@ -1,5 +1,5 @@
 /** One real peer on a virtual clock, and another whose every word a spec decides. */
-import { createPublisher } from '../../../actors/gossip/publisher.ts';
+import { createPublisher } from './publisher.ts';
 import type { Envelope } from '../../../machines/gossip/envelope.ts';
 import { TTL_SECONDS_MAX } from '../../../machines/gossip/limits.ts';
 import { META_TTL_SECONDS } from '../../../machines/gossip/session-limits.ts';

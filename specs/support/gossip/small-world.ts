@@ -1,5 +1,5 @@
 /** A few real peers and a relay on a virtual clock, without chance but for the network's delays. */
-import { createPublisher } from '../../../actors/gossip/publisher.ts';
+import { createPublisher } from './publisher.ts';
 import { Oracle } from '../../simulation/oracle.ts';
 import { SimNetwork } from '../../simulation/sim-network.ts';
 import { SimPeer } from '../../simulation/sim-peer.ts';

@@ -40,6 +40,7 @@ function aboutText(message: MessageView): string {
       ? `to ${peerName(recipient, recipientName)}`
       : null,
     replyTo === null ? null : `re ${replyTo.slice(0, ID_SHOWN)}${answered}`,
+    message.missed > 0 ? `${message.missed} missed before it` : null,
     message.isLate ? `arrived ${duration(lateMs)} late` : null,
     message.isKept ? 'kept' : null,
   ].filter((fact) => fact !== null);

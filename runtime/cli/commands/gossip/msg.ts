@@ -81,7 +81,7 @@ const KINDS = ['public', 'direct', 'group'] as const;
 function queryOf(invocation: Invocation): MessageQuery {
   const { options } = invocation;
   const limit = count(invocation, 'lines', { min: 1, max: MESSAGES_MAX });
-  const after = count(invocation, 'after', { min: 0, max: 999_999_999 });
+  const after = count(invocation, 'after', { min: 0, max: Number.MAX_SAFE_INTEGER });
   const [search, from, group] = ['search', 'from', 'group'].map((name) => text(options[name]));
   const kind = KINDS.find((one) => one === options['kind']);
   if (options['kind'] !== undefined && kind === undefined)
@@ -180,8 +180,10 @@ export async function messageRequest(invocation: Invocation): Promise<PostReques
       'MESH_ERR_CLI_USAGE',
       `--keep only accepts "forever". Use --ttl for a shorter lifetime.`,
     );
-  const given = args['text'] ?? '';
+  const [given, id] = [args['text'] ?? '', text(options['id'])];
+  if (id === '') throw cliError('MESH_ERR_CLI_USAGE', '--id must not be empty.');
   return {
+    ...(id === undefined ? {} : { id }),
     text: given === '-' ? await fromStdin() : given.replaceAll('\r\n', '\n'),
     ...(ttlSeconds === undefined ? {} : { ttlSeconds }),
     ...(replyTo === undefined ? {} : { replyTo }),
@@ -208,7 +210,7 @@ const PAUSE_MS = 200;
 /** Prints new messages until Ctrl-C, and resumes at the last row if the peer restarts. */
 export const tail: Run = async (invocation) => {
   const lines = count(invocation, 'lines', { min: 0, max: 1_000 }) ?? LINES_DEFAULT;
-  const from = count(invocation, 'after', { min: 0, max: 999_999_999 });
+  const from = count(invocation, 'after', { min: 0, max: Number.MAX_SAFE_INTEGER });
   const signals = onSignals();
   try {
     const peer = await needRunningPeer(invocation.home);
@@ -227,7 +229,7 @@ async function firstRow(peer: RunningPeer, lines: number): Promise<number> {
 }
 
 async function follow(
-  { home, out }: Invocation,
+  { home, out, options }: Invocation,
   first: RunningPeer,
   after: number,
   signals: ReturnType<typeof onSignals>,
@@ -235,7 +237,8 @@ async function follow(
   let [peer, row]: [RunningPeer | undefined, number] = [first, after];
   while (!signals.signal.aborted) {
     try {
-      for await (const message of peer.tail(row, signals.signal)) {
+      const from = options['contacts'] === true ? { after: row, isContact: true } : row;
+      for await (const message of peer.tail(from, signals.signal)) {
         out.data(message, messageLine);
         row = message.row;
       }

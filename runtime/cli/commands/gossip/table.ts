@@ -28,6 +28,7 @@ const AUTHOR = {
 };
 const TEXT = { name: '<text>', summary: 'text of the message, at most 64 KiB; - reads stdin' };
 const WRITING: readonly OptionSpec[] = [
+  { flags: '--id <id>', summary: 'send only once, even if the command is repeated with this id' },
   { flags: '--ttl <seconds>', summary: 'lifetime of the message (default and maximum 604800)' },
   { flags: '--reply-to <id>', summary: 'id of the message to reply to (may be abbreviated)' },
   { flags: '--keep <time>', summary: '"forever" keeps the message on this peer after it expires' },
@@ -253,7 +254,7 @@ export const GOSSIP_COMMANDS: readonly CommandSpec[] = [
     name: 'msg reply',
     summary: 'reply to a message on its original channel: public, direct or group',
     args: [MESSAGE, TEXT],
-    options: WRITING.filter(({ flags }) => !flags.startsWith('--reply-to')),
+    options: WRITING.filter(({ flags }) => !/^--(reply-to|id) /.test(flags)),
     examples: ['mesh msg reply 9f86d081 "it is closed again"'],
     load: async () => (await import('./msg.ts')).reply,
   },
@@ -320,6 +321,7 @@ export const GOSSIP_COMMANDS: readonly CommandSpec[] = [
         flags: '-n, --lines <count>',
         summary: 'number of earlier messages to print first (default 10)',
       },
+      { flags: '--contacts', summary: 'only messages from current contacts' },
       ...READING,
     ],
     examples: ['mesh msg tail --json --after 1200'],

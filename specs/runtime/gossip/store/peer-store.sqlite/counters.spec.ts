@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { createPublisher } from '../../../../../actors/gossip/publisher.ts';
+import { createPublisher } from '../../../../support/gossip/publisher.ts';
 import { OwnKeys } from '../../../../../runtime/gossip/signer.ts';
 import { openPeerStore } from '../../../../../runtime/gossip/store/peer-store.sqlite.ts';
 import {

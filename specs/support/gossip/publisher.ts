@@ -1,13 +1,9 @@
-/**
- * Publishes this peer's public messages: each is numbered, signed, stored locally, and then sent to
- * every contact.
- */
-import { EVERYBODY, type Envelope } from '../../machines/gossip/envelope.ts';
-import { TTL_SECONDS_MAX } from '../../machines/gossip/limits.ts';
-import type { Clock } from '../../machines/kernel/clock.ts';
-import { codeOf } from '../../machines/kernel/coded-error.ts';
-import type { Publisher } from './ports/envelopes.ts';
-import type { GossipPorts } from './ports/services.ts';
+/** Posts through the ports of a simulated peer, in separate commits between which it can be killed. */
+import type { GossipPorts } from '../../../actors/gossip/ports/services.ts';
+import { EVERYBODY, type Envelope } from '../../../machines/gossip/envelope.ts';
+import { TTL_SECONDS_MAX } from '../../../machines/gossip/limits.ts';
+import type { Clock } from '../../../machines/kernel/clock.ts';
+import { codeOf } from '../../../machines/kernel/coded-error.ts';
 
 export function createPublisher({
   clock,
@@ -16,7 +12,7 @@ export function createPublisher({
   counters,
 }: Pick<GossipPorts, 'signer' | 'store'> & { readonly clock: Pick<Clock, 'now'> } & Partial<
     Pick<GossipPorts, 'counters'>
-  >): Publisher {
+  >) {
   return {
     async post(body, { ttlSeconds = TTL_SECONDS_MAX, replyTo } = {}) {
       const envelope = signer.sign({
@@ -36,7 +32,7 @@ export function createPublisher({
 }
 
 /** Stores one of this peer's own messages, which needs no verification. */
-export async function storeOwn(
+async function storeOwn(
   store: GossipPorts['store'],
   envelope: Envelope,
   publicKey: string,
@@ -51,7 +47,7 @@ export async function storeOwn(
  * Queues a post for every contact. A full outbox is not a failure, because contacts still get the
  * post at their next sync.
  */
-export async function pushToContacts(
+async function pushToContacts(
   store: GossipPorts['store'],
   envelope: Envelope,
   counters?: GossipPorts['counters'],

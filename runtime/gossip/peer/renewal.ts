@@ -1,0 +1,30 @@
+/** Repeats the messages that carry lasting state, so that no outage is too long to catch up after. */
+import { signedAgain } from '../../../actors/gossip/expiry.actor.ts';
+import { memberId } from './group-api.ts';
+import { groupsIn, invitationIn } from './groups.ts';
+import { textOf, type RowParts } from './rows.ts';
+
+/** Less than half of a message's life, so that the relay has a copy even if the author is often offline. */
+const KEY_CHANGE_EVERY_MS = 3 * 24 * 60 * 60_000;
+
+/** Call it before expired messages are removed. */
+export async function renew({ store, own, paths }: RowParts, nowMs: number): Promise<void> {
+  for (const old of await store.lapsed(nowMs)) {
+    const { message_id: id, recipient_id: to, sender_id: sender } = old.header;
+    const update = invitationIn(textOf(old, await store.keysOf([to]), { own, groups: [] }).text);
+    const signer = own.signerOf(sender);
+    if (update === undefined || signer === undefined) continue;
+    const group = groupsIn(paths.groups).find(({ name }) => name === update.name);
+    // A key goes only to those who are still members.
+    if (update.key === null || group?.members.some((member) => memberId(member) === to))
+      await store.replace([{ id, envelope: signedAgain(signer, old, nowMs) }], nowMs);
+  }
+  // A key change has no receipt, so it is repeated for good. Contacts that know it drop it.
+  const rotatedAtMs = await store.mark('rotated');
+  const createdAtMs = nowMs - ((nowMs - rotatedAtMs) % KEY_CHANGE_EVERY_MS);
+  if (rotatedAtMs === 0 || createdAtMs <= rotatedAtMs) return;
+  const ids = (await store.peers()).map(({ peerId }) => peerId);
+  // Equal arguments give an equal envelope, which the outbox queues only once.
+  for (const { id } of own.keys.slice(1))
+    await store.addOutgoing(own.keyChange(id, createdAtMs), ids);
+}

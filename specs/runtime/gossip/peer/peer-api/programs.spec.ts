@@ -1,0 +1,270 @@
+/** What a program relies on. The simulation checks the same rules under kills and long outages. */
+import { cpSync, rmSync, truncateSync } from 'node:fs';
+import { describe, expect, it } from 'vitest';
+import { progressOf } from '../../../../../runtime/gossip/message-view.ts';
+import { withCheckedArguments } from '../../../../../runtime/gossip/peer/arguments.ts';
+import { keyAfter, updated } from '../../../../../runtime/gossip/peer/groups.ts';
+import { createPeerApi } from '../../../../../runtime/gossip/peer/peer-api.ts';
+import { openOwnKeys, peerPaths } from '../../../../../runtime/gossip/peer/peer-home.ts';
+import { renew } from '../../../../../runtime/gossip/peer/renewal.ts';
+import { tailOf } from '../../../../../runtime/gossip/peer/rows.ts';
+import { startPeer } from '../../../../../runtime/gossip/peer/start-peer.ts';
+import {
+  OUTBOX_MAX,
+  openPeerStore,
+} from '../../../../../runtime/gossip/store/peer-store.sqlite.ts';
+import { publicMessage, samplePeer } from '../../../../support/gossip/letters.ts';
+import { relayWorld } from '../../../../support/gossip/relay-world.ts';
+import { scratch } from '../../../../support/scratch.ts';
+import { until } from '../../../../support/until.ts';
+import { VirtualClock } from '../../../../support/virtual-clock.ts';
+
+const DAY = 24 * 60 * 60_000;
+const coded = (code: string) => expect.objectContaining({ code });
+
+/** Ann and Bob are contacts without a relay: a spec carries each message itself. */
+async function contacts() {
+  const stack = new AsyncDisposableStack();
+  const folder = stack.use(scratch());
+  const clock = new VirtualClock(Date.UTC(2026, 5, 1));
+  const reports: Error[] = [];
+  const open = async (name: string) => {
+    const home = folder.file(name);
+    const [own, paths] = [await openOwnKeys(home, 'mesh'), peerPaths(home)];
+    const onCorrupt = (error: Error) => reports.push(error);
+    const store = await openPeerStore({ path: paths.store, clock, onCorrupt, boot: () => null });
+    stack.defer(() => store.close());
+    const parts = { store, own, clock, home, paths };
+    return { ...parts, ...createPeerApi(parts) };
+  };
+  const [ann, bob] = [await open('ann'), await open('bob')];
+  await ann.addPeer({ publicKey: bob.own.publicKey, name: 'bob' });
+  await bob.addPeer({ publicKey: ann.own.publicKey, name: 'ann' });
+  const due = async (peer = ann) =>
+    (await peer.store.dueOutgoing(clock.now(), 99)).map(({ envelope }) => envelope);
+  const give = (envelope) => {
+    const key = ann.own.signerOf(envelope.header.sender_id).publicKey;
+    const item = { verified: [{ envelope, from: bob.own.peerId }], quarantined: [], rejected: [] };
+    return bob.store.settle({
+      nowMs: clock.now(),
+      keys: { [envelope.header.sender_id]: key },
+      ...item,
+    });
+  };
+  const read = async () =>
+    (await bob.messages({ kind: 'direct' })).map((one) => [one.text, one.sequence, one.missed]);
+  const pass = async (ms: number) => {
+    await clock.advance(ms);
+    for (const peer of [ann, bob]) {
+      await renew(peer, clock.now());
+      await peer.store.prune(clock.now(), 1000);
+    }
+  };
+  const dispose = () => stack.disposeAsync();
+  return { ann, bob, folder, reports, open, due, give, read, pass, [Symbol.asyncDispose]: dispose };
+}
+
+describe('the id of a request', () => {
+  it('sends once, also concurrently, after a restart and after the message expired', async () => {
+    await using at = await contacts();
+    const [post, send] = [
+      { text: 'a', id: 'p', ttlSeconds: 1 },
+      { to: 'bob', text: 'b', id: 's' },
+    ];
+    const [posted, sent, again] = await Promise.all([
+      at.ann.post(post),
+      at.ann.send(send),
+      at.ann.send(send),
+    ]);
+    expect(again).toEqual(sent);
+    await at.pass(DAY);
+    await at.ann.store.close();
+    const ann = await at.open('ann');
+    expect([await ann.post(post), await ann.send(send)]).toEqual([posted, sent]);
+    await expect(ann.send({ ...send, text: 'c' })).rejects.toEqual(coded('MESH_ERR_PEER_MESSAGE'));
+    expect(await ann.messages()).toMatchObject([{ text: 'b', sequence: 1 }]);
+  });
+});
+
+describe('direct messages', () => {
+  it('wait for an earlier one until it arrives or expires', async () => {
+    await using at = await contacts();
+    await at.ann.send({ to: 'bob', text: '\uFEFFa' });
+    for (const text of ['b', 'c']) await at.ann.send({ to: 'bob', text, ttlSeconds: 60 });
+    await at.ann.send({ to: 'bob', text: 'd' });
+    const [a, b, , d] = await at.due();
+    for (const envelope of [d, b, d]) await at.give(envelope);
+    expect(await at.read()).toEqual([]);
+    await at.give(a);
+    expect(await at.read()).toEqual([
+      ['\uFEFFa', 1, 0],
+      ['b', 2, 0],
+    ]);
+    await at.pass(7 * DAY);
+    expect(await at.read()).toEqual([['d', 4, 1]]);
+  });
+
+  it('keep their numbers and their author through a key change that arrives late', async () => {
+    await using at = await contacts();
+    await at.ann.send({ to: 'bob', text: 'a' });
+    await at.ann.rotateKey();
+    await at.give((await at.due())[0]);
+    await at.pass(8 * DAY);
+    await at.ann.send({ to: 'bob', text: 'b' });
+    const [change, b] = await at.due();
+    await at.give(b);
+    expect(await at.read()).toEqual([]);
+    await at.give(change);
+    const expected = { text: 'b', sequence: 2, missed: 0, authorName: 'ann', isContact: true };
+    expect(await at.bob.messages({ kind: 'direct' })).toMatchObject([expected]);
+    await at.bob.removePeer('ann');
+    expect(await at.bob.messages({ kind: 'direct' })).toMatchObject([{ isContact: false }]);
+  });
+
+  it('stay visible as expired for 90 days, unless a receipt arrived', async () => {
+    await using at = await contacts();
+    const { id } = await at.ann.send({ to: 'bob', text: 'lost', ttlSeconds: 60 });
+    const other = await at.ann.send({ to: 'bob', text: 'arrived', ttlSeconds: 60 });
+    await at.ann.store.markArrived(at.bob.own.peerId, [other.id], 1);
+    await at.ann.clock.advance(60_000);
+    const listed = async () => (await at.ann.messages()).map((one) => [one.text, progressOf(one)]);
+    expect(await listed()).toEqual([
+      ['lost', 'expired'],
+      ['arrived', 'arrived'],
+    ]);
+    await at.ann.removePeer('bob');
+    for (const days of [0, 89]) {
+      await at.pass(days * DAY);
+      expect(await listed()).toEqual([['lost', 'expired']]);
+      expect(await at.ann.deadLetters()).toMatchObject([{ id, code: 'MESH_ERR_ENVELOPE_EXPIRED' }]);
+      expect(await at.ann.resend(id)).toEqual({ deliveries: 0 });
+    }
+    await at.pass(DAY);
+    expect([await listed(), await at.ann.deadLetters()]).toEqual([[], []]);
+  });
+
+  it('go before posts, even if posts fill the outbox', async () => {
+    await using at = await contacts();
+    const absent = Array.from({ length: OUTBOX_MAX }, (_, n) => n.toString(16).padStart(64, '0'));
+    await at.ann.store.addOutgoing(
+      publicMessage(samplePeer(1), 1, { createdAtMs: at.ann.clock.now() }),
+      absent,
+    );
+    const { id } = await at.ann.send({ to: 'bob', text: 'urgent' });
+    expect((await at.due()).slice(0, 2)).toMatchObject([
+      { header: { message_id: id } },
+      { header: { kind: 'public' } },
+    ]);
+  });
+});
+
+describe('a group update', () => {
+  it('is repeated after it expires, but not for a member who was excluded', async () => {
+    await using at = await contacts();
+    await at.ann.group({ name: 'ops', change: 'create' });
+    await at.ann.group({ name: 'ops', change: 'invite', peer: 'bob' });
+    const [{ body }] = await at.due();
+    await at.pass(8 * DAY);
+    expect(await at.due()).toMatchObject([{ body }]);
+    await at.ann.group({ name: 'ops', change: 'rotate', peer: 'bob' });
+    await at.pass(8 * DAY);
+    expect(await at.due()).toEqual([]);
+  });
+
+  it('adds only its key if a later key has overtaken it', () => {
+    const first = keyAfter([]);
+    const second = keyAfter([first]);
+    const third = keyAfter([second, first]);
+    const group = { name: 'ops', keys: [third, first], members: ['ann'], error: null };
+    const after = (key: Uint8Array) =>
+      updated(group, 'ann', 'me', {
+        name: 'ops',
+        key: Buffer.from(key).toString('hex'),
+        members: ['eve'],
+      });
+    expect(after(second)).toEqual({ ...group, keys: [third, second, first] });
+    expect(after(first)).toEqual(group);
+    expect(after(keyAfter([third]))?.members).toEqual(['ann', 'eve']);
+  });
+});
+
+describe('a saved row', () => {
+  it.each(['ann', 'ann/peer/peer.sqlite'])('skips nothing after %s was restored', async (path) => {
+    await using at = await contacts();
+    const session = async (...texts: string[]) => {
+      const ann = await at.open('ann');
+      for (const text of texts) await ann.post({ text });
+      const rows = (await ann.messages()).map(({ row }) => row);
+      await ann.store.close();
+      return rows;
+    };
+    await at.ann.store.close();
+    await session('a');
+    const copy = { recursive: true, preserveTimestamps: true };
+    cpSync(at.folder.file(path), at.folder.file('backup'), copy);
+    expect(await session('b', 'c')).toEqual([1, 2, 3]);
+    cpSync(at.folder.file('backup'), at.folder.file(path), copy);
+    await session('d', 'e', 'f');
+    const ann = await at.open('ann');
+    expect((await tailOf(ann, 3).next()).value).toMatchObject({ text: 'd' });
+    await expect(tailOf(ann, 2 ** 52).next()).rejects.toEqual(coded('MESH_ERR_GOSSIP_CURSOR'));
+    expect(at.reports).toEqual([]);
+  });
+});
+
+describe('openPeerStore', () => {
+  it.each([truncateSync, rmSync])('reports a store that was emptied or deleted', async (lose) => {
+    await using at = await contacts();
+    await at.ann.store.close();
+    lose(at.ann.paths.store);
+    await (await at.open('ann')).store.close();
+    await at.open('ann');
+    expect(at.reports).toEqual([coded('MESH_ERR_DATABASE_CORRUPT')]);
+  });
+});
+
+describe('withCheckedArguments', () => {
+  it('rejects wrong types with a code, and accepts unset options and extra fields', async () => {
+    await using at = await contacts();
+    const peer = withCheckedArguments({ ...at.ann, tail: (after) => tailOf(at.ann, after) });
+    const tail = (...given: unknown[]) => peer.tail(...given).next();
+    for (const call of [
+      () => peer.post(),
+      () => peer.post('hello'),
+      () => peer.post({ text: 1 }),
+      () => peer.post({ text: 'a', id: '' }),
+      () => peer.post({ text: 'a', id: 'x'.repeat(257) }),
+      () => peer.send({ to: 7, text: 'a' }),
+      () => peer.addPeer({}),
+      () => peer.removePeer(),
+      () => peer.setRule({ who: 'bob' }),
+      () => peer.group({ name: 'ops', change: 'delete' }),
+      () => peer.messages({ kind: 'secret' }),
+      () => peer.markRead(Number.NaN),
+      () => tail(),
+      () => tail(-1),
+      () => tail(0, { isContact: true }),
+    ])
+      await expect(call(), String(call)).rejects.toEqual(coded('MESH_ERR_CONTROL_INVALID_REQUEST'));
+    await peer.post({ text: 'a', replyTo: undefined, colour: 'red' });
+    await peer.setRule({ who: 'bob', rule: null });
+    expect(await peer.messages({ limit: Infinity })).toHaveLength(1);
+  });
+});
+
+describe('startPeer', () => {
+  it('ends its tails when it stops, and sends a direct message although the relay refuses its posts', async () => {
+    using folder = scratch();
+    await using world = await relayWorld({ limits: { senderItemsMax: 16 } });
+    await using peer = await startPeer({ home: folder.path, relay: world.relay.url });
+    const publicKey = Buffer.from(samplePeer(1).publicKey).toString('hex');
+    await peer.addPeer({ publicKey, name: 'absent' });
+    const tailed = Array.fromAsync(peer.tail({ after: 0, isContact: true }));
+    await Promise.all(Array.from({ length: 17 }, () => peer.post({ text: 'reading' })));
+    await until(() => 'MESH_ERR_RELAY_SENDER_FULL' in world.relay.refusals());
+    await peer.send({ to: 'absent', text: 'urgent' });
+    await until(async () => progressOf((await peer.messages()).at(-1)) === 'at the relay');
+    await peer.stop();
+    expect(await tailed).toEqual([]);
+  });
+});
