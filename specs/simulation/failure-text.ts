@@ -10,7 +10,13 @@ export function failureText(
     peers,
     relays = 1,
     isTraced,
-  }: { readonly peers: number; readonly relays?: number; readonly isTraced: boolean },
+    isOutages = false,
+  }: {
+    readonly isOutages?: boolean;
+    readonly peers: number;
+    readonly relays?: number;
+    readonly isTraced: boolean;
+  },
 ): string {
   const lines = (texts: readonly string[]): string => texts.map((one) => `  ${one}\n`).join('');
   const shown = isTraced ? trace : trace.slice(-TRACE_SHOWN);
@@ -18,6 +24,6 @@ export function failureText(
     `\nSeed ${seed} broke a rule:\n${lines(violations)}` +
     `The last of its trace:\n${lines(shown)}` +
     'Run it again, with all of the trace:\n' +
-    `  npm run sim -- --peers ${peers}${relays > 1 ? ` --relays ${relays}` : ''} --first-seed ${seed} --seeds 1 --trace\n`
+    `  npm run sim -- --peers ${peers}${relays > 1 ? ` --relays ${relays}` : ''} --first-seed ${seed} --seeds 1${isOutages ? ' --outages' : ''} --trace\n`
   );
 }

@@ -7,10 +7,11 @@ import { availableParallelism } from 'node:os';
 import { parseArgs } from 'node:util';
 import { Worker } from 'node:worker_threads';
 import { TRACE_SHOWN, failureText } from './failure-text.ts';
-import { runSeed, type RunResult } from './world.ts';
+import { runWorlds } from './outages.ts';
+import type { RunResult } from './world.ts';
 
 const USAGE =
-  'npm run sim -- [--peers N] [--seeds N] [--relays N] [--first-seed N] [--seconds S] [--trace] [--keyed]';
+  'npm run sim -- [--peers N] [--seeds N] [--relays N] [--first-seed N] [--seconds S] [--trace] [--outages] [--keyed]';
 /** Beyond this one run takes hours and gigabytes. */
 const PEERS_MAX = 1000;
 const SEEDS_MAX = 1_000_000;
@@ -38,6 +39,7 @@ function wishOf(args: readonly string[]) {
       'first-seed': { type: 'string', default: '1' },
       seconds: { type: 'string', default: '86400' },
       keyed: { type: 'boolean', default: false },
+      outages: { type: 'boolean', default: false },
       trace: { type: 'boolean', default: false },
     },
   });
@@ -48,6 +50,8 @@ function wishOf(args: readonly string[]) {
     firstSeed: count('first-seed', values['first-seed'], 0, Number.MAX_SAFE_INTEGER),
     seconds: count('seconds', values.seconds, 1, 86_400),
     isTraced: values.trace,
+    /** Only the world with long outages, for every seed. */
+    isOutages: values.outages,
     /** Keyed actors instead of peers. */
     isKeyed: values.keyed,
   };
@@ -78,10 +82,10 @@ function notify(sum: Sum, wish: Wish, beganAtMs: number, isLast: boolean): void 
 /** Runs one seed after the other in this thread or another. */
 type Runner = ReturnType<typeof createRunner>;
 
-function createRunner({ peers, relays, isTraced, seeds }: Wish) {
-  const options = { peers, relays, traceMax: isTraced ? TRACE_ALL : TRACE_SHOWN };
+function createRunner({ peers, relays, isTraced, isOutages, seeds }: Wish) {
+  const options = { peers, relays, isOutages, traceMax: isTraced ? TRACE_ALL : TRACE_SHOWN };
   if (seeds === 1 && peers < LARGE_PEERS)
-    return { run: (seed) => runSeed({ seed, ...options }), end: () => Promise.resolve() };
+    return { run: (seed) => runWorlds({ seed, ...options }), end: () => Promise.resolve() };
   const worker = new Worker(new URL('seeds.worker.ts', import.meta.url), {
     resourceLimits: {
       maxOldGenerationSizeMb: HEAP_MB + HEAP_PER_PEER_MB * peers,

@@ -326,7 +326,7 @@ function keyOf(publicKey: Uint8Array): KeyObject {
 }
 
 /** What worker threads do elsewhere; here it happens at once, so that a seed decides all. */
-const verifySignatures = async (checks: readonly SignatureCheck[]): Promise<boolean[]> =>
+export const verifySignatures = async (checks: readonly SignatureCheck[]): Promise<boolean[]> =>
   checks.map(({ publicKey, message, signature }) =>
     verifyBytes(null, message, keyOf(publicKey), signature),
   );

@@ -1,10 +1,19 @@
 /** Seeds that break no rule, and defects of which each is found. `npm run sim` runs more of both. */
 import { describe, expect, it } from 'vitest';
+import { runOutages } from '../../simulation/outages.ts';
 import { NO_BUG, PLANTED_BUGS } from '../../simulation/planted-bugs.ts';
 import { runSeed } from '../../simulation/world.ts';
 
 /** Seeds after which a planted defect counts as not found. */
 const LOOKED_AT = 6;
+
+describe('simulated peers that are offline for more than seven days', () => {
+  it.each([1, 2, 3, 4])('break no rule with seed %i', async (seed) => {
+    const { violations, checks } = await runOutages(seed);
+    expect(violations).toEqual([]);
+    expect(checks).toBeGreaterThan(20);
+  });
+});
 
 describe('a simulated mesh of five peers', () => {
   it('breaks no rule and comes to agree, whatever befalls it', async () => {

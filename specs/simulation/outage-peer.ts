@@ -1,0 +1,212 @@
+/** A peer of the world with long outages: the real tree, API, groups and SQLite store, on a virtual clock. */
+import { createPrivateKey } from 'node:crypto';
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { GossipCounters } from '../../actors/gossip/counters.ts';
+import { PeerClock } from '../../actors/gossip/peer-clock.ts';
+import type { RelayClient } from '../../actors/gossip/ports/relay-client.ts';
+import type { Random } from '../../machines/kernel/random.ts';
+import { createEnvelopeVerifier } from '../../runtime/gossip/envelope-crypto.ts';
+import { gossipTree } from '../../runtime/gossip/gossip-tree.ts';
+import type { MessageView } from '../../runtime/gossip/message-view.ts';
+import { metaCodec } from '../../runtime/gossip/meta-codec.ts';
+import { followGroups, isReadable } from '../../runtime/gossip/peer/group-api.ts';
+import { createPeerApi } from '../../runtime/gossip/peer/peer-api.ts';
+import type { PeerApi } from '../../runtime/gossip/peer/peer-control.ts';
+import { openOwnKeys, peerPaths } from '../../runtime/gossip/peer/peer-home.ts';
+import { renew } from '../../runtime/gossip/peer/renewal.ts';
+import { tailOf } from '../../runtime/gossip/peer/rows.ts';
+import type { OwnKeys } from '../../runtime/gossip/signer.ts';
+import { openPeerStore } from '../../runtime/gossip/store/peer-store.sqlite.ts';
+import { createTree } from '../../supervisor/index.ts';
+import { settle, type VirtualClock } from '../support/virtual-clock.ts';
+import { PartyClock } from './party-clock.ts';
+import type { SimNetwork } from './sim-network.ts';
+import { MESH, verifySignatures } from './sim-peer.ts';
+
+export interface OutageParts {
+  readonly clock: VirtualClock;
+  readonly random: Random;
+  readonly network: SimNetwork;
+  readonly folder: string;
+  readonly violate: (what: string) => void;
+  /** Store calls in progress. Virtual time stands still until there are none. */
+  calls: number;
+}
+
+const never = () => new Promise<never>(() => undefined);
+
+/** Key files and group files are real. */
+export const isWritingFiles = (): boolean =>
+  process.getActiveResourcesInfo().some((name) => /^(?:FSReq|CloseReq)/.test(name));
+
+const PKCS8_PREFIX = '302e020100300506032b657004220420';
+
+export class OutagePeer {
+  readonly name: string;
+  /** What the peer's program has read with `tail`, over all its restarts. */
+  readonly read: MessageView[] = [];
+  /** The same for a `tail` that is limited to contacts. */
+  readonly readOfContacts: MessageView[] = [];
+  own!: OwnKeys;
+  api!: PeerApi;
+  hasRotated = false;
+  /** The peer is killed right after this many further commits. */
+  commitsLeft = Infinity;
+  readonly #world: OutageParts;
+  readonly #home: string;
+  #store!: Awaited<ReturnType<typeof openPeerStore>>;
+  #party: PartyClock | undefined;
+  #stopListening: (() => void)[] = [];
+
+  constructor(world: OutageParts, name: string) {
+    this.#world = world;
+    this.name = name;
+    this.#home = join(world.folder, name);
+  }
+
+  get isUp(): boolean {
+    return this.#party?.isDead === false;
+  }
+
+  async open(): Promise<void> {
+    const { clock, random } = this.#world;
+    mkdirSync(peerPaths(this.#home).folder, { recursive: true, mode: 0o700 });
+    this.#writeKey(peerPaths(this.#home).key);
+    this.own = await openOwnKeys(this.#home, MESH);
+    const time = { boot: () => null, isTimeKnown: () => true };
+    this.#store = await openPeerStore({ path: ':memory:', clock, random, ...time });
+  }
+
+  close(): Promise<void> {
+    this.kill();
+    return this.#store.close();
+  }
+
+  rotateKey(): Promise<unknown> {
+    this.hasRotated = true;
+    this.#writeKey(peerPaths(this.#home).nextKey);
+    return this.api.rotateKey();
+  }
+
+  /** As `kill -9`: only what was committed stays. */
+  kill(): void {
+    this.#party?.kill();
+    this.commitsLeft = Infinity;
+    for (const stop of this.#stopListening.splice(0)) stop();
+  }
+
+  start(): void {
+    if (this.isUp) return;
+    const { random, violate } = this.#world;
+    const party = (this.#party = new PartyClock(this.#world.clock, 0));
+    const clock = new PeerClock(party);
+    const [store, own, home] = [this.#mortalStore(party), this.own, this.#home];
+    const parts = { store, own, clock, home, paths: peerPaths(home) };
+    const relay = this.#client(party, clock);
+    const warn = (what: string, error: unknown) =>
+      violate(`${this.name} ${what}: ${String(error)}`);
+    const tree = createTree(
+      gossipTree({
+        ...parts,
+        random,
+        relay,
+        inboxes: [relay],
+        signer: own,
+        verifier: createEnvelopeVerifier({ meshId: MESH, pool: { verifySignatures } }),
+        meta: metaCodec,
+        reconciler: null,
+        root: 'gossip',
+        counters: new GossipCounters(),
+        isReadable: (envelope) => isReadable(parts, envelope),
+        renew: (nowMs) => renew(parts, nowMs),
+        warn,
+        tree: new Proxy({}, { get: (_, name) => tree[name].bind(tree) }),
+      }),
+      { clock: party, random },
+    );
+    tree.onReport((report) => {
+      if (report.type === 'crash') warn('crashed', JSON.stringify(report).slice(0, 400));
+    });
+    void tree.start();
+    this.api = createPeerApi(parts);
+    const ignore = async (): Promise<void> => undefined;
+    followGroups(parts, this.api, ignore, (error) => warn('failed to update a group', error));
+    const follow = async (read: MessageView[], isContact: boolean): Promise<void> => {
+      for await (const message of tailOf(parts, { after: read.at(-1)?.row ?? 0, isContact }))
+        read.push(message);
+    };
+    for (const isContact of [false, true])
+      follow(isContact ? this.readOfContacts : this.read, isContact).catch((error: unknown) =>
+        warn('failed to read', error),
+      );
+  }
+
+  #writeKey(path: string): void {
+    const der = Buffer.from(PKCS8_PREFIX + this.#world.random.hex(32), 'hex');
+    const key = createPrivateKey({ key: der, format: 'der', type: 'pkcs8' });
+    writeFileSync(path, key.export({ format: 'pem', type: 'pkcs8' }), { mode: 0o600 });
+  }
+
+  /** A killed process gets no answers and no notifications. */
+  #mortalStore(party: PartyClock) {
+    const world = this.#world;
+    return new Proxy(this.#store, {
+      get: (store, name: string) =>
+        name.startsWith('on')
+          ? (listener: unknown) => {
+              const stop = party.isDead ? () => undefined : store[name](listener);
+              this.#stopListening.push(stop);
+              return stop;
+            }
+          : async (...args: unknown[]) => {
+              if (party.isDead) return never();
+              world.calls++;
+              let result: unknown;
+              try {
+                // Otherwise the speed of the disk would decide the order of commits.
+                while (isWritingFiles()) await settle(1);
+                result = await store[name](...args);
+              } finally {
+                world.calls--;
+              }
+              if (COMMITS.has(name) && !party.isDead && --this.commitsLeft <= 0) this.kill();
+              return party.isDead ? never() : result;
+            },
+    });
+  }
+
+  /** Posts with the key that signed, and reads the inboxes of all keys. */
+  #client(party: PartyClock, clock: PeerClock): RelayClient {
+    const as = (id: string): RelayClient => {
+      const key = this.own.keys.find((one) => one.id === id);
+      const publicKey = Buffer.from(key?.publicKey ?? []).toString('hex');
+      return this.#world.network.clientOf({ id, publicKey }, party, clock);
+    };
+    let leasedFrom = this.own.peerId;
+    return {
+      post: async (mail, signal) => {
+        const results = new Map();
+        for (const [id, some] of Map.groupBy(mail, ({ envelope }) => envelope.header.sender_id))
+          for (const [at, result] of (await as(id).post(some, signal)).entries())
+            results.set(some[at], result);
+        return mail.map((one) => results.get(one));
+      },
+      lease: async (max, signal) => {
+        for ({ id: leasedFrom } of this.own.keys) {
+          const items = await as(leasedFrom).lease(max, signal);
+          if (items.length > 0) return items;
+        }
+        return [];
+      },
+      ack: (leases, signal) => as(leasedFrom).ack(leases, signal),
+      onWake: (listener) => {
+        const stop = as(this.own.peerId).onWake(listener);
+        this.#stopListening.push(stop);
+        return stop;
+      },
+    };
+  }
+}
+
+const COMMITS = new Set(['publish', 'settle', 'settleOutgoing', 'addOutgoing', 'markArrived']);
