@@ -1,0 +1,85 @@
+/** `two-releases.ts OLD_CHECKOUT` lets a peer of that checkout and one of this checkout use every kind of message. */
+import assert from 'node:assert/strict';
+import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
+
+const load = async (root: string) => ({
+  ...(await import(join(root, 'runtime/gossip/peer/start-peer.ts'))),
+  ...(await import(join(root, 'runtime/gossip/relay/relay.ts'))),
+});
+const releases = {
+  old: await load(process.argv[2]),
+  new: await load(join(import.meta.dirname, '../../..')),
+};
+
+/** The spec that runs this program has the deadline. Ending with it leaves no process behind. */
+async function until(look: () => Promise<unknown>) {
+  for (const parent = process.ppid; process.ppid === parent; await pause(100)) {
+    const found = await look();
+    if (found) return found;
+  }
+  process.exit(1);
+}
+const find = async (peer, text: string) =>
+  (await peer.messages()).findLast((one) => one.text === text);
+const hears = (peer, text: string) => {
+  console.error(`waiting for: ${text}`);
+  return until(() => find(peer, text));
+};
+
+/** Sends a message, and waits until it is read and its receipt is back. */
+async function exchange(from, to, request) {
+  await from.send(request);
+  const heard = await hears(to, request.text);
+  await until(async () => (await find(from, request.text)).deliveries[0].arrivedAt);
+  return heard;
+}
+
+for (const [name, { startRelay }] of Object.entries(releases)) {
+  const relay = await startRelay({ path: `${name}.sqlite` });
+  const start = (release: string, home: string) =>
+    releases[release].startPeer({ home: `${name}-${home}`, relay: relay.url });
+  let [ann, bob] = [await start('new', 'ann'), await start('old', 'bob')];
+  // Posts from before they were contacts arrive only through the handshake.
+  await ann.post({ text: 'early post of ann', id: 'p' });
+  await bob.post({ text: 'early post of bob' });
+  await ann.addPeer({ publicKey: (await bob.info()).publicKey, name: 'bob' });
+  await bob.addPeer({ publicKey: (await ann.info()).publicKey, name: 'ann' });
+  await hears(bob, 'early post of ann');
+  await hears(ann, 'early post of bob');
+
+  await exchange(ann, bob, { to: 'bob', text: 'one', id: 'd' });
+  const { sequence, isContact } = await exchange(bob, ann, { to: 'ann', text: 'unnumbered' });
+  assert.deepEqual([sequence, isContact], [null, true]);
+
+  await ann.group({ name: 'ops', change: 'create' });
+  await ann.group({ name: 'ops', change: 'invite', peer: 'bob' });
+  await hears(bob, '(shares the group ops)');
+  await bob.group({ name: 'ops', change: 'join' });
+  // A request for the key must change nothing in an old release.
+  const { publicKey } = await ann.info();
+  const ask = { mesh: 'group/1', name: 'ops', key: null, members: [publicKey, publicKey] };
+  await ann.send({ to: 'bob', text: JSON.stringify(ask) });
+  for (const [from, to, who] of [
+    [ann, bob, 'ann'],
+    [bob, ann, 'bob'],
+  ]) {
+    await from.group({ name: 'ops', change: 'rotate' });
+    await exchange(from, to, { group: 'ops', text: `with the key of ${who}` });
+  }
+  console.log(`${name} relay: ok`);
+
+  if (name === 'new') {
+    // Bob upgrades and Ann rolls back; then Ann upgrades again. The numbering continues.
+    await Promise.all([ann.stop(), bob.stop()]);
+    [ann, bob] = [await start('old', 'ann'), await start('new', 'bob')];
+    await exchange(ann, bob, { to: 'bob', text: 'after the rollback' });
+    await ann.stop();
+    ann = await start('new', 'ann');
+    const two = await exchange(ann, bob, { to: 'bob', text: 'two' });
+    assert.deepEqual([two.sequence, two.missed], [2, 0]);
+    console.log('swapped stores: ok');
+  }
+  await Promise.all([ann.stop(), bob.stop()]);
+  await relay.stop();
+}
