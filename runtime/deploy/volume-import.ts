@@ -57,7 +57,7 @@ function rootOf(folder: string, volume: string, rows: readonly Row[]): string {
   );
 }
 
-export interface VolumeImport extends Pick<ProgressOptions, 'onProgress'> {
+interface VolumeImport extends Pick<ProgressOptions, 'onProgress'> {
   readonly app: string;
   readonly volumes: readonly string[];
   /** Default: the only volume. */

@@ -381,7 +381,7 @@ describe('an image', NEEDS_IMAGES, () => {
       { manifest: { dataName: 'notes' } },
     ],
   ])('is refused for %s', async (_, code, options, settings) => {
-    expect(await failure(deploy('bad', await build(options), settings))).toContain(code);
+    expect(await failure(deploy(`bad-${count}`, await build(options), settings))).toContain(code);
   });
 
   /** Deploys a package that was put together by hand, as any deployer can. */
