@@ -25,10 +25,11 @@ const stateOf = ({ state, view }: Shown): object => ({ ...state, context: view }
 interface Watcher {
   readonly user: unknown;
   readonly endsMs: number;
-  /** Undefined until the actor has been read. */
-  stream?: ReadableStreamDefaultController<Uint8Array>;
-  sent?: Shown;
-  isBehind?: boolean;
+  /** Undefined until the actor has been read, and after the client has left. */
+  stream: ReadableStreamDefaultController<Uint8Array> | undefined;
+  sent: Shown | undefined;
+  /** Whether the stream holds a chunk that the client has not read. */
+  isFull: boolean;
 }
 
 export class Audience {
@@ -63,7 +64,7 @@ export class Audience {
   async join(user: unknown, signal: AbortSignal): Promise<ReadableStream<Uint8Array>> {
     // The random part keeps the clients that connected together from reconnecting together.
     const endsMs = performance.now() + (STREAM_MS - HEARTBEAT_MS) * (1 - Math.random() / 5);
-    const watcher: Watcher = { user, endsMs };
+    const watcher: Watcher = { user, endsMs, stream: undefined, sent: undefined, isFull: false };
     this.#watchers.add(watcher);
     const actor = this.#tree.actor(this.#path);
     // Subscribe first, so that a deletion right after the read is noticed.
@@ -77,19 +78,40 @@ export class Audience {
       const first = this.#end === 'interrupted' ? undefined : this.#frameFor(watcher);
       if (!first) throw liveError('MESH_ERR_LIVE_UNAVAILABLE', 'The actor cannot be shown.');
       signal.addEventListener('abort', () => this.#dismiss(watcher));
-      return new ReadableStream({
+      return this.#streamFor(watcher, first, signal);
+    } catch (error) {
+      this.#remove(watcher);
+      throw error;
+    }
+  }
+
+  /**
+   * `pull` stays pending while the client keeps up, which saves two calls for each frame. A stream
+   * calls `size` only for a chunk that it has to queue.
+   */
+  #streamFor(watcher: Watcher, first: Uint8Array, signal: AbortSignal): ReadableStream<Uint8Array> {
+    let endPull: (() => void) | undefined;
+    const size = (): number => {
+      watcher.isFull = true;
+      endPull?.();
+      return 1;
+    };
+    return new ReadableStream<Uint8Array>(
+      {
         start: (stream) => {
           stream.enqueue(first);
           watcher.stream = stream;
           if (this.#end || signal.aborted) this.#dismiss(watcher);
         },
-        pull: () => void (watcher.isBehind && this.#update(watcher)),
+        pull: () =>
+          new Promise((resolve) => {
+            [endPull, watcher.isFull] = [resolve, false];
+            this.#update(watcher);
+          }),
         cancel: () => this.#remove(watcher),
-      });
-    } catch (error) {
-      this.#remove(watcher);
-      throw error;
-    }
+      },
+      { size },
+    );
   }
 
   /** Ends all streams. Their clients reconnect, unless the actor has finished. */
@@ -121,15 +143,13 @@ export class Audience {
       this.#frameTimer = undefined;
       if (this.#rev !== rev) this.#publish();
     }, FRAME_MS);
-    for (const watcher of this.#watchers) if (watcher.sent?.rev !== rev) this.#update(watcher);
+    for (const watcher of this.#watchers) this.#update(watcher);
   }
 
   /** A client that has not read its last frame is skipped, and later gets one frame for all it missed. */
   #update(watcher: Watcher): void {
-    const { stream } = watcher;
-    if (!stream || !this.#watchers.has(watcher)) return;
-    watcher.isBehind = !this.#end && !stream.desiredSize;
-    if (watcher.isBehind) return;
+    const { stream, isFull, sent } = watcher;
+    if (!stream || (!this.#end && (isFull || sent?.rev === this.#rev))) return;
     const frame = this.#frameFor(watcher);
     if (frame) stream.enqueue(frame);
     else this.#dismiss(watcher);
@@ -150,7 +170,8 @@ export class Audience {
       const frame: Frame = from
         ? { rev, changes: diff(stateOf(from), stateOf(to)), isLast }
         : { rev, state: stateOf(to), isLast };
-      const bytes = encoder.encode(`data: ${JSON.stringify(frame)}\n\n`);
+      // `node:http` would wrap any other array in a Buffer for each client.
+      const bytes = Buffer.from(encoder.encode(`data: ${JSON.stringify(frame)}\n\n`).buffer);
       if (from) this.#lastFrame = { from, to, bytes };
       return bytes;
     } catch (error) {
@@ -183,15 +204,16 @@ export class Audience {
   #beat(): void {
     for (const watcher of this.#watchers)
       if (watcher.stream && watcher.endsMs < performance.now()) this.#dismiss(watcher);
-      else if (watcher.stream?.desiredSize) watcher.stream.enqueue(HEARTBEAT);
+      else if (!watcher.isFull) watcher.stream?.enqueue(HEARTBEAT);
   }
 
   #dismiss(watcher: Watcher): void {
-    if (this.#watchers.has(watcher)) watcher.stream?.close();
+    watcher.stream?.close();
     this.#remove(watcher);
   }
 
   #remove(watcher: Watcher): void {
+    watcher.stream = undefined;
     this.#watchers.delete(watcher);
     if (this.#watchers.size === 0) this.close();
   }
