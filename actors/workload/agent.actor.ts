@@ -38,6 +38,7 @@ import { isUnavailable } from './ports/fabric.ts';
 import type { WorkloadPorts } from './ports/instance.ts';
 import type { Supervision } from './ports/supervision.ts';
 import { trialMsOf } from './rollout.actor.ts';
+import { untilRelieved } from './trial.ts';
 
 type Provided = NonNullable<Parameters<typeof agentMachine.provide>[0]>;
 type Bindings = Required<NonNullable<Provided['actors']>>;
@@ -298,8 +299,12 @@ function createInstanceKeeper(ports: WorkloadPorts, slot: Slot, logic: InstanceL
     },
     stop(instances: readonly string[], how: StopEvent): void {
       for (const instance of instances) {
+        const send = (): void => void tree.send(instancePath(slot.node, instance), { type: how });
         const notify = (): void => {
-          tree.send(instancePath(slot.node, instance), { type: how });
+          if (how === 'abort' || ports.actorFiles === undefined) return send();
+          void untilRelieved(ports, slot, instance)
+            .catch((error: unknown) => ports.warn(`keeping ${instance} for its actors`, error))
+            .then(send);
         };
         const begun = arrivalOf(instance);
         if (begun === undefined) notify();
@@ -354,8 +359,10 @@ async function switchTraffic(
   // After a crash, the next incarnation has read the old roles and is stopping the candidate.
   signal.throwIfAborted();
   await fabric.promote(endpoint, from?.instance ?? null);
-  // Workers and TCP services get no standby, because a standby worker would keep doing its work.
-  const standsBy = from !== null && !/^(?:worker|tcp):/.test(endpoint.url);
+  // A worker or TCP service on standby keeps doing its work, so only its keyed actors justify that.
+  const standsBy =
+    from !== null &&
+    (!/^(?:worker|tcp):/.test(endpoint.url) || (await ports.actorFiles?.hasActors(slot.app)));
   return {
     trialMs: standsBy ? await trialMsOf(ports, to.digest, await fabric.history(slot.app)) : 0,
     holdsPort: await holdsPort(ports, to.instance),

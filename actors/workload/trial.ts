@@ -6,7 +6,8 @@ import { pause } from '../../machines/kernel/clock.ts';
 import { isDeployedWith } from '../../machines/workload/changes.ts';
 import type { InstanceRecord } from '../../machines/workload/instance-record.ts';
 import type { PreparedFiles } from '../../machines/workload/instance-rules.ts';
-import type { Deployment, Revision } from '../../machines/workload/plan.ts';
+import type { Deployment, Revision, Slot } from '../../machines/workload/plan.ts';
+import { instancePath } from './paths.ts';
 import type { Fabric } from './ports/fabric.ts';
 import type { WorkloadPorts } from './ports/instance.ts';
 
@@ -68,7 +69,7 @@ export async function withTrial(
   const earlier = standings.filter(({ accepted }) => accepted !== undefined);
   if (earlier.length === 0) return actorFiles.beginTrial(record.instance, files, null);
   const hasStandby =
-    (files.settings.type ?? 'web') === 'web' &&
+    ((files.settings.type ?? 'web') === 'web' || (await actorFiles.hasActors(record.app))) &&
     (await fabric.plan(record.app))?.strategy === 'blue_green' &&
     (await Promise.all(earlier.map((one) => isServing(fabric, one)))).includes(true);
   return actorFiles.beginTrial(record.instance, files, hasStandby ? 'standby' : 'alone');
@@ -97,4 +98,24 @@ export async function followTrial(
       if (!isFailing && !signal.aborted) warn(`following the trial of ${instance}`, error);
       isFailing = true;
     }
+}
+
+/**
+ * Resolves when a replaced instance may stop. With keyed actors, an instance of the accepted revision
+ * keeps running them for as long as the active instance of its slot is on trial.
+ */
+export async function untilRelieved(
+  { fabric, actorFiles, clock, tree }: WorkloadPorts,
+  { app, node, ordinal }: Slot,
+  instance: string,
+): Promise<void> {
+  if (!(await actorFiles?.hasActors(app))) return;
+  while (tree.snapshotOf(instancePath(node, instance))?.status === 'active') {
+    const records = await fabric.instances({ app, node });
+    const own = records.find((one) => one.instance === instance);
+    const active = records.find((one) => one.ordinal === ordinal && one.role === 'active');
+    const accepted = (await standingsOf(fabric, app))[0]?.accepted;
+    if (!own || !active || !isSame(accepted, own) || isSame(accepted, active)) return;
+    await pause(clock, REVIEW_MS);
+  }
 }

@@ -69,6 +69,7 @@ export function createActorFiles(paths: Paths): ActorFiles {
       const MESH_ACTORS_FILE = announcementOf(paths, app);
       return share(MESH_ACTORS_FILE, files, { MESH_ACTORS_FILE });
     },
+    hasActors: async (app) => (await readAnnouncement(paths, app)).digest !== undefined,
     async beginTrial(instance, files, kind) {
       const file = trialOf(instance);
       await rm(dirname(file), { recursive: true, force: true });

@@ -33,6 +33,8 @@ export interface SporeFiles {
 export interface ActorFiles {
   /** Gives an instance `MESH_ACTORS_FILE`, in which it can say where its journal is. */
   offer(app: string, files: PreparedFiles): Promise<PreparedFiles>;
+  /** Whether the app has said on this server that it has keyed actors. Never rejects. */
+  hasActors(app: string): Promise<boolean>;
   /**
    * Gives an instance the files of a trial, which are removed with it. `kind` is the content of
    * `MESH_TRIAL_FILE`: whether the previous release keeps running during the trial. Null creates no

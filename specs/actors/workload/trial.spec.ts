@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { followTrial, withTrial } from '../../../actors/workload/trial.ts';
+import { followTrial, untilRelieved, withTrial } from '../../../actors/workload/trial.ts';
 import { DEFAULT_SETTINGS } from '../../../machines/workload/instance-rules.ts';
 import { DIGEST_A, instanceRecord } from '../../../runtime/charts/models/workload-samples.ts';
 import { createActorFiles } from '../../../runtime/workload/actor-files.fs.ts';
@@ -27,6 +27,7 @@ async function trialWorld() {
   const ports = {
     fabric,
     clock,
+    tree: { snapshotOf: () => (reviews++, { status: 'active' }) },
     actorFiles: counted,
     warn: (_, error) => expect.fail(String(error)),
   };
@@ -40,6 +41,12 @@ async function trialWorld() {
   return {
     fabric,
     trials,
+    ports,
+    /** Does what an app with keyed actors does at its start. */
+    async announce(app) {
+      const { env } = await trials.offer(app, { env: {} });
+      writeFileSync(env['MESH_ACTORS_FILE'], JSON.stringify({ digest: DIGEST_A }));
+    },
     /** Starts an instance of the second release, and returns its trial file. */
     async start(instance, { type = 'web', ...more } = {}) {
       const record = instanceRecord({ instance, digest: DIGEST_B, generation: 2, ...more });
@@ -62,11 +69,13 @@ async function trialWorld() {
 }
 
 describe('withTrial', () => {
-  it('promises a standby only to a web instance whose predecessor serves on some server', async () => {
-    const { fabric, start } = await trialWorld();
+  it('promises a standby only to a web or keyed instance whose predecessor serves on some server', async () => {
+    const { fabric, start, announce } = await trialWorld();
     const kindOf = async (...given) => readFileSync(await start(...given), 'utf8');
     expect(await kindOf('hello-1')).toBe('standby');
     expect(await kindOf('hello-worker-1', { app: WORKER.app, type: 'worker' })).toBe('alone');
+    await announce(WORKER.app);
+    expect(await kindOf('hello-worker-2', { app: WORKER.app, type: 'worker' })).toBe('standby');
     expect(await start('hello-2', { digest: DIGEST_A })).toBeUndefined();
     await fabric.forgetInstance('hello-old');
     expect(await kindOf('hello-3')).toBe('alone');
@@ -84,6 +93,30 @@ describe('followTrial', () => {
     await fabric.endDeployment(WORKER.app, 2, last, null);
     await review(last === 'succeeded' ? () => !files.some(existsSync) : undefined);
     expect(files.map(existsSync)).toEqual(files.map(() => last === 'reverted'));
+  });
+});
+
+describe('untilRelieved', () => {
+  it.each([
+    ['all processes have succeeded', (f) => f.endDeployment(WORKER.app, 2, 'succeeded', null)],
+    ['its successor is gone', (fabric) => fabric.forgetInstance('hello-1')],
+  ])('keeps the accepted instance of a keyed app until %s', async (_, end) => {
+    const { fabric, ports, start, review, announce } = await trialWorld();
+    const slot = { app: 'hello', node: 'node-2', ordinal: 0 };
+    await start('hello-1', slot);
+    const endpoint = { app: 'hello', node: 'node-2', instance: 'hello-1', generation: 2 };
+    await fabric.promote({ ...endpoint, url: 'http://127.0.0.1:9' }, 'hello-old');
+    await untilRelieved(ports, slot, 'hello-old');
+
+    await announce('hello');
+    let isRelieved = false;
+    void untilRelieved(ports, slot, 'hello-old').then(() => (isRelieved = true));
+    await fabric.endDeployment('hello', 2, 'succeeded', null);
+    await review();
+    await review();
+    expect(isRelieved).toBe(false);
+    await end(fabric);
+    await review(() => isRelieved);
   });
 });
 
