@@ -1,5 +1,5 @@
 /** The ticket shop, unchanged, as an app of three machines. A fourth has PostgreSQL. */
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { execa } from 'execa';
 import { expect, it, onTestFinished } from 'vitest';
@@ -48,6 +48,29 @@ it(
     await sharedBy('shop/alpha/0', 'shop/beta/0', 'shop/gamma/0');
 
     const url = 'http://127.0.0.1:8080/shop';
+    /** Deploys the shop with these replacements in its files, and returns what `mesh run` says. */
+    async function tryEdited(...edits) {
+      const before = edits.map(([name]) => readFileSync(join(folder, name), 'utf8'));
+      for (const [at, [name, from, to]] of edits.entries())
+        writeFileSync(join(folder, name), before[at].replaceAll(from, to));
+      const said = await beta.said('run', 'shop', folder);
+      for (const [at, [name]] of edits.entries()) writeFileSync(join(folder, name), before[at]);
+      return said;
+    }
+    const order = `${url}/orders/huge?show=tosca&seats=${SEATS + 1}&email=a@example.com`;
+    await eventually(() => expect(alpha.run('curl', '-sSX', 'PUT', order)).toContain('soldOut'));
+    expect(await tryEdited(['machines.ts', 'soldOut', 'full'])).toMatch(
+      /was reverted: .*soldOut.*shop\/order\/huge/,
+    );
+    // If this release wrote its version, the next one would be refused.
+    const crash = `await tree.ask('shop/stock/tosca', { type: 'get' }); process.exit(7);`;
+    expect(
+      await tryEdited(
+        ['machines.ts', "id: 'stock',", "id: 'stock', version: '2',"],
+        ['shop.ts', 'server.listen(', `${crash} server.listen(`],
+      ),
+    ).toMatch(/was reverted: .*exited with code/);
+
     const program = [process.execPath, join(ROOT, 'specs/support/cluster/customers.ts'), url];
     const [ip, ...args] = [...alpha.inside, ...program];
     const customers = execa(ip, args, { ipc: true, stderr: 'inherit', reject: false });
