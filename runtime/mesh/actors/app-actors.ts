@@ -25,13 +25,17 @@ const POLLED: Limits = { timeoutMs: 60_000, bytesMax: MIB };
 const COMMAND: Limits = { timeoutMs: COMMAND_TIMEOUT_MS, bytesMax: 16 * MIB };
 /** How many journals are checked at once. */
 const CHECKS_MAX = 4;
-/** After this long, a user gets the last known problems of the apps that have not answered. */
+/** After this long, a user is told which journals have not been read, with their last known problems. */
 const CHECKING_MS = 5_000;
+const LATE = `reading the journal took more than ${CHECKING_MS / 1_000} s`;
+const DEPLOYING = 'a deployment is in progress';
+
+const commandFor = (app: string): string => `mesh cluster ls --app ${app}`;
 
 export class AppActors {
   readonly #mesh: MeshParts;
   readonly #readers: JournalReaders;
-  readonly #checks = new Map<string, Promise<void>>();
+  readonly #checks = new Map<string, Promise<boolean>>();
   #isClosed = false;
   /** The last results for the apps that this server watches. */
   readonly problems = new Map<string, readonly ActorsProblem[]>();
@@ -59,46 +63,78 @@ export class AppActors {
       askMachine<ActorsProblem[]>(this.#mesh, machine, '/actor-problems', {
         body: { app },
         signal: AbortSignal.timeout(2 * CHECKING_MS),
-        // A server that is unreachable or runs an earlier release is reported elsewhere.
-      }).catch(() => []),
+      }).catch(() => this.#unread(app, machine, () => `the server ${machine} did not answer`)),
     );
     return (await Promise.all([this.#problemsHere({ app }), ...others])).flat();
   };
 
   /** Reads the journals that this server watches, or that of one app. */
-  async check(only?: string): Promise<void> {
+  async check(only?: string, results?: Map<string, boolean>): Promise<void> {
     const apps = await this.#mesh.fabric.apps();
     for (const app of this.problems.keys()) if (!apps.includes(app)) this.problems.delete(app);
     const left = apps.filter((app) => app === (only ?? app));
     const work = async (): Promise<void> => {
       for (let app; !this.#isClosed && (app = left.shift());) {
         const name = app;
+        // A check that is in progress may have read the journal before this call.
+        await this.#checks.get(app);
         const check =
           this.#checks.get(app) ?? this.#check(app).finally(() => this.#checks.delete(name));
         this.#checks.set(app, check);
-        await check;
+        const isRead = await check;
+        results?.set(name, isRead);
       }
     };
     await Promise.all(Array.from({ length: CHECKS_MAX }, work));
   }
 
   async #problemsHere({ app }: { app?: string | undefined }): Promise<ActorsProblem[]> {
-    await withTimeout(this.#mesh.clock, CHECKING_MS, this.check(app));
-    return [...this.problems.values()].flat().filter((one) => one.app === (app ?? one.app));
+    const isRead = new Map<string, boolean>();
+    await withTimeout(this.#mesh.clock, CHECKING_MS, this.check(app, isRead));
+    const known = [...this.problems.values()].flat().filter((one) => one.app === (app ?? one.app));
+    // A result that arrives from now on is not in `known`.
+    const reasons = new Map([...isRead].map(([name, is]) => [name, is ? '' : DEPLOYING]));
+    return [...known, ...(await this.#unread(app, undefined, (one) => reasons.get(one) ?? LATE))];
   }
 
-  async #check(app: string): Promise<void> {
+  /** Reports the running apps that `machine` watches and for which `whyOf` gives a reason. */
+  async #unread(
+    only: string | undefined,
+    machine: string | undefined,
+    whyOf: (app: string) => string,
+  ): Promise<ActorsProblem[]> {
+    const { fabric, ports } = this.#mesh;
+    const found: ActorsProblem[] = [];
+    for (const app of only === undefined ? await fabric.apps() : [only]) {
+      if (!whyOf(app) || !(await ports.actorFiles?.hasActors(app))) continue;
+      const text = `the actors were not checked, because ${whyOf(app)}`;
+      if (await this.#watches(machine, app))
+        found.push({ app, kind: 'unreadable', text, command: commandFor(app) });
+    }
+    return found;
+  }
+
+  /** Whether the app runs, and `machine` watches it. Undefined is this server. */
+  async #watches(machine: string | undefined, app: string): Promise<boolean> {
+    const isRunning = (await this.#mesh.fabric.endpoints(app)).length > 0;
+    return isRunning && (await this.#elsewhere(app).catch(() => '')) === machine;
+  }
+
+  /** Resolves to false if the last known problems are kept. */
+  async #check(app: string): Promise<boolean> {
     const { fabric, paths } = this.#mesh;
     const { digest, file, variable } = await readAnnouncement(paths, app);
     // Slots are without an owner for a moment in every deployment.
-    if (digest && (await fabric.history(app))[0]?.outcome === 'pending') return;
+    if (digest && (await fabric.history(app))[0]?.outcome === 'pending') return false;
     const isWatched =
       digest !== undefined &&
       (file ?? variable) !== undefined &&
       digest === (await fabric.plan(app))?.digest &&
-      (await fabric.endpoints(app)).length > 0 &&
-      (await this.#elsewhere(app).catch(() => '')) === undefined;
-    if (!isWatched) return void this.problems.delete(app);
+      (await this.#watches(undefined, app));
+    if (!isWatched) {
+      this.problems.delete(app);
+      return true;
+    }
     const found = (await this.#callHere({ app, method: 'problems', args: [] }).catch(
       // An app may build its journal's address itself. That is no fault, although the mesh cannot watch it.
       (error: unknown) =>
@@ -106,11 +142,11 @@ export class AppActors {
           ? []
           : [['unreadable', errorMessage(error).slice(0, 300).replace(/\.$/, '')]],
     )) as [ActorsProblem['kind'], string][];
-    const command = `mesh cluster ls --app ${app}`;
     this.problems.set(
       app,
-      found.map(([kind, text]) => ({ app, kind, text, command })),
+      found.map(([kind, text]) => ({ app, kind, text, command: commandFor(app) })),
     );
+    return true;
   }
 
   /** The server with the app's volume, or else the first that runs the app. Undefined for this one. */
