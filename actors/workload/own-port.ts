@@ -90,7 +90,7 @@ export async function withOthersTaken(
  */
 async function findTaken(
   { ownPorts, logs }: WorkloadPorts,
-  { record, settings, exit, failure }: InstanceContext,
+  { record, settings, exit, failure, lastProbe }: InstanceContext,
 ): Promise<readonly number[] | null> {
   if (ownPorts === undefined || !answersAtPort(settings) || settings.isImage) return null;
   // Some servers share their port with any other process that binds it.
@@ -98,8 +98,11 @@ async function findTaken(
   if (failure?.code === 'MESH_ERR_INSTANCE_PORT_HIJACKED') return own === null ? null : [own];
   const lines = await logs.tail(record.app, record.instance, LOG_LINES);
   const said = lines.filter((line) => CANNOT_LISTEN.test(line));
-  // Servers that ignore bind errors simply exit with code 0.
-  if (said.length === 0 && exit?.exitCode !== 0) return null;
+  // Servers that ignore bind errors simply exit with code 0. So do those that the mesh has stopped.
+  const hasQuit = failure?.code === 'MESH_ERR_INSTANCE_EXITED' && exit?.exitCode === 0;
+  // An answer to the health check may come from the program that holds a fixed port.
+  const hasAnswered = lastProbe?.startsWith('HTTP ') && settings.port === undefined;
+  if (said.length === 0 && (!hasQuit || hasAnswered)) return null;
   const { port: fixed } = settings;
   if (said.length === 0 && fixed !== undefined && !ownPorts.isTaken(fixed)) return null;
   const named = [...said.join('\n').matchAll(/(?:port |[\d\]: ]:|localhost:)(\d{2,5})\b/gi)]

@@ -85,10 +85,10 @@ function failureMessage(code: FailureCode, { settings, lastProbe }: InstanceCont
     code === 'MESH_ERR_INSTANCE_NOT_HEALTHY'
       ? ` The limit is ${settings.startTimeoutMs / 1000} s (health.startTimeoutMs).`
       : '';
-  const notFound = /^HTTP 40[45]$/.test(lastProbe ?? '')
+  const answer = /^HTTP (?:40[45]|5\d\d)$/.test(lastProbe ?? '')
     ? ` GET ${settings.healthPath} returned ${lastProbe}.`
     : '';
-  return FAILURES[code] + limit + notFound;
+  return FAILURES[code] + limit + answer;
 }
 
 function healthWatchOf({

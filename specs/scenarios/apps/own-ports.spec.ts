@@ -58,6 +58,17 @@ describe('a program with a port of its own', () => {
     expect([...answers]).toEqual(['one', 'two']);
   });
 
+  it('is not retried in a network namespace if it fails its health check', async () => {
+    const listen = `server.removeAllListeners('request').on('request', (_, response) => response.writeHead(500).end());
+      process.on('SIGTERM', () => process.exit(0));
+      server.listen(process.env.PORT, '127.0.0.1')`;
+    world.put('sick', program('', listen, { health: { startTimeoutMs: 3_000 } }));
+    const { stderr } = await world.run('run', 'sick', 'sick');
+    expect(stderr).toContain('passed no health check in time');
+    expect(stderr).not.toContain('namespace');
+    await world.run('stop', 'sick');
+  });
+
   it('is served on ::1', needs('ipv6'), async () => {
     await world.deploy('six', program('six', `server.listen(process.env.PORT, '::1')`));
     expect(await world.ask('six')).toBe('six');
