@@ -34,6 +34,19 @@ const server = (waiting: string) => `
   await tree.ended;
   server.close();`;
 
+/** Asks an actor all the time, and logs its own version with that of the machine that answered. */
+const worker = (version: string) => `
+  import { setTimeout as sleep } from 'node:timers/promises';
+  import { createMachine } from 'xstate';
+  import { keyed, postgresJournal, reply, startTree } from 'mycelium-mesh';
+  const get = { actions: reply(() => ({ type: '${version}' })) };
+  const logic = createMachine({ id: 'mail', version: '${version}', on: { get } });
+  const journal = postgresJournal({ url: process.env.DATABASE_URL, schema: 'mailer' });
+  const tree = await startTree(keyed({ id: 'mail', logic }), { journal, stopOnSignals: true });
+  tree.ended.then(() => process.exit());
+  for (;; await sleep(200))
+    console.log('${version} asks', (await tree.ask('mail/1', { type: 'get' }, { timeoutMs: 600_000 })).type);`;
+
 describe('the keyed actors of an app', needs('postgres', 'chromium', 'bwrap'), () => {
   let world: AppWorld;
   let postgres: Awaited<ReturnType<typeof startPostgres>>;
@@ -72,6 +85,11 @@ describe('the keyed actors of an app', needs('postgres', 'chromium', 'bwrap'), (
     await eventually(async () => expect(await cluster('count')).toMatch(/approval +2/));
     await eventually(async () => expect(await problems()).toEqual([]));
     await cluster('pause', 'shop/order/1');
+    // A journal that does not answer in time must not look healthy.
+    const pid = await world.pidOf('shop');
+    process.kill(-pid, 'SIGSTOP');
+    const late = await ok('status', 'shop').finally(() => process.kill(-pid, 'SIGCONT'));
+    expect(late).toContain('actors: the actors were not checked');
     await eventually(async () =>
       expect(await ok('status', 'shop')).toContain('1 suspended actor, such as shop/order/1'),
     );
@@ -132,6 +150,41 @@ describe('the keyed actors of an app', needs('postgres', 'chromium', 'bwrap'), (
     expect(linked.stderr).toContain('MESH_ERR_CLI_INPUT');
   });
 
+  it('stay with the old release of a worker, also through a restart of the mesh', async () => {
+    fs.cpSync(world.file('shop'), world.file('mailer'), { recursive: true });
+    const deploy = (version: string, stableMs: number, ...args: string[]) => {
+      const manifest = JSON.stringify({ type: 'worker', health: { stableMs } });
+      return world.deploy(
+        'mailer',
+        { 'mesh.json': manifest, 'server.js': worker(version) },
+        ...args,
+      );
+    };
+    const logged = async (line: string) => {
+      const count = async () => (await ok('logs', 'mailer', '-n', '9999')).split(line).length;
+      const before = await count();
+      await eventually(async () => expect(await count()).toBeGreaterThan(before + 5));
+    };
+    const instances = async () => (await world.mesh().control.status('mailer')).instances;
+    await ok('env', 'set', 'mailer', `DATABASE_URL=${postgres.url}`);
+    await deploy('1', 0);
+    await logged('1 asks 1');
+    const [{ digest }] = await instances();
+    await deploy('3', 3_600_000, '--detach');
+    await logged('3 asks 1');
+    await world.restart('SIGKILL');
+    await logged('3 asks 1');
+    process.kill((await instances()).find(({ role }) => role === 'active').pid, 'SIGKILL');
+    await eventually(async () =>
+      expect(await instances()).toMatchObject([{ role: 'active', digest }]),
+    );
+    // This would be refused if version 3 had written anything.
+    await deploy('2', 200);
+    await logged('2 asks 2');
+    await eventually(async () => expect(await instances()).toHaveLength(1));
+    await ok('stop', 'mailer');
+  });
+
   it('move to PostgreSQL, whose password is never printed', async () => {
     const url = postgres.url.replace('@', `:${PASSWORD}@`);
     await world.mesh().control.configure({ app: 'shop', secrets: { DATABASE_URL: url } });
@@ -151,7 +204,7 @@ describe('the keyed actors of an app', needs('postgres', 'chromium', 'bwrap'), (
     await eventually(async () => {
       expect((await world.run('cluster', 'ls', '--app', 'shop')).stderr).toContain('BUILT_URL');
     });
-    expect(await problems()).toEqual([]);
+    await eventually(async () => expect(await problems()).toEqual([]));
 
     await ok('env', 'set', 'shop', 'OWNS=no');
     await eventually(async () => expect(await problems()).toEqual(['unowned']));
