@@ -13,9 +13,15 @@ export function mermaidOf({ name, root }: Chart): string {
       ...(child.type === 'final' ? [`${aliasOf(child.id)} --> [*]`] : []),
     ]);
     if (state.initial !== undefined) inside.unshift(`[*] --> ${aliasOf(state.initial)}`);
-    if (inside.length === 0)
-      return [head, ...notesOf(state).map((note) => `${aliasOf(state.id)} : ${stateText(note)}`)];
-    return [`${head} {`, ...inside.map((line) => `  ${line}`), '}'];
+    const [alias, notes] = [aliasOf(state.id), notesOf(state).map(stateText)];
+    if (inside.length === 0) return [head, ...notes.map((note) => `${alias} : ${note}`)];
+    // A state with children can have only a note, whose entities are decoded before Markdown is read.
+    const text = notes
+      .join('<br>')
+      .replace(/#(?:42|92|95|96);/g, '#92;$&')
+      .replaceAll('#36;', '$<wbr>');
+    const beside = text === '' ? [] : [`note right of ${alias} : ${text}`];
+    return [`${head} {`, ...inside.map((line) => `  ${line}`), '}', ...beside];
   };
   const arrows = [...statesOf(root)]
     .flatMap((state) => state.transitions)

@@ -131,6 +131,16 @@ describe('exports', needs('chromium'), () => {
     },
   );
 
+  it('Mermaid shows the targetless transitions of compound states', async () => {
+    const on = Object.fromEntries(NAMES.flat().map((name) => [name, {}]));
+    const region = { on: { ping: {} }, initial: 'inner', states: { inner: {} } };
+    const both = { type: 'parallel', on, states: { left: region, right: {} } };
+    const machine = createMachine({ on: { mute: {} }, initial: 'both', states: { both } });
+    const { texts } = await render(mermaidOf(chartOf(machine)));
+    const wanted = ['ping', 'mute', ...NAMES.flat().map(plain)];
+    expect(wanted.filter((text) => !texts.includes(text))).toEqual([]);
+  });
+
   it('Mermaid reads the paths of tests, counterexamples and flows with those names', async () => {
     const names = NAMES.flat();
     const machine = machineOf(names).provide({

@@ -36,9 +36,11 @@ describe('mermaidOf', () => {
               state "past" as both__right__past
             }
           }
+          note right of both : invoke fetchIt
           state "ended" as ended
           ended --> [*]
         }
+        note right of root_ : log.#60;all> / shout
         root_ --> ended : stop
         idle --> both : go [and(isReady, not(isLate))]
         idle --> ended : go
@@ -50,6 +52,15 @@ describe('mermaidOf', () => {
         both__left__a --> both__left__b : always
       "
     `);
+  });
+
+  it('lists the targetless transitions and the actions of a compound state in a note', () => {
+    const on = { ping: { actions: 'pong' } };
+    const outer = { entry: 'greet', on, initial: 'inner', states: { inner: {} } };
+    const machine = createMachine({ on: { mute: {} }, initial: 'outer', states: { outer } });
+    const text = mermaidOf(chartOf(machine));
+    expect(text).toContain('note right of outer : entry / greet<br>ping / pong\n');
+    expect(text).toContain('note right of root_ : mute\n');
   });
 
   it('escapes what would end a statement', () => {
