@@ -89,14 +89,14 @@ export async function inspectMachine(
     return server;
   };
   const before = isWatchMode() ? previousRun(PAGE) : undefined;
-  const anew = (): Promise<Server> => listen(wanted, isWatchMode() ? newToken() : undefined);
+  const fresh = (): Promise<Server> => listen(wanted, isWatchMode() ? newToken() : undefined);
   // Loading first makes a wrong path an error here, and not only on the page.
   const server = await source
     .replay({ steps: [] })
     .then(() =>
       before && (wanted || before.port) === before.port
-        ? listen(before.port, before.key).catch(anew)
-        : anew(),
+        ? listen(before.port, before.key).catch(fresh)
+        : fresh(),
     )
     .catch(async (error: unknown) => {
       await source.close();

@@ -193,7 +193,7 @@ function startOver(): void {
   charts.value = new Map();
   coverages.value = new Map();
   const { page, subject } = route.value;
-  // Steps and ended actors are numbered anew.
+  // Each run numbers its steps and ended actors from 1.
   go({ at: null, subject: page === 'actors' ? (subject?.replace(/#\d+$/, '') ?? null) : subject });
 }
 
