@@ -46,7 +46,7 @@ describe("the inspector's views in Chromium", needs('chromium'), () => {
     );
     await overview.getByRole('button', { name: 'ready' }).press('Enter');
     await state('ready.steady').waitFor();
-    expect(await state('launching.probing').count()).toBe(0);
+    expect(await at.page.locator('svg.chart.focus').count()).toBe(1);
     expect(await faultsOf(at.page)).toEqual([]);
     await button(at.page, 'Full chart').click();
     await state('launching.probing').waitFor();

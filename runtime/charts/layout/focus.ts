@@ -1,10 +1,11 @@
 /**
  * Lays out some states with their neighbours: incoming transitions on the left, outgoing ones on the
- * right. It needs no layout engine, so it works for a chart of any size.
+ * right, and then the states that follow. It needs no layout engine, so it suits a chart of any size.
  */
 import type { Chart, ChartState } from '../chart.ts';
 import { READABLE, scaleIn } from '../geometry.ts';
 import type { Layout, PlacedEdge, PlacedState, Size } from '../geometry.ts';
+import { withNext } from './flow.ts';
 import { bestOf } from './place.ts';
 import { arrowsOf, lineagesOf, transitionsIn, type Arrow } from './plan.ts';
 import { headOf, labelOf, linesOf, nameOf, notesOf } from './text.ts';
@@ -132,7 +133,6 @@ export function focusOf({ root }: Chart, ids: readonly string[], room: Size): La
     const blocks = [...new Set(shown)].map((state) => blockOf(state, sides));
     return COLUMNS.map((count) => draw(blocks, count));
   });
-  return (
-    all.find((one) => scaleIn(room, one) >= READABLE) ?? bestOf(all, (one) => scaleIn(room, one))
-  );
+  const focus = all.find((one) => scaleIn(room, one) >= READABLE);
+  return focus ? withNext(root, ids, focus, room) : bestOf(all, (one) => scaleIn(room, one));
 }

@@ -1,6 +1,7 @@
 /** Chooses the layout of a chart for the space that is available, in Node or in the browser. */
 import type { Chart, ChartState } from '../chart.ts';
 import { READABLE, scaleIn, type Box, type Layout, type Point, type Size } from '../geometry.ts';
+import { rowsOf } from './flow.ts';
 import { bestOf, shapesOf, type Detail, type Shape } from './place.ts';
 import { lineagesOf, planOf, transitionsIn, type Arrows } from './plan.ts';
 import { routesOf } from './route.ts';
@@ -18,6 +19,8 @@ const SCROLLED_TRANSITIONS_MAX = 50;
 const GAIN_MAX = 1.9;
 /** An overview also shows nested states, until it has this many. */
 const OVERVIEW_MIN = 5;
+/** The scale at which the names of states are 9 px high. */
+export const NAMES_READABLE = 0.75;
 
 /** The styles to try, each with the cost of what it leaves out, on the scale of `Shape.cost`. */
 const STYLES: readonly (readonly [Arrows | undefined, Detail, number])[] = [
@@ -91,7 +94,7 @@ export function pictureOf({ root }: Chart, arrows = arrowsFor(root)): Layout {
   return drawerOf(root, arrows, 'roomy').layoutIn({ width: 1_600, height: 1_200 });
 }
 
-/** Returns a function that lays out only the names of the top-level states and the main paths between them. */
+/** Returns a function that lays out the names of the top-level states: as a graph if that fits, or else in rows. */
 export function overviewsOf({ root }: Chart): (room: Size) => Layout {
   const lineages = lineagesOf(root);
   const sizes = [...lineages.values()].map(({ length }) => length).sort((a, b) => a - b);
@@ -106,7 +109,12 @@ export function overviewsOf({ root }: Chart): (room: Size) => Layout {
       targets: one.targets.map(shown),
     })),
   });
-  return drawerOf(collapsed(root, 1), 'main', 'bare').layoutIn;
+  const top = collapsed(root, 1);
+  const { shapeIn, layoutIn } = drawerOf(top, 'main', 'bare');
+  return (room) =>
+    scaleIn(room, shapeIn(room)) >= NAMES_READABLE
+      ? layoutIn(room)
+      : rowsOf(top, room.width / NAMES_READABLE - 2);
 }
 
 /**

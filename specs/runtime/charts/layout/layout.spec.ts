@@ -82,9 +82,29 @@ describe('overviewsOf', () => {
       expect.arrayContaining(['idle>launching', 'onTrial>ready', 'leaving>stopped']),
     );
   });
+
+  it('wraps the names of a large flat machine into rows along its main path', () => {
+    const room = { width: 940, height: 180 };
+    const layout = overviewsOf(wizard(120))(room);
+    const names = layout.states.slice(1);
+    const steps = Object.keys(statesFrom(120, () => ({})));
+    expect(names.map(({ title }) => title)).toEqual([...steps, 'ended', 'broken']);
+    expect([layout.edges.length, overlapsIn(layout)]).toEqual([120, []]);
+    expect(Math.max(...names.map(({ x, width }) => x + width))).toBeLessThan(940 / 0.75);
+  });
 });
 
 describe('focusOf', () => {
+  it('fills the spare room with the states that follow', () => {
+    const room = { width: 940, height: 270 };
+    const layout = focusOf(wizard(120), ['step50'], room);
+    const listed = layout.states.filter((one) => one.isNeighbour && one.lines.length > 0);
+    expect(listed.length).toBeGreaterThan(20);
+    expect(listed.map(({ title }) => title)).toEqual(listed.map((_, nth) => `step${51 + nth}`));
+    expect(scaleIn(room, layout)).toBeGreaterThanOrEqual(READABLE);
+    expect(overlapsIn(layout)).toEqual([]);
+  });
+
   it('fits a state with many transitions', () => {
     const targets = statesFrom(40, () => ({}));
     const on = Object.fromEntries(Object.keys(targets).map((id) => [`open.${id}`, id]));

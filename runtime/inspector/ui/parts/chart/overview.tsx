@@ -4,14 +4,22 @@ import { buttonOf, StateShape } from './chart-picture.tsx';
 interface OverviewProps {
   readonly layout: Layout;
   readonly scale: number;
+  readonly height: number;
   readonly active: readonly string[];
   readonly chosen: string | undefined;
   readonly onChoose: (id: string) => void;
 }
 
+/** Scrolls the overview to a state. `scrollIntoView` would also scroll the page. */
+const reveal = (state: SVGGElement | null): void =>
+  void requestAnimationFrame(() => {
+    const [pane, top] = [state?.closest('.outline'), state?.getBoundingClientRect().top ?? 0];
+    pane?.scrollBy(0, top - pane.getBoundingClientRect().top - pane.clientHeight / 2);
+  });
+
 /** The top-level states of a large machine, and the main paths between them. */
-export const Overview = ({ layout, scale, active, chosen, onChoose }: OverviewProps) => (
-  <div class="outline">
+export const Overview = ({ layout, scale, height, active, chosen, onChoose }: OverviewProps) => (
+  <div class="outline" style={{ height }}>
     <svg
       viewBox={viewBoxOf(layout)}
       width={(layout.width + 2) * scale}
@@ -22,6 +30,7 @@ export const Overview = ({ layout, scale, active, chosen, onChoose }: OverviewPr
       {layout.states.slice(1).map((placed) => (
         <g
           key={placed.state.id}
+          ref={active.includes(placed.state.id) ? reveal : null}
           class={
             active.includes(placed.state.id) ? 'active' : placed.state.id === chosen ? 'chosen' : ''
           }
