@@ -180,8 +180,9 @@ export class RootedTree implements Tree {
       clock,
       defer: defer ?? microtask,
       describe: () => ({ tree: this.describe(), actors: actorsOf(this.#root) }),
-      switched: (isOn) => {
+      switched: (isOn, hasSkipped) => {
         host.inspection = isOn ? inspection : undefined;
+        host.skipping = hasSkipped ? inspection : undefined;
         this.deadLetters.onInspect = isOn ? (letter) => inspection.lost(letter) : undefined;
       },
       failed: (cause) => stray(this.path, 1, observerFailed(this.path, cause)),
@@ -284,7 +285,7 @@ export class RootedTree implements Tree {
 
   send(path: string, event: EventObject): boolean {
     assertEvent(path, event);
-    const caller = this.#scope.inspection.isEmpty ? undefined : this.#caller();
+    const caller = this.#scope.host.inspection && this.#caller();
     return this.mail(path, event, undefined, caller);
   }
 

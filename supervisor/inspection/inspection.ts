@@ -5,10 +5,12 @@
 import type { EventObject, Snapshot } from 'xstate';
 import type { Clock } from '../../machines/kernel/clock.ts';
 import { guarded } from '../callbacks.ts';
+import type { Cell } from '../delivery/cell.ts';
 import type { DeadLetter } from '../delivery/dead-letters.ts';
 import { stateText, type TreeNode } from '../describe.ts';
 import type { Defer } from '../ports.ts';
 import type { ExitReasonJson } from '../exit-reason.ts';
+import { internals } from '../xstate/xstate-shape.ts';
 import type {
   ActorStarted,
   InspectOptions,
@@ -38,14 +40,30 @@ const TRANSITIONS_MAX = 100;
 /** A run queue slice produces fewer entries than this, so an observer that keeps up loses none. */
 const ENTRIES_MAX_DEFAULT = 4096;
 
+/** The event of an entry that stands for any number of skipped steps, and has their last snapshot. */
+export const SKIPPED: EventObject = { type: '(steps skipped)' };
+
+/**
+ * Lets the inspector's recorder skip steps. Starts and stops are never skipped. A pause begins with
+ * an `entries.lost` entry whose `lost` is 0, because nothing is counted during it.
+ */
+export interface Throttle {
+  /** Called before each entry, on the actor's stack. False pauses the observer until `resume`. */
+  admits(resume: () => void): boolean;
+  /** Set by the tree. Resumes, and delivers all entries and a new `tree.described` immediately. */
+  refresh?: () => void;
+}
+
+type Add = (entry: TreeInspection, isNeeded?: boolean) => void;
+
 /** The parts of the tree that inspection uses. */
 export interface InspectionOptions {
   readonly clock: Clock;
   readonly defer: Defer;
   /** Returns the current tree, for a new observer. */
   readonly describe: () => { readonly tree: TreeNode; readonly actors: readonly InspectedActor[] };
-  /** Called when the first observer is added or the last one is removed. */
-  readonly switched: (isOn: boolean) => void;
+  /** Reports whether any observer wants steps now, and whether any has skipped some. */
+  readonly switched: (isOn: boolean, hasSkipped: boolean) => void;
   /** Called after an observer threw and was removed. */
   readonly failed: (error: unknown) => void;
 }
@@ -53,12 +71,14 @@ export interface InspectionOptions {
 /** Each tree has one instance. */
 export class Inspection {
   readonly #options: InspectionOptions;
-  readonly #observations = new Set<(entry: TreeInspection) => void>();
+  readonly #observations = new Set<Add>();
+  /** The observers that have skipped steps: null during a pause, then the actors that they have caught up on. */
+  readonly #behind = new Map<Add, WeakSet<Cell> | null>();
   /**
    * The transitions taken so far for each actor's current event. Entries are never deleted, because
    * that costs as much as the event.
    */
-  readonly #taken = new WeakMap<Inspected, readonly TransitionDefinition[] | undefined>();
+  #taken = new WeakMap<Inspected, readonly TransitionDefinition[] | undefined>();
   #seq = 0;
 
   constructor(options: InspectionOptions) {
@@ -74,15 +94,33 @@ export class Inspection {
    * Sends the current tree first, and then all later activity without a gap. Entries are buffered
    * in a ring at constant cost. The observer runs in its own turn, never on an actor's stack.
    */
-  observe(observer: (seen: TreeInspection) => void, options: InspectOptions): () => void {
-    const { clock, defer, describe, switched, failed } = this.#options;
+  observe(
+    observer: (seen: TreeInspection) => void,
+    options: InspectOptions & { throttle?: Throttle },
+  ): () => void {
+    const { clock, defer, describe, failed } = this.#options;
+    const { throttle } = options;
     const entriesMax = Math.max(1, options.entriesMax ?? ENTRIES_MAX_DEFAULT);
     const ring: TreeInspection[] = [];
     let [added, lostInAll] = [0, 0];
-    const add = (entry: TreeInspection): void => {
+    const push: Add = (entry) => {
       ring[added++ % entriesMax] = entry;
       if (added === 1) defer(notify);
     };
+    const resume = (): void => {
+      if (this.#behind.get(add) !== null) return;
+      this.#behind.set(add, new WeakSet());
+      this.#taken = new WeakMap();
+      this.#switch();
+    };
+    const offer = (entry: TreeInspection, isNeeded = entry.type.startsWith('actor.')): void => {
+      if (!isNeeded && this.#behind.get(add) === null) return;
+      if (isNeeded || throttle?.admits(resume)) return push(entry);
+      this.#behind.set(add, null);
+      this.#switch();
+      push({ type: 'entries.lost', seq: entry.seq, atMs: entry.atMs, lost: 0, lostInAll });
+    };
+    const add = throttle ? offer : push;
     const notify = (): void => {
       const lost = Math.max(0, added - entriesMax);
       const entries = ring.splice(lost % entriesMax).concat(ring.splice(0));
@@ -107,12 +145,36 @@ export class Inspection {
       hasFailed = true;
     });
     const end = (): void => {
-      if (this.#observations.delete(add) && this.isEmpty) switched(false);
+      this.#observations.delete(add);
+      this.#behind.delete(add);
+      this.#switch();
     };
-    if (this.isEmpty) switched(true);
+    const addTree = (): void =>
+      push({ type: 'tree.described', seq: this.#seq, atMs: clock.now(), ...describe() });
+    if (throttle) throttle.refresh = () => (resume(), addTree(), notify());
     this.#observations.add(add);
-    add({ type: 'tree.described', seq: this.#seq, atMs: clock.now(), ...describe() });
+    this.#switch();
+    addTree();
     return end;
+  }
+
+  #switch(): void {
+    const paused = [...this.#behind.values()].filter((known) => known === null).length;
+    this.#options.switched(this.#observations.size > paused, this.#behind.size > 0);
+  }
+
+  /**
+   * Gives an actor's snapshot to the observers that may have skipped its steps, before its next
+   * event or as it exits. A paused observer gets only exits, and the `event` that caused a crash.
+   */
+  catchUp(at: Cell, isExit: boolean, event?: EventObject): void {
+    for (const [add, known] of this.#behind) {
+      if (known ? known.has(at) : !isExit) continue;
+      known?.add(at);
+      const [seq, atMs, { path, incarnation }] = [this.#seq, this.#options.clock.now(), at];
+      add(new Transition(seq, atMs, at, SKIPPED, internals(at.actor)._snapshot, []), true);
+      if (event) add({ type: 'event.delivered', seq, atMs, path, incarnation, event }, true);
+    }
   }
 
   /** Records that an incarnation started. */

@@ -4,6 +4,7 @@ import type {
   ChildInfo,
   InspectedActor,
   LastError,
+  TransitionTaken,
   TreeInspection,
   TreeNode,
 } from '../../../supervisor/index.ts';
@@ -24,7 +25,7 @@ export type OpenRow = { -readonly [Key in keyof LogRow]: LogRow[Key] };
 
 /** A step is converted for display the first time it is viewed. */
 export interface KeptStep {
-  readonly seen: Extract<TreeInspection, { type: 'transition.taken' }>;
+  readonly seen: Pick<TransitionTaken, 'path' | 'atMs' | 'event' | 'snapshot' | 'transitions'>;
   readonly seq: number;
   readonly refusedBy: string | undefined;
   shown?: Step;
@@ -200,9 +201,10 @@ export class ActorTable {
     this.changed(actor);
   }
 
-  /** Loads the actors that existed when recording began. */
+  /** Loads the actors of a tree, when recording begins and after entries were lost or skipped. */
   describe({ tree, actors, atMs }: Described): void {
-    this.#describe(tree);
+    const present = [...this.#describe(tree), ...actors.map(({ path }) => path)];
+    this.removeTree(tree.path, new Set(present));
     this.at(tree.path, tree.kind, atMs).src = this.#trees.get(tree.path)?.label;
     for (const seen of actors) {
       const { path, incarnation, snapshot, src } = seen;
@@ -246,27 +248,10 @@ export class ActorTable {
     for (const own of actor.owned ?? []) this.stopped(own, atMs);
   }
 
-  /** Ends the actors of a tree that has left the page. */
-  removeTree(name: string): void {
-    for (const actor of this.#actors.values()) if (rootOf(actor.path) === name) this.#remove(actor);
-  }
-
-  /** Rebuilds the rows from the tree after inspection entries were lost. */
-  lookAgain(): void {
-    const known = new Set<string>();
-    const look = (node: TreeNode): void => {
-      known.add(node.path);
-      const actor = this.at(node.path, node.kind, node.sinceMs);
-      this.take(actor, node.incarnation, this.#trees.snapshotOf(node.path));
-      for (const child of node.children) look(child);
-    };
-    for (const tree of this.#trees.describe()) {
-      this.#describe(tree);
-      look(tree);
-    }
+  /** Ends the actors of a tree that has left the page, or those that are not `present`. */
+  removeTree(name: string, present?: ReadonlySet<string>): void {
     for (const actor of this.#actors.values())
-      if (!known.has(actor.kind === 'own' ? (parentOf(actor.path) ?? '') : actor.path))
-        this.#remove(actor);
+      if (rootOf(actor.path) === name && !present?.has(actor.path)) this.#remove(actor);
   }
 
   takeChanges(): { readonly actors: readonly ActorRow[]; readonly gone: readonly string[] } {
@@ -282,12 +267,16 @@ export class ActorTable {
     return { actors, gone };
   }
 
-  #describe(node: TreeNode): void {
+  /** Returns the paths of the node and its descendants. */
+  #describe(node: TreeNode): string[] {
     const actor = this.at(node.path, node.kind, node.sinceMs);
     const { status, restarts, sinceMs, state, incarnation, lastError } = node;
-    Object.assign(actor, { status, restarts, sinceMs, state, incarnation, lastError });
-    actor.isOver = status === 'stopped' || status === 'restarting';
-    for (const child of node.children) this.#describe(child);
+    const isOver = status === 'stopped' || status === 'restarting';
+    // The tree has no status `crashed`.
+    if (incarnation !== actor.incarnation || isOver !== actor.isOver) actor.status = status;
+    Object.assign(actor, { restarts, sinceMs, state, incarnation, lastError, isOver });
+    this.changed(actor);
+    return [node.path, ...node.children.flatMap((child) => this.#describe(child))];
   }
 
   #kindOf(path: string): ActorRow['kind'] {

@@ -7,6 +7,7 @@ import { lastRunOf } from '../../../machines/background/periodic.machine.ts';
 import { causeOf, type ErrorCause } from '../../../machines/kernel/coded-error.ts';
 import { SECRET } from '../../../machines/kernel/secrets.ts';
 import type { SupervisorReport, Tree, TreeInspection } from '../../../supervisor/index.ts';
+import { SKIPPED, type Throttle } from '../../../supervisor/inspection/inspection.ts';
 import type {
   ActorDetails,
   ActorRow,
@@ -30,6 +31,7 @@ import {
   type KeptStep,
   type OpenRow,
 } from './actor-table.ts';
+import { budgetOf } from './budget.ts';
 import { LOG_ROWS_MAX, Ring, STEPS_MAX, UNWATCHED_STEPS_MAX } from './ring.ts';
 import {
   activeOf,
@@ -82,7 +84,7 @@ export class Recorder {
   readonly #onStep: OnStep | undefined;
   readonly #log = new Log();
   readonly close: () => void;
-  /** Whether entries were lost, so that the rows must be rebuilt. */
+  /** Whether entries were lost or skipped, so that the rows must be rebuilt. */
   #isBehind = false;
   #cursor = 0;
   /**
@@ -93,17 +95,26 @@ export class Recorder {
   /** Reported crashes by path and incarnation, until the entry of their exit arrives. */
   readonly #crashes = new Map<string, OpenCrash>();
   #watched: ReadonlySet<string> = new Set();
+  readonly #budgets = new Map<string, Throttle>();
 
-  /** If `onStep` is given, steps are passed to it instead of being stored. */
-  constructor(trees: Tree | Trees, onStep?: OnStep) {
+  /** `onStep` gets the steps, which are then not stored. Steps may be skipped while `isUnseen`. */
+  constructor(trees: Tree | Trees, onStep?: OnStep, isUnseen = () => false) {
     this.#trees = trees instanceof Trees ? trees : new Trees(trees);
     this.#table = new ActorTable(this.#trees);
     this.#onStep = onStep;
     this.close = this.#trees.observe({
       onEntry: (seen) => this.#see(seen),
       onReport: (report) => this.#onMessage(report),
-      onRemoved: (name) => this.#table.removeTree(name),
+      onRemoved: (name) => (this.#budgets.delete(name), this.#table.removeTree(name)),
+      budgetFor: (name) => this.#budgets.set(name, budgetOf(isUnseen)).get(name),
     });
+  }
+
+  /** Brings every actor up to date if entries were lost or skipped. */
+  refresh(): this {
+    if (this.#isBehind) for (const { refresh } of this.#budgets.values()) refresh?.();
+    this.#isBehind = false;
+    return this;
   }
 
   get charts(): ChartRegistry {
@@ -112,7 +123,7 @@ export class Recorder {
 
   /** Returns the full state. Later deltas continue from it. */
   all(): Delta {
-    this.#takeFresh();
+    this.refresh().#takeFresh();
     return { cursor: ++this.#cursor, gone: [], ...this.peek(), ...this.#takeEnded(true) };
   }
 
@@ -125,7 +136,7 @@ export class Recorder {
 
   /** Returns the changes since the last `all` or `delta`, or undefined if there are none. */
   delta(): Delta | undefined {
-    this.#writeReported();
+    this.refresh().#writeReported();
     if (!this.#table.hasChanges && !this.#log.hasFresh) return undefined;
     return { cursor: ++this.#cursor, ...this.#takeFresh(), ...this.#takeEnded() };
   }
@@ -216,8 +227,6 @@ export class Recorder {
 
   #takeFresh(): Omit<Delta, 'cursor'> {
     this.#writeReported();
-    if (this.#isBehind) this.#table.lookAgain();
-    this.#isBehind = false;
     return { ...this.#table.takeChanges(), log: this.#log.takeFresh() };
   }
 
@@ -234,6 +243,8 @@ export class Recorder {
     }
     switch (seen.type) {
       case 'tree.described':
+        for (const one of seen.actors)
+          if (this.#table.get(one.path)) this.#skip({ ...one, atMs: seen.atMs });
         this.#table.describe(seen);
         return;
       case 'actor.started':
@@ -245,7 +256,8 @@ export class Recorder {
         this.#deliver(seen);
         return;
       case 'transition.taken':
-        this.#step(seen);
+        if (seen.event === SKIPPED) this.#skip(seen);
+        else this.#step(seen);
         return;
       case 'event.emitted':
         this.#log.write(this.#eventLine(seen, 'emit'));
@@ -258,7 +270,7 @@ export class Recorder {
         return;
       case 'entries.lost':
         this.#isBehind = true;
-        this.#log.write({ ...line({ ...seen, path: '' }, 'lost'), text: `${seen.lost} entries` });
+        this.#log.write({ atMs: seen.atMs, kind: 'lost', path: '', text: gapText(seen.lost) });
         return;
       default:
         this.#time(seen);
@@ -317,10 +329,10 @@ export class Recorder {
   }
 
   /** A spawned or invoked actor has no supervisor, so its error arrives as its parent's event. */
-  #failOwn({ atMs, event, source = '' }: Delivered): void {
+  #failOwn(source: string, atMs: number, failure: object): void {
     const actor = this.#table.get(source);
     if (actor?.kind !== 'own') return;
-    const { error } = event as { readonly error?: unknown };
+    const { error } = failure as { readonly error?: unknown };
     const crash = crashOf(atMs, causeOf(error), error instanceof Error ? error.stack : undefined);
     const { state } = rowOf(actor);
     this.#table.stopped(source, atMs, actor.chart ? { ...crash, state } : crash);
@@ -333,10 +345,33 @@ export class Recorder {
     const row = this.#eventLine(seen, 'event', actor);
     if (seen.source !== undefined) {
       row.source = seen.source;
-      if (row.text.startsWith('xstate.error.')) this.#failOwn(seen);
+      if (row.text.startsWith('xstate.error.')) this.#failOwn(seen.source, seen.atMs, seen.event);
     }
     // Its state is filled in when the event has been handled.
     actor.row = this.#log.write(row);
+  }
+
+  /** Takes an actor's current snapshot. If it has changed, one step stands for the skipped ones. */
+  #skip(now: Pick<Taken, 'path' | 'atMs' | 'incarnation' | 'snapshot' | 'timers'>): void {
+    const { path, atMs, incarnation, snapshot } = now;
+    const actor = this.#table.at(path, 'own', atMs);
+    const { steps, kind } = actor;
+    if (kind === 'own' && actor.isOver && snapshot !== actor.snapshot)
+      this.#table.renew(actor, false);
+    const last = steps.at(-1)?.seen;
+    if (snapshot !== (last?.snapshot ?? actor.snapshot ?? snapshot)) {
+      const seen = { path, atMs, snapshot, event: SKIPPED, transitions: [] };
+      if (last?.event === SKIPPED) steps.pop();
+      steps.push({ seen, seq: this.#log.seq, refusedBy: undefined });
+      if (!this.#watched.has(path)) steps.splice(0, steps.length - UNWATCHED_STEPS_MAX);
+    }
+    Object.assign(actor, { row: undefined, timed: now });
+    this.#table.take(actor, incarnation, snapshot);
+    // The exits of its promises and callbacks may have been skipped.
+    const { children = {} } = snapshot as Partial<AnyMachineSnapshot>;
+    for (const own of actor.owned ?? []) if (!children[idOf(own)]) this.#table.stopped(own, atMs);
+    if (snapshot.status === 'error') this.#failOwn(path, atMs, snapshot);
+    else if (kind === 'own' && snapshot.status !== 'active') this.#table.stopped(path, atMs);
   }
 
   #step(seen: Taken): void {
@@ -426,13 +461,16 @@ function detailOf(path: string, event: EventObject, name: string | undefined): s
   return isInternal(path) ? '' : payloadOf(event, name);
 }
 
+const gapText = (lost: number): string => (lost ? `${lost} entries` : 'steps skipped: no viewer');
+
 function hasData(event: EventObject): boolean {
   for (const key in event) if (key !== 'type') return true;
   return false;
 }
 
 const isIgnored = (step: KeptStep | undefined): boolean =>
-  step?.seen.transitions?.length === 0 && step.seen.event.type !== 'xstate.init';
+  step?.seen.transitions?.length === 0 &&
+  !['xstate.init', SKIPPED.type].includes(step.seen.event.type);
 
 const contextOf = (snapshot: unknown): unknown =>
   (snapshot as Partial<AnyMachineSnapshot> | undefined)?.context;

@@ -8,6 +8,7 @@ import type {
   TreeInspection,
   TreeNode,
 } from '../../../supervisor/index.ts';
+import type { Throttle } from '../../../supervisor/inspection/inspection.ts';
 
 export interface NamedTree {
   readonly name: string;
@@ -20,6 +21,7 @@ export interface TreesObserver {
   onEntry(seen: TreeInspection): void;
   onReport(report: SupervisorReport): void;
   onRemoved(name: string): void;
+  budgetFor(name: string): Throttle | undefined;
 }
 
 export const rootOf = (path: string): string => path.split('/', 1)[0] ?? path;
@@ -89,7 +91,9 @@ function renamedNode(node: TreeNode, path: string): TreeNode {
 }
 
 /** A tree that keeps its own name is observed directly, at no extra cost per event. */
-function subscribe({ name, tree }: NamedTree, { onEntry, onReport }: TreesObserver): () => void {
+function subscribe({ name, tree }: NamedTree, observer: TreesObserver): () => void {
+  const { onEntry, onReport } = observer;
+  const options: object = { throttle: observer.budgetFor(name) };
   const pathOf = (path: string): string =>
     rootOf(path) === tree.path ? name + path.slice(tree.path.length) : path;
   const renamed = <Item extends object>(item: Item): Item => {
@@ -106,9 +110,9 @@ function subscribe({ name, tree }: NamedTree, { onEntry, onReport }: TreesObserv
   };
   const ends =
     name === tree.path
-      ? [tree.inspect(onEntry), tree.onReport(onReport)]
+      ? [tree.inspect(onEntry, options), tree.onReport(onReport)]
       : [
-          tree.inspect((seen) => onEntry(entryOf(seen))),
+          tree.inspect((seen) => onEntry(entryOf(seen)), options),
           tree.onReport((one) => onReport(renamed(one))),
         ];
   return () => {

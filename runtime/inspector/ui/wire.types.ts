@@ -27,7 +27,7 @@ export interface ActorRow {
   readonly state: string;
   readonly status: string;
   readonly restarts: number;
-  /** The number of events handled since recording began. */
+  /** The number of recorded events. It leaves out the steps that were skipped without a viewer. */
   readonly events: number;
   /** When the status last changed, in milliseconds since the epoch. */
   readonly sinceMs: number;
