@@ -2,6 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
 import { execa } from 'execa';
 import { expect, it } from 'vitest';
 import { needs } from '../support/needs.ts';
@@ -25,7 +26,7 @@ it.each([
     });
     execFileSync('tar', ['-x', '-C', old], { input });
     symlinkSync(join(ROOT, 'node_modules'), join(old, 'node_modules'));
-    const program = join(ROOT, 'specs/support/gossip/two-releases.ts');
+    const program = fileURLToPath(new URL('../support/gossip/two-releases.ts', import.meta.url));
     const { stdout } = await execa(process.execPath, [program, old], { cwd: folder.path });
     expect(stdout.split('\n')).toEqual(['old relay: ok', 'new relay: ok', 'swapped stores: ok']);
   },

@@ -8,7 +8,8 @@ import { runSeed } from '../../simulation/world.ts';
 const LOOKED_AT = 6;
 
 describe('simulated peers that are offline for more than seven days', () => {
-  it.each([1, 2, 3, 4])('break no rule with seed %i', async (seed) => {
+  // Seed 1 needs repeated keys and dead letters, 5 needs ordering and quotas, and 36 loses a key change.
+  it.each([1, 5, 36])('break no rule with seed %i', async (seed) => {
     const { violations, checks } = await runOutages(seed);
     expect(violations).toEqual([]);
     expect(checks).toBeGreaterThan(20);
