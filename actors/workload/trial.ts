@@ -100,10 +100,7 @@ export async function followTrial(
     }
 }
 
-/**
- * Resolves when a replaced instance may stop. With keyed actors, an instance of the accepted revision
- * keeps running them for as long as the active instance of its slot is on trial.
- */
+/** Waits while a replaced instance must run keyed actors, because its slot's successor is on trial. */
 export async function untilRelieved(
   { fabric, actorFiles, clock, tree }: WorkloadPorts,
   { app, node, ordinal }: Slot,

@@ -1,4 +1,5 @@
 /** The clients that follow one actor through this process. They share one subscription. */
+import type { UnderlyingSource } from 'node:stream/web';
 import type { AnyMachineSnapshot, Subscription } from 'xstate';
 import { errorMessage } from '../../machines/kernel/coded-error.ts';
 import type { Tree } from '../../supervisor/index.ts';
@@ -28,8 +29,7 @@ interface Watcher {
   /** Undefined until the actor has been read, and after the client has left. */
   stream: ReadableStreamDefaultController<Uint8Array> | undefined;
   sent: Shown | undefined;
-  /** Whether the stream holds a chunk that the client has not read. */
-  isFull: boolean;
+  hasUnread: boolean;
 }
 
 export class Audience {
@@ -64,7 +64,7 @@ export class Audience {
   async join(user: unknown, signal: AbortSignal): Promise<ReadableStream<Uint8Array>> {
     // The random part keeps the clients that connected together from reconnecting together.
     const endsMs = performance.now() + (STREAM_MS - HEARTBEAT_MS) * (1 - Math.random() / 5);
-    const watcher: Watcher = { user, endsMs, stream: undefined, sent: undefined, isFull: false };
+    const watcher: Watcher = { user, endsMs, stream: undefined, sent: undefined, hasUnread: false };
     this.#watchers.add(watcher);
     const actor = this.#tree.actor(this.#path);
     // Subscribe first, so that a deletion right after the read is noticed.
@@ -78,40 +78,28 @@ export class Audience {
       const first = this.#end === 'interrupted' ? undefined : this.#frameFor(watcher);
       if (!first) throw liveError('MESH_ERR_LIVE_UNAVAILABLE', 'The actor cannot be shown.');
       signal.addEventListener('abort', () => this.#dismiss(watcher));
-      return this.#streamFor(watcher, first, signal);
-    } catch (error) {
-      this.#remove(watcher);
-      throw error;
-    }
-  }
-
-  /**
-   * `pull` stays pending while the client keeps up, which saves two calls for each frame. A stream
-   * calls `size` only for a chunk that it has to queue.
-   */
-  #streamFor(watcher: Watcher, first: Uint8Array, signal: AbortSignal): ReadableStream<Uint8Array> {
-    let endPull: (() => void) | undefined;
-    const size = (): number => {
-      watcher.isFull = true;
-      endPull?.();
-      return 1;
-    };
-    return new ReadableStream<Uint8Array>(
-      {
+      let endPull: (() => void) | undefined;
+      const source: UnderlyingSource<Uint8Array> = {
         start: (stream) => {
           stream.enqueue(first);
           watcher.stream = stream;
           if (this.#end || signal.aborted) this.#dismiss(watcher);
         },
-        pull: () =>
-          new Promise((resolve) => {
-            [endPull, watcher.isFull] = [resolve, false];
-            this.#update(watcher);
-          }),
+        // This stays pending while the client keeps up, which saves two pulls for each frame.
+        pull: () => {
+          watcher.hasUnread = false;
+          return new Promise((resolve) => ((endPull = resolve), this.#update(watcher)));
+        },
         cancel: () => this.#remove(watcher),
-      },
-      { size },
-    );
+      };
+      // A stream calls `size` only for a chunk that it has to queue.
+      return new ReadableStream(source, {
+        size: () => ((watcher.hasUnread = true), endPull?.(), 1),
+      });
+    } catch (error) {
+      this.#remove(watcher);
+      throw error;
+    }
   }
 
   /** Ends all streams. Their clients reconnect, unless the actor has finished. */
@@ -148,8 +136,8 @@ export class Audience {
 
   /** A client that has not read its last frame is skipped, and later gets one frame for all it missed. */
   #update(watcher: Watcher): void {
-    const { stream, isFull, sent } = watcher;
-    if (!stream || (!this.#end && (isFull || sent?.rev === this.#rev))) return;
+    const { stream, hasUnread, sent } = watcher;
+    if (!stream || (!this.#end && (hasUnread || sent?.rev === this.#rev))) return;
     const frame = this.#frameFor(watcher);
     if (frame) stream.enqueue(frame);
     else this.#dismiss(watcher);
@@ -204,7 +192,7 @@ export class Audience {
   #beat(): void {
     for (const watcher of this.#watchers)
       if (watcher.stream && watcher.endsMs < performance.now()) this.#dismiss(watcher);
-      else if (!watcher.isFull) watcher.stream?.enqueue(HEARTBEAT);
+      else if (!watcher.hasUnread) watcher.stream?.enqueue(HEARTBEAT);
   }
 
   #dismiss(watcher: Watcher): void {

@@ -27,15 +27,15 @@ const COMMAND: Limits = { timeoutMs: COMMAND_TIMEOUT_MS, bytesMax: 16 * MIB };
 const CHECKS_MAX = 4;
 /** After this long, a user is told which journals have not been read, with their last known problems. */
 const CHECKING_MS = 5_000;
-const LATE = `reading the journal took more than ${CHECKING_MS / 1_000} s`;
 const DEPLOYING = 'a deployment is in progress';
 
-const commandFor = (app: string): string => `mesh cluster ls --app ${app}`;
+/** The apps whose check has ended, each with the reason if its journal was not read. */
+type Results = Map<string, string | undefined>;
 
 export class AppActors {
   readonly #mesh: MeshParts;
   readonly #readers: JournalReaders;
-  readonly #checks = new Map<string, Promise<boolean>>();
+  readonly #checks = new Map<string, Promise<string | undefined>>();
   #isClosed = false;
   /** The last results for the apps that this server watches. */
   readonly problems = new Map<string, readonly ActorsProblem[]>();
@@ -63,13 +63,13 @@ export class AppActors {
       askMachine<ActorsProblem[]>(this.#mesh, machine, '/actor-problems', {
         body: { app },
         signal: AbortSignal.timeout(2 * CHECKING_MS),
-      }).catch(() => this.#unread(app, machine, () => `the server ${machine} did not answer`)),
+      }).catch(() => this.#unread(app, machine, `the server ${machine} did not answer`)),
     );
     return (await Promise.all([this.#problemsHere({ app }), ...others])).flat();
   };
 
   /** Reads the journals that this server watches, or that of one app. */
-  async check(only?: string, results?: Map<string, boolean>): Promise<void> {
+  async check(only?: string, results: Results = new Map()): Promise<void> {
     const apps = await this.#mesh.fabric.apps();
     for (const app of this.problems.keys()) if (!apps.includes(app)) this.problems.delete(app);
     const left = apps.filter((app) => app === (only ?? app));
@@ -81,35 +81,29 @@ export class AppActors {
         const check =
           this.#checks.get(app) ?? this.#check(app).finally(() => this.#checks.delete(name));
         this.#checks.set(app, check);
-        const isRead = await check;
-        results?.set(name, isRead);
+        results.set(name, await check);
       }
     };
     await Promise.all(Array.from({ length: CHECKS_MAX }, work));
   }
 
   async #problemsHere({ app }: { app?: string | undefined }): Promise<ActorsProblem[]> {
-    const isRead = new Map<string, boolean>();
-    await withTimeout(this.#mesh.clock, CHECKING_MS, this.check(app, isRead));
+    const results: Results = new Map();
+    await withTimeout(this.#mesh.clock, CHECKING_MS, this.check(app, results));
     const known = [...this.problems.values()].flat().filter((one) => one.app === (app ?? one.app));
-    // A result that arrives from now on is not in `known`.
-    const reasons = new Map([...isRead].map(([name, is]) => [name, is ? '' : DEPLOYING]));
-    return [...known, ...(await this.#unread(app, undefined, (one) => reasons.get(one) ?? LATE))];
+    const late = `reading the journal took more than ${CHECKING_MS / 1_000} s`;
+    // The copy leaves out the results that arrive from now on, which are not in `known`.
+    return [...known, ...(await this.#unread(app, undefined, late, new Map(results)))];
   }
 
-  /** Reports the running apps that `machine` watches and for which `whyOf` gives a reason. */
-  async #unread(
-    only: string | undefined,
-    machine: string | undefined,
-    whyOf: (app: string) => string,
-  ): Promise<ActorsProblem[]> {
+  /** Reports the apps that `machine` watches, unless `results` says that they were read. */
+  async #unread(only?: string, machine?: string, otherwise?: string, results?: Results) {
     const { fabric, ports } = this.#mesh;
     const found: ActorsProblem[] = [];
     for (const app of only === undefined ? await fabric.apps() : [only]) {
-      if (!whyOf(app) || !(await ports.actorFiles?.hasActors(app))) continue;
-      const text = `the actors were not checked, because ${whyOf(app)}`;
-      if (await this.#watches(machine, app))
-        found.push({ app, kind: 'unreadable', text, command: commandFor(app) });
+      const why = results?.has(app) ? results.get(app) : otherwise;
+      if (why && (await ports.actorFiles?.hasActors(app)) && (await this.#watches(machine, app)))
+        found.push(problemOf(app, 'unreadable', `the actors were not checked, because ${why}`));
     }
     return found;
   }
@@ -120,21 +114,17 @@ export class AppActors {
     return isRunning && (await this.#elsewhere(app).catch(() => '')) === machine;
   }
 
-  /** Resolves to false if the last known problems are kept. */
-  async #check(app: string): Promise<boolean> {
+  async #check(app: string): Promise<string | undefined> {
     const { fabric, paths } = this.#mesh;
     const { digest, file, variable } = await readAnnouncement(paths, app);
     // Slots are without an owner for a moment in every deployment.
-    if (digest && (await fabric.history(app))[0]?.outcome === 'pending') return false;
+    if (digest && (await fabric.history(app))[0]?.outcome === 'pending') return DEPLOYING;
     const isWatched =
       digest !== undefined &&
       (file ?? variable) !== undefined &&
       digest === (await fabric.plan(app))?.digest &&
       (await this.#watches(undefined, app));
-    if (!isWatched) {
-      this.problems.delete(app);
-      return true;
-    }
+    if (!isWatched) return void this.problems.delete(app);
     const found = (await this.#callHere({ app, method: 'problems', args: [] }).catch(
       // An app may build its journal's address itself. That is no fault, although the mesh cannot watch it.
       (error: unknown) =>
@@ -142,11 +132,8 @@ export class AppActors {
           ? []
           : [['unreadable', errorMessage(error).slice(0, 300).replace(/\.$/, '')]],
     )) as [ActorsProblem['kind'], string][];
-    this.problems.set(
-      app,
-      found.map(([kind, text]) => ({ app, kind, text, command: commandFor(app) })),
-    );
-    return true;
+    const problems = found.map(([kind, text]) => problemOf(app, kind, text));
+    return void this.problems.set(app, problems);
   }
 
   /** The server with the app's volume, or else the first that runs the app. Undefined for this one. */
@@ -219,6 +206,10 @@ export class AppActors {
     return { file: inside, volume, rights: rightsOn(paths, data) };
   }
 }
+
+const problemOf = (app: string, kind: ActorsProblem['kind'], text: string): ActorsProblem => {
+  return { app, kind, text, command: `mesh cluster ls --app ${app}` };
+};
 
 const NO_JOURNAL_HINT =
   'Pass DATABASE_URL, or a file in MESH_DATA_DIR, as the `journal` of `startTree`.';
