@@ -52,6 +52,12 @@ describe("the inspector's views in Chromium", needs('chromium'), () => {
     await state('launching.probing').waitFor();
     await at.page.getByText('mesh.stop', { exact: true }).hover();
     expect(await at.page.locator('.state.target').getAttribute('data-state')).toBe('detached');
+    // An overview that does not fit scrolls, and leaves room for the chart.
+    await at.page.setViewportSize({ width: 390, height: 150 });
+    await at.page.waitForFunction(() => {
+      const { scrollHeight, clientHeight } = document.querySelector('.outline');
+      return scrollHeight > clientHeight + 10;
+    });
     expect(at.errors).toEqual([]);
   });
 

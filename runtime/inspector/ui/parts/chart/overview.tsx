@@ -19,8 +19,9 @@ const reveal = (state: SVGGElement | null): void =>
 
 /** The top-level states of a large machine, and the main paths between them. */
 export const Overview = ({ layout, scale, height, active, chosen, onChoose }: OverviewProps) => (
-  <div class="outline" style={{ height }}>
+  <div class="outline" style={{ height: `${height}px` }}>
     <svg
+      key={height}
       viewBox={viewBoxOf(layout)}
       width={(layout.width + 2) * scale}
       height={(layout.height + 2) * scale}
