@@ -267,13 +267,22 @@ export const retire = (
     -RETIRING_MAX,
   );
 
-/** After a runtime restart, keeps the newest active instance and retires all others. */
+/**
+ * After a runtime restart, keeps the newest active instance and retires all others. A singleton
+ * that is still starting is kept too, because it may be initializing or migrating its data.
+ */
 function foundOf(
   found: readonly InstanceRecord[],
-  lastServed: Live | null,
+  { desired, lastServed }: AgentAppContext,
 ): Pick<AgentAppContext, 'active' | 'candidate' | 'lastServed' | 'retiring'> {
+  const isStarting = (one: InstanceRecord): boolean =>
+    found.length === 1 &&
+    one.role === 'candidate' &&
+    desired?.strategy === 'stop_first' &&
+    desired.permission === 'serve' &&
+    desired.generation === one.generation;
   const [kept] = found
-    .filter(({ role, process }) => role === 'active' && process !== null)
+    .filter((one) => one.process !== null && (one.role === 'active' || isStarting(one)))
     .toSorted((a, b) => b.generation - a.generation || b.createdAtMs - a.createdAtMs);
   const active = kept === undefined ? null : live(kept);
   const retiring = found.filter((one) => one !== kept).map(({ instance }) => instance);
@@ -454,7 +463,7 @@ export const agentAppMachine = setup({
       ...(desired && newGeneration(context, desired)),
     })),
     assignFound: assign(({ context }, { found }: { found: readonly InstanceRecord[] }) =>
-      foundOf(found, context.lastServed),
+      foundOf(found, context),
     ),
     assignCandidate: assign((_, { record }: { record: InstanceRecord }) => ({
       candidate: live(record),

@@ -205,6 +205,7 @@ export const instanceMachine = setup({
   },
   guards: {
     isAdopting: ({ context }) => context.adopt,
+    wasServing: ({ context }) => context.adopt && context.record.role !== 'candidate',
     wantsCertificate: (_, { files }: { files: PreparedFiles }) =>
       (files.settings.identity ?? 'none') !== 'none',
     isAsked: ({ context }) => context.isAsked,
@@ -428,7 +429,7 @@ export const instanceMachine = setup({
           after: {
             startTimeout: [
               // An adopted process was already serving, and may just be busy.
-              { guard: 'isAdopting', target: 'up.unresponsive' },
+              { guard: 'wasServing', target: 'up.unresponsive' },
               { target: 'terminating', actions: fail('MESH_ERR_INSTANCE_NOT_HEALTHY') },
             ],
           },

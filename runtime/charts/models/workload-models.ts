@@ -104,7 +104,10 @@ const CERTIFIED_FILES = { ...FILES, settings: { ...DEFAULT_SETTINGS, identity: '
 
 /** An instance that launches a new process or adopts a running one. */
 export const instanceModel = (adopt: boolean): ModelOptions<typeof instanceMachine> => ({
-  input: { record: instanceRecord({ process: adopt ? PROCESS : null, port: 9 }), adopt },
+  input: {
+    record: instanceRecord({ port: 9, ...(adopt && { process: PROCESS, role: 'active' }) }),
+    adopt,
+  },
   samples: [
     { type: 'process.exited', exit: { exitCode: 1, signal: null } },
     { type: 'process.exited', exit: { exitCode: null, signal: 'SIGKILL' } },

@@ -322,6 +322,18 @@ describe('agent-app, after a restart,', () => {
 });
 
 describe('agent-app', () => {
+  it.each([
+    ['stop_first', 0],
+    ['blue_green', 1],
+  ])('finds a %s instance that is still starting, and retires %i', (strategy, retired) => {
+    const desired = assignment({ strategy, permission: 'serve' });
+    const process = { pid: 1, startTicks: 1, bootId: 'boot', token: 'token' };
+    const found = instanceRecord({ role: 'candidate', generation: desired.generation, process });
+    const context = contextAfter(agentAppMachine, { slot: SLOT, desired }, { done: [found] });
+    expect(context.retiring).toHaveLength(retired);
+    expect(context.active?.instance).toBe(retired ? undefined : found.instance);
+  });
+
   it('says of a candidate that tells nothing that it was silent', () => {
     const context = contextAfter(
       agentAppMachine,

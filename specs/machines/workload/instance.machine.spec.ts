@@ -226,6 +226,15 @@ describe('instance', () => {
       [{ after: 'SPAWN_TIMEOUT_MS' }],
     ],
     [
+      'an adopted candidate that never becomes healthy',
+      true,
+      'MESH_ERR_INSTANCE_NOT_HEALTHY',
+      [
+        { done: { process: identity, port: 9, settings: files.settings } },
+        { after: 'startTimeout' },
+      ],
+    ],
+    [
       'a health path that fails after it had answered',
       false,
       'MESH_ERR_INSTANCE_UNHEALTHY',

@@ -134,7 +134,7 @@ class RealInstance implements AsyncDisposable {
     this.#ends.use(world);
     if (mode !== undefined) world.modes.set(INSTANCE, mode);
     let record = instanceRecord({ instance: INSTANCE, token: world.homeId });
-    if (adopt) record = await world.serve(record);
+    if (adopt) record = await world.serve({ ...record, role: 'active' });
     else await world.fabric.recordInstance(record);
     const isDue = (name: string) => (): number =>
       this.due.some(({ type }) => type.startsWith(`xstate.after.${name}.`)) ? SOON_MS : NEVER_MS;
