@@ -28,7 +28,7 @@ import { orGone, readEnvironment } from '../workload/process/proc.ts';
 import { findStrays } from '../workload/process/process-group.ts';
 import { removeAppFiles } from '../workload/remove-app-files.ts';
 import { readStart } from '../workload/spore/file-identity.ts';
-import { note, type DeployTarget, type ProgressOptions } from './deploy-context.ts';
+import { note, warn, type DeployTarget, type ProgressOptions } from './deploy-context.ts';
 import { deployError } from './errors.ts';
 import { checkImport } from './import-checks.ts';
 import { originHere, withOrigin } from './origin.ts';
@@ -210,6 +210,11 @@ export async function replaceAppData<Result>(
       const placed = listing && (await placeVolume(folder, listing, { ...options, app, volumes }));
       const known = placed ? [volumeFolder(placed.volume)] : current;
       if (options.isChecked) await checkImport(folder, { app, current: known }, options);
+      if (options.isChecked && users.length === 0)
+        warn(
+          options,
+          `No app named ${app} is deployed. The data is kept for its first deployment.`,
+        );
       if (placed && volumesAmong(current).some((path) => path !== placed.volume)) {
         // The other volumes must not change after they are copied.
         isStopped = true;

@@ -73,7 +73,12 @@ export async function placeVolume(folder: string, listing: string, options: Volu
   const { app, volumes, volume: asked, isChecked } = options;
   if (volumesAmong(readdirSync(folder)).length > 0 || volumes.length === 0) {
     if (asked === undefined) return undefined;
-    throw refusal('--volume needs an image with volumes, and a plain archive.', 'Leave it out.');
+    throw volumes.length === 0
+      ? refusal(
+          `${app} is not a deployed image with volumes.`,
+          'Check its name with `mesh status`, or deploy it first.',
+        )
+      : refusal('--volume needs a plain archive, but this is an export.', 'Leave it out.');
   }
   const volume =
     asked === undefined && volumes.length === 1 ? volumes[0] : asked?.replace(/\/$/, '');

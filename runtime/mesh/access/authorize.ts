@@ -117,7 +117,7 @@ export function authorize(
     if (!mayChange(person, dataName))
       throw refusal(
         'it uses the volume of another app',
-        'Ask the administrator to add the "dataName" in its mesh.json to your apps.',
+        'Ask the administrator to add its "dataName" to your apps.',
       );
   }
   // A user who may also change `app` is a teammate, to whom the name means the same process.

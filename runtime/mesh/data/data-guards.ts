@@ -86,6 +86,15 @@ export async function refuseWithoutData(
       home.machine === machine ? join(paths.data, dataName) : before,
     );
   if (had === undefined || data === false || (data === true && had === home)) return;
+  if (manifest.image)
+    throw dataError(
+      'MESH_ERR_DATA_MISSING',
+      `${app} uses the volume ${had.app}, but this image would start without it.`,
+      {
+        hint: `Add it with --volume, or to "volumes" in apps.toml. If the app no longer needs it: mesh rm ${app}, then deploy again.`,
+        details: { app },
+      },
+    );
   if (data === true)
     throw dataError(
       'MESH_ERR_DATA_MISSING',

@@ -173,7 +173,7 @@ export const revoke: Run = async (invocation) => {
   if (notReloading.length > 0)
     out.warn(
       `Every other certificate is replaced too, and the mesh does not make these apps reload theirs: ${notReloading.join(', ')}. ` +
-        'If one of them reads MESH_CERT_FILE or MESH_CA_FILE only at startup, restart it after that time, and set "onRenewal" in its mesh.json.',
+        'If one of them reads MESH_CERT_FILE or MESH_CA_FILE only at startup, restart it after that time, and set "onRenewal" for it.',
     );
   await attemptAll(restarted, async (app) => {
     await control.restart(app, originHere());
