@@ -119,8 +119,19 @@ const DAEMON =
   'The process exited with code 0 and left others running, so it probably went into the ' +
   'background. Start it so that it stays in the foreground.';
 
-const isDaemon = ({ code, exitCode }: Reason, left: number): boolean =>
-  code === 'MESH_ERR_INSTANCE_EXITED' && exitCode === 0 && left > 0;
+/**
+ * Scales an app to zero because its only instance has finished. Its deployment succeeds first, so
+ * that whoever waits for it does not see it replaced.
+ */
+async function finish({ fabric }: WorkloadPorts, record: InstanceRecord): Promise<void> {
+  const plan = await fabric.plan(record.app);
+  if (plan?.intent !== 'run' || plan.max !== 1) return;
+  const { app, generation, digest, restart, version, strategy, nutrients } = plan;
+  if (digest !== record.digest || restart !== record.restart) return;
+  await fabric.endDeployment(app, generation, 'succeeded', null);
+  if ((await fabric.plan(app))?.generation !== generation) return;
+  await fabric.publishPlan({ app, digest, version, strategy, nutrients, min: 0, max: 0 });
+}
 
 /**
  * Cleans up an instance. The endpoint is removed first, so that routing stops even if a later step
@@ -136,6 +147,9 @@ async function reap(
   await ports.fabric.switchEndpoints([], [record.instance]);
   const process = context.process ?? (await findByToken(ports, record.token));
   const left = process === undefined ? 0 : await killProcess(ports, process);
+  const hasQuit = failure?.code === 'MESH_ERR_INSTANCE_EXITED' && failure.exitCode === 0;
+  // The slot learns of the exit only afterwards, so it does not start another instance.
+  if (hasQuit && context.settings.mayExit) await finish(ports, record);
   const logTail =
     failure === null ? [] : await ports.logs.tail(record.app, record.instance, LOG_TAIL_LINES);
   const advice = failure === null ? '' : await explainTaken(ports, context);
@@ -155,7 +169,7 @@ async function reap(
   return (
     failure && {
       ...failure,
-      message: isDaemon(failure, left) ? DAEMON : failure.message + advice,
+      message: hasQuit && left > 0 ? DAEMON : failure.message + advice,
       lastProbe: failure.lastProbe ?? context.lastProbe,
       logTail,
     }

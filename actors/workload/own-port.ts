@@ -102,7 +102,7 @@ async function findTaken(
   const hasQuit = failure?.code === 'MESH_ERR_INSTANCE_EXITED' && exit?.exitCode === 0;
   // An answer to the health check may come from the program that holds a fixed port.
   const hasAnswered = lastProbe?.startsWith('HTTP ') && settings.port === undefined;
-  if (said.length === 0 && (!hasQuit || hasAnswered)) return null;
+  if (said.length === 0 && (!hasQuit || hasAnswered || settings.mayExit)) return null;
   const { port: fixed } = settings;
   if (said.length === 0 && fixed !== undefined && !ownPorts.isTaken(fixed)) return null;
   const named = [...said.join('\n').matchAll(/(?:port |[\d\]: ]:|localhost:)(\d{2,5})\b/gi)]

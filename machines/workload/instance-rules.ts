@@ -12,6 +12,8 @@ export interface LaunchSettings {
   readonly port?: number;
   /** The instance runs a container image, which always has its own network namespace. */
   readonly isImage?: true;
+  /** An exit with 0 finishes the app instead of restarting it. */
+  readonly mayExit?: true;
   readonly healthPath: string;
   /** A command that must also succeed for the instance to be healthy. */
   readonly healthCommand?: readonly string[];

@@ -284,6 +284,8 @@ const optional = {
   /** The signal for a graceful stop, such as SIGINT for PostgreSQL. Default: SIGTERM. */
   stopSignal: stopSignal.exactOptional(),
   stopTimeoutMs: milliseconds(0).exactOptional(),
+  /** If the app's only instance exits with 0, the app has finished and is scaled to zero. */
+  mayExit: z.boolean().exactOptional(),
   /** Set by the mesh when it packs a container image. */
   image: imageSchema.exactOptional(),
   /** The size of /dev/shm in an image. Default: 64 MiB. */

@@ -271,7 +271,10 @@ async function succeeded(
 async function rollBack(rollout: Rollout, { app, generation }: Plan): Promise<void> {
   const { control, origin, before } = rollout;
   const { plan: now, deployments } = await control.status(app);
-  const [newest] = deployments;
+  // An app that has finished scales itself to zero, which is the only change without an author.
+  const newest = deployments.find(
+    (one) => one.generation === generation || one.max > 0 || one.origin?.by !== undefined,
+  );
   if (newest?.generation !== generation)
     throw deployError(
       'MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN',

@@ -26,7 +26,7 @@ const FAULTS_MAX = 100;
  */
 export const MANIFEST_FIELDS = (
   'type port ports data dataName keep backup release schedule timeZone overlap stopSignal stopTimeoutMs ' +
-  'jobTimeoutMs withoutMajority drainTimeoutMs health nutrients edge serve security identity onRenewal shmBytes'
+  'jobTimeoutMs withoutMajority drainTimeoutMs health nutrients edge serve security identity onRenewal shmBytes mayExit'
 ).split(' ');
 
 export const hostText = ({ host, path, port }: HostClaim): string =>

@@ -78,10 +78,9 @@ export function draftOf(text: string, file: string, env = process.env, isScoped 
   return services.map((service, index): WrittenApp => {
     const { app, image, port, keys, secrets, fields } = service;
     const hosts = hostsOf(service, guards, claimed);
-    const kind =
-      once.has(service) || (!called.has(service) && mayRunOnce(service))
-        ? runningOnce(service, once.has(service))
-        : serving(service, called.has(service) || webs.has(service));
+    const kind = once.has(service)
+      ? runningOnce(service)
+      : { ...serving(service, called.has(service) || webs.has(service)), ...exiting(service) };
     const data = dataOf(service, shared.get(service));
     const isReadAgain = file !== '-' && [...secrets.values()].some((one) => one !== undefined);
     const rest = keys.rest();
@@ -131,35 +130,26 @@ const isPortless = ({ port, ports, routes }: Service): boolean =>
 /** Among the services of one image, returns the one that most likely listens on the image's port. */
 function webAmong(same: readonly Service[]): Service | undefined {
   const nameOf = ({ name }: Service) => (same.length > 1 ? name.replaceAll('-', ' ') : '');
-  const likely = same.filter((one) => !WORKER.test([nameOf(one), ...one.words].join(' ')));
+  const likely = same
+    .filter((one) => !WORKER.test([nameOf(one), ...one.words].join(' ')))
+    .toSorted((one, other) => Number(mayExit(one)) - Number(mayExit(other)));
   const serves = (one: Service) => !isPortless(one) || SERVER.test(one.words.join(' '));
   return likely.find(serves) ?? likely.find(({ words }) => words.length === 0) ?? likely[0];
 }
 
-/** Long-running services can have `restart: "no"` too, so the service must not look like one. */
-function mayRunOnce(service: Service): boolean {
-  const line = service.words.join(' ');
-  if (
-    SERVER.test(line) ||
-    WORKER.test(line) ||
-    service.keys.namesIn('healthcheck').includes('test')
-  )
-    return false;
-  return (
-    service.keys.peek('restart', z.string()) === 'no' &&
-    isPortless(service) &&
-    !!(service.image ?? line)
-  );
+const mayExit = ({ keys }: Service): boolean => keys.peek('restart', z.string()) === 'no';
+
+/** Servers and setup commands both have `restart: "no"`. Only running one shows which it is. */
+function exiting(service: Service): object {
+  if (!mayExit(service) || Number(service.fields['instances']) > 1) return {};
+  service.keys.take('restart', z.string());
+  return { mayExit: true };
 }
 
 /** `isWeb` is false if the service probably does not listen on the port of its image. */
 function serving(service: Service, isWeb: boolean): object {
-  const { image, port, keys, secrets, fields, notes } = service;
+  const { image, port, secrets, fields, notes } = service;
   const isWorker = isPortless(service);
-  if (isWorker && keys.peek('restart', z.string())?.startsWith('no'))
-    notes.push(
-      `The mesh restarts an app that exits. If this service runs once, ${image ? 'set once = true and type = "worker"' : 'make its command a release'}.`,
-    );
   if (fields['type'] === 'tcp' && secrets.size === 0)
     notes.push('Every program on the server can connect to this service. Give it a password.');
   if (image !== undefined && (!isWorker || isWeb)) {
@@ -175,15 +165,12 @@ function serving(service: Service, isWeb: boolean): object {
 }
 
 /** An app without instances runs only its release command, before the apps that come after it. */
-function runningOnce({ image, keys, words, notes }: Service, isAwaited: boolean): object {
+function runningOnce({ image, keys, words, notes }: Service): object {
   keys.take('restart', z.string());
   const worker = { type: 'worker', port: undefined, health: undefined, instances: 0 };
   if (image !== undefined) {
-    const isCertain = isAwaited || words.length > 0;
-    notes.push(
-      `This service runs once whenever its image or command changes${isCertain ? '' : ', unless its image has a port'}. If it keeps running, remove once${isCertain ? ' and instances' : ''}.`,
-    );
-    return { once: true, ...(isCertain && worker) };
+    notes.push('This service runs once whenever its image or command changes.');
+    return { once: true, ...worker };
   }
   notes.push(
     words.length > 0

@@ -200,7 +200,7 @@ const REFUSED =
   'Declare renamed states in `meta.renamed`, or add `migrate`. To deploy it anyway and suspend the actors that do not fit, add to `mesh run`: --env MESH_ACCEPT=misfits';
 
 const IMAGE_ENDED =
-  'Fix the error above. Set variables with `mesh secret set APP NAME`, and the command, user and volumes in apps.toml. For a command that is meant to exit, set there: once = true, type = "worker"';
+  'Fix the error above. Set variables with `mesh secret set APP NAME`, and the command, user and volumes in apps.toml. For a command that is meant to exit, set there: mayExit = true';
 const IMAGE_NOT_LISTENING =
   'The container does not accept connections on its port. In apps.toml, set the right port, or type = "worker" if it has none, or raise health.startTimeoutMs if it starts slowly.';
 /** Marks the hints that only apply to an app from a folder. */

@@ -10,6 +10,8 @@ import { limitsOf } from '../../machines/workload/nutrients.schema.ts';
 
 /** The cache size. A digest's settings never change, and are needed for every traffic switch. */
 const SETTINGS_MAX = 1_024;
+/** How long a deployment waits for the exit code of a worker that may exit. */
+const TASK_MS = 30_000;
 
 function settingsOf(manifest: SporeManifest): LaunchSettings {
   const {
@@ -23,10 +25,12 @@ function settingsOf(manifest: SporeManifest): LaunchSettings {
     serve,
     nutrients,
   } = manifest;
+  const isTask = manifest.mayExit === true && type === 'worker';
   return {
     ...(type && { type }),
     ...(port !== undefined && { port }),
     ...(manifest.image && { isImage: true }),
+    ...(manifest.mayExit && { mayExit: true }),
     healthPath: health.path,
     ...(health.command && { healthCommand: health.command }),
     ...(health.readyPath !== undefined && { readyPath: health.readyPath }),
@@ -37,7 +41,7 @@ function settingsOf(manifest: SporeManifest): LaunchSettings {
     failuresMax: health.failuresMax,
     warmupMs: health.warmupMs,
     replaceAfterMs: health.replaceAfterMs ?? DEFAULT_SETTINGS.replaceAfterMs,
-    stableMs: health.stableMs ?? DEFAULT_SETTINGS.stableMs,
+    stableMs: health.stableMs ?? (isTask ? TASK_MS : DEFAULT_SETTINGS.stableMs),
     drainTimeoutMs,
     ...(stopSignal && { stopSignal }),
     stopTimeoutMs,

@@ -261,14 +261,23 @@ services:
   });
 
   it.each([
-    [{ command: 'mc mb store/files' }, true, 'worker'],
-    [{}, true, undefined],
-    [{ command: 'npm start' }, undefined, undefined],
-    [{ ports: ['80'] }, undefined, undefined],
-    [{ image: 'postgres' }, undefined, 'tcp'],
-  ])('decides whether %j with restart: "no" runs once', (service, once, type) => {
+    [{ command: 'mc mb store/files' }, undefined],
+    [{ command: 'node index.js' }, undefined],
+    [{ command: 'sh /queues/create.sh' }, 'worker'],
+    [{ ports: ['80'] }, undefined],
+    [{ image: 'postgres' }, 'tcp'],
+    [{ image: undefined, build: '.', command: 'node bot.js' }, 'worker'],
+  ])('lets %j with restart: "no" either exit or keep running', (service, type) => {
     const { app } = one({ image: 'a', restart: 'no', ...service });
-    expect([app.once, app.type]).toEqual([once, type]);
+    expect(app).toMatchObject({ mayExit: true });
+    expect([app.once, app.instances, app.type]).toEqual([undefined, undefined, type]);
+  });
+
+  it('does not give the port of an image to its setup command', () => {
+    const setup = { image: 'a', command: 'migrate', restart: 'no' };
+    const services = { setup, web: { image: 'a', command: 'run' } };
+    const { apps } = converted(JSON.stringify({ services }));
+    expect([apps.web.type, apps.setup.type]).toEqual([undefined, 'worker']);
   });
 
   it.each([

@@ -122,7 +122,7 @@ describe('the hints for an image', () => {
   const unhealthy = { code: 'MESH_ERR_INSTANCE_NOT_HEALTHY' };
   it.each([
     [exited, 'command'],
-    [{ ...exited, exitCode: 0 }, 'once = true'],
+    [{ ...exited, exitCode: 0 }, 'mayExit = true'],
     [{ ...exited, logTail: ['mkdir: Permission denied'] }, 'user'],
     [{ ...exited, logTail: ['no such table: users'] }, 'command'],
     [{ ...unhealthy, lastProbe: 'connection refused' }, 'port'],

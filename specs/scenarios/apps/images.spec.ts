@@ -609,6 +609,36 @@ describe('an image', NEEDS_IMAGES, () => {
     await ok('stop', 'tried');
   });
 
+  it('finishes if it may exit and does so with 0, and is served otherwise', async () => {
+    const image = await build();
+    const table = (app: string, more = '') =>
+      `[apps.${app}]\nsource = "${image}"\nmayExit = true\nhealth = { stableMs = 1 }\n${more}\n`;
+    const task = (app: string, code: number) =>
+      table(app, `entrypoint = ["perl", "-e", "print qq(ran\\n); exit ${code}"]`);
+    const runs = async () => (await ok('logs', 'setup')).match(/ran$/gm)?.length;
+    const project = task('setup', 0) + table('stays');
+    await apply(project);
+    expect(await world.ask('stays')).toBe('hello');
+    expect((await world.mesh().control.status('setup')).plan.max).toBe(0);
+    expect((await apply(project)).apps.flatMap(({ changes }) => changes)).toEqual([]);
+    expect(await runs()).toBe(1);
+    const failing = `${task('setup', 0)}env = { A = "1" }\n${task('fails', 3)}`;
+    expect(await failure(apply(failing))).toMatch(/"left":\[\].*code 3|code 3.*"left":\[\]/);
+    expect(await runs()).toBe(2);
+    await ok('stop', 'stays');
+  });
+
+  it('gets no hint about mesh.json if it drops an empty volume', async () => {
+    const image = await build();
+    await deploy('emptied', image, { volumes: ['/empty'] });
+    const refused = await failure(deploy('emptied', image));
+    expect(refused).toContain('--volume');
+    expect(refused).not.toContain('mesh.json');
+    const { stderr } = await world.run('data', 'import', 'typo', image, '--volume', '/empty');
+    expect(stderr).toContain('typo is not a deployed image');
+    await ok('stop', 'emptied');
+  });
+
   it('stops a first process that has no handler for the signal', async () => {
     const settings = {
       entrypoint: 'perl -e sleep',
