@@ -213,7 +213,7 @@ export async function replaceAppData<Result>(
       if (options.isChecked && users.length === 0)
         warn(
           options,
-          `No app named ${app} is deployed. The data is kept for its first deployment.`,
+          `No app named ${app} is deployed yet. An image must be deployed before its import.`,
         );
       if (placed && volumesAmong(current).some((path) => path !== placed.volume)) {
         // The other volumes must not change after they are copied.
