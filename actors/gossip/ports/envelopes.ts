@@ -22,6 +22,8 @@ export interface Signer {
   readonly publicKey: string;
   /** Whether `peerId` is this peer's current or former ID. */
   isOwn(peerId: string): boolean;
+  /** The signer for a current or former ID, if this peer has had several. */
+  signerOf?(peerId: string): Signer | undefined;
   /**
    * Creates a public announcement that the current key replaces the key of `formerId`, signed by
    * both.

@@ -17,8 +17,10 @@ const isChecked = ([key, value]: [string, unknown]): boolean =>
 function check(name: string, { takes, input, timeoutMs }: Operation, given: unknown[]): void {
   let named = takes ? Object.fromEntries(takes.map((key, at) => [key, given[at]])) : given[0];
   if (named instanceof Object) named = Object.fromEntries(Object.entries(named).filter(isChecked));
+  // A misspelt filter of `tail` would let strangers through.
+  const strictKey = name === 'tail' ? 'after' : !takes && 'id';
   const found = (input?.(z).safeParse(named ?? {}).error?.issues ?? [])
-    .filter(({ code, path }) => !TOLERATED.has(code) || (path[0] === 'id' && !takes))
+    .filter(({ code, path }) => !TOLERATED.has(code) || path[0] === strictKey)
     .map(({ path, message }) => [...path, message].join(': '));
   const signal = timeoutMs === null && given[1];
   if (signal && !(signal instanceof AbortSignal)) found.push('signal: expected an AbortSignal');

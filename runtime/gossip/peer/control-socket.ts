@@ -192,7 +192,10 @@ export const PEER_API: SocketApi<RunningPeer> = {
     tail: operation('tail', {
       takes: ['after'],
       timeoutMs: null,
-      input: (z) => z.strictObject({ after: z.union([row(z), filtered(z)], 'must be a row') }),
+      input: (z) =>
+        z.strictObject({
+          after: z.union([row(z), filtered(z)], 'expected a row or { after, isContact }'),
+        }),
     }),
     sync: operation('sync', {
       timeoutMs: null,

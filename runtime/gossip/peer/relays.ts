@@ -64,7 +64,7 @@ function clientOf(options: Parameters<typeof createRelayClient>[0]): ClosableRel
     return createRelayClient(options);
   } catch (cause) {
     if (codeOf(cause) !== 'MESH_ERR_RELAY_REQUEST') throw cause;
-    const found = `The relay address ${options.url} is not of the form http://HOST:PORT.`;
+    const found = `The relay address "${options.url}" is not of the form http://HOST:PORT.`;
     throw peerError('MESH_ERR_PEER_RELAY', found, { cause });
   }
 }

@@ -3,6 +3,7 @@
  * `held` until that one has arrived or can no longer arrive. Call these functions inside a write.
  */
 import { canonicalEnvelope, isAlive, type Envelope } from '../../../machines/gossip/envelope.ts';
+import { TTL_SECONDS_MAX } from '../../../machines/gossip/limits.ts';
 import type { GroupDatabase } from '../../system/sqlite/group-database.ts';
 import { positionOf, type Position } from '../position.ts';
 import { counter, envelopeOf, hexIn, numberIn, octets, setCounter, UNDER_WAY } from './rows.ts';
@@ -56,6 +57,22 @@ export function hold(db: GroupDatabase, envelope: Envelope, at: Position, nowMs:
   return author;
 }
 
+/** Longer than a relay's lease, so a message that the relay still has arrives first. */
+const RESTORED_WAIT_MS = 2 * 60_000;
+
+/**
+ * Whether the gap before a message held since `heldAtMs` is one that a restore left. The relay does
+ * not deliver an acknowledged message again, so waiting would block its author for up to seven days.
+ */
+function isLost(db: GroupDatabase, { header }: Envelope, heldAtMs: number, nowMs: number): boolean {
+  const restoredAtMs = counter(db, 'restored');
+  if (nowMs > restoredAtMs + 1000 * TTL_SECONDS_MAX) return false;
+  if (nowMs < Math.max(heldAtMs, restoredAtMs) + RESTORED_WAIT_MS) return false;
+  // A gap after a message that was written since the restore has another cause.
+  const since = 'SELECT 1 AS one FROM messages WHERE sender = ? AND kind = 1 AND created_at > ?';
+  return !db.get(`${since} ORDER BY row DESC LIMIT 1`, octets(header.sender_id), restoredAtMs);
+}
+
 /** Adds a message to the feed. `missed` counts the messages just before it that never arrived. */
 type Append = (envelope: Envelope, heldMs: number, missed: number) => void;
 
@@ -80,11 +97,12 @@ export function release(db: GroupDatabase, nowMs: number, append: Append, author
     const first = `SELECT * FROM held ${where} ORDER BY sequence LIMIT 1`;
     for (let next; (next = db.get(first, ...of));) {
       const [sequence, envelope] = [numberIn(next, 'sequence'), envelopeOf(next['text'])];
-      if (sequence > Math.max(last + 1, numberIn(found, 'oldest'))) break;
+      const heldAtMs = numberIn(next, 'stored_at');
+      const isEarly = sequence > Math.max(last + 1, numberIn(found, 'oldest'));
+      if (isEarly && !isLost(db, envelope, heldAtMs, nowMs)) break;
       if (isNewKey && isAlive(envelope.header, nowMs)) break;
       db.run('DELETE FROM held WHERE id = ?', next['id'] as Uint8Array);
-      const heldMs = Math.max(0, nowMs - numberIn(next, 'stored_at'));
-      append(envelope, heldMs, Math.max(0, sequence - last - 1));
+      append(envelope, Math.max(0, nowMs - heldAtMs), Math.max(0, sequence - last - 1));
       last = Math.max(last, sequence);
       db.run('INSERT OR REPLACE INTO streams VALUES (?, ?, ?)', ...of, last);
     }

@@ -138,7 +138,11 @@ export async function openPeerStore(
   if (damage || (wasUsed && db.read(() => counter(db, 'epoch')) === 0))
     onCorrupt(damage ?? databaseError('MESH_ERR_DATABASE_CORRUPT', lost, { details: { path } }));
   const epoch = await db.write(() => {
-    if (!db.get("SELECT 1 AS one FROM sqlite_schema WHERE name = 'held'")) addOrdering(db);
+    if (!db.get("SELECT 1 AS one FROM sqlite_schema WHERE name = 'held'")) {
+      addOrdering(db);
+      // Messages that an earlier release queued must not be overtaken by new ones.
+      db.run(`UPDATE outbox SET due_at = ${FIRST} WHERE ${UNDER_WAY} AND NOT ${OPTIONAL}`);
+    }
     checkStamp(db, path, clock.now());
     if (counter(db, 'epoch') === 0)
       setCounter(db, 'epoch', Number.parseInt(random.hex(EPOCH_BYTES), 16) + 1);

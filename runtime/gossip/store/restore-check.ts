@@ -25,5 +25,6 @@ export function checkStamp(db: GroupDatabase, path: string, nowMs: number): void
   const [recorded, found] = [counter(db, 'stamp'), stampOf(path)];
   const row = Math.max(counter(db, 'row'), ROWS_PER_MS * (nowMs - PROTOCOL_BEGAN_MS));
   if (recorded !== found) setCounter(db, 'row', row);
+  if (recorded !== found) setCounter(db, 'restored', nowMs);
   if (recorded !== found || found === 0) restamp(db, path);
 }

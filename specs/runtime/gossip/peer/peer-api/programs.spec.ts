@@ -1,6 +1,9 @@
 /** What a program relies on. The simulation checks the same rules under kills and long outages. */
 import { cpSync, rmSync, truncateSync } from 'node:fs';
+import { DatabaseSync } from 'node:sqlite';
 import { describe, expect, it } from 'vitest';
+import { sendReceipts } from '../../../../../actors/gossip/inbox.actor.ts';
+import { metaCodec } from '../../../../../runtime/gossip/meta-codec.ts';
 import { progressOf } from '../../../../../runtime/gossip/message-view.ts';
 import { withCheckedArguments } from '../../../../../runtime/gossip/peer/arguments.ts';
 import { keyAfter, updated } from '../../../../../runtime/gossip/peer/groups.ts';
@@ -42,10 +45,10 @@ async function contacts() {
   await bob.addPeer({ publicKey: ann.own.publicKey, name: 'ann' });
   const due = async (peer = ann) =>
     (await peer.store.dueOutgoing(clock.now(), 99)).map(({ envelope }) => envelope);
-  const give = (envelope) => {
+  const give = (envelope, to = bob) => {
     const key = ann.own.signerOf(envelope.header.sender_id).publicKey;
     const item = { verified: [{ envelope, from: bob.own.peerId }], quarantined: [], rejected: [] };
-    return bob.store.settle({
+    return to.store.settle({
       nowMs: clock.now(),
       keys: { [envelope.header.sender_id]: key },
       ...item,
@@ -102,6 +105,56 @@ describe('direct messages', () => {
     ]);
     await at.pass(7 * DAY);
     expect(await at.read()).toEqual([['d', 4, 1]]);
+  });
+
+  it('wait only briefly for one that a restore lost, and then as long as before', async () => {
+    await using at = await contacts();
+    const { clock } = at.ann;
+    await at.ann.send({ to: 'bob', text: 'lost' });
+    await at.bob.store.close();
+    cpSync(at.folder.file('bob'), at.folder.file('restored'), { recursive: true });
+    const bob = await at.open('restored');
+    const readAfter = async (ms: number) => {
+      await clock.advance(ms);
+      await bob.store.prune(clock.now(), 1000);
+      return (await bob.messages()).map(({ text, missed }) => [text, missed]);
+    };
+    await clock.advance(DAY);
+    for (const text of ['b', 'delayed', 'd']) await at.ann.send({ to: 'bob', text });
+    const [, b, , d] = await at.due();
+    for (const envelope of [b, d]) await at.give(envelope, bob);
+    expect(await readAfter(60_000)).toEqual([]);
+    expect(await readAfter(60_000)).toEqual([['b', 1]]);
+    expect(await readAfter(DAY)).toEqual([['b', 1]]);
+  });
+
+  it('do not overtake those that an earlier release queued', async () => {
+    await using at = await contacts();
+    const old = await at.ann.send({ to: 'bob', text: 'old' });
+    await at.ann.store.close();
+    {
+      using db = new DatabaseSync(at.ann.paths.store);
+      db.exec(`DROP TABLE held; DROP TABLE streams; DROP TABLE requests; DROP INDEX outbox_order;
+        ALTER TABLE messages DROP missed; ALTER TABLE outbox DROP sequence; UPDATE outbox SET due_at = 0`);
+    }
+    const ann = await at.open('ann');
+    const { id } = await ann.send({ to: 'bob', text: 'new' });
+    expect((await at.due(ann)).map(({ header }) => header.message_id)).toEqual([old.id, id]);
+  });
+
+  it('are confirmed with the key that they were sent to', async () => {
+    await using at = await contacts();
+    const formerId = at.bob.own.peerId;
+    await at.ann.send({ to: 'bob', text: 'a' });
+    await at.bob.rotateKey();
+    const [envelope] = await at.due();
+    await at.give(envelope);
+    await sendReceipts({ ...at.bob, signer: at.bob.own, meta: metaCodec }, [{ envelope }]);
+    const receipt = (await at.due(at.bob)).find(({ header }) => header.kind === 'meta');
+    expect([receipt.header.sender_id, metaCodec.decode(receipt.body).peer_id]).toEqual([
+      formerId,
+      formerId,
+    ]);
   });
 
   it('keep their numbers and their author through a key change that arrives late', async () => {
@@ -243,6 +296,7 @@ describe('withCheckedArguments', () => {
       () => peer.markRead(Number.NaN),
       () => tail(),
       () => tail(-1),
+      () => tail({ after: 0, contacts: true }),
       () => tail(0, { isContact: true }),
     ])
       await expect(call(), String(call)).rejects.toEqual(coded('MESH_ERR_CONTROL_INVALID_REQUEST'));
