@@ -68,7 +68,11 @@ const tree = await startTree(
 
 async function readSales(): Promise<void> {
   for await (const line of createInterface({ input: process.stdin })) {
-    const [id = '', cents] = line.split(' ');
+    const [, id, cents] = /^(\S+) (\d+)$/.exec(line) ?? [];
+    if (id === undefined) {
+      console.error(`Expected a receipt and whole cents, not "${line}".`);
+      continue;
+    }
     await tree.sendDurably('shop/till', { type: 'sell', cents: Number(cents) }, { id });
     console.log(`sold ${id}`);
   }

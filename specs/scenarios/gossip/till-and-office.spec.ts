@@ -69,6 +69,7 @@ it('books each sale once and in order through kills of the till, the office and 
 
   let relay = await startRelay();
   let [till, office] = [run('till'), run('office')];
+  till.type('receipt-1 4,50');
   sell(till, 1, 20);
   // All three die in the middle of their work, and the relay loses its disk.
   await booked(office, 3);
