@@ -199,7 +199,7 @@ export const applyProject = async (
 export function startPeer(options: PeerOptions & WithInspector): Promise<Peer & Inspected>;
 export function startPeer(options: PeerOptions & InspectOption): Promise<Peer>;
 export async function startPeer(given: PeerOptions & InspectOption): Promise<Peer> {
-  const options = withSafeLogger(given, 'the peer');
+  const options = withSafeLogger({ ...given }, 'the peer');
   const [peer, { createFeed }] = await Promise.all([
     import('./gossip/peer/start-peer.ts'),
     import('./inspector/feed/feed.ts'),

@@ -307,6 +307,11 @@ describe('withCheckedArguments', () => {
 });
 
 describe('startPeer', () => {
+  it('rejects a call without options with a code', async () => {
+    const mesh = await import('../../../../../runtime/index.ts');
+    await expect(mesh.startPeer()).rejects.toEqual(coded('MESH_ERR_PEER_HOME'));
+  });
+
   it('ends its tails when it stops, and sends a direct message although the relay refuses its posts', async () => {
     using folder = scratch();
     await using world = await relayWorld({ limits: { senderItemsMax: 16 } });
