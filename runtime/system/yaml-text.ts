@@ -15,13 +15,17 @@ export function parseYaml(text: string, options: Yaml.SchemaOptions = {}): unkno
   const yaml = createRequire(import.meta.url)('yaml') as typeof Yaml;
   const lineCounter = new yaml.LineCounter();
   const how = { uniqueKeys: false, prettyErrors: false, logLevel: 'error', lineCounter } as const;
-  const document = yaml.parseDocument(text, { ...options, ...how });
+  // A separator at the end would start a second, empty document.
+  const end = text.trimEnd().endsWith('\n---') ? text.lastIndexOf('---') : text.length;
+  const document = yaml.parseDocument(text.slice(0, end), { ...options, ...how });
   const refusal = (offset: number, code: Yaml.ErrorCode, message: string): Yaml.YAMLError => {
     const at = lineCounter.linePos(offset);
     const whole = `${message} at line ${at.line}, column ${at.col}`;
     return Object.assign(new yaml.YAMLParseError([offset, offset], code, whole), { linePos: [at] });
   };
   const [error] = document.errors;
+  if (error?.code === 'MULTIPLE_DOCS')
+    throw refusal(error.pos[0], error.code, 'Only one document is supported, but another starts');
   if (error) throw refusal(error.pos[0], error.code, error.message);
 
   const anchors = new Map<string, { readonly node: unknown; readonly size: number }>();

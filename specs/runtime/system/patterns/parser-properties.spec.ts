@@ -90,6 +90,11 @@ describe('parseYaml', () => {
     fc.assert(agrees, RUNS);
   });
 
+  it('ignores a separator at the end, and refuses a second document', () => {
+    expect(parseYaml('---\r\na: 1\r\n---\r\n')).toEqual({ a: 1 });
+    expect(() => parseYaml('a: 1\n---\nb: 2')).toThrow('another starts at line 2');
+  });
+
   it.each(['a: 1\na: 2', 'a: *b', 'a: &a [*a]', 'a: ['])('refuses %j', (text) => {
     expect(() => parseYaml(text)).toThrow(expect.objectContaining({ name: 'YAMLParseError' }));
   });
