@@ -14,7 +14,7 @@ const tillMachine = setup({
     events: {} as { type: 'sell'; cents: number } | { type: 'booked'; upTo: number },
   },
   actors: {
-    // Within three days, a repeated id sends nothing. After that, the sale is sent anew, because
+    // Within three days, a repeated id sends nothing. After that, the sale is sent again, because
     // its message may expire before the office is online.
     report: fromPromise(async ({ input }: { input: Sale[] }) => {
       const round = Math.floor(Date.now() / RESEND_MS);
