@@ -239,5 +239,5 @@ function recordOf(
     release,
     waits,
     deadlines,
-  } as DurableRecord;
+  };
 }
