@@ -210,7 +210,7 @@ const OF_FOLDER = /Procfile|mesh\.json|package|folder|chmod|CRLF|TMPDIR|in PORT/
 export function hintFor(reason: Reason | null, isImage = false): { readonly hint?: string } {
   const { hint } = generalHint(reason);
   if (hint === undefined) return {};
-  if (!isImage || !OF_FOLDER.test(hint) || reason?.code.startsWith('MESH_ERR_IMAGE'))
+  if (!isImage || !OF_FOLDER.test(hint) || reason?.code.startsWith('MESH_ERR_IMAGE_'))
     return { hint };
   if (!STATUS_HINTS.some(([, one]) => one === hint))
     return {
