@@ -121,7 +121,7 @@ const DAEMON =
 
 /**
  * Scales an app to zero because its only instance has finished. Its deployment succeeds first, so
- * that whoever waits for it does not see it replaced.
+ * that a caller who waits for the deployment does not see it as replaced.
  */
 async function finish({ fabric }: WorkloadPorts, record: InstanceRecord): Promise<void> {
   const plan = await fabric.plan(record.app);

@@ -25,7 +25,7 @@ const POLLED: Limits = { timeoutMs: 60_000, bytesMax: MIB };
 const COMMAND: Limits = { timeoutMs: COMMAND_TIMEOUT_MS, bytesMax: 16 * MIB };
 /** How many journals are checked at once. */
 const CHECKS_MAX = 4;
-/** After this long, a user is told which journals have not been read, with their last known problems. */
+/** After this timeout, the status lists the unread journals with their last known problems. */
 const CHECKING_MS = 5_000;
 const DEPLOYING = 'a deployment is in progress';
 

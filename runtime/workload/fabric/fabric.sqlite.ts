@@ -635,7 +635,7 @@ function settingsThen(db: Database, app: string, generation: number) {
   return { generation, ...(settings && { settings }) };
 }
 
-/** A digest keeps its commit, and an app keeps its project, whoever redeploys it. */
+/** A redeployment keeps the commit of a digest and the project of an app. */
 function originOf(db: Database, { app, digest }: PlanRow, given?: Origin): Origin | null {
   const earlier = rows.deploymentRows(db, app);
   const project = given?.project ?? earlier[0]?.origin?.project;
