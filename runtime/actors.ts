@@ -39,7 +39,7 @@ export {
   type TreeOf,
   type TreeSpec,
 } from '../supervisor/index.ts';
-export { keyed, type KeyedSpec } from '../supervisor/keyed.ts';
+export { keyed, type KeyedSpec } from '../supervisor/keyed/keyed-spec.ts';
 export { CodedError, codeOf } from '../machines/kernel/coded-error.ts';
 
 /**

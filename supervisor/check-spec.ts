@@ -10,9 +10,9 @@ import {
 } from './child-spec.ts';
 import { invalidSpec as invalid, supervisorError } from './errors.ts';
 import { HISTORY_MAX, type ResumeOptions } from './durable/resume-options.ts';
-import { assertClonable, isThreadLogic, type ThreadPlace } from './placement/thread-logic.ts';
-import { checkRenamed } from './xstate/xstate-renamed.ts';
-import { isMachine } from './xstate/xstate-shape.ts';
+import { assertClonable, isThreadLogic, type ThreadPlace } from './threads/thread-logic.ts';
+import { checkRenamed } from './durable/releases/renamed.ts';
+import { isMachine } from './xstate/shape.ts';
 
 const STRATEGIES = ['one_for_one', 'one_for_all', 'rest_for_one', 'simple_one_for_one'];
 const RESTARTS = ['permanent', 'transient', 'temporary'];

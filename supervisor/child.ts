@@ -19,17 +19,23 @@ import {
 import type { Cell, CellOwner } from './delivery/cell.ts';
 import { OLD_RESUME_COMMAND, OLD_STOP_COMMAND, STOP_COMMAND } from './delivery/commands.ts';
 import type { Fifo } from './delivery/fifo.ts';
-import { collectMail, deliverHeld, sendToChild, mailboxOf, type Mailbox } from './delivery/mail.ts';
+import {
+  collectMail,
+  deliverHeld,
+  sendToChild,
+  mailboxOf,
+  type Mailbox,
+} from './delivery/mailbox.ts';
 import { startDurable, type Origin } from './durable/continuation.ts';
 import type { DurableActor } from './durable/durable-actor.ts';
-import type { Member } from './durable/roster.ts';
+import type { Member } from './durable/child-registry.ts';
 import { supervisorError } from './errors.ts';
 import { exitReasonJson, isAbnormal, type ExitReason } from './exit-reason.ts';
-import { NOT_YET, ThreadActor } from './placement/thread-actor.ts';
-import { isThreadLogic } from './placement/thread-logic.ts';
+import { NOT_YET, ThreadActor } from './threads/thread-actor.ts';
+import { isThreadLogic } from './threads/thread-logic.ts';
 import type { Supervisor } from './supervisor.ts';
-import { hasRunningPromise } from './xstate/xstate-durable.ts';
-import { beforeCrash, stopCommandOf } from './xstate/xstate-shape.ts';
+import { hasRunningPromise } from './durable/xstate-durable.ts';
+import { beforeCrash, stopCommandOf } from './xstate/shape.ts';
 
 /** A child's lifecycle state. */
 export type ChildStatus =
@@ -203,11 +209,11 @@ export class Child implements CellOwner {
    */
   launch(): void {
     const { supervisor, spec } = this;
-    const { inspection, ledger } = supervisor.scope;
+    const { inspection, persistence } = supervisor.scope;
     this.incarnation++;
     this.undecided = undefined;
     this.enter('starting');
-    ledger?.roster?.starting(this);
+    persistence?.registry?.starting(this);
     if (!inspection.isEmpty)
       inspection.started(this, this.isRestart ? 'actor.restarted' : 'actor.started');
     if (isSupervisorSpec(spec)) {
@@ -215,11 +221,11 @@ export class Child implements CellOwner {
       this.nested.start();
       return;
     }
-    const cell = (ledger && startDurable(this, spec, ledger)) ?? this.spawn(spec, FRESH);
+    const cell = (persistence && startDurable(this, spec, persistence)) ?? this.spawn(spec, FRESH);
     this.cell = cell;
-    if (this.member) ledger?.outbox?.deliver(this.path);
+    if (this.member) persistence?.outbox?.deliver(this.path);
     if (!this.mailbox?.isStash) deliverHeld(this);
-    if (this.durable && !ledger?.outbox?.isBehind(this.path)) this.durable.finishCatchingUp();
+    if (this.durable && !persistence?.outbox?.isBehind(this.path)) this.durable.finishCatchingUp();
     if (cell.exit?.type === 'error') return;
     if (spec.ready || this.placed) this.#awaitReady(cell, spec);
     else this.markReady(this.sinceMs);
@@ -294,7 +300,7 @@ export class Child implements CellOwner {
     if (this.isRestart) reports.tell(this, 'restart', restartsOf);
     else reports.tell(this, 'start', nothing);
     if (!watchers.isEmpty) watchers.emit({ type: 'up', path: this.path, incarnation });
-    if (this.mailbox?.isStash) supervisor.scope.ledger?.outbox?.deliver(this.path);
+    if (this.mailbox?.isStash) supervisor.scope.persistence?.outbox?.deliver(this.path);
     if (this.held) deliverHeld(this);
     this.settle(READY);
     supervisor.advance();
@@ -371,7 +377,7 @@ export class Child implements CellOwner {
     if (this.status !== 'running' || !cell || cell.exit || !durable || this.placed) return false;
     this.#cutOff(cell);
     this.detach({ type: 'shutdown' });
-    this.supervisor.scope.ledger?.touch(durable, true);
+    this.supervisor.scope.persistence?.touch(durable, true);
     this.isRestart = true;
     this.launch();
     return true;
@@ -379,7 +385,7 @@ export class Child implements CellOwner {
 
   /**
    * Handles an actor that threw or finished. XState reports that to the actor's parent, where
-   * `xstate-adapter.ts` intercepts it and calls this method from the run queue.
+   * `adapter.ts` intercepts it and calls this method from the run queue.
    */
   cellEnded(cell: Cell, reason: ExitReason): void {
     if (this.cell !== cell) return;
@@ -396,7 +402,7 @@ export class Child implements CellOwner {
         supervisor.childEnded(this, cause ? { type: 'error', cause } : reason);
       return 1;
     };
-    supervisor.scope.ledger?.afterCommit(() => supervisor.scope.queue.post({ run }));
+    supervisor.scope.persistence?.afterCommit(() => supervisor.scope.queue.post({ run }));
   }
 
   /** Cleans up after an incarnation that has exited. */

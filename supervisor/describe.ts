@@ -1,7 +1,7 @@
 /** Describes the tree as plain data, for the CLI and the inspector. */
 import type { ErrorJson } from '../machines/kernel/coded-error.ts';
 import type { Child, ChildStatus } from './child.ts';
-import type { MailboxInfo } from './delivery/mail.ts';
+import type { MailboxInfo } from './delivery/mailbox.ts';
 import type { LastError } from './reports.ts';
 import type { Supervisor, SupervisorStatus } from './supervisor.ts';
 

@@ -24,11 +24,11 @@ export {
   type TreeSpec,
   type TypedChildSpec,
 } from './child-spec.ts';
-export type * from './cluster/cluster.types.ts';
+export type * from './keyed/keyed.types.ts';
 export type { ChildStatus } from './child.ts';
 export type { AnswerTo, Asked, AskOptions, ReplyTo } from './delivery/asks.ts';
-export type { MailboxInfo } from './delivery/mail.ts';
-export { keyed, type KeyedSpec } from './keyed.ts';
+export type { MailboxInfo } from './delivery/mailbox.ts';
+export { keyed, type KeyedSpec } from './keyed/keyed-spec.ts';
 export { reply } from './reply.ts';
 export type { DeadLetter, DeadLetterReason, DeadLettersView } from './delivery/dead-letters.ts';
 export { stateText, type TreeNode } from './describe.ts';
@@ -48,15 +48,15 @@ export type { Durability, Past, ResumeOptions } from './durable/resume-options.t
 export { SUPERVISOR_ERRORS } from './errors.ts';
 export type { ExitReason, ExitReasonJson } from './exit-reason.ts';
 export type * from './inspection/inspection.types.ts';
-export { shownByThread } from './placement/thread-actor.ts';
+export { shownByThread } from './threads/thread-actor.ts';
 export {
   threadLogic,
   type MirrorOf,
   type ThreadLimits,
   type ThreadLogic,
   type ThreadLogicOptions,
-} from './placement/thread-logic.ts';
-export type { Renamed } from './xstate/xstate-renamed.ts';
+} from './threads/thread-logic.ts';
+export type { Renamed } from './durable/releases/renamed.ts';
 export type { DownEvent, WatchEvent } from './watchers.ts';
 export type {
   ChangeResult,

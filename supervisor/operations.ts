@@ -165,9 +165,9 @@ export const startChild = (
     const { id } = given;
     supervisor.request(() => {
       const present = id === undefined ? undefined : table.get(id);
-      const roster = supervisor.scope.ledger?.roster;
-      const path = roster && id && `${supervisor.path}/${id}`;
-      if (path && roster.finishedUnclaimed.delete(path)) {
+      const registry = supervisor.scope.persistence?.registry;
+      const path = registry && id && `${supervisor.path}/${id}`;
+      if (path && registry.finishedUnclaimed.delete(path)) {
         if (present?.member) present.member.isUnclaimed = false;
         answer({ ok: true, path, incarnation: present?.incarnation ?? 1 });
       } else if (
@@ -344,7 +344,7 @@ function begin(child: Child, answer: AnswerStart, isNew: boolean): void {
       answer(startError(child, isNew, outcome.type === 'failed' ? outcome.cause : aborted(path)));
     else if (!child.member?.note) answer({ ok: true, path, incarnation });
     else
-      supervisor.scope.ledger?.afterCommit((error) => {
+      supervisor.scope.persistence?.afterCommit((error) => {
         if (error && isNew) void rollBackStart(child, error, answer);
         else answer({ ok: true, path, incarnation });
       });

@@ -4,7 +4,7 @@ import type { Clock } from '../machines/kernel/clock.ts';
 import type { Random } from '../machines/kernel/random.ts';
 import type { Journal } from './durable/journal.ts';
 import type { LogLine, Logger, SupervisorReport } from './reports.ts';
-import type { ThreadPlace } from './placement/thread-logic.ts';
+import type { ThreadPlace } from './threads/thread-logic.ts';
 import type { ExitReason } from './exit-reason.ts';
 
 export type { LogLine, Logger } from './reports.ts';

@@ -28,11 +28,11 @@ import {
 import type { Asks } from './delivery/asks.ts';
 import type { DeadLetterReason, DeadLetters } from './delivery/dead-letters.ts';
 import { Fifo } from './delivery/fifo.ts';
-import { discardHeld } from './delivery/mail.ts';
+import { discardHeld } from './delivery/mailbox.ts';
 import type { RunQueue } from './delivery/run-queue.ts';
 import { hasFinished } from './durable/continuation.ts';
-import type { Ledger } from './durable/ledger.ts';
-import { isRemembered } from './durable/roster.ts';
+import type { Persistence } from './durable/persistence.ts';
+import { isRemembered } from './durable/child-registry.ts';
 import { supervisorError } from './errors.ts';
 import {
   causeOf,
@@ -49,8 +49,8 @@ import { stackOf, type Reports } from './reports.ts';
 import type { UnknownFields } from './unknown-fields.ts';
 import type { Watchers } from './watchers.ts';
 import type { Refs } from './xstate/tree-actor.ts';
-import type { ActorHost } from './xstate/xstate-adapter.ts';
-import { ParentPort } from './xstate/xstate-shape.ts';
+import type { ActorHost } from './xstate/adapter.ts';
+import { ParentPort } from './xstate/shape.ts';
 
 /** The services shared by all supervisors in a tree. */
 export interface TreeScope {
@@ -64,7 +64,7 @@ export interface TreeScope {
   readonly inspection: Inspection;
   readonly deadLetters: DeadLetters;
   readonly asks: Asks;
-  readonly ledger: Ledger | undefined;
+  readonly persistence: Persistence | undefined;
   readonly threads: Threads | undefined;
   readonly logger: Logger | undefined;
   readonly unknownFields: UnknownFields;
@@ -238,9 +238,9 @@ export class Supervisor {
     this.#enter('starting');
     const specs = this.isSimple ? [] : (this.spec.children ?? []);
     const children = specs.map((spec) => this.add(spec));
-    const recalled = this.scope.ledger?.roster?.recall(this) ?? [];
+    const recalled = this.scope.persistence?.registry?.recall(this) ?? [];
     // Restore the result of each child that finished in an earlier run.
-    if (this.scope.ledger)
+    if (this.scope.persistence)
       for (const child of this.table.values()) if (child.member?.note?.status) hasFinished(child);
     this.#inOrder('start', children.concat(recalled), () => {
       this.#enter('running');
@@ -294,7 +294,7 @@ export class Supervisor {
     const cause =
       reason.type === 'error' ? reason.cause : (causeOf(reason) ?? endedBeforeReady(path, reason));
     reports.keepError(path, cause);
-    // `cluster/owner.ts` suspends keyed children. A child that is not remembered is left to the
+    // `keyed/owner.ts` suspends keyed children. A child that is not remembered is left to the
     // code that started it.
     if (
       isHeld(reason) &&
@@ -372,13 +372,13 @@ export class Supervisor {
     const reason = child.undecided;
     if (!reason || child.isGone) return;
     child.undecided = undefined;
-    // `cluster/owner.ts` restarts keyed children, and their crashes do not count towards the
+    // `keyed/owner.ts` restarts keyed children, and their crashes do not count towards the
     // intensity.
     if (needsRestart(child, reason) && !this.spec.keyed) {
       this.#restart(child, reason);
       return;
     }
-    if (child.member && reason.type === 'normal') this.scope.ledger?.roster?.finished(child);
+    if (child.member && reason.type === 'normal') this.scope.persistence?.registry?.finished(child);
     this.retire(child);
     const { autoShutdown = 'never' } = this.spec;
     if (!child.spec.significant || autoShutdown === 'never') return;
@@ -476,7 +476,7 @@ export class Supervisor {
     discardHeld(child);
     // Otherwise a few retries or program restarts would make the child start from scratch.
     if (isAdded || durable?.options.failuresMax === undefined)
-      this.scope.ledger?.forgetFailures(path);
+      this.scope.persistence?.forgetFailures(path);
     if (retryAfterMs !== undefined) child.arm(retryAfterMs, () => this.#retry(child));
     const suspended = error.toJSON();
     this.scope.reports.tell(child, 'set_aside', () => ({ suspended, cause: suspended }));
@@ -729,7 +729,10 @@ export class Supervisor {
     do {
       this.#numbered = Math.max(this.#numbered, this.#order) + 1;
       id = `${templateId}-${this.#numbered}`;
-    } while (this.table.has(id) || this.scope.ledger?.roster?.hasEnded(`${this.path}/${id}`));
+    } while (
+      this.table.has(id) ||
+      this.scope.persistence?.registry?.hasEnded(`${this.path}/${id}`)
+    );
     return id;
   }
 
@@ -755,7 +758,7 @@ export class Supervisor {
     if (child.restart === 'temporary' || this.isSimple) this.remove(child);
     else {
       discardHeld(child);
-      if (child.member && !this.isEnding) this.scope.ledger?.stopped(child);
+      if (child.member && !this.isEnding) this.scope.persistence?.stopped(child);
     }
   }
 
@@ -766,14 +769,14 @@ export class Supervisor {
     this.table.delete(child.id);
     // A child that stops with its supervisor may be restored with it.
     if ((child.durable ?? child.member) && !this.isEnding)
-      this.scope.ledger?.removed(child, isKept);
+      this.scope.persistence?.removed(child, isKept);
     this.#fillVacancies();
   }
 
   /** Starts restored durable children that `maxChildren` had no room for. */
   #fillVacancies(): void {
     if (this.isEnding) return;
-    for (const child of this.scope.ledger?.roster?.admit(this) ?? []) {
+    for (const child of this.scope.persistence?.registry?.admit(this) ?? []) {
       child.enter('restarting');
       child.arm(0, () => this.#startOne(child));
     }

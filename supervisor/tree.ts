@@ -11,10 +11,10 @@ import { describeTree, type TreeNode } from './describe.ts';
 import { eventRefused, type DurableReceipt, type SendDurably } from './durable/acknowledgements.ts';
 import { askOnce, replyOnce } from './durable/outcomes.ts';
 import type { Journal } from './durable/journal.ts';
-import { Ledger, obstacleOf } from './durable/ledger.ts';
+import { Persistence, obstacleOf } from './durable/persistence.ts';
 import { supervisorError } from './errors.ts';
 import { codedCause, exitReasonJson, type ExitReason } from './exit-reason.ts';
-import { assertEvent, sendToChild } from './delivery/mail.ts';
+import { assertEvent, sendToChild } from './delivery/mailbox.ts';
 import { Watchers, type DownEvent, type WatchEvent } from './watchers.ts';
 import { actorsOf, cellsOf } from './inspection/actors-of.ts';
 import { Inspection } from './inspection/inspection.ts';
@@ -29,9 +29,9 @@ import * as operations from './operations.ts';
 import type { CheckedSpec, DynamicPath } from './typed-tree.types.ts';
 import type { SupervisorHandle, Tree } from './tree.types.ts';
 import { UnknownFields } from './unknown-fields.ts';
-import { NOT_YET } from './placement/thread-actor.ts';
+import { NOT_YET } from './threads/thread-actor.ts';
 import { Refs } from './xstate/tree-actor.ts';
-import { ActorHost } from './xstate/xstate-adapter.ts';
+import { ActorHost } from './xstate/adapter.ts';
 
 /**
  * Creates a supervision tree. Nothing runs until you call `start`. Throws
@@ -62,7 +62,7 @@ export const treeSpec = <const Spec extends TreeSpec>(spec: Spec & CheckedSpec<S
  */
 export const dynamicPath = (path: string): DynamicPath => path as DynamicPath;
 
-/** The implementation of `Tree`. `cluster/keyed-tree.ts` extends it. */
+/** The implementation of `Tree`. `keyed/keyed-tree.ts` extends it. */
 export class RootedTree implements Tree {
   readonly path: string;
   readonly deadLetters = new DeadLetters();
@@ -132,7 +132,7 @@ export class RootedTree implements Tree {
       listener: {
         undeliverable: (path, event, reason) => {
           // Whoever awaits the commit of this event receives the crash, and decides what to do.
-          if (reason !== 'unhandled' || !ledger?.acknowledgements.get(event))
+          if (reason !== 'unhandled' || !persistence?.acknowledgements.get(event))
             letter(path, event, reason);
         },
         misdirected: (...args) => warnings.misdirected(...args),
@@ -143,10 +143,10 @@ export class RootedTree implements Tree {
       root: this.path,
     });
     if (inspect) (host.system as AnyActor['system']).inspect(inspect);
-    const ledger: Ledger | undefined =
+    const persistence: Persistence | undefined =
       journal && this.createLedger(options, journal, host, reports);
     this.deadLetters.onLetter = (lost) => {
-      ledger?.acknowledgements.refuse(lost.event, lost.reason);
+      persistence?.acknowledgements.refuse(lost.event, lost.reason);
       if (options.warnsOfDeadLetters && !this.#root.isEnding) warnings.lost(lost);
     };
     return {
@@ -160,7 +160,7 @@ export class RootedTree implements Tree {
       inspection: this.#createInspection(options, host, stray),
       deadLetters: this.deadLetters,
       asks: new Asks(this.path, clock),
-      ledger,
+      persistence,
       threads,
       logger,
       unknownFields: new UnknownFields(logger),
@@ -196,13 +196,13 @@ export class RootedTree implements Tree {
     host: ActorHost,
     reports: Reports,
     onOverdue?: (path: string) => void,
-  ): Ledger {
+  ): Persistence {
     const say = (type: 'stray_error' | 'quarantine', path: string, error: unknown): void => {
       const incarnation = this.#find(path)?.incarnation ?? 0;
       const cause = codedCause(path, error).toJSON();
       reports.emit({ type, atMs: clock.now(), path, incarnation, cause });
     };
-    return new Ledger({
+    return new Persistence({
       journal,
       clock,
       tracer,
@@ -245,7 +245,7 @@ export class RootedTree implements Tree {
 
   #begin(): void {
     try {
-      this.#scope.ledger?.open(this.#root, (...args) => this.sendDurably(...args));
+      this.#scope.persistence?.open(this.#root, (...args) => this.sendDurably(...args));
     } catch (cause) {
       const message = `Supervisor ${this.path} did not start: its journal could not be read.`;
       this.#ended({
@@ -261,13 +261,13 @@ export class RootedTree implements Tree {
   }
 
   #ready(): void {
-    this.#scope.ledger?.outbox?.deliverAll();
+    this.#scope.persistence?.outbox?.deliverAll();
     this.#scope.watchers.emit({ type: 'up', path: this.path, incarnation: 1 });
     this.#started.resolve();
   }
 
   #ended(reason: ExitReason): void {
-    this.#scope.ledger?.close();
+    this.#scope.persistence?.close();
     this.#hasEnded = true;
     this.#stopListening?.();
     this.#scope.watchers.emit({
@@ -320,7 +320,7 @@ export class RootedTree implements Tree {
     const found = this.#find(path);
     if (found instanceof Supervisor) return Promise.reject(eventRefused(path, 'supervisor'));
     return (
-      this.#scope.ledger?.sendDurably(found, path, event, options) ??
+      this.#scope.persistence?.sendDurably(found, path, event, options) ??
       Promise.reject(eventRefused(path, obstacleOf(found) ?? 'no_journal'))
     );
   }

@@ -1,6 +1,6 @@
 import type { AnyActor, EventObject, Snapshot } from 'xstate';
 import type { AnyChildSpec, TemplateChild } from './child-spec.ts';
-import type { Cluster } from './cluster/cluster.types.ts';
+import type { Cluster } from './keyed/keyed.types.ts';
 import type { AskOptions } from './delivery/asks.ts';
 import type { DeadLettersView } from './delivery/dead-letters.ts';
 import type { TreeNode } from './describe.ts';

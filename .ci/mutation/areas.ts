@@ -18,8 +18,8 @@ const AREAS: Readonly<Record<string, Area>> = {
     ],
   },
   cluster: {
-    sources: ['supervisor/cluster/*.ts'],
-    specs: ['specs/supervisor/cluster/**/*.spec.ts', 'specs/compliance/cluster-*.spec.ts'],
+    sources: ['supervisor/keyed/**/*.ts'],
+    specs: ['specs/supervisor/keyed/**/*.spec.ts', 'specs/compliance/cluster-*.spec.ts'],
     lines: 500,
   },
   xstate: {

@@ -19,7 +19,7 @@ import { unavailable } from './left-out.ts';
 
 export { CodedError, codeOf } from '../../machines/kernel/coded-error.ts';
 export { childSpec } from '../../supervisor/child-spec.ts';
-export { keyed } from '../../supervisor/keyed.ts';
+export { keyed } from '../../supervisor/keyed/keyed-spec.ts';
 export { reply } from '../../supervisor/reply.ts';
 export { dynamicPath, treeSpec } from '../../supervisor/tree.ts';
 

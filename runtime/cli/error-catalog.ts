@@ -16,7 +16,7 @@ import { FABRIC_ERRORS } from '../../machines/workload/fabric-errors.ts';
 import { IMAGE_ERRORS } from '../../machines/workload/image-errors.ts';
 import { PROCESS_ERRORS } from '../../machines/workload/process-errors.ts';
 import { SPORE_ERRORS } from '../../machines/workload/spore-errors.ts';
-import { CLUSTER_ERRORS } from '../../supervisor/cluster/errors.ts';
+import { CLUSTER_ERRORS } from '../../supervisor/keyed/errors.ts';
 import { JOURNAL_ERRORS } from '../../supervisor/durable/errors.ts';
 import { SUPERVISOR_ERRORS } from '../../supervisor/errors.ts';
 import { TRANSPORT_ERRORS } from '../coordinator/attested-tls/errors.ts';

@@ -3,7 +3,7 @@
  * upgrade of the library looks like a new release of the machine, and `always` transitions run again in stored actors.
  */
 import { expect, it } from 'vitest';
-import { matchesEarlierFormat, releaseOf } from '../../supervisor/xstate/xstate-release.ts';
+import { matchesEarlierFormat, releaseOf } from '../../supervisor/durable/releases/release.ts';
 import { MACHINES } from './495ea170/fingerprints/machines.mjs';
 import { recordingsOf } from './recording.ts';
 

@@ -1,8 +1,8 @@
 /** What every `ClusterStore` does. `open` gives an empty one. */
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { noChanges } from '../../supervisor/cluster/commits.ts';
-import { FINISHED } from '../../supervisor/cluster/operations-store.ts';
-import { COUNTED_MAX, PAGE_BYTES_MAX } from '../../supervisor/cluster/store.ts';
+import { noChanges } from '../../supervisor/keyed/commits.ts';
+import { FINISHED } from '../../supervisor/keyed/admin/operations-store.ts';
+import { COUNTED_MAX, PAGE_BYTES_MAX } from '../../supervisor/keyed/store.ts';
 import { until } from '../support/until.ts';
 
 const SLOT = 1024;

@@ -3,8 +3,8 @@
  * answering, and every confirmed event must be applied, still queued, or a dead letter.
  */
 import { pause } from '../../machines/kernel/clock.ts';
-import { ATTEMPTS_MAX } from '../../supervisor/cluster/probation.ts';
-import { BATCH_CHARS_MAX } from '../../supervisor/cluster/store.ts';
+import { ATTEMPTS_MAX } from '../../supervisor/keyed/crash-isolation.ts';
+import { BATCH_CHARS_MAX } from '../../supervisor/keyed/store.ts';
 import { auditedOf } from '../support/cluster/audit.ts';
 import { ordersOf, shopOf } from '../support/cluster/shop.ts';
 import { LEASE_MS, clusterWorld } from '../support/cluster/world.ts';

@@ -1,7 +1,7 @@
 /** The events and requests that simulated processes send to healthy keyed actors, and the rules for the answers. */
 import { isDeepStrictEqual } from 'node:util';
-import { slotOf } from '../../supervisor/cluster/kind.ts';
-import { SLOTS } from '../../supervisor/cluster/store.ts';
+import { slotOf } from '../../supervisor/keyed/kind.ts';
+import { SLOTS } from '../../supervisor/keyed/store.ts';
 import { audit, numbering } from '../support/cluster/audit.ts';
 import { ordersOf } from '../support/cluster/shop.ts';
 

@@ -4,13 +4,13 @@ import { catchingRejection } from '../callbacks.ts';
 import type { Cell, CellDurability } from '../delivery/cell.ts';
 import type { Child } from '../child.ts';
 import { isSupervisorSpec, resumeOf, type ChildSpec } from '../child-spec.ts';
-import { finishedFrom, restoreFamily, tagOf, waitMsOf } from '../xstate/xstate-durable.ts';
-import type { Fitted } from '../xstate/xstate-fit.ts';
-import { beginNewWaits } from '../xstate/xstate-release.ts';
-import { resumeCommandOf } from '../xstate/xstate-shape.ts';
+import { finishedFrom, restoreFamily, tagOf, waitMsOf } from './xstate-durable.ts';
+import type { Fitted } from './releases/fit.ts';
+import { beginNewWaits } from './releases/release.ts';
+import { resumeCommandOf } from '../xstate/shape.ts';
 import type { DurableActor } from './durable-actor.ts';
-import { fitRecord, fitSnapshot, refused, type Resumable } from './fit-record.ts';
-import type { Ledger } from './ledger.ts';
+import { fitRecord, fitSnapshot, refused, type Resumable } from './releases/fit-record.ts';
+import type { Persistence } from './persistence.ts';
 import { MARK_PREFIX, unescaped } from './placeholders.ts';
 import type { DurableRecord } from './record.ts';
 import { onMisfitOf, type Past } from './resume-options.ts';
@@ -31,14 +31,18 @@ export interface Origin {
  * with MESH_ERR_JOURNAL_SNAPSHOT_HELD, writing nothing, if the record is incompatible with the
  * machine.
  */
-export function startDurable(child: Child, spec: ChildSpec, ledger: Ledger): Cell | undefined {
+export function startDurable(
+  child: Child,
+  spec: ChildSpec,
+  persistence: Persistence,
+): Cell | undefined {
   const options = resumeOf(spec);
   if (!options) return undefined;
-  const actor = ledger.actorOf(child.path, options, tagOf(spec.logic, options.version));
+  const actor = persistence.actorOf(child.path, options, tagOf(spec.logic, options.version));
   child.durable = actor;
   try {
-    const resumable = ledger.load(actor);
-    const cell = resumable && resume(child, spec, actor, ledger, resumable);
+    const resumable = persistence.load(actor);
+    const cell = resumable && resume(child, spec, actor, persistence, resumable);
     if (cell) return cell;
   } catch (error) {
     const fail = (): never => {
@@ -58,13 +62,13 @@ export function startDurable(child: Child, spec: ChildSpec, ledger: Ledger): Cel
  */
 export function hasFinished(child: Child): boolean {
   const { spec, path, restart, supervisor } = child;
-  const { ledger } = supervisor.scope;
-  if (!ledger || isSupervisorSpec(spec) || restart === 'permanent') return false;
+  const { persistence } = supervisor.scope;
+  if (!persistence || isSupervisorSpec(spec) || restart === 'permanent') return false;
   const options = resumeOf(spec);
   if (!options || (options.beginAnew && !child.member?.isUnclaimed)) return false;
-  const last = ledger.finalOf(path, tagOf(spec.logic, options.version));
+  const last = persistence.finalOf(path, tagOf(spec.logic, options.version));
   if (last?.snapshot) child.finished ??= resultOf(path, spec, last.snapshot);
-  if (last) ledger.roster?.finished(child);
+  if (last) persistence.registry?.finished(child);
   return last !== undefined;
 }
 
@@ -84,7 +88,7 @@ function resume(
   child: Child,
   spec: ChildSpec,
   actor: DurableActor,
-  ledger: Ledger,
+  persistence: Persistence,
   stored: Resumable,
 ): Cell | undefined {
   const { host, clock } = child.supervisor.scope;
@@ -94,10 +98,10 @@ function resume(
   try {
     // No actor exists yet that a rejection could crash.
     const early = (): unknown =>
-      catchingRejection(input(), (error) => ledger.host.stray(path, error));
+      catchingRejection(input(), (error) => persistence.host.stray(path, error));
     fitted = fitRecord(path, stored, { logic: spec.logic, resume: options, input: early });
   } catch (error) {
-    return ledger.misfit(actor, error as CodedError);
+    return persistence.misfit(actor, error as CodedError);
   }
   const { record, changes } = fitted;
   const { beginAnew } = options;
@@ -122,7 +126,7 @@ function resume(
     // This is not a crash after resuming, which would be counted in the record.
     actor.begin(undefined);
     const found = `its logic cannot start from it: ${errorMessage(cause)}`;
-    return ledger.misfit(actor, refused(path, found, cause));
+    return persistence.misfit(actor, refused(path, found, cause));
   }
   if (beginAnew) return cell;
   // Otherwise the next restart would reset the same timer again.

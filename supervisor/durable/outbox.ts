@@ -11,12 +11,12 @@ import type { Child } from '../child.ts';
 import { isSupervisorSpec, resumeOf, type AnyChildSpec } from '../child-spec.ts';
 import type { Cell } from '../delivery/cell.ts';
 import type { DeadLetterReason } from '../delivery/dead-letters.ts';
-import { sendToChild } from '../delivery/mail.ts';
+import { sendToChild } from '../delivery/mailbox.ts';
 import type { Supervisor } from '../supervisor.ts';
-import { pathOfRef } from '../xstate/xstate-durable.ts';
+import { pathOfRef } from './xstate-durable.ts';
 import type { HeldEffect } from './durable-actor.ts';
 import { RECORD_CHARS_MAX } from './journal.ts';
-import type { Ledger } from './ledger.ts';
+import type { Persistence } from './persistence.ts';
 import { plainJsonOf } from './plain-json.ts';
 
 /**
@@ -75,7 +75,7 @@ interface Letter {
 type Receiver = Child | 'keyed' | 'later' | 'nobody' | undefined;
 
 export class Outbox {
-  readonly #ledger: Ledger;
+  readonly #persistence: Persistence;
   readonly #root: Supervisor;
   readonly #sendKeyed: SendKeyed;
   /** Committed but unapplied messages, by recipient, oldest first. */
@@ -90,23 +90,23 @@ export class Outbox {
   #run: string | undefined;
   #retry: TimerId;
 
-  constructor(ledger: Ledger, root: Supervisor, sendKeyed: SendKeyed) {
-    this.#ledger = ledger;
+  constructor(persistence: Persistence, root: Supervisor, sendKeyed: SendKeyed) {
+    this.#persistence = persistence;
     this.#root = root;
     this.#sendKeyed = sendKeyed;
-    for (const id of ledger.notes('mail')) {
+    for (const id of persistence.notes('mail')) {
       this.#number = Math.max(this.#number, Number.parseInt(id) || 0);
-      const note = ledger.readNote('mail', id, isMailNote);
+      const note = persistence.readNote('mail', id, isMailNote);
       if (!note) continue;
       const { to, atMs = 0, trace } = note;
-      const chars = ledger.charsOfNote('mail', id);
+      const chars = persistence.charsOfNote('mail', id);
       this.#waitingFor(to).add({ id, to, event: undefined, chars, atMs, trace, isSent: false });
     }
   }
 
   /** Returns undefined for a message that is damaged. Throws the same errors as `Journal.load`. */
   #load({ id }: Letter): EventObject | undefined {
-    const note = this.#ledger.readNote('mail', id, isMailNote);
+    const note = this.#persistence.readNote('mail', id, isMailNote);
     if (!note) return undefined;
     const system = this.#root.scope.host.system as AnyActor['system'];
     for (const [field, path] of Object.entries(note.refs ?? {}))
@@ -120,7 +120,7 @@ export class Outbox {
    */
   letter(cell: Cell, to: string, event: EventObject, trace?: string): HeldEffect | undefined {
     if (!this.#receiverAt(to)) return undefined;
-    const atMs = this.#ledger.clock.now();
+    const atMs = this.#persistence.clock.now();
     const stamp = trace === undefined ? { atMs } : { atMs, trace };
     const record =
       plainJsonOf({ to, event, ...stamp }) ??
@@ -135,7 +135,7 @@ export class Outbox {
     const chars = record.length;
     return {
       cell,
-      write: { path: this.#ledger.notePath('mail', id), record, ids: [] },
+      write: { path: this.#persistence.notePath('mail', id), record, ids: [] },
       run: () => this.#committed({ id, to, event, chars, atMs, trace, source, isSent: false }),
     };
   }
@@ -192,7 +192,7 @@ export class Outbox {
     try {
       letter.event ??= this.#load(letter);
     } catch (error) {
-      this.#ledger.host.stray(letter.to, error);
+      this.#persistence.host.stray(letter.to, error);
       this.#retryLater();
       return false;
     }
@@ -225,7 +225,7 @@ export class Outbox {
   }
 
   #send(letter: Letter, receiver: Receiver): void {
-    const { tracer } = this.#ledger;
+    const { tracer } = this.#persistence;
     if (tracer) tracer.within(letter.trace, () => this.#route(letter, receiver));
     else this.#route(letter, receiver);
   }
@@ -245,11 +245,11 @@ export class Outbox {
     const event = { ...(letter.event as EventObject) };
     const again = (): void => void (letter.isSent = false);
     letter.isSent = true;
-    this.#ledger.acknowledgements.add(event, {
+    this.#persistence.acknowledgements.add(event, {
       path: letter.to,
       id: undefined,
       deadlineMs: Infinity,
-      letter: { note: this.#ledger.notePath('mail', letter.id), again },
+      letter: { note: this.#persistence.notePath('mail', letter.id), again },
       resolve: () => this.#remove(letter),
       reject: (error) => {
         const reason = refusalOf(error);
@@ -276,7 +276,7 @@ export class Outbox {
       if (error instanceof CodedError && (error.retryable || refusalOf(error) === 'too_many'))
         this.#retryLater();
       else {
-        this.#ledger.host.stray(letter.to, error);
+        this.#persistence.host.stray(letter.to, error);
         this.#giveUp(letter, 'unhandled');
       }
     }
@@ -306,7 +306,7 @@ export class Outbox {
 
   #delete(letter: Letter): void {
     this.#remove(letter);
-    this.#ledger.writeNote('mail', letter.id, undefined);
+    this.#persistence.writeNote('mail', letter.id, undefined);
   }
 
   #remove(letter: Letter): void {
@@ -333,7 +333,7 @@ export class Outbox {
       if (spec.keyed) return 'keyed';
       child = supervisor?.table.get(id);
       if (child) spec = child.spec;
-      else if (!isMissing && this.#ledger.roster?.has(above, id)) return 'later';
+      else if (!isMissing && this.#persistence.registry?.has(above, id)) return 'later';
       else if (spec.strategy === 'simple_one_for_one') {
         spec = spec.children?.[0];
         isMissing = true;

@@ -49,7 +49,7 @@ export function askedAt(address: string): [path: string, id: string] | undefined
 
 /** Handles `ask` with an ID. `send` is `sendDurably` with that ID. */
 export function askOnce(
-  { asks, ledger }: TreeScope,
+  { asks, persistence }: TreeScope,
   path: string,
   event: EventObject,
   options: AskOptions & { readonly id: string },
@@ -59,10 +59,10 @@ export function askOnce(
   const attempt = async (asked: EventObject, address: string): Promise<void> => {
     if (typeof id !== 'string') return asks.fail(address, 'INVALID', 'its id is not a string');
     // The actor may have finished since its first reply, and would then refuse the event.
-    if (ledger?.outcomeOf(path, id) !== undefined)
-      await new Promise((resolve) => ledger.afterCommit(resolve));
-    if (ledger?.outcomeOf(path, id) === undefined && !(await send(asked)).isDuplicate) return;
-    const outcome = ledger?.outcomeOf(path, id);
+    if (persistence?.outcomeOf(path, id) !== undefined)
+      await new Promise((resolve) => persistence.afterCommit(resolve));
+    if (persistence?.outcomeOf(path, id) === undefined && !(await send(asked)).isDuplicate) return;
+    const outcome = persistence?.outcomeOf(path, id);
     if (outcome && outcome !== true) asks.answer(address, outcome);
     else if (outcome !== undefined)
       asks.fail(address, 'UNANSWERED', 'its id belongs to an event whose reply was not kept');
@@ -84,7 +84,7 @@ export function askOnce(
 export function replyOnce(scope: TreeScope, address: string, reply: EventObject): boolean {
   const asked = askedAt(address);
   if (!asked || !scope.asks.isAddress(address)) return false;
-  scope.ledger?.keep(...asked, reply);
+  scope.persistence?.keep(...asked, reply);
   scope.asks.answerAll(asked[0], suffixOf(...asked), reply);
   return true;
 }

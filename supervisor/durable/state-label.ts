@@ -3,7 +3,7 @@
  * those of its child machines, as in `pastDue > waiting` or `open.paid,open.packed`.
  */
 import type { StateValue } from 'xstate';
-import { leavesOf } from '../xstate/xstate-chart.ts';
+import { leavesOf } from './releases/chart.ts';
 
 /** A live or a persisted snapshot. It may come from a corrupt record. */
 interface Labelled {

@@ -1,6 +1,6 @@
 import type { Cell } from '../delivery/cell.ts';
 import type { Supervisor } from '../supervisor.ts';
-import { cellOf, internals, srcOf } from '../xstate/xstate-shape.ts';
+import { cellOf, internals, srcOf } from '../xstate/shape.ts';
 import { timersOf } from './inspection.ts';
 import type { InspectedActor } from './inspection.types.ts';
 

@@ -10,7 +10,7 @@ import type { DeadLetter } from '../delivery/dead-letters.ts';
 import { stateText, type TreeNode } from '../describe.ts';
 import type { Defer } from '../ports.ts';
 import type { ExitReasonJson } from '../exit-reason.ts';
-import { internals } from '../xstate/xstate-shape.ts';
+import { internals } from '../xstate/shape.ts';
 import type {
   ActorStarted,
   InspectOptions,

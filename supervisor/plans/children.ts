@@ -3,7 +3,7 @@
  * state value and the tags of a whole new snapshot, although only the children change.
  */
 import { createActor, type AnyActorLogic, type AnyStateMachine } from 'xstate';
-import { logicOf } from '../xstate/xstate-chart.ts';
+import { logicOf } from '../durable/releases/chart.ts';
 import type { ActionInfo, BuiltinAction, Callable, Machine } from './machine-shape.ts';
 
 type Children = Readonly<Record<string, unknown>>;

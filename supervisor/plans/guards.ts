@@ -1,6 +1,6 @@
 /** Selects the transition for an event. Guards are evaluated every time, in XState's order. */
 import type { EventObject } from 'xstate';
-import { and } from '../xstate/xstate-five.ts';
+import { and } from '../xstate/five.ts';
 import type {
   BuiltinGuard,
   Callable,

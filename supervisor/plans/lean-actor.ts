@@ -24,7 +24,7 @@ import {
   type CustomAction,
   type ParentPort,
   type SystemInternals,
-} from '../xstate/xstate-shape.ts';
+} from '../xstate/shape.ts';
 import { MICROSTEPS } from '../xstate/microstep-limit.ts';
 import type { Cell } from '../delivery/cell.ts';
 import { Fifo } from '../delivery/fifo.ts';

@@ -4,7 +4,7 @@
  */
 import type { EventObject } from 'xstate';
 import { MICROSTEPS_MAX, assertOwnLimit } from '../xstate/microstep-limit.ts';
-import { stopChild } from '../xstate/xstate-five.ts';
+import { stopChild } from '../xstate/five.ts';
 import {
   readsHistory,
   type Configuration,

@@ -4,7 +4,7 @@
  * verifies that snapshots, actions, emitted events and inspection events are identical.
  */
 import { StateMachine, type AnyActorLogic, type EventObject, type Snapshot } from 'xstate';
-import { assign } from '../xstate/xstate-five.ts';
+import { assign } from '../xstate/five.ts';
 import { Configurations, type Plan } from './configurations.ts';
 import type {
   Callable,

@@ -13,8 +13,8 @@ import {
   sendTo,
   spawnChild,
   stopChild,
-} from '../xstate/xstate-five.ts';
-import { ParentPort, internals } from '../xstate/xstate-shape.ts';
+} from '../xstate/five.ts';
+import { ParentPort, internals } from '../xstate/shape.ts';
 import { createLeanActor } from './lean-actor.ts';
 import { planned } from './planned-machine.ts';
 

@@ -5,7 +5,7 @@
  * called.
  */
 import type { EventObject } from 'xstate';
-import { spawnChild, stopChild } from '../xstate/xstate-five.ts';
+import { spawnChild, stopChild } from '../xstate/five.ts';
 import type {
   ActionReference,
   BuiltinAction,

@@ -16,7 +16,7 @@ import { Fifo } from '../delivery/fifo.ts';
 import type { AsyncAttribution } from '../ports.ts';
 import type { Supervisor } from '../supervisor.ts';
 import type { Tree } from '../tree.types.ts';
-import { PathRef, isMachine } from './xstate-shape.ts';
+import { PathRef, isMachine } from './shape.ts';
 
 /** The parts of the tree that refs use. */
 interface RefsPort {

@@ -1,5 +1,5 @@
 /** Describes moves as text, as a Mermaid sequence diagram and as a regression test. */
-import { leavesOf } from '../../../supervisor/xstate/xstate-chart.ts';
+import { leavesOf } from '../../../supervisor/durable/releases/chart.ts';
 import { escaped } from '../mermaid.ts';
 import type { Move, Remark } from './moves.ts';
 

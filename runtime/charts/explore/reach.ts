@@ -1,6 +1,6 @@
 /** Records which events and transitions the search has made an actor take. */
 import type { AnyMachineSnapshot, AnyStateMachine, InspectionEvent } from 'xstate';
-import { familyOf } from '../../../supervisor/xstate/xstate-chart.ts';
+import { familyOf } from '../../../supervisor/durable/releases/chart.ts';
 import { transitionIdOf } from '../chart.ts';
 import { ModelCoverage } from '../testing/model-coverage.ts';
 

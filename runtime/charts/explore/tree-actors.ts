@@ -6,8 +6,8 @@ import {
   type ChildSpec,
   type SupervisorSpec,
 } from '../../../supervisor/child-spec.ts';
-import { kindAt } from '../../../supervisor/cluster/kind.ts';
-import { isMachine } from '../../../supervisor/xstate/xstate-shape.ts';
+import { kindAt } from '../../../supervisor/keyed/kind.ts';
+import { isMachine } from '../../../supervisor/xstate/shape.ts';
 import { ActorSteps } from './actor-steps.ts';
 import { Reach } from './reach.ts';
 

@@ -5,13 +5,13 @@
  */
 import type { AnyStateMachine, StateValue } from 'xstate';
 import { CodedError, errorMessage } from '../../../machines/kernel/coded-error.ts';
-import { fitRecord } from '../../../supervisor/durable/fit-record.ts';
+import { fitRecord } from '../../../supervisor/durable/releases/fit-record.ts';
 import { readRecord, type DurableRecord } from '../../../supervisor/durable/record.ts';
-import { leavesOf, logicOf, nodeAt } from '../../../supervisor/xstate/xstate-chart.ts';
-import { tagOf } from '../../../supervisor/xstate/xstate-durable.ts';
-import { fit, type Fitted, type SavedMachine } from '../../../supervisor/xstate/xstate-fit.ts';
-import { checkRenamed } from '../../../supervisor/xstate/xstate-renamed.ts';
-import { isMachine } from '../../../supervisor/xstate/xstate-shape.ts';
+import { leavesOf, logicOf, nodeAt } from '../../../supervisor/durable/releases/chart.ts';
+import { tagOf } from '../../../supervisor/durable/xstate-durable.ts';
+import { fit, type Fitted, type SavedMachine } from '../../../supervisor/durable/releases/fit.ts';
+import { checkRenamed } from '../../../supervisor/durable/releases/renamed.ts';
+import { isMachine } from '../../../supervisor/xstate/shape.ts';
 import type { PostgresJournal } from '../../system/keyed-store/postgres-journal.ts';
 import type { Chart, ChartState } from '../chart.ts';
 import { canFinish, stateIn } from './finishing.ts';

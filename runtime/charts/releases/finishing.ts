@@ -9,8 +9,8 @@ import {
   logicOf,
   nodesOf,
   type StateNode,
-} from '../../../supervisor/xstate/xstate-chart.ts';
-import { isMachine } from '../../../supervisor/xstate/xstate-shape.ts';
+} from '../../../supervisor/durable/releases/chart.ts';
+import { isMachine } from '../../../supervisor/xstate/shape.ts';
 
 /** The states that have no substates and can be active. */
 export const leafNodesOf = (machine: AnyStateMachine): StateNode[] =>

@@ -19,15 +19,15 @@ import {
   nodeAt,
   waitsIn,
   type StateNode,
-} from '../../../supervisor/xstate/xstate-chart.ts';
-import { tagOf } from '../../../supervisor/xstate/xstate-durable.ts';
+} from '../../../supervisor/durable/releases/chart.ts';
+import { tagOf } from '../../../supervisor/durable/xstate-durable.ts';
 import {
   withRefs,
   type SavedChild,
   type SavedMachine,
-} from '../../../supervisor/xstate/xstate-fit.ts';
-import { releaseOf } from '../../../supervisor/xstate/xstate-release.ts';
-import { isMachine } from '../../../supervisor/xstate/xstate-shape.ts';
+} from '../../../supervisor/durable/releases/fit.ts';
+import { releaseOf } from '../../../supervisor/durable/releases/release.ts';
+import { isMachine } from '../../../supervisor/xstate/shape.ts';
 import { chartOf, type Chart } from '../chart.ts';
 import { chartError } from '../errors.ts';
 import { exploreMachine, stateKey, type ModelOptions } from '../testing/model-paths.ts';

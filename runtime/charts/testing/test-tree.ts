@@ -5,7 +5,7 @@ import type {
   NonReducibleUnknown,
   PromiseActorLogic,
 } from 'xstate';
-import { fromCallback, fromPromise } from '../../../supervisor/xstate/xstate-five.ts';
+import { fromCallback, fromPromise } from '../../../supervisor/xstate/five.ts';
 import { checkedRoot } from '../../../supervisor/check-spec.ts';
 import { hasKeyed, type AnyChildSpec } from '../../../supervisor/child-spec.ts';
 import {

@@ -1,6 +1,6 @@
 /** Explains why a transition was not taken, and finds those that no data can make a machine take. */
 import type { AnyStateMachine, AnyStateNode } from 'xstate';
-import { nodeAt, nodesOf } from '../../../supervisor/xstate/xstate-chart.ts';
+import { nodeAt, nodesOf } from '../../../supervisor/durable/releases/chart.ts';
 import { chartOf, statesOf, transitionIdOf, type ChartTransition } from '../chart.ts';
 import { textOf } from './search/source-text.ts';
 

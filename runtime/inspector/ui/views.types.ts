@@ -33,7 +33,7 @@ import type {
   StoredActor,
   KeyedActorView,
   LetterView,
-} from '../../../supervisor/cluster/cluster.types.ts';
+} from '../../../supervisor/keyed/keyed.types.ts';
 import type { CoordinatorView } from '../../coordinator/coordinator-view.ts';
 import type {
   AppState,

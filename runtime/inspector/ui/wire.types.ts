@@ -1,6 +1,6 @@
 /** The JSON types exchanged between the inspector's UI and its server. */
 import type { AppChanges } from './app-changes.ts';
-import type { KeyedActorView } from '../../../supervisor/cluster/cluster.types.ts';
+import type { KeyedActorView } from '../../../supervisor/keyed/keyed.types.ts';
 import type { RecordingInfo, ViewName, Views } from './views.types.ts';
 
 export type Json =

@@ -1,5 +1,5 @@
 /** Shows one stored actor to an operator, and runs the operator's commands. */
-import { forgetCounts } from '../../../supervisor/cluster/state-counts.ts';
+import { forgetCounts } from '../../../supervisor/keyed/admin/state-counts.ts';
 import type { Cluster, CommandReport, Tree } from '../../../supervisor/index.ts';
 import { inspectError } from '../errors.ts';
 import { shown } from '../recorder/redact.ts';

@@ -1,6 +1,6 @@
 /** Reads keyed actors from their journal, including those that are asleep or in another process. */
 import type { AnyStateMachine } from 'xstate';
-import { stateCounts } from '../../../supervisor/cluster/state-counts.ts';
+import { stateCounts } from '../../../supervisor/keyed/admin/state-counts.ts';
 import type { Cluster, KeyedActorView, LetterView, Tree } from '../../../supervisor/index.ts';
 import { machineOfSnapshot, type ChartRegistry } from '../recorder/chart-registry.ts';
 import { factsOf, type Recorder } from '../recorder/recorder.ts';

@@ -6,7 +6,7 @@ import { CodedError, errorMessage } from '../../../machines/kernel/coded-error.t
 import { volumeFolder } from '../../../machines/workload/image.schema.ts';
 import type { Plan } from '../../../machines/workload/plan.ts';
 import { dataNameOf } from '../../../machines/workload/ties.ts';
-import { clusterError } from '../../../supervisor/cluster/errors.ts';
+import { clusterError } from '../../../supervisor/keyed/errors.ts';
 import { readAnnouncement } from '../../workload/actor-files.fs.ts';
 import { hiddenFromApps, rightsOn } from '../../workload/data/app-rights.ts';
 import { appUser } from '../../workload/process/app-user.ts';

@@ -7,7 +7,7 @@ import type { Readable, Writable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
 import { withTimeout, type Clock, type TimerId } from '../../../machines/kernel/clock.ts';
 import { CodedError } from '../../../machines/kernel/coded-error.ts';
-import { clusterError } from '../../../supervisor/cluster/errors.ts';
+import { clusterError } from '../../../supervisor/keyed/errors.ts';
 import { confine, type AppRights } from '../../workload/data/app-rights.ts';
 
 const PROGRAM = fileURLToPath(

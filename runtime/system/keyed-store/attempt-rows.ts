@@ -2,7 +2,7 @@
  * Maps attempts to `mesh_attempt`, which has one integer per path. The other fields go into a second
  * row, whose path ends with a slash. No actor has such a path, so earlier releases ignore the row.
  */
-import type { Attempt } from '../../../supervisor/cluster/operations-store.ts';
+import type { Attempt } from '../../../supervisor/keyed/admin/operations-store.ts';
 
 export type AttemptRow = Pick<Attempt, 'path' | 'slot' | 'attempts'>;
 

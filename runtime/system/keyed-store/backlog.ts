@@ -1,5 +1,5 @@
 /** The SQL for `ClusterStore.backlog`, for both databases. */
-import { COUNTED_MAX, PARKED_OFFSET } from '../../../supervisor/cluster/store.ts';
+import { COUNTED_MAX, PARKED_OFFSET } from '../../../supervisor/keyed/store.ts';
 
 /** The highest `seq` that can be parked. */
 export const SEQ_MAX = PARKED_OFFSET - 1;

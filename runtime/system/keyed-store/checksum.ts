@@ -3,7 +3,7 @@
  * `format`, so an earlier release reads the record as usual, and drops the checksum when it changes it.
  */
 import { crc32 } from 'node:zlib';
-import type { ActorRow } from '../../../supervisor/cluster/store.ts';
+import type { ActorRow } from '../../../supervisor/keyed/store.ts';
 
 const PREFIX = '{"format":"crc32:';
 

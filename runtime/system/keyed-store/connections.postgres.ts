@@ -8,7 +8,7 @@ import type Pg from 'pg';
 import type { ClientConfig, Pool, PoolClient } from 'pg';
 import { pause, withTimeout } from '../../../machines/kernel/clock.ts';
 import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
-import { clusterError } from '../../../supervisor/cluster/errors.ts';
+import { clusterError } from '../../../supervisor/keyed/errors.ts';
 import { systemClock } from '../clock.system.ts';
 import { parseConnectionUrl } from './url.postgres.ts';
 

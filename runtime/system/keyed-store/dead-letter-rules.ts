@@ -1,6 +1,6 @@
 /** The SQL that selects the dead letters to delete, for both databases. */
-import { IS_RECIPIENT_GONE } from '../../../supervisor/cluster/operations-store.ts';
-import type { DeadLetterRule } from '../../../supervisor/cluster/store.ts';
+import { IS_RECIPIENT_GONE } from '../../../supervisor/keyed/admin/operations-store.ts';
+import type { DeadLetterRule } from '../../../supervisor/keyed/store.ts';
 
 /**
  * Returns a condition on `mesh_dead_letter`. `schema` precedes table names, `path` is the parameter

@@ -8,9 +8,9 @@ import { constants, unwatchFile, watchFile, type Stats } from 'node:fs';
 import * as fs from 'node:fs/promises';
 import { pause } from '../../../machines/kernel/clock.ts';
 import { CodedError, codeOf } from '../../../machines/kernel/coded-error.ts';
-import { clusterError } from '../../../supervisor/cluster/errors.ts';
-import { once } from '../../../supervisor/cluster/loop.ts';
-import type { ClusterStore } from '../../../supervisor/cluster/store.ts';
+import { clusterError } from '../../../supervisor/keyed/errors.ts';
+import { once } from '../../../supervisor/keyed/loop.ts';
+import type { ClusterStore } from '../../../supervisor/keyed/store.ts';
 import type { Cluster } from '../../../supervisor/index.ts';
 import { systemClock } from '../clock.system.ts';
 

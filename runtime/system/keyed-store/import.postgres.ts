@@ -2,9 +2,9 @@
  * Copies the keyed actors in a SQLite journal to PostgreSQL, with their timers, event IDs and
  * pending messages.
  */
-import { clusterError } from '../../../supervisor/cluster/errors.ts';
-import { once } from '../../../supervisor/cluster/loop.ts';
-import { BATCH_CHARS_MAX, BATCH_MAX, SLOTS } from '../../../supervisor/cluster/store.ts';
+import { clusterError } from '../../../supervisor/keyed/errors.ts';
+import { once } from '../../../supervisor/keyed/loop.ts';
+import { BATCH_CHARS_MAX, BATCH_MAX, SLOTS } from '../../../supervisor/keyed/store.ts';
 import type { Database } from '../sqlite/database.ts';
 import { connectTo, type Query } from './connections.postgres.ts';
 import type { PostgresJournal } from './postgres-journal.ts';

@@ -1,8 +1,8 @@
 /** Chooses the store for a tree with keyed actors. Other trees never load this module. */
 import { hostname } from 'node:os';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
-import { createKeyedTree, type Membership } from '../../../supervisor/cluster/keyed-tree.ts';
-import type { ClusterStore } from '../../../supervisor/cluster/store.ts';
+import { createKeyedTree, type Membership } from '../../../supervisor/keyed/keyed-tree.ts';
+import type { ClusterStore } from '../../../supervisor/keyed/store.ts';
 import type { SupervisorSpec, Tree, TreeOptions } from '../../../supervisor/index.ts';
 import { databaseOf } from '../journal/journal.sqlite.ts';
 import { systemRandom } from '../random.system.ts';

@@ -1,7 +1,7 @@
 /** Lists, counts and commands for the PostgreSQL store. See `store.postgres.ts`. */
-import { clusterError } from '../../../supervisor/cluster/errors.ts';
-import type { OperationsStore } from '../../../supervisor/cluster/operations-store.ts';
-import { BATCH_MAX, SLOTS } from '../../../supervisor/cluster/store.ts';
+import { clusterError } from '../../../supervisor/keyed/errors.ts';
+import type { OperationsStore } from '../../../supervisor/keyed/admin/operations-store.ts';
+import { BATCH_MAX, SLOTS } from '../../../supervisor/keyed/store.ts';
 import { UNKNOWN_STATE } from '../../../supervisor/durable/state-label.ts';
 import { attemptsIn } from './attempt-rows.ts';
 import type { Connections, Query } from './connections.postgres.ts';

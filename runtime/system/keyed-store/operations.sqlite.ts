@@ -5,8 +5,8 @@ import type {
   OperationsStore,
   StoredCommand,
   StoredDeadLetter,
-} from '../../../supervisor/cluster/operations-store.ts';
-import { BATCH_MAX, SLOTS } from '../../../supervisor/cluster/store.ts';
+} from '../../../supervisor/keyed/admin/operations-store.ts';
+import { BATCH_MAX, SLOTS } from '../../../supervisor/keyed/store.ts';
 import { UNKNOWN_STATE } from '../../../supervisor/durable/state-label.ts';
 import type { ListedActor } from '../../../supervisor/index.ts';
 import type { Database } from '../sqlite/database.ts';

@@ -1,5 +1,5 @@
-/** How both databases save and find the outcomes of events. See `supervisor/cluster/outcomes.ts`. */
-import { ANSWER_SLOT, hasOutcome, type Letter } from '../../../supervisor/cluster/store.ts';
+/** How both databases save and find the outcomes of events. See `supervisor/keyed/outcomes.ts`. */
+import { ANSWER_SLOT, hasOutcome, type Letter } from '../../../supervisor/keyed/store.ts';
 import { REV } from './checksum.ts';
 
 /** Returns the first of these messages for each address whose outcome is saved. */

@@ -1,5 +1,5 @@
 /** Limits the size of a query's result, in SQLite and in PostgreSQL. */
-import { PAGE_BYTES_MAX } from '../../../supervisor/cluster/store.ts';
+import { PAGE_BYTES_MAX } from '../../../supervisor/keyed/store.ts';
 
 /** Takes rows until their texts are `max` characters long. */
 export function firstPage<Row>(

@@ -1,5 +1,5 @@
 /** Options for a PostgreSQL journal. This module loads neither `pg` nor the cluster protocol. */
-import { clusterError } from '../../../supervisor/cluster/errors.ts';
+import { clusterError } from '../../../supervisor/keyed/errors.ts';
 
 export interface PostgresJournalOptions {
   /**

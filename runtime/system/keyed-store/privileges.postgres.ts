@@ -1,5 +1,5 @@
 /** Keeps the roles that run keyed actors able to use every table, including those that a migration adds. */
-import { clusterError } from '../../../supervisor/cluster/errors.ts';
+import { clusterError } from '../../../supervisor/keyed/errors.ts';
 import type { Query } from './connections.postgres.ts';
 
 const TABLES = `SELECT c.oid, relname, relowner, relacl FROM pg_class AS c

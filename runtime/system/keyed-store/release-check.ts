@@ -1,10 +1,10 @@
 /** Checks a release against the stored actors of one keyed supervisor, within a time limit. */
-import { PAUSED } from '../../../supervisor/cluster/operations-store.ts';
-import { pagesOf } from '../../../supervisor/cluster/pages.ts';
-import { inputOf } from '../../../supervisor/cluster/records.ts';
-import type { ClusterStore, StoredRelease } from '../../../supervisor/cluster/store.ts';
+import { PAUSED } from '../../../supervisor/keyed/admin/operations-store.ts';
+import { pagesOf } from '../../../supervisor/keyed/pages.ts';
+import { inputOf } from '../../../supervisor/keyed/records.ts';
+import type { ClusterStore, StoredRelease } from '../../../supervisor/keyed/store.ts';
 import { onMisfitOf } from '../../../supervisor/durable/resume-options.ts';
-import { isMachine } from '../../../supervisor/xstate/xstate-shape.ts';
+import { isMachine } from '../../../supervisor/xstate/shape.ts';
 import { Check, type Finding } from '../../charts/releases/check-release.ts';
 import type { Candidate, Terms } from './release.ts';
 

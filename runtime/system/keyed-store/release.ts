@@ -1,18 +1,18 @@
 /**
  * Admits a release of the program to its journal. It checks the release against the stored actors,
- * and connects the trial in `supervisor/cluster/trial.ts` to the files with which `mesh` controls it.
+ * and connects the trial in `supervisor/keyed/trial.ts` to the files with which `mesh` controls it.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { crc32 } from 'node:zlib';
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
-import { clusterError } from '../../../supervisor/cluster/errors.ts';
-import { slotOf, type Kind } from '../../../supervisor/cluster/kind.ts';
-import { SLOTS, type ClusterStore, type StoredRelease } from '../../../supervisor/cluster/store.ts';
-import type { Admission } from '../../../supervisor/cluster/trial.ts';
+import { clusterError } from '../../../supervisor/keyed/errors.ts';
+import { slotOf, type Kind } from '../../../supervisor/keyed/kind.ts';
+import { SLOTS, type ClusterStore, type StoredRelease } from '../../../supervisor/keyed/store.ts';
+import type { Admission } from '../../../supervisor/keyed/trial.ts';
 import { isNewer } from '../../../supervisor/durable/record.ts';
 import type { Logger } from '../../../supervisor/index.ts';
-import { isMachine } from '../../../supervisor/xstate/xstate-shape.ts';
+import { isMachine } from '../../../supervisor/xstate/shape.ts';
 import { chartOf } from '../../charts/chart.ts';
 import { finishingStates } from '../../charts/releases/finishing.ts';
 

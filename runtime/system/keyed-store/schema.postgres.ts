@@ -3,8 +3,8 @@
  * schema.
  */
 import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
-import { clusterError } from '../../../supervisor/cluster/errors.ts';
-import { ANSWER_SLOT } from '../../../supervisor/cluster/store.ts';
+import { clusterError } from '../../../supervisor/keyed/errors.ts';
+import { ANSWER_SLOT } from '../../../supervisor/keyed/store.ts';
 import { journalError } from '../../../supervisor/index.ts';
 import type { Query } from './connections.postgres.ts';
 import { copyGrants } from './privileges.postgres.ts';

@@ -5,15 +5,15 @@
  */
 import { pause } from '../../../machines/kernel/clock.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
-import { once } from '../../../supervisor/cluster/loop.ts';
+import { once } from '../../../supervisor/keyed/loop.ts';
 import {
   DELETED,
   ID_PREFIX,
   LASTING_HOLDS,
   RELEASED,
   TAKES_COMMANDS,
-} from '../../../supervisor/cluster/operations-store.ts';
-import { releasesIn } from '../../../supervisor/cluster/records.ts';
+} from '../../../supervisor/keyed/admin/operations-store.ts';
+import { releasesIn } from '../../../supervisor/keyed/records.ts';
 import {
   ANSWER_KEPT_MS,
   ANSWER_SLOT,
@@ -37,7 +37,7 @@ import {
   type Slot,
   type StoredLetter,
   type StoredOverview,
-} from '../../../supervisor/cluster/store.ts';
+} from '../../../supervisor/keyed/store.ts';
 import { QUARANTINED_MAX } from '../../../supervisor/index.ts';
 import { systemClock } from '../clock.system.ts';
 import { rowsOf } from './attempt-rows.ts';

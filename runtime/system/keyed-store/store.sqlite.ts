@@ -4,16 +4,16 @@
  */
 import type { SQLInputValue } from 'node:sqlite';
 import type { Clock } from '../../../machines/kernel/clock.ts';
-import { clusterError } from '../../../supervisor/cluster/errors.ts';
-import { kindAt, slotOf } from '../../../supervisor/cluster/kind.ts';
+import { clusterError } from '../../../supervisor/keyed/errors.ts';
+import { kindAt, slotOf } from '../../../supervisor/keyed/kind.ts';
 import {
   DELETED,
   ID_PREFIX,
   LASTING_HOLDS,
   RELEASED,
   idIn,
-} from '../../../supervisor/cluster/operations-store.ts';
-import { releasesIn } from '../../../supervisor/cluster/records.ts';
+} from '../../../supervisor/keyed/admin/operations-store.ts';
+import { releasesIn } from '../../../supervisor/keyed/records.ts';
 import {
   ANSWER_KEPT_MS,
   ANSWER_SLOT,
@@ -36,7 +36,7 @@ import {
   type Selection,
   type Slot,
   type StoredLetter,
-} from '../../../supervisor/cluster/store.ts';
+} from '../../../supervisor/keyed/store.ts';
 import { isOutcomeEntry } from '../../../supervisor/durable/outcomes.ts';
 import { QUARANTINED_MAX, type Journal } from '../../../supervisor/index.ts';
 import { databaseOf, openJournal } from '../journal/journal.sqlite.ts';

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
-import { once } from '../../../supervisor/cluster/loop.ts';
+import { once } from '../../../supervisor/keyed/loop.ts';
 import { journalError } from '../../../supervisor/index.ts';
 import { connectTo } from './connections.postgres.ts';
 import { firstPageSql } from './pages.ts';

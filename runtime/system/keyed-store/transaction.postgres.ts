@@ -1,6 +1,6 @@
 /** Stores a message with the application's own connection, so that it is part of the application's transaction. */
-import { clusterError } from '../../../supervisor/cluster/errors.ts';
-import type { Posted } from '../../../supervisor/cluster/store.ts';
+import { clusterError } from '../../../supervisor/keyed/errors.ts';
+import type { Posted } from '../../../supervisor/keyed/store.ts';
 import type { SqlClient } from '../../../supervisor/durable/acknowledgements.ts';
 
 /**

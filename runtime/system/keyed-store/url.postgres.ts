@@ -1,5 +1,5 @@
 /** The parts of a libpq connection URL that `pg` does not understand: several hosts, and `sslrootcert=system`. */
-import { clusterError } from '../../../supervisor/cluster/errors.ts';
+import { clusterError } from '../../../supervisor/keyed/errors.ts';
 
 export interface ConnectionTarget {
   /** The servers in the order of the URL, each with a URL that `pg` accepts. */

@@ -14,10 +14,10 @@ import { MailWarnings } from '../../../supervisor/delivery/warnings.ts';
 import { stateText } from '../../../supervisor/describe.ts';
 import { supervisorError } from '../../../supervisor/errors.ts';
 import type { ExitReason, Logger, ThreadSnapshot } from '../../../supervisor/index.ts';
-import { assertClonable } from '../../../supervisor/placement/thread-logic.ts';
+import { assertClonable } from '../../../supervisor/threads/thread-logic.ts';
 import { obstacleToPlans } from '../../../supervisor/plans/self-test.ts';
-import { ActorHost } from '../../../supervisor/xstate/xstate-adapter.ts';
-import { ParentPort, declares, isMachine } from '../../../supervisor/xstate/xstate-shape.ts';
+import { ActorHost } from '../../../supervisor/xstate/adapter.ts';
+import { ParentPort, declares, isMachine } from '../../../supervisor/xstate/shape.ts';
 import { chartOf, transitionIdOf, type Chart } from '../../charts/chart.ts';
 import { nodeAttribution } from '../attribution.node.ts';
 import { systemClock } from '../clock.system.ts';
@@ -175,8 +175,8 @@ async function fitted(logic: AnyActorLogic): Promise<unknown> {
   const { snapshot, onMisfit } = order;
   if (onMisfit === undefined || !isMachine(logic)) return snapshot;
   // Most threads are not durable, and start faster without these modules.
-  const { fitSnapshot, held } = await import('../../../supervisor/durable/fit-record.ts');
-  const { checkRenamed } = await import('../../../supervisor/xstate/xstate-renamed.ts');
+  const { fitSnapshot, held } = await import('../../../supervisor/durable/releases/fit-record.ts');
+  const { checkRenamed } = await import('../../../supervisor/durable/releases/renamed.ts');
   try {
     checkRenamed(path, logic);
     return fitSnapshot(path, logic, snapshot, order.isLenient);

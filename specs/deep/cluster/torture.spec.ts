@@ -11,7 +11,7 @@ import pg from 'pg';
 import { describe, expect, it } from 'vitest';
 import { systemClock } from '../../../runtime/system/clock.system.ts';
 import { openPostgresStore } from '../../../runtime/system/keyed-store/store.postgres.ts';
-import { createOperations } from '../../../supervisor/cluster/operations.ts';
+import { createOperations } from '../../../supervisor/keyed/admin/operations.ts';
 import { audit } from '../../support/cluster/audit.ts';
 import { ordersOf } from '../../support/cluster/shop.ts';
 import { needs } from '../../support/needs.ts';

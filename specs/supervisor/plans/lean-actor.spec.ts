@@ -2,7 +2,7 @@ import { Actor, createActor, fromTransition, setup, type AnyActorRef } from 'xst
 import { describe, expect, it } from 'vitest';
 import { planned } from '../../../supervisor/plans/planned-machine.ts';
 import { createLeanActor } from '../../../supervisor/plans/lean-actor.ts';
-import { ParentPort } from '../../../supervisor/xstate/xstate-shape.ts';
+import { ParentPort } from '../../../supervisor/xstate/shape.ts';
 import { typesOf } from '../../support/supervised.ts';
 
 const machine = setup({

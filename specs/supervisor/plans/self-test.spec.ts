@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { compare, XSTATE_PROVED } from '../../../supervisor/plans/self-test.ts';
-import { XSTATE_VERSION } from '../../../supervisor/xstate/xstate-five.ts';
+import { XSTATE_VERSION } from '../../../supervisor/xstate/five.ts';
 import { runScript } from '../../support/script.ts';
 
 /** Counts in a tree, with an XState whose version and source were changed while it was loaded. */

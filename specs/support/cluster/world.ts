@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { databaseOf, openJournal } from '../../../runtime/system/journal/journal.sqlite.ts';
 import { openSqliteStore } from '../../../runtime/system/keyed-store/store.sqlite.ts';
-import { createKeyedTree } from '../../../supervisor/cluster/keyed-tree.ts';
+import { createKeyedTree } from '../../../supervisor/keyed/keyed-tree.ts';
 import { seeded } from '../seeded.ts';
 import { VirtualClock } from '../virtual-clock.ts';
 

@@ -16,7 +16,7 @@ import {
 } from 'xstate';
 import { planned } from '../../../supervisor/plans/planned-machine.ts';
 import { createLeanActor } from '../../../supervisor/plans/lean-actor.ts';
-import { ParentPort } from '../../../supervisor/xstate/xstate-shape.ts';
+import { ParentPort } from '../../../supervisor/xstate/shape.ts';
 
 /** An event to send, or milliseconds to let pass. */
 export type Step = EventObject | number;

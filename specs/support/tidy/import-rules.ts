@@ -83,7 +83,7 @@ const IMPORT_TABLE: readonly ImportRow[] = [
     ],
     types: [
       'machines/',
-      'supervisor/cluster/cluster.types.ts',
+      'supervisor/keyed/keyed.types.ts',
       'runtime/charts/',
       'runtime/coordinator/',
       'runtime/gossip/',

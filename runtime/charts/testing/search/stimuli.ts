@@ -1,6 +1,6 @@
 /** Lists what can be sent to a machine in a state: the user's samples, and guesses for the rest. */
 import type { AnyEventObject, AnyMachineSnapshot, AnyStateMachine } from 'xstate';
-import { nodesOf } from '../../../../supervisor/xstate/xstate-chart.ts';
+import { nodesOf } from '../../../../supervisor/durable/releases/chart.ts';
 import { effectName } from '../../chart.ts';
 import { eventsIn, type AnyModel } from '../model-paths.ts';
 import type { Guesser } from './guesser.ts';

@@ -2,7 +2,7 @@
 import { readFile } from 'node:fs/promises';
 import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
 import { shellWord } from '../../../../machines/kernel/shell-word.ts';
-import { BATCH_MAX } from '../../../../supervisor/cluster/store.ts';
+import { BATCH_MAX } from '../../../../supervisor/keyed/store.ts';
 import type { ActorFilter, CommandReport, Repair } from '../../../../supervisor/index.ts';
 import type { ClusterClient } from '../../../system/keyed-store/file-requests.ts';
 import { prepareToActAsOwner } from '../../act-as-owner.ts';

@@ -1,8 +1,8 @@
 /** Opens the journal that a `mesh cluster` command names. */
 import { codeOf } from '../../../../machines/kernel/coded-error.ts';
-import { createOperations } from '../../../../supervisor/cluster/operations.ts';
-import { findActors, overviewOf } from '../../../../supervisor/cluster/records.ts';
-import type { ClusterStore } from '../../../../supervisor/cluster/store.ts';
+import { createOperations } from '../../../../supervisor/keyed/admin/operations.ts';
+import { findActors, overviewOf } from '../../../../supervisor/keyed/records.ts';
+import type { ClusterStore } from '../../../../supervisor/keyed/store.ts';
 import type { Journal } from '../../../../supervisor/index.ts';
 import { systemClock } from '../../../system/clock.system.ts';
 import { requestClient, type ClusterClient } from '../../../system/keyed-store/file-requests.ts';

@@ -1,5 +1,5 @@
 /** The `mesh cluster` commands for a whole journal. */
-import { once } from '../../../../supervisor/cluster/loop.ts';
+import { once } from '../../../../supervisor/keyed/loop.ts';
 import type { ClusterOverview, KeyedActorView } from '../../../../supervisor/index.ts';
 import { importActors } from '../../../system/keyed-store/import.postgres.ts';
 import { databaseOf } from '../../../system/journal/journal.sqlite.ts';

@@ -1,7 +1,7 @@
 /** The Cluster page's dialogs: one stored actor, and the confirmation of a command. */
 import { signal } from '@preact/signals';
 import { useEffect, useState } from 'preact/hooks';
-import type { CommandReport } from '../../../../../supervisor/cluster/cluster.types.ts';
+import type { CommandReport } from '../../../../../supervisor/keyed/keyed.types.ts';
 import { askCluster, loadCluster } from '../../ask.ts';
 import { clusterApp, mayCommand, subjectOf } from '../../cluster-scope.ts';
 import { ago, counted, duration } from '../../names.ts';

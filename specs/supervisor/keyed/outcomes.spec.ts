@@ -1,0 +1,77 @@
+/** What only keyed actors add to `specs/compliance/outcomes.suite.ts`. */
+import { expect, it } from 'vitest';
+import { startTestTree } from '../../../runtime/charts/testing/index.ts';
+import { releaseKey } from '../../../supervisor/keyed/admin/operations-store.ts';
+import { add, itemsOf, shopOf } from '../../support/cluster/shop.ts';
+import { clusterWorld } from '../../support/cluster/world.ts';
+
+const ORDER = 'shop/order/42';
+const apply = (tree, event, id, timeoutMs = 600_000) =>
+  tree.sendDurably(ORDER, event, { id, until: 'applied', timeoutMs }).catch((error) => error);
+const during = async (world, ms, ...calls) =>
+  (await Promise.all([world.run(ms), ...calls])).slice(1);
+
+it('takes three statements for an event and its receipt, whose revision is that of the snapshot', async () => {
+  const calls = [];
+  const logged = ([name, call]) => [name, (...args) => (calls.push(name), call(...args))];
+  const plant = (store) => Object.fromEntries(Object.entries(store).map(logged));
+  await using world = clusterWorld({ plant });
+  const { tree } = await world.start('a', () => shopOf());
+  expect(tree.cluster.revOf(tree.actor(ORDER).getSnapshot())).toBe(0);
+  await during(world, 210, apply(tree, add(1), 'a'));
+  calls.length = 0;
+  const [{ rev }] = await during(world, 5, apply(tree, add(2), 'b'));
+  expect(calls).toEqual(['post', 'mail', 'commit']);
+  const [snapshot] = await during(world, 5, tree.read(ORDER));
+  expect(tree.cluster.revOf(snapshot)).toBe(rev);
+  expect(rev).toBe(world.rows('SELECT rev FROM mesh_actor')[0].rev);
+});
+
+it.each([
+  ['dead_letter', { type: 'crash' }, () => {}],
+  ['finished', add(1), (tree) => tree.send(ORDER, { type: 'close' })],
+])('tells concurrent attempts the reason %s', async (reason, event, before) => {
+  await using tree = await startTestTree(shopOf(), { logger: () => {} });
+  before(tree);
+  const errors = await Promise.all([apply(tree, event, 'a'), apply(tree, event, 'a')]);
+  const refused = { code: 'MESH_ERR_JOURNAL_EVENT_REFUSED', details: { reason } };
+  expect(errors).toMatchObject([refused, refused]);
+});
+
+it('tells a caller in another process that the actor was deleted, and forgets its outcomes', async () => {
+  await using world = clusterWorld();
+  const owner = await world.start('a', () => shopOf());
+  const { tree } = await world.start('b', () => shopOf(), { owns: false });
+  await during(world, 500, apply(tree, add(1), 'a'));
+  await during(world, 500, owner.tree.cluster.pause(ORDER));
+  const queued = apply(tree, add(2), 'b');
+  await world.run(200);
+  const [error] = await during(world, 3000, queued, owner.tree.cluster.delete(ORDER));
+  expect(error.details.reason).toBe('deleted');
+  expect(world.rows('SELECT * FROM mesh_outcome')).toEqual([]);
+  expect(await during(world, 500, apply(tree, add(3), 'a'))).toMatchObject([
+    { isDuplicate: false },
+  ]);
+});
+
+it('sends nothing that needs an outcome to an owner with an earlier release of the library', async () => {
+  const plant = (store) => ({
+    ...store,
+    beat({ versions, ...beat }) {
+      const { [releaseKey('shop/order')]: _, ...older } = versions;
+      return store.beat({ ...beat, versions: beat.node === 1 ? older : versions });
+    },
+  });
+  await using world = clusterWorld({ plant });
+  const old = await world.start('a', () => shopOf());
+  const { tree } = await world.start('b', () => shopOf(), { owns: false });
+  const [late] = await during(world, 1000, apply(tree, add(1), 'a', 500));
+  expect(late.code).toBe('MESH_ERR_JOURNAL_EVENT_TIMED_OUT');
+  const waiting = apply(tree, add(2), 'b');
+  await during(world, 500, old.tree.stop());
+  await world.start('c', () => shopOf());
+  expect(await during(world, 1000, waiting, itemsOf(tree, ORDER))).toMatchObject([
+    { isHandled: true },
+    [2],
+  ]);
+});

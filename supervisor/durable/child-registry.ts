@@ -1,0 +1,330 @@
+/**
+ * Tracks each supervisor's durable children across supervisor and program restarts. Two kinds of
+ * journal notes supplement the records: `child` says how a child was added with `startChild`, and
+ * `ended` lists the event IDs that a removed child had applied.
+ */
+import type { CodedError } from '../../machines/kernel/coded-error.ts';
+import type { Child } from '../child.ts';
+import {
+  isSupervisorSpec,
+  resumeOf,
+  type AnyChildSpec,
+  type ChildSpec,
+  type SupervisorSpec,
+} from '../child-spec.ts';
+import { Fifo } from '../delivery/fifo.ts';
+import type { RestartWindow, Supervisor } from '../supervisor.ts';
+import { tagOf } from './xstate-durable.ts';
+import type { Persistence } from './persistence.ts';
+import { plainJsonOf } from './plain-json.ts';
+
+/** How long a removed child's event IDs are kept. HTTP clients and webhooks retry for days. */
+export const ENDED_KEPT_MS = 7 * 24 * 3_600_000;
+/** The maximum number of expired `ended` notes deleted each time a new one is written. */
+const EXPIRED_AT_ONCE = 64;
+/** The spec fields that are plain data. The others are code, and come from a template. */
+const DATA_FIELDS = [
+  'input',
+  'restart',
+  'shutdown',
+  'significant',
+  'startTimeoutMs',
+  'backoff',
+  'mailbox',
+  'systemId',
+] as const;
+
+interface ChildNote {
+  /** The ID of the spec that provides the child's code. */
+  readonly template?: string | undefined;
+  /** The fields that differ from the template. Null marks a field that the child does not have. */
+  readonly fields?: Readonly<Record<string, unknown>>;
+  /** The child's input was not plain data, so it was not saved. */
+  readonly lacksInput?: true;
+  /**
+   * `failed`: `startChild` returned `start_error`, so the child is not restored even if it wrote a
+   * record.
+   */
+  readonly status?: 'stopped' | 'failed' | undefined;
+}
+
+interface EndedNote {
+  readonly atMs: number;
+  readonly ids: readonly string[];
+  /**
+   * Whether the child reached its final state, as opposed to being removed by an operation or a
+   * crash.
+   */
+  readonly isFinished: boolean;
+}
+
+const isChildNote = (note: ChildNote): note is ChildNote => typeof (note.fields ?? {}) === 'object';
+
+const isEndedNote = (note: Partial<EndedNote>): note is EndedNote =>
+  typeof note.atMs === 'number' && Array.isArray(note.ids);
+
+/** A durable child, or an added supervisor with a durable descendant. */
+export interface Member {
+  /** For an added child, its spec in memory and its note in the journal. */
+  spec?: AnyChildSpec;
+  note?: ChildNote | undefined;
+  /** The child was restored, and `startChild` has not been called for it since. */
+  isUnclaimed?: boolean;
+  isFinished?: boolean;
+  /** The child's start could not be committed and is being rolled back. */
+  hasFailed?: boolean;
+  /** The child's own restart count. `setAside` is the reason why it is suspended. */
+  window?: RestartWindow | undefined;
+  setAside?: CodedError | undefined;
+}
+
+interface Returning {
+  readonly id: string;
+  readonly member: Member;
+  readonly spec: AnyChildSpec;
+}
+
+/** Whether this is a durable worker that the tree restores, and suspends if it keeps failing. */
+export function isRemembered(spec: AnyChildSpec): boolean {
+  const options = isSupervisorSpec(spec) ? undefined : resumeOf(spec);
+  return options !== undefined && options.remember !== false;
+}
+
+export class ChildRegistry {
+  /**
+   * Restored children that finished before `startChild` was called for them. That call must not
+   * start them from scratch.
+   */
+  readonly finishedUnclaimed = new Set<string>();
+  readonly #persistence: Persistence;
+  /** Keyed by supervisor path and then by ID, in start order. */
+  readonly #members = new Map<string, Map<string, Member>>();
+  /** Paths with an `ended` note, oldest first. */
+  readonly #ended: Set<string>;
+  /** Restored children that have not been added yet, in start order. */
+  readonly #returning = new WeakMap<Supervisor, Fifo<Returning>>();
+  #nextExpiryMs = 0;
+
+  /** A record without a note belongs to a static child, or was written by an older release. */
+  constructor(persistence: Persistence, recorded: readonly string[]) {
+    this.#persistence = persistence;
+    for (const path of persistence.notes('child'))
+      this.#memberAt(path).note = persistence.readNote('child', path, isChildNote);
+    for (const path of recorded) this.#memberAt(path);
+    this.#ended = new Set(persistence.notes('ended'));
+    this.#expire();
+  }
+
+  #memberAt(path: string): Member {
+    const at = path.lastIndexOf('/');
+    const [above, id] = [path.slice(0, at), path.slice(at + 1)];
+    let members = this.#members.get(above);
+    if (!members) this.#members.set(above, (members = new Map()));
+    let member = members.get(id);
+    if (!member) members.set(id, (member = {}));
+    return member;
+  }
+
+  /** Whether the supervisor at `above` has a durable child with this ID, running or not. */
+  has(above: string, id: string): boolean {
+    const member = this.#members.get(above)?.get(id);
+    return member !== undefined && member.note?.status !== 'failed';
+  }
+
+  /**
+   * Restores the added children of a starting supervisor, and returns those that were running. A
+   * record without a note waits for `startChild`, as it did in the release that wrote it.
+   */
+  recall(supervisor: Supervisor): Child[] {
+    const returning = new Fifo<Returning>();
+    const unknown: string[] = [];
+    for (const [id, member] of this.#members.get(supervisor.path) ?? []) {
+      const { note } = member;
+      if (!note || note.status === 'failed' || supervisor.table.has(id)) continue;
+      const spec = member.spec ?? this.#specOf(supervisor, id, note);
+      if (spec) returning.push({ id, member, spec });
+      else if (!note.status) unknown.push(id);
+    }
+    this.#returning.set(supervisor, returning);
+    const children = this.admit(supervisor);
+    if (!returning.isEmpty)
+      supervisor.scope.logger?.({
+        level: 'warn',
+        message:
+          `${supervisor.path} has more durable children in the journal than \`maxChildren\` allows. ` +
+          `${returning.size} of them will start as others exit.`,
+      });
+    if (unknown.length > 0)
+      supervisor.scope.logger?.({
+        level: 'warn',
+        message:
+          `${supervisor.path} has durable children in the journal that it cannot restore: ` +
+          `${unknown.slice(0, 3).join(', ')} (${unknown.length} in total). They are waiting for \`startChild\`. ` +
+          "To restore them automatically, list their logic in the supervisor's `templates` and use plain data as their input.",
+      });
+    return children;
+  }
+
+  /** Adds as many restored children as `maxChildren` allows. Returns those that were running. */
+  admit(supervisor: Supervisor): Child[] {
+    const children: Child[] = [];
+    const returning = this.#returning.get(supervisor);
+    while (supervisor.table.size < (supervisor.spec.maxChildren ?? Infinity)) {
+      const next = returning?.shift();
+      if (!next) break;
+      const { id, member, spec } = next;
+      const child = supervisor.add(spec, id);
+      child.isAdded = true;
+      child.member = Object.assign(member, {
+        spec: child.spec,
+        isUnclaimed: true,
+        window: undefined,
+      });
+      if (member.note?.status !== 'stopped') children.push(child);
+    }
+    return children;
+  }
+
+  #specOf(
+    { path, isSimple, spec }: Supervisor,
+    id: string,
+    note: ChildNote,
+  ): AnyChildSpec | undefined {
+    const { children = [], templates = [] } = spec;
+    let template = isSimple
+      ? children[0]
+      : [...templates, ...children].find((one) => one.id === note.template);
+    if (!template && templates.length > 0) {
+      const machine = this.#persistence.machineOf(`${path}/${id}`);
+      template = templates.find((one) => machine !== undefined && machineOf(one) === machine);
+    }
+    if (!template || !(isSupervisorSpec(template) || isRemembered(template))) return undefined;
+    // A child with `beginAnew` needs its input. Any other resumes from its snapshot.
+    if (note.lacksInput && resumeOf(template as ChildSpec)?.beginAnew) return undefined;
+    if (isSimple && !note.fields) return template;
+    const fields = Object.entries(note.fields ?? {}).map(([key, value]) => [
+      key,
+      value ?? undefined,
+    ]);
+    return { ...template, ...Object.fromEntries(fields), id } as AnyChildSpec;
+  }
+
+  /**
+   * Called before a child starts. For a durable child, also records the added supervisors above it.
+   */
+  starting(child: Child): void {
+    const { spec } = child;
+    if (isSupervisorSpec(spec) ? !child.member : !resumeOf(spec)) return;
+    const member = (child.member ??= this.#memberAt(child.path));
+    this.finishedUnclaimed.delete(child.path);
+    member.isFinished = false;
+    member.hasFailed = false;
+    member.setAside = undefined;
+    if (!child.isRestart) member.window = undefined;
+    if (!child.isSupervisor && !isRemembered(spec)) return;
+    for (let at: Child | undefined = child; at; at = at.supervisor.asChild)
+      if (at.isAdded) this.#note(at, undefined);
+  }
+
+  #note(child: Child, status: ChildNote['status']): void {
+    const member = (child.member ??= this.#memberAt(child.path));
+    const known = member.spec === child.spec ? member.note : undefined;
+    if (known && known.status === status) return;
+    member.spec = child.spec;
+    member.note = { ...(known ?? noteOf(child)), status };
+    this.#persistence.writeNote('child', child.path, member.note);
+  }
+
+  /** Records that a durable child has reached its final state, in this run or an earlier one. */
+  finished(child: Child): void {
+    const member = (child.member ??= this.#memberAt(child.path));
+    member.isFinished = true;
+    if (member.isUnclaimed && child.durable) this.finishedUnclaimed.add(child.path);
+  }
+
+  /** Records that the child stays in its supervisor but does not run until `restartChild`. */
+  stopped(child: Child): void {
+    if (child.isAdded && child.member?.note) this.#note(child, 'stopped');
+  }
+
+  /** Records that the child's first start failed. Its data is kept for the next `startChild`. */
+  failed(child: Child): void {
+    if (!child.member?.note) return;
+    if (this.#persistence.isAbsent(child.path)) this.removed(child, []);
+    else this.#note(child, 'failed');
+  }
+
+  /** Records that the child was removed. `ids` are the event IDs that it had applied. */
+  removed({ id, path, spec, member, supervisor }: Child, ids: readonly string[]): void {
+    const members = this.#members.get(supervisor.path);
+    members?.delete(id);
+    if (members?.size === 0) this.#members.delete(supervisor.path);
+    if (!member?.isFinished) this.finishedUnclaimed.delete(path);
+    if (member?.note) this.#persistence.writeNote('child', path, undefined);
+    if (ids.length === 0 || !isRemembered(spec)) return;
+    const note: EndedNote = {
+      atMs: this.#persistence.clock.now(),
+      ids,
+      isFinished: member?.isFinished ?? false,
+    };
+    this.#persistence.writeNote('ended', path, note);
+    this.#ended.delete(path);
+    this.#ended.add(path);
+    this.#expire();
+  }
+
+  hasEnded(path: string): boolean {
+    return this.#ended.has(path);
+  }
+
+  /** Returns the note for a removed child. Throws the same errors as `Journal.load`. */
+  endOf(path: string): EndedNote | undefined {
+    if (!this.#ended.has(path)) return undefined;
+    const note = this.#persistence.readNote('ended', path, isEndedNote);
+    return note && note.atMs + ENDED_KEPT_MS > this.#persistence.clock.now() ? note : undefined;
+  }
+
+  /** Deletes expired notes. It uses no timer, which would keep an idle program alive. */
+  #expire(): void {
+    if (this.#persistence.clock.now() < this.#nextExpiryMs) return;
+    for (const path of this.#ended.values().take(EXPIRED_AT_ONCE)) {
+      const note = this.endOf(path);
+      if (note) {
+        this.#nextExpiryMs = note.atMs + ENDED_KEPT_MS;
+        return;
+      }
+      this.#ended.delete(path);
+      this.#persistence.writeNote('ended', path, undefined);
+    }
+  }
+}
+
+/** Returns the machine's ID, or undefined if it is too generic to identify the machine. */
+function machineOf(spec: AnyChildSpec): string | undefined {
+  const machine = isSupervisorSpec(spec) ? undefined : tagOf(spec.logic, undefined).machine;
+  return machine === 'logic' || machine === '(machine)' ? undefined : machine;
+}
+
+function noteOf({ spec, supervisor }: Child): ChildNote {
+  const { children = [], templates = [] } = supervisor.spec;
+  const hasCode = (one: AnyChildSpec): boolean =>
+    isSupervisorSpec(one) || isSupervisorSpec(spec)
+      ? one.type === spec.type &&
+        (one as SupervisorSpec).children === (spec as SupervisorSpec).children
+      : one.logic === spec.logic && isRemembered(one);
+  const template = supervisor.isSimple
+    ? children[0]
+    : (templates.find(hasCode) ?? children.find(hasCode));
+  const differing = DATA_FIELDS.filter(
+    (key) => (spec as ChildSpec)[key] !== (template as ChildSpec | undefined)?.[key],
+  );
+  const plain = differing
+    .map((key) => [key, (spec as ChildSpec)[key] ?? null] as const)
+    .filter(([, value]) => plainJsonOf(value) !== undefined);
+  const fields = Object.fromEntries(plain);
+  return {
+    template: template?.id,
+    ...(plain.length > 0 ? { fields } : {}),
+    ...(differing.includes('input') && !('input' in fields) ? { lacksInput: true } : {}),
+  };
+}

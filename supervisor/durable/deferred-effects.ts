@@ -1,0 +1,104 @@
+/**
+ * Makes a durable actor and its descendants defer their effects until the step is committed. The
+ * effects are custom actions, emitted events, and the start of promises, callbacks and observables.
+ */
+import type { EventObject, Snapshot } from 'xstate';
+import type { Cell } from '../delivery/cell.ts';
+import type { DurableActor } from './durable-actor.ts';
+import { ANSWERS } from '../reply.ts';
+import {
+  NOT_STARTED,
+  STOPPED,
+  STOP_SIGNAL,
+  isMachine,
+  perform,
+  type ActorInternals,
+  type CustomAction,
+} from '../xstate/shape.ts';
+
+interface ScopeInternals {
+  actionExecutor: (action: CustomAction) => void;
+  emit: (event: EventObject) => void;
+  defer(task: () => void): void;
+}
+
+/** Whether starting the actor runs user code. Starting any other actor is only a change of state. */
+export const startsWork = ({ logic }: ActorInternals): boolean =>
+  logic.start !== undefined && !isMachine(logic);
+
+/** Intercepts the effects of a new actor, if its durability requires that. */
+export function holdEffects(cell: Cell, actor: ActorInternals): void {
+  const { durability } = cell;
+  if (!durability?.holdsEffects) return;
+  const scope = actor._actorScope as ScopeInternals;
+  const { actionExecutor, emit } = scope;
+  const hold = (effect: () => void): void => {
+    const context = cell.host.capture();
+    durability.hold(cell, context ? () => context.runInAsyncScope(effect) : effect);
+  };
+  const holdAction = (action: CustomAction): void => {
+    // With nothing to execute, XState only reports the action to its observers.
+    if (actor.system._isInspected) actionExecutor({ ...action, exec: undefined });
+    if (!isAnswerMailed(cell, action)) hold(() => perform(action));
+  };
+  scope.emit = (event) => hold(() => emit(event));
+  scope.actionExecutor = (action) => {
+    if (action.type.startsWith('xstate.') || !action.exec) actionExecutor(action);
+    // A child's initial actions wait for its start, which may never come. The supervised actor
+    // always starts, and its initial actions run before its invocations.
+    else if (actor._processingStatus === NOT_STARTED && !cell.owner)
+      scope.defer(holdAction.bind(undefined, action));
+    else holdAction(action);
+  };
+  if (!cell.owner && startsWork(actor)) holdStart(cell, actor, hold);
+}
+
+function holdStart(cell: Cell, actor: ActorInternals, hold: (effect: () => void) => void): void {
+  const start = actor.start.bind(actor);
+  const send = actor._send.bind(actor);
+  let early: EventObject[] | undefined;
+  actor._send = (event) => {
+    if (actor._processingStatus === NOT_STARTED) (early ??= []).push(event);
+    send(event);
+  };
+  actor.start = () => {
+    hold(() => {
+      const events = early;
+      early = undefined;
+      if (actor._processingStatus !== STOPPED) start();
+      // Restored work may have run already, and interrupted work runs in the next incarnation.
+      else if (!actor.options.snapshot && (cell.top.exit?.type ?? 'normal') === 'normal')
+        startAndStop(actor, events ?? []);
+    });
+    return actor;
+  };
+}
+
+/**
+ * Runs an actor that a later step of the same commit has stopped. XState would have started it, and
+ * whether two steps share a commit must not matter. Its machine has moved on, and hears nothing.
+ */
+function startAndStop(actor: ActorInternals, events: readonly EventObject[]): void {
+  const { logic, _snapshot: first } = actor;
+  const scope = actor._actorScope as never;
+  actor._snapshot = { ...first, status: 'stopped' } as Snapshot<unknown>;
+  logic.start?.(first, scope);
+  let snapshot = first;
+  for (const event of [...events, STOP_SIGNAL])
+    snapshot = logic.transition(snapshot, event, scope) as Snapshot<unknown>;
+}
+
+/**
+ * A reply to another process is committed as a message, together with the state that produced it.
+ */
+function isAnswerMailed(cell: Cell, { exec, info }: CustomAction): boolean {
+  const actor = cell.durability as DurableActor;
+  const answer = exec && ANSWERS.get(exec);
+  if (!answer) return false;
+  const { replyTo } = (info as { event: { replyTo?: string } }).event;
+  return (
+    replyTo !== undefined &&
+    actor.commitsMailTo(replyTo) &&
+    actor.mail(cell, replyTo, answer(info as never))
+  );
+}

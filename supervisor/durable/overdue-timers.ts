@@ -1,0 +1,48 @@
+/**
+ * Fires a durable actor's deferred timer at its place among the actor's stored messages. A child
+ * machine has a mailbox of its own, so its timers and replies would otherwise be handled after all
+ * of its parent's queued messages, whatever their stored times.
+ */
+import type { EventObject } from 'xstate';
+import type { Cell, Letter } from '../delivery/cell.ts';
+import { SLICE_EVENTS_MAX } from '../delivery/run-queue.ts';
+import { STOPPED, cellOf, internals, isOwn } from '../xstate/shape.ts';
+
+type Deliver = (cell: Cell, letter: Letter) => void;
+
+/**
+ * Holds a timer's place in the durable actor's mailbox. Its type marks it as internal, so it is
+ * never dropped, stored or passed to the next incarnation.
+ */
+export class OverdueTimer implements EventObject {
+  readonly type = 'xstate.mesh.overdue';
+  readonly #fire: () => void;
+
+  constructor(fire: () => void) {
+    this.#fire = fire;
+  }
+
+  /** Finishes the work that earlier messages caused, then fires and finishes the timer's work. */
+  run(top: Cell, deliver: Deliver): void {
+    settle(top, deliver);
+    this.#fire();
+    settle(top, deliver);
+  }
+}
+
+/** Handles the events between an actor and its descendants. An endless exchange is left queued. */
+function settle(top: Cell, deliver: Deliver): void {
+  let left = SLICE_EVENTS_MAX;
+  while (left > 0 && deliverOne(top, deliver)) left--;
+}
+
+function deliverOne(cell: Cell, deliver: Deliver): boolean {
+  if (cell.exit || internals(cell.actor)._processingStatus === STOPPED) return false;
+  const letter = cell.remove(({ source }) => isOwn(source, cell.top.actor));
+  if (letter) deliver(cell, letter);
+  return (
+    letter !== undefined ||
+    (cell.owned?.values().some((one) => deliverOne(cellOf(cell.host, internals(one)), deliver)) ??
+      false)
+  );
+}

@@ -1,0 +1,131 @@
+/**
+ * Adapts a stored record to the current release. The runtime, `read` and the release check all use
+ * this.
+ */
+import type { AnyActorLogic } from 'xstate';
+import { errorMessage, type CodedError } from '../../../machines/kernel/coded-error.ts';
+import { catchingRejection } from '../../callbacks.ts';
+import { tagOf } from '../xstate-durable.ts';
+import { fit, type Fitted } from './fit.ts';
+import { matchesEarlierFormat, releaseOf } from './release.ts';
+import { isMachine } from '../../xstate/shape.ts';
+import { journalError } from '../errors.ts';
+import { fromPlainJson } from '../plain-json.ts';
+import { isNewer, type DurableRecord } from '../record.ts';
+import { isLenient, type ResumeOptions } from '../resume-options.ts';
+
+/**
+ * A record to resume from. The text is kept because XState and `migrate` mutate the snapshot they
+ * receive.
+ */
+export interface Resumable {
+  readonly record: DurableRecord;
+  readonly text: string;
+}
+
+/** The logic and options that will resume from a record. */
+export interface Successor {
+  readonly logic: AnyActorLogic;
+  readonly resume: Omit<ResumeOptions, 'from'>;
+  /** The input for a fresh start, which provides the values of new context fields. */
+  readonly input: () => unknown;
+}
+
+/**
+ * Runs `migrate` on a record from an older version, and fits the result to the machine. A record
+ * with the same fingerprint that needs no migration is returned unchanged. Nothing is started or
+ * written. Throws `MESH_ERR_JOURNAL_SNAPSHOT_REFUSED`, with the reason in `details.found`.
+ */
+export function fitRecord(
+  path: string,
+  { record, text }: Resumable,
+  { logic, resume, input }: Successor,
+): Fitted {
+  const snapshot = migrated(path, record, text, logic, resume);
+  const isCurrent = snapshot === record.snapshot && record.release === releaseOf(logic);
+  if (isCurrent) return { record, changes: [] };
+  if (!isMachine(logic) || resume.beginAnew)
+    return { record: { ...record, snapshot }, changes: [] };
+  const isUpgrade =
+    snapshot === record.snapshot &&
+    record.version === tagOf(logic, resume.version).version &&
+    matchesEarlierFormat(logic, record.release);
+  try {
+    return fit(logic, record, snapshot, input, { isUpgrade, isLenient: isLenient(resume) });
+  } catch (error) {
+    throw refused(path, errorMessage(error));
+  }
+}
+
+/**
+ * Fits an operator's replacement for a record's snapshot, given in its stored form. As after
+ * `migrate`, the waits of the states that remain carry on, and the others end or begin.
+ */
+export function fitRepair(
+  path: string,
+  record: DurableRecord,
+  replacement: object,
+  { logic, resume, input }: Successor,
+): Fitted {
+  const text = JSON.stringify({ snapshot: replacement });
+  const edited = { ...record, ...(fromPlainJson(text) as object) };
+  const snapshot = migrated(path, edited, text, logic, resume);
+  return isMachine(logic)
+    ? fit(logic, record, snapshot, input)
+    : { record: { ...record, snapshot }, changes: [] };
+}
+
+/** Fits a bare snapshot, without its record's `waits`. Throws the same errors as `fitRecord`. */
+export function fitSnapshot(
+  path: string,
+  logic: AnyActorLogic,
+  snapshot: unknown,
+  isLenientFit = false,
+): unknown {
+  const resume = { remember: !isLenientFit };
+  const stored = { record: { snapshot } as DurableRecord, text: '' };
+  return fitRecord(path, stored, { logic, resume, input: () => undefined }).record.snapshot;
+}
+
+function migrated(
+  path: string,
+  record: DurableRecord,
+  text: string,
+  logic: AnyActorLogic,
+  { migrate, beginAnew, version: given }: Successor['resume'],
+): unknown {
+  if (!migrate) return record.snapshot;
+  const { version } = tagOf(logic, given);
+  if (record.version === version || isNewer(record.version, version)) return record.snapshot;
+  let snapshot: unknown;
+  try {
+    const saved = (fromPlainJson(text) as DurableRecord).snapshot;
+    // A promise is refused below, and its rejection must not end the process.
+    snapshot = catchingRejection(migrate(saved, record.version), () => {});
+  } catch (cause) {
+    throw refused(path, `\`migrate\` threw: ${errorMessage(cause)}`, cause);
+  }
+  // XState would treat a missing snapshot as a fresh start.
+  if (!beginAnew && typeof (snapshot as { status?: unknown } | undefined)?.status !== 'string')
+    throw refused(path, '`migrate` did not return a snapshot');
+  return snapshot;
+}
+
+/** The error for an intact record that the current logic cannot resume from. */
+export const refused = (path: string, found: string, cause?: unknown): CodedError =>
+  journalError(
+    'MESH_ERR_JOURNAL_SNAPSHOT_REFUSED',
+    `The saved state of ${path} cannot be used: ${found.replace(/\.$/, '')}.`,
+    { cause, details: { path, found } },
+  );
+
+/**
+ * The start error for a suspended actor, whose record is left unchanged. `misfit` becomes the
+ * cause.
+ */
+export const held = (path: string, misfit: CodedError): CodedError =>
+  journalError(
+    'MESH_ERR_JOURNAL_SNAPSHOT_HELD',
+    `${path} is suspended, and its saved state is kept. ${misfit.message}`,
+    { cause: misfit, details: { path, code: misfit.code, reason: misfit.message } },
+  );

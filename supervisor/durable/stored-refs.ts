@@ -1,0 +1,234 @@
+/**
+ * Stores and restores the refs and machine snapshots that a durable actor and its descendants hold.
+ * XState itself restores only a machine's refs to its own children, and only in its context.
+ */
+import { createActor, type AnyStateMachine, type Snapshot } from 'xstate';
+import type { CellHost } from '../delivery/cell.ts';
+import { PLACEHOLDER, escaped, unescaped, type Place, type Replacer } from './placeholders.ts';
+import { fromCallback } from '../xstate/five.ts';
+import { CELL, PathRef, internals, isOwn, type ActorInternals } from '../xstate/shape.ts';
+
+/** The IDs from the durable actor down to a descendant. */
+type Address = readonly string[];
+
+type Placeholder =
+  /** `at` is a path for another child of the tree, and null for a descendant that has stopped. */
+  | { readonly [PLACEHOLDER]: 'actor'; readonly at: Address | string | null; readonly id: string }
+  /** Added to a persisted snapshot. `at` is an actor of the same machine. */
+  | { readonly [PLACEHOLDER]: 'snapshot'; readonly at: Address };
+
+interface MachineSnapshot {
+  readonly machine: AnyStateMachine;
+  readonly context: unknown;
+  readonly output: unknown;
+  readonly children: Readonly<Record<string, unknown>>;
+}
+
+const isMachineSnapshot = (value: object): value is MachineSnapshot =>
+  '_nodes' in value &&
+  typeof (value as Partial<MachineSnapshot>).machine?.transition === 'function';
+
+const NO_CHILDREN = Object.freeze({});
+
+export const childrenOf = (actor: ActorInternals): Readonly<Record<string, unknown>> =>
+  (actor._snapshot as Partial<MachineSnapshot>).children ?? NO_CHILDREN;
+
+/** Returns the address of `actor`, or undefined if it is not `root` or a descendant. */
+export function addressOf(actor: unknown, root: ActorInternals): string[] | undefined {
+  if (!isOwn(actor, root)) return undefined;
+  const address: string[] = [];
+  for (let at = internals(actor); at !== root; at = internals(at._parent)) address.push(keyOf(at));
+  return address.toReversed();
+}
+
+/** `spawnChild` without an ID lists the child under a key that is not the child's ID. */
+function keyOf(actor: ActorInternals): string {
+  const children = childrenOf(internals(actor._parent));
+  if (children[actor.id] === actor) return actor.id;
+  return Object.keys(children).find((key) => children[key] === actor) ?? actor.id;
+}
+
+export const actorAt = (root: ActorInternals, address: Address): ActorInternals | undefined =>
+  address.reduce<ActorInternals | undefined>(
+    (at, id) => at && (childrenOf(at)[id] as ActorInternals | undefined),
+    root,
+  );
+
+/**
+ * Returns the path of a ref to one of this host's supervised children, and undefined for any other
+ * value.
+ */
+export function pathOfRef(value: unknown, host: CellHost): string | undefined {
+  if (value instanceof PathRef) return value.id;
+  const cell = (value as ActorInternals | null | undefined)?.[CELL];
+  return cell?.host === host ? cell.owner?.path : undefined;
+}
+
+function* familyOf(actor: ActorInternals): Generator<ActorInternals> {
+  yield actor;
+  for (const child of Object.values(childrenOf(actor)))
+    if (child) yield* familyOf(internals(child));
+}
+
+/** Writes the placeholders for the values that one actor holds. */
+export class Storing implements Replacer {
+  readonly #root: ActorInternals;
+  readonly #holder: ActorInternals;
+
+  constructor(root: ActorInternals, holder: ActorInternals) {
+    this.#root = root;
+    this.#holder = holder;
+  }
+
+  /** Like the holder's `getPersistedSnapshot`, for any of its snapshots. */
+  persisted(snapshot: Snapshot<unknown>): Snapshot<unknown> {
+    const { logic } = this.#holder;
+    if (!isMachineSnapshot(snapshot)) {
+      const persisted = logic.getPersistedSnapshot(snapshot);
+      // Logic with its own stored form, such as a thread's proxy, may rely on XState's marks.
+      const isPlain = persisted === snapshot || '_subscription' in snapshot;
+      return isPlain ? escaped(persisted, 'other', this) : persisted;
+    }
+    const context = escaped(snapshot.context, 'context', this);
+    const output = escaped(snapshot.output, 'other', this);
+    const children = this.#children(snapshot);
+    const isSame = context === snapshot.context && output === snapshot.output && !children;
+    const stored = isSame
+      ? snapshot
+      : { ...snapshot, context, output, children: children ?? NO_CHILDREN };
+    // Without this option, only XState's development build would reject inline logic, and with a
+    // different error.
+    return logic.getPersistedSnapshot(stored, { __unsafeAllowInlineActors: true });
+  }
+
+  /** Returns the children as XState reads them when it persists their parent, if there are any. */
+  #children({ children, machine }: MachineSnapshot): object | undefined {
+    let result: Record<string, object> | undefined;
+    for (const key in children) {
+      const child = internals(children[key]);
+      const { src, systemId, _syncSnapshot, _snapshot } = child;
+      const snapshot = new Storing(this.#root, child).persisted(_snapshot);
+      const named = typeof src === 'string' ? src : (nameOf(src, machine) ?? src);
+      (result ??= {})[key] = {
+        src: named,
+        systemId,
+        _syncSnapshot,
+        getPersistedSnapshot: () => snapshot,
+      };
+    }
+    return result;
+  }
+
+  replace(value: object, place: Place): unknown {
+    if (isMachineSnapshot(value)) return this.#snapshot(value);
+    if (!('sessionId' in value) || Object.getPrototypeOf(value) === Object.prototype)
+      return undefined;
+    const root = this.#root;
+    const { id } = internals(value);
+    if (place === 'context' && childrenOf(this.#holder)[id] === value) return value;
+    const { host } = root[CELL] ?? {};
+    const path = host && pathOfRef(value, host);
+    // An event has its own placeholder for a path.
+    if (place === 'event' && path !== undefined) return value;
+    const address = addressOf(value, root);
+    if (address)
+      return actorPlaceholder(actorAt(root, address) === internals(value) ? address : null, id);
+    const isForeign = host && value instanceof PathRef && !value.isOf(host);
+    return path === undefined || isForeign ? undefined : actorPlaceholder(path, id);
+  }
+
+  /** A snapshot of a machine that no longer runs is stored as plain data. */
+  #snapshot(snapshot: MachineSnapshot): object {
+    const { machine, context, output } = snapshot;
+    const bare = { ...snapshot, context: {}, children: {} };
+    const stored = {
+      ...machine.getPersistedSnapshot(bare as never),
+      ...escaped({ context, output }, 'other', this),
+    };
+    const actor = familyOf(this.#root).find(
+      ({ _snapshot }) => (_snapshot as Partial<MachineSnapshot>).machine === machine,
+    );
+    return actor
+      ? { ...stored, [PLACEHOLDER]: 'snapshot', at: addressOf(actor, this.#root) }
+      : stored;
+  }
+}
+
+const actorPlaceholder = (at: Address | string | null, id: string): Placeholder => ({
+  [PLACEHOLDER]: 'actor',
+  at,
+  id,
+});
+
+/** Finds the name of logic that was spawned directly, but is also listed in `setup`. */
+const nameOf = (
+  logic: unknown,
+  { implementations: { actors } }: AnyStateMachine,
+): string | undefined => Object.keys(actors).find((name) => actors[name] === logic);
+
+/** Resolves the placeholders in the values that one actor holds. */
+export class Restoring implements Replacer {
+  readonly #root: ActorInternals;
+  readonly #holder: ActorInternals;
+
+  constructor(root: ActorInternals, holder: ActorInternals) {
+    this.#root = root;
+    this.#holder = holder;
+  }
+
+  replace(value: object): unknown {
+    if (!(PLACEHOLDER in value)) return undefined;
+    const found = value as Placeholder;
+    if (found[PLACEHOLDER] === 'snapshot') return this.#snapshot(found);
+    if (found[PLACEHOLDER] !== 'actor') return undefined;
+    const { at, id } = found;
+    const root = this.#root;
+    return (
+      (typeof at === 'string' ? root.system.get(at) : at && actorAt(root, at)) ?? this.#stopped(id)
+    );
+  }
+
+  #stopped(id: string): object {
+    const actor = createActor(
+      fromCallback(() => {}),
+      { id },
+    )
+      .start()
+      .stop();
+    return Object.assign(actor, { _parent: this.#holder });
+  }
+
+  #snapshot(found: Placeholder & { at: Address }): object {
+    const { [PLACEHOLDER]: _, at, ...stored } = found;
+    const plain = unescaped(stored, this);
+    const actor = actorAt(this.#root, at);
+    if (!actor) return plain;
+    try {
+      const { context, output } = plain as MachineSnapshot;
+      const { machine, children } = actor._snapshot as unknown as MachineSnapshot;
+      const bare = { ...plain, context: {}, children: {} };
+      return {
+        ...machine.restoreSnapshot(bare as never, undefined as never),
+        context,
+        output,
+        children,
+      };
+    } catch {
+      // A new release has removed the state.
+      return plain;
+    }
+  }
+}
+
+/** Resolves the placeholders in a restored actor and its descendants, before they start. */
+export function restoreRefs(restored: object): void {
+  const root = internals(restored);
+  for (const actor of familyOf(root)) {
+    const restoring = new Restoring(root, actor);
+    const snapshot = actor._snapshot;
+    if (isMachineSnapshot(snapshot)) {
+      const { context, output } = snapshot;
+      Object.assign(snapshot, unescaped({ context, output }, restoring));
+    } else actor._snapshot = unescaped(snapshot, restoring);
+  }
+}

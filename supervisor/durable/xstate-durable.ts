@@ -1,0 +1,295 @@
+/**
+ * The XState internals that durable actors need, in addition to `../xstate/shape.ts`: saving an actor
+ * and its descendants, and restoring them. XState's own persistence
+ * omits timers and in-flight events, and turns errors into `{}`.
+ */
+import {
+  createActor,
+  type AnyActorLogic,
+  type AnyActorRef,
+  type EventObject,
+  type Observer,
+  type Snapshot,
+} from 'xstate';
+import { CodedError } from '../../machines/kernel/coded-error.ts';
+import type { Cell, CellHost } from '../delivery/cell.ts';
+import { isInternal } from '../delivery/commands.ts';
+import type { Deadlines } from './deadlines.ts';
+import { escaped, unescaped } from './placeholders.ts';
+import { pathsToRefs, refsToPaths, unserialisable } from './plain-json.ts';
+import type { DurableRecord, MachineTag, SavedDeadline, SavedLetter } from './record.ts';
+import { isThreadLogic } from '../threads/thread-logic.ts';
+import { codedCause } from '../exit-reason.ts';
+import { startsWork } from './deferred-effects.ts';
+import { fromPromise } from '../xstate/five.ts';
+import {
+  Restoring,
+  Storing,
+  actorAt,
+  addressOf,
+  childrenOf,
+  pathOfRef,
+  restoreRefs,
+} from './stored-refs.ts';
+import { releaseOf, waitsOf } from './releases/release.ts';
+import {
+  CELL,
+  PathRef,
+  beforeCrash,
+  cellOf,
+  internals,
+  isMachine,
+  isOwn,
+  type ActorInternals,
+  type SystemInternals,
+  type Target,
+} from '../xstate/shape.ts';
+
+/** Identifies logic in a record: a machine by its ID and version, and other logic by its kind. */
+export function tagOf(logic: unknown, version: string | undefined): MachineTag {
+  if (isThreadLogic(logic)) return { machine: `thread ${logic.thread.export}`, version };
+  if (!isMachine(logic)) return { machine: 'logic', version };
+  const own: unknown = logic.version;
+  return { machine: logic.id, version: version ?? (typeof own === 'string' ? own : undefined) };
+}
+
+/**
+ * Whether a turn of this actor changes the saved state. A promise's result counts only when its
+ * machine receives it. Until then, a resumed actor runs the promise again.
+ */
+export const hasState = ({ actor, keeper }: Cell): boolean =>
+  !keeper || isMachine(internals(actor).logic) || 'context' in snapshotOf(actor);
+
+const snapshotOf = (actor: unknown): object => internals(actor)._snapshot;
+
+const PROMISE_START = String(fromPromise(async () => {}).start);
+
+/**
+ * Whether the actor or a descendant has a running promise, or a result that has not been handled
+ * yet.
+ */
+export function hasRunningPromise({ actor, exit, size, owned, host }: Cell): boolean {
+  if (!actor || exit) return false;
+  // XState does not tag promise logic, but its `start` method always has the same source.
+  if (size > 0 || String(internals(actor).logic.start) === PROMISE_START) return true;
+  return (
+    owned?.values().some((child) => hasRunningPromise(cellOf(host, internals(child)))) ?? false
+  );
+}
+
+export { pathOfRef };
+
+/** The part of an actor's state that is saved. */
+export interface DurableState extends Pick<
+  DurableRecord,
+  'snapshot' | 'release' | 'waits' | 'deadlines' | 'mail'
+> {
+  /** The IDs of all the actor's descendants. */
+  readonly actorIds: ReadonlySet<string>;
+}
+
+/** Throws MESH_ERR_JOURNAL_SNAPSHOT_UNSERIALISABLE if XState cannot persist the actor. */
+export function stateOf(
+  cell: Cell,
+  path: string,
+  deadlines: Deadlines,
+  nowMs: number,
+  unhandled: EventObject | undefined,
+): DurableState {
+  const root = internals(cell.actor);
+  const snapshot = persistedOf(root, path);
+  const actorIds = new Set<string>();
+  collectIds(snapshot, actorIds, path);
+  const mail = unreadMail(root, path);
+  if (unhandled) mail.unshift({ to: [], event: storedLetter(unhandled, root, root, path) });
+  const saved: SavedDeadline[] = [];
+  for (const [at, { id, event, target, dueAtMs, delayMs }] of deadlines.all()) {
+    const of = addressOf(internals(at.actor), root);
+    const to =
+      target instanceof PathRef && target.isOf(cell.host) ? target.id : addressOf(target, root);
+    if (!of || !to)
+      throw unserialisable(path, 'deadlines', 'a delayed event for an external actor');
+    const leftMs = Math.max(0, Math.min(delayMs, dueAtMs - nowMs));
+    const stored = isInternal(event.type)
+      ? event
+      : refsToPaths(escaped(event, 'event', new Storing(root, root)), (one) =>
+          pathOfRef(one, cell.host),
+        );
+    saved.push({ of, to, ...(id === undefined ? {} : { id }), event: stored, dueAtMs, leftMs });
+  }
+  const release = releaseOf(root.logic);
+  const waits = release === undefined ? [] : waitsOf(root);
+  return {
+    snapshot,
+    release,
+    waits: waits.length > 0 ? waits : undefined,
+    deadlines: saved.length > 0 ? saved : undefined,
+    mail: mail.length > 0 ? mail : undefined,
+    actorIds,
+  };
+}
+
+/** For a crashed actor, returns the state before the crash. */
+function persistedOf(actor: ActorInternals, path: string): unknown {
+  try {
+    return new Storing(actor, actor).persisted(beforeCrash(actor._snapshot) as Snapshot<unknown>);
+  } catch (cause) {
+    const found =
+      cause instanceof RangeError ? 'part of a cycle' : 'a value that XState cannot persist';
+    const at = cause instanceof RangeError ? 'context' : '';
+    throw unserialisable(path, at, found, { cause });
+  }
+}
+
+/**
+ * Restores a finished actor's snapshot. Returns undefined if the current logic does not recognize
+ * it.
+ */
+export function finishedFrom(logic: AnyActorLogic, saved: unknown): Snapshot<unknown> | undefined {
+  if (isThreadLogic(logic)) return undefined;
+  const actor = createActor(logic, { snapshot: saved as Snapshot<unknown> });
+  restoreRefs(actor);
+  const snapshot = actor.getSnapshot();
+  return snapshot.status === 'done' ? snapshot : undefined;
+}
+
+interface PersistedChildren {
+  children?: Readonly<
+    Record<string, { src: unknown; snapshot: PersistedChildren & { error?: unknown } }>
+  >;
+}
+
+/**
+ * Collects the children's IDs, and converts the errors of failed children to JSON that keeps their
+ * code.
+ */
+function collectIds(snapshot: unknown, ids: Set<string>, path: string): void {
+  const { children } = snapshot as PersistedChildren;
+  for (const id in children) {
+    const child = children[id];
+    if (!child) continue;
+    if (typeof child.src !== 'string')
+      throw unserialisable(
+        path,
+        'children',
+        'an actor spawned from inline logic, which has no name',
+        {
+          hint: "Name its logic in `setup({ actors: { name: logic } })`, and write `spawn('name')`.",
+        },
+      );
+    ids.add(id);
+    if (child.snapshot.error !== undefined) {
+      const error = codedCause(id, child.snapshot.error).toJSON();
+      child.snapshot = { ...child.snapshot, error };
+    }
+    collectIds(child.snapshot, ids, path);
+  }
+}
+
+/**
+ * Collects the unread events between the actor and its descendants. A promise's internal result is
+ * omitted, because the promise runs again.
+ */
+function unreadMail(root: ActorInternals, path: string): SavedLetter[] {
+  const mail: SavedLetter[] = [];
+  const collect = (actor: ActorInternals, to: readonly string[]): void => {
+    for (const { source, event } of actor[CELL]?.unread() ?? [])
+      if (isOwn(source, root)) mail.push({ to, event: storedLetter(event, root, actor, path) });
+    const children = childrenOf(actor);
+    for (const id in children) {
+      const child = internals(children[id]);
+      if (isMachine(child.logic)) collect(child, [...to, id]);
+    }
+  };
+  if (isMachine(root.logic)) collect(root, []);
+  return mail;
+}
+
+const storedLetter = (event: EventObject, root: ActorInternals, to: ActorInternals, path: string) =>
+  escaped(writtenError(event, path), 'other', new Storing(root, to));
+
+interface ErrorEvent extends EventObject {
+  readonly error: unknown;
+}
+
+const isErrorEvent = (event: EventObject): event is ErrorEvent =>
+  event.type.startsWith('xstate.error.') && 'error' in event;
+
+function writtenError(event: EventObject, path: string): EventObject {
+  if (!isErrorEvent(event)) return event;
+  const written: ErrorEvent = { ...event, error: codedCause(path, event.error).toJSON() };
+  return written;
+}
+
+function readError(event: EventObject): EventObject {
+  if (!isErrorEvent(event)) return event;
+  const read: ErrorEvent = { ...event, error: CodedError.fromJSON(event.error) };
+  return read;
+}
+
+/**
+ * Returns the milliseconds until a deadline, or 0 if it is overdue. Never exceeds the time that was
+ * left when it was saved.
+ */
+export const waitMsOf = (
+  { dueAtMs, leftMs }: Pick<SavedDeadline, 'dueAtMs' | 'leftMs'>,
+  nowMs: number,
+): number => Math.max(0, Math.min(leftMs, dueAtMs - nowMs));
+
+/** Hides from the machine of a durable actor that its children may have been restored. */
+export function continueAsBefore(child: ActorInternals): void {
+  const { options, system, _parent: parent } = child;
+  if (options.id === undefined && internals(parent)._snapshot) {
+    // Each process generates the same IDs, so a restored sibling may have this one.
+    const siblings = childrenOf(internals(parent));
+    while (child.id in siblings) Object.assign(child, { id: system._bookId() });
+  }
+  if (!options.snapshot || !child._syncSnapshot || startsWork(child)) return;
+  // XState would send the restored snapshot to `onSnapshot` again. Its own observer subscribes first.
+  const actor = child as unknown as AnyActorRef;
+  actor.subscribe = ((observer: Observer<unknown>) => {
+    Reflect.deleteProperty(actor, 'subscribe');
+    let isFirst = true;
+    const next = (snapshot: unknown): void => {
+      if (!isFirst) observer.next?.(snapshot);
+      isFirst = false;
+    };
+    return actor.subscribe({ ...observer, next });
+  }) as AnyActorRef['subscribe'];
+}
+
+/**
+ * Restores a record's timers and unread events. An overdue timer keeps its due time. Setting the
+ * wall clock back never makes a wait longer than it was.
+ */
+export function restoreFamily(
+  host: CellHost & { readonly system: unknown },
+  cell: Cell,
+  { deadlines = [], mail = [] }: DurableRecord,
+  nowMs: number,
+): void {
+  const root = internals(cell.actor);
+  const system = host.system as SystemInternals;
+  const tracked = cell.durability?.deadlines;
+  for (const deadline of deadlines) {
+    const { of, to, id } = deadline;
+    const withPaths = pathsToRefs(deadline.event, (path) => system.get(path));
+    const event = unescaped(withPaths, new Restoring(root, root));
+    const source = actorAt(root, of);
+    const target =
+      typeof to === 'string' ? (system.get(to) as Target | undefined) : actorAt(root, to);
+    const waitMs = Math.min(deadline.leftMs, deadline.dueAtMs - nowMs);
+    if (!source || !target) continue;
+    if (tracked) tracked.restoredAtMs = nowMs;
+    system.scheduler.schedule(source, target, event, waitMs, id);
+    if (tracked) tracked.restoredAtMs = undefined;
+  }
+  for (const { to, event } of mail) {
+    const target = actorAt(root, to);
+    if (target)
+      cellOf(host, target).post(
+        cell.actor,
+        readError(unescaped(event, new Restoring(root, target))),
+      );
+  }
+}

@@ -1,0 +1,125 @@
+/** An operator's command for one actor, and the owner's decision whether it applies. */
+import { CodedError, errorMessage } from '../../../machines/kernel/coded-error.ts';
+import { fitRepair } from '../../durable/releases/fit-record.ts';
+import { RECORD_CHARS_MAX } from '../../durable/journal.ts';
+import { toPlainJson } from '../../durable/plain-json.ts';
+import { readRecord } from '../../durable/record.ts';
+import { isInState } from '../../durable/state-label.ts';
+import { clusterError } from '../errors.ts';
+import type { Kind } from '../kind.ts';
+import { invalid } from './operations-input.ts';
+import { PAUSED, type OperationsStore, type StoredCommand } from './operations-store.ts';
+import { entryOf, inputOf, parsed, snapshotFrom } from '../records.ts';
+
+export type Command =
+  | {
+      readonly type: 'pause' | 'resume' | 'retry' | 'delete';
+      /** For a group, the state in which the actor must still be. */
+      readonly state?: string | undefined;
+      /** For a group, whether the actor must still be suspended or paused, or still not. */
+      readonly isHeld?: boolean | undefined;
+      /** For a group, the time by which the actor must have entered its state. See `tooRecent`. */
+      readonly untilMs?: number | undefined;
+    }
+  | { readonly type: 'repair'; readonly rev: number; readonly snapshot: object };
+
+/** The result of a command. Any other result is a `CodedError` as JSON. */
+export const APPLIED = 'applied';
+export const SKIPPED = 'skipped';
+
+const TYPES: readonly unknown[] = ['pause', 'resume', 'retry', 'delete', 'repair'];
+
+/** Returns undefined for a corrupt row, or a command that this release does not know. */
+export function commandIn(text: string): Command | undefined {
+  const { type, state = '' } = parsed(text) as { type?: unknown; state?: unknown };
+  return TYPES.includes(type) && typeof state === 'string'
+    ? (JSON.parse(text) as Command)
+    : undefined;
+}
+
+/** Returns the commands whose actor has entered its state after it was selected by age. */
+export async function tooRecent(
+  store: OperationsStore,
+  commands: readonly StoredCommand[],
+): Promise<StoredCommand[]> {
+  const untilMsOf = ({ command }: StoredCommand) =>
+    (parsed(command) as { untilMs?: number }).untilMs;
+  const aged = commands.filter((one) => untilMsOf(one) !== undefined);
+  if (aged.length === 0) return [];
+  const rows = await store.entryTimes(aged.map(({ path }) => path));
+  const times = new Map(rows.map(({ path, sinceMs }) => [path, sinceMs]));
+  return aged.filter((one) => (times.get(one.path) ?? 0) > (untilMsOf(one) as number));
+}
+
+export const UNREADABLE = JSON.stringify(
+  invalid('the stored command', `one of ${TYPES.join(', ')}`),
+);
+
+export interface Subject {
+  readonly path: string;
+  /** Undefined if the actor has never been saved. */
+  readonly record: string | null | undefined;
+  readonly rev: number;
+  readonly heldCode: string | null;
+}
+
+/** Returns the result of the command, and for a repair the new record. Changes nothing. */
+export function decide(
+  kind: Kind,
+  subject: Subject,
+  command: Command,
+  nowMs: number,
+): { readonly result: string; readonly record?: string } {
+  if (command.type === 'repair')
+    try {
+      return { result: APPLIED, record: repaired(kind, subject, command, nowMs) };
+    } catch (error) {
+      const { path } = subject;
+      const found = error instanceof CodedError ? error.details?.['found'] : undefined;
+      const reason = (typeof found === 'string' ? found : errorMessage(error)).replace(/\.$/, '');
+      const code =
+        subject.rev === command.rev
+          ? 'MESH_ERR_CLUSTER_REPAIR_MISFIT'
+          : 'MESH_ERR_CLUSTER_REV_STALE';
+      const refusal = clusterError(code, `Cannot repair ${path}: ${reason}.`, {
+        details: { path },
+      });
+      return { result: JSON.stringify(refusal) };
+    }
+  const { type, state, isHeld } = command;
+  const { record, heldCode } = subject;
+  const applies = {
+    pause: heldCode !== PAUSED,
+    resume: heldCode !== null,
+    retry: heldCode !== PAUSED,
+    delete: true,
+  }[type];
+  const isMember =
+    (state === undefined || isInState(entryOf(record).state, state)) &&
+    (isHeld === undefined || isHeld === (heldCode !== null));
+  return { result: applies && isMember ? APPLIED : SKIPPED };
+}
+
+function repaired(
+  kind: Kind,
+  { path, record: text, rev }: Subject,
+  { rev: expected, snapshot }: Command & { type: 'repair' },
+  nowMs: number,
+): string {
+  if (rev !== expected) throw new Error(`its current revision is ${rev}, not ${expected}`);
+  if (!text) throw new Error('it has no saved snapshot');
+  const stored = readRecord(path, text, kind.tag);
+  if (stored instanceof CodedError) throw new Error(stored.message);
+  const { logic, resume } = kind.template;
+  const input = (): unknown => inputOf(kind, path);
+  const { record, addresses } = fitRepair(path, stored, snapshot, { logic, resume, input });
+  const { failures: _, ...kept } = record;
+  const children = new Set([...(addresses?.values() ?? [])].flat());
+  // With another fingerprint, the actor is fitted when it wakes, which starts and saves its new waits.
+  const fields = { ...kind.tag, savedAtMs: nowMs, release: 'repaired' };
+  const next = toPlainJson(path, { ...kept, ...fields }, children);
+  if (next.length > RECORD_CHARS_MAX)
+    throw new Error(`the snapshot is longer than ${RECORD_CHARS_MAX} characters`);
+  snapshotFrom(kind, path, next);
+  return next;
+}

@@ -1,0 +1,93 @@
+/** Validates the arguments of `ClusterOperations`. A misspelled filter must not widen a group. */
+import type { CodedError } from '../../../machines/kernel/coded-error.ts';
+import { RECORD_CHARS_MAX } from '../../durable/journal.ts';
+import type { ActorFilter } from '../keyed.types.ts';
+import { clusterError } from '../errors.ts';
+import { BATCH_MAX } from '../store.ts';
+
+type Rule = readonly [wanted: string, holds: (value: unknown) => boolean];
+
+const optional = ([wanted, holds]: Rule): Rule => [
+  wanted,
+  (value) => value === undefined || holds(value),
+];
+
+const TEXT: Rule = [
+  'text without control characters',
+  (value) => typeof value === 'string' && /^\P{Cc}+$/u.test(value),
+];
+const MS: Rule = ['milliseconds ≥ 0', (value) => Number.isFinite(value) && Number(value) >= 0];
+const INTEGER: Rule = ['an integer', Number.isSafeInteger];
+const FLAG: Rule = ['true or false', (value) => typeof value === 'boolean'];
+
+export const SEQ = optional(INTEGER);
+export const OPTIONS = { timeoutMs: optional(MS) };
+export const FILTER = {
+  state: optional(TEXT),
+  olderThanMs: optional(MS),
+  suspended: optional(FLAG),
+  isHeld: optional(FLAG),
+};
+export const GROUP = { ...FILTER, supervisor: TEXT };
+export const PAGE = {
+  after: optional([TEXT[0], (value) => value === '' || TEXT[1](value)]),
+  limit: optional([
+    `an integer from 1 to ${BATCH_MAX}`,
+    (value) => Number.isInteger(value) && Number(value) >= 1 && Number(value) <= BATCH_MAX,
+  ]),
+};
+const IGNORED: Rule = ['anything', () => true];
+/** The result of `get` is accepted as a whole. */
+export const REPAIR = {
+  path: optional(TEXT),
+  state: IGNORED,
+  suspended: IGNORED,
+  heldCode: IGNORED,
+  heldReason: IGNORED,
+  history: IGNORED,
+  rev: INTEGER,
+  snapshot: [
+    `JSON data of at most ${RECORD_CHARS_MAX} characters with the \`status\` active or done, as \`get\` returns it`,
+    (value) =>
+      isJson(value) &&
+      ['active', 'done'].includes((value as { status?: string } | null)?.status ?? '') &&
+      JSON.stringify(value).length <= RECORD_CHARS_MAX,
+  ] satisfies Rule,
+};
+
+const DEPTH_MAX = 500;
+
+function isJson(value: unknown, depth = 0): boolean {
+  if (typeof value !== 'object')
+    return typeof value === 'string' || typeof value === 'boolean' || Number.isFinite(value);
+  if (value === null) return true;
+  const isPlain = Array.isArray(value) || Object.getPrototypeOf(value) === Object.prototype;
+  return (
+    isPlain && depth < DEPTH_MAX && Object.values(value).every((one) => isJson(one, depth + 1))
+  );
+}
+
+export const invalid = (what: string, wanted: string): CodedError =>
+  clusterError('MESH_ERR_CLUSTER_ARGUMENT_INVALID', `Invalid argument: ${what} must be ${wanted}.`);
+
+/** Reads the `suspended` filter under either of its names. */
+export function suspendedIn({ suspended, isHeld = suspended }: ActorFilter = {}) {
+  if (suspended !== undefined && isHeld !== suspended)
+    throw invalid('`isHeld`', 'omitted if `suspended` is set');
+  return isHeld;
+}
+
+/** Returns `given`, or throws `MESH_ERR_CLUSTER_ARGUMENT_INVALID`. */
+export function checked<Given extends object>(
+  name: string,
+  given: Given,
+  rules: Readonly<Record<string, Rule>>,
+): Given {
+  if (typeof given !== 'object' || given === null) throw invalid(`the ${name}`, 'an object');
+  for (const field of Object.keys(given))
+    if (!Object.hasOwn(rules, field))
+      throw invalid(`\`${field}\` in the ${name}`, `one of ${Object.keys(rules).join(', ')}`);
+  for (const [field, [wanted, holds]] of Object.entries(rules))
+    if (!holds(given[field as keyof Given])) throw invalid(`\`${field}\``, wanted);
+  return given;
+}

@@ -1,0 +1,145 @@
+/** The part of the store port that lists actors and carries commands to their owners. See `../store.ts`. */
+import type { ListedActor, StateCount } from '../keyed.types.ts';
+import type { ShownLetter } from '../store.ts';
+
+export interface OperationsStore {
+  supervisors(): Promise<readonly { readonly path: string; readonly firstSlot: number }[]>;
+  /** Returns the processes whose lease has not expired. */
+  hosts(): Promise<readonly { readonly name: string; readonly versions: object }[]>;
+  /**
+   * Returns the slots whose actors may be missing from the state index. `move` and `leave` pass a
+   * slot's index on to its next owner. An earlier release does not, which invalidates the index.
+   */
+  unindexed(): Promise<readonly number[]>;
+  /** Counts the indexed actors that entered their state by `untilMs`. */
+  counts(
+    supervisor: string,
+    untilMs: number,
+  ): Promise<readonly Pick<StateCount, 'state' | 'actors'>[]>;
+  /** Counts the suspended actors in the same way. `unsaved` of them have no row. */
+  heldCounts(supervisor: string, untilMs: number): Promise<readonly HeldCount[]>;
+  /** Counts the rows of a supervisor's actors, indexed or not. */
+  total(supervisor: string): Promise<number>;
+  /** Returns all labels in the state index. */
+  states(): Promise<readonly string[]>;
+  /** Returns actors in the order of their paths. */
+  list(supervisor: string, page: Page): Promise<readonly Omit<ListedActor, 'suspended'>[]>;
+  /** Returns when each of these actors entered its state, if it is indexed. */
+  entryTimes(paths: readonly string[]): Promise<readonly { path: string; sinceMs: number }[]>;
+  /** Whether the actor has a row, a suspension, a quarantined record or a queued message. */
+  exists(path: string): Promise<boolean>;
+
+  /** Queues commands and returns their `seq`. Unlike the other calls, it is not safe to repeat. */
+  submit(targets: readonly Target[], command: string): Promise<readonly number[]>;
+  /** Returns the oldest unanswered commands in these slots, at most BATCH_MAX and about PAGE_BYTES_MAX. */
+  commands(slots: Uint8Array): Promise<readonly StoredCommand[]>;
+  /** Returns the results of those commands that have one. */
+  results(seqs: readonly number[]): Promise<readonly string[]>;
+  /** Returns the actors whose last start is unresolved. See `../crash-isolation.ts`. */
+  attempts(): Promise<readonly Attempt[]>;
+  /** Deletes the attempts in a process's slots. The statement is sent before it returns, and may be lost. */
+  clearAttempts(node: number): void;
+
+  /** Returns up to `limit` dead letters and about PAGE_BYTES_MAX, oldest first. */
+  deadLetters(of: DeadSelection): Promise<readonly StoredDeadLetter[]>;
+  /**
+   * Moves dead letters back to the mailboxes, in order, and returns how many it moved. It skips
+   * those whose ID is in use again. A batch must not repeat an ID for the same path.
+   */
+  replay(letters: readonly Replayed[]): Promise<number>;
+}
+
+interface HeldCount extends Pick<StateCount, 'state' | 'held'> {
+  readonly unsaved: number;
+}
+
+interface Page {
+  /** Exact labels. Undefined selects all states. */
+  readonly states: readonly string[] | undefined;
+  /** Selects the actors that entered their state by this time. */
+  readonly untilMs: number;
+  readonly isHeld: boolean | undefined;
+  readonly after: string;
+  readonly limit: number;
+}
+
+export interface Target {
+  readonly path: string;
+  readonly slot: number;
+}
+
+export interface StoredCommand {
+  readonly seq: number;
+  readonly path: string;
+  /** A `Command` as JSON. */
+  readonly command: string;
+}
+
+export interface Attempt extends Target {
+  readonly attempts: number;
+  /** How long its next start must last to clear it. It is stored in whole seconds. */
+  readonly trialMs: number;
+  readonly isWaiting: boolean;
+}
+
+export interface DeadSelection {
+  /** The first path and the last path, inclusive. */
+  readonly paths: readonly [string, string];
+  readonly after: number;
+  readonly limit: number;
+}
+
+export interface StoredDeadLetter extends ShownLetter {
+  readonly reason: string;
+  /** The recipient's entry in the state index. */
+  readonly state: string;
+  readonly sinceMs: number | null;
+  /** SQLite returns 0 or 1. */
+  readonly isHeld: boolean | number;
+}
+
+export interface Replayed extends Target {
+  readonly seq: number;
+  readonly id: string | undefined;
+}
+
+/** The key in a process's `versions` by which it announces that it takes commands. The store may use its value. */
+export const TAKES_COMMANDS = '//commands';
+/**
+ * The key in a process's `versions` whose value is its `Kind.release`. A process that has this key
+ * also saves outcomes.
+ */
+export const releaseKey = (supervisor: string): string => `//release/${supervisor}`;
+/** The owner of a slot that was released in good order. No process has this number. */
+export const RELEASED = 0;
+export const PAUSED = 'MESH_ERR_CLUSTER_PAUSED';
+export const KILLS_PROCESS = 'MESH_ERR_CLUSTER_KILLS_PROCESS';
+/** The suspensions that only a command lifts, as an SQL list. */
+export const LASTING_HOLDS = `('${PAUSED}', '${KILLS_PROCESS}')`;
+/** The reason for the dead letters that were sent to a finished actor. */
+export const FINISHED = 'The actor has finished.';
+/** The reason for the dead letters that were queued for a deleted actor. */
+export const DELETED = 'The actor was deleted.';
+/** Whether a dead letter has one of these two reasons, in SQL. */
+export const IS_RECIPIENT_GONE = `(reason IN ('${FINISHED}', '${DELETED}'))`;
+
+/**
+ * A message carries its `sendDurably` ID in a first `type` field, which ends with a tab. `JSON.parse`
+ * keeps only the second `type`, so no release, old or new, passes the ID to a machine. If the sender
+ * waits for a receipt, its address follows the tab, without the root's id.
+ */
+export const ID_PREFIX = '{"type":[';
+
+export const withId = (event: string, id: string | undefined, receiptTo?: string): string =>
+  id === undefined
+    ? event
+    : `${ID_PREFIX}${id}\t${receiptTo ? `,"${receiptTo}"` : ''}],${event.slice(1)}`;
+
+export function receiptToIn(event: string): string | undefined {
+  if (!event.startsWith(ID_PREFIX)) return undefined;
+  const at = event.indexOf('\t') + 1;
+  return event[at] === ',' ? event.slice(at + 2, event.indexOf('"]', at)) : undefined;
+}
+
+export const idIn = (event: string): string | undefined =>
+  event.startsWith(ID_PREFIX) ? event.slice(ID_PREFIX.length, event.indexOf('\t')) : undefined;

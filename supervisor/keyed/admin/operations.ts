@@ -1,0 +1,351 @@
+/**
+ * The operator's side of `ClusterOperations`. It needs only the store, so `mesh cluster` uses it
+ * too. Commands go through a table to the owner of each actor, which commits them with their result.
+ */
+import { pause, type Clock } from '../../../machines/kernel/clock.ts';
+import { CodedError } from '../../../machines/kernel/coded-error.ts';
+import type { SavedStep } from '../../durable/record.ts';
+import { UNKNOWN_STATE, isInState } from '../../durable/state-label.ts';
+import type {
+  ActorFilter,
+  ActorGroup,
+  ActorPage,
+  ClusterOperations,
+  CommandOptions,
+  CommandReport,
+  ListedActor,
+  StateCount,
+} from '../keyed.types.ts';
+import { APPLIED, SKIPPED, type Command } from './command.ts';
+import { clusterError } from '../errors.ts';
+import { kindAt, slotOf, type Kind } from '../kind.ts';
+import { once } from '../loop.ts';
+import {
+  TAKES_COMMANDS,
+  idIn,
+  type DeadSelection,
+  type Replayed,
+  type StoredDeadLetter,
+} from './operations-store.ts';
+import {
+  FILTER,
+  GROUP,
+  OPTIONS,
+  PAGE,
+  REPAIR,
+  SEQ,
+  checked,
+  invalid,
+  suspendedIn,
+} from './operations-input.ts';
+import { entryOf, parsed, withEvent } from '../records.ts';
+import { BATCH_MAX, EVERYBODY, SLOTS, type ClusterStore } from '../store.ts';
+
+const TIMEOUT_MS_DEFAULT = 30_000;
+const LIMIT_DEFAULT = 100;
+const POLL_MS = 25;
+const DEAD_PAGE = 100;
+const LAST_CHAR = '\u{10FFFF}';
+
+type Pool = Pick<Kind, 'path' | 'firstSlot'>;
+
+export interface OperationsScope {
+  readonly store: ClusterStore;
+  readonly clock: Clock;
+  /** Whether any process runs the actors, if the caller knows better than the leases do. */
+  readonly isHosted?: boolean | undefined;
+  /** Tells this process's owner about new commands or messages. */
+  readonly wake?: () => void;
+  /** Returns a signal that aborts at this process's next commit, so that results need no polling. */
+  readonly nextCommit?: () => AbortSignal;
+}
+
+export function createOperations(scope: OperationsScope): ClusterOperations {
+  const { store, clock } = scope;
+
+  async function poolAt(path: string): Promise<Pool> {
+    const pools = await store.supervisors();
+    const pool = pools.find((one) => one.path === path);
+    if (pool) return pool;
+    const known = pools.map((one) => one.path).join(', ') || 'none';
+    throw notFound(`${path} is not a keyed supervisor. The journal has: ${known}.`, path);
+  }
+
+  async function poolOf(path: string): Promise<Pool> {
+    if (typeof path !== 'string') throw invalid('the path', 'a string');
+    const pool = kindAt(await store.supervisors(), path);
+    if (pool) return pool;
+    throw notFound(`${path} is not the path of a keyed actor.`, path);
+  }
+
+  const untilMsOf = ({ olderThanMs }: ActorFilter): number =>
+    olderThanMs === undefined ? Number.MAX_SAFE_INTEGER : clock.now() - olderThanMs;
+
+  const isIndexed = async ({ firstSlot }: Pool): Promise<boolean> =>
+    !(await store.unindexed()).some((slot) => slot >= firstSlot && slot < firstSlot + SLOTS);
+
+  /** Refuses while an earlier release runs the actors. Returns whether any process runs them. */
+  async function checkHosts({ path }: Pool): Promise<boolean> {
+    if (scope.isHosted === false) return false;
+    const hosts = (await store.hosts()).filter(({ versions }) => Object.hasOwn(versions, path));
+    const names = hosts
+      .filter(({ versions }) => !(TAKES_COMMANDS in versions))
+      .map((one) => one.name);
+    if (names.length === 0) return scope.isHosted ?? hosts.length > 0;
+    throw clusterError(
+      'MESH_ERR_CLUSTER_PROCESS_OLDER',
+      `Cannot change actors of ${path} while these processes run an earlier release of the library: ${names.join(', ')}.`,
+      { details: { path, names } },
+    );
+  }
+
+  /** Returns false if `isDone` is still false at the timeout. */
+  async function poll(timeoutMs: number, isDone: () => Promise<boolean>): Promise<boolean> {
+    for (const endMs = clock.monotonicNow() + timeoutMs; ;) {
+      const committed = scope.nextCommit?.();
+      if (await isDone()) return true;
+      if (clock.monotonicNow() >= endMs) return false;
+      await pause(clock, POLL_MS, committed);
+    }
+  }
+
+  /** Checks that the actors can be changed now. A group also needs a complete state index. */
+  async function prepare(target: string | ActorGroup, options: CommandOptions = {}) {
+    const { timeoutMs = TIMEOUT_MS_DEFAULT } = checked('options', options, OPTIONS);
+    const group = typeof target === 'string' ? undefined : checked('group', target, GROUP);
+    const pool = await (group ? poolAt(group.supervisor) : poolOf(target as string));
+    const isHosted = await checkHosts(pool);
+    if (group && !(await poll(isHosted ? timeoutMs : 0, () => isIndexed(pool))))
+      throw clusterError(
+        'MESH_ERR_CLUSTER_INDEX_INCOMPLETE',
+        `Cannot select actors of ${pool.path} by state, because not all of them are indexed yet.`,
+        { details: { path: pool.path } },
+      );
+    return { pool, group, isHosted, timeoutMs };
+  }
+
+  async function list(supervisor: string, filter: ActorFilter, after: string, limit: number) {
+    const [state, isHeld] = [filter.state, suspendedIn(filter)];
+    const states =
+      state === undefined
+        ? undefined
+        : [...new Set([...(await store.states()), UNKNOWN_STATE])].filter((label) =>
+            isInState(label, state),
+          );
+    if (states?.length === 0) return [];
+    return store.list(supervisor, { states, untilMs: untilMsOf(filter), isHeld, after, limit });
+  }
+
+  async function* pagesOf(target: string | ActorGroup): AsyncGenerator<readonly string[]> {
+    if (typeof target === 'string') {
+      if (!(await store.exists(target))) throw noActor(target);
+      yield [target];
+    } else
+      for (let after = ''; ;) {
+        const paths = (await list(target.supervisor, target, after, BATCH_MAX)).map(
+          (one) => one.path,
+        );
+        if (paths.length > 0) yield paths;
+        if (paths.length < BATCH_MAX) return;
+        after = paths.at(-1) as string;
+      }
+  }
+
+  async function run(target: string | ActorGroup, given: Command, options?: CommandOptions) {
+    const { pool, group, isHosted, timeoutMs } = await prepare(target, options);
+    if (group && group.state === undefined && suspendedIn(group) === undefined)
+      throw invalid('a group', 'narrowed by `state` or `suspended`');
+    const report = { applied: 0, skipped: 0, queued: 0 };
+    for await (const paths of pagesOf(target)) {
+      if (!isHosted && given.type === 'repair')
+        throw clusterError(
+          'MESH_ERR_CLUSTER_NOT_HOSTED',
+          `Cannot repair ${paths[0]}: no running process can check the snapshot against its machine.`,
+        );
+      const targets = paths.map((path) => ({ path, slot: slotOf(pool, path) }));
+      const untilMs = group?.olderThanMs === undefined ? undefined : untilMsOf(group);
+      const command = { ...given, isHeld: suspendedIn(group), untilMs };
+      const text = JSON.stringify({ ...command, state: group?.state });
+      const seqs = await store.submit(targets, text);
+      store.notify?.(EVERYBODY, 'command');
+      scope.wake?.();
+      let results: readonly string[] = [];
+      const isAnswered = async () => (results = await store.results(seqs)).length === seqs.length;
+      const isLate = isHosted && !(await poll(timeoutMs, isAnswered));
+      report.queued += seqs.length - results.length;
+      for (const result of results)
+        if (result === APPLIED || result === SKIPPED) report[result]++;
+        else throw CodedError.fromJSON(JSON.parse(result));
+      if (isLate)
+        throw clusterError(
+          'MESH_ERR_CLUSTER_COMMAND_PENDING',
+          `No process confirmed \`${command.type}\` for ${report.queued} of the actors of ${pool.path} within ${timeoutMs} ms. It was applied to ${report.applied}.`,
+          { details: report },
+        );
+    }
+    return report;
+  }
+
+  /** `path` is the path of an actor or of a keyed supervisor. */
+  async function rangeOf(path: string): Promise<DeadSelection['paths']> {
+    if ((await store.supervisors()).some((one) => one.path === path))
+      return [`${path}/`, `${path}/${LAST_CHAR}`];
+    await poolOf(path);
+    return [path, path];
+  }
+
+  /** Leaves out a second dead letter with the same ID, which would be a duplicate. */
+  async function replayAll(
+    pool: Pool,
+    letters: AsyncIterable<StoredDeadLetter> | StoredDeadLetter[],
+  ) {
+    const unique = new Map<string | number, Replayed>();
+    let count = 0;
+    // Read them all first, because a replayed event may become a dead letter again.
+    for await (const { seq, path, event } of letters) {
+      count++;
+      const id = idIn(event);
+      const key = id === undefined ? seq : `${path}/${id}`;
+      if (!unique.has(key)) unique.set(key, { seq, path, id, slot: slotOf(pool, path) });
+    }
+    const applied = unique.size > 0 ? await store.replay([...unique.values()]) : 0;
+    store.notify?.(EVERYBODY, 'mail');
+    scope.wake?.();
+    return { applied, skipped: count - applied, queued: 0 };
+  }
+
+  async function* deadLettersOf(path: string, filter: ActorPage<number> = {}) {
+    const [state, isHeld] = [filter.state, suspendedIn(filter)];
+    const [paths, untilMs] = [await rangeOf(path), untilMsOf(filter)];
+    for (let after = filter.after ?? 0; ;) {
+      const page = await store.deadLetters({ paths, after, limit: DEAD_PAGE });
+      yield* page.filter(
+        (one) =>
+          (state === undefined || isInState(one.state, state)) &&
+          (isHeld === undefined || isHeld === Boolean(one.isHeld)) &&
+          (one.sinceMs ?? 0) <= untilMs,
+      );
+      if (page.length === 0) return;
+      after = page.at(-1)?.seq as number;
+    }
+  }
+
+  async function replayOne(seq: number, options?: CommandOptions): Promise<CommandReport> {
+    if (!Number.isSafeInteger(seq)) throw invalid('the number of a dead letter', 'an integer');
+    const [letter] = await store.deadLetters({ paths: ['', LAST_CHAR], after: seq - 1, limit: 1 });
+    if (letter?.seq !== seq) throw notFound(`There is no dead letter ${seq}.`, '');
+    return replayAll((await prepare(letter.path, options)).pool, [letter]);
+  }
+
+  async function count(supervisor: string, filter: ActorFilter = {}): Promise<StateCount[]> {
+    const { state, olderThanMs } = checked('filter', filter, FILTER);
+    const isHeld = suspendedIn(filter);
+    const pool = await poolAt(supervisor);
+    const untilMs = untilMsOf(filter);
+    const counts = new Map<string, Omit<StateCount, 'suspended'>>();
+    const add = (label: string, actors: number, held: number): void => {
+      const sum = counts.get(label) ?? { actors: 0, held: 0 };
+      counts.set(label, { state: label, actors: sum.actors + actors, held: sum.held + held });
+    };
+    const indexed = await store.counts(supervisor, untilMs);
+    for (const one of indexed) add(one.state, one.actors, 0);
+    for (const one of await store.heldCounts(supervisor, untilMs))
+      add(one.state, one.unsaved, one.held);
+    if (olderThanMs === undefined && !(await isIndexed(pool))) {
+      const known = indexed.reduce((sum, { actors }) => sum + actors, 0);
+      add(UNKNOWN_STATE, Math.max(0, (await store.total(supervisor)) - known), 0);
+    }
+    return [...counts.values()]
+      .map((one) => {
+        if (isHeld === undefined) return one;
+        return isHeld
+          ? { ...one, actors: one.held }
+          : { ...one, actors: one.actors - one.held, held: 0 };
+      })
+      .filter((one) => one.actors > 0 && (state === undefined || isInState(one.state, state)))
+      .map((one) => ({ ...one, suspended: one.held }))
+      .sort((a, b) => b.actors - a.actors || (a.state < b.state ? -1 : 1));
+  }
+
+  async function get(path: string) {
+    await poolOf(path);
+    const [row] = await store.load([{ path, rev: -1 }]);
+    if (!row) throw noActor(path);
+    const { rev, record, heldCode, heldReason } = row;
+    const { snapshot = null, history } = parsed(record ?? '{}');
+    // An operator must be able to look at a corrupt record.
+    const steps = Array.isArray(history) ? (history as SavedStep[]).filter(Array.isArray) : [];
+    return {
+      path,
+      state: entryOf(rev === 0 ? undefined : record).state,
+      rev,
+      suspended: suspensionOf(row),
+      heldCode,
+      heldReason,
+      snapshot,
+      history: steps.map(([atMs, event, state]) => ({ atMs, event, state })),
+    };
+  }
+
+  const commandOf =
+    (type: 'pause' | 'resume' | 'retry' | 'delete'): ClusterOperations['pause'] =>
+    (target, options) =>
+      once('Sending the command', () => run(target, { type }, options));
+
+  return {
+    count: (supervisor, filter) => once('Counting actors', () => count(supervisor, filter)),
+    list: (supervisor, page = {}) =>
+      once('Listing actors', async () => {
+        const { after = '', limit = LIMIT_DEFAULT } = checked('filter', page, {
+          ...FILTER,
+          ...PAGE,
+        });
+        await poolAt(supervisor);
+        const rows = await list(supervisor, page, after, limit);
+        return rows.map((row) => ({ ...row, suspended: suspensionOf(row) }));
+      }),
+    get: (path) => once('Reading the actor', () => get(path)),
+    history: async (path) => (await once('Reading the actor', () => get(path))).history,
+    deadLetters: (path, filter = {}) =>
+      once('Reading dead letters', async () => {
+        const { limit = LIMIT_DEFAULT } = checked('filter', filter, {
+          ...FILTER,
+          limit: PAGE.limit,
+          after: SEQ,
+        });
+        const found = [];
+        for await (const { seq, path: to, event, ageMs, reason } of deadLettersOf(path, filter))
+          if (found.push(withEvent({ seq, path: to, event, ageMs, reason })) === limit) break;
+        return found;
+      }),
+    pause: commandOf('pause'),
+    resume: commandOf('resume'),
+    retry: commandOf('retry'),
+    delete: commandOf('delete'),
+    repair: (path, repair, options) =>
+      once('Sending the command', async () => {
+        const { path: from = path, rev, snapshot } = checked('repair', repair, REPAIR);
+        await poolOf(path);
+        if (from !== path) throw invalid('`path` in the repair', `${path}, not ${from}`);
+        return run(path, { type: 'repair', rev, snapshot: snapshot as object }, options);
+      }),
+    replay: (target, options) =>
+      once('Replaying dead letters', async () => {
+        if (typeof target === 'number') return replayOne(target, options);
+        const { pool, group } = await prepare(target, options);
+        const path = group?.supervisor ?? (target as string);
+        const report = await replayAll(pool, deadLettersOf(path, group));
+        if (group || report.applied + report.skipped > 0 || (await store.exists(path)))
+          return report;
+        throw noActor(path);
+      }),
+  };
+}
+
+const suspensionOf = ({ heldCode, heldReason }: Pick<ListedActor, 'heldCode' | 'heldReason'>) =>
+  heldCode === null ? null : { code: heldCode, reason: heldReason ?? '' };
+
+const notFound = (message: string, path: string): CodedError =>
+  clusterError('MESH_ERR_CLUSTER_NOT_FOUND', message, { details: { path } });
+
+const noActor = (path: string): CodedError => notFound(`There is no stored actor ${path}.`, path);

@@ -1,0 +1,274 @@
+/**
+ * The caller's view of keyed actors: a cache of the latest commits known to this process, and refs
+ * that track them.
+ */
+import { Actor, type EventObject, type Observer, type Snapshot, type Subscription } from 'xstate';
+import type { CodedError } from '../../machines/kernel/coded-error.ts';
+import { assertEvent } from '../delivery/mailbox.ts';
+import type { TreeScope } from '../supervisor.ts';
+import { PathRef } from '../xstate/shape.ts';
+import { damageOf } from './damage.ts';
+import { clusterError } from './errors.ts';
+import { kindAt, type Kind } from './kind.ts';
+import { Loop, once, type ClusterScope } from './loop.ts';
+import { pagesOf } from './pages.ts';
+import { snapshotFrom } from './records.ts';
+import { BATCH_MAX, type ActorRow, type ClusterStore } from './store.ts';
+
+/** The total record size per cache generation. The cache has two generations. */
+const CACHE_CHARS_MAX = 8 * 1024 * 1024;
+
+type Next = (snapshot: Snapshot<unknown>) => void;
+
+export class Snapshots {
+  readonly #scope: ClusterScope;
+  readonly #loop: Loop;
+  /** Observers by path, each with the last `rev` that it was notified of. */
+  readonly #observers = new Map<string, Map<Observer<Snapshot<unknown>>, number>>();
+  readonly #restored = new WeakMap<ActorRow, Snapshot<unknown>>();
+  readonly #revs = new WeakMap<object, number>();
+  #rows = new Map<string, ActorRow>();
+  #olderRows = new Map<string, ActorRow>();
+  #chars = 0;
+  #reading: { paths: Set<string>; rows: Promise<Map<string, ActorRow>> } | undefined;
+  #isStopped = false;
+
+  constructor(scope: ClusterScope) {
+    this.#scope = scope;
+    this.#loop = new Loop(scope, 'subscription', () => this.#poll());
+  }
+
+  /** Caches a row that was committed or read, and notifies its observers. */
+  saw(row: ActorRow): void {
+    const { path } = row;
+    const known = this.#rowOf(path);
+    const newest = known && known.rev >= row.rev ? known : row;
+    this.#chars += sizeOf(newest) - sizeOf(this.#rows.get(path));
+    this.#rows.set(path, newest);
+    if (this.#chars > CACHE_CHARS_MAX) {
+      this.#olderRows = this.#rows;
+      this.#rows = new Map();
+      this.#chars = 0;
+    }
+    if (this.#observers.has(path)) this.#notify(newest);
+  }
+
+  /** Drops the cached row of an actor that no longer exists, and completes these observers. */
+  forget(path: string, observers = [...(this.#observers.get(path)?.keys() ?? [])]): void {
+    this.#chars -= sizeOf(this.#rows.get(path));
+    this.#rows.delete(path);
+    this.#olderRows.delete(path);
+    for (const observer of observers) if (this.#remove(path, observer)) observer.complete?.();
+  }
+
+  last(path: string): Snapshot<unknown> | undefined {
+    const row = this.#rowOf(path);
+    return row && this.#restore(row);
+  }
+
+  /** Reads made in the same turn of the event loop are batched into one query. */
+  async read(path: string): Promise<Snapshot<unknown> | undefined> {
+    if (!this.#reading || this.#reading.paths.size === BATCH_MAX) {
+      const paths = new Set<string>();
+      this.#reading = { paths, rows: this.#readLater(paths) };
+    }
+    this.#reading.paths.add(path);
+    const cached = this.#rowOf(path);
+    const row = (await this.#reading.rows).get(path);
+    if (row) this.saw(row);
+    else if (cached && cached === this.#rowOf(path)) this.forget(path, []);
+    return row && this.last(path);
+  }
+
+  async #readLater(paths: ReadonlySet<string>): Promise<Map<string, ActorRow>> {
+    const { store, defer } = this.#scope;
+    await new Promise<void>((resolve) => defer(resolve));
+    this.#reading = undefined;
+    const unknown = Array.from(paths, (path) => ({ path, rev: 0 }));
+    const all = new Map<string, ActorRow>();
+    const load: ClusterStore['load'] = (some) => once('Reading actors', () => store.load(some));
+    for await (const { rows } of pagesOf(unknown, load))
+      for (const row of rows.values()) all.set(row.path, row);
+    return all;
+  }
+
+  subscribe(path: string, observer: Observer<Snapshot<unknown>>): Subscription {
+    if (this.#isStopped) observer.complete?.();
+    else this.#observers.set(path, (this.#observers.get(path) ?? new Map()).set(observer, 0));
+    this.#loop.wake();
+    return { unsubscribe: () => void this.#remove(path, observer) };
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#loop.stop();
+    for (const observers of this.#observers.values())
+      for (const observer of observers.keys()) observer.complete?.();
+    this.#observers.clear();
+  }
+
+  /** Polls all observed actors, with one query per page of changed records. */
+  async #poll(): Promise<number> {
+    const { store, pollMs } = this.#scope;
+    if (this.#observers.size === 0) return Infinity;
+    const known = Array.from(this.#observers, ([path, observers]) => ({
+      path,
+      rev: [...observers.values()].reduce((a, b) => Math.min(a, b)),
+    }));
+    // An observer that has seen no row is still waiting for the actor's first event.
+    const informed = new Map(
+      Array.from(this.#observers, ([path, observers]) => [
+        path,
+        [...observers.keys()].filter((one) => observers.get(one)),
+      ]),
+    );
+    const fromStart = new Set(known.filter(({ rev }) => rev === 0).map(({ path }) => path));
+    const load: ClusterStore['load'] = (some) =>
+      this.#loop.retry('Watching actors', () => store.load(some));
+    for await (const { paths, rows } of pagesOf(known, load))
+      for (const path of paths) {
+        const row = rows.get(path);
+        const seen = informed.get(path) ?? [];
+        if (row?.rev) this.saw(row);
+        else if (seen.length > 0 && (row || fromStart.has(path))) this.forget(path, seen);
+      }
+    return pollMs;
+  }
+
+  #notify(row: ActorRow): void {
+    const observers = this.#observers.get(row.path);
+    for (const [observer, rev] of observers ?? []) {
+      if (rev >= row.rev) continue;
+      observers?.set(observer, row.rev);
+      try {
+        const snapshot = this.#restore(row);
+        observer.next?.(snapshot);
+        if (snapshot.status !== 'done' || !observers?.has(observer)) continue;
+        if (this.#kindOf(row).template.restart === 'permanent') continue;
+        this.#remove(row.path, observer);
+        observer.complete?.();
+      } catch (error) {
+        // A later commit may be readable again.
+        this.#scope.report(error as CodedError);
+      }
+    }
+  }
+
+  #remove(path: string, observer: Observer<Snapshot<unknown>>): boolean {
+    const observers = this.#observers.get(path);
+    if (!observers?.delete(observer)) return false;
+    if (observers.size === 0) this.#observers.delete(path);
+    return true;
+  }
+
+  #rowOf(path: string): ActorRow | undefined {
+    return this.#rows.get(path) ?? this.#olderRows.get(path);
+  }
+
+  #kindOf({ path }: ActorRow): Kind {
+    return kindAt(this.#scope.kinds, path) as Kind;
+  }
+
+  #restore(row: ActorRow): Snapshot<unknown> {
+    if (row.isIntact === false) throw damageOf(this.#kindOf(row), row) as CodedError;
+    const snapshot =
+      this.#restored.get(row) ?? snapshotFrom(this.#kindOf(row), row.path, row.record);
+    this.#restored.set(row, snapshot);
+    this.#revs.set(snapshot, row.rev);
+    return snapshot;
+  }
+
+  revOf(snapshot: object): number {
+    return this.#revs.get(snapshot) ?? 0;
+  }
+}
+
+const sizeOf = (row: ActorRow | undefined): number =>
+  row ? row.path.length + (row.record?.length ?? 0) : 0;
+
+const observable = (Symbol as { observable?: symbol }).observable ?? '@@observable';
+
+/** What `tree.actor` returns for a keyed actor. */
+export class KeyedActor extends PathRef {
+  readonly ref = this;
+  readonly system: unknown;
+  readonly #kind: Kind;
+  readonly #snapshots: Snapshots;
+  readonly #refs: TreeScope['refs'];
+  #last: Snapshot<unknown> | undefined;
+
+  constructor(path: string, kind: Kind, snapshots: Snapshots, { host, refs }: TreeScope) {
+    super(path, host);
+    this.system = host.system;
+    this.#kind = kind;
+    this.#snapshots = snapshots;
+    this.#refs = refs;
+    this.send = this.send.bind(this);
+  }
+
+  get logic(): Kind['template']['logic'] {
+    return this.#kind.template.logic;
+  }
+
+  override send(event: EventObject): void {
+    assertEvent(this.id, event);
+    super.send(event);
+  }
+
+  /**
+   * Returns the initial snapshot until this process has seen a commit, so that `matches` and
+   * `context` are always available.
+   */
+  getSnapshot(): Snapshot<unknown> {
+    this.#last = this.#snapshots.last(this.id) ?? this.#last ?? snapshotFrom(this.#kind, this.id);
+    return this.#last;
+  }
+
+  getPersistedSnapshot(): Snapshot<unknown> {
+    return this.logic.getPersistedSnapshot(this.getSnapshot());
+  }
+
+  subscribe(to: Observer<Snapshot<unknown>> | Next, _?: unknown, complete?: () => void) {
+    const observer = typeof to === 'function' ? { next: to, complete } : to;
+    return this.#snapshots.subscribe(this.id, {
+      next: this.#refs.asFromHere((snapshot) => {
+        this.#last = snapshot;
+        return observer.next?.(snapshot);
+      }),
+      complete: this.#refs.asFromHere(() => observer.complete?.()),
+    });
+  }
+
+  select(selector: never, equality?: never): unknown {
+    return this.#refs.select(this, selector, equality);
+  }
+
+  start(): this {
+    return this;
+  }
+
+  stop(): never {
+    throw unsupported('stop', this.id);
+  }
+
+  on(): never {
+    throw unsupported('on', this.id);
+  }
+
+  toJSON(): unknown {
+    return Actor.prototype.toJSON.call(this as never);
+  }
+
+  [observable](): this {
+    return this;
+  }
+}
+
+export const unsupported = (call: string, path: string): Error =>
+  clusterError(
+    'MESH_ERR_CLUSTER_UNSUPPORTED',
+    `\`${call}\` is not supported because ${path} is keyed.`,
+    {
+      details: { path, call },
+    },
+  );

@@ -1,0 +1,547 @@
+/**
+ * A tree with keyed supervisors. Messages for their children always go through the store, whichever
+ * process runs them.
+ */
+import type { AnyActor, AnyActorRef, EventObject, Snapshot } from 'xstate';
+import type { TimerId } from '../../machines/kernel/clock.ts';
+import { codeOf, type CodedError } from '../../machines/kernel/coded-error.ts';
+import { checkSupervisorSpec } from '../check-spec.ts';
+import {
+  isSupervisorSpec,
+  resumeOf,
+  type AnyChildSpec,
+  type SupervisorSpec,
+  type TemplateChild,
+} from '../child-spec.ts';
+import { Asks, type Asked, type AskOptions } from '../delivery/asks.ts';
+import { assertEvent } from '../delivery/mailbox.ts';
+import { microtask } from '../delivery/run-queue.ts';
+import {
+  eventRefused,
+  isUntilApplied,
+  type DurableReceipt,
+  SEND_TIMEOUT_MS_DEFAULT,
+  type SendDurably,
+} from '../durable/acknowledgements.ts';
+import { traceIn, withTrace } from '../durable/stored-trace.ts';
+import { invalidSpec } from '../errors.ts';
+import type { ChangedChild, ChangedFlags } from '../operations.ts';
+import type { Tracer, TreeOptions } from '../ports.ts';
+import { RootedTree } from '../tree.ts';
+import type { Tree } from '../tree.types.ts';
+import { pathOfRef } from '../durable/xstate-durable.ts';
+import type { Cluster } from './keyed.types.ts';
+import { clusterError } from './errors.ts';
+import { KeyedActor, Snapshots, unsupported } from './keyed-actor.ts';
+import { kindAt, kindsOf, slotOf, type Kind } from './kind.ts';
+import { Loop, once, type ClusterScope } from './loop.ts';
+import { Member } from './member.ts';
+import { ClusterMetrics } from './admin/metrics.ts';
+import { withId } from './admin/operations-store.ts';
+import { createOperations } from './admin/operations.ts';
+import { SendQueue, eventText, idText, type Outgoing } from './send-queue.ts';
+import { Outcomes, type Post } from './outcomes.ts';
+import { eventOf, type OwnerHost } from './owner.ts';
+import { findActors, overviewOf } from './records.ts';
+import { Replies } from './replies.ts';
+import {
+  ANSWER_SLOT,
+  LOCAL_SLOT,
+  hasOutcome,
+  type ClusterStore,
+  type Joining,
+  type Letter,
+} from './store.ts';
+import { Gate, UNREGISTERED, type Admission } from './trial.ts';
+import type { Cell } from '../delivery/cell.ts';
+
+/**
+ * The polling interval for messages, replies and observed actors. A notification triggers an early
+ * poll.
+ */
+const POLL_MS = 100;
+/** How long a stopped tree waits for its remaining writes to reach the database. */
+const LEAVE_MS = 5000;
+/**
+ * The part of a reply address that follows the root's id. The number identifies the requester's
+ * inbox.
+ */
+const ANSWER_ADDRESS = /^\/\/@(\d{1,15})\/\/[\w-]{1,64}$/;
+
+/**
+ * How a process joins the cluster. If `leaseMs` is Infinity, it is the only process and never
+ * polls.
+ */
+export interface Membership extends Joining, Pick<ClusterScope, 'watchExit'> {
+  readonly owns: boolean;
+  /** Opens the store. The tree closes it after it stops. */
+  open(): Promise<ClusterStore>;
+  /** Decides how the release joins, before it writes anything. It rejects to refuse the release. */
+  admit?(store: ClusterStore, kinds: readonly Omit<Kind, 'firstSlot'>[]): Promise<Admission>;
+}
+
+/**
+ * Like `createTree`, but resolves once the process has joined the cluster. The caller must then
+ * start the tree. Rejects with `MESH_ERR_SUPERVISOR_SPEC_INVALID`, `MESH_ERR_CLUSTER_UNAVAILABLE`
+ * or an error from `open`.
+ */
+export async function createKeyedTree(
+  spec: SupervisorSpec,
+  options: TreeOptions,
+  membership: Membership,
+): Promise<Tree> {
+  checkSupervisorSpec(spec);
+  const found = kindsOf(spec);
+  if (membership.leaseMs < Infinity) checkAllDurableKeyed(spec, spec.id);
+  const store = await membership.open();
+  try {
+    const admission = await once(
+      'Joining',
+      async () => (await membership.admit?.(store, found)) ?? {},
+    );
+    const slots = await once('Joining', () => firstSlotsOf(store, found, admission));
+    const kinds = found.map((kind, at) => ({ ...kind, firstSlot: slots[at] ?? UNREGISTERED }));
+    // A living predecessor keeps its actors during the trial, and then hands them over.
+    const mayReplace = !admission.trial || membership.leaseMs === Infinity;
+    const joining = { ...membership, replaces: membership.replaces && mayReplace };
+    const inbox = await once('Joining', () => store.join(joining));
+    return new KeyedTree(spec, options, membership, admission, { store, kinds, inbox });
+  } catch (error) {
+    await store.close();
+    throw error;
+  }
+}
+
+/** Registers the keyed supervisors and their releases. A trial only looks them up. */
+async function firstSlotsOf(
+  store: ClusterStore,
+  kinds: readonly Pick<Kind, 'path'>[],
+  { trial, releases = [] }: Admission,
+): Promise<readonly (number | undefined)[]> {
+  if (trial) {
+    const known = await store.supervisors();
+    return kinds.map(({ path }) => known.find((one) => one.path === path)?.firstSlot);
+  }
+  for (const release of releases) await store.saveRelease(release);
+  return store.register(kinds.map(({ path }) => path));
+}
+
+/**
+ * Every process runs its own copy of a child that is not keyed, so such a child cannot be durable.
+ */
+function checkAllDurableKeyed(spec: AnyChildSpec, path: string): void {
+  const wanted = 'fresh unless its supervisor is `keyed`, because processes share this journal';
+  if (!isSupervisorSpec(spec)) {
+    if (resumeOf(spec)) throw invalidSpec(path, 'resume', 'snapshot', wanted);
+  } else if (!spec.keyed)
+    for (const child of spec.children ?? []) checkAllDurableKeyed(child, `${path}/${child.id}`);
+}
+
+class KeyedTree extends RootedTree {
+  readonly cluster: Cluster;
+  readonly #cluster: ClusterScope;
+  readonly #member: Member;
+  readonly #outbox: SendQueue;
+  readonly #gate: Gate;
+  readonly #outcomes: Outcomes;
+  readonly #snapshots: Snapshots;
+  readonly #answers: Replies;
+  readonly #metrics: ClusterMetrics;
+  readonly #tracer: Tracer | undefined;
+  #forwarder: Loop | undefined;
+  #hasEnded = false;
+  /** Aborted by the next commit, while a command waits for its result. */
+  #nextCommit: AbortController | undefined;
+
+  constructor(
+    spec: SupervisorSpec,
+    options: TreeOptions,
+    membership: Membership,
+    admission: Admission,
+    { store, kinds, inbox }: Pick<ClusterScope, 'store' | 'kinds' | 'inbox'>,
+  ) {
+    super(spec, options);
+    const { path, scope } = this;
+    const { clock, logger, reports } = scope;
+    // Any request may be forwarded to another process, so each reply address includes the
+    // requester's inbox.
+    Object.assign(scope, { asks: new Asks(`${path}//@${inbox}`, clock) });
+    const cluster: ClusterScope = {
+      store,
+      kinds,
+      inbox,
+      clock,
+      logger,
+      defer: options.defer ?? microtask,
+      pollMs: membership.leaseMs < Infinity ? POLL_MS : Infinity,
+      watchExit: membership.watchExit,
+      report: (error) => {
+        const cause = error.toJSON();
+        reports.emit({ type: 'cluster_error', atMs: clock.now(), path, incarnation: 1, cause });
+      },
+      posted: (letters) => this.#posted(letters),
+    };
+    const host: OwnerHost = {
+      tree: scope,
+      supervisorOf: (kind) => {
+        const supervisor = this.supervisorAt(kind.path);
+        const mayRun = membership.owns && this.#gate.mayRun(kind);
+        return mayRun && supervisor?.status === 'running' ? supervisor : undefined;
+      },
+      createLedger: (journal, onOverdue) =>
+        this.createLedger(options, journal, scope.host, reports, onOverdue),
+      slotAt: (to) => this.#slotAt(to),
+      committed: (changes) => {
+        const { actors, letters, deleted, expired } = changes;
+        for (const row of actors.values()) this.#snapshots.saw(row);
+        for (const gone of deleted) this.#snapshots.forget(gone);
+        for (const gone of expired) this.#snapshots.forget(gone.path);
+        this.#metrics.committed(member.owner?.commitMs ?? 0);
+        this.#nextCommit?.abort();
+        this.#nextCommit = undefined;
+        this.#posted(letters);
+        this.#outcomes.committed(changes);
+        member.cleaner.runIfDue();
+        return this.#answers.committed(changes);
+      },
+    };
+    const member = new Member(cluster, host, membership, admission.trial);
+    this.#gate = new Gate(cluster, member, scope.asks, admission);
+    this.#outcomes = new Outcomes(cluster, scope);
+    this.#cluster = cluster;
+    this.#member = member;
+    this.#metrics = new ClusterMetrics(cluster);
+    this.#tracer = options.tracer;
+    this.#outbox = new SendQueue(cluster, {
+      offer: (request) => (member.owner ? member.owner.offer(request) : request.done.resolve()),
+      deliver: (reply) => this.#answers.deliver(reply),
+    });
+    this.#snapshots = new Snapshots(cluster);
+    this.#answers = new Replies(cluster, scope, `${path}//@${inbox}//`);
+    this.cluster = {
+      ...createOperations({
+        store,
+        clock,
+        get isHosted() {
+          return (membership.owns && admission.trial?.isOver() !== false) || undefined;
+        },
+        wake: () => member.owner?.readCommands(),
+        nextCommit: () => (this.#nextCommit ??= new AbortController()).signal,
+      }),
+      get node() {
+        return member.owner?.node;
+      },
+      async overview() {
+        const overview = await overviewOf(store);
+        // This process's row is only as recent as its last heartbeat, and a SQLite tree sends no
+        // periodic heartbeats.
+        const { node, awake = 0, commitMs = 0 } = member.owner ?? {};
+        const processes = overview.processes.map((one) =>
+          one.node === node ? { ...one, awake, commitMs } : one,
+        );
+        return { ...overview, processes };
+      },
+      find: (text, limit) => findActors(store, kinds, text, limit),
+      logicOf: (of) => this.#kindAt(of)?.template.logic,
+      revOf: (snapshot) => this.#snapshots.revOf(snapshot),
+    };
+    store.listen?.(inbox, (hint) => {
+      if (hint === 'layout') member.beatNow();
+      else if (hint === 'answer') this.#answers.wake();
+      else if (hint === 'command') member.owner?.readCommands();
+      else member.owner?.wake();
+    });
+    for (const kind of kinds)
+      this.watch(kind.path, () => {
+        member.beatNow();
+        member.owner?.wake();
+      });
+    this.ended = this.ended.then(async (reason) => {
+      await this.#leave();
+      return reason;
+    });
+  }
+
+  override async start(): Promise<void> {
+    try {
+      await super.start();
+    } catch (error) {
+      await this.ended;
+      throw error;
+    }
+    if (this.scope.persistence && !this.#hasEnded)
+      this.#forwarder ??= new Loop(this.#cluster, 'forwarding', () =>
+        this.#forward(this.#forwarder as Loop),
+      );
+  }
+
+  async #leave(): Promise<void> {
+    const { store, clock, report } = this.#cluster;
+    const inOrder = async (): Promise<void> => {
+      // The effects of the last commit may still send messages.
+      await this.#member.owner?.settled();
+      this.#hasEnded = true;
+      this.#gate.stop();
+      await this.#outbox.drained();
+      await once('Leaving', () => this.#member.leave());
+    };
+    let timer: TimerId;
+    const deadline = new Promise<never>((_, reject) => {
+      const message = `Leaving the cluster took more than ${LEAVE_MS} ms. Other processes take over when the lease expires.`;
+      const giveUp = () => reject(clusterError('MESH_ERR_CLUSTER_UNAVAILABLE', message));
+      timer = clock.setTimeout(giveUp, LEAVE_MS);
+    });
+    this.#forwarder?.stop();
+    await Promise.race([inOrder(), deadline]).catch(report);
+    clock.clearTimeout(timer);
+    this.#hasEnded = true;
+    for (const part of [this.#gate, this.#member, this.#outbox, this.#outcomes]) part.stop();
+    for (const part of [this.#snapshots, this.#answers]) part.stop();
+    await once('Leaving', () => store.close()).catch(report);
+  }
+
+  #kindAt(path: string): Kind | undefined {
+    return kindAt(this.#cluster.kinds, path);
+  }
+
+  /**
+   * The path under which to store a ref in an event. Each process has its own copy of a child that
+   * is not keyed, so only keyed paths are valid across processes.
+   */
+  readonly #pathOf = (value: object): string | undefined => {
+    const path = pathOfRef(value, this.scope.host);
+    return path && (this.#kindAt(path) || this.#cluster.pollMs === Infinity) ? path : undefined;
+  };
+
+  #textOf(path: string, event: EventObject): string {
+    return withTrace(eventText(path, event, this.#pathOf), this.#tracer?.current());
+  }
+
+  /** The inbox of the process that is waiting for a reply at this path. */
+  #inboxAt(path: string): number | undefined {
+    const found = path.startsWith(this.path) && ANSWER_ADDRESS.exec(path.slice(this.path.length));
+    return found ? Number(found[1]) : undefined;
+  }
+
+  #slotAt(path: string): number | undefined {
+    const kind = this.#kindAt(path);
+    if (kind) return slotOf(kind, path);
+    if (this.#inboxAt(path) !== undefined) return ANSWER_SLOT;
+    const at = path.lastIndexOf('/');
+    const child = this.supervisorAt(path.slice(0, at))?.table.get(path.slice(at + 1));
+    return child?.durable && !child.placed ? LOCAL_SLOT : undefined;
+  }
+
+  protected override mail(
+    path: string,
+    event: EventObject,
+    source: AnyActorRef | undefined,
+    caller?: Cell,
+  ) {
+    const kind = this.#kindAt(path);
+    const { inbox } = this.#cluster;
+    const asker = kind ? undefined : this.#inboxAt(path);
+    // The reply to an `ask` with an ID goes through the store, which saves it.
+    if (!kind && (asker === undefined || (asker === inbox && !hasOutcome(path))))
+      return super.mail(path, event, source, caller);
+    const reject = (error: CodedError | undefined): void => {
+      this.scope.asks.lost(event);
+      this.scope.letter(path, event, error?.code.endsWith('_FULL') ? 'mailbox_full' : 'ended');
+    };
+    if (this.#hasEnded) {
+      reject(undefined);
+      return false;
+    }
+    const { replyTo } = event as Asked<EventObject>;
+    const isAsked = kind && typeof replyTo === 'string' && this.#inboxAt(replyTo) === inbox;
+    return this.#post(kind, event, {
+      // A reply that must be saved cannot skip the store.
+      replyTo: isAsked && !hasOutcome(replyTo) ? replyTo : undefined,
+      slot: kind ? slotOf(kind, path) : ANSWER_SLOT,
+      path,
+      event: this.#textOf(path, event),
+      id: undefined,
+      capacity: kind?.capacity ?? Infinity,
+      deadlineMs: Infinity,
+      resolve: () => void (asker === inbox && this.#answers.wake()),
+      reject,
+    });
+  }
+
+  /** Returns false if the message was rejected immediately. */
+  #post(
+    kind: Kind | undefined,
+    { type }: EventObject,
+    letter: Outgoing,
+    send = this.#add,
+  ): boolean {
+    return (kind && this.#gate.hold(kind, type, letter, send)) ?? send(letter);
+  }
+
+  readonly #add = (letter: Outgoing): boolean => this.#outbox.add(letter);
+
+  /** How a call that waits for an outcome sends its event. */
+  #poster(kind: Kind, path: string): Post {
+    return (event, wrap, letter) => {
+      if (this.#hasEnded) throw eventRefused(path, 'ended');
+      this.#answers.expect(this.scope.asks.pending === 1);
+      const text = wrap(this.#textOf(path, event));
+      const where = { slot: slotOf(kind, path), path, capacity: kind.capacity };
+      this.#post(kind, event, { ...letter, ...where, event: text, deadlineMs: Infinity });
+    };
+  }
+
+  override sendDurably(
+    path: string,
+    event: EventObject,
+    options: SendDurably = {},
+  ): Promise<DurableReceipt> {
+    const kind = this.#kindAt(path);
+    const { id, client, timeoutMs = SEND_TIMEOUT_MS_DEFAULT } = options;
+    if (!kind || (client !== undefined && !this.#cluster.store.postWith))
+      return super.sendDurably(path, event, options);
+    return new Promise((resolve, reject) => {
+      assertEvent(path, event);
+      if (this.#hasEnded) throw eventRefused(path, 'ended');
+      if (isUntilApplied(path, options)) {
+        const post = this.#poster(kind, path);
+        resolve(this.#outcomes.receipt({ path, event, id, timeoutMs, post }));
+        return;
+      }
+      if (client !== undefined && typeof client?.query !== 'function')
+        throw eventRefused(path, 'client_is_not_a_pg_client');
+      const storedId = idText(path, id);
+      const letter = {
+        slot: slotOf(kind, path),
+        path,
+        event: withId(this.#textOf(path, event), storedId),
+        id: storedId,
+        capacity: kind.capacity,
+        deadlineMs: this.scope.clock.monotonicNow() + timeoutMs,
+        resolve,
+        reject,
+      };
+      const addWith =
+        client && ((one: Outgoing) => (void this.#outbox.addWith(client, one).catch(reject), true));
+      this.#post(kind, event, letter, addWith);
+    });
+  }
+
+  override ask(path: string, event: EventObject, options?: AskOptions) {
+    const kind = options?.id === undefined ? undefined : this.#kindAt(path);
+    if (kind) return this.#askOnce(kind, path, event, options);
+    this.#answers.expect();
+    return super.ask(path, event, options);
+  }
+
+  async #askOnce(kind: Kind, path: string, event: EventObject, { id, timeoutMs }: AskOptions = {}) {
+    assertEvent(path, event);
+    return this.#outcomes.reply({ path, event, id, timeoutMs, post: this.#poster(kind, path) });
+  }
+
+  /** Notifies the recipients of newly stored messages. */
+  #posted(letters: readonly Letter[]): void {
+    const { store, inbox } = this.#cluster;
+    const { owner } = this.#member;
+    const owners = new Set<number | undefined>();
+    const askers = new Set<number | undefined>();
+    for (const { slot, path } of letters)
+      if (slot === ANSWER_SLOT) askers.add(this.#inboxAt(path));
+      else if (slot === LOCAL_SLOT) this.#forwarder?.wake();
+      else owners.add(owner?.inboxes[slot] ?? inbox);
+    if (owners.delete(inbox)) owner?.wake();
+    askers.delete(inbox);
+    for (const other of owners) store.notify?.(other as number, 'mail');
+    for (const other of askers) store.notify?.(other as number, 'answer');
+  }
+
+  /**
+   * Forwards messages from keyed actors to durable children that are not keyed. Message ids
+   * deduplicate them.
+   */
+  async #forward(loop: Loop): Promise<number> {
+    const slots = Uint8Array.from({ length: LOCAL_SLOT + 1 }, (_, at) => Number(at === LOCAL_SLOT));
+    const read = () => this.#cluster.store.mail({ slots, except: [], also: [] });
+    const letters = await loop.retry('Reading messages', read);
+    if (letters.length === 0) return Infinity;
+    const results = await Promise.allSettled(
+      letters.map((letter) => {
+        const event = eventOf(letter, this.scope) ?? { type: '?' };
+        const send = () => super.sendDurably(letter.path, event, { id: `keyed#${letter.seq}` });
+        return this.#tracer ? this.#tracer.within(traceIn(letter.event), send) : send();
+      }),
+    );
+    const isRunning = this.supervisorAt(this.path)?.isEnding === false;
+    const through = letters.filter((_, at) => {
+      const result = results[at];
+      if (result?.status !== 'rejected') return true;
+      // The message crashed its recipient, which was reported, or it became a dead letter.
+      return isRunning && !/_(TIMED_OUT|UNAVAILABLE)$/.test(codeOf(result.reason) ?? '');
+    });
+    const seqs = through.map(({ seq }) => seq);
+    await loop.retry('Deleting messages', () => this.#cluster.store.remove(seqs));
+    return through.length === letters.length ? 0 : POLL_MS;
+  }
+
+  override async metrics(): Promise<string> {
+    return (
+      (await super.metrics()) +
+      (await this.#metrics.text(this.cluster, this.#member.cleaner.dropped))
+    );
+  }
+
+  override read(path: string): Promise<Snapshot<unknown> | undefined> {
+    return this.#kindAt(path) ? this.#snapshots.read(path) : super.read(path);
+  }
+
+  override snapshotOf(path: string): Snapshot<unknown> | undefined {
+    return this.#kindAt(path) ? this.#snapshots.last(path) : super.snapshotOf(path);
+  }
+
+  override actor(path: string): AnyActor {
+    const kind = this.#kindAt(path);
+    if (!kind) return super.actor(path);
+    return new KeyedActor(path, kind, this.#snapshots, this.scope) as unknown as AnyActor;
+  }
+
+  override on(path: string, type: string, listener: (emitted: EventObject) => void): () => void {
+    if (this.#kindAt(path)) throw unsupported('on', path);
+    return super.on(path, type, listener);
+  }
+
+  override async startChild(path: string, spec: AnyChildSpec | TemplateChild) {
+    if (this.#cluster.pollMs < Infinity)
+      checkAllDurableKeyed(spec as AnyChildSpec, `${path}/${spec.id}`);
+    return super.startChild(this.#notKeyed('startChild', path), spec);
+  }
+
+  override async terminateChild(path: string, id: string) {
+    return super.terminateChild(this.#notKeyed('terminateChild', path), id);
+  }
+
+  override async restartChild(path: string, id: string) {
+    return super.restartChild(this.#notKeyed('restartChild', path), id);
+  }
+
+  override async deleteChild(path: string, id: string) {
+    return super.deleteChild(this.#notKeyed('deleteChild', path), id);
+  }
+
+  override async kill(path: string) {
+    if (this.#kindAt(path)) throw unsupported('kill', path);
+    return super.kill(path);
+  }
+
+  override async changeChild(path: string, id: string, fields: ChangedChild) {
+    return super.changeChild(this.#notKeyed('changeChild', path), id, fields);
+  }
+
+  override async changeFlags(path: string, flags: ChangedFlags) {
+    return super.changeFlags(this.#notKeyed('changeFlags', path), flags);
+  }
+
+  #notKeyed(call: string, path: string): string {
+    if (this.#cluster.kinds.some((kind) => kind.path === path)) throw unsupported(call, path);
+    return path;
+  }
+}

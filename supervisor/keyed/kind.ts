@@ -1,0 +1,194 @@
+/**
+ * A kind is the set of actors under one keyed supervisor. Keys are hashed to slots, and slots to
+ * processes.
+ */
+import {
+  hasKeyed,
+  isSupervisorSpec,
+  resumeOf,
+  type BoundedMailbox,
+  type ChildSpec,
+  type SupervisorSpec,
+} from '../child-spec.ts';
+import { isNewer, type MachineTag } from '../durable/record.ts';
+import type { ResumeOptions } from '../durable/resume-options.ts';
+import { invalidSpec } from '../errors.ts';
+import { tagOf } from '../durable/xstate-durable.ts';
+import { releaseOf } from '../durable/releases/release.ts';
+import { isMachine } from '../xstate/shape.ts';
+import {
+  DEAD_LETTER_LIMITS,
+  SLOTS,
+  type DeadLetterLimits,
+  type Process,
+  type Slot,
+} from './store.ts';
+
+const SLEEP_AFTER_MS_DEFAULT = 60_000;
+const KEEP_FINISHED_MS_DEFAULT = 30 * 24 * 3_600_000;
+/**
+ * The default limit on awake actors per kind and process. Small actors use about 150 MiB at this
+ * limit.
+ */
+const AWAKE_MAX_DEFAULT = 10_000;
+/** The default limit on queued messages per actor. */
+const CAPACITY_DEFAULT = 100_000;
+/** A child id that any database can store: no control characters and no lone surrogates. */
+const KEY = /^[^/\p{Cc}\p{Cs}]{1,200}$/u;
+
+export interface Kind {
+  /** The supervisor's path. */
+  readonly path: string;
+  readonly firstSlot: number;
+  readonly template: ChildSpec & { readonly resume: ResumeOptions };
+  readonly tag: MachineTag;
+  /** The machine's event descriptors. Undefined for other logic. */
+  readonly events: readonly string[] | undefined;
+  /** Identifies the machine's version, structure and event types. */
+  readonly release: string;
+  readonly sleepAfterMs: number;
+  readonly keepFinishedMs: number;
+  readonly keepIdleMs: number;
+  readonly deadLetters: DeadLetterLimits;
+  /** How long an actor that must leave this process may wait for its running promises. */
+  readonly graceMs: number;
+  readonly awakeMax: number;
+  readonly capacity: number;
+}
+
+/** Finds the keyed supervisors in a validated spec. Throws `MESH_ERR_SUPERVISOR_SPEC_INVALID`. */
+export function kindsOf(spec: SupervisorSpec, path = spec.id): Omit<Kind, 'firstSlot'>[] {
+  const { keyed, children = [] } = spec;
+  if (spec.strategy === 'simple_one_for_one' && children.some(hasKeyed))
+    throw invalidSpec(path, 'its template', 'keyed', 'without `keyed`, which needs a fixed path');
+  if (keyed === undefined)
+    return children.filter(isSupervisorSpec).flatMap((one) => kindsOf(one, `${path}/${one.id}`));
+  const demand = (holds: boolean, field: string, found: unknown, wanted: string): void => {
+    if (!holds) throw invalidSpec(path, field, found, wanted);
+  };
+  demand(typeof keyed === 'object' && keyed !== null, 'keyed', keyed, 'an object, such as {}');
+  const {
+    sleepAfterMs = SLEEP_AFTER_MS_DEFAULT,
+    keepFinishedMs = KEEP_FINISHED_MS_DEFAULT,
+    keepIdleMs = Infinity,
+    keepDeadLettersMs = DEAD_LETTER_LIMITS.keepMs,
+    deadLettersMax: max = DEAD_LETTER_LIMITS.max,
+    ...unknown
+  } = keyed;
+  const times = { sleepAfterMs, keepFinishedMs, keepIdleMs, keepDeadLettersMs };
+  for (const field of Object.keys(unknown))
+    demand(false, 'a field of keyed', field, `${Object.keys(times).join(', ')} or deadLettersMax`);
+  for (const [field, ms] of Object.entries(times))
+    demand(typeof ms === 'number' && ms >= 0, `keyed.${field}`, ms, 'milliseconds ≥ 0');
+  const isCount = max === Infinity || (Number.isInteger(max) && max >= 0);
+  demand(isCount, 'keyed.deadLettersMax', max, 'an integer ≥ 0, or Infinity');
+  const min = keyed.keepDeadLettersMs === undefined ? DEAD_LETTER_LIMITS.min : 0;
+  const { strategy, maxChildren: awakeMax = AWAKE_MAX_DEFAULT } = spec;
+  demand(strategy === 'simple_one_for_one', 'strategy', strategy, 'simple_one_for_one with keyed');
+  demand(awakeMax > 0, 'maxChildren', awakeMax, 'at least 1 with keyed');
+
+  const child = children[0] as ChildSpec;
+  const resume = resumeOf(child);
+  const mailbox: BoundedMailbox =
+    typeof child.mailbox === 'object' ? child.mailbox : { onRestart: child.mailbox ?? 'keep' };
+  for (const [field, found, ...allowed] of [
+    ['type', child.type, 'worker'],
+    ['resume', resume?.from ?? 'fresh', 'snapshot'],
+    ['resume.durability', resume?.durability, 'every-transition'],
+    ['placement', child.placement, 'local'],
+    ['restart', child.restart, 'transient', 'permanent'],
+    ['mailbox', mailbox.onRestart, 'keep'],
+    ['mailbox.overflow', mailbox.overflow, 'refuse'],
+    ['ready', child.ready, 'omitted'],
+  ] as [string, unknown, ...unknown[]][])
+    demand(
+      found === undefined || allowed.includes(found),
+      `${field} of its keyed child`,
+      found,
+      allowed.join(' or '),
+    );
+  const tag = tagOf(child.logic, resume?.version);
+  const isOrdered = /^\d+(\.\d+)*$/.test(tag.version ?? '0');
+  demand(isOrdered, 'the version of its keyed child', tag.version, 'numbers and dots, such as 2.1');
+
+  const template = {
+    ...child,
+    // The table is the mailbox. Messages that an incarnation did not process are read from the
+    // table again.
+    mailbox: 'drop',
+    // Running promises get a grace period only if the spec asks for one.
+    shutdown: child.shutdown ?? 'brutal_kill',
+    // The actor resumes on every wake-up, so a few bad events in a row must not discard its state.
+    resume: { from: 'snapshot', ...resume, failuresMax: resume?.failuresMax ?? Infinity },
+  } as const;
+  const { capacity = CAPACITY_DEFAULT } = mailbox;
+  const { shutdown } = template;
+  const graceMs = shutdown === 'brutal_kill' ? 0 : shutdown === 'infinity' ? Infinity : shutdown;
+  const limits = {
+    // Only a sleeping actor expires.
+    sleepAfterMs: Math.min(sleepAfterMs, keepIdleMs),
+    keepFinishedMs,
+    keepIdleMs,
+    deadLetters: { keepMs: keepDeadLettersMs, min, max },
+  };
+  const events = isMachine(child.logic) ? child.logic.events : undefined;
+  const release = hashOf(JSON.stringify([tag, releaseOf(child.logic), events])).toString(36);
+  return [{ path, template, tag, events, release, graceMs, awakeMax, capacity, ...limits }];
+}
+
+export const keyOf = (kind: Pick<Kind, 'path'>, path: string): string =>
+  path.slice(kind.path.length + 1);
+
+/** Returns undefined unless the path belongs to a keyed actor. */
+export const kindAt = <One extends Pick<Kind, 'path'>>(
+  kinds: readonly One[],
+  path: string,
+): One | undefined =>
+  kinds.find(
+    (kind) =>
+      path[kind.path.length] === '/' && path.startsWith(kind.path) && KEY.test(keyOf(kind, path)),
+  );
+
+/** Stored rows include their slot, so this function must never change. */
+export const slotOf = (kind: Pick<Kind, 'path' | 'firstSlot'>, path: string): number =>
+  kind.firstSlot + (mixed(hashOf(keyOf(kind, path))) % SLOTS);
+
+/**
+ * Assigns the slots of a kind to processes by rendezvous hashing. All processes compute the same
+ * owner, and few slots move when a process joins or leaves. If two processes have the same name,
+ * the one that started later wins.
+ */
+export function placement(
+  kind: Kind,
+  processes: readonly Process[],
+): (slot: Slot) => number | undefined {
+  const candidates = processes
+    .filter(({ versions }) => versions && Object.hasOwn(versions, kind.path))
+    .sort((a, b) => b.inbox - a.inbox)
+    .map(({ node, name, versions }) => ({ node, seed: hashOf(name), own: versions[kind.path] }));
+  return ({ slot, version }) => {
+    let best: number | undefined;
+    let bestScore = -1;
+    for (const { node, seed, own } of candidates) {
+      const score = mixed(seed ^ mixed(slot));
+      if (score <= bestScore || isNewer(version || undefined, own || undefined)) continue;
+      best = node;
+      bestScore = score;
+    }
+    return best;
+  };
+}
+
+/** FNV-1a over UTF-16 code units. */
+function hashOf(text: string): number {
+  let hash = 0x811c9dc5;
+  for (let at = 0; at < text.length; at++) hash = Math.imul(hash ^ text.charCodeAt(at), 0x01000193);
+  return hash;
+}
+
+/** The finalizer of MurmurHash3. */
+function mixed(value: number): number {
+  let hash = Math.imul(value ^ (value >>> 16), 0x85ebca6b);
+  hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2ae35);
+  return (hash ^ (hash >>> 16)) >>> 0;
+}

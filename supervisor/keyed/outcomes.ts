@@ -1,0 +1,184 @@
+/**
+ * Calls that have both an ID and an outcome: `ask` with an ID, and `sendDurably` until `applied`. A
+ * receipt travels like a reply, and the statement that stores either one also saves it with the ID.
+ * A retry is not stored again, so it reads the saved outcome instead.
+ */
+import type { EventObject } from 'xstate';
+import { codeOf } from '../../machines/kernel/coded-error.ts';
+import type { Asked } from '../delivery/asks.ts';
+import { eventRefused, timedOut, type DurableReceipt } from '../durable/acknowledgements.ts';
+import type { TreeScope } from '../supervisor.ts';
+import { Loop, type ClusterScope } from './loop.ts';
+import { DELETED, FINISHED, withId } from './admin/operations-store.ts';
+import { idText, type Outgoing } from './send-queue.ts';
+import { eventOf } from './owner.ts';
+import { refuse } from './replies.ts';
+import {
+  BATCH_MAX,
+  RECEIPT_SUFFIX,
+  REPLY_SUFFIX,
+  type Changes,
+  type StoredOutcome,
+} from './store.ts';
+
+/** A retry looks for its outcome at this interval, during its first SLOW_MS. */
+const POLL_MS = 100;
+/**
+ * Any other call looks at this interval. It normally gets its outcome as a message, but not if its
+ * actor is deleted or is run by an earlier release of the library.
+ */
+const SLOW_MS = 1000;
+/** The longest delay that timers support. */
+const TIMEOUT_MS_MAX = 2 ** 31 - 1;
+
+/** Queues the message of a call. `wrap` adds the ID to the serialized event. */
+export type Post = (
+  event: EventObject,
+  wrap: (text: string) => string,
+  letter: Pick<Outgoing, 'id' | 'outcomeAt' | 'resolve' | 'reject'>,
+) => void;
+
+interface Call {
+  readonly path: string;
+  readonly event: EventObject;
+  readonly id: string | undefined;
+  readonly timeoutMs: number | undefined;
+  readonly post: Post;
+}
+
+/** A call whose message, or an earlier one with its ID, is stored. Its times are monotonic. */
+interface Waiting extends Record<'path' | 'id' | 'address', string> {
+  readonly isDuplicate: boolean;
+  readonly sinceMs: number;
+  lookAtMs: number;
+}
+
+export class Outcomes {
+  readonly #scope: ClusterScope;
+  readonly #tree: TreeScope;
+  readonly #loop: Loop;
+  readonly #waiting = new Set<Waiting>();
+
+  constructor(scope: ClusterScope, tree: TreeScope) {
+    this.#scope = scope;
+    this.#tree = tree;
+    this.#loop = new Loop(scope, 'outcome', () => this.#turn());
+  }
+
+  async reply(call: Call): Promise<EventObject> {
+    return (await this.#request(call, REPLY_SUFFIX)).answer;
+  }
+
+  async receipt(call: Call & { readonly timeoutMs: number }): Promise<DurableReceipt> {
+    const timeoutMs = Math.max(1, Math.min(call.timeoutMs, TIMEOUT_MS_MAX));
+    const { answer, isDuplicate } = await this.#request(
+      { ...call, timeoutMs },
+      RECEIPT_SUFFIX,
+    ).catch((error: unknown) => {
+      const code = codeOf(error);
+      if (code === 'MESH_ERR_SUPERVISOR_ASK_TIMED_OUT') throw timedOut(call.path);
+      throw code === 'MESH_ERR_SUPERVISOR_ASK_UNREACHABLE'
+        ? eventRefused(call.path, 'too_many')
+        : error;
+    });
+    const { reason, isHandled, rev } = answer as Partial<DurableReceipt> & { reason?: string };
+    if (reason !== undefined) throw eventRefused(call.path, reason);
+    return { isDuplicate, isHandled, rev };
+  }
+
+  async #request({ path, event, id, timeoutMs, post }: Call, suffix: string) {
+    const { asks, clock } = this.#tree;
+    const isAsk = suffix === REPLY_SUFFIX;
+    const { outdated } = this.#scope.store;
+    if (outdated) throw outdated(isAsk ? 'An `ask` with an id' : 'A receipt');
+    let waiting: Waiting | undefined;
+    const send = (asked: Asked<EventObject>): boolean => {
+      const address = asked.replyTo as string;
+      const local = address.slice(address.indexOf('//'));
+      const storedId = idText(path, id === undefined ? local : id) as string;
+      const resolve = ({ isDuplicate }: DurableReceipt): void => {
+        if (!asks.isPending(address)) return;
+        const sinceMs = clock.monotonicNow();
+        const lookAtMs = isDuplicate ? sinceMs : after(sinceMs, SLOW_MS);
+        waiting = { path, id: storedId, address, isDuplicate, sinceMs, lookAtMs };
+        if (this.#waiting.add(waiting).size === 1 || isDuplicate) this.#loop.wake();
+      };
+      post(isAsk ? asked : event, (text) => withId(text, storedId, isAsk ? undefined : local), {
+        id: storedId,
+        outcomeAt: address,
+        resolve,
+        reject: (error) => asks.reject(address, error),
+      });
+      return true;
+    };
+    try {
+      // The event of `sendDurably` may have a `replyTo` of its own.
+      const request = isAsk ? event : { type: event.type };
+      const answer = await asks.ask(path, request, { timeoutMs }, send, suffix);
+      return { answer, isDuplicate: waiting?.isDuplicate ?? false };
+    } finally {
+      if (waiting) this.#waiting.delete(waiting);
+    }
+  }
+
+  /** Looks at once for the outcomes that a commit of this process has settled without a message. */
+  committed({ actors, dead, deleted }: Changes): void {
+    if (this.#waiting.size === 0) return;
+    const gone = new Set([...deleted, ...dead.map(({ path }) => path)]);
+    for (const one of this.#waiting)
+      if (gone.has(one.path) || (one.isDuplicate && actors.has(one.path))) {
+        one.lookAtMs = -Infinity;
+        this.#loop.wake();
+      }
+  }
+
+  stop(): void {
+    this.#loop.stop();
+    for (const { address } of this.#waiting)
+      this.#tree.asks.fail(address, 'TIMED_OUT', 'the tree stopped before the reply arrived');
+  }
+
+  async #turn(): Promise<number> {
+    const { store, clock } = this.#scope;
+    const nowMs = clock.monotonicNow();
+    const isDue = ({ lookAtMs }: Waiting): boolean => lookAtMs <= nowMs;
+    const due = this.#waiting.values().filter(isDue).take(BATCH_MAX).toArray();
+    for (const one of due) {
+      one.lookAtMs = after(nowMs, nowMs - one.sinceMs < SLOW_MS ? POLL_MS : SLOW_MS);
+      // Move it to the end, so that all calls get their turn.
+      this.#waiting.delete(one);
+      this.#waiting.add(one);
+    }
+    if (due.length > 0)
+      for (const found of await this.#loop.retry('Reading outcomes', () => store.outcomes(due)))
+        this.#settle((due[found.index] as Waiting).address, found);
+    return this.#waiting.size === 0 ? Infinity : POLL_MS;
+  }
+
+  #settle(address: string, { state, firstAddress, outcome, reason, rev }: StoredOutcome): void {
+    const { asks } = this.#tree;
+    const isAsk = address.endsWith(REPLY_SUFFIX);
+    const isSameKind = firstAddress?.endsWith(isAsk ? REPLY_SUFFIX : RECEIPT_SUFFIX);
+    if (outcome !== null && isSameKind)
+      asks.answer(address, eventOf({ event: outcome }, this.#tree) ?? { type: '?' });
+    else if (reason !== null)
+      refuse(
+        asks,
+        address,
+        reason === FINISHED ? 'finished' : reason === DELETED ? 'deleted' : 'dead_letter',
+      );
+    else if (state !== 'applied') return;
+    else if (!isAsk) asks.answer(address, { type: 'mesh.receipt', rev } as EventObject);
+    // An actor may reply to an `ask` in a later step.
+    else if (!isSameKind)
+      asks.fail(
+        address,
+        'UNANSWERED',
+        'its id belongs to an event that was applied without a reply',
+      );
+  }
+}
+
+/** A time at least one interval later. It is a multiple of the interval, so that calls share statements. */
+const after = (nowMs: number, intervalMs: number): number =>
+  (Math.ceil(nowMs / intervalMs) + 1) * intervalMs;

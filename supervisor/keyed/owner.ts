@@ -1,0 +1,1169 @@
+/**
+ * Runs the keyed actors of one process, from when it joins until it leaves or loses its lease. Each
+ * turn acquires and releases slots, reads messages, wakes their recipients, delivers the messages,
+ * waits for the commit and puts idle actors to sleep. Turns never overlap, so an actor is loaded
+ * only after all its earlier work is committed, and a message is read again only if it was not
+ * applied.
+ */
+import type { AnyActor, EventObject } from 'xstate';
+import { codeOf, type CodedError, type ErrorJson } from '../../machines/kernel/coded-error.ts';
+import { BACKOFF_DEFAULT } from '../child-spec.ts';
+import type { Child } from '../child.ts';
+import { Asks, type Asked } from '../delivery/asks.ts';
+import { sendToChild } from '../delivery/mailbox.ts';
+import type { Awaited } from '../durable/acknowledgements.ts';
+import type { Journal, JournalWrite } from '../durable/journal.ts';
+import type { Persistence } from '../durable/persistence.ts';
+import { fromEventJson } from '../durable/plain-json.ts';
+import { damaged } from '../durable/record.ts';
+import { storedLabel } from '../durable/state-label.ts';
+import { traceIn } from '../durable/stored-trace.ts';
+import { backoffDelayMs, type Supervisor, type TreeScope } from '../supervisor.ts';
+import { hasRunningPromise } from '../durable/xstate-durable.ts';
+import { STOP_SIGNAL } from '../xstate/shape.ts';
+import {
+  APPLIED,
+  SKIPPED,
+  UNREADABLE,
+  commandIn,
+  decide,
+  tooRecent,
+  type Command,
+} from './admin/command.ts';
+import { Commits, type Loss } from './commits.ts';
+import { UNSTORED, type DirectRequest } from './direct-request.ts';
+import { damageOf } from './damage.ts';
+import { clusterError } from './errors.ts';
+import { expireIdle, wakeTimeOf } from './expiry.ts';
+import { Indexer } from './admin/indexer.ts';
+import { keyOf, kindAt, placement, slotOf, type Kind } from './kind.ts';
+import { Loop, REMIND_MS, type ClusterScope } from './loop.ts';
+import {
+  FINISHED,
+  KILLS_PROCESS,
+  PAUSED,
+  receiptToIn,
+  type StoredCommand,
+  type Target,
+} from './admin/operations-store.ts';
+import { LETTER_CHARS_MAX, letterTooLarge } from './send-queue.ts';
+import { pageOf, pagesOf } from './pages.ts';
+import { ATTEMPTS_MAX, CrashIsolation } from './crash-isolation.ts';
+import { entryOf, outlookOf, type Outlook } from './records.ts';
+import { isSameState } from './same-state.ts';
+import {
+  ANSWER_SLOT,
+  BATCH_CHARS_MAX,
+  BATCH_MAX,
+  EVERYBODY,
+  LOCAL_SLOT,
+  MAIL_MAX,
+  REFUSAL_SUFFIX,
+  SLOTS,
+  type Changes,
+  type ClusterStore,
+  type Layout,
+  type LoadedRow,
+  type Selection,
+  type Slot,
+  type StoredLetter,
+  type Written,
+} from './store.ts';
+import { ReleaseScan } from './release-scan.ts';
+
+/**
+ * An actor that has never saved a state has its messages dead-lettered after this many failed
+ * starts (about a minute).
+ */
+const STARTS_MAX = 11;
+/**
+ * An actor is suspended after this many consecutive crashes while handling the result of a
+ * successful call.
+ */
+const RESULT_FAILURES_MAX = 3;
+/** The delay before rechecking an actor that could not sleep. */
+const BUSY_MS = 1000;
+/** The polling interval for commands, in case a hint is lost. */
+const COMMANDS_MS = 1000;
+/** After a direct request was refused, others are likely to be too, so they are stored for this long. */
+const REFUSED_MS = 5000;
+const RECORD_CHARS_WARNED = 64 * 1024;
+const REASON_CHARS_MAX = 1000;
+
+/** The parts of the tree that an owner uses. */
+export interface OwnerHost {
+  readonly tree: TreeScope;
+  /** Returns undefined unless the supervisor is running and should have actors. */
+  supervisorOf(kind: Kind): Supervisor | undefined;
+  createLedger(journal: Journal, onOverdue: (path: string) => void): Persistence;
+  /** Returns undefined for a path whose messages are not stored. */
+  slotAt(path: string): number | undefined;
+  /** Returns the addresses of the replies that it has delivered, which the next commit deletes. */
+  committed(changes: Changes): readonly string[];
+}
+
+/** Returns the time at which a message was stored, on this process's wall clock. */
+type StoredMs = (letter: StoredLetter) => number;
+
+/** The actors of one kind in this process. */
+interface Pool {
+  readonly kind: Kind;
+  readonly survey: ReleaseScan;
+  readonly indexer: Indexer;
+  supervisor: Supervisor | undefined;
+  /** Ordered by last message, least recent first. */
+  readonly actors: Set<Loaded>;
+}
+
+/** An actor whose record is in memory. */
+interface Loaded {
+  readonly path: string;
+  readonly pool: Pool;
+  readonly slot: number;
+  /** The newest record, committed or not. Undefined if the actor has never had one. */
+  record: string | null | undefined;
+  rev: number;
+  outlook: Outlook;
+  /** The wake time in its row, which for an idle actor is its expiry. */
+  wakeAtMs: number | null;
+  expiresAtMs: number | null;
+  /** The label of the newest record. Undefined until the first write. */
+  state: string | undefined;
+  child: Child | undefined;
+  /** `startedMs` and `sleepAtMs` are monotonic times. */
+  startedMs: number;
+  sleepAtMs: number;
+  /** Consecutive failures. */
+  failures: number;
+  resultFailures: number;
+  failure: string;
+  /** The actor finished during its start, so a fresh start could not handle a message either. */
+  endsAtOnce: boolean;
+  /**
+   * This many messages are delivered one per turn, to find the one whose result cannot be written.
+   */
+  suspects: number;
+}
+
+export class Owner {
+  readonly node: number;
+  /** The inbox of each slot's owner, as last seen. */
+  inboxes: (number | undefined)[] = [];
+  readonly #scope: ClusterScope;
+  readonly #host: OwnerHost;
+  readonly #loop: Loop;
+  readonly #commits: Commits;
+  readonly #persistence: Persistence;
+  readonly #probation: CrashIsolation<Loaded>;
+  readonly #pools: ReadonlyMap<Kind | undefined, Pool>;
+  readonly #actors = new Map<string, Loaded>();
+  /**
+   * Crashed actors, and when their backoff expires. Their messages stay in the store. Suspects wait
+   * here too, until probation admits them.
+   */
+  readonly #backingOff = new Map<Loaded, number>();
+  /** Actors that were suspended in this turn and are still in memory. */
+  readonly #held = new Set<Loaded>();
+  /**
+   * Actors with a due timer. The timer fires once all messages stored before its due time have been
+   * delivered.
+   */
+  readonly #overdue = new Set<Loaded>();
+  /**
+   * Actors that must leave this process but are waiting for a promise, and when their grace period
+   * expires. They receive no messages.
+   */
+  readonly #leaving = new Map<Loaded, number>();
+  /** The version of each owned slot. */
+  readonly #owned = new Map<number, string>();
+  /** The steps of this turn whose senders wait for a receipt, by the `seq` of their message. */
+  readonly #receipts = new Map<string, { readonly to: string; readonly isHandled: boolean }>();
+  readonly #reportedMs = new Map<string, number>();
+  #mask = new Uint8Array();
+  #moves = 0;
+  /**
+   * Set after a write that may have restored parked messages, until they are consumed. A former
+   * primary would show only the newer messages, so reads must prove that they include this write.
+   */
+  #unparked: Written | undefined;
+  #isBalanced = true;
+  /**
+   * No sleeping actor is due before this wall-clock time. Only the owner changes their timers, so
+   * it need not poll.
+   */
+  #dueMs = Infinity;
+  /** When to read commands next, as a monotonic time. */
+  #commandsMs = 0;
+  #request: DirectRequest | undefined;
+  /** Requests are not applied directly before this monotonic time. */
+  #directFromMs = -Infinity;
+  #isCrowded = false;
+  #isStopped = false;
+
+  constructor(scope: ClusterScope, host: OwnerHost, node: number, onLost: (loss: Loss) => void) {
+    this.node = node;
+    this.#scope = scope;
+    this.#host = host;
+    const onCommitted = (changes: Changes): void => {
+      this.#commits.discard(host.committed(changes));
+      const isStopping = this.#pools.values().some((pool) => pool.supervisor?.isEnding);
+      const isWatching = this.#leaving.size > 0 || this.#probation.hasSuspects;
+      if (this.#isCrowded || isStopping || isWatching) this.wake();
+    };
+    this.#commits = new Commits(scope, node, onCommitted, onLost);
+    this.#probation = new CrashIsolation(scope, this.#commits, node);
+    this.#pools = new Map(
+      scope.kinds.map((kind) => {
+        const survey = new ReleaseScan(scope, kind, this.#commits);
+        const indexer = new Indexer(scope, kind, this.#commits);
+        return [kind, { kind, survey, indexer, supervisor: undefined, actors: new Set() }];
+      }),
+    );
+    this.#persistence = host.createLedger(this.#journal(), (path) => {
+      this.#overdue.add(this.#actors.get(path) as Loaded);
+      this.wake();
+    });
+    this.#loop = new Loop(
+      scope,
+      'delivery',
+      () => this.#turn(),
+      () => onLost('crashed'),
+    );
+  }
+
+  get awake(): number {
+    return this.#actors.size;
+  }
+
+  get commitMs(): number {
+    return this.#commits.lastMs;
+  }
+
+  /** Signals that there may be new messages. */
+  wake(): void {
+    this.#loop.wake();
+  }
+
+  /** Signals that there may be new commands. */
+  readCommands(): void {
+    this.#commandsMs = 0;
+    this.#loop.wake();
+  }
+
+  rebalance(): void {
+    this.#isBalanced = false;
+    this.#loop.wake();
+  }
+
+  /** Resolves when all work by this owner's actors is committed. */
+  settled(): Promise<void> {
+    this.#persistence.flush();
+    return this.#commits.settled;
+  }
+
+  /** Stops immediately. Uncommitted work is discarded, and none of its effects run. */
+  stop(): void {
+    this.#isStopped = true;
+    this.#request?.done.resolve();
+    this.#loop.stop();
+    this.#commits.stop();
+    this.#probation.stop();
+    for (const actor of this.#actors.values()) this.#end(actor);
+    this.#persistence.close();
+  }
+
+  /** Tries to apply a request without storing it, and resolves `request.done` either way. */
+  offer(request: DirectRequest): void {
+    if (this.#loop.interject(() => this.#applyDirectly(request))) this.#request = request;
+    else request.done.resolve();
+  }
+
+  async #applyDirectly(request: DirectRequest): Promise<void> {
+    const { clock } = this.#scope;
+    this.#persistence.flush();
+    const actor = this.#actors.get(request.letter.path);
+    const durable = actor?.child?.durable;
+    // A refusal puts the actor to sleep, which must not interrupt its work.
+    const isIdle = actor && this.#canSleep(actor) && !this.#leaving.has(actor);
+    const isCurrent = actor && this.#owned.get(actor.slot) === (actor.pool.kind.tag.version ?? '');
+    if (durable && isIdle && isCurrent && clock.monotonicNow() >= this.#directFromMs) {
+      request.onRefused = () => (durable.isDiscarded = true);
+      this.#keepAwake(actor, clock.monotonicNow() + actor.pool.kind.sleepAfterMs);
+      await this.#deliver([request.letter], () => -Infinity);
+      if (durable.isDiscarded) {
+        this.#directFromMs = clock.monotonicNow() + REFUSED_MS;
+        await this.#sleep([actor]);
+        // The discarded step may have moved the actor's timers.
+        this.#dueMs = 0;
+        this.wake();
+      }
+    }
+    this.#request = undefined;
+    request.done.resolve();
+  }
+
+  /** Returns the batch for a step that consumes these messages. */
+  #consume(seqs: readonly (number | string)[], chars: number): Changes {
+    if (Number(seqs[0]) === UNSTORED) return this.#commits.next(chars, this.#request);
+    const changes = this.#commits.next(chars);
+    for (const seq of seqs) changes.consumed.push(Number(seq));
+    return changes;
+  }
+
+  async #turn(): Promise<number> {
+    const { store, clock, pollMs } = this.#scope;
+    if (this.#leaving.size > 0) await this.#dismiss([]);
+    for (const pool of this.#pools.values()) await this.#attach(pool);
+    if (!this.#isBalanced) await this.#balance();
+    if (this.#owned.size === 0) return earliestOf(this.#leaving) - clock.monotonicNow();
+
+    while (this.#commandsMs <= clock.monotonicNow()) await this.#obey();
+    const indexer = this.#pools.values().find((pool) => !pool.indexer.isDone)?.indexer;
+    if (indexer) {
+      await indexer.step(this.#loop, (path) => this.#actors.get(path));
+      this.wake();
+    }
+    const survey = this.#pools.values().find((pool) => !pool.survey.isDone)?.survey;
+    if (survey) {
+      await survey.step(this.#loop, (path) => this.#actors.has(path));
+      this.#dueMs = 0;
+      this.wake();
+    }
+
+    if (this.#probation.hasSuspects) await this.#trySuspects();
+    const wanted = new Set<string>();
+    for (const [actor, untilMs] of this.#backingOff)
+      if (untilMs <= clock.monotonicNow() && this.#backingOff.delete(actor)) wanted.add(actor.path);
+    const selection = this.#selection();
+    const due = this.#dueMs <= clock.now() ? await this.#due(selection) : [];
+    for (const path of due) wanted.add(path);
+    let readMs = 0;
+    const letters = await this.#loop.retry('Reading messages', () => {
+      readMs = clock.now();
+      return store.mail(selection, this.#unparked);
+    });
+    if (due.length > 0) for (const path of await this.#expire(due, letters)) wanted.delete(path);
+    for (const { path } of letters) wanted.add(path);
+    let applied = 0;
+    if (wanted.size > 0 || this.#overdue.size > 0) {
+      const held = await this.#wakeAll(wanted);
+      if (held.size > 0)
+        for (const { path, seq } of letters)
+          if (held.has(path)) this.#commits.next(0).parked.push(seq);
+      // `due` leaves out suspended actors, so this suspension was outdated when it was read.
+      if (due.some((path) => held.has(path))) this.#dueMs = 0;
+      for (const path of due) this.#correctWakeTime(path);
+      const storedMs = await this.#storedTimes(letters);
+      this.#fireTimers(letters, storedMs, readMs);
+      applied = await this.#deliver(letters, storedMs);
+      if (this.#unparked && applied > 0 && applied === letters.length) {
+        const isAll = selection.except.length === 0 && !fillsBatch(letters);
+        if (isAll && this.#mask.every((bit, slot) => bit === selection.slots[slot]))
+          this.#unparked = undefined;
+      }
+    }
+    await this.#sleep([...this.#dueToSleep(), ...this.#held]);
+    // After a lone message, reading again would most likely find nothing. A new one wakes the loop.
+    const isLone =
+      applied === 1 &&
+      letters.length === 1 &&
+      wanted.size === 1 &&
+      due.length === 0 &&
+      !fillsBatch(letters);
+    if (wanted.size > 0 && !isLone) return 0;
+    // Slots that were just acquired have not been read yet.
+    if (this.#isBalanced) this.#probation.caughtUp();
+
+    let nextMs = Math.min(
+      earliestOf(this.#backingOff),
+      earliestOf(this.#leaving),
+      this.#probation.nextMs,
+    );
+    for (const { actors } of this.#pools.values())
+      nextMs = Math.min(nextMs, actors.values().next().value?.sleepAtMs ?? Infinity);
+    let dueMs = this.#dueMs;
+    for (const actor of this.#overdue) dueMs = Math.min(dueMs, overdueSince(actor));
+    return Math.min(pollMs, nextMs - clock.monotonicNow(), dueMs - clock.now());
+  }
+
+  /** Returns the due actors that must not wake. */
+  async #expire(due: readonly string[], letters: readonly StoredLetter[]): Promise<Set<string>> {
+    const addressed = new Set(letters.map(({ path }) => path));
+    const quiet = due.filter((path) => !addressed.has(path) && !this.#actors.has(path));
+    const last = fillsBatch(letters) ? letters.at(-1) : undefined;
+    const asleep = await expireIdle(this.#scope, this.#loop, this.#commits, quiet, last);
+    if (asleep.size > 0) this.#dueMs = 0;
+    return asleep;
+  }
+
+  async #trySuspects(): Promise<void> {
+    const nowMs = this.#scope.clock.now();
+    this.#probation.review(({ outlook }) => (outlook.wakeAtMs ?? Infinity) > nowMs);
+    const admitted = this.#probation.admit();
+    // A suspect must be counted before it can kill the process.
+    await this.#commits.settled;
+    for (const actor of admitted) this.#backingOff.set(actor, 0);
+  }
+
+  /** Applies a batch of commands, at most one for each actor. */
+  async #obey(): Promise<void> {
+    const { store, clock, kinds, pollMs } = this.#scope;
+    this.#commandsMs = clock.monotonicNow() + Math.max(pollMs, COMMANDS_MS);
+    const all = await this.#loop.retry('Reading commands', () => store.commands(this.#mask));
+    if (all.length === 0) return;
+    const batch = new Map(all.toReversed().map((one) => [one.path, one]));
+    await this.#skipTooRecent(batch);
+    // An actor is put to sleep only for a command that applies, so a refusal changes nothing.
+    this.#persistence.flush();
+    const accepted = new Map<string, StoredCommand>();
+    for (const stored of batch.values()) {
+      const actor = this.#actors.get(stored.path);
+      const command = commandIn(stored.command);
+      if (!command || !kindAt(kinds, stored.path)) {
+        this.#commits.next(0).results.push({ seq: stored.seq, result: UNREADABLE });
+        continue;
+      }
+      // The suspension of an actor that is still in memory may not be stored yet.
+      const isRunning = actor && !this.#held.has(actor);
+      const { result } = isRunning
+        ? decide(actor.pool.kind, { ...actor, heldCode: null }, command, clock.now())
+        : { result: APPLIED };
+      if (result === APPLIED) accepted.set(stored.path, stored);
+      else this.#commits.next(result.length).results.push({ seq: stored.seq, result });
+    }
+    await this.#sleep([...accepted.keys()].flatMap((path) => this.#actors.get(path) ?? []));
+    // An actor's last steps are in the index only now.
+    await this.#skipTooRecent(accepted);
+    for await (const { paths, rows } of pagesOf(unknown(accepted.keys()), this.#loadRows)) {
+      for (const path of paths) {
+        const pool = this.#pools.get(kindAt(kinds, path)) as Pool;
+        this.#apply(pool, accepted.get(path) as StoredCommand, rows.get(path));
+      }
+      await this.#commits.settled;
+    }
+    await this.#commits.settled;
+    this.#unparked = this.#written;
+    this.#dueMs = 0;
+    this.#commandsMs = 0;
+  }
+
+  get #written(): Written {
+    return { node: this.node, commits: this.#commits.count, moves: this.#moves };
+  }
+
+  async #skipTooRecent(commands: Map<string, StoredCommand>): Promise<void> {
+    const find = () => tooRecent(this.#scope.store, [...commands.values()]);
+    for (const { path, seq } of await this.#loop.retry('Reading commands', find)) {
+      commands.delete(path);
+      this.#commits.next(0).results.push({ seq, result: SKIPPED });
+    }
+  }
+
+  /** Adds a command for a sleeping actor to the next commit, together with its result. */
+  #apply(
+    pool: Pool,
+    { seq, path, command: text }: StoredCommand,
+    row: LoadedRow | undefined,
+  ): void {
+    const { kind } = pool;
+    const nowMs = this.#scope.clock.now();
+    const command = JSON.parse(text) as Command;
+    const { rev = 0, heldCode = null } = row ?? {};
+    const old = rev > 0 ? row?.record : undefined;
+    const actor = this.#loaded(pool, path, row, row && damageOf(kind, row));
+    const { result, record } = decide(kind, { path, record: old, rev, heldCode }, command, nowMs);
+    const slot = slotOf(kind, path);
+    const changes =
+      record === undefined ? this.#commits.next(0) : this.#write({ path, record, ids: [] }, actor);
+    changes.results.push({ seq, result });
+    if (result !== APPLIED) return;
+    if (command.type === 'pause')
+      changes.holds.push({ path, slot, code: PAUSED, reason: `An operator paused ${path}.` });
+    else if (command.type === 'delete') changes.deleted.push(path);
+    else if (command.type === 'repair') {
+      changes.quarantined.push({ path, record: old ?? '', code: 'replaced' });
+      // The timers and invocations of its new state begin when the actor wakes.
+      const written = changes.actors.get(path);
+      if (written && !outlookOf(kind, record).isFinished)
+        changes.actors.set(path, { ...written, wakeAtMs: 0 });
+    } else {
+      changes.lifted.push(path);
+      if (!actor.outlook.isFinished) changes.woken.push(path);
+    }
+    this.#probation.pardon({ path, slot });
+  }
+
+  readonly #loadRows: ClusterStore['load'] = (known) =>
+    this.#loop.retry('Loading actors', () => this.#scope.store.load(known));
+
+  /**
+   * Looks up only the last message and those that compete with a timer. All others are treated as
+   * older than their actor's timers.
+   */
+  async #storedTimes(letters: readonly StoredLetter[]): Promise<StoredMs> {
+    if (this.#overdue.size === 0 || letters.length === 0) return () => -Infinity;
+    const { store, clock } = this.#scope;
+    const paths = new Set(this.#overdue.values().map(({ path }) => path));
+    const needed = letters.filter((letter) => paths.has(letter.path) || letter === letters.at(-1));
+    const times = await this.#loop.retry('Reading messages', async () => {
+      // Ages are unaffected by skew in the database's clock.
+      const nowMs = clock.now();
+      const ages = await store.ages(needed.map(({ seq }) => seq));
+      return new Map(ages.map(({ seq, ageMs }) => [seq, nowMs - ageMs]));
+    });
+    return ({ seq }) => times.get(seq) ?? -Infinity;
+  }
+
+  /**
+   * Fires the timers that no undelivered message can precede. `readMs` is when the messages were
+   * read.
+   */
+  #fireTimers(letters: readonly StoredLetter[], storedMs: StoredMs, readMs: number): void {
+    if (this.#overdue.size === 0) return;
+    const unreadMs = fillsBatch(letters) ? storedMs(letters.at(-1) as StoredLetter) : readMs;
+    const firstMs = new Map(letters.toReversed().map((letter) => [letter.path, storedMs(letter)]));
+    for (const actor of this.#overdue) {
+      const isRunning = actor.child?.status === 'running' && !this.#leaving.has(actor);
+      if (isRunning) actor.child?.durable?.fireOverdue(firstMs.get(actor.path) ?? unreadMs);
+      if (!isRunning || overdueSince(actor) === Infinity) this.#overdue.delete(actor);
+    }
+  }
+
+  /**
+   * Puts actors that must leave this process to sleep, each once its promises settle or its grace
+   * period expires.
+   */
+  async #dismiss(actors: readonly Loaded[]): Promise<void> {
+    const nowMs = this.#scope.clock.monotonicNow();
+    for (const actor of actors)
+      this.#leaving.set(actor, this.#leaving.get(actor) ?? nowMs + actor.pool.kind.graceMs);
+    const ready: Loaded[] = [];
+    for (const [actor, untilMs] of this.#leaving) {
+      const cell = actor.child?.cell;
+      if (untilMs <= nowMs || !cell || !hasRunningPromise(cell)) ready.push(actor);
+    }
+    await this.#sleep(ready);
+    // Their slots can now be released.
+    if (ready.length > 0) this.#isBalanced = false;
+  }
+
+  /** Attaches the pool to the current incarnation of its supervisor. */
+  async #attach(pool: Pool): Promise<void> {
+    const supervisor = this.#host.supervisorOf(pool.kind);
+    if (supervisor === pool.supervisor) return;
+    await this.#dismiss([...pool.actors]);
+    if (pool.actors.size > 0) return;
+    pool.supervisor = supervisor;
+    this.#dueMs = 0;
+    if (!supervisor || this.#isStopped) return;
+    // Requests outlive a keyed actor's incarnations, so the children get a separate request table
+    // that stays empty.
+    const asks = new Asks(supervisor.path, this.#scope.clock);
+    supervisor.scope = { ...this.#host.tree, persistence: this.#persistence, asks };
+  }
+
+  /**
+   * Releases slots that belong to other processes, and acquires free slots that belong to this one.
+   */
+  async #balance(): Promise<void> {
+    const { store } = this.#scope;
+    this.#isBalanced = true;
+    const layout = await this.#loop.retry('Reading slots', () => store.layout());
+    const { take, give: unwanted } = this.#adopt(layout);
+    // The next owner of a slot must see the latest state of its actors.
+    await this.#dismiss([...this.#actors.values()].filter(({ slot }) => !this.#owned.has(slot)));
+    const busy = new Set(this.#leaving.keys().map(({ slot }) => slot));
+    const give = unwanted.filter((slot) => !busy.has(slot));
+    if (take.length + give.length === 0) return;
+    const move = { node: this.node, number: ++this.#moves, take, give };
+    await this.#loop.retry('Moving slots', () => store.move(move));
+    this.#unparked = this.#written;
+    store.notify?.(EVERYBODY, 'layout');
+    if (take.length > 0)
+      this.#probation.inherit(take, await this.#loop.retry('Moving slots', () => store.attempts()));
+    this.rebalance();
+  }
+
+  #adopt({ processes, slots }: Layout): { take: Slot[]; give: number[] } {
+    const inboxes = new Map<number | null, number>(processes.map((one) => [one.node, one.inbox]));
+    const take: Slot[] = [];
+    const give: number[] = [];
+    this.#owned.clear();
+    this.#mask = new Uint8Array(
+      Math.max(0, ...this.#scope.kinds.map((one) => one.firstSlot)) + SLOTS,
+    );
+    this.#dueMs = 0;
+    this.#commandsMs = 0;
+    for (const { kind, supervisor } of this.#pools.values()) {
+      const ownerOf = placement(kind, processes);
+      const isOffered = supervisor && ownerOf({ slot: 0, owner: null, version: '' }) !== undefined;
+      for (const one of slots) {
+        const { slot, owner, version } = one;
+        if (slot < kind.firstSlot || slot >= kind.firstSlot + SLOTS) continue;
+        this.inboxes[slot] = inboxes.get(owner);
+        const wanted = ownerOf(one);
+        if (wanted === undefined && isOffered) this.#reportThrottled(kind, versionOlder, version);
+        if (wanted !== this.node) {
+          if (owner === this.node && inboxes.has(owner)) give.push(slot);
+        } else if (owner === this.node) {
+          this.#owned.set(slot, version);
+          this.#mask[slot] = 1;
+        } else if (!inboxes.has(owner)) take.push(one);
+      }
+    }
+    for (const { survey, indexer } of this.#pools.values()) {
+      survey.adopt(this.#owned.keys());
+      indexer.adopt(this.#owned.keys());
+    }
+    return { take, give };
+  }
+
+  /** Excludes messages that cannot be delivered now, so that they do not block all others. */
+  #selection(): Selection {
+    const slots = this.#mask.slice();
+    const also: string[] = [];
+    const waiting = new Set([...this.#backingOff.keys(), ...this.#leaving.keys()]);
+    const wasCrowded = this.#isCrowded;
+    this.#isCrowded = false;
+    for (const { kind, supervisor, actors } of this.#pools.values()) {
+      const isFull = actors.size >= kind.awakeMax && !actors.values().some(this.#canSleep);
+      const isRunning = supervisor?.isEnding === false;
+      if (isFull || !isRunning) slots.fill(0, kind.firstSlot, kind.firstSlot + SLOTS);
+      if (!isFull || !isRunning) continue;
+      this.#isCrowded = true;
+      this.#reportThrottled(kind, awakeFull, '');
+      for (const actor of actors) if (!waiting.has(actor)) also.push(actor.path);
+    }
+    // The timers of an excluded kind are still due.
+    if (wasCrowded) this.#dueMs = 0;
+    return { slots, also, except: Array.from(waiting, ({ path }) => path) };
+  }
+
+  async #due({ slots }: Selection): Promise<readonly string[]> {
+    const { store, clock } = this.#scope;
+    const nowMs = clock.now();
+    const except: string[] = [];
+    for (const { path, outlook, wakeAtMs } of this.#actors.values())
+      if ((outlook.wakeAtMs ?? wakeAtMs ?? Infinity) <= nowMs) except.push(path);
+    const { paths, nextMs } = await this.#loop.retry('Reading timers', () =>
+      store.due({ slots, except, also: [] }, nowMs),
+    );
+    this.#dueMs = paths.length === BATCH_MAX ? 0 : (validTime(nextMs) ?? Infinity);
+    return paths;
+  }
+
+  /**
+   * A row that was restored or taken over from a pool is due immediately, regardless of its record.
+   */
+  #correctWakeTime(path: string): void {
+    const actor = this.#actors.get(path);
+    if (
+      actor?.record !== undefined &&
+      !this.#held.has(actor) &&
+      (actor.outlook.wakeAtMs ?? Infinity) > this.#scope.clock.now()
+    )
+      this.#write({ path, record: actor.record, ids: [] });
+  }
+
+  /**
+   * Wakes as many actors as there is room for, in memory and in one page. Messages for the rest are
+   * read again later. Returns the suspended paths.
+   */
+  async #wakeAll(wanted: ReadonlySet<string>): Promise<Set<string>> {
+    const { kinds, clock } = this.#scope;
+    const held = new Set<string>();
+    const asleep = [...wanted].filter((path) => !this.#actors.has(path));
+    for (const [kind, paths] of Map.groupBy(asleep, (path) => kindAt(kinds, path))) {
+      const pool = this.#pools.get(kind);
+      if (!pool) {
+        for (const path of paths) {
+          held.add(path);
+          this.#holdAsleep(
+            { path, slot: ANSWER_SLOT },
+            damaged(path, 'it is not the path of a keyed actor'),
+          );
+        }
+        continue;
+      }
+      const room = (): number => pool.kind.awakeMax - pool.actors.size;
+      const idle = pool.actors
+        .values()
+        .filter((one) => !wanted.has(one.path) && this.#canSleep(one));
+      this.#persistence.flush();
+      await this.#sleep([...idle.take(Math.max(0, paths.length - room()))]);
+      if (paths.splice(room()).length > 0) this.#dueMs = 0;
+      const known = unknown(paths);
+      const page = pageOf(known, await this.#loadRows(known));
+      if (page.paths.length < paths.length) this.#dueMs = 0;
+      for (const path of page.paths) {
+        const row = page.rows.get(path);
+        if (row?.isHeld) held.add(path);
+        else this.#load(pool, path, row);
+      }
+    }
+    const [nowMs, wallMs] = [clock.monotonicNow(), clock.now()];
+    for (const path of wanted) {
+      const actor = this.#actors.get(path);
+      if (!actor) continue;
+      this.#keepAwake(actor, nowMs + actor.pool.kind.sleepAfterMs);
+      if (!actor.child) this.#host.tree.queue.post({ run: () => (this.#start(actor), 1) });
+      else if (actor.child.cell && (actor.outlook.wakeAtMs ?? Infinity) <= wallMs)
+        this.#host.tree.host.expireTimers(actor.child.cell, wallMs);
+    }
+    await this.#supervisorsIdle();
+    return held;
+  }
+
+  #load(pool: Pool, path: string, row: LoadedRow | undefined): void {
+    const damage = row && damageOf(pool.kind, row);
+    const actor = this.#loaded(pool, path, row, damage);
+    this.#actors.set(path, actor);
+    if (damage) {
+      this.#quarantine(path, row.record ?? '', damage.code);
+      this.#persistence.host.setAside(path, damage);
+    }
+    const verdict = this.#probation.judge(actor);
+    if (verdict === 'waits') this.#backingOff.set(actor, Infinity);
+    else if (verdict === 'guilty') {
+      this.#holdAsleep(actor, killsProcess(path));
+      this.#held.add(actor);
+    }
+  }
+
+  /** Suspends an actor that has not started. */
+  #holdAsleep({ path, slot }: Target, error: CodedError): void {
+    const reason = storedReason(error.message);
+    this.#commits.next(0).holds.push({ path, slot, code: error.code, reason });
+    this.#scope.report(error);
+  }
+
+  #quarantine(path: string, record: string, code: string): void {
+    this.#commits.next(record.length).quarantined.push({ path, record, code });
+  }
+
+  /** An actor with a corrupt record starts from scratch. */
+  #loaded(pool: Pool, path: string, row: LoadedRow | undefined, damage?: CodedError): Loaded {
+    const record = damage ? undefined : row?.record;
+    return {
+      path,
+      pool,
+      slot: slotOf(pool.kind, path),
+      record,
+      // Start above the revision of any earlier actor with this key that cleanup has deleted.
+      rev: row?.rev ?? Math.floor(this.#scope.clock.now()) * 1000,
+      outlook: outlookOf(pool.kind, record),
+      wakeAtMs: validTime(row?.wakeAtMs),
+      expiresAtMs: row?.expiresAtMs ?? null,
+      state: undefined,
+      child: undefined,
+      startedMs: 0,
+      sleepAtMs: 0,
+      failures: 0,
+      resultFailures: 0,
+      failure: '',
+      endsAtOnce: false,
+      suspects: 0,
+    };
+  }
+
+  #start(actor: Loaded): void {
+    const { kind, supervisor } = actor.pool;
+    if (this.#isStopped || supervisor?.status !== 'running') return;
+    if (this.#backingOff.has(actor) || this.#held.has(actor) || endOf(actor) !== undefined) return;
+    const child = supervisor.add(kind.template, keyOf(kind, actor.path));
+    actor.child = child;
+    actor.startedMs = this.#scope.clock.monotonicNow();
+    const unwatch = supervisor.scope.watchers.add(actor.path, ({ type, reason }) => {
+      if (type !== 'down') return;
+      unwatch();
+      actor.child = undefined;
+      if (reason?.type === 'error') this.#crashed(actor, child, reason.cause);
+    });
+    child.incarnation = child.restarts = actor.failures;
+    child.isRestart = actor.failures > 0;
+    child.waiters = [({ type }) => type === 'failed' && supervisor.remove(child)];
+    child.launch();
+    actor.endsAtOnce = child.cell?.exit?.type === 'normal';
+  }
+
+  #crashed(actor: Loaded, child: Child, cause: ErrorJson | undefined): void {
+    actor.resultFailures = child.durable?.hasPendingResult ? actor.resultFailures + 1 : 0;
+    if (cause?.code === 'MESH_ERR_JOURNAL_SNAPSHOT_HELD') this.#hold(actor, child, cause);
+    else if (actor.resultFailures < RESULT_FAILURES_MAX)
+      this.#backOff(actor, child, cause?.message ?? '');
+    else this.#hold(actor, child, resultCrashes(actor.path, cause?.message ?? '').toJSON());
+  }
+
+  /**
+   * Suspends an actor. The suspension is stored, so that neither the actor nor its messages take
+   * capacity from healthy actors.
+   */
+  #hold(actor: Loaded, child: Child, cause: ErrorJson): void {
+    const { path, slot } = actor;
+    const { code = cause.code, reason = cause.message } = cause.details as {
+      code?: string;
+      reason?: string;
+    };
+    this.#commits.next(0).holds.push({ path, slot, code, reason: storedReason(reason) });
+    this.#held.add(actor);
+    this.#host.tree.reports.tell(child, 'set_aside', () => ({ suspended: cause, cause }));
+    this.#loop.wake();
+  }
+
+  #backOff(actor: Loaded, child: Child, failure: string): void {
+    const { random, clock, reports } = this.#host.tree;
+    const { backoff = BACKOFF_DEFAULT } = actor.pool.kind.template;
+    const { resetAfterMs = BACKOFF_DEFAULT.resetAfterMs } = backoff;
+    const nowMs = clock.monotonicNow();
+    if (nowMs - actor.startedMs >= resetAfterMs) actor.failures = 0;
+    // Without a `backoff` in the spec, the first restart is immediate.
+    const isAtOnce = backoff === BACKOFF_DEFAULT && actor.failures === 0;
+    const delayMs = isAtOnce ? 0 : backoffDelayMs(backoff, actor.failures, random);
+    const attempt = ++actor.failures;
+    actor.failure = failure;
+    if (delayMs > 0) reports.tell(child, 'backoff', () => ({ delayMs, attempt }));
+    this.#backingOff.set(actor, nowMs + delayMs);
+    this.#loop.wake();
+  }
+
+  /**
+   * Resolves when each message is committed, dead-lettered or left for the next turn. Returns how
+   * many were applied.
+   */
+  async #deliver(letters: readonly StoredLetter[], storedMs: StoredMs): Promise<number> {
+    const failed = new Map<Loaded, [StoredLetter, unknown][]>();
+    /** Actors whose remaining messages are left for the next turn. */
+    const postponed = new Set<Loaded>();
+    const all = Promise.withResolvers<void>();
+    let open = 1;
+    let applied = 0;
+    const close = (): void => {
+      if (--open === 0) all.resolve();
+    };
+    const resolve = (): void => {
+      applied++;
+      close();
+    };
+    for (const letter of letters) {
+      const { path, seq } = letter;
+      const actor = this.#actors.get(path);
+      if (!actor || postponed.has(actor)) continue;
+      const { child } = actor;
+      if (!child?.cell || child.cell.exit) {
+        const end = endOf(actor);
+        if (end !== undefined) this.#deadLetter(letter, end);
+        continue;
+      }
+      if (child.status === 'stopping' || overdueSince(actor) <= storedMs(letter)) {
+        postponed.add(actor);
+        continue;
+      }
+      if (actor.suspects > 0 && postponed.add(actor)) actor.suspects--;
+      const reject = (error: unknown): void => {
+        if (codeOf(error) !== 'MESH_ERR_JOURNAL_EVENT_REFUSED')
+          failed.set(actor, [...(failed.get(actor) ?? []), [letter, error]]);
+        close();
+      };
+      const event = eventOf(letter, this.#host.tree);
+      // XState's stop signal crashes the actor outside a step, so it would never be consumed.
+      if (!event || event.type === STOP_SIGNAL.type) {
+        this.#deadLetter(letter, 'The stored message is not a valid event.');
+        continue;
+      }
+      open++;
+      const id = String(seq);
+      const awaited: Awaited = { path, id, deadlineMs: Infinity, resolve, reject };
+      const to = receiptAddressOf(letter);
+      if (to) awaited.onStep = (isHandled) => void this.#receipts.set(id, { to, isHandled });
+      this.#persistence.acknowledgements.add(event, awaited);
+      const { tracer } = this.#persistence;
+      if (tracer) tracer.within(traceIn(letter.event), () => sendToChild(child, event, undefined));
+      else sendToChild(child, event, undefined);
+    }
+    close();
+    await all.promise;
+    await this.#supervisorsIdle();
+    for (const [actor, [first, ...others]] of failed) {
+      if (others.length > 0) actor.suspects = others.length + 1;
+      else if (first) this.#deadLetter(first[0], (first[1] as Error).message);
+      // One message caused the crash, so the following messages need not wait for the backoff.
+      actor.failures = Math.min(actor.failures, 1);
+      if (this.#backingOff.has(actor)) this.#backingOff.set(actor, 0);
+    }
+    await this.settled();
+    if (this.#receipts.size > 0) this.#receipts.clear();
+    return applied;
+  }
+
+  #deadLetter(letter: StoredLetter, why: string): void {
+    const { seq, path, event } = letter;
+    const changes = this.#consume([seq], event.length);
+    changes.dead.push({ path, event, reason: storedReason(why) });
+    const parsed: Asked<EventObject> = eventOf(letter, this.#host.tree) ?? { type: '?' };
+    this.#host.tree.letter(path, parsed, 'unhandled');
+    const to = receiptAddressOf(letter) ?? parsed.replyTo;
+    if (typeof to !== 'string') return;
+    const address = to + REFUSAL_SUFFIX;
+    const refusal = JSON.stringify({ type: 'mesh.refused', isFinished: why === FINISHED });
+    if (this.#host.slotAt(address) === ANSWER_SLOT)
+      changes.letters.push({ slot: ANSWER_SLOT, path: address, event: refusal });
+  }
+
+  /** Resolves when the supervisors have processed their queue. */
+  #supervisorsIdle(): Promise<void> {
+    return new Promise((resolve) => this.#host.tree.queue.post({ run: () => (resolve(), 1) }));
+  }
+
+  readonly #canSleep = (actor: Loaded): boolean =>
+    (actor.outlook.wakeAtMs ?? Infinity) > this.#scope.clock.now() && !this.#backingOff.has(actor);
+
+  #keepAwake(actor: Loaded, untilMs: number): void {
+    actor.sleepAtMs = untilMs;
+    actor.pool.actors.delete(actor);
+    actor.pool.actors.add(actor);
+  }
+
+  #dueToSleep(): Loaded[] {
+    const nowMs = this.#scope.clock.monotonicNow();
+    const sleepy: Loaded[] = [];
+    this.#persistence.flush();
+    for (const { kind, actors } of this.#pools.values())
+      for (const actor of actors) {
+        if (actor.sleepAtMs > nowMs) break;
+        if (this.#canSleep(actor) && actor.suspects === 0) sleepy.push(actor);
+        else this.#keepAwake(actor, nowMs + Math.max(kind.sleepAfterMs, BUSY_MS));
+      }
+    return sleepy;
+  }
+
+  async #sleep(actors: readonly Loaded[]): Promise<void> {
+    if (actors.length === 0) return;
+    for (const actor of actors) this.#end(actor);
+    await this.settled();
+    for (const actor of actors) {
+      this.#persistence.forget(actor.path);
+      this.#actors.delete(actor.path);
+      this.#backingOff.delete(actor);
+      this.#leaving.delete(actor);
+      this.#held.delete(actor);
+      this.#probation.release(actor);
+      actor.pool.actors.delete(actor);
+      this.#dueMs = Math.min(this.#dueMs, actor.outlook.wakeAtMs ?? actor.wakeAtMs ?? Infinity);
+    }
+  }
+
+  /**
+   * Stops an actor immediately and without `mesh.stop`, because it will continue later or
+   * elsewhere.
+   */
+  #end({ child, path }: Loaded): void {
+    if (!child?.cell) return;
+    const { host, queue, stray } = this.#host.tree;
+    const { cell } = child;
+    queue.alone(() => {
+      child.enter('stopping');
+      child.durable?.leave();
+      const error = cell.exit ? undefined : host.stop(cell);
+      if (error !== undefined) stray(path, child.incarnation, error);
+      child.supervisor.childEnded(child, { type: 'shutdown' });
+    });
+  }
+
+  /** The journal for the keyed supervisors' ledger. An event's ID is the `seq` of its message. */
+  #journal(): Journal {
+    return {
+      load: (path) => {
+        const record = this.#actors.get(path)?.record;
+        return record === undefined ? undefined : { record, ids: [], isSound: true };
+      },
+      // oxlint-disable-next-line typescript/no-misused-promises -- The ledger awaits it; the public type stays `void`.
+      commit: (writes) => {
+        for (const write of writes) this.#write(write);
+        return this.#commits.settled;
+      },
+      carries: (path) => this.#host.slotAt(path) !== undefined,
+      quarantine: (path, code) => {
+        const actor = this.#actors.get(path) as Loaded;
+        // Fail the start instead, so that the messages wait for a process that can read the record.
+        if (code === 'MESH_ERR_JOURNAL_SNAPSHOT_NEWER') throw versionOlder(actor.pool.kind, '');
+        this.#quarantine(path, actor.record ?? '', code);
+        actor.record = undefined;
+      },
+      // A child that leaves its supervisor keeps its row.
+      forget: () => {},
+      restore: () => false,
+      quarantined: () => [],
+      close: () => {},
+    };
+  }
+
+  /** Returns the batch that contains the write. */
+  #write(
+    { path, record, ids, letters = [] }: JournalWrite,
+    actor = this.#actors.get(path) as Loaded,
+  ): Changes {
+    const { slot } = actor;
+    const { kind } = actor.pool;
+    // Cleanup may have deleted the row of a finished actor.
+    const isSame =
+      actor.expiresAtMs === null &&
+      typeof record === 'string' &&
+      typeof actor.record === 'string' &&
+      !actor.outlook.isFinished &&
+      isSameState(actor.record, record, actor.outlook.wakeAtMs !== null);
+    const chars = isSame ? 0 : (record?.length ?? 0);
+    if (chars > RECORD_CHARS_WARNED) this.#reportThrottled(kind, recordLarge, path);
+    const before =
+      actor.state ?? (actor.record === undefined ? undefined : entryOf(actor.record).state);
+    const state = (actor.state = actor.child?.durable?.labelOf(record) ?? entryOf(record).state);
+    if (!isSame) {
+      actor.record = record;
+      actor.outlook = outlookOf(kind, record);
+    }
+    const wakeAtMs = (actor.wakeAtMs = wakeTimeOf(kind, actor.outlook, this.#scope.clock));
+    const expires = actor.outlook.isFinished && kind.keepFinishedMs < Infinity;
+    const expiresAtMs = expires ? this.#scope.clock.now() + kind.keepFinishedMs : null;
+
+    const changes = this.#consume(
+      ids,
+      letters.reduce((sum, one) => sum + one.event.length, chars),
+    );
+    const wasUnchanged = changes.actors.get(path)?.isUnchanged ?? true;
+    if (wasUnchanged && !isSame) actor.rev++;
+    changes.actors.set(path, {
+      path,
+      slot,
+      record: actor.record ?? null,
+      rev: actor.rev,
+      wakeAtMs,
+      expiresAtMs,
+      isUnchanged: wasUnchanged && isSame,
+    });
+    if (state !== before || expiresAtMs !== actor.expiresAtMs) {
+      const sinceMs = this.#scope.clock.now();
+      changes.states.set(path, { path, state: storedLabel(state), sinceMs, expiresAtMs });
+    }
+    actor.expiresAtMs = expiresAtMs;
+    if (this.#receipts.size > 0)
+      for (const { to, isHandled } of ids.flatMap((id) => this.#receipts.get(id) ?? [])) {
+        const event = JSON.stringify({ type: 'mesh.receipt', isHandled, rev: actor.rev });
+        changes.letters.push({ slot: ANSWER_SLOT, path: to, event });
+      }
+    for (const { path: to, event } of letters)
+      if (event.length <= LETTER_CHARS_MAX)
+        changes.letters.push({ slot: this.#host.slotAt(to) ?? LOCAL_SLOT, path: to, event });
+      else {
+        const error = letterTooLarge(to, event);
+        changes.dead.push({ path: to, event, reason: error.message });
+        this.#scope.report(error);
+      }
+    const { version = '' } = kind.tag;
+    if (this.#owned.get(slot) === version) return changes;
+    changes.versions.push({ slot, version });
+    if (this.#owned.has(slot)) this.#owned.set(slot, version);
+    return changes;
+  }
+
+  /** Reports a problem with a kind, at most once per `REMIND_MS`. */
+  #reportThrottled(
+    kind: Kind,
+    trouble: (kind: Kind, detail: string) => CodedError,
+    detail: string,
+  ): void {
+    const key = `${trouble.name} ${kind.path}`;
+    const nowMs = this.#scope.clock.monotonicNow();
+    if (nowMs - (this.#reportedMs.get(key) ?? -Infinity) < REMIND_MS) return;
+    this.#reportedMs.set(key, nowMs);
+    this.#scope.report(trouble(kind, detail));
+  }
+}
+
+/** Whether more messages may be waiting. A store may count bytes, and one character takes up to three. */
+const fillsBatch = (letters: readonly StoredLetter[]): boolean =>
+  letters.length === MAIL_MAX ||
+  3 * letters.reduce((sum, { event }) => sum + event.length, 0) >= BATCH_CHARS_MAX;
+
+/** A corrupt row can hold NaN or text, which would spoil every minimum that it is part of. */
+const validTime = (ms: number | null = null): number | null => (Number.isFinite(ms) ? ms : null);
+
+function receiptAddressOf({ path, event }: StoredLetter): string | undefined {
+  const local = receiptToIn(event);
+  return local && path.slice(0, path.indexOf('/')) + local;
+}
+
+const unknown = (paths: Iterable<string>) => Array.from(paths, (path) => ({ path, rev: -1 }));
+
+const storedReason = (text: string): string =>
+  text.slice(0, REASON_CHARS_MAX).replaceAll(/[\p{Cc}\p{Cs}]/gu, ' ');
+
+/** Returns the due time of the actor's first overdue timer, or Infinity if there is none. */
+const overdueSince = ({ child }: Loaded): number => child?.durable?.overdue[0]?.dueAtMs ?? Infinity;
+
+const earliestOf = (times: ReadonlyMap<Loaded, number>): number =>
+  times.values().reduce((a, b) => Math.min(a, b), Infinity);
+
+/** Returns the reason why the actor accepts no more messages, or undefined if it still does. */
+function endOf({
+  pool,
+  outlook,
+  record,
+  failures,
+  failure,
+  endsAtOnce,
+}: Loaded): string | undefined {
+  const { restart, resume } = pool.kind.template;
+  if (record === undefined) return failures >= STARTS_MAX ? failure : undefined;
+  const isOver = outlook.isFinished && restart !== 'permanent' && !resume.beginAnew;
+  return isOver || endsAtOnce ? FINISHED : undefined;
+}
+
+/** Returns undefined for a corrupt row. */
+export function eventOf(
+  { event }: Pick<StoredLetter, 'event'>,
+  { host }: TreeScope,
+): EventObject | undefined {
+  try {
+    const system = host.system as AnyActor['system'];
+    const found = fromEventJson(event, (path) => system.get(path)) as EventObject;
+    return typeof found.type === 'string' ? found : undefined;
+  } catch {
+    // The caller turns the message into a dead letter.
+    return undefined;
+  }
+}
+
+const versionOlder = ({ path, tag }: Kind, found: string): CodedError =>
+  clusterError(
+    'MESH_ERR_CLUSTER_VERSION_OLDER',
+    `Messages for actors of ${path} are waiting: ${found ? `version ${found}` : 'a newer program'} has ` +
+      `written their state, but this process has version ${tag.version ?? 'none'}.`,
+    { details: { path } },
+  );
+
+const resultCrashes = (path: string, failure: string): CodedError =>
+  clusterError(
+    'MESH_ERR_CLUSTER_RESULT_CRASHES',
+    `${path} is suspended because it keeps crashing while it handles the result of a successful call: ${failure}`,
+    { details: { path } },
+  );
+
+const killsProcess = (path: string): CodedError =>
+  clusterError(
+    KILLS_PROCESS,
+    `${path} is suspended because its process died at least ${ATTEMPTS_MAX + 1} times in a row while the actor had work in progress.`,
+    { details: { path } },
+  );
+
+const awakeFull = ({ path, awakeMax }: Kind): CodedError =>
+  clusterError(
+    'MESH_ERR_CLUSTER_AWAKE_FULL',
+    `${path} has ${awakeMax} actors awake in this process, and none of them can sleep.`,
+    { details: { path } },
+  );
+
+const recordLarge = (_: Kind, path: string): CodedError =>
+  clusterError(
+    'MESH_ERR_CLUSTER_RECORD_LARGE',
+    `The record of ${path} is larger than ${RECORD_CHARS_WARNED} characters.`,
+    { details: { path } },
+  );

@@ -1,0 +1,206 @@
+/**
+ * Reads stored records without starting their actors: when to wake an actor, and what to display.
+ */
+import { createActor, type Snapshot } from 'xstate';
+import { CodedError } from '../../machines/kernel/coded-error.ts';
+import { catchingRejection } from '../callbacks.ts';
+import type { InputScope } from '../child-spec.ts';
+import { stateText } from '../describe.ts';
+import { journalError } from '../durable/errors.ts';
+import { fitRecord } from '../durable/releases/fit-record.ts';
+import { readRecord, type DurableRecord } from '../durable/record.ts';
+import { UNKNOWN_STATE, stateLabel, storedLabel } from '../durable/state-label.ts';
+import { limitMicrosteps } from '../xstate/microstep-limit.ts';
+import { restoreRefs } from '../durable/stored-refs.ts';
+import type { ClusterOverview, KeyedActorView, LetterView } from './keyed.types.ts';
+import { keyOf, type Kind } from './kind.ts';
+import { once } from './loop.ts';
+import {
+  PARKED_OFFSET,
+  SHOWN_MAX,
+  type ClusterStore,
+  type ShownLetter,
+  type StoredRelease,
+} from './store.ts';
+
+export interface Outlook {
+  /**
+   * 0 while the actor has work in progress, so that the work restarts immediately if its process
+   * dies.
+   */
+  readonly wakeAtMs: number | null;
+  readonly isFinished: boolean;
+}
+
+export interface Persisted {
+  readonly status?: string;
+  readonly value?: unknown;
+  readonly historyValue?: unknown;
+  readonly children?: Readonly<
+    Record<string, { readonly src: string; readonly snapshot: Persisted }>
+  >;
+}
+
+const IDLE: Outlook = { wakeAtMs: null, isFinished: false };
+const FINISHED: Outlook = { wakeAtMs: null, isFinished: true };
+/** A machine's record that does not match is idle, and does not need to be parsed. */
+const NOT_IDLE = /"(?:deadlines":\[|mail":\[|children":\{"|status":"done")/;
+
+/** Lists in the record must be valid. See `damageOf`. */
+export function outlookOf({ template }: Kind, text: string | null | undefined): Outlook {
+  if (text === null) return FINISHED;
+  if (text === undefined || ('idMap' in template.logic && !NOT_IDLE.test(text))) return IDLE;
+  const { snapshot, deadlines = [], mail = [] } = parsed(text);
+  if (snapshot?.status === 'done') return FINISHED;
+  // Transition (reducer) logic is the only kind without a `start` method.
+  if (mail.length > 0 || (template.logic.start && isWorking(snapshot)))
+    return { wakeAtMs: 0, isFinished: false };
+  if (deadlines.length === 0) return IDLE;
+  const wakeAtMs = deadlines.reduce((first, { dueAtMs }) => Math.min(first, dueAtMs), Infinity);
+  return { wakeAtMs, isFinished: false };
+}
+
+/**
+ * Whether the snapshot is, or contains, a running non-machine actor such as a promise or callback.
+ */
+function isWorking(snapshot: Persisted | undefined): boolean {
+  if (snapshot?.status !== 'active') return false;
+  if (!snapshot.children) return true;
+  return Object.values(snapshot.children).some((child) => isWorking(child?.snapshot));
+}
+
+/** Parses a record's JSON without validating it. */
+export function parsed(text: string): Partial<DurableRecord & { snapshot: Persisted }> {
+  try {
+    return { ...(JSON.parse(text) as object) };
+  } catch {
+    // The record is quarantined and reported when its actor starts.
+    return {};
+  }
+}
+
+/** Returns what the state index holds for a record. */
+export function entryOf(text: string | null | undefined): { state: string; savedAtMs?: number } {
+  if (typeof text !== 'string') return { state: text === null ? 'done' : UNKNOWN_STATE };
+  const { snapshot, savedAtMs } = parsed(text);
+  const state = storedLabel(stateLabel(snapshot));
+  return typeof savedAtMs === 'number' ? { state, savedAtMs } : { state };
+}
+
+/** Returns the input for the actor's first start. */
+export const inputOf = ({ template: { input } }: Pick<Kind, 'template'>, path: string): unknown =>
+  typeof input === 'function'
+    ? catchingRejection(
+        (input as (scope: InputScope) => unknown)({ path, incarnation: 1 }),
+        () => {},
+      )
+    : input;
+
+/**
+ * Returns a record's snapshot, or the initial snapshot, without starting an actor. Throws
+ * `MESH_ERR_JOURNAL_SNAPSHOT_…`.
+ */
+export function snapshotFrom(kind: Kind, path: string, text?: string | null): Snapshot<unknown> {
+  const { logic, resume } = kind.template;
+  const id = keyOf(kind, path);
+  const input = (): unknown => inputOf(kind, path);
+  if (text === undefined)
+    return createActor(logic, { id, input: input(), inspect: limitMicrosteps }).getSnapshot();
+  if (text === null) return { status: 'done', output: undefined, error: undefined };
+  // During a rollout, an old process can show a record from a new one if it recognizes the state.
+  const { version } = parsed(text);
+  const record = readRecord(path, text, { ...kind.tag, version });
+  if (record instanceof CodedError) throw record;
+  try {
+    const fitted = fitRecord(path, { record, text }, { logic, resume, input });
+    const snapshot = fitted.record.snapshot as Snapshot<unknown>;
+    const actor = createActor(logic, { id, snapshot });
+    restoreRefs(actor);
+    const shown: Snapshot<unknown> = actor.getSnapshot();
+    if (shown.status === 'error') throw shown.error;
+    return shown;
+  } catch (cause) {
+    throw journalError(
+      'MESH_ERR_JOURNAL_SNAPSHOT_REFUSED',
+      `Cannot read ${path}: this machine does not recognize its saved state (version ${version ?? 'none'}).`,
+      {
+        cause,
+        hint: 'Read it with the version that wrote it, or add `migrate`.',
+        details: { path },
+      },
+    );
+  }
+}
+
+/** Parses the rows of `mesh_release`. A corrupt row counts as missing, so the next start rewrites it. */
+export const releasesIn = (rows: readonly Record<'path' | 'release', string>[]): StoredRelease[] =>
+  rows.flatMap(({ path, release }) => {
+    const found = { ...parsed(release), path } as StoredRelease;
+    const lists = [found.events, found.finishing, found.accepted];
+    const isValid = lists.every(
+      (list = []) => Array.isArray(list) && list.every((one) => typeof one === 'string'),
+    );
+    return isValid && typeof found.id === 'string' ? found : [];
+  });
+
+export const overviewOf = (store: ClusterStore): Promise<ClusterOverview> =>
+  once('Reading the cluster', async () => {
+    const { waiting, oldest, deadCount, dead, heldCount, held, ...rest } = await store.overview();
+    const suspects = (await store.attempts()).flatMap(({ path, isWaiting }) =>
+      isWaiting ? path : [],
+    );
+    return {
+      ...rest,
+      processes: rest.processes.map((one) => {
+        // The other keys announce what the process can do.
+        const own = Object.entries({ ...one.versions }).filter(([key]) => !key.startsWith('//'));
+        return { ...one, versions: Object.fromEntries(own) };
+      }),
+      mail: { waiting, oldest: oldest.map(withEvent) },
+      waitingSuspects: { count: suspects.length, paths: suspects.sort().slice(0, SHOWN_MAX) },
+      suspended: { count: heldCount, newest: held },
+      held: { count: heldCount, newest: held },
+      deadLetters: { count: deadCount, newest: dead.map(withEvent) },
+    };
+  });
+
+export const withEvent = <Shown extends ShownLetter>(
+  letter: Shown,
+): Omit<Shown, 'event'> & LetterView => ({
+  ...letter,
+  seq: letter.seq < 0 ? letter.seq + PARKED_OFFSET : letter.seq,
+  event: { type: '?', ...parsed(letter.event) },
+});
+
+/** The maximum number of search results. */
+const FOUND_MAX = 1000;
+
+/** See `Cluster.find`. */
+export async function findActors(
+  store: ClusterStore,
+  supervisors: readonly { readonly path: string }[],
+  text: string,
+  limit = 50,
+): Promise<KeyedActorView[]> {
+  const most = Math.max(0, Math.min(Math.floor(limit) || 0, FOUND_MAX));
+  if (/\p{Cc}/u.test(text)) return [];
+  const prefixes = text.includes('/') ? [text] : supervisors.map(({ path }) => `${path}/${text}`);
+  const found: KeyedActorView[] = [];
+  for (const prefix of prefixes.sort())
+    for (let after: string | undefined = ''; after !== undefined && found.length < most;) {
+      const from: string = after;
+      const rows = await once('Finding actors', () =>
+        store.find(prefix, most - found.length, from),
+      );
+      after = undefined;
+      for (const { record, endsPage, ...row } of rows) {
+        const { snapshot, savedAtMs = 0 } = parsed(record ?? '{"snapshot":{"status":"done"}}');
+        const state = stateText(snapshot?.value ?? snapshot?.status ?? '?');
+        const isFinished = snapshot?.status === 'done';
+        const suspended = row.heldReason === null ? null : { reason: row.heldReason };
+        found.push({ ...row, suspended, state, isFinished, savedAtMs, chars: record?.length ?? 0 });
+        if (endsPage) after = row.path;
+      }
+    }
+  return found;
+}

@@ -1,0 +1,178 @@
+/**
+ * Checks the sleeping actors of one kind after a release. It fits one sample record per release and
+ * state, wakes the groups whose timers or invocations are added or moved, and reports those that
+ * will be suspended. Each slot remembers its survey, so its records are read once per release.
+ */
+import { CodedError } from '../../machines/kernel/coded-error.ts';
+import { fitRecord } from '../durable/releases/fit-record.ts';
+import { readRecord } from '../durable/record.ts';
+import { onMisfitOf } from '../durable/resume-options.ts';
+import { releaseOf } from '../durable/releases/release.ts';
+import type { Commits } from './commits.ts';
+import { damageOf } from './damage.ts';
+import { clusterError } from './errors.ts';
+import { slotOf, type Kind } from './kind.ts';
+import type { ClusterScope, Loop } from './loop.ts';
+import { nextAfter } from './pages.ts';
+import { inputOf, parsed, type Persisted } from './records.ts';
+import { SHOWN_MAX, SLOTS, type LoadedRow } from './store.ts';
+
+/**
+ * The maximum number of groups with a cached verdict. Records in further groups are fitted
+ * individually.
+ */
+const GROUPS_MAX = 1000;
+
+type Verdict = 'sleeps' | 'wakes' | CodedError;
+
+/** One scan of all the kind's rows, for a subset of its slots. */
+interface Pass {
+  readonly slots: Set<number>;
+  /** Slots with an incompatible record. They are surveyed and reported again at the next start. */
+  readonly unfit: Set<number>;
+  readonly verdicts: Map<string, Verdict>;
+  /** The number of affected actors for each sample's error. */
+  readonly misfits: Map<CodedError, number>;
+  lastPath: string;
+}
+
+export class ReleaseScan {
+  readonly #scope: ClusterScope;
+  readonly #kind: Kind;
+  readonly #commits: Commits;
+  /** The version and the fingerprint of this process's machine. */
+  readonly #release: string;
+  /** What a surveyed slot remembers: the release, and whether idle actors expire. */
+  readonly #mark: string;
+  #owned = new Set<number>();
+  #pending = new Set<number>();
+  #pass: Pass | undefined;
+
+  constructor(scope: ClusterScope, kind: Kind, commits: Commits) {
+    this.#scope = scope;
+    this.#kind = kind;
+    this.#commits = commits;
+    this.#release = `${kind.tag.version ?? ''} ${releaseOf(kind.template.logic) ?? ''}`;
+    this.#mark = kind.keepIdleMs < Infinity ? `${this.#release} idle` : this.#release;
+  }
+
+  get isDone(): boolean {
+    return !this.#pass && this.#pending.size === 0;
+  }
+
+  /** Receives all slots that the process now owns, of any kind. */
+  adopt(slots: IteratorObject<number>): void {
+    const { firstSlot } = this.#kind;
+    const owned = new Set(slots.filter((slot) => slot >= firstSlot && slot < firstSlot + SLOTS));
+    this.#pending = this.#pending.intersection(owned).union(owned.difference(this.#owned));
+    for (const slot of this.#owned.difference(owned)) this.#pass?.slots.delete(slot);
+    this.#owned = owned;
+  }
+
+  /**
+   * Surveys only one page of rows, to avoid delaying messages. Resolves when the result is
+   * committed.
+   */
+  async step(loop: Loop, isAwake: (path: string) => boolean): Promise<void> {
+    const { store } = this.#scope;
+    const kind = this.#kind;
+    const pass = (this.#pass ??= await this.#begin(loop));
+    const page = () => store.paths(kind.path, pass.lastPath);
+    const paths = pass.slots.size > 0 ? await loop.retry('Surveying actors', page) : [];
+    const asleep = paths
+      .filter((path) => pass.slots.has(slotOf(kind, path)) && !isAwake(path))
+      .map((path) => ({ path, rev: 0 }));
+    const rows =
+      asleep.length > 0 ? await loop.retry('Surveying actors', () => store.load(asleep)) : [];
+    for (const row of rows) {
+      const { path } = row;
+      const verdict = this.#verdictOf(pass, row);
+      if (verdict === 'wakes') this.#commits.next(path.length).woken.push(path);
+      else if (verdict !== 'sleeps') {
+        pass.unfit.add(slotOf(kind, path));
+        const count = pass.misfits.get(verdict) ?? 0;
+        if (count > 0 || pass.misfits.size < SHOWN_MAX) pass.misfits.set(verdict, count + 1);
+      }
+    }
+    const next = nextAfter(paths, rows);
+    if (next !== undefined) pass.lastPath = next;
+    else this.#finish(pass);
+    await this.#commits.settled;
+  }
+
+  async #begin(loop: Loop): Promise<Pass> {
+    const slots = this.#pending;
+    this.#pending = new Set();
+    for (const { slot, release } of await loop.retry('Surveying actors', () =>
+      this.#scope.store.surveys(),
+    ))
+      if (release === this.#mark) slots.delete(slot);
+      // This process is going to write records that the other release has not seen.
+      else if (slots.has(slot)) this.#commits.next(0).surveys.set(slot, '');
+    return { slots, unfit: new Set(), verdicts: new Map(), misfits: new Map(), lastPath: '' };
+  }
+
+  #finish({ slots, unfit, misfits, lastPath }: Pass): void {
+    this.#pass = undefined;
+    // A single page is cheaper to reread than to remember.
+    if (lastPath !== '')
+      for (const slot of slots.difference(unfit))
+        this.#commits.next(0).surveys.set(slot, this.#mark);
+    const { path } = this.#kind;
+    for (const [cause, actors] of misfits)
+      this.#scope.report(
+        clusterError(
+          'MESH_ERR_CLUSTER_RECORDS_MISFIT',
+          `This release will suspend ${actors} of the stored actors of ${path} when they wake. ${cause.message}`,
+          { cause, details: { path, actors } },
+        ),
+      );
+  }
+
+  #verdictOf(pass: Pass, row: LoadedRow): Verdict {
+    const { record, wakeAtMs } = row;
+    if (record === null) return 'sleeps';
+    const verdict = this.#groupVerdictOf(pass, row, record);
+    // An actor that was stored without `keepIdleMs` gets its expiry time when it wakes.
+    const needsExpiry = wakeAtMs === null && this.#kind.keepIdleMs < Infinity;
+    return verdict === 'sleeps' && needsExpiry && parsed(record).snapshot?.status === 'active'
+      ? 'wakes'
+      : verdict;
+  }
+
+  #groupVerdictOf({ verdicts }: Pass, row: LoadedRow, text: string): Verdict {
+    const { machine, version = '', release = '', waits, snapshot } = parsed(text);
+    if (snapshot?.status !== 'active' || `${version} ${release}` === this.#release) return 'sleeps';
+    // A corrupt record says nothing about its group, and is quarantined when it wakes.
+    if (damageOf(this.#kind, row)) return 'sleeps';
+    const group = JSON.stringify([machine, version, release, waits, statesOf(snapshot)]);
+    const verdict = verdicts.get(group) ?? this.#fit(row.path, text);
+    if (verdicts.size < GROUPS_MAX) verdicts.set(group, verdict);
+    return verdict;
+  }
+
+  #fit(path: string, text: string): Verdict {
+    const { template, tag } = this.#kind;
+    const { logic, resume } = template;
+    try {
+      const record = readRecord(path, text, tag);
+      if (record instanceof CodedError) throw record;
+      const input = () => inputOf(this.#kind, path);
+      const { changes } = fitRecord(path, { record, text }, { logic, resume, input });
+      return changes.some(({ type }) => type !== 'ends') ? 'wakes' : 'sleeps';
+    } catch (error) {
+      return onMisfitOf(resume) === 'hold' ? (error as CodedError) : 'sleeps';
+    }
+  }
+}
+
+/**
+ * Returns the states of a machine and its children. The record may be corrupt, so any field may be
+ * missing.
+ */
+const statesOf = (snapshot: Persisted | undefined): unknown => [
+  snapshot?.status,
+  snapshot?.value,
+  snapshot?.historyValue,
+  Object.values(snapshot?.children ?? {}).map((child) => [child?.src, statesOf(child?.snapshot)]),
+];

@@ -1,0 +1,225 @@
+/**
+ * Queues the messages that a process sends from outside a keyed actor. Only one batch is in flight
+ * at a time, which preserves their order.
+ */
+import type { EventObject } from 'xstate';
+import { withTimeout, type TimerId } from '../../machines/kernel/clock.ts';
+import { CodedError } from '../../machines/kernel/coded-error.ts';
+import type { DurableReceipt, SqlClient } from '../durable/acknowledgements.ts';
+import { journalError } from '../durable/errors.ts';
+import { eventJsonOf } from '../durable/plain-json.ts';
+import { DirectRequest } from './direct-request.ts';
+import { Backlog } from './backlog.ts';
+import { clusterError } from './errors.ts';
+import { Loop, type ClusterScope } from './loop.ts';
+import { BATCH_CHARS_MAX, BATCH_MAX, type Letter, type Posted } from './store.ts';
+
+export const LETTER_CHARS_MAX = 1024 * 1024;
+/** The ID and the path together must fit in a database index. */
+const ID_CHARS_MAX = 256;
+const OUTBOX_MAX = 100_000;
+const OUTBOX_CHARS_MAX = 128 * 1024 * 1024;
+/** Deadlines are checked in batches, so that all messages share one timer. */
+const SWEEP_MS = 100;
+/** The pause between two counts of a long queue, in which other work can run. */
+const CATCH_UP_MS = 1;
+
+export interface Outgoing extends Posted {
+  /** The maximum number of messages that may be queued for the recipient. */
+  readonly capacity: number;
+  /** A monotonic time. After it the sender stops waiting, but the message stays queued. */
+  deadlineMs: number;
+  /** Set for a request whose caller waits in this process. */
+  readonly replyTo?: string | undefined;
+  resolve(receipt: DurableReceipt): void;
+  reject(error: CodedError): void;
+}
+
+/** How the outbox hands a request to this process's owner, and returns its reply. */
+export interface DirectPath {
+  offer(request: DirectRequest): void;
+  deliver(reply: Letter): void;
+}
+
+export class SendQueue {
+  readonly #scope: ClusterScope;
+  readonly #direct: DirectPath;
+  readonly #loop: Loop;
+  readonly #backlog: Backlog;
+  /** The queued messages, including the batch in flight. */
+  readonly #letters: Outgoing[] = [];
+  #chars = 0;
+  #batch = 0;
+  #sweep: TimerId;
+  #onEmpty: (() => void) | undefined;
+
+  constructor(scope: ClusterScope, direct: DirectPath) {
+    this.#scope = scope;
+    this.#direct = direct;
+    this.#loop = new Loop(scope, 'outbox', () => this.#turn());
+    this.#backlog = new Backlog(scope, this.#loop);
+  }
+
+  /** Returns false if the message was rejected immediately. */
+  add(letter: Outgoing): boolean {
+    if (this.#letters.length >= OUTBOX_MAX || this.#chars >= OUTBOX_CHARS_MAX) {
+      const found = `${this.#letters.length} events are waiting to be stored`;
+      letter.reject(refused('MESH_ERR_CLUSTER_OUTBOX_FULL', letter.path, found));
+      return false;
+    }
+    this.#letters.push(letter);
+    this.#chars += letter.event.length;
+    if (letter.deadlineMs < Infinity) this.#arm();
+    if (this.#letters.length === 1) this.#loop.wake();
+    return true;
+  }
+
+  /** Stores a message in the application's transaction. It does not wait behind the queued messages. */
+  async addWith(client: SqlClient, letter: Outgoing): Promise<void> {
+    const { store, clock } = this.#scope;
+    const inTime = <Result>(work: Promise<Result>) =>
+      withTimeout(clock, letter.deadlineMs - clock.monotonicNow(), work);
+    // After a timeout, the application may have passed the client on, so it must not be used any more.
+    const admitted = await inTime(this.#admit([letter]));
+    if (admitted?.length === 0) return;
+    const isDuplicate = admitted && (await inTime(store.postWith!(client, letter)));
+    if (isDuplicate === undefined) this.#timeOut(letter);
+    else letter.resolve({ isDuplicate });
+  }
+
+  async drained(): Promise<void> {
+    if (this.#letters.length > 0) await new Promise<void>((resolve) => (this.#onEmpty = resolve));
+  }
+
+  stop(): void {
+    this.#loop.stop();
+    this.#scope.clock.clearTimeout(this.#sweep);
+    for (const letter of this.#letters.splice(0)) this.#timeOut(letter);
+  }
+
+  async #turn(): Promise<number> {
+    const { store, inbox, posted } = this.#scope;
+    const batch = this.#nextBatch();
+    if (batch.length === 0) {
+      this.#onEmpty?.();
+      if (!this.#backlog.isBehind) return Infinity;
+      await this.#backlog.overflowOf([]);
+      return CATCH_UP_MS;
+    }
+    if (batch.length === 1 && (await this.#applyDirectly(batch[0] as Outgoing))) return 0;
+    const admitted = await this.#admit(batch);
+    const [unique, repeated] = splitRepeated(admitted);
+    const number = ++this.#batch;
+    const known = new Set(
+      await this.#loop.retry('Storing messages', () => store.post(inbox, number, unique)),
+    );
+    for (const { event } of this.#letters.splice(0, batch.length)) this.#chars -= event.length;
+    unique.forEach((letter, at) => letter.resolve({ isDuplicate: known.has(at) }));
+    for (const letter of repeated) letter.resolve({ isDuplicate: true });
+    posted(unique);
+    return 0;
+  }
+
+  /** Later messages wait meanwhile, so that they cannot overtake a request that must be stored after all. */
+  async #applyDirectly({ path, event, replyTo }: Outgoing): Promise<boolean> {
+    if (replyTo === undefined) return false;
+    const condition = { path, sender: this.#scope.inbox, batch: ++this.#batch };
+    const request = new DirectRequest(event, replyTo, condition);
+    this.#direct.offer(request);
+    if (!(await request.isApplied(this.#loop))) return false;
+    if (this.#letters.shift()) this.#chars -= event.length;
+    for (const reply of request.replies) this.#direct.deliver(reply);
+    return true;
+  }
+
+  #nextBatch(): Outgoing[] {
+    const batch: Outgoing[] = [];
+    let chars = 0;
+    for (const letter of this.#letters) {
+      chars += letter.event.length;
+      if (batch.push(letter) === BATCH_MAX || chars >= BATCH_CHARS_MAX) break;
+    }
+    return batch;
+  }
+
+  /** Rejects the messages whose mailbox is full. */
+  async #admit(batch: readonly Outgoing[]): Promise<readonly Outgoing[]> {
+    const overflow = new Set(await this.#backlog.overflowOf(batch));
+    for (const letter of overflow) {
+      const found = `${letter.capacity} events are already waiting for it`;
+      letter.reject(refused('MESH_ERR_CLUSTER_MAILBOX_FULL', letter.path, found));
+    }
+    return overflow.size === 0 ? batch : batch.filter((letter) => !overflow.has(letter));
+  }
+
+  #arm(): void {
+    const { clock } = this.#scope;
+    this.#sweep ??= clock.setTimeout(() => {
+      this.#sweep = undefined;
+      const nowMs = clock.monotonicNow();
+      for (const letter of this.#letters)
+        if (letter.deadlineMs <= nowMs) this.#timeOut(letter);
+        else if (letter.deadlineMs < Infinity) this.#arm();
+    }, SWEEP_MS);
+  }
+
+  #timeOut(letter: Outgoing): void {
+    const { path } = letter;
+    const message = `An event for ${path} was not stored in time.`;
+    const options = { cause: this.#loop.failure, details: { path } };
+    letter.deadlineMs = Infinity;
+    letter.reject(journalError('MESH_ERR_JOURNAL_EVENT_TIMED_OUT', message, options));
+  }
+}
+
+/** Separates out messages that repeat an earlier ID for the same actor in this batch. */
+function splitRepeated(batch: readonly Outgoing[]): [unique: Outgoing[], repeated: Outgoing[]] {
+  const unique: Outgoing[] = [];
+  const repeated: Outgoing[] = [];
+  const seen = new Set<string>();
+  for (const letter of batch) {
+    const key = letter.id && `${letter.path}/${letter.id}`;
+    (key && seen.has(key) ? repeated : unique).push(letter);
+    if (key) seen.add(key);
+  }
+  return [unique, repeated];
+}
+
+/** Serializes an event for storage. Throws `MESH_ERR_CLUSTER_LETTER_INVALID`. */
+export function eventText(
+  path: string,
+  event: EventObject,
+  pathOf: (value: object) => string | undefined,
+): string {
+  let text: string;
+  try {
+    text = eventJsonOf(path, event, pathOf);
+  } catch (error) {
+    if (!(error instanceof CodedError)) throw error;
+    const { at, found } = error.details as { at: string; found: string };
+    throw refused('MESH_ERR_CLUSTER_LETTER_INVALID', path, `${at || 'the event'} is ${found}`);
+  }
+  if (text.length > LETTER_CHARS_MAX) throw letterTooLarge(path, text);
+  return text;
+}
+
+/**
+ * Serializes an ID as JSON, which has no control characters. Throws
+ * `MESH_ERR_CLUSTER_LETTER_INVALID`.
+ */
+export function idText(path: string, id: unknown): string | undefined {
+  if (id === undefined) return undefined;
+  if (typeof id === 'string' && id.length <= ID_CHARS_MAX) return JSON.stringify(id);
+  const found = `its id is not a string of at most ${ID_CHARS_MAX} characters`;
+  throw refused('MESH_ERR_CLUSTER_LETTER_INVALID', path, found);
+}
+
+export const letterTooLarge = (path: string, { length }: string): CodedError =>
+  refused(
+    'MESH_ERR_CLUSTER_LETTER_INVALID',
+    path,
+    `it is ${length} characters long, and the limit is ${LETTER_CHARS_MAX}`,
+  );
+
+export const refused = (code: Parameters<typeof clusterError>[0], path: string, found: string) =>
+  clusterError(code, `An event for ${path} was refused: ${found}.`, { details: { path } });

@@ -1,0 +1,428 @@
+/**
+ * The port for the keyed actors' database. Each call is atomic. A call that rejects may still take
+ * effect, even later, so every call is safe to repeat. The adapters are in
+ * `runtime/system/keyed-store/`.
+ */
+import type { CodedError } from '../../machines/kernel/coded-error.ts';
+import type { SqlClient } from '../durable/acknowledgements.ts';
+import type {
+  ClusterOverview,
+  HeldActorView,
+  KeyedActorView,
+  LetterView,
+  ProcessView,
+} from './keyed.types.ts';
+import type { Attempt, OperationsStore } from './admin/operations-store.ts';
+
+export interface ClusterStore extends OperationsStore {
+  /** Set if the store has no tables for outcomes and releases. Returns the error for a feature that needs them. */
+  readonly outdated?: ((feature: string) => CodedError) | undefined;
+
+  /** Creates any missing slots for these keyed supervisors. Returns the first slot of each. */
+  register(supervisors: readonly string[]): Promise<readonly number[]>;
+
+  /** Adds a process, and returns its number. */
+  join(joining: Joining): Promise<number>;
+  /**
+   * Renews a lease and returns all processes. The caller is missing from the list if it was
+   * evicted.
+   */
+  beat(beat: Beat): Promise<readonly Process[]>;
+  /** Deletes the processes whose lease has expired, and returns their names. */
+  evict(): Promise<readonly string[]>;
+  /**
+   * Deletes the processes whose connection has closed and that do not reconnect at once, and returns
+   * their names. It misses processes behind a pooler and those of earlier releases.
+   */
+  evictDisconnected?(): Promise<readonly string[]>;
+  /** Deletes a process. Unless it was evicted, its slots become RELEASED and their suspects are cleared. */
+  leave(node: number): Promise<void>;
+
+  /** Returns a consistent snapshot of the processes and slots. */
+  layout(): Promise<Layout>;
+  /**
+   * Acquires slots that are unchanged since they were read, and releases others. Fenced and
+   * numbered like `commit`. In the acquired slots, it lifts suspensions other than
+   * LASTING_HOLDS, and restores their parked messages.
+   */
+  move(move: Move): Promise<void>;
+
+  /**
+   * Stores messages in order, unless this batch or a later one from the sender is already stored. A
+   * batch must not repeat an ID for the same path. Skips messages whose ID was already known, and
+   * returns their indexes.
+   */
+  post(sender: number, batch: number, letters: readonly Posted[]): Promise<readonly number[]>;
+  /** Finds what became of the messages with these IDs. */
+  outcomes(ids: readonly Record<'path' | 'id', string>[]): Promise<readonly StoredOutcome[]>;
+  /** Stores a message in the client's transaction. Returns true if its ID was already known. */
+  postWith?(client: SqlClient, letter: Posted): Promise<boolean>;
+  /**
+   * Counts the first COUNTED_MAX messages with `after < seq <= until` by recipient. Parked messages
+   * count with their original `seq`. If there are that many, recipients with at most `few` messages
+   * share one row with an empty path.
+   */
+  backlog(after?: number, until?: number, few?: number): Promise<readonly Waiting[]>;
+  /**
+   * Returns the oldest unparked messages: at most MAIL_MAX, and about BATCH_CHARS_MAX characters. With
+   * `after`, a server that lacks those writes returns none.
+   */
+  mail(of: Selection, after?: Written): Promise<readonly StoredLetter[]>;
+  /**
+   * Returns the ages of these messages, on the database's clock. It is separate from `mail` so that
+   * ordinary events do not pay for it.
+   */
+  ages(seqs: readonly number[]): Promise<readonly Pick<LetterView, 'seq' | 'ageMs'>[]>;
+  /**
+   * Returns the messages in ANSWER_SLOT whose path starts with `prefix`, with the same limits as
+   * `mail`.
+   */
+  answers(prefix: string): Promise<readonly StoredLetter[]>;
+  /** Deletes messages that no keyed actor consumes. */
+  remove(seqs: readonly number[]): Promise<void>;
+
+  /**
+   * Returns up to BATCH_MAX actors that are due and not suspended, and the next due time after
+   * `nowMs`.
+   */
+  due(of: Selection, nowMs: number): Promise<{ paths: readonly string[]; nextMs: number | null }>;
+  /**
+   * The rows that exist and have a higher `rev` than the given one. An actor that was suspended
+   * before its first commit has `rev` 0, and so has a known row that no longer exists. The rows are
+   * in the given order, and stop after about PAGE_BYTES_MAX. See `pagesOf`.
+   */
+  load(known: readonly Omit<ActorRow, 'record'>[]): Promise<readonly LoadedRow[]>;
+  /**
+   * Returns the next BATCH_MAX paths of a supervisor's actors, in database order. Pass '' for the
+   * first page.
+   */
+  paths(supervisor: string, after: string): Promise<readonly string[]>;
+  /** Returns the release that last surveyed each slot. See `release-scan.ts`. */
+  surveys(): Promise<readonly { readonly slot: number; readonly release: string }[]>;
+  /** Returns the release that last began to run each keyed supervisor. It skips corrupt rows. */
+  releases(): Promise<readonly StoredRelease[]>;
+  saveRelease(release: StoredRelease): Promise<void>;
+  /** Commits atomically. A commit number that has already been written is skipped. */
+  commit(node: number, number: number, changes: Changes): Promise<CommitResult>;
+
+  /** Deletes a batch of expired rows, and of the dead letters that exceed these rules. */
+  cleanUp(nowMs: number, rules?: readonly DeadLetterRule[]): Promise<Cleaned>;
+  overview(): Promise<StoredOverview>;
+  /** Returns one page of the actors whose path starts with `prefix` and follows `after`. */
+  find(prefix: string, limit: number, after?: string): Promise<readonly FoundActor[]>;
+  /**
+   * Swaps an actor's record with its newest quarantined record, unless a live process owns its
+   * slot.
+   */
+  restore(path: string): Promise<'restored' | 'owned' | 'not_found'>;
+
+  /**
+   * Hints only reduce latency, and may be lost. `onHint` receives the hints for this inbox and for
+   * EVERYBODY.
+   */
+  listen?(inbox: number, onHint: (hint: Hint) => void): void;
+  notify?(inbox: number, hint: Hint): void;
+  close(): Promise<void>;
+}
+
+/**
+ * `evicted`: the process was declared dead. `stale`: an actor's stored `rev` does not immediately
+ * precede the new `rev`, or a consumed message is already gone. That means the process read from a
+ * different server than it writes to. `refused`: the commit's `condition` does not hold.
+ */
+export type CommitResult = 'committed' | 'evicted' | 'stale' | 'refused';
+
+/**
+ * Makes a commit depend on `path` having no stored message. The commit counts as the sender's batch,
+ * which outlives the process's row. So `evicted` means that no attempt of this commit was written.
+ */
+export interface Condition {
+  readonly path: string;
+  readonly sender: number;
+  readonly batch: number;
+}
+/** A condition reads at most this many messages. It does not hold if there are that many. */
+export const CONDITION_ROWS_MAX = 100;
+
+export type Hint = 'mail' | 'answer' | 'layout' | 'command';
+export const EVERYBODY = 0;
+
+/**
+ * The number of slots per keyed supervisor. It can never change, because stored rows contain their
+ * slot.
+ */
+export const SLOTS = 1024;
+/**
+ * Slots below SLOTS belong to no supervisor. This one holds replies on their way to the requesting
+ * process.
+ */
+export const ANSWER_SLOT = 0;
+/**
+ * Appended to a reply address to signal that no reply will come. A process from an older release
+ * has no request at such an address, so it cannot mistake the message for the reply.
+ */
+export const REFUSAL_SUFFIX = '-refused';
+/** These end the addresses of an `ask` with an ID, and of a receipt. */
+export const REPLY_SUFFIX = '-reply';
+export const RECEIPT_SUFFIX = '-receipt';
+/** Whether `post` and `commit` also save the first message to this address as an ID's outcome. */
+export const hasOutcome = (address: string): boolean =>
+  address.endsWith(REPLY_SUFFIX) || address.endsWith(RECEIPT_SUFFIX);
+/**
+ * Holds messages for durable children that are not keyed. Only a tree with a journal file has them.
+ */
+export const LOCAL_SLOT = 1;
+
+/**
+ * A suspended actor's messages are parked by subtracting this from their `seq`. Owners read only
+ * positive numbers, so parked messages cost them nothing. A release without suspension still finds
+ * them, in order and ahead of newer messages.
+ */
+export const PARKED_OFFSET = 2 ** 52;
+
+/** The maximum number of messages or actors in one statement. */
+export const BATCH_MAX = 1000;
+/**
+ * The maximum number of messages per turn. It exceeds a batch, so that an owner with a backlog
+ * writes each actor less often.
+ */
+export const MAIL_MAX = 4000;
+/** The maximum number of messages that one statement counts. It takes about a millisecond. */
+export const COUNTED_MAX = 2000;
+/** The maximum number of characters in one statement. One message or record may exceed it. */
+export const BATCH_CHARS_MAX = 16 * 1024 * 1024;
+/** The maximum size of the records, commands or dead letters in one read. The last may exceed it. */
+export const PAGE_BYTES_MAX = 4 * 1024 * 1024;
+/** How long a `sendDurably` ID is remembered. Webhooks are retried for days. */
+export const ID_KEPT_MS = 7 * 24 * 3_600_000;
+/** How long a reply, or the result of a command, is kept for a process that may have died. */
+export const ANSWER_KEPT_MS = 3_600_000;
+export const DEAD_LETTER_LIMITS: DeadLetterLimits = {
+  keepMs: 30 * 24 * 3_600_000,
+  min: 10_000,
+  max: 100_000,
+};
+/** The maximum number of rows that one cleanup deletes from a table, which keeps it short. */
+export const CLEANED_MAX = 10_000;
+/** The maximum number of rows in each list of an overview. */
+export const SHOWN_MAX = 20;
+
+export interface DeadLetterLimits {
+  readonly keepMs: number;
+  /** The newest `min` dead letters are kept at any age, and no more than the newest `max`. */
+  readonly min: number;
+  readonly max: number;
+}
+
+/** The limits for one class of dead letters. All its numbers are finite. */
+export interface DeadLetterRule extends DeadLetterLimits {
+  /** The empty string selects the dead letters whose recipient has no keyed supervisor. */
+  readonly supervisor: string;
+  /** Selects the dead letters whose recipient had finished or was deleted, or else all others. */
+  readonly isRecipientGone: boolean;
+}
+
+interface Cleaned {
+  readonly hasMore: boolean;
+  /** The number of deleted dead letters for each rule. */
+  readonly dropped: readonly number[];
+}
+
+export interface Joining {
+  readonly name: string;
+  readonly leaseMs: number;
+  /** Whether to evict existing processes with the same name. */
+  readonly replaces: boolean;
+}
+
+export interface Process extends Pick<ProcessView, 'node' | 'name' | 'versions'> {
+  /** The address for this process's hints and replies: the first process number it had. */
+  readonly inbox: number;
+  /** The number of its last move. */
+  readonly moves: number;
+}
+
+interface Beat extends Pick<ProcessView, 'node' | 'versions' | 'awake' | 'commitMs'> {
+  readonly inbox: number;
+  readonly leaseMs: number;
+}
+
+export interface Slot {
+  readonly slot: number;
+  /** May refer to a process that no longer exists. */
+  readonly owner: number | null;
+  /** The newest machine version that has written to the slot, or '' if none has. */
+  readonly version: string;
+}
+
+export interface Layout {
+  readonly processes: readonly Process[];
+  readonly slots: readonly Slot[];
+}
+
+interface Move {
+  readonly node: number;
+  readonly number: number;
+  readonly take: readonly Slot[];
+  readonly give: readonly number[];
+}
+
+/** The strings in a message or row never contain control characters. */
+export interface Letter {
+  readonly slot: number;
+  readonly path: string;
+  readonly event: string;
+}
+
+export interface Posted extends Letter {
+  readonly id: string | undefined;
+  /** The address whose first message is the outcome of this one. It is saved as long as the ID. */
+  readonly outcomeAt?: string | undefined;
+}
+
+export interface StoredOutcome {
+  /** The position of the ID in the question. */
+  readonly index: number;
+  readonly state: 'queued' | 'applied' | 'unknown';
+  /** The `outcomeAt` of the message that was stored with this ID. */
+  readonly firstAddress: string | null;
+  readonly outcome: string | null;
+  /** For an unknown ID, why its message became a dead letter. */
+  readonly reason: string | null;
+  /** The actor's current revision. */
+  readonly rev: number;
+}
+
+/** Describes the machine of a keyed supervisor, for the next release and for the dashboard. */
+export interface StoredRelease {
+  /** The supervisor's path. */
+  readonly path: string;
+  /** See `Kind.release`. */
+  readonly id: string;
+  readonly version?: string | undefined;
+  /** These three are undefined for logic that is not a machine. `chart` is the result of `chartOf`. */
+  readonly events?: readonly string[] | undefined;
+  readonly chart?: object | undefined;
+  readonly finishing?: readonly string[] | undefined;
+  /** A checksum of the source text of `migrate`. */
+  readonly migrate?: number | undefined;
+  /** The findings of the release check that an operator has overridden. */
+  readonly accepted?: readonly string[];
+}
+
+export interface StoredLetter extends Omit<Letter, 'slot'> {
+  readonly seq: number;
+}
+
+export interface Waiting {
+  readonly path: string;
+  readonly waiting: number;
+  /** The highest `seq` among the counted messages. */
+  readonly last: number;
+}
+
+/** The actors of some slots, with exceptions. */
+export interface Selection {
+  /** A mask with 1 at the index of each selected slot. */
+  readonly slots: Uint8Array;
+  readonly except: readonly string[];
+  readonly also: readonly string[];
+}
+
+/** The numbers of a commit and a move that a process has written. */
+export type Written = Readonly<Record<'node' | 'commits' | 'moves', number>>;
+
+export interface ActorRow {
+  readonly path: string;
+  /** Null for an actor that finished without a result. */
+  readonly record: string | null;
+  /** Increases by one with each commit that writes the record. */
+  readonly rev: number;
+  /** Whether a loaded record matches its checksum. Undefined if it has none. */
+  readonly isIntact?: boolean;
+}
+
+export interface LoadedRow extends ActorRow {
+  /** SQLite returns 0 or 1. */
+  readonly isHeld: boolean | number;
+  readonly heldCode: string | null;
+  readonly heldReason: string | null;
+  readonly wakeAtMs: number | null;
+  readonly expiresAtMs: number | null;
+  /** Whether the page is full after this row, so that later rows were not read. */
+  readonly endsPage: boolean;
+}
+
+interface ActorWrite extends ActorRow {
+  readonly slot: number;
+  readonly wakeAtMs: number | null;
+  /** When cleanup deletes the row. */
+  readonly expiresAtMs: number | null;
+  /** The row already has this record and `rev`. The commit verifies `rev` and writes only `wakeAtMs`. */
+  readonly isUnchanged?: boolean;
+}
+
+/** The changes that one commit writes. */
+export interface Changes {
+  readonly condition?: Condition;
+  readonly actors: Map<string, ActorWrite>;
+  readonly consumed: number[];
+  /** The addresses of delivered replies, which are deleted if they are still stored. */
+  answered: readonly string[];
+  readonly letters: Letter[];
+  /** The ID of a dead letter is forgotten, so that the event can be sent again. */
+  readonly dead: { readonly path: string; readonly event: string; readonly reason: string }[];
+  readonly quarantined: { readonly path: string; readonly record: string; readonly code: string }[];
+  readonly versions: Omit<Slot, 'owner'>[];
+  readonly holds: (Omit<HeldActorView, 'ageMs'> & { readonly slot: number })[];
+  /**
+   * The `seq` of each message to park. A message is parked only if an earlier commit suspended its
+   * actor.
+   */
+  readonly parked: number[];
+  /** The paths of sleeping actors that become due immediately. None of them is in `actors`. */
+  readonly woken: string[];
+  /** The release that surveyed each slot. */
+  readonly surveys: Map<number, string>;
+  /** Entries of the state index. An entry keeps its `sinceMs` if its state is unchanged. */
+  readonly states: Map<string, StateEntry>;
+  /** The slots whose state index is now complete. */
+  readonly indexed: number[];
+  /** A count of 0 deletes the row. */
+  readonly attempts: Map<string, Attempt>;
+  /** The paths whose suspension ends and whose parked messages are restored. */
+  readonly lifted: string[];
+  /** The paths of actors to delete, with their event IDs. Their messages become dead letters. */
+  readonly deleted: string[];
+  /** Idle actors to delete if they still have this `rev`. Their messages and event IDs remain. */
+  readonly expired: Pick<ActorRow, 'path' | 'rev'>[];
+  /** The results of commands. A command that already has one makes the commit stale. */
+  readonly results: { readonly seq: number; readonly result: string }[];
+}
+
+interface StateEntry extends Pick<ActorWrite, 'path' | 'expiresAtMs'> {
+  readonly state: string;
+  readonly sinceMs: number;
+}
+
+export interface ShownLetter extends Omit<LetterView, 'event'> {
+  readonly event: string;
+}
+
+export interface StoredOverview extends Omit<
+  ClusterOverview,
+  'mail' | 'deadLetters' | 'held' | 'suspended' | 'waitingSuspects'
+> {
+  readonly waiting: number;
+  readonly oldest: readonly ShownLetter[];
+  readonly heldCount: number;
+  readonly held: readonly HeldActorView[];
+  readonly deadCount: number;
+  readonly dead: readonly (ShownLetter & { readonly reason: string })[];
+}
+
+export type FoundActor = Pick<
+  KeyedActorView,
+  'path' | 'process' | 'wakeAtMs' | 'waiting' | 'heldReason'
+> &
+  Pick<LoadedRow, 'record' | 'endsPage'>;

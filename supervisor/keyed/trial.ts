@@ -1,0 +1,228 @@
+/**
+ * Lets a release take part in the cluster before it may run actors. During its trial, the process
+ * sends, asks and reads, but owns no slot, so a release that is reverted has written no state.
+ *
+ * Meanwhile an earlier release runs the actors. It would ignore an event type that it lacks, and an
+ * earlier library saves no outcomes. Such an event is therefore held back in this process until the
+ * actor's slot has moved, and so are all later events for that actor.
+ */
+import type { Asks } from '../delivery/asks.ts';
+import { eventRefused, timedOut } from '../durable/acknowledgements.ts';
+import { slotOf, type Kind } from './kind.ts';
+import { Loop, type ClusterScope } from './loop.ts';
+import type { Member } from './member.ts';
+import { releaseKey } from './admin/operations-store.ts';
+import { refused, type Outgoing } from './send-queue.ts';
+import type { StoredRelease } from './store.ts';
+
+const POLL_MS = 100;
+/**
+ * If the earlier release has not run the actors within this time, it does not have them. The time is
+ * shorter than the default timeout of a request.
+ */
+const APPEAR_MS = 3000;
+/**
+ * After the earlier release has died, requests wait this long. By default, a trial ends sooner, and a
+ * health check that asks an actor may take longer.
+ */
+const RETURN_MS = 10_000;
+/** Actors that nobody asks wait this long. By default, an unhealthy release is reverted sooner. */
+const UNOWNED_MS_MAX = 60_000;
+/** A trial takes seconds, so these limits are a tenth of the outbox's. */
+const HELD_MAX = 10_000;
+const HELD_CHARS_MAX = 16 * 1024 * 1024;
+/** The `firstSlot` of a keyed supervisor that a trial has not added to the store yet. */
+export const UNREGISTERED = -(2 ** 20);
+
+export interface Trial {
+  /** The releases that ran the actors when the trial began. */
+  readonly running: readonly StoredRelease[];
+  /** Whether the earlier release is stopped during the trial. */
+  readonly isAlone: boolean;
+  /** Whether the deployment has succeeded. Once true, it stays true. */
+  isOver(): boolean;
+}
+
+/** The terms on which a release joins the cluster. */
+export interface Admission {
+  readonly trial?: Trial | undefined;
+  /** Each of these is stored when the process starts to run that supervisor's actors. */
+  readonly releases?: readonly StoredRelease[];
+}
+
+interface Held {
+  readonly kind: Kind;
+  readonly type: string;
+  readonly letter: Outgoing;
+  readonly send: (letter: Outgoing) => void;
+}
+
+export class Gate {
+  readonly #scope: ClusterScope;
+  readonly #member: Pick<Member, 'processes' | 'owner' | 'beatNow'>;
+  readonly #asks: Asks;
+  readonly #admission: Admission;
+  readonly #loop: Loop;
+  /** The kinds that this process may not run yet, and when it last saw another process run each. */
+  readonly #closed: Map<Kind, number | undefined>;
+  readonly #startedMs: number;
+  /** The closed kinds on whose actors the program has waited. */
+  readonly #wanted = new Set<Kind>();
+  /** The earlier releases that may still run actors, by supervisor. */
+  readonly #running: Map<string, StoredRelease>;
+  readonly #held = new Map<string, Held[]>();
+  readonly #warned = new Set<Kind>();
+  #count = 0;
+  #chars = 0;
+
+  constructor(scope: ClusterScope, member: Member, asks: Asks, admission: Admission) {
+    const { trial } = admission;
+    this.#scope = scope;
+    this.#member = member;
+    this.#asks = asks;
+    this.#admission = admission;
+    this.#startedMs = scope.clock.monotonicNow();
+    this.#closed = new Map(trial && scope.kinds.map((kind) => [kind, undefined]));
+    this.#running = new Map(trial?.running.map((release) => [release.path, release]));
+    this.#loop = new Loop(scope, 'trial', () => this.#turn());
+  }
+
+  mayRun(kind: Kind): boolean {
+    return !this.#closed.has(kind);
+  }
+
+  /**
+   * Returns undefined if the message need not wait, true if it is passed to `send` or rejected later,
+   * and false if it was rejected immediately.
+   */
+  hold(kind: Kind, type: string, letter: Outgoing, send: Held['send']): boolean | undefined {
+    const { path, outcomeAt } = letter;
+    if (this.#closed.size + this.#running.size + this.#count === 0 && !outcomeAt) return undefined;
+    const isHeld = this.#held.has(path) || this.#mustWait({ kind, type, letter, send });
+    const isAwaited = letter.replyTo ?? outcomeAt ?? (isHeld && letter.deadlineMs < Infinity);
+    if (isAwaited && this.#closed.has(kind) && !this.#wanted.has(kind)) {
+      this.#wanted.add(kind);
+      this.#loop.wake();
+    }
+    if (!isHeld) return undefined;
+    if (this.#count >= HELD_MAX || this.#chars >= HELD_CHARS_MAX) {
+      const found = `${this.#count} events are waiting for this release to take over the actors`;
+      letter.reject(refused('MESH_ERR_CLUSTER_OUTBOX_FULL', path, found));
+      return false;
+    }
+    if (!this.#held.has(path)) this.#held.set(path, []);
+    this.#held.get(path)?.push({ kind, type, letter, send });
+    this.#chars += letter.event.length;
+    if (++this.#count === 1) this.#loop.wake();
+    return true;
+  }
+
+  stop(): void {
+    this.#loop.stop();
+    this.#releaseAll();
+    for (const { letter } of [...this.#held.values()].flat())
+      letter.reject(eventRefused(letter.path, 'ended'));
+    this.#held.clear();
+  }
+
+  /** The processes that offer to run a kind. */
+  #hostsOf({ path }: Kind) {
+    return this.#member.processes?.filter(({ versions }) => versions?.[path] !== undefined);
+  }
+
+  #mustWait({ kind, type, letter }: Held): boolean {
+    if (kind.firstSlot === UNREGISTERED) return true;
+    const running = this.#running.get(kind.path);
+    const isNew = running && takes(kind.events, type) && !takes(running.events, type);
+    if (isNew && this.#closed.has(kind)) return true;
+    if (!isNew && (!letter.outcomeAt || this.#scope.pollMs === Infinity)) return false;
+    const older = this.#hostsOf(kind)?.filter(({ versions }) => {
+      const id = versions[releaseKey(kind.path)];
+      return id === undefined || (isNew && id === running.id);
+    });
+    if (older?.length === 0) return false;
+    const inbox = this.#member.owner?.inboxes[slotOf(kind, letter.path)];
+    return !older || inbox === undefined || older.some((one) => one.inbox === inbox);
+  }
+
+  async #turn(): Promise<number> {
+    const { trial } = this.#admission;
+    const nowMs = this.#scope.clock.monotonicNow();
+    const due: Kind[] = [];
+    for (const [kind, seenMs] of this.#closed) {
+      const hosts = this.#hostsOf(kind)?.length;
+      if (hosts) this.#closed.set(kind, nowMs);
+      const isNew = kind.firstSlot === UNREGISTERED;
+      const askedMs = trial?.isAlone || isNew ? 0 : seenMs === undefined ? APPEAR_MS : RETURN_MS;
+      // If no other process runs the actors, a health check that asks one would wait for itself.
+      const waitMs = this.#wanted.has(kind) ? askedMs : isNew ? Infinity : UNOWNED_MS_MAX;
+      const isUnowned = hosts === 0 && nowMs - (seenMs ?? this.#startedMs) >= waitMs;
+      if (trial?.isOver() || isUnowned) due.push(kind);
+    }
+    if (due.length > 0) await this.#open(due);
+    for (const kind of this.#scope.kinds) {
+      const id = this.#running.get(kind.path)?.id;
+      const hosts = this.#hostsOf(kind);
+      const isGone = hosts?.every(({ versions }) => versions[releaseKey(kind.path)] !== id);
+      if (this.mayRun(kind) && (isGone || id === kind.release)) this.#running.delete(kind.path);
+    }
+    this.#releaseAll();
+    return this.#closed.size + this.#running.size + this.#count === 0 ? Infinity : POLL_MS;
+  }
+
+  #releaseAll(): void {
+    for (const [path, all] of this.#held) {
+      const left: Held[] = [];
+      for (const one of all) if (!this.#release(one, left.length > 0)) left.push(one);
+      if (left.length > 0) this.#held.set(path, left);
+      else this.#held.delete(path);
+    }
+  }
+
+  async #open(due: readonly Kind[]): Promise<void> {
+    const { store, kinds } = this.#scope;
+    const releases = this.#admission.releases?.filter((one) =>
+      due.some(({ path }) => path === one.path),
+    );
+    const slots = await this.#loop.retry('Taking over the actors', async () => {
+      for (const release of releases ?? []) await store.saveRelease(release);
+      return store.register(kinds.map(({ path }) => path));
+    });
+    kinds.forEach((kind, at) => Object.assign(kind, { firstSlot: slots[at] }));
+    for (const kind of due) {
+      this.#closed.delete(kind);
+      this.#wanted.delete(kind);
+    }
+    this.#member.beatNow();
+    this.#member.owner?.wake();
+  }
+
+  /** Sends a message, or drops it if its sender has stopped waiting. Returns false if it stays. */
+  #release(held: Held, isBehind: boolean): boolean {
+    const { kind, type, letter, send } = held;
+    const { clock, logger } = this.#scope;
+    const address = letter.replyTo ?? letter.outcomeAt;
+    const isLate = address
+      ? !this.#asks.isPending(address)
+      : letter.deadlineMs <= clock.monotonicNow();
+    if (!isLate && (isBehind || this.#mustWait(held))) return false;
+    this.#count--;
+    this.#chars -= letter.event.length;
+    if (!isLate) {
+      send({ ...letter, slot: slotOf(kind, letter.path) });
+      return true;
+    }
+    if (!address) letter.reject(timedOut(letter.path));
+    if (!this.#warned.has(kind) && this.#warned.add(kind)) {
+      const message = `An event ${type} for ${letter.path} timed out and was not stored, because it had to wait until this release runs the actor. The release that runs it lacks an event type, or uses an earlier version of the library.`;
+      logger?.({ level: 'warn', message });
+    }
+    return true;
+  }
+}
+
+/** Whether a machine with these event descriptors can take the event. Other logic takes any event. */
+const takes = (descriptors: readonly string[] | undefined, type: string): boolean =>
+  descriptors?.some((one) =>
+    one.endsWith('*') ? `${type}.`.startsWith(one.slice(0, -1)) : one === type,
+  ) ?? true;

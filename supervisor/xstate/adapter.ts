@@ -1,0 +1,731 @@
+/**
+ * Hosts actors of any logic for the supervisor, using the XState internals described in
+ * `shape.ts`. It adds five guarantees that XState 5 lacks:
+ *
+ * - Events go through the run queue, where XState delivers them on the sender's stack. Only a
+ *   machine's events to its own child stay synchronous, because XState stops that child right after
+ *   its last event.
+ * - When an actor exits, everything that it spawned or invoked stops immediately.
+ * - Timers are indexed by actor, where XState scans all timers whenever an actor stops.
+ * - A user's `*` transition matches neither a child's exit nor a supervisor command.
+ * - A step that never settles fails.
+ *
+ * A restart begins here. XState notifies an actor's parent of its exit through `system._relay`,
+ * which is `#relay`. `#signal` and `#ended` then post a job that calls the supervised child's
+ * `cellEnded`.
+ */
+import {
+  createActor,
+  type AnyActorLogic,
+  type AnyActorRef,
+  type EventObject,
+  type Snapshot,
+} from 'xstate';
+import type { Clock } from '../../machines/kernel/clock.ts';
+import { codeOf } from '../../machines/kernel/coded-error.ts';
+import { guarded, listenerFailed } from '../callbacks.ts';
+import { Cell, type CellHost, type CellOwner, type Letter, type Timer } from '../delivery/cell.ts';
+import { isCommand, isInternal } from '../delivery/commands.ts';
+import { supervisorError } from '../errors.ts';
+import { SLICE_EVENTS_MAX, type RunQueue, type SenderContext } from '../delivery/run-queue.ts';
+import type { Inspection } from '../inspection/inspection.ts';
+import { isThreadEvent } from '../threads/thread-actor.ts';
+import { createLeanActor, isLean } from '../plans/lean-actor.ts';
+import { hasPlans, planned, sharedStartOf } from '../plans/planned-machine.ts';
+import { obstacleToPlans } from '../plans/self-test.ts';
+import type { AsyncScope, Logger } from '../ports.ts';
+import { holdEffects } from '../durable/deferred-effects.ts';
+import { limitMicrosteps } from './microstep-limit.ts';
+import { OverdueTimer } from '../durable/overdue-timers.ts';
+import { continueAsBefore } from '../durable/xstate-durable.ts';
+import { XSTATE_VERSION, assertXstateHas, fromTransition } from './five.ts';
+import { restoreRefs } from '../durable/stored-refs.ts';
+import {
+  CELL,
+  ParentPort,
+  PathRef,
+  RUNNING,
+  STOPPED,
+  STOP_SIGNAL,
+  cellOf,
+  createOwnSystem,
+  internals,
+  isMachine,
+  isOwn,
+  srcOf,
+  type ActorInternals,
+  type InspectionSeen,
+  type SystemInternals,
+  type Target,
+} from './shape.ts';
+
+/** The callbacks from the host to its tree. */
+interface HostListener {
+  /** Reports an event that no actor will handle. */
+  undeliverable(
+    path: string,
+    event: EventObject,
+    reason: 'ended' | 'supervisor' | 'unhandled',
+  ): void;
+  /** Sends an event to a path. */
+  mail(path: string, event: EventObject, source: AnyActorRef | undefined): void;
+  /**
+   * Reports that an actor's lookup of `id` failed, and that it sent an event to itself in the same
+   * step.
+   */
+  misdirected(path: string, event: EventObject, id: string): void;
+  emitted?(cell: Cell, event: EventObject): void;
+  /** Reports an error from an actor that has exited, or from its cleanup. */
+  stray(path: string, incarnation: number, error: unknown): void;
+}
+
+/** The inspection hooks that the host calls while the tree has observers. */
+type HostInspection = Pick<
+  Inspection,
+  'started' | 'stopped' | 'delivered' | 'emitted' | 'stepped' | 'changed' | 'timed'
+>;
+
+interface HostOptions {
+  readonly clock: Clock;
+  readonly queue: RunQueue;
+  readonly listener: HostListener;
+  readonly logger: Logger | undefined;
+  /** Whether machines use plans. */
+  readonly hasPlans: boolean;
+  /** The ID of the tree's root, which is the first segment of every path. */
+  readonly root: string;
+}
+
+/** The options for creating an incarnation. */
+interface SpawnOptions {
+  readonly id: string;
+  readonly input: unknown;
+  readonly snapshot: Snapshot<unknown> | undefined;
+  readonly systemId?: string | undefined;
+  /**
+   * Computes the input when the actor is created, in place of `input`. If it throws, the start
+   * fails.
+   */
+  readonly makeInput?: (() => unknown) | undefined;
+  readonly durability?: Cell['durability'];
+  /** Whether `snapshot` comes from a record that may have placeholders. */
+  readonly hasPlaceholders?: boolean | undefined;
+}
+
+/** Creates, runs and stops the actors of one tree, all in one XState system. */
+export class ActorHost implements CellHost {
+  readonly system: unknown;
+  /** Set once an observer has skipped steps. */
+  skipping: Pick<Inspection, 'catchUp'> | undefined = undefined;
+  readonly #clock: Clock;
+  readonly #queue: RunQueue;
+  readonly #listener: HostListener;
+  readonly #hasPlans: boolean;
+  #inspection: HostInspection | undefined;
+  /** Whether `inspect` has been called on the XState system. */
+  #hasObservers = false;
+  #isInspected = false;
+  /** The cell whose actor is being constructed. */
+  #pending: Cell | undefined;
+  /** The actor that is currently handling a stop signal. */
+  #inStop: ActorInternals | undefined;
+  /** The ID that `system.get` failed to find in this step. */
+  #unknownId: string | undefined;
+  #unnamedTimers = 0;
+
+  constructor(options: HostOptions) {
+    const { clock, queue, listener, logger, root: rootId } = options;
+    this.#clock = clock;
+    this.#queue = queue;
+    this.#listener = listener;
+    const root = createActor(
+      fromTransition((state: undefined) => state, undefined),
+      {
+        clock: {
+          setTimeout: (fn, ms) => clock.setTimeout(fn as () => void, ms),
+          clearTimeout: (id) => clock.clearTimeout(id),
+        },
+        logger: (...details: unknown[]) =>
+          logger?.({ level: 'info', message: 'A machine logged a message.', details }),
+      },
+    );
+    assertXstateHas(root, '_stop _send _error _process _initState start system');
+    assertXstateHas(root.system, '_relay _register _unregister _set _sendInspectionEvent _bookId');
+    const obstacle = options.hasPlans ? obstacleToPlans() : undefined;
+    this.#hasPlans = options.hasPlans && obstacle === undefined;
+    if (obstacle !== undefined)
+      logger?.({
+        level: 'warn',
+        message:
+          `Precomputed steps are off, because XState ${XSTATE_VERSION} ${obstacle}. Machines still work, ` +
+          "at XState's normal speed. Update this package, or set `plans: false` to silence this warning.",
+      });
+    this.system = root.system;
+    this.#adopt(root.system as unknown as SystemInternals, `${rootId}/`, logger);
+  }
+
+  /** Unset while there are no observers, so that inspection costs one comparison. */
+  get inspection(): HostInspection | undefined {
+    return this.#inspection;
+  }
+
+  set inspection(inspection: HostInspection | undefined) {
+    this.#inspection = inspection;
+    this.#isInspected = this.#hasObservers || inspection !== undefined;
+    (this.system as SystemInternals)._isInspected = this.#isInspected;
+  }
+
+  #adopt(system: SystemInternals, rootPrefix: string, logger: Logger | undefined): void {
+    const { _unregister: unregister, _sendInspectionEvent: inspect } = system;
+    const { get, inspect: observe } = system;
+    system.get = (id) => {
+      const found = get(id) ?? (id.startsWith(rootPrefix) ? new PathRef(id, this) : undefined);
+      if (!found) this.#unknownId = id;
+      return found;
+    };
+    system._relay = (source, target, event) => this.#relay(source, target, event);
+    // XState keeps a list of all actors and never reads it.
+    system._register = (sessionId) => sessionId;
+    system._unregister = (actor) => {
+      if (!isLean(actor)) unregister(actor);
+      this.#unregistered(actor);
+    };
+    system._isInspected = false;
+    system.inspect = (observer) => {
+      this.#hasObservers = true;
+      this.inspection = this.#inspection;
+      const next = typeof observer === 'function' ? observer : observer.next?.bind(observer);
+      return observe(guarded((seen) => next?.(seen), listenerFailed(logger)));
+    };
+    system._sendInspectionEvent = (seen) => {
+      // XState names the parent as the sender of `xstate.init`, but a supervisor's port is not an actor.
+      if (this.#hasObservers)
+        inspect(seen.sourceRef instanceof ParentPort ? { ...seen, sourceRef: undefined } : seen);
+      this.#inspected(seen);
+      limitMicrosteps(seen);
+    };
+    system.scheduler = {
+      schedule: (...timer) => this.#setTimer(...timer),
+      cancel: (source, id) => this.#cancelTimer(source[CELL], id),
+      cancelAll: (source) => this.#ending(source),
+    };
+  }
+
+  /**
+   * Creates and starts the next incarnation. A failure is stored in `cell.exit` and reported to the
+   * owner.
+   */
+  spawn(
+    owner: CellOwner,
+    incarnation: number,
+    parent: ParentPort,
+    logic: AnyActorLogic,
+    options: SpawnOptions,
+  ): Cell {
+    const cell = new Cell(this, owner, undefined, incarnation);
+    cell.durability = options.durability;
+    owner.cell = cell;
+    this.#unknownId = undefined;
+    const { systemId, makeInput, snapshot } = options;
+    const known = this.#hasPlans && systemId === undefined ? planned(logic) : logic;
+    // Most machines just wait for their first event, so they run no code yet that could throw
+    // later.
+    if (!makeInput && !snapshot && sharedStartOf(known)) this.#begin(cell, parent, known, options);
+    else this.#queue.runAs(cell, this.#begin.bind(this), cell, parent, known, options);
+    return cell;
+  }
+
+  #begin(cell: Cell, parent: ParentPort, logic: AnyActorLogic, options: SpawnOptions): void {
+    try {
+      const { id, systemId, snapshot, makeInput } = options;
+      const input = makeInput ? makeInput() : options.input;
+      this.#pending = cell;
+      const given = { id, systemId, parent, input, snapshot };
+      const actor = hasPlans(logic)
+        ? createLeanActor(logic, given)
+        : createActor(logic, given as never);
+      if (options.hasPlaceholders) restoreRefs(actor);
+      actor.start?.();
+    } catch (error) {
+      this.#pending = undefined;
+      this.#ended(cell, { type: 'error', cause: error });
+    }
+  }
+
+  /** Stops the actor and its descendants immediately. Returns any error from its cleanup. */
+  stop(cell: Cell): unknown {
+    cell.exit ??= { type: 'shutdown' };
+    if (!cell.actor) return undefined;
+    const actor = internals(cell.actor);
+    actor._stop();
+    return actor._snapshot.status === 'error' ? actor._snapshot.error : undefined;
+  }
+
+  /**
+   * Fails an actor with an error from outside its turn. If the actor has already exited, only
+   * reports the error.
+   */
+  fail(cell: Cell, error: unknown): void {
+    const actor = cell.actor && internals(cell.actor);
+    if (actor?._processingStatus !== RUNNING) {
+      this.#listener.stray(cell.path, cell.incarnation, error);
+      return;
+    }
+    actor._snapshot = { ...actor._snapshot, status: 'error', error } as Snapshot<unknown>;
+    this.#queue.alone(() => actor._error(error));
+  }
+
+  /**
+   * Handles an uncaught error caused by `owner`. Returns false if `owner` does not belong to this
+   * host.
+   */
+  attribute(owner: object, error: unknown): boolean {
+    if (!(owner instanceof Cell) || owner.host !== this) return false;
+    this.#queue.post({ run: () => (this.fail(owner, error), 1) });
+    return true;
+  }
+
+  schedule(cell: Cell): void {
+    this.#queue.ready(cell);
+  }
+
+  senderContext(): SenderContext | undefined {
+    return this.#queue.senderContext();
+  }
+
+  capture(): AsyncScope | undefined {
+    return this.#queue.capture();
+  }
+
+  emitted(cell: Cell, event: EventObject): void {
+    this.inspection?.emitted(cell, event);
+    this.#listener.emitted?.(cell, event);
+  }
+
+  mail(path: string, event: EventObject): void {
+    this.#listener.mail(path, event, undefined);
+  }
+
+  turn(cell: Cell, quantum: number): number {
+    const actor = internals(cell.actor);
+    const context = cell.nextContext;
+    let spent = 0;
+    while (spent < quantum && actor._processingStatus !== STOPPED && cell.nextContext === context) {
+      const letter = cell.take();
+      if (!letter) return spent;
+      spent++;
+      this.#unknownId = undefined;
+      if (cell.durability !== undefined && letter.event instanceof OverdueTimer)
+        letter.event.run(cell, this.#deliverLetter);
+      else this.#deliver(cell, actor, letter.source, letter.event, letter.caller);
+      if (this.#queue.isLate) break;
+    }
+    // A supervised child's events wait for its supervisor's decision. A spawned or invoked actor
+    // has no supervisor.
+    if (actor._processingStatus === STOPPED && !cell.owner) this.#discard(cell);
+    return spent;
+  }
+
+  readonly #deliverLetter = (cell: Cell, { source, event }: Letter): void =>
+    this.#deliver(cell, internals(cell.actor), source, event);
+
+  #discard(cell: Cell): void {
+    for (let letter = cell.take(); letter; letter = cell.take())
+      this.#undeliverable(internals(cell.actor), letter.source, letter.event);
+  }
+
+  #deliver(
+    cell: Cell,
+    actor: ActorInternals,
+    source: unknown,
+    event: EventObject,
+    caller?: Cell,
+  ): void {
+    if (this.#isInspected) this.#inspectMail(actor, source, event, caller);
+    // This is the hot path. A closure here or in `#give` would cost an allocation for every event.
+    const isSystems = isInternal(event.type) ? isLifecycle(event) : isCommand(event);
+    if (isSystems && isMachine(actor.logic))
+      withoutWildcards(actor.logic, this.#give.bind(this, cell, actor, source, event));
+    // The actor would stop without an exit, and its supervisor would never learn of it.
+    else if (event.type === STOP_SIGNAL.type && cell.owner)
+      this.fail(cell, stoppedItself(cell.path));
+    else this.#give(cell, actor, source, event);
+  }
+
+  #give(cell: Cell, actor: ActorInternals, source: unknown, event: EventObject): void {
+    const { durability } = cell;
+    if (durability === undefined) actor._send(event);
+    else {
+      const own = isOwn(source, cell.top.actor) ? cellOf(this, internals(source)) : undefined;
+      durability.handle(cell, own, event, actor._send.bind(actor, event));
+    }
+  }
+
+  #relay(source: ActorInternals | undefined, target: Target, event: EventObject): void {
+    if (!(CELL in target) && target instanceof ParentPort) {
+      this.#signal(source, target, event);
+      return;
+    }
+    if (source === target) this.#sendsToItself(source, event);
+    const durability = source?.[CELL]?.durability;
+    if (source && durability && !isOwn(target, source[CELL]?.top.actor))
+      this.#passDurably(source, target, event);
+    else this.#pass(source, target, event);
+    // As in XState, a sender outside the tree sees the result immediately. But a machine that
+    // awaits one promise after another must not starve the event loop.
+    if (isInternal(event.type) && event.type.startsWith('xstate.promise.')) this.#queue.flushSoon();
+    else this.#queue.flush();
+  }
+
+  /** Separate from `#relay`, where the closure would cost an allocation for every event. */
+  #passDurably(source: ActorInternals, target: ActorInternals | PathRef, event: EventObject): void {
+    const pass = (): void => this.#pass(source, target, event);
+    source[CELL]?.durability?.send(cellOf(this, source), this.#pathOf(target), event, pass);
+  }
+
+  /** Returns the path if the target is a supervised child of this tree. */
+  #pathOf(target: ActorInternals | PathRef): string | undefined {
+    if (target instanceof PathRef) return target.isOf(this) ? target.id : undefined;
+    return target[CELL]?.host === this ? target[CELL].owner?.path : undefined;
+  }
+
+  /**
+   * XState's `sendTo` silently sends to the sender if the target is undefined, so warn about it.
+   */
+  #sendsToItself(actor: ActorInternals, event: EventObject): void {
+    if (this.#unknownId !== undefined && !isInternal(event.type))
+      this.#listener.misdirected(cellOf(this, actor).path, event, this.#unknownId);
+  }
+
+  #pass(
+    source: ActorInternals | undefined,
+    target: ActorInternals | PathRef,
+    event: EventObject,
+  ): void {
+    if (!(CELL in target) && target instanceof PathRef) {
+      if (target.isOf(this))
+        this.#listener.mail(target.id, event, source as AnyActorRef | undefined);
+      else target.send(event);
+      return;
+    }
+    const cell = cellOf(this, target);
+    if (target._processingStatus === STOPPED) this.#undeliverable(target, source, event);
+    else if (source !== undefined && target._parent === source) {
+      const wasIdle = cell.size === 0;
+      this.#deliver(cell, target, source, event);
+      if (wasIdle) this.#drain(cell, target);
+    } else if (cell.owner?.mailbox && !isOwn(source, target))
+      cell.owner.receive?.(event, source as AnyActorRef | undefined);
+    else cell.post(source as AnyActorRef | undefined, event);
+  }
+
+  /**
+   * Synchronously handles the events that a machine's child received during a step that the machine
+   * caused, such as the child's events to itself. XState handles those before it notifies the
+   * machine's subscribers.
+   */
+  #drain(cell: Cell, actor: ActorInternals): void {
+    if (cell.durability) return;
+    for (let left = SLICE_EVENTS_MAX; left > 0 && actor._processingStatus === RUNNING; left--) {
+      const letter = cell.take();
+      if (!letter) return;
+      this.#deliver(cell, actor, letter.source, letter.event);
+    }
+  }
+
+  /** Events from the exited actor itself or from its children are not dead letters. */
+  #undeliverable(target: ActorInternals, source: unknown, event: EventObject): void {
+    if (isOwn(source, target) || isInternal(event.type)) return;
+    this.#listener.undeliverable(cellOf(this, target).path, event, 'ended');
+  }
+
+  #signal(source: ActorInternals | undefined, parent: ParentPort, event: EventObject): void {
+    const cell = source?.[CELL];
+    const hasEnded = source?._processingStatus === STOPPED && isLifecycle(event);
+    if (!cell || !hasEnded) {
+      this.#listener.undeliverable(parent.sessionId, event, 'supervisor');
+      return;
+    }
+    const { error, output } = event as EventObject & { error?: unknown; output?: unknown };
+    if (event.type.startsWith('xstate.error.')) this.#ended(cell, { type: 'error', cause: error });
+    else this.#ended(cell, { type: 'normal', output });
+  }
+
+  #ended(cell: Cell, exit: NonNullable<Cell['exit']>): void {
+    if (cell.exit) return;
+    cell.exit = exit;
+    this.#queue.post({ run: () => (cell.owner?.cellEnded(cell, exit), 1) });
+  }
+
+  /** A timer without an ID gets a number, and is cancelled only when its actor exits. */
+  #setTimer(source: ActorInternals, target: Target, event: EventObject, ms: number, id?: string) {
+    const cell = cellOf(this, source);
+    if (source === target) this.#sendsToItself(source, event);
+    const timers = (cell.timers ??= new Map<string, Timer>());
+    const key = id ?? `mesh.timer.${this.#unnamedTimers++}`;
+    // XState still fires the older of two timers with the same ID. Track it under a new key, so
+    // that it is cancelled on exit.
+    const older = timers.get(key);
+    if (older) timers.set(`mesh.timer.${this.#unnamedTimers++}`, older);
+    // An overdue timer of a restored actor has a negative delay, so that it keeps its due time.
+    const dueAtMs = this.#clock.now() + ms;
+    const fire = (): void => {
+      const own =
+        timers.get(key) === timer
+          ? key
+          : [...timers.keys()].find((other) => timers.get(other) === timer);
+      // A deferred timer may have been cancelled in the meantime.
+      if (own === undefined || cell.timers !== timers) return;
+      timers.delete(own);
+      this.inspection?.timed(cell, 'timer.fired', key, undefined);
+      if (target === source && source._processingStatus === RUNNING) {
+        cell.post(cell.actor, event, key);
+        this.#queue.flush();
+      } else this.#relay(source, target, event);
+    };
+    const timer: Timer = { handle: undefined, dueAtMs, event, fire };
+    timers.set(key, timer);
+    if (ms >= 0 || !this.#defer(cell, timer))
+      timer.handle = this.#clock.setTimeout(
+        cell.durability ? () => this.#expire(cell, timer) : fire,
+        Math.max(0, ms),
+      );
+    this.inspection?.timed(cell, 'timer.set', key, Math.max(0, ms));
+    cell.durability?.deadlines.set(cell, id, ms, event, target);
+    cell.durability?.changed();
+  }
+
+  #expire(cell: Cell, timer: Timer): void {
+    this.#clock.clearTimeout(timer.handle);
+    timer.handle = undefined;
+    if (!this.#defer(cell, timer)) timer.fire();
+  }
+
+  #defer({ durability, top }: Cell, { dueAtMs, fire }: Timer): boolean {
+    const enqueue = (): void => {
+      top.post(undefined, new OverdueTimer(fire));
+      this.#queue.flush();
+    };
+    return durability?.deferTimer({ dueAtMs, fire: enqueue }) ?? false;
+  }
+
+  /**
+   * Expires the timers of an actor and its descendants that are due by the wall clock, which may be
+   * ahead of the event loop.
+   */
+  expireTimers(cell: Cell, nowMs: number): void {
+    for (const timer of cell.timers?.values() ?? [])
+      if (timer.handle !== undefined && timer.dueAtMs <= nowMs) this.#expire(cell, timer);
+    for (const child of cell.owned ?? []) this.expireTimers(cellOf(this, internals(child)), nowMs);
+  }
+
+  #cancelTimer(cell: Cell | undefined, id: string): void {
+    if (cell?.timers?.has(id)) {
+      this.#clock.clearTimeout(cell.timers.get(id)?.handle);
+      cell.timers.delete(id);
+      this.inspection?.timed(cell, 'timer.cancelled', id, undefined);
+    } else cell?.withdraw(id);
+    cell?.durability?.deadlines.clear(cell, id);
+  }
+
+  /** Called when an actor starts to exit, because XState's first step is to cancel its timers. */
+  #ending(actor: ActorInternals): void {
+    const cell = actor[CELL];
+    if (cell && actor._snapshot.status === 'error') this.#crashing(cell, actor);
+    if (this.skipping && (cell?.owner || isMachine(actor.logic))) {
+      const isCause = actor._snapshot.status === 'error' && !cell?.owner?.placed;
+      const event = isCause ? actor.mailbox._current?.value : undefined;
+      this.skipping.catchUp(cellOf(this, actor), true, event);
+    }
+    cell?.durability?.deadlines.clearAll(cell);
+    this.#inStop = actor.mailbox._current?.value.type === STOP_SIGNAL.type ? actor : undefined;
+    if (!cell?.timers) return;
+    for (const { handle } of cell.timers.values()) this.#clock.clearTimeout(handle);
+    cell.timers = undefined;
+  }
+
+  #crashing(cell: Cell, { _snapshot: { error }, mailbox }: ActorInternals): void {
+    cell.durability?.crashing(cell);
+    if (codeOf(error) !== 'MESH_ERR_SUPERVISOR_STEP_UNSETTLED') return;
+    const event = mailbox._current?.value;
+    if (event && !isInternal(event.type))
+      this.#listener.undeliverable(cell.path, event, 'unhandled');
+  }
+
+  #inspected(seen: InspectionSeen): void {
+    if (seen.type === '@xstate.actor') this.#constructed(seen.actorRef);
+    else if (this.inspection && seen.type === '@xstate.microstep') {
+      this.inspection.stepped(cellOf(this, seen.actorRef), seen._transitions ?? []);
+    } else if (this.inspection && seen.type === '@xstate.snapshot') {
+      const cell = cellOf(this, seen.actorRef);
+      // A thread's proxy changes only on messages from the thread.
+      if (!cell.owner?.placed || isThreadEvent(seen.event))
+        this.inspection.changed(cell, seen.event, seen.snapshot as Snapshot<unknown>);
+    }
+  }
+
+  #inspectMail(actor: ActorInternals, source: unknown, event: EventObject, caller?: Cell): void {
+    if (this.#hasObservers) {
+      const sourceRef = source as ActorInternals | undefined;
+      actor.system._sendInspectionEvent({
+        type: '@xstate.event',
+        sourceRef,
+        actorRef: actor,
+        event,
+      });
+    }
+    this.skipping?.catchUp(cellOf(this, actor), false);
+    if (isThreadEvent(event)) return;
+    const sender = source === undefined ? caller : cellOf(this, internals(source));
+    this.inspection?.delivered(cellOf(this, actor), event, sender);
+  }
+
+  /** Runs at the beginning of an actor's constructor, before any of its logic. */
+  #constructed(actor: ActorInternals): void {
+    if (this.#hasPlans) actor.logic = planned(actor.logic);
+    const pending = this.#pending;
+    if (actor._parent instanceof ParentPort && pending) {
+      this.#pending = undefined;
+      pending.actor = actor as unknown as AnyActorRef;
+      actor[CELL] = pending;
+      if (!isLean(actor)) {
+        const system = createOwnSystem(actor.system);
+        Object.assign(actor, { system });
+        Object.assign(actor._actorScope as object, { system });
+        showEmitted(actor);
+      }
+      if (pending.durability) holdEffects(pending, actor);
+    } else if (actor._parent && !(actor._parent instanceof ParentPort))
+      this.#own(actor, cellOf(this, actor._parent));
+  }
+
+  /** Tracks an actor that a machine spawned or invoked. */
+  #own(actor: ActorInternals, keeper: Cell): void {
+    showEmitted(actor);
+    if (keeper.durability) continueAsBefore(actor);
+    (keeper.owned ??= new Set()).add(actor as unknown as AnyActorRef);
+    this.inspection?.started(cellOf(this, actor), 'actor.started', srcOf(actor));
+    const start = actor.start.bind(actor);
+    actor.start = () => {
+      const cell = cellOf(this, actor);
+      const started = this.#queue.runAs(cell, start);
+      if (cell.size > 0) this.#queue.runAs(cell, () => this.#drain(cell, actor));
+      return started;
+    };
+    if (keeper.durability) holdEffects(cellOf(this, actor), actor);
+  }
+
+  /**
+   * Runs a deferred effect as if in its actor's turn. The context is detached, because one commit
+   * serves many callers.
+   */
+  release(cell: Cell, effect: () => void): void {
+    const queue = this.#queue;
+    queue.alone(() => queue.detached(() => queue.runAs(cell, effect)));
+  }
+
+  /** Runs whenever an actor exits for any reason, and again if its machine stops it later. */
+  #unregistered(actor: ActorInternals): void {
+    if (actor._processingStatus === RUNNING) return;
+    const cell = actor[CELL];
+    let isFirst = true;
+    if (actor._parent && !(actor._parent instanceof ParentPort)) {
+      isFirst = actor._parent[CELL]?.owned?.delete(actor as unknown as AnyActorRef) === true;
+      if (isFirst) this.inspection?.stopped(cellOf(this, actor), undefined);
+    }
+    if (actor._processingStatus !== STOPPED) return;
+    // An actor has no snapshot if its constructor threw because its system ID was taken.
+    const { status } = (actor._snapshot as Snapshot<unknown> | undefined) ?? {};
+    if (isFirst && status === 'error' && this.#inStop !== actor) {
+      const error = cleanUp(actor);
+      const { path, incarnation } = cellOf(this, actor);
+      if (error !== undefined) this.#listener.stray(path, incarnation, error);
+    }
+    this.#inStop = undefined;
+    if (!cell?.owned) return;
+    const { owned } = cell;
+    cell.owned = undefined;
+    for (const child of owned) {
+      internals(child)._stop();
+      internals(child).system._unregister(internals(child));
+    }
+  }
+}
+
+const stoppedItself = (path: string): Error =>
+  supervisorError(
+    'MESH_ERR_SUPERVISOR_EVENT_INVALID',
+    `${path} received the event ${STOP_SIGNAL.type}, but only its supervisor can stop it.`,
+    { hint: 'Use a final state, or `terminateChild`.', details: { path, type: STOP_SIGNAL.type } },
+  );
+
+/** Whether an event reports a child's exit. */
+const isLifecycle = (event: EventObject): boolean =>
+  event.type.startsWith('xstate.error.actor.') || event.type.startsWith('xstate.done.actor.');
+
+/** Forwards an actor's emitted events to its host. A lean actor does this itself. */
+function showEmitted(actor: ActorInternals): void {
+  const scope = actor._actorScope as { emit: (event: EventObject) => void };
+  const { emit } = scope;
+  scope.emit = (event) => {
+    const cell = actor[CELL];
+    cell?.host.emitted(cell, event);
+    emit(event);
+  };
+}
+
+/** The parts of a state node that select the transition for an event. */
+interface NodeInternals {
+  readonly transitions: ReadonlyMap<string, unknown>;
+  next?: (snapshot: unknown, event: EventObject) => unknown;
+}
+
+/**
+ * For each machine, the nodes that have a `*` transition, each paired with a copy that has none.
+ */
+const twins = new WeakMap<object, readonly (readonly [NodeInternals, NodeInternals])[]>();
+
+function twinsOf(machine: AnyActorLogic): readonly (readonly [NodeInternals, NodeInternals])[] {
+  const { idMap } = machine as unknown as { idMap: ReadonlyMap<string, NodeInternals> };
+  let found = twins.get(idMap);
+  if (found) return found;
+  found = [...idMap.values()]
+    .filter(({ transitions }) => transitions.has('*'))
+    .map((node) => {
+      const named = new Map([...node.transitions].filter(([descriptor]) => descriptor !== '*'));
+      return [node, Object.create(node, { transitions: { value: named } }) as NodeInternals];
+    });
+  twins.set(idMap, found);
+  return found;
+}
+
+/** Calls `deliver` with `*` transitions disabled for lifecycle events and supervisor commands. */
+function withoutWildcards(machine: AnyActorLogic, deliver: () => void): void {
+  const nodes = twinsOf(machine);
+  for (const [node, twin] of nodes) {
+    const { next } = node;
+    node.next = (snapshot, event) =>
+      next?.call(isLifecycle(event) || isCommand(event) ? twin : node, snapshot, event);
+  }
+  try {
+    deliver();
+  } finally {
+    // This restores the prototype's method.
+    for (const [node] of nodes) delete node.next;
+  }
+}
+
+/**
+ * Runs a failed callback's cleanup, which XState does only on a normal stop. Returns any error that
+ * the cleanup throws.
+ */
+function cleanUp(actor: ActorInternals): unknown {
+  if (isMachine(actor.logic)) return undefined;
+  const snapshot = { ...actor._snapshot, status: 'active', error: undefined };
+  try {
+    actor.logic.transition(snapshot, STOP_SIGNAL, actor._actorScope as never);
+    return undefined;
+  } catch (error) {
+    return error;
+  }
+}

@@ -1,0 +1,283 @@
+/**
+ * The XState internals that the adapter relies on. An actor's parent can be any object with
+ * `system` and `_send`. `system._relay`, `_unregister`, `_sendInspectionEvent` and `scheduler` can
+ * be replaced. `Actor` has `_stop`, `_error`, `_processingStatus`, `_parent`, `_actorScope` and
+ * `mailbox`. A spec checks each of these against XState.
+ */
+import {
+  createActor,
+  type AnyActorLogic,
+  type AnyActorRef,
+  type AnyStateMachine,
+  type EventObject,
+  type Observer,
+  type Snapshot,
+} from 'xstate';
+import {
+  OLD_RESUME_COMMAND,
+  OLD_STOP_COMMAND,
+  RESUME_COMMAND,
+  STOP_COMMAND,
+} from '../delivery/commands.ts';
+import { Cell, type CellHost } from '../delivery/cell.ts';
+import type { TransitionDefinition } from '../inspection/inspection.types.ts';
+import { assign, fromCallback } from './five.ts';
+
+/** The property that holds an actor's cell. */
+export const CELL = Symbol('cell');
+/** XState's event for stopping immediately. */
+export const STOP_SIGNAL = { type: 'xstate.stop' };
+/** A value of `_processingStatus`. */
+export const NOT_STARTED = 0;
+/** A value of `_processingStatus`. */
+export const RUNNING = 1;
+/** A value of `_processingStatus`. */
+export const STOPPED = 2;
+
+/** The internal fields of an XState actor. */
+export interface ActorInternals {
+  readonly id: string;
+  readonly systemId?: string | undefined;
+  /** Whether the actor sends each new snapshot to its parent. */
+  readonly _syncSnapshot?: boolean | undefined;
+  /** `snapshot` is set if the actor was restored. */
+  readonly options: { readonly id?: string; readonly snapshot?: unknown };
+  /** The name of the actor's logic, or the logic itself. */
+  readonly src: unknown;
+  logic: AnyActorLogic;
+  readonly _parent: ActorInternals | ParentPort | undefined;
+  readonly _processingStatus: number;
+  readonly _actorScope: unknown;
+  readonly system: SystemInternals;
+  readonly mailbox: { readonly _current: { readonly value: EventObject } | null };
+  _snapshot: Snapshot<unknown>;
+  start: () => unknown;
+  _stop(): void;
+  _send(event: EventObject): void;
+  _error(error: unknown): void;
+  [CELL]?: Cell;
+}
+
+/** The fields of XState's inspection events that the adapter reads. */
+export interface InspectionSeen {
+  readonly type: string;
+  readonly actorRef: ActorInternals;
+  readonly sourceRef?: ActorInternals | undefined;
+  readonly event: EventObject;
+  readonly snapshot?: Snapshot<unknown>;
+  /** Present on `@xstate.microstep`. */
+  readonly _transitions?: readonly TransitionDefinition[];
+}
+
+/** The internal fields of an XState actor system. */
+export interface SystemInternals {
+  get(this: void, id: string): unknown;
+  _relay(this: void, source: ActorInternals | undefined, target: Target, event: EventObject): void;
+  _bookId(this: void): string;
+  _register(this: void, sessionId: string, actor: ActorInternals): string;
+  _unregister(this: void, actor: ActorInternals): void;
+  _sendInspectionEvent(this: void, seen: InspectionSeen): void;
+  inspect(this: void, observer: Observer<unknown> | ((seen: unknown) => void)): unknown;
+  /** False while inspection events have no observer. Undefined on an unmodified XState system. */
+  _isInspected?: boolean;
+  scheduler: {
+    schedule(
+      source: ActorInternals,
+      target: Target,
+      event: EventObject,
+      delay: number,
+      id?: string,
+    ): void;
+    cancel(source: ActorInternals, id: string): void;
+    cancelAll(source: ActorInternals): void;
+  };
+}
+
+/** Any recipient of an event. */
+export type Target = ActorInternals | ParentPort | PathRef;
+
+/**
+ * Returns the name of an actor's logic, ignoring the names that XState generates for inline logic.
+ */
+export const srcOf = ({ src }: ActorInternals): string | undefined =>
+  typeof src === 'string' && !src.startsWith('xstate.') ? src : undefined;
+
+/** Exposes an actor's internal fields. */
+export const internals = (actor: unknown): ActorInternals => actor as ActorInternals;
+
+/** An action as XState passes it to the executor. */
+export interface CustomAction {
+  readonly type: string;
+  readonly params: unknown;
+  readonly info: unknown;
+  readonly exec?: ((info: unknown, params: unknown) => void) | undefined;
+}
+
+type Perform = (action: CustomAction) => void;
+
+/**
+ * Executes an action. XState's development build warns about calling `assign` and similar functions
+ * inside an action, but only if one of its own actors executes it.
+ */
+export const perform: Perform = String(assign).includes('console.warn')
+  ? (
+      internals(createActor(fromCallback(() => {})).start())._actorScope as {
+        actionExecutor: Perform;
+      }
+    ).actionExecutor
+  : ({ exec, info, params }) => exec?.(info, params);
+
+/** The parent that XState sees for a supervised actor. It represents the supervisor. */
+export class ParentPort {
+  readonly id: string;
+  readonly sessionId: string;
+  readonly system: unknown;
+
+  constructor(id: string, path: string, system: unknown) {
+    this.id = id;
+    this.sessionId = path;
+    this.system = system;
+  }
+
+  /** Unused, because all events arrive through `_relay`, which knows the sender. */
+  _send(): void {}
+}
+
+/**
+ * The ref that `system.get(path)` returns for a tree path. It resolves the recipient each time an
+ * event is sent.
+ */
+export class PathRef {
+  readonly id: string;
+  readonly sessionId: string;
+  readonly #host: CellHost;
+
+  constructor(path: string, host: CellHost) {
+    this.id = path;
+    this.sessionId = path;
+    this.#host = host;
+  }
+
+  send(event: EventObject): void {
+    this.#host.mail(this.id, event);
+  }
+
+  /** Called when an actor outside any tree sends an event. */
+  _send(event: EventObject): void {
+    this.send(event);
+  }
+
+  /** Two trees may have the same paths. */
+  isOf(host: CellHost): boolean {
+    return this.#host === host;
+  }
+}
+
+type SystemClass = new () => SystemInternals;
+
+/** One class per tree, so that a system costs only one object until an ID is registered. */
+const classes = new WeakMap<SystemInternals, SystemClass>();
+
+/**
+ * Creates the XState system seen by one supervised actor and its descendants. Their `systemId`s are
+ * private, as with separate `createActor` calls. Everything else is shared with the tree.
+ */
+export function createOwnSystem(tree: SystemInternals): SystemInternals {
+  let OwnSystem = classes.get(tree);
+  if (!OwnSystem) classes.set(tree, (OwnSystem = classFor(tree)));
+  return new OwnSystem();
+}
+
+function classFor(tree: SystemInternals): SystemClass {
+  class OwnSystem {
+    #actors: Map<string, ActorInternals> | undefined = undefined;
+
+    get get() {
+      return (id: string): unknown => this.#actors?.get(id) ?? tree.get(id);
+    }
+
+    get getAll() {
+      return (): Record<string, unknown> => Object.fromEntries(this.#actors ?? []);
+    }
+
+    _set(id: string, actor: ActorInternals): void {
+      this.#actors ??= new Map();
+      const existing = this.#actors.get(id);
+      if (existing && existing !== actor)
+        throw new Error(`Actor with system ID '${id}' already exists.`);
+      this.#actors.set(id, actor);
+    }
+
+    _unregister(actor: ActorInternals): void {
+      const { systemId } = actor;
+      if (systemId !== undefined && this.#actors?.get(systemId) === actor)
+        this.#actors.delete(systemId);
+      tree._unregister(actor);
+    }
+  }
+  Object.setPrototypeOf(OwnSystem.prototype, tree);
+  return OwnSystem as unknown as SystemClass;
+}
+
+/**
+ * Whether logic is a machine. It avoids `instanceof`, because a program may load several copies of
+ * XState.
+ */
+export const isMachine = (logic: unknown): logic is AnyStateMachine =>
+  typeof logic === 'object' && logic !== null && 'idMap' in logic && 'getTransitionData' in logic;
+
+/**
+ * Whether a machine explicitly handles the event in any state. Wildcards do not count, and other
+ * logic handles none.
+ */
+export const declares = (logic: AnyActorLogic, { type }: EventObject): boolean =>
+  isMachine(logic) && (logic.events as readonly string[]).includes(type);
+
+const stopCommands = new WeakMap<AnyActorLogic, EventObject | null>();
+
+/** Returns the event that asks this logic to stop, or null if it must be stopped immediately. */
+export function stopCommandOf(logic: AnyActorLogic): EventObject | null {
+  let command = stopCommands.get(logic);
+  if (command === undefined) {
+    const named = [STOP_COMMAND, OLD_STOP_COMMAND].find((one) => declares(logic, one)) ?? null;
+    // In a machine without a final state, `stop` is an ordinary event, and waiting for an exit
+    // would be pointless.
+    command = named === OLD_STOP_COMMAND && !hasEnd(logic) ? null : named;
+    stopCommands.set(logic, command);
+  }
+  return command;
+}
+
+const hasEnd = (logic: AnyActorLogic): boolean =>
+  isMachine(logic) && Object.values(logic.root.states).some(({ type }) => type === 'final');
+
+/** Returns the event that tells this logic it has resumed from a snapshot. */
+export function resumeCommandOf(logic: AnyActorLogic): EventObject | undefined {
+  if (declares(logic, RESUME_COMMAND)) return RESUME_COMMAND;
+  // A `resume` handled by just one state is an ordinary event. A paused player must stay paused.
+  const isForAll = isMachine(logic) && logic.root.transitions.has(OLD_RESUME_COMMAND.type);
+  return isForAll ? OLD_RESUME_COMMAND : undefined;
+}
+
+/** Returns an actor's cell. A spawned or invoked actor gets one on first use. */
+export function cellOf(host: CellHost, actor: ActorInternals): Cell {
+  let cell = actor[CELL];
+  if (!cell) {
+    const parent = actor._parent;
+    const keeper = parent && !(parent instanceof ParentPort) ? cellOf(host, parent) : undefined;
+    cell = new Cell(keeper?.host ?? host, undefined, keeper, keeper?.incarnation ?? 0);
+    cell.actor = actor as unknown as AnyActorRef;
+    actor[CELL] = cell;
+  }
+  return cell;
+}
+
+/** Whether `source` is the actor itself or one of its descendants. */
+export function isOwn(source: unknown, actor: unknown): boolean {
+  for (let at = source; at; at = internals(at)._parent) if (at === actor) return true;
+  return false;
+}
+
+/** Recovers the snapshot from before a crash, which XState keeps alongside the error. */
+export const beforeCrash = (last: Snapshot<unknown> | undefined): Snapshot<unknown> | undefined =>
+  last?.status === 'error' ? ({ ...last, status: 'active', error: undefined } as never) : last;
