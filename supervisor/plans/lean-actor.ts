@@ -89,8 +89,8 @@ class LeanActor {
   _processingStatus = 0;
   [CELL]: Cell | undefined = undefined;
   used: Used | undefined = undefined;
-  /** Present only once the actor has reported a microstep. */
-  declare [MICROSTEPS]?: number;
+  /** Always present, so that inspected and uninspected actors share one hidden class in V8. */
+  [MICROSTEPS] = 0;
   #mailbox: LeanMailbox | undefined = undefined;
   #sessionId: string | undefined = undefined;
 
@@ -188,7 +188,7 @@ class LeanActor {
   /** Runs the deferred tasks. Delegates to XState if the actor has observers or has finished. */
   update(snapshot: Snapshot<unknown>, event: EventObject): void {
     this._snapshot = snapshot;
-    if (this[MICROSTEPS]) this[MICROSTEPS] = 0;
+    this[MICROSTEPS] = 0;
     try {
       const tasks = this.used?.tasks;
       if (tasks) for (let task = tasks.shift(); task; task = tasks.shift()) task();
