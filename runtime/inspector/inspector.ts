@@ -15,7 +15,7 @@ import { Session, type InspectorSources, type Member } from './session.ts';
 const HEAP_MB_MAX = 1_024;
 
 /** One server, and the trees that it shows. */
-interface Page {
+interface Instance {
   readonly session: Session;
   readonly options: InspectorOptions;
   readonly follows: boolean;
@@ -23,7 +23,7 @@ interface Page {
 }
 
 /** The pages that later trees of this process may join, each with the lowest free number. */
-const sharedPages = new Map<number, Page>();
+const sharedInstances = new Map<number, Instance>();
 
 /**
  * Starts the web inspector for a running tree, on a server of its own on 127.0.0.1. Recording adds a
@@ -36,7 +36,7 @@ export function startInspector(
   sources: InspectorSources = {},
 ): Promise<Inspector> {
   const member = memberOf(tree, options, sources);
-  return inspectorOf(openPage(member, options), [tree.path], tree);
+  return inspectorOf(openInstance(member, options), [tree.path], tree);
 }
 
 /**
@@ -53,30 +53,34 @@ export async function joinInspector(
     throw inspectError('MESH_ERR_INSPECT_UNKNOWN', 'startInspector needs at least one tree.');
   const member = memberOf(tree, options, sources);
   const { title: _, ...untitled } = options;
-  const found = sharedPages
+  const found = sharedInstances
     .values()
-    .find((page) => suits(page, options) && page.session.hasRoomFor(member));
-  const page = found ?? openSharedPage(member, options);
+    .find((instance) => isCompatible(instance, options) && instance.session.hasRoomFor(member));
+  const instance = found ?? openSharedInstance(member, options);
   const name = found?.session.add(member) ?? tree.path;
-  const names = others.map((other) => page.session.add(memberOf(other, untitled, sources)));
-  return inspectorOf(page, [name, ...names], tree);
+  const names = others.map((other) => instance.session.add(memberOf(other, untitled, sources)));
+  return inspectorOf(instance, [name, ...names], tree);
 }
 
 /** A tree that asks for a port, or for other server settings, gets a server of its own. */
-const suits = ({ options, follows }: Page, wanted: InspectorOptions): boolean =>
+const isCompatible = ({ options, follows }: Instance, wanted: InspectorOptions): boolean =>
   !wanted.port &&
   wanted.pageDir === options.pageDir &&
   String(wanted.allowedHosts ?? '') === String(options.allowedHosts ?? '') &&
   (wanted.follow ?? follows) === follows;
 
-function openSharedPage(first: Member, options: InspectorOptions): Page {
+function openSharedInstance(first: Member, options: InspectorOptions): Instance {
   let number = 0;
-  while (sharedPages.has(number)) number++;
-  const page = openPage(first, options, (options.follow ?? isWatchMode()) ? number : undefined);
-  sharedPages.set(number, page);
-  const forget = (): boolean => sharedPages.delete(number);
-  void page.server.then(({ ended }) => ended.then(forget), forget);
-  return page;
+  while (sharedInstances.has(number)) number++;
+  const instance = openInstance(
+    first,
+    options,
+    (options.follow ?? isWatchMode()) ? number : undefined,
+  );
+  sharedInstances.set(number, instance);
+  const forget = (): boolean => sharedInstances.delete(number);
+  void instance.server.then(({ ended }) => ended.then(forget), forget);
+  return instance;
 }
 
 const memberOf = (tree: Tree, options: InspectorOptions, sources: InspectorSources): Member => ({
@@ -87,7 +91,7 @@ const memberOf = (tree: Tree, options: InspectorOptions, sources: InspectorSourc
 });
 
 /** With `followedAs`, the page takes over from the page of that number in the previous run. */
-function openPage(first: Member, options: InspectorOptions, followedAs?: number): Page {
+function openInstance(first: Member, options: InspectorOptions, followedAs?: number): Instance {
   const session = new Session(first.tree, undefined, first);
   const serve = (port: number | undefined, followKey?: string) =>
     serveLocally({ ...options, port: port ?? 0 }, { title: '', hasMesh: false, followKey });
@@ -118,7 +122,7 @@ function openPage(first: Member, options: InspectorOptions, followedAs?: number)
 }
 
 async function inspectorOf(
-  { session, server }: Page,
+  { session, server }: Instance,
   names: readonly string[],
   tree: Tree,
 ): Promise<Inspector> {

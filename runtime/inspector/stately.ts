@@ -27,33 +27,33 @@ export function feedStately(tree: Tree, notify: (frames: readonly string[]) => v
     if (frames.length > 0) notify(frames.splice(0));
   };
   const end = tree.inspect((seen) => {
-    const say = (type: string, sessionId: string, fields: object): void => {
+    const emit = (type: string, sessionId: string, fields: object): void => {
       const common = { rootId: tree.path, createdAt: `${seen.atMs}`, id: null, _version: PROTOCOL };
       frames.push(JSON.stringify({ type: `@xstate.${type}`, sessionId, ...common, ...fields }));
       if (frames.length >= BATCH_MAX) flush();
       flushing ??= setImmediate(flush);
     };
-    const sayActor = (path: string, name = idOf(path), snapshot = tree.snapshotOf(path)): void => {
+    const emitActor = (path: string, name = idOf(path), snapshot = tree.snapshotOf(path)): void => {
       const definition = definitionOf(machineOfSnapshot(snapshot)) ?? JSON.stringify({ id: name });
       const parentId = parentOf(path) ?? undefined;
-      say('actor', path, { name, parentId, definition, snapshot: framed(snapshot) });
+      emit('actor', path, { name, parentId, definition, snapshot: framed(snapshot) });
     };
-    const sayTree = ({ path, children }: TreeNode): void => {
-      sayActor(path);
-      for (const child of children) sayTree(child);
+    const emitTree = ({ path, children }: TreeNode): void => {
+      emitActor(path);
+      for (const child of children) emitTree(child);
     };
     // This protocol has no frames for emitted events, lost messages, timers or lost entries.
     if (seen.type === 'tree.described') {
-      sayTree(seen.tree);
+      emitTree(seen.tree);
       for (const { path, snapshot, src } of seen.actors)
-        if (tree.snapshotOf(path) === undefined) sayActor(path, src, snapshot);
+        if (tree.snapshotOf(path) === undefined) emitActor(path, src, snapshot);
     } else if (seen.type === 'actor.started' || seen.type === 'actor.restarted')
-      sayActor(seen.path, seen.src);
-    else if (seen.type === 'actor.stopped') say('snapshot', seen.path, STOPPED);
+      emitActor(seen.path, seen.src);
+    else if (seen.type === 'actor.stopped') emit('snapshot', seen.path, STOPPED);
     else if (seen.type === 'event.delivered')
-      say('event', seen.path, { event: shown(seen.event), sourceId: seen.source });
+      emit('event', seen.path, { event: shown(seen.event), sourceId: seen.source });
     else if (seen.type === 'transition.taken')
-      say('snapshot', seen.path, { event: shown(seen.event), snapshot: framed(seen.snapshot) });
+      emit('snapshot', seen.path, { event: shown(seen.event), snapshot: framed(seen.snapshot) });
   });
   return () => {
     end();

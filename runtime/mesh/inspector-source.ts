@@ -2,7 +2,7 @@
 import { MACHINES } from '../charts/catalog.ts';
 import { gossipOf } from '../inspector/views/gossip-source.ts';
 import type { AppManifest, MeshSource } from '../inspector/views/mesh-source.types.ts';
-import type { JobLine, Members, TroubleLine } from '../inspector/ui/views.types.ts';
+import type { JobLine, ServerList, ProblemLine } from '../inspector/ui/views.types.ts';
 import type { Digest } from '../../machines/kernel/ids.ts';
 import type { Origin } from '../../machines/workload/plan.ts';
 import { FOLDER_PLACEHOLDER, SITE_PLACEHOLDER } from '../../machines/workload/manifest.schema.ts';
@@ -93,8 +93,8 @@ export function inspectorSource(
         (error) => ports.warn(`reading the logs of ${app}`, error),
       );
     },
-    troubles: async () => troublesIn(await mesh().notices()),
-    members: () => membersOf(parts),
+    problems: async () => troublesIn(await mesh().notices()),
+    serverList: () => membersOf(parts),
     usage: () => measurements.all(),
     trend: (app) => measurements.trendOf(app),
     disk: (app) => measurements.diskOf(app),
@@ -105,7 +105,7 @@ export function inspectorSource(
   };
 }
 
-async function membersOf({ machine, machines, fabric }: MeshParts): Promise<Members | null> {
+async function membersOf({ machine, machines, fabric }: MeshParts): Promise<ServerList | null> {
   if (machines === undefined) return null;
   const [views, nodes] = [machines.view(), await fabric.nodes()];
   return {
@@ -122,7 +122,7 @@ async function membersOf({ machine, machines, fabric }: MeshParts): Promise<Memb
 const SHOWN_BY_APPS: ReadonlySet<string> = new Set(['crash', 'deployment']);
 
 /** Lists the open incidents and the failing alert channels. */
-function troublesIn({ troubles, receivers }: NoticesView): TroubleLine[] {
+function troublesIn({ troubles, receivers }: NoticesView): ProblemLine[] {
   const untold = receivers
     .filter(({ problem }) => problem !== null)
     .map(({ name, address, problem }) => ({

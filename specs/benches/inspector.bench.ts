@@ -27,7 +27,7 @@ async function openPages() {
   const program = await startProgram('ours');
   const ours = await measuredPage(program.url, 'plant-1');
   const empty = await measuredPage('about:blank');
-  program.say(`pace ${EVENTS_A_SECOND}`);
+  program.send(`pace ${EVENTS_A_SECOND}`);
   return {
     ours,
     empty,
@@ -42,7 +42,7 @@ const late =
   (who: 'ours' | 'stately', what: 'actors' | 'events'): Measure =>
   async () => {
     await using program = await startProgram(who);
-    program.say(`pace ${EVENTS_A_SECOND}`);
+    program.send(`pace ${EVENTS_A_SECOND}`);
     using seen = await watch(who, program.url);
     const before = seen.events;
     await pause(LISTEN_MS);

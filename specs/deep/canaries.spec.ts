@@ -71,7 +71,7 @@ async function heard(url: string, protocols: string[] = []) {
   await once(socket, 'open');
   return {
     text: () => texts.join('\n'),
-    say: (message: object) => socket.send(JSON.stringify(message)),
+    send: (message: object) => socket.send(JSON.stringify(message)),
     [Symbol.dispose]: () => socket.terminate(),
   };
 }
@@ -89,7 +89,7 @@ describe('what a manifest gives a process', () => {
     const { origin, host } = new URL(url);
     using live = await heard(`ws://${host}/live`, protocolsOf(session));
     using stately = await heard(statelyUrl);
-    live.say({ type: 'resume', cursor: 0 });
+    live.send({ type: 'resume', cursor: 0 });
     const recording: string[] = [];
     const stop = new AbortController();
     const recorded = (async () => {
@@ -124,7 +124,7 @@ describe('what a manifest gives a process', () => {
     const get = async (path: string) => (await fetch(`${origin}/api/${path}`, { headers })).text();
     const actors = JSON.parse(await get('tree')) as { path: string }[];
     const [instance] = actors.filter(({ path }) => path.includes('@instances/shop-'));
-    live.say({ type: 'watch', path: instance?.path });
+    live.send({ type: 'watch', path: instance?.path });
     await until(() => live.text().includes('"DATABASE_URL":"(secret)"'));
     await until(() => stately.text().includes('"DATABASE_URL":"(secret)"'));
     const seen: Record<string, string> = { failed: JSON.stringify(failed) };

@@ -189,7 +189,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
   it('says above the apps what is wrong beside them, and what to type', async () => {
     const text = 'The disk of alpha is full: 12 MB are left.';
     const troubles = async () => [{ app: null, text, command: 'mesh node ls' }];
-    await using at = await world({ sources: { mesh: { ...sampleMesh(), troubles } } });
+    await using at = await world({ sources: { mesh: { ...sampleMesh(), problems: troubles } } });
     await at.open('Apps');
     const trouble = at.page.locator('.trouble', { hasText: text });
     await trouble.getByText('mesh node ls').waitFor();

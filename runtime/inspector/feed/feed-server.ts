@@ -30,11 +30,11 @@ import { closeServer } from '../../system/close-server.ts';
 import { relayInUse } from '../../gossip/message-view.ts';
 import { inspectError } from '../errors.ts';
 import { feedPageDir } from '../page-dir.ts';
-import { sessionDoor, type Door } from '../server/door.ts';
+import { sessionAuthenticator, type Authenticator } from '../server/authenticator.ts';
 import { Sessions } from '../server/sessions.ts';
 import { WebSocketRouter } from '../server/websocket-router.ts';
-import { refuse, type Env } from '../server/answers.ts';
-import { protect, withPage } from '../server/app.ts';
+import { refuse, type Env } from '../server/replies.ts';
+import { protect, withUi } from '../server/app.ts';
 import type { FeedPeer, FeedEvent } from '../ui/feed/wire.types.ts';
 
 export interface FeedOptions {
@@ -65,12 +65,12 @@ export async function serveFeed(
   options: FeedOptions = {},
 ): Promise<FeedServer> {
   const { sessions = new Sessions(), allowedHosts = [] } = options;
-  const door = sessionDoor({ sessions, allowedHosts });
+  const authenticator = sessionAuthenticator({ sessions, allowedHosts });
   const pageDir = options.pageDir ?? (await feedPageDir());
-  const app = createFeedApp(door, source, pageDir);
+  const app = createFeedApp(authenticator, source, pageDir);
   const ended = new AbortController();
   const router = new WebSocketRouter({
-    door,
+    authenticator,
     routes: {
       '/live': {
         find: ({ searchParams }) => {
@@ -123,9 +123,13 @@ const filterQuery = z.object({
 const readBody = z.strictObject({ row: z.int().min(0) });
 const ruleBody = z.strictObject({ who: name, rule: z.enum(['muted', 'blocked']).nullable() });
 
-export function createFeedApp(door: Door, source: FeedSource, pageDir: string): Hono<Env> {
+export function createFeedApp(
+  authenticator: Authenticator,
+  source: FeedSource,
+  pageDir: string,
+): Hono<Env> {
   const app = new Hono<Env>();
-  protect(app, door);
+  protect(app, authenticator);
   app.get('/api/peer', async (context) => {
     const { peerId, publicKey, meshId, relays, groups: all } = await source.info();
     const peers = (await source.peers()).map((one) => ({
@@ -158,7 +162,7 @@ export function createFeedApp(door: Door, source: FeedSource, pageDir: string): 
         'MESH_ERR_INSPECT_REQUEST',
         'The body must be JSON with "text" and at most one of "replyTo", "to" and "group".',
       );
-    return context.json(await say(source, body.data), 201);
+    return context.json(await sendMessage(source, body.data), 201);
   });
   app.post('/api/read', async (context) => {
     const body = readBody.safeParse(jsonIn(await bodyText(context)));
@@ -180,16 +184,18 @@ export function createFeedApp(door: Door, source: FeedSource, pageDir: string): 
       );
     return context.json(await source.setRule(body.data));
   });
-  return withPage(app, pageDir);
+  return withUi(app, pageDir);
 }
 
-function say(
+function sendMessage(
   source: FeedSource,
-  said: z.output<typeof postBody>,
+  input: z.output<typeof postBody>,
 ): Promise<{ readonly id: string }> {
-  if ('to' in said || 'group' in said) return source.send(said);
-  const { text: answer, replyTo } = said;
-  return replyTo === undefined ? source.post(said) : source.reply({ id: replyTo, text: answer });
+  if ('to' in input || 'group' in input) return source.send(input);
+  const { text: replyText, replyTo } = input;
+  return replyTo === undefined
+    ? source.post(input)
+    : source.reply({ id: replyTo, text: replyText });
 }
 
 /** Returns an empty string if the body is too long or its type is not JSON. */

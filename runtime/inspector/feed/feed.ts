@@ -9,14 +9,14 @@ import type {
 import type { FeedOptions, FeedServer } from './feed-server.ts';
 
 /** Sessions older than this need a new URL. */
-const PAGES_LIFE_MS = 7 * 86_400_000;
+const SESSION_LIFETIME_MS = 7 * 86_400_000;
 
 /** The port and session hashes that let open tabs reconnect after a restart. */
-const openPagesSchema = z.strictObject({
+const savedSessionsSchema = z.strictObject({
   port: z.int().min(1).max(65_535),
   sessions: z.array(z.string().regex(/^[0-9a-f]{64}$/)).max(64),
 });
-type OpenPages = z.output<typeof openPagesSchema>;
+type SavedSessions = z.output<typeof savedSessionsSchema>;
 
 /** A peer's feed server. It starts on request, or at startup if a tab may still be open. */
 class Feed implements FeedPage {
@@ -43,9 +43,9 @@ class Feed implements FeedPage {
   }
 
   async resume(): Promise<void> {
-    const pages = this.#openPages();
-    if (pages === undefined) return;
-    this.#running ??= this.#open({ port: pages.port });
+    const saved = this.#readSessions();
+    if (saved === undefined) return;
+    this.#running ??= this.#open({ port: saved.port });
     await this.#running;
   }
 
@@ -63,9 +63,9 @@ class Feed implements FeedPage {
       import('../server/sessions.ts'),
     ]);
     let port = 0;
-    const sessions = new Sessions(this.#openPages()?.sessions, (hashes) => {
-      const pages: OpenPages = { port, sessions: [...hashes] };
-      writeFileSync(this.#file, JSON.stringify(pages), { mode: 0o600 });
+    const sessions = new Sessions(this.#readSessions()?.sessions, (hashes) => {
+      const saved: SavedSessions = { port, sessions: [...hashes] };
+      writeFileSync(this.#file, JSON.stringify(saved), { mode: 0o600 });
     });
     try {
       const server = await serveFeed(this.#source, { ...options, sessions });
@@ -77,10 +77,10 @@ class Feed implements FeedPage {
     }
   }
 
-  #openPages(): OpenPages | undefined {
+  #readSessions(): SavedSessions | undefined {
     try {
-      if (Date.now() - statSync(this.#file).mtimeMs > PAGES_LIFE_MS) return undefined;
-      return openPagesSchema.parse(JSON.parse(readFileSync(this.#file, 'utf8')));
+      if (Date.now() - statSync(this.#file).mtimeMs > SESSION_LIFETIME_MS) return undefined;
+      return savedSessionsSchema.parse(JSON.parse(readFileSync(this.#file, 'utf8')));
     } catch {
       // The file is missing or was truncated by a full disk, so open tabs need a new URL.
       return undefined;

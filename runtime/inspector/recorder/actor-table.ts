@@ -24,7 +24,7 @@ import { rootOf, type Trees } from './trees.ts';
 export type OpenRow = { -readonly [Key in keyof LogRow]: LogRow[Key] };
 
 /** A step is converted for display the first time it is viewed. */
-export interface KeptStep {
+export interface RecordedStep {
   readonly seen: Pick<TransitionTaken, 'path' | 'atMs' | 'event' | 'snapshot' | 'transitions'>;
   readonly seq: number;
   readonly refusedBy: string | undefined;
@@ -45,7 +45,7 @@ export interface Actor {
   restarts: number;
   lastError?: LastError;
   /** Whether this incarnation has exited. */
-  isOver: boolean;
+  hasExited: boolean;
   /** The latest crash of this or an earlier incarnation. */
   crash?: Crash | undefined;
   /** The key of the previous incarnation among the ended actors. */
@@ -61,7 +61,7 @@ export interface Actor {
   /** The paths of the actors that its machine spawned or invoked. */
   owned?: Set<string>;
   /** Oldest first. */
-  readonly steps: KeptStep[];
+  readonly steps: RecordedStep[];
   /** The newest inspection entry, which can be queried for timers. */
   timed: Pick<InspectedActor, 'timers'> | undefined;
 }
@@ -76,7 +76,7 @@ const newActor = (path: string, kind: ActorRow['kind'], sinceMs: number): Actor 
   status: 'running',
   state: undefined,
   restarts: 0,
-  isOver: false,
+  hasExited: false,
   events: 0,
   sinceMs,
   isDirty: false,
@@ -217,7 +217,7 @@ export class ActorTable {
 
   started({ type, path, atMs, incarnation, src }: Started): void {
     const actor = this.at(path, this.#kindOf(path), atMs);
-    if (actor.isOver) this.renew(actor, type === 'actor.restarted');
+    if (actor.hasExited) this.renew(actor, type === 'actor.restarted');
     if (actor.kind === 'own') actor.src = src;
     actor.sinceMs = atMs;
     actor.status = 'running';
@@ -226,8 +226,8 @@ export class ActorTable {
 
   /** Reuses the entry of an actor that has exited for the next actor at its path. */
   renew(actor: Actor, isRestart: boolean): void {
-    actor.previous = this.#keep(actor);
-    Object.assign(actor, { isOver: false, status: 'running', snapshot: undefined });
+    actor.previous = this.#copyToEnded(actor);
+    Object.assign(actor, { hasExited: false, status: 'running', snapshot: undefined });
     this.#unsettled.add(actor.path);
     if (isRestart) return;
     // Another actor has taken the path, so it must not inherit a history.
@@ -238,9 +238,9 @@ export class ActorTable {
   stopped(path: string, atMs: number, crash?: Crash): void {
     const actor = this.at(path, this.#kindOf(path), atMs);
     if (crash) actor.crash = crash;
-    if (crash || !actor.isOver) actor.status = crash ? 'crashed' : 'stopped';
+    if (crash || !actor.hasExited) actor.status = crash ? 'crashed' : 'stopped';
     actor.sinceMs = atMs;
-    actor.isOver = true;
+    actor.hasExited = true;
     actor.row = undefined;
     this.changed(actor);
     this.#unsettled.add(path);
@@ -271,10 +271,10 @@ export class ActorTable {
   #describe(node: TreeNode): string[] {
     const actor = this.at(node.path, node.kind, node.sinceMs);
     const { status, restarts, sinceMs, state, incarnation, lastError } = node;
-    const isOver = status === 'stopped' || status === 'restarting';
+    const hasExited = status === 'stopped' || status === 'restarting';
     // The tree has no status `crashed`.
-    if (incarnation !== actor.incarnation || isOver !== actor.isOver) actor.status = status;
-    Object.assign(actor, { restarts, sinceMs, state, incarnation, lastError, isOver });
+    if (incarnation !== actor.incarnation || hasExited !== actor.hasExited) actor.status = status;
+    Object.assign(actor, { restarts, sinceMs, state, incarnation, lastError, hasExited });
     this.changed(actor);
     return [node.path, ...node.children.flatMap((child) => this.#describe(child))];
   }
@@ -300,21 +300,21 @@ export class ActorTable {
         known.set(parent, new Map(this.#trees.whichChildren(parent).map((one) => [one.id, one])));
       const child = known.get(parent)?.get(idOf(path));
       if (child) actor.restarts = child.restarts;
-      else if (actor.isOver) this.#remove(actor);
+      else if (actor.hasExited) this.#remove(actor);
     }
     this.#unsettled.clear();
   }
 
   #remove(actor: Actor): void {
     const { path } = actor;
-    this.#keep(actor);
+    this.#copyToEnded(actor);
     this.#actors.delete(path);
     this.#actors.get(parentOf(path) ?? '')?.owned?.delete(path);
     this.#gone.add(path);
   }
 
   /** Copies an actor to the ended ones, unless it is an effect that went well or only fell asleep. */
-  #keep(actor: Actor): string | undefined {
+  #copyToEnded(actor: Actor): string | undefined {
     const { path, kind, chart, snapshot, steps } = actor;
     const status = actor.status === 'crashed' ? 'crashed' : 'stopped';
     const isKeyed = (): unknown => this.#trees.at(path, (tree, own) => tree.cluster?.logicOf(own));
@@ -323,6 +323,12 @@ export class ActorTable {
         ? snapshot?.status !== 'done' && isKeyed()
         : chart === undefined && !this.ended.watched.has(path);
     if (isRoutine && status !== 'crashed') return undefined;
-    return this.ended.add({ ...actor, status, isOver: true, steps: [...steps], timed: undefined });
+    return this.ended.add({
+      ...actor,
+      status,
+      hasExited: true,
+      steps: [...steps],
+      timed: undefined,
+    });
   }
 }

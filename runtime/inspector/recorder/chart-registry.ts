@@ -41,7 +41,7 @@ export class ChartRegistry {
     const known = this.#byConfig.get(config);
     if (known !== undefined) return known;
     if (this.#byKey.size >= CHARTS_MAX) return undefined;
-    const entry = this.#keep(chartOf(machine));
+    const entry = this.#register(chartOf(machine));
     this.#byConfig.set(config, entry);
     return entry;
   }
@@ -51,7 +51,7 @@ export class ChartRegistry {
     const text = JSON.stringify(chart);
     const known = this.#byText.get(text);
     if (known !== undefined || this.#byKey.size >= CHARTS_MAX) return known;
-    const entry = this.#keep(chart);
+    const entry = this.#register(chart);
     this.#byText.set(text, entry);
     return entry;
   }
@@ -64,7 +64,7 @@ export class ChartRegistry {
     return new Map(this.#byKey.values().map(({ key, chart }) => [key, chart]));
   }
 
-  #keep(chart: Chart): KnownChart {
+  #register(chart: Chart): KnownChart {
     const states = [...statesOf(chart.root)];
     const own = states
       .flatMap((one) => one.transitions)
@@ -151,8 +151,9 @@ export function machineRows(
   const byMachine = Map.groupBy(actors, ({ machine }) => machine);
   return [...charts].map(([key, { name }]) => {
     const own = byMachine.get(key) ?? [];
-    const standing: Record<string, number> = {};
-    for (const { active } of own) for (const id of active) standing[id] = (standing[id] ?? 0) + 1;
-    return { key, name, actors: own.length, standing };
+    const stateCounts: Record<string, number> = {};
+    for (const { active } of own)
+      for (const id of active) stateCounts[id] = (stateCounts[id] ?? 0) + 1;
+    return { key, name, actors: own.length, standing: stateCounts };
   });
 }

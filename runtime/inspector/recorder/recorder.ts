@@ -28,7 +28,7 @@ import {
   idOf,
   rowOf,
   type Actor,
-  type KeptStep,
+  type RecordedStep,
   type OpenRow,
 } from './actor-table.ts';
 import { budgetOf } from './budget.ts';
@@ -85,7 +85,7 @@ export class Recorder {
   readonly #log = new Log();
   readonly close: () => void;
   /** Whether entries were lost or skipped, so that the rows must be rebuilt. */
-  #isBehind = false;
+  #isStale = false;
   #cursor = 0;
   /**
    * Reports arrive immediately but inspection entries a turn later, so a crash waits here for the
@@ -112,8 +112,8 @@ export class Recorder {
 
   /** Brings every actor up to date if entries were lost or skipped. */
   refresh(): this {
-    if (this.#isBehind) for (const { refresh } of this.#budgets.values()) refresh?.();
-    this.#isBehind = false;
+    if (this.#isStale) for (const { refresh } of this.#budgets.values()) refresh?.();
+    this.#isStale = false;
     return this;
   }
 
@@ -194,7 +194,7 @@ export class Recorder {
       incarnation,
       status,
       ...factsOf(snapshot, chart),
-      ...(actor.isOver && { accepts: [] }),
+      ...(actor.hasExited && { accepts: [] }),
       ...(snapshot?.output !== undefined &&
         !isInternal(actor.path) && { output: outputOf(snapshot.output, actor) }),
       ...(crash && { crash }),
@@ -213,11 +213,11 @@ export class Recorder {
   }
 
   machines(): MachineRow[] {
-    const standing = [...this.#table.all()].map(({ chart, snapshot }) => ({
+    const activeStates = [...this.#table.all()].map(({ chart, snapshot }) => ({
       machine: chart?.key,
       active: activeOf(snapshot),
     }));
-    return machineRows(this.charts.all(), standing);
+    return machineRows(this.charts.all(), activeStates);
   }
 
   /** Logs a user's action. */
@@ -269,7 +269,7 @@ export class Recorder {
         });
         return;
       case 'entries.lost':
-        this.#isBehind = true;
+        this.#isStale = true;
         this.#log.write({ atMs: seen.atMs, kind: 'lost', path: '', text: gapText(seen.lost) });
         return;
       default:
@@ -356,7 +356,7 @@ export class Recorder {
     const { path, atMs, incarnation, snapshot } = now;
     const actor = this.#table.at(path, 'own', atMs);
     const { steps, kind } = actor;
-    if (kind === 'own' && actor.isOver && snapshot !== actor.snapshot)
+    if (kind === 'own' && actor.hasExited && snapshot !== actor.snapshot)
       this.#table.renew(actor, false);
     const last = steps.at(-1)?.seen;
     if (snapshot !== (last?.snapshot ?? actor.snapshot ?? snapshot)) {
@@ -378,7 +378,7 @@ export class Recorder {
     const { path, incarnation, snapshot, event, transitions } = seen;
     const actor = this.#table.at(path, 'own', seen.atMs);
     // A state that is re-entered creates its new child before it stops the old one.
-    if (actor.isOver && event.type === 'xstate.init' && snapshot.status === 'active')
+    if (actor.hasExited && event.type === 'xstate.init' && snapshot.status === 'active')
       this.#table.renew(actor, false);
     this.#table.take(actor, incarnation, snapshot);
     const { row, chart } = actor;
@@ -390,7 +390,7 @@ export class Recorder {
       if (refusedBy !== undefined) row.refusedBy = refusedBy;
     }
     actor.timed = seen;
-    const step: KeptStep = { seen, seq: row?.seq ?? this.#log.seq, refusedBy };
+    const step: RecordedStep = { seen, seq: row?.seq ?? this.#log.seq, refusedBy };
     if (this.#onStep) {
       this.#onStep(path, stepOf(step), contextOf(snapshot));
       return;
@@ -468,7 +468,7 @@ function hasData(event: EventObject): boolean {
   return false;
 }
 
-const isIgnored = (step: KeptStep | undefined): boolean =>
+const isIgnored = (step: RecordedStep | undefined): boolean =>
   step?.seen.transitions?.length === 0 &&
   !['xstate.init', SKIPPED.type].includes(step.seen.event.type);
 
@@ -488,9 +488,9 @@ export function factsOf(snapshot: unknown, chart: KnownChart | undefined) {
   };
 }
 
-function shownStep(kept: KeptStep, chart: KnownChart | undefined): Step {
-  const { path, event, snapshot } = kept.seen;
-  const step = stepOf(kept);
+function shownStep(recorded: RecordedStep, chart: KnownChart | undefined): Step {
+  const { path, event, snapshot } = recorded.seen;
+  const step = stepOf(recorded);
   const name = chart?.names.get(step.event);
   // The payload of an event handled in a thread is not available here.
   const detail = step.event === event.type ? detailOf(path, event, name) : '';
@@ -507,7 +507,7 @@ const line = (
   kind: LogKind,
 ): Omit<LogRow, 'text' | 'seq'> => ({ atMs, kind, path });
 
-function stepOf({ seen, seq, refusedBy }: KeptStep): Omit<Step, 'context'> {
+function stepOf({ seen, seq, refusedBy }: RecordedStep): Omit<Step, 'context'> {
   const { atMs, event, snapshot, transitions } = seen;
   const shown = transitions === undefined ? threadShowOf(snapshot) : undefined;
   const step = {
@@ -553,10 +553,10 @@ function canTake(snapshot: AnyMachineSnapshot, event: EventObject): boolean {
 class Log {
   readonly #rows = new Ring<LogRow>(LOG_ROWS_MAX);
   #seq = 0;
-  #told = 0;
+  #sentSeq = 0;
 
   get hasFresh(): boolean {
-    return this.#seq > this.#told;
+    return this.#seq > this.#sentSeq;
   }
 
   /** The sequence number of the newest row. */
@@ -574,7 +574,7 @@ class Log {
   }
 
   isOpen({ seq }: LogRow): boolean {
-    return seq > this.#told;
+    return seq > this.#sentSeq;
   }
 
   all(): LogRow[] {
@@ -582,8 +582,8 @@ class Log {
   }
 
   takeFresh(): LogRow[] {
-    const fresh = this.#rows.newest(this.#seq - this.#told);
-    this.#told = this.#seq;
+    const fresh = this.#rows.newest(this.#seq - this.#sentSeq);
+    this.#sentSeq = this.#seq;
     return fresh;
   }
 }

@@ -49,26 +49,29 @@ export class Trees {
     for (let count = 2; this.#trees.has(name); count++) name = `${tree.path}~${count}`;
     const named = { name, tree, label };
     this.#trees.set(name, named);
-    for (const [observer, ends] of this.#observers) ends.set(name, subscribe(named, observer));
+    for (const [observer, unsubscribers] of this.#observers)
+      unsubscribers.set(name, subscribe(named, observer));
     return name;
   }
 
   remove(name: string): void {
     this.#trees.delete(name);
-    for (const [observer, ends] of this.#observers) {
-      ends.get(name)?.();
-      ends.delete(name);
+    for (const [observer, unsubscribers] of this.#observers) {
+      unsubscribers.get(name)?.();
+      unsubscribers.delete(name);
       observer.onRemoved(name);
     }
   }
 
   /** Observes all present and later trees. Returns a function that unsubscribes. */
   observe(observer: TreesObserver): () => void {
-    const ends = new Map(this.all().map((named) => [named.name, subscribe(named, observer)]));
-    this.#observers.set(observer, ends);
+    const unsubscribers = new Map(
+      this.all().map((named) => [named.name, subscribe(named, observer)]),
+    );
+    this.#observers.set(observer, unsubscribers);
     return () => {
       this.#observers.delete(observer);
-      for (const end of ends.values()) end();
+      for (const end of unsubscribers.values()) end();
     };
   }
 
@@ -108,7 +111,7 @@ function subscribe({ name, tree }: NamedTree, observer: TreesObserver): () => vo
     if (seen.type !== 'transition.taken') return renamed(seen);
     return Object.assign(renamed(seen), { state: seen.state, timers: () => seen.timers?.() ?? [] });
   };
-  const ends =
+  const unsubscribers =
     name === tree.path
       ? [tree.inspect(onEntry, options), tree.onReport(onReport)]
       : [
@@ -116,6 +119,6 @@ function subscribe({ name, tree }: NamedTree, observer: TreesObserver): () => vo
           tree.onReport((one) => onReport(renamed(one))),
         ];
   return () => {
-    for (const end of ends) end();
+    for (const end of unsubscribers) end();
   };
 }

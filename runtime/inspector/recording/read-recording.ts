@@ -1,5 +1,5 @@
 /** Parses a recording, distinguishing an invalid file from a truncated one. */
-import { setImmediate as turn } from 'node:timers/promises';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { isShallow, jsonIn } from '../../../machines/kernel/json.ts';
 import type { Chart } from '../../charts/chart.ts';
 import { inspectError } from '../errors.ts';
@@ -65,7 +65,7 @@ export async function readRecording(text: string): Promise<Recorded> {
         `it has ${line.length} characters, and the limit is ${LINE_CHARACTERS_MAX}`,
       );
     if (performance.now() - sliceMs > SLICE_MS) {
-      await turn();
+      await nextTurn();
       sliceMs = performance.now();
     }
     const value = jsonIn(line);

@@ -1,5 +1,5 @@
 /** Records a tree's activity for later replay. */
-import { setImmediate as turn, setTimeout as pause } from 'node:timers/promises';
+import { setImmediate as nextTurn, setTimeout as pause } from 'node:timers/promises';
 import type { AnyMachineSnapshot } from 'xstate';
 import type { Tree } from '../../../supervisor/index.ts';
 import { VERSION as WRITER } from '../../system/version.ts';
@@ -41,7 +41,7 @@ export async function* recordTree(
   const writer = new LineWriter(tree);
   const ended = new AbortController();
   void tree.ended.then(() => ended.abort());
-  const over = AbortSignal.any([ended.signal, ...(signal ? [signal] : [])]);
+  const stopped = AbortSignal.any([ended.signal, ...(signal ? [signal] : [])]);
   let [bytes, lines] = [0, 0];
   const header: Header = {
     format: FORMAT,
@@ -53,10 +53,10 @@ export async function* recordTree(
   try {
     yield JSON.stringify(header);
     for (let isFirst = true; ; isFirst = false) {
-      const isLast = over.aborted;
+      const isLast = stopped.aborted;
       // Observers are notified on a later turn, so wait for the initial state and for the final
       // events.
-      if (isFirst || isLast) await turn();
+      if (isFirst || isLast) await nextTurn();
       for (const line of isFirst ? writer.first() : writer.next()) {
         const text = JSON.stringify(line);
         bytes += Buffer.byteLength(text) + 1;
@@ -69,7 +69,7 @@ export async function* recordTree(
       }
       if (isLast) break;
       // After an abort, the loop runs once more to flush the remaining events.
-      await pause(DELTA_PERIOD_MS, undefined, { signal: over }).catch(() => undefined);
+      await pause(DELTA_PERIOD_MS, undefined, { signal: stopped }).catch(() => undefined);
     }
     yield end(ended.signal.aborted ? 'the tree ended' : 'asked');
   } finally {

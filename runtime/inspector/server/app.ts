@@ -9,27 +9,27 @@ import { inspectError } from '../errors.ts';
 import { RECORDING_BYTES_MAX } from '../recording/bounds.ts';
 import type { ViewName } from '../ui/views.types.ts';
 import type { Json } from '../ui/wire.types.ts';
-import { answered, refuse, refused, type Env, type Answer } from './answers.ts';
+import { respondWith, refuse, refused, type Env, type Reply } from './replies.ts';
 import { addChartRoutes } from './chart-routes.ts';
 import { addClusterRoutes } from './cluster-routes.ts';
-import type { Door } from './door.ts';
-import type { Elsewhere } from './elsewhere.ts';
-import type { Question } from './link.types.ts';
+import type { Authenticator } from './authenticator.ts';
+import type { RemoteInspectors } from './remote-inspectors.ts';
+import type { InspectorRequest } from './link.types.ts';
 import type { Recordings } from './recordings.ts';
 import type { Rows } from './rows.ts';
 import { shownTo } from './viewers.ts';
 
 export interface AppOptions {
-  readonly door: Door;
+  readonly authenticator: Authenticator;
   readonly pageDir: string;
   readonly rows: Rows;
   readonly recordings: Recordings;
-  readonly elsewhere: Elsewhere;
-  readonly ask: (question: Question) => Promise<Answer>;
+  readonly remotes: RemoteInspectors;
+  readonly ask: (request: InspectorRequest) => Promise<Reply>;
 }
 
 /** The security headers of every response. */
-const PAGE_HEADERS = {
+const SECURITY_HEADERS = {
   'Content-Security-Policy':
     "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; " +
     "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
@@ -69,17 +69,17 @@ const APP_ROUTES = /^\/api\/workloads(?:\/[a-z0-9-]+(?:\/[a-z]+)?)?$/;
 /** Creates the app that serves the UI and the REST API. */
 export function createApp(options: AppOptions): Hono<Env> {
   const app = new Hono<Env>();
-  protect(app, options.door);
+  protect(app, options.authenticator);
   restrictToOwnApps(app);
-  look(app, options);
-  change(app, options);
-  return withPage(app, options.pageDir, options.door.head);
+  addReadRoutes(app, options);
+  addChangeRoutes(app, options);
+  return withUi(app, options.pageDir, options.authenticator.head);
 }
 
 /** Adds the final routes: the static UI, the 404 response and the error handler. */
-export function withPage(app: Hono<Env>, pageDir: string, head = ''): Hono<Env> {
+export function withUi(app: Hono<Env>, pageDir: string, head = ''): Hono<Env> {
   app.all('/api/*', (context) => refuse(context, 'MESH_ERR_INSPECT_UNKNOWN', 'Not found.'));
-  app.get('*', (context) => page(context, pageDir, head));
+  app.get('*', (context) => serveUi(context, pageDir, head));
   // For example, a full disk prevents a session from being stored.
   app.onError((error, context) => {
     if (error instanceof CodedError) return refused(context, error.toJSON());
@@ -92,35 +92,35 @@ export function withPage(app: Hono<Env>, pageDir: string, head = ''): Hono<Env> 
  * Refuses unknown hosts, cross-origin changes and unauthenticated API requests. The static files
  * are public, because they include the login screen.
  */
-export function protect(app: Hono<Env>, door: Door): void {
+export function protect(app: Hono<Env>, authenticator: Authenticator): void {
   app.use(async (context, next) => {
     const headers = context.req.header();
-    if (!door.isOwnHost(headers))
+    if (!authenticator.isOwnHost(headers))
       return refuse(
         context,
         'MESH_ERR_INSPECT_HOST',
         'The Host header is not an allowed hostname.',
       );
-    if (context.req.method !== 'GET' && !door.isSameOrigin(headers))
+    if (context.req.method !== 'GET' && !authenticator.isSameOrigin(headers))
       return refuse(
         context,
         'MESH_ERR_INSPECT_ORIGIN',
         'The Origin header does not match this server.',
       );
     await next();
-    for (const [name, value] of Object.entries(PAGE_HEADERS)) context.header(name, value);
+    for (const [name, value] of Object.entries(SECURITY_HEADERS)) context.header(name, value);
     return undefined;
   });
-  door.addRoutes(app);
+  authenticator.addRoutes(app);
   app.use('/api/*', async (context, next) => {
-    const visitor = door.visitorOf(context.req.header());
-    if (visitor === undefined)
+    const user = authenticator.userOf(context.req.header());
+    if (user === undefined)
       return refuse(
         context,
-        door.refusal ?? 'MESH_ERR_INSPECT_TOKEN',
+        authenticator.refusal ?? 'MESH_ERR_INSPECT_TOKEN',
         'The request has no valid session.',
       );
-    context.set('visitor', visitor);
+    context.set('visitor', user);
     await next();
     return undefined;
   });
@@ -144,7 +144,7 @@ function restrictToOwnApps(app: Hono<Env>): void {
   });
   app.use('/api/workloads/:app/*', async (context, next) => {
     const name = context.req.param('app');
-    if (!context.get('visitor').mayLook(name))
+    if (!context.get('visitor').mayView(name))
       return refuse(
         context,
         'MESH_ERR_INSPECT_RIGHTS',
@@ -156,25 +156,25 @@ function restrictToOwnApps(app: Hono<Env>): void {
 }
 
 /** Queries the live tree, or the recording specified in the URL. */
-const asker =
+const createAsk =
   ({ ask, recordings }: AppOptions) =>
-  async (context: Context<Env>, question: Question): Promise<Answer> => {
+  async (context: Context<Env>, request: InspectorRequest): Promise<Reply> => {
     const id = context.req.query('recording');
     const replay = recordings.get(id);
-    if (replay) return { type: 'body', body: (await replay.answer(question)) as Json | undefined };
-    return id === undefined ? ask(question) : { type: 'body', body: undefined };
+    if (replay) return { type: 'body', body: (await replay.reply(request)) as Json | undefined };
+    return id === undefined ? ask(request) : { type: 'body', body: undefined };
   };
 
-function look(app: Hono<Env>, options: AppOptions): void {
-  const ask = asker(options);
-  const { rows, elsewhere } = options;
+function addReadRoutes(app: Hono<Env>, options: AppOptions): void {
+  const ask = createAsk(options);
+  const { rows, remotes } = options;
   app.get('/api/*', (context, next) => {
-    const machine = context.req.query('machine');
-    return machine === undefined
+    const serverName = context.req.query('machine');
+    return serverName === undefined
       ? next()
-      : elsewhere.get(machine, new URL(context.req.url).pathname);
+      : remotes.get(serverName, new URL(context.req.url).pathname);
   });
-  app.get('/api/members', (context) => answered(context, ask(context, { what: 'members' })));
+  app.get('/api/members', (context) => respondWith(context, ask(context, { what: 'members' })));
   app.get('/api/workloads/:app/traffic', (context) => {
     const hours = Number(context.req.query('hours'));
     const minutes = PERIOD_MINUTES.get(hours);
@@ -183,53 +183,53 @@ function look(app: Hono<Env>, options: AppOptions): void {
     const [stepMs, length] = [minutes * 60_000, (hours * 60) / minutes];
     const first = Math.floor(Date.now() / stepMs) - length + 1;
     const startsMs = Array.from({ length }, (_, at) => (first + at) * stepMs);
-    return answered(
+    return respondWith(
       context,
       ask(context, { what: 'traffic', app: context.req.param('app'), startsMs }),
     );
   });
   app.get('/api/tree', async (context) => {
-    const asked = await ask(context, { what: 'tree' });
-    return context.json(asked.type === 'body' ? asked.body : rows.actors());
+    const reply = await ask(context, { what: 'tree' });
+    return context.json(reply.type === 'body' ? reply.body : rows.actors());
   });
   app.get('/api/log.jsonl', async (context) => {
     const lines = linesOf(await ask(context, { what: 'log' }), rows);
     return context.body(`${lines.join('\n')}\n`, 200, { 'Content-Type': 'application/x-ndjson' });
   });
-  app.get('/api/machines', (context) => answered(context, ask(context, { what: 'machines' })));
+  app.get('/api/machines', (context) => respondWith(context, ask(context, { what: 'machines' })));
   app.get('/api/machines/:key/coverage', (context) =>
-    answered(context, ask(context, { what: 'coverage', key: context.req.param('key') })),
+    respondWith(context, ask(context, { what: 'coverage', key: context.req.param('key') })),
   );
   app.get('/api/actors/:path{.+}', (context) =>
-    answered(context, ask(context, { what: 'actor', path: context.req.param('path') })),
+    respondWith(context, ask(context, { what: 'actor', path: context.req.param('path') })),
   );
-  app.get('/api/flows', (context) => answered(context, ask(context, { what: 'flows' })));
+  app.get('/api/flows', (context) => respondWith(context, ask(context, { what: 'flows' })));
   // A sample changes nothing in the mesh, so a read-only inspector may take one.
   app.post('/api/flows/sample', (context) => {
-    const machine = context.req.query('machine');
-    return machine === undefined
-      ? answered(context, ask(context, { what: 'sample' }))
-      : elsewhere.get(machine, context.req.path, 'POST');
+    const serverName = context.req.query('machine');
+    return serverName === undefined
+      ? respondWith(context, ask(context, { what: 'sample' }))
+      : remotes.get(serverName, context.req.path, 'POST');
   });
   app.get('/api/flows/:id', (context) =>
-    answered(context, ask(context, { what: 'flow', id: Number(context.req.param('id')) })),
+    respondWith(context, ask(context, { what: 'flow', id: Number(context.req.param('id')) })),
   );
   addChartRoutes(app, ask);
   addClusterRoutes(app, ask);
-  const answerView = (context: Context<Env>, view: ViewName): Promise<Response> =>
-    answered(
+  const respondWithView = (context: Context<Env>, view: ViewName): Promise<Response> =>
+    respondWith(
       context,
       ask(context, { what: 'view', view }),
       (body) => shownTo(context.get('visitor'), view, body as never) as unknown as Json,
     );
   app.get('/api/workloads/:app', (context) =>
-    answerView(context, `app/${context.req.param('app')}`),
+    respondWithView(context, `app/${context.req.param('app')}`),
   );
   for (const view of ['workloads', 'mesh', 'messages'] as const)
-    app.get(`/api/${view}`, (context) => answerView(context, view));
+    app.get(`/api/${view}`, (context) => respondWithView(context, view));
 }
 
-function change(app: Hono<Env>, { ask, recordings }: AppOptions): void {
+function addChangeRoutes(app: Hono<Env>, { ask, recordings }: AppOptions): void {
   app.post('/api/recordings', async (context) => {
     const bytes = lengthOf(context);
     if (!(bytes <= RECORDING_BYTES_MAX))
@@ -242,11 +242,11 @@ function change(app: Hono<Env>, { ask, recordings }: AppOptions): void {
   });
   for (const [what, schema] of Object.entries(CHANGES))
     app.post(`/api/workloads/:app/${what}`, async (context) => {
-      const visitor = context.get('visitor');
+      const user = context.get('visitor');
       const name = context.req.param('app');
-      if (!visitor.canChange)
+      if (!user.canChange)
         return refuse(context, 'MESH_ERR_INSPECT_READ_ONLY', 'This dashboard is read-only.');
-      if (!visitor.mayChange(name))
+      if (!user.mayChange(name))
         return refuse(
           context,
           'MESH_ERR_INSPECT_RIGHTS',
@@ -259,8 +259,11 @@ function change(app: Hono<Env>, { ask, recordings }: AppOptions): void {
           'MESH_ERR_INSPECT_REQUEST',
           `The body is not a valid ${what} request.`,
         );
-      const by = visitor.name === undefined ? {} : { by: visitor.name, since: visitor.since };
-      return answered(context, ask({ what, app: name, ...body.data, ...by } as Question));
+      const by = user.name === undefined ? {} : { by: user.name, since: user.since };
+      return respondWith(
+        context,
+        ask({ what, app: name, ...body.data, ...by } as InspectorRequest),
+      );
     });
 }
 
@@ -275,8 +278,8 @@ async function smallJson(context: Context<Env>): Promise<unknown> {
   return text === '' ? {} : jsonIn(text);
 }
 
-const linesOf = (asked: Answer, rows: Rows): string[] =>
-  (asked.type === 'body' && Array.isArray(asked.body) ? asked.body : rows.log()).map((row) =>
+const linesOf = (reply: Reply, rows: Rows): string[] =>
+  (reply.type === 'body' && Array.isArray(reply.body) ? reply.body : rows.log()).map((row) =>
     JSON.stringify(row),
   );
 
@@ -291,7 +294,7 @@ const TYPES: Readonly<Record<string, string>> = {
  * Serves a static file, or `index.html` for any other path. `head` is HTML to insert into the
  * document's head.
  */
-async function page(context: Context<Env>, pageDir: string, head: string): Promise<Response> {
+async function serveUi(context: Context<Env>, pageDir: string, head: string): Promise<Response> {
   const wanted = join(pageDir, normalize(context.req.path));
   // A missing file falls back to `index.html`.
   const found = await stat(wanted).catch(() => undefined);

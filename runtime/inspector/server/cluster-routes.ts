@@ -5,8 +5,8 @@
 import type { Context, Hono } from 'hono';
 import { z } from 'zod';
 import { jsonIn } from '../../../machines/kernel/json.ts';
-import { answered, refuse, type Answer, type Env } from './answers.ts';
-import type { ClusterQuestion, Question } from './link.types.ts';
+import { respondWith, refuse, type Reply, type Env } from './replies.ts';
+import type { ClusterRequest, InspectorRequest } from './link.types.ts';
 
 /** A repair carries a whole snapshot. */
 const BODY_BYTES_MAX = 8 * 1024 * 1024;
@@ -33,27 +33,28 @@ const COMMAND = z.discriminatedUnion('command', [
 
 export function addClusterRoutes(
   app: Hono<Env>,
-  askTree: (context: Context<Env>, question: Question) => Promise<Answer>,
+  askTree: (context: Context<Env>, request: InspectorRequest) => Promise<Reply>,
 ): void {
-  const ask = (context: Context<Env>, question: ClusterQuestion): Promise<Answer> => {
+  const ask = (context: Context<Env>, request: ClusterRequest): Promise<Reply> => {
     const [name, by] = [context.req.query('app'), context.get('visitor').name];
-    return askTree(context, name ? { what: 'appActors', app: name, question, by } : question);
+    return askTree(context, name ? { what: 'appActors', app: name, request, by } : request);
   };
   app.get('/api/cluster', (context) => {
     const { find = '', supervisor, state, suspended, after } = context.req.query();
-    const isHeld = suspended === 'true' || undefined;
-    const page = supervisor === undefined ? undefined : { supervisor, state, isHeld, after };
-    return answered(context, ask(context, { what: 'cluster', find, page }));
+    const isSuspended = suspended === 'true' || undefined;
+    const page =
+      supervisor === undefined ? undefined : { supervisor, state, isHeld: isSuspended, after };
+    return respondWith(context, ask(context, { what: 'cluster', find, page }));
   });
   app.get('/api/cluster/actor', (context) =>
-    answered(context, ask(context, { what: 'stored', path: context.req.query('path') ?? '' })),
+    respondWith(context, ask(context, { what: 'stored', path: context.req.query('path') ?? '' })),
   );
   for (const what of ['preview', 'command'] as const)
     app.post(`/api/cluster/${what}`, async (context) => {
-      const [visitor, name] = [context.get('visitor'), context.req.query('app')];
-      if (name && !(visitor.canChange && visitor.mayChange(name)))
+      const [user, name] = [context.get('visitor'), context.req.query('app')];
+      if (name && !(user.canChange && user.mayChange(name)))
         return refuse(context, 'MESH_ERR_INSPECT_READ_ONLY', 'This dashboard is read-only.');
-      if (!name && !visitor.canSend)
+      if (!name && !user.canSend)
         return refuse(
           context,
           'MESH_ERR_INSPECT_READ_ONLY',
@@ -61,7 +62,7 @@ export function addClusterRoutes(
         );
       const fits = Number(context.req.header('content-length') ?? Number.NaN) <= BODY_BYTES_MAX;
       const body = COMMAND.safeParse(fits ? jsonIn(await context.req.text()) : undefined);
-      if (body.success) return answered(context, ask(context, { what, order: body.data }));
+      if (body.success) return respondWith(context, ask(context, { what, order: body.data }));
       return refuse(
         context,
         'MESH_ERR_INSPECT_REQUEST',

@@ -11,10 +11,10 @@ import { createAdaptorServer } from '@hono/node-server';
 import type { WebSocket } from 'ws';
 import { CodedError } from '../../../machines/kernel/coded-error.ts';
 import { createApp } from './app.ts';
-import { type Door } from './door.ts';
-import { Elsewhere } from './elsewhere.ts';
-import type { Head, Question, ServerOptions, ToMain, ToServer } from './link.types.ts';
-import { Questions } from './answers.ts';
+import { type Authenticator } from './authenticator.ts';
+import { RemoteInspectors } from './remote-inspectors.ts';
+import type { Head, InspectorRequest, ServerOptions, ToMain, ToServer } from './link.types.ts';
+import { Questions } from './replies.ts';
 import { Recordings, ReplayViewer } from './recordings.ts';
 import { Rows } from './rows.ts';
 import { Viewers } from './viewers.ts';
@@ -22,7 +22,7 @@ import { WebSocketRouter, write, type WebSocketRoute } from './websocket-router.
 import { OneTimeToken } from './sessions.ts';
 
 export interface InspectorServerOptions extends ServerOptions {
-  readonly door: Door;
+  readonly authenticator: Authenticator;
   readonly listen: ListenOptions;
   /** Called with each new one-time token from the main thread. */
   readonly onInvite?: (token: string | undefined, tree: string | undefined) => void;
@@ -33,29 +33,29 @@ const notify = (message: ToMain): void => parentPort?.postMessage(message, []);
 
 /** Runs the server in this thread, and tells the main thread whether it started listening. */
 export async function serveInspector(options: InspectorServerOptions): Promise<void> {
-  const { door, listen, onInvite } = options;
+  const { authenticator, listen, onInvite } = options;
   const rows = new Rows();
-  const questions = new Questions((id, question) => notify({ type: 'question', id, question }));
+  const questions = new Questions((id, request) => notify({ type: 'question', id, request }));
   const viewers = new Viewers({ ...options, rows, notify });
   const recordings = new Recordings();
   const stately = new StatelyRoute();
-  const ask = (question: Question) => questions.ask(question);
-  const elsewhere = new Elsewhere(ask);
-  const app = createApp({ ...options, rows, recordings, elsewhere, ask });
+  const ask = (request: InspectorRequest) => questions.ask(request);
+  const remotes = new RemoteInspectors(ask);
+  const app = createApp({ ...options, rows, recordings, remotes, ask });
   const router = new WebSocketRouter({
-    door,
+    authenticator,
     routes: {
       '/stately': stately,
       '/live': {
-        find: ({ searchParams }, visitor) => {
-          if (visitor === undefined) return undefined;
-          const machine = searchParams.get('machine');
-          if (machine !== null)
-            return visitor.seesAll ? (socket) => elsewhere.join(machine, socket) : undefined;
+        find: ({ searchParams }, user) => {
+          if (user === undefined) return undefined;
+          const serverName = searchParams.get('machine');
+          if (serverName !== null)
+            return user.seesAll ? (socket) => remotes.join(serverName, socket) : undefined;
           const id = searchParams.get('recording');
-          const replay = visitor.seesAll ? recordings.get(id) : undefined;
+          const replay = user.seesAll ? recordings.get(id) : undefined;
           if (replay) return (socket) => void new ReplayViewer(replay, socket);
-          return id === null ? (socket) => viewers.join(socket, visitor) : undefined;
+          return id === null ? (socket) => viewers.join(socket, user) : undefined;
         },
       },
     },
@@ -65,13 +65,13 @@ export async function serveInspector(options: InspectorServerOptions): Promise<v
       case 'all':
       case 'delta':
         rows.apply(message.delta, message.type === 'all');
-        viewers.tellRows(message.delta, message.type === 'all');
+        viewers.sendRows(message.delta, message.type === 'all');
         return;
       case 'details':
-        viewers.tellWatchers(message.path, message.message);
+        viewers.sendToWatchers(message.path, message.message);
         return;
       case 'sent':
-        viewers.tellOne(message.viewer, message.message);
+        viewers.sendToViewer(message.viewer, message.message);
         return;
       case 'answer':
         questions.answer(
@@ -82,17 +82,17 @@ export async function serveInspector(options: InspectorServerOptions): Promise<v
         );
         return;
       case 'view':
-        viewers.tellFollowers(message.message);
+        viewers.sendToFollowers(message.message);
         return;
       case 'stately':
-        stately.say(message.receiver, message.frames);
+        stately.send(message.receiver, message.frames);
         return;
       case 'inviteStately':
         stately.invite(message.token);
         return;
       case 'head':
         options.onHead?.(message.head);
-        viewers.tellHead(message.head);
+        viewers.sendHead(message.head);
         return;
       case 'invite':
         onInvite?.(message.token, message.tree);
@@ -100,7 +100,7 @@ export async function serveInspector(options: InspectorServerOptions): Promise<v
   };
   parentPort?.on('message', onMessage);
   try {
-    if (options.recording !== undefined) await recordings.stand(options.recording);
+    if (options.recording !== undefined) await recordings.loadDefault(options.recording);
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
     notify({ type: 'failed', message: error.message, error: error.toJSON() });
@@ -136,7 +136,7 @@ class StatelyRoute implements WebSocketRoute {
   readonly find = (): ((socket: WebSocket) => void) | undefined =>
     this.#invitation === undefined ? undefined : (socket) => this.#join(socket);
 
-  say(receiver: number, frames: readonly string[]): void {
+  send(receiver: number, frames: readonly string[]): void {
     const socket = this.#receivers.get(receiver);
     if (socket) for (const frame of frames) write(socket, frame);
   }

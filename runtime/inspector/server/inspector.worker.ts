@@ -1,7 +1,7 @@
 /** The worker thread of a local inspector, which listens on 127.0.0.1 and uses one-time tokens. */
 import { workerData } from 'node:worker_threads';
 import { giveBackMemoryWhenIdle } from '../../system/idle-memory.ts';
-import { sessionDoor } from './door.ts';
+import { sessionAuthenticator } from './authenticator.ts';
 import { serveInspector } from './inspector-server.ts';
 import type { LocalServerOptions } from './link.types.ts';
 import { Sessions } from './sessions.ts';
@@ -10,12 +10,12 @@ giveBackMemoryWhenIdle();
 const options = workerData as LocalServerOptions;
 const sessions = new Sessions();
 sessions.followKey = options.followKey;
-const rights = { canSend: false, canChange: false };
+const permissions = { canSend: false, canChange: false };
 await serveInspector({
   ...options,
-  door: sessionDoor({ ...options, sessions, rights }),
+  authenticator: sessionAuthenticator({ ...options, sessions, permissions }),
   listen: { host: '127.0.0.1', port: options.port },
   onInvite: (token, tree) => sessions.invite(token, tree),
   onHead: ({ sendsTo, canChange }) =>
-    Object.assign(rights, { canSend: sendsTo.length > 0, canChange }),
+    Object.assign(permissions, { canSend: sendsTo.length > 0, canChange }),
 });

@@ -43,30 +43,30 @@ export type ToServer =
   | { readonly type: 'inviteStately'; readonly token: string }
   | { readonly type: 'stately'; readonly receiver: number; readonly frames: readonly string[] };
 
-export type FlowsQuestion =
+export type FlowsRequest =
   | { readonly what: 'flows' | 'sample' }
   | { readonly what: 'flow'; readonly id: number }
   | { readonly what: 'flowChart'; readonly machine: string };
 
-export type Question =
-  | FlowsQuestion
+export type InspectorRequest =
+  | FlowsRequest
   | { readonly what: 'tree' | 'log' | 'machines' | 'members' }
   | { readonly what: 'inspector'; readonly machine: string }
   | { readonly what: 'traffic'; readonly app: string; readonly startsMs: readonly number[] }
   | { readonly what: 'machine' | 'coverage'; readonly key: string }
   | { readonly what: 'view'; readonly view: ViewName }
-  | ClusterQuestion
+  | ClusterRequest
   | {
       readonly what: 'appActors';
       readonly app: string;
-      readonly question: ClusterQuestion;
+      readonly request: ClusterRequest;
       readonly by?: string | undefined;
     }
   | AppChange
   | { readonly what: 'run'; readonly app: string; readonly by?: string }
   | { readonly what: 'actor'; readonly path: string };
 
-export type ClusterQuestion =
+export type ClusterRequest =
   | { readonly what: 'cluster'; readonly find: string; readonly page?: ClusterPage | undefined }
   | { readonly what: 'stored'; readonly path: string }
   | { readonly what: 'preview' | 'command'; readonly order: KeyedCommand };
@@ -92,7 +92,7 @@ export type ToMain =
   /** A Stately receiver connected or disconnected. */
   | { readonly type: 'receiving'; readonly receiver: number; readonly isOn: boolean }
   | { readonly type: 'following'; readonly views: readonly ViewName[] }
-  | { readonly type: 'question'; readonly id: number; readonly question: Question }
+  | { readonly type: 'question'; readonly id: number; readonly request: InspectorRequest }
   | {
       readonly type: 'send';
       readonly viewer: number;

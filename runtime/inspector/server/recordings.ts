@@ -11,15 +11,15 @@ import { clientMessage } from './viewers.ts';
 import { refuseFrame, write } from './websocket-router.ts';
 
 /** The most recordings kept. Each can take about 200 MiB of memory. */
-const KEPT_MAX = 2;
+const RECORDINGS_MAX = 2;
 
 export class Recordings {
-  readonly #kept = new Map<string, Replay>();
+  readonly #replays = new Map<string, Replay>();
   #default: Replay | undefined;
   #isReading = false;
 
   /** Loads the default recording, for a server that was started to replay it. */
-  async stand(text: string): Promise<void> {
+  async loadDefault(text: string): Promise<void> {
     this.#default = new Replay(await readRecording(text));
   }
 
@@ -32,23 +32,23 @@ export class Recordings {
       throw inspectError('MESH_ERR_INSPECT_BUSY', 'Another recording is being read.');
     this.#isReading = true;
     try {
-      return this.#keep(new Replay(await readRecording(await read())));
+      return this.#add(new Replay(await readRecording(await read())));
     } finally {
       this.#isReading = false;
     }
   }
 
-  #keep(replay: Replay): OpenedRecording {
+  #add(replay: Replay): OpenedRecording {
     const id = randomUUID();
-    this.#kept.set(id, replay);
-    for (const oldest of this.#kept.keys())
-      if (this.#kept.size > KEPT_MAX) this.#kept.delete(oldest);
+    this.#replays.set(id, replay);
+    for (const oldest of this.#replays.keys())
+      if (this.#replays.size > RECORDINGS_MAX) this.#replays.delete(oldest);
     return { id, recording: replay.info };
   }
 
   /** Returns the recording with this id, or the default recording if no id is given. */
   get(id: string | null | undefined): Replay | undefined {
-    return id === null || id === undefined ? this.#default : this.#kept.get(id);
+    return id === null || id === undefined ? this.#default : this.#replays.get(id);
   }
 }
 
@@ -123,7 +123,7 @@ export class ReplayViewer {
   }
 
   async #sendView(view: ViewName): Promise<void> {
-    const body = await this.#replay.answer({ what: 'view', view });
+    const body = await this.#replay.reply({ what: 'view', view });
     this.#send({ type: 'view', view, body } as ServerMessage);
   }
 

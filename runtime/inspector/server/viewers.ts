@@ -4,10 +4,10 @@ import { z } from 'zod';
 import { isShallow, jsonIn } from '../../../machines/kernel/json.ts';
 import type { Delta } from '../recorder/recorder.ts';
 import { changesBetween } from '../ui/app-changes.ts';
-import { appKeptBy } from '../ui/tree-rows.ts';
+import { appOfSlot } from '../ui/tree-rows.ts';
 import type { ViewName, AppView, Views, WorkloadLine, WorkloadsView } from '../ui/views.types.ts';
 import type { ClientMessage, ServerMessage } from '../ui/wire.types.ts';
-import type { Visitor } from './visitor.ts';
+import type { AuthenticatedUser } from './user.ts';
 import type { Head, ToMain } from './link.types.ts';
 import type { Rows } from './rows.ts';
 import { refuseFrame, write } from './websocket-router.ts';
@@ -23,7 +23,7 @@ export interface ViewersOptions {
 interface Viewer {
   readonly id: number;
   readonly socket: WebSocket;
-  readonly visitor: Visitor;
+  readonly user: AuthenticatedUser;
   /** Whether the viewer has the full state and only needs deltas. */
   isCurrent: boolean;
   cursor: number | undefined;
@@ -32,7 +32,7 @@ interface Viewer {
   watched: string | null;
   followed: ViewName | null;
   /** The JSON last sent for the followed view. */
-  told: string | null;
+  lastSent: string | null;
   takesChanges: boolean;
   /** The app list that the viewer has, if it accepts diffs. */
   apps: WorkloadsView | undefined;
@@ -42,7 +42,7 @@ export class Viewers {
   readonly #options: ViewersOptions;
   readonly #viewers = new Map<number, Viewer>();
   #next = 1;
-  #isLooking = false;
+  #hasViewers = false;
   #head: Head | undefined;
 
   constructor(options: ViewersOptions) {
@@ -50,17 +50,17 @@ export class Viewers {
   }
 
   /** Adds an authenticated browser. */
-  join(socket: WebSocket, visitor: Visitor): void {
+  join(socket: WebSocket, user: AuthenticatedUser): void {
     const viewer: Viewer = {
       id: this.#next++,
       socket,
-      visitor,
+      user,
       isCurrent: false,
       cursor: undefined,
       only: undefined,
       watched: null,
       followed: null,
-      told: null,
+      lastSent: null,
       takesChanges: false,
       apps: undefined,
     };
@@ -71,7 +71,7 @@ export class Viewers {
     socket.on('close', () => this.#leave(viewer));
   }
 
-  tellRows(delta: Delta, isAll: boolean): void {
+  sendRows(delta: Delta, isAll: boolean): void {
     const text = isAll ? undefined : JSON.stringify({ type: 'delta', ...delta });
     for (const viewer of this.#viewers.values())
       if (!wantsRows(viewer)) continue;
@@ -85,28 +85,28 @@ export class Viewers {
   }
 
   /** Greets the viewers again, because a tree has joined or left. */
-  tellHead(head: Head): void {
+  sendHead(head: Head): void {
     this.#head = head;
     for (const viewer of this.#viewers.values())
       if (viewer.cursor !== undefined) this.#catchUp(viewer);
   }
 
-  tellWatchers(path: string, message: ServerMessage): void {
+  sendToWatchers(path: string, message: ServerMessage): void {
     const text = JSON.stringify(message);
     for (const viewer of this.#viewers.values())
       if (viewer.watched === path) write(viewer.socket, text);
   }
 
-  tellFollowers(message: Extract<ServerMessage, { type: 'view' }>): void {
+  sendToFollowers(message: Extract<ServerMessage, { type: 'view' }>): void {
     const { view, body } = message;
     const text = JSON.stringify(message);
     for (const viewer of this.#viewers.values()) {
       if (viewer.followed !== view) continue;
-      const shown = shownTo(viewer.visitor, view, body);
+      const shown = shownTo(viewer.user, view, body);
       const own = shown === body ? text : JSON.stringify({ ...message, body: shown });
       // The change may be limited to data that this user cannot see.
-      if (own === viewer.told) continue;
-      viewer.told = own;
+      if (own === viewer.lastSent) continue;
+      viewer.lastSent = own;
       const before = viewer.apps;
       if (viewer.takesChanges && view === 'workloads') viewer.apps = shown as WorkloadsView;
       if (before?.available === true && viewer.apps?.available === true)
@@ -118,7 +118,7 @@ export class Viewers {
     }
   }
 
-  tellOne(id: number, message: ServerMessage): void {
+  sendToViewer(id: number, message: ServerMessage): void {
     const viewer = this.#viewers.get(id);
     if (viewer) write(viewer.socket, JSON.stringify(message));
   }
@@ -135,12 +135,12 @@ export class Viewers {
     const isOn = [...this.#viewers.values()].some(
       (viewer) => viewer.watched !== null || wantsRows(viewer),
     );
-    if (isOn !== this.#isLooking) this.#options.notify({ type: 'looking', isOn });
-    this.#isLooking = isOn;
+    if (isOn !== this.#hasViewers) this.#options.notify({ type: 'looking', isOn });
+    this.#hasViewers = isOn;
   }
 
   #onMessage(viewer: Viewer, data: RawData): void {
-    const { socket, visitor } = viewer;
+    const { socket, user } = viewer;
     const message = clientMessage(socket, data);
     if (message === undefined) return;
     if (message.type === 'resume') {
@@ -150,7 +150,7 @@ export class Viewers {
       this.#catchUp(viewer);
     } else if (message.type === 'ping') {
       this.#options.notify({ type: 'ping', viewer: viewer.id });
-    } else if (!mayAsk(viewer.visitor, message)) {
+    } else if (!mayAsk(viewer.user, message)) {
       refuseFrame(
         viewer.socket,
         'MESH_ERR_INSPECT_RIGHTS',
@@ -162,13 +162,13 @@ export class Viewers {
       this.#reportWatched();
     } else if (message.type === 'follow') {
       viewer.followed = message.view;
-      viewer.told = null;
+      viewer.lastSent = null;
       viewer.takesChanges = message.takesChanges === true;
       viewer.apps = undefined;
       this.#reportFollowed();
     } else if (message.type === 'at') {
       refuseFrame(socket, 'MESH_ERR_INSPECT_MESSAGE', 'Seeking is only possible in a recording.');
-    } else if (!visitor.canSend) {
+    } else if (!user.canSend) {
       refuseFrame(
         socket,
         'MESH_ERR_INSPECT_READ_ONLY',
@@ -198,10 +198,10 @@ export class Viewers {
    */
   #catchUp(viewer: Viewer): void {
     const { rows, title, hasMesh, hasCluster, sendsTo } = { ...this.#options, ...this.#head };
-    const { canSend, canChange, seesAll } = viewer.visitor;
+    const { canSend, canChange, seesAll } = viewer.user;
     const editorUrl = (seesAll && process.env['MESH_EDITOR_URL']) || undefined;
-    const rights = { canSend, canChange, seesAll, sendsTo };
-    const head = { type: 'all', title, ...rights, hasMesh, hasCluster, editorUrl };
+    const permissions = { canSend, canChange, seesAll, sendsTo };
+    const head = { type: 'all', title, ...permissions, hasMesh, hasCluster, editorUrl };
     if (!seesAll || viewer.only?.length === 0) {
       write(viewer.socket, JSON.stringify({ ...head, cursor: 0, actors: [], log: [] }));
       return;
@@ -222,12 +222,12 @@ export class Viewers {
   }
 }
 
-const wantsRows = ({ visitor, cursor, only }: Viewer): boolean =>
-  visitor.seesAll && cursor !== undefined && only?.length !== 0;
+const wantsRows = ({ user, cursor, only }: Viewer): boolean =>
+  user.seesAll && cursor !== undefined && only?.length !== 0;
 
 /** Filters a delta to the slot actors of these apps. */
 function rowsOf(apps: readonly string[], { cursor, actors, gone, log }: Delta): Delta {
-  const isWanted = (path: string): boolean => apps.includes(appKeptBy(path) ?? '');
+  const isWanted = (path: string): boolean => apps.includes(appOfSlot(path) ?? '');
   return {
     cursor,
     actors: actors.filter(({ path }) => isWanted(path)),
@@ -237,10 +237,10 @@ function rowsOf(apps: readonly string[], { cursor, actors, gone, log }: Delta): 
 }
 
 /** Only administrators can watch actors. Other users can follow only their own apps. */
-const mayAsk = (visitor: Visitor, message: ClientMessage): boolean =>
-  visitor.seesAll ||
+const mayAsk = (user: AuthenticatedUser, message: ClientMessage): boolean =>
+  user.seesAll ||
   (message.type === 'watch' && message.path === null) ||
-  (message.type === 'follow' && (message.view === null || mayFollow(visitor, message.view)));
+  (message.type === 'follow' && (message.view === null || mayFollow(user, message.view)));
 
 const PATH = z.string().min(1).max(1_024);
 
@@ -293,37 +293,37 @@ export function clientMessage(socket: WebSocket, data: RawData): ClientMessage |
 const appOf = (view: ViewName): string | undefined => /^app\/(.+)$/.exec(view)?.[1];
 
 /** Returns whether the user may request this view. */
-function mayFollow(visitor: Visitor, view: ViewName): boolean {
+function mayFollow(user: AuthenticatedUser, view: ViewName): boolean {
   const app = appOf(view);
-  return visitor.seesAll || view === 'workloads' || (app !== undefined && visitor.mayLook(app));
+  return user.seesAll || view === 'workloads' || (app !== undefined && user.mayView(app));
 }
 
 /** Removes the data that the user may not see from a view. */
 export function shownTo<Name extends ViewName>(
-  visitor: Visitor,
+  user: AuthenticatedUser,
   view: Name,
   body: Views[Name],
 ): Views[Name] {
-  if (visitor.seesAll || !body.available) return body;
+  if (user.seesAll || !body.available) return body;
   const shown =
     view === 'workloads'
-      ? appsOf(visitor, body as Extract<WorkloadsView, { available: true }>)
+      ? appsOf(user, body as Extract<WorkloadsView, { available: true }>)
       : appOnly(body as Extract<AppView, { available: true }>);
   return shown as Views[Name];
 }
 
 /** Keeps only the user's apps and the agents that run them. */
 function appsOf(
-  { mayLook }: Visitor,
-  { apps, nodes, troubles }: Extract<WorkloadsView, { available: true }>,
+  { mayView }: AuthenticatedUser,
+  { apps, nodes: agents, troubles: problems }: Extract<WorkloadsView, { available: true }>,
 ): WorkloadsView {
-  const own = apps.filter(({ app }) => mayLook(app)).map(withoutActors);
-  const used = new Set(own.flatMap(({ instances }) => instances.map(({ node }) => node)));
+  const own = apps.filter(({ app }) => mayView(app)).map(withoutActors);
+  const used = new Set(own.flatMap(({ instances }) => instances.map(({ node: agent }) => agent)));
   return {
     available: true,
-    troubles: troubles.filter(({ app }) => app !== null && mayLook(app)),
+    troubles: problems.filter(({ app }) => app !== null && mayView(app)),
     apps: own,
-    nodes: nodes.filter((node) => used.has(node)),
+    nodes: agents.filter((agent) => used.has(agent)),
     unreachable: [],
   };
 }

@@ -4,8 +4,8 @@ import type { Duplex } from 'node:stream';
 import { WebSocketServer, type WebSocket } from 'ws';
 import { requestUrl } from '../../system/untrusted-input.ts';
 import { LIVE_PROTOCOL } from '../ui/session-protocols.ts';
-import type { Door } from './door.ts';
-import type { Visitor } from './visitor.ts';
+import type { Authenticator } from './authenticator.ts';
+import type { AuthenticatedUser } from './user.ts';
 
 /**
  * Limits on open WebSockets. Administrators are counted separately, so that limited users cannot
@@ -20,17 +20,17 @@ export interface WebSocketRoute {
   /** Returns whether the URL itself authorizes the connection without a session. Default false. */
   readonly allows?: (url: URL) => boolean;
   /**
-   * Returns the handler for a URL, or undefined if there is none. `visitor` is undefined if
+   * Returns the handler for a URL, or undefined if there is none. `user` is undefined if
    * `allows` authorized the URL.
    */
   readonly find: (
     url: URL,
-    visitor: Visitor | undefined,
+    user: AuthenticatedUser | undefined,
   ) => ((socket: WebSocket) => void) | undefined;
 }
 
 export interface WebSocketRouterOptions {
-  readonly door: Door;
+  readonly authenticator: Authenticator;
   /** Keyed by path. */
   readonly routes: Readonly<Record<string, WebSocketRoute>>;
 }
@@ -64,34 +64,35 @@ export class WebSocketRouter {
   /** Returns the socket's handler, or the HTTP status that refuses it. */
   #find(request: IncomingMessage): ((socket: WebSocket) => void) | string {
     const { headers } = request;
-    const { door, routes } = this.#options;
-    if (!door.isOwnHost(headers) || !door.isSameOrigin(headers)) return '403 Forbidden';
+    const { authenticator, routes } = this.#options;
+    if (!authenticator.isOwnHost(headers) || !authenticator.isSameOrigin(headers))
+      return '403 Forbidden';
     const url = requestUrl(request);
     if (url === null) return '400 Bad Request';
     const route = routes[url.pathname];
-    const visitor = door.visitorOf(headers);
-    if (visitor === undefined && route?.allows?.(url) !== true) return '401 Unauthorized';
-    const overLimit = this.#overLimit(visitor);
+    const user = authenticator.userOf(headers);
+    if (user === undefined && route?.allows?.(url) !== true) return '401 Unauthorized';
+    const overLimit = this.#overLimit(user);
     if (overLimit !== undefined) return overLimit;
-    const found = route?.find(url, visitor);
+    const found = route?.find(url, user);
     if (found === undefined) return '404 Not Found';
     return (socket) => {
-      if (visitor?.seesAll === false) this.#limited.set(socket, visitor.name);
+      if (user?.seesAll === false) this.#limited.set(socket, user.name);
       socket.once('close', () => this.#limited.delete(socket));
-      visitor?.keep?.(socket);
+      user?.trackSocket?.(socket);
       found(socket);
     };
   }
 
   /** The status that refuses one more socket, if a limit is reached. */
-  #overLimit(visitor: Visitor | undefined): string | undefined {
+  #overLimit(user: AuthenticatedUser | undefined): string | undefined {
     const names = [...this.#limited.values()];
     const full = '503 Service Unavailable';
-    if (visitor?.seesAll !== false)
+    if (user?.seesAll !== false)
       return this.#server.clients.size - names.length >= SOCKETS_MAX.administrators
         ? full
         : undefined;
-    if (names.filter((name) => name === visitor.name).length >= SOCKETS_MAX.oneLimitedUser)
+    if (names.filter((name) => name === user.name).length >= SOCKETS_MAX.oneLimitedUser)
       return '429 Too Many Requests';
     return names.length >= SOCKETS_MAX.limitedUsers ? full : undefined;
   }

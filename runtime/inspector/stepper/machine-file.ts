@@ -9,7 +9,7 @@ import type { Position, Walk } from '../ui/stepper/wire.types.ts';
 import type { FromWorker } from './machine-file.worker.ts';
 
 /** A little longer than the limit for loading a module, whose error says more. */
-const ANSWER_TIMEOUT_MS = 35_000;
+const REPLY_TIMEOUT_MS = 35_000;
 const HEAP_MB_MAX = 1_024;
 
 function stampOf(path: string): string {
@@ -28,7 +28,7 @@ export class MachineFile {
   #stamps = new Map<string, string>();
   #version = 0;
   #worker: Worker | undefined;
-  #answer: ((message: Exclude<FromWorker, { file: string }>) => void) | undefined;
+  #onReply: ((message: Exclude<FromWorker, { file: string }>) => void) | undefined;
   #last: Promise<unknown> = Promise.resolve();
 
   /** `name` is `PATH` or `PATH#EXPORT`. */
@@ -55,21 +55,21 @@ export class MachineFile {
   async close(failure = 'The page was closed.'): Promise<void> {
     const worker = this.#worker;
     this.#worker = undefined;
-    this.#answer?.({ failure });
+    this.#onReply?.({ failure });
     await worker?.terminate();
   }
 
   async #ask(walk: Walk): Promise<Position> {
-    const late = `${this.#name} did not answer within ${ANSWER_TIMEOUT_MS / 1_000} s. Its code may loop.`;
-    const timer = setTimeout(() => void this.close(late), ANSWER_TIMEOUT_MS);
-    const answer = await new Promise<Exclude<FromWorker, { file: string }>>((done) => {
-      this.#answer = done;
+    const late = `${this.#name} did not answer within ${REPLY_TIMEOUT_MS / 1_000} s. Its code may loop.`;
+    const timer = setTimeout(() => void this.close(late), REPLY_TIMEOUT_MS);
+    const reply = await new Promise<Exclude<FromWorker, { file: string }>>((done) => {
+      this.#onReply = done;
       (this.#worker ??= this.#start()).postMessage(walk, []);
     }).finally(() => clearTimeout(timer));
-    if ('position' in answer) return answer.position;
+    if ('position' in reply) return reply.position;
     // The next request loads again, because a missing import may exist by then.
     await this.close();
-    throw chartError('MESH_ERR_CHART_MODULE', answer.failure);
+    throw chartError('MESH_ERR_CHART_MODULE', reply.failure);
   }
 
   #start(): Worker {
@@ -87,7 +87,7 @@ export class MachineFile {
     worker.on('exit', (code) => end(`${this.#name} exited with code ${code}.`));
     return worker.on('message', (message: FromWorker) => {
       if (worker !== this.#worker) return;
-      if (!('file' in message)) this.#answer?.(message);
+      if (!('file' in message)) this.#onReply?.(message);
       else if (/^file:(?!.*\/node_modules\/)/.test(message.file))
         watch(fileURLToPath(message.file));
     });

@@ -7,7 +7,7 @@ import { replaySteps } from './replay-steps.ts';
 
 export type FromWorker = { file: string } | { position: Position } | { failure: string };
 
-const tell = (message: FromWorker): void => parentPort?.postMessage(message, []);
+const post = (message: FromWorker): void => parentPort?.postMessage(message, []);
 
 /** The stack of a syntax error starts with the place in the source. */
 function failureOf(error: unknown): string {
@@ -19,11 +19,11 @@ function failureOf(error: unknown): string {
   return errorMessage(error) + stack;
 }
 
-const loaded = machinesOfModule(workerData as string, (file) => tell({ file }));
+const loaded = machinesOfModule(workerData as string, (file) => post({ file }));
 // Each request reports the failure.
 loaded.catch(() => {});
 parentPort?.on('message', (walk: Walk) => {
   loaded
-    .then((machines) => tell({ position: replaySteps(machines, walk) }))
-    .catch((error: unknown) => tell({ failure: failureOf(error) }));
+    .then((machines) => post({ position: replaySteps(machines, walk) }))
+    .catch((error: unknown) => post({ failure: failureOf(error) }));
 });

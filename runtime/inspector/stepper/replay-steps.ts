@@ -23,7 +23,11 @@ const definitionsIn = (node: AnyStateNode): Definition[] => [
 ];
 
 /** Runs `work` while `decide` replaces every guard. XState has no hook for this, so the definitions are changed and restored. */
-function deciding<Result>(machine: AnyStateMachine, decide: Decide, work: () => Result): Result {
+function withGuardOverride<Result>(
+  machine: AnyStateMachine,
+  decide: Decide,
+  work: () => Result,
+): Result {
   const originals = definitionsIn(machine.root).map((one) => [one, one.guard] as const);
   for (const [one, guard] of originals) {
     const own = and((guard ? [guard] : []) as []) as unknown as Checked;
@@ -89,10 +93,10 @@ export function replaySteps(machines: ReadonlyMap<string, AnyStateMachine>, walk
     const clicked = find(possible, id);
     if (index > 0 && !clicked) throw new Error('No active state has this transition.');
     // The clicked transition wins over its guard, and over the transitions that come before it.
-    const rivals = possible.filter(
+    const competitors = possible.filter(
       (one) => one.event === clicked?.event && isWithin(lineages, one.source, clicked.source),
     );
-    const wanted = new Map(rivals.map((one) => [one.id, one === clicked]));
+    const wanted = new Map(competitors.map((one) => [one.id, one === clicked]));
     if (clicked && forced?.[clicked.id] === false) wanted.clear();
     for (const [one, result] of Object.entries(forced ?? {})) wanted.set(one, result);
     let evaluations = 0;
@@ -127,7 +131,7 @@ export function replaySteps(machines: ReadonlyMap<string, AnyStateMachine>, walk
           : machine.getInitialSnapshot(scope, data),
     } as unknown as AnyActorLogic;
     const event = clicked ? eventOf(clicked, data) : { type: 'xstate.init' };
-    const [next, actions] = deciding(machine, decide, () =>
+    const [next, actions] = withGuardOverride(machine, decide, () =>
       transition(logic, undefined, event),
     ) as [AnyMachineSnapshot, { type: string }[]];
     if (next.status === 'error') throw next.error;

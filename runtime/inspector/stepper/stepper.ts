@@ -16,9 +16,9 @@ import { inspectError } from '../errors.ts';
 import { isWatchMode, leaveForNextRun, previousRun } from '../follow.ts';
 import type { InspectorOptions } from '../inspector.types.ts';
 import { pageDir } from '../page-dir.ts';
-import { refuse, type Env } from '../server/answers.ts';
-import { protect, withPage } from '../server/app.ts';
-import { sessionDoor } from '../server/door.ts';
+import { refuse, type Env } from '../server/replies.ts';
+import { protect, withUi } from '../server/app.ts';
+import { sessionAuthenticator } from '../server/authenticator.ts';
 import { Sessions } from '../server/sessions.ts';
 import type { Walk } from '../ui/stepper/wire.types.ts';
 import { MachineFile } from './machine-file.ts';
@@ -28,7 +28,7 @@ import type { MachineInspector } from './stepper.types.ts';
 const STEPS_MAX = 1_000;
 const BODY_BYTES_MAX = 1024 * 1024;
 /** The page's number in `follow.ts`, where the pages of trees count up from 0. */
-const PAGE = -1;
+const INSTANCE = -1;
 
 const step = z.object({
   transition: z.string(),
@@ -65,7 +65,7 @@ export async function inspectMachine(
   // A file may open itself.
   await heldStart({ id: 'machine', logic: given });
   const [source, sessions, app] = [sourceOf(given), new Sessions(), new Hono<Env>()];
-  protect(app, sessionDoor({ sessions, allowedHosts }));
+  protect(app, sessionAuthenticator({ sessions, allowedHosts }));
   app.get('/api/stepper', (context) => context.json({ version: source.version() }));
   app.post('/api/stepper', async (context) => {
     const isSmall = Number(context.req.header('content-length') ?? Infinity) <= BODY_BYTES_MAX;
@@ -74,7 +74,7 @@ export async function inspectMachine(
     const message = `The request must contain 1 to ${STEPS_MAX} steps, in at most ${BODY_BYTES_MAX} bytes.`;
     return refuse(context, 'MESH_ERR_INSPECT_REQUEST', message);
   });
-  const { fetch } = withPage(app, await pageDir(), '<meta name="mesh-stepper">');
+  const { fetch } = withUi(app, await pageDir(), '<meta name="mesh-stepper">');
   const listen = async (port: number, followKey?: string): Promise<Server> => {
     const server = serve({
       fetch,
@@ -88,7 +88,7 @@ export async function inspectMachine(
     });
     return server;
   };
-  const before = isWatchMode() ? previousRun(PAGE) : undefined;
+  const before = isWatchMode() ? previousRun(INSTANCE) : undefined;
   const fresh = (): Promise<Server> => listen(wanted, isWatchMode() ? newToken() : undefined);
   // Loading first makes a wrong path an error here, and not only on the page.
   const server = await source
@@ -103,7 +103,8 @@ export async function inspectMachine(
       throw error;
     });
   const { port } = server.address() as AddressInfo;
-  if (sessions.followKey !== undefined) leaveForNextRun(PAGE, { port, key: sessions.followKey });
+  if (sessions.followKey !== undefined)
+    leaveForNextRun(INSTANCE, { port, key: sessions.followKey });
   const invite = (): string => {
     const token = newToken();
     sessions.invite(token);

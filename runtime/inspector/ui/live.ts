@@ -6,9 +6,9 @@ import {
   loadCluster,
   loadCoverage,
   loadMachines,
-  loadMembers,
+  loadServers,
   ofSource,
-} from './ask.ts';
+} from './api.ts';
 import {
   canChange,
   frozen,
@@ -21,7 +21,7 @@ import {
   go,
   hasCluster,
   hasMesh,
-  heardAtMs,
+  lastSeenMs,
   isLive,
   lastChange,
   liveActors,
@@ -29,12 +29,12 @@ import {
   liveEnded,
   liveLog,
   machines,
-  members,
-  notice,
+  serverList,
+  toast,
   now,
   recording,
   route,
-  say,
+  showToast,
   seesAll,
   sendsTo,
   title,
@@ -121,14 +121,14 @@ export function connect(): void {
     if (route.value.page === 'machines' && isLive.value) void loadMachines();
   });
   effect(() => {
-    if (isLive.value && hasMesh.value && seesAll.value) void loadMembers();
+    if (isLive.value && hasMesh.value && seesAll.value) void loadServers();
   });
 }
 
 function pollAndPing(): void {
   if (pings++ >= PINGS_MAX) isLive.value = false;
   notify({ type: 'ping' });
-  if (members.value && session.value !== null) void loadMembers();
+  if (serverList.value && session.value !== null) void loadServers();
   if (!isLive.value) return;
   const { page } = route.value;
   if (page === 'machines') void loadMachines();
@@ -153,8 +153,8 @@ function open(): void {
     isOpened = true;
     pings = 0;
     // Another server only counts as connected after its first message.
-    isLive.value = route.peek().machine === undefined;
-    if (notice.value?.text === RESTARTED) notice.value = null;
+    isLive.value = route.peek().server === undefined;
+    if (toast.value?.text === RESTARTED) toast.value = null;
     resumed = null;
     sendResume();
     sendWatch();
@@ -162,7 +162,7 @@ function open(): void {
   });
   opened.addEventListener('message', ({ data }) => {
     pings = 0;
-    heardAtMs.value = Date.now();
+    lastSeenMs.value = Date.now();
     isLive.value = true;
     onMessage(JSON.parse(data as string) as ServerMessage);
   });
@@ -180,7 +180,7 @@ function open(): void {
 async function awaitServer(): Promise<void> {
   const accepted = await isAccepted();
   if (accepted === true) return open();
-  if (accepted === false) say(RESTARTED, true);
+  if (accepted === false) showToast(RESTARTED, true);
   setTimeout(() => void awaitServer(), accepted === false ? RECONNECT_MS : FOLLOW_MS);
 }
 
@@ -202,7 +202,7 @@ function forget(): void {
   batch(() => {
     forgetActors();
     views.value = {};
-    members.value = undefined;
+    serverList.value = undefined;
     lastChange.value = null;
   });
 }
@@ -223,9 +223,9 @@ function forgetActors(): void {
 async function explainRefusal(isRecording: boolean): Promise<void> {
   const accepted = await isAccepted();
   if (accepted === false && hasLogins) return;
-  if (accepted === false) say(RESTARTED, true);
+  if (accepted === false) showToast(RESTARTED, true);
   else if (accepted === true && isRecording) {
-    say('The server no longer has that recording. Open the file again.', true);
+    showToast('The server no longer has that recording. Open the file again.', true);
     go({ recording: null, at: null });
   }
 }
@@ -305,11 +305,11 @@ function onMessage(message: ServerMessage): void {
     case 'pong':
       return;
     case 'sent':
-      if (message.ok) say(`${message.event} was sent to ${message.path}`);
-      else say(`${message.event} could not be delivered to ${message.path}`, true);
+      if (message.ok) showToast(`${message.event} was sent to ${message.path}`);
+      else showToast(`${message.event} could not be delivered to ${message.path}`, true);
       return;
     case 'refused':
-      say(`${message.message} (${message.code})`, true);
+      showToast(`${message.message} (${message.code})`, true);
   }
 }
 
@@ -324,8 +324,8 @@ function applyAll(message: Extract<ServerMessage, { type: 'all' }>): void {
     recording.value = message.recording ?? null;
     hasMesh.value = message.hasMesh === true;
     hasCluster.value = message.hasCluster === true;
-    const isElsewhere = !seesAll.value && route.value.page !== 'apps';
-    if ((hasMesh.value && location.hash === '') || isElsewhere) openApps();
+    const isForbiddenPage = !seesAll.value && route.value.page !== 'apps';
+    if ((hasMesh.value && location.hash === '') || isForbiddenPage) openApps();
     liveActors.value = new Map(message.actors.map((row) => [row.path, row]));
     liveEnded.value = message.ended ?? [];
     liveLog.value = [...earlierLog.value, ...message.log];

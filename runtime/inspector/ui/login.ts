@@ -31,13 +31,13 @@ export async function findAccount(): Promise<void> {
     fault = await logIn({ link });
     if (fault === null) return;
   }
-  await lookAgain();
+  await refreshAccount();
   // Reopening a used link is not an error if the user is already logged in.
   if (!account.value) loginFault.value = fault;
 }
 
 /** Returns whether a user is logged in, or undefined if the server does not respond. */
-export async function lookAgain(): Promise<boolean | undefined> {
+export async function refreshAccount(): Promise<boolean | undefined> {
   try {
     const response = await fetch('/api/session');
     if (!response.ok) return undefined;

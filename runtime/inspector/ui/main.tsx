@@ -23,14 +23,14 @@ import './style/stepper.css';
 
 const isStepper = document.querySelector('meta[name=mesh-stepper]') !== null;
 followTheme();
-const place = document.getElementById('page');
-if (place)
+const container = document.getElementById('page');
+if (container)
   render(
     <WithSession command={isStepper ? 'mesh inspect open FILE' : 'mesh inspect'}>
       {isStepper ? <StepperPage /> : <Page />}
       <CrashDialog />
     </WithSession>,
-    place,
+    container,
   );
 if (!isStepper) followFlows();
 void enter().then(isStepper ? followSource : connect);

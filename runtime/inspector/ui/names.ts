@@ -20,8 +20,8 @@ export function eventName(type: string): string {
  */
 export function lineText({ kind, text, name }: LogRow): string {
   if (name !== undefined && !(kind === 'lost' && text.includes(': '))) return name;
-  const said = kind === 'crash' ? /"message":("(?:[^"\\]|\\.)*")/.exec(text)?.[1] : undefined;
-  return said === undefined ? eventName(text) : `crash: ${JSON.parse(said) as string}`;
+  const message = kind === 'crash' ? /"message":("(?:[^"\\]|\\.)*")/.exec(text)?.[1] : undefined;
+  return message === undefined ? eventName(text) : `crash: ${JSON.parse(message) as string}`;
 }
 
 /** Keeps only the leaf state of each region: `running.up.healthy` becomes `healthy`. */
@@ -71,9 +71,9 @@ export function due(ms: number, nowMs: number): string {
   const left = ms - nowMs;
   const at = Math.abs(left) < DAY_MS / 2 ? timeOfDay(ms) : day(ms);
   if (left <= 0) return `due since ${at}`;
-  const place = UNITS.findIndex(([least]) => left >= least);
-  const rest = left % (UNITS[place]?.[0] ?? 1);
-  const more = rest >= (UNITS[place + 1]?.[0] ?? Infinity) ? ` ${duration(rest)}` : '';
+  const index = UNITS.findIndex(([least]) => left >= least);
+  const rest = left % (UNITS[index]?.[0] ?? 1);
+  const more = rest >= (UNITS[index + 1]?.[0] ?? Infinity) ? ` ${duration(rest)}` : '';
   return `in ${duration(left)}${more}, at ${at}`;
 }
 

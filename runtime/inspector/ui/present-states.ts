@@ -3,7 +3,7 @@ import type { LogRow } from './wire.types.ts';
 
 /** With more states, the chart would be too small to read. */
 const STATES_MAX = 5;
-export const LATELY_MS = 600_000;
+export const RECENT_MS = 600_000;
 
 export interface Move {
   readonly from: string;

@@ -22,7 +22,7 @@ export interface Route {
   /** The id of the open recording, or null for the live tree. */
   readonly recording: string | null;
   /** The server being inspected. Absent for the server that hosts the dashboard. */
-  readonly machine?: string | undefined;
+  readonly server?: string | undefined;
   /** The only agent that the Flows view shows. */
   readonly agent?: string | undefined;
 }
@@ -55,10 +55,10 @@ export function routeOf(hash: string): Route {
     (name === 'mesh' || name === 'servers' ? 'nodes' : 'actors');
   const parameters = new URLSearchParams(query);
   const at = Number(parameters.get('at') ?? Number.NaN);
-  const machine = SERVER_PAGES.includes(page) ? parameters.get('machine') : null;
+  const server = SERVER_PAGES.includes(page) ? parameters.get('machine') : null;
   const agent = page === 'flows' ? parameters.get('agent') : null;
   return {
-    ...(machine !== null && { machine }),
+    ...(server !== null && { server }),
     ...(agent !== null && { agent }),
     page,
     subject: rest.length > 0 && page === name ? rest.join('/') : null,
@@ -87,7 +87,7 @@ export function hashOf({
   filter,
   pins,
   recording,
-  machine,
+  server,
   agent,
 }: Route): string {
   const path = subject === null ? '' : `/${subject.split('/').map(encoded).join('/')}`;
@@ -96,7 +96,7 @@ export function hashOf({
   if (filter !== '') parameters.set('filter', filter);
   for (const pin of pins) parameters.append('pin', pin);
   if (recording !== null) parameters.set('recording', recording);
-  if (machine !== undefined && SERVER_PAGES.includes(page)) parameters.set('machine', machine);
+  if (server !== undefined && SERVER_PAGES.includes(page)) parameters.set('machine', server);
   if (agent !== undefined && page === 'flows') parameters.set('agent', agent);
   const query = parameters.toString().replaceAll('%2F', '/');
   return `#/${page}${path}${query === '' ? '' : `?${query}`}`;

@@ -29,8 +29,8 @@ const PARTNERS_MAX = 4;
 export function sequenceOf(rows: readonly LogRow[], paths: readonly string[]): SequenceRows {
   const own = new Set(paths);
   const found: LogRow[] = [];
-  for (let place = rows.length - 1; place >= 0 && found.length < MESSAGES_MAX; place--) {
-    const row = rows[place];
+  for (let index = rows.length - 1; index >= 0 && found.length < MESSAGES_MAX; index--) {
+    const row = rows[index];
     if (row && WANTED.includes(row.kind) && (own.has(row.path) || own.has(row.source ?? '')))
       found.push(row);
   }
@@ -50,10 +50,14 @@ export function sequenceOf(rows: readonly LogRow[], paths: readonly string[]): S
   const lanes = [...counts.keys()].every((path) => named.includes(path))
     ? named
     : [OTHERS, ...named];
-  const placeOf = (path: string): number => Math.max(0, lanes.indexOf(path));
+  const laneIndexOf = (path: string): number => Math.max(0, lanes.indexOf(path));
   return {
     lanes,
-    messages: ends.map(({ row, from, to }) => ({ row, from: placeOf(from), to: placeOf(to) })),
+    messages: ends.map(({ row, from, to }) => ({
+      row,
+      from: laneIndexOf(from),
+      to: laneIndexOf(to),
+    })),
   };
 }
 

@@ -4,7 +4,7 @@
  * links can open in a new tab.
  */
 import { effect, signal } from '@preact/signals';
-import { account, findAccount, hasLogins, lookAgain } from './login.ts';
+import { account, findAccount, hasLogins, refreshAccount } from './login.ts';
 import { FOLLOW_KEY_HEADER, LIVE_PROTOCOL, RUN_HEADER, protocolsOf } from './session-protocols.ts';
 
 const KEY = 'mesh-session';
@@ -131,7 +131,7 @@ async function followRestart(): Promise<boolean> {
 
 /** Returns whether the current session is valid, or undefined if the server does not respond. */
 export async function isAccepted(): Promise<boolean | undefined> {
-  if (hasLogins) return lookAgain();
+  if (hasLogins) return refreshAccount();
   try {
     return (await isValid(session.value ?? '')) || (followsRestarts() && (await followRestart()));
   } catch {
@@ -144,7 +144,7 @@ export async function isAccepted(): Promise<boolean | undefined> {
 export async function request(path: string, init: RequestInit = {}): Promise<Response> {
   if (hasLogins) {
     const response = await fetch(path, init);
-    if (response.status === 401) await lookAgain();
+    if (response.status === 401) await refreshAccount();
     return response;
   }
   const headers = new Headers(init.headers);

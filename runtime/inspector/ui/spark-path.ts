@@ -63,7 +63,7 @@ export function sparkPaths(series: Series, { points, width, height, max }: Spark
 }
 
 /** Returns a time's horizontal position in percent, or null if it is before the chart starts. */
-export function placeOf(atMs: number, nowMs: number): number | null {
+export function positionOf(atMs: number, nowMs: number): number | null {
   const share = 1 - (nowMs - atMs) / CHART_MS;
   return share < 0 ? null : rounded(Math.min(1, share) * 100);
 }
@@ -72,8 +72,8 @@ export function placeOf(atMs: number, nowMs: number): number | null {
 export function perMinute(moments: readonly number[], nowMs: number): readonly number[] {
   const minutes = Array.from({ length: CHART_MS / 60_000 }, () => 0);
   for (const atMs of moments) {
-    const place = minutes.length - 1 - Math.floor(Math.max(0, nowMs - atMs) / 60_000);
-    if (place >= 0) minutes[place] = (minutes[place] ?? 0) + 1;
+    const index = minutes.length - 1 - Math.floor(Math.max(0, nowMs - atMs) / 60_000);
+    if (index >= 0) minutes[index] = (minutes[index] ?? 0) + 1;
   }
   return minutes;
 }

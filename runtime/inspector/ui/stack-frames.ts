@@ -5,7 +5,7 @@ export interface Frame {
   /** The function's name, or '' for an anonymous one. */
   readonly name: string;
   /** The file, line and column, such as `/app/order.ts:12:9`. */
-  readonly place: string;
+  readonly location: string;
   /** Absent for Node's own modules, for dependencies and for code without a file. */
   readonly href?: string;
 }
@@ -18,8 +18,8 @@ export function frameOf(text: string, editorUrl = 'vscode://file'): Frame {
     ? `file://${file.split('/').map(encodeURIComponent).join('/')}`
     : file;
   const path = url.startsWith('file:') ? URL.parse(url)?.pathname : undefined;
-  if (path === undefined) return { name, place: where };
-  const place = decoded(path) + position;
-  if (path.includes('/node_modules/')) return { name, place };
-  return { name, place, href: editorUrl.replace(/\/$/, '') + path + position };
+  if (path === undefined) return { name, location: where };
+  const location = decoded(path) + position;
+  if (path.includes('/node_modules/')) return { name, location };
+  return { name, location, href: editorUrl.replace(/\/$/, '') + path + position };
 }

@@ -10,7 +10,7 @@ const MARGIN = 7;
 
 export interface Tick {
   /** The position, as a percentage of the width. */
-  readonly place: number;
+  readonly percent: number;
   readonly text: string;
 }
 
@@ -22,9 +22,9 @@ export function ticksOf(fromMs: number, toMs: number): readonly Tick[] {
   const at = new Date(fromMs);
   at.setHours(0, 0, 0, 0);
   for (; at.getTime() < toMs; at.setMinutes(at.getMinutes() + stepMs / MINUTE_MS)) {
-    const place = Math.round(((at.getTime() - fromMs) / spanMs) * 1_000) / 10;
-    if (place < MARGIN || place > 100 - MARGIN) continue;
-    ticks.push({ place, text: (isOfDays ? DAYS : TIMES).format(at) });
+    const percent = Math.round(((at.getTime() - fromMs) / spanMs) * 1_000) / 10;
+    if (percent < MARGIN || percent > 100 - MARGIN) continue;
+    ticks.push({ percent, text: (isOfDays ? DAYS : TIMES).format(at) });
   }
   return ticks;
 }

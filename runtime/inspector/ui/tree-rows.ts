@@ -10,7 +10,7 @@ export interface TreeRow {
    * The 1-based position among its siblings and their number, for ARIA, because not every row is
    * rendered.
    */
-  readonly place: number;
+  readonly position: number;
   readonly siblings: number;
 }
 
@@ -65,11 +65,11 @@ export function treeRows(
   passes: ((row: ActorRow) => boolean) | undefined,
 ): TreeRow[] {
   const rows: TreeRow[] = [];
-  const visit = (row: ActorRow, depth: number, place: number, siblings: number): boolean => {
+  const visit = (row: ActorRow, depth: number, position: number, siblings: number): boolean => {
     const start = rows.length;
     const below = children.get(row.path) ?? [];
     const isOpen = passes !== undefined || closed.has(row.path) === isEndedGroup(row.path);
-    rows.push({ row, depth, isOpen, isLeaf: below.length === 0, place, siblings });
+    rows.push({ row, depth, isOpen, isLeaf: below.length === 0, position, siblings });
     let isWanted = passes === undefined || passes(row);
     if (isOpen)
       for (const [index, child] of below.entries())
@@ -125,35 +125,35 @@ interface OverviewRows {
   /** The state machines that have handled the most events. */
   readonly busiest: readonly ActorRow[];
   /** The actors with the most restarts. */
-  readonly troubled: readonly ActorRow[];
+  readonly mostRestarted: readonly ActorRow[];
 }
 
 /** Computes the overview in a single pass, because it runs ten times a second. */
 export function overviewOf(actors: Iterable<ActorRow>): OverviewRows {
   let [supervisors, machines, restarts, crashed] = [0, 0, 0, 0];
   const busiest: ActorRow[] = [];
-  const troubled: ActorRow[] = [];
+  const mostRestarted: ActorRow[] = [];
   for (const row of actors) {
     if (row.kind === 'supervisor') supervisors++;
     if (row.status === 'crashed') crashed++;
     restarts += row.restarts;
-    if (row.restarts > 0) keep(troubled, row, (one) => one.restarts);
+    if (row.restarts > 0) insertRanked(mostRestarted, row, (one) => one.restarts);
     if (row.machine === null) continue;
     machines++;
-    keep(busiest, row, (one) => one.events);
+    insertRanked(busiest, row, (one) => one.events);
   }
-  return { supervisors, machines, restarts, crashed, busiest, troubled };
+  return { supervisors, machines, restarts, crashed, busiest, mostRestarted };
 }
 
 /** Inserts a row into a top-N list. Earlier rows win ties. */
-function keep(list: ActorRow[], row: ActorRow, of: (row: ActorRow) => number): void {
+function insertRanked(list: ActorRow[], row: ActorRow, of: (row: ActorRow) => number): void {
   const found = list.findIndex((other) => of(other) < of(row));
-  const place = found < 0 ? list.length : found;
-  if (place >= LISTED_MAX) return;
-  list.splice(place, 0, row);
+  const position = found < 0 ? list.length : found;
+  if (position >= LISTED_MAX) return;
+  list.splice(position, 0, row);
   list.length = Math.min(list.length, LISTED_MAX);
 }
 
 /** Returns the app name if the path is an app's slot actor, such as `mesh/agents/node-1/shop.2`. */
-export const appKeptBy = (path: string): string | undefined =>
+export const appOfSlot = (path: string): string | undefined =>
   /^[^/]+\/agents\/[^/]+\/([^/.]+)(?:\.\d+)?$/.exec(path)?.[1];

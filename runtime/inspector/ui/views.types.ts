@@ -43,7 +43,7 @@ import type {
 import type { FeedMessage } from './feed/wire.types.ts';
 
 /** Data that may be unavailable, in which case it carries the reason and a hint. */
-export type Offer<Body> =
+export type Availability<Body> =
   | ({ readonly available: true } & Body)
   | { readonly available: false; readonly why: string; readonly hint: string };
 
@@ -237,7 +237,7 @@ export interface WorkloadLine {
 }
 
 /** An incident that no app's state shows. */
-export interface TroubleLine {
+export interface ProblemLine {
   /** Null if the incident does not concern an app. */
   readonly app: string | null;
   readonly text: string;
@@ -245,11 +245,11 @@ export interface TroubleLine {
   readonly command: string;
 }
 
-export type ServerAgents = Pick<MachineLine, 'name' | 'nodes'>;
+export type ServerAgents = Pick<ServerLine, 'name' | 'nodes'>;
 
 /** The Apps page. */
-export type WorkloadsView = Offer<{
-  readonly troubles: readonly TroubleLine[];
+export type WorkloadsView = Availability<{
+  readonly troubles: readonly ProblemLine[];
   readonly apps: readonly WorkloadLine[];
   readonly nodes: readonly string[];
   /** The servers with their agents. Absent for users who may only see their own apps. */
@@ -286,7 +286,7 @@ export interface VariableLine {
 }
 
 /** An app's page. */
-export type AppView = Offer<{
+export type AppView = Availability<{
   readonly app: WorkloadLine;
   readonly trend: Trend | null;
   /** Null until the first measurement. */
@@ -345,7 +345,7 @@ export interface RoomLine {
 }
 
 /** A server's capacity and load. */
-export interface MachineLoad {
+export interface ServerLoad {
   readonly cores: number;
   /** 100 is all cores. Null until the first measurement. */
   readonly cpuPercent: number | null;
@@ -357,13 +357,13 @@ export interface MachineLoad {
   readonly trend: Series;
 }
 
-export interface MachineLine {
+export interface ServerLine {
   readonly name: string;
   /** Null for a single-server mesh. */
   readonly address: string | null;
   readonly nodes: readonly string[];
   /** Null if the server is unreachable. */
-  readonly load: MachineLoad | null;
+  readonly load: ServerLoad | null;
   /** When this server first found it unreachable. */
   readonly lostSinceMs: number | null;
   readonly apps: readonly {
@@ -375,7 +375,7 @@ export interface MachineLine {
 }
 
 /** The servers of a multi-server mesh. */
-export interface Members {
+export interface ServerList {
   /** The server that hosts this dashboard. */
   readonly here: string;
   readonly machines: readonly { readonly name: string; readonly nodes: readonly string[] }[];
@@ -384,29 +384,29 @@ export interface Members {
 }
 
 /** The Servers page. */
-export type MeshView = Offer<{
+export type MeshView = Availability<{
   /** Unreachable servers come first. */
-  readonly machines: readonly MachineLine[];
+  readonly machines: readonly ServerLine[];
   readonly version: string;
   readonly pid: number;
   readonly home: string;
   readonly edgeUrl: string;
   readonly nodes: readonly string[];
   readonly startedAtMs: number;
-  readonly coordinator: Offer<CoordinatorView>;
-  readonly certificates: Offer<{ readonly rows: readonly CertificateView[] }>;
+  readonly coordinator: Availability<CoordinatorView>;
+  readonly certificates: Availability<{ readonly rows: readonly CertificateView[] }>;
   /** The allowed connections, from the clients inwards. */
-  readonly access: Offer<{
+  readonly access: Availability<{
     readonly rows: readonly AccessLine[];
     /** The number of apps omitted from `rows`. */
     readonly hiddenApps: number;
   }>;
-  readonly peers: Offer<{ readonly rows: readonly PeerLine[] }>;
-  readonly relay: Offer<{ readonly address: string; readonly state: string }>;
+  readonly peers: Availability<{ readonly rows: readonly PeerLine[] }>;
+  readonly relay: Availability<{ readonly address: string; readonly state: string }>;
 }>;
 
 /** The Messages page; newest first, at most 500. */
-export type MessagesView = Offer<{
+export type MessagesView = Availability<{
   /** Public messages. */
   readonly rows: readonly FeedMessage[];
   /** Direct and group messages, and the local event log. */
@@ -414,7 +414,7 @@ export type MessagesView = Offer<{
 }>;
 
 /** How often model-based tests or specs took each transition. */
-export type CoverageView = Offer<{
+export type CoverageView = Availability<{
   readonly machine: string;
   /**
    * Whether coverage was measured on the current statechart. If not, the ids may refer to other
@@ -441,19 +441,19 @@ export interface Views {
 export type ViewName = keyof Views;
 
 /** A message to a keyed actor, with secrets redacted. */
-export interface LetterLine extends Omit<LetterView, 'event'> {
+export interface MessageLine extends Omit<LetterView, 'event'> {
   readonly event: string;
   readonly detail: string;
   /** Why the message became a dead letter. */
   readonly reason?: string;
 }
 
-export type ClusterView = Offer<
+export type ClusterView = Availability<
   Omit<ClusterOverview, 'mail' | 'deadLetters'> & {
     /** The id of the process that hosts this inspector. */
     readonly node: number | null;
-    readonly mail: { readonly count: number; readonly rows: readonly LetterLine[] };
-    readonly deadLetters: { readonly count: number; readonly rows: readonly LetterLine[] };
+    readonly mail: { readonly count: number; readonly rows: readonly MessageLine[] };
+    readonly deadLetters: { readonly count: number; readonly rows: readonly MessageLine[] };
     readonly found: readonly KeyedActorView[];
     readonly hasMore: boolean;
     readonly states: readonly (StateCount & { readonly supervisor: string })[];
@@ -478,7 +478,7 @@ export interface ClusterPage extends Omit<ActorGroup, 'olderThanMs' | 'suspended
 }
 
 export interface StoredActorView extends Omit<StoredActor, 'snapshot'> {
-  readonly deadLetters: readonly LetterLine[];
+  readonly deadLetters: readonly MessageLine[];
   /** Only for an app, whose actors the Actors page cannot show. */
   readonly context?: unknown;
 }

@@ -43,13 +43,15 @@ const isSecure = ({ url }: { readonly url: string }): boolean => url.startsWith(
 
 function clientsLine(edgeUrl: string): AccessLine {
   const { hostname, host } = new URL(edgeUrl);
-  const who = isLoopback(hostname) ? 'Any process on this server' : `Anyone who can reach ${host}`;
+  const callers = isLoopback(hostname)
+    ? 'Any process on this server'
+    : `Anyone who can reach ${host}`;
   return {
     from: { name: 'clients', spiffeId: null },
     to: { name: 'edge', spiffeId: null },
     over: 'plain HTTP',
     guard: 'open',
-    meaning: `${who} can send requests to every app.`,
+    meaning: `${callers} can send requests to every app.`,
   };
 }
 
@@ -99,11 +101,11 @@ function instancesLine(
   certificates: readonly CertificateView[],
   apps: AccessFacts['apps'],
 ): readonly AccessLine[] {
-  const asked = certificates.filter(({ app }) => app !== null);
-  if (asked.length === 0) return [];
-  const holders = asked.filter(isValid);
+  const requested = certificates.filter(({ app }) => app !== null);
+  if (requested.length === 0) return [];
+  const holders = requested.filter(isValid);
   const secure = apps.filter(({ endpoints }) => endpoints.some(isSecure)).map(({ app }) => app);
-  const named = asked
+  const named = requested
     .filter((one) => !isValid(one))
     .map(({ instance, state }) => `${instance ?? ''} (${state})`);
   const refused = named.length === 0 ? '' : ` No valid certificate: ${listed(named)}.`;
@@ -113,17 +115,17 @@ function instancesLine(
       to: { name: 'instances', spiffeId: null },
       over: 'mutual TLS',
       guard: holders.length > 0 && secure.length > 0 ? 'proven' : 'silent',
-      meaning: heldText(holders, secure) + refused,
+      meaning: holdersText(holders, secure) + refused,
     },
   ];
 }
 
-function heldText(holders: readonly CertificateView[], secure: readonly string[]): string {
+function holdersText(holders: readonly CertificateView[], secure: readonly string[]): string {
   if (holders.length === 0) return 'No instance has a mesh certificate.';
-  const held = `Instances with a mesh certificate: ${perApp(holders)}`;
+  const summary = `Instances with a mesh certificate: ${perApp(holders)}`;
   return secure.length === 0
-    ? `${held}. No app serves TLS, so the certificates are not checked.`
-    : `${held}. A mesh certificate is expected for connections to ${listed(secure)}.`;
+    ? `${summary}. No app serves TLS, so the certificates are not checked.`
+    : `${summary}. A mesh certificate is expected for connections to ${listed(secure)}.`;
 }
 
 /** Formats instance counts: `2 of hello and 1 of shop`. */
@@ -135,8 +137,10 @@ function perApp(holders: readonly CertificateView[]): string {
 
 function listed(names: readonly string[], last: 'and' | 'or' = 'and'): string {
   const hidden = names.length - NAMES_MAX;
-  const told = hidden > 0 ? [...names.slice(0, NAMES_MAX), `${hidden} more`] : names;
-  return told.length < 2 ? told.join('') : `${told.slice(0, -1).join(', ')} ${last} ${told.at(-1)}`;
+  const shown = hidden > 0 ? [...names.slice(0, NAMES_MAX), `${hidden} more`] : names;
+  return shown.length < 2
+    ? shown.join('')
+    : `${shown.slice(0, -1).join(', ')} ${last} ${shown.at(-1)}`;
 }
 
 function coordinatorLines(
@@ -145,22 +149,22 @@ function coordinatorLines(
 ): readonly AccessLine[] {
   const spiffeId = coordinator.certificate?.spiffeId ?? null;
   const to = { name: 'Coordinator', spiffeId };
-  const asking: AccessLine = {
+  const requestLine: AccessLine = {
     from: { name: 'instances, edge', spiffeId: null },
     to,
     over: 'attested TLS',
     ...certificatesFor(coordinator, apps),
   };
-  const anybody = coordinator.address && {
+  const publicLine = coordinator.address && {
     from: { name: 'clients', spiffeId: null },
     to,
     over: 'TLS' as const,
     guard: 'open' as const,
     meaning: `Anyone who can reach ${addressOf(coordinator.address)} can read the Coordinator's status and manifests, which are not secret.`,
   };
-  const sure =
+  const assurance =
     coordinator.generation === null ? [] : [peersLine(coordinator), ownersLine(to, coordinator)];
-  return [asking, ...sure.flat(), ...(anybody ? [anybody] : [])];
+  return [requestLine, ...assurance.flat(), ...(publicLine ? [publicLine] : [])];
 }
 
 const addressOf = ({ host, port }: { readonly host: string; readonly port: number }): string =>

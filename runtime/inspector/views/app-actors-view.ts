@@ -2,15 +2,15 @@
 import type { Tree } from '../../../supervisor/index.ts';
 import type { ClusterClient } from '../../system/keyed-store/file-requests.ts';
 import { shown } from '../recorder/redact.ts';
-import type { ClusterQuestion } from '../server/link.types.ts';
+import type { ClusterRequest } from '../server/link.types.ts';
 import { previewOf, runCommand, storedActorView } from './cluster-commands.ts';
 import { activeIn, clusterView } from './cluster-view.ts';
 
-export async function answerAppActors(cluster: ClusterClient, question: ClusterQuestion) {
+export async function handleAppActors(cluster: ClusterClient, request: ClusterRequest) {
   const tree = { cluster } as unknown as Tree;
-  switch (question.what) {
+  switch (request.what) {
     case 'cluster': {
-      const view = clusterView(tree, question.find, question.page);
+      const view = clusterView(tree, request.find, request.page);
       const [known, stored] = await Promise.all([view, cluster.releases()]);
       const states = known.available ? known.states : [];
       const charts = stored
@@ -24,15 +24,15 @@ export async function answerAppActors(cluster: ClusterClient, question: ClusterQ
       return { ...known, charts };
     }
     case 'stored': {
-      const { context } = ((await cluster.get(question.path)).snapshot ?? {}) as {
+      const { context } = ((await cluster.get(request.path)).snapshot ?? {}) as {
         context?: unknown;
       };
-      return { ...(await storedActorView(tree, question.path)), context: shown(context) };
+      return { ...(await storedActorView(tree, request.path)), context: shown(context) };
     }
     case 'preview':
-      return previewOf(tree, question.order);
+      return previewOf(tree, request.order);
     case 'command':
       // The mesh writes the audit log.
-      return runCommand(tree, question.order, () => undefined);
+      return runCommand(tree, request.order, () => undefined);
   }
 }

@@ -38,11 +38,11 @@ export class AppUsage {
    * monotonic.
    */
   since(atMs: number, apps: ReadonlyMap<string, AppSample>): ReadonlyMap<string, UsageLine> {
-    const kept = this.#samples.filter((look) => atMs - look.atMs <= this.#windowMs);
-    const [oldest] = kept;
-    const last = kept.at(-1);
+    const recent = this.#samples.filter((sample) => atMs - sample.atMs <= this.#windowMs);
+    const [oldest] = recent;
+    const last = recent.at(-1);
     if (last === undefined || atMs - last.atMs >= SPACING_MS)
-      this.#samples = [...kept, { atMs, apps }];
+      this.#samples = [...recent, { atMs, apps }];
     return new Map(
       [...apps].map(([app, now]) => [app, usageBetween(oldest, { atMs, apps }, app, now)]),
     );
@@ -98,8 +98,10 @@ function percentileSince(
   before: AppCountersSnapshot | undefined,
 ): number | null {
   const { boundsMs, counts } = now.latency;
-  const news = counts.map((count, at) => Math.max(0, count - (before?.latency.counts[at] ?? 0)));
-  return percentileOf(boundsMs, news);
+  const increments = counts.map((count, at) =>
+    Math.max(0, count - (before?.latency.counts[at] ?? 0)),
+  );
+  return percentileOf(boundsMs, increments);
 }
 
 /**

@@ -4,7 +4,7 @@ import type { AppLogLine } from '../../workload/logs/app-log.ts';
 import { isSecretName } from '../recorder/redact.ts';
 import type { AppView, LogEntry, RestartLine, VariableLine } from '../ui/views.types.ts';
 import type { MeshSource } from './mesh-source.types.ts';
-import { endsOf, phraseOf, workloadLine } from './workloads-view.ts';
+import { exitsOf, phraseOf, workloadLine } from './workloads-view.ts';
 
 const RESTARTS_MAX = 100;
 const LOG_ENTRIES_MAX = 500;
@@ -28,7 +28,7 @@ export async function appView(
     source.manifest?.(status.plan.digest),
   ]);
   const events = source.events?.(name) ?? [];
-  const nodes = new Map([...events, ...status.instances].map((one) => [one.instance, one.node]));
+  const agents = new Map([...events, ...status.instances].map((one) => [one.instance, one.node]));
   return {
     available: true,
     app,
@@ -41,15 +41,15 @@ export async function appView(
         return used ? [[instance, { cpuPercent, memoryBytes }]] : [];
       }),
     ),
-    restarts: endsOf(events).slice(-RESTARTS_MAX).map(restartLine),
+    restarts: exitsOf(events).slice(-RESTARTS_MAX).map(restartLine),
     environment: variables({ ...manifest?.env, ...settings.env }, settings.secrets),
-    log: lines && entries(lines, events, nodes),
+    log: lines && entries(lines, events, agents),
   };
 }
 
-const restartLine = ({ atMs, node, version, reason }: InstanceEvent): RestartLine => ({
+const restartLine = ({ atMs, node: agent, version, reason }: InstanceEvent): RestartLine => ({
   atMs,
-  node,
+  node: agent,
   version,
   exitCode: reason?.exitCode ?? null,
 });
@@ -74,20 +74,20 @@ function variables(
 function entries(
   lines: readonly AppLogLine[],
   events: readonly InstanceEvent[],
-  nodes: ReadonlyMap<string, string>,
+  agents: ReadonlyMap<string, string>,
 ): readonly LogEntry[] {
   const written = lines.map(({ id, ...line }) => ({
     ...line,
     id: `${line.instance} ${id}`,
-    node: nodes.get(line.instance) ?? null,
+    node: agents.get(line.instance) ?? null,
   }));
   return [...written, ...events.map(entryOf)]
     .toSorted((a, b) => a.atMs - b.atMs)
     .slice(-LOG_ENTRIES_MAX);
 }
 
-function entryOf({ atMs, instance, node, type, reason }: InstanceEvent): LogEntry {
-  const at = { id: `${instance} ${type} ${atMs}`, atMs, instance, node };
+function entryOf({ atMs, instance, node: agent, type, reason }: InstanceEvent): LogEntry {
+  const at = { id: `${instance} ${type} ${atMs}`, atMs, instance, node: agent };
   if (type === 'ready') return { ...at, text: 'is healthy', ofMesh: 'good' };
   if (reason === null) return { ...at, text: 'was stopped', ofMesh: 'good' };
   return { ...at, text: phraseOf(reason.message), ofMesh: 'bad' };

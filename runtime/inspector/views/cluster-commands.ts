@@ -3,7 +3,7 @@ import { forgetCounts } from '../../../supervisor/keyed/admin/state-counts.ts';
 import type { Cluster, CommandReport, Tree } from '../../../supervisor/index.ts';
 import { inspectError } from '../errors.ts';
 import { shown } from '../recorder/redact.ts';
-import type { Question } from '../server/link.types.ts';
+import type { InspectorRequest } from '../server/link.types.ts';
 import type { CommandPreview, KeyedCommand, StoredActorView } from '../ui/views.types.ts';
 import { lineOf, redacted } from './cluster-view.ts';
 import { masked, unmasked } from './masked-snapshot.ts';
@@ -22,8 +22,8 @@ function clusterOf({ cluster }: Tree): Cluster {
 export async function storedActorView(tree: Tree, path: string): Promise<StoredActorView> {
   const cluster = clusterOf(tree);
   const { snapshot: _, ...actor } = await cluster.get(path);
-  const letters = await cluster.deadLetters(path, { limit: DEAD_LETTERS_SHOWN });
-  return { ...redacted(actor), deadLetters: letters.map(lineOf) };
+  const deadLetters = await cluster.deadLetters(path, { limit: DEAD_LETTERS_SHOWN });
+  return { ...redacted(actor), deadLetters: deadLetters.map(lineOf) };
 }
 
 /** Returns what a user must see before confirming a command. Changes nothing. */
@@ -73,18 +73,18 @@ export async function runCommand(
 /** Passes a request of an app's Actors tab to the mesh, and the outcome of a command to `audit`. */
 export async function askAppActors(
   mesh: MeshSource | undefined,
-  { app, question, by }: Extract<Question, { what: 'appActors' }>,
+  { app, request, by }: Extract<InspectorRequest, { what: 'appActors' }>,
   audit: (path: string, text: string) => void,
 ): Promise<unknown> {
-  const answer = mesh?.actors?.(app, question);
-  if (question.what !== 'command') return answer;
-  const { command, target } = question.order;
+  const reply = mesh?.actors?.(app, request);
+  if (request.what !== 'command') return reply;
+  const { command, target } = request.order;
   const what = `${command} ${JSON.stringify(target)} from the dashboard${by ? ` by ${by}` : ''}`;
-  void answer?.then(
+  void reply?.then(
     (report) => audit(app, `${what}: ${shown(JSON.stringify(report)) as string}`),
     (error: unknown) => audit(app, `${what} failed: ${shown(error) as string}`),
   );
-  return answer;
+  return reply;
 }
 
 async function apply(cluster: Cluster, order: KeyedCommand): Promise<CommandReport> {

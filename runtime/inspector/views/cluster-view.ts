@@ -5,7 +5,7 @@ import type { Cluster, KeyedActorView, LetterView, Tree } from '../../../supervi
 import { machineOfSnapshot, type ChartRegistry } from '../recorder/chart-registry.ts';
 import { factsOf, type Recorder } from '../recorder/recorder.ts';
 import { payloadOf, shown } from '../recorder/redact.ts';
-import type { ClusterPage, ClusterView, LetterLine } from '../ui/views.types.ts';
+import type { ClusterPage, ClusterView, MessageLine } from '../ui/views.types.ts';
 import type { ActorDetails, MachineRow } from '../ui/wire.types.ts';
 
 /** The most actors per response. A longer search prefix finds the rest. */
@@ -14,9 +14,9 @@ const FOUND_MAX = 50;
 export const lineOf = ({
   event,
   reason,
-  ...letter
-}: LetterView & { reason?: string }): LetterLine => ({
-  ...letter,
+  ...message
+}: LetterView & { reason?: string }): MessageLine => ({
+  ...message,
   event: event.type,
   detail: payloadOf(event),
   ...(reason && { reason: shown(reason) as string }),
@@ -51,21 +51,21 @@ export async function clusterView(
       why: 'This tree has no keyed actors.',
       hint: 'Add `keyed: {}` to a pool.',
     };
-  const [{ mail, deadLetters, held, ...rest }, found] = await Promise.all([
+  const [{ mail: messages, deadLetters, held: suspended, ...rest }, found] = await Promise.all([
     cluster.overview(),
     cluster.find(text, FOUND_MAX + 1),
   ]);
-  const newest = held.newest.map((one) => ({ ...one, reason: shown(one.reason) as string }));
+  const newest = suspended.newest.map((one) => ({ ...one, reason: shown(one.reason) as string }));
   return {
     available: true,
     ...rest,
     node: cluster.node ?? null,
     states: await stateCounts(cluster, rest.supervisors, performance.now()),
     ...(page && { listed: await listed(cluster, page) }),
-    mail: { count: mail.waiting, rows: mail.oldest.map(lineOf) },
+    mail: { count: messages.waiting, rows: messages.oldest.map(lineOf) },
     deadLetters: { count: deadLetters.count, rows: deadLetters.newest.map(lineOf) },
-    suspended: { ...held, newest },
-    held: { ...held, newest },
+    suspended: { ...suspended, newest },
+    held: { ...suspended, newest },
     found: found.slice(0, FOUND_MAX).map(redacted),
     hasMore: found.length > FOUND_MAX,
   };
@@ -76,7 +76,7 @@ export async function withStoredActors(
   { cluster }: Tree,
   recorder: Recorder,
 ): Promise<MachineRow[]> {
-  const stored = new Map<string, { actors: number; standing: Map<string, number> }>();
+  const stored = new Map<string, { actors: number; stateCounts: Map<string, number> }>();
   const counts = await (cluster &&
     cluster
       .overview()
@@ -88,14 +88,17 @@ export async function withStoredActors(
     const key =
       logic && 'idMap' in logic && recorder.charts.of(logic as unknown as AnyStateMachine)?.key;
     if (!key) continue;
-    const sum = stored.get(key) ?? { actors: 0, standing: new Map<string, number>() };
+    const sum = stored.get(key) ?? { actors: 0, stateCounts: new Map<string, number>() };
     stored.set(key, sum);
     sum.actors += actors;
-    for (const one of activeIn(state)) sum.standing.set(one, (sum.standing.get(one) ?? 0) + actors);
+    for (const one of activeIn(state))
+      sum.stateCounts.set(one, (sum.stateCounts.get(one) ?? 0) + actors);
   }
   return recorder.machines().map((row) => {
     const sum = stored.get(row.key);
-    return sum ? { ...row, actors: sum.actors, standing: Object.fromEntries(sum.standing) } : row;
+    return sum
+      ? { ...row, actors: sum.actors, standing: Object.fromEntries(sum.stateCounts) }
+      : row;
   });
 }
 

@@ -9,7 +9,7 @@ import type { PeerLine } from '../ui/views.types.ts';
 import type { MeshSource } from './mesh-source.types.ts';
 
 /** How many of the newest messages to read. */
-const MESSAGES_ASKED = 500;
+const MESSAGES_MAX = 500;
 
 /** Imported on first use, because it loads all of gossip's cryptography. */
 const runningPeer = async (home: string) =>
@@ -46,7 +46,7 @@ function messageReader(home: string, meshId: string) {
     const version = `${file.mtimeMs} ${Math.floor(Date.now() / REREAD_MS)}`;
     if (cached?.version === version && !(await runningPeer(home))) return cached.rows;
     const { withPeerApi } = await import('../../gossip/peer/control-socket.ts');
-    const rows = await withPeerApi(home, meshId, (api) => api.messages({ limit: MESSAGES_ASKED }));
+    const rows = await withPeerApi(home, meshId, (api) => api.messages({ limit: MESSAGES_MAX }));
     cached = { version, rows: rows.toSorted((a, b) => b.row - a.row) };
     return cached.rows;
   };

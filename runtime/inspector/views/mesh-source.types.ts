@@ -6,18 +6,18 @@ import type { Plan } from '../../../machines/workload/plan.ts';
 import type { InstanceEvent } from '../../workload/instance-events.ts';
 import type { AppLog } from '../../workload/logs/app-log.ts';
 import type { AppStatus, CertificateView, MeshInfo } from '../../workload/mesh-status.ts';
-import type { ClusterQuestion } from '../server/link.types.ts';
+import type { ClusterRequest } from '../server/link.types.ts';
 import type { FeedMessage } from '../ui/feed/wire.types.ts';
 import type {
   AppDisk,
   AppKind,
   JobLine,
-  MachineLoad,
-  Members,
+  ServerLoad,
+  ServerList,
   PeerLine,
   Traffic,
   Trend,
-  TroubleLine,
+  ProblemLine,
   UsageLine,
 } from '../ui/views.types.ts';
 
@@ -28,18 +28,18 @@ export interface AppManifest {
 }
 
 /** A server of the mesh. `load` is null if the server is unreachable. */
-export interface MachineState {
+export interface ServerState {
   readonly name: string;
   readonly address: string | null;
   readonly nodes: readonly string[];
-  readonly load: MachineLoad | null;
+  readonly load: ServerLoad | null;
   readonly lostSinceMs: number | null;
 }
 
 /** The resource usage of all reachable servers. */
 export interface MeshUsage {
   /** This server comes first. */
-  readonly machines: readonly MachineState[];
+  readonly machines: readonly ServerState[];
   readonly apps: ReadonlyMap<string, UsageLine>;
   /** Keyed by instance name. */
   readonly instances: ReadonlyMap<string, UsageLine>;
@@ -78,7 +78,7 @@ export interface MeshSource {
     readonly secrets: readonly string[];
   }>;
   /** Answers a request of the Cluster page from an app's journal. */
-  actors?(app: string, question: ClusterQuestion): Promise<unknown>;
+  actors?(app: string, request: ClusterRequest): Promise<unknown>;
   /** Returns the manifest of a published package, or undefined if it cannot be read. */
   manifest?(digest: Digest): Promise<AppManifest | undefined>;
   /** Undefined if the app is not a job, is stopped, or cannot be read. */
@@ -92,7 +92,7 @@ export interface MeshSource {
   /** Follows the app's logs until the result is closed. */
   openLog?(app: string): Pick<AppLog, 'lines' | 'close'>;
   /** Returns the incidents that no app's state shows, such as a full disk. */
-  troubles?(): Promise<readonly TroubleLine[]>;
+  problems?(): Promise<readonly ProblemLine[]>;
   usage?(): Promise<MeshUsage>;
   /** Null if there are no samples. */
   trend?(app: string): Trend | null;
@@ -104,9 +104,9 @@ export interface MeshSource {
    */
   traffic?(app: string, startsMs: readonly number[]): Promise<Traffic>;
   /** Null for a single-server mesh. */
-  members?(): Promise<Members | null>;
+  serverList?(): Promise<ServerList | null>;
   /** Returns a one-time URL at which this server can open another server's inspector. */
-  inspectorOf?(machine: string): Promise<string>;
+  inspectorOf?(server: string): Promise<string>;
   /** Undefined if the mesh has no Coordinator. */
   coordinator?(): Promise<CoordinatorView | undefined>;
   certificates?(): Promise<readonly CertificateView[]>;

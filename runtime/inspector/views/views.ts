@@ -5,17 +5,17 @@ import { systemClock } from '../../system/clock.system.ts';
 import type { AppLogLine } from '../../workload/logs/app-log.ts';
 import type { Chart } from '../../charts/chart.ts';
 import { chartHash, countsOf, coverageIn, coverageOf } from '../../charts/coverage.ts';
-import type { Offer, ViewName, Views, CoverageView } from '../ui/views.types.ts';
+import type { Availability, ViewName, Views, CoverageView } from '../ui/views.types.ts';
 import { AppList } from './app-list.ts';
 import { appView } from './app-view.ts';
-import { meshPage, messagesView } from './mesh-page.ts';
+import { meshView, messagesView } from './mesh-view.ts';
 import type { MeshSource } from './mesh-source.types.ts';
 import { workloadsView } from './workloads-view.ts';
 
 /** The polling interval, chosen so that a change appears within a second. */
 const VIEW_PERIOD_MS = 800;
 
-const NO_MESH: Offer<never> = {
+const NO_MESH: Availability<never> = {
   available: false,
   why: 'This actor tree is not a mesh.',
   hint: 'Run `mesh dev` to start a mesh with a sample app.',
@@ -23,7 +23,7 @@ const NO_MESH: Offer<never> = {
 
 const MAKERS: Readonly<Record<string, (source: MeshSource) => Promise<Views[ViewName]>>> = {
   workloads: workloadsView,
-  mesh: meshPage,
+  mesh: meshView,
   messages: messagesView,
 };
 
@@ -67,7 +67,7 @@ export class FollowedViews {
   /** Replaces the source, when a mesh joins or leaves the page. */
   use(source: MeshSource | undefined): void {
     if (source === this.#source) return;
-    this.#logs?.keep([]);
+    this.#logs?.retainOnly([]);
     this.#source = source;
     this.#logs = source && new OpenLogs(source);
     this.follow(this.#followed);
@@ -79,7 +79,7 @@ export class FollowedViews {
    */
   follow(views: readonly ViewName[]): void {
     this.#followed = views;
-    this.#logs?.keep(views.flatMap((view) => appOf(view) ?? []));
+    this.#logs?.retainOnly(views.flatMap((view) => appOf(view) ?? []));
     this.#lastSent.clear();
     this.#appList?.close();
     this.#appList = views.includes('workloads')
@@ -163,7 +163,7 @@ class OpenLogs {
   }
 
   /** Closes the logs of all other apps. */
-  keep(apps: readonly string[]): void {
+  retainOnly(apps: readonly string[]): void {
     for (const [app, { log }] of this.#open)
       if (!apps.includes(app)) {
         log.close();
@@ -172,7 +172,7 @@ class OpenLogs {
   }
 
   [Symbol.dispose](): void {
-    this.keep([]);
+    this.retainOnly([]);
   }
 }
 

@@ -38,21 +38,21 @@ export async function workloadsView(
     usage: MeshUsage | undefined,
   ): Promise<WorkloadLine> => workloadLine(source, status, info, usage),
 ): Promise<WorkloadsView> {
-  const [info, usage, troubles = []] = await Promise.all([
+  const [info, usage, problems = []] = await Promise.all([
     source.info(),
     source.usage?.(),
-    source.troubles?.(),
+    source.problems?.(),
   ]);
   const unreachable = (usage?.machines ?? []).flatMap(({ name, load }) => (load ? [] : [name]));
-  const apps = await statusesOf(JSON.stringify([troubles, unreachable]));
+  const apps = await statusesOf(JSON.stringify([problems, unreachable]));
   const shown = apps.toSorted((a, b) => (a.app < b.app ? -1 : 1)).slice(0, APPS_MAX);
   return {
     available: true,
-    troubles,
+    troubles: problems,
     apps: await Promise.all(shown.map((app) => lineOf(app, info, usage))),
-    nodes: usage?.machines.flatMap(({ nodes }) => nodes).toSorted() ?? info.nodes,
+    nodes: usage?.machines.flatMap(({ nodes: agents }) => agents).toSorted() ?? info.nodes,
     servers: (usage?.machines ?? [])
-      .map(({ name, nodes }) => ({ name, nodes }))
+      .map(({ name, nodes: agents }) => ({ name, nodes: agents }))
       .toSorted((a, b) => (a.name < b.name ? -1 : 1)),
     unreachable,
   };
@@ -119,13 +119,13 @@ function failureOf(
   slots: readonly SlotReport[],
   events: readonly InstanceEvent[],
 ): FailureLine | null {
-  const ends = endsOf(events).filter(({ atMs }) => atMs > Date.now() - FAILURE_AGE_MS);
-  const last = ends.at(-1);
+  const exits = exitsOf(events).filter(({ atMs }) => atMs > Date.now() - FAILURE_AGE_MS);
+  const last = exits.at(-1);
   if (last)
     return {
       what: phraseOf(last.reason.message),
-      count: ends.length,
-      firstMs: ends[0]?.atMs ?? last.atMs,
+      count: exits.length,
+      firstMs: exits[0]?.atMs ?? last.atMs,
       lastMs: last.atMs,
       logTail: last.reason.logTail?.slice(-LOG_LINES) ?? [],
     };
@@ -137,11 +137,11 @@ function failureOf(
   return { what: phraseOf(reason.message), count: Math.max(1, restarts), ...when, logTail };
 }
 
-type End = InstanceEvent & { readonly reason: NonNullable<InstanceEvent['reason']> };
+type Exit = InstanceEvent & { readonly reason: NonNullable<InstanceEvent['reason']> };
 
 /** Returns the unexpected exits. */
-export const endsOf = (events: readonly InstanceEvent[]): readonly End[] =>
-  events.filter((one): one is End => one.reason !== null);
+export const exitsOf = (events: readonly InstanceEvent[]): readonly Exit[] =>
+  events.filter((one): one is Exit => one.reason !== null);
 
 /** Shortens `The process exited with code 1.` to `exited with code 1`. */
 export const phraseOf = (message: string): string =>

@@ -19,7 +19,7 @@ import type {
   SlotReport,
 } from '../../../machines/workload/plan.ts';
 import type { Https } from '../../edge/tls/https.ts';
-import { endsOf, phraseOf } from '../../inspector/views/workloads-view.ts';
+import { exitsOf, phraseOf } from '../../inspector/views/workloads-view.ts';
 import type { ActorsProblem } from '../actors/actors-control.ts';
 import { isHeard } from '../apps/mesh-view.ts';
 import { obstacleOf } from '../apps/obstacles.ts';
@@ -300,7 +300,7 @@ export class Observer {
     unsure.delete(down);
     ends.set(down, null);
     const { clock, instanceEvents } = this.#parts;
-    const crashes = endsOf(instanceEvents.of(app)).filter(
+    const crashes = exitsOf(instanceEvents.of(app)).filter(
       ({ atMs }) => atMs > clock.now() - CRASHES_MS,
     );
     const [first, last] = [crashes[0], crashes.at(-1)];

@@ -54,7 +54,7 @@ async function serve({ port, ...options }: PageThreadOptions): Promise<void> {
   });
   // Remove a stale socket left by a killed runtime.
   rmSync(options.socket, { force: true });
-  await serveInspector({ ...options, door, listen: { path: options.socket } });
+  await serveInspector({ ...options, authenticator: door, listen: { path: options.socket } });
 }
 
 try {

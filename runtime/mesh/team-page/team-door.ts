@@ -18,9 +18,9 @@ import type { Context, Hono } from 'hono';
 import type { WebSocket } from 'ws';
 import * as z from 'zod';
 import { jsonIn } from '../../../machines/kernel/json.ts';
-import { type Env, refuse } from '../../inspector/server/answers.ts';
-import type { Door } from '../../inspector/server/door.ts';
-import type { DoorHeaders, Visitor } from '../../inspector/server/visitor.ts';
+import { type Env, refuse } from '../../inspector/server/replies.ts';
+import type { Authenticator } from '../../inspector/server/authenticator.ts';
+import type { AuthHeaders, AuthenticatedUser } from '../../inspector/server/user.ts';
 import type { LoggedIn } from '../../inspector/ui/wire.types.ts';
 import { nameIn } from '../../system/allowed-hosts.ts';
 import { mayChange, mayLook } from '../access/rights.ts';
@@ -53,7 +53,7 @@ interface Id {
   readonly id: string;
 }
 
-export class TeamDoor implements Door {
+export class TeamDoor implements Authenticator {
   readonly refusal = 'MESH_ERR_INSPECT_LOGIN';
   readonly head = '<meta name="logins">';
   readonly #host: string;
@@ -70,20 +70,20 @@ export class TeamDoor implements Door {
     setInterval(() => this.closeOver(), POLL_MS).unref();
   }
 
-  isOwnHost({ host }: DoorHeaders): boolean {
+  isOwnHost({ host }: AuthHeaders): boolean {
     return host !== undefined && nameIn(host).replace(/\.$/, '') === this.#host;
   }
 
-  isSameOrigin(headers: DoorHeaders): boolean {
+  isSameOrigin(headers: AuthHeaders): boolean {
     return headers.origin === this.#siteOf(headers).origin;
   }
 
   /** The edge reports the scheme of the original request. */
-  #siteOf({ host = '', 'x-forwarded-proto': scheme }: DoorHeaders): Site {
+  #siteOf({ host = '', 'x-forwarded-proto': scheme }: AuthHeaders): Site {
     return { host: this.#host, origin: `${scheme === 'https' ? 'https' : 'http'}://${host}` };
   }
 
-  visitorOf(headers: DoorHeaders): Visitor | undefined {
+  userOf(headers: AuthHeaders): AuthenticatedUser | undefined {
     const owner = this.#ownerOf(headers);
     const person = owner && this.#logins.personOf(owner);
     if (owner === undefined || person === undefined) return undefined;
@@ -99,9 +99,9 @@ export class TeamDoor implements Door {
         seesAll: true,
         canChange: true,
         canSend: false,
-        mayLook: all,
+        mayView: all,
         mayChange: all,
-        keep,
+        trackSocket: keep,
       };
     }
     return {
@@ -110,9 +110,9 @@ export class TeamDoor implements Door {
       seesAll: false,
       canChange: person.may === 'deploy',
       canSend: false,
-      mayLook: (app) => mayLook(person, app),
+      mayView: (app) => mayLook(person, app),
       mayChange: (app) => mayChange(person, app),
-      keep,
+      trackSocket: keep,
     };
   }
 
@@ -196,7 +196,7 @@ export class TeamDoor implements Door {
     return owner && { owner, session: await this.#logins.begin(owner) };
   }
 
-  #ownerOf({ cookie = '' }: DoorHeaders): (Owner & Id) | undefined {
+  #ownerOf({ cookie = '' }: AuthHeaders): (Owner & Id) | undefined {
     const found = cookie.split('; ').find((one) => one.startsWith(`${COOKIE}=`));
     return found === undefined ? undefined : this.#logins.ownerOf(found.slice(COOKIE.length + 1));
   }

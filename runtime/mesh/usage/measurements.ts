@@ -2,9 +2,9 @@
 import { statfs } from 'node:fs/promises';
 import { freemem, hostname, totalmem, uptime } from 'node:os';
 import type { Plan } from '../../../machines/workload/plan.ts';
-import type { AppDisk, MachineLoad, Trend, UsageLine } from '../../inspector/ui/views.types.ts';
+import type { AppDisk, ServerLoad, Trend, UsageLine } from '../../inspector/ui/views.types.ts';
 import { AppUsage, type AppSample } from '../../inspector/views/app-usage.ts';
-import type { MachineState, MeshUsage } from '../../inspector/views/mesh-source.types.ts';
+import type { ServerState, MeshUsage } from '../../inspector/views/mesh-source.types.ts';
 import {
   SAMPLE_MS,
   SampleRing,
@@ -26,7 +26,7 @@ type UsageByName = Readonly<Record<string, UsageLine>>;
 
 /** One server's measurements, as plain JSON. */
 export interface Measured {
-  readonly load: MachineLoad;
+  readonly load: ServerLoad;
   readonly apps: UsageByName;
   readonly instances: UsageByName;
   /** Recent instance events. */
@@ -201,7 +201,7 @@ export class Measurements {
     const known = others.length === 0 ? [] : await fabric.nodes();
     const measured: Measured[] = [own];
     const states = await Promise.all(
-      others.map(async (other): Promise<MachineState> => {
+      others.map(async (other): Promise<ServerState> => {
         const found = await this.#measureOther(other);
         if (found) measured.push(found);
         return {
@@ -298,7 +298,7 @@ export class Measurements {
     };
   }
 
-  async #load(atMs: number): Promise<MachineLoad> {
+  async #load(atMs: number): Promise<ServerLoad> {
     // If the file system cannot report its usage, still report everything else.
     const disk = await statfs(this.#parts.paths.home).catch(() => undefined);
     const totalBytes = totalmem();

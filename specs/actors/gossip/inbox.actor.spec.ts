@@ -32,7 +32,7 @@ const question = (world: PuppetWorld, session = '7'.repeat(32)): MetaQuestion =>
 async function quietWorld(): Promise<PuppetWorld> {
   const world = new PuppetWorld();
   await world.runFor(3 * SECOND);
-  world.say(world.page());
+  world.send(world.page());
   await world.runFor(SECOND);
   return world;
 }
@@ -41,7 +41,7 @@ async function quietWorld(): Promise<PuppetWorld> {
 async function waitingWorld(make: (world: PuppetWorld) => readonly string[]): Promise<PuppetWorld> {
   const world = new PuppetWorld();
   await world.runFor(3 * SECOND);
-  world.say(world.page({ message_ids: [...make(world)] }));
+  world.send(world.page({ message_ids: [...make(world)] }));
   await world.runFor(SECOND);
   return world;
 }
@@ -58,7 +58,7 @@ describe('the inbox', () => {
     ['which is a list', []],
   ])('refuses a meta message %s', async (_, body) => {
     const world = await quietWorld();
-    world.say(typeof body === 'function' ? body(world) : body);
+    world.send(typeof body === 'function' ? body(world) : body);
     await world.runFor(SECOND);
     expect(world.refusals).toEqual({ MESH_ERR_GOSSIP_META: 1 });
     expect(world.relay.waiting).toBe(0);
@@ -66,14 +66,14 @@ describe('the inbox', () => {
 
   it('refuses a meta body that is no JSON', async () => {
     const world = await quietWorld();
-    world.say({}, { body: Buffer.from('{"a":1,"a":2}') });
+    world.send({}, { body: Buffer.from('{"a":1,"a":2}') });
     await world.runFor(SECOND);
     expect(world.refusals).toEqual({ MESH_ERR_GOSSIP_META: 1 });
   });
 
   it('refuses a question in the name of another', async () => {
     const world = await quietWorld();
-    world.say({ ...question(world), peer_id: stranger.id });
+    world.send({ ...question(world), peer_id: stranger.id });
     await world.runFor(SECOND);
     expect(world.refusals).toEqual({ MESH_ERR_GOSSIP_SENDER: 1 });
     expect(world.heard()).toEqual([]);
@@ -81,7 +81,7 @@ describe('the inbox', () => {
 
   it('answers a stranger whose key proves itself, and refuses one without a key', async () => {
     const world = new PuppetWorld({ isKnown: false });
-    world.say(question(world));
+    world.send(question(world));
     await world.runFor(SECOND);
     expect(world.heard()).toMatchObject([{ type: 'mesh_available', end: true }]);
     const again = world.make({
@@ -99,7 +99,7 @@ describe('the inbox', () => {
     world.relay.lies = { ...world.relay.lies, misdelivers: 1 };
     for (let nth = 0; nth < 8; nth++)
       world.post(world.make({ kind: 'direct', recipientId: stranger.id }));
-    world.say(question(world));
+    world.send(question(world));
     await world.runFor(31 * SECOND);
     expect(world.refusals['MESH_ERR_GOSSIP_NOT_FOR_US']).toBeGreaterThan(0);
     expect(world.peer.disk.messages.size).toBe(0);
@@ -107,7 +107,7 @@ describe('the inbox', () => {
 
   it('answers a question once, however often a relay repeats it', async () => {
     const world = await quietWorld();
-    world.say(question(world));
+    world.send(question(world));
     world.relay.lies = { ...world.relay.lies, replays: 0.7 };
     await world.runFor(60 * SECOND);
     expect(world.heard()).toHaveLength(1);
@@ -118,7 +118,7 @@ describe('the inbox', () => {
     const world = await quietWorld();
     const answer = { peer_id: world.puppet.id, session_id: '9'.repeat(32), cursor: null };
     const delivery = { ...answer, type: 'mesh_delivery', envelopes: [world.make()] };
-    world.say({ ...delivery, sender_keys: {}, end: true, gone: [] });
+    world.send({ ...delivery, sender_keys: {}, end: true, gone: [] });
     await world.runFor(SECOND);
     expect(world.refusals).toEqual({ MESH_ERR_GOSSIP_UNSOLICITED: 1 });
     expect(world.peer.disk.messages.size).toBe(0);
@@ -186,7 +186,7 @@ describe('a delivery', () => {
   it('brings nothing that was not asked for, and nothing that is not public', async () => {
     const world = await waitingWorld((own) => [own.make({ seq: 99 }).header.message_id]);
     const direct = world.make({ kind: 'direct', recipientId: world.peer.id });
-    world.say(world.delivery({ envelopes: [world.make(), direct, { what: 'is this' }] }));
+    world.send(world.delivery({ envelopes: [world.make(), direct, { what: 'is this' }] }));
     await world.runFor(SECOND);
     expect(world.refusals).toEqual({
       MESH_ERR_ENVELOPE_MALFORMED: 1,
@@ -202,7 +202,7 @@ describe('a delivery', () => {
     const truth = world.oracle.genuine.values().find(({ header }) => header.seq === 99);
     if (truth === undefined) throw new Error('The letter was made.');
     const forgery = { ...truth, signature: flipped(truth.signature) };
-    world.say(world.delivery({ envelopes: [forgery, truth] }));
+    world.send(world.delivery({ envelopes: [forgery, truth] }));
     await world.runFor(SECOND);
     expect(world.peer.disk.messages.get(truth.header.message_id)?.envelope).toEqual(truth);
     expect(world.peer.disk.tombstones.size).toBe(1);
@@ -218,10 +218,10 @@ describe('a delivery', () => {
     const letter = world.make({ seq: 99 }, stranger);
     const earlier = world.make({ kind: 'direct', recipientId: world.peer.id }, stranger);
     world.relay.post({ id: stranger.id, publicKey: '0'.repeat(64) }, [addressed(earlier)]);
-    world.say(world.page({ message_ids: [letter.header.message_id] }));
+    world.send(world.page({ message_ids: [letter.header.message_id] }));
     await world.runFor(SECOND);
     const keys = { [stranger.id]: Buffer.from(stranger.publicKey).toString('hex') };
-    world.say(world.delivery({ envelopes: [letter], sender_keys: keys }));
+    world.send(world.delivery({ envelopes: [letter], sender_keys: keys }));
     await world.runFor(SECOND);
     expect(reports).toContainEqual(expect.objectContaining({ type: 'stored', backfilled: 1 }));
   });
@@ -230,7 +230,7 @@ describe('a delivery', () => {
     const world = await waitingWorld((own) => [own.make({ seq: 99 }, stranger).header.message_id]);
     const letter = world.oracle.genuine.values().find(({ header }) => header.seq === 99);
     const wrong = { [stranger.id]: Buffer.from(world.puppet.publicKey).toString('hex') };
-    world.say(world.delivery({ envelopes: [letter], sender_keys: wrong }));
+    world.send(world.delivery({ envelopes: [letter], sender_keys: wrong }));
     await world.runFor(SECOND);
     expect(world.refusals).toEqual({ MESH_ERR_ENVELOPE_KEY: 1 });
     expect([world.peer.disk.messages.size, world.peer.disk.quarantine.size]).toEqual([0, 1]);
@@ -248,7 +248,7 @@ describe('a responder', () => {
     expect(world.peer.disk.messages.has(secret)).toBe(true);
     const ids = [bogus, secret, posted];
     const request = { type: 'mesh_request', peer_id: world.puppet.id, cursor: null };
-    world.say({ ...request, session_id: '7'.repeat(32), message_ids: ids });
+    world.send({ ...request, session_id: '7'.repeat(32), message_ids: ids });
     await world.runFor(SECOND);
     const [receipt, answer] = world.heard();
     expect(receipt).toEqual({ type: 'receipt', peer_id: world.peer.id, message_ids: [secret] });
@@ -258,7 +258,7 @@ describe('a responder', () => {
 
   it('refuses a cursor that it has not given', async () => {
     const world = await quietWorld();
-    world.say({ ...question(world), cursor: 'm5.5' });
+    world.send({ ...question(world), cursor: 'm5.5' });
     await world.runFor(SECOND);
     expect(world.refusals).toEqual({ MESH_ERR_GOSSIP_CURSOR: 1 });
   });
@@ -266,7 +266,7 @@ describe('a responder', () => {
   it('begins no more sessions for one peer than an honest one could want', async () => {
     const world = await quietWorld();
     for (let nth = 0; nth < SESSIONS_PER_INTERVAL_MAX + 3; nth++) {
-      world.say(question(world, nth.toString(16).padStart(32, '0')));
+      world.send(question(world, nth.toString(16).padStart(32, '0')));
       await world.runFor(10 * SECOND);
       expect(world.peer.tree.countChildren('gossip/responders').active).toBeLessThanOrEqual(
         RESPONDERS_PER_PEER_MAX,

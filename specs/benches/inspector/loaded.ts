@@ -24,7 +24,7 @@ export async function startProgram(who: Who) {
   const say = (line: string): void => void child.stdin.write(`${line}\n`);
   return {
     url,
-    say,
+    send: say,
     /** What so many events take, sent as fast as they are handled, until who looks was told of them. */
     cpuSeconds: async (count) => {
       say(`flat ${count}`);

@@ -52,7 +52,7 @@ describe('the pages of a real mesh', () => {
   it('say why an instance ended, between the lines of its log, and how often', async () => {
     await using at = await inspected();
     using page = await at.look();
-    page.say({ type: 'follow', view: 'app/hello' });
+    page.send({ type: 'follow', view: 'app/hello' });
     const [first] = await at.mesh.ps();
     const tells = (text: string) => is('view', ({ body }) => JSON.stringify(body).includes(text));
     await page.first(tells('is healthy'));

@@ -122,10 +122,10 @@ describe('startInspector', () => {
   it('tells a viewer everything, then what changes', async () => {
     await using at = await inspectorWorld();
     using page = await viewer(at.inspector.port, await at.join());
-    page.say({ type: 'resume', cursor: 0 });
+    page.send({ type: 'resume', cursor: 0 });
     const all = await page.first(is('all'));
     expect(all.actors.map(({ path }) => path)).toEqual(['house', 'house/door']);
-    page.say({ type: 'watch', path: 'house/door' });
+    page.send({ type: 'watch', path: 'house/door' });
     await page.first(is('details'));
     at.tree.send('house/door', { type: 'open' });
     const delta = await page.first(is('delta', ({ log }) => log.length > 0));
@@ -138,16 +138,16 @@ describe('startInspector', () => {
     await using at = await inspectorWorld();
     const session = await at.join();
     using still = await viewer(at.inspector.port, session);
-    still.say({ type: 'resume', cursor: 0 });
+    still.send({ type: 'resume', cursor: 0 });
     const { cursor } = await still.first(is('all'));
     at.tree.send('house/door', { type: 'open' });
     await still.first(is('delta', ({ log }) => log.some(({ text }) => text === 'open')));
     using back = await viewer(at.inspector.port, session);
-    back.say({ type: 'resume', cursor });
+    back.send({ type: 'resume', cursor });
     const missed = await back.first(is('delta'));
     expect(missed.log.map(({ text }) => text)).toContain('open');
     using strange = await viewer(at.inspector.port, session);
-    strange.say({ type: 'resume', cursor: 99_999 });
+    strange.send({ type: 'resume', cursor: 99_999 });
     expect((await strange.first(is('all'))).actors).toHaveLength(2);
   });
 
@@ -164,7 +164,7 @@ describe('startInspector', () => {
   it('refuses to send, unless that is allowed', async () => {
     await using at = await inspectorWorld();
     using page = await viewer(at.inspector.port, await at.join());
-    page.say({ type: 'send', path: 'house/door', event: { type: 'open' } });
+    page.send({ type: 'send', path: 'house/door', event: { type: 'open' } });
     expect((await page.first(is('refused'))).code).toBe('MESH_ERR_INSPECT_READ_ONLY');
     expect(at.tree.snapshotOf('house/door')).toMatchObject({ value: 'closed' });
   });
@@ -174,14 +174,14 @@ describe('startInspector', () => {
     const onAudit = (path: string, text: string): void => void done.push(`${path} ${text}`);
     await using at = await inspectorWorld({ allowSend: true }, { onAudit });
     using page = await viewer(at.inspector.port, await at.join());
-    page.say({ type: 'resume', cursor: 0 });
-    page.say({ type: 'send', path: 'house/door', event: { type: 'open' } });
+    page.send({ type: 'resume', cursor: 0 });
+    page.send({ type: 'send', path: 'house/door', event: { type: 'open' } });
     expect(await page.first(is('sent'))).toMatchObject({ ok: true, event: 'open' });
     const isAudit = ({ log }: { log: readonly { kind: string; text: string }[] }): boolean =>
       log.some(({ kind, text }) => kind === 'audit' && text === 'sent open from the inspector');
     await page.first(is('delta', isAudit));
     expect(at.tree.snapshotOf('house/door')).toMatchObject({ value: 'open' });
-    page.say({ type: 'send', path: 'house/nobody', event: { type: 'open' } });
+    page.send({ type: 'send', path: 'house/nobody', event: { type: 'open' } });
     await page.first(is('sent', ({ ok }) => !ok));
     expect(done).toEqual([
       'house/door sent open from the inspector',
@@ -204,7 +204,7 @@ describe('startInspector', () => {
       event(NESTED),
     ];
     for (const text of wrong) page.raw(text);
-    page.say({ type: 'resume', cursor: 0 });
+    page.send({ type: 'resume', cursor: 0 });
     await page.first(is('all'));
     const refused = page.seen.filter(is('refused')).map(({ code }) => code);
     expect(refused).toEqual(wrong.map(() => 'MESH_ERR_INSPECT_MESSAGE'));

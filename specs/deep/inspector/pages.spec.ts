@@ -56,12 +56,12 @@ describe('the pages of workloads, mesh and messages', () => {
     await using at = await inspectorWorld({ allowSend: true }, { mesh: createFakeMesh() });
     const session = await at.join();
     using page = await viewer(at.inspector.port, session);
-    page.say({ type: 'follow', view: 'workloads' });
+    page.send({ type: 'follow', view: 'workloads' });
     const { body } = await page.first(is('view'));
     expect(body).toMatchObject({ apps: [{ app: 'hello', generation: 1 }] });
     expect((await at.post(ROLLBACK, session, {})).status).toBe(200);
     await page.first(is('view', (one) => JSON.stringify(one.body).includes('"generation":2')));
-    page.say({ type: 'follow', view: 'else' });
+    page.send({ type: 'follow', view: 'else' });
     expect(await page.first(is('refused'))).toMatchObject({ code: 'MESH_ERR_INSPECT_MESSAGE' });
   });
 });

@@ -22,8 +22,8 @@ describe('a recording that is given to the inspector', () => {
     const { id, recording } = (await response.json()) as { id: string; recording: unknown };
     expect(recording).toMatchObject({ title: 'house', firstSeq: 1, lastSeq: 1, end: 'asked' });
     using page = await viewer(at.inspector.port, session, `/live?recording=${id}`);
-    page.say({ type: 'resume', cursor: 0 });
-    page.say({ type: 'watch', path: 'house/door' });
+    page.send({ type: 'resume', cursor: 0 });
+    page.send({ type: 'watch', path: 'house/door' });
     expect(await page.first(is('all'))).toMatchObject({
       canSend: false,
       recording: { lastSeq: 1 },
@@ -32,11 +32,11 @@ describe('a recording that is given to the inspector', () => {
       active: ['open'],
       steps: [{ taken: ['closed|open|0'] }],
     });
-    page.say({ type: 'at', seq: 0 });
+    page.send({ type: 'at', seq: 0 });
     expect(await page.first(is('delta'))).toMatchObject({ at: 1, log: [] });
-    page.say({ type: 'follow', view: 'mesh' });
+    page.send({ type: 'follow', view: 'mesh' });
     expect(await page.first(is('view'))).toMatchObject({ body: { available: false } });
-    page.say({ type: 'send', path: 'house/door', event: { type: 'open' } });
+    page.send({ type: 'send', path: 'house/door', event: { type: 'open' } });
     expect((await page.first(is('refused'))).code).toBe('MESH_ERR_INSPECT_READ_ONLY');
     const chart = await at.get(`/api/machines/door?recording=${id}`, session);
     expect(await chart.json()).toMatchObject({ chart: { name: 'door' } });
@@ -106,7 +106,7 @@ describe('startReplay', () => {
         { path: 'house/door', state: 'open' },
       ]);
       using live = await viewer(replay.port, session);
-      live.say({ type: 'resume', cursor: 0 });
+      live.send({ type: 'resume', cursor: 0 });
       expect(await live.first(is('all'))).toMatchObject({ title: 'house', recording: {} });
     } finally {
       await replay.close();

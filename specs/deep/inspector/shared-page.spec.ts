@@ -29,10 +29,10 @@ describe('the inspected trees of a process', () => {
     const two = await start(stack, { inspect: { pageDir, allowSend: true }, logger() {} });
     const get = await getter(one.inspector.url);
     using page = await viewer(one.inspector.port, await sessionOf(two.inspector.url));
-    page.say({ type: 'resume', cursor: 0 });
+    page.send({ type: 'resume', cursor: 0 });
     expect(await page.first(is('all'))).toMatchObject({ canSend: true, sendsTo: ['house~2'] });
     for (const path of ['house/door', 'house~2/door'])
-      page.say({ type: 'send', path, event: { type: 'open' } });
+      page.send({ type: 'send', path, event: { type: 'open' } });
     await page.first(is('delta', ({ actors }) => actors.some(({ state }) => state === 'open')));
     expect(await get('/api/tree')).toMatchObject([
       { path: 'house' },

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { startTestTree } from '../../../runtime/charts/testing/index.ts';
 import { listFlows, waitForFlow } from '../../../runtime/inspector/flows.ts';
 import { laneGroups } from '../../../runtime/inspector/ui/flows/flow-diagram.ts';
-import { answerFlows } from '../../../runtime/inspector/views/flows-view.ts';
+import { flowsView } from '../../../runtime/inspector/views/flows-view.ts';
 import { FlowRecord } from '../../../runtime/system/flows/flow-log.ts';
 
 it('shows a tree only its own flows, and finds the newest of two that match', async () => {
@@ -15,8 +15,8 @@ it('shows a tree only its own flows, and finds the newest of two that match', as
     return record.id;
   });
   expect(listFlows({ tree })).toMatchObject([{ id: own }]);
-  expect(answerFlows({ what: 'flows' }, [{ tree }]).flows).toMatchObject([{ id: own }]);
-  const shown = [own, foreign].map((id) => answerFlows({ what: 'flow', id }, [{ tree }])?.id);
+  expect(flowsView({ what: 'flows' }, [{ tree }]).flows).toMatchObject([{ id: own }]);
+  const shown = [own, foreign].map((id) => flowsView({ what: 'flow', id }, [{ tree }])?.id);
   expect(shown).toEqual([own, undefined]);
   expect(await waitForFlow(({ title }) => title === 'one of two')).toMatchObject({ id: foreign });
 });

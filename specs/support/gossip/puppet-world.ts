@@ -143,7 +143,7 @@ export class PuppetWorld {
   }
 
   /** Sends a body as a meta message to the real peer, whatever it is. */
-  say(body: unknown, change: Partial<EnvelopeContent> = {}, author = this.puppet): Envelope {
+  send(body: unknown, change: Partial<EnvelopeContent> = {}, author = this.puppet): Envelope {
     const envelope = this.make(
       {
         kind: 'meta',

@@ -105,7 +105,7 @@ export async function viewer(port: number, session: string, path = '/live') {
   await once(socket, 'open');
   return {
     seen,
-    say: (message: unknown) => socket.send(JSON.stringify(message)),
+    send: (message: unknown) => socket.send(JSON.stringify(message)),
     raw: (text: string) => socket.send(text),
     closed: new Promise<number>((resolve) => void socket.once('close', resolve)),
     first: async (test) => {

@@ -10,7 +10,7 @@ import { withoutPasswords } from '../../../../machines/kernel/secrets.ts';
 import { plainText } from '../../../../machines/kernel/terminal-text.ts';
 import { journalError } from '../../../../supervisor/index.ts';
 import { asCoded } from '../../../deploy/errors.ts';
-import { answerAppActors } from '../../../inspector/views/app-actors-view.ts';
+import { handleAppActors } from '../../../inspector/views/app-actors-view.ts';
 import type { ReaderCall } from '../../../mesh/actors/journal-readers.ts';
 import { loadPg } from '../../../system/keyed-store/connections.postgres.ts';
 import { requestClient, type ClusterClient } from '../../../system/keyed-store/file-requests.ts';
@@ -84,7 +84,7 @@ async function answer(call: ReaderCall): Promise<unknown> {
     const own = Object.hasOwn(cluster, method) && cluster[method as keyof ClusterClient];
     if (method === 'problems') result = await problemsOf(cluster);
     else if (method === 'page' || method === 'order')
-      result = await answerAppActors(cluster, args[0] as never);
+      result = await handleAppActors(cluster, args[0] as never);
     else if (own) result = await (own as (...all: readonly unknown[]) => unknown)(...args);
     else throw cliError('MESH_ERR_CLI_USAGE', `There is no method named ${method}.`);
   };

@@ -5,7 +5,7 @@ import { switchTheme } from '../parts/theme.ts';
 import {
   post,
   setRule,
-  answered,
+  replyTarget,
   audience,
   draft,
   filter,
@@ -13,7 +13,7 @@ import {
   search,
   isLive,
   isPosting,
-  notice,
+  errorText,
   now,
   peer,
   shown,
@@ -21,7 +21,7 @@ import {
 import type { FeedMessage } from './wire.types.ts';
 
 const ID_SHOWN = 12;
-const ANSWERED_CHARS = 80;
+const QUOTED_CHARS = 80;
 
 /** The feed page: the peer's identity, a form for posting, and the messages. */
 export function FeedPage() {
@@ -31,16 +31,16 @@ export function FeedPage() {
       <main class="feed">
         <h1>Messages</h1>
         <Composer />
-        {notice.value === null ? null : (
+        {errorText.value === null ? null : (
           <p class="notice" role="alert">
-            {notice.value}
+            {errorText.value}
           </p>
         )}
         <Filter />
         <ol class="posts" aria-label="Messages, newest first" aria-live="polite">
           {shown.value.map((message) => (
             <Message key={message.id} message={message} nowMs={now.value}>
-              <button type="button" onClick={() => (answered.value = message)}>
+              <button type="button" onClick={() => (replyTarget.value = message)}>
                 Reply
               </button>
               {/* An unverified author id may be forged, so it cannot be muted or blocked. */}
@@ -51,7 +51,7 @@ export function FeedPage() {
         {shown.value.length === 0 && (
           <p class="soft">{found.value ? 'No messages match.' : 'No messages yet.'}</p>
         )}
-        <Ruled />
+        <RuleList />
       </main>
     </>
   );
@@ -146,18 +146,18 @@ function Filter() {
 }
 
 function labelOf(): string {
-  if (answered.value !== null) return 'Reply';
+  if (replyTarget.value !== null) return 'Reply';
   return audience.value === '' ? 'Post to everyone' : 'Send a message';
 }
 
 /** Shows the recipient selector, or the message being replied to. */
 function Address() {
-  const reply = answered.value;
+  const reply = replyTarget.value;
   if (reply !== null)
     return (
       <p class="soft">
-        to <bdi>{nameOf(reply)}</bdi>: <bdi>{(reply.text ?? '').slice(0, ANSWERED_CHARS)}</bdi>{' '}
-        <button type="button" onClick={() => (answered.value = null)}>
+        to <bdi>{nameOf(reply)}</bdi>: <bdi>{(reply.text ?? '').slice(0, QUOTED_CHARS)}</bdi>{' '}
+        <button type="button" onClick={() => (replyTarget.value = null)}>
           Cancel
         </button>
       </p>
@@ -186,7 +186,7 @@ function Address() {
 }
 
 /** Lists muted and blocked peers, each with a button to undo the rule. */
-function Ruled() {
+function RuleList() {
   const ruled = peer.value?.peers.filter(({ rule }) => rule !== null) ?? [];
   if (ruled.length === 0) return null;
   return (
@@ -205,7 +205,7 @@ function Ruled() {
 
 /** The menu for muting or blocking an author. */
 function AuthorMenu({ message }: { readonly message: FeedMessage }) {
-  const [isAsking, setAsking] = useState(false);
+  const [isConfirming, setConfirming] = useState(false);
   const name = nameOf(message);
   return (
     <details class="menu">
@@ -214,19 +214,19 @@ function AuthorMenu({ message }: { readonly message: FeedMessage }) {
         <button type="button" onClick={() => void setRule(message.author, 'muted')}>
           Mute
         </button>
-        <button type="button" onClick={() => setAsking(true)}>
+        <button type="button" onClick={() => setConfirming(true)}>
           Block…
         </button>
       </div>
-      {isAsking && (
-        <Dialog name={`Block ${name}?`} onClose={() => setAsking(false)}>
+      {isConfirming && (
+        <Dialog name={`Block ${name}?`} onClose={() => setConfirming(false)}>
           <p>This deletes all of this author's messages from this peer and rejects new ones.</p>
           <form
             method="dialog"
             class="choices"
             onSubmit={() => void setRule(message.author, 'blocked')}
           >
-            <button type="button" onClick={() => setAsking(false)}>
+            <button type="button" onClick={() => setConfirming(false)}>
               Cancel
             </button>
             <button type="submit" class="primary">

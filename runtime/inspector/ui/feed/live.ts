@@ -12,11 +12,11 @@ export const peer = signal<FeedPeer | null>(null);
 /** Keyed by id, because a message is sent again once its author becomes known. */
 const messages = signal<ReadonlyMap<string, FeedMessage>>(new Map());
 export const isLive = signal(false);
-export const notice = signal<string | null>(null);
+export const errorText = signal<string | null>(null);
 export const draft = signal('');
 /** The recipient: empty for everyone, otherwise `peer:ID` or `group:NAME`. */
 export const audience = signal('');
-export const answered = signal<FeedMessage | null>(null);
+export const replyTarget = signal<FeedMessage | null>(null);
 export const isPosting = signal(false);
 export const now = signal(Date.now());
 
@@ -61,7 +61,7 @@ export async function search(change: Partial<typeof filter.value> = {}): Promise
       found.value = wanted.length === 0 ? null : await fetchJson<FeedMessage[]>(path);
     }
   } catch (error) {
-    notice.value = `The search failed: ${error instanceof Error ? error.message : String(error)}`;
+    errorText.value = `The search failed: ${error instanceof Error ? error.message : String(error)}`;
   } finally {
     isSearching = false;
   }
@@ -69,11 +69,11 @@ export async function search(change: Partial<typeof filter.value> = {}): Promise
 
 /** Polls delivery status, because a receipt updates a sent message without giving it a new row. */
 async function loadProgress(): Promise<void> {
-  const isUnderWay = ({ kind, deliveries }: FeedMessage): boolean =>
+  const isInFlight = ({ kind, deliveries }: FeedMessage): boolean =>
     deliveries.some(({ state, arrivedAt }) =>
       kind === 'public' ? state === 'waiting' : !arrivedAt,
     );
-  const first = shown.value.findLast(isUnderWay);
+  const first = shown.value.findLast(isInFlight);
   if (first === undefined) return;
   take(await fetchJson<FeedMessage[]>(`/api/messages?from=me&after=${first.row - 1}`));
   await search();
@@ -87,7 +87,7 @@ const PEER_PERIOD_MS = 5_000;
 let last = 0;
 
 /** Loads the existing messages, then opens the stream. */
-export async function begin(): Promise<void> {
+export async function start(): Promise<void> {
   setInterval(() => (now.value = Date.now()), CLOCK_MS);
   // Failures are retried on the next tick. The header already shows a lost connection.
   setInterval(() => void markRead().catch(() => undefined), READ_AFTER_MS);
@@ -104,9 +104,9 @@ async function load(): Promise<void> {
     const rows = await fetchJson<FeedMessage[]>('/api/messages');
     take(rows);
     last = rows.at(-1)?.row ?? 0;
-    notice.value = null;
+    errorText.value = null;
   } catch (error) {
-    notice.value = String(error);
+    errorText.value = String(error);
     setTimeout(() => void load(), RECONNECT_MS);
     return;
   }
@@ -121,9 +121,9 @@ function open(): void {
   const socket = openSocket(`/live?after=${last}`);
   socket.addEventListener('open', () => (isLive.value = true));
   socket.addEventListener('message', ({ data }) => {
-    const news = JSON.parse(data as string) as FeedEvent;
-    last = Math.max(last, news.seq);
-    take([news.message]);
+    const event = JSON.parse(data as string) as FeedEvent;
+    last = Math.max(last, event.seq);
+    take([event.message]);
     void search();
   });
   socket.addEventListener('close', () => {
@@ -137,7 +137,7 @@ export async function post(): Promise<void> {
   const text = draft.value.trim();
   if (text === '' || isPosting.value) return;
   isPosting.value = true;
-  notice.value = null;
+  errorText.value = null;
   try {
     await fetchJson('/api/messages', {
       method: 'POST',
@@ -145,34 +145,38 @@ export async function post(): Promise<void> {
       body: JSON.stringify({ text, ...addressOf() }),
     });
     draft.value = '';
-    answered.value = null;
+    replyTarget.value = null;
   } catch (error) {
-    notice.value = `The message was not posted: ${error instanceof Error ? error.message : String(error)}`;
+    errorText.value = `The message was not posted: ${error instanceof Error ? error.message : String(error)}`;
   } finally {
     isPosting.value = false;
   }
 }
 
 function addressOf(): Readonly<Record<string, string>> {
-  if (answered.value !== null) return { replyTo: answered.value.id };
+  if (replyTarget.value !== null) return { replyTo: replyTarget.value.id };
   const [, kind, name = ''] = /^(peer|group):(.*)$/su.exec(audience.value) ?? [];
   if (kind === undefined) return {};
   return kind === 'peer' ? { to: name } : { group: name };
 }
 
 /** Sets or clears a mute or block rule, and reloads the list so that it applies immediately. */
-export async function setRule(who: string, rule: KnownPeer['rule']): Promise<void> {
+export async function setRule(peerId: string, rule: KnownPeer['rule']): Promise<void> {
   try {
     const headers = { 'Content-Type': 'application/json' };
-    await fetchJson('/api/rule', { method: 'POST', headers, body: JSON.stringify({ who, rule }) });
+    await fetchJson('/api/rule', {
+      method: 'POST',
+      headers,
+      body: JSON.stringify({ who: peerId, rule }),
+    });
     await loadPeer();
     const rows = await fetchJson<FeedMessage[]>('/api/messages');
     messages.value = new Map();
     take(rows);
-    notice.value = null;
+    errorText.value = null;
     await search();
   } catch (error) {
-    notice.value = `The rule was not changed: ${error instanceof Error ? error.message : String(error)}`;
+    errorText.value = `The rule was not changed: ${error instanceof Error ? error.message : String(error)}`;
   }
 }
 

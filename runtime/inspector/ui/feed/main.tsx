@@ -3,19 +3,19 @@ import { followTheme } from '../parts/theme.ts';
 import { WithSession } from '../parts/with-session.tsx';
 import { enter } from '../session.ts';
 import { FeedPage } from './feed-page.tsx';
-import { begin } from './live.ts';
+import { start } from './live.ts';
 // Vite bundles the stylesheets into one file.
 import '../style/base.css';
 import '../style/posts.css';
 import './feed.css';
 
 followTheme();
-const place = document.getElementById('page');
-if (place)
+const container = document.getElementById('page');
+if (container)
   render(
     <WithSession command="mesh msg feed">
       <FeedPage />
     </WithSession>,
-    place,
+    container,
   );
-void enter().then(begin);
+void enter().then(start);

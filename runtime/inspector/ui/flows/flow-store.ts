@@ -1,7 +1,7 @@
 /** The data of the Flows view. It is polled only while the view is open. */
 import { effect, signal } from '@preact/signals';
 import type { Flow, FlowSummary } from '../../../system/flows/flow.types.ts';
-import { ofSource, WITHOUT_LAYOUT } from '../ask.ts';
+import { ofSource, WITHOUT_LAYOUT } from '../api.ts';
 import { request, run } from '../session.ts';
 import { hasFlows, sendsTo, isLive, route, seesAll, type DrawnChart } from '../store.ts';
 import { flowToFollow } from './flow-diagram.ts';

@@ -7,14 +7,14 @@ import type {
   FlowStep,
   FlowSummary,
 } from '../../../system/flows/flow.types.ts';
-import { sampleRequests } from '../ask.ts';
+import { sampleRequests } from '../api.ts';
 import { counted, leavesOf, timeOfDay } from '../names.ts';
 import { ChartFrame } from '../parts/chart/chart-frame.tsx';
 import { save } from '../parts/chart/exports.tsx';
 import { Icon, IconButton } from '../parts/icon.tsx';
 import { Empty } from '../parts/panel.tsx';
 import type { Severity } from '../parts/severity.ts';
-import { Verdict } from '../parts/status.tsx';
+import { StatusLabel } from '../parts/status.tsx';
 import { hashOf } from '../route.ts';
 import { go, hasMesh, isLive, route, zoom } from '../store.ts';
 import { flowToMermaid, onlyGroup } from './flow-diagram.ts';
@@ -42,7 +42,7 @@ const SEVERITIES: Readonly<Record<FlowOutcome, Severity>> = {
 const LANES_BESIDE_CHART_MAX = 5;
 
 const Outcome = ({ flow }: { readonly flow: FlowSummary }) => (
-  <Verdict severity={SEVERITIES[flow.outcome]} text={flow.outcome} />
+  <StatusLabel severity={SEVERITIES[flow.outcome]} text={flow.outcome} />
 );
 
 function FlowList() {

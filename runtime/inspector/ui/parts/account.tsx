@@ -1,7 +1,7 @@
 import { useState } from 'preact/hooks';
 import { account, addPasskey, canUsePasskeys, logOut, removePasskey } from '../login.ts';
 import { day } from '../names.ts';
-import { say } from '../store.ts';
+import { showToast } from '../store.ts';
 import type { LoggedIn } from '../wire.types.ts';
 import { Dialog } from './panel.tsx';
 import { Icon } from './icon.tsx';
@@ -11,8 +11,8 @@ const DECLINED = 'mesh-no-passkey';
 
 async function add(): Promise<void> {
   const fault = await addPasskey();
-  if (fault === null) say('Passkey added. You can now use it to log in.');
-  else say(fault, true);
+  if (fault === null) showToast('Passkey added. You can now use it to log in.');
+  else showToast(fault, true);
 }
 
 /** Offers a passkey to a user who has none and would otherwise need a new link to log in again. */
@@ -39,7 +39,7 @@ export function PasskeyOffer() {
 }
 
 /** Describes the user's permissions. */
-function rightsText({ apps, seesAll }: LoggedIn): string {
+function permissionsText({ apps, seesAll }: LoggedIn): string {
   if (seesAll) return 'You can view and change everything.';
   return apps === null
     ? 'You can view all apps.'
@@ -59,7 +59,7 @@ export function Account() {
       </button>
       {isOpen && (
         <Dialog name={known.name} onClose={() => setOpen(false)}>
-          <p>{rightsText(known)}</p>
+          <p>{permissionsText(known)}</p>
           {known.passkeys.length > 0 && (
             <table class="plain-table">
               <thead class="sr">

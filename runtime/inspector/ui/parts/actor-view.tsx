@@ -2,7 +2,7 @@ import {
   actors,
   charts,
   details,
-  isHeld,
+  isPaused,
   linkTo,
   pin,
   recording,
@@ -137,7 +137,7 @@ export function ActorView() {
   const given = row ? { shown, row } : { shown };
   return (
     <>
-      <section class={`panel view ${isHeld.value ? 'still' : ''}`} aria-label="Statechart">
+      <section class={`panel view ${isPaused.value ? 'still' : ''}`} aria-label="Statechart">
         <Bar {...given} />
         <CrashBanner shown={shown} />
         <Picture {...given} />
@@ -182,7 +182,7 @@ function List({ title, rows, count }: ListProps) {
 function Overview() {
   const all = overviewOf(shownActors.value.values());
   // Restarts count even if their actors are hidden.
-  const { restarts, crashed, troubled } = overviewOf(actors.value.values());
+  const { restarts, crashed, mostRestarted } = overviewOf(actors.value.values());
   return (
     <div class="overview">
       <dl class="figures">
@@ -193,7 +193,11 @@ function Overview() {
         <Figure name="crashed" value={String(crashed)} isHot={crashed > 0} />
       </dl>
       <div class="lists">
-        <List title="Restarted" rows={troubled} count={(row) => counted(row.restarts, 'restart')} />
+        <List
+          title="Restarted"
+          rows={mostRestarted}
+          count={(row) => counted(row.restarts, 'restart')}
+        />
         <List title="Busiest" rows={all.busiest} count={(row) => counted(row.events, 'event')} />
       </div>
       <p class="fine">

@@ -33,10 +33,10 @@ const Where = ({ crash: { atMs, event, state } }: { readonly crash: Crash }) => 
   </>
 );
 
-const FrameLine = ({ frame: { name, place, href } }: { readonly frame: Frame }) => (
+const FrameLine = ({ frame: { name, location, href } }: { readonly frame: Frame }) => (
   <li>
     {name && <b>{name} </b>}
-    {href ? <a href={href}>{place}</a> : place}
+    {href ? <a href={href}>{location}</a> : location}
   </li>
 );
 
@@ -60,7 +60,7 @@ export function CrashDialog() {
         )}
       </p>
       <div class="frames">
-        {runs.map((run, place) => {
+        {runs.map((run, index) => {
           const lines = (
             <ul>
               {run.map((frame, at) => (
@@ -71,7 +71,7 @@ export function CrashDialog() {
           return run[0]?.href ? (
             lines
           ) : (
-            <details key={place} open={runs.length === 1}>
+            <details key={index} open={runs.length === 1}>
               <summary>{counted(run.length, 'frame')} in Node or dependencies</summary>
               {lines}
             </details>
@@ -92,8 +92,8 @@ export function CrashLinks({ crash }: { readonly crash: Crash }) {
   return (
     <span class="crash-links">
       {own?.href && (
-        <a href={own.href} title={`Open ${own.place} in your editor`}>
-          {own.place.replace(/.*\/|:\d+$/g, '')}
+        <a href={own.href} title={`Open ${own.location} in your editor`}>
+          {own.location.replace(/.*\/|:\d+$/g, '')}
         </a>
       )}
       <button type="button" class="link" onClick={() => (opened.value = crash)}>

@@ -8,7 +8,7 @@ import {
   hasInternals,
   hasMesh,
   hasTimers,
-  isHeld,
+  isPaused,
   linkTo,
   log,
   lowerTab,
@@ -20,7 +20,7 @@ import { logFilterOf } from '../filter.ts';
 import { isHealthCheck, isInternal, isTimerNoise } from '../tree-rows.ts';
 import { clock, counted, due, lineText, nameOf, shortPath } from '../names.ts';
 import type { LogKind, LogRow } from '../wire.types.ts';
-import { openRecording } from '../ask.ts';
+import { openRecording } from '../api.ts';
 import { Empty, useWindow } from './panel.tsx';
 import { save } from './chart/exports.tsx';
 import { CrashLinks } from './crash.tsx';
@@ -57,7 +57,7 @@ const SIGNS: Readonly<Record<LogKind, string>> = {
 const isRestartLine = ({ kind, path }: LogRow): boolean => kind === 'restart' && path === '';
 
 /** Returns the display name of the actor at a path, prefixed with its parent. */
-const called = (path: string): string => {
+const displayName = (path: string): string => {
   const row = actors.peek().get(path);
   const above = path.split('/').at(-2);
   if (row?.label !== undefined && above !== undefined) return `${above}/${nameOf(row)}`;
@@ -80,10 +80,10 @@ function Time({ row: { seq, atMs, path } }: { readonly row: LogRow }) {
   );
 }
 
-function Line({ row, place }: { readonly row: LogRow; readonly place: number }) {
+function Line({ row, index }: { readonly row: LogRow; readonly index: number }) {
   if (isRestartLine(row))
     return (
-      <div class="row restarted" style={{ top: `${place * ROW_HEIGHT}px` }} role="row">
+      <div class="row restarted" style={{ top: `${index * ROW_HEIGHT}px` }} role="row">
         <span role="cell">The script restarted at {clock(row.atMs)}</span>
       </div>
     );
@@ -92,7 +92,7 @@ function Line({ row, place }: { readonly row: LogRow; readonly place: number }) 
   return (
     <div
       class={`row ${row.kind} ${isThen ? 'selected' : ''} ${row.refusedBy ? 'refused' : ''}`}
-      style={{ top: `${place * ROW_HEIGHT}px` }}
+      style={{ top: `${index * ROW_HEIGHT}px` }}
       role="row"
       title={`${row.source ?? ''} → ${row.path}\n${lineText(row)}\n${row.detail ?? ''}`}
     >
@@ -100,13 +100,13 @@ function Line({ row, place }: { readonly row: LogRow; readonly place: number }) 
         <Time row={row} />
       </span>
       <span role="cell" class="from">
-        {row.source === undefined ? '' : called(row.source)}
+        {row.source === undefined ? '' : displayName(row.source)}
       </span>
       <span role="cell" class="sign" title={row.kind}>
         {SIGNS[row.kind]}
       </span>
       <span role="cell" class="to">
-        <a href={linkTo('actors', row.path)}>{called(row.path)}</a>
+        <a href={linkTo('actors', row.path)}>{displayName(row.path)}</a>
       </span>
       <span role="cell" class="what">
         {lineText(row)}
@@ -211,10 +211,10 @@ function List({ rows }: { readonly rows: readonly LogRow[] }) {
   const { at } = route.value;
   useEffect(() => {
     const { current } = box;
-    if (!current || isHeld.value) return;
-    const place = recording.value && at !== null ? rows.findIndex(({ seq }) => seq >= at) : -1;
+    if (!current || isPaused.value) return;
+    const index = recording.value && at !== null ? rows.findIndex(({ seq }) => seq >= at) : -1;
     current.scrollTop =
-      place < 0 ? current.scrollHeight : place * ROW_HEIGHT - current.clientHeight / 2;
+      index < 0 ? current.scrollHeight : index * ROW_HEIGHT - current.clientHeight / 2;
   }, [rows.at(-1)?.seq, rows.length, at]);
   return (
     <div class="list" ref={box} onScroll={onScroll} role="table" aria-label="Log" tabIndex={0}>
@@ -227,7 +227,7 @@ function List({ rows }: { readonly rows: readonly LogRow[] }) {
       </div>
       <div style={{ height: `${rows.length * ROW_HEIGHT}px` }} class="rows" role="presentation">
         {rows.slice(first, last).map((row, index) => (
-          <Line key={row.seq} row={row} place={first + index} />
+          <Line key={row.seq} row={row} index={first + index} />
         ))}
       </div>
     </div>
@@ -274,7 +274,7 @@ export function EventLog({ isWhole }: { readonly isWhole: boolean }) {
   const rows = useFiltered(log.value, test);
   const onWant = isWhole ? (filter: string) => go({ filter }) : setOwn;
   return (
-    <section class={`panel log ${isHeld.value ? 'still' : ''}`} aria-label="Events">
+    <section class={`panel log ${isPaused.value ? 'still' : ''}`} aria-label="Events">
       <Bar isWhole={isWhole} wanted={wanted} onWant={onWant} rows={rows} />
       {lowerTab.value === 'sequence' ? (
         <Sequence rows={rows} />
@@ -288,7 +288,7 @@ export function EventLog({ isWhole }: { readonly isWhole: boolean }) {
   );
 }
 
-interface Kept {
+interface FilterCache {
   readonly test: (row: LogRow) => boolean;
   readonly firstSeq: number;
   lastSeq: number;
@@ -303,16 +303,16 @@ function useFiltered(
   log: readonly LogRow[],
   test: ((row: LogRow) => boolean) | undefined,
 ): readonly LogRow[] {
-  const kept = useRef<Kept | undefined>(undefined);
+  const cache = useRef<FilterCache | undefined>(undefined);
   const [first, last] = [log[0]?.seq ?? 0, log.at(-1)?.seq ?? 0];
   if (test === undefined) {
-    kept.current = undefined;
+    cache.current = undefined;
     return log;
   }
-  const known = kept.current;
+  const known = cache.current;
   if (known?.test !== test || known.lastSeq > last || known.firstSeq > first) {
     const rows = log.filter(test);
-    kept.current = { test, firstSeq: first, lastSeq: last, rows };
+    cache.current = { test, firstSeq: first, lastSeq: last, rows };
     return rows;
   }
   if (known.lastSeq === last) return known.rows;

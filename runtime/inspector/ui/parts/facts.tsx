@@ -6,7 +6,7 @@ import {
   endedActors,
   go,
   hasMesh,
-  isHeld,
+  isPaused,
   linkTo,
   recording,
   route,
@@ -181,8 +181,8 @@ const Timers = ({ shown: { timers = [] } }: { readonly shown: ActorDetails }) =>
     <>
       <h3>Timers</h3>
       <ul class="moments" aria-label="Timers">
-        {timers.map(({ event, dueAtMs }, place) => (
-          <li key={place}>
+        {timers.map(({ event, dueAtMs }, index) => (
+          <li key={index}>
             <b>{eventName(event)}</b> <small>{due(dueAtMs, shownAtMs.value)}</small>
           </li>
         ))}
@@ -202,8 +202,8 @@ const LastSteps = ({ shown: { steps } }: { readonly shown: ActorDetails }) =>
         {steps
           .slice(-LISTED_STEPS_MAX)
           .toReversed()
-          .map(({ seq, atMs, event, name, detail, active }, place) => (
-            <li key={place}>
+          .map(({ seq, atMs, event, name, detail, active }, index) => (
+            <li key={index}>
               <button
                 type="button"
                 class="link"
@@ -225,8 +225,8 @@ const LastSteps = ({ shown: { steps } }: { readonly shown: ActorDetails }) =>
 export function Facts({ shown, row }: { readonly shown: ActorDetails; readonly row?: ActorRow }) {
   const [chosen, setChosen] = useState<string | null>(null);
   const at = step.value;
-  const place = shown.steps.findIndex((one) => one === shownStep.value);
-  const before = shown.steps[place - 1]?.context;
+  const index = shown.steps.findIndex((one) => one === shownStep.value);
+  const before = shown.steps[index - 1]?.context;
   return (
     <aside class="panel facts" aria-label="Details">
       <div class="bar">
@@ -238,7 +238,7 @@ export function Facts({ shown, row }: { readonly shown: ActorDetails; readonly r
         {!at && <Timers shown={shown} />}
         {!at && shown.accepts.length > 0 && (
           <>
-            <h3>{isHeld.value ? 'Accepted events (paused)' : 'Accepted events'}</h3>
+            <h3>{isPaused.value ? 'Accepted events (paused)' : 'Accepted events'}</h3>
             <ul class="accepts">
               {possibleFirst(shown.accepts).map((one) => (
                 <Possible key={one.event} one={one} onSend={setChosen} />

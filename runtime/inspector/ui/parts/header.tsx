@@ -4,13 +4,13 @@ import {
   frozen,
   go,
   hasMesh,
-  hold,
-  isHeld,
+  togglePause,
+  isPaused,
   isHelpOpen,
   isLive,
   linkTo,
   liveLog,
-  members,
+  serverList,
   recording,
   route,
   pages,
@@ -39,7 +39,7 @@ function Pulse() {
     ? ['lost', 'connecting…']
     : recording.value
       ? ['recorded', 'recording']
-      : isHeld.value
+      : isPaused.value
         ? ['held', 'paused']
         : ['live', 'live'];
   return (
@@ -55,16 +55,16 @@ const newRowCount = (): number =>
   (liveLog.value.at(-1)?.seq ?? 0) - (frozen.value?.log.at(-1)?.seq ?? 0);
 
 function PauseButton() {
-  const count = isHeld.value ? newRowCount() : 0;
+  const count = isPaused.value ? newRowCount() : 0;
   return (
     <button
       type="button"
-      aria-pressed={isHeld.value}
-      onClick={hold}
+      aria-pressed={isPaused.value}
+      onClick={togglePause}
       title="Pause or resume the view (space)"
     >
-      <Icon name={isHeld.value ? 'play' : 'pause'} />
-      {isHeld.value ? `Resume${count > 0 ? ` · ${count} new` : ''}` : 'Pause'}
+      <Icon name={isPaused.value ? 'play' : 'pause'} />
+      {isPaused.value ? `Resume${count > 0 ? ` · ${count} new` : ''}` : 'Pause'}
     </button>
   );
 }
@@ -73,17 +73,17 @@ function PauseButton() {
  * Selects the server to inspect. Apps and servers are mesh-wide, but actors are shown per server.
  */
 function ServerSelect() {
-  const { here, machines = [] } = members.value ?? {};
-  if (machines.length < 2) return null;
+  const { here, machines: servers = [] } = serverList.value ?? {};
+  if (servers.length < 2) return null;
   return (
     <select
       aria-label="Server to inspect"
-      value={route.value.machine ?? here}
+      value={route.value.server ?? here}
       onChange={({ currentTarget: { value } }) =>
-        go({ machine: value === here ? undefined : value, subject: null, pins: [] })
+        go({ server: value === here ? undefined : value, subject: null, pins: [] })
       }
     >
-      {machines.map(({ name }) => (
+      {servers.map(({ name }) => (
         <option key={name} value={name}>
           {name}
         </option>

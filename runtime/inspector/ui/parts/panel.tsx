@@ -120,10 +120,10 @@ export function useWindow(
   readonly onScroll: () => void;
 } {
   const box = useRef<HTMLDivElement>(null);
-  const [place, setPlace] = useState({ top: 0, height: 600 });
+  const [viewport, setViewport] = useState({ top: 0, height: 600 });
   const measure = (): void => {
     const { current } = box;
-    if (current) setPlace({ top: current.scrollTop, height: current.clientHeight });
+    if (current) setViewport({ top: current.scrollTop, height: current.clientHeight });
   };
   useEffect(() => {
     measure();
@@ -131,7 +131,7 @@ export function useWindow(
     if (box.current) observer.observe(box.current);
     return () => observer.disconnect();
   }, []);
-  const first = Math.max(0, Math.floor(place.top / rowHeight) - 8);
-  const last = Math.min(count, Math.ceil((place.top + place.height) / rowHeight) + 8);
+  const first = Math.max(0, Math.floor(viewport.top / rowHeight) - 8);
+  const last = Math.min(count, Math.ceil((viewport.top + viewport.height) / rowHeight) + 8);
   return { box, first, last, onScroll: measure };
 }

@@ -57,8 +57,8 @@ export function Divider({ pane }: { readonly pane: Pane }) {
       onPointerDown={({ currentTarget, pointerId }) => currentTarget.setPointerCapture(pointerId)}
       onPointerMove={(event) => {
         if (!event.currentTarget.hasPointerCapture(event.pointerId)) return;
-        const place = event.currentTarget.getBoundingClientRect()[axis] + 4;
-        resize((sizes.peek()[pane] ?? size) + sign * (event[axis] - place));
+        const position = event.currentTarget.getBoundingClientRect()[axis] + 4;
+        resize((sizes.peek()[pane] ?? size) + sign * (event[axis] - position));
       }}
       onKeyDown={(event) => {
         const step = KEY_STEPS[event.key];

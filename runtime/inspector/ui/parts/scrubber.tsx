@@ -1,4 +1,4 @@
-import { go, isHeld, log, recording, route, step } from '../store.ts';
+import { go, isPaused, log, recording, route, step } from '../store.ts';
 import { clock, counted, eventName } from '../names.ts';
 import type { Step } from '../wire.types.ts';
 import { Icon, IconButton } from './icon.tsx';
@@ -19,23 +19,23 @@ export const Scrubber = ({ steps }: { readonly steps: readonly Step[] }) =>
   recording.value ? <RecordingScrubber /> : <ActorScrubber steps={steps} />;
 
 interface SliderProps {
-  readonly place: number;
+  readonly index: number;
   readonly count: number;
-  readonly told: string;
-  readonly onPlace: (place: number) => void;
+  readonly description: string;
+  readonly onSeek: (index: number) => void;
   readonly isNow: boolean;
   readonly endName: string;
   readonly children: string;
 }
 
-function Slider({ place, count, told, onPlace, isNow, endName, children }: SliderProps) {
+function Slider({ index, count, description, onSeek, isNow, endName, children }: SliderProps) {
   return (
     <div class="bar scrubber">
       <button
         type="button"
         class="square"
-        disabled={place <= 0}
-        onClick={() => onPlace(place - 1)}
+        disabled={index <= 0}
+        onClick={() => onSeek(index - 1)}
         aria-label="Back"
         title="One step back ([)"
       >
@@ -45,7 +45,7 @@ function Slider({ place, count, told, onPlace, isNow, endName, children }: Slide
         icon="forward"
 
         disabled={isNow}
-        onClick={() => onPlace(place + 1)}
+        onClick={() => onSeek(index + 1)}
         name="Forward"
         title="One step forward (])"
       />
@@ -53,16 +53,16 @@ function Slider({ place, count, told, onPlace, isNow, endName, children }: Slide
         type="range"
         min={0}
         max={Math.max(0, count - 1)}
-        value={Math.max(0, place)}
+        value={Math.max(0, index)}
         disabled={count < 2}
         aria-label="Step"
-        aria-valuetext={told}
-        onInput={({ currentTarget }) => onPlace(Number(currentTarget.value))}
+        aria-valuetext={description}
+        onInput={({ currentTarget }) => onSeek(Number(currentTarget.value))}
       />
       <span class="soft tally">{children}</span>
       <button
         type="button"
-        class={isNow && !isHeld.value ? 'live' : ''}
+        class={isNow && !isPaused.value ? 'live' : ''}
         onClick={() => go({ at: null })}
         aria-pressed={isNow}
       >
@@ -74,21 +74,21 @@ function Slider({ place, count, told, onPlace, isNow, endName, children }: Slide
 
 function ActorScrubber({ steps }: { readonly steps: readonly Step[] }) {
   const at = step.value;
-  const place = at ? steps.indexOf(at) : steps.length - 1;
+  const index = at ? steps.indexOf(at) : steps.length - 1;
   const isLost = at === undefined && route.value.at !== null;
-  const told = at
-    ? `step ${place + 1} of ${steps.length}`
+  const description = at
+    ? `step ${index + 1} of ${steps.length}`
     : `${counted(steps.length, 'step')} recorded`;
   return (
     <Slider
-      place={place}
+      index={index}
       count={steps.length}
-      told={at ? `after ${at.event}` : 'now'}
-      onPlace={goToStep}
+      description={at ? `after ${at.event}` : 'now'}
+      onSeek={goToStep}
       isNow={at === undefined}
-      endName={isHeld.value ? 'paused' : 'now'}
+      endName={isPaused.value ? 'paused' : 'now'}
     >
-      {isLost ? `step ${route.value.at} is no longer available` : told}
+      {isLost ? `step ${route.value.at} is no longer available` : description}
     </Slider>
   );
 }
@@ -102,11 +102,11 @@ export function RecordingScrubber() {
   const count = info.lastSeq - info.firstSeq + 1;
   return (
     <Slider
-      place={at - info.firstSeq}
+      index={at - info.firstSeq}
       count={count}
-      told={row ? `${clock(row.atMs)}, ${row.text}` : `line ${at}`}
-      onPlace={(place) => {
-        const seq = Math.min(info.lastSeq, Math.max(info.firstSeq, info.firstSeq + place));
+      description={row ? `${clock(row.atMs)}, ${row.text}` : `line ${at}`}
+      onSeek={(index) => {
+        const seq = Math.min(info.lastSeq, Math.max(info.firstSeq, info.firstSeq + index));
         go({ at: seq === info.lastSeq ? null : seq });
       }}
       isNow={route.value.at === null}

@@ -1,5 +1,5 @@
 import { useEffect, useRef } from 'preact/hooks';
-import { actors, isHeld, pin, route } from '../store.ts';
+import { actors, isPaused, pin, route } from '../store.ts';
 import { clock, lineText, nameOf, shortPath } from '../names.ts';
 import { OTHERS, sequenceOf, type Message } from '../sequence-rows.ts';
 import type { LogRow } from '../wire.types.ts';
@@ -23,7 +23,7 @@ export function Sequence({ rows }: { readonly rows: readonly LogRow[] }) {
   const { lanes, messages } = sequenceOf(rows, paths);
   useEffect(() => {
     const { current } = box;
-    if (current && !isHeld.value) current.scrollTop = current.scrollHeight;
+    if (current && !isPaused.value) current.scrollTop = current.scrollHeight;
   }, [messages.at(-1)?.row.seq]);
   if (paths.length === 0)
     return (
@@ -36,8 +36,8 @@ export function Sequence({ rows }: { readonly rows: readonly LogRow[] }) {
   return (
     <div class="lanes" ref={box} tabIndex={0} role="region" aria-label="Sequence diagram">
       <div class="heads" style={{ width: `${width}px` }}>
-        {lanes.map((lane, place) => (
-          <Head key={lane} lane={lane} left={xOf(place)} isPinned={pins.includes(lane)} />
+        {lanes.map((lane, index) => (
+          <Head key={lane} lane={lane} left={xOf(index)} isPinned={pins.includes(lane)} />
         ))}
       </div>
       {messages.length === 0 && <p class="soft fine">No messages yet.</p>}
@@ -61,8 +61,8 @@ export function Sequence({ rows }: { readonly rows: readonly LogRow[] }) {
             <path d="M0 0 8 4 0 8Z" />
           </marker>
         </defs>
-        {lanes.map((lane, place) => (
-          <path key={lane} class="lane" d={`M${xOf(place)} 0V${height}`} />
+        {lanes.map((lane, index) => (
+          <path key={lane} class="lane" d={`M${xOf(index)} 0V${height}`} />
         ))}
         {messages.map((message, index) => (
           <Arrow key={message.row.seq} message={message} y={26 + index * ROW_HEIGHT} />

@@ -4,7 +4,7 @@ import type { GuardStatus } from '../../../../machines/coordinator/stateguard.ma
 export type Severity = 'good' | 'bad' | 'busy' | 'idle' | 'next' | 'time';
 
 /** The severity of each Coordinator state. */
-export const COORDINATOR_MOODS: Readonly<Record<GuardStatus, Severity>> = {
+export const COORDINATOR_SEVERITIES: Readonly<Record<GuardStatus, Severity>> = {
   ready: 'good',
   empty: 'idle',
   recovering: 'busy',
@@ -35,12 +35,12 @@ export function peerSeverity(line: string): Severity {
  */
 const SHARE_LEFT = 0.25;
 /** The lifetime as a multiple of the time left at renewal. */
-const LIVES = 2;
+const LIFETIME_FACTOR = 2;
 
 /** Returns whether less than a quarter of the lifetime is left. Both times are RFC 3339. */
 export function isNearEnd(renewAt: string | null, notAfter: string, nowMs: number): boolean {
   if (renewAt === null) return false;
   const endMs = Date.parse(notAfter);
-  const lifeMs = (endMs - Date.parse(renewAt)) * LIVES;
-  return endMs - nowMs < lifeMs * SHARE_LEFT;
+  const lifetimeMs = (endMs - Date.parse(renewAt)) * LIFETIME_FACTOR;
+  return endMs - nowMs < lifetimeMs * SHARE_LEFT;
 }

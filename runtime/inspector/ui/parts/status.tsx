@@ -2,13 +2,13 @@ import { Icon, type IconName } from './icon.tsx';
 import type { Severity } from './severity.ts';
 import type { ActorRow } from '../wire.types.ts';
 
-interface Look {
+interface StatusStyle {
   readonly sign: string;
   readonly severity: Severity;
 }
 
 /** Each status has a symbol, so that colour is not the only indicator. */
-const LOOKS: Readonly<Record<string, Look>> = {
+const STATUS_STYLES: Readonly<Record<string, StatusStyle>> = {
   running: { sign: '●', severity: 'good' },
   crashed: { sign: '✕', severity: 'bad' },
   'crash looping': { sign: '✕', severity: 'bad' },
@@ -19,7 +19,8 @@ const LOOKS: Readonly<Record<string, Look>> = {
   done: { sign: '○', severity: 'idle' },
 };
 
-const lookOf = (status: string): Look => LOOKS[status] ?? { sign: '●', severity: 'good' };
+const styleOf = (status: string): StatusStyle =>
+  STATUS_STYLES[status] ?? { sign: '●', severity: 'good' };
 
 /** Shows a running actor as crash looping if the process that it manages keeps exiting. */
 export const shownStatus = ({ status, state }: Pick<ActorRow, 'status' | 'state'>): string =>
@@ -27,14 +28,14 @@ export const shownStatus = ({ status, state }: Pick<ActorRow, 'status' | 'state'
 
 /** The status symbol without its text. */
 export const Sign = ({ status }: { readonly status: string }) => (
-  <span class={`sign ${lookOf(status).severity}`} title={status}>
-    {lookOf(status).sign}
+  <span class={`sign ${styleOf(status).severity}`} title={status}>
+    {styleOf(status).sign}
   </span>
 );
 
 export const Status = ({ status }: { readonly status: string }) => (
-  <span class={`chip plain ${lookOf(status).severity}`}>
-    <span aria-hidden="true">{lookOf(status).sign}</span> {status}
+  <span class={`chip plain ${styleOf(status).severity}`}>
+    <span aria-hidden="true">{styleOf(status).sign}</span> {status}
   </span>
 );
 
@@ -48,7 +49,7 @@ const ICONS: Readonly<Record<Severity, IconName>> = {
 };
 
 /** A status label with an icon. */
-export const Verdict = ({
+export const StatusLabel = ({
   severity,
   text,
 }: {

@@ -6,7 +6,7 @@ import { childrenOf } from '../tree-rows.ts';
 import type { ActorDetails, ActorRow, ChildExit, SupervisorDetails } from '../wire.types.ts';
 import { Table } from './panel.tsx';
 import type { Severity } from './severity.ts';
-import { Sign, Verdict, shownStatus } from './status.tsx';
+import { Sign, StatusLabel, shownStatus } from './status.tsx';
 
 const STRATEGIES: Readonly<Record<SupervisorDetails['strategy'], string>> = {
   one_for_one: 'Restarts only the child that exited.',
@@ -112,8 +112,8 @@ const Exits = ({
     ) : (
       <div class="exits" tabIndex={0} role="region" aria-label="Restarts">
         <Table columns={['time', 'child', 'reason', 'outcome']}>
-          {exits.map((exit, place) => (
-            <tr key={exits.length - place}>
+          {exits.map((exit, index) => (
+            <tr key={exits.length - index}>
               <td title={`${day(exit.atMs)}, ${ago(exit.atMs, shownAtMs.value)}`}>
                 {timeOfDay(exit.atMs)}
               </td>
@@ -122,7 +122,7 @@ const Exits = ({
               </th>
               <td class="why">{exit.reason}</td>
               <td>
-                <Verdict {...OUTCOMES[exit.outcome]} />
+                <StatusLabel {...OUTCOMES[exit.outcome]} />
               </td>
             </tr>
           ))}

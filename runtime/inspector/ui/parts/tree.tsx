@@ -7,7 +7,7 @@ import {
   hasInternals,
   hasMesh,
   hiddenRestarts,
-  isHeld,
+  isPaused,
   route,
   rows,
   select,
@@ -30,7 +30,7 @@ const INDENT = 11;
 const stateOf = ({ machine, state, status }: ActorRow): string =>
   machine === null && state === 'active' ? '' : shortState(state || status);
 
-function Line({ line, place }: { readonly line: TreeRow; readonly place: number }) {
+function Line({ line, index }: { readonly line: TreeRow; readonly index: number }) {
   const { row, depth, isOpen, isLeaf } = line;
   const isSelected = row.path === selectedPath.value;
   const isGroup = isEndedGroup(row.path);
@@ -42,11 +42,11 @@ function Line({ line, place }: { readonly line: TreeRow; readonly place: number 
       class={`row ${row.kind} ${row.endedFrom ? 'ended' : ''} ${isSelected ? 'selected' : ''} ${stateOf(row) === '' ? 'plain' : ''}`}
       role="treeitem"
       aria-level={depth + 1}
-      aria-posinset={line.place}
+      aria-posinset={line.position}
       aria-setsize={line.siblings}
       aria-selected={isSelected}
       aria-expanded={isLeaf ? undefined : isOpen}
-      style={{ top: `${place * ROW_HEIGHT}px` }}
+      style={{ top: `${index * ROW_HEIGHT}px` }}
       title={isGroup ? undefined : (row.endedFrom ?? row.path)}
       onClick={() => (isGroup ? toggle : select)(row.path)}
       onDblClick={() => isGroup || toggle(row.path)}
@@ -125,21 +125,21 @@ export function Tree() {
   const all = rows.value;
   const { box, first, last, onScroll } = useWindow(all.length, ROW_HEIGHT);
   const [subject, { filter }] = [selectedPath.value, route.value];
-  const isThere = subject !== null && actors.value.has(subject);
+  const exists = subject !== null && actors.value.has(subject);
   const isDrawn = all.slice(first, last).some(({ row }) => row.path === subject);
   useEffect(() => {
-    const place = rows.value.findIndex(({ row }) => row.path === subject);
+    const index = rows.value.findIndex(({ row }) => row.path === subject);
     const { current } = box;
-    if (!current || place < 0) return;
-    const top = place * ROW_HEIGHT;
-    const away = Math.max(current.scrollTop - top, top + ROW_HEIGHT - bottomOf(current));
-    if (away <= 0) return;
+    if (!current || index < 0) return;
+    const top = index * ROW_HEIGHT;
+    const distance = Math.max(current.scrollTop - top, top + ROW_HEIGHT - bottomOf(current));
+    if (distance <= 0) return;
     // Scroll by one row for keyboard navigation, and centre the row after a longer jump.
-    if (away > ROW_HEIGHT) current.scrollTop = top - current.clientHeight / 2;
-    else current.scrollTop += top < current.scrollTop ? -away : away;
-  }, [subject, filter, isThere]);
+    if (distance > ROW_HEIGHT) current.scrollTop = top - current.clientHeight / 2;
+    else current.scrollTop += top < current.scrollTop ? -distance : distance;
+  }, [subject, filter, exists]);
   return (
-    <section class={`panel tree ${isHeld.value ? 'still' : ''}`} aria-label="Supervision tree">
+    <section class={`panel tree ${isPaused.value ? 'still' : ''}`} aria-label="Supervision tree">
       <Bar count={all.length} />
       <div class="row head" aria-hidden="true">
         <span class="name">actor</span>
@@ -162,7 +162,7 @@ export function Tree() {
       >
         <div style={{ height: `${all.length * ROW_HEIGHT}px` }} role="presentation">
           {all.slice(first, last).map((line, index) => (
-            <Line key={line.row.path} line={line} place={first + index} />
+            <Line key={line.row.path} line={line} index={first + index} />
           ))}
         </div>
       </div>

@@ -26,11 +26,11 @@ export function WithSession({ command, children }: WithSessionProps) {
 }
 
 function LoginPage() {
-  const [isAsking, setAsking] = useState(false);
+  const [isLoggingIn, setLoggingIn] = useState(false);
   const ask = async (): Promise<void> => {
-    setAsking(true);
+    setLoggingIn(true);
     await logInByPasskey();
-    setAsking(false);
+    setLoggingIn(false);
   };
   return (
     <main class="login">
@@ -44,7 +44,7 @@ function LoginPage() {
           </p>
         )}
         {canUsePasskeys && (
-          <button type="button" class="primary" disabled={isAsking} onClick={() => void ask()}>
+          <button type="button" class="primary" disabled={isLoggingIn} onClick={() => void ask()}>
             <Icon name="key" />
             Log in with a passkey
           </button>

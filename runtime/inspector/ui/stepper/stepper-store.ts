@@ -23,7 +23,7 @@ export const fault = signal<string | undefined>(undefined);
 
 let version: number | undefined;
 
-function lose(): void {
+function markDisconnected(): void {
   version = undefined;
   fault.value = 'The server is not responding. This page continues if it comes back.';
 }
@@ -46,7 +46,7 @@ export async function walk(next = trail.peek()): Promise<void> {
       position.value = isSame ? { ...found, chart: known } : found;
     });
   } catch {
-    lose();
+    markDisconnected();
   }
 }
 
@@ -60,7 +60,7 @@ export async function followSource(): Promise<void> {
       version = found;
     } else if (!(await isAccepted())) fault.value = 'The server has restarted. Open its new link.';
   } catch {
-    lose();
+    markDisconnected();
   }
   setTimeout(() => void followSource(), POLL_MS);
 }

@@ -19,9 +19,9 @@ describe('a session', () => {
     const world = new PuppetWorld();
     await world.runFor(3 * SECOND);
     const letter = world.make();
-    world.say(world.page({ message_ids: [letter.header.message_id] }));
+    world.send(world.page({ message_ids: [letter.header.message_id] }));
     await world.runFor(SECOND);
-    world.say(world.delivery({ envelopes: [letter] }));
+    world.send(world.delivery({ envelopes: [letter] }));
     await world.runFor(SECOND);
     expect(world.peer.disk.messages.has(letter.header.message_id)).toBe(true);
     expect(world.record).toMatchObject({ open: null, outcome: 'done' });
@@ -31,7 +31,7 @@ describe('a session', () => {
   it('asks for nothing when there is nothing', async () => {
     const world = new PuppetWorld();
     await world.runFor(3 * SECOND);
-    world.say(world.page());
+    world.send(world.page());
     await world.runFor(SECOND);
     expect(world.heard()).toEqual([]);
     expect(world.record?.outcome).toBe('done');
@@ -41,7 +41,7 @@ describe('a session', () => {
     const world = new PuppetWorld();
     await world.runFor(3 * SECOND);
     const letter = world.make();
-    world.say(world.page({ message_ids: [letter.header.message_id] }));
+    world.send(world.page({ message_ids: [letter.header.message_id] }));
     await world.runFor(5 * SECOND);
     expect(stateOf(world)).toBe('awaitingDelivery');
     world.lastHeard('mesh_request');
@@ -52,7 +52,7 @@ describe('a session', () => {
     expect(stateOf(world)).toBe('awaitingDelivery');
     // Half of its time had passed before: the question is asked again when the rest has.
     await world.runFor(ANSWER_TIMEOUT_MS - 22 * SECOND);
-    world.say(world.delivery({ envelopes: [letter] }));
+    world.send(world.delivery({ envelopes: [letter] }));
     await world.runFor(SECOND);
     expect(world.peer.disk.messages.size).toBe(1);
     expect(world.record?.outcome).toBe('done');
@@ -70,7 +70,7 @@ describe('a session', () => {
     expect(world.heard()).toEqual([]);
     expect(world.record).toMatchObject({ open: null, outcome: 'timedOut', completedAtMs: null });
     await world.runFor(QUERY_INTERVAL_MS);
-    world.say(world.page());
+    world.send(world.page());
     await world.runFor(SECOND);
     expect(world.record?.outcome).toBe('done');
   });
@@ -80,7 +80,7 @@ describe('a session', () => {
     await world.runFor(2 * SECOND);
     const before = world.page();
     // The end is noted in the store, and not yet in the journal.
-    world.say(before);
+    world.send(before);
     await world.runFor(100);
     expect(world.record).toMatchObject({ open: null, outcome: 'done' });
     world.peer.crash();
@@ -109,13 +109,13 @@ describe('a session', () => {
     await world.runFor(3 * SECOND);
     const [bogus, letter] = ['f'.repeat(64), world.make()];
     const ids = [bogus, letter.header.message_id];
-    world.say(world.page({ message_ids: ids, cursor: 'next', end: false }));
+    world.send(world.page({ message_ids: ids, cursor: 'next', end: false }));
     for (let turn = 0; turn <= ATTEMPTS_MAX; turn++) {
       await world.runFor(SECOND);
-      world.say(world.delivery({ envelopes: [letter] }));
+      world.send(world.delivery({ envelopes: [letter] }));
     }
     await world.runFor(SECOND);
-    world.say(world.page());
+    world.send(world.page());
     await world.runFor(SECOND);
     expect(world.peer.disk.messages.size).toBe(1);
     expect(world.record).toMatchObject({ outcome: 'misbehaved', misbehaved: 1 });
@@ -126,17 +126,17 @@ describe('a session', () => {
     const world = new PuppetWorld();
     await world.runFor(3 * SECOND);
     const letters = Array.from({ length: 501 }, () => world.make());
-    world.say(world.page({ message_ids: letters.map(({ header }) => header.message_id) }));
+    world.send(world.page({ message_ids: letters.map(({ header }) => header.message_id) }));
     await world.runFor(ANSWER_TIMEOUT_MS + SECOND);
     // Asked twice by now, and answered twice.
     const first = world.delivery({ envelopes: letters.slice(0, 500) });
-    world.say(first);
+    world.send(first);
     await world.runFor(SECOND);
-    world.say(first);
+    world.send(first);
     await world.runFor(SECOND);
     expect(world.heard()).toMatchObject([{ type: 'mesh_request', cursor: 'request-1' }]);
     expect(stateOf(world)).toBe('awaitingDelivery');
-    world.say({ ...first, envelopes: letters.slice(500), cursor: 'request-1' });
+    world.send({ ...first, envelopes: letters.slice(500), cursor: 'request-1' });
     await world.runFor(SECOND);
     expect(world.peer.disk.messages.size).toBe(501);
     expect(world.refusals).toEqual({});
@@ -146,9 +146,9 @@ describe('a session', () => {
     const world = new PuppetWorld({ reconciles: true });
     await world.runFor(3 * SECOND);
     const letter = world.make();
-    world.say(world.page({ message_ids: [letter.header.message_id] }));
+    world.send(world.page({ message_ids: [letter.header.message_id] }));
     await world.runFor(SECOND);
-    world.say(world.delivery({ envelopes: [letter] }));
+    world.send(world.delivery({ envelopes: [letter] }));
     await world.runFor(SECOND);
     expect(world.record?.outcome).toBe('done');
   });
@@ -156,7 +156,7 @@ describe('a session', () => {
   it('ends over a frame that is none', async () => {
     const world = new PuppetWorld({ reconciles: true });
     await world.runFor(3 * SECOND);
-    world.say({ ...world.page(), reconcile: '00ff' });
+    world.send({ ...world.page(), reconcile: '00ff' });
     await world.runFor(SECOND);
     expect(world.record?.outcome).toBe('misbehaved');
     expect(world.refusals['MESH_ERR_RECONCILE_FRAME']).toBe(1);
@@ -167,7 +167,7 @@ describe('the query interval', () => {
   it('holds over any number of restarts', async () => {
     const world = new PuppetWorld();
     await world.runFor(3 * SECOND);
-    world.say(world.page());
+    world.send(world.page());
     await world.runFor(SECOND);
     for (let restart = 0; restart < 5; restart++) {
       world.peer.crash();
@@ -183,7 +183,7 @@ describe('the query interval', () => {
   it('is no longer than itself after the wall clock was set back', async () => {
     const world = new PuppetWorld();
     await world.runFor(3 * SECOND);
-    world.say(world.page());
+    world.send(world.page());
     await world.runFor(SECOND);
     world.peer.crash();
     world.peer.wallSkewMs = -4 * 60 * SECOND;
@@ -197,7 +197,7 @@ describe('the query interval', () => {
   it('does not mind a wall clock that jumps while the program runs', async () => {
     const world = new PuppetWorld();
     await world.runFor(3 * SECOND);
-    world.say(world.page());
+    world.send(world.page());
     await world.runFor(SECOND);
     if (world.peer.clock) world.peer.clock.skewMs = 30 * 86_400 * SECOND;
     await world.runFor(QUERY_INTERVAL_MS / 2);

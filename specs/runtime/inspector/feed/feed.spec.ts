@@ -46,9 +46,9 @@ async function world() {
 
 /** Everything that a socket was told, from the first word on. */
 function hearing(socket: WebSocket): FeedEvent[] {
-  const news: FeedEvent[] = [];
-  socket.on('message', (data: Buffer) => news.push(JSON.parse(data.toString()) as FeedEvent));
-  return news;
+  const events: FeedEvent[] = [];
+  socket.on('message', (data: Buffer) => events.push(JSON.parse(data.toString()) as FeedEvent));
+  return events;
 }
 
 describe('serveFeed', () => {
@@ -79,9 +79,9 @@ describe('serveFeed', () => {
     await using w = await world();
     await w.at.source.post({ text: 'one' });
     const first = w.live(0);
-    const heard = hearing(first);
-    await until(() => heard.length === 1);
-    expect(heard[0]).toMatchObject({ type: 'NewMessage', seq: 1, message: { text: 'one' } });
+    const received = hearing(first);
+    await until(() => received.length === 1);
+    expect(received[0]).toMatchObject({ type: 'NewMessage', seq: 1, message: { text: 'one' } });
     first.close();
     await once(first, 'close');
     for (const text of ['two', 'three']) await w.at.source.post({ text });
@@ -100,15 +100,15 @@ describe('serveFeed', () => {
 
   it('tells a message again when its author becomes known', async () => {
     await using w = await world();
-    const heard = await w.at.hear('who am I?');
+    const received = await w.at.hear('who am I?');
     const socket = w.live(0);
-    const news = hearing(socket);
-    await until(() => news.length === 1);
-    expect(news[0]?.message).toMatchObject({ text: 'who am I?', isVerified: false });
-    await w.at.meet(heard);
-    await until(() => news.length === 2);
-    expect(news[1]?.message).toMatchObject({ id: heard.header.message_id, isVerified: true });
-    expect(news[1]?.seq).toBeGreaterThan(news[0]?.seq ?? 0);
+    const events = hearing(socket);
+    await until(() => events.length === 1);
+    expect(events[0]?.message).toMatchObject({ text: 'who am I?', isVerified: false });
+    await w.at.meet(received);
+    await until(() => events.length === 2);
+    expect(events[1]?.message).toMatchObject({ id: received.header.message_id, isVerified: true });
+    expect(events[1]?.seq).toBeGreaterThan(events[0]?.seq ?? 0);
     socket.close();
   });
 

@@ -172,14 +172,14 @@ describe('Replay', () => {
 
   it('answers as the tree would have', async () => {
     const replay = new Replay(await readRecording(await doorOpens()));
-    expect(await replay.answer({ what: 'machines' })).toEqual([
+    expect(await replay.reply({ what: 'machines' })).toEqual([
       { key: 'door', name: 'door', actors: 2, standing: { open: 1, closed: 1 } },
     ]);
-    expect(await replay.answer({ what: 'machine', key: 'door' })).toMatchObject({
+    expect(await replay.reply({ what: 'machine', key: 'door' })).toMatchObject({
       chart: { name: 'door' },
     });
-    expect(await replay.answer({ what: 'machine', key: 'window' })).toBeUndefined();
-    expect(await replay.answer({ what: 'view', view: 'mesh' })).toMatchObject({ available: false });
-    expect(await replay.answer({ what: 'rollback', app: 'a', generation: null })).toBeUndefined();
+    expect(await replay.reply({ what: 'machine', key: 'window' })).toBeUndefined();
+    expect(await replay.reply({ what: 'view', view: 'mesh' })).toMatchObject({ available: false });
+    expect(await replay.reply({ what: 'rollback', app: 'a', generation: null })).toBeUndefined();
   });
 });

@@ -6,7 +6,7 @@ import { WebSocket } from 'ws';
 import { createMachine } from 'xstate';
 import { chartOf } from '../../../../runtime/charts/chart.ts';
 import { createApp } from '../../../../runtime/inspector/server/app.ts';
-import { Elsewhere } from '../../../../runtime/inspector/server/elsewhere.ts';
+import { RemoteInspectors } from '../../../../runtime/inspector/server/remote-inspectors.ts';
 import { Recordings } from '../../../../runtime/inspector/server/recordings.ts';
 import { Rows } from '../../../../runtime/inspector/server/rows.ts';
 import { Viewers } from '../../../../runtime/inspector/server/viewers.ts';
@@ -15,22 +15,22 @@ import { withChanges } from '../../../../runtime/inspector/ui/app-changes.ts';
 import { LIVE_PROTOCOL } from '../../../../runtime/inspector/ui/session-protocols.ts';
 import { actorRow } from '../ui/actor-row.ts';
 
-const visitor = (name, seesAll, canChange) => {
-  const mayLook = (app) => seesAll || app === 'shop';
-  const mayChange = (app) => canChange && mayLook(app);
-  return { name, seesAll, canChange, canSend: false, mayLook, mayChange };
+const userOf = (name, seesAll, canChange) => {
+  const mayView = (app) => seesAll || app === 'shop';
+  const mayChange = (app) => canChange && mayView(app);
+  return { name, seesAll, canChange, canSend: false, mayView, mayChange };
 };
-const VISITORS = {
-  operator: visitor('root', true, true),
-  alice: visitor('alice', false, false),
-  bob: visitor('bob', false, true),
+const USERS = {
+  operator: userOf('root', true, true),
+  alice: userOf('alice', false, false),
+  bob: userOf('bob', false, true),
 };
 
 /** The name of whoever asks is his cookie. */
-const door = {
+const authenticator = {
   isOwnHost: () => true,
   isSameOrigin: () => true,
-  visitorOf: ({ cookie }) => VISITORS[cookie],
+  userOf: ({ cookie }) => USERS[cookie],
   addRoutes: () => undefined,
 };
 
@@ -44,24 +44,23 @@ const WORKLOADS = {
   troubles: [{ app: 'blog' }, { app: 'shop' }, { app: null }],
 };
 const APP = { available: true, app: line('shop'), environment: [{ name: 'LOG', value: 'debug' }] };
-const bodyOf = (question) => {
-  if (question.view === 'workloads') return WORKLOADS;
-  if (['machine', 'flowChart'].includes(question.what))
-    return { chart: chartOf(createMachine({})) };
-  return question.view?.startsWith('app/') ? APP : { asked: question };
+const bodyOf = (request) => {
+  if (request.view === 'workloads') return WORKLOADS;
+  if (['machine', 'flowChart'].includes(request.what)) return { chart: chartOf(createMachine({})) };
+  return request.view?.startsWith('app/') ? APP : { asked: request };
 };
 
 function world() {
   const asked = [];
   const app = createApp({
-    door,
+    authenticator,
     pageDir: '/nowhere',
     rows: new Rows(),
     recordings: new Recordings(),
-    elsewhere: new Elsewhere(async () => ({ type: 'busy' })),
-    ask: async (question) => {
-      asked.push(question);
-      return { type: 'body', body: bodyOf(question) };
+    remotes: new RemoteInspectors(async () => ({ type: 'busy' })),
+    ask: async (request) => {
+      asked.push(request);
+      return { type: 'body', body: bodyOf(request) };
     },
   });
   const request = (who, method, path, body) =>
@@ -81,7 +80,7 @@ const REFUSED = { alice: 403, bob: 403 };
 const SHOWN = { alice: 200, bob: 200 };
 const BOB = { alice: 403, bob: 200 };
 const WRONG = { alice: 400, bob: 400, operator: 400 };
-const NOBODY = { ...REFUSED, operator: 404 };
+const ANONYMOUS = { ...REFUSED, operator: 404 };
 const CHANGES = {
   restart: '{}',
   stop: '{}',
@@ -116,7 +115,7 @@ const REQUESTS = [
   ['GET', '/api/workloads/:app', '/api/workloads/shop', '', SHOWN],
   ['GET', '/api/workloads/:app', '/api/workloads/blog', '', REFUSED],
   ['GET', '/api/workloads/:app', '/api/workloads/bl%6fg', '', REFUSED],
-  ['GET', '/api/workloads/:app', '/api/workloads/shop?recording=1', '', NOBODY],
+  ['GET', '/api/workloads/:app', '/api/workloads/shop?recording=1', '', ANONYMOUS],
   ['GET', '/api/*', '/api/workloads/shop?machine=beta', '', { ...REFUSED, operator: 500 }],
   ['GET', '/api/members', '/api/members', '', REFUSED],
   ['GET', '/api/workloads/:app/traffic', '/api/workloads/shop/traffic?hours=168', '', SHOWN],
@@ -193,13 +192,13 @@ describe('createApp', () => {
 
 /** A server of pages, and one page of that visitor. */
 async function pageOf(who) {
-  const told = [];
+  const sent = [];
   const rows = new Rows();
   rows.apply({ cursor: 1, actors: [actorRow('mesh')], gone: [], log: [] }, true);
-  const options = { title: 'mesh', hasMesh: true, rows, notify: (one) => told.push(one) };
+  const options = { title: 'mesh', hasMesh: true, rows, notify: (one) => sent.push(one) };
   const viewers = new Viewers(options);
-  const find = (_, visitor) => (socket) => viewers.join(socket, visitor);
-  const router = new WebSocketRouter({ door, routes: { '/live': { find } } });
+  const find = (_, user) => (socket) => viewers.join(socket, user);
+  const router = new WebSocketRouter({ authenticator, routes: { '/live': { find } } });
   const server = createServer().listen(0, '127.0.0.1');
   server.on('upgrade', (request, socket, head) => router.upgrade(request, socket, head));
   await once(server, 'listening');
@@ -208,14 +207,14 @@ async function pageOf(who) {
   await once(socket, 'open');
   return {
     viewers,
-    told,
+    told: sent,
     async ask(message) {
-      const answer = once(socket, 'message');
+      const reply = once(socket, 'message');
       socket.send(JSON.stringify(message));
-      return JSON.parse((await answer)[0]);
+      return JSON.parse((await reply)[0]);
     },
     /** Resolves when the server has taken all messages before. */
-    async say(message) {
+    async send(message) {
       socket.send(JSON.stringify(message));
       await this.ask({ type: 'resume', cursor: 0 });
     },
@@ -268,22 +267,26 @@ describe('Viewers', () => {
       gone: [],
       log: [],
     });
-    page.viewers.tellRows(delta([paths[0]]), false);
-    page.viewers.tellRows(delta(paths), false);
+    page.viewers.sendRows(delta([paths[0]]), false);
+    page.viewers.sendRows(delta(paths), false);
     expect((await next).actors.map(({ path }) => path)).toEqual([paths[1]]);
   });
 
   it('tells the list of apps once, and then what has changed in it', async () => {
     await using page = await pageOf('operator');
-    await page.say({ type: 'follow', view: 'workloads', takesChanges: true });
-    const tell = (apps) => {
+    await page.send({ type: 'follow', view: 'workloads', takesChanges: true });
+    const sendApps = (apps) => {
       const next = page.next();
-      page.viewers.tellFollowers({ type: 'view', view: 'workloads', body: { ...WORKLOADS, apps } });
+      page.viewers.sendToFollowers({
+        type: 'view',
+        view: 'workloads',
+        body: { ...WORKLOADS, apps },
+      });
       return next;
     };
-    const { body } = await tell([line('blog'), line('old'), line('shop')]);
+    const { body } = await sendApps([line('blog'), line('old'), line('shop')]);
     const apps = [line('blog'), { ...line('shop'), state: 'failed' }, line('new')];
-    const { changes } = await tell(apps);
+    const { changes } = await sendApps(apps);
     expect(changes.changed).toEqual([{ app: 'shop', state: 'failed' }, line('new')]);
     expect(withChanges(body, changes)).toEqual({ ...WORKLOADS, apps });
     expect(withChanges(body, changes).apps[0]).toBe(body.apps[0]);
@@ -291,16 +294,20 @@ describe('Viewers', () => {
 
   it('tells people what has changed of theirs, and nothing else', async () => {
     await using page = await pageOf('alice');
-    await page.say({ type: 'follow', view: 'workloads' });
+    await page.send({ type: 'follow', view: 'workloads' });
     expect(page.told).toEqual([{ type: 'following', views: ['workloads'] }]);
-    const tell = (apps) =>
-      page.viewers.tellFollowers({ type: 'view', view: 'workloads', body: { ...WORKLOADS, apps } });
+    const sendApps = (apps) =>
+      page.viewers.sendToFollowers({
+        type: 'view',
+        view: 'workloads',
+        body: { ...WORKLOADS, apps },
+      });
     const first = page.next();
-    tell([line('blog'), line('shop')]);
+    sendApps([line('blog'), line('shop')]);
     expect((await first).body.apps.map(({ app }) => app)).toEqual(['shop']);
     const second = page.next();
-    tell([line('shop')]);
-    tell([line('blog')]);
+    sendApps([line('shop')]);
+    sendApps([line('blog')]);
     expect((await second).body.apps).toEqual([]);
   });
 });

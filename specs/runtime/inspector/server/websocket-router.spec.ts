@@ -7,12 +7,15 @@ import { until } from '../../../support/until.ts';
 describe('WebSocketRouter', () => {
   let server, sockets;
   beforeEach(async () => {
-    const door = {
+    const authenticator = {
       isOwnHost: () => true,
       isSameOrigin: () => true,
-      visitorOf: ({ cookie }) => ({ name: cookie, seesAll: cookie === 'root' }),
+      userOf: ({ cookie }) => ({ name: cookie, seesAll: cookie === 'root' }),
     };
-    const router = new WebSocketRouter({ door, routes: { '/live': { find: () => () => {} } } });
+    const router = new WebSocketRouter({
+      authenticator,
+      routes: { '/live': { find: () => () => {} } },
+    });
     server = createServer().on('upgrade', (...all) => router.upgrade(...all));
     await once(server.listen(0, '127.0.0.1'), 'listening');
     sockets = [];

@@ -93,12 +93,9 @@ describe('treeRows', () => {
 
   it('tells the place of each among its siblings', () => {
     const all = treeRows(children, new Set(), undefined);
-    expect(all.map(({ row, place, siblings }) => `${row.id} ${place}/${siblings}`)).toEqual([
-      'mesh 1/1',
-      'edge 1/2',
-      'agents 2/2',
-      'hello 1/1',
-    ]);
+    expect(
+      all.map(({ row, position: place, siblings }) => `${row.id} ${place}/${siblings}`),
+    ).toEqual(['mesh 1/1', 'edge 1/2', 'agents 2/2', 'hello 1/1']);
   });
 
   it('puts at the top what has lost its parent', () => {

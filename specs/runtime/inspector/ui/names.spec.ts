@@ -40,8 +40,8 @@ describe('lineText', () => {
     ['crash', 'crash: {"type":"error","cause":{"message":"no \\"db\\""}}', 'crash: no "db"'],
     ['crash', 'crash: {"type":"error","cause":{"mess', 'crash: {"type":"error","cause":{"mess'],
     ['event', 'xstate.done.actor.unpack', 'done(unpack)'],
-  ] as const)('tells %s %s as %s', (kind, text, told) => {
-    expect(line(kind, text)).toBe(told);
+  ] as const)('tells %s %s as %s', (kind, text, expected) => {
+    expect(line(kind, text)).toBe(expected);
   });
 });
 

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import {
   axisMax,
   perMinute,
-  placeOf,
+  positionOf,
   sparkPaths,
 } from '../../../../runtime/inspector/ui/spark-path.ts';
 
@@ -30,11 +30,11 @@ describe('sparkPaths', () => {
 
 describe('placeOf', () => {
   it('says how far to the right a moment stands, as long as it is in sight', () => {
-    expect(placeOf(0, 0)).toBe(100);
-    expect(placeOf(0, 15 * MINUTE_MS)).toBe(50);
-    expect(placeOf(0, 31 * MINUTE_MS)).toBeNull();
+    expect(positionOf(0, 0)).toBe(100);
+    expect(positionOf(0, 15 * MINUTE_MS)).toBe(50);
+    expect(positionOf(0, 31 * MINUTE_MS)).toBeNull();
     // The clock of a server may be ahead.
-    expect(placeOf(MINUTE_MS, 0)).toBe(100);
+    expect(positionOf(MINUTE_MS, 0)).toBe(100);
   });
 });
 

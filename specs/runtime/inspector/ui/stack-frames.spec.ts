@@ -14,7 +14,7 @@ it.each([
   ['Array.map (<anonymous>)', '<anonymous>', undefined],
   ['a (javascript:alert(1):1:2)', 'javascript:alert(1):1:2', undefined],
 ])("links only the user's own files: %s", (text, place, href) => {
-  expect([frameOf(text).place, frameOf(text).href]).toEqual([place, href]);
+  expect([frameOf(text).location, frameOf(text).href]).toEqual([place, href]);
 });
 
 it('uses the prefix of another editor', () => {

@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import type { CoordinatorView } from '../../../../runtime/coordinator/coordinator-view.ts';
 import { accessLines, type AccessFacts } from '../../../../runtime/inspector/views/access-view.ts';
-import { meshPage } from '../../../../runtime/inspector/views/mesh-page.ts';
+import { meshView } from '../../../../runtime/inspector/views/mesh-view.ts';
 import type { AppStatus, CertificateView } from '../../../../runtime/workload/mesh-status.ts';
 import { createFakeMesh } from '../../../support/control/fake-mesh.ts';
 import {
@@ -14,7 +14,7 @@ import {
 import { guardedMesh, recoveringCoordinator } from '../../../support/inspector/sample-mesh.ts';
 
 const [EDGE, REFUSED] = CERTIFICATES as readonly [CertificateView, CertificateView];
-const HELD: CertificateView = {
+const CERTIFICATE: CertificateView = {
   ...REFUSED,
   state: 'renewing',
   spiffeId: 'spiffe://mesh.local/workload/hello',
@@ -41,7 +41,7 @@ const BARE: AccessFacts = {
 };
 
 /** Each line in short, by who speaks to whom. */
-const told = (facts: Partial<AccessFacts>): Record<string, readonly string[]> =>
+const summaryOf = (facts: Partial<AccessFacts>): Record<string, readonly string[]> =>
   Object.fromEntries(
     accessLines({ ...BARE, ...facts }).map(({ from, to, over, guard, meaning }) => [
       `${from.name} → ${to.name}`,
@@ -73,12 +73,14 @@ describe('accessLines', () => {
     ['http://0.0.0.0:8080', 'Anyone who can reach 0.0.0.0:8080'],
     ['http://mesh.example:8080', 'Anyone who can reach mesh.example:8080'],
   ])('says who reaches an edge at %s', (edgeUrl, who) => {
-    expect(told({ edgeUrl })['clients → edge']?.[2]).toBe(`${who} can send requests to every app.`);
+    expect(summaryOf({ edgeUrl })['clients → edge']?.[2]).toBe(
+      `${who} can send requests to every app.`,
+    );
   });
 
   it('says by their endpoints how the edge speaks to apps, by name', () => {
     const apps = [app('plain', 'http'), app('idle'), app('hello', 'https', 'https')];
-    const lines = accessLines({ ...BARE, apps, certificates: [EDGE, HELD] });
+    const lines = accessLines({ ...BARE, apps, certificates: [EDGE, CERTIFICATE] });
     expect(lines.slice(1, 4)).toEqual([
       {
         from: { name: 'edge', spiffeId: 'spiffe://mesh.local/edge/edge' },
@@ -104,7 +106,7 @@ describe('accessLines', () => {
 
   it('calls an app open for as long as one of its instances serves in the clear', () => {
     const apps = [app('hello', 'https', 'http', 'http')];
-    expect(told({ apps, certificates: [EDGE] })['edge → hello']).toEqual([
+    expect(summaryOf({ apps, certificates: [EDGE] })['edge → hello']).toEqual([
       'mutual TLS, plain HTTP',
       'open',
       'The edge connects to hello over TLS and accepts only the identity workload/hello. Any process on this server can reach 2 of 3 instances over plain HTTP.',
@@ -115,7 +117,7 @@ describe('accessLines', () => {
     ['expired', [{ ...EDGE, state: 'expired' as const }]],
     ['none', []],
   ])('says that TLS is broken where the certificate of the edge is: %s', (word, certificates) => {
-    expect(told({ apps: [app('hello', 'https')], certificates })['edge → hello']).toEqual([
+    expect(summaryOf({ apps: [app('hello', 'https')], certificates })['edge → hello']).toEqual([
       'mutual TLS',
       'broken',
       `hello requires TLS, but the edge has no valid certificate (${word}), so it sends hello no requests.`,
@@ -123,22 +125,28 @@ describe('accessLines', () => {
   });
 
   it('counts who holds a certificate, and names who holds none', () => {
-    const shop = { ...HELD, app: 'shop', instance: 'shop-1' };
-    const certificates = [EDGE, HELD, { ...HELD, instance: 'hello-2' }, shop, REFUSED];
+    const shop = { ...CERTIFICATE, app: 'shop', instance: 'shop-1' };
+    const certificates = [
+      EDGE,
+      CERTIFICATE,
+      { ...CERTIFICATE, instance: 'hello-2' },
+      shop,
+      REFUSED,
+    ];
     const apps = [app('docs', 'http'), app('hello', 'https'), app('shop', 'https')];
-    expect(told({ certificates, apps })['instances → instances']).toEqual([
+    expect(summaryOf({ certificates, apps })['instances → instances']).toEqual([
       'mutual TLS',
       'proven',
       'Instances with a mesh certificate: 2 of hello and 1 of shop. A mesh certificate is expected for connections to hello and shop. No valid certificate: hello-1 (refused).',
     ]);
-    const plain = { certificates: [EDGE, HELD], apps: [app('hello', 'http')] };
-    expect(told(plain)['instances → instances']).toEqual([
+    const plain = { certificates: [EDGE, CERTIFICATE], apps: [app('hello', 'http')] };
+    expect(summaryOf(plain)['instances → instances']).toEqual([
       'mutual TLS',
       'silent',
       'Instances with a mesh certificate: 1 of hello. No app serves TLS, so the certificates are not checked.',
     ]);
     const many = Array.from({ length: 6 }, () => REFUSED);
-    expect(told({ certificates: [EDGE, ...many] })['instances → instances']).toEqual([
+    expect(summaryOf({ certificates: [EDGE, ...many] })['instances → instances']).toEqual([
       'mutual TLS',
       'silent',
       'No instance has a mesh certificate. No valid certificate: hello-1 (refused), hello-1 (refused), hello-1 (refused), hello-1 (refused) and 2 more.',
@@ -148,7 +156,7 @@ describe('accessLines', () => {
   it('says whom the manifest in force lets in, and which running spore it does not name', () => {
     const other = app('docs', 'http');
     const docs = { ...other, plan: { ...other.plan, digest: 'ee'.repeat(32) as typeof DIGEST_1 } };
-    const lines = told({ coordinator: coordinator(), apps: [app('hello', 'http'), docs] });
+    const lines = summaryOf({ coordinator: coordinator(), apps: [app('hello', 'http'), docs] });
     expect(lines).toMatchObject({
       'instances, edge → Coordinator': [
         'attested TLS',
@@ -172,7 +180,7 @@ describe('accessLines', () => {
   it('names no spore where policies are hidden or name none', () => {
     const apps = [app('hello')];
     const asking = (changes: Partial<CoordinatorView>) =>
-      told({ coordinator: coordinator(changes), apps })['instances, edge → Coordinator']?.[2];
+      summaryOf({ coordinator: coordinator(changes), apps })['instances, edge → Coordinator']?.[2];
     expect(asking({ policyCount: 300 })).toBe(
       'A certificate is issued to a client whose evidence matches one of the 300 policies.',
     );
@@ -183,7 +191,7 @@ describe('accessLines', () => {
 
   it('calls a Coordinator open whose policy names no node keys', () => {
     const policies = coordinator().policies.map((one) => ({ ...one, nodeKeys: null }));
-    expect(told({ coordinator: coordinator({ policies }) })).toMatchObject({
+    expect(summaryOf({ coordinator: coordinator({ policies }) })).toMatchObject({
       'Coordinators → Coordinators': [
         'attested TLS',
         'open',
@@ -194,7 +202,7 @@ describe('accessLines', () => {
 
   it('says of a Coordinator without a state that it certifies nobody, and nothing of owners', () => {
     const empty = { generation: null, policies: [], policyCount: 0, owners: null, address: null };
-    expect(told({ coordinator: coordinator(empty) })).toEqual({
+    expect(summaryOf({ coordinator: coordinator(empty) })).toEqual({
       'clients → edge': expect.anything(),
       'instances, edge → Coordinator': [
         'attested TLS',
@@ -205,16 +213,16 @@ describe('accessLines', () => {
   });
 });
 
-describe('meshPage', () => {
+describe('meshView', () => {
   it('tells access from one look at each part', async () => {
-    const { access } = await meshPage(guardedMesh());
+    const { access } = await meshView(guardedMesh());
     expect(access).toMatchObject({ available: true, hiddenApps: 0 });
     expect(access.rows.map(({ guard }) => guard)).toContain('proven');
   });
 
   it('guesses no access where a part fails, and shows the others', async () => {
     const failed = () => Promise.reject(new Error('it does not answer'));
-    const page = await meshPage({ ...createFakeMesh(), certificates: failed });
+    const page = await meshView({ ...createFakeMesh(), certificates: failed });
     expect(page).toMatchObject({
       access: { available: false, why: 'it does not answer' },
       certificates: { available: false, why: 'it does not answer' },

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { withPeerApi } from '../../../../runtime/gossip/peer/control-socket.ts';
 import { startPeer } from '../../../../runtime/gossip/peer/start-peer.ts';
 import { gossipOf } from '../../../../runtime/inspector/views/gossip-source.ts';
-import { messagesView } from '../../../../runtime/inspector/views/mesh-page.ts';
+import { messagesView } from '../../../../runtime/inspector/views/mesh-view.ts';
 import { scratch } from '../../../support/scratch.ts';
 import { eventually } from '../../../support/until.ts';
 

@@ -16,19 +16,19 @@ async function followed(count: number, more = {}) {
     instances: [],
   }));
   let totalBytes = 0;
-  const told = [];
+  const sent = [];
   const source = { ...mesh, apps: async () => apps, disk: () => ({ totalBytes }), ...more };
-  const views = new FollowedViews(source, (_, body) => void told.push(body));
+  const views = new FollowedViews(source, (_, body) => void sent.push(body));
   views.follow(['workloads']);
   await new Promise(setImmediate);
-  const look = async (times: number): Promise<void> => {
+  const poll = async (times: number): Promise<void> => {
     for (let left = times; left > 0; left--) {
       totalBytes++;
       vi.advanceTimersToNextTimer();
       await new Promise(setImmediate);
     }
   };
-  return { apps, told, look, views };
+  return { apps, told: sent, look: poll, views };
 }
 
 describe('FollowedViews', () => {
@@ -37,16 +37,16 @@ describe('FollowedViews', () => {
     [100, 5],
     [300, 3],
   ])('tells the figures of %i apps %i times in twelve looks', async (count, times) => {
-    const { told, look } = await followed(count);
-    await look(12);
-    expect(told).toHaveLength(times);
+    const { told: sent, look: poll } = await followed(count);
+    await poll(12);
+    expect(sent).toHaveLength(times);
   });
 
   it('tells at the next look that one of many apps fails', async () => {
-    const { apps, told, look } = await followed(300);
+    const { apps, told: sent, look: poll } = await followed(300);
     apps[0] = { ...apps[0], state: 'crash_looping' };
-    await look(1);
-    expect(told.at(-1).apps.slice(0, 2)).toMatchObject([
+    await poll(1);
+    expect(sent.at(-1).apps.slice(0, 2)).toMatchObject([
       { state: 'crash_looping', diskBytes: 1 },
       { diskBytes: 0 },
     ]);
@@ -57,20 +57,25 @@ describe('FollowedViews', () => {
     const changed = new Set();
     const read = [];
     const close = vi.fn();
-    const { apps, told, look, views } = await followed(100, {
+    const {
+      apps,
+      told: sent,
+      look: poll,
+      views,
+    } = await followed(100, {
       watchApps: () => ({ take: async () => ({ apps: names, changed }), close }),
       status: async (app) => (read.push(app), { ...apps.find((one) => one.app === app) }),
     });
-    await look(34);
+    await poll(34);
     expect([read.length, new Set(read).size]).toEqual([3 * 34, 100]);
     apps[77] = { ...apps[77], state: 'crash_looping' };
     changed.add('app-77');
     names.pop();
-    await look(1);
-    expect(told.at(-1).apps.filter(({ state }) => state === 'crash_looping')).toMatchObject([
+    await poll(1);
+    expect(sent.at(-1).apps.filter(({ state }) => state === 'crash_looping')).toMatchObject([
       { app: 'app-77' },
     ]);
-    expect(told.at(-1).apps).toHaveLength(99);
+    expect(sent.at(-1).apps).toHaveLength(99);
     views.follow([]);
     expect(close).toHaveBeenCalledOnce();
   });

@@ -19,7 +19,7 @@ beforeEach(async () => {
   door = new TeamDoor(HOST, logins);
   const ask = async () => ({ type: 'body', body: { available: false, why: '', hint: '' } });
   const parts = { rows: new Rows(), recordings: new Recordings(), pageDir: '/nowhere', ask };
-  app = createApp({ door, ...parts });
+  app = createApp({ authenticator: door, ...parts });
 });
 
 const request = (method, path, { headers = {}, body } = {}) =>
@@ -146,7 +146,7 @@ describe('TeamDoor', () => {
       ['root', true],
     ]) {
       const { cookie } = await logIn({ name, isOperator });
-      const visitor = door.visitorOf({ host: HOST, cookie });
+      const visitor = door.userOf({ host: HOST, cookie });
       visitor.keep({ close: (code) => codes[name].push(code), once: () => undefined });
     }
     door.closeOver();

@@ -2,7 +2,7 @@ import { useEffect, useRef, useState } from 'preact/hooks';
 import { day, timeOfDay } from '../../names.ts';
 import type { LogEntry } from '../../views.types.ts';
 import { Icon } from '../icon.tsx';
-import { isErrorLine } from './why.tsx';
+import { isErrorLine } from './status-reason.tsx';
 
 /** The most agents for which filter tabs are shown. */
 const TABS_MAX = 6;
@@ -14,28 +14,28 @@ const NEAR_END = 30;
 /** The output of an app's instances, interleaved with the mesh's own events, newest last. */
 export function AppLog({ entries: read }: { readonly entries: readonly LogEntry[] | null }) {
   const entries = read ?? [];
-  const [node, setNode] = useState<string | null>(null);
+  const [agent, setAgent] = useState<string | null>(null);
   const [text, setText] = useState('');
-  const [held, setHeld] = useState<readonly LogEntry[] | null>(null);
-  const nodes = [...new Set(entries.flatMap((one) => one.node ?? []))].toSorted();
+  const [paused, setPaused] = useState<readonly LogEntry[] | null>(null);
+  const agents = [...new Set(entries.flatMap((one) => one.node ?? []))].toSorted();
   const wanted = text.trim().toLowerCase();
-  const shown = (held ?? entries).filter(
+  const shown = (paused ?? entries).filter(
     (one) =>
-      (node === null || one.node === node) &&
+      (agent === null || one.node === agent) &&
       (wanted === '' || one.text.toLowerCase().includes(wanted)),
   );
   return (
     <section class="panel grows" aria-label="Logs">
       <div class="bar">
         <h2>Logs</h2>
-        {nodes.length > 1 && nodes.length <= TABS_MAX && (
+        {agents.length > 1 && agents.length <= TABS_MAX && (
           <div class="tabs" role="group" aria-label="Agents">
-            {[null, ...nodes].map((name) => (
+            {[null, ...agents].map((name) => (
               <button
                 key={name}
                 type="button"
-                aria-pressed={node === name}
-                onClick={() => setNode(name)}
+                aria-pressed={agent === name}
+                onClick={() => setAgent(name)}
               >
                 {name ?? 'All'}
               </button>
@@ -55,11 +55,11 @@ export function AppLog({ entries: read }: { readonly entries: readonly LogEntry[
         <button
           type="button"
           class="push"
-          aria-pressed={held !== null}
-          onClick={() => setHeld(held ? null : entries)}
+          aria-pressed={paused !== null}
+          onClick={() => setPaused(paused ? null : entries)}
         >
-          <Icon name={held ? 'play' : 'pause'} />
-          {held ? 'Resume' : 'Pause'}
+          <Icon name={paused ? 'play' : 'pause'} />
+          {paused ? 'Resume' : 'Pause'}
         </button>
       </div>
       <Lines entries={shown} none={read ? 'No log output.' : 'Loading logs…'} />
@@ -77,7 +77,7 @@ interface LinesProps {
 function Lines({ entries, none }: LinesProps) {
   const box = useRef<HTMLDivElement>(null);
   const isAtEnd = useRef(true);
-  const longest = Math.max(0, ...entries.map(({ node }) => node?.length ?? 0));
+  const longest = Math.max(0, ...entries.map(({ node: agent }) => agent?.length ?? 0));
   useEffect(() => {
     const { current } = box;
     if (current && isAtEnd.current) current.scrollTop = current.scrollHeight;
@@ -104,13 +104,17 @@ function Lines({ entries, none }: LinesProps) {
   );
 }
 
-function Line({ entry: { atMs, node, instance, text, ofMesh } }: { readonly entry: LogEntry }) {
+function Line({
+  entry: { atMs, node: agent, instance, text, ofMesh },
+}: {
+  readonly entry: LogEntry;
+}) {
   const kind = ofMesh === undefined ? '' : `mesh ${ofMesh}`;
   return (
     <p class={kind}>
       <time title={day(atMs)}>{timeOfDay(atMs)}</time>
       <span class="from" title={instance}>
-        {node ?? ''}
+        {agent ?? ''}
       </span>
       <span class={ofMesh === undefined && isErrorLine(text) ? 'error' : ''}>{text}</span>
     </p>

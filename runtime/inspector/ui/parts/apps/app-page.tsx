@@ -10,19 +10,19 @@ import type {
 } from '../../views.types.ts';
 import { Icon } from '../icon.tsx';
 import type { Severity } from '../severity.ts';
-import { Unavailable } from '../pages/offer.tsx';
-import { Verdict } from '../status.tsx';
+import { Unavailable } from '../pages/unavailable.tsx';
+import { StatusLabel } from '../status.tsx';
 import { Panel } from '../panel.tsx';
-import { APP_STATES, isFailing, versionOf, sentence, versionsBefore } from './app-look.ts';
+import { APP_STATES, isFailing, versionOf, sentence, versionsBefore } from './app-labels.ts';
 import { Crumbs } from './app-actors.tsx';
 import { AppLog } from './app-log.tsx';
 import { shortUrl } from './app-row.tsx';
 import { Runs, Schedule } from './job.tsx';
 import { markOf, Memory, Value } from './marks.tsx';
 import { Meters } from './meters.tsx';
-import { Now } from './now.tsx';
+import { CurrentState } from './current-state.tsx';
 import { Changes, RollBack } from './changes.tsx';
-import { Steps, failureText } from './why.tsx';
+import { Steps, failureText } from './status-reason.tsx';
 
 type Known = Extract<AppView, { available: true }>;
 
@@ -36,7 +36,7 @@ export function AppPage({ name }: { readonly name: string }) {
           <Crumbs name={name} />
         </div>
         <section class="panel" aria-label={`App ${name}`}>
-          <Unavailable what="app" offer={view} />
+          <Unavailable what="app" availability={view} />
         </section>
       </>
     );
@@ -71,7 +71,7 @@ export function AppPage({ name }: { readonly name: string }) {
           </div>
         </div>
         <div class="column">
-          <Now app={name} />
+          <CurrentState app={name} />
           <Deployments app={app} />
           {view.disk && <Disk disk={view.disk} />}
         </div>
@@ -83,7 +83,7 @@ export function AppPage({ name }: { readonly name: string }) {
 const Head = ({ app }: { readonly app: WorkloadLine }) => (
   <div class="title">
     <Crumbs name={app.app} />
-    <Verdict {...APP_STATES[app.state]} />
+    <StatusLabel {...APP_STATES[app.state]} />
     <span class="soft">{versionOf(app)}</span>
     {app.address?.startsWith('http') === true && (
       <a class="address" href={app.address} target="_blank" rel="noreferrer">
@@ -160,7 +160,10 @@ const Instances = ({ view: { app, usage } }: { readonly view: Known }) => (
                 )}
               </th>
               <td title={`since ${when(row.sinceMs, now.value)}`}>
-                <Verdict severity={SEVERITIES[markOf(row, app.state)]} text={stateText(row, app)} />
+                <StatusLabel
+                  severity={SEVERITIES[markOf(row, app.state)]}
+                  text={stateText(row, app)}
+                />
               </td>
               <td class="num">
                 <Value value={usage[row.instance]?.cpuPercent} unit="%" />

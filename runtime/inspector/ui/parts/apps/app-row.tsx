@@ -8,11 +8,11 @@ import type {
   ServerAgents,
   WorkloadLine,
 } from '../../views.types.ts';
-import { useInSight } from '../in-sight.ts';
-import { Verdict } from '../status.tsx';
-import { APP_STATES, isFailing, servedBefore, versionOf } from './app-look.ts';
+import { useInView } from '../in-view.ts';
+import { StatusLabel } from '../status.tsx';
+import { APP_STATES, isFailing, servedBefore, versionOf } from './app-labels.ts';
 import { Marks, markOf, marksText, Memory, Value, Bars, Spark } from './marks.tsx';
-import { Steps, Why } from './why.tsx';
+import { Steps, StatusReason } from './status-reason.tsx';
 
 /** Whether instances are shown in one column per server. */
 export const hasColumns = ({ length }: readonly ServerAgents[]): boolean =>
@@ -35,8 +35,8 @@ const ROW_HEIGHT = 55;
  * An off-screen row renders only its name, so that browser search and keyboard navigation still
  * work.
  */
-export function AppRow({ app, servers, place }: RowProps & { readonly place: number }) {
-  const { ref, height } = useInSight<HTMLTableSectionElement>(place, ROW_HEIGHT);
+export function AppRow({ app, servers, index }: RowProps & { readonly index: number }) {
+  const { ref, height } = useInView<HTMLTableSectionElement>(index, ROW_HEIGHT);
   const rows = useMemo(
     () => <Rows app={app} servers={servers} height={height} />,
     [height ?? app, JSON.stringify(servers)],
@@ -52,7 +52,7 @@ export function AppRow({ app, servers, place }: RowProps & { readonly place: num
 function Rows({ app, servers, height }: RowProps & { readonly height: number | null }) {
   const isDrawn = height === null;
   const below = isFailing(app) ? (
-    <Why app={app} />
+    <StatusReason app={app} />
   ) : (
     app.state === 'deploying' && <Steps app={app} />
   );
@@ -84,9 +84,9 @@ function Cells({ app, servers }: RowProps) {
     <>
       <td role="cell" class="state">
         {job && state === 'scheduled' ? (
-          <Verdict severity="time" text={nextText(job)} />
+          <StatusLabel severity="time" text={nextText(job)} />
         ) : (
-          <Verdict {...APP_STATES[state]} />
+          <StatusLabel {...APP_STATES[state]} />
         )}
         {!isFailing(app) && app.failure && <Past failure={app.failure} />}
       </td>
@@ -224,7 +224,7 @@ function Places({ app: { instances, state }, servers }: RowProps) {
   if (instances.length === 0) return <span class="soft">none</span>;
   const byServer = Map.groupBy(
     instances,
-    ({ node }) => servers.find(({ nodes }) => nodes.includes(node))?.name ?? node,
+    ({ node: agent }) => servers.find(({ nodes: agents }) => agents.includes(agent))?.name ?? agent,
   );
   const text = [...byServer]
     .map(([name, own]) => `${marksText(own.map((one) => markOf(one, state)))} on ${name}`)

@@ -1,11 +1,11 @@
 import { useRef, useState } from 'preact/hooks';
 import { linkTo, now, route, seesAll, views } from '../../store.ts';
 import { figure, when } from '../../names.ts';
-import { axisMax, CHART_MS, placeOf } from '../../spark-path.ts';
+import { axisMax, CHART_MS, positionOf } from '../../spark-path.ts';
 import type { Series, ServerAgents, WorkloadLine, WorkloadsView } from '../../views.types.ts';
 import { Icon } from '../icon.tsx';
-import { Unavailable } from '../pages/offer.tsx';
-import { isFailing, versionOf } from './app-look.ts';
+import { Unavailable } from '../pages/unavailable.tsx';
+import { isFailing, versionOf } from './app-labels.ts';
 import { AppPage } from './app-page.tsx';
 import { AppRow, hasColumns } from './app-row.tsx';
 import { Spark, Ticks, YAxis } from './marks.tsx';
@@ -26,7 +26,7 @@ export function AppsPage() {
   if (view === undefined || !view.available)
     return (
       <section class="panel" aria-label="Apps">
-        <Unavailable what="apps" offer={view} />
+        <Unavailable what="apps" availability={view} />
       </section>
     );
   return view.apps.length === 0 ? <NoApps /> : <Apps view={view} />;
@@ -52,7 +52,7 @@ const NoApps = () => (
 );
 
 /** The most incidents to show. `mesh notify ls` lists all of them. */
-const TROUBLES_MAX = 5;
+const PROBLEMS_MAX = 5;
 
 const rank = (app: WorkloadLine): number =>
   isFailing(app) ? 0 : app.state === 'deploying' ? 1 : 2;
@@ -65,18 +65,22 @@ function useOrder(apps: readonly WorkloadLine[]) {
   const table = useRef<HTMLTableElement>(null);
   const order = useRef<readonly string[]>([]);
   const sorted = apps.toSorted((a, b) => rank(a) - rank(b) || (a.app < b.app ? -1 : 1));
-  const places = new Map(order.current.map((app, place) => [app, place]));
+  const positions = new Map(order.current.map((app, index) => [app, index]));
   const isTouched = table.current?.matches(':hover, :focus-within') === true;
   const shown = isTouched
     ? sorted.toSorted(
-        (a, b) => (places.get(a.app) ?? Infinity) - (places.get(b.app) ?? Infinity) || 0,
+        (a, b) => (positions.get(a.app) ?? Infinity) - (positions.get(b.app) ?? Infinity) || 0,
       )
     : sorted;
   order.current = shown.map(({ app }) => app);
   return { table, shown };
 }
 
-function Apps({ view: { apps, servers = [], unreachable, troubles } }: { readonly view: Known }) {
+function Apps({
+  view: { apps, servers = [], unreachable, troubles: problems },
+}: {
+  readonly view: Known;
+}) {
   const [filter, setFilter] = useState<Filter>('All');
   const [text, setText] = useState('');
   const { table, shown } = useOrder(apps);
@@ -121,7 +125,7 @@ function Apps({ view: { apps, servers = [], unreachable, troubles } }: { readonl
           <kbd>/</kbd>
         </label>
       </div>
-      {troubles.slice(0, TROUBLES_MAX).map(({ text, command }) => (
+      {problems.slice(0, PROBLEMS_MAX).map(({ text, command }) => (
         <p key={text} class="trouble">
           <Icon name="warning" />
           <bdi>{text}</bdi>
@@ -133,8 +137,8 @@ function Apps({ view: { apps, servers = [], unreachable, troubles } }: { readonl
         {/* The roles are explicit because the card layout on narrow screens removes the implicit ones. */}
         <table class="list-of-apps" role="table" ref={table}>
           <Head servers={servers} />
-          {found.map((app, place) => (
-            <AppRow key={app.app} app={app} servers={servers} place={place} />
+          {found.map((app, index) => (
+            <AppRow key={app.app} app={app} servers={servers} index={index} />
           ))}
         </table>
         {found.length === 0 && <p class="foot">No apps match.</p>}
@@ -242,8 +246,10 @@ function Deployed({ apps }: { readonly apps: readonly WorkloadLine[] }) {
     .flatMap(({ app, deployments }) =>
       deployments.flatMap((one) => {
         const { startedAtMs } = one;
-        const place = placeOf(startedAtMs, now.value);
-        return place === null ? [] : [{ text: `${app} ${versionOf(one)}`, startedAtMs, place }];
+        const index = positionOf(startedAtMs, now.value);
+        return index === null
+          ? []
+          : [{ text: `${app} ${versionOf(one)}`, startedAtMs, place: index }];
       }),
     )
     .toSorted((a, b) => a.startedAtMs - b.startedAtMs)
@@ -253,13 +259,13 @@ function Deployed({ apps }: { readonly apps: readonly WorkloadLine[] }) {
   let last = -Infinity;
   return (
     <>
-      {marks.map(({ text, place, startedAtMs }) => {
-        const isNamed = place - last >= SPACING && place < 100 - SPACING;
-        if (isNamed) last = place;
+      {marks.map(({ text, place: index, startedAtMs }) => {
+        const isNamed = index - last >= SPACING && index < 100 - SPACING;
+        if (isNamed) last = index;
         return (
           <i
             key={text + startedAtMs}
-            style={{ left: `${place}%` }}
+            style={{ left: `${index}%` }}
             title={`${text}, ${when(startedAtMs, now.value)}`}
           >
             {isNamed && <span>{text}</span>}

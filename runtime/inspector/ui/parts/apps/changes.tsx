@@ -1,11 +1,11 @@
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
-import { changeApp, type Change } from '../../ask.ts';
+import { changeApp, type Change } from '../../api.ts';
 import { counted } from '../../names.ts';
 import { lastChange, mayChangeApps, seesAll, type LastChange } from '../../store.ts';
 import type { DeploymentLine, WorkloadLine } from '../../views.types.ts';
 import { Icon, type IconName } from '../icon.tsx';
-import { rollbackTarget, versionOf, versionsBefore } from './app-look.ts';
+import { rollbackTarget, versionOf, versionsBefore } from './app-labels.ts';
 
 /** Must match the server's limit. */
 const INSTANCES_MAX = 100;
@@ -42,7 +42,7 @@ const Choice = ({ app, change, icon, name, then, isIdle = false, children }: Cho
   </div>
 );
 
-const hasVisitors = ({ kind }: WorkloadLine): boolean => kind === 'web' || kind === 'files';
+const servesHttp = ({ kind }: WorkloadLine): boolean => kind === 'web' || kind === 'files';
 
 /**
  * The restart, rollback, scale and stop controls, and the status of the last action. Hidden from
@@ -81,8 +81,8 @@ function Restart({ app, isStopped }: { readonly app: WorkloadLine; readonly isSt
   const then = isStopped
     ? `Starts ${version} again.`
     : app.strategy === 'blue_green'
-      ? `New instances of ${version} take over once they are healthy.${hasVisitors(app) ? ' There is no downtime.' : ''}`
-      : `${version} stops, then starts again.${hasVisitors(app) ? ' Requests fail in the meantime.' : ''}`;
+      ? `New instances of ${version} take over once they are healthy.${servesHttp(app) ? ' There is no downtime.' : ''}`
+      : `${version} stops, then starts again.${servesHttp(app) ? ' Requests fail in the meantime.' : ''}`;
   return (
     <Choice
       app={app}
@@ -171,7 +171,7 @@ function scaleText({ min, max }: WorkloadLine, wanted: number): string {
 
 function stopText(app: WorkloadLine): string {
   if (app.kind === 'job') return 'The job does not run until it is started again.';
-  if (!hasVisitors(app)) return 'Stops all instances until the app is started again.';
+  if (!servesHttp(app)) return 'Stops all instances until the app is started again.';
   const host = app.address === null ? '' : ` to ${new URL(app.address).host}`;
   return `Requests${host} get a 503 error until the app is started again.`;
 }

@@ -1,20 +1,23 @@
 import { useState } from 'preact/hooks';
-import { runJob } from '../../ask.ts';
+import { runJob } from '../../api.ts';
 import { counted, day, due, duration, figure, timeOfDay, when } from '../../names.ts';
 import { mayChangeApps, now } from '../../store.ts';
 import type { JobLine, WorkloadLine } from '../../views.types.ts';
 import { Icon } from '../icon.tsx';
 import { Panel, Table } from '../panel.tsx';
-import { Verdict } from '../status.tsx';
+import { StatusLabel } from '../status.tsx';
 import { scheduleText } from './app-row.tsx';
 
 type Run = JobLine['runs'][number];
 
 const Result = ({ run: { tookMs, isFailed, outcome } }: { readonly run: Run }) =>
   tookMs === null ? (
-    <Verdict severity="busy" text="running" />
+    <StatusLabel severity="busy" text="running" />
   ) : (
-    <Verdict severity={isFailed ? 'bad' : outcome === 'stopped' ? 'idle' : 'good'} text={outcome} />
+    <StatusLabel
+      severity={isFailed ? 'bad' : outcome === 'stopped' ? 'idle' : 'good'}
+      text={outcome}
+    />
   );
 
 /** A job's schedule, its next and last run, and the button that runs it now. */

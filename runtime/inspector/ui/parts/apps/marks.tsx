@@ -77,9 +77,9 @@ const UNITS = ['MiB', 'GiB', 'TiB'] as const;
 /** Converts bytes to the most readable binary unit. */
 export function sized(bytes: number): { readonly value: number; readonly unit: string } {
   let value = bytes / 1_048_576;
-  let place = 0;
-  for (; value >= 1_000 && place < UNITS.length - 1; place++) value /= 1_024;
-  return { value, unit: UNITS[place] ?? '' };
+  let index = 0;
+  for (; value >= 1_000 && index < UNITS.length - 1; index++) value /= 1_024;
+  return { value, unit: UNITS[index] ?? '' };
 }
 
 export const Memory = ({ bytes }: { readonly bytes: number | null | undefined }) =>
@@ -114,10 +114,10 @@ export function Spark({ series, kind, isWide = false, ...box }: SparkProps) {
 /** The time labels below a chart. They are clamped so that none overflows a narrow chart. */
 export const Ticks = ({ fromMs, toMs }: { readonly fromMs: number; readonly toMs: number }) => (
   <>
-    {ticksOf(fromMs, toMs).map(({ place, text }) => (
+    {ticksOf(fromMs, toMs).map(({ percent, text }) => (
       <span
         key={text}
-        style={{ left: `clamp(${text.length / 2}ch, ${place}%, 100% - ${text.length / 2}ch)` }}
+        style={{ left: `clamp(${text.length / 2}ch, ${percent}%, 100% - ${text.length / 2}ch)` }}
       >
         {text}
       </span>

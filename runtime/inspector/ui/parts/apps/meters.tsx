@@ -1,11 +1,11 @@
 import type { ComponentChild } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import { loadTraffic } from '../../ask.ts';
+import { loadTraffic } from '../../api.ts';
 import { counted, day } from '../../names.ts';
 import { axisMax, CHART_MS, perMinute } from '../../spark-path.ts';
 import { isLive, now } from '../../store.ts';
 import type { AppView, Period, Series, Traffic } from '../../views.types.ts';
-import { versionOf } from './app-look.ts';
+import { versionOf } from './app-labels.ts';
 import { Bars, Memory, Spark, Ticks, Value, YAxis } from './marks.tsx';
 
 type Known = Extract<AppView, { available: true }>;
@@ -74,7 +74,7 @@ function liveMeters({ app: { usage }, trend, restarts }: Known, nowMs: number): 
 }
 
 /** The values for the whole range, or for the period under the pointer. */
-function past({ periods }: Traffic, shown: Period): readonly Meter[] {
+function historyMeters({ periods }: Traffic, shown: Period): readonly Meter[] {
   const of = (
     name: 'requests' | 'p95Ms' | 'cpuPercent' | 'memoryBytes',
     unit: string,
@@ -113,9 +113,9 @@ function past({ periods }: Traffic, shown: Period): readonly Meter[] {
 /** Returns the traffic history, an error message, or undefined while loading. */
 function useTraffic(app: string, hours: number | null): Traffic | string | undefined {
   const [found, setFound] = useState<{ hours: number; traffic: Traffic | string }>();
-  const isThere = isLive.value;
+  const isConnected = isLive.value;
   useEffect(() => {
-    if (hours === null || !isThere) return undefined;
+    if (hours === null || !isConnected) return undefined;
     let isWanted = true;
     const load = (): void =>
       void loadTraffic(app, hours).then((traffic) => isWanted && setFound({ hours, traffic }));
@@ -125,13 +125,18 @@ function useTraffic(app: string, hours: number | null): Traffic | string | undef
       isWanted = false;
       clearInterval(timer);
     };
-  }, [app, hours, isThere]);
+  }, [app, hours, isConnected]);
   return found?.hours === hours ? found.traffic : undefined;
 }
 
-function sumText({ countsVisits, silent }: Traffic, shown: Period, isPointed: boolean): string {
+function sumText(
+  { countsVisits, silent: unreachable }: Traffic,
+  shown: Period,
+  isPointed: boolean,
+): string {
   const visits = `: ${counted(shown.visitors, 'visitor')}, ${counted(shown.pages, 'page view')}`;
-  const missing = silent.length === 0 ? '' : `. Data from ${silent.join(', ')} is missing`;
+  const missing =
+    unreachable.length === 0 ? '' : `. Data from ${unreachable.join(', ')} is missing`;
   return `${isPointed ? 'From' : 'Since'} ${day(shown.fromMs)}${countsVisits ? visits : ''}${missing}`;
 }
 
@@ -147,11 +152,11 @@ export function Meters({ view }: { readonly view: Known }) {
     pointer === null ? undefined : periods[Math.round(pointer * (periods.length - 1))];
   const toMs = periods.at(-1)?.fromMs ?? now.value;
   const fromMs = periods[0]?.fromMs ?? toMs - CHART_MS;
-  const placeOf = (atMs: number): number =>
+  const positionOf = (atMs: number): number =>
     Math.min(100, (100 * (atMs - fromMs)) / (toMs - fromMs));
   const [last] = view.app.deployments;
-  const mark = pointed ? placeOf(pointed.fromMs) : last ? placeOf(last.startedAtMs) : -1;
-  const all = traffic ? past(traffic, pointed ?? traffic.total) : liveMeters(view, toMs);
+  const mark = pointed ? positionOf(pointed.fromMs) : last ? positionOf(last.startedAtMs) : -1;
+  const all = traffic ? historyMeters(traffic, pointed ?? traffic.total) : liveMeters(view, toMs);
   const meters = all.filter(
     ({ name }) => ['web', 'files'].includes(view.app.kind) || !HTTP_METERS.has(name),
   );

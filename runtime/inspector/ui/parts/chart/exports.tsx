@@ -14,12 +14,12 @@ export function Exports({ drawn, box }: ExportsProps) {
   const { name } = drawn.chart;
   const picture = (): void => {
     const svg = box.current?.querySelector('svg');
-    if (svg) save(`${name}.svg`, 'image/svg+xml', standAlone(svg));
+    if (svg) save(`${name}.svg`, 'image/svg+xml', standaloneSvg(svg));
   };
   return (
     <details
       class="menu"
-      onToggle={closeElsewhere}
+      onToggle={closeOnOutsideClick}
       onKeyDown={({ key, currentTarget }) => {
         if (key === 'Escape') currentTarget.open = false;
       }}
@@ -51,7 +51,11 @@ export function Exports({ drawn, box }: ExportsProps) {
 }
 
 /** Closes the menu on the next click outside its button. */
-function closeElsewhere({ currentTarget }: { readonly currentTarget: HTMLDetailsElement }): void {
+function closeOnOutsideClick({
+  currentTarget,
+}: {
+  readonly currentTarget: HTMLDetailsElement;
+}): void {
   if (!currentTarget.open) return;
   const close = (event: Event): void => {
     if (
@@ -77,7 +81,7 @@ export function save(name: string, type: string, text: string): void {
  * Returns the SVG with its CSS rules inlined. CSS variables are replaced with the current theme's
  * colours, because not every SVG viewer supports them.
  */
-function standAlone(svg: SVGSVGElement): string {
+function standaloneSvg(svg: SVGSVGElement): string {
   const copy = svg.cloneNode(true) as SVGSVGElement;
   copy.setAttribute('xmlns', 'http://www.w3.org/2000/svg');
   for (const one of copy.querySelectorAll('.flow, .reach')) one.remove();

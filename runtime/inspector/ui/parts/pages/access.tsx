@@ -2,8 +2,8 @@ import type { CoordinatorView, PolicyEntry } from '../../../../coordinator/coord
 import { shortDigest } from '../../names.ts';
 import type { AccessEnd, AccessLine } from '../../views.types.ts';
 import type { Severity } from '../severity.ts';
-import { Verdict } from '../status.tsx';
-import { Unavailable, type MeshPart } from './offer.tsx';
+import { StatusLabel } from '../status.tsx';
+import { Unavailable, type MeshPart } from './unavailable.tsx';
 import { Table } from '../panel.tsx';
 
 const GUARDS: Readonly<Record<AccessLine['guard'], { severity: Severity; label: string }>> = {
@@ -23,7 +23,7 @@ export function Access({ view: { access, coordinator } }: MeshPart) {
         <h2>Connections</h2>
       </div>
       {!access.available ? (
-        <Unavailable what="access" offer={access} />
+        <Unavailable what="access" availability={access} />
       ) : (
         <Lines rows={access.rows} hiddenApps={access.hiddenApps} />
       )}
@@ -50,7 +50,7 @@ const Lines = ({ rows, hiddenApps }: LinesProps) => (
               <End end={row.to} isArrived />
             </td>
             <td>
-              <Verdict severity={GUARDS[row.guard].severity} text={row.over} />
+              <StatusLabel severity={GUARDS[row.guard].severity} text={row.over} />
               <div class="soft">{GUARDS[row.guard].label}</div>
             </td>
             <td>{row.meaning}</td>

@@ -2,7 +2,7 @@
 import { signal } from '@preact/signals';
 import { useEffect, useState } from 'preact/hooks';
 import type { CommandReport } from '../../../../../supervisor/keyed/keyed.types.ts';
-import { askCluster, loadCluster } from '../../ask.ts';
+import { requestCluster, loadCluster } from '../../api.ts';
 import { clusterApp, mayCommand, subjectOf } from '../../cluster-scope.ts';
 import { ago, counted, duration } from '../../names.ts';
 import { cluster, go, linkTo, now } from '../../store.ts';
@@ -46,11 +46,14 @@ export const Commands = ({
   </div>
 );
 
-function questionOf({ command, target }: KeyedCommand, { count, hasMore }: CommandPreview): string {
+function confirmationText(
+  { command, target }: KeyedCommand,
+  { count, hasMore }: CommandPreview,
+): string {
   const [verb] = COMMANDS[command];
   if (typeof target === 'number') return `${verb} dead letter ${target}?`;
-  const letters = `${hasMore ? 'at least ' : ''}${counted(count, 'dead letter')} for`;
-  const start = command === 'replay' ? `${verb} ${letters}` : verb;
+  const deadLettersText = `${hasMore ? 'at least ' : ''}${counted(count, 'dead letter')} for`;
+  const start = command === 'replay' ? `${verb} ${deadLettersText}` : verb;
   if (typeof target === 'string') return `${start} ${target}?`;
   const noun = target.isHeld ? 'suspended actor' : 'actor';
   const actors = command === 'replay' ? `the ${noun}s` : counted(count, noun);
@@ -67,7 +70,7 @@ export function CommandDialog({ order }: { readonly order: KeyedCommand }) {
   const [verb, effect] = COMMANDS[order.command];
   const close = (): void => void (proposed.value = undefined);
   useEffect(() => {
-    void askCluster<CommandPreview>('preview', order).then((found) => {
+    void requestCluster<CommandPreview>('preview', order).then((found) => {
       if (typeof found === 'string') return setFault(found);
       setText(found.snapshot);
       return setPreview(found);
@@ -82,7 +85,7 @@ export function CommandDialog({ order }: { readonly order: KeyedCommand }) {
       return;
     }
     setBusy(true);
-    const found = await askCluster<CommandReport>('command', { ...order, ...repair });
+    const found = await requestCluster<CommandReport>('command', { ...order, ...repair });
     setBusy(false);
     setFault(typeof found === 'string' ? found : '');
     if (typeof found !== 'string') setReport(found);
@@ -90,7 +93,7 @@ export function CommandDialog({ order }: { readonly order: KeyedCommand }) {
   }
   return (
     <Dialog name={verb} onClose={close}>
-      {preview && <b class="breaks">{questionOf(order, preview)}</b>}
+      {preview && <b class="breaks">{confirmationText(order, preview)}</b>}
       <p class="soft">{effect}</p>
       {text !== undefined && !report && (
         <>
@@ -133,7 +136,7 @@ export function ActorDialog({ path }: { readonly path: string }) {
   const close = (): void => go({ subject: subjectOf() });
   // Reload whenever the page has been refreshed.
   useEffect(() => {
-    void askCluster<StoredActorView>(`actor?path=${encodeURIComponent(path)}`).then(setActor);
+    void requestCluster<StoredActorView>(`actor?path=${encodeURIComponent(path)}`).then(setActor);
   }, [cluster.value]);
   return (
     <Dialog name={path} onClose={close}>
@@ -150,8 +153,8 @@ export function ActorDialog({ path }: { readonly path: string }) {
 const Stored = ({
   path,
   state,
-  heldCode,
-  heldReason,
+  heldCode: suspendedCode,
+  heldReason: suspendedReason,
   history,
   deadLetters,
   context,
@@ -166,9 +169,9 @@ const Stored = ({
         </>
       )}
     </p>
-    {heldCode !== null && (
+    {suspendedCode !== null && (
       <p class="hot breaks">
-        Suspended: {heldReason} ({heldCode})
+        Suspended: {suspendedReason} ({suspendedCode})
       </p>
     )}
     <Commands target={path} />
@@ -190,8 +193,8 @@ const Stored = ({
       </p>
     ) : (
       <Table columns={['time', 'event', 'state']}>
-        {history.toReversed().map((step, place) => (
-          <tr key={place}>
+        {history.toReversed().map((step, index) => (
+          <tr key={index}>
             <td title={new Date(step.atMs).toLocaleString()}>{ago(step.atMs, now.value)}</td>
             <td class="mono breaks">{step.event}</td>
             <td class="mono breaks">{step.state}</td>

@@ -1,5 +1,5 @@
 import { useEffect } from 'preact/hooks';
-import { loadCluster } from '../../ask.ts';
+import { loadCluster } from '../../api.ts';
 import { clusterActor, clusterApp, linkToStored } from '../../cluster-scope.ts';
 import { ago, counted, due, duration, figure } from '../../names.ts';
 import { cluster, clusterPage, go, now, route } from '../../store.ts';
@@ -7,7 +7,7 @@ import type { ClusterView } from '../../views.types.ts';
 import { Crumbs, StoredChart } from '../apps/app-actors.tsx';
 import { Icon } from '../icon.tsx';
 import { Empty, Hint, Panel, Table } from '../panel.tsx';
-import { Verdict } from '../status.tsx';
+import { StatusLabel } from '../status.tsx';
 import { ActorDialog, CommandDialog, proposed } from './cluster-commands.tsx';
 import { Choose, Listed, Manage, States } from './cluster-states.tsx';
 
@@ -56,7 +56,7 @@ function Sections() {
       {view.charts?.map((one) => (
         <StoredChart key={one.path} {...one} />
       ))}
-      {view.held.count > 0 && <Held {...view} />}
+      {view.held.count > 0 && <Suspended {...view} />}
       {view.waitingSuspects.count > 0 && <Suspects {...view} />}
       <Actors {...view} />
       <Processes {...view} />
@@ -65,8 +65,8 @@ function Sections() {
       {view.quarantined.length > 0 && (
         <Panel name="Quarantined snapshots">
           <Table columns={['actor', 'reason', 'age']}>
-            {view.quarantined.map(({ path, code, ageMs }, place) => (
-              <tr key={place}>
+            {view.quarantined.map(({ path, code, ageMs }, index) => (
+              <tr key={index}>
                 <Path path={path} />
                 <td class="mono">{code}</td>
                 <td>{duration(ageMs)}</td>
@@ -87,18 +87,18 @@ const Path = ({ path }: { readonly path: string }) => (
 
 function Lease({ leftMs }: { readonly leftMs: number | null }) {
   if (leftMs === null) return <span class="soft">not needed</span>;
-  if (leftMs > 0) return <Verdict severity="good" text={`${duration(leftMs)} left`} />;
-  return <Verdict severity="bad" text={`expired ${duration(-leftMs)} ago`} />;
+  if (leftMs > 0) return <StatusLabel severity="good" text={`${duration(leftMs)} left`} />;
+  return <StatusLabel severity="bad" text={`expired ${duration(-leftMs)} ago`} />;
 }
 
-const Processes = ({ processes, supervisors, node }: Known) => (
+const Processes = ({ processes, supervisors, node: process }: Known) => (
   <Panel name="Processes" class="wide">
     <div class="scrolled" tabIndex={0} role="group" aria-label="Scrollable processes">
       <Table columns={['process', 'lease', '#slots', '#awake', '#last commit', 'versions']}>
         {processes.map((one) => (
           <tr key={one.node}>
             <th scope="row">
-              {one.name} {one.node === node && <span class="soft">(this process)</span>}
+              {one.name} {one.node === process && <span class="soft">(this process)</span>}
             </th>
             <td>
               <Lease leftMs={one.leaseLeftMs} />
@@ -119,7 +119,7 @@ const Processes = ({ processes, supervisors, node }: Known) => (
       <p key={path} class="fine">
         <code>{path}</code> has {counted(actors, 'actor')} in {counted(slots, 'slot')}.{' '}
         {unowned > 0 && (
-          <Verdict severity="bad" text={`${counted(unowned, 'slot')} without an owner`} />
+          <StatusLabel severity="bad" text={`${counted(unowned, 'slot')} without an owner`} />
         )}
       </p>
     ))}
@@ -142,7 +142,7 @@ const Suspects = ({ waitingSuspects: { count, paths } }: Known) => (
   </Panel>
 );
 
-const Held = ({ held: { count, newest }, states }: Known) => (
+const Suspended = ({ held: { count, newest }, states }: Known) => (
   <Panel
     name="Suspended actors"
     class="wide"
@@ -161,15 +161,17 @@ const Held = ({ held: { count, newest }, states }: Known) => (
       </Table>
     </div>
     <p class="fine commands">
-      {[...new Set(states.filter(({ held }) => held > 0).map((one) => one.supervisor))].map(
-        (supervisor) => (
-          <Choose
-            key={supervisor}
-            page={{ supervisor, isHeld: true }}
-            text={`Select all in ${supervisor}`}
-          />
+      {[
+        ...new Set(
+          states.filter(({ held: suspended }) => suspended > 0).map((one) => one.supervisor),
         ),
-      )}
+      ].map((supervisor) => (
+        <Choose
+          key={supervisor}
+          page={{ supervisor, isHeld: true }}
+          text={`Select all in ${supervisor}`}
+        />
+      ))}
     </p>
   </Panel>
 );
@@ -192,18 +194,27 @@ function Actors({ found, hasMore }: Known) {
       <div class="scrolled">
         <Table columns={['actor', 'state', 'process', '#queued', 'saved', 'next timer', 'details']}>
           {found.map(
-            ({ path, state, isFinished, process, waiting, savedAtMs, wakeAtMs, heldReason }) => (
+            ({
+              path,
+              state,
+              isFinished,
+              process,
+              waiting,
+              savedAtMs,
+              wakeAtMs,
+              heldReason: suspendedReason,
+            }) => (
               <tr key={path}>
                 <Path path={path} />
                 <td class="mono">
                   {isFinished ? `${state} (done)` : state}
-                  {heldReason && <div class="hot breaks">Suspended: {heldReason}</div>}
+                  {suspendedReason && <div class="hot breaks">Suspended: {suspendedReason}</div>}
                 </td>
                 <td>{process ?? 'none'}</td>
                 <td class="count">{waiting}</td>
                 <td>{ago(savedAtMs, now.value)}</td>
                 <td>
-                  {wakeAtMs === 0 && !heldReason
+                  {wakeAtMs === 0 && !suspendedReason
                     ? 'busy'
                     : wakeAtMs
                       ? due(wakeAtMs, now.value)
@@ -230,8 +241,8 @@ const MessageTable = ({ name, count, rows }: Known['mail'] & { readonly name: st
     {rows.length > 0 && (
       <div class="scrolled">
         <Table columns={['to', 'event', 'age', 'details']}>
-          {rows.map(({ path, event, detail, reason, ageMs }, place) => (
-            <tr key={place}>
+          {rows.map(({ path, event, detail, reason, ageMs }, index) => (
+            <tr key={index}>
               <Path path={path} />
               <td class="mono breaks">
                 <b>{event}</b> {detail}

@@ -29,7 +29,7 @@ export function States({ states }: Known) {
     <Panel name="Actors by state" class="wide" aside={aside}>
       <div class="scrolled">
         <Table columns={['supervisor', 'state', '#actors', '#suspended']}>
-          {states.map(({ supervisor, state, actors, held }) => (
+          {states.map(({ supervisor, state, actors, held: suspended }) => (
             <tr key={`${supervisor} ${state}`}>
               <th scope="row">{supervisor}</th>
               <td class="mono">
@@ -37,8 +37,8 @@ export function States({ states }: Known) {
               </td>
               <td class="count">{figure(actors)}</td>
               <td class="count">
-                {held > 0 ? (
-                  <Choose page={{ supervisor, state, isHeld: true }} text={figure(held)} />
+                {suspended > 0 ? (
+                  <Choose page={{ supervisor, state, isHeld: true }} text={figure(suspended)} />
                 ) : (
                   0
                 )}
@@ -53,7 +53,7 @@ export function States({ states }: Known) {
 
 export function Listed({ page, rows, hasMore }: NonNullable<Known['listed']>) {
   const { after, ...group } = page;
-  const { supervisor, state, isHeld } = group;
+  const { supervisor, state, isHeld: isSuspended } = group;
   const close = (
     <button type="button" class="push" onClick={() => (clusterPage.value = undefined)}>
       Clear selection
@@ -63,7 +63,7 @@ export function Listed({ page, rows, hasMore }: NonNullable<Known['listed']>) {
     <Panel name="Selected actors" class="wide" aside={close}>
       <div class="commands selection">
         <span>
-          {isHeld ? 'Suspended actors' : 'All actors'} of <code>{supervisor}</code>
+          {isSuspended ? 'Suspended actors' : 'All actors'} of <code>{supervisor}</code>
           {state !== undefined && ' in '}
           {state !== undefined && <code>{state}</code>}
         </span>
@@ -71,18 +71,22 @@ export function Listed({ page, rows, hasMore }: NonNullable<Known['listed']>) {
       </div>
       <div class="scrolled" key={after}>
         <Table columns={['actor', 'state', 'entered', 'next timer', 'details']}>
-          {rows.map(({ path, state: label, sinceMs, wakeAtMs, heldReason }) => (
+          {rows.map(({ path, state: label, sinceMs, wakeAtMs, heldReason: suspendedReason }) => (
             <tr key={path}>
               <th scope="row">
                 <a href={linkToStored(path)}>{path}</a>
               </th>
               <td class="mono">
                 {label}
-                {heldReason && <div class="hot breaks">Suspended: {heldReason}</div>}
+                {suspendedReason && <div class="hot breaks">Suspended: {suspendedReason}</div>}
               </td>
               <td>{sinceMs === null ? '–' : ago(sinceMs, now.value)}</td>
               <td>
-                {wakeAtMs === 0 && !heldReason ? 'busy' : wakeAtMs ? due(wakeAtMs, now.value) : '–'}
+                {wakeAtMs === 0 && !suspendedReason
+                  ? 'busy'
+                  : wakeAtMs
+                    ? due(wakeAtMs, now.value)
+                    : '–'}
               </td>
               <Manage path={path} />
             </tr>

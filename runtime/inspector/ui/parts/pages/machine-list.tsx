@@ -1,7 +1,7 @@
 import { useEffect, useState } from 'preact/hooks';
 import { charts, chosenMachine, coverages, go, linkTo, machineRows } from '../../store.ts';
 import { counted } from '../../names.ts';
-import { loadChart, loadCoverage } from '../../ask.ts';
+import { loadChart, loadCoverage } from '../../api.ts';
 import type { MachineRow } from '../../wire.types.ts';
 import { ChartFrame } from '../chart/chart-frame.tsx';
 import { Empty, Hint, Panel, Table } from '../panel.tsx';
@@ -10,9 +10,9 @@ import { Icon } from '../icon.tsx';
 type Painting = 'standing' | 'coverage';
 
 /** Keeps only leaf states, because an actor in `up.healthy` is also counted in `up`. */
-const deepest = ({ standing }: MachineRow): [string, number][] =>
-  Object.entries(standing).filter(
-    ([state]) => !Object.keys(standing).some((other) => other.startsWith(`${state}.`)),
+const deepest = ({ standing: stateCounts }: MachineRow): [string, number][] =>
+  Object.entries(stateCounts).filter(
+    ([state]) => !Object.keys(stateCounts).some((other) => other.startsWith(`${state}.`)),
   );
 
 function Share({ value }: { readonly value: number }) {

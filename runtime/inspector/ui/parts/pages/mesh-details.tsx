@@ -7,15 +7,15 @@ import {
   isNearEnd,
   peerSeverity,
   relaySeverity,
-  COORDINATOR_MOODS,
+  COORDINATOR_SEVERITIES,
   type Severity,
 } from '../severity.ts';
 import { Figure, Panel, Table } from '../panel.tsx';
-import { Verdict } from '../status.tsx';
+import { StatusLabel } from '../status.tsx';
 import { Icon } from '../icon.tsx';
 import { Access } from './access.tsx';
 import { MeshPicture } from './mesh-picture.tsx';
-import { Unavailable, type MeshPart } from './offer.tsx';
+import { Unavailable, type MeshPart } from './unavailable.tsx';
 
 /** The collapsed section with the topology, connections, Coordinator, certificates and peers. */
 export const MeshDetails = ({ view }: MeshPart) => (
@@ -47,7 +47,7 @@ function Peers({ view: { peers } }: MeshPart) {
       aside={peers.available && <span class="soft tally">{peers.rows.length} known</span>}
     >
       {!peers.available ? (
-        <Unavailable what="peers" offer={peers} />
+        <Unavailable what="peers" availability={peers} />
       ) : peers.rows.length === 0 ? (
         <p class="soft fine">No peer has been seen yet.</p>
       ) : (
@@ -69,7 +69,7 @@ const Peer = ({ row }: { readonly row: PeerLine }) => (
       {row.peer.length > 20 ? `${row.peer.slice(0, 12)}…` : row.peer}
     </th>
     <td>
-      <Verdict severity={peerSeverity(row.state)} text={row.state} />
+      <StatusLabel severity={peerSeverity(row.state)} text={row.state} />
     </td>
     <td class="mono">{row.address ?? ''}</td>
     <td class="soft">
@@ -83,13 +83,13 @@ function Relay({ view: { relay } }: MeshPart) {
     <Panel
       name="Relay"
       aside={
-        relay.available && <Verdict severity={relaySeverity(relay.state)} text={relay.state} />
+        relay.available && <StatusLabel severity={relaySeverity(relay.state)} text={relay.state} />
       }
     >
       {relay.available ? (
         <p class="fine mono">{relay.address}</p>
       ) : (
-        <Unavailable what="relay" offer={relay} />
+        <Unavailable what="relay" availability={relay} />
       )}
     </Panel>
   );
@@ -112,7 +112,7 @@ function Certificates({ view: { certificates } }: MeshPart) {
         {certificates.available && <span class="soft tally">{certificates.rows.length} shown</span>}
       </div>
       {!certificates.available ? (
-        <Unavailable what="certificates" offer={certificates} />
+        <Unavailable what="certificates" availability={certificates} />
       ) : certificates.rows.length === 0 ? (
         <p class="soft fine">No instance has requested a certificate yet.</p>
       ) : (
@@ -133,7 +133,7 @@ function CertificateTable({ rows }: { readonly rows: readonly CertificateView[] 
             {row.spiffeId !== null && <div class="soft mono breaks">{row.spiffeId}</div>}
           </th>
           <td>
-            <Verdict severity={CERTIFICATES[row.state]} text={row.state} />
+            <StatusLabel severity={CERTIFICATES[row.state]} text={row.state} />
             {row.failure !== null && <div class="soft breaks">{row.failure}</div>}
           </td>
           <td>
@@ -150,7 +150,7 @@ function CertificateTable({ rows }: { readonly rows: readonly CertificateView[] 
 function Expiry({ row: { renewAt, notAfter } }: { readonly row: CertificateView }) {
   if (notAfter === null) return <span class="soft">–</span>;
   const left = Date.parse(notAfter) - now.value;
-  if (left <= 0) return <Verdict severity="bad" text={`expired ${duration(-left)} ago`} />;
+  if (left <= 0) return <StatusLabel severity="bad" text={`expired ${duration(-left)} ago`} />;
   const isLate = isNearEnd(renewAt, notAfter, now.value);
   return (
     <span class={isLate ? 'expiry late' : 'expiry'} title={day(Date.parse(notAfter))}>
@@ -168,13 +168,16 @@ function Coordinator({ view: { coordinator } }: MeshPart) {
       <div class="bar">
         <h2>Coordinator</h2>
         {coordinator.available && (
-          <Verdict severity={COORDINATOR_MOODS[coordinator.state]} text={coordinator.state} />
+          <StatusLabel
+            severity={COORDINATOR_SEVERITIES[coordinator.state]}
+            text={coordinator.state}
+          />
         )}
       </div>
       {coordinator.available ? (
         <CoordinatorFacts one={coordinator} />
       ) : (
-        <Unavailable what="Coordinator" offer={coordinator} />
+        <Unavailable what="Coordinator" availability={coordinator} />
       )}
     </section>
   );
@@ -219,7 +222,7 @@ function CoordinatorFacts({ one }: { readonly one: CoordinatorView }) {
           <li key={row.transition} class={index === 0 ? 'good' : 'idle'}>
             <div>
               <b>{row.generation}</b> <code title={row.manifest}>{shortDigest(row.manifest)}</code>
-              {index === 0 && <Verdict severity="good" text="current" />}
+              {index === 0 && <StatusLabel severity="good" text="current" />}
             </div>
             <div class="soft">
               transition <code title={row.transition}>{shortDigest(row.transition)}</code>
@@ -250,9 +253,13 @@ function CoordinatorPeers({ view }: { readonly view: CoordinatorView }) {
                 {peer.host}:{peer.port}
               </td>
               <td>
-                <Verdict
+                <StatusLabel
                   severity={
-                    peer.isLive ? (peer.state ? COORDINATOR_MOODS[peer.state] : 'good') : 'idle'
+                    peer.isLive
+                      ? peer.state
+                        ? COORDINATOR_SEVERITIES[peer.state]
+                        : 'good'
+                      : 'idle'
                   }
                   text={peer.isLive ? (peer.state ?? 'reachable') : 'unreachable'}
                 />

@@ -1,19 +1,19 @@
-import type { Known } from './offer.tsx';
+import type { Known } from './unavailable.tsx';
 
 const BOX = { width: 168, height: 46 } as const;
 const ROW = 58;
 const COLUMNS = { clients: 8, edge: 262, nodes: 516, asked: 800 } as const;
 const WIDTH = 976;
-const NODES_MAX = 6;
+const AGENTS_MAX = 6;
 const INSIDE = 12;
-const NODE_ROW = 24;
+const AGENT_ROW = 24;
 
 interface Place {
   readonly name: string;
-  readonly told: string;
+  readonly description: string;
   readonly x: number;
   readonly y: number;
-  readonly isThere: boolean;
+  readonly isPresent: boolean;
 }
 
 interface Asked extends Place {
@@ -23,17 +23,17 @@ interface Asked extends Place {
 const fitting = (text: string): string => (text.length > 23 ? `${text.slice(0, 22)}…` : text);
 
 /** The services that the agents and the edge connect to, from top to bottom. */
-function askedOf({ coordinator, relay, peers }: Known, top: number): readonly Asked[] {
+function servicesOf({ coordinator, relay, peers }: Known, top: number): readonly Asked[] {
   const rows: readonly (readonly [string, string, string | undefined])[] = [
     ['Coordinator', 'certificates', coordinator.available ? coordinator.state : undefined],
     ['relay', 'messages', relay.available ? relay.state : undefined],
     ['peers', 'messages', peers.available ? `${peers.rows.length} known` : undefined],
   ];
-  return rows.map(([name, what, told], index) => ({
+  return rows.map(([name, what, description], index) => ({
     name,
     what,
-    told: told ?? 'not available',
-    isThere: told !== undefined,
+    description: description ?? 'not available',
+    isPresent: description !== undefined,
     x: COLUMNS.asked,
     y: top + index * ROW,
   }));
@@ -41,24 +41,26 @@ function askedOf({ coordinator, relay, peers }: Known, top: number): readonly As
 
 /** The topology diagram. An unavailable component is dashed and labelled. */
 export function MeshPicture({ view }: { readonly view: Known }) {
-  const shown = view.nodes.slice(0, NODES_MAX);
+  const shown = view.nodes.slice(0, AGENTS_MAX);
   const hidden = view.nodes.length - shown.length;
   const lines = hidden > 0 ? [...shown, `and ${hidden} more`] : shown;
-  const groupHeight = 34 + Math.max(1, lines.length) * NODE_ROW;
+  const groupHeight = 34 + Math.max(1, lines.length) * AGENT_ROW;
   const height = Math.max(3 * ROW, groupHeight) + 12;
   const middle = height / 2;
-  const asked = askedOf(view, middle - 1.5 * ROW + (ROW - BOX.height) / 2);
+  const services = servicesOf(view, middle - 1.5 * ROW + (ROW - BOX.height) / 2);
   const y = middle - BOX.height / 2;
   const clients = {
     name: 'clients',
-    told: 'HTTP, WebSocket',
+    description: 'HTTP, WebSocket',
     x: COLUMNS.clients,
     y,
-    isThere: true,
+    isPresent: true,
   };
   const address = view.edgeUrl.replace(/^https?:\/\//, '');
-  const edge = { name: 'edge', told: address, x: COLUMNS.edge, y, isThere: true };
-  const told = [clients, edge, ...asked].map((one) => `${one.name}: ${one.told}`).join('; ');
+  const edge = { name: 'edge', description: address, x: COLUMNS.edge, y, isPresent: true };
+  const description = [clients, edge, ...services]
+    .map((one) => `${one.name}: ${one.description}`)
+    .join('; ');
   return (
     <div class="picture" tabIndex={0} role="region" aria-label="Topology">
       <svg
@@ -67,7 +69,7 @@ export function MeshPicture({ view }: { readonly view: Known }) {
         width={WIDTH}
         height={height}
         role="img"
-        aria-label={`${told}; agents: ${view.nodes.join(', ')}`}
+        aria-label={`${description}; agents: ${view.nodes.join(', ')}`}
       >
         <Line x1={COLUMNS.clients + BOX.width} y1={middle} x2={COLUMNS.edge} y2={middle}>
           requests
@@ -75,14 +77,14 @@ export function MeshPicture({ view }: { readonly view: Known }) {
         <Line x1={COLUMNS.edge + BOX.width} y1={middle} x2={COLUMNS.nodes} y2={middle}>
           proxied
         </Line>
-        {asked.map((one) => (
+        {services.map((one) => (
           <Line
             key={one.name}
             x1={COLUMNS.nodes + BOX.width}
             y1={middle + (one.y + BOX.height / 2 - middle) / 4}
             x2={one.x}
             y2={one.y + BOX.height / 2}
-            isThere={one.isThere}
+            isPresent={one.isPresent}
           >
             {one.what}
           </Line>
@@ -102,13 +104,13 @@ export function MeshPicture({ view }: { readonly view: Known }) {
             <text
               key={name}
               x={COLUMNS.nodes + INSIDE}
-              y={middle - groupHeight / 2 + 42 + index * NODE_ROW}
+              y={middle - groupHeight / 2 + 42 + index * AGENT_ROW}
             >
               {fitting(name)}
             </text>
           ))}
         </g>
-        {[clients, edge, ...asked].map((one) => (
+        {[clients, edge, ...services].map((one) => (
           <Box key={one.name} {...one} />
         ))}
       </svg>
@@ -116,14 +118,14 @@ export function MeshPicture({ view }: { readonly view: Known }) {
   );
 }
 
-const Box = ({ name, told, x, y, isThere }: Place) => (
-  <g class={isThere ? 'place' : 'place absent'}>
+const Box = ({ name, description, x, y, isPresent }: Place) => (
+  <g class={isPresent ? 'place' : 'place absent'}>
     <rect x={x} y={y} {...BOX} rx={9} />
     <text class="key" x={x + INSIDE} y={y + 20}>
       {name}
     </text>
     <text x={x + INSIDE} y={y + 36}>
-      {fitting(told)}
+      {fitting(description)}
     </text>
   </g>
 );
@@ -133,15 +135,15 @@ interface LineProps {
   readonly y1: number;
   readonly x2: number;
   readonly y2: number;
-  readonly isThere?: boolean;
+  readonly isPresent?: boolean;
   readonly children: string;
 }
 
 /** A connection, labelled on the outside of its curve. */
-function Line({ x1, y1, x2, y2, isThere = true, children }: LineProps) {
+function Line({ x1, y1, x2, y2, isPresent = true, children }: LineProps) {
   const bend = (x2 - x1) / 2;
   return (
-    <g class={isThere ? 'line' : 'line absent'}>
+    <g class={isPresent ? 'line' : 'line absent'}>
       <path d={`M${x1} ${y1}C${x1 + bend} ${y1} ${x1 + bend} ${y2} ${x2} ${y2}`} />
       <text x={x2 - 6} y={y2 > y1 ? y2 + 15 : y2 - 6} text-anchor="end">
         {children}

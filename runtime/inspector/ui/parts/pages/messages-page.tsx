@@ -1,7 +1,7 @@
 import { now, views } from '../../store.ts';
 import { Empty } from '../panel.tsx';
 import { Message } from '../message.tsx';
-import { Unavailable } from './offer.tsx';
+import { Unavailable } from './unavailable.tsx';
 
 /** The messages that `mesh msg ls` lists, newest first. Unverified messages are marked. */
 export function MessagesPage() {
@@ -9,7 +9,7 @@ export function MessagesPage() {
   if (!view?.available)
     return (
       <section class="panel" aria-label="Messages">
-        <Unavailable what="messages" offer={view} />
+        <Unavailable what="messages" availability={view} />
       </section>
     );
   const rows = [...view.rows, ...view.privateRows].toSorted(

@@ -15,7 +15,11 @@ describe('TeamDoor', () => {
       ['deploy', ['site'], [true, false, false]],
     ]) {
       await logins.setPeople([{ name: 'alice', apps, may }]);
-      const { canChange, mayChange, mayLook } = door.visitorOf({ cookie: `__Host-mesh=${secret}` });
+      const {
+        canChange,
+        mayChange,
+        mayView: mayLook,
+      } = door.userOf({ cookie: `__Host-mesh=${secret}` });
       expect([canChange, mayChange('shop'), mayLook('shop')]).toEqual(rights);
     }
   });

@@ -3,12 +3,12 @@ import { shortDigest } from '../../names.ts';
 import type { DeploymentLine, WorkloadLine } from '../../views.types.ts';
 import type { Severity } from '../severity.ts';
 
-interface AppLook {
+interface StateLabel {
   readonly severity: Severity;
   readonly text: string;
 }
 
-export const APP_STATES: Readonly<Record<WorkloadLine['state'], AppLook>> = {
+export const APP_STATES: Readonly<Record<WorkloadLine['state'], StateLabel>> = {
   deploying: { severity: 'next', text: 'deploying' },
   running: { severity: 'good', text: 'running' },
   degraded: { severity: 'bad', text: 'degraded' },
@@ -45,10 +45,10 @@ export const sentence = (text: string): string => text.charAt(0).toUpperCase() +
 /** Returns the rollback candidates: the newest successful deployment of each other package. */
 export const versionsBefore = ({ deployments, digest }: WorkloadLine): readonly DeploymentLine[] =>
   deployments.filter(
-    (one, place) =>
+    (one, index) =>
       one.outcome === 'succeeded' &&
       one.digest !== digest &&
       deployments.findIndex(
         (other) => other.outcome === 'succeeded' && other.digest === one.digest,
-      ) === place,
+      ) === index,
   );

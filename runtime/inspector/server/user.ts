@@ -3,13 +3,13 @@ import type { IncomingHttpHeaders } from 'node:http';
 import type { WebSocket } from 'ws';
 
 /** The headers used for authentication, from either Node or Hono. */
-export type DoorHeaders = Pick<
+export type AuthHeaders = Pick<
   IncomingHttpHeaders,
   'authorization' | 'cookie' | 'host' | 'origin' | 'sec-websocket-protocol'
 > & { readonly 'x-forwarded-proto'?: string | string[] | undefined };
 
 /** An authenticated user. */
-export interface Visitor {
+export interface AuthenticatedUser {
   /**
    * The name recorded in the deployment history. Undefined for local access, which is unrestricted.
    */
@@ -18,15 +18,15 @@ export interface Visitor {
   readonly since?: string | undefined;
   /**
    * Whether the user sees actors, servers, environment variables, recordings and all apps.
-   * Otherwise, `mayLook` decides.
+   * Otherwise, `mayView` decides.
    */
   readonly seesAll: boolean;
   /** Whether the UI shows buttons that change apps. */
   readonly canChange: boolean;
   /** Whether the user may send events to actors. */
   readonly canSend: boolean;
-  mayLook(app: string): boolean;
+  mayView(app: string): boolean;
   mayChange(app: string): boolean;
   /** Registers one of the user's WebSockets, so that it is closed when their access is revoked. */
-  keep?(socket: WebSocket): void;
+  trackSocket?(socket: WebSocket): void;
 }

@@ -1,4 +1,4 @@
-import type { Offer, MeshView } from '../../views.types.ts';
+import type { Availability, MeshView } from '../../views.types.ts';
 import { isLive, recording } from '../../store.ts';
 import { Empty, Hint } from '../panel.tsx';
 
@@ -6,18 +6,18 @@ interface UnavailableProps {
   /** The name as it appears mid-sentence: `peers`, `Coordinator`. */
   readonly what: string;
   /** Undefined until the server has responded. */
-  readonly offer: Offer<object> | undefined;
+  readonly availability: Availability<object> | undefined;
 }
 
 /** A placeholder that explains why something is unavailable and how to enable it. */
-export function Unavailable({ what, offer }: UnavailableProps) {
+export function Unavailable({ what, availability }: UnavailableProps) {
   if (recording.value)
     return <Empty title="Not recorded">A recording contains only actors and their events.</Empty>;
-  if (offer === undefined || offer.available)
+  if (availability === undefined || availability.available)
     return <Empty title={isLive.value ? `Loading the ${what}…` : 'Connecting…'} />;
   return (
     <Empty title={`No ${what} available`}>
-      {offer.why} <Hint text={offer.hint} />
+      {availability.why} <Hint text={availability.hint} />
     </Empty>
   );
 }

@@ -22,8 +22,8 @@ const observer = new IntersectionObserver(
  * Virtualizes a row of a long list. `height` is null if the row should be rendered, and otherwise
  * the space to reserve.
  */
-export function useInSight<Row extends Element>(
-  place: number,
+export function useInView<Row extends Element>(
+  index: number,
   usualHeight: number,
 ): { readonly ref: RefObject<Row | null>; readonly height: number | null } {
   const ref = useRef<Row>(null);
@@ -35,5 +35,5 @@ export function useInSight<Row extends Element>(
     observer.observe(row);
     return () => observer.unobserve(row);
   }, []);
-  return { ref, height: place < ROWS_DRAWN ? null : height };
+  return { ref, height: index < ROWS_DRAWN ? null : height };
 }

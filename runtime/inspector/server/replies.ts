@@ -5,39 +5,39 @@ import type { ContentfulStatusCode } from 'hono/utils/http-status';
 import type { ErrorJson } from '../../../machines/kernel/coded-error.ts';
 import { inspectError, type INSPECT_ERRORS } from '../errors.ts';
 import type { Json } from '../ui/wire.types.ts';
-import type { Visitor } from './visitor.ts';
-import type { Question } from './link.types.ts';
+import type { AuthenticatedUser } from './user.ts';
+import type { InspectorRequest } from './link.types.ts';
 
 /** After this long, the main thread is reported as busy, and the UI keeps its current data. */
-const ANSWER_TIMEOUT_MS = 15_000;
+const REPLY_TIMEOUT_MS = 15_000;
 /** The most requests in flight. The UI never needs more. */
-const QUESTIONS_MAX = 64;
+const REQUESTS_MAX = 64;
 
 /** `busy` on a timeout, an error, or a body, which is undefined if the item was not found. */
-export type Answer =
+export type Reply =
   | { readonly type: 'busy' }
   | { readonly type: 'error'; readonly error: ErrorJson }
   | { readonly type: 'body'; readonly body: Json | undefined };
 
-const BUSY: Answer = { type: 'busy' };
+const BUSY: Reply = { type: 'busy' };
 
 /** Tracks the pending requests to the main thread. */
 export class Questions {
-  readonly #notify: (id: number, question: Question) => void;
-  readonly #waiting = new Map<number, (answer: Answer) => void>();
+  readonly #notify: (id: number, request: InspectorRequest) => void;
+  readonly #waiting = new Map<number, (reply: Reply) => void>();
   #next = 1;
 
-  constructor(notify: (id: number, question: Question) => void) {
+  constructor(notify: (id: number, request: InspectorRequest) => void) {
     this.#notify = notify;
   }
 
-  async ask(question: Question): Promise<Answer> {
-    if (this.#waiting.size >= QUESTIONS_MAX) return BUSY;
+  async ask(request: InspectorRequest): Promise<Reply> {
+    if (this.#waiting.size >= REQUESTS_MAX) return BUSY;
     const id = this.#next++;
-    const { promise, resolve } = Promise.withResolvers<Answer>();
+    const { promise, resolve } = Promise.withResolvers<Reply>();
     this.#waiting.set(id, resolve);
-    const timer = setTimeout(() => resolve(BUSY), ANSWER_TIMEOUT_MS).unref();
-    this.#notify(id, question);
+    const timer = setTimeout(() => resolve(BUSY), REPLY_TIMEOUT_MS).unref();
+    this.#notify(id, request);
     try {
       return await promise;
     } finally {
@@ -46,13 +46,13 @@ export class Questions {
     }
   }
 
-  answer(id: number, answer: Answer): void {
-    this.#waiting.get(id)?.(answer);
+  answer(id: number, reply: Reply): void {
+    this.#waiting.get(id)?.(reply);
   }
 }
 
 /** `visitor` is the authenticated caller of a route under `/api/`. */
-export type Env = { Bindings: HttpBindings; Variables: { visitor: Visitor } };
+export type Env = { Bindings: HttpBindings; Variables: { visitor: AuthenticatedUser } };
 export type InspectCode = keyof typeof INSPECT_ERRORS;
 
 const STATUS_OF: Readonly<Record<string, ContentfulStatusCode>> = {
@@ -89,16 +89,16 @@ export const refuse = (context: Context<Env>, code: InspectCode, message: string
 /**
  * Responds with the main thread's reply or an error. `show` removes what the visitor may not see.
  */
-export async function answered(
+export async function respondWith(
   context: Context<Env>,
-  asked: Promise<Answer>,
+  pending: Promise<Reply>,
   show: (body: Json) => Json = (body) => body,
 ): Promise<Response> {
-  const given = await asked;
-  if (given.type === 'busy')
+  const reply = await pending;
+  if (reply.type === 'busy')
     return refuse(context, 'MESH_ERR_INSPECT_BUSY', 'The runtime is not responding.');
-  if (given.type === 'error') return refused(context, given.error);
-  return given.body === undefined
+  if (reply.type === 'error') return refused(context, reply.error);
+  return reply.body === undefined
     ? refuse(context, 'MESH_ERR_INSPECT_UNKNOWN', 'Not found.')
-    : context.json(show(given.body));
+    : context.json(show(reply.body));
 }

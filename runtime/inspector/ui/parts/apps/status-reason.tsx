@@ -2,7 +2,7 @@ import { linkTo, now } from '../../store.ts';
 import { counted, duration } from '../../names.ts';
 import type { WorkloadLine } from '../../views.types.ts';
 import { Icon } from '../icon.tsx';
-import { sentence, servedBefore, versionOf } from './app-look.ts';
+import { sentence, servedBefore, versionOf } from './app-labels.ts';
 import { RollBack } from './changes.tsx';
 
 /** The number of log lines shown under a failing app. */
@@ -36,7 +36,7 @@ export function failureText({ failure, why }: WorkloadLine) {
 }
 
 /** A failing app's error, its last log lines, and buttons for the logs and a rollback. */
-export function Why({ app }: { readonly app: WorkloadLine }) {
+export function StatusReason({ app }: { readonly app: WorkloadLine }) {
   const { failure, deployments } = app;
   const last = failure?.logTail ?? deployments[0]?.reason?.logTail ?? [];
   const lines = relevantLines(last.filter((line) => line.trim() !== ''));
@@ -95,10 +95,10 @@ function stepsOf(app: WorkloadLine): readonly Step[] {
     },
   ];
   if (before === undefined || before.digest === app.digest) return steps;
-  const isOver = share(serving) === 1 && old === 0;
-  const note = isOver ? `monitoring ${next}` : 'after its last request';
+  const isFinished = share(serving) === 1 && old === 0;
+  const note = isFinished ? `monitoring ${next}` : 'after its last request';
   const stop = { name: `Stop ${versionOf(before)}`, note };
-  return [...steps, { ...stop, done: isOver ? 1 : 0 }];
+  return [...steps, { ...stop, done: isFinished ? 1 : 0 }];
 }
 
 const NONE = { wanted: 0, started: 0, ready: 0, serving: 0 };

@@ -1,6 +1,6 @@
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import type { AppStatus } from '../../workload/mesh-status.ts';
-import type { MachineLine, MeshView, MessagesView, Offer } from '../ui/views.types.ts';
+import type { ServerLine, MeshView, MessagesView, Availability } from '../ui/views.types.ts';
 import { ACCESS_APPS_MAX, accessLines } from './access-view.ts';
 import type { MeshSource, MeshUsage } from './mesh-source.types.ts';
 import { usageOfAll } from './usage-history.ts';
@@ -8,7 +8,11 @@ import { usageOfAll } from './usage-history.ts';
 /** The most messages to show. `mesh msg ls` can list the rest. */
 const MESSAGES_MAX = 500;
 
-const missing = (why: string, hint: string): Offer<never> => ({ available: false, why, hint });
+const missing = (why: string, hint: string): Availability<never> => ({
+  available: false,
+  why,
+  hint,
+});
 
 const NO_COORDINATOR = missing(
   'This mesh has no Coordinator.',
@@ -26,49 +30,49 @@ const NO_GOSSIP = missing(
 /**
  * Builds the Servers page. A section that fails shows its error, and the others are still shown.
  */
-export async function meshPage(source: MeshSource): Promise<MeshView> {
-  const asked = ask(source);
-  const [{ startedAt, ...facts }, machines, coordinator, certificates, access, peers, relay] =
+export async function meshView(source: MeshSource): Promise<MeshView> {
+  const shared = loadShared(source);
+  const [{ startedAt, ...facts }, servers, coordinator, certificates, access, peers, relay] =
     await Promise.all([
-      asked.info,
-      machinesOf(source, asked.apps),
-      offered(NO_COORDINATOR, () => asked.coordinator),
-      offered(NO_CERTIFICATES, async () => rowsOf(await asked.certificates)),
-      tried(() => accessOf(asked)),
-      offered(NO_GOSSIP, async () => allOf(await source.peers?.())),
-      offered(NO_GOSSIP, () => source.relay?.()),
+      shared.info,
+      serversOf(source, shared.apps),
+      optionalSection(NO_COORDINATOR, () => shared.coordinator),
+      optionalSection(NO_CERTIFICATES, async () => rowsOf(await shared.certificates)),
+      section(() => accessOf(shared)),
+      optionalSection(NO_GOSSIP, async () => allOf(await source.peers?.())),
+      optionalSection(NO_GOSSIP, () => source.relay?.()),
     ]);
   const startedAtMs = Date.parse(startedAt);
-  const around = { coordinator, certificates, access, peers, relay };
-  return { available: true, ...facts, machines, startedAtMs, ...around };
+  const sections = { coordinator, certificates, access, peers, relay };
+  return { available: true, ...facts, machines: servers, startedAtMs, ...sections };
 }
 
-const machinesOf = async (
+const serversOf = async (
   source: MeshSource,
   apps: Promise<readonly AppStatus[]>,
-): Promise<readonly MachineLine[]> => {
+): Promise<readonly ServerLine[]> => {
   const usage = await source.usage?.();
-  return usage ? machineLines(usage, await apps) : [];
+  return usage ? serverLines(usage, await apps) : [];
 };
 
 /** Fetches the data that several sections share only once. */
-const ask = (source: MeshSource) => ({
-  info: answerOf(() => source.info()),
-  apps: answerOf(() => source.apps()),
-  coordinator: answerOf(() => source.coordinator?.()),
-  certificates: answerOf(() => source.certificates?.()),
+const loadShared = (source: MeshSource) => ({
+  info: attempt(() => source.info()),
+  apps: attempt(() => source.apps()),
+  coordinator: attempt(() => source.coordinator?.()),
+  certificates: attempt(() => source.certificates?.()),
 });
 
 /** Turns a synchronous throw into a rejection. */
-const answerOf = async <Value>(question: () => Value): Promise<Awaited<Value>> => await question();
+const attempt = async <Value>(load: () => Value): Promise<Awaited<Value>> => await load();
 
 /** If any input fails, the section shows the error rather than guessing from partial data. */
-async function accessOf(asked: ReturnType<typeof ask>) {
+async function accessOf(shared: ReturnType<typeof loadShared>) {
   const [{ edgeUrl }, apps, certificates = [], coordinator] = await Promise.all([
-    asked.info,
-    asked.apps,
-    asked.certificates,
-    asked.coordinator,
+    shared.info,
+    shared.apps,
+    shared.certificates,
+    shared.coordinator,
   ]);
   const rows = accessLines({ edgeUrl, apps, certificates, coordinator });
   const hiddenApps = Math.max(0, apps.length - ACCESS_APPS_MAX);
@@ -77,7 +81,7 @@ async function accessOf(asked: ReturnType<typeof ask>) {
 
 /** The messages that `mesh msg ls` lists, newest first. */
 export const messagesView = (source: MeshSource): Promise<MessagesView> =>
-  offered(NO_GOSSIP, async () => {
+  optionalSection(NO_GOSSIP, async () => {
     const all = (await source.messages?.())?.slice(0, MESSAGES_MAX);
     return (
       all && {
@@ -92,20 +96,20 @@ const allOf = <Row>(rows: readonly Row[] | undefined) => rows && { rows };
 
 const rowsOf = <Row>(rows: readonly Row[] | undefined) => (rows?.length ? { rows } : undefined);
 
-const offered = <Body extends object>(
-  none: Offer<never>,
-  question: () => Promise<Body | undefined> | undefined,
-): Promise<Offer<Body>> =>
-  tried(async () => {
-    const body = await question();
+const optionalSection = <Body extends object>(
+  none: Availability<never>,
+  load: () => Promise<Body | undefined> | undefined,
+): Promise<Availability<Body>> =>
+  section(async () => {
+    const body = await load();
     return body === undefined ? none : { available: true, ...body };
   });
 
-async function tried<Body extends object>(
-  question: () => Promise<Offer<Body>>,
-): Promise<Offer<Body>> {
+async function section<Body extends object>(
+  load: () => Promise<Availability<Body>>,
+): Promise<Availability<Body>> {
   try {
-    return await question();
+    return await load();
   } catch (error) {
     const why = errorMessage(error);
     return { available: false, why, hint: 'Check the mesh log.' };
@@ -113,18 +117,18 @@ async function tried<Body extends object>(
 }
 
 /** Returns each server with its apps, unreachable servers first. */
-function machineLines(
-  { machines, instances }: MeshUsage,
+function serverLines(
+  { machines: servers, instances }: MeshUsage,
   apps: readonly AppStatus[],
-): readonly MachineLine[] {
-  return machines
+): readonly ServerLine[] {
+  return servers
     .toSorted((a, b) => Number(b.load === null) - Number(a.load === null))
-    .map((machine) => ({
-      ...machine,
+    .map((server) => ({
+      ...server,
       apps: apps
         .toSorted((a, b) => (a.app < b.app ? -1 : 1))
         .flatMap((status) => {
-          const own = status.instances.filter(({ node }) => machine.nodes.includes(node));
+          const own = status.instances.filter(({ node: agent }) => server.nodes.includes(agent));
           const { cpuPercent, memoryBytes } = usageOfAll(
             own.flatMap(({ instance }) => instances.get(instance) ?? []),
           );

@@ -1,37 +1,37 @@
 import { linkTo, now, views } from '../../store.ts';
 import { ago, counted, duration, figure, timeOfDay } from '../../names.ts';
-import type { MachineLine, MachineLoad, RoomLine } from '../../views.types.ts';
+import type { ServerLine, ServerLoad, RoomLine } from '../../views.types.ts';
 import { Marks, markOf, marksText, Memory, Value, sized, Spark, YAxis } from '../apps/marks.tsx';
-import { useInSight } from '../in-sight.ts';
-import { Verdict } from '../status.tsx';
+import { useInView } from '../in-view.ts';
+import { StatusLabel } from '../status.tsx';
 import type { Severity } from '../severity.ts';
 import { MeshDetails } from './mesh-details.tsx';
-import { Unavailable, type Known, type MeshPart } from './offer.tsx';
+import { Unavailable, type Known, type MeshPart } from './unavailable.tsx';
 
 /** The Servers page: one card per server, followed by mesh-wide status. */
-export function NodesPage() {
+export function ServersPage() {
   const view = views.value.mesh;
   if (!view?.available)
     return (
       <section class="panel" aria-label="Servers">
-        <Unavailable what="mesh" offer={view} />
+        <Unavailable what="mesh" availability={view} />
       </section>
     );
-  const { machines } = view;
-  const there = machines.filter(({ load }) => load !== null).length;
+  const { machines: servers } = view;
+  const reachable = servers.filter(({ load }) => load !== null).length;
   return (
     <>
       <div class="title">
         <h2>Servers</h2>
         <span class="soft">
-          {machines.length > 1
-            ? `${there} of ${machines.length} reachable`
+          {servers.length > 1
+            ? `${reachable} of ${servers.length} reachable`
             : 'The mesh runs on one server'}
         </span>
       </div>
       <div class="three">
-        {machines.map((machine) => (
-          <Machine key={machine.name} machine={machine} />
+        {servers.map((server) => (
+          <Server key={server.name} server={server} />
         ))}
       </div>
       <MeshStatus view={view} />
@@ -40,32 +40,32 @@ export function NodesPage() {
   );
 }
 
-function Machine({ machine }: { readonly machine: MachineLine }) {
-  const { name, address, load, lostSinceMs, nodes } = machine;
-  const isSplit = nodes.length > 1 || (nodes[0] !== undefined && nodes[0] !== name);
+function Server({ server }: { readonly server: ServerLine }) {
+  const { name, address, load, lostSinceMs, nodes: agents } = server;
+  const isSplit = agents.length > 1 || (agents[0] !== undefined && agents[0] !== name);
   return (
     <section class={load ? 'panel node' : 'panel node lost'} aria-label={name}>
       <div class="bar">
         <h2 class="large">{name}</h2>
-        <Verdict severity={load ? 'good' : 'bad'} text={load ? 'healthy' : 'unreachable'} />
+        <StatusLabel severity={load ? 'good' : 'bad'} text={load ? 'healthy' : 'unreachable'} />
         <span class="soft">
           {load && `up ${duration(Math.max(0, now.value - load.upSinceMs))}`}
           {!load && lostSinceMs !== null && `for ${duration(Math.max(0, now.value - lostSinceMs))}`}
         </span>
         {address !== null && <code class="push soft">{address}</code>}
       </div>
-      {load ? <Load load={load} /> : <Lost machine={machine} />}
+      {load ? <Load load={load} /> : <Lost server={server} />}
       {load && isSplit && (
         <p class="fine">
-          This server runs {counted(nodes.length, 'agent')}: {nodes.join(', ')}
+          This server runs {counted(agents.length, 'agent')}: {agents.join(', ')}
         </p>
       )}
-      <Apps machine={machine} />
+      <Apps server={server} />
     </section>
   );
 }
 
-const Lost = ({ machine: { name, lostSinceMs } }: { readonly machine: MachineLine }) => (
+const Lost = ({ server: { name, lostSinceMs } }: { readonly server: ServerLine }) => (
   <div class="lost-text">
     <p>
       {lostSinceMs !== null && `Unreachable since ${timeOfDay(lostSinceMs)}. `}
@@ -79,7 +79,7 @@ const Lost = ({ machine: { name, lostSinceMs } }: { readonly machine: MachineLin
 const Load = ({
   load: { cores, cpuPercent, memory, disk, trend },
 }: {
-  readonly load: MachineLoad;
+  readonly load: ServerLoad;
 }) => (
   <>
     <div class="load">
@@ -122,7 +122,7 @@ function Room({ name, room }: { readonly name: string; readonly room: RoomLine }
   );
 }
 
-function Apps({ machine: { apps, load } }: { readonly machine: MachineLine }) {
+function Apps({ server: { apps, load } }: { readonly server: ServerLine }) {
   // The apps on an unreachable server are unknown.
   if (apps.length === 0 && load === null) return null;
   if (apps.length === 0) return <p class="soft fine">No apps run on this server.</p>;
@@ -137,8 +137,8 @@ function Apps({ machine: { apps, load } }: { readonly machine: MachineLine }) {
         </tr>
       </thead>
       <tbody>
-        {apps.map((line, place) => (
-          <App key={line.app} line={line} place={place} />
+        {apps.map((line, index) => (
+          <App key={line.app} line={line} index={index} />
         ))}
       </tbody>
     </table>
@@ -150,12 +150,12 @@ const ROW_HEIGHT = 33;
 
 function App({
   line,
-  place,
+  index,
 }: {
-  readonly line: MachineLine['apps'][number];
-  readonly place: number;
+  readonly line: ServerLine['apps'][number];
+  readonly index: number;
 }) {
-  const { ref, height } = useInSight<HTMLTableRowElement>(place, ROW_HEIGHT);
+  const { ref, height } = useInView<HTMLTableRowElement>(index, ROW_HEIGHT);
   const { app, instances, cpuPercent, memoryBytes } = line;
   return (
     <tr ref={ref} style={height === null ? '' : `height: ${height}px`}>
@@ -198,7 +198,7 @@ const MeshStatus = ({ view }: MeshPart) => (
           <div key={name}>
             <dt>{name}</dt>
             <dd>
-              <Verdict severity={severity} text={text} />
+              <StatusLabel severity={severity} text={text} />
             </dd>
             <dd class="soft">{note}</dd>
           </div>
@@ -220,31 +220,32 @@ const MeshStatus = ({ view }: MeshPart) => (
 );
 
 /** Deployments need a quorum, which is more than half of the servers. */
-function deployments({ machines }: Known): Fact {
-  const there = machines.filter(({ load }) => load !== null).length;
-  const needed = Math.floor(machines.length / 2) + 1;
-  const isWorking = there >= needed;
+function deployments({ machines: servers }: Known): Fact {
+  const reachable = servers.filter(({ load }) => load !== null).length;
+  const needed = Math.floor(servers.length / 2) + 1;
+  const isWorking = reachable >= needed;
   return {
     name: 'deployments',
     severity: isWorking ? 'good' : 'bad',
     text: isWorking ? 'working' : 'no quorum',
     note:
-      machines.length === 1
+      servers.length === 1
         ? 'single server, no quorum needed'
-        : `quorum is ${needed} of ${machines.length} servers`,
+        : `quorum is ${needed} of ${servers.length} servers`,
   };
 }
 
-function certificates({ certificates: offer }: Known): Fact {
+function certificates({ certificates: availability }: Known): Fact {
   const name = 'certificates';
-  if (!offer.available) return { name, severity: 'idle', text: 'none', note: offer.why };
-  const valid = offer.rows.filter(({ state }) => state === 'valid' || state === 'renewing');
-  const bad = offer.rows.length - valid.length;
+  if (!availability.available)
+    return { name, severity: 'idle', text: 'none', note: availability.why };
+  const valid = availability.rows.filter(({ state }) => state === 'valid' || state === 'renewing');
+  const bad = availability.rows.length - valid.length;
   const nextMs = Math.min(...valid.flatMap(({ renewAt }) => (renewAt ? Date.parse(renewAt) : [])));
   return {
     name,
     severity: bad > 0 ? 'bad' : 'good',
-    text: bad > 0 ? `${bad} of ${offer.rows.length} not valid` : `${valid.length} valid`,
+    text: bad > 0 ? `${bad} of ${availability.rows.length} not valid` : `${valid.length} valid`,
     note: Number.isFinite(nextMs)
       ? `next renewal in ${duration(Math.max(0, nextMs - now.value))}`
       : '',

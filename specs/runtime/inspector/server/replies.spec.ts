@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { createApp } from '../../../../runtime/inspector/server/app.ts';
-import { sessionDoor } from '../../../../runtime/inspector/server/door.ts';
-import { Questions } from '../../../../runtime/inspector/server/answers.ts';
+import { sessionAuthenticator } from '../../../../runtime/inspector/server/authenticator.ts';
+import { Questions } from '../../../../runtime/inspector/server/replies.ts';
 import { Recordings } from '../../../../runtime/inspector/server/recordings.ts';
 import { Rows } from '../../../../runtime/inspector/server/rows.ts';
 import { Sessions } from '../../../../runtime/inspector/server/sessions.ts';
@@ -13,9 +13,9 @@ describe('Questions', () => {
   it('gives each answer to the one who asked', async () => {
     const asked: number[] = [];
     const questions = new Questions((id) => asked.push(id));
-    const answers = [questions.ask({ what: 'tree' }), questions.ask({ what: 'machines' })];
+    const replies = [questions.ask({ what: 'tree' }), questions.ask({ what: 'machines' })];
     for (const id of asked.toReversed()) questions.answer(id, { type: 'body', body: id });
-    expect(await Promise.all(answers)).toEqual(asked.map((body) => ({ type: 'body', body })));
+    expect(await Promise.all(replies)).toEqual(asked.map((body) => ({ type: 'body', body })));
     questions.answer(99, { type: 'body', body: 'nobody asked' });
   });
 
@@ -35,8 +35,8 @@ describe('createApp', () => {
     const rows = new Rows();
     rows.apply({ cursor: 1, actors: [actorRow('house')], gone: [], log: [] }, true);
     const recordings = new Recordings();
-    const door = sessionDoor({ sessions, allowedHosts: [] });
-    const options = { door, rows, recordings, pageDir: '/nowhere' };
+    const authenticator = sessionAuthenticator({ sessions, allowedHosts: [] });
+    const options = { authenticator, rows, recordings, pageDir: '/nowhere' };
     const app = createApp({ ...options, ask: () => Promise.resolve(busy) });
     const get = (path: string) =>
       app.request(path, { headers: { host: 'localhost:9091', authorization } });

@@ -10,14 +10,14 @@ describe('the inspector of another machine', { tags: ['slow'] }, () => {
     await using alpha = await inspectorWorld({ allowSend: true }, { mesh });
     const session = await alpha.join();
     using page = await viewer(alpha.inspector.port, session, '/live?machine=beta');
-    page.say({ type: 'resume', cursor: 0 });
+    page.send({ type: 'resume', cursor: 0 });
     expect(await page.first(is('all'))).toMatchObject({ title: 'beta', canSend: false });
     beta.tree.send('house/door', { type: 'open' });
     await page.first(is('delta', ({ actors }) => actors.some(({ state }) => state === 'open')));
     const stateAt = async (query) =>
       (await (await alpha.get(`/api/tree${query}`, session)).json()).at(-1).state;
     expect([await stateAt(''), await stateAt('?machine=beta')]).toEqual(['closed', 'open']);
-    page.say({ type: 'send', path: 'house/door', event: { type: 'close' } });
+    page.send({ type: 'send', path: 'house/door', event: { type: 'close' } });
     expect(await page.first(is('refused'))).toMatchObject({ code: 'MESH_ERR_INSPECT_READ_ONLY' });
   });
 
@@ -29,7 +29,7 @@ describe('the inspector of another machine', { tags: ['slow'] }, () => {
     await using alpha = await inspectorWorld({}, { mesh });
     const session = await alpha.join();
     using page = await viewer(alpha.inspector.port, session, '/live?machine=beta');
-    page.say({ type: 'resume', cursor: 0 });
+    page.send({ type: 'resume', cursor: 0 });
     await page.first(is('all'));
     await first.inspector.close();
     await page.closed;

@@ -8,35 +8,35 @@ import {
   coverages,
   lastChange,
   machines,
-  members,
+  serverList,
   route,
-  say,
+  showToast,
   type DrawnChart,
 } from './store.ts';
 import type {
   ClusterView,
   CoverageView,
-  Members,
+  ServerList,
   OpenedRecording,
   Traffic,
 } from './views.types.ts';
 import type { MachineRow } from './wire.types.ts';
 
 /** Returns the query string that selects a recording or another server. */
-export const ofSource = ({ recording: id, machine } = route.peek()): string => {
+export const ofSource = ({ recording: id, server } = route.peek()): string => {
   if (id !== null) return `?recording=${encodeURIComponent(id)}`;
-  return machine === undefined ? '' : `?machine=${encodeURIComponent(machine)}`;
+  return server === undefined ? '' : `?machine=${encodeURIComponent(server)}`;
 };
 
 /** The page lays out charts itself. */
 export const WITHOUT_LAYOUT = { headers: { Prefer: 'return=minimal' } };
 
-const askedCharts = new Set<string>();
+const requestedCharts = new Set<string>();
 
 /** Loads a statechart once per definition. */
 export async function loadChart(key: string): Promise<void> {
-  if (askedCharts.has(key) || charts.peek().has(key)) return;
-  askedCharts.add(key);
+  if (requestedCharts.has(key) || charts.peek().has(key)) return;
+  requestedCharts.add(key);
   // On failure, the UI keeps showing that it is loading, and the next poll retries.
   await faultOf(async () => {
     const response = await request(
@@ -47,7 +47,7 @@ export async function loadChart(key: string): Promise<void> {
     if (drawn) charts.value = new Map([...charts.value, [key, drawn]]);
     return null;
   });
-  askedCharts.delete(key);
+  requestedCharts.delete(key);
 }
 
 /** Loads a machine's transition coverage. */
@@ -65,20 +65,20 @@ export async function loadMachines(): Promise<void> {
   machines.value = (await fetchJson<MachineRow[]>('/api/machines')) ?? machines.value;
 }
 
-let isAskingMembers = false;
+let isLoadingServers = false;
 
 /** On failure, the UI keeps its data. It reports a lost connection separately. */
-export async function loadMembers(): Promise<void> {
-  if (isAskingMembers) return;
-  isAskingMembers = true;
+export async function loadServers(): Promise<void> {
+  if (isLoadingServers) return;
+  isLoadingServers = true;
   await faultOf(async () => {
     const response = await request('/api/members');
     if (!response.ok) return null;
-    const found = (await response.json()) as Members | null;
-    if (JSON.stringify(found) !== JSON.stringify(members.peek())) members.value = found;
+    const found = (await response.json()) as ServerList | null;
+    if (JSON.stringify(found) !== JSON.stringify(serverList.peek())) serverList.value = found;
     return null;
   });
-  isAskingMembers = false;
+  isLoadingServers = false;
 }
 
 /** Returns an app's traffic for the last `hours`, or an error message. */
@@ -94,17 +94,17 @@ export async function loadTraffic(app: string, hours: number): Promise<Traffic |
   }
 }
 
-let isAskingCluster = false;
+let isLoadingCluster = false;
 
 /** Runs one request at a time, and repeats it if the filter changed meanwhile. */
 export async function loadCluster(): Promise<void> {
-  if (isAskingCluster) return;
-  isAskingCluster = true;
+  if (isLoadingCluster) return;
+  isLoadingCluster = true;
   const { filter } = route.peek();
   const [page, app] = [clusterPage.peek(), clusterApp.peek()];
-  const { isHeld, ...rest } = page ?? {};
+  const { isHeld: isSuspended, ...rest } = page ?? {};
   const query = new URLSearchParams({ find: filter.trim(), ...rest } as Record<string, string>);
-  if (isHeld) query.set('suspended', 'true');
+  if (isSuspended) query.set('suspended', 'true');
   try {
     const response = await request(withApp(`/api/cluster?${query}`));
     const view: ClusterView = response.ok
@@ -114,21 +114,21 @@ export async function loadCluster(): Promise<void> {
   } catch {
     // There is no connection. The header shows that, and the page keeps its data.
   }
-  isAskingCluster = false;
+  isLoadingCluster = false;
   if (route.peek().filter !== filter || clusterPage.peek() !== page) await loadCluster();
 }
 
 /** Reads a route under `/api/cluster`, or posts `body` to it. Returns the reply or an error message. */
-export async function askCluster<Reply>(path: string, body?: object): Promise<Reply | string> {
-  const unsure = path === 'command' ? ' The command may still take effect.' : '';
+export async function requestCluster<Reply>(path: string, body?: object): Promise<Reply | string> {
+  const caveat = path === 'command' ? ' The command may still take effect.' : '';
   try {
     const init = body ? { method: 'POST', body: JSON.stringify(body) } : {};
     const response = await request(withApp(`/api/cluster/${path}`), init);
     if (response.ok) return (await response.json()) as Reply;
-    return `${await refusalOf(response)}${response.status === 503 ? unsure : ''}`;
+    return `${await refusalOf(response)}${response.status === 503 ? caveat : ''}`;
   } catch {
     // `fetch` rejects if there is no connection.
-    return `The inspector is not responding.${unsure}`;
+    return `The inspector is not responding.${caveat}`;
   }
 }
 
@@ -138,16 +138,16 @@ export async function sampleRequests(): Promise<void> {
     const response = await request(`/api/flows/sample${ofSource()}`, { method: 'POST' });
     if (!response.ok) return refusalOf(response);
     const { forMs } = (await response.json()) as { readonly forMs: number };
-    say(`Recording the next requests to each app, for up to ${forMs / 1_000} seconds.`);
+    showToast(`Recording the next requests to each app, for up to ${forMs / 1_000} seconds.`);
     return null;
   });
-  if (fault !== null) say(fault, true);
+  if (fault !== null) showToast(fault, true);
 }
 
 async function fetchJson<Body>(path: string): Promise<Body | undefined> {
   const response = await request(`${path}${ofSource()}`);
   if (response.ok) return (await response.json()) as Body;
-  say(`${path}: ${await refusalOf(response)}`, true);
+  showToast(`${path}: ${await refusalOf(response)}`, true);
   return undefined;
 }
 
@@ -176,7 +176,7 @@ const DONE: Readonly<Record<Change['what'], string>> = {
 
 /** Requests an action. The app's page shows its progress, and other pages show a notification. */
 export async function changeApp(app: string, { what, ...body }: Change): Promise<void> {
-  const isElsewhere = route.value.subject !== app;
+  const isOtherApp = route.value.subject !== app;
   lastChange.value = { app, what, generation: null, fault: null };
   const fault = await faultOf(async () => {
     const response = await request(`/api/workloads/${encodeURIComponent(app)}/${what}`, {
@@ -187,12 +187,12 @@ export async function changeApp(app: string, { what, ...body }: Change): Promise
     if (!response.ok) return refusalOf(response);
     const { generation } = (await response.json()) as { readonly generation: number };
     lastChange.value = { app, what, generation, fault: null };
-    if (isElsewhere) say(`${app} is being ${DONE[what]} (generation ${generation}).`);
+    if (isOtherApp) showToast(`${app} is being ${DONE[what]} (generation ${generation}).`);
     return null;
   });
   if (fault === null) return;
   lastChange.value = { app, what, generation: null, fault };
-  if (isElsewhere) say(`The ${what} of ${app} failed: ${fault}`, true);
+  if (isOtherApp) showToast(`The ${what} of ${app} failed: ${fault}`, true);
 }
 
 /** Starts a job run. The job's page shows its progress. */
@@ -202,7 +202,10 @@ export async function runJob(app: string): Promise<void> {
     const response = await request(path, { method: 'POST', body: '{}' });
     return response.ok ? null : refusalOf(response);
   });
-  say(fault === null ? `Started a run of ${app}.` : `Cannot run ${app}: ${fault}`, fault !== null);
+  showToast(
+    fault === null ? `Started a run of ${app}.` : `Cannot run ${app}: ${fault}`,
+    fault !== null,
+  );
 }
 
 async function faultOf(work: () => Promise<string | null>): Promise<string | null> {
@@ -218,6 +221,6 @@ async function faultOf(work: () => Promise<string | null>): Promise<string | nul
 export async function openRecording(file: Blob): Promise<string | undefined> {
   const response = await request('/api/recordings', { method: 'POST', body: file });
   if (response.ok) return ((await response.json()) as OpenedRecording).id;
-  say(`Opening the recording failed: ${await refusalOf(response)}`, true);
+  showToast(`Opening the recording failed: ${await refusalOf(response)}`, true);
   return undefined;
 }

@@ -1,7 +1,7 @@
 import { actors, linkTo, log, now } from '../../store.ts';
 import { eventName } from '../../names.ts';
-import { LATELY_MS, outerState, presentStates, type Move } from '../../present-states.ts';
-import { appKeptBy } from '../../tree-rows.ts';
+import { RECENT_MS, outerState, presentStates, type Move } from '../../present-states.ts';
+import { appOfSlot } from '../../tree-rows.ts';
 import type { ActorRow } from '../../wire.types.ts';
 import { Icon } from '../icon.tsx';
 
@@ -10,18 +10,18 @@ const LABEL_MAX = 15;
 
 /** Returns the actors that manage the app, one per instance slot. */
 const slotActorsOf = (app: string): readonly ActorRow[] =>
-  [...actors.value.values()].filter(({ path }) => appKeptBy(path) === app);
+  [...actors.value.values()].filter(({ path }) => appOfSlot(path) === app);
 
 const isSteady = ({ state }: ActorRow): boolean => state === 'ready.steady';
 
 /** A small chart of the recent states of the app's actor. It links to the full statechart. */
-export function Now({ app }: { readonly app: string }) {
+export function CurrentState({ app }: { readonly app: string }) {
   const all = slotActorsOf(app);
   const shown = all.find((one) => !isSteady(one)) ?? all[0];
   if (shown === undefined) return null;
-  const node = shown.path.split('/')[2] ?? '';
+  const agent = shown.path.split('/')[2] ?? '';
   const rows = log.value.filter(
-    ({ path, atMs }) => path === shown.path && atMs > now.value - LATELY_MS,
+    ({ path, atMs }) => path === shown.path && atMs > now.value - RECENT_MS,
   );
   const { states, moves } = presentStates(rows, shown.state);
   const href = linkTo('actors', shown.path);
@@ -31,7 +31,7 @@ export function Now({ app }: { readonly app: string }) {
       <div class="bar">
         <h2>Current state</h2>
         <span class="soft">
-          {state} on {node}
+          {state} on {agent}
         </span>
         <a class="push" href={href}>
           Actors <Icon name="forward" />
@@ -39,7 +39,7 @@ export function Now({ app }: { readonly app: string }) {
       </div>
       <a class="picture small" href={href}>
         <span class="sr">
-          Statechart of {app} on {node}: {states.join(', ')}. The current state is {state}.
+          Statechart of {app} on {agent}: {states.join(', ')}. The current state is {state}.
         </span>
         <Chart states={states} moves={moves} present={state} />
       </a>

@@ -2,11 +2,11 @@
 import type { Hono } from 'hono';
 import { isAllowedHost } from '../../system/allowed-hosts.ts';
 import { FOLLOW_KEY_HEADER, RUN_HEADER } from '../ui/session-protocols.ts';
-import { type Env, type InspectCode, refuse } from './answers.ts';
+import { type Env, type InspectCode, refuse } from './replies.ts';
 import { type Sessions, isSameOrigin } from './sessions.ts';
-import type { DoorHeaders, Visitor } from './visitor.ts';
+import type { AuthHeaders, AuthenticatedUser } from './user.ts';
 
-export interface Door {
+export interface Authenticator {
   /** The error code for unauthenticated requests. Default MESH_ERR_INSPECT_TOKEN. */
   readonly refusal?: InspectCode;
   /**
@@ -14,21 +14,21 @@ export interface Door {
    * token in its URL.
    */
   readonly head?: string;
-  isOwnHost(headers: DoorHeaders): boolean;
+  isOwnHost(headers: AuthHeaders): boolean;
   /** Checked for requests that make a change or open a WebSocket. */
-  isSameOrigin(headers: DoorHeaders): boolean;
+  isSameOrigin(headers: AuthHeaders): boolean;
   /** Returns undefined if the request is not authenticated. */
-  visitorOf(headers: DoorHeaders): Visitor | undefined;
+  userOf(headers: AuthHeaders): AuthenticatedUser | undefined;
   /** Adds the login and logout routes. */
   addRoutes(app: Hono<Env>): void;
 }
 
-export interface SessionDoorOptions {
+export interface SessionAuthOptions {
   readonly sessions: Sessions;
   /** Additional hostnames to accept, in the format of `isAllowedHost`. */
   readonly allowedHosts: readonly string[];
   /** Read at each request. By default, viewers may change nothing. */
-  readonly rights?: Pick<Visitor, 'canSend' | 'canChange'>;
+  readonly permissions?: Pick<AuthenticatedUser, 'canSend' | 'canChange'>;
 }
 
 /** A generous limit on the size of a token. */
@@ -43,22 +43,26 @@ const TOKEN_BYTES_MAX = 4_096;
  * If the inspector follows restarts, the last route also returns the ID of this run to anyone, and
  * the key to a valid session.
  */
-export function sessionDoor({ sessions, allowedHosts, rights }: SessionDoorOptions): Door {
-  const visitor: Visitor = {
+export function sessionAuthenticator({
+  sessions,
+  allowedHosts,
+  permissions,
+}: SessionAuthOptions): Authenticator {
+  const user: AuthenticatedUser = {
     seesAll: true,
     get canChange() {
-      return rights?.canChange === true;
+      return permissions?.canChange === true;
     },
     get canSend() {
-      return rights?.canSend === true;
+      return permissions?.canSend === true;
     },
-    mayLook: () => true,
-    mayChange: () => visitor.canChange,
+    mayView: () => true,
+    mayChange: () => user.canChange,
   };
   return {
     isOwnHost: ({ host }) => isAllowedHost(host, allowedHosts),
     isSameOrigin,
-    visitorOf: (headers) => (sessions.isIn(headers) ? visitor : undefined),
+    userOf: (headers) => (sessions.isIn(headers) ? user : undefined),
     addRoutes: (app) => {
       app.post('/api/session', async (context) => {
         const length = Number(context.req.header('content-length') ?? Number.NaN);
