@@ -11,7 +11,7 @@ import type { MeshParts } from '../compose.ts';
 import { manifestOf } from '../data/data-guards.ts';
 import { portService } from '../services/services.ts';
 
-interface NextVersion {
+export interface NextVersion {
   readonly manifest: SporeManifest;
   readonly ties: Ties;
   /** The app and the Procfile processes that are deployed with it. */

@@ -43,7 +43,7 @@ import { serverForVolume } from '../servers/drained.ts';
 import { refuseFullDisks } from '../server-api/machine-views.ts';
 import { instanceRows, progressOf, unknownApp, viewOf } from './mesh-view.ts';
 import { release } from '../jobs/one-offs.ts';
-import { authorizeChange } from './authorize-change.ts';
+import { authorizeChange, type NextVersion } from './authorize-change.ts';
 import { pruneVersions } from './orphans.ts';
 import { refusePageHost } from '../team-page/page-host.ts';
 import { packageOfProcess, processesFor, processesOf, tiesFor, twinOf } from './processes.ts';
@@ -95,37 +95,53 @@ async function planOf({ fabric }: MeshParts, app: string): Promise<Plan> {
 type Wanted = Omit<PlanRequest, 'version' | 'nutrients'>;
 type Counts = RunRequest['processes'] | null;
 
+interface Candidate extends NextVersion {
+  readonly request: Wanted;
+  readonly settings: Configuration | null;
+}
+
+/** Each feature's check before a deployment. They run in this order, and any one can reject it. */
+const PREFLIGHT_CHECKS: Record<string, (mesh: MeshParts, next: Candidate) => unknown> = {
+  variables: (_, { request, manifest, settings }) => refuseMissing(request.app, manifest, settings),
+  volume: (mesh, { request, manifest }) => refuseWithoutData(mesh, request.app, manifest),
+  diskSpace: (mesh, { request }) => refuseFullDisks(mesh, request),
+  serviceNames: ({ services }, { request, manifest }) => services.refuseClashes(request, manifest),
+  async certificates(mesh, { request, manifest: { identity }, apps }) {
+    if (identity === 'none') return;
+    if (identity === 'required' && mesh.ports.certificates === undefined)
+      throw noCoordinator(request.app, request.digest);
+    for (const app of apps) await mesh.coordinator?.admit({ app, digest: request.digest });
+    await refuseDowngrade(mesh, request);
+  },
+  trustedKeys: ({ machines }) => machines?.syncTrust(),
+};
+
 /**
  * Publishes a plan for a stored spore, taking the version and resource limits from its manifest.
  * `counts` sets the instance count of each process type; null leaves the processes untouched.
  */
 const publish = (mesh: MeshParts, request: Wanted, counts?: Counts): Promise<Plan> =>
-  mesh.packages.whileStarting(request.digest, () => publishKept(mesh, request, counts));
+  mesh.packages.whileStarting(request.digest, () => checkAndPublish(mesh, request, counts));
 
-async function publishKept(mesh: MeshParts, request: Wanted, counts: Counts): Promise<Plan> {
-  const { fabric, repo, ports, coordinator, machines } = mesh;
+async function checkAndPublish(mesh: MeshParts, request: Wanted, counts: Counts): Promise<Plan> {
+  const { fabric, repo, ports } = mesh;
   const packed = await repo.manifest(request.digest);
   const ties = await tiesFor(mesh, request, packed);
   const manifest = manifestFor(request.app, packed, ties);
-  const { version, nutrients, identity } = manifest;
+  const { version, nutrients } = manifest;
   const others =
     counts === null || ties.partOf !== undefined
       ? undefined
       : await processesFor(mesh, request.app, manifest, counts);
   const apps = [request, ...(others?.processes ?? [])].map(({ app }) => app);
+
+  // Access can be revoked at any time, so it is checked before, during and after the slow steps.
   const authorized = () => authorizeChange(mesh, request, { manifest, ties, apps });
   await authorized();
   const settings = request.configuration ?? (await fabric.configuration(request.app));
-  refuseMissing(request.app, manifest, settings);
-  await refuseWithoutData(mesh, request.app, manifest);
-  await refuseFullDisks(mesh, request);
-  await mesh.services.refuseClashes(request, manifest);
-  if (identity === 'required' && ports.certificates === undefined)
-    throw noCoordinator(request.app, request.digest);
-  if (identity !== 'none')
-    for (const app of apps) await coordinator?.admit({ app, digest: request.digest });
-  if (identity !== 'none') await refuseDowngrade(mesh, request);
-  await machines?.syncTrust();
+  for (const check of Object.values(PREFLIGHT_CHECKS))
+    await check(mesh, { request, manifest, ties, apps, settings });
+
   let releaseOutput: readonly string[] | undefined;
   const dataOn = manifest.data === true ? await serverForVolume(mesh) : undefined;
   if (manifest.release) {
@@ -135,6 +151,7 @@ async function publishKept(mesh: MeshParts, request: Wanted, counts: Counts): Pr
   }
   const rescued = await rescueDatabases(mesh, request.app);
   const unfinished = await unfinishedVolume(mesh, request.app, manifest);
+
   await authorized();
   const plan = await fabric.publishPlan({
     ...request,
