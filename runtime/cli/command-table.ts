@@ -71,23 +71,21 @@ export const TOPICS: Readonly<Record<string, readonly string[]>> = {
 export const topicOf = (name: string): string =>
   Object.keys(TOPICS).find((topic) => TOPICS[topic]?.includes(name)) ?? 'Help';
 
-/** Sorts commands in the order of `TOPICS`. */
-export const inOrder = (specs: readonly CommandSpec[]): readonly CommandSpec[] => {
-  const order = Object.values(TOPICS).flat();
-  const place = ({ name }: CommandSpec): number => {
-    const at = order.indexOf(name.split(' ')[0] ?? '');
-    return at === -1 ? order.length : at;
-  };
-  return specs.toSorted((one, other) => place(one) - place(other));
-};
+const ORDER = Object.values(TOPICS).flat();
 
+function rankOf({ name }: CommandSpec): number {
+  const at = ORDER.indexOf(name.split(' ')[0] ?? '');
+  return at === -1 ? ORDER.length : at;
+}
+
+/** All commands, in the order of `TOPICS`. */
 export const COMMANDS: readonly CommandSpec[] = [
   ...UP_COMMANDS,
   ...serviceCommands(UP_OPTIONS),
   SETUP_COMMAND,
   {
     name: 'receive',
-    isHidden: true,
+    isHidden: true as const,
     summary: 'receive files from a remote `mesh`, which runs this command over SSH',
     args: [{ name: '[app]', summary: 'app that the files belong to' }],
     load: async () => (await import('./remote/receive.ts')).run,
@@ -106,4 +104,4 @@ export const COMMANDS: readonly CommandSpec[] = [
   ...GOSSIP_COMMANDS,
   ...HELP_COMMANDS,
   TOUR_COMMAND,
-];
+].toSorted((one, other) => rankOf(one) - rankOf(other));

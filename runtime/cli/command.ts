@@ -1,4 +1,5 @@
 /** Types that describe a command and the invocation it receives. */
+import type { Command } from 'commander';
 import type { Settings } from './config.ts';
 import type { ExitCode } from './exit-code.ts';
 import type { Output } from './output/output.ts';
@@ -34,6 +35,18 @@ export interface CommandSpec {
   readonly load: () => Promise<Run>;
 }
 
+/** The CLI as a whole. Handlers receive it, because importing it would form an import cycle. */
+export interface Cli {
+  /** In the order of the help. */
+  readonly commands: readonly CommandSpec[];
+  readonly globalOptions: readonly OptionSpec[];
+  readonly groups: Readonly<Record<string, string>>;
+  overview(): string;
+  /** Builds a commander program with all commands, for parsing and for the help. */
+  parser(): Command;
+  run(argv: readonly string[]): Promise<ExitCode>;
+}
+
 export type OptionValue = string | boolean | undefined;
 
 export interface Invocation {
@@ -43,6 +56,7 @@ export interface Invocation {
   readonly operands: readonly string[];
   readonly options: Readonly<Record<string, OptionValue>>;
   readonly out: Output;
+  readonly cli: Cli;
   /**
    * Absolute path of the state directory. Throws MESH_ERR_CLI_UNSAFE_FOLDER if other users can
    * write to it.

@@ -1,4 +1,4 @@
-import { COMMANDS, inOrder, TOPICS, topicOf } from './command-table.ts';
+import { COMMANDS, TOPICS, topicOf } from './command-table.ts';
 import { synonymsOf } from './other-words.ts';
 
 /** The commands that a new user needs first. */
@@ -13,9 +13,7 @@ const FIRST: readonly (readonly [command: string, does: string])[] = [
 /** The output of `mesh` without arguments: all command names on one screen of 80 by 24. */
 export function overview(): string {
   const names = new Set(
-    inOrder(COMMANDS)
-      .filter(({ isHidden }) => isHidden !== true)
-      .map(({ name }) => name.split(' ')[0]),
+    COMMANDS.filter(({ isHidden }) => isHidden !== true).map(({ name }) => name.split(' ')[0]),
   );
   const topics = Object.keys(TOPICS).map(
     (topic) =>

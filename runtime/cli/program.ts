@@ -11,8 +11,8 @@ import { isName } from '../../machines/kernel/ids.ts';
 import { fileError } from '../deploy/errors.ts';
 import { homePaths } from '../system/home.ts';
 import { release } from '../system/version.ts';
-import { COMMANDS, GLOBAL_OPTIONS, GROUPS, inOrder, topicOf } from './command-table.ts';
-import type { CommandSpec, Invocation } from './command.ts';
+import { COMMANDS, GLOBAL_OPTIONS, GROUPS, topicOf } from './command-table.ts';
+import type { Cli, CommandSpec, Invocation } from './command.ts';
 import { findHome, loadSettings } from './config.ts';
 import { CLI_ERRORS, cliError } from './errors.ts';
 import { EXIT, exitCodeOf, type ExitCode } from './exit-code.ts';
@@ -30,6 +30,15 @@ import { overview } from './overview.ts';
 import { targetOf } from './remote/host.ts';
 import { checkIsOurs } from './safe-folder.ts';
 
+export const CLI: Cli = {
+  commands: COMMANDS,
+  globalOptions: GLOBAL_OPTIONS,
+  groups: GROUPS,
+  overview,
+  parser: () => buildProgram({ onResult: () => undefined, onOutput: (one) => new Output(one) }),
+  run: runCli,
+};
+
 /** Runs one command line, prints its result or error, and resolves to the exit code. */
 export async function runCli(argv: readonly string[]): Promise<ExitCode> {
   // Look for `--json` directly: if parsing fails there are no parsed options, but the error must
@@ -45,7 +54,6 @@ export async function runCli(argv: readonly string[]): Promise<ExitCode> {
   // There is nowhere left to report a failure of stderr.
   process.stderr.on('error', () => undefined);
   const program = buildProgram({
-    json: out.json,
     firstWord: withoutSynonym(argv)[0] ?? '',
     onResult: (result) => {
       exitCode = result;
@@ -57,7 +65,7 @@ export async function runCli(argv: readonly string[]): Promise<ExitCode> {
   });
   try {
     const target = await targetOf(argv);
-    const there = target && (await (await import('./remote/over-ssh.ts')).runOverSsh(target));
+    const there = target && (await (await import('./remote/over-ssh.ts')).runOverSsh(target, CLI));
     if (typeof there === 'number') return there;
     await program.parseAsync(there ?? argv, { from: 'user' });
     return exitCode;
@@ -92,8 +100,6 @@ function usageError(thrown: CommanderError): Error {
 }
 
 interface ProgramOptions {
-  /** Errors are printed as JSON, so commander must not print them. */
-  readonly json: boolean;
   /**
    * If this is a known command, only that command is registered. Registering all of them would add
    * 5 % to a short command's run time.
@@ -104,7 +110,7 @@ interface ProgramOptions {
 }
 
 /** Builds the commander program from the command table. */
-export function buildProgram(options: ProgramOptions): Command {
+function buildProgram(options: ProgramOptions): Command {
   const program = new Command('mesh')
     .description('Run your apps on your own Linux servers.')
     .option('-V, --version', 'print the version')
@@ -121,7 +127,7 @@ export function buildProgram(options: ProgramOptions): Command {
   for (const option of GLOBAL_OPTIONS) program.addOption(optionOf(option));
   const isNamed = (name: string): boolean => name.split(' ')[0] === options.firstWord;
   const isKnown = COMMANDS.some(({ name }) => isNamed(name));
-  for (const spec of inOrder(COMMANDS))
+  for (const spec of COMMANDS)
     if (!isKnown || isNamed(spec.name)) addCommand(program, spec, options);
   for (const [name, command] of Object.entries(ALIASES)) {
     if (isKnown && !isNamed(name)) continue;
@@ -208,6 +214,7 @@ function addCommand(program: Command, spec: CommandSpec, options: ProgramOptions
       operands: command.args,
       options: all,
       out,
+      cli: CLI,
       get home() {
         if (home.status === 'rejected') throw home.reason;
         becomeOwner(home.value);

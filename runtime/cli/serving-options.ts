@@ -120,6 +120,26 @@ export const UP_OPTIONS: readonly OptionSpec[] = [
   },
 ];
 
+/** The `mesh up` options that apply to a server. Setup writes them to the server configuration. */
+const SETTINGS = [
+  'listen',
+  'email',
+  'acme-directory',
+  'hsts-seconds',
+  'port',
+  'trusted-proxies',
+  'access-log',
+  'edge-threads',
+  'connections-max',
+  'body-bytes-max',
+  'response-timeout-ms',
+  'admin-port',
+];
+
+export const SETTING_OPTIONS: readonly OptionSpec[] = SETTINGS.flatMap((name) =>
+  UP_OPTIONS.filter(({ flags }) => new RegExp(`--${name}\\b(?!-)`).test(flags)),
+);
+
 /**
  * Throws MESH_ERR_CLI_USAGE if the listen options conflict, or configure something that no client
  * can reach.

@@ -1,9 +1,8 @@
 /** Parses a command line locally before it is sent to a server. */
 import { type Command, type Option } from 'commander';
-import { type OptionValue } from '../command.ts';
+import { type Cli, type OptionValue } from '../command.ts';
 import { ALIASES } from '../other-words.ts';
 import { Output, type ProgressMode } from '../output/output.ts';
-import { buildProgram } from '../program.ts';
 
 export interface NamedFile {
   readonly path: string;
@@ -35,13 +34,9 @@ export interface CommandLine {
  * Returns undefined if this version cannot parse the command, or if it only asks for help or the
  * version.
  */
-export function parseCommandLine(args: readonly string[]): CommandLine | undefined {
+export function parseCommandLine(args: readonly string[], cli: Cli): CommandLine | undefined {
   let found: Command | undefined;
-  const program = buildProgram({
-    json: true,
-    onResult: () => undefined,
-    onOutput: (options) => new Output(options),
-  });
+  const program = cli.parser();
   const catchActions = (command: Command): void => {
     command.configureOutput({ writeOut: () => undefined });
     for (const one of command.commands) {

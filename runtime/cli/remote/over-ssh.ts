@@ -10,6 +10,7 @@ import { shellWord } from '../../../machines/kernel/shell-word.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { Project } from '../../deploy/apps-file.ts';
 import type { Preview } from '../../deploy/dry-run.ts';
+import type { Cli } from '../command.ts';
 import { cliError } from '../errors.ts';
 import { EXIT, type ExitCode } from '../exit-code.ts';
 import { imageOptions } from '../option-values.ts';
@@ -35,9 +36,9 @@ const ABOUT_HOST = 'setup';
  * Returns the remote command's exit code, or the arguments to run locally instead. Throws
  * MESH_ERR_CLI_HOST if the command cannot be started.
  */
-export async function runOverSsh(target: Target): Promise<ExitCode | readonly string[]> {
+export async function runOverSsh(target: Target, cli: Cli): Promise<ExitCode | readonly string[]> {
   const { host, from, args } = target;
-  const line = parseCommandLine(args);
+  const line = parseCommandLine(args, cli);
   if (from !== undefined) {
     if (line === undefined || STAYS_HERE.test(line.name)) return args;
     process.stderr.write(`Running on ${host} (set by ${from}):\n`);

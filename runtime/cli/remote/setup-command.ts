@@ -1,25 +1,5 @@
-import type { CommandSpec, OptionSpec } from '../command.ts';
-import { UP_OPTIONS } from '../serving-options.ts';
-
-/** The `mesh up` options that apply to a server. Setup writes them to the server configuration. */
-const SETTINGS = [
-  'listen',
-  'email',
-  'acme-directory',
-  'hsts-seconds',
-  'port',
-  'trusted-proxies',
-  'access-log',
-  'edge-threads',
-  'connections-max',
-  'body-bytes-max',
-  'response-timeout-ms',
-  'admin-port',
-];
-
-export const SETTING_OPTIONS: readonly OptionSpec[] = SETTINGS.flatMap((name) =>
-  UP_OPTIONS.filter(({ flags }) => new RegExp(`--${name}\\b(?!-)`).test(flags)),
-);
+import type { CommandSpec } from '../command.ts';
+import { SETTING_OPTIONS } from '../serving-options.ts';
 
 export const SETUP_COMMAND: CommandSpec = {
   name: 'setup',

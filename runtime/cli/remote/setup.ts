@@ -19,7 +19,7 @@ import { quoted } from '../output/format.ts';
 import type { Output } from '../output/output.ts';
 import { createByteProgress } from '../output/progress.ts';
 import { fetchPinned, writeRelease, type Platform } from '../release/archive.ts';
-import { SETTING_OPTIONS } from './setup-command.ts';
+import { SETTING_OPTIONS } from '../serving-options.ts';
 import { LOOK, factsIn, type ServerFacts } from './setup-look.ts';
 import {
   applyScript,

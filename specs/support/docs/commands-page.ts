@@ -1,6 +1,6 @@
 /** Generates `docs/commands.md` from the command table. */
 import type { CommandSpec, OptionSpec } from '../../../runtime/cli/command.ts';
-import { COMMANDS, GLOBAL_OPTIONS, inOrder, TOPICS } from '../../../runtime/cli/command-table.ts';
+import { COMMANDS, GLOBAL_OPTIONS, TOPICS } from '../../../runtime/cli/command-table.ts';
 import { ALIASES, synonymsOf } from '../../../runtime/cli/other-words.ts';
 
 /** The text above this marker is written by hand and is preserved. */
@@ -51,7 +51,7 @@ function entry({ name, args = [], summary, options = [], examples = [] }: Comman
 
 /** Returns the whole page. `before` is its current text. */
 export function commandsPage(before: string): string {
-  const shown = inOrder(COMMANDS).filter(isShown);
+  const shown = COMMANDS.filter(isShown);
   const topics = Object.entries(TOPICS).flatMap(([topic, words]) => {
     const entries = shown.filter(({ name }) => words.includes(name.split(' ')[0] ?? ''));
     const index = entries.map(

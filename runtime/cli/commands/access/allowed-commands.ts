@@ -6,8 +6,7 @@ import { parseArgs, type ParseArgsOptionDescriptor } from 'node:util';
 import { isName } from '../../../../machines/kernel/ids.ts';
 import { accessError } from '../../../mesh/access/errors.ts';
 import { refuseOther, type Need, type Person } from '../../../mesh/access/rights.ts';
-import { COMMANDS, GLOBAL_OPTIONS } from '../../command-table.ts';
-import type { CommandSpec, OptionSpec } from '../../command.ts';
+import type { Cli, OptionSpec } from '../../command.ts';
 import { nearest } from '../../../../machines/kernel/did-you-mean.ts';
 import { isDigestOrBeginning } from '../../../deploy/digests.ts';
 import { cliError } from '../../errors.ts';
@@ -92,7 +91,11 @@ type PersonRequest =
  * word splitting. Throws MESH_ERR_ACCESS_REFUSED for a forbidden command and MESH_ERR_CLI_USAGE for
  * an invalid one.
  */
-export function requestIn(person: Person, words: readonly string[] | undefined): PersonRequest {
+export function requestIn(
+  person: Person,
+  words: readonly string[] | undefined,
+  cli: Cli,
+): PersonRequest {
   if (words === undefined)
     throw accessError(
       'MESH_ERR_ACCESS_REFUSED',
@@ -109,17 +112,17 @@ export function requestIn(person: Person, words: readonly string[] | undefined):
     return { kind: 'help' };
   if (program !== 'mesh') throw refusal(person, `run ${program} here, only \`mesh\``);
   const isVersion = /^(?:--version|-V)$/.test(given.join(' '));
-  return { kind: 'mesh', argv: isVersion ? ['version'] : argumentsFor(person, given) };
+  return { kind: 'mesh', argv: isVersion ? ['version'] : argumentsFor(person, given, cli) };
 }
 
-function argumentsFor(person: Person, words: readonly string[]): readonly string[] {
+function argumentsFor(person: Person, words: readonly string[], cli: Cli): readonly string[] {
   // `mesh --json ps` is `mesh ps --json`.
   let at = 0;
   while (words[at]?.startsWith('-') === true) at += words[at] === '--progress' ? 2 : 1;
-  const { spec, given } = commandIn(withoutSynonym(words.slice(at)));
+  const { spec, given } = commandIn(withoutSynonym(words.slice(at)), cli);
   const allowed = ALLOWED.get(spec.name);
   if (allowed === undefined) throw refusal(person, `use \`mesh ${spec.name}\``);
-  const known = [...(spec.options ?? []), ...GLOBAL_OPTIONS];
+  const known = [...(spec.options ?? []), ...cli.globalOptions];
   const { tokens, positionals } = parsed([...words.slice(0, at), ...given], known);
   const options = tokens.flatMap((token) => (token.kind === 'option' ? [token] : []));
   if (options.some(({ name }) => name === 'help')) return [...spec.name.split(' '), '--help'];
@@ -149,14 +152,11 @@ function checkApp(person: Person, app: string, need: Need): void {
   refuseOther(person, app, need);
 }
 
-function commandIn(words: readonly string[]): {
-  readonly spec: CommandSpec;
-  readonly given: readonly string[];
-} {
+function commandIn(words: readonly string[], { commands }: Cli) {
   for (const length of [2, 1]) {
     const word = words.slice(0, length).join(' ');
     const name = Object.hasOwn(ALIASES, word) ? ALIASES[word] : word;
-    const spec = COMMANDS.find((one) => one.name === name);
+    const spec = commands.find((one) => one.name === name);
     if (spec !== undefined) return { spec, given: words.slice(length) };
   }
   const [first = ''] = words;

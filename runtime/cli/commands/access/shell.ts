@@ -8,8 +8,7 @@ import { assertUnchanged, watchAccess } from '../../../mesh/access/revocation.ts
 import { rightsText, type Person } from '../../../mesh/access/rights.ts';
 import { fingerprintOf } from '../../../mesh/access/ssh-keys.ts';
 import { systemClock } from '../../../system/clock.system.ts';
-import { COMMANDS } from '../../command-table.ts';
-import type { Run } from '../../command.ts';
+import type { Cli, Run } from '../../command.ts';
 import { asPerson } from '../../../mesh/access/current-person.ts';
 import { exitCodeOf } from '../../exit-code.ts';
 import { serveGit } from '../git/hook.ts';
@@ -22,7 +21,7 @@ const SUMMARY_AT = 38;
 const LEADING_AWAY = ['MESH_HOME', 'MESH_CONFIG', 'MESH_HOST'];
 
 /** Runs the request in `SSH_ORIGINAL_COMMAND` without passing it through a shell. */
-export const run: Run = async ({ args, options, home }) => {
+export const run: Run = async ({ args, options, home, cli }) => {
   const line = process.env['SSH_ORIGINAL_COMMAND'] ?? '';
   const words = wordsIn(line);
   const json = options['json'] === true || words?.includes('--json') === true;
@@ -33,9 +32,9 @@ export const run: Run = async ({ args, options, home }) => {
     if (!keys.some((key) => fingerprintOf(key) === args['key']))
       throw accessError('MESH_ERR_ACCESS_REFUSED', `This key no longer belongs to ${name}.`);
     const person: Person = { name, apps, may, since, ...(hosts && { hosts }) };
-    const request = requestIn(person, words);
+    const request = requestIn(person, words, cli);
     if (request.kind === 'help') {
-      out.text(helpFor(person));
+      out.text(helpFor(person, cli));
       return;
     }
     for (const variable of LEADING_AWAY) delete process.env[variable];
@@ -45,18 +44,17 @@ export const run: Run = async ({ args, options, home }) => {
     using _ = endWithRights(home, person, out);
     if (request.kind === 'git') return await serveGit({ home, ...request });
     const { argv } = request;
-    const { runCli } = await import('../../program.ts');
     const end = argv.indexOf('--');
     const at = end === -1 ? argv.length : end;
-    return await runCli([...argv.slice(0, at), `--home=${home}`, ...argv.slice(at)]);
+    return await cli.run([...argv.slice(0, at), `--home=${home}`, ...argv.slice(at)]);
   } catch (error) {
     out.error(error);
     return exitCodeOf(error);
   }
 };
 
-function helpFor(person: Person): string {
-  const rows = COMMANDS.flatMap(({ name, summary, isHidden }) => {
+function helpFor(person: Person, { commands }: Cli): string {
+  const rows = commands.flatMap(({ name, summary, isHidden }) => {
     const { needs, isForAll } = ALLOWED.get(name) ?? { needs: undefined };
     if (needs === undefined || isHidden || (needs === 'change' && person.may === 'look')) return [];
     const app = isForAll === true ? ' [APP]' : ' APP';

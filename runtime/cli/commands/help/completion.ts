@@ -1,5 +1,4 @@
-import type { CommandSpec, Invocation, OptionSpec, Run } from '../../command.ts';
-import { COMMANDS, GLOBAL_OPTIONS, GROUPS, inOrder } from '../../command-table.ts';
+import type { Cli, CommandSpec, Invocation, OptionSpec, Run } from '../../command.ts';
 import { findHome } from '../../config.ts';
 import { cliError } from '../../errors.ts';
 import { synonymsOf, withoutSynonym } from '../../other-words.ts';
@@ -64,13 +63,13 @@ const ANSWER_MS = 3_000;
  * description.
  */
 export const complete: Run = async (invocation) => {
-  const { out } = invocation;
+  const { out, cli } = invocation;
   // Do not query a remote server: SSH is too slow for a key press.
   const isThere = invocation.operands[0] === '--host' && invocation.operands.length > 2;
   const operands = invocation.operands.slice(isThere ? 2 : 0);
   const current = operands.at(-1) ?? '';
   const found = new Map(
-    await candidates(operands.slice(0, -1), current, isThere ? undefined : invocation),
+    await candidates(cli, operands.slice(0, -1), current, isThere ? undefined : invocation),
   );
   const lines = [...found]
     .filter(([word]) => word.startsWith(current))
@@ -84,18 +83,19 @@ const isShown = ({ isHidden }: { readonly isHidden?: true }): boolean => isHidde
 const longFlag = ({ flags }: OptionSpec): string => /--[a-z-]+/.exec(flags)?.[0] ?? '';
 
 async function candidates(
+  cli: Cli,
   before: readonly string[],
   current: string,
   invocation: Invocation | undefined,
 ): Promise<readonly Candidate[]> {
-  const { words, values, isValue } = wordsOf(before);
+  const { words, values, isValue } = wordsOf(cli, before);
   if (isValue !== undefined) return (isValue.choices ?? []).map((choice) => [choice, '']);
-  const spec = commandOf(words);
+  const spec = commandOf(cli, words);
   if (current.startsWith('-'))
-    return [...(spec?.options ?? []), ...GLOBAL_OPTIONS]
+    return [...(spec?.options ?? []), ...cli.globalOptions]
       .filter(isShown)
       .map((option) => [longFlag(option), option.summary]);
-  const next = nextWords(words);
+  const next = nextWords(cli, words);
   if (next.length > 0 || spec === undefined) return next;
   const given = words.slice(spec.name.split(' ').length);
   const args = spec.args ?? [];
@@ -106,18 +106,18 @@ async function candidates(
   const { operands, options, settings } = invocation;
   // Avoid the `home` getter, which may prompt for a password.
   const home = await findHome({ ...options, ...values });
-  return valuesOf(spec, arg, given[0], { operands, options, settings, home });
+  return valuesOf(spec, arg, given[0], { operands, options, settings, home, cli });
 }
 
 /** Splits the words into positional words, option values, and the option whose value comes next. */
-function wordsOf(before: readonly string[]) {
+function wordsOf(cli: Cli, before: readonly string[]) {
   let words: string[] = [];
   const values: Record<string, string> = {};
   let isValue: OptionSpec | undefined;
   for (const word of before) {
     if (isValue !== undefined) values[longFlag(isValue).slice(2)] = word;
     else if (!word.startsWith('-')) words = withoutSynonym([...words, word]);
-    const options = [...(commandOf(words)?.options ?? []), ...GLOBAL_OPTIONS];
+    const options = [...(commandOf(cli, words)?.options ?? []), ...cli.globalOptions];
     const option = options.find(({ flags }) => flags.split(/[ ,]+/).includes(word));
     isValue = isValue === undefined && option?.flags.includes('<') === true ? option : undefined;
   }
@@ -125,19 +125,19 @@ function wordsOf(before: readonly string[]) {
 }
 
 /** Finds the command with the longest name that is a prefix of these words. */
-const commandOf = (words: readonly string[]): CommandSpec | undefined =>
-  COMMANDS.filter(({ name }) => `${words.join(' ')} `.startsWith(`${name} `)).toSorted(
-    (one, other) => other.name.length - one.name.length,
-  )[0];
+const commandOf = ({ commands }: Cli, words: readonly string[]): CommandSpec | undefined =>
+  commands
+    .filter(({ name }) => `${words.join(' ')} `.startsWith(`${name} `))
+    .toSorted((one, other) => other.name.length - one.name.length)[0];
 
 /** Lists the top-level commands, or the subcommands of a group. */
-function nextWords(words: readonly string[]): readonly Candidate[] {
+function nextWords({ commands, groups }: Cli, words: readonly string[]): readonly Candidate[] {
   const start = words.map((word) => `${word} `).join('');
-  return inOrder(COMMANDS)
+  return commands
     .filter((spec) => isShown(spec) && spec.name.startsWith(start))
     .flatMap(({ name, summary }) => {
       const [word = '', ...more] = name.slice(start.length).split(' ');
-      const about = more.length > 0 ? (GROUPS[word] ?? '') : summary;
+      const about = more.length > 0 ? (groups[word] ?? '') : summary;
       const names = words.length === 0 ? [word, ...synonymsOf(word)] : [word];
       return names.map((one): Candidate => [one, about]);
     });
@@ -153,11 +153,12 @@ async function valuesOf(
   app: string | undefined,
   invocation: Omit<Invocation, 'args' | 'out'>,
 ): Promise<readonly Candidate[]> {
+  const { cli } = invocation;
   const key = arg.name.replaceAll(/[^a-z]/g, '');
-  if (name === 'help') return nextWords([]);
+  if (name === 'help') return nextWords(cli, []);
   if (name === 'completion') return Object.keys(SCRIPTS).map((shell) => [shell, '']);
   const [, named] = /from `mesh ([a-z ]+)`/.exec(arg.summary) ?? [];
-  const list = COMMANDS.find((spec) => spec.name === (key === 'app' ? 'status' : named));
+  const list = cli.commands.find((spec) => spec.name === (key === 'app' ? 'status' : named));
   if (list === undefined) return [];
   setTimeout(() => process.exit(), ANSWER_MS).unref();
   let rows: unknown;

@@ -1,18 +1,17 @@
 import type { Command } from 'commander';
 import type { Run } from '../../command.ts';
 import { nearest } from '../../../../machines/kernel/did-you-mean.ts';
+import { release } from '../../../system/version.ts';
 import { cliError } from '../../errors.ts';
 import { insteadOf, withoutSynonym } from '../../other-words.ts';
 
 /** Prints the same text as `mesh COMMAND --help`, or the overview if no command is given. */
-export const run: Run = async ({ args, out }) => {
+export const run: Run = async ({ args, out, cli }) => {
   if (args['command'] === undefined) {
-    const { overview } = await import('../../overview.ts');
-    out.data({ help: overview() }, ({ help }) => help);
+    out.data({ help: cli.overview() }, ({ help }) => help);
     return;
   }
-  const { buildProgram } = await import('../../program.ts');
-  let command = buildProgram({ json: false, onResult: () => undefined, onOutput: () => out });
+  let command = cli.parser();
   const words = [args['command'], args['subcommand']].filter((word) => word !== undefined);
   for (const word of withoutSynonym(words)) {
     const found = command.commands.find((known) => known.name() === word);
@@ -25,7 +24,6 @@ export const run: Run = async ({ args, out }) => {
 };
 
 export const version: Run = async ({ out }) => {
-  const { release } = await import('../../../system/version.ts');
   out.data({ version: release() }, ({ version }) => version);
 };
 

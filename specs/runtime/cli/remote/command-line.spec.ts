@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import { CLI } from '../../../../runtime/cli/program.ts';
 import { parseCommandLine } from '../../../../runtime/cli/remote/command-line.ts';
 
 describe('parseCommandLine', () => {
@@ -30,9 +31,9 @@ describe('parseCommandLine', () => {
       ['env', 'set', '--', 'shop', 'A=1'],
     ],
   ])('writes %j with the same meaning', (args, written) => {
-    const line = parseCommandLine(args);
+    const line = parseCommandLine(args, CLI);
     expect(line?.with(line.operands, {})).toEqual(written);
-    const again = parseCommandLine(written);
+    const again = parseCommandLine(written, CLI);
     expect([again?.name, again?.operands, again?.options]).toEqual([
       line?.name,
       line?.operands,
@@ -41,7 +42,7 @@ describe('parseCommandLine', () => {
   });
 
   it('finds the files that it names, and writes others in their place', () => {
-    const line = parseCommandLine(['trust', 'add', 'alice.pub', '--app', 'shop']);
+    const line = parseCommandLine(['trust', 'add', 'alice.pub', '--app', 'shop'], CLI);
     expect(line?.files).toEqual([{ path: 'alice.pub', at: 0 }]);
     expect(line?.with(['/there/alice.pub'], { app: undefined })).toEqual([
       'trust',
@@ -49,12 +50,15 @@ describe('parseCommandLine', () => {
       '--',
       '/there/alice.pub',
     ]);
-    const secret = parseCommandLine(['secret', 'set', 'shop', 'KEY', '--from-file', 'key.pem']);
+    const secret = parseCommandLine(
+      ['secret', 'set', 'shop', 'KEY', '--from-file', 'key.pem'],
+      CLI,
+    );
     expect(secret?.files).toEqual([{ path: 'key.pem', at: 'fromFile' }]);
   });
 
   it('leaves to the other machine what is unknown here, or asks for help', () => {
     for (const args of [['fly'], ['ps', '--unheard-of'], ['run'], ['--version'], ['run', '--help']])
-      expect(parseCommandLine(args)).toBeUndefined();
+      expect(parseCommandLine(args, CLI)).toBeUndefined();
   });
 });

@@ -9,6 +9,7 @@ import {
 } from '../../../../../runtime/cli/commands/access/allowed-commands.ts';
 import { quoted } from '../../../../../runtime/cli/output/format.ts';
 import { COMMANDS, GLOBAL_OPTIONS } from '../../../../../runtime/cli/command-table.ts';
+import { CLI } from '../../../../../runtime/cli/program.ts';
 import { parseCommandLine } from '../../../../../runtime/cli/remote/command-line.ts';
 import { seeded } from '../../../../support/seeded.ts';
 
@@ -20,7 +21,7 @@ const DIGEST = '3f2a91bc'.repeat(8);
 /** What `mesh` is run with, or why it is not. */
 function outcomeOf(person: Parameters<typeof requestIn>[0], line: string): string {
   try {
-    const request = requestIn(person, wordsIn(line));
+    const request = requestIn(person, wordsIn(line), CLI);
     if (request.kind === 'git') return `${request.service} ${request.app}`;
     return request.kind === 'help' ? 'help' : request.argv.join(' ');
   } catch (error) {
@@ -228,12 +229,12 @@ describe('requestIn, with random words,', { tags: ['slow'] }, () => {
       words.splice(next() < 0.8 ? 0 : 1, 0, pick(names));
       let request;
       try {
-        request = requestIn(alice, ['mesh', ...words]);
+        request = requestIn(alice, ['mesh', ...words], CLI);
       } catch (error) {
         expect(error, words.join(' ')).toBeInstanceOf(CodedError);
         continue;
       }
-      const line = request.kind === 'mesh' ? parseCommandLine(request.argv) : undefined;
+      const line = request.kind === 'mesh' ? parseCommandLine(request.argv, CLI) : undefined;
       if (line === undefined) continue;
       taken += 1;
       const allowed = ALLOWED.get(line.name);
