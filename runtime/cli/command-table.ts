@@ -55,16 +55,16 @@ export const GROUPS: Readonly<Record<string, string>> = {
 
 /** Top-level commands by topic. The help shows the topics in this order. */
 export const TOPICS: Readonly<Record<string, readonly string[]>> = {
+  Actors: ['inspect', 'machine', 'tour', 'tree', 'send', 'journal', 'cluster'],
   Apps: ['run', 'status', 'ps', 'logs', 'history', 'rollback', 'restart', 'scale', 'stop', 'rm'],
   'Manage apps': ['exec', 'env', 'secret', 'db', 'data', 'backup', 'restore', 'job', 'init', 'git'],
   Projects: ['apply', 'export', 'convert'],
   Servers: ['up', 'dev', 'upgrade', 'service', 'setup', 'invite', 'node', 'leave'],
-  Monitoring: ['inspect', 'top', 'traffic', 'notify'],
-  Actors: ['tree', 'machine', 'journal', 'cluster', 'send'],
+  Monitoring: ['top', 'traffic', 'notify'],
   Packages: ['build', 'verify', 'publish', 'keygen', 'trust'],
   Security: ['access', 'coordinator', 'cert'],
   Gossip: ['msg', 'peer', 'relay', 'group', 'sync'],
-  Help: ['help', 'tour', 'explain', 'doctor', 'completion'],
+  Help: ['help', 'explain', 'doctor', 'completion'],
 };
 
 /** Returns the help topic of a top-level command. */

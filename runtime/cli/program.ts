@@ -112,7 +112,9 @@ interface ProgramOptions {
 /** Builds the commander program from the command table. */
 function buildProgram(options: ProgramOptions): Command {
   const program = new Command('mesh')
-    .description('Run your apps on your own Linux servers.')
+    .description(
+      'An actor runtime for XState, with OTP-style supervision.\nIt also deploys apps on your own Linux servers.',
+    )
     .option('-V, --version', 'print the version')
     .on('option:version', () => {
       process.stdout.write(`${release()}\n`);

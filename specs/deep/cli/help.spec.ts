@@ -33,6 +33,18 @@ describe('mesh', () => {
     expect(alone.stderr).toContain(help.stdout);
   });
 
+  it.each(['help', '--help'])(
+    'introduces an actor runtime and lists actors first in %s',
+    async (word) => {
+      using dir = scratch();
+      const { stdout } = await mesh([word], { cwd: dir.path });
+      expect(stdout).toMatch(/^(?:Usage: .*\n\n)?An actor runtime\b/);
+      const [before, actors] = stdout.split(/^ *(?:Actors|Apps)\b/m);
+      expect(before).not.toMatch(new RegExp(`^ *(?:${Object.keys(TOPICS).join('|')})\\b`, 'm'));
+      for (const name of ['inspect', 'machine', 'tour', 'tree']) expect(actors).toContain(name);
+    },
+  );
+
   it('has a topic for every command', () => {
     const known = Object.values(TOPICS).flat();
     const words = COMMANDS.filter(({ isHidden }) => !isHidden).map(
