@@ -41,7 +41,8 @@ import { withId } from './admin/operations-store.ts';
 import { createOperations } from './admin/operations.ts';
 import { SendQueue, eventText, idText, type Outgoing } from './send-queue.ts';
 import { Outcomes, type Post } from './outcomes.ts';
-import { eventOf, type OwnerHost } from './owner.ts';
+import { eventOf } from './messages.ts';
+import type { OwnerHost } from './owner.ts';
 import { findActors, overviewOf } from './records.ts';
 import { Replies } from './replies.ts';
 import {

@@ -11,7 +11,7 @@ import type { TreeScope } from '../supervisor.ts';
 import { Loop, type ClusterScope } from './loop.ts';
 import { DELETED, FINISHED, withId } from './admin/operations-store.ts';
 import { idText, type Outgoing } from './send-queue.ts';
-import { eventOf } from './owner.ts';
+import { eventOf } from './messages.ts';
 import { refuse } from './replies.ts';
 import {
   BATCH_MAX,

@@ -5,20 +5,18 @@
  * only after all its earlier work is committed, and a message is read again only if it was not
  * applied.
  */
-import type { AnyActor, EventObject } from 'xstate';
+import type { EventObject } from 'xstate';
 import { codeOf, type CodedError, type ErrorJson } from '../../machines/kernel/coded-error.ts';
-import { BACKOFF_DEFAULT } from '../child-spec.ts';
 import type { Child } from '../child.ts';
 import { Asks, type Asked } from '../delivery/asks.ts';
 import { sendToChild } from '../delivery/mailbox.ts';
 import type { Awaited } from '../durable/acknowledgements.ts';
 import type { Journal, JournalWrite } from '../durable/journal.ts';
 import type { Persistence } from '../durable/persistence.ts';
-import { fromEventJson } from '../durable/plain-json.ts';
 import { damaged } from '../durable/record.ts';
 import { storedLabel } from '../durable/state-label.ts';
 import { traceIn } from '../durable/stored-trace.ts';
-import { backoffDelayMs, type Supervisor, type TreeScope } from '../supervisor.ts';
+import type { Supervisor, TreeScope } from '../supervisor.ts';
 import { hasRunningPromise } from '../durable/xstate-durable.ts';
 import { STOP_SIGNAL } from '../xstate/shape.ts';
 import {
@@ -36,28 +34,27 @@ import { damageOf } from './damage.ts';
 import { clusterError } from './errors.ts';
 import { expireIdle, wakeTimeOf } from './expiry.ts';
 import { Indexer } from './admin/indexer.ts';
-import { keyOf, kindAt, placement, slotOf, type Kind } from './kind.ts';
+import { kindAt, placement, slotOf, type Kind } from './kind.ts';
 import { Loop, REMIND_MS, type ClusterScope } from './loop.ts';
 import {
   FINISHED,
   KILLS_PROCESS,
   PAUSED,
-  receiptToIn,
   type StoredCommand,
   type Target,
 } from './admin/operations-store.ts';
 import { LETTER_CHARS_MAX, letterTooLarge } from './send-queue.ts';
+import { Loaded, type Pool } from './loaded-actor.ts';
+import { eventOf, fillsBatch, receiptAddressOf } from './messages.ts';
 import { pageOf, pagesOf } from './pages.ts';
 import { ATTEMPTS_MAX, CrashIsolation } from './crash-isolation.ts';
-import { entryOf, outlookOf, type Outlook } from './records.ts';
+import { entryOf, outlookOf, validTime } from './records.ts';
 import { isSameState } from './same-state.ts';
 import {
   ANSWER_SLOT,
-  BATCH_CHARS_MAX,
   BATCH_MAX,
   EVERYBODY,
   LOCAL_SLOT,
-  MAIL_MAX,
   REFUSAL_SUFFIX,
   SLOTS,
   type Changes,
@@ -71,16 +68,6 @@ import {
 } from './store.ts';
 import { ReleaseScan } from './release-scan.ts';
 
-/**
- * An actor that has never saved a state has its messages dead-lettered after this many failed
- * starts (about a minute).
- */
-const STARTS_MAX = 11;
-/**
- * An actor is suspended after this many consecutive crashes while handling the result of a
- * successful call.
- */
-const RESULT_FAILURES_MAX = 3;
 /** The delay before rechecking an actor that could not sleep. */
 const BUSY_MS = 1000;
 /** The polling interval for commands, in case a hint is lost. */
@@ -104,46 +91,6 @@ export interface OwnerHost {
 
 /** Returns the time at which a message was stored, on this process's wall clock. */
 type StoredMs = (letter: StoredLetter) => number;
-
-/** The actors of one kind in this process. */
-interface Pool {
-  readonly kind: Kind;
-  readonly survey: ReleaseScan;
-  readonly indexer: Indexer;
-  supervisor: Supervisor | undefined;
-  /** Ordered by last message, least recent first. */
-  readonly actors: Set<Loaded>;
-}
-
-/** An actor whose record is in memory. */
-interface Loaded {
-  readonly path: string;
-  readonly pool: Pool;
-  readonly slot: number;
-  /** The newest record, committed or not. Undefined if the actor has never had one. */
-  record: string | null | undefined;
-  rev: number;
-  outlook: Outlook;
-  /** The wake time in its row, which for an idle actor is its expiry. */
-  wakeAtMs: number | null;
-  expiresAtMs: number | null;
-  /** The label of the newest record. Undefined until the first write. */
-  state: string | undefined;
-  child: Child | undefined;
-  /** `startedMs` and `sleepAtMs` are monotonic times. */
-  startedMs: number;
-  sleepAtMs: number;
-  /** Consecutive failures. */
-  failures: number;
-  resultFailures: number;
-  failure: string;
-  /** The actor finished during its start, so a fresh start could not handle a message either. */
-  endsAtOnce: boolean;
-  /**
-   * This many messages are delivered one per turn, to find the one whose result cannot be written.
-   */
-  suspects: number;
-}
 
 export class Owner {
   readonly node: number;
@@ -268,7 +215,7 @@ export class Owner {
     this.#loop.stop();
     this.#commits.stop();
     this.#probation.stop();
-    for (const actor of this.#actors.values()) this.#end(actor);
+    for (const actor of this.#actors.values()) actor.stop();
     this.#persistence.close();
   }
 
@@ -382,7 +329,7 @@ export class Owner {
     for (const { actors } of this.#pools.values())
       nextMs = Math.min(nextMs, actors.values().next().value?.sleepAtMs ?? Infinity);
     let dueMs = this.#dueMs;
-    for (const actor of this.#overdue) dueMs = Math.min(dueMs, overdueSince(actor));
+    for (const actor of this.#overdue) dueMs = Math.min(dueMs, actor.overdueSinceMs);
     return Math.min(pollMs, nextMs - clock.monotonicNow(), dueMs - clock.now());
   }
 
@@ -470,7 +417,7 @@ export class Owner {
     const command = JSON.parse(text) as Command;
     const { rev = 0, heldCode = null } = row ?? {};
     const old = rev > 0 ? row?.record : undefined;
-    const actor = this.#loaded(pool, path, row, row && damageOf(kind, row));
+    const actor = new Loaded(this.#host.tree, pool, path, row, row && damageOf(kind, row));
     const { result, record } = decide(kind, { path, record: old, rev, heldCode }, command, nowMs);
     const slot = slotOf(kind, path);
     const changes =
@@ -525,7 +472,7 @@ export class Owner {
     for (const actor of this.#overdue) {
       const isRunning = actor.child?.status === 'running' && !this.#leaving.has(actor);
       if (isRunning) actor.child?.durable?.fireOverdue(firstMs.get(actor.path) ?? unreadMs);
-      if (!isRunning || overdueSince(actor) === Infinity) this.#overdue.delete(actor);
+      if (!isRunning || actor.overdueSinceMs === Infinity) this.#overdue.delete(actor);
     }
   }
 
@@ -716,7 +663,7 @@ export class Owner {
 
   #load(pool: Pool, path: string, row: LoadedRow | undefined): void {
     const damage = row && damageOf(pool.kind, row);
-    const actor = this.#loaded(pool, path, row, damage);
+    const actor = new Loaded(this.#host.tree, pool, path, row, damage);
     this.#actors.set(path, actor);
     if (damage) {
       this.#quarantine(path, row.record ?? '', damage.code);
@@ -741,57 +688,16 @@ export class Owner {
     this.#commits.next(record.length).quarantined.push({ path, record, code });
   }
 
-  /** An actor with a corrupt record starts from scratch. */
-  #loaded(pool: Pool, path: string, row: LoadedRow | undefined, damage?: CodedError): Loaded {
-    const record = damage ? undefined : row?.record;
-    return {
-      path,
-      pool,
-      slot: slotOf(pool.kind, path),
-      record,
-      // Start above the revision of any earlier actor with this key that cleanup has deleted.
-      rev: row?.rev ?? Math.floor(this.#scope.clock.now()) * 1000,
-      outlook: outlookOf(pool.kind, record),
-      wakeAtMs: validTime(row?.wakeAtMs),
-      expiresAtMs: row?.expiresAtMs ?? null,
-      state: undefined,
-      child: undefined,
-      startedMs: 0,
-      sleepAtMs: 0,
-      failures: 0,
-      resultFailures: 0,
-      failure: '',
-      endsAtOnce: false,
-      suspects: 0,
-    };
-  }
-
   #start(actor: Loaded): void {
-    const { kind, supervisor } = actor.pool;
+    const { supervisor } = actor.pool;
     if (this.#isStopped || supervisor?.status !== 'running') return;
-    if (this.#backingOff.has(actor) || this.#held.has(actor) || endOf(actor) !== undefined) return;
-    const child = supervisor.add(kind.template, keyOf(kind, actor.path));
-    actor.child = child;
-    actor.startedMs = this.#scope.clock.monotonicNow();
-    const unwatch = supervisor.scope.watchers.add(actor.path, ({ type, reason }) => {
-      if (type !== 'down') return;
-      unwatch();
-      actor.child = undefined;
-      if (reason?.type === 'error') this.#crashed(actor, child, reason.cause);
+    if (this.#backingOff.has(actor) || this.#held.has(actor) || actor.end !== undefined) return;
+    actor.start(supervisor, (child, cause) => {
+      const fatal = actor.countCrash(child, cause);
+      if (fatal) this.#hold(actor, child, fatal);
+      else this.#backingOff.set(actor, actor.backOff(child, cause?.message ?? ''));
+      this.#loop.wake();
     });
-    child.incarnation = child.restarts = actor.failures;
-    child.isRestart = actor.failures > 0;
-    child.waiters = [({ type }) => type === 'failed' && supervisor.remove(child)];
-    child.launch();
-    actor.endsAtOnce = child.cell?.exit?.type === 'normal';
-  }
-
-  #crashed(actor: Loaded, child: Child, cause: ErrorJson | undefined): void {
-    actor.resultFailures = child.durable?.hasPendingResult ? actor.resultFailures + 1 : 0;
-    if (cause?.code === 'MESH_ERR_JOURNAL_SNAPSHOT_HELD') this.#hold(actor, child, cause);
-    else if (actor.resultFailures < RESULT_FAILURES_MAX)
-      this.#backOff(actor, child, cause?.message ?? '');
-    else this.#hold(actor, child, resultCrashes(actor.path, cause?.message ?? '').toJSON());
   }
 
   /**
@@ -807,23 +713,6 @@ export class Owner {
     this.#commits.next(0).holds.push({ path, slot, code, reason: storedReason(reason) });
     this.#held.add(actor);
     this.#host.tree.reports.tell(child, 'set_aside', () => ({ suspended: cause, cause }));
-    this.#loop.wake();
-  }
-
-  #backOff(actor: Loaded, child: Child, failure: string): void {
-    const { random, clock, reports } = this.#host.tree;
-    const { backoff = BACKOFF_DEFAULT } = actor.pool.kind.template;
-    const { resetAfterMs = BACKOFF_DEFAULT.resetAfterMs } = backoff;
-    const nowMs = clock.monotonicNow();
-    if (nowMs - actor.startedMs >= resetAfterMs) actor.failures = 0;
-    // Without a `backoff` in the spec, the first restart is immediate.
-    const isAtOnce = backoff === BACKOFF_DEFAULT && actor.failures === 0;
-    const delayMs = isAtOnce ? 0 : backoffDelayMs(backoff, actor.failures, random);
-    const attempt = ++actor.failures;
-    actor.failure = failure;
-    if (delayMs > 0) reports.tell(child, 'backoff', () => ({ delayMs, attempt }));
-    this.#backingOff.set(actor, nowMs + delayMs);
-    this.#loop.wake();
   }
 
   /**
@@ -850,11 +739,11 @@ export class Owner {
       if (!actor || postponed.has(actor)) continue;
       const { child } = actor;
       if (!child?.cell || child.cell.exit) {
-        const end = endOf(actor);
+        const end = actor.end;
         if (end !== undefined) this.#deadLetter(letter, end);
         continue;
       }
-      if (child.status === 'stopping' || overdueSince(actor) <= storedMs(letter)) {
+      if (child.status === 'stopping' || actor.overdueSinceMs <= storedMs(letter)) {
         postponed.add(actor);
         continue;
       }
@@ -938,7 +827,7 @@ export class Owner {
 
   async #sleep(actors: readonly Loaded[]): Promise<void> {
     if (actors.length === 0) return;
-    for (const actor of actors) this.#end(actor);
+    for (const actor of actors) actor.stop();
     await this.settled();
     for (const actor of actors) {
       this.#persistence.forget(actor.path);
@@ -950,23 +839,6 @@ export class Owner {
       actor.pool.actors.delete(actor);
       this.#dueMs = Math.min(this.#dueMs, actor.outlook.wakeAtMs ?? actor.wakeAtMs ?? Infinity);
     }
-  }
-
-  /**
-   * Stops an actor immediately and without `mesh.stop`, because it will continue later or
-   * elsewhere.
-   */
-  #end({ child, path }: Loaded): void {
-    if (!child?.cell) return;
-    const { host, queue, stray } = this.#host.tree;
-    const { cell } = child;
-    queue.alone(() => {
-      child.enter('stopping');
-      child.durable?.leave();
-      const error = cell.exit ? undefined : host.stop(cell);
-      if (error !== undefined) stray(path, child.incarnation, error);
-      child.supervisor.childEnded(child, { type: 'shutdown' });
-    });
   }
 
   /** The journal for the keyed supervisors' ledger. An event's ID is the `seq` of its message. */
@@ -1078,72 +950,19 @@ export class Owner {
   }
 }
 
-/** Whether more messages may be waiting. A store may count bytes, and one character takes up to three. */
-const fillsBatch = (letters: readonly StoredLetter[]): boolean =>
-  letters.length === MAIL_MAX ||
-  3 * letters.reduce((sum, { event }) => sum + event.length, 0) >= BATCH_CHARS_MAX;
-
-/** A corrupt row can hold NaN or text, which would spoil every minimum that it is part of. */
-const validTime = (ms: number | null = null): number | null => (Number.isFinite(ms) ? ms : null);
-
-function receiptAddressOf({ path, event }: StoredLetter): string | undefined {
-  const local = receiptToIn(event);
-  return local && path.slice(0, path.indexOf('/')) + local;
-}
-
 const unknown = (paths: Iterable<string>) => Array.from(paths, (path) => ({ path, rev: -1 }));
 
 const storedReason = (text: string): string =>
   text.slice(0, REASON_CHARS_MAX).replaceAll(/[\p{Cc}\p{Cs}]/gu, ' ');
 
-/** Returns the due time of the actor's first overdue timer, or Infinity if there is none. */
-const overdueSince = ({ child }: Loaded): number => child?.durable?.overdue[0]?.dueAtMs ?? Infinity;
-
 const earliestOf = (times: ReadonlyMap<Loaded, number>): number =>
   times.values().reduce((a, b) => Math.min(a, b), Infinity);
-
-/** Returns the reason why the actor accepts no more messages, or undefined if it still does. */
-function endOf({
-  pool,
-  outlook,
-  record,
-  failures,
-  failure,
-  endsAtOnce,
-}: Loaded): string | undefined {
-  const { restart, resume } = pool.kind.template;
-  if (record === undefined) return failures >= STARTS_MAX ? failure : undefined;
-  const isOver = outlook.isFinished && restart !== 'permanent' && !resume.beginAnew;
-  return isOver || endsAtOnce ? FINISHED : undefined;
-}
-
-/** Returns undefined for a corrupt row. */
-export function eventOf(
-  { event }: Pick<StoredLetter, 'event'>,
-  { host }: TreeScope,
-): EventObject | undefined {
-  try {
-    const system = host.system as AnyActor['system'];
-    const found = fromEventJson(event, (path) => system.get(path)) as EventObject;
-    return typeof found.type === 'string' ? found : undefined;
-  } catch {
-    // The caller turns the message into a dead letter.
-    return undefined;
-  }
-}
 
 const versionOlder = ({ path, tag }: Kind, found: string): CodedError =>
   clusterError(
     'MESH_ERR_CLUSTER_VERSION_OLDER',
     `Messages for actors of ${path} are waiting: ${found ? `version ${found}` : 'a newer program'} has ` +
       `written their state, but this process has version ${tag.version ?? 'none'}.`,
-    { details: { path } },
-  );
-
-const resultCrashes = (path: string, failure: string): CodedError =>
-  clusterError(
-    'MESH_ERR_CLUSTER_RESULT_CRASHES',
-    `${path} is suspended because it keeps crashing while it handles the result of a successful call: ${failure}`,
     { details: { path } },
   );
 

@@ -46,6 +46,10 @@ const FINISHED: Outlook = { wakeAtMs: null, isFinished: true };
 /** A machine's record that does not match is idle, and does not need to be parsed. */
 const NOT_IDLE = /"(?:deadlines":\[|mail":\[|children":\{"|status":"done")/;
 
+/** A corrupt row can hold NaN or text, which would spoil every minimum that it is part of. */
+export const validTime = (ms: number | null = null): number | null =>
+  Number.isFinite(ms) ? ms : null;
+
 /** Lists in the record must be valid. See `damageOf`. */
 export function outlookOf({ template }: Kind, text: string | null | undefined): Outlook {
   if (text === null) return FINISHED;

@@ -7,7 +7,7 @@ import type { EventObject } from 'xstate';
 import type { Asks } from '../delivery/asks.ts';
 import type { TreeScope } from '../supervisor.ts';
 import { Loop, type ClusterScope } from './loop.ts';
-import { eventOf } from './owner.ts';
+import { eventOf } from './messages.ts';
 import {
   MAIL_MAX,
   RECEIPT_SUFFIX,

@@ -1,0 +1,155 @@
+/** A keyed actor whose record is in memory: how it starts, crashes, backs off and stops. */
+import type { CodedError, ErrorJson } from '../../machines/kernel/coded-error.ts';
+import { BACKOFF_DEFAULT } from '../child-spec.ts';
+import type { Child } from '../child.ts';
+import { backoffDelayMs, type Supervisor, type TreeScope } from '../supervisor.ts';
+import { clusterError } from './errors.ts';
+import { Indexer } from './admin/indexer.ts';
+import { keyOf, slotOf, type Kind } from './kind.ts';
+import { FINISHED } from './admin/operations-store.ts';
+import { outlookOf, validTime, type Outlook } from './records.ts';
+import type { LoadedRow } from './store.ts';
+import { ReleaseScan } from './release-scan.ts';
+
+/**
+ * An actor that has never saved a state has its messages dead-lettered after this many failed
+ * starts (about a minute).
+ */
+const STARTS_MAX = 11;
+/**
+ * An actor is suspended after this many consecutive crashes while handling the result of a
+ * successful call.
+ */
+const RESULT_FAILURES_MAX = 3;
+
+/** The actors of one kind in this process. */
+export interface Pool {
+  readonly kind: Kind;
+  readonly survey: ReleaseScan;
+  readonly indexer: Indexer;
+  supervisor: Supervisor | undefined;
+  /** Ordered by last message, least recent first. */
+  readonly actors: Set<Loaded>;
+}
+
+export class Loaded {
+  readonly path: string;
+  readonly pool: Pool;
+  readonly slot: number;
+  /** The newest record, committed or not. Undefined if the actor has never had one. */
+  record: string | null | undefined;
+  rev: number;
+  outlook: Outlook;
+  /** The wake time in its row, which for an idle actor is its expiry. */
+  wakeAtMs: number | null;
+  expiresAtMs: number | null;
+  /** The label of the newest record. Undefined until the first write. */
+  state: string | undefined;
+  child: Child | undefined;
+  /** A monotonic time, like `#startedMs`. */
+  sleepAtMs = 0;
+  /** Consecutive failures. */
+  failures = 0;
+  /** This many messages are delivered one per turn, to find the one whose result cannot be written. */
+  suspects = 0;
+  readonly #tree: TreeScope;
+  #startedMs = 0;
+  #resultFailures = 0;
+  #failure = '';
+  /** The actor finished during its start, so a fresh start could not handle a message either. */
+  #endsAtOnce = false;
+
+  /** An actor with a corrupt record starts from scratch. */
+  constructor(tree: TreeScope, pool: Pool, path: string, row?: LoadedRow, damage?: CodedError) {
+    this.#tree = tree;
+    this.path = path;
+    this.pool = pool;
+    this.slot = slotOf(pool.kind, path);
+    this.record = damage ? undefined : row?.record;
+    // Start above the revision of any earlier actor with this key that cleanup has deleted.
+    this.rev = row?.rev ?? Math.floor(tree.clock.now()) * 1000;
+    this.outlook = outlookOf(pool.kind, this.record);
+    this.wakeAtMs = validTime(row?.wakeAtMs);
+    this.expiresAtMs = row?.expiresAtMs ?? null;
+  }
+
+  /** The due time of the first overdue timer, or Infinity if there is none. */
+  get overdueSinceMs(): number {
+    return this.child?.durable?.overdue[0]?.dueAtMs ?? Infinity;
+  }
+
+  /** The reason why the actor accepts no more messages, or undefined if it still does. */
+  get end(): string | undefined {
+    const { restart, resume } = this.pool.kind.template;
+    if (this.record === undefined) return this.failures >= STARTS_MAX ? this.#failure : undefined;
+    const isOver = this.outlook.isFinished && restart !== 'permanent' && !resume.beginAnew;
+    return isOver || this.#endsAtOnce ? FINISHED : undefined;
+  }
+
+  start(supervisor: Supervisor, onCrash: (child: Child, cause?: ErrorJson) => void): void {
+    const { kind } = this.pool;
+    const child = supervisor.add(kind.template, keyOf(kind, this.path));
+    this.child = child;
+    this.#startedMs = this.#tree.clock.monotonicNow();
+    const unwatch = supervisor.scope.watchers.add(this.path, ({ type, reason }) => {
+      if (type !== 'down') return;
+      unwatch();
+      this.child = undefined;
+      if (reason?.type === 'error') onCrash(child, reason.cause);
+    });
+    child.incarnation = child.restarts = this.failures;
+    child.isRestart = this.failures > 0;
+    child.waiters = [({ type }) => type === 'failed' && supervisor.remove(child)];
+    child.launch();
+    this.#endsAtOnce = child.cell?.exit?.type === 'normal';
+  }
+
+  /** Returns the error for which to suspend the actor, or undefined if it may restart. */
+  countCrash(child: Child, cause: ErrorJson | undefined): ErrorJson | undefined {
+    this.#resultFailures = child.durable?.hasPendingResult ? this.#resultFailures + 1 : 0;
+    if (cause?.code === 'MESH_ERR_JOURNAL_SNAPSHOT_HELD') return cause;
+    if (this.#resultFailures < RESULT_FAILURES_MAX) return undefined;
+    return resultCrashes(this.path, cause?.message ?? '').toJSON();
+  }
+
+  /** Returns the monotonic time before which the crashed actor must not start again. */
+  backOff(child: Child, failure: string): number {
+    const { random, clock, reports } = this.#tree;
+    const { backoff = BACKOFF_DEFAULT } = this.pool.kind.template;
+    const { resetAfterMs = BACKOFF_DEFAULT.resetAfterMs } = backoff;
+    const nowMs = clock.monotonicNow();
+    if (nowMs - this.#startedMs >= resetAfterMs) this.failures = 0;
+    // Without a `backoff` in the spec, the first restart is immediate.
+    const isAtOnce = backoff === BACKOFF_DEFAULT && this.failures === 0;
+    const delayMs = isAtOnce ? 0 : backoffDelayMs(backoff, this.failures, random);
+    const attempt = ++this.failures;
+    this.#failure = failure;
+    if (delayMs > 0) reports.tell(child, 'backoff', () => ({ delayMs, attempt }));
+    return nowMs + delayMs;
+  }
+
+  /**
+   * Stops the actor immediately and without `mesh.stop`, because it will continue later or
+   * elsewhere.
+   */
+  stop(): void {
+    const { child, path } = this;
+    if (!child?.cell) return;
+    const { host, queue, stray } = this.#tree;
+    const { cell } = child;
+    queue.alone(() => {
+      child.enter('stopping');
+      child.durable?.leave();
+      const error = cell.exit ? undefined : host.stop(cell);
+      if (error !== undefined) stray(path, child.incarnation, error);
+      child.supervisor.childEnded(child, { type: 'shutdown' });
+    });
+  }
+}
+
+const resultCrashes = (path: string, failure: string): CodedError =>
+  clusterError(
+    'MESH_ERR_CLUSTER_RESULT_CRASHES',
+    `${path} is suspended because it keeps crashing while it handles the result of a successful call: ${failure}`,
+    { details: { path } },
+  );
