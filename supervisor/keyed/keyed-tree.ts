@@ -449,7 +449,7 @@ class KeyedTree extends RootedTree {
     for (const { slot, path } of letters)
       if (slot === ANSWER_SLOT) askers.add(this.#inboxAt(path));
       else if (slot === LOCAL_SLOT) this.#forwarder?.wake();
-      else owners.add(owner?.inboxes[slot] ?? inbox);
+      else owners.add(owner?.slots.inboxes[slot] ?? inbox);
     if (owners.delete(inbox)) owner?.wake();
     askers.delete(inbox);
     for (const other of owners) store.notify?.(other as number, 'mail');

@@ -43,6 +43,20 @@ export interface ClusterScope {
   posted(letters: readonly Letter[]): void;
 }
 
+/** Returns a function that reports a problem at most once per kind and `REMIND_MS`. */
+export function throttled(
+  scope: ClusterScope,
+  errorOf: (kind: Kind, detail: string) => CodedError,
+) {
+  const reportedMs = new Map<Kind, number>();
+  return (kind: Kind, detail = ''): void => {
+    const nowMs = scope.clock.monotonicNow();
+    if (nowMs - (reportedMs.get(kind) ?? -Infinity) < REMIND_MS) return;
+    reportedMs.set(kind, nowMs);
+    scope.report(errorOf(kind, detail));
+  };
+}
+
 /** The delays before restarts. They double, and start over after a minute without a crash. */
 export class Restarts {
   #crashes = 0;

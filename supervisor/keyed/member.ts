@@ -130,7 +130,7 @@ export class Member {
     if (announced !== this.#announced) store.notify?.(EVERYBODY, 'layout');
     this.#announced = announced;
     const seen = JSON.stringify(processes);
-    if (seen !== this.#seen) owner.rebalance();
+    if (seen !== this.#seen) owner.slots.rebalance();
     this.#seen = seen;
     if (leaseMs === Infinity) return Infinity;
 

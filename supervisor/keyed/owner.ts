@@ -34,8 +34,8 @@ import { damageOf } from './damage.ts';
 import { clusterError } from './errors.ts';
 import { expireIdle, wakeTimeOf } from './expiry.ts';
 import { Indexer } from './admin/indexer.ts';
-import { kindAt, placement, slotOf, type Kind } from './kind.ts';
-import { Loop, REMIND_MS, type ClusterScope } from './loop.ts';
+import { kindAt, slotOf, type Kind } from './kind.ts';
+import { Loop, throttled, type ClusterScope } from './loop.ts';
 import {
   FINISHED,
   KILLS_PROCESS,
@@ -46,6 +46,7 @@ import {
 import { LETTER_CHARS_MAX, letterTooLarge } from './send-queue.ts';
 import { Loaded, type Pool } from './loaded-actor.ts';
 import { eventOf, fillsBatch, receiptAddressOf } from './messages.ts';
+import { Slots, versionOlder } from './slots.ts';
 import { pageOf, pagesOf } from './pages.ts';
 import { ATTEMPTS_MAX, CrashIsolation } from './crash-isolation.ts';
 import { entryOf, outlookOf, validTime } from './records.ts';
@@ -53,16 +54,13 @@ import { isSameState } from './same-state.ts';
 import {
   ANSWER_SLOT,
   BATCH_MAX,
-  EVERYBODY,
   LOCAL_SLOT,
   REFUSAL_SUFFIX,
   SLOTS,
   type Changes,
   type ClusterStore,
-  type Layout,
   type LoadedRow,
   type Selection,
-  type Slot,
   type StoredLetter,
   type Written,
 } from './store.ts';
@@ -94,8 +92,7 @@ type StoredMs = (letter: StoredLetter) => number;
 
 export class Owner {
   readonly node: number;
-  /** The inbox of each slot's owner, as last seen. */
-  inboxes: (number | undefined)[] = [];
+  readonly slots: Slots;
   readonly #scope: ClusterScope;
   readonly #host: OwnerHost;
   readonly #loop: Loop;
@@ -103,6 +100,8 @@ export class Owner {
   readonly #persistence: Persistence;
   readonly #probation: CrashIsolation<Loaded>;
   readonly #pools: ReadonlyMap<Kind | undefined, Pool>;
+  readonly #reportFull: (kind: Kind) => void;
+  readonly #reportLarge: (kind: Kind, path: string) => void;
   readonly #actors = new Map<string, Loaded>();
   /**
    * Crashed actors, and when their backoff expires. Their messages stay in the store. Suspects wait
@@ -121,19 +120,13 @@ export class Owner {
    * expires. They receive no messages.
    */
   readonly #leaving = new Map<Loaded, number>();
-  /** The version of each owned slot. */
-  readonly #owned = new Map<number, string>();
   /** The steps of this turn whose senders wait for a receipt, by the `seq` of their message. */
   readonly #receipts = new Map<string, { readonly to: string; readonly isHandled: boolean }>();
-  readonly #reportedMs = new Map<string, number>();
-  #mask = new Uint8Array();
-  #moves = 0;
   /**
    * Set after a write that may have restored parked messages, until they are consumed. A former
    * primary would show only the newer messages, so reads must prove that they include this write.
    */
   #unparked: Written | undefined;
-  #isBalanced = true;
   /**
    * No sleeping actor is due before this wall-clock time. Only the owner changes their timers, so
    * it need not poll.
@@ -151,6 +144,8 @@ export class Owner {
     this.node = node;
     this.#scope = scope;
     this.#host = host;
+    this.#reportFull = throttled(scope, awakeFull);
+    this.#reportLarge = throttled(scope, recordLarge);
     const onCommitted = (changes: Changes): void => {
       this.#commits.discard(host.committed(changes));
       const isStopping = this.#pools.values().some((pool) => pool.supervisor?.isEnding);
@@ -158,6 +153,12 @@ export class Owner {
       if (this.#isCrowded || isStopping || isWatching) this.wake();
     };
     this.#commits = new Commits(scope, node, onCommitted, onLost);
+    this.#loop = new Loop(
+      scope,
+      'delivery',
+      () => this.#turn(),
+      () => onLost('crashed'),
+    );
     this.#probation = new CrashIsolation(scope, this.#commits, node);
     this.#pools = new Map(
       scope.kinds.map((kind) => {
@@ -166,16 +167,17 @@ export class Owner {
         return [kind, { kind, survey, indexer, supervisor: undefined, actors: new Set() }];
       }),
     );
+    this.slots = new Slots(scope, this.#loop, node, {
+      runs: (kind) => this.#pools.get(kind)?.supervisor !== undefined,
+      adopt: (owned) => this.#adopt(owned),
+      busySlots: () => new Set(this.#leaving.keys().map(({ slot }) => slot)),
+      moved: () => this.#markUnparked(),
+      inherit: (taken, attempts) => this.#probation.inherit(taken, attempts),
+    });
     this.#persistence = host.createLedger(this.#journal(), (path) => {
       this.#overdue.add(this.#actors.get(path) as Loaded);
       this.wake();
     });
-    this.#loop = new Loop(
-      scope,
-      'delivery',
-      () => this.#turn(),
-      () => onLost('crashed'),
-    );
   }
 
   get awake(): number {
@@ -194,11 +196,6 @@ export class Owner {
   /** Signals that there may be new commands. */
   readCommands(): void {
     this.#commandsMs = 0;
-    this.#loop.wake();
-  }
-
-  rebalance(): void {
-    this.#isBalanced = false;
     this.#loop.wake();
   }
 
@@ -232,7 +229,7 @@ export class Owner {
     const durable = actor?.child?.durable;
     // A refusal puts the actor to sleep, which must not interrupt its work.
     const isIdle = actor && this.#canSleep(actor) && !this.#leaving.has(actor);
-    const isCurrent = actor && this.#owned.get(actor.slot) === (actor.pool.kind.tag.version ?? '');
+    const isCurrent = actor && this.slots.isCurrent(actor.slot, actor.pool.kind);
     if (durable && isIdle && isCurrent && clock.monotonicNow() >= this.#directFromMs) {
       request.onRefused = () => (durable.isDiscarded = true);
       this.#keepAwake(actor, clock.monotonicNow() + actor.pool.kind.sleepAfterMs);
@@ -261,8 +258,8 @@ export class Owner {
     const { store, clock, pollMs } = this.#scope;
     if (this.#leaving.size > 0) await this.#dismiss([]);
     for (const pool of this.#pools.values()) await this.#attach(pool);
-    if (!this.#isBalanced) await this.#balance();
-    if (this.#owned.size === 0) return earliestOf(this.#leaving) - clock.monotonicNow();
+    if (!this.slots.isBalanced) await this.slots.balance();
+    if (this.slots.isEmpty) return earliestOf(this.#leaving) - clock.monotonicNow();
 
     while (this.#commandsMs <= clock.monotonicNow()) await this.#obey();
     const indexer = this.#pools.values().find((pool) => !pool.indexer.isDone)?.indexer;
@@ -305,7 +302,7 @@ export class Owner {
       applied = await this.#deliver(letters, storedMs);
       if (this.#unparked && applied > 0 && applied === letters.length) {
         const isAll = selection.except.length === 0 && !fillsBatch(letters);
-        if (isAll && this.#mask.every((bit, slot) => bit === selection.slots[slot]))
+        if (isAll && this.slots.mask.every((bit, slot) => bit === selection.slots[slot]))
           this.#unparked = undefined;
       }
     }
@@ -319,7 +316,7 @@ export class Owner {
       !fillsBatch(letters);
     if (wanted.size > 0 && !isLone) return 0;
     // Slots that were just acquired have not been read yet.
-    if (this.#isBalanced) this.#probation.caughtUp();
+    if (this.slots.isBalanced) this.#probation.caughtUp();
 
     let nextMs = Math.min(
       earliestOf(this.#backingOff),
@@ -356,7 +353,7 @@ export class Owner {
   async #obey(): Promise<void> {
     const { store, clock, kinds, pollMs } = this.#scope;
     this.#commandsMs = clock.monotonicNow() + Math.max(pollMs, COMMANDS_MS);
-    const all = await this.#loop.retry('Reading commands', () => store.commands(this.#mask));
+    const all = await this.#loop.retry('Reading commands', () => store.commands(this.slots.mask));
     if (all.length === 0) return;
     const batch = new Map(all.toReversed().map((one) => [one.path, one]));
     await this.#skipTooRecent(batch);
@@ -389,13 +386,13 @@ export class Owner {
       await this.#commits.settled;
     }
     await this.#commits.settled;
-    this.#unparked = this.#written;
+    this.#markUnparked();
     this.#dueMs = 0;
     this.#commandsMs = 0;
   }
 
-  get #written(): Written {
-    return { node: this.node, commits: this.#commits.count, moves: this.#moves };
+  #markUnparked(): void {
+    this.#unparked = { node: this.node, commits: this.#commits.count, moves: this.slots.moves };
   }
 
   async #skipTooRecent(commands: Map<string, StoredCommand>): Promise<void> {
@@ -491,7 +488,7 @@ export class Owner {
     }
     await this.#sleep(ready);
     // Their slots can now be released.
-    if (ready.length > 0) this.#isBalanced = false;
+    if (ready.length > 0) this.slots.isBalanced = false;
   }
 
   /** Attaches the pool to the current incarnation of its supervisor. */
@@ -509,65 +506,19 @@ export class Owner {
     supervisor.scope = { ...this.#host.tree, persistence: this.#persistence, asks };
   }
 
-  /**
-   * Releases slots that belong to other processes, and acquires free slots that belong to this one.
-   */
-  async #balance(): Promise<void> {
-    const { store } = this.#scope;
-    this.#isBalanced = true;
-    const layout = await this.#loop.retry('Reading slots', () => store.layout());
-    const { take, give: unwanted } = this.#adopt(layout);
-    // The next owner of a slot must see the latest state of its actors.
-    await this.#dismiss([...this.#actors.values()].filter(({ slot }) => !this.#owned.has(slot)));
-    const busy = new Set(this.#leaving.keys().map(({ slot }) => slot));
-    const give = unwanted.filter((slot) => !busy.has(slot));
-    if (take.length + give.length === 0) return;
-    const move = { node: this.node, number: ++this.#moves, take, give };
-    await this.#loop.retry('Moving slots', () => store.move(move));
-    this.#unparked = this.#written;
-    store.notify?.(EVERYBODY, 'layout');
-    if (take.length > 0)
-      this.#probation.inherit(take, await this.#loop.retry('Moving slots', () => store.attempts()));
-    this.rebalance();
-  }
-
-  #adopt({ processes, slots }: Layout): { take: Slot[]; give: number[] } {
-    const inboxes = new Map<number | null, number>(processes.map((one) => [one.node, one.inbox]));
-    const take: Slot[] = [];
-    const give: number[] = [];
-    this.#owned.clear();
-    this.#mask = new Uint8Array(
-      Math.max(0, ...this.#scope.kinds.map((one) => one.firstSlot)) + SLOTS,
-    );
+  #adopt(owned: ReadonlyMap<number, string>): Promise<void> {
     this.#dueMs = 0;
     this.#commandsMs = 0;
-    for (const { kind, supervisor } of this.#pools.values()) {
-      const ownerOf = placement(kind, processes);
-      const isOffered = supervisor && ownerOf({ slot: 0, owner: null, version: '' }) !== undefined;
-      for (const one of slots) {
-        const { slot, owner, version } = one;
-        if (slot < kind.firstSlot || slot >= kind.firstSlot + SLOTS) continue;
-        this.inboxes[slot] = inboxes.get(owner);
-        const wanted = ownerOf(one);
-        if (wanted === undefined && isOffered) this.#reportThrottled(kind, versionOlder, version);
-        if (wanted !== this.node) {
-          if (owner === this.node && inboxes.has(owner)) give.push(slot);
-        } else if (owner === this.node) {
-          this.#owned.set(slot, version);
-          this.#mask[slot] = 1;
-        } else if (!inboxes.has(owner)) take.push(one);
-      }
-    }
     for (const { survey, indexer } of this.#pools.values()) {
-      survey.adopt(this.#owned.keys());
-      indexer.adopt(this.#owned.keys());
+      survey.adopt(owned.keys());
+      indexer.adopt(owned.keys());
     }
-    return { take, give };
+    return this.#dismiss([...this.#actors.values()].filter(({ slot }) => !owned.has(slot)));
   }
 
   /** Excludes messages that cannot be delivered now, so that they do not block all others. */
   #selection(): Selection {
-    const slots = this.#mask.slice();
+    const slots = this.slots.mask.slice();
     const also: string[] = [];
     const waiting = new Set([...this.#backingOff.keys(), ...this.#leaving.keys()]);
     const wasCrowded = this.#isCrowded;
@@ -578,7 +529,7 @@ export class Owner {
       if (isFull || !isRunning) slots.fill(0, kind.firstSlot, kind.firstSlot + SLOTS);
       if (!isFull || !isRunning) continue;
       this.#isCrowded = true;
-      this.#reportThrottled(kind, awakeFull, '');
+      this.#reportFull(kind);
       for (const actor of actors) if (!waiting.has(actor)) also.push(actor.path);
     }
     // The timers of an excluded kind are still due.
@@ -884,7 +835,7 @@ export class Owner {
       !actor.outlook.isFinished &&
       isSameState(actor.record, record, actor.outlook.wakeAtMs !== null);
     const chars = isSame ? 0 : (record?.length ?? 0);
-    if (chars > RECORD_CHARS_WARNED) this.#reportThrottled(kind, recordLarge, path);
+    if (chars > RECORD_CHARS_WARNED) this.#reportLarge(kind, path);
     const before =
       actor.state ?? (actor.record === undefined ? undefined : entryOf(actor.record).state);
     const state = (actor.state = actor.child?.durable?.labelOf(record) ?? entryOf(record).state);
@@ -929,24 +880,8 @@ export class Owner {
         changes.dead.push({ path: to, event, reason: error.message });
         this.#scope.report(error);
       }
-    const { version = '' } = kind.tag;
-    if (this.#owned.get(slot) === version) return changes;
-    changes.versions.push({ slot, version });
-    if (this.#owned.has(slot)) this.#owned.set(slot, version);
+    this.slots.stampVersion(changes, slot, kind);
     return changes;
-  }
-
-  /** Reports a problem with a kind, at most once per `REMIND_MS`. */
-  #reportThrottled(
-    kind: Kind,
-    trouble: (kind: Kind, detail: string) => CodedError,
-    detail: string,
-  ): void {
-    const key = `${trouble.name} ${kind.path}`;
-    const nowMs = this.#scope.clock.monotonicNow();
-    if (nowMs - (this.#reportedMs.get(key) ?? -Infinity) < REMIND_MS) return;
-    this.#reportedMs.set(key, nowMs);
-    this.#scope.report(trouble(kind, detail));
   }
 }
 
@@ -957,14 +892,6 @@ const storedReason = (text: string): string =>
 
 const earliestOf = (times: ReadonlyMap<Loaded, number>): number =>
   times.values().reduce((a, b) => Math.min(a, b), Infinity);
-
-const versionOlder = ({ path, tag }: Kind, found: string): CodedError =>
-  clusterError(
-    'MESH_ERR_CLUSTER_VERSION_OLDER',
-    `Messages for actors of ${path} are waiting: ${found ? `version ${found}` : 'a newer program'} has ` +
-      `written their state, but this process has version ${tag.version ?? 'none'}.`,
-    { details: { path } },
-  );
 
 const killsProcess = (path: string): CodedError =>
   clusterError(

@@ -141,7 +141,7 @@ export class Gate {
       return id === undefined || (isNew && id === running.id);
     });
     if (older?.length === 0) return false;
-    const inbox = this.#member.owner?.inboxes[slotOf(kind, letter.path)];
+    const inbox = this.#member.owner?.slots.inboxes[slotOf(kind, letter.path)];
     return !older || inbox === undefined || older.some((one) => one.inbox === inbox);
   }
 
