@@ -5,16 +5,14 @@
  * only after all its earlier work is committed, and a message is read again only if it was not
  * applied.
  */
-import type { EventObject } from 'xstate';
 import { codeOf, type CodedError, type ErrorJson } from '../../machines/kernel/coded-error.ts';
 import type { Child } from '../child.ts';
-import { Asks, type Asked } from '../delivery/asks.ts';
+import { Asks } from '../delivery/asks.ts';
 import { sendToChild } from '../delivery/mailbox.ts';
 import type { Awaited } from '../durable/acknowledgements.ts';
-import type { Journal, JournalWrite } from '../durable/journal.ts';
+import type { Journal } from '../durable/journal.ts';
 import type { Persistence } from '../durable/persistence.ts';
 import { damaged } from '../durable/record.ts';
-import { storedLabel } from '../durable/state-label.ts';
 import { traceIn } from '../durable/stored-trace.ts';
 import type { Supervisor, TreeScope } from '../supervisor.ts';
 import { hasRunningPromise } from '../durable/xstate-durable.ts';
@@ -29,33 +27,29 @@ import {
   type Command,
 } from './admin/command.ts';
 import { Commits, type Loss } from './commits.ts';
-import { UNSTORED, type DirectRequest } from './direct-request.ts';
+import type { DirectRequest } from './direct-request.ts';
 import { damageOf } from './damage.ts';
 import { clusterError } from './errors.ts';
-import { expireIdle, wakeTimeOf } from './expiry.ts';
+import { expireIdle } from './expiry.ts';
 import { Indexer } from './admin/indexer.ts';
 import { kindAt, slotOf, type Kind } from './kind.ts';
 import { Loop, throttled, type ClusterScope } from './loop.ts';
 import {
-  FINISHED,
   KILLS_PROCESS,
   PAUSED,
   type StoredCommand,
   type Target,
 } from './admin/operations-store.ts';
-import { LETTER_CHARS_MAX, letterTooLarge } from './send-queue.ts';
 import { Loaded, type Pool } from './loaded-actor.ts';
 import { eventOf, fillsBatch, receiptAddressOf } from './messages.ts';
-import { Slots, versionOlder } from './slots.ts';
+import { Slots } from './slots.ts';
+import { RecordWriter } from './record-writer.ts';
 import { pageOf, pagesOf } from './pages.ts';
 import { ATTEMPTS_MAX, CrashIsolation } from './crash-isolation.ts';
-import { entryOf, outlookOf, validTime } from './records.ts';
-import { isSameState } from './same-state.ts';
+import { outlookOf, validTime } from './records.ts';
 import {
   ANSWER_SLOT,
   BATCH_MAX,
-  LOCAL_SLOT,
-  REFUSAL_SUFFIX,
   SLOTS,
   type Changes,
   type ClusterStore,
@@ -72,8 +66,6 @@ const BUSY_MS = 1000;
 const COMMANDS_MS = 1000;
 /** After a direct request was refused, others are likely to be too, so they are stored for this long. */
 const REFUSED_MS = 5000;
-const RECORD_CHARS_WARNED = 64 * 1024;
-const REASON_CHARS_MAX = 1000;
 
 /** The parts of the tree that an owner uses. */
 export interface OwnerHost {
@@ -97,11 +89,11 @@ export class Owner {
   readonly #host: OwnerHost;
   readonly #loop: Loop;
   readonly #commits: Commits;
+  readonly #writer: RecordWriter;
   readonly #persistence: Persistence;
   readonly #probation: CrashIsolation<Loaded>;
   readonly #pools: ReadonlyMap<Kind | undefined, Pool>;
   readonly #reportFull: (kind: Kind) => void;
-  readonly #reportLarge: (kind: Kind, path: string) => void;
   readonly #actors = new Map<string, Loaded>();
   /**
    * Crashed actors, and when their backoff expires. Their messages stay in the store. Suspects wait
@@ -120,8 +112,6 @@ export class Owner {
    * expires. They receive no messages.
    */
   readonly #leaving = new Map<Loaded, number>();
-  /** The steps of this turn whose senders wait for a receipt, by the `seq` of their message. */
-  readonly #receipts = new Map<string, { readonly to: string; readonly isHandled: boolean }>();
   /**
    * Set after a write that may have restored parked messages, until they are consumed. A former
    * primary would show only the newer messages, so reads must prove that they include this write.
@@ -134,7 +124,6 @@ export class Owner {
   #dueMs = Infinity;
   /** When to read commands next, as a monotonic time. */
   #commandsMs = 0;
-  #request: DirectRequest | undefined;
   /** Requests are not applied directly before this monotonic time. */
   #directFromMs = -Infinity;
   #isCrowded = false;
@@ -145,7 +134,6 @@ export class Owner {
     this.#scope = scope;
     this.#host = host;
     this.#reportFull = throttled(scope, awakeFull);
-    this.#reportLarge = throttled(scope, recordLarge);
     const onCommitted = (changes: Changes): void => {
       this.#commits.discard(host.committed(changes));
       const isStopping = this.#pools.values().some((pool) => pool.supervisor?.isEnding);
@@ -174,7 +162,13 @@ export class Owner {
       moved: () => this.#markUnparked(),
       inherit: (taken, attempts) => this.#probation.inherit(taken, attempts),
     });
-    this.#persistence = host.createLedger(this.#journal(), (path) => {
+    this.#writer = new RecordWriter(scope, this.#commits, {
+      tree: host.tree,
+      slots: this.slots,
+      actorAt: (path) => this.#actors.get(path),
+      slotAt: (path) => host.slotAt(path),
+    });
+    this.#persistence = host.createLedger(this.#writer.journal(), (path) => {
       this.#overdue.add(this.#actors.get(path) as Loaded);
       this.wake();
     });
@@ -208,7 +202,7 @@ export class Owner {
   /** Stops immediately. Uncommitted work is discarded, and none of its effects run. */
   stop(): void {
     this.#isStopped = true;
-    this.#request?.done.resolve();
+    this.#writer.request?.done.resolve();
     this.#loop.stop();
     this.#commits.stop();
     this.#probation.stop();
@@ -218,7 +212,7 @@ export class Owner {
 
   /** Tries to apply a request without storing it, and resolves `request.done` either way. */
   offer(request: DirectRequest): void {
-    if (this.#loop.interject(() => this.#applyDirectly(request))) this.#request = request;
+    if (this.#loop.interject(() => this.#applyDirectly(request))) this.#writer.request = request;
     else request.done.resolve();
   }
 
@@ -242,16 +236,8 @@ export class Owner {
         this.wake();
       }
     }
-    this.#request = undefined;
+    this.#writer.request = undefined;
     request.done.resolve();
-  }
-
-  /** Returns the batch for a step that consumes these messages. */
-  #consume(seqs: readonly (number | string)[], chars: number): Changes {
-    if (Number(seqs[0]) === UNSTORED) return this.#commits.next(chars, this.#request);
-    const changes = this.#commits.next(chars);
-    for (const seq of seqs) changes.consumed.push(Number(seq));
-    return changes;
   }
 
   async #turn(): Promise<number> {
@@ -418,7 +404,9 @@ export class Owner {
     const { result, record } = decide(kind, { path, record: old, rev, heldCode }, command, nowMs);
     const slot = slotOf(kind, path);
     const changes =
-      record === undefined ? this.#commits.next(0) : this.#write({ path, record, ids: [] }, actor);
+      record === undefined
+        ? this.#commits.next(0)
+        : this.#writer.write({ path, record, ids: [] }, actor);
     changes.results.push({ seq, result });
     if (result !== APPLIED) return;
     if (command.type === 'pause')
@@ -560,7 +548,7 @@ export class Owner {
       !this.#held.has(actor) &&
       (actor.outlook.wakeAtMs ?? Infinity) > this.#scope.clock.now()
     )
-      this.#write({ path, record: actor.record, ids: [] });
+      this.#writer.write({ path, record: actor.record, ids: [] });
   }
 
   /**
@@ -617,7 +605,7 @@ export class Owner {
     const actor = new Loaded(this.#host.tree, pool, path, row, damage);
     this.#actors.set(path, actor);
     if (damage) {
-      this.#quarantine(path, row.record ?? '', damage.code);
+      this.#writer.quarantine(path, row.record ?? '', damage.code);
       this.#persistence.host.setAside(path, damage);
     }
     const verdict = this.#probation.judge(actor);
@@ -629,14 +617,9 @@ export class Owner {
   }
 
   /** Suspends an actor that has not started. */
-  #holdAsleep({ path, slot }: Target, error: CodedError): void {
-    const reason = storedReason(error.message);
-    this.#commits.next(0).holds.push({ path, slot, code: error.code, reason });
+  #holdAsleep(target: Target, error: CodedError): void {
+    this.#writer.suspend(target, error.code, error.message);
     this.#scope.report(error);
-  }
-
-  #quarantine(path: string, record: string, code: string): void {
-    this.#commits.next(record.length).quarantined.push({ path, record, code });
   }
 
   #start(actor: Loaded): void {
@@ -656,12 +639,11 @@ export class Owner {
    * capacity from healthy actors.
    */
   #hold(actor: Loaded, child: Child, cause: ErrorJson): void {
-    const { path, slot } = actor;
     const { code = cause.code, reason = cause.message } = cause.details as {
       code?: string;
       reason?: string;
     };
-    this.#commits.next(0).holds.push({ path, slot, code, reason: storedReason(reason) });
+    this.#writer.suspend(actor, code, reason);
     this.#held.add(actor);
     this.#host.tree.reports.tell(child, 'set_aside', () => ({ suspended: cause, cause }));
   }
@@ -671,6 +653,7 @@ export class Owner {
    * many were applied.
    */
   async #deliver(letters: readonly StoredLetter[], storedMs: StoredMs): Promise<number> {
+    const { receipts } = this.#writer;
     const failed = new Map<Loaded, [StoredLetter, unknown][]>();
     /** Actors whose remaining messages are left for the next turn. */
     const postponed = new Set<Loaded>();
@@ -691,7 +674,7 @@ export class Owner {
       const { child } = actor;
       if (!child?.cell || child.cell.exit) {
         const end = actor.end;
-        if (end !== undefined) this.#deadLetter(letter, end);
+        if (end !== undefined) this.#writer.deadLetter(letter, end);
         continue;
       }
       if (child.status === 'stopping' || actor.overdueSinceMs <= storedMs(letter)) {
@@ -707,14 +690,14 @@ export class Owner {
       const event = eventOf(letter, this.#host.tree);
       // XState's stop signal crashes the actor outside a step, so it would never be consumed.
       if (!event || event.type === STOP_SIGNAL.type) {
-        this.#deadLetter(letter, 'The stored message is not a valid event.');
+        this.#writer.deadLetter(letter, 'The stored message is not a valid event.');
         continue;
       }
       open++;
       const id = String(seq);
       const awaited: Awaited = { path, id, deadlineMs: Infinity, resolve, reject };
       const to = receiptAddressOf(letter);
-      if (to) awaited.onStep = (isHandled) => void this.#receipts.set(id, { to, isHandled });
+      if (to) awaited.onStep = (isHandled) => void receipts.set(id, { to, isHandled });
       this.#persistence.acknowledgements.add(event, awaited);
       const { tracer } = this.#persistence;
       if (tracer) tracer.within(traceIn(letter.event), () => sendToChild(child, event, undefined));
@@ -725,28 +708,14 @@ export class Owner {
     await this.#supervisorsIdle();
     for (const [actor, [first, ...others]] of failed) {
       if (others.length > 0) actor.suspects = others.length + 1;
-      else if (first) this.#deadLetter(first[0], (first[1] as Error).message);
+      else if (first) this.#writer.deadLetter(first[0], (first[1] as Error).message);
       // One message caused the crash, so the following messages need not wait for the backoff.
       actor.failures = Math.min(actor.failures, 1);
       if (this.#backingOff.has(actor)) this.#backingOff.set(actor, 0);
     }
     await this.settled();
-    if (this.#receipts.size > 0) this.#receipts.clear();
+    if (receipts.size > 0) receipts.clear();
     return applied;
-  }
-
-  #deadLetter(letter: StoredLetter, why: string): void {
-    const { seq, path, event } = letter;
-    const changes = this.#consume([seq], event.length);
-    changes.dead.push({ path, event, reason: storedReason(why) });
-    const parsed: Asked<EventObject> = eventOf(letter, this.#host.tree) ?? { type: '?' };
-    this.#host.tree.letter(path, parsed, 'unhandled');
-    const to = receiptAddressOf(letter) ?? parsed.replyTo;
-    if (typeof to !== 'string') return;
-    const address = to + REFUSAL_SUFFIX;
-    const refusal = JSON.stringify({ type: 'mesh.refused', isFinished: why === FINISHED });
-    if (this.#host.slotAt(address) === ANSWER_SLOT)
-      changes.letters.push({ slot: ANSWER_SLOT, path: address, event: refusal });
   }
 
   /** Resolves when the supervisors have processed their queue. */
@@ -791,104 +760,9 @@ export class Owner {
       this.#dueMs = Math.min(this.#dueMs, actor.outlook.wakeAtMs ?? actor.wakeAtMs ?? Infinity);
     }
   }
-
-  /** The journal for the keyed supervisors' ledger. An event's ID is the `seq` of its message. */
-  #journal(): Journal {
-    return {
-      load: (path) => {
-        const record = this.#actors.get(path)?.record;
-        return record === undefined ? undefined : { record, ids: [], isSound: true };
-      },
-      // oxlint-disable-next-line typescript/no-misused-promises -- The ledger awaits it; the public type stays `void`.
-      commit: (writes) => {
-        for (const write of writes) this.#write(write);
-        return this.#commits.settled;
-      },
-      carries: (path) => this.#host.slotAt(path) !== undefined,
-      quarantine: (path, code) => {
-        const actor = this.#actors.get(path) as Loaded;
-        // Fail the start instead, so that the messages wait for a process that can read the record.
-        if (code === 'MESH_ERR_JOURNAL_SNAPSHOT_NEWER') throw versionOlder(actor.pool.kind, '');
-        this.#quarantine(path, actor.record ?? '', code);
-        actor.record = undefined;
-      },
-      // A child that leaves its supervisor keeps its row.
-      forget: () => {},
-      restore: () => false,
-      quarantined: () => [],
-      close: () => {},
-    };
-  }
-
-  /** Returns the batch that contains the write. */
-  #write(
-    { path, record, ids, letters = [] }: JournalWrite,
-    actor = this.#actors.get(path) as Loaded,
-  ): Changes {
-    const { slot } = actor;
-    const { kind } = actor.pool;
-    // Cleanup may have deleted the row of a finished actor.
-    const isSame =
-      actor.expiresAtMs === null &&
-      typeof record === 'string' &&
-      typeof actor.record === 'string' &&
-      !actor.outlook.isFinished &&
-      isSameState(actor.record, record, actor.outlook.wakeAtMs !== null);
-    const chars = isSame ? 0 : (record?.length ?? 0);
-    if (chars > RECORD_CHARS_WARNED) this.#reportLarge(kind, path);
-    const before =
-      actor.state ?? (actor.record === undefined ? undefined : entryOf(actor.record).state);
-    const state = (actor.state = actor.child?.durable?.labelOf(record) ?? entryOf(record).state);
-    if (!isSame) {
-      actor.record = record;
-      actor.outlook = outlookOf(kind, record);
-    }
-    const wakeAtMs = (actor.wakeAtMs = wakeTimeOf(kind, actor.outlook, this.#scope.clock));
-    const expires = actor.outlook.isFinished && kind.keepFinishedMs < Infinity;
-    const expiresAtMs = expires ? this.#scope.clock.now() + kind.keepFinishedMs : null;
-
-    const changes = this.#consume(
-      ids,
-      letters.reduce((sum, one) => sum + one.event.length, chars),
-    );
-    const wasUnchanged = changes.actors.get(path)?.isUnchanged ?? true;
-    if (wasUnchanged && !isSame) actor.rev++;
-    changes.actors.set(path, {
-      path,
-      slot,
-      record: actor.record ?? null,
-      rev: actor.rev,
-      wakeAtMs,
-      expiresAtMs,
-      isUnchanged: wasUnchanged && isSame,
-    });
-    if (state !== before || expiresAtMs !== actor.expiresAtMs) {
-      const sinceMs = this.#scope.clock.now();
-      changes.states.set(path, { path, state: storedLabel(state), sinceMs, expiresAtMs });
-    }
-    actor.expiresAtMs = expiresAtMs;
-    if (this.#receipts.size > 0)
-      for (const { to, isHandled } of ids.flatMap((id) => this.#receipts.get(id) ?? [])) {
-        const event = JSON.stringify({ type: 'mesh.receipt', isHandled, rev: actor.rev });
-        changes.letters.push({ slot: ANSWER_SLOT, path: to, event });
-      }
-    for (const { path: to, event } of letters)
-      if (event.length <= LETTER_CHARS_MAX)
-        changes.letters.push({ slot: this.#host.slotAt(to) ?? LOCAL_SLOT, path: to, event });
-      else {
-        const error = letterTooLarge(to, event);
-        changes.dead.push({ path: to, event, reason: error.message });
-        this.#scope.report(error);
-      }
-    this.slots.stampVersion(changes, slot, kind);
-    return changes;
-  }
 }
 
 const unknown = (paths: Iterable<string>) => Array.from(paths, (path) => ({ path, rev: -1 }));
-
-const storedReason = (text: string): string =>
-  text.slice(0, REASON_CHARS_MAX).replaceAll(/[\p{Cc}\p{Cs}]/gu, ' ');
 
 const earliestOf = (times: ReadonlyMap<Loaded, number>): number =>
   times.values().reduce((a, b) => Math.min(a, b), Infinity);
@@ -904,12 +778,5 @@ const awakeFull = ({ path, awakeMax }: Kind): CodedError =>
   clusterError(
     'MESH_ERR_CLUSTER_AWAKE_FULL',
     `${path} has ${awakeMax} actors awake in this process, and none of them can sleep.`,
-    { details: { path } },
-  );
-
-const recordLarge = (_: Kind, path: string): CodedError =>
-  clusterError(
-    'MESH_ERR_CLUSTER_RECORD_LARGE',
-    `The record of ${path} is larger than ${RECORD_CHARS_WARNED} characters.`,
     { details: { path } },
   );

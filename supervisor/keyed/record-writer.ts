@@ -1,0 +1,191 @@
+/**
+ * Adds the work of keyed actors to the next commit. A step's record, the messages that it consumed
+ * and those that it sent always go into the same batch.
+ */
+import type { EventObject } from 'xstate';
+import type { CodedError } from '../../machines/kernel/coded-error.ts';
+import type { Asked } from '../delivery/asks.ts';
+import type { Journal, JournalWrite } from '../durable/journal.ts';
+import { storedLabel } from '../durable/state-label.ts';
+import type { TreeScope } from '../supervisor.ts';
+import type { Commits } from './commits.ts';
+import { UNSTORED, type DirectRequest } from './direct-request.ts';
+import { clusterError } from './errors.ts';
+import { wakeTimeOf } from './expiry.ts';
+import type { Kind } from './kind.ts';
+import { throttled, type ClusterScope } from './loop.ts';
+import { FINISHED, type Target } from './admin/operations-store.ts';
+import { LETTER_CHARS_MAX, letterTooLarge } from './send-queue.ts';
+import type { Loaded } from './loaded-actor.ts';
+import { eventOf, receiptAddressOf } from './messages.ts';
+import { versionOlder, type Slots } from './slots.ts';
+import { entryOf, outlookOf } from './records.ts';
+import { isSameState } from './same-state.ts';
+import {
+  ANSWER_SLOT,
+  LOCAL_SLOT,
+  REFUSAL_SUFFIX,
+  type Changes,
+  type StoredLetter,
+} from './store.ts';
+
+const RECORD_CHARS_WARNED = 64 * 1024;
+const REASON_CHARS_MAX = 1000;
+
+export interface WriterHost {
+  readonly tree: TreeScope;
+  readonly slots: Pick<Slots, 'stampVersion'>;
+  actorAt(path: string): Loaded | undefined;
+  /** Returns undefined for a path whose messages are not stored. */
+  slotAt(path: string): number | undefined;
+}
+
+export class RecordWriter {
+  /** The request that is being applied without being stored. */
+  request: DirectRequest | undefined;
+  /** The steps of this turn whose senders wait for a receipt, by the `seq` of their message. */
+  readonly receipts = new Map<string, { readonly to: string; readonly isHandled: boolean }>();
+  readonly #scope: ClusterScope;
+  readonly #commits: Commits;
+  readonly #host: WriterHost;
+  readonly #reportLarge: (kind: Kind, path: string) => void;
+
+  constructor(scope: ClusterScope, commits: Commits, host: WriterHost) {
+    this.#scope = scope;
+    this.#commits = commits;
+    this.#host = host;
+    this.#reportLarge = throttled(scope, recordLarge);
+  }
+
+  /** The journal for the keyed supervisors' ledger. An event's ID is the `seq` of its message. */
+  journal(): Journal {
+    return {
+      load: (path) => {
+        const record = this.#host.actorAt(path)?.record;
+        return record === undefined ? undefined : { record, ids: [], isSound: true };
+      },
+      // oxlint-disable-next-line typescript/no-misused-promises -- The ledger awaits it; the public type stays `void`.
+      commit: (writes) => {
+        for (const write of writes) this.write(write);
+        return this.#commits.settled;
+      },
+      carries: (path) => this.#host.slotAt(path) !== undefined,
+      quarantine: (path, code) => {
+        const actor = this.#host.actorAt(path) as Loaded;
+        // Fail the start instead, so that the messages wait for a process that can read the record.
+        if (code === 'MESH_ERR_JOURNAL_SNAPSHOT_NEWER') throw versionOlder(actor.pool.kind, '');
+        this.quarantine(path, actor.record ?? '', code);
+        actor.record = undefined;
+      },
+      // A child that leaves its supervisor keeps its row.
+      forget: () => {},
+      restore: () => false,
+      quarantined: () => [],
+      close: () => {},
+    };
+  }
+
+  /** Returns the batch that contains the write. */
+  write(
+    { path, record, ids, letters = [] }: JournalWrite,
+    actor = this.#host.actorAt(path) as Loaded,
+  ): Changes {
+    const { slot } = actor;
+    const { kind } = actor.pool;
+    // Cleanup may have deleted the row of a finished actor.
+    const isSame =
+      actor.expiresAtMs === null &&
+      typeof record === 'string' &&
+      typeof actor.record === 'string' &&
+      !actor.outlook.isFinished &&
+      isSameState(actor.record, record, actor.outlook.wakeAtMs !== null);
+    const chars = isSame ? 0 : (record?.length ?? 0);
+    if (chars > RECORD_CHARS_WARNED) this.#reportLarge(kind, path);
+    const before =
+      actor.state ?? (actor.record === undefined ? undefined : entryOf(actor.record).state);
+    const state = (actor.state = actor.child?.durable?.labelOf(record) ?? entryOf(record).state);
+    if (!isSame) {
+      actor.record = record;
+      actor.outlook = outlookOf(kind, record);
+    }
+    const wakeAtMs = (actor.wakeAtMs = wakeTimeOf(kind, actor.outlook, this.#scope.clock));
+    const expires = actor.outlook.isFinished && kind.keepFinishedMs < Infinity;
+    const expiresAtMs = expires ? this.#scope.clock.now() + kind.keepFinishedMs : null;
+
+    const changes = this.#consume(
+      ids,
+      letters.reduce((sum, one) => sum + one.event.length, chars),
+    );
+    const wasUnchanged = changes.actors.get(path)?.isUnchanged ?? true;
+    if (wasUnchanged && !isSame) actor.rev++;
+    changes.actors.set(path, {
+      path,
+      slot,
+      record: actor.record ?? null,
+      rev: actor.rev,
+      wakeAtMs,
+      expiresAtMs,
+      isUnchanged: wasUnchanged && isSame,
+    });
+    if (state !== before || expiresAtMs !== actor.expiresAtMs) {
+      const sinceMs = this.#scope.clock.now();
+      changes.states.set(path, { path, state: storedLabel(state), sinceMs, expiresAtMs });
+    }
+    actor.expiresAtMs = expiresAtMs;
+    if (this.receipts.size > 0)
+      for (const { to, isHandled } of ids.flatMap((id) => this.receipts.get(id) ?? [])) {
+        const event = JSON.stringify({ type: 'mesh.receipt', isHandled, rev: actor.rev });
+        changes.letters.push({ slot: ANSWER_SLOT, path: to, event });
+      }
+    for (const { path: to, event } of letters)
+      if (event.length <= LETTER_CHARS_MAX)
+        changes.letters.push({ slot: this.#host.slotAt(to) ?? LOCAL_SLOT, path: to, event });
+      else {
+        const error = letterTooLarge(to, event);
+        changes.dead.push({ path: to, event, reason: error.message });
+        this.#scope.report(error);
+      }
+    this.#host.slots.stampVersion(changes, slot, kind);
+    return changes;
+  }
+
+  deadLetter(letter: StoredLetter, why: string): void {
+    const { seq, path, event } = letter;
+    const changes = this.#consume([seq], event.length);
+    changes.dead.push({ path, event, reason: storedReason(why) });
+    const parsed: Asked<EventObject> = eventOf(letter, this.#host.tree) ?? { type: '?' };
+    this.#host.tree.letter(path, parsed, 'unhandled');
+    const to = receiptAddressOf(letter) ?? parsed.replyTo;
+    if (typeof to !== 'string') return;
+    const address = to + REFUSAL_SUFFIX;
+    const refusal = JSON.stringify({ type: 'mesh.refused', isFinished: why === FINISHED });
+    if (this.#host.slotAt(address) === ANSWER_SLOT)
+      changes.letters.push({ slot: ANSWER_SLOT, path: address, event: refusal });
+  }
+
+  quarantine(path: string, record: string, code: string): void {
+    this.#commits.next(record.length).quarantined.push({ path, record, code });
+  }
+
+  suspend({ path, slot }: Target, code: string, reason: string): void {
+    this.#commits.next(0).holds.push({ path, slot, code, reason: storedReason(reason) });
+  }
+
+  /** Returns the batch for a step that consumes these messages. */
+  #consume(seqs: readonly (number | string)[], chars: number): Changes {
+    if (Number(seqs[0]) === UNSTORED) return this.#commits.next(chars, this.request);
+    const changes = this.#commits.next(chars);
+    for (const seq of seqs) changes.consumed.push(Number(seq));
+    return changes;
+  }
+}
+
+const storedReason = (text: string): string =>
+  text.slice(0, REASON_CHARS_MAX).replaceAll(/[\p{Cc}\p{Cs}]/gu, ' ');
+
+const recordLarge = (_: Kind, path: string): CodedError =>
+  clusterError(
+    'MESH_ERR_CLUSTER_RECORD_LARGE',
+    `The record of ${path} is larger than ${RECORD_CHARS_WARNED} characters.`,
+    { details: { path } },
+  );
