@@ -2,6 +2,7 @@
  * Group commit for one process. One commit runs at a time, and changes made meanwhile are batched
  * into the next.
  */
+import type { TreeScope } from '../supervisor.ts';
 import type { DirectRequest } from './direct-request.ts';
 import { Loop, type ClusterScope } from './loop.ts';
 import { BATCH_CHARS_MAX, type Changes } from './store.ts';
@@ -14,6 +15,15 @@ const UNCOMMITTED_MAX = 1_000_000;
 
 /** Why a process must drop its actors. See `CommitResult` and `Loop`. */
 export type Loss = 'evicted' | 'stale' | 'crashed';
+
+/** What the parts of an owner share. It lasts until the process leaves or loses its lease. */
+export interface OwnerScope extends ClusterScope {
+  readonly tree: TreeScope;
+  readonly node: number;
+  /** The loop that runs the owner's turns. */
+  readonly loop: Loop;
+  readonly commits: Commits;
+}
 
 interface Group {
   readonly changes: Changes;

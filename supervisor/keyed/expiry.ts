@@ -3,10 +3,9 @@
  * expiry, so suspended actors never expire, and a process without the option only wakes the actor.
  */
 import type { Clock } from '../../machines/kernel/clock.ts';
-import type { Commits } from './commits.ts';
+import type { OwnerScope } from './commits.ts';
 import { damageOf } from './damage.ts';
 import { kindAt, type Kind } from './kind.ts';
-import type { ClusterScope, Loop } from './loop.ts';
 import { entryOf, outlookOf, type Outlook } from './records.ts';
 import type { LoadedRow, StoredLetter } from './store.ts';
 
@@ -28,9 +27,7 @@ function hasExpired(kind: Kind, row: LoadedRow, nowMs: number): boolean {
  * is the last one that was read. Returns the paths that must not wake in this turn.
  */
 export async function expireIdle(
-  { store, clock, kinds }: ClusterScope,
-  loop: Loop,
-  commits: Commits,
+  { store, clock, kinds, loop, commits }: OwnerScope,
   due: readonly string[],
   last: StoredLetter | undefined,
 ): Promise<Set<string>> {

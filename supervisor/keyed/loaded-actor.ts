@@ -4,12 +4,12 @@ import { BACKOFF_DEFAULT } from '../child-spec.ts';
 import type { Child } from '../child.ts';
 import { backoffDelayMs, type Supervisor, type TreeScope } from '../supervisor.ts';
 import { clusterError } from './errors.ts';
-import { Indexer } from './admin/indexer.ts';
+import type { Indexer } from './admin/indexer.ts';
 import { keyOf, slotOf, type Kind } from './kind.ts';
 import { FINISHED } from './admin/operations-store.ts';
 import { outlookOf, validTime, type Outlook } from './records.ts';
 import type { LoadedRow } from './store.ts';
-import { ReleaseScan } from './release-scan.ts';
+import type { ReleaseScan } from './release-scan.ts';
 
 /**
  * An actor that has never saved a state has its messages dead-lettered after this many failed

@@ -17,42 +17,28 @@ import { traceIn } from '../durable/stored-trace.ts';
 import type { Supervisor, TreeScope } from '../supervisor.ts';
 import { hasRunningPromise } from '../durable/xstate-durable.ts';
 import { STOP_SIGNAL } from '../xstate/shape.ts';
-import {
-  APPLIED,
-  SKIPPED,
-  UNREADABLE,
-  commandIn,
-  decide,
-  tooRecent,
-  type Command,
-} from './admin/command.ts';
-import { Commits, type Loss } from './commits.ts';
+import { Commits, type Loss, type OwnerScope } from './commits.ts';
 import type { DirectRequest } from './direct-request.ts';
 import { damageOf } from './damage.ts';
 import { clusterError } from './errors.ts';
 import { expireIdle } from './expiry.ts';
+import { applyCommands, type CommandHost } from './admin/apply.ts';
 import { Indexer } from './admin/indexer.ts';
-import { kindAt, slotOf, type Kind } from './kind.ts';
+import { kindAt, type Kind } from './kind.ts';
 import { Loop, throttled, type ClusterScope } from './loop.ts';
-import {
-  KILLS_PROCESS,
-  PAUSED,
-  type StoredCommand,
-  type Target,
-} from './admin/operations-store.ts';
+import { KILLS_PROCESS, type Target } from './admin/operations-store.ts';
 import { Loaded, type Pool } from './loaded-actor.ts';
 import { eventOf, fillsBatch, receiptAddressOf } from './messages.ts';
 import { Slots } from './slots.ts';
 import { RecordWriter } from './record-writer.ts';
-import { pageOf, pagesOf } from './pages.ts';
+import { anyRevision, pageOf } from './pages.ts';
 import { ATTEMPTS_MAX, CrashIsolation } from './crash-isolation.ts';
-import { outlookOf, validTime } from './records.ts';
+import { validTime } from './records.ts';
 import {
   ANSWER_SLOT,
   BATCH_MAX,
   SLOTS,
   type Changes,
-  type ClusterStore,
   type LoadedRow,
   type Selection,
   type StoredLetter,
@@ -85,11 +71,12 @@ type StoredMs = (letter: StoredLetter) => number;
 export class Owner {
   readonly node: number;
   readonly slots: Slots;
-  readonly #scope: ClusterScope;
+  readonly #scope: OwnerScope;
   readonly #host: OwnerHost;
   readonly #loop: Loop;
   readonly #commits: Commits;
   readonly #writer: RecordWriter;
+  readonly #commandHost: CommandHost;
   readonly #persistence: Persistence;
   readonly #probation: CrashIsolation<Loaded>;
   readonly #pools: ReadonlyMap<Kind | undefined, Pool>;
@@ -129,45 +116,60 @@ export class Owner {
   #isCrowded = false;
   #isStopped = false;
 
-  constructor(scope: ClusterScope, host: OwnerHost, node: number, onLost: (loss: Loss) => void) {
+  constructor(cluster: ClusterScope, host: OwnerHost, node: number, onLost: (loss: Loss) => void) {
     this.node = node;
-    this.#scope = scope;
     this.#host = host;
-    this.#reportFull = throttled(scope, awakeFull);
+    this.#reportFull = throttled(cluster, awakeFull);
     const onCommitted = (changes: Changes): void => {
       this.#commits.discard(host.committed(changes));
       const isStopping = this.#pools.values().some((pool) => pool.supervisor?.isEnding);
       const isWatching = this.#leaving.size > 0 || this.#probation.hasSuspects;
       if (this.#isCrowded || isStopping || isWatching) this.wake();
     };
-    this.#commits = new Commits(scope, node, onCommitted, onLost);
+    this.#commits = new Commits(cluster, node, onCommitted, onLost);
     this.#loop = new Loop(
-      scope,
+      cluster,
       'delivery',
       () => this.#turn(),
       () => onLost('crashed'),
     );
+    const scope = { ...cluster, tree: host.tree, node, loop: this.#loop, commits: this.#commits };
+    this.#scope = scope;
     this.#probation = new CrashIsolation(scope, this.#commits, node);
     this.#pools = new Map(
       scope.kinds.map((kind) => {
-        const survey = new ReleaseScan(scope, kind, this.#commits);
-        const indexer = new Indexer(scope, kind, this.#commits);
+        const survey = new ReleaseScan(scope, kind);
+        const indexer = new Indexer(scope, kind);
         return [kind, { kind, survey, indexer, supervisor: undefined, actors: new Set() }];
       }),
     );
-    this.slots = new Slots(scope, this.#loop, node, {
+    this.slots = new Slots(scope, {
       runs: (kind) => this.#pools.get(kind)?.supervisor !== undefined,
       adopt: (owned) => this.#adopt(owned),
       busySlots: () => new Set(this.#leaving.keys().map(({ slot }) => slot)),
       moved: () => this.#markUnparked(),
       inherit: (taken, attempts) => this.#probation.inherit(taken, attempts),
     });
-    this.#writer = new RecordWriter(scope, this.#commits, {
-      tree: host.tree,
+    this.#writer = new RecordWriter(scope, {
       slots: this.slots,
       actorAt: (path) => this.#actors.get(path),
       slotAt: (path) => host.slotAt(path),
     });
+    this.#commandHost = {
+      writer: this.#writer,
+      poolOf: (path) => this.#pools.get(kindAt(scope.kinds, path)),
+      runningAt: (path) => {
+        const actor = this.#actors.get(path);
+        return actor && !this.#held.has(actor) ? actor : undefined;
+      },
+      flush: () => this.#persistence.flush(),
+      sleep: (paths) => this.#sleep(paths.flatMap((path) => this.#actors.get(path) ?? [])),
+      applied: (target) => this.#probation.pardon(target),
+      batchApplied: () => {
+        this.#markUnparked();
+        this.#dueMs = this.#commandsMs = 0;
+      },
+    };
     this.#persistence = host.createLedger(this.#writer.journal(), (path) => {
       this.#overdue.add(this.#actors.get(path) as Loaded);
       this.wake();
@@ -247,15 +249,18 @@ export class Owner {
     if (!this.slots.isBalanced) await this.slots.balance();
     if (this.slots.isEmpty) return earliestOf(this.#leaving) - clock.monotonicNow();
 
-    while (this.#commandsMs <= clock.monotonicNow()) await this.#obey();
+    while (this.#commandsMs <= clock.monotonicNow()) {
+      this.#commandsMs = clock.monotonicNow() + Math.max(pollMs, COMMANDS_MS);
+      await applyCommands(this.#scope, this.#commandHost, this.slots.mask);
+    }
     const indexer = this.#pools.values().find((pool) => !pool.indexer.isDone)?.indexer;
     if (indexer) {
-      await indexer.step(this.#loop, (path) => this.#actors.get(path));
+      await indexer.step((path) => this.#actors.get(path));
       this.wake();
     }
     const survey = this.#pools.values().find((pool) => !pool.survey.isDone)?.survey;
     if (survey) {
-      await survey.step(this.#loop, (path) => this.#actors.has(path));
+      await survey.step((path) => this.#actors.has(path));
       this.#dueMs = 0;
       this.wake();
     }
@@ -321,7 +326,7 @@ export class Owner {
     const addressed = new Set(letters.map(({ path }) => path));
     const quiet = due.filter((path) => !addressed.has(path) && !this.#actors.has(path));
     const last = fillsBatch(letters) ? letters.at(-1) : undefined;
-    const asleep = await expireIdle(this.#scope, this.#loop, this.#commits, quiet, last);
+    const asleep = await expireIdle(this.#scope, quiet, last);
     if (asleep.size > 0) this.#dueMs = 0;
     return asleep;
   }
@@ -335,98 +340,9 @@ export class Owner {
     for (const actor of admitted) this.#backingOff.set(actor, 0);
   }
 
-  /** Applies a batch of commands, at most one for each actor. */
-  async #obey(): Promise<void> {
-    const { store, clock, kinds, pollMs } = this.#scope;
-    this.#commandsMs = clock.monotonicNow() + Math.max(pollMs, COMMANDS_MS);
-    const all = await this.#loop.retry('Reading commands', () => store.commands(this.slots.mask));
-    if (all.length === 0) return;
-    const batch = new Map(all.toReversed().map((one) => [one.path, one]));
-    await this.#skipTooRecent(batch);
-    // An actor is put to sleep only for a command that applies, so a refusal changes nothing.
-    this.#persistence.flush();
-    const accepted = new Map<string, StoredCommand>();
-    for (const stored of batch.values()) {
-      const actor = this.#actors.get(stored.path);
-      const command = commandIn(stored.command);
-      if (!command || !kindAt(kinds, stored.path)) {
-        this.#commits.next(0).results.push({ seq: stored.seq, result: UNREADABLE });
-        continue;
-      }
-      // The suspension of an actor that is still in memory may not be stored yet.
-      const isRunning = actor && !this.#held.has(actor);
-      const { result } = isRunning
-        ? decide(actor.pool.kind, { ...actor, heldCode: null }, command, clock.now())
-        : { result: APPLIED };
-      if (result === APPLIED) accepted.set(stored.path, stored);
-      else this.#commits.next(result.length).results.push({ seq: stored.seq, result });
-    }
-    await this.#sleep([...accepted.keys()].flatMap((path) => this.#actors.get(path) ?? []));
-    // An actor's last steps are in the index only now.
-    await this.#skipTooRecent(accepted);
-    for await (const { paths, rows } of pagesOf(unknown(accepted.keys()), this.#loadRows)) {
-      for (const path of paths) {
-        const pool = this.#pools.get(kindAt(kinds, path)) as Pool;
-        this.#apply(pool, accepted.get(path) as StoredCommand, rows.get(path));
-      }
-      await this.#commits.settled;
-    }
-    await this.#commits.settled;
-    this.#markUnparked();
-    this.#dueMs = 0;
-    this.#commandsMs = 0;
-  }
-
   #markUnparked(): void {
     this.#unparked = { node: this.node, commits: this.#commits.count, moves: this.slots.moves };
   }
-
-  async #skipTooRecent(commands: Map<string, StoredCommand>): Promise<void> {
-    const find = () => tooRecent(this.#scope.store, [...commands.values()]);
-    for (const { path, seq } of await this.#loop.retry('Reading commands', find)) {
-      commands.delete(path);
-      this.#commits.next(0).results.push({ seq, result: SKIPPED });
-    }
-  }
-
-  /** Adds a command for a sleeping actor to the next commit, together with its result. */
-  #apply(
-    pool: Pool,
-    { seq, path, command: text }: StoredCommand,
-    row: LoadedRow | undefined,
-  ): void {
-    const { kind } = pool;
-    const nowMs = this.#scope.clock.now();
-    const command = JSON.parse(text) as Command;
-    const { rev = 0, heldCode = null } = row ?? {};
-    const old = rev > 0 ? row?.record : undefined;
-    const actor = new Loaded(this.#host.tree, pool, path, row, row && damageOf(kind, row));
-    const { result, record } = decide(kind, { path, record: old, rev, heldCode }, command, nowMs);
-    const slot = slotOf(kind, path);
-    const changes =
-      record === undefined
-        ? this.#commits.next(0)
-        : this.#writer.write({ path, record, ids: [] }, actor);
-    changes.results.push({ seq, result });
-    if (result !== APPLIED) return;
-    if (command.type === 'pause')
-      changes.holds.push({ path, slot, code: PAUSED, reason: `An operator paused ${path}.` });
-    else if (command.type === 'delete') changes.deleted.push(path);
-    else if (command.type === 'repair') {
-      changes.quarantined.push({ path, record: old ?? '', code: 'replaced' });
-      // The timers and invocations of its new state begin when the actor wakes.
-      const written = changes.actors.get(path);
-      if (written && !outlookOf(kind, record).isFinished)
-        changes.actors.set(path, { ...written, wakeAtMs: 0 });
-    } else {
-      changes.lifted.push(path);
-      if (!actor.outlook.isFinished) changes.woken.push(path);
-    }
-    this.#probation.pardon({ path, slot });
-  }
-
-  readonly #loadRows: ClusterStore['load'] = (known) =>
-    this.#loop.retry('Loading actors', () => this.#scope.store.load(known));
 
   /**
    * Looks up only the last message and those that compete with a timer. All others are treated as
@@ -556,7 +472,7 @@ export class Owner {
    * read again later. Returns the suspended paths.
    */
   async #wakeAll(wanted: ReadonlySet<string>): Promise<Set<string>> {
-    const { kinds, clock } = this.#scope;
+    const { store, kinds, clock } = this.#scope;
     const held = new Set<string>();
     const asleep = [...wanted].filter((path) => !this.#actors.has(path));
     for (const [kind, paths] of Map.groupBy(asleep, (path) => kindAt(kinds, path))) {
@@ -578,8 +494,8 @@ export class Owner {
       this.#persistence.flush();
       await this.#sleep([...idle.take(Math.max(0, paths.length - room()))]);
       if (paths.splice(room()).length > 0) this.#dueMs = 0;
-      const known = unknown(paths);
-      const page = pageOf(known, await this.#loadRows(known));
+      const known = anyRevision(paths);
+      const page = pageOf(known, await this.#loop.retry('Loading actors', () => store.load(known)));
       if (page.paths.length < paths.length) this.#dueMs = 0;
       for (const path of page.paths) {
         const row = page.rows.get(path);
@@ -761,8 +677,6 @@ export class Owner {
     }
   }
 }
-
-const unknown = (paths: Iterable<string>) => Array.from(paths, (path) => ({ path, rev: -1 }));
 
 const earliestOf = (times: ReadonlyMap<Loaded, number>): number =>
   times.values().reduce((a, b) => Math.min(a, b), Infinity);

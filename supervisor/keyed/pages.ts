@@ -9,6 +9,10 @@ export interface Page {
   readonly rows: ReadonlyMap<string, LoadedRow>;
 }
 
+/** Selects these actors' rows at any revision, even if they have only a suspension. */
+export const anyRevision = (paths: Iterable<string>): Known =>
+  Array.from(paths, (path) => ({ path, rev: -1 }));
+
 /** Describes the result of `ClusterStore.load(known)`. */
 export function pageOf(known: Known, rows: readonly LoadedRow[]): Page {
   const paths = known.map(({ path }) => path);

@@ -7,13 +7,12 @@ import type { CodedError } from '../../machines/kernel/coded-error.ts';
 import type { Asked } from '../delivery/asks.ts';
 import type { Journal, JournalWrite } from '../durable/journal.ts';
 import { storedLabel } from '../durable/state-label.ts';
-import type { TreeScope } from '../supervisor.ts';
-import type { Commits } from './commits.ts';
+import type { OwnerScope } from './commits.ts';
 import { UNSTORED, type DirectRequest } from './direct-request.ts';
 import { clusterError } from './errors.ts';
 import { wakeTimeOf } from './expiry.ts';
 import type { Kind } from './kind.ts';
-import { throttled, type ClusterScope } from './loop.ts';
+import { throttled } from './loop.ts';
 import { FINISHED, type Target } from './admin/operations-store.ts';
 import { LETTER_CHARS_MAX, letterTooLarge } from './send-queue.ts';
 import type { Loaded } from './loaded-actor.ts';
@@ -33,7 +32,6 @@ const RECORD_CHARS_WARNED = 64 * 1024;
 const REASON_CHARS_MAX = 1000;
 
 export interface WriterHost {
-  readonly tree: TreeScope;
   readonly slots: Pick<Slots, 'stampVersion'>;
   actorAt(path: string): Loaded | undefined;
   /** Returns undefined for a path whose messages are not stored. */
@@ -45,14 +43,12 @@ export class RecordWriter {
   request: DirectRequest | undefined;
   /** The steps of this turn whose senders wait for a receipt, by the `seq` of their message. */
   readonly receipts = new Map<string, { readonly to: string; readonly isHandled: boolean }>();
-  readonly #scope: ClusterScope;
-  readonly #commits: Commits;
+  readonly #scope: OwnerScope;
   readonly #host: WriterHost;
   readonly #reportLarge: (kind: Kind, path: string) => void;
 
-  constructor(scope: ClusterScope, commits: Commits, host: WriterHost) {
+  constructor(scope: OwnerScope, host: WriterHost) {
     this.#scope = scope;
-    this.#commits = commits;
     this.#host = host;
     this.#reportLarge = throttled(scope, recordLarge);
   }
@@ -67,7 +63,7 @@ export class RecordWriter {
       // oxlint-disable-next-line typescript/no-misused-promises -- The ledger awaits it; the public type stays `void`.
       commit: (writes) => {
         for (const write of writes) this.write(write);
-        return this.#commits.settled;
+        return this.#scope.commits.settled;
       },
       carries: (path) => this.#host.slotAt(path) !== undefined,
       quarantine: (path, code) => {
@@ -153,8 +149,8 @@ export class RecordWriter {
     const { seq, path, event } = letter;
     const changes = this.#consume([seq], event.length);
     changes.dead.push({ path, event, reason: storedReason(why) });
-    const parsed: Asked<EventObject> = eventOf(letter, this.#host.tree) ?? { type: '?' };
-    this.#host.tree.letter(path, parsed, 'unhandled');
+    const parsed: Asked<EventObject> = eventOf(letter, this.#scope.tree) ?? { type: '?' };
+    this.#scope.tree.letter(path, parsed, 'unhandled');
     const to = receiptAddressOf(letter) ?? parsed.replyTo;
     if (typeof to !== 'string') return;
     const address = to + REFUSAL_SUFFIX;
@@ -164,17 +160,17 @@ export class RecordWriter {
   }
 
   quarantine(path: string, record: string, code: string): void {
-    this.#commits.next(record.length).quarantined.push({ path, record, code });
+    this.#scope.commits.next(record.length).quarantined.push({ path, record, code });
   }
 
   suspend({ path, slot }: Target, code: string, reason: string): void {
-    this.#commits.next(0).holds.push({ path, slot, code, reason: storedReason(reason) });
+    this.#scope.commits.next(0).holds.push({ path, slot, code, reason: storedReason(reason) });
   }
 
   /** Returns the batch for a step that consumes these messages. */
   #consume(seqs: readonly (number | string)[], chars: number): Changes {
-    if (Number(seqs[0]) === UNSTORED) return this.#commits.next(chars, this.request);
-    const changes = this.#commits.next(chars);
+    if (Number(seqs[0]) === UNSTORED) return this.#scope.commits.next(chars, this.request);
+    const changes = this.#scope.commits.next(chars);
     for (const seq of seqs) changes.consumed.push(Number(seq));
     return changes;
   }

@@ -8,11 +8,10 @@ import { fitRecord } from '../durable/releases/fit-record.ts';
 import { readRecord } from '../durable/record.ts';
 import { onMisfitOf } from '../durable/resume-options.ts';
 import { releaseOf } from '../durable/releases/release.ts';
-import type { Commits } from './commits.ts';
+import type { OwnerScope } from './commits.ts';
 import { damageOf } from './damage.ts';
 import { clusterError } from './errors.ts';
 import { slotOf, type Kind } from './kind.ts';
-import type { ClusterScope, Loop } from './loop.ts';
 import { nextAfter } from './pages.ts';
 import { inputOf, parsed, type Persisted } from './records.ts';
 import { SHOWN_MAX, SLOTS, type LoadedRow } from './store.ts';
@@ -37,9 +36,8 @@ interface Pass {
 }
 
 export class ReleaseScan {
-  readonly #scope: ClusterScope;
+  readonly #scope: OwnerScope;
   readonly #kind: Kind;
-  readonly #commits: Commits;
   /** The version and the fingerprint of this process's machine. */
   readonly #release: string;
   /** What a surveyed slot remembers: the release, and whether idle actors expire. */
@@ -48,10 +46,9 @@ export class ReleaseScan {
   #pending = new Set<number>();
   #pass: Pass | undefined;
 
-  constructor(scope: ClusterScope, kind: Kind, commits: Commits) {
+  constructor(scope: OwnerScope, kind: Kind) {
     this.#scope = scope;
     this.#kind = kind;
-    this.#commits = commits;
     this.#release = `${kind.tag.version ?? ''} ${releaseOf(kind.template.logic) ?? ''}`;
     this.#mark = kind.keepIdleMs < Infinity ? `${this.#release} idle` : this.#release;
   }
@@ -73,10 +70,10 @@ export class ReleaseScan {
    * Surveys only one page of rows, to avoid delaying messages. Resolves when the result is
    * committed.
    */
-  async step(loop: Loop, isAwake: (path: string) => boolean): Promise<void> {
-    const { store } = this.#scope;
+  async step(isAwake: (path: string) => boolean): Promise<void> {
+    const { store, loop, commits } = this.#scope;
     const kind = this.#kind;
-    const pass = (this.#pass ??= await this.#begin(loop));
+    const pass = (this.#pass ??= await this.#begin());
     const page = () => store.paths(kind.path, pass.lastPath);
     const paths = pass.slots.size > 0 ? await loop.retry('Surveying actors', page) : [];
     const asleep = paths
@@ -87,7 +84,7 @@ export class ReleaseScan {
     for (const row of rows) {
       const { path } = row;
       const verdict = this.#verdictOf(pass, row);
-      if (verdict === 'wakes') this.#commits.next(path.length).woken.push(path);
+      if (verdict === 'wakes') commits.next(path.length).woken.push(path);
       else if (verdict !== 'sleeps') {
         pass.unfit.add(slotOf(kind, path));
         const count = pass.misfits.get(verdict) ?? 0;
@@ -97,30 +94,29 @@ export class ReleaseScan {
     const next = nextAfter(paths, rows);
     if (next !== undefined) pass.lastPath = next;
     else this.#finish(pass);
-    await this.#commits.settled;
+    await commits.settled;
   }
 
-  async #begin(loop: Loop): Promise<Pass> {
+  async #begin(): Promise<Pass> {
+    const { store, loop, commits } = this.#scope;
     const slots = this.#pending;
     this.#pending = new Set();
-    for (const { slot, release } of await loop.retry('Surveying actors', () =>
-      this.#scope.store.surveys(),
-    ))
+    for (const { slot, release } of await loop.retry('Surveying actors', () => store.surveys()))
       if (release === this.#mark) slots.delete(slot);
       // This process is going to write records that the other release has not seen.
-      else if (slots.has(slot)) this.#commits.next(0).surveys.set(slot, '');
+      else if (slots.has(slot)) commits.next(0).surveys.set(slot, '');
     return { slots, unfit: new Set(), verdicts: new Map(), misfits: new Map(), lastPath: '' };
   }
 
   #finish({ slots, unfit, misfits, lastPath }: Pass): void {
+    const { commits, report } = this.#scope;
     this.#pass = undefined;
     // A single page is cheaper to reread than to remember.
     if (lastPath !== '')
-      for (const slot of slots.difference(unfit))
-        this.#commits.next(0).surveys.set(slot, this.#mark);
+      for (const slot of slots.difference(unfit)) commits.next(0).surveys.set(slot, this.#mark);
     const { path } = this.#kind;
     for (const [cause, actors] of misfits)
-      this.#scope.report(
+      report(
         clusterError(
           'MESH_ERR_CLUSTER_RECORDS_MISFIT',
           `This release will suspend ${actors} of the stored actors of ${path} when they wake. ${cause.message}`,

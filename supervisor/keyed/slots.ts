@@ -1,9 +1,10 @@
 /** The slots that one process owns. It takes and gives up slots until they match `placement`. */
 import type { CodedError } from '../../machines/kernel/coded-error.ts';
 import type { Attempt } from './admin/operations-store.ts';
+import type { OwnerScope } from './commits.ts';
 import { clusterError } from './errors.ts';
 import { placement, type Kind } from './kind.ts';
-import { Loop, throttled, type ClusterScope } from './loop.ts';
+import { throttled } from './loop.ts';
 import { EVERYBODY, SLOTS, type Changes, type Layout, type Slot } from './store.ts';
 
 /** What the owner does when its slots change. */
@@ -28,18 +29,14 @@ export class Slots {
   /** The number of the last move. */
   moves = 0;
   isBalanced = true;
-  readonly #scope: ClusterScope;
-  readonly #loop: Loop;
-  readonly #node: number;
+  readonly #scope: OwnerScope;
   readonly #host: SlotsHost;
   readonly #reportOlder: (kind: Kind, version: string) => void;
   /** The version of each owned slot. */
   readonly #owned = new Map<number, string>();
 
-  constructor(scope: ClusterScope, loop: Loop, node: number, host: SlotsHost) {
+  constructor(scope: OwnerScope, host: SlotsHost) {
     this.#scope = scope;
-    this.#loop = loop;
-    this.#node = node;
     this.#host = host;
     this.#reportOlder = throttled(scope, versionOlder);
   }
@@ -62,31 +59,31 @@ export class Slots {
 
   rebalance(): void {
     this.isBalanced = false;
-    this.#loop.wake();
+    this.#scope.loop.wake();
   }
 
   /** Releases slots that belong to other processes, and acquires free slots that belong to this one. */
   async balance(): Promise<void> {
-    const { store } = this.#scope;
+    const { store, loop, node } = this.#scope;
     this.isBalanced = true;
-    const layout = await this.#loop.retry('Reading slots', () => store.layout());
+    const layout = await loop.retry('Reading slots', () => store.layout());
     const { take, give: unwanted } = this.#adopt(layout);
     // The next owner of a slot must see the latest state of its actors.
     await this.#host.adopt(this.#owned);
     const busy = this.#host.busySlots();
     const give = unwanted.filter((slot) => !busy.has(slot));
     if (take.length + give.length === 0) return;
-    const move = { node: this.#node, number: ++this.moves, take, give };
-    await this.#loop.retry('Moving slots', () => store.move(move));
+    const move = { node, number: ++this.moves, take, give };
+    await loop.retry('Moving slots', () => store.move(move));
     this.#host.moved();
     store.notify?.(EVERYBODY, 'layout');
     if (take.length > 0)
-      this.#host.inherit(take, await this.#loop.retry('Moving slots', () => store.attempts()));
+      this.#host.inherit(take, await loop.retry('Moving slots', () => store.attempts()));
     this.rebalance();
   }
 
   #adopt({ processes, slots }: Layout): { take: Slot[]; give: number[] } {
-    const { kinds } = this.#scope;
+    const { kinds, node } = this.#scope;
     const inboxes = new Map<number | null, number>(processes.map((one) => [one.node, one.inbox]));
     const take: Slot[] = [];
     const give: number[] = [];
@@ -102,9 +99,9 @@ export class Slots {
         this.inboxes[slot] = inboxes.get(owner);
         const wanted = ownerOf(one);
         if (wanted === undefined && isOffered) this.#reportOlder(kind, version);
-        if (wanted !== this.#node) {
-          if (owner === this.#node && inboxes.has(owner)) give.push(slot);
-        } else if (owner === this.#node) {
+        if (wanted !== node) {
+          if (owner === node && inboxes.has(owner)) give.push(slot);
+        } else if (owner === node) {
           this.#owned.set(slot, version);
           this.mask[slot] = 1;
         } else if (!inboxes.has(owner)) take.push(one);

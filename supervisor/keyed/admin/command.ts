@@ -7,9 +7,8 @@ import { readRecord } from '../../durable/record.ts';
 import { isInState } from '../../durable/state-label.ts';
 import { clusterError } from '../errors.ts';
 import type { Kind } from '../kind.ts';
-import { invalid } from './operations-input.ts';
-import { PAUSED, type OperationsStore, type StoredCommand } from './operations-store.ts';
-import { entryOf, inputOf, parsed, snapshotFrom } from '../records.ts';
+import { PAUSED } from './operations-store.ts';
+import { entryOf, inputOf, snapshotFrom } from '../records.ts';
 
 export type Command =
   | {
@@ -18,7 +17,7 @@ export type Command =
       readonly state?: string | undefined;
       /** For a group, whether the actor must still be suspended or paused, or still not. */
       readonly isHeld?: boolean | undefined;
-      /** For a group, the time by which the actor must have entered its state. See `tooRecent`. */
+      /** For a group, the time by which the actor must have entered its state. See `skipTooRecent`. */
       readonly untilMs?: number | undefined;
     }
   | { readonly type: 'repair'; readonly rev: number; readonly snapshot: object };
@@ -26,34 +25,6 @@ export type Command =
 /** The result of a command. Any other result is a `CodedError` as JSON. */
 export const APPLIED = 'applied';
 export const SKIPPED = 'skipped';
-
-const TYPES: readonly unknown[] = ['pause', 'resume', 'retry', 'delete', 'repair'];
-
-/** Returns undefined for a corrupt row, or a command that this release does not know. */
-export function commandIn(text: string): Command | undefined {
-  const { type, state = '' } = parsed(text) as { type?: unknown; state?: unknown };
-  return TYPES.includes(type) && typeof state === 'string'
-    ? (JSON.parse(text) as Command)
-    : undefined;
-}
-
-/** Returns the commands whose actor has entered its state after it was selected by age. */
-export async function tooRecent(
-  store: OperationsStore,
-  commands: readonly StoredCommand[],
-): Promise<StoredCommand[]> {
-  const untilMsOf = ({ command }: StoredCommand) =>
-    (parsed(command) as { untilMs?: number }).untilMs;
-  const aged = commands.filter((one) => untilMsOf(one) !== undefined);
-  if (aged.length === 0) return [];
-  const rows = await store.entryTimes(aged.map(({ path }) => path));
-  const times = new Map(rows.map(({ path, sinceMs }) => [path, sinceMs]));
-  return aged.filter((one) => (times.get(one.path) ?? 0) > (untilMsOf(one) as number));
-}
-
-export const UNREADABLE = JSON.stringify(
-  invalid('the stored command', `one of ${TYPES.join(', ')}`),
-);
 
 export interface Subject {
   readonly path: string;

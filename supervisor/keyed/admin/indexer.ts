@@ -2,9 +2,8 @@
  * Rebuilds the state index of the slots that were last written without it: by an earlier release,
  * an import or a restore. It handles one page of rows per turn, so messages are not delayed.
  */
-import type { Commits } from '../commits.ts';
+import type { OwnerScope } from '../commits.ts';
 import { slotOf, type Kind } from '../kind.ts';
-import type { ClusterScope, Loop } from '../loop.ts';
 import { nextAfter } from '../pages.ts';
 import { entryOf } from '../records.ts';
 import { SLOTS, type LoadedRow } from '../store.ts';
@@ -12,19 +11,17 @@ import { SLOTS, type LoadedRow } from '../store.ts';
 type Row = Pick<LoadedRow, 'expiresAtMs'> & { readonly record: string | null | undefined };
 
 export class Indexer {
-  readonly #scope: ClusterScope;
+  readonly #scope: OwnerScope;
   readonly #kind: Kind;
-  readonly #commits: Commits;
   #owned = new Set<number>();
   /** Newly acquired slots, which the next scan checks. */
   #pending = new Set<number>();
   #scanned = new Set<number>();
   #lastPath = '';
 
-  constructor(scope: ClusterScope, kind: Kind, commits: Commits) {
+  constructor(scope: OwnerScope, kind: Kind) {
     this.#scope = scope;
     this.#kind = kind;
-    this.#commits = commits;
   }
 
   get isDone(): boolean {
@@ -41,8 +38,8 @@ export class Indexer {
   }
 
   /** `inMemory` returns an awake actor, whose record may be newer than its row. */
-  async step(loop: Loop, inMemory: (path: string) => Row | undefined): Promise<void> {
-    const { store, clock } = this.#scope;
+  async step(inMemory: (path: string) => Row | undefined): Promise<void> {
+    const { store, clock, loop, commits } = this.#scope;
     const kind = this.#kind;
     const retry = <Result>(call: () => Promise<Result>) => loop.retry('Indexing actors', call);
     if (this.#scanned.size === 0) {
@@ -61,14 +58,14 @@ export class Indexer {
       const { record, expiresAtMs } = inMemory(path) ?? row;
       const { state, savedAtMs = clock.now() } = entryOf(record);
       const entry = { path, state, sinceMs: savedAtMs, expiresAtMs };
-      this.#commits.next(path.length).states.set(path, entry);
+      commits.next(path.length).states.set(path, entry);
     }
     const next = nextAfter(paths, rows);
     if (next !== undefined) this.#lastPath = next;
     else {
-      this.#commits.next(0).indexed.push(...this.#scanned);
+      commits.next(0).indexed.push(...this.#scanned);
       this.#scanned = new Set();
     }
-    await this.#commits.settled;
+    await commits.settled;
   }
 }

@@ -1,0 +1,129 @@
+/** The owner's side of operators' commands. Each command is committed together with its result. */
+import { APPLIED, SKIPPED, decide, type Command } from './command.ts';
+import type { OwnerScope } from '../commits.ts';
+import { damageOf } from '../damage.ts';
+import { invalid } from './operations-input.ts';
+import { PAUSED, type StoredCommand, type Target } from './operations-store.ts';
+import { Loaded, type Pool } from '../loaded-actor.ts';
+import type { RecordWriter } from '../record-writer.ts';
+import { anyRevision, pagesOf } from '../pages.ts';
+import { outlookOf, parsed } from '../records.ts';
+import type { ClusterStore, LoadedRow } from '../store.ts';
+
+const TYPES: readonly unknown[] = ['pause', 'resume', 'retry', 'delete', 'repair'];
+const UNREADABLE = JSON.stringify(invalid('the stored command', `one of ${TYPES.join(', ')}`));
+
+/** The parts of the owner that commands use. */
+export interface CommandHost {
+  readonly writer: Pick<RecordWriter, 'write'>;
+  poolOf(path: string): Pool | undefined;
+  /** Returns the actor if it is in memory and not suspended. */
+  runningAt(path: string): Loaded | undefined;
+  /** Brings the records in memory up to date. */
+  flush(): void;
+  sleep(paths: readonly string[]): Promise<void>;
+  /** Called when a command is added to the next commit. */
+  applied(target: Target): void;
+  /** Called when a batch is committed. It may have restored parked messages and changed timers. */
+  batchApplied(): void;
+}
+
+/** Applies a batch of the commands in these slots, at most one for each actor. */
+export async function applyCommands(
+  scope: OwnerScope,
+  host: CommandHost,
+  slots: Uint8Array,
+): Promise<void> {
+  const { store, clock, loop, commits } = scope;
+  const all = await loop.retry('Reading commands', () => store.commands(slots));
+  if (all.length === 0) return;
+  const batch = new Map(all.toReversed().map((one) => [one.path, one]));
+  await skipTooRecent(scope, batch);
+  // An actor is put to sleep only for a command that applies, so a refusal changes nothing.
+  host.flush();
+  const accepted = new Map<string, StoredCommand>();
+  for (const stored of batch.values()) {
+    const command = commandIn(stored.command);
+    if (!command || !host.poolOf(stored.path)) {
+      commits.next(0).results.push({ seq: stored.seq, result: UNREADABLE });
+      continue;
+    }
+    // The suspension of an actor that is still in memory may not be stored yet.
+    const actor = host.runningAt(stored.path);
+    const { result } = actor
+      ? decide(actor.pool.kind, { ...actor, heldCode: null }, command, clock.now())
+      : { result: APPLIED };
+    if (result === APPLIED) accepted.set(stored.path, stored);
+    else commits.next(result.length).results.push({ seq: stored.seq, result });
+  }
+  await host.sleep([...accepted.keys()]);
+  // An actor's last steps are in the index only now.
+  await skipTooRecent(scope, accepted);
+  const load: ClusterStore['load'] = (known) =>
+    loop.retry('Loading actors', () => store.load(known));
+  for await (const { paths, rows } of pagesOf(anyRevision(accepted.keys()), load)) {
+    for (const path of paths)
+      apply(scope, host, accepted.get(path) as StoredCommand, rows.get(path));
+    await commits.settled;
+  }
+  await commits.settled;
+  host.batchApplied();
+}
+
+/** Returns undefined for a corrupt row, or a command that this release does not know. */
+function commandIn(text: string): Command | undefined {
+  const { type, state = '' } = parsed(text) as { type?: unknown; state?: unknown };
+  return TYPES.includes(type) && typeof state === 'string'
+    ? (JSON.parse(text) as Command)
+    : undefined;
+}
+
+/** Skips the commands whose actor has entered its state after it was selected by age. */
+async function skipTooRecent(scope: OwnerScope, commands: Map<string, StoredCommand>) {
+  const untilMsOf = ({ command }: StoredCommand) =>
+    (parsed(command) as { untilMs?: number }).untilMs;
+  const aged = [...commands.values()].filter((one) => untilMsOf(one) !== undefined);
+  const rows = await scope.loop.retry('Reading commands', async () =>
+    aged.length > 0 ? await scope.store.entryTimes(aged.map(({ path }) => path)) : [],
+  );
+  const times = new Map(rows.map(({ path, sinceMs }) => [path, sinceMs]));
+  for (const one of aged)
+    if ((times.get(one.path) ?? 0) > (untilMsOf(one) as number) && commands.delete(one.path))
+      scope.commits.next(0).results.push({ seq: one.seq, result: SKIPPED });
+}
+
+/** Adds a command for a sleeping actor to the next commit, together with its result. */
+function apply(
+  { tree, clock, commits }: OwnerScope,
+  host: CommandHost,
+  { seq, path, command: text }: StoredCommand,
+  row: LoadedRow | undefined,
+): void {
+  const pool = host.poolOf(path) as Pool;
+  const { kind } = pool;
+  const nowMs = clock.now();
+  const command = JSON.parse(text) as Command;
+  const { rev = 0, heldCode = null } = row ?? {};
+  const old = rev > 0 ? row?.record : undefined;
+  const actor = new Loaded(tree, pool, path, row, row && damageOf(kind, row));
+  const { result, record } = decide(kind, { path, record: old, rev, heldCode }, command, nowMs);
+  const { slot } = actor;
+  const changes =
+    record === undefined ? commits.next(0) : host.writer.write({ path, record, ids: [] }, actor);
+  changes.results.push({ seq, result });
+  if (result !== APPLIED) return;
+  if (command.type === 'pause')
+    changes.holds.push({ path, slot, code: PAUSED, reason: `An operator paused ${path}.` });
+  else if (command.type === 'delete') changes.deleted.push(path);
+  else if (command.type === 'repair') {
+    changes.quarantined.push({ path, record: old ?? '', code: 'replaced' });
+    // The timers and invocations of its new state begin when the actor wakes.
+    const written = changes.actors.get(path);
+    if (written && !outlookOf(kind, record).isFinished)
+      changes.actors.set(path, { ...written, wakeAtMs: 0 });
+  } else {
+    changes.lifted.push(path);
+    if (!actor.outlook.isFinished) changes.woken.push(path);
+  }
+  host.applied(actor);
+}
