@@ -12,7 +12,7 @@ const EXPLANATION = /^ *explain: (?:(['"]).*\1(?: \+\n *)?)+,\n/gm;
 const MODULES: Readonly<Record<string, string>> = {
   'node:perf_hooks': 'export const { performance } = globalThis;',
   // The original reads XState's namespace and package.json, so bundlers would keep all of both.
-  '/xstate-five.js': `export { assign, fromCallback, fromPromise, fromTransition, and, emit, raise, sendTo, spawnChild, stopChild } from 'xstate';
+  '/five.js': `export { assign, fromCallback, fromPromise, fromTransition, and, emit, raise, sendTo, spawnChild, stopChild } from 'xstate';
     export const XSTATE_VERSION = '5';
     export const assertXstateHas = () => {};`,
 };
