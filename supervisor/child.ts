@@ -26,7 +26,7 @@ import {
   mailboxOf,
   type Mailbox,
 } from './delivery/mailbox.ts';
-import { startDurable, type Origin } from './durable/continuation.ts';
+import { startDurable } from './durable/continuation.ts';
 import type { DurableActor } from './durable/durable-actor.ts';
 import type { Member } from './durable/child-registry.ts';
 import { supervisorError } from './errors.ts';
@@ -35,6 +35,7 @@ import { NOT_YET, ThreadActor } from './threads/thread-actor.ts';
 import { isThreadLogic } from './threads/thread-logic.ts';
 import type { Supervisor } from './supervisor.ts';
 import { hasRunningPromise } from './durable/xstate-durable.ts';
+import type { SpawnOptions } from './xstate/adapter.ts';
 import { beforeCrash, stopCommandOf } from './xstate/shape.ts';
 
 /** A child's lifecycle state. */
@@ -62,6 +63,12 @@ export type PastChildren = Map<string, PastChild>;
 interface PastChild {
   readonly incarnation: number;
   readonly past: PastChildren | undefined;
+}
+
+/** Overrides what an incarnation is created from. If `input` throws, the start fails. */
+interface Origin extends Pick<SpawnOptions, 'durability' | 'beforeStart'> {
+  readonly snapshot?: unknown;
+  readonly input?: () => unknown;
 }
 
 const READY = { type: 'ready' } as const;
@@ -245,7 +252,7 @@ export class Child implements CellOwner {
         origin.input ?? (typeof input === 'function' ? this.inputOf.bind(this, spec) : undefined),
       snapshot: snapshot as Snapshot<unknown> | undefined,
       durability: origin.durability,
-      hasPlaceholders: origin.hasPlaceholders,
+      beforeStart: origin.beforeStart,
     });
   }
 
@@ -337,7 +344,6 @@ export class Child implements CellOwner {
     if (shutdown === 'brutal_kill') this.kill();
     else if (cell && !(keyed ? hasRunningPromise(cell) : command && this.#maySend(command))) {
       // The child has no shutdown work, so stop it immediately.
-      this.durable?.leave();
       const cause = supervisor.scope.host.stop(cell);
       supervisor.childEnded(
         this,
@@ -363,7 +369,6 @@ export class Child implements CellOwner {
 
   #cutOff(cell: Cell): void {
     const { scope } = this.supervisor;
-    this.durable?.leave();
     const error = scope.host.stop(cell);
     if (error !== undefined) scope.stray(this.path, this.incarnation, error);
   }

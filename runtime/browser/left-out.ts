@@ -15,15 +15,12 @@ const unreachable = unavailable('This feature');
 const no = (): false => false;
 
 export {
-  unreachable as Ledger,
+  unreachable as Persistence,
   unreachable as ThreadActor,
-  unreachable as continueAsBefore,
   unreachable as createLeanActor,
   unreachable as hasRunningPromise,
-  unreachable as holdEffects,
   unreachable as obstacleToPlans,
   unreachable as planned,
-  unreachable as restoreRefs,
   unreachable as startDurable,
   no as checkRenamed,
   no as hasFinished,

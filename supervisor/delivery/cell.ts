@@ -64,9 +64,8 @@ export interface CellHost {
  * The hooks through which a durable actor's cells report changes and defer effects. See `durable/`.
  */
 export interface CellDurability {
-  /** Whether effects wait for the commit of the turn that requested them. */
-  readonly holdsEffects: boolean;
-  hold(cell: Cell, run: () => void): void;
+  /** Called for the actor and for each descendant, before any of its logic runs. */
+  adopt(cell: Cell): void;
   /**
    * Sends an event outside the actor and its descendants, either as part of the commit or through
    * `pass`.
@@ -76,10 +75,12 @@ export interface CellDurability {
   handle(cell: Cell, source: Cell | undefined, event: EventObject, deliver: () => void): void;
   /** Called when the actor is failing, while its timers and child actors still exist. */
   crashing(cell: Cell): void;
-  /**
-   * Called when a timer is due. Returns true if it must fire later, after older stored messages.
-   */
-  deferTimer(timer: Pick<Timer, 'dueAtMs' | 'fire'>): boolean;
+  /** Called just before the actor is stopped. */
+  leave(): void;
+  /** Returns true if a due timer must wait for older stored messages. It then calls `post` later. */
+  deferTimer(timer: Timer, post: (event: EventObject) => void): boolean;
+  /** Fires a deferred timer. Returns false if the event did not come from `deferTimer`. */
+  runTimer(cell: Cell, event: EventObject, deliver: (cell: Cell, letter: Letter) => void): boolean;
   /** Called when something changes outside a turn. */
   changed(): void;
   readonly deadlines: {

@@ -1,7 +1,7 @@
 /** Starts the next incarnation of a durable child, either from its record or from scratch. */
 import { errorMessage, type CodedError } from '../../machines/kernel/coded-error.ts';
 import { catchingRejection } from '../callbacks.ts';
-import type { Cell, CellDurability } from '../delivery/cell.ts';
+import type { Cell } from '../delivery/cell.ts';
 import type { Child } from '../child.ts';
 import { isSupervisorSpec, resumeOf, type ChildSpec } from '../child-spec.ts';
 import { finishedFrom, restoreFamily, tagOf, waitMsOf } from './xstate-durable.ts';
@@ -14,16 +14,7 @@ import type { Persistence } from './persistence.ts';
 import { MARK_PREFIX, unescaped } from './placeholders.ts';
 import type { DurableRecord } from './record.ts';
 import { onMisfitOf, type Past } from './resume-options.ts';
-
-/** The data that an incarnation is created from. */
-export interface Origin {
-  readonly snapshot?: unknown;
-  /** Whether `snapshot` may have placeholders. */
-  readonly hasPlaceholders?: boolean;
-  /** Overrides the spec's input. If it throws, the start fails. */
-  readonly input?: () => unknown;
-  readonly durability?: CellDurability;
-}
+import { restoreRefs } from './stored-refs.ts';
 
 /**
  * Starts a durable child, or returns undefined if the child is not durable. A corrupt record is
@@ -107,10 +98,11 @@ function resume(
   const { beginAnew } = options;
   if (record !== stored.record && onMisfitOf(options) === 'hold') actor.isOnTrial = true;
   actor.begin({ text: stored.text, failures: record.failures ?? 0, history: record.history });
+  const beforeStart = stored.text.includes(MARK_PREFIX) ? restoreRefs : undefined;
   const cell = child.spawn(spec, {
     ...(beginAnew
       ? { input: () => beginAnew(pastOf(record, input(), clock.now())) }
-      : { snapshot: record.snapshot, hasPlaceholders: stored.text.includes(MARK_PREFIX) }),
+      : { snapshot: record.snapshot, beforeStart }),
     durability: actor,
   });
   if (!beginAnew && cell.exit?.type !== 'error')

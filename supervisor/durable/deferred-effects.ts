@@ -26,10 +26,8 @@ interface ScopeInternals {
 export const startsWork = ({ logic }: ActorInternals): boolean =>
   logic.start !== undefined && !isMachine(logic);
 
-/** Intercepts the effects of a new actor, if its durability requires that. */
-export function holdEffects(cell: Cell, actor: ActorInternals): void {
-  const { durability } = cell;
-  if (!durability?.holdsEffects) return;
+/** Intercepts the effects of a new actor. */
+export function holdEffects(durability: DurableActor, cell: Cell, actor: ActorInternals): void {
   const scope = actor._actorScope as ScopeInternals;
   const { actionExecutor, emit } = scope;
   const hold = (effect: () => void): void => {
@@ -39,7 +37,7 @@ export function holdEffects(cell: Cell, actor: ActorInternals): void {
   const holdAction = (action: CustomAction): void => {
     // With nothing to execute, XState only reports the action to its observers.
     if (actor.system._isInspected) actionExecutor({ ...action, exec: undefined });
-    if (!isAnswerMailed(cell, action)) hold(() => perform(action));
+    if (!isAnswerMailed(durability, cell, action)) hold(() => perform(action));
   };
   scope.emit = (event) => hold(() => emit(event));
   scope.actionExecutor = (action) => {
@@ -91,8 +89,7 @@ function startAndStop(actor: ActorInternals, events: readonly EventObject[]): vo
 /**
  * A reply to another process is committed as a message, together with the state that produced it.
  */
-function isAnswerMailed(cell: Cell, { exec, info }: CustomAction): boolean {
-  const actor = cell.durability as DurableActor;
+function isAnswerMailed(actor: DurableActor, cell: Cell, { exec, info }: CustomAction): boolean {
   const answer = exec && ANSWERS.get(exec);
   if (!answer) return false;
   const { replyTo } = (info as { event: { replyTo?: string } }).event;

@@ -8,7 +8,7 @@ import type { Cell, Letter } from '../delivery/cell.ts';
 import { SLICE_EVENTS_MAX } from '../delivery/run-queue.ts';
 import { STOPPED, cellOf, internals, isOwn } from '../xstate/shape.ts';
 
-type Deliver = (cell: Cell, letter: Letter) => void;
+export type Deliver = (cell: Cell, letter: Letter) => void;
 
 /**
  * Holds a timer's place in the durable actor's mailbox. Its type marks it as internal, so it is

@@ -34,12 +34,8 @@ import { createLeanActor, isLean } from '../plans/lean-actor.ts';
 import { hasPlans, planned, sharedStartOf } from '../plans/planned-machine.ts';
 import { obstacleToPlans } from '../plans/self-test.ts';
 import type { AsyncScope, Logger } from '../ports.ts';
-import { holdEffects } from '../durable/deferred-effects.ts';
 import { limitMicrosteps } from './microstep-limit.ts';
-import { OverdueTimer } from '../durable/overdue-timers.ts';
-import { continueAsBefore } from '../durable/xstate-durable.ts';
 import { XSTATE_VERSION, assertXstateHas, fromTransition } from './five.ts';
-import { restoreRefs } from '../durable/stored-refs.ts';
 import {
   CELL,
   ParentPort,
@@ -97,7 +93,7 @@ interface HostOptions {
 }
 
 /** The options for creating an incarnation. */
-interface SpawnOptions {
+export interface SpawnOptions {
   readonly id: string;
   readonly input: unknown;
   readonly snapshot: Snapshot<unknown> | undefined;
@@ -108,8 +104,8 @@ interface SpawnOptions {
    */
   readonly makeInput?: (() => unknown) | undefined;
   readonly durability?: Cell['durability'];
-  /** Whether `snapshot` comes from a record that may have placeholders. */
-  readonly hasPlaceholders?: boolean | undefined;
+  /** Called between the actor's creation and its start. */
+  readonly beforeStart?: ((actor: AnyActorRef) => void) | undefined;
 }
 
 /** Creates, runs and stops the actors of one tree, all in one XState system. */
@@ -244,7 +240,7 @@ export class ActorHost implements CellHost {
       const actor = hasPlans(logic)
         ? createLeanActor(logic, given)
         : createActor(logic, given as never);
-      if (options.hasPlaceholders) restoreRefs(actor);
+      options.beforeStart?.(actor);
       actor.start?.();
     } catch (error) {
       this.#pending = undefined;
@@ -254,6 +250,7 @@ export class ActorHost implements CellHost {
 
   /** Stops the actor and its descendants immediately. Returns any error from its cleanup. */
   stop(cell: Cell): unknown {
+    cell.durability?.leave();
     cell.exit ??= { type: 'shutdown' };
     if (!cell.actor) return undefined;
     const actor = internals(cell.actor);
@@ -315,9 +312,8 @@ export class ActorHost implements CellHost {
       if (!letter) return spent;
       spent++;
       this.#unknownId = undefined;
-      if (cell.durability !== undefined && letter.event instanceof OverdueTimer)
-        letter.event.run(cell, this.#deliverLetter);
-      else this.#deliver(cell, actor, letter.source, letter.event, letter.caller);
+      if (!cell.durability?.runTimer(cell, letter.event, this.#deliverLetter))
+        this.#deliver(cell, actor, letter.source, letter.event, letter.caller);
       if (this.#queue.isLate) break;
     }
     // A supervised child's events wait for its supervisor's decision. A spawned or invoked actor
@@ -501,12 +497,12 @@ export class ActorHost implements CellHost {
     if (!this.#defer(cell, timer)) timer.fire();
   }
 
-  #defer({ durability, top }: Cell, { dueAtMs, fire }: Timer): boolean {
-    const enqueue = (): void => {
-      top.post(undefined, new OverdueTimer(fire));
+  #defer({ durability, top }: Cell, timer: Timer): boolean {
+    const post = (event: EventObject): void => {
+      top.post(undefined, event);
       this.#queue.flush();
     };
-    return durability?.deferTimer({ dueAtMs, fire: enqueue }) ?? false;
+    return durability?.deferTimer(timer, post) ?? false;
   }
 
   /**
@@ -594,7 +590,7 @@ export class ActorHost implements CellHost {
         Object.assign(actor._actorScope as object, { system });
         showEmitted(actor);
       }
-      if (pending.durability) holdEffects(pending, actor);
+      pending.durability?.adopt(pending);
     } else if (actor._parent && !(actor._parent instanceof ParentPort))
       this.#own(actor, cellOf(this, actor._parent));
   }
@@ -602,9 +598,7 @@ export class ActorHost implements CellHost {
   /** Tracks an actor that a machine spawned or invoked. */
   #own(actor: ActorInternals, keeper: Cell): void {
     showEmitted(actor);
-    if (keeper.durability) continueAsBefore(actor);
     (keeper.owned ??= new Set()).add(actor as unknown as AnyActorRef);
-    this.inspection?.started(cellOf(this, actor), 'actor.started', srcOf(actor));
     const start = actor.start.bind(actor);
     actor.start = () => {
       const cell = cellOf(this, actor);
@@ -612,7 +606,8 @@ export class ActorHost implements CellHost {
       if (cell.size > 0) this.#queue.runAs(cell, () => this.#drain(cell, actor));
       return started;
     };
-    if (keeper.durability) holdEffects(cellOf(this, actor), actor);
+    keeper.durability?.adopt(cellOf(this, actor));
+    this.inspection?.started(cellOf(this, actor), 'actor.started', srcOf(actor));
   }
 
   /**
