@@ -12,7 +12,6 @@ import { invalidSpec as invalid, supervisorError } from './errors.ts';
 import { HISTORY_MAX, type ResumeOptions } from './durable/resume-options.ts';
 import { assertClonable, isThreadLogic, type ThreadPlace } from './threads/thread-logic.ts';
 import { checkRenamed } from './durable/releases/renamed.ts';
-import { isMachine } from './xstate/shape.ts';
 
 const STRATEGIES = ['one_for_one', 'one_for_all', 'rest_for_one', 'simple_one_for_one'];
 const RESTARTS = ['permanent', 'transient', 'temporary'];
@@ -162,7 +161,7 @@ function checkMailbox(path: string, { mailbox, ready }: ChildSpec): void {
 
 function checkResume(path: string, { resume, placement, logic }: ChildSpec): void {
   if (resume === undefined || resume === 'fresh') return;
-  if (isMachine(logic)) checkRenamed(path, logic);
+  checkRenamed({ id: path, logic, resume: 'snapshot' });
   if (resume === 'snapshot') return;
   const found: unknown = resume;
   const isOptions = typeof found === 'object' && found !== null && resume.from === 'snapshot';

@@ -4,6 +4,7 @@
  */
 import type { AnyActorRef, EventObject, Snapshot, Subscription } from 'xstate';
 import type { TimerId } from '../machines/kernel/clock.ts';
+import type { CodedError } from '../machines/kernel/coded-error.ts';
 import { catchingRejection } from './callbacks.ts';
 import {
   SHUTDOWN_MS_DEFAULT,
@@ -22,11 +23,11 @@ import type { Fifo } from './delivery/fifo.ts';
 import {
   collectMail,
   deliverHeld,
+  discardHeld,
   sendToChild,
   mailboxOf,
   type Mailbox,
 } from './delivery/mailbox.ts';
-import { startDurable } from './durable/continuation.ts';
 import type { DurableActor } from './durable/durable-actor.ts';
 import type { Member } from './durable/child-registry.ts';
 import { supervisorError } from './errors.ts';
@@ -34,7 +35,6 @@ import { exitReasonJson, isAbnormal, type ExitReason } from './exit-reason.ts';
 import { NOT_YET, ThreadActor } from './threads/thread-actor.ts';
 import { isThreadLogic } from './threads/thread-logic.ts';
 import type { Supervisor } from './supervisor.ts';
-import { hasRunningPromise } from './durable/xstate-durable.ts';
 import type { SpawnOptions } from './xstate/adapter.ts';
 import { beforeCrash, stopCommandOf } from './xstate/shape.ts';
 
@@ -72,7 +72,7 @@ interface Origin extends Pick<SpawnOptions, 'durability' | 'beforeStart'> {
 }
 
 const READY = { type: 'ready' } as const;
-const FRESH: Origin = {};
+export const FRESH: Origin = {};
 
 /** Report bodies, defined here to avoid allocating closures for each child that starts. */
 const nothing = () => ({});
@@ -131,9 +131,8 @@ export class Child implements CellOwner {
    * Whether the last start was a restart, as opposed to an operation or the supervisor's own start.
    */
   isRestart = false;
-  /** Persists the child's state, if it is durable. */
+  /** `durable` and `member` belong to the policy. A plain child has neither. */
   durable: DurableActor | undefined = undefined;
-  /** The child's roster entry, if it is durable or has a durable child. */
   member: Member | undefined = undefined;
   /** Whether `startChild` added the child, in this run or an earlier one. */
   isAdded = false;
@@ -180,6 +179,11 @@ export class Child implements CellOwner {
     return this.status !== 'stopped' && this.status !== 'restarting';
   }
 
+  /** The reason why the policy keeps the child from running, if it does. */
+  get suspension(): CodedError | undefined {
+    return this.member?.setAside;
+  }
+
   get actor(): AnyActorRef | undefined {
     return this.cell?.actor;
   }
@@ -216,26 +220,30 @@ export class Child implements CellOwner {
    */
   launch(): void {
     const { supervisor, spec } = this;
-    const { inspection, persistence } = supervisor.scope;
+    const { inspection, policy } = supervisor.scope;
     this.incarnation++;
     this.undecided = undefined;
     this.enter('starting');
-    persistence?.registry?.starting(this);
     if (!inspection.isEmpty)
       inspection.started(this, this.isRestart ? 'actor.restarted' : 'actor.started');
+    const resumed = policy?.launch(this);
     if (isSupervisorSpec(spec)) {
       this.nested = supervisor.nest(this, spec);
       this.nested.start();
       return;
     }
-    const cell = (persistence && startDurable(this, spec, persistence)) ?? this.spawn(spec, FRESH);
-    this.cell = cell;
-    if (this.member) persistence?.outbox?.deliver(this.path);
+    const cell = resumed ?? this.spawn(spec, FRESH);
     if (!this.mailbox?.isStash) deliverHeld(this);
-    if (this.durable && !persistence?.outbox?.isBehind(this.path)) this.durable.finishCatchingUp();
     if (cell.exit?.type === 'error') return;
     if (spec.ready || this.placed) this.#awaitReady(cell, spec);
     else this.markReady(this.sinceMs);
+  }
+
+  /** Starts the next incarnation as a restart. */
+  relaunch(): void {
+    this.restarts++;
+    this.isRestart = true;
+    this.launch();
   }
 
   /** Creates the actor, either from the logic itself or as a proxy for a thread. */
@@ -298,7 +306,7 @@ export class Child implements CellOwner {
 
   markReady(sinceMs?: number): void {
     const { supervisor, incarnation } = this;
-    const { clock, reports, watchers } = supervisor.scope;
+    const { clock, reports, watchers, policy } = supervisor.scope;
     this.#disarm();
     this.enter('running', sinceMs);
     this.crashed = undefined;
@@ -307,10 +315,17 @@ export class Child implements CellOwner {
     if (this.isRestart) reports.tell(this, 'restart', restartsOf);
     else reports.tell(this, 'start', nothing);
     if (!watchers.isEmpty) watchers.emit({ type: 'up', path: this.path, incarnation });
-    if (this.mailbox?.isStash) supervisor.scope.persistence?.outbox?.deliver(this.path);
+    policy?.childChanged(this, 'ready');
     if (this.held) deliverHeld(this);
     this.settle(READY);
     supervisor.advance();
+  }
+
+  /** Leaves the child stopped after a failed start, and notifies the operation that started it. */
+  abortStart(cause: unknown): void {
+    this.enter('stopped');
+    discardHeld(this);
+    this.settle({ type: 'failed', cause });
   }
 
   receive(event: EventObject, source: AnyActorRef | undefined): void {
@@ -338,11 +353,9 @@ export class Child implements CellOwner {
     if (cell?.exit) return;
     const command =
       isSupervisorSpec(spec) || this.placed ? STOP_COMMAND : stopCommandOf(spec.logic);
-    // A keyed actor continues elsewhere, so it gets no command. Its owner stops it once its
-    // promises have settled.
-    const { keyed } = supervisor.spec;
+    const stopsLater = cell && supervisor.scope.policy?.stopsLater(this, cell);
     if (shutdown === 'brutal_kill') this.kill();
-    else if (cell && !(keyed ? hasRunningPromise(cell) : command && this.#maySend(command))) {
+    else if (cell && !(stopsLater ?? (command && this.#maySend(command)))) {
       // The child has no shutdown work, so stop it immediately.
       const cause = supervisor.scope.host.stop(cell);
       supervisor.childEnded(
@@ -352,7 +365,7 @@ export class Child implements CellOwner {
     } else {
       if (typeof shutdown === 'number') this.arm(shutdown, () => this.kill());
       if (nested) nested.shutdown({ type: 'shutdown' });
-      else if (cell && command && !keyed) this.command(cell, command);
+      else if (cell && command && !stopsLater) this.command(cell, command);
     }
   }
 
@@ -363,29 +376,14 @@ export class Child implements CellOwner {
    */
   kill(): void {
     if (this.nested) this.nested.abandon();
-    else if (this.cell) this.#cutOff(this.cell);
+    else if (this.cell) this.cutOff(this.cell);
     this.supervisor.childEnded(this, { type: 'killed' });
   }
 
-  #cutOff(cell: Cell): void {
+  cutOff(cell: Cell): void {
     const { scope } = this.supervisor;
     const error = scope.host.stop(cell);
     if (error !== undefined) scope.stray(this.path, this.incarnation, error);
-  }
-
-  /**
-   * Switches a durable actor to its new logic, keeping its state, deadlines and queued events.
-   * Returns false for other actors.
-   */
-  reload(): boolean {
-    const { cell, durable } = this;
-    if (this.status !== 'running' || !cell || cell.exit || !durable || this.placed) return false;
-    this.#cutOff(cell);
-    this.detach({ type: 'shutdown' });
-    this.supervisor.scope.persistence?.touch(durable, true);
-    this.isRestart = true;
-    this.launch();
-    return true;
   }
 
   /**
@@ -394,27 +392,16 @@ export class Child implements CellOwner {
    */
   cellEnded(cell: Cell, reason: ExitReason): void {
     if (this.cell !== cell) return;
-    const { durable, supervisor } = this;
-    if (reason.type !== 'normal' || !this.member || !durable?.holdsEffects) {
-      supervisor.childEnded(this, reason);
-      return;
-    }
-    // A durable actor is finished only once that is on disk. If the commit fails, the exit is a
-    // crash.
-    const run = (): number => {
-      const cause = durable.failure;
-      if (this.cell === cell)
-        supervisor.childEnded(this, cause ? { type: 'error', cause } : reason);
-      return 1;
-    };
-    supervisor.scope.persistence?.afterCommit(() => supervisor.scope.queue.post({ run }));
+    const { supervisor } = this;
+    if (reason.type === 'normal' && supervisor.scope.policy?.defersExit(this, cell, reason)) return;
+    supervisor.childEnded(this, reason);
   }
 
   /** Cleans up after an incarnation that has exited. */
   detach(reason: ExitReason): void {
-    const { asks, watchers, inspection } = this.supervisor.scope;
+    const { asks, watchers, inspection, policy } = this.supervisor.scope;
     this.#disarm();
-    this.durable?.ended(reason);
+    policy?.exited(this, reason);
     collectMail(this);
     if (asks.pending > 0) asks.ended(this.path);
     this.finished = reason.type === 'normal' ? this.snapshot : undefined;

@@ -79,8 +79,8 @@ function describeChild(child: Child): TreeNode {
   };
 }
 
-export function suspensionOf({ member }: Child): Pick<TreeNode, 'suspended' | 'setAside'> {
-  const suspended = member?.setAside?.toJSON();
+export function suspensionOf({ suspension }: Child): Pick<TreeNode, 'suspended' | 'setAside'> {
+  const suspended = suspension?.toJSON();
   return suspended ? { suspended, setAside: suspended } : {};
 }
 

@@ -1,10 +1,5 @@
 /** Exit reasons, named as in OTP. */
-import {
-  CodedError,
-  codeOf,
-  errorMessage,
-  type ErrorJson,
-} from '../machines/kernel/coded-error.ts';
+import { CodedError, errorMessage, type ErrorJson } from '../machines/kernel/coded-error.ts';
 import { supervisorError } from './errors.ts';
 
 /** The reason why an incarnation exited. */
@@ -27,17 +22,6 @@ export interface ExitReasonJson {
 /** Whether the reason is neither `normal` nor `shutdown`. */
 export const isAbnormal = (reason: ExitReason): boolean =>
   reason.type === 'error' || reason.type === 'killed';
-
-/**
- * Whether the actor exited because the journal failed, for example on a full disk. That is not the
- * actor's fault.
- */
-export const isJournalDown = (reason: ExitReason): boolean =>
-  reason.type === 'error' && codeOf(reason.cause) === 'MESH_ERR_JOURNAL_UNAVAILABLE';
-
-/** Whether the actor failed to start because its saved state is incompatible with its machine. */
-export const isHeld = (reason: ExitReason): boolean =>
-  reason.type === 'error' && codeOf(reason.cause) === 'MESH_ERR_JOURNAL_SNAPSHOT_HELD';
 
 /** Returns the thrown error, or the error that made a supervisor give up. */
 export const causeOf = (reason: ExitReason): unknown =>

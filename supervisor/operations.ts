@@ -164,19 +164,9 @@ export const startChild = (
     const spec = checkedSpec(supervisor, given);
     const { id } = given;
     supervisor.request(() => {
+      if (id !== undefined && supervisor.scope.policy?.claim(supervisor, id, spec, answer)) return;
       const present = id === undefined ? undefined : table.get(id);
-      const registry = supervisor.scope.persistence?.registry;
-      const path = registry && id && `${supervisor.path}/${id}`;
-      if (path && registry.finishedUnclaimed.delete(path)) {
-        if (present?.member) present.member.isUnclaimed = false;
-        answer({ ok: true, path, incarnation: present?.incarnation ?? 1 });
-      } else if (
-        present?.member?.isUnclaimed &&
-        present.isSupervisor === isSupervisorSpec(spec) &&
-        present.status !== 'stopping'
-      )
-        claim(present, spec, answer);
-      else if (present) answer(refused(present.isAlive ? 'already_started' : 'already_present'));
+      if (present) answer(refused(present.isAlive ? 'already_started' : 'already_present'));
       else if (table.size >= (supervisor.spec.maxChildren ?? Infinity))
         answer(refused('max_children'));
       else {
@@ -216,9 +206,7 @@ export const deleteChild = (at: Supervisor | undefined, id: string) =>
   whenFree<DeleteChildResult>(at, (supervisor, answer) => {
     const child = supervisor.table.get(id);
     if (child?.status === 'stopped') {
-      // A later child with this ID is a new one, and does not inherit the applied event IDs.
-      if (child.member) child.member.isFinished = false;
-      supervisor.remove(child);
+      supervisor.remove(child, 'deleted');
       answer({ ok: true });
     } else answer(notStopped(child));
   });
@@ -269,7 +257,10 @@ export const changeChild = (at: Supervisor | undefined, id: string, fields: Chan
       // Under `simple_one_for_one`, the spec may be the template, which has a different ID.
       child.become(changedSpec(supervisor, { ...child.spec, id }, fields));
       // The start fails if the saved state is incompatible with the new logic.
-      const runs = fields.logic && child.reload() && child.cell?.exit?.type !== 'error';
+      const runs =
+        fields.logic &&
+        supervisor.scope.policy?.reload(child) &&
+        child.cell?.exit?.type !== 'error';
       answer(fields.logic ? { ok: true, logic: runs ? 'now' : 'next_start' } : { ok: true });
     } else answer(NOT_FOUND);
   });
@@ -287,6 +278,7 @@ function changedSpec(
     throw invalidSpec(`${path}/${spec.id}`, foreign, 'a change', 'left unchanged for a supervisor');
   const changed = { ...spec, ...fields } as AnyChildSpec;
   checkChildSpec(changed, path, flags.autoShutdown ?? 'never');
+  supervisor.scope.policy?.check(changed, path);
   supervisor.scope.unknownFields.inSpec(changed, path);
   return changed;
 }
@@ -319,35 +311,18 @@ export function countChildren(supervisor: Supervisor | undefined): ChildCounts {
   return { specs, active, supervisors, workers: specs - supervisors };
 }
 
-type AnswerStart = (result: ChildStarted | Refused<'start_error'>) => void;
+export type StartResult = ChildStarted | Refused<'start_error'>;
+export type ReplyToStart = (result: StartResult) => void;
 
-/** The first `startChild` for a restored child succeeds, and its spec replaces the restored one. */
-function claim(child: Child, spec: AnyChildSpec, answer: AnswerStart): void {
-  const { member, supervisor, path } = child;
-  const hasNewLogic = (child.spec as ChildSpec).logic !== (spec as ChildSpec).logic;
-  if (member) member.isUnclaimed = false;
-  // If no input is given, a pool member keeps its previous input.
-  if (spec !== supervisor.spec.children?.[0]) child.become(spec);
-  if (hasNewLogic) child.reload();
-  if (child.status === 'running') answer({ ok: true, path, incarnation: child.incarnation });
-  else begin(child, answer, false);
-}
-
-/**
- * Starts the child unless it is already starting. Answers once the child is ready and, if durable,
- * recorded in the journal.
- */
-function begin(child: Child, answer: AnswerStart, isNew: boolean): void {
+/** Starts the child unless it is already starting, and replies once it is ready or has failed. */
+export function begin(child: Child, reply: ReplyToStart, isNew: boolean): void {
   const waiter = (outcome: ChildOutcome): void => {
-    const { path, incarnation, supervisor } = child;
-    if (outcome.type !== 'ready')
-      answer(startError(child, isNew, outcome.type === 'failed' ? outcome.cause : aborted(path)));
-    else if (!child.member?.note) answer({ ok: true, path, incarnation });
-    else
-      supervisor.scope.persistence?.afterCommit((error) => {
-        if (error && isNew) void rollBackStart(child, error, answer);
-        else answer({ ok: true, path, incarnation });
-      });
+    const { path, incarnation } = child;
+    if (outcome.type === 'ready') finishStart(child, { ok: true, path, incarnation }, isNew, reply);
+    else {
+      const cause = outcome.type === 'failed' ? outcome.cause : aborted(path);
+      finishStart(child, { ok: false, reason: 'start_error', cause }, isNew, reply);
+    }
   };
   if (child.waiters) child.waiters.push(waiter);
   else child.waiters = [waiter];
@@ -357,19 +332,17 @@ function begin(child: Child, answer: AnswerStart, isNew: boolean): void {
   child.launch();
 }
 
-function startError(child: Child, isNew: boolean, cause: unknown): Refused<'start_error'> {
-  // Keep a suspended child, so that its messages wait and the next `startChild` tries again.
-  if (child.isAdded && child.member?.setAside) child.member.isUnclaimed = true;
+export function finishStart(
+  child: Child,
+  result: StartResult,
+  isNew: boolean,
+  reply: ReplyToStart,
+) {
+  const { supervisor } = child;
+  if (supervisor.scope.policy?.confirmStart(child, result, isNew, reply)) return;
   // As in OTP, the spec of a child that never started is not kept.
-  else if (isNew && child.status === 'stopped') child.supervisor.remove(child, true);
-  return { ok: false, reason: 'start_error', cause };
-}
-
-/** Rolls back a start that could not be committed. */
-async function rollBackStart(child: Child, cause: unknown, answer: AnswerStart): Promise<void> {
-  if (child.member) child.member.hasFailed = true;
-  await terminateChild(child.supervisor, child.id);
-  answer(startError(child, true, cause));
+  if (!result.ok && isNew && child.status === 'stopped') supervisor.remove(child, 'not_started');
+  reply(result);
 }
 
 const aborted = (path: string): Error =>
@@ -389,6 +362,7 @@ function checkedSpec(
 ): AnyChildSpec {
   if (!isSimple) {
     checkChildSpec(given as AnyChildSpec, path, autoShutdown);
+    scope.policy?.check(given as AnyChildSpec, path);
     checkNotKeyed(given as AnyChildSpec, `${path}/${given.id}`);
     scope.unknownFields.inSpec(given as AnyChildSpec, path);
     return given as AnyChildSpec;

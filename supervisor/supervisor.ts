@@ -11,7 +11,6 @@
  */
 import type { AnyActorRef, EventObject } from 'xstate';
 import type { Clock, TimerId } from '../machines/kernel/clock.ts';
-import { CodedError } from '../machines/kernel/coded-error.ts';
 import type { Random } from '../machines/kernel/random.ts';
 import { Child, type PastChildren } from './child.ts';
 import {
@@ -30,20 +29,11 @@ import type { DeadLetterReason, DeadLetters } from './delivery/dead-letters.ts';
 import { Fifo } from './delivery/fifo.ts';
 import { discardHeld } from './delivery/mailbox.ts';
 import type { RunQueue } from './delivery/run-queue.ts';
-import { hasFinished } from './durable/continuation.ts';
 import type { Persistence } from './durable/persistence.ts';
-import { isRemembered } from './durable/child-registry.ts';
 import { supervisorError } from './errors.ts';
-import {
-  causeOf,
-  codedCause,
-  exitReasonJson,
-  isAbnormal,
-  isHeld,
-  isJournalDown,
-  type ExitReason,
-} from './exit-reason.ts';
+import { causeOf, codedCause, exitReasonJson, isAbnormal, type ExitReason } from './exit-reason.ts';
 import type { Inspection } from './inspection/inspection.ts';
+import type { Policy, Removal } from './policy.ts';
 import type { Logger, Threads } from './ports.ts';
 import { stackOf, type Reports } from './reports.ts';
 import type { UnknownFields } from './unknown-fields.ts';
@@ -64,7 +54,9 @@ export interface TreeScope {
   readonly inspection: Inspection;
   readonly deadLetters: DeadLetters;
   readonly asks: Asks;
-  readonly persistence: Persistence | undefined;
+  readonly policy: Policy | undefined;
+  /** Only `durable/` and `keyed/` use it. */
+  persistence?: Persistence | undefined;
   readonly threads: Threads | undefined;
   readonly logger: Logger | undefined;
   readonly unknownFields: UnknownFields;
@@ -129,19 +121,10 @@ interface Sequence {
 
 /** The number of steps a sequence takes before it yields to other work. */
 const SEQUENCE_BATCH = 64;
-/** The delay before restarting an actor whose state could not be written. */
-const JOURNAL_PAUSE_MS = 1000;
-/**
- * The retry backoff for a suspended static child, for which user code is unlikely to call
- * `restartChild`.
- */
-const RETRY: Backoff = { minMs: 1000, maxMs: 60_000, factor: 2, jitter: 0.2, resetAfterMs: 60_000 };
-/** The consecutive retries of each suspended child, and the monotonic time of the last one. */
-const retries = new WeakMap<Child, { readonly count: number; readonly atMs: number }>();
 
 /** Internal to this folder. See the comment at the top of the file. */
 export class Supervisor {
-  /** A keyed supervisor gets a scope with its own ledger. */
+  /** A keyed supervisor gets a scope with its own `persistence`. */
   scope: TreeScope;
   spec: SupervisorSpec;
   readonly path: string;
@@ -223,6 +206,11 @@ export class Supervisor {
     return this.status === 'stopping' || this.status === 'stopped';
   }
 
+  /** Whether a start, stop or group restart is in progress. */
+  get isBusy(): boolean {
+    return this.#sequence !== undefined;
+  }
+
   get snapshot(): SupervisorSnapshot {
     const { status, path, strategy, table, counts } = this;
     return {
@@ -238,11 +226,8 @@ export class Supervisor {
     this.#enter('starting');
     const specs = this.isSimple ? [] : (this.spec.children ?? []);
     const children = specs.map((spec) => this.add(spec));
-    const recalled = this.scope.persistence?.registry?.recall(this) ?? [];
-    // Restore the result of each child that finished in an earlier run.
-    if (this.scope.persistence)
-      for (const child of this.table.values()) if (child.member?.note?.status) hasFinished(child);
-    this.#inOrder('start', children.concat(recalled), () => {
+    const restored = this.scope.policy?.restore(this) ?? [];
+    this.#inOrder('start', children.concat(restored), () => {
       this.#enter('running');
       this.#owner.ready();
       this.#becomeFree();
@@ -252,10 +237,8 @@ export class Supervisor {
   /** Applies new flags. Restarts that were already counted still count. */
   become(spec: SupervisorSpec): void {
     this.spec = spec;
-    this.#fillVacancies();
     this.#window = this.#window.resized(this.intensity, this.periodMs);
-    for (const { member } of this.table.values())
-      if (member?.window) member.window = member.window.resized(this.intensity, this.periodMs);
+    this.scope.policy?.flagsChanged(this);
   }
 
   #enter(status: SupervisorStatus): void {
@@ -290,37 +273,14 @@ export class Supervisor {
 
   #startFailed(child: Child, reason: ExitReason): void {
     const { path } = child;
-    const { reports } = this.scope;
+    const { reports, policy } = this.scope;
     const cause =
       reason.type === 'error' ? reason.cause : (causeOf(reason) ?? endedBeforeReady(path, reason));
     reports.keepError(path, cause);
-    // `keyed/owner.ts` suspends keyed children. A child that is not remembered is left to the
-    // code that started it.
-    if (
-      isHeld(reason) &&
-      !this.isEnding &&
-      !this.spec.keyed &&
-      (!child.isAdded || child.member?.note)
-    ) {
-      this.#setAside(child, cause, 'its saved state is incompatible with its machine');
-      child.settle({ type: 'failed', cause });
-      return;
-    }
-    if (!isHeld(reason) || !this.spec.keyed)
-      reports.tell(child, 'start_error', () => ({
-        cause: codedCause(path, cause).toJSON(),
-        ...stackOf(cause),
-      }));
-    if (this.isEnding || child.waiters) {
-      child.enter('stopped');
-      discardHeld(child);
-      child.settle({ type: 'failed', cause });
-    } else if (child.member?.isUnclaimed && this.status !== 'restarting') {
-      // A restored child must not prevent its supervisor from starting.
-      child.enter('restarting');
-      if (child.restart === 'temporary') this.#setAside(child, cause, 'it failed to restart');
-      else this.#decideLater(child, { type: 'error', cause });
-    } else if (this.status === 'starting') {
+    if (policy?.startFailed(child, reason, cause)) return;
+    this.reportStartError(child, cause);
+    if (this.isEnding || child.waiters) child.abortStart(cause);
+    else if (this.status === 'starting') {
       child.enter('stopped');
       this.shutdown({ type: 'error', cause: startFailed(this.path, path, cause) });
     } else {
@@ -329,9 +289,16 @@ export class Supervisor {
     }
   }
 
+  reportStartError(child: Child, cause: unknown): void {
+    this.scope.reports.tell(child, 'start_error', () => ({
+      cause: codedCause(child.path, cause).toJSON(),
+      ...stackOf(cause),
+    }));
+  }
+
   #exited(child: Child, reason: ExitReason): void {
     const { reports } = this.scope;
-    const willRestart = !this.isEnding && needsRestart(child, reason);
+    const willRestart = !this.isEnding && this.#needsRestart(child, reason);
     if (reason.type === 'error') reports.keepError(child.path, reason.cause);
     reports.tell(child, isAbnormal(reason) ? 'crash' : 'exit', () => ({
       reason: exitReasonJson(child.path, reason),
@@ -339,10 +306,14 @@ export class Supervisor {
       ...stackOf(causeOf(reason)),
     }));
     child.enter(willRestart ? 'restarting' : 'stopped');
-    if (!this.isEnding) this.#decideLater(child, reason);
+    if (!this.isEnding) this.decideLater(child, reason);
   }
 
-  #decideLater(child: Child, reason: ExitReason): void {
+  #needsRestart(child: Child, reason: ExitReason): boolean {
+    return isRestarted(child.restart, reason) || !!this.scope.policy?.forcesRestart(child, reason);
+  }
+
+  decideLater(child: Child, reason: ExitReason): void {
     child.undecided = reason;
     this.#undecided.push(child);
     if (!this.#sequence) this.#becomeFree();
@@ -372,13 +343,11 @@ export class Supervisor {
     const reason = child.undecided;
     if (!reason || child.isGone) return;
     child.undecided = undefined;
-    // `keyed/owner.ts` restarts keyed children, and their crashes do not count towards the
-    // intensity.
-    if (needsRestart(child, reason) && !this.spec.keyed) {
+    if (this.#needsRestart(child, reason)) {
       this.#restart(child, reason);
       return;
     }
-    if (child.member && reason.type === 'normal') this.scope.persistence?.registry?.finished(child);
+    if (reason.type === 'normal') this.scope.policy?.childChanged(child, 'finished');
     this.retire(child);
     const { autoShutdown = 'never' } = this.spec;
     if (!child.spec.significant || autoShutdown === 'never') return;
@@ -390,24 +359,16 @@ export class Supervisor {
   get #hasSignificantLeft(): boolean {
     return (
       this.counts.significant > 0 ||
-      [...this.table.values()].some(({ spec, member }) => spec.significant && member?.setAside)
+      [...this.table.values()].some((child) => child.spec.significant && child.suspension)
     );
   }
 
   /** Restarts a child, after its backoff if it has one. */
   #restart(child: Child, reason: ExitReason): void {
-    const { durable } = child;
-    // A fresh start would repeat side effects, such as charging for an order twice. A new release
-    // must never reset an actor either.
-    if (
-      durable?.isAboutToStartFresh &&
-      ((child.isAdded && countsOwnRestarts(child)) || durable.isOnTrial)
-    ) {
-      this.#setAside(child, causeOf(reason), 'it crashes every time it resumes');
-      return;
-    }
+    const delayMinMs = this.scope.policy?.beforeRestart(child, reason) ?? 0;
+    if (delayMinMs === Infinity) return;
     child.enter('restarting');
-    const delayMs = Math.max(this.#backoffMs(child), isJournalDown(reason) ? JOURNAL_PAUSE_MS : 0);
+    const delayMs = Math.max(this.#backoffMs(child), delayMinMs);
     if (delayMs > 0)
       this.scope.reports.tell(child, 'backoff', () => ({
         delayMs,
@@ -430,76 +391,18 @@ export class Supervisor {
   }
 
   #restartOne(child: Child, reason: ExitReason): void {
-    if (this.isEnding || !this.#admit(child, reason)) return;
-    child.restarts++;
-    child.isRestart = true;
-    child.launch();
+    if (!this.isEnding && this.#admit(child, reason)) child.relaunch();
   }
 
-  /**
-   * Counts a restart, unless the journal caused it. Over the limit, the supervisor gives up or
-   * suspends the durable child.
-   */
+  /** Counts a restart. Over the limit, the supervisor gives up. */
   #admit(child: Child, reason: ExitReason): boolean {
     const { intensity, periodMs, scope } = this;
-    const own = countsOwnRestarts(child) ? child.member : undefined;
-    const window = own ? (own.window ??= new RestartWindow(intensity, periodMs)) : this.#window;
-    if (isJournalDown(reason) || window.admit(scope.clock.monotonicNow())) return true;
-    if (own) {
-      this.#setAside(child, causeOf(reason), `it ${tooManyRestarts(this)}`);
-      return false;
-    }
+    const isAdmitted = scope.policy?.admitRestart(child, reason);
+    if (isAdmitted !== undefined) return isAdmitted;
+    if (this.#window.admit(scope.clock.monotonicNow())) return true;
     scope.reports.tell(this, 'intensity', () => ({ intensity, periodMs, child: child.path }));
     this.shutdown({ type: 'shutdown', cause: intensityReached(child, reason) });
     return false;
-  }
-
-  /**
-   * Suspends a child. It keeps its state and messages, and does not run until `restartChild`, a
-   * retry, or this supervisor's next start.
-   */
-  #setAside(child: Child, cause: unknown, found: string): void {
-    const { path, member, isAdded, durable } = child;
-    const retryAfterMs = isAdded ? undefined : this.#retryDelayMs(child);
-    const error = supervisorError(
-      'MESH_ERR_SUPERVISOR_CHILD_SET_ASIDE',
-      `${path} was suspended: ${found}.`,
-      {
-        cause,
-        details: { path, retryAfterMs },
-        ...(cause instanceof CodedError &&
-          isHeld({ type: 'error', cause }) && { hint: cause.hint }),
-      },
-    );
-    if (member) member.setAside = error;
-    child.cancelRestart();
-    discardHeld(child);
-    // Otherwise a few retries or program restarts would make the child start from scratch.
-    if (isAdded || durable?.options.failuresMax === undefined)
-      this.scope.persistence?.forgetFailures(path);
-    if (retryAfterMs !== undefined) child.arm(retryAfterMs, () => this.#retry(child));
-    const suspended = error.toJSON();
-    this.scope.reports.tell(child, 'set_aside', () => ({ suspended, cause: suspended }));
-  }
-
-  #retryDelayMs(child: Child): number {
-    const { clock, random } = this.scope;
-    const nowMs = clock.monotonicNow();
-    const last = retries.get(child);
-    const count = last && nowMs - last.atMs < RETRY.resetAfterMs ? last.count + 1 : 0;
-    const delayMs = Math.round(backoffDelayMs(RETRY, count, random));
-    retries.set(child, { count, atMs: nowMs + delayMs });
-    return delayMs;
-  }
-
-  /** Earlier restarts still count, so another crash soon afterwards suspends the child again. */
-  #retry(child: Child): void {
-    if (this.#sequence) child.arm(RETRY.minMs, () => this.#retry(child));
-    else if (child.status === 'stopped') {
-      child.restarts++;
-      child.isRestart = true;
-      child.launch();
-    }
   }
 
   /**
@@ -656,7 +559,7 @@ export class Supervisor {
     if (next) {
       sequence.begun++;
       if (action === 'stop') next.stop();
-      else this.#startOne(next);
+      else this.startOne(next);
       return true;
     }
     const awaited = children[finished];
@@ -666,23 +569,16 @@ export class Supervisor {
     return true;
   }
 
-  /**
-   * Does not wait for a restored worker: no sibling depends on it, and it may be waiting for a
-   * later child.
-   */
   #awaitsStart(child: Child): boolean {
-    return child.status === 'starting' && !(child.isAdded && countsOwnRestarts(child));
+    return child.status === 'starting' && !this.scope.policy?.startsInBackground(child);
   }
 
-  #startOne(child: Child): void {
+  startOne(child: Child): void {
     if (child.isAlive || child.isGone) return;
-    if (!hasFinished(child)) {
-      child.launch();
-      return;
-    }
-    // Treat a durable child that finished in an earlier run like any other normal exit.
-    child.enter('stopped');
-    this.#decideLater(child, { type: 'normal' });
+    if (this.scope.policy?.hasFinished(child)) {
+      child.enter('stopped');
+      this.decideLater(child, { type: 'normal' });
+    } else child.launch();
   }
 
   /** Runs `whenFree` when no sequence is under way, or `whenGone` if this supervisor ends first. */
@@ -729,10 +625,7 @@ export class Supervisor {
     do {
       this.#numbered = Math.max(this.#numbered, this.#order) + 1;
       id = `${templateId}-${this.#numbered}`;
-    } while (
-      this.table.has(id) ||
-      this.scope.persistence?.registry?.hasEnded(`${this.path}/${id}`)
-    );
+    } while (this.table.has(id) || this.scope.policy?.isReserved(this, id));
     return id;
   }
 
@@ -758,28 +651,16 @@ export class Supervisor {
     if (child.restart === 'temporary' || this.isSimple) this.remove(child);
     else {
       discardHeld(child);
-      if (child.member && !this.isEnding) this.scope.persistence?.stopped(child);
+      this.scope.policy?.childChanged(child, 'stopped');
     }
   }
 
-  /** Removes a stopped child. Its journal entry is deleted too, unless `isKept` is set. */
-  remove(child: Child, isKept = false): void {
+  /** Removes a stopped child. */
+  remove(child: Child, how: Removal = 'removed'): void {
     if (child.isGone) return;
     this.#forget(child);
     this.table.delete(child.id);
-    // A child that stops with its supervisor may be restored with it.
-    if ((child.durable ?? child.member) && !this.isEnding)
-      this.scope.persistence?.removed(child, isKept);
-    this.#fillVacancies();
-  }
-
-  /** Starts restored durable children that `maxChildren` had no room for. */
-  #fillVacancies(): void {
-    if (this.isEnding) return;
-    for (const child of this.scope.persistence?.registry?.admit(this) ?? []) {
-      child.enter('restarting');
-      child.arm(0, () => this.#startOne(child));
-    }
+    this.scope.policy?.childChanged(child, how);
   }
 
   #forget(child: Child): void {
@@ -802,17 +683,6 @@ export function isRestarted(restart: RestartType, reason: ExitReason): boolean {
   if (restart === 'permanent') return true;
   return restart === 'transient' && isAbnormal(reason);
 }
-
-/** A temporary durable child must not lose its state because the disk is full. */
-const needsRestart = (child: Child, reason: ExitReason): boolean =>
-  isRestarted(child.restart, reason) || (isJournalDown(reason) && countsOwnRestarts(child));
-
-/**
- * Whether a child has its own restart count. A durable child does, unless its siblings or
- * supervisor depend on it.
- */
-const countsOwnRestarts = ({ member, spec, supervisor }: Child): boolean =>
-  member !== undefined && isRemembered(spec) && !supervisor.isGroup && !spec.significant;
 
 /** Returns the delay before consecutive restart number `attempt`, counted from 0. */
 export function backoffDelayMs(backoff: Partial<Backoff>, attempt: number, random: Random): number {
@@ -869,7 +739,7 @@ export class RestartWindow {
   }
 }
 
-const tooManyRestarts = ({ intensity, periodMs }: Supervisor): string =>
+export const tooManyRestarts = ({ intensity, periodMs }: Supervisor): string =>
   `needed more than ${intensity} restart${intensity === 1 ? '' : 's'} within ${periodMs} ms`;
 
 function intensityReached(child: Child, reason: ExitReason): Error {

@@ -19,6 +19,7 @@ import { Watchers, type DownEvent, type WatchEvent } from './watchers.ts';
 import { actorsOf, cellsOf } from './inspection/actors-of.ts';
 import { Inspection } from './inspection/inspection.ts';
 import type { InspectOptions, TreeInspection } from './inspection/inspection.types.ts';
+import { KeyedPolicy } from './keyed/policy.ts';
 import { metricText } from './metric-text.ts';
 import type { TreeOptions } from './ports.ts';
 import { Reports, type SupervisorReport } from './reports.ts';
@@ -160,6 +161,7 @@ export class RootedTree implements Tree {
       inspection: this.#createInspection(options, host, stray),
       deadLetters: this.deadLetters,
       asks: new Asks(this.path, clock),
+      policy: new KeyedPolicy(),
       persistence,
       threads,
       logger,

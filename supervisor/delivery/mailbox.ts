@@ -119,7 +119,7 @@ export function collectMail(child: Child): void {
   for (let letter = cell.take(); letter; letter = cell.take())
     if (
       isForeign(child, letter) &&
-      !child.supervisor.scope.persistence?.acknowledgements.takeBack(letter.event)
+      !child.supervisor.scope.policy?.unhandled(child, letter.event, 'unread')
     )
       hold(child, letter.event);
 }
@@ -200,9 +200,9 @@ function isAdmitted(
 
 /** Drops an event without a dead letter. Only a sender waiting for the outcome is notified. */
 function drop(child: Child, event: EventObject): false {
-  const { asks, persistence } = child.supervisor.scope;
+  const { asks, policy } = child.supervisor.scope;
   asks.lost(event);
-  persistence?.acknowledgements.refuse(event, 'dropped');
+  policy?.unhandled(child, event, 'dropped');
   return false;
 }
 

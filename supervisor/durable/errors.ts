@@ -1,4 +1,5 @@
-import { errorsOf } from '../../machines/kernel/coded-error.ts';
+import { codeOf, errorsOf } from '../../machines/kernel/coded-error.ts';
+import type { ExitReason } from '../exit-reason.ts';
 
 /** The errors of durable actors and the journal, by code. */
 export const JOURNAL_ERRORS = {
@@ -96,3 +97,11 @@ export const JOURNAL_ERRORS = {
 
 /** Creates a journal error, with the family and hint from `JOURNAL_ERRORS`. */
 export const journalError = errorsOf(JOURNAL_ERRORS);
+
+/** Whether the journal caused the exit, for example on a full disk. That is not the actor's fault. */
+export const isJournalDown = (reason: ExitReason): boolean =>
+  reason.type === 'error' && codeOf(reason.cause) === 'MESH_ERR_JOURNAL_UNAVAILABLE';
+
+/** Whether the actor failed to start because its saved state is incompatible with its machine. */
+export const isHeld = (reason: ExitReason): boolean =>
+  reason.type === 'error' && codeOf(reason.cause) === 'MESH_ERR_JOURNAL_SNAPSHOT_HELD';

@@ -3,7 +3,9 @@
  * and IDs.
  */
 import type { AnyStateMachine } from 'xstate';
+import { isSupervisorSpec, resumeOf, type AnyChildSpec } from '../../child-spec.ts';
 import { invalidSpec } from '../../errors.ts';
+import { isMachine } from '../../xstate/shape.ts';
 import {
   TIMER_PREFIX,
   actorNamesOf,
@@ -46,13 +48,19 @@ export const entryOf = <Name>(
 const checked = new WeakSet<object>();
 
 /**
- * Validates the rename tables of a machine and its child machines. Throws
+ * Validates the rename tables of all durable machines in a spec, and of their child machines. Throws
  * `MESH_ERR_SUPERVISOR_SPEC_INVALID`.
  */
-export function checkRenamed(path: string, logic: AnyStateMachine): void {
-  if (checked.has(logic)) return;
-  for (const machine of familyOf(logic)) checkTable(path, machine);
-  checked.add(logic);
+export function checkRenamed(spec: AnyChildSpec, parent = ''): void {
+  if (!isSupervisorSpec(spec) && (!resumeOf(spec) || checked.has(spec.logic))) return;
+  const path = parent === '' ? spec.id : `${parent}/${spec.id}`;
+  if (isSupervisorSpec(spec))
+    for (const child of (spec.children ?? []).concat(spec.templates ?? []))
+      checkRenamed(child, path);
+  else if (isMachine(spec.logic)) {
+    for (const machine of familyOf(spec.logic)) checkTable(path, machine);
+    checked.add(spec.logic);
+  }
 }
 
 function checkTable(path: string, machine: AnyStateMachine): void {

@@ -1,0 +1,28 @@
+/** How supervision differs for keyed actors: their owner restarts, suspends and stops them. */
+import type { Child } from '../child.ts';
+import type { Cell } from '../delivery/cell.ts';
+import { isHeld } from '../durable/errors.ts';
+import { DurablePolicy } from '../durable/policy.ts';
+import { hasRunningPromise } from '../durable/xstate-durable.ts';
+import type { ExitReason } from '../exit-reason.ts';
+
+export class KeyedPolicy extends DurablePolicy {
+  override startFailed(child: Child, reason: ExitReason, cause: unknown): boolean {
+    if (!child.supervisor.spec.keyed || !isHeld(reason))
+      return super.startFailed(child, reason, cause);
+    child.abortStart(cause);
+    return true;
+  }
+
+  /** The actor continues elsewhere. Its owner stops it once its promises have settled. */
+  override stopsLater(child: Child, cell: Cell): boolean | undefined {
+    return child.supervisor.spec.keyed ? hasRunningPromise(cell) : undefined;
+  }
+
+  /** Crashes of keyed actors do not count towards the intensity. */
+  override beforeRestart(child: Child, reason: ExitReason): number {
+    if (!child.supervisor.spec.keyed) return super.beforeRestart(child, reason);
+    child.supervisor.retire(child);
+    return Infinity;
+  }
+}
