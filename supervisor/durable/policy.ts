@@ -15,7 +15,7 @@ import { RestartWindow, tooManyRestarts, type Supervisor } from '../supervisor.t
 import { isRemembered } from './child-registry.ts';
 import { hasFinished, startDurable } from './continuation.ts';
 import { isHeld, isJournalDown } from './errors.ts';
-import { checkRenamed } from './releases/renamed.ts';
+import { checkRenamedIn } from './releases/renamed.ts';
 import { suspend } from './suspension.ts';
 
 /** The delay before restarting an actor whose state could not be written. */
@@ -24,7 +24,6 @@ const JOURNAL_PAUSE_MS = 1000;
 /** It has no state. That is in `scope.persistence`, `child.durable` and `child.member`. */
 export class DurablePolicy implements Policy {
   readonly hasFinished = hasFinished;
-  readonly check = checkRenamed;
 
   restore(supervisor: Supervisor): readonly Child[] {
     const { persistence } = supervisor.scope;
@@ -156,6 +155,10 @@ export class DurablePolicy implements Policy {
     const acknowledgements = supervisor.scope.persistence?.acknowledgements;
     if (why === 'dropped') acknowledgements?.refuse(event, why);
     return why === 'unread' && acknowledgements?.takeBack(event) === true;
+  }
+
+  check(spec: AnyChildSpec, parent: string): void {
+    if (isSupervisorSpec(spec) || spec.resume) checkRenamedIn(spec, `${parent}/`);
   }
 
   isReserved({ scope, path }: Supervisor, id: string): boolean {

@@ -48,19 +48,22 @@ export const entryOf = <Name>(
 const checked = new WeakSet<object>();
 
 /**
- * Validates the rename tables of all durable machines in a spec, and of their child machines. Throws
+ * Validates the rename tables of a machine and its child machines. Throws
  * `MESH_ERR_SUPERVISOR_SPEC_INVALID`.
  */
-export function checkRenamed(spec: AnyChildSpec, parent = ''): void {
-  if (!isSupervisorSpec(spec) && (!resumeOf(spec) || checked.has(spec.logic))) return;
-  const path = parent === '' ? spec.id : `${parent}/${spec.id}`;
-  if (isSupervisorSpec(spec))
+export function checkRenamed(path: string, logic: AnyStateMachine): void {
+  if (checked.has(logic)) return;
+  for (const machine of familyOf(logic)) checkTable(path, machine);
+  checked.add(logic);
+}
+
+/** Calls `checkRenamed` for each durable machine in a spec. `prefix` precedes the ID in its path. */
+export function checkRenamedIn(spec: AnyChildSpec, prefix = ''): void {
+  if (isSupervisorSpec(spec)) {
+    const below = `${prefix}${spec.id}/`;
     for (const child of (spec.children ?? []).concat(spec.templates ?? []))
-      checkRenamed(child, path);
-  else if (isMachine(spec.logic)) {
-    for (const machine of familyOf(spec.logic)) checkTable(path, machine);
-    checked.add(spec.logic);
-  }
+      checkRenamedIn(child, below);
+  } else if (resumeOf(spec) && isMachine(spec.logic)) checkRenamed(prefix + spec.id, spec.logic);
 }
 
 function checkTable(path: string, machine: AnyStateMachine): void {
