@@ -53,11 +53,12 @@ export function withRemembered(invocation: Invocation, home = invocation.home): 
     ...invocation.options,
     ...Object.fromEntries(added.map(([flag, value]) => [keyOf(flag), value])),
   };
-  const { args, operands, out } = invocation;
+  const { args, operands, out, cli } = invocation;
   return {
     args,
     operands,
     out,
+    cli,
     options,
     get home() {
       return invocation.home;
