@@ -3,7 +3,7 @@ import { errorsOf } from '../../machines/kernel/coded-error.ts';
 /** The errors of keyed actors, by code. */
 export const CLUSTER_ERRORS = {
   MESH_ERR_CLUSTER_SETUP: {
-    hint: 'See docs/durable-actors.md for the requirements of the journal.',
+    hint: 'See docs/actor-operations.md for the requirements of the journal.',
     explain:
       'The journal cannot be used for keyed actors: the package `pg` is not installed, an option ' +
       'is invalid, the database is not in UTF-8, the role lacks privileges, a client is connected to ' +
