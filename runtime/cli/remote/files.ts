@@ -55,7 +55,7 @@ export class RemoteFiles implements AsyncDisposable {
       if (codeOf(error) !== 'MESH_ERR_CLI_TRANSFER') throw error;
       throw await olderError(host);
     }
-    run.speak();
+    run.flushStderr();
     const hello = await channel.receive(helloSchema);
     if (hello === undefined) throw await olderError(host);
     if (hello.version !== VERSION)
@@ -162,8 +162,8 @@ export class RemoteFiles implements AsyncDisposable {
 const ended = () => cliError('MESH_ERR_CLI_TRANSFER', 'The server closed the connection.');
 
 async function olderError(host: string) {
-  const { output, speak } = await outputOf(host, meshCommand(['--version']));
-  speak();
+  const { output, flushStderr } = await outputOf(host, meshCommand(['--version']));
+  flushStderr();
   const version = output.trim().split('\n').at(-1);
   return cliError(
     'MESH_ERR_CLI_HOST',

@@ -130,8 +130,9 @@ async function apply(host: string, line: CommandLine): Promise<ExitCode> {
   // Packages contain the names of apps, so the server has to choose the names first.
   if (written.values().some(({ formerName }) => formerName !== undefined)) {
     const command = meshCommand(line.with(['-'], { names: true }));
-    const { output, status, speak } = await outputOf(host, command, textOf(written));
-    if (status !== EXIT.ok) return (speak(), process.stdout.write(output), status as ExitCode);
+    const { output, status, flushStderr } = await outputOf(host, command, textOf(written));
+    if (status !== EXIT.ok)
+      return (flushStderr(), process.stdout.write(output), status as ExitCode);
     const names = JSON.parse(output.slice(output.lastIndexOf('{'))) as Record<string, string>;
     written = renamed(written, new Map(Object.entries(names)));
   }

@@ -135,7 +135,7 @@ export interface SshOptions {
   readonly stdio?: readonly ['ignore' | 'inherit' | 'pipe' | number, 'inherit' | 'pipe'];
   /** Whether to allocate a remote terminal. Default false. */
   readonly isTerminal?: boolean;
-  /** Buffers stderr until `speak` is called or ssh fails. Default false. */
+  /** Buffers stderr until `flushStderr` is called or ssh fails. Default false. */
   readonly isSilent?: boolean;
   /** Rewrites the remote command's stderr, for example to replace remote paths with local ones. */
   readonly rewrite?: (text: string) => string;
@@ -152,7 +152,7 @@ export interface SshRun {
    * has no `mesh`.
    */
   readonly ended: Promise<number>;
-  speak(): void;
+  flushStderr(): void;
 }
 
 /** Splits `USER@SERVER:PORT`, which ssh itself does not accept. Throws MESH_ERR_CLI_USAGE. */
@@ -239,7 +239,7 @@ export async function outputOf(host: string, command: string, input?: string) {
   // A command that exits before reading its input reports its own error.
   run.child.stdin?.on('error', () => undefined).end(input);
   const output = run.child.stdout === null ? '' : await text(run.child.stdout);
-  return { output, status: await run.ended, speak: () => run.speak() };
+  return { output, status: await run.ended, flushStderr: () => run.flushStderr() };
 }
 
 /** Whether exit code 255 came from the remote command rather than from ssh. */
@@ -294,7 +294,7 @@ export async function startSsh(
     if (!isHeld) process.stderr.write(rewrite ? rewrite(bytes.toString()) : bytes);
     given = (given + bytes.toString('latin1')).slice(-SAID_MAX);
   });
-  const speak = (): void => {
+  const flushStderr = (): void => {
     if (isHeld) process.stderr.write(Buffer.from(given, 'latin1'));
     isHeld = false;
   };
@@ -306,7 +306,7 @@ export async function startSsh(
     child.stderr?.destroy();
     const isOfApp = PASSES_EXIT_CODE.test(command ?? '');
     if (status === SSH_FAILED && !(isOfApp && (await isStillConnected(host, given)))) {
-      speak();
+      flushStderr();
       throw connectionError(host, given);
     }
     // csh exits with 1 instead of 127.
@@ -319,7 +319,7 @@ export async function startSsh(
   })();
   // Callers see the rejection when they await `ended`.
   ended.catch(() => undefined);
-  return { child, ended, speak };
+  return { child, ended, flushStderr };
 }
 
 const missingError = (host: string): CodedError =>

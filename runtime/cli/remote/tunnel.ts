@@ -28,14 +28,14 @@ interface Invitation {
 export async function inspectThere(host: string, line: CommandLine): Promise<ExitCode> {
   const { out } = line;
   const command = meshCommand(line.with([], { json: true }));
-  const { output, status, speak } = await outputOf(host, command);
+  const { output, status, flushStderr } = await outputOf(host, command);
   const isAnswered = status === 0 || output.includes('"error"');
   const invitation = (isAnswered ? jsonAfterGreeting(output, host) : {}) as Partial<Invitation> & {
     error?: unknown;
   };
   if (invitation.error !== undefined) throw CodedError.fromJSON(invitation.error);
   if (invitation.url === undefined) {
-    speak();
+    flushStderr();
     return status as ExitCode;
   }
   const { url, statelyUrl, machines } = invitation as Invitation;

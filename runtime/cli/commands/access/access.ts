@@ -144,12 +144,12 @@ function refuseTaken(
   for (const other of people)
     for (const key of other.keys)
       if (other.name !== name && keys.includes(key)) throw refusal(key, `belongs to ${other.name}`);
-  for (const { key, ours, line } of keyLinesIn(readAuthorizedKeys(file))) {
-    if (!keys.includes(key) || (ours?.home === home && ours.name === name)) continue;
+  for (const { key, managed, line } of keyLinesIn(readAuthorizedKeys(file))) {
+    if (!keys.includes(key) || (managed?.home === home && managed.name === name)) continue;
     const whose =
-      ours === null
+      managed === null
         ? `already logs in as ${user}`
-        : `belongs to ${ours.name} in the mesh at ${ours.home}`;
+        : `belongs to ${managed.name} in the mesh at ${managed.home}`;
     throw refusal(key, `${whose}: line ${line} of ${file}`);
   }
 }
@@ -350,7 +350,7 @@ function stateOf(
     // sshd uses the first matching line.
     const first = lines.find((one) => one.key === key);
     if (first === undefined) return 'missing';
-    if (first.ours?.home !== home || first.ours.name !== name) return 'open';
+    if (first.managed?.home !== home || first.managed.name !== name) return 'open';
     return first.text === lineFor(program, { home, name, key }) ? 'ok' : 'edited';
   });
   const worst = (['open', 'edited', 'missing', 'ok'] as const).find((one) => states.includes(one));
@@ -365,8 +365,10 @@ const ADVICE: { readonly [State in LoginState]?: string } = {
 
 /** Names of removed users who still have lines in authorized_keys. */
 const linesLeft = (text: string, home: string, people: readonly PersonRecord[]): string[] =>
-  keyLinesIn(text).flatMap(({ ours }) =>
-    ours?.home === home && !people.some(({ name }) => name === ours.name) ? [ours.name] : [],
+  keyLinesIn(text).flatMap(({ managed }) =>
+    managed?.home === home && !people.some(({ name }) => name === managed.name)
+      ? [managed.name]
+      : [],
   );
 
 export const ls: Run = async ({ home, out }) => {

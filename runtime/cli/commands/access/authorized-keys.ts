@@ -27,7 +27,7 @@ export interface KeyLine {
   /** `ssh-ed25519 AAAA…` */
   readonly key: string;
   /** The mesh and user that the line belongs to, or null if `mesh` did not write it. */
-  readonly ours: { readonly home: string; readonly name: string } | null;
+  readonly managed: { readonly home: string; readonly name: string } | null;
 }
 
 const KEY = /^(?:(?:ssh|ecdsa|sk)-[\w@.-]+) +[A-Za-z0-9+/]+=*(?=\s|$)/;
@@ -70,8 +70,8 @@ export function keyLinesIn(text: string): readonly KeyLine[] {
     if (key === undefined) return [];
     const command = COMMAND.exec(options)?.[1]?.replaceAll(String.raw`\"`, '"') ?? '';
     const [, home, name = ''] = OURS.exec(command) ?? [];
-    const ours = home === undefined ? null : { home: textOf(unquoted(home)), name };
-    return [{ line: index + 1, text: whole.replace(/\r$/, ''), key, ours }];
+    const managed = home === undefined ? null : { home: textOf(unquoted(home)), name };
+    return [{ line: index + 1, text: whole.replace(/\r$/, ''), key, managed }];
   });
 }
 
@@ -100,7 +100,7 @@ export async function replaceLines(
   const before = readAuthorizedKeys(file);
   const his = new Set(
     keyLinesIn(before)
-      .filter(({ ours }) => ours?.home === home && ours.name === name)
+      .filter(({ managed }) => managed?.home === home && managed.name === name)
       .map(({ line }) => line),
   );
   const lines = before.split('\n');

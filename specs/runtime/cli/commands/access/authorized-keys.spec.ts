@@ -23,9 +23,9 @@ describe('keyLinesIn', () => {
       '',
     ].join('\n');
     expect(keyLinesIn(text)).toEqual([
-      { line: 2, text: KEY, key: KEY, ours: null },
-      { line: 3, text: expect.any(String), key: KEY, ours: null },
-      { line: 4, text: LINE, key: KEY, ours: alice },
+      { line: 2, text: KEY, key: KEY, managed: null },
+      { line: 3, text: expect.any(String), key: KEY, managed: null },
+      { line: 4, text: LINE, key: KEY, managed: alice },
     ]);
   });
 });
@@ -41,7 +41,7 @@ describe('replaceLines', () => {
     await replaceLines(file, alice, [LINE]);
     await replaceLines(file, { ...alice, name: 'bob' }, [LINE.replace(/alice/g, 'bob')]);
     await replaceLines(file, alice, [LINE]);
-    expect(keyLinesIn(readFileSync(file, 'latin1')).map(({ ours }) => ours?.name)).toEqual([
+    expect(keyLinesIn(readFileSync(file, 'latin1')).map(({ managed }) => managed?.name)).toEqual([
       undefined,
       undefined,
       'bob',

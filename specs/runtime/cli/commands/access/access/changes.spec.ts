@@ -47,7 +47,7 @@ it('removes only the lines of that user in that mesh', async () => {
   await addUser('ann', [3], 'mesh-2');
   await run(rm, { name: 'ann' });
   const lines = keyLinesIn(readFileSync(folder.file('authorized_keys'), 'utf8'));
-  expect(lines.map(({ ours }) => ours)).toEqual([
+  expect(lines.map(({ managed }) => managed)).toEqual([
     { home: folder.file('mesh'), name: 'anna' },
     { home: folder.file('mesh-2'), name: 'ann' },
   ]);
