@@ -55,11 +55,11 @@ const keepCertified = (ports: FrontActorPorts, opened: () => OpenFront) =>
         timer = clock.setTimeout(certify, RETRY_MS);
       }
     };
-    const look = (): void => {
-      if (cell.published.status === 'ready' && cell.held !== certified) certify();
+    const check = (): void => {
+      if (cell.published.status === 'ready' && cell.current !== certified) certify();
     };
-    const stop = cell.onStatus(look);
-    look();
+    const stop = cell.onStatus(check);
+    check();
     return () => {
       stop();
       clock.clearTimeout(timer);
@@ -72,7 +72,7 @@ const keepAnnounced = (
 ) =>
   fromCallback<FrontFact, FrontAddress>(({ input: { host, port } }) => {
     let timer: unknown;
-    let isOver = false;
+    let isStopped = false;
     let last: Promise<void> = Promise.resolve();
     const failed = (error: unknown): void => warn('announcing the Coordinator to peers', error);
     const announce = (): void => {
@@ -84,8 +84,8 @@ const keepAnnounced = (
     const stop = cell.onStatus(announce);
     announce();
     return () => {
-      if (isOver) return;
-      isOver = true;
+      if (isStopped) return;
+      isStopped = true;
       stop();
       clock.clearTimeout(timer);
       // Wait for any announcement in flight, which would otherwise recreate the entry.
@@ -95,7 +95,7 @@ const keepAnnounced = (
 
 export function createCoordinatorFrontLogic(ports: FrontActorPorts) {
   let front: OpenFront | undefined;
-  const inTurn = serialize();
+  const enqueue = serialize();
   let withdrawn: Promise<void> = Promise.resolve();
   const opened = (): OpenFront => {
     if (front === undefined) throw new Error('The Coordinator listener is not open.');
@@ -104,7 +104,7 @@ export function createCoordinatorFrontLogic(ports: FrontActorPorts) {
   const actors: Bindings = {
     crash,
     openFront: fromPromise(({ signal }) =>
-      inTurn(async () => {
+      enqueue(async () => {
         // A crashed incarnation may have left its port open.
         await front?.drain(0);
         signal.throwIfAborted();
@@ -115,12 +115,12 @@ export function createCoordinatorFrontLogic(ports: FrontActorPorts) {
       }),
     ),
     watchFront: fromCallback<FrontFact, Record<string, never>>(({ sendBack }) => {
-      let isOver = false;
+      let isStopped = false;
       void opened().ended.then(() => {
-        if (!isOver) sendBack({ type: 'front.ended' });
+        if (!isStopped) sendBack({ type: 'front.ended' });
       });
       return () => {
-        isOver = true;
+        isStopped = true;
       };
     }),
     keepCertified: keepCertified(ports, opened),

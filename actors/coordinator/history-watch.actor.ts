@@ -4,7 +4,7 @@ import { childSpec } from '../../supervisor/index.ts';
 import { HISTORY_WATCH_ID } from './paths.ts';
 import { isRaised } from './ports/history.ts';
 import type { CoordinatorPorts } from './ports/services.ts';
-import { minimumOf, lookAtHistory } from './read-history.ts';
+import { minimumOf, checkHistory } from './read-history.ts';
 
 type Ports = Pick<CoordinatorPorts, 'cell' | 'history' | 'minimum' | 'keys' | 'clock' | 'warn'>;
 
@@ -16,10 +16,10 @@ const POLL_MS = 5_000;
  * failed.
  */
 async function refresh(ports: Ports): Promise<void> {
-  await lookAtHistory(ports);
-  const { held } = ports.cell;
-  if (held !== null && isRaised(await ports.minimum.read(), minimumOf(held)))
-    await ports.minimum.raise(minimumOf(held));
+  await checkHistory(ports);
+  const { current } = ports.cell;
+  if (current !== null && isRaised(await ports.minimum.read(), minimumOf(current)))
+    await ports.minimum.raise(minimumOf(current));
 }
 
 /** Reads the history's latest transition whenever it changes, and every five seconds. */
@@ -30,10 +30,10 @@ export function createHistoryWatchLogic(ports: Ports) {
     let timer: unknown;
     let isRefreshing = false;
     let isDue = false;
-    let isOver = false;
+    let isStopped = false;
 
     const fail = (message: string): void => {
-      if (isOver) return;
+      if (isStopped) return;
       cell.historyFailure = message;
       stopWatching?.();
       stopWatching = undefined;
@@ -59,7 +59,7 @@ export function createHistoryWatchLogic(ports: Ports) {
       isDue = true;
       if (isRefreshing) return;
       isRefreshing = true;
-      while (isDue && !isOver) {
+      while (isDue && !isStopped) {
         isDue = false;
         await refreshOnce();
       }
@@ -68,7 +68,7 @@ export function createHistoryWatchLogic(ports: Ports) {
     const refreshOnce = async (): Promise<void> => {
       try {
         await refresh(ports);
-        if (isOver || stopWatching === undefined) return;
+        if (isStopped || stopWatching === undefined) return;
         cell.historyFailure = '';
         wait();
       } catch (error) {
@@ -81,7 +81,7 @@ export function createHistoryWatchLogic(ports: Ports) {
 
     resume();
     return () => {
-      isOver = true;
+      isStopped = true;
       clock.clearTimeout(timer);
       stopWatching?.();
     };

@@ -21,7 +21,7 @@ import type { CoordinatorPorts } from './ports/services.ts';
 import type { Secret } from './secret.ts';
 import type { CoordinatorState, UnverifiedState } from './state-cell.ts';
 
-type Reading = Pick<CoordinatorPorts, 'history' | 'minimum' | 'cell' | 'keys'>;
+type ReadPorts = Pick<CoordinatorPorts, 'history' | 'minimum' | 'cell' | 'keys'>;
 
 interface Chain {
   readonly chain: readonly Digest[];
@@ -33,11 +33,11 @@ interface Chain {
  * MESH_ERR_HISTORY_ROLLED_BACK if it is older than the minimum, MESH_ERR_HISTORY_CORRUPT if another
  * seed signed it, or the history's own errors.
  */
-export async function readUnverified(ports: Reading): Promise<UnverifiedState | null> {
+export async function readUnverified(ports: ReadPorts): Promise<UnverifiedState | null> {
   const record = await ports.history.latest();
   const minimum = await ports.minimum.read();
   if (record === null) {
-    if (minimum !== null) throw rolledBack(minimum);
+    if (minimum !== null) throw rollbackError(minimum);
     return null;
   }
   checkSigner(ports, minimum, record);
@@ -53,12 +53,12 @@ export async function readUnverified(ports: Reading): Promise<UnverifiedState | 
 /** Throws MESH_ERR_HISTORY_ROLLED_BACK if the chain does not contain the minimum generation. */
 export function checkMinimum(minimum: MinimumGeneration | null, chain: readonly Digest[]): void {
   if (minimum !== null && chain[minimum.generation - 1] !== minimum.transition)
-    throw rolledBack(minimum);
+    throw rollbackError(minimum);
 }
 
 /** Follows the chain from the latest transition back to the first, verifying each digest. */
 export async function readChain(
-  { history }: Pick<Reading, 'history'>,
+  { history }: Pick<ReadPorts, 'history'>,
   record: LatestRecord,
 ): Promise<Chain> {
   const chain: Digest[] = [];
@@ -78,7 +78,7 @@ export const knownSigningKey = (
   { cell }: Pick<CoordinatorPorts, 'cell'>,
   minimum: MinimumGeneration | null,
 ): Uint8Array | undefined =>
-  cell.held?.engine.signingKey ??
+  cell.current?.engine.signingKey ??
   (minimum?.signingKey === undefined ? undefined : bytesOfHex(minimum.signingKey));
 
 /** The seed never changes, so a record signed by another seed is corruption or an attack. */
@@ -132,7 +132,7 @@ export const minimumOf = ({ record, generation, engine }: CoordinatorState): Min
  * Reads the history and updates the cell. On a history error, notifies the cell and rejects. The
  * chain of a record that was already checked is not read again.
  */
-export async function lookAtHistory(ports: Reading): Promise<void> {
+export async function checkHistory(ports: ReadPorts): Promise<void> {
   try {
     ports.cell.observe(await checkedLatest(ports));
   } catch (error) {
@@ -141,30 +141,31 @@ export async function lookAtHistory(ports: Reading): Promise<void> {
   }
 }
 
-async function checkedLatest(ports: Reading): Promise<LatestRecord | null> {
-  const { held, observed } = ports.cell;
+async function checkedLatest(ports: ReadPorts): Promise<LatestRecord | null> {
+  const { current, observed } = ports.cell;
   // With no state in memory to compare with, check against the minimum generation.
-  if (held === null && !observed) return (await readUnverified(ports))?.record ?? null;
+  if (current === null && !observed) return (await readUnverified(ports))?.record ?? null;
   const record = await ports.history.latest();
   const minimum = await ports.minimum.read();
-  if (record === null && minimum !== null) throw rolledBack(minimum);
-  if (held === null && record?.transition !== observed?.transition)
+  if (record === null && minimum !== null) throw rollbackError(minimum);
+  if (current === null && record?.transition !== observed?.transition)
     return (await readUnverified(ports))?.record ?? null;
   if (record && !isSameRecord(record, observed ?? null)) checkSigner(ports, minimum, record);
-  if (record && held && minimum && isBelow(held, record, minimum)) throw rolledBack(minimum);
+  if (record && current && minimum && isBelow(current, record, minimum))
+    throw rollbackError(minimum);
   return record;
 }
 
 /** Whether the record is an ancestor of the held state and older than the minimum. */
 const isBelow = (
-  held: CoordinatorState,
+  current: CoordinatorState,
   record: LatestRecord,
   minimum: MinimumGeneration,
 ): boolean =>
-  held.ancestors.has(record.transition) &&
-  held.chain.indexOf(record.transition) + 1 < minimum.generation;
+  current.ancestors.has(record.transition) &&
+  current.chain.indexOf(record.transition) + 1 < minimum.generation;
 
-const rolledBack = ({ generation, transition }: MinimumGeneration): Error =>
+const rollbackError = ({ generation, transition }: MinimumGeneration): Error =>
   historyError(
     'MESH_ERR_HISTORY_ROLLED_BACK',
     `The history was rolled back: it does not contain generation ${generation} (transition ${transition}).`,

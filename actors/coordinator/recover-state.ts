@@ -34,7 +34,7 @@ export async function recoverFromPeer(
     const found = response.transition;
     traced.trace?.('answered', found);
     if (found !== unverified.record.transition || response.generation !== unverified.generation)
-      throw changed(`the peer ${peer} serves transition ${found}`, unverified);
+      throw stateChangedError(`the peer ${peer} serves transition ${found}`, unverified);
     const engine = ports.keys.engineOf(response.seed, response.salt);
     traced.trace?.('engine', found);
     return { engine, meshKey: response.meshKey };
@@ -51,8 +51,8 @@ export async function recoverWithOwnSeed(
   signal: AbortSignal,
 ): Promise<StateSummary> {
   const summary = await resetState(ports, signal, async ({ manifest, record }) => {
-    const { held } = ports.cell;
-    if (held === null || held.ancestors.has(record.transition))
+    const { current } = ports.cell;
+    if (current === null || current.ancestors.has(record.transition))
       throw coordinatorError(
         'MESH_ERR_COORDINATOR_STATE_CHANGED',
         'Another recovery finished first.',
@@ -66,8 +66,8 @@ export async function recoverWithOwnSeed(
       throw coordinatorError('MESH_ERR_COORDINATOR_PEER_REFUSED', message, { cause });
     }
     return {
-      engine: held.engine,
-      meshKey: ports.keys.nextMeshKey(held.meshKey, record.transition),
+      engine: current.engine,
+      meshKey: ports.keys.nextMeshKey(current.meshKey, record.transition),
     };
   });
   ports.warn(
@@ -111,7 +111,7 @@ export async function recoverByUser(
   const engine = ports.keys.engineOf(seed, salt);
   return reportedReset(ports, null, signal, async ({ manifest, chain }) => {
     authoriseSeedOwner(manifest, callerKey);
-    if (known !== undefined && !chain.includes(known)) throw olderThan(known);
+    if (known !== undefined && !chain.includes(known)) throw olderStateError(known);
     if (!isForced) await refuseWithPeers(ports, signal);
     return { engine, meshKey: ports.keys.createMeshKey() };
   });
@@ -150,8 +150,8 @@ async function resetState(
   source: Source,
 ): Promise<StateSummary> {
   const { cell } = ports;
-  const held = cell.held;
-  ports.trace?.('reset', held?.record.transition ?? '');
+  const current = cell.current;
+  ports.trace?.('reset', current?.record.transition ?? '');
   const unverified = await readUnverified(ports);
   if (unverified === null)
     throw historyError(
@@ -165,13 +165,14 @@ async function resetState(
   const again = await readUnverified(ports);
   ports.trace?.('reread', again?.record.transition ?? '');
   if (again === null || !isSameRecord(again.record, unverified.record))
-    throw changed(`the latest transition became ${again?.record.transition}`, unverified);
+    throw stateChangedError(`the latest transition became ${again?.record.transition}`, unverified);
   const verified = verifyState(ports, again, keys);
   ports.trace?.('verified', transition);
   signal.throwIfAborted();
   await ports.minimum.raise(minimumOf(verified));
   signal.throwIfAborted();
-  if (!cell.swap(held, verified)) throw changed('another recovery finished first', unverified);
+  if (!cell.swap(current, verified))
+    throw stateChangedError('another recovery finished first', unverified);
   ports.trace?.('swapped', transition);
   return summaryOf(verified);
 }
@@ -237,7 +238,7 @@ const notSeedOwner = (): Error =>
     "Cannot recover from a seed share: the manifest does not list the caller's key.",
   );
 
-const olderThan = (known: Digest): Error =>
+const olderStateError = (known: Digest): Error =>
   historyError(
     'MESH_ERR_HISTORY_ROLLED_BACK',
     `Cannot recover from a seed share: the history does not contain transition ${known}, which the share's owner has seen.`,
@@ -256,7 +257,7 @@ async function refuseWithPeers({ directory }: CoordinatorPorts, signal: AbortSig
   );
 }
 
-const changed = (found: string, { record: { transition } }: UnverifiedState): Error =>
+const stateChangedError = (found: string, { record: { transition } }: UnverifiedState): Error =>
   coordinatorError(
     'MESH_ERR_COORDINATOR_STATE_CHANGED',
     `Could not recover transition ${transition}: ${found}.`,

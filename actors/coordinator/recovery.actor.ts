@@ -35,7 +35,7 @@ export function createRecoveryLogic(ports: CoordinatorPorts) {
   const actors: Bindings = {
     checkState: fromPromise(async (): Promise<StateCheck> => ({
       isNeeded: isRecoveryNeeded(ports),
-      hasSeed: cell.held !== null,
+      hasSeed: cell.current !== null,
       jitter: ports.random.fraction(),
     })),
     watchState: fromCallback(({ sendBack }) => {

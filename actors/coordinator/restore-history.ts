@@ -17,7 +17,7 @@ import type { CoordinatorPorts } from './ports/services.ts';
 import {
   checkMinimum,
   knownSigningKey,
-  lookAtHistory,
+  checkHistory,
   readChain,
   readManifest,
 } from './read-history.ts';
@@ -68,12 +68,13 @@ export async function restoreHistory(
   const isOwn = found !== null && found !== DAMAGED && ports.keys.isSignedBy(signingKey, found);
   // Without a known signing key, a Coordinator cannot tell corruption from another mesh's history.
   if (found !== null && !isOwn && !isKnown)
-    throw needless('the existing history belongs to a different seed');
-  const transition = await keepPart(ports, manifests, previous);
+    throw notNeededError('the existing history belongs to a different seed');
+  const transition = await storePart(ports, manifests, previous);
   if (transition !== record.transition) return { transition, isComplete: false };
   const { chain } = await readChain(ports, record);
   checkMinimum(minimum, chain);
-  if (isOwn && !chain.includes(found.transition)) throw needless('the existing history is newer');
+  if (isOwn && !chain.includes(found.transition))
+    throw notNeededError('the existing history is newer');
   const expected = found === null || found === DAMAGED ? found : found.transition;
   await complete(ports, expected, record);
   return { transition, isComplete: true };
@@ -91,7 +92,7 @@ async function latestOrDamage({
 }
 
 /** Resolves to the transition of the last manifest. */
-async function keepPart(
+async function storePart(
   { history }: CoordinatorPorts,
   manifests: readonly Uint8Array[],
   previous: Digest | null,
@@ -122,10 +123,10 @@ async function complete(
       'MESH_ERR_COORDINATOR_MANIFEST_CONFLICT',
       `Cannot restore the history to transition ${record.transition}: the latest transition changed in the meantime.`,
     );
-  await lookAtHistory(ports);
+  await checkHistory(ports);
 }
 
-const needless = (found: string): Error =>
+const notNeededError = (found: string): Error =>
   coordinatorError(
     'MESH_ERR_COORDINATOR_RECOVERY_NEEDLESS',
     `Cannot restore the history: ${found}.`,

@@ -40,8 +40,8 @@ export interface ManifestHistory {
 }
 
 /** Count and size limits for one response. At least one manifest is always returned. */
-const MANIFESTS_ANSWERED_MAX = 256;
-const ANSWER_BYTES_MAX = 2 * 1024 * 1024;
+const RESPONSE_MANIFESTS_MAX = 256;
+const RESPONSE_BYTES_MAX = 2 * 1024 * 1024;
 
 /**
  * GetManifests: returns manifests starting at generation `from`, or the newest ones for 0. Rejects
@@ -56,10 +56,10 @@ export async function getManifests(
   const digests = isNewest ? manifests.toReversed() : manifests.slice(from - 1);
   const read: Uint8Array[] = [];
   let bytes = 0;
-  for (const digest of digests.slice(0, MANIFESTS_ANSWERED_MAX)) {
+  for (const digest of digests.slice(0, RESPONSE_MANIFESTS_MAX)) {
     const manifest = await history.get('manifests', digest);
     bytes += manifest.length;
-    if (read.length > 0 && bytes > ANSWER_BYTES_MAX) break;
+    if (read.length > 0 && bytes > RESPONSE_BYTES_MAX) break;
     read.push(manifest);
   }
   const firstGeneration = isNewest ? generation - read.length + 1 : from;

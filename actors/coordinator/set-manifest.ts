@@ -22,7 +22,7 @@ import { isDigest, type Digest } from '../../machines/kernel/ids.ts';
 import { summaryOf, type CoordinatorState } from './state-cell.ts';
 import type { SealedShare } from './ports/keys.ts';
 import type { CoordinatorPorts } from './ports/services.ts';
-import { minimumOf, lookAtHistory, stateOf, readUnverified, readManifest } from './read-history.ts';
+import { minimumOf, checkHistory, stateOf, readUnverified, readManifest } from './read-history.ts';
 
 export interface SetManifestRequest {
   readonly manifest: Uint8Array;
@@ -67,7 +67,7 @@ export async function setManifest(
     if (again.replaced !== null) await authoriseBy(ports, again.replaced, request.callerKey);
     return again.response;
   }
-  const base = cell.published.status === 'empty' && cell.held === null ? null : cell.take();
+  const base = cell.published.status === 'empty' && cell.current === null ? null : cell.take();
   if (base !== null && (await isRepeated(ports, base, request))) return responseOf(ports, base);
   if (base !== null) authorise(ports, base.manifest, request.callerKey);
   const previous = base?.record.transition ?? null;
@@ -92,7 +92,7 @@ export async function setManifest(
   };
   const next = stateOf(ports, unverified, { engine, meshKey: keys.createMeshKey() });
   const response = responseOf(ports, next);
-  const delivery = await keepShares(ports, next, request, response);
+  const delivery = await storeShares(ports, next, request, response);
   try {
     await commit(ports, base, next);
     return response;
@@ -113,7 +113,7 @@ export async function setManifest(
  */
 async function settlePending(ports: CoordinatorPorts): Promise<void> {
   if (!ports.cell.isPending) return;
-  await lookAtHistory(ports).catch((cause: unknown) => {
+  await checkHistory(ports).catch((cause: unknown) => {
     throw coordinatorError(
       'MESH_ERR_COORDINATOR_STORE_UNAVAILABLE',
       'Cannot set the manifest: the history is unavailable, so the result of the previous attempt is unknown.',
@@ -197,7 +197,7 @@ async function commit(
   if (!isSameRecord(found, next.record)) {
     cell.forget(next);
     // Report corruption as corruption. Only a valid transition of this mesh is a conflict.
-    await lookAtHistory(ports);
+    await checkHistory(ports);
     throw conflict(expected, found?.transition ?? null);
   }
   cell.swap(base, next);
@@ -205,7 +205,7 @@ async function commit(
     // The manifest is already set. The history watcher raises the minimum on its next read.
     ports.warn('raising the minimum generation', error);
   });
-  await lookAtHistory(ports).catch((error: unknown) => {
+  await checkHistory(ports).catch((error: unknown) => {
     ports.warn('reading the history after setting a manifest', error);
   });
 }
@@ -219,16 +219,16 @@ async function reread(
   expected: Digest | null,
   cause: unknown,
 ): Promise<LatestRecord | null> {
-  const unsure = (cause: unknown): Error =>
+  const unknownOutcomeError = (cause: unknown): Error =>
     coordinatorError(
       'MESH_ERR_COORDINATOR_STORE_UNAVAILABLE',
       'The history did not confirm whether the manifest was set.',
       { cause },
     );
   const found = await history.latest().catch((error: unknown) => {
-    throw unsure(error);
+    throw unknownOutcomeError(error);
   });
-  if ((found?.transition ?? null) === expected) throw unsure(cause);
+  if ((found?.transition ?? null) === expected) throw unknownOutcomeError(cause);
   return found;
 }
 
@@ -295,7 +295,7 @@ const requestDigest = (
 ): Digest => keys.digest(concatBytes(utf8.encode(`${idempotencyKey}\0`), manifest));
 
 /** Stores the response before the commit. Resolves to its ID once it is durable. */
-async function keepShares(
+async function storeShares(
   ports: CoordinatorPorts,
   { record, engine }: CoordinatorState,
   request: SetManifestRequest,
@@ -311,7 +311,7 @@ async function keepShares(
     meshCertificate: hexOf(response.meshCertificate),
     shares: response.shares,
   };
-  await ports.history.keepDelivery(id, utf8.encode(JSON.stringify(delivery)));
+  await ports.history.saveDelivery(id, utf8.encode(JSON.stringify(delivery)));
   return id;
 }
 
@@ -324,9 +324,9 @@ async function redeliver(
   request: SetManifestRequest,
 ): Promise<Redelivery | undefined> {
   const wanted = requestDigest(ports, request);
-  const candidates = (await keptDeliveries(ports)).filter(({ request }) => request === wanted);
+  const candidates = (await storedDeliveries(ports)).filter(({ request }) => request === wanted);
   if (candidates.length === 0) return undefined;
-  const state = ports.cell.held ?? (await readUnverified(ports));
+  const state = ports.cell.current ?? (await readUnverified(ports));
   if (state === null) return undefined;
   // Each attempt at the first manifest created its own seed. Use the one that signed the history.
   const own = candidates.find(
@@ -353,14 +353,14 @@ export async function confirmShares(
 ): Promise<void> {
   checkIdempotencyKey(request.idempotencyKey);
   const wanted = keyDigest(ports, request);
-  for (const { id, key } of await keptDeliveries(ports))
+  for (const { id, key } of await storedDeliveries(ports))
     if (key === wanted) await ports.history.dropDelivery(id);
 }
 
 /** Skips corrupt deliveries, which are evicted eventually. */
-async function keptDeliveries({ history }: Pick<CoordinatorPorts, 'history'>) {
-  const kept = await history.deliveries();
-  return kept.flatMap(({ id, bytes }) => {
+async function storedDeliveries({ history }: Pick<CoordinatorPorts, 'history'>) {
+  const stored = await history.deliveries();
+  return stored.flatMap(({ id, bytes }) => {
     const delivery = parseDelivery(bytes);
     return delivery === undefined ? [] : [{ ...delivery, id }];
   });

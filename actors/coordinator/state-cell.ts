@@ -96,7 +96,7 @@ export class StateCell {
   readonly #statusListeners = new Set<(published: PublishedStatus) => void>();
 
   /** The in-memory state, regardless of the published status. */
-  get held(): CoordinatorState | null {
+  get current(): CoordinatorState | null {
     return this.#state;
   }
 
@@ -123,11 +123,11 @@ export class StateCell {
    * _STORE_UNAVAILABLE.
    */
   take(): CoordinatorState {
-    const { status, held } = this.#published;
+    const { status, held: summary } = this.#published;
     if (status !== 'ready') throw REFUSALS[status]();
     const state = this.#state;
     if (state === null || this.#isSuperseded()) throw REFUSALS.stale();
-    if (held?.transition !== state.record.transition) throw REFUSALS.recovering();
+    if (summary?.transition !== state.record.transition) throw REFUSALS.recovering();
     return state;
   }
 

@@ -9,7 +9,7 @@ import {
 import { childSpec } from '../../supervisor/index.ts';
 import { STATEGUARD_ID } from './paths.ts';
 import type { CoordinatorPorts } from './ports/services.ts';
-import { lookAtHistory } from './read-history.ts';
+import { checkHistory } from './read-history.ts';
 
 type Provided = NonNullable<Parameters<typeof stateguardMachine.provide>[0]>;
 type Bindings = Required<NonNullable<Provided['actors']>>;
@@ -19,7 +19,7 @@ export function createStateguardLogic(ports: Ports) {
   const { cell } = ports;
   const actors: Bindings = {
     readHistory: fromPromise(async () => {
-      await lookAtHistory(ports);
+      await checkHistory(ports);
       return cell.view();
     }),
     watchCell: fromCallback<StateguardFact, Record<string, never>>(({ sendBack }) => {

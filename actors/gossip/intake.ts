@@ -75,9 +75,9 @@ export async function examine(
   const fresh = [...copies.values()].filter(({ header }) => missing.has(header.message_id));
   const duplicates = wanted - fresh.length;
   counters.count('duplicates', duplicates);
-  const buried = new Set(ids.size === 0 ? [] : await store.tombstonesAmong(fresh.map(pairOf)));
-  refuse('MESH_ERR_ENVELOPE_SIGNATURE', buried.size);
-  const left = fresh.filter((_, at) => !buried.has(at));
+  const tombstoned = new Set(ids.size === 0 ? [] : await store.tombstonesAmong(fresh.map(pairOf)));
+  refuse('MESH_ERR_ENVELOPE_SIGNATURE', tombstoned.size);
+  const left = fresh.filter((_, at) => !tombstoned.has(at));
 
   // Prefer known keys. Accept a supplied key only if it hashes to the author's ID.
   const authors = [...new Set(left.map(({ header }) => header.sender_id))];
@@ -99,9 +99,9 @@ export async function examine(
     if (publicKey === undefined) quarantined.push({ envelope, from });
     else checks.push({ envelope, publicKey });
   }
-  const verdicts = checks.length === 0 ? [] : await verifier.verify(checks, signal);
+  const areValid = checks.length === 0 ? [] : await verifier.verify(checks, signal);
   for (const [at, { envelope, publicKey }] of checks.entries())
-    if (verdicts[at] === true) {
+    if (areValid[at] === true) {
       verified.push({ envelope, from });
       keys[envelope.header.sender_id] = publicKey;
     } else rejected.push({ ...pairOf(envelope), from, expiresAtMs: expiresAt(envelope.header) });
@@ -115,7 +115,7 @@ const pairOf = ({ header, signature }: Envelope) => ({ messageId: header.message
 /** Quarantined messages verified per transaction. */
 const BACKFILL_BATCH = 64;
 
-const howMany = <Item>(items: readonly Item[], wanted: Item): number =>
+const countOf = <Item>(items: readonly Item[], wanted: Item): number =>
   items.filter((item) => item === wanted).length;
 
 /** Stores a settlement, omitting messages that have expired since it was made. Idempotent. */
@@ -124,20 +124,20 @@ export async function settle(
   settlement: Settlement,
 ): Promise<StoredCounts> {
   const nowMs = clock.now();
-  const living = settlement.verified.filter(({ envelope }) => isAlive(envelope.header, nowMs));
+  const unexpired = settlement.verified.filter(({ envelope }) => isAlive(envelope.header, nowMs));
   const quarantined = settlement.quarantined.filter(({ envelope }) =>
     isAlive(envelope.header, nowMs),
   );
-  const result = await store.settle({ ...settlement, nowMs, verified: living, quarantined });
+  const result = await store.settle({ ...settlement, nowMs, verified: unexpired, quarantined });
   const counts = {
-    stored: howMany(result.verified, 'stored'),
-    duplicates: howMany([...result.verified, ...result.quarantined], 'duplicate'),
-    quarantined: howMany(result.quarantined, 'quarantined'),
-    refused: howMany(result.quarantined, 'quarantineFull'),
+    stored: countOf(result.verified, 'stored'),
+    duplicates: countOf([...result.verified, ...result.quarantined], 'duplicate'),
+    quarantined: countOf(result.quarantined, 'quarantined'),
+    refused: countOf(result.quarantined, 'quarantineFull'),
   };
   counters.count('messagesStored', counts.stored);
   counters.count('messagesQuarantined', counts.quarantined);
-  for (const [at, { from }] of living.entries())
+  for (const [at, { from }] of unexpired.entries())
     if (result.verified[at] === 'unwanted') counters.refuse('MESH_ERR_GOSSIP_UNWANTED', from);
   for (const [at, { from }] of quarantined.entries())
     if (result.quarantined[at] === 'quarantineFull')

@@ -3,7 +3,7 @@ import { fromCallback, fromPromise } from 'xstate';
 import { wantsReceipt } from '../../machines/gossip/envelope.ts';
 import {
   outboxMachine,
-  verdictOf,
+  attemptOutcomeOf,
   type OutboxEvent,
   type Attempt,
 } from '../../machines/gossip/outbox.machine.ts';
@@ -27,7 +27,7 @@ async function attempt(
 ): Promise<readonly Attempt[]> {
   try {
     const results = await relay.post(due, signal);
-    return due.map((_, at) => results[at] ?? UNANSWERED);
+    return due.map((_, at) => results[at] ?? NO_RESULT);
   } catch (error) {
     const code = relayCodeOf(error);
     const message = errorMessage(error);
@@ -36,7 +36,7 @@ async function attempt(
 }
 
 /** Used when the relay returns fewer results than it was sent messages. */
-const UNANSWERED: Attempt = {
+const NO_RESULT: Attempt = {
   type: 'unreachable',
   code: 'MESH_ERR_RELAY_UNAVAILABLE',
   message: 'The relay did not answer for this message.',
@@ -51,7 +51,7 @@ async function sendDue(ports: Ports, signal: AbortSignal): Promise<void> {
   const results = due.map(({ envelope, recipient, attempts: before }, at): OutboxResult => ({
     messageId: envelope.header.message_id,
     recipient,
-    ...verdictOf(attempts[at] ?? UNANSWERED, {
+    ...attemptOutcomeOf(attempts[at] ?? NO_RESULT, {
       attempts: before,
       nowMs,
       wantsReceipt: wantsReceipt(envelope.header),

@@ -15,7 +15,7 @@ export class PeerClock implements Clock {
   /** The wall clock minus the monotonic clock at that moment. It changes when the wall clock is set or the computer sleeps. */
   #leadMs = 0;
   /** The time in use has not been confirmed by the relay. */
-  #isDoubtful = true;
+  #isUnconfirmed = true;
   /** Incremented whenever an unconfirmed time becomes confirmed. */
   corrections = 0;
   readonly #listeners = new Set<() => void>();
@@ -30,7 +30,7 @@ export class PeerClock implements Clock {
     const wallMs = this.#clock.now();
     this.#aheadMs = relayNowMs - wallMs;
     this.#leadMs = wallMs - this.#clock.monotonicNow();
-    if (Math.abs((before ?? 0) - this.#aheadMs) > CORRECTED_FROM_MS) this.#isDoubtful = true;
+    if (Math.abs((before ?? 0) - this.#aheadMs) > CORRECTED_FROM_MS) this.#isUnconfirmed = true;
     this.#known(wallMs);
   }
 
@@ -73,12 +73,12 @@ export class PeerClock implements Clock {
     // The monotonic clock has fractions of a millisecond, but timestamps in messages must be integers.
     const stepMs = Math.round(wallMs - this.#clock.monotonicNow() - this.#leadMs);
     if (Math.abs(stepMs) > CORRECTED_FROM_MS || this.#aheadMs === null) {
-      this.#isDoubtful = true;
+      this.#isUnconfirmed = true;
       return null;
     }
     // This also covers a clock that was set wrong and then set back.
-    if (this.#isDoubtful) {
-      this.#isDoubtful = false;
+    if (this.#isUnconfirmed) {
+      this.#isUnconfirmed = false;
       this.corrections++;
       for (const notify of this.#listeners) notify();
     }

@@ -12,7 +12,7 @@ import {
 import {
   requesterMachine,
   type Accepted,
-  type AvailableQuestion,
+  type AvailableRequest,
   type Missing,
   type StoredCounts,
 } from '../../machines/gossip/requester.machine.ts';
@@ -67,9 +67,9 @@ async function findMissing(
   }
 }
 
-async function askAvailable(
+async function requestAvailable(
   ports: GossipPorts,
-  { peer, session, cursor, since, frame, reconciles }: AvailableQuestion,
+  { peer, session, cursor, since, frame, reconciles }: AvailableRequest,
   signal: AbortSignal,
 ): Promise<Posted> {
   const { reconciler, signer } = ports;
@@ -142,7 +142,7 @@ export function createRequesterLogic(ports: GossipPorts) {
   const { store, signer, reconciler, counters } = ports;
   const actors: Bindings = {
     crash,
-    askAvailable: fromPromise(({ input, signal }) => askAvailable(ports, input, signal)),
+    askAvailable: fromPromise(({ input, signal }) => requestAvailable(ports, input, signal)),
     findMissing: fromPromise(async ({ input: { session, page } }) => {
       const found = await findMissing(ports, session, page);
       if (page !== null && found.type === 'found')

@@ -2,12 +2,12 @@
 import { fromPromise } from 'xstate';
 import { AVAILABLE_IDS_MAX, DELIVERY_BYTES_MAX } from '../../machines/gossip/limits.ts';
 import type {
-  MetaQuestion,
+  MetaRequest,
   MeshAvailable,
   MeshDelivery,
   MeshRequest,
   MessageRequest,
-  MetaAnswer,
+  MetaResponse,
 } from '../../machines/gossip/meta-message.schema.ts';
 import { responderMachine } from '../../machines/gossip/responder.machine.ts';
 import {
@@ -33,19 +33,21 @@ export function createResponderLogic(
 ) {
   const { counters } = ports;
   const actors: Bindings = {
-    admitQuestion: fromPromise(async ({ input: { peer, session, hasAnswersLeft } }) => {
-      if (hasAnswersLeft && sessions.admit(peer, session)) return { isAdmitted: true };
-      const code = hasAnswersLeft ? 'MESH_ERR_GOSSIP_SESSIONS' : 'MESH_ERR_GOSSIP_ANSWERS';
-      counters.refuse(code, peer);
-      ports.report?.({ type: 'refused', peer, session, code });
-      return { isAdmitted: false };
-    }),
-    readAnswer: fromPromise(async ({ input: { peer, question } }) => ({
-      answer: question === null ? null : await answerQuestion(ports, peer, question),
+    admitQuestion: fromPromise(
+      async ({ input: { peer, session, hasAnswersLeft: hasResponsesLeft } }) => {
+        if (hasResponsesLeft && sessions.admit(peer, session)) return { isAdmitted: true };
+        const code = hasResponsesLeft ? 'MESH_ERR_GOSSIP_SESSIONS' : 'MESH_ERR_GOSSIP_ANSWERS';
+        counters.refuse(code, peer);
+        ports.report?.({ type: 'refused', peer, session, code });
+        return { isAdmitted: false };
+      },
+    ),
+    readAnswer: fromPromise(async ({ input: { peer, question: request } }) => ({
+      answer: request === null ? null : await buildResponse(ports, peer, request),
     })),
-    sendAnswer: fromPromise(async ({ input: { peer, answer }, signal }) => {
-      if (answer === null) return { type: 'posted' };
-      const posted = await sendMeta(ports, peer, answer, signal);
+    sendAnswer: fromPromise(async ({ input: { peer, answer: response }, signal }) => {
+      if (response === null) return { type: 'posted' };
+      const posted = await sendMeta(ports, peer, response, signal);
       if (posted.type !== 'posted') counters.refuse(posted.code);
       return posted;
     }),
@@ -66,7 +68,7 @@ export const respondersSpec = (logic: ReturnType<typeof createResponderLogic>): 
 /**
  * Returns a function that passes a request to its session's responder, starting one if necessary.
  */
-export function createResponderKeeper({ tree, root, counters, report }: GossipPorts) {
+export function createResponderManager({ tree, root, counters, report }: GossipPorts) {
   const supervisor = `${root}/${RESPONDERS_ID}`;
   /** Each peer's sessions, oldest first, with their cleanup functions. */
   const running = new Map<string, Map<string, () => void>>();
@@ -102,13 +104,13 @@ export function createResponderKeeper({ tree, root, counters, report }: GossipPo
     if (!started.ok) forget();
     return started.ok;
   };
-  return async (question: MetaQuestion): Promise<void> => {
-    const { peer_id: peer, session_id: session } = question;
+  return async (request: MetaRequest): Promise<void> => {
+    const { peer_id: peer, session_id: session } = request;
     const path = responderPath(root, peer, session);
-    const isThere = tree.snapshotOf(path)?.status === 'active' || (await start(peer, session));
-    if (!isThere) return;
-    report?.({ type: 'received', peer, message: question });
-    tree.send(path, { type: 'question.received', question });
+    const isRunning = tree.snapshotOf(path)?.status === 'active' || (await start(peer, session));
+    if (!isRunning) return;
+    report?.({ type: 'received', peer, message: request });
+    tree.send(path, { type: 'question.received', question: request });
   };
 }
 
@@ -121,15 +123,15 @@ const REFUSED: ReadonlySet<string> = new Set([
 ]);
 
 /** Counts an invalid request and returns null. Rejects if the store fails. */
-async function answerQuestion(
+async function buildResponse(
   ports: GossipPorts,
   peer: string,
-  question: MetaQuestion,
-): Promise<MetaAnswer | null> {
+  request: MetaRequest,
+): Promise<MetaResponse | null> {
   try {
-    return question.type === 'mesh_request'
-      ? await delivery(ports, question)
-      : await available(ports, question);
+    return request.type === 'mesh_request'
+      ? await delivery(ports, request)
+      : await available(ports, request);
   } catch (error) {
     const code = codeOf(error);
     if (code === undefined || !REFUSED.has(code)) throw error;
@@ -143,7 +145,7 @@ async function available(
   { session_id, since_timestamp, cursor, reconcile }: MessageRequest,
 ): Promise<MeshAvailable> {
   const nowMs = clock.now();
-  const answer = {
+  const response = {
     type: 'mesh_available',
     peer_id: signer.peerId,
     session_id,
@@ -153,7 +155,7 @@ async function available(
   } as const;
   if (reconcile !== undefined && reconciler !== null) {
     const frame = await reconciler.respond(session_id, reconcile);
-    return { ...answer, message_ids: [], cursor: null, end: true, reconcile: frame };
+    return { ...response, message_ids: [], cursor: null, end: true, reconcile: frame };
   }
   const { ids, next } = await store.publicSince({
     sinceMs: since_timestamp,
@@ -161,7 +163,7 @@ async function available(
     limit: AVAILABLE_IDS_MAX,
     nowMs,
   });
-  return { ...answer, message_ids: [...ids], cursor: next, end: next === null };
+  return { ...response, message_ids: [...ids], cursor: next, end: next === null };
 }
 
 async function delivery(

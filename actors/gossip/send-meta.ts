@@ -3,7 +3,7 @@
  * they need a response.
  */
 import { codeOf } from '../../machines/kernel/coded-error.ts';
-import type { MetaAnswer, MetaQuestion } from '../../machines/gossip/meta-message.schema.ts';
+import type { MetaResponse, MetaRequest } from '../../machines/gossip/meta-message.schema.ts';
 import { isFinalRefusal } from '../../machines/gossip/outbox.machine.ts';
 import type { Posted } from '../../machines/gossip/session-rules.ts';
 import { META_TTL_SECONDS } from '../../machines/gossip/session-limits.ts';
@@ -19,7 +19,7 @@ export async function sendMeta(
     report,
   }: Pick<GossipPorts, 'clock' | 'signer' | 'meta' | 'relay' | 'report'>,
   recipientId: string,
-  message: MetaQuestion | MetaAnswer,
+  message: MetaRequest | MetaResponse,
   signal: AbortSignal,
 ): Promise<Posted> {
   const envelope = signer.sign({

@@ -6,12 +6,12 @@ import { fromPromise } from 'xstate';
 import {
   QUERY_INTERVAL_MS,
   REQUESTERS_MAX,
-  SILENT_REQUESTERS_MAX,
+  UNRESPONSIVE_REQUESTERS_MAX,
   START_SPREAD_MS,
-  SILENT_INTERVAL_MAX_MS,
+  UNRESPONSIVE_INTERVAL_MAX_MS,
 } from '../../machines/gossip/session-limits.ts';
 import {
-  isSilent,
+  isUnresponsiveOutcome,
   sinceOf,
   backoffMs,
   restOfInterval,
@@ -44,11 +44,11 @@ const SESSION_ID_BYTES = 16;
  * the last query is used only for peers that this process has not queried yet.
  */
 
-class QueryPacer {
+class QuerySchedule {
   readonly #clock: Pick<Clock, 'now' | 'monotonicNow'>;
   readonly #dueAtMs = new Map<string, number>();
   /** Consecutive unanswered queries, by peer. */
-  readonly #silences = new Map<string, number>();
+  readonly #missedQueries = new Map<string, number>();
 
   constructor(clock: Pick<Clock, 'now' | 'monotonicNow'>) {
     this.#clock = clock;
@@ -66,25 +66,25 @@ class QueryPacer {
   }
 
   /** Records a query. The interval doubles after each unanswered one. */
-  asked(peerId: string, isSilent: boolean): void {
-    const silences = isSilent ? (this.#silences.get(peerId) ?? 0) + 1 : 0;
-    this.#silences.set(peerId, silences);
-    const intervalMs = backoffMs(silences + 1, QUERY_INTERVAL_MS, SILENT_INTERVAL_MAX_MS);
+  recordQuery(peerId: string, isUnresponsive: boolean): void {
+    const missed = isUnresponsive ? (this.#missedQueries.get(peerId) ?? 0) + 1 : 0;
+    this.#missedQueries.set(peerId, missed);
+    const intervalMs = backoffMs(missed + 1, QUERY_INTERVAL_MS, UNRESPONSIVE_INTERVAL_MAX_MS);
     this.#dueAtMs.set(peerId, this.#clock.monotonicNow() + intervalMs);
   }
 
   /** Makes the peer due now, because it is responsive again or a user requested a sync. */
-  heard(peerId: string): void {
-    this.#silences.delete(peerId);
+  markSeen(peerId: string): void {
+    this.#missedQueries.delete(peerId);
     this.#dueAtMs.set(peerId, this.#clock.monotonicNow());
   }
 
   /** Forgets peers that are not among these. */
-  keepOnly(peerIds: ReadonlySet<string>): void {
+  retainOnly(peerIds: ReadonlySet<string>): void {
     for (const peerId of this.#dueAtMs.keys())
       if (!peerIds.has(peerId)) {
         this.#dueAtMs.delete(peerId);
-        this.#silences.delete(peerId);
+        this.#missedQueries.delete(peerId);
       }
   }
 }
@@ -102,21 +102,21 @@ export function createSyncLogic(
   requester: ReturnType<typeof createRequesterLogic>,
 ) {
   const { clock, store } = ports;
-  const pacer = new QueryPacer(clock);
+  const schedule = new QuerySchedule(clock);
   const running: Running = new Map();
 
-  const choosePeers = async (heard: readonly string[]): Promise<SyncChoice> => {
+  const choosePeers = async (seen: readonly string[]): Promise<SyncChoice> => {
     // The query window depends on the time. The inbox triggers a sync once the relay has confirmed
     // it.
     if (clock.provenNow() === null) return { starts: [], waitMs: QUERY_INTERVAL_MS };
     const records = await store.peers();
-    pacer.keepOnly(new Set(records.map(({ peerId }) => peerId)));
+    schedule.retainOnly(new Set(records.map(({ peerId }) => peerId)));
     const due: PeerRecord[] = [];
     let waitMs = QUERY_INTERVAL_MS;
     for (const record of records) {
       if (running.has(record.peerId)) continue;
-      if (heard.includes(record.peerId)) pacer.heard(record.peerId);
-      const dueInMs = record.open === null ? pacer.dueInMs(record) : 0;
+      if (seen.includes(record.peerId)) schedule.markSeen(record.peerId);
+      const dueInMs = record.open === null ? schedule.dueInMs(record) : 0;
       if (dueInMs > 0) waitMs = Math.min(waitMs, dueInMs);
       else due.push(record);
     }
@@ -125,13 +125,13 @@ export function createSyncLogic(
 
   const actors: Bindings = {
     crash,
-    choosePeers: fromPromise(({ input: { heard } }) => choosePeers(heard)),
+    choosePeers: fromPromise(({ input: { heard: seen } }) => choosePeers(seen)),
     startSessions: fromPromise(async ({ input: { starts }, signal }) => {
       for (const one of starts) {
         const session = await openSession(ports, one);
         // After a crash, the next incarnation finds the open session and continues it.
         signal.throwIfAborted();
-        pacer.asked(one.peer, one.isSilent);
+        schedule.recordQuery(one.peer, one.isSilent);
         await startRequester(
           ports,
           requester,
@@ -154,18 +154,18 @@ export function createSyncLogic(
  * Picks as many due peers as there is room for: new peers first, then the least recently queried.
  */
 function firstOf(due: readonly PeerRecord[], running: Running): readonly SyncStart[] {
-  let places = REQUESTERS_MAX - running.size;
-  let silentPlaces =
-    SILENT_REQUESTERS_MAX - [...running.values()].filter((one) => one.isSilent).length;
+  let freeSlots = REQUESTERS_MAX - running.size;
+  let unresponsiveSlots =
+    UNRESPONSIVE_REQUESTERS_MAX - [...running.values()].filter((one) => one.isSilent).length;
   const starts: SyncStart[] = [];
   for (const record of due.toSorted((a, b) => (a.queriedAtMs ?? 0) - (b.queriedAtMs ?? 0))) {
     const { peerId: peer, completedAtMs, open } = record;
-    const wasSilent = isSilent(record);
-    if (places === 0) break;
-    if (wasSilent && silentPlaces === 0) continue;
-    places--;
-    if (wasSilent) silentPlaces--;
-    starts.push({ peer, completedAtMs, open, isSilent: wasSilent });
+    const wasUnresponsive = isUnresponsiveOutcome(record);
+    if (freeSlots === 0) break;
+    if (wasUnresponsive && unresponsiveSlots === 0) continue;
+    freeSlots--;
+    if (wasUnresponsive) unresponsiveSlots--;
+    starts.push({ peer, completedAtMs, open, isSilent: wasUnresponsive });
   }
   return starts;
 }
@@ -195,7 +195,7 @@ async function startRequester(
   requester: ReturnType<typeof createRequesterLogic>,
   running: Running,
   start: SessionStart,
-  isSilent: boolean,
+  isUnresponsive: boolean,
 ): Promise<void> {
   const { tree, root, warn } = ports;
   const { peer } = start;
@@ -220,7 +220,7 @@ async function startRequester(
   const unwatchSupervisor = tree.watch(supervisor, ({ type }) => {
     if (type === 'down') ended();
   });
-  running.set(peer, { isSilent });
+  running.set(peer, { isSilent: isUnresponsive });
   let isStarted = false;
   try {
     isStarted = (await tree.startChild(supervisor, requesterChildSpec(requester, start, ports))).ok;

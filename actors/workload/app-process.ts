@@ -241,7 +241,7 @@ async function certifyOnce(
   signal: AbortSignal,
 ): Promise<Readonly<Record<string, string>> | undefined> {
   if (identity === 'none' || (kind === 'health' && tls !== 'mesh')) return undefined;
-  return certificates?.commands?.lend(record, signal).catch((error: unknown) => {
+  return certificates?.commands?.provide(record, signal).catch((error: unknown) => {
     const isRequired = identity === 'required' && (kind === 'job' || kind === 'release');
     if (isRequired || signal.aborted) throw error;
     warn(`starting ${record.instance} without a certificate`, error);
@@ -294,7 +294,7 @@ export async function specOfOnce(
 
 /** Cleans up after `specOfOnce`, whether or not it succeeded. */
 export async function discardOnce(ports: WorkloadPorts, instance: string): Promise<void> {
-  await ports.certificates?.commands?.takeBack(instance);
+  await ports.certificates?.commands?.release(instance);
   await ports.files.discard(instance);
 }
 

@@ -189,7 +189,7 @@ const SNP_CHECKS: readonly Check<SnpClaims, SnpReference>[] = [
 
 /** Describes the first bit that violates the reference value or its default. */
 function bitFault<Name extends string>(
-  whose: string,
+  subject: string,
   value: string,
   rules: Readonly<Record<Name, BitRule>>,
   wanted: Partial<Record<Name, boolean>> = {},
@@ -198,8 +198,8 @@ function bitFault<Name extends string>(
   for (const [name, { bit, rule, isDefault, what }] of Object.entries<BitRule>(rules)) {
     const isWanted = wanted[name as Name] ?? isDefault;
     const isSet = (bits & (1n << bit)) !== 0n;
-    if (rule === 'allowed' && isSet && !isWanted) return `${whose} allows ${what}`;
-    if (rule === 'due' && !isSet && isWanted) return `${whose} does not guarantee ${what}`;
+    if (rule === 'allowed' && isSet && !isWanted) return `${subject} allows ${what}`;
+    if (rule === 'due' && !isSet && isWanted) return `${subject} does not guarantee ${what}`;
   }
   return undefined;
 }

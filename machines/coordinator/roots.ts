@@ -65,10 +65,10 @@ export function replaced<One extends Root>(
   const timeOf = (afterMs: number): string => new Date(nowMs + afterMs).toISOString();
   const end = timeOf(overlapMs);
   const trusted = rootsAt(before.roots, nowMs);
-  const begun = before.roots.slice(0, before.roots.findIndex((one) => one === trusted[0]) + 1);
+  const started = before.roots.slice(0, before.roots.findIndex((one) => one === trusted[0]) + 1);
   const endOf = ({ trustedUntil = end }: One): string =>
     Date.parse(trustedUntil) < Date.parse(end) ? trustedUntil : end;
-  const ending = begun.filter((one) => trusted.includes(one));
+  const ending = started.filter((one) => trusted.includes(one));
   // Keep an earlier expiry, so that a slow rotation cannot postpone a pending revocation.
   const lastMs = Math.max(...ending.map((one) => Date.parse(endOf(one)) - nowMs));
   const leftMs = Math.max(lastMs, Math.min(overlapMs, OVERLAP_MS_MIN));

@@ -51,9 +51,9 @@ const READ_TIMEOUT_MS = 10_000;
 /** Matches the retry delay of the history watcher. */
 const READ_RETRY_MS = 5_000;
 
-const isHeld = ({ held }: GuardView): boolean => held !== null;
-const isHeldSuperseded = (view: GuardView): boolean => isHeld(view) && view.isSuperseded;
-const isOnlyStored = (view: GuardView): boolean => !isHeld(view) && view.isStored;
+const hasState = ({ held }: GuardView): boolean => held !== null;
+const hasSupersededState = (view: GuardView): boolean => hasState(view) && view.isSuperseded;
+const isOnlyStored = (view: GuardView): boolean => !hasState(view) && view.isStored;
 
 export const stateguardMachine = setup({
   types: {} as {
@@ -66,8 +66,8 @@ export const stateguardMachine = setup({
     watchCell: unboundWatch<StateguardFact, Record<string, never>>('watchCell'),
   },
   guards: {
-    isHeldSuperseded: (_, { view }: { view: GuardView }) => isHeldSuperseded(view),
-    isHeld: (_, { view }: { view: GuardView }) => isHeld(view),
+    isHeldSuperseded: (_, { view }: { view: GuardView }) => hasSupersededState(view),
+    isHeld: (_, { view }: { view: GuardView }) => hasState(view),
     isOnlyStored: (_, { view }: { view: GuardView }) => isOnlyStored(view),
   },
   actions: {
@@ -76,7 +76,7 @@ export const stateguardMachine = setup({
     ),
     assignView: assign(({ context }, { view }: { view: GuardView }) => ({
       ...view,
-      served: isHeld(view) && !view.isSuperseded ? view.held : context.served,
+      served: hasState(view) && !view.isSuperseded ? view.held : context.served,
       failure: '',
     })),
     assignFailure: assign((_, { message }: { message: string }) => ({ failure: message })),

@@ -30,7 +30,7 @@ export const ENVELOPE_VERSION = 1;
 /** The DSSE payload type, which keeps a header signature from being valid for anything else. */
 export const ENVELOPE_PAYLOAD_TYPE = 'application/vnd.mycelium-mesh.envelope.v1+json';
 /** The recipient of public messages and of messages to a whole group. */
-export const EVERYBODY = '*';
+export const BROADCAST = '*';
 /**
  * `public`: readable by all. `direct`: encrypted for one peer. `group`: encrypted with a group key.
  * `meta`: a protocol message to one peer.
@@ -76,7 +76,7 @@ const envelopeHeaderSchema = z
     mesh_id: z.string().refine(isName, 'must be a lower-case DNS label'),
     message_id: messageIdSchema,
     sender_id: peerIdSchema,
-    recipient_id: z.union([z.literal(EVERYBODY), peerIdSchema]),
+    recipient_id: z.union([z.literal(BROADCAST), peerIdSchema]),
     kind: z.enum(ENVELOPE_KINDS),
     /** Milliseconds since the epoch on the author's clock. */
     created_at: count,
@@ -90,7 +90,7 @@ const envelopeHeaderSchema = z
   })
   .refine(
     ({ kind, recipient_id: recipient }) =>
-      kind === 'group' || (kind === 'public') === (recipient === EVERYBODY),
+      kind === 'group' || (kind === 'public') === (recipient === BROADCAST),
     {
       message: 'must be "*" for a public message, and a peer ID for a direct or meta message',
       path: ['recipient_id'],
@@ -184,7 +184,7 @@ function isHeader(header: JsonRecord): boolean {
 }
 
 const isRecipient = (kind: unknown, recipient: unknown): boolean =>
-  recipient === EVERYBODY
+  recipient === BROADCAST
     ? kind === 'public' || kind === 'group'
     : kind !== 'public' && isSha256(recipient);
 
@@ -218,10 +218,10 @@ function faultOf(
       'MESH_ERR_ENVELOPE_KIND',
       `Unknown envelope kind ${JSON.stringify(kind.slice(0, 40))}.`,
     );
-  const place = found?.path.map(String).join('.') ?? '';
+  const location = found?.path.map(String).join('.') ?? '';
   const what = (found?.message ?? 'is not an envelope').slice(0, 200);
-  return envelopeError('MESH_ERR_ENVELOPE_MALFORMED', `Invalid envelope: ${place} ${what}.`, {
-    details: { place },
+  return envelopeError('MESH_ERR_ENVELOPE_MALFORMED', `Invalid envelope: ${location} ${what}.`, {
+    details: { place: location },
   });
 }
 
@@ -252,7 +252,7 @@ export const isFromFuture = (header: Pick<EnvelopeHeader, 'created_at'>, nowMs: 
  * Checks the mesh ID and the timestamps. Throws MESH_ERR_ENVELOPE_FOREIGN_MESH,
  * MESH_ERR_ENVELOPE_EXPIRED or MESH_ERR_ENVELOPE_FUTURE.
  */
-export function refuseUntimely(header: EnvelopeHeader, meshId: string, nowMs: number): void {
+export function assertTimely(header: EnvelopeHeader, meshId: string, nowMs: number): void {
   const { message_id: id, mesh_id: mesh } = header;
   if (mesh !== meshId)
     throw envelopeError(

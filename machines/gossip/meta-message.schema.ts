@@ -111,6 +111,6 @@ export type MeshRequest = z.output<typeof meshRequestSchema>;
 export type MeshDelivery = z.output<typeof meshDeliverySchema>;
 export type MetaMessage = z.output<typeof metaMessageSchema>;
 /** The two request types. */
-export type MetaQuestion = MessageRequest | MeshRequest;
+export type MetaRequest = MessageRequest | MeshRequest;
 /** The two response types. */
-export type MetaAnswer = MeshAvailable | MeshDelivery;
+export type MetaResponse = MeshAvailable | MeshDelivery;

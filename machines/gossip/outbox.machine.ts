@@ -1,5 +1,5 @@
 /**
- * A peer's outbox loop: wake up when a message is due, post it, and wait. `verdictOf` decides each
+ * A peer's outbox loop: wake up when a message is due, post it, and wait. `attemptOutcomeOf` decides each
  * message's backoff and dead-lettering, which are stored durably. Bound by
  * `actors/gossip/outbox.actor.ts`.
  */
@@ -37,7 +37,7 @@ export type Attempt =
     };
 
 /** How the store should record an attempt. */
-export type Verdict =
+export type AttemptOutcome =
   | {
       readonly type: 'sent';
       /** When to resend if no receipt has arrived. If absent, the message is not resent. */
@@ -74,10 +74,10 @@ export const isFinalRefusal = (code: string): boolean => FINAL.has(code);
  * receipt is resent even after the relay accepted it, because the relay may lose its disk. Relays
  * deduplicate by ID.
  */
-export function verdictOf(
+export function attemptOutcomeOf(
   attempt: Attempt,
   of: { readonly attempts: number; readonly nowMs: number; readonly wantsReceipt?: boolean },
-): Verdict {
+): AttemptOutcome {
   const { attempts, nowMs } = of;
   if (attempt.type === 'accepted' || attempt.type === 'duplicate') {
     const againMs = backoffMs(attempts + 1, RECEIPT_WAIT_MIN_MS, OUTBOX_BACKOFF_MAX_MS);

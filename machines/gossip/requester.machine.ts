@@ -11,7 +11,7 @@ import type { GossipErrorCode } from './gossip-errors.ts';
 import { REQUESTED_IDS_MAX } from './limits.ts';
 import type { MeshAvailable, MeshDelivery } from './meta-message.schema.ts';
 import {
-  ANSWER_TIMEOUT_MS,
+  RESPONSE_TIMEOUT_MS,
   ATTEMPTS_MAX,
   PAGES_MAX,
   QUERY_INTERVAL_MS,
@@ -19,9 +19,9 @@ import {
 } from './session-limits.ts';
 import {
   requestMark,
-  answersThis,
-  deliversThis,
-  isPageAbsurd,
+  isResponseTo,
+  isDeliveryFor,
+  isPageImplausible,
   roundMark,
   type Posted,
   type SessionOutcome,
@@ -116,9 +116,9 @@ export interface StoredCounts {
 }
 
 /** Fields common to all requests. */
-type Ask = { peer: string; session: string; cursor: string | null };
+type RequestBase = { peer: string; session: string; cursor: string | null };
 /** A request for a page of IDs, or for the response to a reconciliation frame. */
-export type AvailableQuestion = Ask & {
+export type AvailableRequest = RequestBase & {
   since: number;
   frame: string | null;
   reconciles: boolean;
@@ -170,7 +170,7 @@ const addCounts = (tally: SessionTally, counts: StoredCounts, gone: number): Ses
 });
 
 /** Advances to the next page or reconciliation round. */
-export function nextQuestion({
+export function nextRequest({
   page,
   pages,
   frame,
@@ -187,7 +187,7 @@ const goneOf = ({ missing, delivery }: RequesterContext): readonly string[] => {
   return wantedNow(missing).filter((id) => gone.has(id));
 };
 
-const UNANSWERED = [
+const ON_NO_RESPONSE = [
   { guard: 'isUnsent', target: 'offline' },
   { target: 'closing', actions: 'assignSilence' },
 ] as const;
@@ -240,9 +240,9 @@ export const requesterMachine = setup({
   },
   actors: {
     crash,
-    askAvailable: unbound<Posted, AvailableQuestion>('askAvailable'),
+    askAvailable: unbound<Posted, AvailableRequest>('askAvailable'),
     findMissing: unbound<Missing, { session: string; page: MeshAvailable | null }>('findMissing'),
-    askMessages: unbound<Posted, Ask & { ids: readonly string[] }>('askMessages'),
+    askMessages: unbound<Posted, RequestBase & { ids: readonly string[] }>('askMessages'),
     verifyDelivery: unbound<
       Accepted,
       { peer: string; asked: readonly string[]; delivery: MeshDelivery | null }
@@ -257,11 +257,11 @@ export const requesterMachine = setup({
   guards: {
     isInterrupted: ({ context }) => context.isContinued,
     isRefused: (_, { posted }: { posted: Posted }) => posted.type === 'refused',
-    isAnswer: ({ context }, { answer }: { answer: MeshAvailable }) => answersThis(answer, context),
+    isAnswer: ({ context }, { answer }: { answer: MeshAvailable }) => isResponseTo(answer, context),
     isAbsurd: ({ context }, { answer }: { answer: MeshAvailable }) =>
-      answersThis(answer, context) && isPageAbsurd(answer),
+      isResponseTo(answer, context) && isPageImplausible(answer),
     isDelivery: ({ context }, { answer }: { answer: MeshDelivery }) =>
-      deliversThis(answer, context),
+      isDeliveryFor(answer, context),
     isFound: (_, { found }: { found: Missing }) => found.type === 'found',
     canAskAgain: ({ context }) => canAskAgain(context.attempts),
     isUnsent: ({ context }) => context.isUnsent,
@@ -310,7 +310,7 @@ export const requesterMachine = setup({
       const settled = [...(context.accepted?.settled ?? []), ...gone];
       return { ...progressOf({ ...context, tally }, settled), delivery: null, accepted: null };
     }),
-    assignNext: assign(({ context }) => nextQuestion(context)),
+    assignNext: assign(({ context }) => nextRequest(context)),
     assignRefusal: assign((_, { posted }: { posted: Posted }) => ({
       outcome: 'refused' as const,
       code: posted.type === 'posted' ? null : posted.code,
@@ -330,7 +330,7 @@ export const requesterMachine = setup({
   },
   delays: {
     spread: ({ context }) => context.spreadMs,
-    ANSWER_TIMEOUT_MS,
+    ANSWER_TIMEOUT_MS: RESPONSE_TIMEOUT_MS,
     QUERY_INTERVAL_MS,
     STEP_TIMEOUT_MS,
   },
@@ -384,7 +384,7 @@ export const requesterMachine = setup({
         'available.received': ON_AVAILABLE,
       },
       after: {
-        ANSWER_TIMEOUT_MS: [{ guard: 'canAskAgain', target: 'opening' }, ...UNANSWERED],
+        ANSWER_TIMEOUT_MS: [{ guard: 'canAskAgain', target: 'opening' }, ...ON_NO_RESPONSE],
       },
     },
     // The request never reached the relay, so it does not count as a query. The session resumes
@@ -438,7 +438,7 @@ export const requesterMachine = setup({
         'delivery.received': ON_DELIVERY,
       },
       after: {
-        ANSWER_TIMEOUT_MS: [{ guard: 'canAskAgain', target: 'requesting' }, ...UNANSWERED],
+        ANSWER_TIMEOUT_MS: [{ guard: 'canAskAgain', target: 'requesting' }, ...ON_NO_RESPONSE],
       },
     },
     verifying: {

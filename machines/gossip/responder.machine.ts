@@ -6,8 +6,8 @@
  */
 import { assign, setup } from 'xstate';
 import { unbound } from '../kernel/unbound.ts';
-import type { MetaAnswer, MetaQuestion } from './meta-message.schema.ts';
-import { hasAnswersLeft, type Posted } from './session-rules.ts';
+import type { MetaResponse, MetaRequest } from './meta-message.schema.ts';
+import { canRespondAgain, type Posted } from './session-rules.ts';
 import { RESPONDER_IDLE_MS, STEP_TIMEOUT_MS } from './session-limits.ts';
 
 export interface ResponderInput {
@@ -18,43 +18,43 @@ export interface ResponderInput {
 
 export interface ResponderContext extends ResponderInput {
   /** The request being answered. */
-  readonly question: MetaQuestion | null;
+  readonly question: MetaRequest | null;
   /**
    * The latest request that arrived in the meantime. The requester waits only for its latest one.
    */
-  readonly next: MetaQuestion | null;
-  readonly answer: MetaAnswer | null;
+  readonly next: MetaRequest | null;
+  readonly answer: MetaResponse | null;
   readonly answers: number;
 }
 
-export type ResponderEvent = { type: 'question.received'; question: MetaQuestion };
+export type ResponderEvent = { type: 'question.received'; question: MetaRequest };
 
 /** Whether to answer a request. The binding counts the reasons for rejections. */
 export type Admission = { readonly isAdmitted: boolean };
 
 /** The response read from the store; null if the request is malformed. */
-export type Answered = { readonly answer: MetaAnswer | null };
+export type ReadResult = { readonly answer: MetaResponse | null };
 
 export const responderMachine = setup({
   types: {} as { input: ResponderInput; context: ResponderContext; events: ResponderEvent },
   actors: {
     admitQuestion: unbound<
       Admission,
-      { peer: string; session: string; question: MetaQuestion | null; hasAnswersLeft: boolean }
+      { peer: string; session: string; question: MetaRequest | null; hasAnswersLeft: boolean }
     >('admitQuestion'),
-    readAnswer: unbound<Answered, { peer: string; question: MetaQuestion | null }>('readAnswer'),
-    sendAnswer: unbound<Posted, { peer: string; answer: MetaAnswer | null }>('sendAnswer'),
+    readAnswer: unbound<ReadResult, { peer: string; question: MetaRequest | null }>('readAnswer'),
+    sendAnswer: unbound<Posted, { peer: string; answer: MetaResponse | null }>('sendAnswer'),
   },
   guards: {
     isAdmitted: (_, { admission }: { admission: Admission }) => admission.isAdmitted,
-    isAnswered: (_, { answered }: { answered: Answered }) => answered.answer !== null,
+    isAnswered: (_, { answered }: { answered: ReadResult }) => answered.answer !== null,
     hasNext: ({ context }) => context.next !== null,
   },
   actions: {
-    assignQuestion: assign((_, { question }: { question: MetaQuestion }) => ({ question })),
-    keepNext: assign((_, { question }: { question: MetaQuestion }) => ({ next: question })),
+    assignQuestion: assign((_, { question }: { question: MetaRequest }) => ({ question })),
+    keepNext: assign((_, { question }: { question: MetaRequest }) => ({ next: question })),
     takeNext: assign({ question: ({ context }) => context.next, next: null }),
-    assignAnswer: assign(({ context }, { answered }: { answered: Answered }) => ({
+    assignAnswer: assign(({ context }, { answered }: { answered: ReadResult }) => ({
       answer: answered.answer,
       answers: context.answers + 1,
     })),
@@ -91,7 +91,7 @@ export const responderMachine = setup({
           peer,
           session,
           question,
-          hasAnswersLeft: hasAnswersLeft(answers),
+          hasAnswersLeft: canRespondAgain(answers),
         }),
         onDone: [
           {

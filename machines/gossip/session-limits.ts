@@ -20,7 +20,7 @@ export const START_SPREAD_MS = 2_000;
  */
 export const STEP_TIMEOUT_MS = 30_000;
 /** A round trip passes through two inboxes, each polled at least twice in this time. */
-export const ANSWER_TIMEOUT_MS = 60_000;
+export const RESPONSE_TIMEOUT_MS = 60_000;
 /** Attempts per request. More than three losses in a row are unlikely to be chance. */
 export const ATTEMPTS_MAX = 4;
 /** Pages and rounds per session. A million IDs at 500 per page need 2,000. */
@@ -41,7 +41,7 @@ export const META_TTL_SECONDS = 600;
  */
 export const RESPONDER_IDLE_MS = 5 * 60_000;
 /** Responses per session, counting both pages and deliveries. */
-export const ANSWERS_MAX = 16_384;
+export const RESPONSES_MAX = 16_384;
 /** Responders in total. Each queues at most one request. */
 export const RESPONDERS_MAX = 256;
 /**
@@ -59,9 +59,9 @@ export const COUNTED_PEERS_MAX = 4096;
 /** Peers queried concurrently. */
 export const REQUESTERS_MAX = 32;
 /** Peers that did not answer last time get at most half of the requesters. */
-export const SILENT_REQUESTERS_MAX = REQUESTERS_MAX / 2;
+export const UNRESPONSIVE_REQUESTERS_MAX = REQUESTERS_MAX / 2;
 /** Longest interval between two queries to a peer that does not answer. */
-export const SILENT_INTERVAL_MAX_MS = 6 * 60 * 60_000;
+export const UNRESPONSIVE_INTERVAL_MAX_MS = 6 * 60 * 60_000;
 
 /**
  * The sync loop checks for due peers at least this often, because clocks jump and peers are added.

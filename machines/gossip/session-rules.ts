@@ -1,7 +1,7 @@
 /** Sync session rules, shared by the machines, their bindings and the specs. */
 import type { MeshAvailable, MeshDelivery } from './meta-message.schema.ts';
 import {
-  ANSWERS_MAX,
+  RESPONSES_MAX,
   CLOCK_SKEW_MS,
   LOOK_BACK_MAX_MS,
   LOOK_BACK_MIN_MS,
@@ -35,7 +35,7 @@ export function sinceOf(nowMs: number, completedAtMs: number | null): number {
 }
 
 /** Whether a peer did not answer the last time that it was asked. */
-export const isSilent = ({ outcome }: { readonly outcome: string | null }): boolean =>
+export const isUnresponsiveOutcome = ({ outcome }: { readonly outcome: string | null }): boolean =>
   outcome === 'timedOut';
 
 /**
@@ -51,7 +51,7 @@ export const restOfInterval = (nowMs: number, queriedAtMs: number | null): numbe
  * Whether a page is inconsistent: its cursor points to itself, or it is empty but not the last
  * page.
  */
-export const isPageAbsurd = (
+export const isPageImplausible = (
   page: Pick<MeshAvailable, 'answers' | 'cursor' | 'end' | 'message_ids' | 'reconcile'>,
 ): boolean =>
   page.reconcile === undefined &&
@@ -59,17 +59,17 @@ export const isPageAbsurd = (
   (page.cursor === null || page.cursor === page.answers || page.message_ids.length === 0);
 
 /** Whether a response belongs to the most recent request. */
-export const answersThis = (
-  answer: Pick<MeshAvailable, 'session_id' | 'answers'>,
-  asked: { readonly session: string; readonly cursor: string | null },
-): boolean => answer.session_id === asked.session && answer.answers === asked.cursor;
+export const isResponseTo = (
+  response: Pick<MeshAvailable, 'session_id' | 'answers'>,
+  request: { readonly session: string; readonly cursor: string | null },
+): boolean => response.session_id === request.session && response.answers === request.cursor;
 
-/** Like `answersThis`, for deliveries. Each message request has its own marker. */
-export const deliversThis = (
+/** Like `isResponseTo`, for deliveries. Each message request has its own marker. */
+export const isDeliveryFor = (
   delivery: Pick<MeshDelivery, 'session_id' | 'cursor'>,
-  asked: { readonly session: string; readonly requests: number },
+  request: { readonly session: string; readonly requests: number },
 ): boolean =>
-  delivery.session_id === asked.session && delivery.cursor === requestMark(asked.requests);
+  delivery.session_id === request.session && delivery.cursor === requestMark(request.requests);
 
 /**
  * The marker of a message request. Without it, a late response to a retried request would be
@@ -80,7 +80,7 @@ export const requestMark = (requests: number): string => `request-${requests}`;
 /** The marker of a reconciliation round, sent in place of a page cursor. */
 export const roundMark = (round: number): string => `round-${round}`;
 
-export const hasAnswersLeft = (answers: number): boolean => answers < ANSWERS_MAX;
+export const canRespondAgain = (responses: number): boolean => responses < RESPONSES_MAX;
 
 /** Exponential backoff from `minMs` to `maxMs`. */
 export const backoffMs = (failures: number, minMs: number, maxMs: number): number =>

@@ -16,9 +16,9 @@ const KEY_OF: Readonly<Record<Exclude<ChartTransition['kind'], 'event'>, string>
 /** `text` is the source of the module at `path`. */
 export function lcovOf(chart: Chart, coverage: Coverage, path: string, text: string): string {
   const lines = new Map<number, number[]>();
-  const places = placesOf(chart, text);
+  const offsets = offsetsOf(chart, text);
   for (const { source, event, index, count } of coverage.transitions) {
-    const line = lineAt(text, places.get(`${source}|${event}|${index}`) ?? 0);
+    const line = lineAt(text, offsets.get(`${source}|${event}|${index}`) ?? 0);
     lines.set(line, [...(lines.get(line) ?? []), count]);
   }
   const sorted = [...lines].toSorted(([a], [b]) => a - b);
@@ -46,31 +46,31 @@ export function lcovOf(chart: Chart, coverage: Coverage, path: string, text: str
  * Finds each transition's source offset: the first matching key after its state's key. A generated
  * transition does not appear in the source and is attributed to its state.
  */
-function placesOf({ name, root }: Chart, text: string): Map<string, number> {
-  const places = new Map<string, number>();
+function offsetsOf({ name, root }: Chart, text: string): Map<string, number> {
+  const offsets = new Map<string, number>();
   /** Returns the last offset within the state, after which the next state is defined. */
   const visit = (state: ChartState, from: number): number => {
     let last = from;
     for (const { id, kind, event } of state.transitions) {
-      const place = placeOf(text, kind === 'event' ? event : KEY_OF[kind], from + 1);
-      places.set(id, place);
-      last = Math.max(last, place);
+      const offset = offsetOf(text, kind === 'event' ? event : KEY_OF[kind], from + 1);
+      offsets.set(id, offset);
+      last = Math.max(last, offset);
     }
-    let next = placeOf(text, 'states', from);
-    for (const child of state.states) next = visit(child, placeOf(text, child.key, next + 1));
+    let next = offsetOf(text, 'states', from);
+    for (const child of state.states) next = visit(child, offsetOf(text, child.key, next + 1));
     return Math.max(last, next);
   };
   visit(root, Math.max(0, text.search(new RegExp(`\\bid:\\s*['"]${escaped(name)}['"]`))));
-  return places;
+  return offsets;
 }
 
 const escaped = (key: string): string => key.replaceAll(/\W/g, String.raw`\$&`);
 
 /** The offset of a key, or `from` if it is not found. */
-function placeOf(text: string, key: string, from: number): number {
+function offsetOf(text: string, key: string, from: number): number {
   const keys = new RegExp(`(?<=[{,\\s])(['"]?)${escaped(key)}\\1\\s*:`, 'g');
   keys.lastIndex = from;
   return keys.exec(text)?.index ?? from;
 }
 
-const lineAt = (text: string, place: number): number => text.slice(0, place).split('\n').length;
+const lineAt = (text: string, offset: number): number => text.slice(0, offset).split('\n').length;

@@ -20,8 +20,8 @@ export function mermaidOf({ name, root }: Chart): string {
       .join('<br>')
       .replace(/#(?:42|92|95|96);/g, '#92;$&')
       .replaceAll('#36;', '$<wbr>');
-    const beside = text === '' ? [] : [`note right of ${alias} : ${text}`];
-    return [`${head} {`, ...inside.map((line) => `  ${line}`), '}', ...beside];
+    const sideNote = text === '' ? [] : [`note right of ${alias} : ${text}`];
+    return [`${head} {`, ...inside.map((line) => `  ${line}`), '}', ...sideNote];
   };
   const arrows = [...statesOf(root)]
     .flatMap((state) => state.transitions)

@@ -136,7 +136,7 @@ export interface CoordinatorParts {
 }
 
 /** The supervision tree that the Coordinator runs in, and its position there. */
-export interface CoordinatorPlace extends Pick<AuthorityOptions, 'engineOfRoot'> {
+export interface CoordinatorHost extends Pick<AuthorityOptions, 'engineOfRoot'> {
   readonly supervision: Pick<Supervision, 'startChild' | 'snapshotOf'>;
   /** The path of the Coordinator's supervisor. Default: `coordinator`, the root. */
   readonly path?: string;
@@ -160,12 +160,12 @@ function openHistory({ folder, etcd }: HistoryPlace, clock: Clock): History {
  */
 export async function composeCoordinator(
   options: CoordinatorOptions,
-  place: CoordinatorPlace,
+  host: CoordinatorHost,
 ): Promise<CoordinatorParts> {
   // Two Coordinators that shared a key and a minimum generation could impersonate each other.
   const lock = lockHome(options.folder, 'Coordinator');
   try {
-    const parts = composeWith(await openStores(options), options, place);
+    const parts = composeWith(await openStores(options), options, host);
     const close = async (): Promise<void> => {
       await parts.close();
       lock.release();
@@ -191,15 +191,15 @@ async function openStores(options: CoordinatorOptions): Promise<CoordinatorStore
   const paths = coordinatorPaths(options.folder);
   const key = await ensureNodeKey(paths.keys);
   const name = options.name ?? coordinatorName(key);
-  const historyPlace = options.history ?? { folder: paths.history };
-  const history = openHistory(historyPlace, clock);
+  const historyLocation = options.history ?? { folder: paths.history };
+  const history = openHistory(historyLocation, clock);
   const local = createPeerFolder({
-    folder: join(historyPlace.folder, PEERS_FOLDER),
+    folder: join(historyLocation.folder, PEERS_FOLDER),
     name,
     clock,
     ...(options.peers && { configured: options.peers }),
   });
-  const peers = historyPlace.etcd ? createEtcdPeers(historyPlace.etcd, name, local) : local;
+  const peers = historyLocation.etcd ? createEtcdPeers(historyLocation.etcd, name, local) : local;
   return { key, name, history, peers, minimum: createMinimumGenerationFile(paths.minimum) };
 }
 
@@ -220,7 +220,7 @@ function issuedText(
 export function composeWith(
   { key, name, history, minimum, peers }: CoordinatorStores,
   options: CoordinatorOptions,
-  place: CoordinatorPlace,
+  host: CoordinatorHost,
 ): CoordinatorParts & Pick<CoordinatorFront, 'issue'> & { readonly flows: CoordinatorFlows } {
   const { clock = systemClock, random = systemRandom, logger } = options;
   const paths = coordinatorPaths(options.folder);
@@ -232,7 +232,7 @@ export function composeWith(
   const issuer = chooseIssuer(createProcessIssuer(key, coordinatorFacts(name), clock), () =>
     createHardwareIssuer(collateral),
   );
-  const { supervision, path = COORDINATOR_ID } = place;
+  const { supervision, path = COORDINATOR_ID } = host;
   const flows = new CoordinatorFlows(name, supervision, path);
   const identity = createTlsIdentity(clock.now());
   const ports: CoordinatorPorts = {
@@ -240,7 +240,7 @@ export function composeWith(
     history,
     minimum,
     keys: nodeKeyring,
-    authorities: createAuthorities(clock, { ...options, engineOfRoot: place.engineOfRoot }),
+    authorities: createAuthorities(clock, { ...options, engineOfRoot: host.engineOfRoot }),
     validators: createValidatorSource({ clock, collateral }),
     attestSelf: async (validator, signal) => {
       const reportData = randomBytes(64);
@@ -295,7 +295,7 @@ export function composeWith(
       logger?.({ level: 'debug', message: `${name}: refused ${what}: ${String(error)}` }),
   });
   const open: typeof front.open = async () => {
-    await place.beforeOpening?.(ports).catch((error: unknown) => {
+    await host.beforeOpening?.(ports).catch((error: unknown) => {
       ports.warn('preparing the Coordinator', error);
     });
     return front.open();

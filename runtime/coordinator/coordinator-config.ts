@@ -110,10 +110,10 @@ export function optionsOf(
   etcd: () => EtcdHistoryOptions,
 ): CoordinatorOptions {
   const { version: _, history: __, ...options } = config;
-  const place = historyOf(folder, config);
+  const location = historyOf(folder, config);
   const history = {
-    folder: place.folder,
-    ...(place.store === 'etcd' && { etcd: etcd() }),
+    folder: location.folder,
+    ...(location.store === 'etcd' && { etcd: etcd() }),
   };
   return { ...options, folder, history };
 }
@@ -139,9 +139,9 @@ export async function runningIn(folder: string): Promise<KnownPeer | undefined> 
   const config =
     hasConfig || !existsSync(paths.nodeKey) ? readCoordinatorConfig(folder) : CONFIG_DEFAULTS;
   const name = config.name ?? coordinatorName(readKey(paths.nodeKey));
-  const place = historyOf(folder, config);
+  const location = historyOf(folder, config);
   const peers = createPeerFolder({
-    folder: join(place.folder, PEERS_FOLDER),
+    folder: join(location.folder, PEERS_FOLDER),
     name: '',
     clock: systemClock,
   });

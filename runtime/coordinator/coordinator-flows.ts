@@ -162,8 +162,8 @@ export interface ConnectionFlow {
   configured(): void;
   attested(peer: ProvenIdentity): void;
   handshakeFailed(error: unknown): void;
-  newMeshCert<Response>(answer: () => Response): Response;
-  recover<Response>(answer: (trace: (step: RecoverStep) => void) => Response): Response;
+  newMeshCert<Response>(respond: () => Response): Response;
+  recover<Response>(respond: (trace: (step: RecoverStep) => void) => Response): Response;
 }
 
 /** The flows of one Coordinator. */
@@ -244,10 +244,14 @@ export class CoordinatorFlows {
     const open = (kind: FlowKind, title: string): void => {
       if (!flow.isOpened) flow.open(kind, title);
     };
-    const serve = <Response>(request: Arrow, response: Arrow, answer: () => Response): Response => {
+    const serve = <Response>(
+      request: Arrow,
+      response: Arrow,
+      respond: () => Response,
+    ): Response => {
       wire?.record(request);
       try {
-        const result = answer();
+        const result = respond();
         wire?.succeed(response);
         return result;
       } catch (error) {
@@ -266,19 +270,19 @@ export class CoordinatorFlows {
         open('certificate', `aTLS handshake with ${client}`);
         wire?.fail(error, 'stateguard');
       },
-      newMeshCert: (answer) => {
+      newMeshCert: (respond) => {
         open('certificate', `NewMeshCert for ${client}`);
         return serve(CERT_REQUEST, CERT_RESPONSE, () => {
-          const response = answer();
+          const response = respond();
           party.record(CREATE_CERT);
           return response;
         });
       },
-      recover: (answer) => {
+      recover: (respond) => {
         open('recovery', `Recover ${client} from ${this.#name}`);
         if (wire) flow.declare({ id: 'client', name: 'recovery', group: `Coordinator ${client}` });
         const trace = (step: RecoverStep): void => party.record(...(RECOVERY_ARROWS[step] ?? []));
-        return serve(RECOVER_REQUEST, RECOVER_RESPONSE, () => answer(trace));
+        return serve(RECOVER_REQUEST, RECOVER_RESPONSE, () => respond(trace));
       },
     };
   }

@@ -144,13 +144,13 @@ export function createFront(options: FrontOptions): CoordinatorFront {
   /** Never rejects. A refused peer receives the error code. */
   async function attest(accepted: AcceptedConnection): Promise<void> {
     const { socket } = accepted;
-    const over = new AbortController();
+    const closed = new AbortController();
     const stops: (() => void)[] = [];
     let session: RpcSession | undefined;
     let timer: TimerId;
     const end = (reason: string): void => {
-      if (over.signal.aborted) return;
-      over.abort(new Error(reason));
+      if (closed.signal.aborted) return;
+      closed.abort(new Error(reason));
       clock.clearTimeout(timer);
       for (const stop of stops) stop();
       session?.close();
@@ -158,7 +158,7 @@ export function createFront(options: FrontOptions): CoordinatorFront {
       if (reason !== 'closed') refusals[name] = (refusals[name] ?? 0) + 1;
     };
     const expect = (step: string): void => {
-      over.signal.throwIfAborted();
+      closed.signal.throwIfAborted();
       clock.clearTimeout(timer);
       timer = clock.setTimeout(() => end(`slow_${step}`), STEP_TIMEOUT_MS);
     };
@@ -167,17 +167,17 @@ export function createFront(options: FrontOptions): CoordinatorFront {
     try {
       const state = cell.take();
       const check = (): void => {
-        if (cell.held !== state || cell.published.status !== 'ready') end('state_changed');
+        if (cell.current !== state || cell.published.status !== 'ready') end('state_changed');
       };
       stops.push(cell.onStatus(check), cell.onFact(check));
       expect('handshake');
       const validator = validators.validatorFor(state.manifest.referenceValues);
       flow.configured();
-      const attested = await accepted.attest(validator, over.signal);
+      const attested = await accepted.attest(validator, closed.signal);
       flow.attested(attested);
-      const answer = createAnswerer(socket, own);
-      session = server.serve(socket, { attested, publicKey: attested.publicKey, answer });
-      connections.set(attested, { state, session, flow, ended: over.signal, expect, end });
+      const answerer = createAnswerer(socket, own);
+      session = server.serve(socket, { attested, publicKey: attested.publicKey, answerer });
+      connections.set(attested, { state, session, flow, ended: closed.signal, expect, end });
       expect('request');
     } catch (error) {
       flow.handshakeFailed(error);
@@ -256,8 +256,8 @@ export function createFront(options: FrontOptions): CoordinatorFront {
     const all = plain.size < limits.plainConnectionsMax ? [] : [...plain];
     const oldest = all.find(({ calls }) => calls === 0) ?? all[0];
     if (oldest && plain.delete(oldest)) oldest.destroy();
-    const answer = createAnswerer(socket, own);
-    const session = server.serve(socket, { answer, ...(publicKey && { publicKey }) });
+    const answerer = createAnswerer(socket, own);
+    const session = server.serve(socket, { answerer, ...(publicKey && { publicKey }) });
     plain.add(session);
     socket.once('close', () => plain.delete(session));
   }

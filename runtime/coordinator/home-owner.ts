@@ -32,7 +32,12 @@ import { generateIfMissing } from '../workload/spore/keys.fs.ts';
 import { appIdentity } from './app-identity.ts';
 import { newRootId } from './built-in/roots.fs.ts';
 import { coordinatorPaths, ensureNodeKey } from './coordinator-identity.ts';
-import { amended, manifestOf, manifestText, type ManifestTemplate } from './manifest-template.ts';
+import {
+  amendManifest,
+  manifestOf,
+  manifestText,
+  type ManifestTemplate,
+} from './manifest-template.ts';
 import { openShare } from './keyring.ts';
 import {
   generateOwnerKey,
@@ -99,12 +104,12 @@ class HomeOwner {
   }
 
   /** Sets the first manifest or recovers, as needed, and then adds any missing entries. */
-  async bring(ports: CoordinatorPorts): Promise<void> {
+  async bootstrap(ports: CoordinatorPorts): Promise<void> {
     let status = await statusOf(ports, (now) => now !== 'storeUnavailable');
     // If the seed shares of the first manifest were never saved, repeating the request returns them
     // again.
     if (status === 'empty' || (status !== 'ready' && !existsSync(this.#share)))
-      await this.#begin(ports);
+      await this.#setFirstManifest(ports);
     status = await statusOf(ports, (now) => now !== 'empty');
     if (status === 'recovering' || status === 'stale') await this.#recover(ports);
     await statusOf(ports, (now) => now === 'ready');
@@ -113,12 +118,12 @@ class HomeOwner {
 
   /** Adds a workload to the manifest if it is missing. Rejects with the errors of `setManifest`. */
   admit(ports: CoordinatorPorts, workload: Workload): Promise<void> {
-    return this.#inTurn(() => this.#amend(ports, [ofAnyVersion(workload)]));
+    return this.#enqueue(() => this.#amend(ports, [ofAnyVersion(workload)]));
   }
 
   /** Resolves with the roots, oldest first. Rejects with the errors of `setManifest`. */
   replaceRoot(ports: CoordinatorPorts, replacement: Replacement): Promise<readonly Root[]> {
-    return this.#inTurn(async () => {
+    return this.#enqueue(async () => {
       const { record, manifest } = ports.cell.take();
       const before = { roots: FIRST_ROOTS, ...manifest };
       const after = replaced(before, { id: newRootId() }, replacement, ports.clock.now());
@@ -127,7 +132,7 @@ class HomeOwner {
     });
   }
 
-  #inTurn<Value>(change: () => Promise<Value>): Promise<Value> {
+  #enqueue<Value>(change: () => Promise<Value>): Promise<Value> {
     const mine = this.#last.then(change);
     // The caller receives any error, and the next change still runs.
     this.#last = mine.catch(() => undefined);
@@ -143,7 +148,7 @@ class HomeOwner {
     return setManifest(ports, { ...request, policies: [], previous, callerKey });
   }
 
-  async #begin(ports: CoordinatorPorts): Promise<void> {
+  async #setFirstManifest(ports: CoordinatorPorts): Promise<void> {
     const request = await firstSet(this.#folder, bytesOf(manifestOf(this.#template)));
     const { shares } = await this.#set(ports, request, null);
     const [own] = shares;
@@ -163,7 +168,7 @@ class HomeOwner {
   /** Keeps all other entries, because a user may have set a manifest by hand. */
   async #amend(ports: CoordinatorPorts, workloads: readonly Workload[]): Promise<void> {
     const { record, manifest } = ports.cell.take();
-    const next = amended(manifest, { ...this.#template, workloads });
+    const next = amendManifest(manifest, { ...this.#template, workloads });
     if (next !== undefined) await this.#setNext(ports, next, record.transition);
   }
 
@@ -203,11 +208,11 @@ async function firstSet(folder: string, bytes: Uint8Array): Promise<FirstSet> {
   const path = join(folder, FIRST_SET_FILE);
   if (!existsSync(path)) {
     const text = new TextDecoder().decode(bytes);
-    const kept = JSON.stringify({ manifest: text, idempotencyKey: newKey() });
-    await writeFileAtomic(path, kept, { mode: 0o600 });
+    const stored = JSON.stringify({ manifest: text, idempotencyKey: newKey() });
+    await writeFileAtomic(path, stored, { mode: 0o600 });
   }
-  const kept = firstSetSchema.parse(JSON.parse(await readFile(path, 'utf8')));
-  return { ...kept, manifest: new TextEncoder().encode(kept.manifest) };
+  const stored = firstSetSchema.parse(JSON.parse(await readFile(path, 'utf8')));
+  return { ...stored, manifest: new TextEncoder().encode(stored.manifest) };
 }
 
 /**

@@ -128,20 +128,20 @@ const policyFor = (
 });
 
 /**
- * Adds a policy for a spore, accepting the same node keys as the edge's policy, and keeps only the app's newest `keep`
+ * Adds a policy for a spore, accepting the same node keys as the edge's policy, and keeps only the app's newest `versionsMax`
  * builds. Returns `undefined` if nothing changes. Throws MESH_ERR_COORDINATOR_MANIFEST_INVALID for an invalid entry.
  */
-export function allowing(
+export function withWorkload(
   manifest: MeshManifest,
   workload: ManifestTemplate['workloads'][number],
-  keep = Infinity,
+  versionsMax = Infinity,
 ): MeshManifest | undefined {
   const { digest, app } = workload;
   const known = policyOf(manifest, digest);
   const surplus = (buildsIn(manifest).get(app) ?? [])
     .filter((one) => one !== digest)
     .toReversed()
-    .slice(keep - 1);
+    .slice(versionsMax - 1);
   if (known !== undefined && surplus.length === 0) return undefined;
   const agents = policyOf(manifest, EDGE_IDENTITY)?.nodeKeys ?? [];
   const policy = known ?? policyFor(workload, manifest.trustDomain, agents);
@@ -166,11 +166,11 @@ const SPARE_BYTES = 16 * 1024;
 
 /** While the manifest is full, removes the oldest build of the app that has the most. Every app keeps its newest builds. */
 function makeRoom(manifest: MeshManifest): void {
-  const isOver = (spareBytes: number): boolean =>
+  const isTooLarge = (spareBytes: number): boolean =>
     Buffer.byteLength(manifestText(manifest)) + spareBytes > MESH_MANIFEST_BYTES_MAX ||
     Object.keys(manifest.policies).length > POLICIES_MAX;
-  if (!isOver(0)) return;
-  while (isOver(SPARE_BYTES)) {
+  if (!isTooLarge(0)) return;
+  while (isTooLarge(SPARE_BYTES)) {
     const [most = []] = [...buildsIn(manifest).values()].toSorted((a, b) => b.length - a.length);
     const [oldest] = most;
     if (oldest === undefined || most.length <= VERSIONS_MAX) return;
@@ -198,7 +198,7 @@ export function withCoordinator(manifest: MeshManifest, nodeKey: string): MeshMa
  * Adds a template's missing identities and node keys to the current manifest. Returns `undefined`
  * if nothing is missing, or if the manifest requires hardware, which templates do not support.
  */
-export function amended(
+export function amendManifest(
   inForce: MeshManifest,
   template: ManifestTemplate,
 ): MeshManifest | undefined {

@@ -43,7 +43,7 @@ export async function composeMeshCoordinator(
   const parts = await composeCoordinator(own, {
     supervision,
     path: `${ROOT}/${COORDINATOR_ID}`,
-    ...(owner && { beforeOpening: (ports) => owner.bring(ports) }),
+    ...(owner && { beforeOpening: (ports) => owner.bootstrap(ports) }),
   });
   const { ports } = parts;
   const admit = async (workload: Workload): Promise<void> => {

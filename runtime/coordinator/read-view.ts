@@ -57,11 +57,11 @@ export function createViewReader(sources: ViewSources): () => Promise<Coordinato
   const { cell, clock } = sources.ports;
   const seenAt = new Map<string, string>();
   const timeOf = (atMs: number): string => new Date(atMs).toISOString();
-  cell.onStatus(({ held }) => {
-    if (held === null || seenAt.has(held.transition) || seenAt.size >= SEEN_MAX) return;
+  cell.onStatus(({ held: current }) => {
+    if (current === null || seenAt.has(current.transition) || seenAt.size >= SEEN_MAX) return;
     // A manifest that already existed at startup has no known time.
-    const isFirst = seenAt.size === 0 && held.generation > 1;
-    seenAt.set(held.transition, isFirst ? '' : timeOf(clock.now()));
+    const isFirst = seenAt.size === 0 && current.generation > 1;
+    seenAt.set(current.transition, isFirst ? '' : timeOf(clock.now()));
   });
   const contextOf = <Context>(id: string): Context | undefined =>
     (
@@ -71,7 +71,7 @@ export function createViewReader(sources: ViewSources): () => Promise<Coordinato
     )?.context;
   return async () => {
     const { status: state } = cell.published;
-    const { held } = cell;
+    const { current } = cell;
     const front = contextOf<FrontContext>(FRONT_ID);
     const recovery = contextOf<{ failure: RecoveryReason | null }>(RECOVERY_ID);
     const guard = contextOf<StateguardContext>(STATEGUARD_ID);
@@ -79,7 +79,7 @@ export function createViewReader(sources: ViewSources): () => Promise<Coordinato
     const isBehind = state === 'recovering' || state === 'stale';
     const detail = state === 'storeUnavailable' ? guard?.failure : isBehind ? failure?.message : '';
     const served = state === 'recovering' ? guard?.served : null;
-    const authority = held && authorityOf(held, clock.now());
+    const authority = current && authorityOf(current, clock.now());
     const lost = served ? `Generation ${served.generation} was served before the restart.` : '';
     return {
       name: sources.name,
@@ -93,15 +93,15 @@ export function createViewReader(sources: ViewSources): () => Promise<Coordinato
         ...(authority ? endWarnings(authority, clock.now()) : []),
         ...collateralWarnings(sources.collateral(), clock.now()),
       ],
-      trustDomain: held?.manifest.trustDomain ?? null,
-      generation: held?.generation ?? null,
-      transition: held?.record.transition ?? null,
-      manifests: held ? entriesOf(held, seenAt) : [],
-      policies: held ? policiesOf(held.manifest) : [],
-      policyCount: held ? Object.keys(held.manifest.policies).length : 0,
-      owners: held && ownersOf(held.manifest),
+      trustDomain: current?.manifest.trustDomain ?? null,
+      generation: current?.generation ?? null,
+      transition: current?.record.transition ?? null,
+      manifests: current ? entriesOf(current, seenAt) : [],
+      policies: current ? policiesOf(current.manifest) : [],
+      policyCount: current ? Object.keys(current.manifest.policies).length : 0,
+      owners: current && ownersOf(current.manifest),
       authority,
-      roots: held ? rootsOf(held, clock.now()) : [],
+      roots: current ? rootsOf(current, clock.now()) : [],
       certificate: front?.certificate
         ? {
             spiffeId: front.certificate.spiffeId,

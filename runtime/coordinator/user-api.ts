@@ -66,14 +66,14 @@ export const createUserApi = (
   },
   getManifests: async ({ firstGeneration }) => {
     const from = Number(firstGeneration);
-    const { manifests, transitions, latest, ...answer } = await getManifests(ports, from);
+    const { manifests, transitions, latest, ...response } = await getManifests(ports, from);
     return {
       manifests: manifests.map(bytesOf),
       transitionHashes: transitions.map(fromHex),
-      rootCaCert: bytesOf(answer.rootCertificate),
-      meshCaCert: bytesOf(answer.meshCertificate),
-      firstGeneration: BigInt(answer.firstGeneration),
-      generation: BigInt(answer.generation),
+      rootCaCert: bytesOf(response.rootCertificate),
+      meshCaCert: bytesOf(response.meshCertificate),
+      firstGeneration: BigInt(response.firstGeneration),
+      generation: BigInt(response.generation),
       latest: encodeLatest(latest),
     };
   },

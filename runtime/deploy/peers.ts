@@ -6,10 +6,10 @@ import { peerError } from '../gossip/errors.ts';
 import type { PeerView } from '../gossip/message-view.ts';
 import { PEER_NAME, needRunningPeer } from '../gossip/peer/control-socket.ts';
 import {
-  answerText,
+  acceptanceText,
   invite,
-  keepRelay,
-  keptRelay,
+  saveRelay,
+  readSavedRelay,
   newInvitation,
   readInvitation,
   type PeerInvitation,
@@ -99,8 +99,8 @@ export const joinPeer = (peer: PeerControl, options: JoinPeerOptions): Promise<P
     assertSameMeshAndRelay(invitation, meshId, used);
     const contact = await peer.addPeer({ publicKey: invitation.key, name: checkedName(name) });
     const paths = ensurePeerFolder(home);
-    if (keptRelay(paths) === undefined) await keepRelay(paths, { urls: invitation.relays });
-    const { id } = await peer.send({ to: contact.peerId, text: answerText(invitation.token) });
+    if (readSavedRelay(paths) === undefined) await saveRelay(paths, { urls: invitation.relays });
+    const { id } = await peer.send({ to: contact.peerId, text: acceptanceText(invitation.token) });
     note(options, `Accepted the invitation. Waiting for ${name} to confirm.`);
     for (; !over.aborted; await pause(POLL_MS)) {
       const answers = await peer.messages({ from: contact.peerId, kind: 'direct' });

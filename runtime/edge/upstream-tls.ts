@@ -18,7 +18,7 @@ export interface UpstreamTls {
    * Whether the socket can carry another request, which requires both certificates to still be
    * valid.
    */
-  mayKeep(socket: object): boolean;
+  canReuse(socket: object): boolean;
 }
 
 /**

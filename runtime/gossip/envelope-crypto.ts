@@ -12,10 +12,10 @@ import {
   encodedBytesMax,
   isCanonical,
   ENVELOPE_VERSION,
-  EVERYBODY,
+  BROADCAST,
   canonicalUnsignedHeader,
   ENVELOPE_PAYLOAD_TYPE,
-  refuseUntimely,
+  assertTimely,
   SHA256_HEX,
   type Envelope,
   type EnvelopeKind,
@@ -110,7 +110,7 @@ export function makeEnvelope(content: EnvelopeContent, key: PeerKey): Envelope {
     version: ENVELOPE_VERSION,
     mesh_id: content.meshId,
     sender_id: key.id,
-    recipient_id: content.recipientId ?? EVERYBODY,
+    recipient_id: content.recipientId ?? BROADCAST,
     kind: content.kind,
     created_at: content.createdAtMs,
     seq: content.seq,
@@ -244,13 +244,13 @@ export function createEnvelopeVerifier({
       return opened;
     },
     async verify(checks, signal) {
-      const verdicts: boolean[] = checks.map(() => false);
-      const places: number[] = [];
+      const areValid: boolean[] = checks.map(() => false);
+      const indexes: number[] = [];
       const signatures: SignatureCheck[] = [];
-      for (const [place, { envelope, publicKey }] of checks.entries()) {
+      for (const [index, { envelope, publicKey }] of checks.entries()) {
         const key = keyOf(publicKey);
         if (key === undefined || key.peerId !== envelope.header.sender_id) continue;
-        places.push(place);
+        indexes.push(index);
         signatures.push({
           publicKey: key.bytes,
           signature: Buffer.from(envelope.signature, 'base64'),
@@ -258,8 +258,8 @@ export function createEnvelopeVerifier({
         });
       }
       const found = await pool.verifySignatures(signatures, signal === undefined ? {} : { signal });
-      for (const [at, place] of places.entries()) verdicts[place] = found[at] === true;
-      return verdicts;
+      for (const [at, index] of indexes.entries()) areValid[index] = found[at] === true;
+      return areValid;
     },
   };
 }
@@ -271,7 +271,7 @@ function openOne(item: unknown, meshId: string, nowMs: number): Opened {
     messageId = envelope.header.message_id;
     const fault = integrityFault(envelope);
     if (fault !== undefined) return { ok: false, code: fault, messageId };
-    refuseUntimely(envelope.header, meshId, nowMs);
+    assertTimely(envelope.header, meshId, nowMs);
     return { ok: true, envelope };
   } catch (error) {
     const code = codeOf(error);

@@ -16,7 +16,7 @@ import { GOSSIP_ID, REQUESTERS_ID } from '../../actors/gossip/paths.ts';
 import type { GossipPorts } from '../../actors/gossip/ports/services.ts';
 import { createRequesterLogic } from '../../actors/gossip/requester.actor.ts';
 import {
-  createResponderKeeper,
+  createResponderManager,
   createResponderLogic,
   respondersSpec,
 } from '../../actors/gossip/responder.actor.ts';
@@ -36,7 +36,7 @@ const LOOP_INTENSITY = 8;
 /** The supervisor spec for `ports.root`. */
 export function gossipTree(ports: GossipPorts): SupervisorSpec & { readonly id: typeof GOSSIP_ID } {
   const requester = createRequesterLogic(ports);
-  const question = createResponderKeeper(ports);
+  const routeRequest = createResponderManager(ports);
   return {
     id: GOSSIP_ID,
     type: 'supervisor',
@@ -53,7 +53,7 @@ export function gossipTree(ports: GossipPorts): SupervisorSpec & { readonly id: 
       outboxChildSpec(createOutboxLogic(ports)),
       expiryChildSpec(createExpiryLogic(ports)),
       ...ports.inboxes.map((inbox, index) =>
-        inboxChildSpec(createInboxLogic(ports, inbox, question), index),
+        inboxChildSpec(createInboxLogic(ports, inbox, routeRequest), index),
       ),
       syncChildSpec(createSyncLogic(ports, requester)),
     ],

@@ -23,7 +23,7 @@ const SEED_BYTES = 32;
 export const SEALED_OVERHEAD_BYTES = 1 + NONCE_BYTES + nacl.box.overheadLength;
 
 /** The keys of a direct message, from one side's point of view. */
-export interface DirectEnds {
+export interface DirectKeys {
   /**
    * This peer's Ed25519 secret key in tweetnacl's format: the 32-byte seed, then the public key.
    */
@@ -33,16 +33,16 @@ export interface DirectEnds {
 }
 
 /** Encrypts a text for one peer, with a nonce that begins with `prefix`. Throws MESH_ERR_SEALED_KEY. */
-export function sealDirect(text: Uint8Array, ends: DirectEnds, prefix?: Uint8Array): Uint8Array {
+export function sealDirect(text: Uint8Array, keys: DirectKeys, prefix?: Uint8Array): Uint8Array {
   const nonce = nacl.randomBytes(NONCE_BYTES);
   if (prefix) nonce.set(prefix);
-  return joined(DIRECT, nonce, nacl.box.after(text, nonce, sharedKey(ends)));
+  return joined(DIRECT, nonce, nacl.box.after(text, nonce, sharedKey(keys)));
 }
 
 /** Decrypts a direct message on either side. Throws MESH_ERR_SEALED_KEY or MESH_ERR_SEALED_OPEN. */
-export function openDirect(body: Uint8Array, ends: DirectEnds): Uint8Array {
+export function openDirect(body: Uint8Array, keys: DirectKeys): Uint8Array {
   const { nonce, box } = partsOf(DIRECT, body);
-  return opened(nacl.box.open.after(box, nonce, sharedKey(ends)));
+  return opened(nacl.box.open.after(box, nonce, sharedKey(keys)));
 }
 
 /** Encrypts a text with a group key. */
@@ -78,7 +78,7 @@ export function sharedKeyOf(secret: Uint8Array, publicKey: Uint8Array): Uint8Arr
   return nacl.box.before(publicKey, secret);
 }
 
-function sharedKey({ secretKey, otherKey }: DirectEnds): Uint8Array {
+function sharedKey({ secretKey, otherKey }: DirectKeys): Uint8Array {
   if (!isAcceptableKey(otherKey))
     throw keyError('it is not 32 bytes, not canonical, or of small order');
   const secret = ed25519.utils.toMontgomerySecret(secretKey.subarray(0, SEED_BYTES));

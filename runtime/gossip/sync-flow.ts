@@ -5,7 +5,7 @@
 import { SYNC_ID, requesterPath, responderPath } from '../../actors/gossip/paths.ts';
 import type { PeerStore } from '../../actors/gossip/ports/peer-store.ts';
 import type { SyncReport } from '../../actors/gossip/ports/sync-report.ts';
-import type { MetaAnswer, MetaQuestion } from '../../machines/gossip/meta-message.schema.ts';
+import type { MetaResponse, MetaRequest } from '../../machines/gossip/meta-message.schema.ts';
 import type { SessionOutcome } from '../../machines/gossip/session-rules.ts';
 import { counted } from '../../machines/kernel/quantities.ts';
 import {
@@ -17,7 +17,7 @@ import {
 } from '../system/flows/flow-log.ts';
 import type { FlowOutcome } from '../system/flows/flow.types.ts';
 
-type Message = MetaQuestion | MetaAnswer;
+type Message = MetaRequest | MetaResponse;
 type Role = 'requester' | 'responder';
 
 const NAMES: Readonly<Record<Message['type'], string>> = {
@@ -164,8 +164,8 @@ export class SyncFlows {
       if (!local.has('requester')) flow.setOutcome('succeeded');
     } else {
       if (!local.has(other)) {
-        const isAnswerToPosted = posted !== undefined && posted.name !== 'MeshDelivery';
-        if (isAnswerToPosted) {
+        const isResponseToPosted = posted !== undefined && posted.name !== 'MeshDelivery';
+        if (isResponseToPosted) {
           step({ name: FETCH, from: other, to: 'relay', isInferred: true });
           step({ ...posted, from: 'relay', to: other, isReply: true, isInferred: true });
         }

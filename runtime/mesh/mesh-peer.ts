@@ -12,7 +12,7 @@ import { serialize } from '../../machines/kernel/serialize.ts';
 import type { Tree } from '../../supervisor/index.ts';
 import { announcerSpec } from '../gossip/announce/announcer.ts';
 import { peerError } from '../gossip/errors.ts';
-import type { KeptRelay } from '../gossip/peer/invitations.ts';
+import type { SavedRelay } from '../gossip/peer/invitations.ts';
 import { peerPaths, type PeerPaths } from '../gossip/peer/peer-home.ts';
 import type { Peer } from '../gossip/peer/start-peer.ts';
 import type { Relay, RelayOptions } from '../gossip/relay/relay.ts';
@@ -94,7 +94,7 @@ export class MeshPeer {
       fabric,
       clock,
       sinceMs,
-      troubles,
+      incidents: troubles,
       api: { post: ({ text }) => this.#post(text) },
       store: {
         markSeen: async (marks) =>
@@ -119,13 +119,13 @@ export class MeshPeer {
     );
   }
 
-  async #kept(): Promise<KeptRelay | undefined> {
+  async #kept(): Promise<SavedRelay | undefined> {
     if (this.#options.relay !== undefined || !existsSync(this.#paths.relay)) return undefined;
-    return (await import('../gossip/peer/invitations.ts')).keptRelay(this.#paths);
+    return (await import('../gossip/peer/invitations.ts')).readSavedRelay(this.#paths);
   }
 
   /** Starts the peer, and the in-process relay if there is no external one. */
-  async #open(kept: KeptRelay | undefined): Promise<void> {
+  async #open(kept: SavedRelay | undefined): Promise<void> {
     const { paths, tree, pool, clock, ports } = this.#parts;
     const { meshId, relayPort, relay = kept?.own ? undefined : kept?.urls } = this.#options;
     const [{ startPeer }, { createFeed }] = await Promise.all([
@@ -186,7 +186,7 @@ export class MeshPeer {
       try {
         const kept = await this.#becomeRelay(wanted, port, before);
         await this.#open(kept);
-        await (await import('../gossip/peer/invitations.ts')).keepRelay(this.#paths, kept);
+        await (await import('../gossip/peer/invitations.ts')).saveRelay(this.#paths, kept);
         return { urls: kept.urls.slice(0, 1), isOwn: true };
       } catch (error) {
         await this.#close();
@@ -202,8 +202,8 @@ export class MeshPeer {
   async #becomeRelay(
     { name }: { readonly name: string },
     wanted: number | undefined,
-    before: KeptRelay | undefined,
-  ): Promise<KeptRelay> {
+    before: SavedRelay | undefined,
+  ): Promise<SavedRelay> {
     for (let port = wanted ?? RELAY_PORT; ; port++) {
       const earlier = before?.own?.port === port ? before.urls.slice(0, 7) : [];
       const urls = [...new Set([`http://${name}:${port}`, ...earlier])];

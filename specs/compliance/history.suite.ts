@@ -151,9 +151,9 @@ function specify(make: MakeHistoryWorld): void {
     const id = (index: number): Digest => sha256(bytes(`delivery ${index}`));
 
     it('are kept until dropped, newest first, upserted by id', async () => {
-      await history.keepDelivery(id(1), bytes('one'));
-      await history.keepDelivery(id(2), bytes('two'));
-      await other.keepDelivery(id(1), bytes('again'));
+      await history.saveDelivery(id(1), bytes('one'));
+      await history.saveDelivery(id(2), bytes('two'));
+      await other.saveDelivery(id(1), bytes('again'));
       const texts = async () =>
         (await history.deliveries()).map(({ bytes }) => Buffer.from(bytes).toString());
       expect(await texts()).toEqual(['again', 'two']);
@@ -164,7 +164,7 @@ function specify(make: MakeHistoryWorld): void {
 
     it('are bounded: the oldest go first', { tags: ['slow'] }, async () => {
       for (let index = 0; index < DELIVERIES_MAX + 3; index++)
-        await history.keepDelivery(id(index), bytes(`${index}`));
+        await history.saveDelivery(id(index), bytes(`${index}`));
       const kept = await history.deliveries();
       expect(kept).toHaveLength(DELIVERIES_MAX);
       expect(kept[0]?.id).toBe(id(DELIVERIES_MAX + 2));

@@ -100,7 +100,11 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     beta.tree.send('house/door', { type: 'open' });
     const machines = ['alpha', 'beta'].map((name) => ({ name, nodes: [] }));
     const members = async () => ({ here: 'alpha', machines, notes: ['The disk of beta is full.'] });
-    const mesh = { ...sampleMesh(), members, inspectorOf: async () => beta.inspector.invite() };
+    const mesh = {
+      ...sampleMesh(),
+      serverList: members,
+      inspectorOf: async () => beta.inspector.invite(),
+    };
     await using at = await world({ sources: { mesh } });
     await at.page.getByLabel('Server to inspect').selectOption('beta');
     await at.actor('gate').waitFor({ state: 'detached' });

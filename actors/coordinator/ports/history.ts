@@ -66,7 +66,7 @@ export interface History {
    */
   watch(listener: (event: HistoryEvent) => void): () => void;
   /** Idempotent upsert. */
-  keepDelivery(id: Digest, bytes: Uint8Array): Promise<void>;
+  saveDelivery(id: Digest, bytes: Uint8Array): Promise<void>;
   /** At most `DELIVERIES_MAX`, newest first. */
   deliveries(): Promise<readonly StoredDelivery[]>;
   /** Idempotent. */
@@ -87,13 +87,13 @@ export interface MinimumGeneration {
   readonly signingKey?: string;
 }
 
-/** Whether `next` has a newer generation than `kept`, or adds the missing signing key. */
-export const isRaised = (kept: MinimumGeneration | null, next: MinimumGeneration): boolean =>
-  kept === null ||
-  kept.generation < next.generation ||
-  (kept.signingKey === undefined &&
+/** Whether `next` has a newer generation than `stored`, or adds the missing signing key. */
+export const isRaised = (stored: MinimumGeneration | null, next: MinimumGeneration): boolean =>
+  stored === null ||
+  stored.generation < next.generation ||
+  (stored.signingKey === undefined &&
     next.signingKey !== undefined &&
-    kept.transition === next.transition);
+    stored.transition === next.transition);
 
 /**
  * Records the newest state that this Coordinator has verified. It is stored outside the history, so

@@ -46,7 +46,7 @@ export type Inbox = Omit<RelayClient, 'post'>;
  */
 export interface RelayClient {
   /** One result per item, in order. Idempotent by (recipient, id). */
-  post(mail: readonly Outgoing[], signal: AbortSignal): Promise<readonly PostResult[]>;
+  post(messages: readonly Outgoing[], signal: AbortSignal): Promise<readonly PostResult[]>;
   /** Oldest first, at most `max`; empty when there is nothing. */
   lease(max: number, signal: AbortSignal): Promise<readonly InboxItem[]>;
   /** Idempotent. An expired lease is not an error. */

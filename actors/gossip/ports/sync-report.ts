@@ -1,11 +1,11 @@
-import type { MetaAnswer, MetaQuestion } from '../../../machines/gossip/meta-message.schema.ts';
+import type { MetaResponse, MetaRequest } from '../../../machines/gossip/meta-message.schema.ts';
 import type { StoredCounts } from '../../../machines/gossip/requester.machine.ts';
 import type { SessionOutcome } from '../../../machines/gossip/session-rules.ts';
 
 /** One step of a sync with `peer`, for the inspector's Flows view. */
 export type SyncReport = { readonly peer: string } & (
-  | { readonly type: 'sending' | 'received'; readonly message: MetaQuestion | MetaAnswer }
-  | { readonly type: 'unsent'; readonly message: MetaQuestion | MetaAnswer; readonly code: string }
+  | { readonly type: 'sending' | 'received'; readonly message: MetaRequest | MetaResponse }
+  | { readonly type: 'unsent'; readonly message: MetaRequest | MetaResponse; readonly code: string }
   | { readonly type: 'compared'; readonly missing: number }
   | { readonly type: 'verified'; readonly valid: number; readonly authors: readonly string[] }
   /** `backfilled` counts the quarantined messages that the delivery's keys verified. Absent without keys. */

@@ -44,9 +44,9 @@ export interface Certificates {
      * Obtains a certificate, keeps renewing it, and resolves like `environment`. Rejects like
      * `obtain`.
      */
-    lend(command: Command, signal: AbortSignal): Promise<Readonly<Record<string, string>>>;
-    /** Cleans up after `lend`, whether or not it succeeded. Resolves like `settled`. Idempotent. */
-    takeBack(instance: string): Promise<void>;
+    provide(command: Command, signal: AbortSignal): Promise<Readonly<Record<string, string>>>;
+    /** Cleans up after `provide`, whether or not it succeeded. Resolves like `settled`. Idempotent. */
+    release(instance: string): Promise<void>;
   };
   /**
    * Resolves when no write for the subject is pending. An aborted attempt may still have a file

@@ -18,7 +18,7 @@ import { createTree } from '../../../supervisor/index.ts';
 import { VirtualClock, settle } from '../testing/virtual-clock.ts';
 import type { ExploredActor } from './explore.types.ts';
 import type { Reach } from './reach.ts';
-import { withStandIns, type EffectSink } from './stand-ins.ts';
+import { withStubs, type EffectSink } from './stubs.ts';
 import { NO_TIMERS, boundsAfter, type TimerBounds, type TimerOrigin } from './timer-bounds.ts';
 
 /** The cause of a step. `json` is an event, or `{ output }` or `{ error }` for a result. */
@@ -41,7 +41,7 @@ export interface ActorState {
 
 /** What an actor did in one step. `input` and `params` are the JSON of `{ value }`. */
 interface Effects {
-  readonly letters: JournalLetter[];
+  readonly messages: JournalLetter[];
   readonly started: { readonly id: string; readonly name: string; readonly input: string }[];
   readonly actions: { readonly name: string; readonly params: string }[];
   /** The IDs of the promises that the actor is still waiting for. */
@@ -64,7 +64,7 @@ const FAR_MS = 1e14;
 const RECHECKS_MAX = 100;
 const RANDOM = { fraction: () => 0.5, hex: (bytes: number) => '00'.repeat(bytes) };
 
-const noEffects = (): Effects => ({ letters: [], started: [], actions: [], awaited: [] });
+const noEffects = (): Effects => ({ messages: [], started: [], actions: [], awaited: [] });
 
 /** The steps of the actor at one path. */
 export class ActorSteps implements EffectSink {
@@ -89,8 +89,8 @@ export class ActorSteps implements EffectSink {
     this.unmodelled = unmodelled;
     const machine = child.logic as AnyStateMachine;
     this.handlesResume = machine.events.includes(RESUME_COMMAND.type);
-    this.#resuming = withStandIns(machine, this);
-    this.#continuing = withStandIns(machine, this);
+    this.#resuming = withStubs(machine, this);
+    this.#continuing = withStubs(machine, this);
     this.#continuing.events = machine.events.filter((type) => type !== RESUME_COMMAND.type);
   }
 
@@ -164,7 +164,7 @@ export class ActorSteps implements EffectSink {
       commit: (writes) => {
         for (const write of writes) {
           text = write.record ?? text;
-          this.#effects.letters.push(...(write.letters ?? []));
+          this.#effects.messages.push(...(write.letters ?? []));
         }
       },
       carries: () => true,

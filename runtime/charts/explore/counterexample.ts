@@ -19,7 +19,7 @@ export function sentenceOf<World>(move: Move<World>): string {
       return `${path} receives ${json} from outside${note}${crash}`;
     }
     case 'deliver':
-      return `${path} receives ${move.letter.json} from ${move.letter.from}${crash}`;
+      return `${path} receives ${move.message.json} from ${move.message.from}${crash}`;
     case 'call': {
       const { name, id, input } = move.call;
       const value = input.slice('{"value":'.length, -1);
@@ -60,7 +60,7 @@ export function sequenceDiagramOf<World>(
   for (const { move, remarks } of steps) {
     if (move?.type === 'arrive') arrow(OUTSIDE, '->>', move.path, move.arrival.event.type);
     else if (move?.type === 'deliver')
-      arrow(move.letter.from, '->>', move.path, typeOf(move.letter.json));
+      arrow(move.message.from, '->>', move.path, typeOf(move.message.json));
     else if (move?.type === 'timer') arrow(move.path, '->>', move.path, timerName(move.name));
     else if (move?.type === 'call') {
       const late = move.call.id === undefined ? ' (no longer awaited)' : '';

@@ -126,9 +126,9 @@ function violationIn<World>(
   if (state.error !== undefined) return state.error;
   const view = viewOf(state);
   for (const invariants of isAtRest(possible) ? [always, atRest] : [always])
-    for (const [name, holds] of Object.entries(invariants))
+    for (const [name, isSatisfied] of Object.entries(invariants))
       try {
-        if (!holds(view)) return name;
+        if (!isSatisfied(view)) return name;
       } catch (error) {
         return `${name} (${error instanceof Error ? error.message : String(error)})`;
       }

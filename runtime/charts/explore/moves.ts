@@ -7,7 +7,7 @@ import { canFire } from './timer-bounds.ts';
 import type { TreeActors } from './tree-actors.ts';
 
 /** A committed message between two actors. */
-export interface Letter {
+export interface Message {
   readonly from: string;
   readonly to: string;
   readonly json: string;
@@ -27,7 +27,7 @@ interface Call {
 export interface TreeState<World> {
   actors: Readonly<Record<string, ActorState>>;
   /** Oldest first. Only messages with the same sender and recipient keep their order. */
-  letters: readonly Letter[];
+  messages: readonly Message[];
   calls: readonly Call[];
   arrivals: readonly Arrival<World>[];
   /** The recipients and IDs of the outside events that were applied. */
@@ -44,7 +44,7 @@ export interface TreeState<World> {
 /** A move is optional if a run can end without it, as is true of every fault. */
 export type Move<World> = { readonly path: string; readonly isOptional?: boolean | undefined } & (
   | { readonly type: 'arrive'; readonly arrival: Arrival<World>; readonly isRepeated?: true }
-  | { readonly type: 'deliver'; readonly letter: Letter }
+  | { readonly type: 'deliver'; readonly message: Message }
   | { readonly type: 'call'; readonly call: Call; readonly outcome: string }
   | { readonly type: 'return'; readonly call: Call }
   | { readonly type: 'timer'; readonly index: number; readonly name: string }
@@ -88,7 +88,7 @@ export class Moves<World> {
   async initial(options: ExploreOptions<World>): Promise<Step<World>> {
     const { crashes = 1, duplicates = 1, earlyTimers = Infinity } = options;
     const { world, arrivals } = this.#outside;
-    const empty = { actors: {}, letters: [], calls: [], applied: [] };
+    const empty = { actors: {}, messages: [], calls: [], applied: [] };
     const state = { ...empty, world, arrivals, crashes, duplicates, earlyTimers };
     const step = { state, remarks: [] };
     for (const path of this.#actors.fixed) await this.#run(step, path, { type: 'start' });
@@ -105,9 +105,12 @@ export class Moves<World> {
       if (state.duplicates > 0 && id === undefined)
         moves.push({ type: 'arrive', path, arrival, isOptional: true, isRepeated: true });
     }
-    for (const letter of state.letters)
-      if (letter === state.letters.find(({ from, to }) => from === letter.from && to === letter.to))
-        moves.push({ type: 'deliver', path: letter.to, letter });
+    for (const message of state.messages)
+      if (
+        message ===
+        state.messages.find(({ from, to }) => from === message.from && to === message.to)
+      )
+        moves.push({ type: 'deliver', path: message.to, message });
     for (const call of state.calls) {
       const { path, id, name, result } = call;
       if (result !== undefined) moves.push({ type: 'return', path, call });
@@ -161,8 +164,8 @@ export class Moves<World> {
         break;
       }
       case 'deliver':
-        state.letters = without(state.letters, move.letter);
-        await this.#deliver(step, move, move.letter.json);
+        state.messages = without(state.messages, move.message);
+        await this.#deliver(step, move, move.message.json);
         break;
       case 'call': {
         const { call, outcome } = move;
@@ -221,15 +224,15 @@ export class Moves<World> {
   async #run({ state, remarks }: Step<World>, path: string, cause: Cause, actionsRun = Infinity) {
     const before = cause.type === 'start' ? undefined : state.actors[path];
     const taken = await this.#stepsOf(path).take(before, cause);
-    const { next, letters, started, awaited, actions, crash } = taken;
+    const { next, messages, started, awaited, actions, crash } = taken;
     if (crash !== undefined) {
       state.error ??= `${path} throws: ${crash}`;
       return;
     }
     state.actors = { ...state.actors, [path]: next };
     remarks.push({ type: 'state', path, state: next });
-    const sent = letters.map(({ path: to, event: json }) => ({ from: path, to, json }));
-    if (sent.length > 0) state.letters = [...state.letters, ...sent];
+    const sent = messages.map(({ path: to, event: json }) => ({ from: path, to, json }));
+    if (sent.length > 0) state.messages = [...state.messages, ...sent];
     const isAwaited = ({ id = '' }: Call): boolean =>
       awaited.includes(id) && !started.some((one) => one.id === id);
     for (const call of state.calls)
@@ -258,8 +261,8 @@ export class Moves<World> {
   }
 }
 
-const isBusy = <World>({ letters, calls, arrivals }: TreeState<World>): boolean =>
-  letters.length > 0 ||
+const isBusy = <World>({ messages, calls, arrivals }: TreeState<World>): boolean =>
+  messages.length > 0 ||
   calls.some(({ id }) => id !== undefined) ||
   arrivals.some(({ when, isOptional }) => !when && !isOptional);
 

@@ -67,13 +67,13 @@ export class Outside<World> {
     const cached = known.get(key);
     if (cached) return cached;
     const { actions, effects } = this.#options;
-    const standIn = (outcome ? effects?.[name]?.[outcome] : actions?.[name]) as StandIn<World>;
+    const stub = (outcome ? effects?.[name]?.[outcome] : actions?.[name]) as StandIn<World>;
     const world = fromPlainJson(from.json) as World;
     const events: OutsideEvent<World>[] = [];
     const send: SendFromOutside = (to, event, options) => events.push({ ...options, to, event });
     let result: object;
     try {
-      result = { output: standIn(world, (fromPlainJson(input) as { value: unknown }).value, send) };
+      result = { output: stub(world, (fromPlainJson(input) as { value: unknown }).value, send) };
     } catch (error) {
       if (outcome === undefined) throw error;
       result = { error };

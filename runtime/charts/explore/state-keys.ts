@@ -1,4 +1,4 @@
-import type { Letter, TreeState } from './moves.ts';
+import type { Message, TreeState } from './moves.ts';
 
 /**
  * Returns a function that gives equal states the same short key. States share most of their parts,
@@ -11,20 +11,20 @@ export function stateKeys<World>(): (state: TreeState<World>) => string {
     return numbers.get(text) ?? 0;
   };
   const cache = new WeakMap<object, number>();
-  const cached = <Part extends object>(part: Part, textOf: (part: Part) => string): number => {
+  const cached = <Part extends object>(part: Part, serialize: (part: Part) => string): number => {
     let number = cache.get(part);
-    if (number === undefined) cache.set(part, (number = numberOf(textOf(part))));
+    if (number === undefined) cache.set(part, (number = numberOf(serialize(part))));
     return number;
   };
   const item = (one: object): number => cached(one, JSON.stringify);
   const set = (items: (string | number)[]): string => items.map(String).sort().join();
-  const channelOf = ({ from, to }: Letter): number => numberOf(`${from} ${to}`);
+  const channelOf = ({ from, to }: Message): number => numberOf(`${from} ${to}`);
   return (state) =>
     [
       cached(state.actors, (all) =>
         set(Object.entries(all).map(([path, one]) => `${numberOf(path)} ${one.number}`)),
       ),
-      cached(state.letters, (all) =>
+      cached(state.messages, (all) =>
         all
           .toSorted((a, b) => channelOf(a) - channelOf(b))
           .map(item)

@@ -20,8 +20,8 @@ const COLUMNS = [1, 2, 3, 4, 5];
 export function focusOf({ root }: Chart, ids: readonly string[], room: Size): Layout {
   const lineages = lineagesOf(root);
   const arrows = arrowsOf(transitionsIn(root)).filter(({ from, to }) => from !== to);
-  const rowOf = ({ transitions }: Arrow, id: string, beside: ChartState) => {
-    const title = nameOf(id, beside) || 'any state';
+  const rowOf = ({ transitions }: Arrow, id: string, sibling: ChartState) => {
+    const title = nameOf(id, sibling) || 'any state';
     const box = {
       ...headOf(title, []),
       state: lineages.get(id)?.at(-1) ?? root,

@@ -124,11 +124,11 @@ export function overviewsOf({ root }: Chart): (room: Size) => Layout {
 export function jsonLayoutOf(chart: Chart) {
   const { width, height, states, edges: arrows } = pictureOf(chart, 'all');
   const boxes = new Map(states.map((one) => [one.state.id, boxOf(one)]));
-  const placeOf = (id: string): Box => boxes.get(id) ?? { x: 0, y: 0, width, height };
+  const boxById = (id: string): Box => boxes.get(id) ?? { x: 0, y: 0, width, height };
   const edges: { id: string; points: readonly Point[]; label?: Box & { text: string } }[] = [];
   for (const { state, ...from } of states) {
     if (state.initial !== undefined) {
-      const [id, { x, y }] = [`${state.id}|initial`, placeOf(state.initial)];
+      const [id, { x, y }] = [`${state.id}|initial`, boxById(state.initial)];
       const dot = { x: x - 8, y: y + 1 };
       boxes.set(id, { x: dot.x - 3, y: dot.y - 3, width: 6, height: 6 });
       edges.push({ id, points: [dot, { x, y: y + 12 }] });
@@ -136,7 +136,7 @@ export function jsonLayoutOf(chart: Chart) {
     for (const one of state.transitions)
       for (const [index, to] of one.targets.entries()) {
         const arrow = arrows.find((some) => some.to === to && some.transitions.includes(one));
-        const { x, y } = placeOf(to);
+        const { x, y } = boxById(to);
         const start = { x: from.x + from.width, y: from.y };
         const points = arrow?.points ?? [start, { x, y }];
         const box = arrow?.label ?? { ...from, ...labelOf(linesOf(one, false)) };

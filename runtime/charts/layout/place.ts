@@ -77,11 +77,14 @@ export function shapesOf(
   }
   const isFirst = ({ id }: ChartState): boolean => id === state.initial;
   const children = state.states.toSorted((a, b) => Number(isFirst(b)) - Number(isFirst(a)));
-  const places = new Map(
+  const positions = new Map(
     children.flatMap((child, index) => [...statesOf(child)].map(({ id }) => [id, index] as const)),
   );
   const links = arrows.flatMap((arrow): Link[] => {
-    const [v, w] = [arrow.from === state.id ? -1 : places.get(arrow.from), places.get(arrow.to)];
+    const [v, w] = [
+      arrow.from === state.id ? -1 : positions.get(arrow.from),
+      positions.get(arrow.to),
+    ];
     if (v === undefined || w === undefined || v === w) return [];
     const lines = isBare ? [] : arrow.transitions.flatMap((one) => linesOf(one, isBrief));
     return [{ arrow, v, w, ...labelOf(isBare && v < 0 ? [{ text: 'any state' }] : lines) }];
@@ -96,11 +99,11 @@ export function shapesOf(
   return choices.flatMap((parts) =>
     (isBare && state.id === '' ? [true] : [false, true]).flatMap((flowsRight) => {
       // Dagre always flows down. For a flow to the right, the axes are swapped before and after.
-      const turn = ({ x = 0, y = 0, width, height }: Size & Partial<Point>): Box =>
+      const transpose = ({ x = 0, y = 0, width, height }: Size & Partial<Point>): Box =>
         flowsRight ? { x: y, y: x, width: height, height: width } : { x, y, width, height };
       const column = columnOf(
-        parts.map(turn),
-        links.map((link) => ({ ...link, ...turn(link) })),
+        parts.map(transpose),
+        links.map((link) => ({ ...link, ...transpose(link) })),
         gaps,
       );
       const folds = foldsOf(column, links, gaps);
@@ -110,13 +113,13 @@ export function shapesOf(
         folds.push(...foldsOf(column, links, { ...gaps, states: 70, labels: 44 }));
       }
       return folds.map(({ boxes, cost, ...inner }) => {
-        const body = turn(inner);
+        const body = transpose(inner);
         const { lines, ...head } = headOf(title, notes, body.width + 2 * gaps.margin);
         const top = (isBare && state.id === '' ? 8 : head.height) + gaps.margin - 8;
         const width = Math.max(head.width, body.width + 2 * gaps.margin);
         const size = { width, height: top + body.height + gaps.margin };
         const at = (index: number): Point => {
-          const { x, y } = turn(boxes[index] as Box);
+          const { x, y } = transpose(boxes[index] as Box);
           return { x: x + (width - body.width) / 2, y: y + top };
         };
         return {
@@ -184,17 +187,17 @@ function foldsOf(column: readonly Box[], links: readonly Link[], gaps: Gaps) {
     const gap =
       links.length === 0 ? gaps.margin : FOLD_GAP + Math.min(24, (4 * cuts) / (folds || 1));
     const height = Math.max(...slices.map(({ bounds }) => bounds.height));
-    const places = new Map<Box, Box>();
+    const positions = new Map<Box, Box>();
     let left = 0;
     for (const [index, { boxes, bounds }] of slices.entries()) {
       const isBackwards = index % 2 === 1 && cuts > 0;
       for (const [original, box] of boxes) {
         const [x, y] = [left + box.x - bounds.x, box.y - bounds.y];
-        places.set(original, { ...box, x, y: isBackwards ? height - y - box.height : y });
+        positions.set(original, { ...box, x, y: isBackwards ? height - y - box.height : y });
       }
       left += bounds.width + gap;
     }
-    const boxes = column.map((box) => places.get(box));
+    const boxes = column.map((box) => positions.get(box));
     return { boxes, width: left - gap, height, cost: 0.03 * (cuts && cuts + folds) };
   });
 }

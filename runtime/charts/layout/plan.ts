@@ -47,28 +47,28 @@ export function planOf(root: ChartState, wanted: Arrows): Arrow[] {
   const reasonOf = ({ kind, event, id }: ChartTransition): string =>
     kind === 'error' ? kind : kind === 'event' ? event : id;
   const sources = Map.groupBy(all, ({ to }) => to);
-  const rivalsOf = ({ to }: Arrow) => sources.get(to) ?? [];
+  const sourcesOf = ({ to }: Arrow) => sources.get(to) ?? [];
   const isFan = (arrow: Arrow): boolean =>
     arrow.transitions.every(
       (one) =>
-        rivalsOf(arrow).filter(({ transitions }) =>
+        sourcesOf(arrow).filter(({ transitions }) =>
           transitions.some((other) => reasonOf(other) === reasonOf(one)),
         ).length >= FAN_MIN,
     );
   const isOnly = (kind: string, { transitions }: Arrow) =>
     transitions.every((t) => t.kind === kind);
-  const places = new Map([...lineages.keys()].map((id, index) => [id, index]));
+  const order = new Map([...lineages.keys()].map((id, index) => [id, index]));
   // The higher the rank, the less likely an arrow is to be part of the normal course of events.
   // People define states in that order, so a short step forward in the definition is the likeliest.
   const rankOf = (one: Arrow): number => {
-    const step = (places.get(one.to) ?? 0) - (places.get(one.from) ?? 0);
+    const step = (order.get(one.to) ?? 0) - (order.get(one.from) ?? 0);
     const signs = [
       isInward(one),
       isOnly('error', one),
       step < 0,
       step > 1 && (isFan(one) || isOnly('after', one)),
     ];
-    return signs.reduce((sum, sign) => 2 * sum + Number(sign), 0) * places.size + Math.abs(step);
+    return signs.reduce((sum, sign) => 2 * sum + Number(sign), 0) * order.size + Math.abs(step);
   };
   const ranks = new Map(all.map((one) => [one, rankOf(one)]));
   const ranked = all.toSorted((a, b) => (ranks.get(a) ?? 0) - (ranks.get(b) ?? 0));
@@ -79,7 +79,7 @@ export function planOf(root: ChartState, wanted: Arrows): Arrow[] {
     if (exit && !isInward(exit) && (isInitial || !isOnly('error', exit))) main.add(exit);
   }
   const isWanted = (one: Arrow): boolean =>
-    wanted === 'all' || (wanted === 'most' && !isFan(one) && rivalsOf(one).length < HUB_MIN);
+    wanted === 'all' || (wanted === 'most' && !isFan(one) && sourcesOf(one).length < HUB_MIN);
   return ranked
     .filter((one) => main.has(one) || (!isInward(one) && isWanted(one)))
     .map((one) => ({ ...one, isMain: main.has(one) }));

@@ -45,7 +45,7 @@ const distance = (box: Box, { x, y }: Point): number =>
   gapTo(box.x, box.width, x) + gapTo(box.y, box.height, y);
 
 /** `nodes` are the cells and directions of the way, and `points` its corners. */
-interface Way {
+interface Route {
   readonly cost: number;
   readonly nodes: readonly number[];
   readonly points: readonly Point[];
@@ -107,31 +107,31 @@ class Grid {
     const isInward = isWithin(this.#lineages, to, from);
     this.#cover(reserved, -1);
     const direct = isInward ? undefined : this.#search(this.stateOf(from), to);
-    let [ways, label] = [direct ? [direct] : [], reserved];
-    const place = direct && reserved.lines.length > 0 && this.#placeOn(direct, reserved);
-    if (place && direct.points.length <= 3) label = { ...reserved, ...place };
+    let [routes, label] = [direct ? [direct] : [], reserved];
+    const labelBox = direct && reserved.lines.length > 0 && this.#placeOn(direct, reserved);
+    if (labelBox && direct.points.length <= 3) label = { ...reserved, ...labelBox };
     else if (reserved.lines.length > 0) {
       const head = this.#search(reserved, to, centreOf(reserved));
       this.#occupy(head, 1);
       const tail = this.#search(reserved, from, centreOf(reserved), isInward);
       this.#occupy(head, -1);
       // The two halves do not pay for the way through the label.
-      if (place && direct.cost < head.cost + tail.cost + COST.bend)
-        label = { ...reserved, ...place };
-      else if (from === '' && !hasFrame) ways = [head];
-      else ways = [{ ...tail, points: tail.points.toReversed() }, head];
+      if (labelBox && direct.cost < head.cost + tail.cost + COST.bend)
+        label = { ...reserved, ...labelBox };
+      else if (from === '' && !hasFrame) routes = [head];
+      else routes = [{ ...tail, points: tail.points.toReversed() }, head];
     }
-    for (const way of ways) this.#occupy(way, 1);
+    for (const route of routes) this.#occupy(route, 1);
     this.#cover(label, 1);
     const { x, y, width, height, lines } = label;
-    const points = ways.flatMap((way) => way.points);
+    const points = routes.flatMap((route) => route.points);
     return { to, transitions, points, label: { x, y, width, height, lines } };
   }
 
   /** Finds a free place for a label on a way, preferably on a straight part not far from the source. */
-  #placeOn({ nodes, points }: Way, { width, height }: Box): Box | undefined {
+  #placeOn({ nodes, points }: Route, { width, height }: Box): Box | undefined {
     const wanted = Math.min(nodes.length / 2, 24);
-    const places = nodes.map((node, index) => {
+    const candidates = nodes.map((node, index) => {
       const { x, y } = this.#pointOf(node >> 2);
       const box = { x: x - width / 2, y: y - height / 2, width, height };
       const hidesBend = points.some((point) => distance(box, point) < 10);
@@ -139,13 +139,13 @@ class Grid {
     });
     const isFree = (cell: number): boolean =>
       Math.max(this.#costs[2 * cell] ?? Infinity, this.#costs[2 * cell + 1] ?? 0) < COST.shared;
-    return places
+    return candidates
       .sort((a, b) => a.cost - b.cost)
       .find(({ box }) => box.x > 0 && this.#cellsIn(box, 5).every(isFree))?.box;
   }
 
   /** Returns the cheapest way to the frame of the state `id`: from a label near `anchor`, or else from a state's frame. */
-  #search(start: Box, id: string, anchor?: Point, isFromInside = false): Way {
+  #search(start: Box, id: string, anchor?: Point, isFromInside = false): Route {
     const goal = this.stateOf(id);
     const ids = this.#states.map(({ state }) => state.id);
     const inGoal = [false, ...ids.map((one) => isWithin(this.#lineages, one, id))];
@@ -160,7 +160,7 @@ class Grid {
     const [best, before, buckets] = [this.#best.fill(2 ** 30), this.#before, [] as number[][]];
     const [left, top] = [goal.x / this.#track + 2, goal.y / this.#track + 2];
     const [width, height] = [goal.width / this.#track, goal.height / this.#track];
-    const offer = (node: number, cost: number, previous: number): void => {
+    const relax = (node: number, cost: number, previous: number): void => {
       if (cost >= (best[node] ?? 0)) return;
       best[node] = cost;
       before[node] = previous;
@@ -181,17 +181,17 @@ class Grid {
         const [point, next] = [this.#pointOf(cell), cell + (steps[direction] ?? 0)];
         // Moving along a label's text is cheap, so that arrows meet it at its ends.
         if (anchor)
-          offer(
+          relax(
             4 * cell + direction,
             Math.round(Math.abs(point.x - anchor.x) * 0.6 + Math.abs(point.y - anchor.y)),
             -1,
           );
         else if (this.#owners[cell] === home && distance(start, this.#pointOf(next)) > 0)
-          offer(4 * cell + direction, offCentre(start, point, direction), -1);
+          relax(4 * cell + direction, offCentre(start, point, direction), -1);
       }
     for (; ; at++)
       for (let node; (node = buckets[at]?.pop()) !== undefined;) {
-        if (hasArrived(node >> 2)) return this.#wayTo(node, goal, anchor ? undefined : start);
+        if (hasArrived(node >> 2)) return this.#routeTo(node, goal, anchor ? undefined : start);
         for (const direction of DIRECTIONS) {
           const cell = (node >> 2) + (steps[direction] ?? 0);
           const owner = this.#owners[cell] ?? -1;
@@ -203,12 +203,12 @@ class Grid {
           if (turn !== 0) cost += COST.bend + (this.#costs[2 * (node >> 2) + (direction % 2)] ?? 0);
           if (isEnd) cost += offCentre(goal, this.#pointOf(cell), direction);
           else if (!isOpen[owner]) cost += COST.obstacle;
-          offer(4 * cell + direction, (best[node] ?? 0) + cost, node);
+          relax(4 * cell + direction, (best[node] ?? 0) + cost, node);
         }
       }
   }
 
-  #wayTo(last: number, goal: Box, source: Box | undefined): Way {
+  #routeTo(last: number, goal: Box, source: Box | undefined): Route {
     const nodes: number[] = [];
     for (let node = last; node >= 0; node = this.#before[node] ?? -1) nodes.unshift(node);
     const [first = last] = nodes;
@@ -222,7 +222,7 @@ class Grid {
     return { cost: this.#best[last] ?? 0, nodes, points };
   }
 
-  #occupy({ nodes }: Way, sign: 1 | -1): void {
+  #occupy({ nodes }: Route, sign: 1 | -1): void {
     for (const node of nodes) {
       const [cell, along] = [node >> 2, node % 2];
       const across = along === 0 ? this.#columns : 1;

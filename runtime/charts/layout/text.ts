@@ -31,9 +31,9 @@ export function linesOf(one: ChartTransition, isBrief: boolean, ending = ''): Li
   return lines.map((text) => ({ text, transition: one.id }));
 }
 
-/** A state's name, with its parent's name unless it is a sibling of `beside`. */
-export function nameOf(id: string, beside?: ChartState): string {
-  const parent = beside?.id.slice(0, -beside.key.length) ?? '';
+/** A state's name, with its parent's name unless it is a sibling of `sibling`. */
+export function nameOf(id: string, sibling?: ChartState): string {
+  const parent = sibling?.id.slice(0, -sibling.key.length) ?? '';
   return cut(
     id
       .slice(id.startsWith(parent) ? parent.length : 0)

@@ -16,7 +16,7 @@ export const SUBJECT: CertificateSubject = {
 };
 
 /** A certificate that is issued at time 0 and is valid for one hour. */
-export const HELD: HeldCertificate = {
+export const INSTALLED: HeldCertificate = {
   spiffeId: 'spiffe://mesh.local/workload/hello',
   serialNumber: '4a',
   issuedAtMs: 0,
@@ -41,7 +41,7 @@ export const certificateModel: ModelOptions<typeof certificateMachine> = {
     { type: 'renew' },
     { type: 'mesh.stop' },
   ],
-  outputs: { readCertificate: [null, HELD], obtainCertificate: [HELD] },
+  outputs: { readCertificate: [null, INSTALLED], obtainCertificate: [INSTALLED] },
   errors: { obtainCertificate: [UNAVAILABLE, REFUSED] },
   serialize: ({ certificate, failures, failure, renewals }: CertificateContext) => ({
     isThere: certificate !== null,

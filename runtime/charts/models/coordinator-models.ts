@@ -70,7 +70,7 @@ export const successfulRecoveryModel: ModelOptions<typeof recoveryMachine> = {
 };
 
 /** A recovery with the default delays, which finds no peer. */
-export const lonelyRecoveryModel: ModelOptions<typeof recoveryMachine> = {
+export const peerlessRecoveryModel: ModelOptions<typeof recoveryMachine> = {
   ...recoveryModel,
   input: { jitter: 0.5 },
   outputs: { ...recoveryModel.outputs, discoverPeers: [[]] },

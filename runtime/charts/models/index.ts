@@ -31,7 +31,7 @@ import {
   coordinatorFrontModel,
   stateguardModel,
   successfulRecoveryModel,
-  lonelyRecoveryModel,
+  peerlessRecoveryModel,
 } from './coordinator-models.ts';
 import { etcdModel } from './etcd-model.ts';
 import {
@@ -90,7 +90,7 @@ export const machines: {
   instance: withModels(instanceMachine, instanceModel(false), instanceModel(true)),
   outbox: withModels(outboxMachine, outboxModel),
   periodic: withModels(periodicMachine, periodicModel),
-  recovery: withModels(recoveryMachine, successfulRecoveryModel, lonelyRecoveryModel),
+  recovery: withModels(recoveryMachine, successfulRecoveryModel, peerlessRecoveryModel),
   requester: withModels(
     requesterMachine,
     requesterModel(),

@@ -8,7 +8,7 @@ export const DIGEST_B = 'b'.repeat(64) as Digest;
 
 export const SLOT: Slot = { app: 'hello', node: 'node-1', ordinal: 0 };
 
-export const assignment = (over: Partial<Assignment> = {}): Assignment => ({
+export const assignment = (overrides: Partial<Assignment> = {}): Assignment => ({
   ...SLOT,
   digest: DIGEST_A,
   restart: 0,
@@ -16,10 +16,10 @@ export const assignment = (over: Partial<Assignment> = {}): Assignment => ({
   version: '1.0.0',
   strategy: 'blue_green',
   permission: 'serve',
-  ...over,
+  ...overrides,
 });
 
-export const instanceRecord = (over: Partial<InstanceRecord> = {}): InstanceRecord => ({
+export const instanceRecord = (overrides: Partial<InstanceRecord> = {}): InstanceRecord => ({
   ...SLOT,
   digest: DIGEST_A,
   restart: 0,
@@ -31,5 +31,5 @@ export const instanceRecord = (over: Partial<InstanceRecord> = {}): InstanceReco
   process: null,
   port: null,
   createdAtMs: 0,
-  ...over,
+  ...overrides,
 });

@@ -216,7 +216,7 @@ export class Check {
    */
   stateNames(root: OldState): void {
     const { migrate = (snapshot) => snapshot } = this.#options;
-    for (const { leaf, value = {} } of placesIn(root)) {
+    for (const { leaf, value = {} } of leafStatesIn(root)) {
       if (leaf.type === 'final' && !leaf.id.includes('.')) continue;
       const snapshot = { status: 'active', value, context: {}, children: {}, historyValue: {} };
       try {
@@ -315,17 +315,17 @@ function headOf(text: string): Partial<DurableRecord & { readonly snapshot: Save
   }
 }
 
-interface Place {
+interface LeafState {
   readonly leaf: OldState;
   /** The state value relative to the given state. Undefined if that state is the leaf. */
   readonly value: StateValue | undefined;
 }
 
-function* placesIn(state: OldState): Generator<Place> {
+function* leafStatesIn(state: OldState): Generator<LeafState> {
   const states = state.states.filter(({ type }) => type !== 'history');
   if (states.length === 0) yield { leaf: state, value: undefined };
   for (const inner of states)
-    for (const { leaf, value } of placesIn(inner))
+    for (const { leaf, value } of leafStatesIn(inner))
       yield { leaf, value: valueOf(state, inner.key, value) };
 }
 

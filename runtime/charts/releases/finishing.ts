@@ -38,10 +38,10 @@ export function finishingStates(
   ];
 }
 
-const answers = new WeakMap<StateNode, boolean>();
+const cache = new WeakMap<StateNode, boolean>();
 
 export function canFinish(machine: AnyStateMachine, leaf: StateNode): boolean {
-  const known = answers.get(leaf);
+  const known = cache.get(leaf);
   if (known !== undefined) return known;
   const reached = new Set(configurationOf(machine, [leaf]).nodes);
   const targets = new Set<StateNode>();
@@ -69,6 +69,6 @@ export function canFinish(machine: AnyStateMachine, leaf: StateNode): boolean {
         if (type !== `xstate.done.state.${node.id}` || isComplete(node))
           for (const { target = [] } of transitions) target.forEach(enter);
   }
-  answers.set(leaf, isComplete(machine.root));
+  cache.set(leaf, isComplete(machine.root));
   return isComplete(machine.root);
 }

@@ -20,7 +20,7 @@ export class ModelCoverage {
   readonly #counts = new Map<string, number>();
   readonly #entered = new Set(['']);
   readonly #failures = new Map<string, string>();
-  readonly #inTurn = serialize();
+  readonly #enqueue = serialize();
 
   constructor(machine: AnyStateMachine) {
     this.#machine = machine;
@@ -84,7 +84,7 @@ export class ModelCoverage {
    * Writes are serialized, so the last one has all counts. Rejects with MESH_ERR_CHART_COVERAGE.
    */
   write(file: string): Promise<void> {
-    return this.#inTurn(() => writeCoverage(file, this.coverage()));
+    return this.#enqueue(() => writeCoverage(file, this.coverage()));
   }
 }
 

@@ -218,10 +218,10 @@ function messageOf({
     const { to } = params as { to: AnyActorRef | string };
     return { ...(params as Params), recipient: typeof to === 'string' ? to : to.id };
   }
-  const answer = exec && ANSWERS.get(exec);
+  const reply = exec && ANSWERS.get(exec);
   const { replyTo } = info.event as { replyTo?: string };
-  return answer && replyTo !== undefined
-    ? { recipient: replyTo, event: answer(info as never) }
+  return reply && replyTo !== undefined
+    ? { recipient: replyTo, event: reply(info as never) }
     : undefined;
 }
 

@@ -2,7 +2,7 @@
 import type { AnyEventObject, AnyMachineSnapshot, AnyStateMachine } from 'xstate';
 import { createTree, type SupervisorReport } from '../../../supervisor/index.ts';
 import { openJournal } from '../../system/journal/journal.sqlite.ts';
-import { withStandIns } from '../explore/stand-ins.ts';
+import { withStubs } from '../explore/stubs.ts';
 import { failureOf, shown } from './failure-text.ts';
 import { keyOf, stateName } from './model-paths.ts';
 import { ModelRun, type Move } from './model-run.ts';
@@ -57,7 +57,7 @@ export async function restoreAfterEachStep(
   id = 'actor',
 ): Promise<void> {
   const calls = new Map<string, PromiseWithResolvers<unknown>>();
-  const logic = withStandIns(machine, {
+  const logic = withStubs(machine, {
     unmodelled: new Set(),
     replacesAll: true,
     action: () => {},

@@ -2,13 +2,13 @@
 import type { AnyStateMachine, AnyStateNode } from 'xstate';
 import { nodeAt, nodesOf } from '../../../supervisor/durable/releases/chart.ts';
 import { chartOf, statesOf, transitionIdOf, type ChartTransition } from '../chart.ts';
-import { textOf } from './search/source-text.ts';
+import { serializeDefinition } from './search/source-text.ts';
 
 export const transitionsOf = (machine: AnyStateMachine): ChartTransition[] =>
   [...statesOf(chartOf(machine).root)].flatMap(({ transitions }) => transitions);
 
 /** The transitions that compete with this one, in their order. */
-function rivalsOf(machine: AnyStateMachine, { source, event }: ChartTransition) {
+function competitorsOf(machine: AnyStateMachine, { source, event }: ChartTransition) {
   const node = nodeAt(machine, source);
   return (event === '' ? node?.always : node?.transitions.get(event)) ?? [];
 }
@@ -20,7 +20,9 @@ export function guardTextOf(machine: AnyStateMachine, transition: ChartTransitio
     const named: unknown = typeof type === 'string' && machine.implementations.guards[type];
     return [guard, ...(named ? [named] : []).flatMap(resolved), ...guards.flatMap(resolved)];
   };
-  return textOf(rivalsOf(machine, transition).flatMap(({ guard }) => resolved(guard)));
+  return serializeDefinition(
+    competitorsOf(machine, transition).flatMap(({ guard }) => resolved(guard)),
+  );
 }
 
 /** The reasons by transition id. It assumes that every guard can be true or false. */
@@ -34,8 +36,11 @@ export function deadTransitions(machine: AnyStateMachine): Map<string, string> {
     if (node.type === 'compound') node.initial.target.forEach(enter);
     // XState resolves the default target of a history state only when it is entered.
     if (node.type === 'history' && node.config.target) nodesOf(machine).forEach(enter);
-    for (const rivals of [node.always ?? [], ...node.transitions.values()])
-      for (const one of rivals.slice(0, rivals.findIndex(({ guard }) => !guard) + 1 || undefined)) {
+    for (const competitors of [node.always ?? [], ...node.transitions.values()])
+      for (const one of competitors.slice(
+        0,
+        competitors.findIndex(({ guard }) => !guard) + 1 || undefined,
+      )) {
         live.add(transitionIdOf(one));
         one.target?.forEach(enter);
       }
@@ -65,9 +70,9 @@ export function whyMissed(
 ): string {
   const { id, source, event, kind, guard } = transition;
   const option = OPTIONS[kind] ?? '`input`, `events` or `outputs`';
-  const rivals = rivalsOf(machine, transition);
-  const at = rivals.findIndex((one) => transitionIdOf(one) === id);
-  const code = rivals[at]?.guard;
+  const competitors = competitorsOf(machine, transition);
+  const at = competitors.findIndex((one) => transitionIdOf(one) === id);
+  const code = competitors[at]?.guard;
   const oneLine = (text: string): string => text.replace(/\s+/g, ' ');
   if (failure !== undefined)
     return `Its step failed with every sample: "${oneLine(failure)}" If the data is at fault, set ${option}.`;

@@ -118,7 +118,7 @@ function parseTdx(name: string, text: string): TdxCollateral {
 class DocumentCache {
   readonly #options: CollateralOptions;
   readonly #states = new Map<string, CollateralState & { readonly triedAtMs: number }>();
-  readonly #underWay = new Map<string, Promise<Uint8Array>>();
+  readonly #inFlight = new Map<string, Promise<Uint8Array>>();
 
   constructor(options: CollateralOptions) {
     this.#options = options;
@@ -138,12 +138,12 @@ class DocumentCache {
     fetchNew: () => Promise<Uint8Array>,
     refreshMs = REFRESH_MS,
   ): Promise<Uint8Array> {
-    const known = this.#underWay.get(name);
+    const known = this.#inFlight.get(name);
     if (known !== undefined) return known;
     const reading = this.#read(name, fetchNew, refreshMs).finally(() =>
-      this.#underWay.delete(name),
+      this.#inFlight.delete(name),
     );
-    this.#underWay.set(name, reading);
+    this.#inFlight.set(name, reading);
     return reading;
   }
 
@@ -151,9 +151,9 @@ class DocumentCache {
     const { folder, clock, isOnline = true } = this.#options;
     const path = join(folder, name);
     const nowMs = clock.now();
-    const kept = await readKept(path);
+    const cached = await readCached(path);
     const state = this.#states.get(name);
-    const isFresh = kept !== undefined && nowMs - kept.atMs < refreshMs;
+    const isFresh = cached !== undefined && nowMs - cached.atMs < refreshMs;
     const isTried =
       state !== undefined && state.failure !== null && nowMs - state.triedAtMs < RETRY_MS;
     let failure = isFresh ? null : (state?.failure ?? null);
@@ -168,8 +168,8 @@ class DocumentCache {
         failure = errorMessage(error);
       }
     const triedAtMs = isTried ? state.triedAtMs : nowMs;
-    this.#states.set(name, { name, fetchedAtMs: kept?.atMs ?? null, failure, triedAtMs });
-    if (kept !== undefined) return kept.bytes;
+    this.#states.set(name, { name, fetchedAtMs: cached?.atMs ?? null, failure, triedAtMs });
+    if (cached !== undefined) return cached.bytes;
     throw attestError(
       'MESH_ERR_ATTEST_COLLATERAL',
       `The collateral file ${name} is not cached and could not be downloaded: ${failure ?? 'downloads are disabled'}.`,
@@ -178,7 +178,7 @@ class DocumentCache {
   }
 }
 
-async function readKept(path: string) {
+async function readCached(path: string) {
   try {
     const { mtimeMs } = await stat(path);
     return { bytes: new Uint8Array(await readFile(path)), atMs: mtimeMs };
@@ -235,8 +235,8 @@ async function fetchTdx({ intel, intelRoots, authority, fmspc }: TdxSource, get:
 }
 
 /** Splits `{"FIELD":{…},"signature":"…"}`. The signature covers the exact text of the field. */
-export function signedDocument(answer: Uint8Array, field: string) {
-  const text = Buffer.from(answer).toString('utf8').trim();
+export function signedDocument(response: Uint8Array, field: string) {
+  const text = Buffer.from(response).toString('utf8').trim();
   const start = `{"${field}":`;
   const end = text.lastIndexOf(',"signature":"');
   const signature = /^,"signature":"([0-9a-fA-F]{128})"\}$/.exec(text.slice(end))?.[1];

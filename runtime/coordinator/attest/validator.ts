@@ -62,7 +62,7 @@ const VERIFIERS: Readonly<Record<EvidenceKind, Verify>> = {
 };
 
 /** Whether a manifest has reference values for each kind of evidence. */
-const isNamed: Readonly<Record<EvidenceKind, (references: ReferenceValues) => boolean>> = {
+const hasReferences: Readonly<Record<EvidenceKind, (references: ReferenceValues) => boolean>> = {
   process: ({ process }) => process !== undefined,
   'sev-snp': ({ sevSnp }) => sevSnp !== undefined,
   tdx: ({ tdx }) => tdx !== undefined,
@@ -82,7 +82,7 @@ export const createValidator = (
   references: ReferenceValues,
   options: ValidatorOptions,
 ): Validator => ({
-  accepts: EVIDENCE_KINDS.filter((kind) => isNamed[kind](references)).map(
+  accepts: EVIDENCE_KINDS.filter((kind) => hasReferences[kind](references)).map(
     (kind) => EVIDENCE_TYPES[kind],
   ),
   validate: async (evidence, reportData, signal): Promise<AttestedIdentity> => {
@@ -111,7 +111,7 @@ function acceptedKind({ type, bytes }: Evidence, references: ReferenceValues): E
       'MESH_ERR_ATTEST_SOFTWARE_ONLY',
       'it is software evidence, but the manifest requires hardware',
     );
-  if (!isNamed[kind](references))
+  if (!hasReferences[kind](references))
     throw refusal('MESH_ERR_ATTEST_TYPE', `the manifest has no reference values for ${kind}`);
   if (bytes.length > EVIDENCE_BYTES_MAX)
     throw refusal(
@@ -158,10 +158,10 @@ function parseHardwareEvidence<Schema extends z.ZodType>(
   }
   const parsed = schema.safeParse(value);
   if (parsed.success) return parsed.data;
-  const places = parsed.error.issues.map(({ path, message }) => `${path.join('.')}: ${message}`);
+  const problems = parsed.error.issues.map(({ path, message }) => `${path.join('.')}: ${message}`);
   throw attestError(
     'MESH_ERR_ATTEST_MALFORMED',
-    `The hardware evidence is malformed: ${places.slice(0, 5).join('; ')}.`,
+    `The hardware evidence is malformed: ${problems.slice(0, 5).join('; ')}.`,
   );
 }
 

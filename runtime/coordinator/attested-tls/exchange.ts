@@ -91,9 +91,9 @@ export async function exchangeEvidence(
     const accepted = encodeFrame('accepted');
     if (role === 'client') await writeLastFrame(socket, accepted, signal);
     else {
-      const answer = Buffer.concat([accepted, await ownEvidence()]);
+      const reply = Buffer.concat([accepted, await ownEvidence()]);
       await Promise.all([
-        writeLastFrame(socket, answer, signal),
+        writeLastFrame(socket, reply, signal),
         readFrame(socket, 'accepted', signal),
       ]);
     }

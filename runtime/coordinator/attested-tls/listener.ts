@@ -85,7 +85,7 @@ interface Pending {
   isSecure: boolean;
   /** Stops counting and timing the connection, once it is attested, plain or closed. Idempotent. */
   readonly settle: () => void;
-  readonly giveUp: (code: Parameters<typeof transportError>[0], found: string) => void;
+  readonly abort: (code: Parameters<typeof transportError>[0], found: string) => void;
 }
 
 /** The time allowed for sending the refusal frame on a dropped connection. */
@@ -123,29 +123,26 @@ export async function listenTls(options: ListenOptions): Promise<TlsListener> {
     // A real client needs only milliseconds, so a flood of idle connections mostly evicts itself.
     const [oldest] = pending.values();
     if (pending.size >= limits.pendingMax)
-      oldest?.giveUp(
+      oldest?.abort(
         'MESH_ERR_TRANSPORT_BUSY',
         `${limits.pendingMax} connections are already waiting for their handshake`,
       );
-    const [id, key, over] = [`c${++accepted}`, keyOf(socket), new AbortController()];
+    const [id, key, aborter] = [`c${++accepted}`, keyOf(socket), new AbortController()];
     const timer = clock.setTimeout(() => {
-      entry.giveUp(
-        'MESH_ERR_TRANSPORT_DEADLINE',
-        `timed out after ${limits.handshakeTimeoutMs} ms`,
-      );
+      entry.abort('MESH_ERR_TRANSPORT_DEADLINE', `timed out after ${limits.handshakeTimeoutMs} ms`);
     }, limits.handshakeTimeoutMs);
     const entry: Pending = {
-      signal: over.signal,
+      signal: aborter.signal,
       isSecure: false,
       settle: () => {
         clock.clearTimeout(timer);
         if (pending.get(key) === entry) pending.delete(key);
       },
-      giveUp: (code, found) => {
+      abort: (code, found) => {
         const error = transportError(code, `Cannot attest connection ${id}: ${found}.`);
         entry.settle();
         onRefused?.(error);
-        over.abort(error);
+        aborter.abort(error);
         if (entry.isSecure) clock.setTimeout(() => socket.destroy(), GRACE_MS);
         else socket.destroy();
       },
@@ -191,7 +188,7 @@ export async function listenTls(options: ListenOptions): Promise<TlsListener> {
     }
     socket.destroy();
   });
-  const { address, port } = await listening(server, options);
+  const { address, port } = await waitForListen(server, options);
   const { promise: closed, resolve: end } = Promise.withResolvers<void>();
   server.once('close', () => end());
   return {
@@ -207,8 +204,8 @@ export async function listenTls(options: ListenOptions): Promise<TlsListener> {
     },
     retire: () => {
       server.close();
-      for (const { giveUp } of pending.values())
-        giveUp('MESH_ERR_TRANSPORT_CLOSED', 'the listener is closing');
+      for (const { abort } of pending.values())
+        abort('MESH_ERR_TRANSPORT_CLOSED', 'the listener is closing');
     },
     close: async () => {
       server.close();
@@ -218,7 +215,7 @@ export async function listenTls(options: ListenOptions): Promise<TlsListener> {
   };
 }
 
-async function listening(
+async function waitForListen(
   server: Server,
   { host, port, onRefused }: ListenOptions,
 ): Promise<AddressInfo> {

@@ -11,10 +11,10 @@ import { pause, withTimeout } from '../../../machines/kernel/clock.ts';
 import { serialize } from '../../../machines/kernel/serialize.ts';
 import { certificateError } from '../../../machines/workload/certificate-errors.ts';
 import type { SupervisorSpec } from '../../../supervisor/index.ts';
-import type { Certifier, Standing } from '../client/certifier.ts';
+import type { Certifier, TrustState } from '../client/certifier.ts';
 import type { CoordinatorView } from '../coordinator-view.ts';
 import type { MemoryCoordinator, MemoryCoordinatorOptions } from './memory-coordinator.ts';
-import { changeRoots, newRoot, readRoots, withoutSecrets, type KeptRoots } from './roots.fs.ts';
+import { changeRoots, newRoot, readRoots, withoutSecrets, type StoredRoots } from './roots.fs.ts';
 
 export interface BuiltInOptions extends MemoryCoordinatorOptions {
   /** Synchronizes the roots with the other servers. Absent on a single server. */
@@ -35,7 +35,7 @@ const START_AFTER_MS = 5_000;
 const APPS_MAX = 256;
 const SIGNERS_MAX = 4;
 /** How long the standing is cached, because every certificate checks whether it is outdated. */
-const STANDING_KEPT_MS = 5_000;
+const TRUST_CACHE_MS = 5_000;
 /** How long startup waits for the other servers, and for packages that may come from them. */
 const SHARE_WAIT_MS = 1_000;
 /**
@@ -55,8 +55,10 @@ export class BuiltInCoordinator implements Certifier {
   readonly #due: Promise<unknown>;
   #running: MemoryCoordinator | undefined;
   #planned: Promise<void> | undefined;
-  readonly #inTurn = serialize();
-  #seen: { readonly atMs: number; readonly standing: Promise<Standing | undefined> } | undefined;
+  readonly #enqueue = serialize();
+  #cachedTrust:
+    | { readonly atMs: number; readonly trust: Promise<TrustState | undefined> }
+    | undefined;
   readonly #closing = new AbortController();
 
   constructor(options: BuiltInOptions) {
@@ -76,15 +78,18 @@ export class BuiltInCoordinator implements Certifier {
     return this.#use((running) => running.issue(facts, key, actors), isNamed, signal);
   };
 
-  readonly standing: Certifier['standing'] = async () => {
+  readonly trust: Certifier['trust'] = async () => {
     await this.#due;
     const atMs = this.#options.clock.now();
-    if (this.#seen === undefined || Math.abs(atMs - this.#seen.atMs) >= STANDING_KEPT_MS) {
+    if (
+      this.#cachedTrust === undefined ||
+      Math.abs(atMs - this.#cachedTrust.atMs) >= TRUST_CACHE_MS
+    ) {
       // `ask` reports why the Coordinator is unavailable.
-      const standing = this.#use((running) => running.standing()).catch(() => undefined);
-      this.#seen = { atMs, standing };
+      const trust = this.#use((running) => running.trust()).catch(() => undefined);
+      this.#cachedTrust = { atMs, trust };
     }
-    return this.#seen.standing;
+    return this.#cachedTrust.trust;
   };
 
   async view(): Promise<CoordinatorView | undefined> {
@@ -110,7 +115,7 @@ export class BuiltInCoordinator implements Certifier {
     await share?.();
     // Synchronize again to detect a write that lost a race with another server.
     await share?.();
-    this.#seen = undefined;
+    this.#cachedTrust = undefined;
     const roots = withoutSecrets(await this.#roots());
     if (roots.some(({ id }) => id === next.id)) return roots;
     throw certificateError(
@@ -124,7 +129,7 @@ export class BuiltInCoordinator implements Certifier {
   async close(): Promise<void> {
     this.#closing.abort();
     this.#needed.abort();
-    await this.#inTurn.idle();
+    await this.#enqueue.idle();
     await this.#running?.stop();
     this.#running = undefined;
   }
@@ -157,7 +162,7 @@ export class BuiltInCoordinator implements Certifier {
     isNamed: (running: MemoryCoordinator) => boolean = () => false,
     signal?: AbortSignal,
   ): Promise<Value> {
-    return this.#inTurn(async () => {
+    return this.#enqueue(async () => {
       signal?.throwIfAborted();
       return work(await this.#current(isNamed));
     });
@@ -170,15 +175,15 @@ export class BuiltInCoordinator implements Certifier {
     if (this.#closing.signal.aborted)
       throw certificateError('MESH_ERR_CERTIFICATE_UNAVAILABLE', 'The mesh is shutting down.');
     if (this.#running === undefined) await this.#tryToShare();
-    const kept = await this.#roots();
+    const stored = await this.#roots();
     let running = this.#running;
-    if (running?.isUsable() !== true || !isDeepStrictEqual(running.kept, kept)) {
+    if (running?.isUsable() !== true || !isDeepStrictEqual(running.roots, stored)) {
       this.#running = undefined;
       await running?.stop();
       const { startMemoryCoordinator } = await import('./memory-coordinator.ts');
       running = this.#running = await startMemoryCoordinator(
         this.#options,
-        kept,
+        stored,
         this.#closing.signal,
       );
     } else if (isNamed(running)) return running;
@@ -186,11 +191,11 @@ export class BuiltInCoordinator implements Certifier {
     return running;
   }
 
-  async #roots(): Promise<KeptRoots> {
+  async #roots(): Promise<StoredRoots> {
     const { home } = this.#options;
     const found = await readRoots(home);
     if (found !== undefined) return found;
-    const first: KeptRoots = { version: 1, roots: [newRoot()], revoked: [] };
+    const first: StoredRoots = { version: 1, roots: [newRoot()], revoked: [] };
     const made = await changeRoots(home, (now) => now ?? first);
     await this.#tryToShare();
     return (await readRoots(home)) ?? made;

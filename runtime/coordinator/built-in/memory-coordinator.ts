@@ -28,8 +28,8 @@ import type { ChildSpec, Logger } from '../../../supervisor/index.ts';
 import { keyId, type KeyFile } from '../../workload/spore/signing.ts';
 import { appIdentity } from '../app-identity.ts';
 import { claimsOf, type ProcessFacts } from '../attest/process-evidence.ts';
-import { explained } from '../client/ask-coordinator.ts';
-import type { Standing } from '../client/certifier.ts';
+import { toCertificateError } from '../client/ask-coordinator.ts';
+import type { TrustState } from '../client/certifier.ts';
 import type { IssuedIdentity } from '../client/identity-files.ts';
 import { composeWith, type CoordinatorStores } from '../compose-coordinator.ts';
 import { BUILT_IN_NAME, type CoordinatorView } from '../coordinator-view.ts';
@@ -38,7 +38,7 @@ import { manifestOf, manifestText } from '../manifest-template.ts';
 import { rootsOf } from '../read-view.ts';
 import { createSeedEngine } from '../seed-engine.ts';
 import { authoritiesAt } from '../x509/certificate-authority.ts';
-import { withoutSecrets, type KeptRoots } from './roots.fs.ts';
+import { withoutSecrets, type StoredRoots } from './roots.fs.ts';
 
 export interface MemoryCoordinatorOptions {
   readonly home: string;
@@ -50,7 +50,7 @@ export interface MemoryCoordinatorOptions {
 }
 
 export interface MemoryCoordinator {
-  readonly kept: KeptRoots;
+  readonly roots: StoredRoots;
   /**
    * Issues a certificate after checking the facts against the manifest. No evidence is created,
    * because the signer and the verifier would be the same process. Throws the same errors as
@@ -61,7 +61,7 @@ export interface MemoryCoordinator {
   name(apps: ReadonlyMap<string, readonly string[]>): Promise<void>;
   /** Whether the current manifest lists the app with this signer. */
   allows(app: string, signer: string): boolean;
-  standing(): Standing;
+  trust(): TrustState;
   /** Returns false once this Coordinator should be replaced. */
   isUsable(): boolean;
   view(): Promise<CoordinatorView>;
@@ -104,13 +104,13 @@ const memoryStores = (): CoordinatorStores => ({
   },
 });
 
-function engineOf({ roots }: KeptRoots, id: string) {
+function engineOf({ roots }: StoredRoots, id: string) {
   const bytes = Buffer.from((roots.find((one) => one.id === id) ?? roots[0])?.secret ?? '', 'hex');
   const [seed, salt] = [bytes.subarray(0, SEED_BYTES), bytes.subarray(SEED_BYTES)];
   return createSeedEngine(new Secret(seed), new Secret(salt));
 }
 
-interface Named {
+interface ManifestEntries {
   readonly apps: ReadonlyMap<string, readonly string[]>;
   readonly coordinatorKey: string;
   readonly nodeKey: string;
@@ -120,14 +120,14 @@ interface Named {
   readonly owner: Uint8Array;
 }
 
-function manifestFor(kept: KeptRoots, named: Named): MeshManifest {
-  const { apps, coordinatorKey, nodeKey } = named;
+function manifestFor(stored: StoredRoots, entries: ManifestEntries): MeshManifest {
+  const { apps, coordinatorKey, nodeKey } = entries;
   const { policies, ...rest } = manifestOf({
     trustDomain: TRUST_DOMAIN,
     coordinatorKeys: [coordinatorKey],
     nodeKeys: [nodeKey],
     workloads: [...apps.keys()].toSorted().map((app) => ({ app, digest: appIdentity(app) })),
-    workloadOwner: named.owner,
+    workloadOwner: entries.owner,
   });
   // Omit workload secrets, because they would be derived from a seed that is lost when this process
   // exits.
@@ -141,8 +141,8 @@ function manifestFor(kept: KeptRoots, named: Named): MeshManifest {
   return {
     ...rest,
     policies: Object.fromEntries(signed),
-    roots: withoutSecrets(kept),
-    revoked: kept.revoked,
+    roots: withoutSecrets(stored),
+    revoked: stored.revoked,
   };
 }
 
@@ -151,14 +151,14 @@ function manifestFor(kept: KeptRoots, named: Named): MeshManifest {
  * the next request reports the problem.
  */
 async function waitForGuard(cell: StateCell, clock: Clock, closing: AbortSignal): Promise<void> {
-  const over = new AbortController();
+  const aborter = new AbortController();
   const check = (): void => {
-    const { status, held } = cell.published;
-    const isReady = status === 'ready' && held?.generation === cell.held?.generation;
-    if (cell.held === null ? status === 'empty' : isReady) over.abort();
+    const { status, held: current } = cell.published;
+    const isReady = status === 'ready' && current?.generation === cell.current?.generation;
+    if (cell.current === null ? status === 'empty' : isReady) aborter.abort();
   };
   const stop = cell.onStatus(check);
-  const waited = pause(clock, STATUS_TIMEOUT_MS, AbortSignal.any([over.signal, closing]));
+  const waited = pause(clock, STATUS_TIMEOUT_MS, AbortSignal.any([aborter.signal, closing]));
   check();
   await waited;
   stop();
@@ -170,7 +170,7 @@ async function waitForGuard(cell: StateCell, clock: Clock, closing: AbortSignal)
  */
 export async function startMemoryCoordinator(
   { home, tree, clock, random, warn }: MemoryCoordinatorOptions,
-  kept: KeptRoots,
+  stored: StoredRoots,
   closing: AbortSignal,
 ): Promise<MemoryCoordinator> {
   const logger: Logger = ({ level, message }) => {
@@ -179,7 +179,7 @@ export async function startMemoryCoordinator(
   const parts = composeWith(
     memoryStores(),
     { folder: home, collateral: 'files', clock, random, logger },
-    { supervision: tree, path: PATH, engineOfRoot: (id) => engineOf(kept, id) },
+    { supervision: tree, path: PATH, engineOfRoot: (id) => engineOf(stored, id) },
   );
   let hasFailed = false;
   const onError = (error: unknown): void => {
@@ -204,25 +204,25 @@ export async function startMemoryCoordinator(
   const { cell } = parts.ports;
   const keys = { coordinatorKey: parts.nodeKey, nodeKey: hexOf(ephemeralKey('node')) };
   const owner = randomBytes(KEY_BYTES);
-  let named: Named['apps'] | undefined;
+  let entries: ManifestEntries['apps'] | undefined;
   return {
-    kept,
+    roots: stored,
     name: async (wanted) => {
-      if (isDeepStrictEqual(wanted, named)) return;
+      if (isDeepStrictEqual(wanted, entries)) return;
       const apps = new Map(wanted);
-      const manifest = Buffer.from(manifestText(manifestFor(kept, { ...keys, apps, owner })));
+      const manifest = Buffer.from(manifestText(manifestFor(stored, { ...keys, apps, owner })));
       await waitForGuard(cell, clock, closing);
       await setManifest(parts.ports, {
         manifest,
         policies: [],
-        previous: cell.held?.record.transition ?? null,
+        previous: cell.current?.record.transition ?? null,
         idempotencyKey: randomBytes(KEY_BYTES).toString('hex'),
         callerKey: owner,
       });
       await waitForGuard(cell, clock, closing);
-      named = apps;
+      entries = apps;
     },
-    allows: (app, signer) => named?.get(app)?.includes(signer) === true,
+    allows: (app, signer) => entries?.get(app)?.includes(signer) === true,
     issue: (facts, key, actors = []) => {
       const issuedAtMs = clock.now();
       const claims = claimsOf({ ...facts, nodeKey: keys.nodeKey, issuedAtMs });
@@ -235,18 +235,18 @@ export async function startMemoryCoordinator(
           return parts.issue(state, proven, publicKey);
         });
       } catch (error) {
-        throw explained(error, 'the built-in Coordinator', true);
+        throw toCertificateError(error, 'the built-in Coordinator', true);
       }
     },
-    standing: () => ({
+    trust: () => ({
       trustDomain: TRUST_DOMAIN,
       roots: rootsOf(cell.take(), clock.now()),
     }),
     isUsable: () => {
-      const { held } = cell;
-      if (hasFailed || held === null || held.generation >= GENERATIONS_MAX) return false;
+      const { current } = cell;
+      if (hasFailed || current === null || current.generation >= GENERATIONS_MAX) return false;
       // Also check the start of validity, because the clock may have been set back.
-      const [issuing = held.authority] = authoritiesAt(held, clock.now());
+      const [issuing = current.authority] = authoritiesAt(current, clock.now());
       const { validFromDate, validToDate } = new X509Certificate(issuing.meshCertificate);
       const nowMs = clock.now();
       return validFromDate.getTime() <= nowMs && nowMs + LEFT_MS_MIN < validToDate.getTime();

@@ -28,13 +28,13 @@ const secretRootSchema = rootSchema.extend({
    */
   secret: z.hex().length(2 * SECRET_BYTES),
 });
-const keptSchema = z.strictObject({
+const storedSchema = z.strictObject({
   version: z.literal(1),
   roots: rootListOf(secretRootSchema),
   revoked: revokedSchema,
 });
 
-export type KeptRoots = z.output<typeof keptSchema>;
+export type StoredRoots = z.output<typeof storedSchema>;
 
 export const rootsFile = (home: string): string => join(homePaths(home).keys, 'roots.json');
 
@@ -45,18 +45,18 @@ export const newRoot = (): z.output<typeof secretRootSchema> => ({
   secret: randomBytes(SECRET_BYTES).toString('hex'),
 });
 
-export const withoutSecrets = ({ roots }: KeptRoots): Root[] =>
+export const withoutSecrets = ({ roots }: StoredRoots): Root[] =>
   roots.map((one) => {
     const { secret: _, ...root } = one;
     return root;
   });
 
 /** Returns undefined if the file does not exist yet. Rejects with MESH_ERR_CERTIFICATE_IO. */
-export async function readRoots(home: string): Promise<KeptRoots | undefined> {
+export async function readRoots(home: string): Promise<StoredRoots | undefined> {
   const path = rootsFile(home);
   if (!existsSync(path)) return undefined;
   try {
-    return keptSchema.parse(JSON.parse(await readFile(path, 'utf8')));
+    return storedSchema.parse(JSON.parse(await readFile(path, 'utf8')));
   } catch {
     // Omit the cause, which could quote a secret.
     throw certificateError('MESH_ERR_CERTIFICATE_IO', `${path} is damaged or cannot be read.`, {
@@ -72,9 +72,9 @@ let last: Promise<unknown> = Promise.resolve();
  * Applies `to` and resolves once the result is on disk. If `to` returns `undefined`, nothing
  * changes. Rejects with MESH_ERR_CERTIFICATE_IO.
  */
-export function changeRoots<Next extends KeptRoots | undefined>(
+export function changeRoots<Next extends StoredRoots | undefined>(
   home: string,
-  to: (now: KeptRoots | undefined) => Next,
+  to: (now: StoredRoots | undefined) => Next,
 ): Promise<Next> {
   const changed = last.then(async () => {
     const now = await readRoots(home);
@@ -87,10 +87,10 @@ export function changeRoots<Next extends KeptRoots | undefined>(
   return changed;
 }
 
-async function write(path: string, kept: KeptRoots): Promise<void> {
+async function write(path: string, stored: StoredRoots): Promise<void> {
   try {
     await mkdir(dirname(path), { recursive: true, mode: 0o700 });
-    const text = `${JSON.stringify(keptSchema.parse(kept))}\n`;
+    const text = `${JSON.stringify(storedSchema.parse(stored))}\n`;
     await writeFileAtomic(path, text, { mode: 0o600 });
   } catch (cause) {
     throw certificateError('MESH_ERR_CERTIFICATE_IO', `Cannot write ${path}.`, { cause });
@@ -102,12 +102,13 @@ async function write(path: string, kept: KeptRoots): Promise<void> {
  * server joins with its own roots, the mesh's copy takes precedence.
  */
 export const sharedRoots = (home: string) => {
-  const listOf = (kept: KeptRoots | undefined): readonly KeptRoots[] => (kept ? [kept] : []);
+  const listOf = (stored: StoredRoots | undefined): readonly StoredRoots[] =>
+    stored ? [stored] : [];
   return {
     read: async () => listOf(await readRoots(home)),
-    change: (to: (now: readonly KeptRoots[]) => readonly KeptRoots[]) =>
+    change: (to: (now: readonly StoredRoots[]) => readonly StoredRoots[]) =>
       changeRoots(home, (now) => to(listOf(now))[0]),
-    parse: (value: unknown) => z.array(keptSchema).max(1).parse(value),
+    parse: (value: unknown) => z.array(storedSchema).max(1).parse(value),
     identify: { keyOf: () => 'roots' },
   };
 };

@@ -47,7 +47,7 @@ export interface AppAddress {
 }
 
 /** The certificate that the mesh presents on behalf of an app. */
-interface StandIn {
+interface AppCertificate {
   readonly held: HeldCertificate;
   readonly context: SecureContext;
   /** This server does not listen. Connections are handed to it. */
@@ -69,7 +69,10 @@ const WARN_MS = 60_000;
 export class AddressTls {
   readonly #options: AddressTlsOptions;
   readonly #callerOf: ReturnType<typeof createCallerFinder>;
-  readonly #standIns = new Map<string, { standIn: Promise<StandIn>; checkedAtMs: number }>();
+  readonly #appCertificates = new Map<
+    string,
+    { loading: Promise<AppCertificate>; checkedAtMs: number }
+  >();
   readonly #idleClients = new Set<Socket>();
   /** Maps a caller's source port to the app port that it connected to. */
   readonly #arrivals = new Map<number | undefined, number>();
@@ -123,8 +126,8 @@ export class AddressTls {
         'MESH_ERR_CERTIFICATE_NO_CALLER',
         `${app} accepts only mutual TLS, and the caller is not an app in this mesh.`,
       );
-    const { held, context } = await this.#standInFor(caller);
-    const due = spiffeIdOfApp(held.spiffeId, app);
+    const { held: installed, context } = await this.#certificateFor(caller);
+    const due = spiffeIdOfApp(installed.spiffeId, app);
     const upstream = connectTls({
       host: '127.0.0.1',
       port,
@@ -149,7 +152,7 @@ export class AddressTls {
 
   /** Terminates TLS for a plain-text app. */
   async #terminateTls(client: Socket, { app, port }: AppAddress): Promise<void> {
-    const { server } = await this.#standInFor(app);
+    const { server } = await this.#certificateFor(app);
     if (client.destroyed) return;
     const { remotePort } = client;
     this.#arrivals.set(remotePort, port);
@@ -160,14 +163,14 @@ export class AddressTls {
   /**
    * Never returns an expired certificate. One that is due for renewal is used until it is replaced.
    */
-  #standInFor(app: string): Promise<StandIn> {
+  #certificateFor(app: string): Promise<AppCertificate> {
     const { clock, certificates, warn } = this.#options;
     const nowMs = clock.now();
-    const known = this.#standIns.get(app);
-    if (known && Math.abs(nowMs - known.checkedAtMs) < CHECK_MS) return known.standIn;
-    const check = async (): Promise<StandIn> => {
+    const known = this.#appCertificates.get(app);
+    if (known && Math.abs(nowMs - known.checkedAtMs) < CHECK_MS) return known.loading;
+    const check = async (): Promise<AppCertificate> => {
       // The earlier caller already received this error.
-      const last = await known?.standIn.catch(() => undefined);
+      const last = await known?.loading.catch(() => undefined);
       if (last === undefined || nowMs + CHECK_MS >= last.held.notAfterMs) return this.#obtain(app);
       const isDue = nowMs >= renewAtMs(last.held) || nowMs < last.held.issuedAtMs;
       if (!isDue && !(await certificates.isOutdated(last.held))) return last;
@@ -176,24 +179,25 @@ export class AddressTls {
         return last;
       });
     };
-    const standIn = check();
-    this.#standIns.set(app, { standIn, checkedAtMs: nowMs });
-    standIn.catch(() => this.#standIns.delete(app));
-    return standIn;
+    const loading = check();
+    this.#appCertificates.set(app, { loading, checkedAtMs: nowMs });
+    loading.catch(() => this.#appCertificates.delete(app));
+    return loading;
   }
 
-  async #obtain(app: string): Promise<StandIn> {
+  async #obtain(app: string): Promise<AppCertificate> {
     const { fabric, certificates, commands } = this.#options;
     const apps = await fabric.apps();
-    for (const known of this.#standIns.keys())
-      if (!apps.includes(known)) this.#standIns.delete(known);
+    for (const known of this.#appCertificates.keys())
+      if (!apps.includes(known)) this.#appCertificates.delete(known);
     const { digest = '' } =
       (await fabric.plan(app)) ?? commands.running.find((one) => one.app === app) ?? {};
     const signal = AbortSignal.timeout(OBTAIN_TIMEOUT_MS);
-    const { held, issued, key } = await certificates.borrow(
-      { app, digest, use: 'address' },
-      signal,
-    );
+    const {
+      held: installed,
+      issued,
+      key,
+    } = await certificates.borrow({ app, digest, use: 'address' }, signal);
     const pem = identityPem(issued, key);
     const own = { key: pem.key, cert: pem.certificates, ca: pem.authorities };
     const server = createServer({
@@ -207,7 +211,7 @@ export class AddressTls {
       if (port === undefined) secure.destroy();
       else join(secure, connectTcp({ host: '127.0.0.1', port, noDelay: true }));
     });
-    return { held, server, context: createSecureContext(own) };
+    return { held: installed, server, context: createSecureContext(own) };
   }
 
   /** A plain-text caller most likely uses HTTP, so it gets the reason as an HTTP response. */

@@ -11,11 +11,11 @@ import { createValidator } from '../attest/validator.ts';
 import { createTlsIdentity } from '../attested-tls/tls-identity.ts';
 import { recordCertificateRequest } from '../coordinator-flows.ts';
 import { connectMeshApi, connectUserApi } from '../rpc/client.ts';
-import type { Certifier, Standing } from './certifier.ts';
+import type { Certifier, TrustState } from './certifier.ts';
 import type { CoordinatorSource } from './coordinator-link.ts';
 import type { IssuedIdentity } from './identity-files.ts';
 
-export interface Asking extends CoordinatorSource {
+export interface RequestContext extends CoordinatorSource {
   readonly clock: Clock;
   /** The tree whose Flows view shows the requests. */
   readonly tree?: FlowSource | undefined;
@@ -42,8 +42,12 @@ function refusalIn(error: CodedError): string {
 }
 
 /** Converts the error of one attempt into a certificate error. */
-export function explained(error: unknown, whom: string, isAttested: boolean): CodedError {
-  const about = `The certificate request to ${whom} failed`;
+export function toCertificateError(
+  error: unknown,
+  address: string,
+  isAttested: boolean,
+): CodedError {
+  const about = `The certificate request to ${address} failed`;
   if (!(error instanceof CodedError))
     return certificateError('MESH_ERR_CERTIFICATE_UNAVAILABLE', `${about}: ${String(error)}`, {
       cause: error,
@@ -81,13 +85,13 @@ export function explained(error: unknown, whom: string, isAttested: boolean): Co
  * other addresses.
  */
 export async function askCoordinator(
-  asking: Asking,
+  context: RequestContext,
   facts: ProcessFacts,
   key: KeyObject,
   signal: AbortSignal,
   actors: readonly string[] = [],
 ): Promise<IssuedIdentity> {
-  const { keys, nodeKey, clock, tree: source = { snapshotOf: () => undefined } } = asking;
+  const { keys, nodeKey, clock, tree: source = { snapshotOf: () => undefined } } = context;
   const identity = createTlsIdentity(clock.now(), key);
   const issuer = createProcessIssuer(nodeKey, facts, clock);
   const validator = createValidator(
@@ -95,7 +99,7 @@ export async function askCoordinator(
     { clock },
   );
   const options = { identity, issuer, validator, clock, signal, timeoutMs: STEP_TIMEOUT_MS };
-  const addresses = await asking.addresses();
+  const addresses = await context.addresses();
   let last: CodedError | undefined;
   for (const [at, { host, port }] of [...addresses, ...addresses].entries()) {
     signal.throwIfAborted();
@@ -116,7 +120,7 @@ export async function askCoordinator(
       });
     } catch (error) {
       const found = isRefusedForClock(error) ? await clockFault({ ...options, host, port }) : null;
-      last = explained(found ?? error, `the Coordinator at ${host}:${port}`, isAttested);
+      last = toCertificateError(found ?? error, `the Coordinator at ${host}:${port}`, isAttested);
       if (codeOf(last) === 'MESH_ERR_CERTIFICATE_REFUSED') break;
     }
   }
@@ -163,13 +167,13 @@ async function newMeshCert(
   { meshApi }: Awaited<ReturnType<typeof connectMeshApi>>,
   signal: AbortSignal,
 ): Promise<IssuedIdentity> {
-  const answer = await meshApi.newMeshCert({}, { timeoutMs: STEP_TIMEOUT_MS, signal });
+  const response = await meshApi.newMeshCert({}, { timeoutMs: STEP_TIMEOUT_MS, signal });
   return {
-    chain: answer.certChain,
-    root: answer.rootCaCert,
-    meshAuthority: answer.meshCaCert,
-    otherRoots: answer.otherRootCaCerts,
-    secret: answer.workloadSecret,
+    chain: response.certChain,
+    root: response.rootCaCert,
+    meshAuthority: response.meshCaCert,
+    otherRoots: response.otherRootCaCerts,
+    secret: response.workloadSecret,
   };
 }
 
@@ -177,35 +181,35 @@ async function newMeshCert(
  * How long the standing is cached, because all certificates of a mesh check it at about the same
  * time.
  */
-const STANDING_KEPT_MS = 10_000;
+const TRUST_CACHE_MS = 10_000;
 
 /** Creates a `Certifier` that uses remote Coordinators. */
-export function certifierOf(asking: Asking): Certifier {
-  const { clock } = asking;
-  let kept: Promise<Standing | undefined> | undefined;
-  let keptUntilMs = 0;
+export function certifierOf(context: RequestContext): Certifier {
+  const { clock } = context;
+  let cached: Promise<TrustState | undefined> | undefined;
+  let cachedUntilMs = 0;
   return {
     isBuiltIn: false,
-    ask: (...question) => askCoordinator(asking, ...question),
-    standing: () => {
-      if (kept === undefined || clock.now() >= keptUntilMs) {
-        kept = askStanding(asking).catch(() => undefined); // For example, there are no addresses.
-        keptUntilMs = clock.now() + STANDING_KEPT_MS;
+    ask: (...args) => askCoordinator(context, ...args),
+    trust: () => {
+      if (cached === undefined || clock.now() >= cachedUntilMs) {
+        cached = fetchTrust(context).catch(() => undefined); // For example, there are no addresses.
+        cachedUntilMs = clock.now() + TRUST_CACHE_MS;
       }
-      return kept;
+      return cached;
     },
   };
 }
 
 /** Needs no attestation, because the answer can only trigger an early renewal. */
-async function askStanding({ addresses, clock }: Asking): Promise<Standing | undefined> {
+async function fetchTrust({ addresses, clock }: RequestContext): Promise<TrustState | undefined> {
   const timeoutMs = STEP_TIMEOUT_MS;
   for (const { host, port } of await addresses())
     try {
       await using client = await connectUserApi({ host, port, clock, timeoutMs });
       const { trustDomain, roots } = await client.userApi.getStatus({}, { timeoutMs });
-      const ends = roots.map((one) => ({ ...one, trustedUntil: one.trustedUntil || null }));
-      if (trustDomain !== '') return { trustDomain, roots: ends };
+      const trustedRoots = roots.map((one) => ({ ...one, trustedUntil: one.trustedUntil || null }));
+      if (trustDomain !== '') return { trustDomain, roots: trustedRoots };
     } catch {
       // Try the next address. Renewal by age continues in any case.
     }

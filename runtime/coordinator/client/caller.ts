@@ -54,7 +54,7 @@ async function otherEnd(client: Socket) {
   return undefined;
 }
 
-function holds(pid: number, inode: string): boolean {
+function hasSocket(pid: number, inode: string): boolean {
   const left = new Set([inode]);
   dropOwned(pid, left);
   return left.size === 0;
@@ -84,7 +84,7 @@ export function createCallerFinder({ fabric, commands, homeId }: CallerOptions) 
     const running = records.flatMap(({ app, instance, process: leader }) =>
       leader && confirm(leader) ? [{ app, instance, leader }] : [],
     );
-    const direct = running.find(({ leader }) => holds(leader.pid, end.inode));
+    const direct = running.find(({ leader }) => hasSocket(leader.pid, end.inode));
     if (direct !== undefined) return direct.app;
     // A command has no instance record, so its processes are identified only by their token.
     for (const { app, instance, token } of commands.running)
@@ -95,11 +95,12 @@ export function createCallerFinder({ fabric, commands, homeId }: CallerOptions) 
       });
     for (const [pid, { instance, startTicks }] of known)
       if (readStat(pid)?.startTicks !== startTicks) known.delete(pid);
-      else if (holds(pid, end.inode)) return running.find((one) => one.instance === instance)?.app;
+      else if (hasSocket(pid, end.inode))
+        return running.find((one) => one.instance === instance)?.app;
     // Concurrent calls share one scan of all processes.
     const members = await Promise.all(running.map(({ leader }) => membersOf(leader, null)));
     for (const [at, { app, instance }] of running.entries()) {
-      const member = members[at]?.find(({ pid }) => holds(pid, end.inode));
+      const member = members[at]?.find(({ pid }) => hasSocket(pid, end.inode));
       if (member === undefined) continue;
       if (known.size < KNOWN_MAX)
         known.set(member.pid, { instance, startTicks: member.startTicks });

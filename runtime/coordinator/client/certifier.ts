@@ -5,7 +5,7 @@ import type { RootEntry } from '../coordinator-view.ts';
 import type { IssuedIdentity } from './identity-files.ts';
 
 /** The trust domain and roots that a current certificate must match. */
-export interface Standing {
+export interface TrustState {
   readonly trustDomain: string;
   /**
    * The trusted roots, starting with the one that issues. Empty if the Coordinator is an older
@@ -25,5 +25,5 @@ export interface Certifier {
     actors?: readonly string[],
   ): Promise<IssuedIdentity>;
   /** Resolves with undefined if no Coordinator responds. Never rejects. */
-  standing(): Promise<Standing | undefined>;
+  trust(): Promise<TrustState | undefined>;
 }

@@ -32,9 +32,9 @@ const VERSIONS_MAX = 256;
 
 interface Running {
   readonly command: Command;
-  readonly over: AbortController;
+  readonly ended: AbortController;
   /** Resolves once no more files will be written for the command. */
-  keeping: Promise<void>;
+  renewing: Promise<void>;
 }
 
 export class CommandCertificates implements NonNullable<Certificates['commands']> {
@@ -51,32 +51,32 @@ export class CommandCertificates implements NonNullable<Certificates['commands']
     return [...this.#running.values()].map(({ command }) => command);
   }
 
-  async lend(command: Command, signal: AbortSignal): Promise<Readonly<Record<string, string>>> {
-    const running: Running = { command, over: new AbortController(), keeping: Promise.resolve() };
+  async provide(command: Command, signal: AbortSignal): Promise<Readonly<Record<string, string>>> {
+    const running: Running = { command, ended: new AbortController(), renewing: Promise.resolve() };
     this.#running.set(command.instance, running);
     const first = await this.#write(command, undefined, signal);
-    running.keeping = this.#keep(command, first, running.over.signal);
+    running.renewing = this.#renew(command, first, running.ended.signal);
     return environmentOf(this.#options.certificates.folderOf({ kind: 'instance', ...command }));
   }
 
-  async takeBack(instance: string): Promise<void> {
+  async release(instance: string): Promise<void> {
     const running = this.#running.get(instance);
     this.#running.delete(instance);
-    running?.over.abort();
-    await running?.keeping;
+    running?.ended.abort();
+    await running?.renewing;
   }
 
   /** Renews the files, because a job may outlive its certificate. */
-  async #keep(command: Command, first: Borrowed, over: AbortSignal): Promise<void> {
+  async #renew(command: Command, first: Borrowed, ended: AbortSignal): Promise<void> {
     const { clock, warn } = this.#options;
     for (let last = first, isFailing = false; ;) {
-      await pause(clock, OUTDATED_MS, over);
-      if (over.aborted) return;
+      await pause(clock, OUTDATED_MS, ended);
+      if (ended.aborted) return;
       try {
-        last = await this.#write(command, last, over);
+        last = await this.#write(command, last, ended);
         isFailing = false;
       } catch (error) {
-        if (!isFailing && !over.aborted)
+        if (!isFailing && !ended.aborted)
           warn(`renewing the certificate of ${command.instance}`, error);
         isFailing = true;
       }

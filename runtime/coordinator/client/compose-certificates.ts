@@ -19,7 +19,7 @@ import { ONLY_MACHINE } from '../../../machines/workload/plan.ts';
 import type { ChildSpec, Logger } from '../../../supervisor/index.ts';
 import { homeIdOf } from '../../system/home.ts';
 import { BuiltInCoordinator, type BuiltInOptions } from '../built-in/built-in.ts';
-import { hasOwnCoordinator } from '../built-in/wanted.ts';
+import { hasOwnCoordinator } from '../built-in/has-own-coordinator.ts';
 import type { CoordinatorParts } from '../compose-coordinator.ts';
 import type { MeshCoordinator } from '../mesh-coordinator.ts';
 import { AddressTls, type AddressTlsOptions } from './address-tls.ts';
@@ -31,7 +31,7 @@ import {
   signerOf,
 } from './coordinator-certificates.ts';
 import { sourceOf, sourceOfOwn, type CoordinatorLink } from './coordinator-link.ts';
-import { noteIssued } from './issued.fs.ts';
+import { recordIssued } from './issued.fs.ts';
 import { MeshTls, type ServedCertificate } from './mesh-tls.ts';
 
 /** The certificates of the instances and the edge, and the edge's mutual TLS client. */
@@ -106,18 +106,27 @@ async function plannedIn(fabric: Fabric, repo: MeshIdentitiesOptions['repo']) {
 }
 
 /** Records an issued certificate in the log and in the list of certificates. */
-const issuedNoter =
-  ({ paths, machine = ONLY_MACHINE, logger, warn }: MeshIdentitiesOptions) =>
-  async (subject: CertificateSubject, held: HeldCertificate): Promise<void> => {
-    const { serialNumber, spiffeId, roots: [root = ''] = [] } = held;
+const issuedRecorder =
+  ({ paths, machine: server = ONLY_MACHINE, logger, warn }: MeshIdentitiesOptions) =>
+  async (subject: CertificateSubject, installed: HeldCertificate): Promise<void> => {
+    const { serialNumber, spiffeId, roots: [root = ''] = [] } = installed;
     const { app, instance } = subject.kind === 'edge' ? { app: null, instance: 'edge' } : subject;
-    const issuedAt = new Date(held.issuedAtMs).toISOString();
-    const notAfter = new Date(held.notAfterMs).toISOString();
+    const issuedAt = new Date(installed.issuedAtMs).toISOString();
+    const notAfter = new Date(installed.notAfterMs).toISOString();
     const holder = app === null ? 'the edge' : `${app}, instance ${instance}`;
-    const message = `certificate ${serialNumber} issued to ${holder} on ${machine}, until ${notAfter}`;
+    const message = `certificate ${serialNumber} issued to ${holder} on ${server}, until ${notAfter}`;
     logger?.({ level: app === null ? 'debug' : 'info', message });
-    const issued = { serialNumber, app, instance, machine, spiffeId, root, issuedAt, notAfter };
-    await noteIssued(paths.home, issued).catch((error: unknown) => {
+    const issued = {
+      serialNumber,
+      app,
+      instance,
+      machine: server,
+      spiffeId,
+      root,
+      issuedAt,
+      notAfter,
+    };
+    await recordIssued(paths.home, issued).catch((error: unknown) => {
       warn(`adding ${serialNumber} to the list of certificates`, error);
     });
   };
@@ -136,8 +145,8 @@ export async function composeCertificates(
   const certificates = createCertificates({
     ...options,
     certifier,
-    onEdge: (pem, spiffeId) => tls.hold(pem, spiffeId),
-    onIssued: issuedNoter(options),
+    onEdge: (pem, spiffeId) => tls.setIdentity(pem, spiffeId),
+    onIssued: issuedRecorder(options),
   });
   const commands = new CommandCertificates({ certificates, clock, warn });
   const logic = createCertificateLogic({ certificates, clock, warn });

@@ -39,14 +39,14 @@ export interface CertificatesOptions {
   /** Called whenever the edge gets a new certificate. */
   readonly onEdge: (pem: IdentityPem, spiffeId: string) => void;
   /** Called for each certificate that is installed. Never rejects. */
-  readonly onIssued: (subject: CertificateSubject, held: HeldCertificate) => Promise<void>;
+  readonly onIssued: (subject: CertificateSubject, installed: HeldCertificate) => Promise<void>;
 }
 
 /**
  * The maximum number of concurrent requests. Certificates issued together are renewed together, and
  * must not overload the Coordinator.
  */
-const ASKING_MAX = 8;
+const CONCURRENT_REQUESTS_MAX = 8;
 
 /** Inside an instance's directory. The edge's is inside the state directory. */
 const IDENTITY_FOLDER = 'identity';
@@ -67,7 +67,7 @@ export interface MeshCertificates extends Certificates {
    * generate one. Rejects like `obtain`.
    */
   borrow(
-    wish: {
+    request: {
       readonly app: string;
       readonly digest: string;
       readonly use: 'address' | 'commands';
@@ -80,8 +80,8 @@ export interface MeshCertificates extends Certificates {
 /** Implements the `Certificates` port with a Coordinator and the file system. */
 export function createCertificates(options: CertificatesOptions): MeshCertificates {
   const { certifier, paths, repo, clock, onEdge, onIssued } = options;
-  const semaphore = new Semaphore(ASKING_MAX);
-  const writing = new Writing();
+  const semaphore = new Semaphore(CONCURRENT_REQUESTS_MAX);
+  const pendingWrites = new PendingWrites();
   const folderOf = (subject: CertificateSubject): string =>
     subject.kind === 'edge'
       ? join(paths.home, EDGE_FOLDER, IDENTITY_FOLDER)
@@ -101,7 +101,7 @@ export function createCertificates(options: CertificatesOptions): MeshCertificat
       if (found !== null && subject.kind === 'edge') onEdge(found.pem, found.held.spiffeId);
       return found?.held ?? null;
     },
-    obtain: (subject, signal) => writing.add(folderOf(subject), obtain(subject, signal)),
+    obtain: (subject, signal) => pendingWrites.add(folderOf(subject), obtain(subject, signal)),
     rehearse: async (version, signal) => {
       const instance = `${version.app}-trial`;
       const facts = await factsOf({ kind: 'instance', node: '', instance, ...version });
@@ -123,18 +123,18 @@ export function createCertificates(options: CertificatesOptions): MeshCertificat
       } as const;
       const key = given ?? (await newKey());
       const issued = await certifier.ask(await factsOf(subject), key, signal);
-      const held = checkIssued(issued, key, clock.now());
-      await onIssued(subject, held);
-      return { held, issued, key };
+      const installed = checkIssued(issued, key, clock.now());
+      await onIssued(subject, installed);
+      return { held: installed, issued, key };
     },
     isOutdated: async ({ spiffeId, roots }) => {
-      const now = await certifier.standing();
+      const now = await certifier.trust();
       if (now === undefined) return false;
       const serials = now.roots.map(({ serialNumber }) => serialNumber);
       const hasOtherRoots = serials.length > 0 && serials.join() !== roots?.join();
       return hasOtherRoots || trustDomainOf(spiffeId) !== now.trustDomain;
     },
-    settled: (subject) => writing.settled(folderOf(subject)),
+    settled: (subject) => pendingWrites.settled(folderOf(subject)),
     environment: async (subject) => environmentOf(folderOf(subject)),
   };
   async function obtain(subject: CertificateSubject, signal: AbortSignal) {
@@ -150,11 +150,11 @@ export function createCertificates(options: CertificatesOptions): MeshCertificat
       () => certifier.ask(facts, own.key, signal, [actor]),
       signal,
     );
-    const held = { ...checkIssued(issued, own.key, clock.now()), isRenewed: !own.isNew };
+    const installed = { ...checkIssued(issued, own.key, clock.now()), isRenewed: !own.isNew };
     const pem = await writeIdentity(folder, issued, own, signal);
-    if (subject.kind === 'edge') onEdge(pem, held.spiffeId);
-    await onIssued(subject, held);
-    return held;
+    if (subject.kind === 'edge') onEdge(pem, installed.spiffeId);
+    await onIssued(subject, installed);
+    return installed;
   }
 }
 
@@ -163,7 +163,7 @@ export const signerOf = ({ public_key: key }: { readonly public_key: string }): 
   keyId(Buffer.from(key, 'base64'));
 
 /** Tracks the pending writes to each directory. */
-class Writing {
+class PendingWrites {
   readonly #folders = new Map<string, Promise<unknown>>();
 
   add<Value>(folder: string, work: Promise<Value>): Promise<Value> {
@@ -191,7 +191,7 @@ export class Semaphore {
 
   /** Runs `work` when a slot is free. Rejects with the signal's reason if it aborts first. */
   async run<Value>(work: () => Promise<Value>, signal: AbortSignal): Promise<Value> {
-    await this.#turn(signal);
+    await this.#acquire(signal);
     try {
       return await work();
     } finally {
@@ -201,7 +201,7 @@ export class Semaphore {
     }
   }
 
-  #turn(signal: AbortSignal): Promise<void> {
+  #acquire(signal: AbortSignal): Promise<void> {
     signal.throwIfAborted();
     if (this.#free > 0) {
       this.#free--;

@@ -110,15 +110,15 @@ export async function readIdentity(
     const { spiffeId, serialNumber, notAfterMs } = verified;
     const isRenewed = mtimeMs - (await stat(join(folder, FILES.key))).mtimeMs > RENEWAL_MS_MIN;
     const own = { spiffeId, serialNumber, notAfterMs, issuedAtMs: Math.floor(issuedAtMs) };
-    const held = { ...own, ...aboveOf({ chain, root, otherRoots }), isRenewed };
-    return { held, pem };
+    const installed = { ...own, ...issuersOf({ chain, root, otherRoots }), isRenewed };
+    return { held: installed, pem };
   } catch {
     // An invalid or expired certificate is simply replaced.
     return null;
   }
 }
 
-function aboveOf({
+function issuersOf({
   chain,
   root,
   otherRoots = [],
@@ -162,7 +162,7 @@ export function checkIssued(
     if (!new X509Certificate(chain[0] ?? Buffer.of()).checkPrivateKey(key))
       throw new TypeError('the certificate is for a different key');
     const { spiffeId, serialNumber, notAfterMs } = leaf;
-    return { spiffeId, serialNumber, notAfterMs, issuedAtMs: nowMs, ...aboveOf(issued) };
+    return { spiffeId, serialNumber, notAfterMs, issuedAtMs: nowMs, ...issuersOf(issued) };
   } catch (cause) {
     const found = errorMessage(cause);
     throw certificateError(
@@ -246,12 +246,12 @@ function replace(path: string, content: string | Uint8Array, user: number | null
  * exists.
  */
 export function environmentOf(folder: string): Readonly<Record<string, string>> {
-  const isThere = (name: string): boolean => existsSync(join(folder, name));
-  if (!isThere(FILES.certificate)) return {};
+  const exists = (name: string): boolean => existsSync(join(folder, name));
+  if (!exists(FILES.certificate)) return {};
   return {
     MESH_CERT_FILE: join(folder, FILES.certificate),
     MESH_KEY_FILE: join(folder, FILES.key),
     MESH_CA_FILE: join(folder, FILES.authorities),
-    ...(isThere(FILES.secret) && { MESH_WORKLOAD_SECRET_FILE: join(folder, FILES.secret) }),
+    ...(exists(FILES.secret) && { MESH_WORKLOAD_SECRET_FILE: join(folder, FILES.secret) }),
   };
 }

@@ -33,7 +33,7 @@ const FILE_BYTES_MAX = 1024 * 1024;
 
 const fileOf = (home: string): string => join(home, 'issued', 'certificates.jsonl');
 
-export async function noteIssued(home: string, issued: IssuedCertificate): Promise<void> {
+export async function recordIssued(home: string, issued: IssuedCertificate): Promise<void> {
   const path = fileOf(home);
   await mkdir(dirname(path), { recursive: true, mode: 0o700 });
   // Start with a newline, in case the previous line was truncated.

@@ -42,12 +42,12 @@ export interface ServedCertificate {
   readonly notAfterMs: number;
 }
 
-const LOOK_TIMEOUT_MS = 5_000;
+const INSPECT_TIMEOUT_MS = 5_000;
 
 export class MeshTls implements UpstreamTls {
   readonly #clock: Pick<Clock, 'now'>;
   /** For each socket, when the first of the two certificates expires. */
-  readonly #ends = new WeakMap<Socket, number>();
+  readonly #expiries = new WeakMap<Socket, number>();
   #identity: Identity | undefined;
 
   constructor(clock: Pick<Clock, 'now'>) {
@@ -55,7 +55,7 @@ export class MeshTls implements UpstreamTls {
   }
 
   /** Switches to a new certificate. Open connections keep the old one. */
-  hold({ key, certificates, authorities }: IdentityPem, spiffeId: string): void {
+  setIdentity({ key, certificates, authorities }: IdentityPem, spiffeId: string): void {
     const context = createSecureContext({
       key,
       cert: certificates,
@@ -92,12 +92,12 @@ export class MeshTls implements UpstreamTls {
         resumed?.notAfterMs ?? Date.parse(socket.getPeerCertificate().valid_to),
       );
     return socket
-      .once('secureConnect', () => this.#ends.set(socket, notAfterMs()))
+      .once('secureConnect', () => this.#expiries.set(socket, notAfterMs()))
       .on('session', (ticket) => sessions.set(target, { ticket, notAfterMs: notAfterMs() }));
   }
 
   /** Returns the unverified certificate served on a local port, or undefined if there is none. */
-  look(port: number): Promise<ServedCertificate | undefined> {
+  inspect(port: number): Promise<ServedCertificate | undefined> {
     const secureContext = this.#identity?.context;
     const socket = connect({
       host: '127.0.0.1',
@@ -107,7 +107,7 @@ export class MeshTls implements UpstreamTls {
       ...(secureContext && { secureContext }),
     });
     return new Promise((resolve) => {
-      socket.setTimeout(LOOK_TIMEOUT_MS, () => socket.destroy());
+      socket.setTimeout(INSPECT_TIMEOUT_MS, () => socket.destroy());
       socket.on('error', () => resolve(undefined)).on('close', () => resolve(undefined));
       socket.once('secureConnect', () => {
         const shown = socket.getPeerX509Certificate();
@@ -122,8 +122,8 @@ export class MeshTls implements UpstreamTls {
     });
   }
 
-  mayKeep(socket: Socket): boolean {
-    return this.#clock.now() < (this.#ends.get(socket) ?? 0);
+  canReuse(socket: Socket): boolean {
+    return this.#clock.now() < (this.#expiries.get(socket) ?? 0);
   }
 }
 

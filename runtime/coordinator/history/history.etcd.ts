@@ -36,8 +36,8 @@ export interface EtcdHistoryOptions {
 const RETRIES_MAX = 5;
 const RETRY_MS = 200;
 
-const textOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64');
-const bytesOf = ({ value }: EtcdRecord): Uint8Array =>
+const encodeBase64 = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64');
+const decodeBase64 = ({ value }: EtcdRecord): Uint8Array =>
   Uint8Array.from(Buffer.from(value, 'base64'));
 
 /**
@@ -61,18 +61,18 @@ class EtcdHistory implements History {
 
   async put(kind: ContentKind, bytes: Uint8Array): Promise<Digest> {
     const digest = digestOf(kind, bytes);
-    await this.#write({ key: `content/${kind}/${digest}`, value: textOf(bytes) });
+    await this.#write({ key: `content/${kind}/${digest}`, value: encodeBase64(bytes) });
     return digest;
   }
 
   async get(kind: ContentKind, digest: Digest): Promise<Uint8Array> {
     const found = await this.#find(`content/${kind}/${digest}`);
-    return checkedContent(kind, digest, found && bytesOf(found));
+    return checkedContent(kind, digest, found && decodeBase64(found));
   }
 
   async latest(): Promise<LatestRecord | null> {
     const found = await this.#find('latest');
-    return found === undefined ? null : decodeLatest(bytesOf(found));
+    return found === undefined ? null : decodeLatest(decodeBase64(found));
   }
 
   async compareAndSwap(
@@ -80,11 +80,11 @@ class EtcdHistory implements History {
     next: LatestRecord,
   ): Promise<SwapResult> {
     const key = `${this.#prefix}/latest`;
-    const write = [{ key, value: textOf(encodeLatest(next)) }];
+    const write = [{ key, value: encodeBase64(encodeLatest(next)) }];
     try {
       for (;;) {
         const record = await this.#find('latest');
-        const { isExpected, found } = compareLatest(expected, record && bytesOf(record));
+        const { isExpected, found } = compareLatest(expected, record && decodeBase64(record));
         if (!isExpected) return { type: 'mismatch', found };
         const unchanged = { [key]: record?.revision ?? 0 };
         const { isDone } = await this.#attempt(() => this.#etcd.transact({ unchanged, write }));
@@ -107,9 +107,9 @@ class EtcdHistory implements History {
     };
   }
 
-  async keepDelivery(id: Digest, bytes: Uint8Array): Promise<void> {
+  async saveDelivery(id: Digest, bytes: Uint8Array): Promise<void> {
     digestOf('deliveries', bytes);
-    await this.#write({ key: `deliveries/${id}`, value: textOf(bytes) });
+    await this.#write({ key: `deliveries/${id}`, value: encodeBase64(bytes) });
     const surplus = (await this.deliveries()).slice(DELIVERIES_MAX);
     await Promise.all(surplus.map((one) => this.dropDelivery(one.id)));
   }
@@ -119,7 +119,10 @@ class EtcdHistory implements History {
     const { records } = await this.#attempt(() => this.#etcd.read(from));
     return records
       .toSorted((a, b) => b.revision - a.revision)
-      .map((record) => ({ id: record.key.slice(from.length) as Digest, bytes: bytesOf(record) }));
+      .map((record) => ({
+        id: record.key.slice(from.length) as Digest,
+        bytes: decodeBase64(record),
+      }));
   }
 
   dropDelivery(id: Digest): Promise<void> {

@@ -104,7 +104,7 @@ export function createSqliteHistory({ path, clock }: SqliteHistoryOptions): Hist
       const row = use(() => database.statement(sql).get(kind, digest));
       return checkedContent(kind, digest, bytesOf(row?.['bytes']));
     },
-    keepDelivery: async (id, bytes) => {
+    saveDelivery: async (id, bytes) => {
       digestOf('deliveries', bytes);
       write(() => {
         run('INSERT OR REPLACE INTO delivery (id, bytes) VALUES (?, ?)', id, bytes);

@@ -66,7 +66,7 @@ export function createMemoryHistory(
       return { type: 'swapped' };
     },
     watch: (listener) => watchers.add(listener),
-    keepDelivery: async (id, bytes) => {
+    saveDelivery: async (id, bytes) => {
       digestOf('deliveries', bytes);
       const others = open().deliveries.filter((one) => one.id !== id);
       disk.deliveries = [{ id, bytes }, ...others].slice(0, DELIVERIES_MAX);
@@ -85,11 +85,11 @@ export function createMemoryHistory(
 
 /** An in-memory minimum generation. Like a file, it can outlive the Coordinator that raised it. */
 export function createMemoryMinimum(): MinimumGenerationStore {
-  let kept: MinimumGeneration | null = null;
+  let stored: MinimumGeneration | null = null;
   return {
-    read: async () => kept,
+    read: async () => stored,
     raise: async (minimum) => {
-      if (isRaised(kept, minimum)) kept = minimum;
+      if (isRaised(stored, minimum)) stored = minimum;
     },
   };
 }

@@ -41,8 +41,8 @@ export const createMinimumGenerationFile = (path: string): MinimumGenerationStor
   read: () => readMinimum(path),
   raise: async (minimum) => {
     const done = await withFileLock(path, LOCK_TIMEOUT_MS, async () => {
-      const kept = await readMinimum(path);
-      if (!isRaised(kept, minimum)) return;
+      const stored = await readMinimum(path);
+      if (!isRaised(stored, minimum)) return;
       const text = JSON.stringify(minimumSchema.parse(minimum));
       await writeFileAtomic(path, text, { mode: 0o600 });
     }).catch((cause: unknown) => {

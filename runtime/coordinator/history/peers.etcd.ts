@@ -3,7 +3,7 @@
  * `PREFIX/peers/NAME`, which expires with its lease. An announcement is only an address, so the
  * peer must still attest itself.
  */
-import { askable, type PeerFolder, type KnownPeer } from './peers.fs.ts';
+import { recoverySources, type PeerFolder, type KnownPeer } from './peers.fs.ts';
 import type { EtcdHistoryOptions } from './history.etcd.ts';
 
 /** The lease is renewed every two seconds. */
@@ -32,11 +32,11 @@ export function createEtcdPeers(
   };
   return {
     list,
-    peers: async () => askable(await list()),
+    peers: async () => recoverySources(await list()),
     addressOf: (peer) => known.get(peer) ?? local.addressOf(peer),
-    announce: async (said) => {
-      await local.announce(said);
-      const value = JSON.stringify({ name, ...said });
+    announce: async (announcement) => {
+      await local.announce(announcement);
+      const value = JSON.stringify({ name, ...announcement });
       if (lease !== undefined && !(await etcd.keepAlive(lease))) lease = undefined;
       if (lease !== undefined && value === written) return;
       lease ??= await etcd.grant(LEASE_SECONDS);

@@ -99,7 +99,7 @@ export function createPeerFolder(options: PeerFolderOptions): PeerFolder {
   };
   return {
     list,
-    peers: async () => askable(await list()),
+    peers: async () => recoverySources(await list()),
     addressOf: (peer) => {
       const address = known.get(peer);
       if (address !== undefined) return address;
@@ -162,7 +162,7 @@ async function sweep(folder: string, nowMs: number): Promise<void> {
 }
 
 /** Returns the names of the peers that can be asked for their state. */
-export const askable = (peers: readonly KnownPeer[]): string[] =>
+export const recoverySources = (peers: readonly KnownPeer[]): string[] =>
   peers
     .filter(({ isLive, state }) => isLive && (state === null || state === 'ready'))
     .map(({ name }) => name);

@@ -15,7 +15,7 @@ import { answererKeysOf, reportDataOf } from '../attested-tls/exchange.ts';
 import { transportError } from '../attested-tls/errors.ts';
 
 /** Evidence and the nonce that its issuer added. */
-interface EvidenceAnswer extends Evidence {
+interface EvidenceResponse extends Evidence {
   readonly nonce: Uint8Array;
 }
 
@@ -27,7 +27,7 @@ export type Answerer = (
   nonce: Uint8Array,
   signal: AbortSignal,
   accepted?: readonly string[],
-) => Promise<EvidenceAnswer>;
+) => Promise<EvidenceResponse>;
 
 /** Call this before HTTP/2 takes over the socket. */
 export function createAnswerer(
@@ -45,34 +45,37 @@ export function createAnswerer(
 }
 
 /** The client's side of one connection. */
-export interface EvidenceQuestion {
+export interface EvidenceChallenge {
   readonly nonce: Uint8Array;
   /**
    * Returns the identity that the answer proves. Rejects like `Validator.validate`, or with
    * MESH_ERR_TRANSPORT_NONCE.
    */
   appraise(
-    answer: EvidenceAnswer,
+    response: EvidenceResponse,
     validator: Validator,
     signal: AbortSignal,
   ): Promise<ProvenIdentity>;
 }
 
 /** Call this before HTTP/2 takes over the socket. `publicKey` is the server's key. */
-export function createEvidenceQuestion(socket: TLSSocket, publicKey: Uint8Array): EvidenceQuestion {
+export function createEvidenceChallenge(
+  socket: TLSSocket,
+  publicKey: Uint8Array,
+): EvidenceChallenge {
   const exported = answererKeysOf(socket);
   const nonce = randomBytes(NONCE_BYTES);
   return {
     nonce,
-    appraise: async (answer, validator, signal) => {
-      checkNonce(answer.nonce);
+    appraise: async (response, validator, signal) => {
+      checkNonce(response.nonce);
       const reportData = reportDataOf(exported, {
         role: 'answerer',
-        ownNonce: answer.nonce,
+        ownNonce: response.nonce,
         peerNonce: nonce,
         ownPublicKey: publicKey,
       });
-      return validator.validate(answer, reportData, signal);
+      return validator.validate(response, reportData, signal);
     },
   };
 }

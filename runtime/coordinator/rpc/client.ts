@@ -26,7 +26,7 @@ import { peerCertificateOf, peerPublicKeyOf, type AttestedPeer } from '../attest
 import { LISTENER_LIMITS, PLAIN_PROTOCOL } from '../attested-tls/limits.ts';
 import { tlsOptionsOf, type TlsIdentity } from '../attested-tls/tls-identity.ts';
 import { spiffeIdIn } from '../client/spiffe-id.ts';
-import { createEvidenceQuestion } from './answerer.ts';
+import { createEvidenceChallenge } from './answerer.ts';
 import { rpcError } from './errors.ts';
 import { MeshAPI, type RecoverResponse as RecoverMessage } from './generated/mesh-api.ts';
 import { UserAPI } from './generated/user-api.ts';
@@ -115,7 +115,7 @@ export async function connectMeshApi(options: AttestedConnectOptions): Promise<M
 export async function connectUserApi(options: UserApiConnectOptions): Promise<UserApiClient> {
   const socket = await plainSocket(options);
   const certificate = peerCertificateOf(socket) ?? Buffer.of();
-  const question = createEvidenceQuestion(socket, peerPublicKeyOf(socket));
+  const challenge = createEvidenceChallenge(socket, peerPublicKeyOf(socket));
   const { transport, ...connection } = openSession(socket);
   const userApi = callsOf(UserAPI, transport);
   return {
@@ -123,12 +123,12 @@ export async function connectUserApi(options: UserApiConnectOptions): Promise<Us
     certificate,
     userApi,
     attest: async (validator, limits = {}) => {
-      const { nonce } = question;
+      const { nonce } = challenge;
       const types = [...(validator.accepts ?? [])];
       const { type, evidence, nonce: own } = await userApi.getEvidence({ nonce, types }, limits);
-      const answer = { type, bytes: evidence, nonce: own };
+      const response = { type, bytes: evidence, nonce: own };
       const { signal = new AbortController().signal } = limits;
-      return question.appraise(answer, validator, signal);
+      return challenge.appraise(response, validator, signal);
     },
   };
 }

@@ -36,7 +36,7 @@ interface RpcPeer {
   /** The SubjectPublicKeyInfo of the caller's TLS key, if it presented one. */
   readonly publicKey?: Uint8Array;
   /** Issues evidence for this connection. */
-  readonly answer?: Answerer;
+  readonly answerer?: Answerer;
 }
 
 /** The context of one call. */
@@ -184,9 +184,9 @@ function createRequestListener(
     writeMaxBytes: limits.messageBytesMax,
   });
   const { meshApi, userApi, clock, onRefused } = options;
-  const within = { clock, limits, onRefused };
-  router.service(MeshAPI, implement(MeshAPI, meshApi, attestedPeerOf, within));
-  router.service(UserAPI, implement(UserAPI, { ...userApi, getEvidence }, peerOf, within));
+  const scope = { clock, limits, onRefused };
+  router.service(MeshAPI, implement(MeshAPI, meshApi, attestedPeerOf, scope));
+  router.service(UserAPI, implement(UserAPI, { ...userApi, getEvidence }, peerOf, scope));
   const handlers = new Map(router.handlers.map((one) => [one.requestPath, one]));
   const memory = new RequestMemory(limits.readingBytesMax);
   return (request, response) => {
@@ -212,7 +212,7 @@ function createRequestListener(
       memory,
     );
     handle({ ...call, body: guarded })
-      .then((answer) => universalResponseToNodeResponse(answer, response))
+      .then((result) => universalResponseToNodeResponse(result, response))
       .catch((error: unknown) => {
         // The client disconnected or reset the stream, so no response can be sent.
         options.onRefused?.(request.url.slice(1), error);
@@ -223,15 +223,15 @@ function createRequestListener(
 
 const getEvidence: Handlers<typeof UserAPI, RpcPeer>['getEvidence'] = async (
   { nonce, types },
-  { peer: { answer }, signal },
+  { peer: { answerer }, signal },
 ) => {
-  if (answer === undefined)
+  if (answerer === undefined)
     throw rpcError('MESH_ERR_RPC_UNATTESTED', 'This server does not issue evidence.');
-  const { type, bytes, nonce: own } = await answer(nonce, signal, types);
+  const { type, bytes, nonce: own } = await answerer(nonce, signal, types);
   return { type, evidence: new Uint8Array(bytes), nonce: new Uint8Array(own) };
 };
 
-interface Within {
+interface CallScope {
   readonly clock: Clock;
   readonly limits: RpcLimits;
   readonly onRefused: RpcServerOptions['onRefused'];
@@ -241,16 +241,16 @@ function implement<Service extends DescService, Peer>(
   service: Service,
   handlers: Handlers<Service, Peer>,
   peerOf: (context: HandlerContext) => Peer,
-  within: Within,
+  scope: CallScope,
 ): ServiceImpl<Service> {
   const implementation = service.methods.map((method: DescMethod) => {
     const handle = handlers[method.localName as keyof typeof handlers];
     const serve = async (request: never, context: HandlerContext) => {
       try {
         const peer = peerOf(context);
-        return await withDeadline(context, within, (signal) => handle(request, { peer, signal }));
+        return await withDeadline(context, scope, (signal) => handle(request, { peer, signal }));
       } catch (error) {
-        within.onRefused?.(`${service.typeName}/${method.name}`, error);
+        scope.onRefused?.(`${service.typeName}/${method.name}`, error);
         throw toStatus(error);
       }
     };
@@ -263,7 +263,7 @@ function implement<Service extends DescService, Peer>(
 /** Applies the server's deadline, even if the client set none. */
 async function withDeadline<Answer>(
   { signal }: HandlerContext,
-  { clock, limits }: Within,
+  { clock, limits }: CallScope,
   work: (signal: AbortSignal) => Promise<Answer>,
 ): Promise<Answer> {
   const { promise: late, reject } = Promise.withResolvers<never>();
@@ -303,7 +303,7 @@ const PREFIX_BYTES = 5;
 /** Tracks the total size of the requests being read on all connections. */
 export class RequestMemory {
   readonly #bytesMax: number;
-  #held = 0;
+  #reservedBytes = 0;
 
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax;
@@ -311,13 +311,13 @@ export class RequestMemory {
 
   /** Reserves `bytes`. Returns false if that would exceed the limit. */
   take(bytes: number): boolean {
-    if (this.#held + bytes > this.#bytesMax) return false;
-    this.#held += bytes;
+    if (this.#reservedBytes + bytes > this.#bytesMax) return false;
+    this.#reservedBytes += bytes;
     return true;
   }
 
   free(bytes: number): void {
-    this.#held -= bytes;
+    this.#reservedBytes -= bytes;
   }
 }
 
@@ -332,10 +332,10 @@ export async function* guardedBody(
   memory: RequestMemory,
 ): AsyncIterable<Uint8Array> {
   const pieces: Uint8Array[] = [];
-  let held = 0;
+  let reservedBytes = 0;
   try {
     for await (const piece of body) {
-      if (held + piece.length > bytesMax + PREFIX_BYTES)
+      if (reservedBytes + piece.length > bytesMax + PREFIX_BYTES)
         throw tooLarge(`it is larger than ${bytesMax} bytes`);
       if (!memory.take(piece.length))
         throw toStatus(
@@ -343,7 +343,7 @@ export async function* guardedBody(
             hint: 'Try again.',
           }),
         );
-      held += piece.length;
+      reservedBytes += piece.length;
       pieces.push(piece);
     }
     const whole = Buffer.concat(pieces);
@@ -351,7 +351,7 @@ export async function* guardedBody(
       throw tooLarge(`it is malformed or has more than ${fieldsMax} fields`);
     yield whole;
   } finally {
-    memory.free(held);
+    memory.free(reservedBytes);
   }
 }
 

@@ -4,7 +4,7 @@ import { inspect, isDeepStrictEqual } from 'node:util';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { MeshManifest } from '../../../machines/coordinator/mesh-manifest.schema.ts';
 import { shortDigest } from '../../../machines/kernel/ids.ts';
-import { allowing, manifestText } from '../../coordinator/manifest-template.ts';
+import { withWorkload, manifestText } from '../../coordinator/manifest-template.ts';
 import type { UserApiClient } from '../../coordinator/rpc/client.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
 import { note, warn } from '../deploy-context.ts';
@@ -71,7 +71,7 @@ export function allowChange(
     );
   let removed: string[] = [];
   const change: Change = (before) => {
-    const after = allowing(before, workload, keep);
+    const after = withWorkload(before, workload, keep);
     removed = Object.entries(before.policies)
       .filter(([digest]) => after && !Object.hasOwn(after.policies, digest))
       .map(([digest, { name }]) => `${name} ${shortDigest(digest)}`);

@@ -20,7 +20,7 @@ const EVENT_AGE_MAX_MS = 60 * 60_000;
 const LOOP_REPEAT_MS = 60 * 60_000;
 const DIGEST_SHOWN = 12;
 
-/** The crash-looping app and node pairs, keyed by `placeOf`. */
+/** The crash-looping app and node pairs, keyed by `slotGroupOf`. */
 export type Looping = ReadonlySet<string>;
 
 /** Returns an app's announcements and the nodes on which it is now crash-looping. */
@@ -34,16 +34,16 @@ export function announcementsOf(
     .filter(({ endedAtMs }) => endedAtMs !== null && endedAtMs >= fromMs)
     .toReversed()
     .flatMap((deployment) => announcementOfDeployment(deployment, view));
-  const places = Map.groupBy(view.reports, placeOf);
-  const loops = [...places.values()].flatMap(
+  const groups = Map.groupBy(view.reports, slotGroupOf);
+  const loops = [...groups.values()].flatMap(
     (reports) => reports.find(({ state }) => state === 'crash_looping') ?? [],
   );
-  const recovered = [...places].flatMap(([place, reports]) =>
-    looping.has(place) && reports.every(({ state }) => state === 'serving')
+  const recovered = [...groups].flatMap(([group, reports]) =>
+    looping.has(group) && reports.every(({ state }) => state === 'serving')
       ? reports.slice(0, 1)
       : [],
   );
-  const recoveredPlaces = new Set(recovered.map(placeOf));
+  const recoveredGroups = new Set(recovered.map(slotGroupOf));
   return {
     announcements: [
       ...ended,
@@ -52,14 +52,14 @@ export function announcementsOf(
     ],
     // Between restarts an app is neither looping nor serving, so keep its previous status.
     looping: new Set([
-      ...[...looping].filter((place) => places.has(place) && !recoveredPlaces.has(place)),
-      ...loops.map(placeOf),
+      ...[...looping].filter((group) => groups.has(group) && !recoveredGroups.has(group)),
+      ...loops.map(slotGroupOf),
     ]),
   };
 }
 
 /** An open incident, as listed by `mesh notify ls`. */
-export interface NoticedTrouble {
+export interface OpenIncident {
   readonly kind: string;
   readonly app: string | null;
   readonly machine: string | null;
@@ -72,15 +72,15 @@ export interface NoticedTrouble {
  * Announcements for the start and end of a failed job or lost server. A job incident's own text is
  * not used, because it contains the job's output.
  */
-export function announcementsOfTrouble({ kind, app, machine, text, since }: NoticedTrouble) {
-  const key = `${kind} ${app} ${machine} ${since} ${kind === 'machine' ? text : ''}`;
-  const job = `the job ${app}${machine === null ? '' : ` on ${machine}`}`;
+export function announcementsOfIncident({ kind, app, machine: server, text, since }: OpenIncident) {
+  const key = `${kind} ${app} ${server} ${since} ${kind === 'machine' ? text : ''}`;
+  const job = `the job ${app}${server === null ? '' : ` on ${server}`}`;
   if (kind === 'job') return { key, text: `${job} has failed`, end: `${job} is no longer failing` };
   return kind === 'machine' ? { key, text, end: `resolved: ${text}` } : undefined;
 }
 
 /** Slots of one app on one node usually fail for the same reason, so they share an announcement. */
-const placeOf = ({ app, node }: SlotReport): string => `${app}/${node}`;
+const slotGroupOf = ({ app, node: agent }: SlotReport): string => `${app}/${agent}`;
 
 function announcementOfDeployment(deployment: Deployment, view: AppView): Announcement[] {
   const { app, version, digest, generation, outcome, reason, endedAtMs } = deployment;
@@ -101,16 +101,16 @@ function announcementOfDeployment(deployment: Deployment, view: AppView): Announ
 }
 
 function announcementOfLoop(report: SlotReport, nowMs: number): Announcement {
-  const { app, node, reason, restarts } = report;
+  const { app, node: agent, reason, restarts } = report;
   const hour = Math.floor(nowMs / LOOP_REPEAT_MS);
   const why = reason === null ? '' : `: ${reason.code}`;
   return {
-    key: `loop ${placeOf(report)} ${hour}`,
-    text: `${app} is in a crash loop on ${node}, restarted ${restarts} times${why}`,
+    key: `loop ${slotGroupOf(report)} ${hour}`,
+    text: `${app} is in a crash loop on ${agent}, restarted ${restarts} times${why}`,
   };
 }
 
 const announcementOfRecovery = (report: SlotReport, nowMs: number): Announcement => ({
-  key: `recovery ${placeOf(report)} ${nowMs}`,
+  key: `recovery ${slotGroupOf(report)} ${nowMs}`,
   text: `${report.app} has recovered from its crash loop on ${report.node}`,
 });

@@ -9,10 +9,10 @@ import type { ChildSpec } from '../../../supervisor/index.ts';
 import type { PeerApi } from '../peer/peer-control.ts';
 import {
   announcementsOf,
-  announcementsOfTrouble,
+  announcementsOfIncident,
   type Announcement,
   type Looping,
-  type NoticedTrouble,
+  type OpenIncident,
 } from './announcements.ts';
 
 export interface AnnouncerParts {
@@ -23,7 +23,7 @@ export interface AnnouncerParts {
   readonly clock: Clock;
   /** Events before this time are not announced. Default: now. */
   readonly sinceMs?: number;
-  readonly troubles?: () => Promise<readonly NoticedTrouble[]>;
+  readonly incidents?: () => Promise<readonly OpenIncident[]>;
   /** Reports announcements that could not be posted. */
   readonly warn: (what: string, error: unknown) => void;
 }
@@ -34,7 +34,7 @@ export const BURST_MAX = 10;
 export const POST_PERIOD_MS = 60_000;
 
 /** Matches how often alerts check for incidents. */
-export const TROUBLES_EVERY_MS = 5_000;
+export const INCIDENTS_EVERY_MS = 5_000;
 /** The number of announced keys cached in memory. */
 const ANNOUNCED_MAX = 10_000;
 
@@ -52,7 +52,7 @@ class Announcer {
   /** The announcement to post when each open incident is resolved, by key. */
   #resolutions = new Map<string, string>();
   readonly #sinceMs: number;
-  #troublesDueAtMs: number;
+  #incidentsDueAtMs: number;
   #tokens = BURST_MAX;
   #filledAtMs: number;
   /** Announcements dropped by the rate limit since the last post. */
@@ -61,7 +61,7 @@ class Announcer {
   constructor(parts: AnnouncerParts) {
     this.#parts = parts;
     this.#filledAtMs = parts.clock.monotonicNow();
-    this.#troublesDueAtMs = this.#filledAtMs + TROUBLES_EVERY_MS;
+    this.#incidentsDueAtMs = this.#filledAtMs + INCIDENTS_EVERY_MS;
     this.#sinceMs = parts.sinceMs ?? parts.clock.now();
   }
 
@@ -97,7 +97,7 @@ class Announcer {
 
   /** Posts new announcements. Resolves to the delay until incidents should be read again. */
   async run(signal: AbortSignal): Promise<number> {
-    const { clock, troubles, warn } = this.#parts;
+    const { clock, incidents, warn } = this.#parts;
     for (const [app, view] of this.#waiting) {
       if (signal.aborted) break;
       this.#waiting.delete(app);
@@ -105,11 +105,11 @@ class Announcer {
         warn(`posting announcements for ${app}`, error),
       );
     }
-    if (clock.monotonicNow() >= this.#troublesDueAtMs) {
-      await this.#announceIncidents((await troubles?.()) ?? [], signal);
-      this.#troublesDueAtMs = clock.monotonicNow() + TROUBLES_EVERY_MS;
+    if (clock.monotonicNow() >= this.#incidentsDueAtMs) {
+      await this.#announceIncidents((await incidents?.()) ?? [], signal);
+      this.#incidentsDueAtMs = clock.monotonicNow() + INCIDENTS_EVERY_MS;
     }
-    return Math.max(0, this.#troublesDueAtMs - clock.monotonicNow());
+    return Math.max(0, this.#incidentsDueAtMs - clock.monotonicNow());
   }
 
   async #publish(app: string, view: AppView, signal: AbortSignal): Promise<void> {
@@ -124,13 +124,10 @@ class Announcer {
     await this.#announce(announcements, signal);
   }
 
-  async #announceIncidents(
-    troubles: readonly NoticedTrouble[],
-    signal: AbortSignal,
-  ): Promise<void> {
-    const open = troubles.flatMap((trouble) => {
-      const news = announcementsOfTrouble(trouble);
-      return news ? [{ ...news, isNew: Date.parse(trouble.since) >= this.#sinceMs }] : [];
+  async #announceIncidents(incidents: readonly OpenIncident[], signal: AbortSignal): Promise<void> {
+    const open = incidents.flatMap((incident) => {
+      const texts = announcementsOfIncident(incident);
+      return texts ? [{ ...texts, isNew: Date.parse(incident.since) >= this.#sinceMs }] : [];
     });
     const before = this.#resolutions;
     this.#resolutions = new Map(open.map(({ key, end }) => [key, end]));
@@ -184,7 +181,7 @@ export function announcerSpec(parts: AnnouncerParts): ChildSpec {
   const announcer = new Announcer(parts);
   return periodic(parts.clock, {
     id: 'announcer',
-    everyMs: TROUBLES_EVERY_MS,
+    everyMs: INCIDENTS_EVERY_MS,
     run: (signal) => announcer.run(signal),
     watch: (trigger) => announcer.watch(trigger),
   });

@@ -91,14 +91,14 @@ export const connectPeer = (socket: string): RunningPeer => connectSocket(socket
 
 /** A contact name in any script. Some scripts need joiner characters. */
 export const PEER_NAME = /^[\p{L}\p{N}][\p{L}\p{M}\p{N}\p{Join_Control} ._'’-]{0,62}$/u;
-const WHO_CHARS_MAX = 128;
+const NAME_OR_ID_CHARS_MAX = 128;
 const ID_CHARS_MAX = 256;
 const SEARCH_CHARS_MAX = 1_000;
 /** Timeout for a query or a single-transaction change. */
 const TIMEOUT_MS = 30_000;
 
 type Z = typeof zod;
-const who = (z: Z) => z.string().max(WHO_CHARS_MAX);
+const nameOrId = (z: Z) => z.string().max(NAME_OR_ID_CHARS_MAX);
 /** A feed row number. Rows stay far below the safe integer limit. */
 const row = (z: Z) => z.int().min(0);
 const filtered = (z: Z) => z.strictObject({ after: row(z), isContact: z.boolean().optional() });
@@ -106,7 +106,7 @@ const message = (z: Z) => ({
   id: z.string().min(1).max(ID_CHARS_MAX).exactOptional(),
   text: z.string().max(BODY_BYTES_MAX),
   ttlSeconds: z.int().min(1).max(TTL_SECONDS_MAX).exactOptional(),
-  replyTo: who(z).exactOptional(),
+  replyTo: nameOrId(z).exactOptional(),
   isKept: z.boolean().exactOptional(),
 });
 
@@ -129,7 +129,7 @@ export const PEER_API: SocketApi<RunningPeer> = {
     addPeer: operation('add', {
       input: (z) =>
         z.strictObject({
-          publicKey: who(z),
+          publicKey: nameOrId(z),
           name: z
             .string()
             .regex(PEER_NAME, 'must be at most 63 letters, digits, spaces, dots or hyphens')
@@ -138,32 +138,35 @@ export const PEER_API: SocketApi<RunningPeer> = {
     }),
     removePeer: operation('remove', {
       takes: ['who'],
-      input: (z) => z.strictObject({ who: who(z) }),
+      input: (z) => z.strictObject({ who: nameOrId(z) }),
     }),
     rotateKey: operation('rotate', { takes: [] }),
     replacePeer: operation('replace', {
-      input: (z) => z.strictObject({ who: who(z), publicKey: who(z) }),
+      input: (z) => z.strictObject({ who: nameOrId(z), publicKey: nameOrId(z) }),
     }),
     post: operation('post', { input: (z) => z.strictObject(message(z)) }),
     send: operation('send', {
       input: (z) =>
         z.strictObject({
           ...message(z),
-          to: who(z).exactOptional(),
-          group: who(z).exactOptional(),
+          to: nameOrId(z).exactOptional(),
+          group: nameOrId(z).exactOptional(),
         }),
     }),
-    reply: operation('reply', { input: (z) => z.strictObject({ ...message(z), id: who(z) }) }),
-    keep: operation('keep', { input: (z) => z.strictObject({ id: who(z), isKept: z.boolean() }) }),
+    reply: operation('reply', { input: (z) => z.strictObject({ ...message(z), id: nameOrId(z) }) }),
+    keep: operation('keep', {
+      input: (z) => z.strictObject({ id: nameOrId(z), isKept: z.boolean() }),
+    }),
     setRule: operation('rule', {
-      input: (z) => z.strictObject({ who: who(z), rule: z.enum(['muted', 'blocked']).nullable() }),
+      input: (z) =>
+        z.strictObject({ who: nameOrId(z), rule: z.enum(['muted', 'blocked']).nullable() }),
     }),
     group: operation('group', {
       input: (z) =>
         z.strictObject({
-          name: who(z),
+          name: nameOrId(z),
           change: z.enum(['create', 'invite', 'join', 'rotate', 'leave']),
-          peer: who(z).exactOptional(),
+          peer: nameOrId(z).exactOptional(),
         }),
     }),
     markRead: operation('read', {
@@ -172,7 +175,7 @@ export const PEER_API: SocketApi<RunningPeer> = {
     }),
     resend: operation('resend', {
       takes: ['id'],
-      input: (z) => z.strictObject({ id: who(z) }),
+      input: (z) => z.strictObject({ id: nameOrId(z) }),
     }),
     messages: operation('messages', {
       input: (z) =>
@@ -181,9 +184,9 @@ export const PEER_API: SocketApi<RunningPeer> = {
           limit: z.int().min(1).max(MESSAGES_MAX).exactOptional(),
           isUnread: z.boolean().exactOptional(),
           search: z.string().max(SEARCH_CHARS_MAX).exactOptional(),
-          from: who(z).exactOptional(),
+          from: nameOrId(z).exactOptional(),
           kind: z.enum(['public', 'direct', 'group']).exactOptional(),
-          group: who(z).exactOptional(),
+          group: nameOrId(z).exactOptional(),
         }),
     }),
     feed: operation('feed', {
@@ -199,11 +202,11 @@ export const PEER_API: SocketApi<RunningPeer> = {
     }),
     sync: operation('sync', {
       timeoutMs: null,
-      input: (z) => z.strictObject({ peer: who(z).exactOptional() }),
+      input: (z) => z.strictObject({ peer: nameOrId(z).exactOptional() }),
     }),
     syncNow: operation('syncNow', {
       timeoutMs: null,
-      input: (z) => z.strictObject({ peer: who(z).exactOptional() }),
+      input: (z) => z.strictObject({ peer: nameOrId(z).exactOptional() }),
     }),
   },
 };

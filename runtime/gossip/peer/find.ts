@@ -1,59 +1,65 @@
 /** Looks up peers, authors and messages by name, ID prefix or search. */
 import { existsSync } from 'node:fs';
-import { setImmediate as turn } from 'node:timers/promises';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { FeedItem, PeerRecord, PeerStore } from '../../../actors/gossip/ports/peer-store.ts';
 import { peerError } from '../errors.ts';
-import type { PeopleStore } from '../store/people.ts';
+import type { UserDataStore } from '../store/user-data.ts';
 import { groupsIn, readGroup } from './groups.ts';
 import type { MessageQuery } from './peer-control.ts';
-import { keysFor, textLine, textOf, type RowParts } from './rows.ts';
+import { keysFor, textLine, decodeText, type RowParts } from './rows.ts';
 
 /** An ID prefix needs at least six digits. */
 const PREFIX = /^[0-9a-f]{6,64}$/;
 
 /** Finds a contact. Rejects with MESH_ERR_PEER_UNKNOWN. */
-export async function findPeer(store: Pick<PeerStore, 'peers'>, who: string): Promise<PeerRecord> {
+export async function findPeer(
+  store: Pick<PeerStore, 'peers'>,
+  nameOrId: string,
+): Promise<PeerRecord> {
   const all = await store.peers();
-  const meant = matching(all, who);
-  const [only] = meant;
-  if (only !== undefined && meant.length === 1) return only;
-  throw unknown(who, `among ${all.length} contacts`, meant.length);
+  const matches = matching(all, nameOrId);
+  const [only] = matches;
+  if (only !== undefined && matches.length === 1) return only;
+  throw unknown(nameOrId, `among ${all.length} contacts`, matches.length);
 }
 
 /**
  * Like `findPeer`, but also finds blocked peers by name and any author whose key is known. A former
  * ID resolves to the current one.
  */
-export async function findAuthor(store: PeerStore & PeopleStore, who: string): Promise<string> {
-  const [added, ...more] = matching(await store.peers(), who);
+export async function findAuthor(
+  store: PeerStore & UserDataStore,
+  nameOrId: string,
+): Promise<string> {
+  const [added, ...more] = matching(await store.peers(), nameOrId);
   if (added !== undefined && more.length === 0) return added.peerId;
-  const blocked = (await store.rules()).findLast(({ name }) => name === who.normalize('NFC'));
+  const blocked = (await store.rules()).findLast(({ name }) => name === nameOrId.normalize('NFC'));
   if (added === undefined && blocked !== undefined) return presentId(store, blocked.peerId);
-  const authors = PREFIX.test(who) ? await store.findAuthors(who, 2) : [];
+  const authors = PREFIX.test(nameOrId) ? await store.findAuthors(nameOrId, 2) : [];
   const [only] = authors;
   if (only !== undefined && authors.length === 1) return presentId(store, only);
-  throw unknown(who, 'among all authors', authors.length);
+  throw unknown(nameOrId, 'among all authors', authors.length);
 }
 
-const presentId = async (store: PeopleStore, id: string): Promise<string> =>
+const presentId = async (store: UserDataStore, id: string): Promise<string> =>
   (await store.successors()).find(({ formerId }) => formerId === id)?.peerId ?? id;
 
-function matching(all: readonly PeerRecord[], who: string): readonly PeerRecord[] {
-  const said = who.normalize('NFC');
-  const exact = all.filter(({ peerId, name }) => peerId === said || name === said);
-  return exact.length === 0 && PREFIX.test(said)
-    ? all.filter(({ peerId }) => peerId.startsWith(said))
+function matching(all: readonly PeerRecord[], nameOrId: string): readonly PeerRecord[] {
+  const normalized = nameOrId.normalize('NFC');
+  const exact = all.filter(({ peerId, name }) => peerId === normalized || name === normalized);
+  return exact.length === 0 && PREFIX.test(normalized)
+    ? all.filter(({ peerId }) => peerId.startsWith(normalized))
     : exact;
 }
 
-function unknown(who: string, where: string, count: number): Error {
+function unknown(nameOrId: string, where: string, count: number): Error {
   const found = count === 0 ? 'none' : 'several';
-  const what = `Looking for the peer ${who.slice(0, 80)} ${where}: found ${found}.`;
+  const what = `Looking for the peer ${nameOrId.slice(0, 80)} ${where}: found ${found}.`;
   return peerError('MESH_ERR_PEER_UNKNOWN', what);
 }
 
 /** Finds a message by ID prefix. Rejects with MESH_ERR_PEER_MESSAGE_UNKNOWN. */
-export async function findMessage(store: PeopleStore, id: string): Promise<FeedItem> {
+export async function findMessage(store: UserDataStore, id: string): Promise<FeedItem> {
   const items = PREFIX.test(id) ? await store.findMessages(id, 2) : [];
   const [only] = items;
   if (only !== undefined && items.length === 1) return only;
@@ -87,13 +93,13 @@ export async function findMessages(
   // Once a mesh announces publicly, hide the notes that it wrote to itself earlier.
   const withoutNotes = async (items: readonly FeedItem[]): Promise<readonly FeedItem[]> =>
     items.filter(({ envelope: { header } }) => header.sender_id !== header.recipient_id);
-  const meantAmong = isSearch(query) ? await filterOf(parts, query) : withoutNotes;
+  const matchesAmong = isSearch(query) ? await filterOf(parts, query) : withoutNotes;
   const size = isSearch(query) ? MESSAGES_MAX : Math.max(count, MESSAGES_DEFAULT);
   const found: FeedItem[] = [];
-  for (let from: number | undefined; found.length < count; await turn()) {
+  for (let from: number | undefined; found.length < count; await nextTurn()) {
     const items = await page(size, from);
-    const meant = await meantAmong(items);
-    found.push(...(after === undefined ? meant.toReversed() : meant));
+    const matches = await matchesAmong(items);
+    found.push(...(after === undefined ? matches.toReversed() : matches));
     if (items.length < size) break;
     from = items.at(after === undefined ? 0 : -1)?.row;
   }
@@ -117,7 +123,7 @@ async function filterOf(parts: RowParts, { search = '', from, group }: MessageQu
     if (words.length === 0 && group === undefined) return fitting;
     const keys = await keysFor(store, fitting);
     return fitting.filter(({ envelope }) => {
-      const opened = textOf(envelope, keys, { own, groups });
+      const opened = decodeText(envelope, keys, { own, groups });
       const text = folded(textLine(opened.text) ?? '');
       const isInGroup = group === undefined || opened.group !== null;
       return isInGroup && words.every((word) => text.includes(word));
@@ -126,9 +132,9 @@ async function filterOf(parts: RowParts, { search = '', from, group }: MessageQu
 }
 
 /** An author's current and former IDs. */
-async function idsOf({ store, own }: RowParts, who: string): Promise<readonly string[]> {
-  if (who === 'me') return own.keys.map(({ id }) => id);
-  const id = await findAuthor(store, who);
+async function idsOf({ store, own }: RowParts, nameOrId: string): Promise<readonly string[]> {
+  if (nameOrId === 'me') return own.keys.map(({ id }) => id);
+  const id = await findAuthor(store, nameOrId);
   const former = (await store.successors()).filter(({ peerId }) => peerId === id);
   return [id, ...former.map(({ formerId }) => formerId)];
 }

@@ -6,7 +6,7 @@ import { hash } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { sendReceipts } from '../../../actors/gossip/inbox.actor.ts';
-import { EVERYBODY, type Envelope } from '../../../machines/gossip/envelope.ts';
+import { BROADCAST, type Envelope } from '../../../machines/gossip/envelope.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { peerIdOf } from '../envelope-crypto.ts';
 import { peerError } from '../errors.ts';
@@ -28,7 +28,7 @@ import {
   type Group,
 } from './groups.ts';
 import type { GroupRequest, PeerApi } from './peer-control.ts';
-import { namesIn, rowsOf, textOf, type RowParts } from './rows.ts';
+import { namesIn, rowsOf, decodeText, type RowParts } from './rows.ts';
 
 /** A member is asked for a group's key, and is answered, at most once in this time. */
 const ASK_EVERY_MS = 24 * 60 * 60_000;
@@ -41,7 +41,7 @@ export const memberId = (publicKey: string): string => peerIdOf(Buffer.from(publ
 export type SendDirect = (peerId: string, text: string) => Promise<unknown>;
 
 /** Sends a direct message to every member, including those whose key is not stored yet. */
-export async function tellMembers(
+export async function notifyMembers(
   { store }: RowParts,
   { members }: Pick<Group, 'members'>,
   text: string,
@@ -56,11 +56,11 @@ export async function tellMembers(
 /** Rejects with MESH_ERR_PEER_GROUP, MESH_ERR_PEER_UNKNOWN or MESH_ERR_SEALED_GROUP_KEY. */
 export async function changeGroup(
   parts: RowParts,
-  { name: said, change, peer = '' }: GroupRequest,
+  { name: givenName, change, peer = '' }: GroupRequest,
   send: SendDirect,
 ): Promise<GroupView> {
   const { paths, store } = parts;
-  const name = nameOf(said);
+  const name = nameOf(givenName);
   const share = async (group: Group, to: readonly string[], isLeaving = false): Promise<void> => {
     const [key] = group.keys;
     const sharedKey = key === undefined || isLeaving ? null : Buffer.from(key).toString('hex');
@@ -69,7 +69,7 @@ export async function changeGroup(
       key: sharedKey,
       members: isLeaving ? [] : [...group.members],
     });
-    await tellMembers(parts, { members: to }, text, send);
+    await notifyMembers(parts, { members: to }, text, send);
   };
   const save = async (group: Group): Promise<Group> => {
     await writeGroup(paths.groups, group);
@@ -142,7 +142,7 @@ async function invitationOf({ store, own }: RowParts, envelope: Envelope) {
   const { sender_id: sender } = envelope.header;
   if (own.isOwn(sender)) return undefined;
   const keys = await store.keysOf([sender]);
-  const invitation = invitationIn(textOf(envelope, keys, { own, groups: [] }).text);
+  const invitation = invitationIn(decodeText(envelope, keys, { own, groups: [] }).text);
   const from = keys[sender];
   return invitation && from !== undefined ? { from, invitation } : undefined;
 }
@@ -208,7 +208,7 @@ export function followGroups(
     const day = Math.floor(parts.clock.now() / ASK_EVERY_MS);
     return api.send({ to, text, id: hash('sha256', `${to} ${day} ${text}`) });
   };
-  const look = async (): Promise<void> => {
+  const scan = async (): Promise<void> => {
     isWaiting = false;
     if (from === undefined) await findMembers(parts);
     from ??= await store.mark('groups');
@@ -233,7 +233,7 @@ export function followGroups(
   const wake = (): void => {
     if (isWaiting) return;
     isWaiting = true;
-    work = work.then(look).catch(onError);
+    work = work.then(scan).catch(onError);
   };
   const unlisten = store.onFeed(wake);
   wake();
@@ -268,7 +268,7 @@ async function findMembers(parts: RowParts): Promise<void> {
 /** False for a group message whose key this peer lacks. */
 export const isReadable = ({ own, paths }: RowParts, envelope: Envelope, only?: Group): boolean =>
   envelope.header.kind !== 'group' ||
-  textOf(envelope, {}, { own, groups: only ? [only] : groupsIn(paths.groups) }).group !== null;
+  decodeText(envelope, {}, { own, groups: only ? [only] : groupsIn(paths.groups) }).group !== null;
 
 /** Confirms the messages that waited for these keys, and gives them new rows, so that readers see them. */
 async function confirmReadable(parts: RowParts, group: Group): Promise<void> {
@@ -295,13 +295,14 @@ async function askForKeys(parts: RowParts, { header }: Envelope, send: SendDirec
 /** Returns the key of an invitation to a group that this peer has not joined. */
 async function applyUpdate(parts: RowParts, envelope: Envelope, send: SendDirect) {
   const { own, paths } = parts;
-  const told = await invitationOf(parts, envelope);
-  const group = told && groupsIn(paths.groups).find(({ name }) => name === told.invitation.name);
-  const next = group && updated(group, told.from, own.publicKey, told.invitation);
-  if (!told || !group || !next) return group ? null : told?.invitation.key;
-  if (told.invitation.key === null && told.invitation.members.length > 1) {
+  const received = await invitationOf(parts, envelope);
+  const group =
+    received && groupsIn(paths.groups).find(({ name }) => name === received.invitation.name);
+  const next = group && updated(group, received.from, own.publicKey, received.invitation);
+  if (!received || !group || !next) return group ? null : received?.invitation.key;
+  if (received.invitation.key === null && received.invitation.members.length > 1) {
     const [name, key] = [group.name, Buffer.from(group.keys[0] ?? []).toString('hex')];
-    await send(memberId(told.from), invitationText({ name, key, members: [...group.members] }));
+    await send(memberId(received.from), invitationText({ name, key, members: [...group.members] }));
     return null;
   }
   const added = next.members.filter((member) => !group.members.includes(member));
@@ -326,8 +327,8 @@ async function sendSince(
   const { store, own } = parts;
   for await (const { envelope } of sealedMessages(parts, 'group')) {
     const { sender_id: sender, recipient_id: to, created_at: atMs } = envelope.header;
-    if (!own.isOwn(sender) || to !== EVERYBODY || atMs < sinceMs) continue;
-    if (textOf(envelope, {}, { own, groups: [group] }).group !== null)
+    if (!own.isOwn(sender) || to !== BROADCAST || atMs < sinceMs) continue;
+    if (decodeText(envelope, {}, { own, groups: [group] }).group !== null)
       await store.addOutgoing(envelope, members.map(memberId));
   }
 }

@@ -17,11 +17,11 @@ import { writeFileAtomic } from '../../system/durable.ts';
 import { peerError } from '../errors.ts';
 import type { PeerPaths } from './peer-home.ts';
 
-const LIFE_MS = TTL_SECONDS_MAX * 1_000;
+const LIFETIME_MS = TTL_SECONDS_MAX * 1_000;
 const TOKEN_BYTES = 16;
 const ID_CHARS = 12;
-const LINE_BEGINS = 'peer1-';
-const ANSWER = /^\{"mesh":"contact\/1","token":"([\w-]{22})"\}$/;
+const LINE_PREFIX = 'peer1-';
+const ACCEPTANCE = /^\{"mesh":"contact\/1","token":"([\w-]{22})"\}$/;
 
 const urls = z.array(z.string().max(512)).min(1).max(8);
 const lineSchema = z.object({
@@ -37,7 +37,7 @@ export type PeerInvitation = z.output<typeof lineSchema>;
 
 const fileOf = (paths: PeerPaths, token: string): string =>
   join(paths.invited, hash('sha256', token));
-const hasEnded = (file: string): boolean => statSync(file).mtimeMs + LIFE_MS < Date.now();
+const hasEnded = (file: string): boolean => statSync(file).mtimeMs + LIFETIME_MS < Date.now();
 
 export interface OpenInvitation {
   /** The first digits of the token's hash. */
@@ -56,7 +56,7 @@ const openFiles = ({ invited }: PeerPaths): string[] =>
 const describe = (file: string): OpenInvitation => ({
   id: basename(file).slice(0, ID_CHARS),
   name: readFileSync(file, 'utf8'),
-  expiresAt: new Date(statSync(file).mtimeMs + LIFE_MS).toISOString(),
+  expiresAt: new Date(statSync(file).mtimeMs + LIFETIME_MS).toISOString(),
 });
 
 /** Lists the invitations that can still be accepted, oldest first. */
@@ -66,10 +66,10 @@ export const openInvitations = (paths: PeerPaths): OpenInvitation[] =>
     .toSorted((a, b) => a.expiresAt.localeCompare(b.expiresAt));
 
 /** Revokes the open invitations with this guest name or ID, and returns them. */
-export const revokeInvitations = (paths: PeerPaths, who: string): OpenInvitation[] =>
+export const revokeInvitations = (paths: PeerPaths, nameOrId: string): OpenInvitation[] =>
   openFiles(paths).flatMap((file) => {
     const one = describe(file);
-    if (one.id !== who && one.name !== who.normalize('NFC')) return [];
+    if (one.id !== nameOrId && one.name !== nameOrId.normalize('NFC')) return [];
     rmSync(file, { force: true });
     return one;
   });
@@ -91,10 +91,10 @@ export async function invite(
 /** Until its token is saved, an invitation adds no contact. */
 export function newInvitation(from: Omit<PeerInvitation, 'token' | 'endsAtMs'>) {
   const token = randomBytes(TOKEN_BYTES).toString('base64url');
-  const invitation: PeerInvitation = { ...from, token, endsAtMs: Date.now() + LIFE_MS };
+  const invitation: PeerInvitation = { ...from, token, endsAtMs: Date.now() + LIFETIME_MS };
   return {
     token,
-    line: LINE_BEGINS + Buffer.from(JSON.stringify(invitation)).toString('base64url'),
+    line: LINE_PREFIX + Buffer.from(JSON.stringify(invitation)).toString('base64url'),
   };
 }
 
@@ -102,11 +102,11 @@ export function newInvitation(from: Omit<PeerInvitation, 'token' | 'endsAtMs'>) 
  * Parses an invitation, ignoring whitespace because email clients wrap long lines. Throws
  * MESH_ERR_PEER_INVITATION.
  */
-export function readInvitation(said: string): PeerInvitation {
-  const line = said.replace(/^\s*mesh peer join/, '').replace(/\s/g, '');
-  const text = Buffer.from(line.slice(LINE_BEGINS.length), 'base64url').toString();
+export function readInvitation(input: string): PeerInvitation {
+  const line = input.replace(/^\s*mesh peer join/, '').replace(/\s/g, '');
+  const text = Buffer.from(line.slice(LINE_PREFIX.length), 'base64url').toString();
   const { data } = lineSchema.safeParse(jsonIn(text));
-  if (!line.startsWith(LINE_BEGINS) || data === undefined)
+  if (!line.startsWith(LINE_PREFIX) || data === undefined)
     throw peerError(
       'MESH_ERR_PEER_INVITATION',
       'That is not a complete invitation from `mesh peer invite`.',
@@ -120,13 +120,14 @@ export function readInvitation(said: string): PeerInvitation {
 }
 
 /** The direct message by which a guest accepts. */
-export const answerText = (token: string): string => JSON.stringify({ mesh: 'contact/1', token });
+export const acceptanceText = (token: string): string =>
+  JSON.stringify({ mesh: 'contact/1', token });
 
-export const isAnswer = (text: string | null): boolean => ANSWER.test(text ?? '');
+export const isAcceptance = (text: string | null): boolean => ACCEPTANCE.test(text ?? '');
 
 /** The open invitation that a direct message accepts. */
 export function acceptedBy(paths: PeerPaths, text: string | null) {
-  const [, token] = ANSWER.exec(text ?? '') ?? [];
+  const [, token] = ACCEPTANCE.exec(text ?? '') ?? [];
   const file = token === undefined ? undefined : fileOf(paths, token);
   if (file === undefined || !existsSync(file) || hasEnded(file)) return undefined;
   return { guest: readFileSync(file, 'utf8'), close: () => rmSync(file, { force: true }) };
@@ -137,10 +138,10 @@ const relaySchema = z.object({
   /** The listen address, if the mesh in this state directory hosts the relay itself. */
   own: z.object({ host: z.string(), port: z.int() }).exactOptional(),
 });
-export type KeptRelay = z.output<typeof relaySchema>;
+export type SavedRelay = z.output<typeof relaySchema>;
 
 /** Reads the saved relays. Throws MESH_ERR_PEER_RELAY if the file is damaged. */
-export function keptRelay({ relay: path }: PeerPaths): KeptRelay | undefined {
+export function readSavedRelay({ relay: path }: PeerPaths): SavedRelay | undefined {
   if (!existsSync(path)) return undefined;
   const { data } = relaySchema.safeParse(jsonIn(readFileSync(path, 'utf8')));
   if (data !== undefined) return data;
@@ -149,5 +150,5 @@ export function keptRelay({ relay: path }: PeerPaths): KeptRelay | undefined {
   });
 }
 
-export const keepRelay = (paths: PeerPaths, relay: KeptRelay): Promise<void> =>
+export const saveRelay = (paths: PeerPaths, relay: SavedRelay): Promise<void> =>
   writeFileAtomic(paths.relay, `${JSON.stringify(relay)}\n`);

@@ -2,7 +2,7 @@
 import { hash } from 'node:crypto';
 import type { EnvelopeDraft } from '../../../actors/gossip/ports/envelopes.ts';
 import type { PeerRecord, PeerStore } from '../../../actors/gossip/ports/peer-store.ts';
-import { EVERYBODY } from '../../../machines/gossip/envelope.ts';
+import { BROADCAST } from '../../../machines/gossip/envelope.ts';
 import { BODY_BYTES_MAX, TTL_SECONDS_MAX } from '../../../machines/gossip/limits.ts';
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import { isAcceptableKey } from '../../system/ed25519.ts';
@@ -13,16 +13,16 @@ import type { PeerInfo, PeerView, RelayRow } from '../message-view.ts';
 import { positionBytes, type Position } from '../position.ts';
 import { SEALED_OVERHEAD_BYTES, sealDirect, sealGroup } from '../sealed.ts';
 import type { OwnKeys } from '../signer.ts';
-import type { PeopleStore } from '../store/people.ts';
+import type { UserDataStore } from '../store/user-data.ts';
 import { MESSAGES_MAX, findAuthor, findMessage, findMessages, findPeer } from './find.ts';
-import { changeGroup, groupRows, memberId, tellMembers, type SendDirect } from './group-api.ts';
+import { changeGroup, groupRows, memberId, notifyMembers, type SendDirect } from './group-api.ts';
 import { groupsIn, readGroup, invitationIn, invitationText } from './groups.ts';
 import type { PeerApi, PostRequest, SendRequest } from './peer-control.ts';
 import { ensureNextKey, useNextKey, type PeerPaths } from './peer-home.ts';
 import { namesIn, rowsOf, deliveryRow, peerRow } from './rows.ts';
 
 export interface PeerApiParts {
-  readonly store: PeerStore & PeopleStore;
+  readonly store: PeerStore & UserDataStore;
   readonly own: OwnKeys;
   readonly clock: Clock;
   readonly home: string;
@@ -44,13 +44,13 @@ export function createPeerApi(parts: PeerApiParts): PeerApi {
     info: () => infoOf(parts),
     peers: () => peersOf(parts),
     addPeer: (peer) => addPeer(parts, { ...peer, publicKey: pastedHex(peer.publicKey) }),
-    removePeer: async (who) => {
-      const record = await findPeer(store, who);
+    removePeer: async (nameOrId) => {
+      const record = await findPeer(store, nameOrId);
       await store.removePeer(record.peerId);
       return peerRow(record, stateOf(parts, record), null);
     },
-    setRule: async ({ who, rule }) => {
-      const peerId = await findAuthor(store, who);
+    setRule: async ({ who: nameOrId, rule }) => {
+      const peerId = await findAuthor(store, nameOrId);
       await store.setRule(peerId, rule);
       return { peerId };
     },
@@ -60,14 +60,17 @@ export function createPeerApi(parts: PeerApiParts): PeerApi {
       await (changing ??= changeOwnKey(parts, sendText).finally(() => (changing = undefined)));
       return { peerId: own.peerId, publicKey: own.publicKey };
     },
-    replacePeer: async ({ who, publicKey: pasted }) => {
+    replacePeer: async ({ who: nameOrId, publicKey: pasted }) => {
       const publicKey = pastedHex(pasted);
       checkPeerKey(parts, publicKey);
-      return rowOfPeer(parts, await replaceContactKey(parts, { who, publicKey }, sendText));
+      return rowOfPeer(
+        parts,
+        await replaceContactKey(parts, { who: nameOrId, publicKey }, sendText),
+      );
     },
     post: async (request) => {
       const body = bytesOf(request.text, BODY_BYTES_MAX);
-      const to = { kind: 'public', recipientId: EVERYBODY } as const;
+      const to = { kind: 'public', recipientId: BROADCAST } as const;
       return publish(parts, request, to, () => body, await contactsOf(store));
     },
     send,
@@ -111,12 +114,12 @@ async function peersOf(parts: PeerApiParts): Promise<PeerView[]> {
   const rules = new Map(ruled.map(({ peerId, rule }) => [peerId, rule]));
   const records = await store.peers();
   const others = ruled.filter((one) => !records.some(({ peerId }) => peerId === one.peerId));
-  return [...records, ...others.map((one) => ({ ...NEVER_ASKED, ...one }))].map((record) =>
+  return [...records, ...others.map((one) => ({ ...NEVER_QUERIED, ...one }))].map((record) =>
     peerRow(record, stateOf(parts, record), rules.get(record.peerId) ?? null),
   );
 }
 
-const NEVER_ASKED = {
+const NEVER_QUERIED = {
   queriedAtMs: null,
   completedAtMs: null,
   open: null,
@@ -149,11 +152,11 @@ async function sendSealed(
   if (peerId === undefined && group === undefined)
     throw peerError('MESH_ERR_PEER_MESSAGE', 'Cannot send the message: specify a peer or a group.');
   const otherKey = Buffer.from((await store.keysOf([peerId ?? '']))[peerId ?? ''] ?? '', 'hex');
-  const ends = () => ({ secretKey: own.secretKey, otherKey });
+  const directKeys = () => ({ secretKey: own.secretKey, otherKey });
   const seal = (at?: Position): Uint8Array =>
-    group ? sealGroup(text, group.key) : sealDirect(text, ends(), at && positionBytes(at));
+    group ? sealGroup(text, group.key) : sealDirect(text, directKeys(), at && positionBytes(at));
   const recipients = peerId === undefined ? (group?.members ?? []).map(memberId) : [peerId];
-  const to = { kind: group ? 'group' : 'direct', recipientId: peerId ?? EVERYBODY } as const;
+  const to = { kind: group ? 'group' : 'direct', recipientId: peerId ?? BROADCAST } as const;
   return publish(parts, request, to, seal, isNote ? [] : recipients);
 }
 
@@ -206,9 +209,9 @@ async function infoOf(parts: PeerApiParts): Promise<PeerInfo> {
 
 async function addPeer(
   parts: PeerApiParts,
-  { publicKey, name: said }: { readonly publicKey: string; readonly name?: string },
+  { publicKey, name: givenName }: { readonly publicKey: string; readonly name?: string },
 ): Promise<PeerView> {
-  const name = said?.normalize('NFC');
+  const name = givenName?.normalize('NFC');
   const { store } = parts;
   const peerId = checkPeerKey(parts, publicKey);
   const named = (await store.peers()).find((one) => one.name === name && one.peerId !== peerId);
@@ -270,7 +273,12 @@ async function changeOwnKey(parts: PeerApiParts, send: SendDirect): Promise<void
   const { publicKey, secretKey } = await ensureNextKey(paths);
   const members = [Buffer.from(publicKey).toString('hex')];
   for (const group of groupsIn(paths.groups))
-    await tellMembers(parts, group, invitationText({ name: group.name, key: null, members }), send);
+    await notifyMembers(
+      parts,
+      group,
+      invitationText({ name: group.name, key: null, members }),
+      send,
+    );
   own.renew(secretKey);
   const nowMs = clock.now();
   const sign = () => own.keyChange(former.peerId, nowMs);
@@ -284,11 +292,11 @@ async function changeOwnKey(parts: PeerApiParts, send: SendDirect): Promise<void
  */
 async function replaceContactKey(
   parts: PeerApiParts,
-  { who, publicKey }: { readonly who: string; readonly publicKey: string },
+  { who: nameOrId, publicKey }: { readonly who: string; readonly publicKey: string },
   send: SendDirect,
 ): Promise<string> {
   const { paths, store, clock } = parts;
-  const { peerId: formerId } = await findPeer(store, who);
+  const { peerId: formerId } = await findPeer(store, nameOrId);
   const peer = peerIdOf(Buffer.from(publicKey, 'hex'));
   if (peer === formerId) return peer;
   const { [formerId]: formerKey = '' } = await store.keysOf([formerId]);

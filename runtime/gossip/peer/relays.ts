@@ -75,7 +75,7 @@ function clientOf(options: Parameters<typeof createRelayClient>[0]): ClosableRel
  */
 export const postToFirst =
   (relays: readonly RelayWatch[]): RelayClient['post'] =>
-  async (mail, signal) => {
+  async (messages, signal) => {
     const results = new Map<Outgoing, PostResult>();
     const isUnreachable = (relay: RelayWatch): boolean => relay.row().state === 'unreachable';
     let failure: unknown;
@@ -83,12 +83,12 @@ export const postToFirst =
       ...relays.filter((one) => !isUnreachable(one)),
       ...relays.filter((one) => isUnreachable(one)),
     ]) {
-      const left = mail.filter((one) => !isSettled(results.get(one)));
+      const left = messages.filter((one) => !isSettled(results.get(one)));
       if (left.length === 0 || signal.aborted) break;
       try {
-        const answers = await relay.client.post(left, signal);
+        const responses = await relay.client.post(left, signal);
         for (const [at, one] of left.entries()) {
-          const result = answers[at];
+          const result = responses[at];
           if (result !== undefined) results.set(one, result);
         }
       } catch (error) {
@@ -97,7 +97,7 @@ export const postToFirst =
       }
     }
     if (results.size === 0 && failure !== undefined) throw failure;
-    return mail.flatMap((one) => results.get(one) ?? []);
+    return messages.flatMap((one) => results.get(one) ?? []);
   };
 
 /** Whether the result is final, so that trying another relay is pointless. */
@@ -124,7 +124,7 @@ export class RelayWatch {
     this.#client = client;
     this.#row = { url: withoutPasswords(url), state: 'unknown', since: null };
     this.client = {
-      post: (mail, signal) => this.#track(client.post(mail, signal)),
+      post: (messages, signal) => this.#track(client.post(messages, signal)),
       lease: (max, signal) => this.#lease(max, signal),
       ack: (leases, signal) => this.#track(client.ack(leases, signal)),
       onWake: (listener) => client.onWake(listener),
@@ -145,19 +145,19 @@ export class RelayWatch {
 
   async #lease(max: number, signal: AbortSignal): ReturnType<RelayClient['lease']> {
     const beganAtMs = this.#clock.monotonicNow();
-    let isOver = true;
+    let isDrained = true;
     try {
       const items = await this.#track(this.#client.lease(max, signal));
-      isOver = items.length === 0;
+      isDrained = items.length === 0;
       return items;
     } finally {
-      if (isOver) this.#drainedAtMs = beganAtMs;
+      if (isDrained) this.#drainedAtMs = beganAtMs;
     }
   }
 
-  async #track<Value>(answer: Promise<Value>): Promise<Value> {
+  async #track<Value>(call: Promise<Value>): Promise<Value> {
     try {
-      const value = await answer;
+      const value = await call;
       this.#note('reachable');
       return value;
     } catch (error) {
@@ -205,7 +205,8 @@ function openInboxes(
   // Reject an invalid address now instead of on first use.
   clientOf(leasedFrom);
   return {
-    post: (mail, signal) => postEach(mail, (sender, some) => clientOf(sender).post(some, signal)),
+    post: (messages, signal) =>
+      postEach(messages, (sender, some) => clientOf(sender).post(some, signal)),
     lease: async (max, signal) => {
       for (const [listener, { id }] of listeners) if (id !== newest()) listen(listener);
       for (const { id } of keys()) {
@@ -231,15 +232,15 @@ function openInboxes(
 
 /** Posts messages grouped by sender, and returns the results in the original order. */
 async function postEach(
-  mail: readonly Outgoing[],
+  messages: readonly Outgoing[],
   post: (sender: string, some: readonly Outgoing[]) => ReturnType<RelayClient['post']>,
 ): Promise<readonly PostResult[]> {
   const results = new Map<Outgoing, PostResult>();
-  const bySender = Map.groupBy(mail, ({ envelope }) => envelope.header.sender_id);
+  const bySender = Map.groupBy(messages, ({ envelope }) => envelope.header.sender_id);
   for (const [sender, some] of bySender)
     for (const [at, result] of (await post(sender, some)).entries()) {
       const one = some[at];
       if (one !== undefined) results.set(one, result);
     }
-  return mail.flatMap((one) => results.get(one) ?? []);
+  return messages.flatMap((one) => results.get(one) ?? []);
 }

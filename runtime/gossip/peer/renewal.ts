@@ -2,7 +2,7 @@
 import { signedAgain } from '../../../actors/gossip/expiry.actor.ts';
 import { memberId } from './group-api.ts';
 import { groupsIn, invitationIn } from './groups.ts';
-import { textOf, type RowParts } from './rows.ts';
+import { decodeText, type RowParts } from './rows.ts';
 
 /** Less than half of a message's life, so that the relay has a copy even if the author is often offline. */
 const KEY_CHANGE_EVERY_MS = 3 * 24 * 60 * 60_000;
@@ -11,7 +11,9 @@ const KEY_CHANGE_EVERY_MS = 3 * 24 * 60 * 60_000;
 export async function renew({ store, own, paths }: RowParts, nowMs: number): Promise<void> {
   for (const old of await store.lapsed(nowMs)) {
     const { message_id: id, recipient_id: to, sender_id: sender } = old.header;
-    const update = invitationIn(textOf(old, await store.keysOf([to]), { own, groups: [] }).text);
+    const update = invitationIn(
+      decodeText(old, await store.keysOf([to]), { own, groups: [] }).text,
+    );
     const signer = own.signerOf(sender);
     if (update === undefined || signer === undefined) continue;
     const group = groupsIn(paths.groups).find(({ name }) => name === update.name);

@@ -5,21 +5,21 @@ import type {
   PeerRecord,
   PeerStore,
 } from '../../../actors/gossip/ports/peer-store.ts';
-import { EVERYBODY, expiresAt, type Envelope } from '../../../machines/gossip/envelope.ts';
+import { BROADCAST, expiresAt, type Envelope } from '../../../machines/gossip/envelope.ts';
 import { gossipError } from '../../../machines/gossip/gossip-errors.ts';
 import { bodyOf } from '../envelope-crypto.ts';
 import type { DeliveryView, MessageView, PeerView } from '../message-view.ts';
 import { positionOf } from '../position.ts';
 import { openDirect, openGroup } from '../sealed.ts';
 import { newKeyIn, type OwnKeys } from '../signer.ts';
-import type { PeopleStore } from '../store/people.ts';
+import type { UserDataStore } from '../store/user-data.ts';
 import { invitationIn, groupsIn, type Group } from './groups.ts';
-import { isAnswer } from './invitations.ts';
+import { isAcceptance } from './invitations.ts';
 import type { PeerControl } from './peer-control.ts';
 import type { PeerPaths } from './peer-home.ts';
 
 /** The keys available for decrypting messages. */
-export interface Opener {
+export interface DecryptionKeys {
   readonly own: Pick<OwnKeys, 'peerId' | 'isOwn' | 'secretKeyOf'>;
   readonly groups: readonly Group[];
 }
@@ -32,14 +32,14 @@ const isoOrNull = (ms: number | null): string | null => (ms === null ? null : is
 const LATE_MS = 5 * 60_000;
 
 export interface RowParts {
-  readonly store: PeerStore & PeopleStore;
+  readonly store: PeerStore & UserDataStore;
   readonly paths: PeerPaths;
   readonly own: OwnKeys;
   readonly clock: { now(): number };
 }
 
 /** Characters quoted from the message being replied to. */
-const ANSWERED_CHARS = 80;
+const QUOTED_CHARS = 80;
 
 /** Builds message views, reading names, keys and replied-to messages once per batch. */
 export async function rowsOf(
@@ -47,27 +47,27 @@ export async function rowsOf(
   items: readonly FeedItem[],
 ): Promise<MessageView[]> {
   if (items.length === 0) return [];
-  const answeredItems = await answeredBy(store, items);
-  const all = [...items, ...answeredItems];
+  const quotedItems = await quotedBy(store, items);
+  const all = [...items, ...quotedItems];
   const hasGroups = all.some(({ envelope }) => envelope.header.kind === 'group');
-  const opener = { own, groups: hasGroups ? groupsIn(paths.groups) : [] };
+  const decryptionKeys = { own, groups: hasGroups ? groupsIn(paths.groups) : [] };
   const keys = await keysFor(store, all);
   const names = await namesIn(store);
   const successors = new Map((await store.successors()).map((one) => [one.formerId, one]));
   const contacts = new Set((await store.peers()).map(({ peerId }) => peerId));
   const ids = items.map(({ envelope }) => envelope.header.message_id);
   const [readRow, kept] = [await store.mark('read'), await store.keptAmong(ids)];
-  const answered = new Map(
-    answeredItems.map(({ envelope }) => [
+  const quoted = new Map(
+    quotedItems.map(({ envelope }) => [
       envelope.header.message_id,
-      textLine(textOf(envelope, keys, opener).text)?.slice(0, ANSWERED_CHARS) ?? null,
+      textLine(decodeText(envelope, keys, decryptionKeys).text)?.slice(0, QUOTED_CHARS) ?? null,
     ]),
   );
   const deliveries = await deliveriesOf(store, items, own, names);
   return items.map(({ row, envelope, isVerified, storedAtMs, missed = 0 }): MessageView => {
     const { header } = envelope;
     const body = bodyOf(envelope);
-    const { text, group } = textOf(envelope, keys, opener);
+    const { text, group } = decodeText(envelope, keys, decryptionKeys);
     const isOwn = own.isOwn(header.sender_id);
     const idOf = (id: string): string =>
       own.isOwn(id) ? own.peerId : (successors.get(id)?.peerId ?? id);
@@ -82,7 +82,7 @@ export async function rowsOf(
       kind: header.kind === 'meta' ? 'public' : header.kind,
       author: idOf(header.sender_id),
       authorName: name !== null && isSuspect ? `${name} (former key)` : name,
-      recipient: header.recipient_id === EVERYBODY ? null : idOf(header.recipient_id),
+      recipient: header.recipient_id === BROADCAST ? null : idOf(header.recipient_id),
       recipientName: names.get(header.recipient_id) ?? null,
       group,
       text: newKeyIn(envelope) === undefined ? textLine(text) : '(has a new key)',
@@ -100,14 +100,14 @@ export async function rowsOf(
       isLate: !isOwn && storedAtMs - header.created_at > LATE_MS,
       isKept: kept.has(header.message_id),
       replyTo: header.reply_to ?? null,
-      replyToText: answered.get(header.reply_to ?? '') ?? null,
+      replyToText: quoted.get(header.reply_to ?? '') ?? null,
       deliveries: deliveries.get(header.message_id) ?? [],
     };
   });
 }
 
 /** Returns the messages being replied to, except those from muted or blocked authors. */
-async function answeredBy(store: PeopleStore, items: readonly FeedItem[]): Promise<FeedItem[]> {
+async function quotedBy(store: UserDataStore, items: readonly FeedItem[]): Promise<FeedItem[]> {
   const ids = new Set(items.flatMap(({ envelope }) => envelope.header.reply_to ?? []));
   const found: FeedItem[] = [];
   for (const id of ids) found.push(...(await store.findMessages(id, 1)));
@@ -116,10 +116,10 @@ async function answeredBy(store: PeopleStore, items: readonly FeedItem[]): Promi
 }
 
 export async function keysFor(store: PeerStore, items: readonly FeedItem[]) {
-  const ends = items
+  const counterparts = items
     .filter(({ envelope }) => envelope.header.kind === 'direct')
     .flatMap(({ envelope: { header } }) => [header.sender_id, header.recipient_id]);
-  return ends.length === 0 ? {} : store.keysOf([...new Set(ends)]);
+  return counterparts.length === 0 ? {} : store.keysOf([...new Set(counterparts)]);
 }
 
 async function deliveriesOf(
@@ -140,7 +140,7 @@ async function deliveriesOf(
 
 /** Contact names, by current and former ID. */
 export async function namesIn(
-  store: Pick<PeerStore & PeopleStore, 'peers' | 'successors'>,
+  store: Pick<PeerStore & UserDataStore, 'peers' | 'successors'>,
 ): Promise<ReadonlyMap<string, string>> {
   const names = new Map<string, string>();
   for (const { peerId, name } of await store.peers()) if (name !== null) names.set(peerId, name);
@@ -156,7 +156,7 @@ export async function namesIn(
  * secrets.
  */
 export function textLine(text: string | null): string | null {
-  if (isAnswer(text)) return '(accepts an invitation)';
+  if (isAcceptance(text)) return '(accepts an invitation)';
   const invitation = invitationIn(text);
   if (invitation === undefined) return text;
   const { name, key, members } = invitation;
@@ -165,13 +165,13 @@ export function textLine(text: string | null): string | null {
   return members.length === 0 ? `(leaves the group ${name})` : `(has a new key in ${name})`;
 }
 
-export function textOf(
+export function decodeText(
   envelope: Envelope,
   keys: Readonly<Record<string, string>>,
-  opener: Opener,
+  decryptionKeys: DecryptionKeys,
 ): { readonly text: string | null; readonly group: string | null } {
   try {
-    const { body, group = null } = clearBody(envelope, keys, opener);
+    const { body, group = null } = clearBody(envelope, keys, decryptionKeys);
     return { text: utf8.decode(body), group };
   } catch {
     // The body is encrypted for someone else, or is not text.
@@ -188,7 +188,7 @@ interface Opened {
 function clearBody(
   envelope: Envelope,
   keys: Readonly<Record<string, string>>,
-  { own, groups }: Opener,
+  { own, groups }: DecryptionKeys,
 ): Opened {
   const { kind, sender_id: sender, recipient_id: recipient } = envelope.header;
   const body = bodyOf(envelope);

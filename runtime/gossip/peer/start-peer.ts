@@ -25,14 +25,14 @@ import { SyncFlows } from '../sync-flow.ts';
 import { withCheckedArguments } from './arguments.ts';
 import { PEER_API } from './control-socket.ts';
 import { followGroups, isReadable } from './group-api.ts';
-import { acceptedBy, isAnswer } from './invitations.ts';
+import { acceptedBy, isAcceptance } from './invitations.ts';
 import { createPeerApi } from './peer-api.ts';
 import type { CreateFeed, PeerControl, RunningPeer } from './peer-control.ts';
 import { ensurePeerFolder, openOwnKeys } from './peer-home.ts';
 import { hostIn, ownHost, type PeerHost, type HostTree } from './peer-host.ts';
 import { openRelays, postToFirst } from './relays.ts';
 import { renew } from './renewal.ts';
-import { tailOf, textOf, type RowParts } from './rows.ts';
+import { tailOf, decodeText, type RowParts } from './rows.ts';
 import { SessionNotes, syncRound } from './sync-round.ts';
 
 export interface PeerOptions {
@@ -221,11 +221,11 @@ async function addGuest(
   const { sender_id: sender, message_id: id } = envelope.header;
   if (!existsSync(paths.invited) || own.isOwn(sender)) return;
   const keys = await store.keysOf([sender]);
-  const { text } = textOf(envelope, keys, { own, groups: [] });
+  const { text } = decodeText(envelope, keys, { own, groups: [] });
   const accepted = acceptedBy(paths, text);
   if (accepted === undefined) {
     // A guest who joins again waits for a confirmation too.
-    if (isAnswer(text) && (await store.peers()).some(({ peerId }) => peerId === sender))
+    if (isAcceptance(text) && (await store.peers()).some(({ peerId }) => peerId === sender))
       await api.send({ to: sender, text: 'You are already a contact.', replyTo: id });
     return;
   }

@@ -9,7 +9,7 @@ import {
   QUERY_INTERVAL_MS,
   SESSIONS_PER_INTERVAL_MAX,
 } from '../../../machines/gossip/session-limits.ts';
-import { isSilent, restOfInterval } from '../../../machines/gossip/session-rules.ts';
+import { isUnresponsiveOutcome, restOfInterval } from '../../../machines/gossip/session-rules.ts';
 import { pause, type Clock } from '../../../machines/kernel/clock.ts';
 import { stateText } from '../../../supervisor/describe.ts';
 import type { Tree } from '../../../supervisor/index.ts';
@@ -32,7 +32,7 @@ export interface RoundParts extends Pick<GossipPorts, 'report'> {
 /** The minimum time between progress updates. */
 const POLL_MS = 50;
 /** Stop waiting for a due session that has not started after this long. */
-const BEGIN_MS = 60_000;
+const START_TIMEOUT_MS = 60_000;
 
 /**
  * Early queries allowed per peer in each wall-clock interval. The peer's own rate limit window can
@@ -41,7 +41,7 @@ const BEGIN_MS = 60_000;
 const EARLY_QUERIES_MAX = (SESSIONS_PER_INTERVAL_MAX - 2) / 2;
 
 /** A peer's session state when the round began. */
-interface Begin {
+interface Baseline {
   readonly session: string | undefined;
   readonly queriedAtMs: number | null;
   /**
@@ -64,40 +64,40 @@ export async function* syncRound(
   const only = peer === undefined ? undefined : (await findPeer(store, peer)).peerId;
   const wanted = async (): Promise<PeerRecord[]> =>
     (await store.peers()).filter(({ peerId }) => only === undefined || peerId === only);
-  const begins = new Map<string, Begin>();
+  const baselines = new Map<string, Baseline>();
   const received = (): number => counters.counts().tallies.messagesStored ?? 0;
   const [receivedBefore, beganAtMs] = [received(), clock.monotonicNow()];
   for (const record of await wanted()) {
     const { peerId, queriedAtMs } = record;
-    const wasAsked =
+    const wasQueried =
       restOfInterval(clock.now(), queriedAtMs) > 0 && notes.now(peerId)?.state !== 'idle';
-    const early = isNow && wasAsked ? 'wanted' : 'none';
-    begins.set(peerId, { session: notes.last(peerId)?.session, queriedAtMs, early });
+    const early = isNow && wasQueried ? 'wanted' : 'none';
+    baselines.set(peerId, { session: notes.last(peerId)?.session, queriedAtMs, early });
     // A pending request may have been lost if a relay lost its data.
     if (isNow && notes.now(peerId)?.state === 'awaitingAvailable')
       tree.send(requesterPath(root, peerId), { type: 'relay.reached', mayHaveLost: true });
     // An explicit sync skips the backoff for unresponsive peers.
-    if (isSilent(record) && restOfInterval(clock.now(), queriedAtMs) === 0)
+    if (isUnresponsiveOutcome(record) && restOfInterval(clock.now(), queriedAtMs) === 0)
       tree.send(`${root}/${SYNC_ID}`, { type: 'peer.heard', peer: peerId });
   }
   if (isNow) await store.resend();
   tree.send(`${root}/${SYNC_ID}`, { type: 'sync' });
   for (const index of relays.watches.keys())
     tree.send(`${root}/${inboxId(index)}`, { type: 'relay.woke' });
-  const giveUpMs = beganAtMs + BEGIN_MS;
+  const deadlineMs = beganAtMs + START_TIMEOUT_MS;
   let last = '';
   for (;;) {
-    const isLate = clock.monotonicNow() > giveUpMs;
+    const isLate = clock.monotonicNow() > deadlineMs;
     const peers: SyncPeer[] = [];
     for (const record of await wanted()) {
       const { peerId, queriedAtMs } = record;
-      const begin = begins.get(peerId);
-      if (begin === undefined) continue;
-      const one = stepOf(parts, record, begin, isLate);
-      const isOutdated = one.state === 'ended' && queriedAtMs === begin.queriedAtMs && !isLate;
-      if (isOutdated && begin.early === 'wanted')
-        begin.early = (await takeEarlyQuery(parts, peerId)) ? 'granted' : 'none';
-      if (isOutdated && begin.early === 'granted') {
+      const baseline = baselines.get(peerId);
+      if (baseline === undefined) continue;
+      const one = stepOf(parts, record, baseline, isLate);
+      const isOutdated = one.state === 'ended' && queriedAtMs === baseline.queriedAtMs && !isLate;
+      if (isOutdated && baseline.early === 'wanted')
+        baseline.early = (await takeEarlyQuery(parts, peerId)) ? 'granted' : 'none';
+      if (isOutdated && baseline.early === 'granted') {
         tree.send(`${root}/${SYNC_ID}`, { type: 'peer.heard', peer: peerId });
         peers.push({ ...one, state: 'waiting', outcome: null, nextAt: null });
       } else peers.push(one);
@@ -137,7 +137,7 @@ async function takeEarlyQuery({ store, clock }: RoundParts, peerId: string): Pro
 function stepOf(
   { notes, clock }: RoundParts,
   { peerId, name, queriedAtMs, open }: PeerRecord,
-  begin: Begin,
+  baseline: Baseline,
   isLate: boolean,
 ): SyncPeer {
   const none = { peerId, name, outcome: null, nextAt: null, stored: 0, missing: 0, refused: 0 };
@@ -147,7 +147,7 @@ function stepOf(
     return { ...none, state: now.state, stored, refused, missing: now.missing };
   }
   const ended = notes.last(peerId);
-  if (open === null && ended !== undefined && ended.session !== begin.session)
+  if (open === null && ended !== undefined && ended.session !== baseline.session)
     return {
       ...none,
       state: 'ended',
@@ -156,7 +156,7 @@ function stepOf(
       refused: ended.tally?.refused ?? 0,
     };
   const rest = restOfInterval(clock.now(), queriedAtMs);
-  const isRecent = open === null && queriedAtMs === begin.queriedAtMs && rest > 0;
+  const isRecent = open === null && queriedAtMs === baseline.queriedAtMs && rest > 0;
   // An open session is not recent: it has an actor, or will get one when there is room.
   if (isRecent)
     return { ...none, state: 'ended', outcome: 'interval', nextAt: iso(clock.now() + rest) };

@@ -32,7 +32,7 @@ export type Role = 'requester' | 'responder';
 /** Space reserved for ending a full frame with a skip and a fingerprint of the remainder. */
 const TAIL_BYTES = 128;
 
-interface Writing {
+interface WriteContext {
   readonly set: SealedSet;
   readonly splitting: Splitting;
   readonly out: FrameWriter;
@@ -70,7 +70,7 @@ export function reconcile(
   if (options.role === 'responder' && frame.length > 0 && frame[0] !== PROTOCOL_VERSION)
     return out.toBytes();
   const input = new FrameReader(frame);
-  const writing: Writing = { set, splitting: options, out };
+  const context: WriteContext = { set, splitting: options, out };
   let [lower, isSkipping] = [0, false];
   let start: Bound = { time: 0, prefix: new Uint8Array(0) };
   while (!input.isAtEnd) {
@@ -78,14 +78,14 @@ export function reconcile(
     const range = { lower, upper: set.indexOf(end, lower), end };
     const mark = out.mark();
     if (isSkipping) out.bound(start).varint(MODE.skip);
-    const isAnswered = answerRange(writing, input, range, options);
-    if (!isAnswered) out.reset(mark);
+    const isWritten = respondToRange(context, input, range, options);
+    if (!isWritten) out.reset(mark);
     else if (out.length > options.frameBytesMax - TAIL_BYTES) {
       out.reset(mark);
-      endFull(writing, { lower, start, isSkipping });
+      endFull(context, { lower, start, isSkipping });
       return out.toBytes();
     }
-    isSkipping = !isAnswered;
+    isSkipping = !isWritten;
     [start, lower] = [end, range.upper];
   }
   return options.role === 'requester' && out.length === 1 ? null : out.toBytes();
@@ -104,13 +104,13 @@ function laterBound(input: FrameReader, start: Bound): Bound {
 }
 
 /** Writes the response for one range. Returns false if the range can be skipped. */
-function answerRange(
-  writing: Writing,
+function respondToRange(
+  context: WriteContext,
   input: FrameReader,
   range: Range,
   { role, found }: { readonly role: Role; readonly found?: Difference },
 ): boolean {
-  const { set } = writing;
+  const { set } = context;
   const mode = input.varint();
   switch (mode) {
     case MODE.skip:
@@ -118,12 +118,12 @@ function answerRange(
     case MODE.fingerprint: {
       const theirs = input.bytes(FINGERPRINT_BYTES);
       if (Buffer.compare(theirs, set.fingerprint(range.lower, range.upper)) === 0) return false;
-      split(writing, range);
+      split(context, range);
       return true;
     }
     case MODE.ids: {
       const theirs = readIds(input);
-      if (role === 'responder') return writeIds(writing, range);
+      if (role === 'responder') return writeIds(context, range);
       compare(set, range, theirs, found);
       return false;
     }
@@ -153,7 +153,7 @@ function compare(set: SealedSet, range: Range, theirs: Set<string>, found?: Diff
  * Answers a list of IDs with the responder's own list, as far as it fits in the frame. The
  * remainder is sent as one fingerprint, which the requester then queries again.
  */
-function writeIds({ set, splitting, out }: Writing, { lower, upper, end }: Range): true {
+function writeIds({ set, splitting, out }: WriteContext, { lower, upper, end }: Range): true {
   const room = splitting.frameBytesMax - 2 * TAIL_BYTES - out.length;
   const count = Math.min(upper - lower, Math.max(0, Math.floor(room / ID_BYTES)));
   const last = lower + count;
@@ -169,7 +169,7 @@ function writeIds({ set, splitting, out }: Writing, { lower, upper, end }: Range
 }
 
 /** Writes a small range as IDs, and a large one as fingerprints of its subranges. */
-function split({ set, splitting, out }: Writing, { lower, upper, end }: Range): void {
+function split({ set, splitting, out }: WriteContext, { lower, upper, end }: Range): void {
   const count = upper - lower;
   if (count <= splitting.idsMax) {
     out.bound(end).varint(MODE.ids).varint(count);
@@ -190,7 +190,7 @@ function split({ set, splitting, out }: Writing, { lower, upper, end }: Range): 
 
 /** Ends a full frame with one fingerprint for the remainder. */
 function endFull(
-  { set, out }: Writing,
+  { set, out }: WriteContext,
   rest: { readonly lower: number; readonly start: Bound; readonly isSkipping: boolean },
 ): void {
   if (rest.isSkipping) out.bound(rest.start).varint(MODE.skip);

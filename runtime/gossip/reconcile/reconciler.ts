@@ -11,7 +11,7 @@ export interface ReconcilerParts {
   readonly clock: Clock;
 }
 
-interface Reading {
+interface CachedSet {
   readonly set: Promise<SealedSet>;
   readonly atMs: number;
 }
@@ -21,8 +21,8 @@ interface Reading {
  * set is cached, so messages stored in the meantime are found by the next session.
  */
 export function createReconciler({ store, clock }: ReconcilerParts): Reconciler {
-  const readings = new Map<string, Reading>();
-  let newest: Reading | undefined;
+  const readings = new Map<string, CachedSet>();
+  let newest: CachedSet | undefined;
   /**
    * Whether a message was stored since `newest` was read. The listener is removed when the store
    * closes.
@@ -30,7 +30,7 @@ export function createReconciler({ store, clock }: ReconcilerParts): Reconciler 
   let hasGrown = false;
   store.onFeed(() => (hasGrown = true));
 
-  const read = (): Reading => {
+  const read = (): CachedSet => {
     if (newest !== undefined && clock.monotonicNow() - newest.atMs < SET_FRESH_MS) return newest;
     const set = store
       .publicSet(clock.now())
@@ -41,7 +41,7 @@ export function createReconciler({ store, clock }: ReconcilerParts): Reconciler 
     // Current callers get the rejection. Drop the failed read, so that the next call retries.
     set.catch(() => {
       if (newest === reading) newest = undefined;
-      for (const [session, kept] of readings) if (kept === reading) readings.delete(session);
+      for (const [session, cached] of readings) if (cached === reading) readings.delete(session);
     });
     return reading;
   };
@@ -52,7 +52,7 @@ export function createReconciler({ store, clock }: ReconcilerParts): Reconciler 
     readings.delete(session);
     readings.set(session, reading);
     const oldest = readings.keys().next();
-    if (readings.size > SETS_KEPT_MAX && !oldest.done) readings.delete(oldest.value);
+    if (readings.size > SETS_CACHED_MAX && !oldest.done) readings.delete(oldest.value);
     return reading.set;
   };
 
@@ -100,7 +100,7 @@ const IDS_MAX = 16;
  * Sessions whose set is cached between rounds (7 MB per 100,000 messages). Other sessions reread
  * the set.
  */
-export const SETS_KEPT_MAX = 8;
+export const SETS_CACHED_MAX = 8;
 /** A set read within this time is shared with new sessions. */
 export const SET_FRESH_MS = 2_000;
 

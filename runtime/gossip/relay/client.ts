@@ -46,7 +46,7 @@ export interface ClosableRelayClient extends RelayClient {
   close(): void;
 }
 
-interface HttpAnswer {
+interface HttpResponse {
   readonly status: number;
   readonly headers: IncomingHttpHeaders;
   readonly body: Buffer;
@@ -55,12 +55,12 @@ interface HttpAnswer {
 /** Connections per relay: one for polling the inbox, and the rest for sending. */
 const CONNECTIONS_MAX = 8;
 /** Keep-alive time, slightly shorter than the relay's. */
-const KEEP_MS = 60_000;
+const KEEP_ALIVE_MS = 60_000;
 const TIMEOUT_MS_DEFAULT = 15_000;
 /** The relay's request size limit. */
 const POST_BYTES_MAX = RELAY_LIMITS.bodyBytesMax;
 /** Larger than any relay's response. Earlier releases sent up to 4 MiB. */
-const ANSWER_BYTES_MAX = 6 * 1024 * 1024;
+const RESPONSE_BYTES_MAX = 6 * 1024 * 1024;
 const NONCE_BYTES = 16;
 const OK = 200;
 const ACCEPTED = 202;
@@ -73,7 +73,7 @@ const BACKOFF_MAX_MS = 60_000;
  * The relay pings more than twice in this time, so a longer silence means that the connection is
  * dead.
  */
-const SILENCE_MAX_MS = 75_000;
+const IDLE_TIMEOUT_MS = 75_000;
 const HANDSHAKE_TIMEOUT_MS = 10_000;
 /** A wake-up message is a single word. */
 const MESSAGE_BYTES_MAX = 1024;
@@ -127,12 +127,16 @@ class Client implements ClosableRelayClient {
     this.#options = options;
     this.#url = addressOf(options.url);
     const Agent = this.#url.startsWith('https:') ? HttpsAgent : HttpAgent;
-    this.#agent = new Agent({ keepAlive: true, maxSockets: CONNECTIONS_MAX, timeout: KEEP_MS });
+    this.#agent = new Agent({
+      keepAlive: true,
+      maxSockets: CONNECTIONS_MAX,
+      timeout: KEEP_ALIVE_MS,
+    });
   }
 
-  async post(mail: readonly Outgoing[], signal: AbortSignal): Promise<readonly PostResult[]> {
+  async post(messages: readonly Outgoing[], signal: AbortSignal): Promise<readonly PostResult[]> {
     const results: PostResult[] = [];
-    for (const batch of batchesOf(mail.map(lineOf)))
+    for (const batch of batchesOf(messages.map(lineOf)))
       results.push(...(await this.#postBatch(batch, signal)));
     return results;
   }
@@ -141,7 +145,9 @@ class Client implements ClosableRelayClient {
     const { body } = await this.#call('GET', `${this.#inbox()}?max=${max}`, undefined, OK, signal);
     const items = linesOf(body).map((line) => this.#itemOf(line));
     if (items.length <= max) return items;
-    throw this.#answer(`it returned ${items.length} messages, but at most ${max} were requested`);
+    throw this.#responseError(
+      `it returned ${items.length} messages, but at most ${max} were requested`,
+    );
   }
 
   async ack(leases: readonly string[], signal: AbortSignal): Promise<void> {
@@ -186,9 +192,9 @@ class Client implements ClosableRelayClient {
       clock.clearTimeout(timer);
       if (isOpen) timer = clock.setTimeout(act, delayMs);
     };
-    const heard = (): void => after(SILENCE_MAX_MS, () => socket.terminate());
+    const resetIdleTimer = (): void => after(IDLE_TIMEOUT_MS, () => socket.terminate());
     const wake = (): void => {
-      heard();
+      resetIdleTimer();
       for (const listener of this.#listeners) listener();
     };
     const connect = (): void => {
@@ -206,7 +212,7 @@ class Client implements ClosableRelayClient {
         // Poll for messages that arrived while the socket was down.
         wake();
       });
-      socket.on('message', wake).on('ping', heard);
+      socket.on('message', wake).on('ping', resetIdleTimer);
       // The close handler reconnects, and the inbox is polled in the meantime.
       socket.on('error', () => socket.terminate());
       socket.on('close', () => {
@@ -230,10 +236,12 @@ class Client implements ClosableRelayClient {
   ): Promise<readonly PostResult[]> {
     const body = Buffer.concat(batch.flatMap((one) => [one, LINE_FEED]));
     try {
-      const answer = await this.#call('POST', '/envelopes', body, ACCEPTED, signal);
-      const results = linesOf(answer.body).map((line) => this.#resultOf(line));
+      const response = await this.#call('POST', '/envelopes', body, ACCEPTED, signal);
+      const results = linesOf(response.body).map((line) => this.#resultOf(line));
       if (results.length === batch.length) return results;
-      throw this.#answer(`it returned ${results.length} results for ${batch.length} messages`);
+      throw this.#responseError(
+        `it returned ${results.length} results for ${batch.length} messages`,
+      );
     } catch (error) {
       if (!isRefusal(error)) throw error;
       // Split the batch, because the relay or a proxy in front of it has a smaller size limit.
@@ -256,7 +264,7 @@ class Client implements ClosableRelayClient {
     body: Uint8Array | undefined,
     status: number,
     signal: AbortSignal,
-  ): Promise<HttpAnswer> {
+  ): Promise<HttpResponse> {
     const first = await this.#request(method, path, body, signal);
     if (first.status === status) return first;
     const refusal = this.#refusalOf(first);
@@ -273,13 +281,13 @@ class Client implements ClosableRelayClient {
     path: string,
     body: Uint8Array | undefined,
     signal: AbortSignal,
-  ): Promise<HttpAnswer> {
+  ): Promise<HttpResponse> {
     const { clock, timeoutMs = TIMEOUT_MS_DEFAULT } = this.#options;
     const url = new URL(`${this.#url}${path}`);
     const what = `${method} ${url.origin}${(url.pathname + url.search).slice(0, 100)}`;
     const late = new AbortController();
     const timer = clock.setTimeout(() => late.abort(), timeoutMs);
-    let answer: HttpAnswer;
+    let result: HttpResponse;
     try {
       const request = (url.protocol === 'https:' ? httpsRequest : httpRequest)(url, {
         method,
@@ -298,12 +306,12 @@ class Client implements ClosableRelayClient {
       // Leaving this loop closes the connection.
       for await (const chunk of response as AsyncIterable<Buffer>) {
         bytes += chunk.length;
-        if (bytes > ANSWER_BYTES_MAX)
+        if (bytes > RESPONSE_BYTES_MAX)
           throw relayError('MESH_ERR_RELAY_ANSWER', `${what}: the response is too large.`);
         chunks.push(chunk);
       }
       const { statusCode: status = 0, headers } = response;
-      answer = { status, headers, body: Buffer.concat(chunks) };
+      result = { status, headers, body: Buffer.concat(chunks) };
     } catch (cause) {
       if (cause instanceof CodedError) throw cause;
       const found = late.signal.aborted
@@ -314,10 +322,10 @@ class Client implements ClosableRelayClient {
       clock.clearTimeout(timer);
     }
     // Relays from earlier releases send only the standard Date header, in whole seconds.
-    const { [TIME_FIELD]: time, date = '' } = answer.headers;
+    const { [TIME_FIELD]: time, date = '' } = result.headers;
     const relayNowMs = time === undefined ? Date.parse(date) : Number(time);
     if (Number.isSafeInteger(relayNowMs) && relayNowMs >= 0) this.#options.onTime?.(relayNowMs);
-    return answer;
+    return result;
   }
 
   #signed(method: string, path: string, body: Uint8Array | undefined): Record<string, string> {
@@ -335,7 +343,7 @@ class Client implements ClosableRelayClient {
 
   #resultOf(line: Buffer): PostResult {
     const parsed = postedSchema.safeParse(jsonOf(line));
-    if (!parsed.success) throw this.#answer('one of its results is malformed');
+    if (!parsed.success) throw this.#responseError('one of its results is malformed');
     const posted = parsed.data;
     if (posted.result !== 'refused') return { type: posted.result };
     const { code, message, retryable } = posted;
@@ -344,23 +352,23 @@ class Client implements ClosableRelayClient {
 
   #itemOf(line: Buffer): InboxItem {
     const parsed = itemSchema.safeParse(jsonOf(line));
-    if (!parsed.success) throw this.#answer('one of its messages is malformed');
+    if (!parsed.success) throw this.#responseError('one of its messages is malformed');
     const { lease, envelope, sender_key: senderKey } = parsed.data;
     return { lease, envelope, ...(senderKey === undefined ? {} : { senderKey }) };
   }
 
-  #refusalOf({ status, body }: HttpAnswer): CodedError {
+  #refusalOf({ status, body }: HttpResponse): CodedError {
     const parsed = refusalSchema.safeParse(jsonOf(body));
     if (!parsed.success && status === TOO_LARGE)
       return relayError(
         'MESH_ERR_RELAY_TOO_LARGE',
         `The request is too large for the relay at ${this.#url}, or for a proxy in front of it.`,
       );
-    if (!parsed.success) return this.#answer(`its status is ${status}`);
+    if (!parsed.success) return this.#responseError(`its status is ${status}`);
     return CodedError.fromJSON(parsed.data);
   }
 
-  #answer(found: string): CodedError {
+  #responseError(found: string): CodedError {
     return relayError('MESH_ERR_RELAY_ANSWER', `Unexpected response from ${this.#url}: ${found}.`);
   }
 }

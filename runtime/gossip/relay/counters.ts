@@ -54,7 +54,7 @@ export class RelayCounters {
     gauge('nonces', 'Nonces held for replay protection.', gauges.nonces);
   }
 
-  answered(status: number): void {
+  responded(status: number): void {
     this.#requests.inc({ status: String(status) });
   }
 

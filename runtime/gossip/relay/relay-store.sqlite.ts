@@ -25,7 +25,7 @@ export interface SqliteRelayStoreOptions {
 }
 
 /** One message for one inbox. */
-export interface Mail {
+export interface RelayMessage {
   readonly messageId: string;
   readonly recipient: string;
   readonly sender: string;
@@ -42,16 +42,16 @@ export interface Mail {
 }
 
 /** The result of storing one message. */
-export type MailResult = 'accepted' | 'duplicate' | 'inboxFull' | 'senderFull';
+export type AcceptResult = 'accepted' | 'duplicate' | 'inboxFull' | 'senderFull';
 
-export interface LeasedMail {
+export interface LeasedMessage {
   readonly lease: string;
   readonly senderKey: string;
   readonly envelope: Uint8Array;
 }
 
 /** Inbox and sender quotas, in messages and bytes. */
-type MailQuotas = Pick<RelayLimits, keyof RelayLimits & `${'inbox' | 'sender'}${string}`>;
+type MessageQuotas = Pick<RelayLimits, keyof RelayLimits & `${'inbox' | 'sender'}${string}`>;
 
 interface LeaseRequest {
   readonly max: number;
@@ -74,16 +74,19 @@ export interface RelayStoreCounts {
  */
 export interface RelayStore {
   /** One result per message, in order; durable when it resolves. */
-  accept(mail: readonly Mail[], quotas: MailQuotas): Promise<readonly MailResult[]>;
+  accept(
+    messages: readonly RelayMessage[],
+    quotas: MessageQuotas,
+  ): Promise<readonly AcceptResult[]>;
   /**
    * Leases unexpired messages that are not leased now: least often leased first, then oldest first.
    */
-  lease(peer: string, request: LeaseRequest): readonly LeasedMail[];
+  lease(peer: string, request: LeaseRequest): readonly LeasedMessage[];
   /** Durably removes acknowledged messages. Unknown leases and those of other peers are ignored. */
   ack(peer: string, leases: readonly string[]): Promise<number>;
   /** Returns the headers of the peer's waiting messages, oldest first, without leasing them. */
   headers(peer: string, limit: number): readonly EnvelopeHeader[];
-  hasMail(peer: string, nowMs: number): boolean;
+  hasMessages(peer: string, nowMs: number): boolean;
   /** Removes up to `limit` expired rows and returns the count. */
   prune(nowMs: number, limit: number): Promise<number>;
   counts(): RelayStoreCounts;
@@ -176,13 +179,16 @@ class SqliteRelayStore implements RelayStore {
     this.#db = db;
   }
 
-  accept(mail: readonly Mail[], quotas: MailQuotas): Promise<readonly MailResult[]> {
-    return this.#db.write(() => mail.map((one) => this.#acceptOne(one, quotas)));
+  accept(
+    messages: readonly RelayMessage[],
+    quotas: MessageQuotas,
+  ): Promise<readonly AcceptResult[]> {
+    return this.#db.write(() => messages.map((one) => this.#acceptOne(one, quotas)));
   }
 
-  lease(peer: string, { max, bytesMax, leaseMs, nowMs }: LeaseRequest): readonly LeasedMail[] {
+  lease(peer: string, { max, bytesMax, leaseMs, nowMs }: LeaseRequest): readonly LeasedMessage[] {
     return this.#db.read(() => {
-      const leased: LeasedMail[] = [];
+      const leased: LeasedMessage[] = [];
       let bytes = 0;
       for (const { row, count } of this.#leasable(peer, nowMs)) {
         if (leased.length === max) break;
@@ -230,7 +236,7 @@ class SqliteRelayStore implements RelayStore {
     );
   }
 
-  hasMail(peer: string, nowMs: number): boolean {
+  hasMessages(peer: string, nowMs: number): boolean {
     const sql = 'SELECT 1 AS one FROM items WHERE recipient = ? AND expires_at > ? LIMIT 1';
     return this.#db.read(() => this.#db.get(sql, octets(peer), nowMs) !== undefined);
   }
@@ -281,15 +287,15 @@ class SqliteRelayStore implements RelayStore {
     this.#db.close();
   }
 
-  #acceptOne(mail: Mail, quotas: MailQuotas): MailResult {
-    const [recipient, sender] = [octets(mail.recipient), octets(mail.sender)];
-    const id = octets(mail.messageId);
+  #acceptOne(message: RelayMessage, quotas: MessageQuotas): AcceptResult {
+    const [recipient, sender] = [octets(message.recipient), octets(message.sender)];
+    const id = octets(message.messageId);
     const isKnown =
       this.#db.get('SELECT 1 AS one FROM items WHERE recipient = ? AND id = ?', recipient, id) ??
       this.#db.get('SELECT 1 AS one FROM settled WHERE recipient = ? AND id = ?', recipient, id);
     if (isKnown !== undefined) return 'duplicate';
-    const bytes = mail.envelope.length;
-    const share = mail.isOptional ? 0.5 : 1;
+    const bytes = message.envelope.length;
+    const share = message.isOptional ? 0.5 : 1;
     const inbox = this.#usage('r', recipient);
     const ofPair = this.#usage('p', Buffer.concat([recipient, sender]));
     const isInboxFull =
@@ -308,10 +314,10 @@ class SqliteRelayStore implements RelayStore {
       recipient,
       id,
       sender,
-      octets(mail.senderKey),
-      mail.expiresAtMs,
+      octets(message.senderKey),
+      message.expiresAtMs,
       bytes,
-      mail.envelope,
+      message.envelope,
     );
     this.#use(recipient, sender, 1, bytes);
     return 'accepted';
@@ -350,28 +356,32 @@ class SqliteRelayStore implements RelayStore {
     );
   }
 
-  #usage(of: string, who: Uint8Array): { readonly items: number; readonly bytes: number } {
-    const found = this.#db.get('SELECT items, bytes FROM usage WHERE of = ? AND who = ?', of, who);
+  #usage(of: string, owner: Uint8Array): { readonly items: number; readonly bytes: number } {
+    const found = this.#db.get(
+      'SELECT items, bytes FROM usage WHERE of = ? AND who = ?',
+      of,
+      owner,
+    );
     return { items: Number(found?.['items'] ?? 0), bytes: Number(found?.['bytes'] ?? 0) };
   }
 
   #use(recipient: Uint8Array, sender: Uint8Array, items: number, bytes: number): void {
-    const whose = [
+    const owners = [
       ['r', recipient],
       ['s', sender],
       ['p', Buffer.concat([recipient, sender])],
     ] as const;
-    for (const [of, who] of whose) {
+    for (const [of, owner] of owners) {
       this.#db.run(
         'INSERT INTO usage (of, who, items, bytes) VALUES (?, ?, ?, ?) ON CONFLICT (of, who) ' +
           'DO UPDATE SET items = items + excluded.items, bytes = bytes + excluded.bytes',
         of,
-        who,
+        owner,
         items,
         bytes,
       );
       if (items < 0)
-        this.#db.run('DELETE FROM usage WHERE of = ? AND who = ? AND items <= 0', of, who);
+        this.#db.run('DELETE FROM usage WHERE of = ? AND who = ? AND items <= 0', of, owner);
     }
   }
 }

@@ -183,13 +183,13 @@ export function hostsOf(host: string): readonly string[] {
 }
 
 /** Cache time for the server's addresses, which can change while the relay runs. */
-const HOSTS_KEPT_MS = 10_000;
+const HOSTS_CACHE_MS = 10_000;
 
 function ownHosts(host: string, clock: Clock): () => readonly string[] {
   let hosts = hostsOf(host);
   let readAtMs = clock.monotonicNow();
   return () => {
-    if (clock.monotonicNow() - readAtMs < HOSTS_KEPT_MS) return hosts;
+    if (clock.monotonicNow() - readAtMs < HOSTS_CACHE_MS) return hosts;
     readAtMs = clock.monotonicNow();
     return (hosts = hostsOf(host));
   };

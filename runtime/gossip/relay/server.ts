@@ -22,8 +22,8 @@ import { z } from 'zod';
 import {
   expiresAt,
   isOptional,
-  refuseUntimely,
-  EVERYBODY,
+  assertTimely,
+  BROADCAST,
 } from '../../../machines/gossip/envelope.ts';
 import { relayError } from '../../../machines/gossip/relay-errors.ts';
 import type { Clock, TimerId } from '../../../machines/kernel/clock.ts';
@@ -33,7 +33,12 @@ import { Admission, TIME_FIELD, requestBodyHash, type Admitted } from './admissi
 import type { RelayCounters } from './counters.ts';
 import type { RelayLimits } from './limits.ts';
 import { linesOf, readLine } from './lines.ts';
-import type { LeasedMail, RelayStore, Mail, MailResult } from './relay-store.sqlite.ts';
+import type {
+  LeasedMessage,
+  RelayStore,
+  RelayMessage,
+  AcceptResult,
+} from './relay-store.sqlite.ts';
 
 type Env = { Bindings: HttpBindings };
 type RelayContext = Context<Env>;
@@ -58,7 +63,7 @@ export function createRelayApp(options: RelayAppOptions): Hono<Env> {
   app.use(async (context, next) => {
     await next();
     context.header(TIME_FIELD, String(options.clock.now()));
-    counters.answered(context.res.status);
+    counters.responded(context.res.status);
   });
   app.get('/livez', (context) => context.text('ok\n'));
   app.get('/metrics', async (context) => context.text(await counters.text()));
@@ -86,20 +91,20 @@ export function createRelayApp(options: RelayAppOptions): Hono<Env> {
   let sending = 0;
   app.get(INBOX, async (context) => {
     const peer = own(context);
-    const asked = leaseQuery(context, limits);
+    const leaseRequest = leaseQuery(context, limits);
     // Bound the memory that slow readers can hold.
     if (sending >= limits.answersBytesMax)
       throw relayError(
         'MESH_ERR_RELAY_BUSY',
         `The relay is busy sending ${sending} bytes to other clients.`,
       );
-    const leased = await leaseOrWait(options, peer, asked, context.req.raw.signal);
+    const leased = await leaseOrWait(options, peer, leaseRequest, context.req.raw.signal);
     counters.delivered(leased.length);
-    const answer = Buffer.concat(leased.flatMap(leasedLine));
+    const payload = Buffer.concat(leased.flatMap(leasedLine));
     for (const { envelope } of leased) release(envelope);
-    sending += answer.length;
-    context.env.outgoing.once('close', () => (sending -= answer.length));
-    return context.body(answer, 200, LINES);
+    sending += payload.length;
+    context.env.outgoing.once('close', () => (sending -= payload.length));
+    return context.body(payload, 200, LINES);
   });
   app.get(`${INBOX}/headers`, (context) => {
     const headers = store.headers(own(context), limits.leaseMax);
@@ -144,13 +149,13 @@ async function post(
 ): Promise<readonly PostedResult[]> {
   const { store, limits, counters, wakes } = options;
   const validated = lines.map((line) => validateLine(options, sender, line));
-  const mail = validated.filter((one): one is Mail => !(one instanceof CodedError));
-  const kept = mail.length === 0 ? [] : await store.accept(mail, limits);
+  const messages = validated.filter((one): one is RelayMessage => !(one instanceof CodedError));
+  const stored = messages.length === 0 ? [] : await store.accept(messages, limits);
   const recipients = new Set<string>();
-  for (const [at, one] of mail.entries())
-    if (kept[at] === 'accepted') recipients.add(one.recipient);
+  for (const [at, one] of messages.entries())
+    if (stored[at] === 'accepted') recipients.add(one.recipient);
   for (const peer of recipients) wakes.wake(peer);
-  const results = kept.values();
+  const results = stored.values();
   return validated.map((one) => {
     const posted =
       one instanceof CodedError ? refusal(one) : resultOf(one, results.next().value ?? 'inboxFull');
@@ -164,7 +169,7 @@ function validateLine(
   { clock, meshId }: RelayAppOptions,
   sender: Admitted,
   line: Uint8Array,
-): Mail | CodedError {
+): RelayMessage | CodedError {
   try {
     const { envelope: bytes, recipient: addressed } = readLine(line);
     const envelope = decodeForm(bytes);
@@ -174,7 +179,7 @@ function validateLine(
         'MESH_ERR_RELAY_SENDER',
         `Message ${header.message_id} is from ${header.sender_id}, but was posted by ${sender.peer}.`,
       );
-    const isPublic = header.recipient_id === EVERYBODY;
+    const isPublic = header.recipient_id === BROADCAST;
     if (isPublic !== (addressed !== undefined))
       throw relayError(
         'MESH_ERR_RELAY_RECIPIENT',
@@ -182,7 +187,7 @@ function validateLine(
           ? `Message ${header.message_id} is public, so the request must specify an inbox.`
           : `Message ${header.message_id} has its own recipient, so the request must not specify an inbox.`,
       );
-    refuseUntimely(header, meshId ?? header.mesh_id, clock.now());
+    assertTimely(header, meshId ?? header.mesh_id, clock.now());
     proveEnvelope(envelope, Buffer.from(sender.key, 'hex'));
     return {
       messageId: header.message_id,
@@ -211,17 +216,20 @@ const FULL = {
   senderFull: ['MESH_ERR_RELAY_SENDER_FULL', 'its sender has too many undelivered messages'],
 } as const;
 
-function resultOf(mail: Mail, result: MailResult): PostedResult {
+function resultOf(relayMessage: RelayMessage, result: AcceptResult): PostedResult {
   if (result === 'accepted' || result === 'duplicate') return { result };
   const [code, found] = FULL[result];
   return refusal(
-    relayError(code, `Cannot accept message ${mail.messageId} for ${mail.recipient}: ${found}.`),
+    relayError(
+      code,
+      `Cannot accept message ${relayMessage.messageId} for ${relayMessage.recipient}: ${found}.`,
+    ),
   );
 }
 
 const asLines = (lines: readonly string[]): string => lines.map((line) => `${line}\n`).join('');
 
-const leasedLine = ({ lease, senderKey, envelope }: LeasedMail): Uint8Array[] => [
+const leasedLine = ({ lease, senderKey, envelope }: LeasedMessage): Uint8Array[] => [
   Buffer.from(`{"lease":${JSON.stringify(lease)},"sender_key":"${senderKey}","envelope":`),
   envelope,
   Buffer.from('}\n'),
@@ -252,7 +260,7 @@ async function leaseOrWait(
   peer: string,
   { max, waitMs }: LeaseQuery,
   signal: AbortSignal,
-): Promise<readonly LeasedMail[]> {
+): Promise<readonly LeasedMessage[]> {
   const { leaseBytesMax: bytesMax, leaseMs } = limits;
   const lease = () => store.lease(peer, { max, bytesMax, leaseMs, nowMs: clock.now() });
   const leased = lease();
@@ -281,7 +289,7 @@ function leasesIn(body: Uint8Array, limits: RelayLimits): readonly string[] {
 class BodyReader {
   readonly #limits: RelayLimits;
   readonly #clock: Clock;
-  #held = 0;
+  #reservedBytes = 0;
   #released = Promise.withResolvers<void>();
 
   constructor({ limits, clock }: RelayAppOptions) {
@@ -304,7 +312,7 @@ class BodyReader {
       throw relayError('MESH_ERR_RELAY_PROOF', 'The request body does not match its signed hash.');
     } finally {
       release(memory);
-      this.#held -= length;
+      this.#reservedBytes -= length;
       this.#released.resolve();
       this.#released = Promise.withResolvers();
     }
@@ -314,20 +322,20 @@ class BodyReader {
   async #takeRoom(length: number): Promise<void> {
     const { bodiesBytesMax, bodyWaitMs } = this.#limits;
     const deadline = Promise.withResolvers<void>();
-    let isOver = bodyWaitMs === 0;
+    let isTimedOut = bodyWaitMs === 0;
     const timer = this.#clock.setTimeout(() => {
-      isOver = true;
+      isTimedOut = true;
       deadline.resolve();
     }, bodyWaitMs);
-    while (this.#held + length > bodiesBytesMax && !isOver)
+    while (this.#reservedBytes + length > bodiesBytesMax && !isTimedOut)
       await Promise.race([this.#released.promise, deadline.promise]);
     this.#clock.clearTimeout(timer);
-    if (this.#held + length > bodiesBytesMax)
+    if (this.#reservedBytes + length > bodiesBytesMax)
       throw relayError(
         'MESH_ERR_RELAY_BUSY',
-        `The relay is busy processing ${this.#held} bytes of other requests.`,
+        `The relay is busy processing ${this.#reservedBytes} bytes of other requests.`,
       );
-    this.#held += length;
+    this.#reservedBytes += length;
   }
 
   #lengthOf(field: string | undefined): number {
@@ -371,9 +379,9 @@ function refuse(context: RelayContext, error: unknown, counters: RelayCounters):
 
 /** Hides causes and database paths from clients. */
 function publicPartOf(error: CodedError): object {
-  const said = { ...error.toJSON(), cause: undefined };
-  if (!error.code.startsWith('MESH_ERR_DATABASE_')) return said;
-  return { ...said, message: "The relay's storage is unavailable.", details: undefined };
+  const errorJson = { ...error.toJSON(), cause: undefined };
+  if (!error.code.startsWith('MESH_ERR_DATABASE_')) return errorJson;
+  return { ...errorJson, message: "The relay's storage is unavailable.", details: undefined };
 }
 
 /** HTTP status by error code (RFC 9110 §15). Any other code is a 500. */
@@ -426,14 +434,14 @@ export async function listenRelay(
 ): Promise<RelayListener> {
   const { limits, clock, wakes } = options;
   const app = createRelayApp(options);
-  const answer = getRequestListener(app.fetch);
+  const handle = getRequestListener(app.fetch);
   const cutPrefix = (request: IncomingMessage): void => {
     const prefix = prefixes.find((one) => request.url?.startsWith(`${one}/`));
     if (prefix !== undefined) request.url = request.url?.slice(prefix.length) ?? '';
   };
   const server = createServer(serverOptions(limits), (request, response) => {
     cutPrefix(request);
-    void answer(request, response);
+    void handle(request, response);
   });
   server.maxConnections = limits.connectionsMax;
   let connections = 0;
@@ -451,7 +459,7 @@ export async function listenRelay(
     cutPrefix(request);
     upgrade(options, sockets, request, socket, head);
   });
-  await listening(server, { host, port });
+  await waitForListen(server, { host, port });
   const { promise: closed, resolve } = Promise.withResolvers<void>();
   server.once('close', resolve);
   return {
@@ -478,7 +486,7 @@ const serverOptions = (limits: RelayLimits) => ({
   maxHeaderSize: HEAD_BYTES_MAX,
 });
 
-async function listening(server: Server, { host, port }: RelayAddress): Promise<void> {
+async function waitForListen(server: Server, { host, port }: RelayAddress): Promise<void> {
   const { promise, resolve, reject } = Promise.withResolvers<void>();
   server.once('error', (cause) => {
     const what = `Listening on ${host}:${port} failed: ${cause.message}.`;
@@ -500,19 +508,19 @@ function upgrade(
   socket.on('error', () => socket.destroy());
   try {
     const peer = watcherOf(admission, request);
-    wakes.refuseBeyond(peer);
-    const hasPending = store.hasMail(peer, clock.now());
+    wakes.assertRoomFor(peer);
+    const hasPending = store.hasMessages(peer, clock.now());
     sockets.handleUpgrade(request, socket, head, (open) => {
-      counters.answered(101);
+      counters.responded(101);
       wakes.join(peer, open, hasPending);
     });
   } catch (error) {
     const status = error instanceof CodedError ? statusOf(error) : 500;
     const code = error instanceof CodedError ? error.code : 'MESH_ERR_KERNEL_UNKNOWN';
-    counters.answered(status);
+    counters.responded(status);
     counters.refused(code);
-    const said = error instanceof CodedError ? publicPartOf(error) : { code };
-    socket.end(rawAnswer(status, JSON.stringify(said)));
+    const errorJson = error instanceof CodedError ? publicPartOf(error) : { code };
+    socket.end(rawResponse(status, JSON.stringify(errorJson)));
   }
 }
 
@@ -526,17 +534,17 @@ function watcherOf(admission: Admission, request: IncomingMessage): string {
   return Admission.own(admission.admit({ method: 'GET', path, authorization }), inbox);
 }
 
-const rawAnswer = (status: number, body: string): string =>
+const rawResponse = (status: number, body: string): string =>
   `HTTP/1.1 ${status} ${STATUS_CODES[status] ?? ''}\r\ncontent-type: application/json\r\n` +
   `content-length: ${Buffer.byteLength(body)}\r\nconnection: close\r\n\r\n${body}`;
 
 /* Inbox notifications, for wake-up sockets and long polls. */
 
-type Waiter = (hasMail: boolean) => void;
+type Waiter = (hasMessages: boolean) => void;
 
 interface Watcher {
   readonly socket: WebSocket;
-  answered: boolean;
+  hasPonged: boolean;
 }
 
 /** The "going away" close code (RFC 6455 §7.4.1). */
@@ -563,7 +571,7 @@ export class Wakes {
   }
 
   /** Throws MESH_ERR_RELAY_BUSY if another socket would exceed a limit. */
-  refuseBeyond(peer: string): void {
+  assertRoomFor(peer: string): void {
     const { wakesMax, wakesOfPeerMax } = this.#limits;
     const ofPeer = this.#watchers.get(peer)?.size ?? 0;
     if (this.#sockets < wakesMax && ofPeer < wakesOfPeerMax) return;
@@ -578,11 +586,11 @@ export class Wakes {
    * messages.
    */
   join(peer: string, socket: WebSocket, hasPending: boolean): void {
-    const watcher = { socket, answered: true };
+    const watcher = { socket, hasPonged: true };
     const all = this.#watchers.get(peer) ?? new Set();
     this.#watchers.set(peer, all.add(watcher));
     this.#sockets++;
-    socket.on('pong', () => (watcher.answered = true));
+    socket.on('pong', () => (watcher.hasPonged = true));
     // Clients must not send messages. After an error, the close handler cleans up.
     socket.on('message', () => socket.close(POLICY));
     socket.on('error', () => socket.terminate());
@@ -603,13 +611,13 @@ export class Wakes {
     if (this.#waiting >= this.#limits.waitersMax || signal.aborted) return Promise.resolve(false);
     return new Promise((resolve) => {
       const all = this.#waiters.get(peer) ?? new Set();
-      const end = (hasMail: boolean): void => {
+      const end = (hasMessages: boolean): void => {
         if (!all.delete(end)) return;
         this.#waiting--;
         if (all.size === 0 && this.#waiters.get(peer) === all) this.#waiters.delete(peer);
         this.#clock.clearTimeout(timer);
         signal.removeEventListener('abort', leave);
-        resolve(hasMail);
+        resolve(hasMessages);
       };
       const leave = (): void => end(false);
       const timer = this.#clock.setTimeout(leave, waitMs);
@@ -642,8 +650,8 @@ export class Wakes {
     this.#timer = undefined;
     for (const all of this.#watchers.values())
       for (const watcher of all)
-        if (watcher.answered) {
-          watcher.answered = false;
+        if (watcher.hasPonged) {
+          watcher.hasPonged = false;
           watcher.socket.ping();
         } else watcher.socket.terminate();
     if (this.#sockets === 0) return;

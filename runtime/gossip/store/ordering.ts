@@ -6,7 +6,7 @@ import { canonicalEnvelope, isAlive, type Envelope } from '../../../machines/gos
 import { TTL_SECONDS_MAX } from '../../../machines/gossip/limits.ts';
 import type { GroupDatabase } from '../../system/sqlite/group-database.ts';
 import { positionOf, type Position } from '../position.ts';
-import { counter, envelopeOf, hexIn, numberIn, octets, setCounter, UNDER_WAY } from './rows.ts';
+import { counter, envelopeOf, hexIn, numberIn, octets, setCounter, IN_FLIGHT } from './rows.ts';
 import { ADDITIONS } from './schema.ts';
 
 function currentId(db: GroupDatabase, peerId: string): string {
@@ -34,7 +34,7 @@ export function nextPosition(db: GroupDatabase, to: string, nowMs: number): Posi
   setCounter(db, `sent ${recipient}`, sequence);
   const pending = db.get(
     'SELECT min(sequence) AS oldest, max(expires_at) AS until FROM outbox ' +
-      `WHERE ${UNDER_WAY} AND sequence > 0 AND expires_at > ?2 AND recipient IN ` +
+      `WHERE ${IN_FLIGHT} AND sequence > 0 AND expires_at > ?2 AND recipient IN ` +
       '(SELECT ?1 UNION SELECT peer_id FROM successors WHERE successor = ?1)',
     octets(recipient),
     nowMs,
@@ -48,11 +48,17 @@ export function nextPosition(db: GroupDatabase, to: string, nowMs: number): Posi
 }
 
 /** Holds a message, and returns the current ID of its author. */
-export function hold(db: GroupDatabase, envelope: Envelope, at: Position, nowMs: number) {
+export function defer(db: GroupDatabase, envelope: Envelope, at: Position, nowMs: number) {
   const { message_id: id, sender_id: sender, created_at: createdAt } = envelope.header;
   const author = octets(currentId(db, sender));
-  const place = [at.stream, at.sequence, at.oldest, createdAt + 1000 * at.waitSeconds, nowMs];
-  const values = [octets(id), author, ...place, canonicalEnvelope(envelope)];
+  const positionValues = [
+    at.stream,
+    at.sequence,
+    at.oldest,
+    createdAt + 1000 * at.waitSeconds,
+    nowMs,
+  ];
+  const values = [octets(id), author, ...positionValues, canonicalEnvelope(envelope)];
   db.run('INSERT INTO held VALUES (?, ?, ?, ?, ?, ?, ?, ?)', ...values);
   return author;
 }
@@ -61,20 +67,25 @@ export function hold(db: GroupDatabase, envelope: Envelope, at: Position, nowMs:
 const RESTORED_WAIT_MS = 2 * 60_000;
 
 /**
- * Whether the gap before a message held since `heldAtMs` is one that a restore left. The relay does
+ * Whether the gap before a message held since `deferredAtMs` is one that a restore left. The relay does
  * not deliver an acknowledged message again, so waiting would block its author for up to seven days.
  */
-function isLost(db: GroupDatabase, { header }: Envelope, heldAtMs: number, nowMs: number): boolean {
+function isLost(
+  db: GroupDatabase,
+  { header }: Envelope,
+  deferredAtMs: number,
+  nowMs: number,
+): boolean {
   const restoredAtMs = counter(db, 'restored');
   if (nowMs > restoredAtMs + 1000 * TTL_SECONDS_MAX) return false;
-  if (nowMs < Math.max(heldAtMs, restoredAtMs) + RESTORED_WAIT_MS) return false;
+  if (nowMs < Math.max(deferredAtMs, restoredAtMs) + RESTORED_WAIT_MS) return false;
   // A gap after a message that was written since the restore has another cause.
   const since = 'SELECT 1 AS one FROM messages WHERE sender = ? AND kind = 1 AND created_at > ?';
   return !db.get(`${since} ORDER BY row DESC LIMIT 1`, octets(header.sender_id), restoredAtMs);
 }
 
 /** Adds a message to the feed. `missed` counts the messages just before it that never arrived. */
-type Append = (envelope: Envelope, heldMs: number, missed: number) => void;
+type Append = (envelope: Envelope, deferredMs: number, missed: number) => void;
 
 /** Appends the held messages of `author`, or of everybody, that need not wait any longer. */
 export function release(db: GroupDatabase, nowMs: number, append: Append, author?: Uint8Array) {
@@ -97,12 +108,12 @@ export function release(db: GroupDatabase, nowMs: number, append: Append, author
     const first = `SELECT * FROM held ${where} ORDER BY sequence LIMIT 1`;
     for (let next; (next = db.get(first, ...of));) {
       const [sequence, envelope] = [numberIn(next, 'sequence'), envelopeOf(next['text'])];
-      const heldAtMs = numberIn(next, 'stored_at');
+      const deferredAtMs = numberIn(next, 'stored_at');
       const isEarly = sequence > Math.max(last + 1, numberIn(found, 'oldest'));
-      if (isEarly && !isLost(db, envelope, heldAtMs, nowMs)) break;
+      if (isEarly && !isLost(db, envelope, deferredAtMs, nowMs)) break;
       if (isNewKey && isAlive(envelope.header, nowMs)) break;
       db.run('DELETE FROM held WHERE id = ?', next['id'] as Uint8Array);
-      append(envelope, Math.max(0, nowMs - heldAtMs), Math.max(0, sequence - last - 1));
+      append(envelope, Math.max(0, nowMs - deferredAtMs), Math.max(0, sequence - last - 1));
       last = Math.max(last, sequence);
       db.run('INSERT OR REPLACE INTO streams VALUES (?, ?, ?)', ...of, last);
     }

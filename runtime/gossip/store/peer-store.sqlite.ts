@@ -39,14 +39,14 @@ import { GroupDatabase } from '../../system/sqlite/group-database.ts';
 import { peerError } from '../errors.ts';
 import { positionOf } from '../position.ts';
 import { newKeyIn } from '../signer.ts';
-import { addOrdering, hold, nextPosition, release } from './ordering.ts';
-import { keep, peopleOf, succeed, type OwnMessage, type PeopleStore } from './people.ts';
+import { addOrdering, defer, nextPosition, release } from './ordering.ts';
+import { keep, userDataOf, succeed, type OwnMessage, type UserDataStore } from './user-data.ts';
 import { EXPIRED, LAPSED, NOT_EXPIRED, prune } from './pruning.ts';
 import { queriesOf } from './queries.ts';
 import { checkStamp, restamp, stampOf } from './restore-check.ts';
 import {
   countIn,
-  keepKey,
+  retainKey,
   envelopeOf,
   octets,
   counter,
@@ -58,7 +58,7 @@ import {
   textOrNull,
   numberOrNull,
   textIn,
-  UNDER_WAY,
+  IN_FLIGHT,
   type Row,
 } from './rows.ts';
 import { APPLICATION_ID, MIGRATIONS, KINDS, RULES, DELIVERY_STATES } from './schema.ts';
@@ -121,7 +121,7 @@ export const TOMBSTONES_MAX = 65_536;
  */
 export async function openPeerStore(
   options: SqlitePeerStoreOptions,
-): Promise<PeerStore & PeopleStore> {
+): Promise<PeerStore & UserDataStore> {
   const { path, clock, random = systemRandom, bytesMax = BYTES_MAX_DEFAULT } = options;
   const onCorrupt = options.onCorrupt ?? ((error: CodedError) => process.emitWarning(error));
   let damage: CodedError | undefined;
@@ -141,7 +141,7 @@ export async function openPeerStore(
     if (!db.get("SELECT 1 AS one FROM sqlite_schema WHERE name = 'held'")) {
       addOrdering(db);
       // Messages that an earlier release queued must not be overtaken by new ones.
-      db.run(`UPDATE outbox SET due_at = ${FIRST} WHERE ${UNDER_WAY} AND NOT ${OPTIONAL}`);
+      db.run(`UPDATE outbox SET due_at = ${FIRST} WHERE ${IN_FLIGHT} AND NOT ${OPTIONAL}`);
     }
     checkStamp(db, path, clock.now());
     if (counter(db, 'epoch') === 0)
@@ -207,7 +207,7 @@ export async function openPeerStore(
         db
           .all(
             'SELECT text, recipient, attempts, due_at FROM outbox ' +
-              `WHERE ${UNDER_WAY} AND due_at <= ? AND expires_at > ? ORDER BY due_at, seq LIMIT ?`,
+              `WHERE ${IN_FLIGHT} AND due_at <= ? AND expires_at > ? ORDER BY due_at, seq LIMIT ?`,
             nowMs,
             nowMs,
             limit,
@@ -222,7 +222,7 @@ export async function openPeerStore(
     nextOutgoingAtMs: async (nowMs) =>
       db.read(() => {
         const row = db.get(
-          `SELECT due_at FROM outbox WHERE ${UNDER_WAY} AND expires_at > ? ORDER BY due_at, seq LIMIT 1`,
+          `SELECT due_at FROM outbox WHERE ${IN_FLIGHT} AND expires_at > ? ORDER BY due_at, seq LIMIT 1`,
           nowMs,
         );
         return row === undefined ? null : Math.max(0, numberIn(row, 'due_at'));
@@ -231,7 +231,7 @@ export async function openPeerStore(
       db.write(() => {
         for (const result of results) {
           const pair = [octets(result.messageId), octets(result.recipient)] as const;
-          const where = `attempts = attempts + 1 WHERE id = ? AND recipient = ? AND ${UNDER_WAY}`;
+          const where = `attempts = attempts + 1 WHERE id = ? AND recipient = ? AND ${IN_FLIGHT}`;
           const dueAtMs = result.type === 'dead' ? undefined : result.dueAtMs;
           if (result.type === 'sent') {
             // The feed has its own copy, so the outbox keeps the text only for resending.
@@ -276,7 +276,7 @@ export async function openPeerStore(
         const due = `due_at = iif(${OPTIONAL}, 0, ${FIRST})`;
         const count =
           messageId === undefined
-            ? db.run(`UPDATE outbox SET ${due} WHERE ${UNDER_WAY} AND due_at > 0`)
+            ? db.run(`UPDATE outbox SET ${due} WHERE ${IN_FLIGHT} AND due_at > 0`)
             : db.run(
                 `UPDATE outbox SET state = iif(state = 1, 1, 0), ${due} WHERE text <> '' AND id = ? AND ${NOT_EXPIRED} AND NOT (${LAPSED})`,
                 octets(messageId),
@@ -367,11 +367,11 @@ export async function openPeerStore(
         }
         return found;
       }),
-    addKey: (peerId, publicKey) => db.write(() => keepKey(db, peerId, publicKey, clock.now())),
+    addKey: (peerId, publicKey) => db.write(() => retainKey(db, peerId, publicKey, clock.now())),
     peers: async () => db.read(() => db.all('SELECT * FROM peers ORDER BY peer_id').map(peerOf)),
     addPeer: (peer) =>
       db.write(() => {
-        keepKey(db, peer.peerId, peer.publicKey, clock.now());
+        retainKey(db, peer.peerId, peer.publicKey, clock.now());
         db.run(
           'INSERT INTO peers (peer_id, name) VALUES (?, ?) ' +
             'ON CONFLICT (peer_id) DO UPDATE SET name = excluded.name',
@@ -410,7 +410,7 @@ export async function openPeerStore(
       }),
 
     ...queriesOf(db, epoch.padStart(2 * EPOCH_BYTES, '0')),
-    ...peopleOf(db),
+    ...userDataOf(db),
     onFeed: (listener) => subscribe(feedListeners, listener),
     onOutgoing: (listener) => subscribe(outgoingListeners, listener),
     prune: (nowMs, limit) =>
@@ -516,15 +516,15 @@ function settle(
     return { id, messages: found ? numberIn(found, 'messages') : 0, neededUntil: 0 };
   };
 
-  const append = (envelope: Envelope, heldMs = 0, missed = 0): void => {
+  const append = (envelope: Envelope, deferredMs = 0, missed = 0): void => {
     const { header } = envelope;
     const [id, sender] = [octets(header.message_id), octets(header.sender_id)];
     // The time that a message was held does not count against the time for reading it.
-    const endsAt = expiresAt(header) + heldMs;
+    const endsAt = expiresAt(header) + deferredMs;
     const values = [sender, kindNumber(header), header.created_at, endsAt, storedAt, missed];
     db.run(INSERT_MESSAGE, ++row, id, prefixOf(header.message_id), ...values);
     db.run(INSERT_ENVELOPE, row, canonicalEnvelope(envelope));
-    if (heldMs > 0) db.run(EXTEND_KEY, endsAt, sender);
+    if (deferredMs > 0) db.run(EXTEND_KEY, endsAt, sender);
   };
 
   const store = ({ envelope, from }: VerifiedItem): ItemResult => {
@@ -544,7 +544,7 @@ function settle(
     }
     author.messages++;
     const position = from === header.sender_id ? undefined : positionOf(envelope);
-    if (position) release(db, nowMs, append, hold(db, envelope, position, nowMs));
+    if (position) release(db, nowMs, append, defer(db, envelope, position, nowMs));
     else append(envelope);
     const newKey = newKeyIn(envelope);
     if (newKey === undefined) return 'stored';
@@ -569,12 +569,12 @@ function settle(
       countIn(db, 'quarantine') >= QUARANTINE_MAX;
     if (isFull) return 'quarantineFull';
     const text = canonicalEnvelope(envelope);
-    const life = [expiresAt(header), storedAt] as const;
-    db.run(INSERT_QUARANTINED, ++row, id, signature, sender, from, ...life, text);
+    const times = [expiresAt(header), storedAt] as const;
+    db.run(INSERT_QUARANTINED, ++row, id, signature, sender, from, ...times, text);
     return 'quarantined';
   };
 
-  for (const [peerId, key] of Object.entries(keys)) keepKey(db, peerId, key, nowMs);
+  for (const [peerId, key] of Object.entries(keys)) retainKey(db, peerId, key, nowMs);
   const result = { verified: verified.map(store), quarantined: quarantined.map(quarantine) };
   // A held message may have waited long enough.
   if (isSweep) release(db, nowMs, append);

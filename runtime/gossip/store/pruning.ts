@@ -21,7 +21,7 @@ const BY_ID = ['ended', 'seen'] as const;
 
 /** Removes up to `limit` rows and returns the count. Call it inside a write. */
 export function prune(db: GroupDatabase, nowMs: number, limit: number): number {
-  keepUndelivered(db, nowMs);
+  retainUndelivered(db, nowMs);
   let removed = endMessages(db, nowMs, limit);
   for (const table of OTHERS) removed += remove(db, table, 'rowid', nowMs, limit - removed);
   for (const table of BY_ID) removed += remove(db, table, 'id', nowMs, limit - removed);
@@ -32,7 +32,7 @@ export function prune(db: GroupDatabase, nowMs: number, limit: number): number {
 }
 
 /** Turns the deliveries that expired without a receipt into dead letters, and keeps their messages. */
-function keepUndelivered(db: GroupDatabase, nowMs: number): void {
+function retainUndelivered(db: GroupDatabase, nowMs: number): void {
   const untilMs = nowMs + SENDER_MEMORY_MS;
   const expire = `UPDATE outbox SET state = 2, code = ?, reason = ?, expires_at = ? WHERE ${LAPSED} RETURNING id, recipient`;
   for (const found of db.all(expire, EXPIRED.code, EXPIRED.reason, untilMs, nowMs)) {

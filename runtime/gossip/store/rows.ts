@@ -7,7 +7,7 @@ import type { GroupDatabase } from '../../system/sqlite/group-database.ts';
 export type Row = Readonly<Record<string, unknown>>;
 
 /** Selects outbox rows that await the relay or a receipt. Must match the partial indexes exactly. */
-export const UNDER_WAY = "state <> 2 AND text <> ''";
+export const IN_FLIGHT = "state <> 2 AND text <> ''";
 
 export const octets = (hex: string): Buffer => Buffer.from(hex, 'hex');
 
@@ -62,18 +62,23 @@ export const countIn = (db: GroupDatabase, table: string): number =>
   Number(db.get(`SELECT count(*) AS rows FROM ${table}`)?.['rows'] ?? 0);
 
 /** How long an unused key is kept: the maximum message lifetime. */
-const KEY_LIFE_MS = 1000 * TTL_SECONDS_MAX;
+const KEY_RETENTION_MS = 1000 * TTL_SECONDS_MAX;
 
 /**
  * Stores a key or extends its expiry; call it inside a write. The key for an ID never changes,
  * because the ID is its hash.
  */
-export function keepKey(db: GroupDatabase, peerId: string, publicKey: string, nowMs: number): void {
+export function retainKey(
+  db: GroupDatabase,
+  peerId: string,
+  publicKey: string,
+  nowMs: number,
+): void {
   db.run(
     'INSERT INTO keys (peer_id, public_key, expires_at) VALUES (?, ?, ?) ' +
       'ON CONFLICT (peer_id) DO UPDATE SET expires_at = max(expires_at, excluded.expires_at)',
     octets(peerId),
     octets(publicKey),
-    nowMs + KEY_LIFE_MS,
+    nowMs + KEY_RETENTION_MS,
   );
 }

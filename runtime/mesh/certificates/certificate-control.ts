@@ -28,7 +28,7 @@ export const certificateControl = (mesh: MeshParts): CertificateControl => ({
   issuedCertificates: async () => {
     const [{ answers, silent }, standing, notReloading] = await Promise.all([
       askAll(mesh, 'issued'),
-      mesh.identities?.certifier.standing(),
+      mesh.identities?.certifier.trust(),
       appsNotReloading(mesh),
     ]);
     const withEnd = (one: IssuedCertificate): IssuedCertificate => {

@@ -110,7 +110,7 @@ export class CertificateReloader {
     const renewal =
       known?.serialNumber === held.serialNumber ? known : await this.#notify(record, held);
     if (renewal.isTaken) return;
-    const shown = renewal.speaksTls && port !== null ? await tls.look(port) : undefined;
+    const shown = renewal.speaksTls && port !== null ? await tls.inspect(port) : undefined;
     if (shown?.serialNumber === held.serialNumber) {
       served.delete(instance);
       renewal.isTaken = true;

@@ -113,5 +113,5 @@ export function relayedBy({ port, token }: Relay): { tls: UpstreamTls; tunnels: 
     return socket;
   };
   // Connections are not reused, because only the runtime knows when a certificate expires.
-  return { tls: { connect: connectTo, mayKeep: () => false }, tunnels: { connect: connectTo } };
+  return { tls: { connect: connectTo, canReuse: () => false }, tunnels: { connect: connectTo } };
 }

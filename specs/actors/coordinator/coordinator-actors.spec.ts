@@ -18,7 +18,7 @@ import { VirtualClock } from '../../support/virtual-clock.ts';
 /** A cell and a history of which the walk decides what they say. */
 function fakePorts(gates: Gates) {
   let view: GuardView = GUARD_VIEWS.EMPTY;
-  let tellGuard: (fact: StateguardFact) => void = () => {};
+  let notifyGuard: (fact: StateguardFact) => void = () => {};
   const ports = {
     cell: {
       held: null,
@@ -27,8 +27,8 @@ function fakePorts(gates: Gates) {
       observe: () => {},
       fail: () => {},
       publish: () => {},
-      onFact: (listener: typeof tellGuard) => {
-        tellGuard = listener;
+      onFact: (listener: typeof notifyGuard) => {
+        notifyGuard = listener;
         return () => {};
       },
     },
@@ -42,14 +42,14 @@ function fakePorts(gates: Gates) {
   return {
     ports,
     see: (next: GuardView) => (view = next),
-    tellGuard: (fact: StateguardFact) => tellGuard(fact),
+    notifyGuard: (fact: StateguardFact) => notifyGuard(fact),
   };
 }
 
 modelWalk(stateguardMachine, {
   models: [stateguardModel],
   bind: (gates) => {
-    const { ports, see, tellGuard } = fakePorts(gates);
+    const { ports, see, notifyGuard } = fakePorts(gates);
     return {
       logic: createStateguardLogic(ports),
       effects: {
@@ -62,9 +62,9 @@ modelWalk(stateguardMachine, {
         },
       },
       facts: {
-        'history.observed': tellGuard,
-        'history.failed': tellGuard,
-        'state.swapped': tellGuard,
+        'history.observed': notifyGuard,
+        'history.failed': notifyGuard,
+        'state.swapped': notifyGuard,
       },
     };
   },

@@ -18,12 +18,12 @@ const FAILURE = 'The manifest does not list this Coordinator.';
 
 function frontWorld(gates: Gates) {
   let fault: Error | undefined;
-  let held = null;
+  let current = null;
   let status = 'empty';
   const listeners = new Set<() => void>();
   let end = (): void => undefined;
   const notify = (): void => {
-    held = {};
+    current = {};
     status = 'ready';
     for (const listener of listeners) listener();
   };
@@ -44,13 +44,13 @@ function frontWorld(gates: Gates) {
   };
   const ports = {
     cell: {
-      get held() {
-        return held;
+      get current() {
+        return current;
       },
       get published() {
         return { status };
       },
-      take: () => held,
+      take: () => current,
       onStatus: (listener: () => void) => {
         listeners.add(listener);
         return () => listeners.delete(listener);
@@ -64,7 +64,7 @@ function frontWorld(gates: Gates) {
   return {
     reset: () => {
       fault = undefined;
-      held = null;
+      current = null;
       status = 'empty';
     },
     logic: createCoordinatorFrontLogic(ports as unknown as FrontActorPorts),

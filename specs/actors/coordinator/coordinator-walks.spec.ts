@@ -7,7 +7,7 @@ import {
   type RecoveryResult,
 } from '../../../machines/coordinator/recovery.machine.ts';
 import {
-  lonelyRecoveryModel,
+  peerlessRecoveryModel,
   recoveryModel,
 } from '../../../runtime/charts/models/coordinator-models.ts';
 import type { Gates } from '../../support/model/gates.ts';
@@ -82,7 +82,7 @@ function recoveryWorld(gates: Gates) {
 }
 
 modelWalk(recoveryMachine, {
-  models: [recoveryModel, lonelyRecoveryModel],
+  models: [recoveryModel, peerlessRecoveryModel],
   bind: recoveryWorld,
   // The binding words a failure as its error does.
   essence: ({ failure, ...context }) => ({ ...context, failure: failure?.reason }),

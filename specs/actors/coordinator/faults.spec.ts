@@ -32,7 +32,7 @@ const faultyHistory = (world: CoordinatorWorld, seed: number) => {
     get: (kind, digest) => faults.port.get(kind, digest),
     latest: () => faults.port.latest(),
     watch: (listener) => faults.port.watch(listener),
-    keepDelivery: (id, bytes) => faults.port.keepDelivery(id, bytes),
+    saveDelivery: (id, bytes) => faults.port.saveDelivery(id, bytes),
     deliveries: () => faults.port.deliveries(),
     dropDelivery: (id) => faults.port.dropDelivery(id),
     compareAndSwap: async (expected, next) => {
@@ -74,23 +74,23 @@ describe.each([1, 2, 3, 4, 5, 6])('Coordinators on a faulty history, seed %i,', 
       await world.add({ history: one.history });
     }
     await world.advance(30_000);
-    const answers: SetManifestResponse[] = [];
+    const responses: SetManifestResponse[] = [];
     for (let generation = 1; generation <= GENERATIONS; generation++) {
       const setter = world.members[(seed + generation) % COORDINATORS];
       if (!setter) throw new Error('There is no such member.');
-      answers.push(await insist(world, setter, answers.at(-1)?.transition ?? null));
+      responses.push(await insist(world, setter, responses.at(-1)?.transition ?? null));
       await world.advance(60_000);
     }
     for (const one of faults) one.heal();
     await world.advance(60_000);
     expect(world.statuses()).toEqual(world.members.map(() => 'ready'));
-    const chain = answers.map(({ transition }) => transition);
+    const chain = responses.map(({ transition }) => transition);
     const states = world.members.map(({ ports }) => ports.cell.take());
     for (const state of states) expect(state.chain).toEqual(chain);
     expect(
       new Set(states.map(({ meshKey }) => Buffer.from(meshKey.reveal()).toString())).size,
     ).toBe(1);
-    const { seed: opened } = openShare(answers[0]?.shares[0]);
+    const { seed: opened } = openShare(responses[0]?.shares[0]);
     for (const { engine } of states) expect(engine.seed.reveal()).toEqual(opened.reveal());
     expect(faults.flatMap(({ injected }) => injected).length).toBeGreaterThan(5);
   });

@@ -2,7 +2,7 @@
 import { X509Certificate, generateKeyPairSync } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 import type { RecoverResponse } from '../../../actors/coordinator/ports/peers.ts';
-import { lookAtHistory } from '../../../actors/coordinator/read-history.ts';
+import { checkHistory } from '../../../actors/coordinator/read-history.ts';
 import { recoverByUser, recoverFromPeer } from '../../../actors/coordinator/recover-state.ts';
 import { Secret } from '../../../actors/coordinator/secret.ts';
 import type { TdxClaims } from '../../../machines/coordinator/evidence.ts';
@@ -79,7 +79,7 @@ describe('recoverFromPeer', () => {
     await using _world = world;
     world.tamper = tamper;
     await expect(recover()).rejects.toMatchObject({ code: `MESH_ERR_COORDINATOR_${reason}` });
-    expect(member.ports.cell.held).toBeNull();
+    expect(member.ports.cell.current).toBeNull();
     expect(await member.minimum.read()).toBeNull();
   });
 
@@ -90,7 +90,7 @@ describe('recoverFromPeer', () => {
     await world.until(peer.set({ previous: transition }));
     world.tamper = () => old;
     await expect(recover()).rejects.toMatchObject({ code: 'MESH_ERR_COORDINATOR_STATE_CHANGED' });
-    expect(member.ports.cell.held).toBeNull();
+    expect(member.ports.cell.current).toBeNull();
   });
 
   it('refuses a state that moves on while the peer answers', async () => {
@@ -107,7 +107,7 @@ describe('recoverFromPeer', () => {
     await expect(world.until(recovering)).rejects.toMatchObject({
       code: 'MESH_ERR_COORDINATOR_STATE_CHANGED',
     });
-    expect(member.ports.cell.held).toBeNull();
+    expect(member.ports.cell.current).toBeNull();
   });
 
   it('neither asks nor answers who is no coordinator by the manifest', async () => {
@@ -221,7 +221,7 @@ describe('recoverByUser', () => {
     await expect(recover({ seed: wrong.seed })).rejects.toMatchObject({
       code: 'MESH_ERR_COORDINATOR_WRONG_SEED',
     });
-    expect(member.ports.cell.held).toBeNull();
+    expect(member.ports.cell.current).toBeNull();
   });
 
   it('is needless for a Coordinator that is ready or empty', async () => {
@@ -247,7 +247,7 @@ describe('a history that was tampered with', () => {
         await expect(recover()).rejects.toMatchObject({
           code: `MESH_ERR_HISTORY_${damage === 'gone' ? 'MISSING' : 'CORRUPT'}`,
         });
-        expect(member.ports.cell.held).toBeNull();
+        expect(member.ports.cell.current).toBeNull();
       }
   });
 
@@ -257,7 +257,7 @@ describe('a history that was tampered with', () => {
     const latest = world.disk.latest ?? new Uint8Array();
     world.disk.latest = Uint8Array.from(latest, (byte, at) => (at === 100 ? byte ^ 1 : byte));
     await expect(recover()).rejects.toMatchObject({ code: 'MESH_ERR_COORDINATOR_WRONG_SEED' });
-    expect(member.ports.cell.held).toBeNull();
+    expect(member.ports.cell.current).toBeNull();
   });
 
   it('is rolled back where it is older than the minimum, or another one, or empty', async () => {
@@ -269,7 +269,7 @@ describe('a history that was tampered with', () => {
       world.disk.latest = latest;
       const again = await world.add({ name: 'again', minimum: peer.minimum });
       expect(again.status).toBe('storeUnavailable');
-      await expect(lookAtHistory(again.ports)).rejects.toMatchObject({
+      await expect(checkHistory(again.ports)).rejects.toMatchObject({
         code: 'MESH_ERR_HISTORY_ROLLED_BACK',
       });
       await expect(again.set()).rejects.toMatchObject({
@@ -293,7 +293,7 @@ describe('a history that was tampered with', () => {
     const cut = [0, 1, 32, 127].map((length) => whole.slice(0, length));
     for (const damaged of [...flipped, ...cut]) {
       world.disk.latest = damaged;
-      await expect(lookAtHistory(peer.ports)).rejects.toMatchObject({
+      await expect(checkHistory(peer.ports)).rejects.toMatchObject({
         code: 'MESH_ERR_HISTORY_CORRUPT',
       });
       expect(peer.ports.cell.take().record.transition).toBe(transition);
@@ -345,6 +345,6 @@ describe('a history on which another seed signed a newer transition', () => {
     await expect(recoverFromPeer(again.ports, peer.name, signal)).rejects.toMatchObject({
       code: 'MESH_ERR_HISTORY_CORRUPT',
     });
-    expect(again.ports.cell.held).toBeNull();
+    expect(again.ports.cell.current).toBeNull();
   });
 });

@@ -73,7 +73,7 @@ describe('setManifest, for the first time,', () => {
     const { world, member, request, response } = await setUp();
     await using _ = world;
     for (const damaged of ['{"request":1}', '', 'null'])
-      await member.ports.history.keepDelivery(sha256(text(damaged)), text(damaged));
+      await member.ports.history.saveDelivery(sha256(text(damaged)), text(damaged));
     expect(await setManifest(member.ports, request)).toEqual(response);
   });
 

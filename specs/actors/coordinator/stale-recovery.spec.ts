@@ -10,8 +10,8 @@ import {
   manifestSource,
 } from '../../support/coordinator/coordinator-world.ts';
 
-const heldBy = ({ ports }) => ports.cell.held;
-const keyOf = (member) => Buffer.from(heldBy(member).meshKey.reveal()).toString('hex');
+const stateOf = ({ ports }) => ports.cell.current;
+const keyOf = (member) => Buffer.from(stateOf(member).meshKey.reveal()).toString('hex');
 const distinct = (world, of) => new Set(world.members.map(of)).size;
 
 async function readyWorld(size) {
@@ -27,7 +27,7 @@ async function readyWorld(size) {
 let changes = 0;
 const change = (world, member, overrides = { trustDomain: `d${++changes}.example` }) =>
   world.until(
-    member.set({ manifest: manifestBytes(overrides), previous: heldBy(member).record.transition }),
+    member.set({ manifest: manifestBytes(overrides), previous: stateOf(member).record.transition }),
   );
 
 /** The writer answers nobody between its commit and its restart. */
@@ -51,15 +51,15 @@ describe('a stale Coordinator', () => {
   it.each([2, 3, 5])('continues with its seed if the writer of %i restarts', async (size) => {
     await using world = await readyWorld(size);
     const [writer, survivor] = world.members;
-    const before = heldBy(survivor);
+    const before = stateOf(survivor);
     await changeAndRestart(world, writer);
     await world.advance(8_000);
     expect(new Set(world.statuses())).toEqual(new Set(['ready']));
-    expect([distinct(world, keyOf), heldBy(survivor).generation]).toEqual([1, 2]);
-    expect(heldBy(survivor).meshKey.reveal()).not.toEqual(before.meshKey.reveal());
+    expect([distinct(world, keyOf), stateOf(survivor).generation]).toEqual([1, 2]);
+    expect(stateOf(survivor).meshKey.reveal()).not.toEqual(before.meshKey.reveal());
     for (const [one, other] of [
-      [before, heldBy(survivor)],
-      [heldBy(survivor), before],
+      [before, stateOf(survivor)],
+      [stateOf(survivor), before],
     ]) {
       const { publicKey } = new X509Certificate(other.authority.rootCertificate);
       expect(new X509Certificate(one.authority.intermediateCertificate).verify(publicKey)).toBe(
@@ -118,7 +118,7 @@ describe('a stale Coordinator', () => {
         await using world = await readyWorld(3);
         for (const { kind, at, ms } of steps) {
           const member = world.members[at];
-          const mayRestart = world.members.some((one) => one !== member && heldBy(one) !== null);
+          const mayRestart = world.members.some((one) => one !== member && stateOf(one) !== null);
           const mayChange = member.status === 'ready' && !member.ports.cell.view().isSuperseded;
           if (kind === 'change' && mayChange) await change(world, member);
           if (kind === 'changeAndRestart' && mayChange && mayRestart)
@@ -128,7 +128,7 @@ describe('a stale Coordinator', () => {
         }
         await world.advance(30_000);
         expect(world.statuses()).toEqual(['ready', 'ready', 'ready']);
-        expect(distinct(world, (one) => heldBy(one).record.transition)).toBe(1);
+        expect(distinct(world, (one) => stateOf(one).record.transition)).toBe(1);
       },
     );
     await fc.assert(property, { numRuns: 15 });

@@ -17,21 +17,21 @@ async function killedWhenReady(world: CoordinatorWorld) {
   const first = await world.add({ name: NAME, journal });
   await world.until(first.set());
   await world.clock.advance(2_000);
-  const { held } = guardOf(first).context;
+  const { held: current } = guardOf(first).context;
   const disk = new MemoryJournal(journal.image());
   await world.kill(first);
-  return { held, disk, minimum: first.minimum };
+  return { held: current, disk, minimum: first.minimum };
 }
 
 describe('a guard whose program was killed', () => {
   it('is not ready, because memory is gone, and knows what it served last', async () => {
     await using world = new CoordinatorWorld();
-    const { held, disk, minimum } = await killedWhenReady(world);
-    expect(held).toMatchObject({ generation: 1 });
+    const { held: current, disk, minimum } = await killedWhenReady(world);
+    expect(current).toMatchObject({ generation: 1 });
     const next = await world.add({ name: NAME, journal: disk, minimum });
     await world.clock.advance(100);
     expect(next.status).toBe('recovering');
-    expect(guardOf(next).context).toMatchObject({ held: null, served: held });
+    expect(guardOf(next).context).toMatchObject({ held: null, served: current });
   });
 
   it('writes nothing but hashes and counters to the journal', async () => {

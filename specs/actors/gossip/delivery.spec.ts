@@ -84,18 +84,18 @@ describe('a peer with two relays', () => {
     await world.befriend(ann, bob);
     await world.befriend(bob, ann);
     await world.clock.advance(HOUR_MS);
-    const said: string[] = [];
+    const texts: string[] = [];
     for (const isUp of [true, false, true]) {
       if (isUp) world.relay.isUp = true;
       else world.relay.crash();
       await world.clock.advance(MINUTE_MS);
       const before = world.second.taken;
       const id = await world.post(bob, `said while the first is ${isUp ? 'up' : 'down'}`);
-      said.push(id);
+      texts.push(id);
       expect(await world.timeUntil(() => ann.disk.messages.has(id), MINUTE_MS)).toBeLessThan(1000);
       expect(world.second.taken - before).toBe(isUp ? 0 : 1);
     }
-    expect([...ann.disk.messages.keys()]).toEqual(said);
+    expect([...ann.disk.messages.keys()]).toEqual(texts);
     expect(world.oracle.violations).toEqual([]);
   });
 });

@@ -18,7 +18,7 @@ import {
 import {
   responderMachine,
   type Admission,
-  type Answered,
+  type ReadResult,
 } from '../../../machines/gossip/responder.machine.ts';
 import type { Posted } from '../../../machines/gossip/session-rules.ts';
 import { syncMachine, type SyncChoice } from '../../../machines/gossip/sync.machine.ts';
@@ -167,8 +167,8 @@ function responderWorld(gates: Gates) {
     effects: {
       admitQuestion: admission.effect,
       readAnswer: {
-        done: ({ answer }: Answered) => {
-          if (answer === null)
+        done: ({ answer: response }: ReadResult) => {
+          if (response === null)
             gates.fail('readAnswer', gossipError('MESH_ERR_GOSSIP_CURSOR', 'It is none.'));
           else gates.open('readAnswer', { ids: [], next: null });
         },
@@ -181,7 +181,7 @@ function responderWorld(gates: Gates) {
 modelWalk(responderMachine, {
   models: [responderModel],
   bind: responderWorld,
-  essence: ({ answer, ...context }) => ({ ...context, hasAnswer: answer !== null }),
+  essence: ({ answer: response, ...context }) => ({ ...context, hasAnswer: response !== null }),
 });
 
 function syncWorld(gates: Gates) {
@@ -196,8 +196,8 @@ function syncWorld(gates: Gates) {
       send: () => true,
       deleteChild: async () => ({ ok: true }),
       startChild: () => gates.wait('startSessions'),
-      watch: (_: string, told: (event: WatchEvent) => void) => {
-        listener = told;
+      watch: (_: string, onEvent: (event: WatchEvent) => void) => {
+        listener = onEvent;
         return () => (listener = undefined);
       },
     },

@@ -6,7 +6,7 @@ import { describe, expect, it } from 'vitest';
 import { createActor, toPromise, type AnyActorRef } from 'xstate';
 import { createResponderLogic } from '../../../actors/gossip/responder.actor.ts';
 import { QUARANTINE_PER_AUTHOR_MAX } from '../../../machines/gossip/limits.ts';
-import type { MetaQuestion } from '../../../machines/gossip/meta-message.schema.ts';
+import type { MetaRequest } from '../../../machines/gossip/meta-message.schema.ts';
 import {
   INBOX_BATCH_MAX,
   RESPONDERS_PER_PEER_MAX,
@@ -19,7 +19,7 @@ import { PuppetWorld } from '../../support/gossip/puppet-world.ts';
 const SECOND = 1000;
 const stranger = samplePeer(3);
 
-const question = (world: PuppetWorld, session = '7'.repeat(32)): MetaQuestion => ({
+const syncRequest = (world: PuppetWorld, session = '7'.repeat(32)): MetaRequest => ({
   type: 'message_request',
   peer_id: world.puppet.id,
   session_id: session,
@@ -53,7 +53,10 @@ describe('the inbox', () => {
   it.each([
     ['of an unknown type', { type: 'mesh_gossip' }],
     ['with two thousand and one ids', (world: PuppetWorld) => manyIds(world, 2001)],
-    ['with a field that is not known', (world: PuppetWorld) => ({ ...question(world), hops: 3 })],
+    [
+      'with a field that is not known',
+      (world: PuppetWorld) => ({ ...syncRequest(world), hops: 3 }),
+    ],
     ['with a frame beyond its size', (world: PuppetWorld) => withFrame(world, 2 * 131_073)],
     ['which is a list', []],
   ])('refuses a meta message %s', async (_, body) => {
@@ -73,7 +76,7 @@ describe('the inbox', () => {
 
   it('refuses a question in the name of another', async () => {
     const world = await quietWorld();
-    world.send({ ...question(world), peer_id: stranger.id });
+    world.send({ ...syncRequest(world), peer_id: stranger.id });
     await world.runFor(SECOND);
     expect(world.refusals).toEqual({ MESH_ERR_GOSSIP_SENDER: 1 });
     expect(world.heard()).toEqual([]);
@@ -81,13 +84,13 @@ describe('the inbox', () => {
 
   it('answers a stranger whose key proves itself, and refuses one without a key', async () => {
     const world = new PuppetWorld({ isKnown: false });
-    world.send(question(world));
+    world.send(syncRequest(world));
     await world.runFor(SECOND);
     expect(world.heard()).toMatchObject([{ type: 'mesh_available', end: true }]);
     const again = world.make({
       kind: 'meta',
       recipientId: world.peer.id,
-      body: Buffer.from(JSON.stringify(question(world))),
+      body: Buffer.from(JSON.stringify(syncRequest(world))),
     });
     world.relay.post({ id: world.puppet.id, publicKey: '0'.repeat(64) }, [addressed(again)]);
     await world.runFor(SECOND);
@@ -99,7 +102,7 @@ describe('the inbox', () => {
     world.relay.lies = { ...world.relay.lies, misdelivers: 1 };
     for (let nth = 0; nth < 8; nth++)
       world.post(world.make({ kind: 'direct', recipientId: stranger.id }));
-    world.send(question(world));
+    world.send(syncRequest(world));
     await world.runFor(31 * SECOND);
     expect(world.refusals['MESH_ERR_GOSSIP_NOT_FOR_US']).toBeGreaterThan(0);
     expect(world.peer.disk.messages.size).toBe(0);
@@ -107,7 +110,7 @@ describe('the inbox', () => {
 
   it('answers a question once, however often a relay repeats it', async () => {
     const world = await quietWorld();
-    world.send(question(world));
+    world.send(syncRequest(world));
     world.relay.lies = { ...world.relay.lies, replays: 0.7 };
     await world.runFor(60 * SECOND);
     expect(world.heard()).toHaveLength(1);
@@ -116,8 +119,8 @@ describe('the inbox', () => {
 
   it('refuses answers that nobody waits for', async () => {
     const world = await quietWorld();
-    const answer = { peer_id: world.puppet.id, session_id: '9'.repeat(32), cursor: null };
-    const delivery = { ...answer, type: 'mesh_delivery', envelopes: [world.make()] };
+    const response = { peer_id: world.puppet.id, session_id: '9'.repeat(32), cursor: null };
+    const delivery = { ...response, type: 'mesh_delivery', envelopes: [world.make()] };
     world.send({ ...delivery, sender_keys: {}, end: true, gone: [] });
     await world.runFor(SECOND);
     expect(world.refusals).toEqual({ MESH_ERR_GOSSIP_UNSOLICITED: 1 });
@@ -127,8 +130,8 @@ describe('the inbox', () => {
   it('keeps so many letters of a stranger and no more, and reads them when the key comes', async () => {
     const world = new PuppetWorld({ isKnown: false });
     for (let nth = 0; nth < QUARANTINE_PER_AUTHOR_MAX + 6; nth++) {
-      const letter = world.make({ kind: 'direct', recipientId: world.peer.id }, stranger);
-      world.relay.post({ id: stranger.id, publicKey: '0'.repeat(64) }, [addressed(letter)]);
+      const envelope = world.make({ kind: 'direct', recipientId: world.peer.id }, stranger);
+      world.relay.post({ id: stranger.id, publicKey: '0'.repeat(64) }, [addressed(envelope)]);
     }
     await world.runFor(31 * SECOND);
     expect(world.peer.disk.quarantine.size).toBe(QUARANTINE_PER_AUTHOR_MAX);
@@ -162,17 +165,17 @@ describe('an inbox that crashes over one message', () => {
     const world = new PuppetWorld({ isKnown: false, bug });
     await world.runFor(SECOND);
     world.relay.onMail = () => undefined;
-    const letter = { kind: 'direct', recipientId: world.peer.id } as const;
-    for (let nth = 0; nth < 5; nth++) world.post(world.make(letter));
-    world.post(world.make({ ...letter, body: Buffer.from(POISON, 'base64') }));
-    for (let nth = 0; nth < 5; nth++) world.post(world.make(letter));
+    const envelope = { kind: 'direct', recipientId: world.peer.id } as const;
+    for (let nth = 0; nth < 5; nth++) world.post(world.make(envelope));
+    world.post(world.make({ ...envelope, body: Buffer.from(POISON, 'base64') }));
+    for (let nth = 0; nth < 5; nth++) world.post(world.make(envelope));
     await world.runFor(100 * SECOND);
     expect(world.peer.disk.messages.size).toBe(10);
     // The poison, and a receipt for each of the others.
     expect(world.relay.waiting).toBe(11);
     expect(Math.max(...batches)).toBe(1);
     batches = [];
-    for (let nth = 0; nth < 2 * INBOX_BATCH_MAX; nth++) world.post(world.make(letter));
+    for (let nth = 0; nth < 2 * INBOX_BATCH_MAX; nth++) world.post(world.make(envelope));
     await world.runFor(40 * SECOND);
     expect(world.peer.disk.messages.size).toBe(10 + 2 * INBOX_BATCH_MAX);
     expect(Math.max(...batches)).toBeGreaterThan(1);
@@ -197,8 +200,8 @@ describe('a delivery', () => {
   });
 
   it('with a forgery beside the true message brings the true one', async () => {
-    const letter = { seq: 99 };
-    const world = await waitingWorld((own) => [own.make(letter).header.message_id]);
+    const envelope = { seq: 99 };
+    const world = await waitingWorld((own) => [own.make(envelope).header.message_id]);
     const truth = world.oracle.genuine.values().find(({ header }) => header.seq === 99);
     if (truth === undefined) throw new Error('The letter was made.');
     const forgery = { ...truth, signature: flipped(truth.signature) };
@@ -215,22 +218,22 @@ describe('a delivery', () => {
     const plant = (ports) => ({ ...ports, report: (report) => void reports.push(report) });
     const world = new PuppetWorld({ bug: { name: 'reports', seed: 0, plant } });
     await world.runFor(3 * SECOND);
-    const letter = world.make({ seq: 99 }, stranger);
+    const envelope = world.make({ seq: 99 }, stranger);
     const earlier = world.make({ kind: 'direct', recipientId: world.peer.id }, stranger);
     world.relay.post({ id: stranger.id, publicKey: '0'.repeat(64) }, [addressed(earlier)]);
-    world.send(world.page({ message_ids: [letter.header.message_id] }));
+    world.send(world.page({ message_ids: [envelope.header.message_id] }));
     await world.runFor(SECOND);
     const keys = { [stranger.id]: Buffer.from(stranger.publicKey).toString('hex') };
-    world.send(world.delivery({ envelopes: [letter], sender_keys: keys }));
+    world.send(world.delivery({ envelopes: [envelope], sender_keys: keys }));
     await world.runFor(SECOND);
     expect(reports).toContainEqual(expect.objectContaining({ type: 'stored', backfilled: 1 }));
   });
 
   it('with the key of another for an author brings nothing verified', async () => {
     const world = await waitingWorld((own) => [own.make({ seq: 99 }, stranger).header.message_id]);
-    const letter = world.oracle.genuine.values().find(({ header }) => header.seq === 99);
+    const envelope = world.oracle.genuine.values().find(({ header }) => header.seq === 99);
     const wrong = { [stranger.id]: Buffer.from(world.puppet.publicKey).toString('hex') };
-    world.send(world.delivery({ envelopes: [letter], sender_keys: wrong }));
+    world.send(world.delivery({ envelopes: [envelope], sender_keys: wrong }));
     await world.runFor(SECOND);
     expect(world.refusals).toEqual({ MESH_ERR_ENVELOPE_KEY: 1 });
     expect([world.peer.disk.messages.size, world.peer.disk.quarantine.size]).toEqual([0, 1]);
@@ -250,15 +253,15 @@ describe('a responder', () => {
     const request = { type: 'mesh_request', peer_id: world.puppet.id, cursor: null };
     world.send({ ...request, session_id: '7'.repeat(32), message_ids: ids });
     await world.runFor(SECOND);
-    const [receipt, answer] = world.heard();
+    const [receipt, response] = world.heard();
     expect(receipt).toEqual({ type: 'receipt', peer_id: world.peer.id, message_ids: [secret] });
-    expect(answer).toMatchObject({ type: 'mesh_delivery', gone: [bogus, secret], end: true });
-    expect(answer?.type === 'mesh_delivery' && answer.envelopes).toHaveLength(1);
+    expect(response).toMatchObject({ type: 'mesh_delivery', gone: [bogus, secret], end: true });
+    expect(response?.type === 'mesh_delivery' && response.envelopes).toHaveLength(1);
   });
 
   it('refuses a cursor that it has not given', async () => {
     const world = await quietWorld();
-    world.send({ ...question(world), cursor: 'm5.5' });
+    world.send({ ...syncRequest(world), cursor: 'm5.5' });
     await world.runFor(SECOND);
     expect(world.refusals).toEqual({ MESH_ERR_GOSSIP_CURSOR: 1 });
   });
@@ -266,14 +269,14 @@ describe('a responder', () => {
   it('begins no more sessions for one peer than an honest one could want', async () => {
     const world = await quietWorld();
     for (let nth = 0; nth < SESSIONS_PER_INTERVAL_MAX + 3; nth++) {
-      world.send(question(world, nth.toString(16).padStart(32, '0')));
+      world.send(syncRequest(world, nth.toString(16).padStart(32, '0')));
       await world.runFor(10 * SECOND);
       expect(world.peer.tree.countChildren('gossip/responders').active).toBeLessThanOrEqual(
         RESPONDERS_PER_PEER_MAX,
       );
     }
-    const answered = world.heard().filter(({ type }) => type === 'mesh_available');
-    expect(answered.length).toBe(SESSIONS_PER_INTERVAL_MAX);
+    const responses = world.heard().filter(({ type }) => type === 'mesh_available');
+    expect(responses.length).toBe(SESSIONS_PER_INTERVAL_MAX);
     expect(world.refusals['MESH_ERR_GOSSIP_SESSIONS']).toBeGreaterThan(0);
   });
 
@@ -304,6 +307,6 @@ const manyIds = (world: PuppetWorld, count: number): object => ({
 });
 
 const withFrame = (world: PuppetWorld, digits: number): object => ({
-  ...question(world),
+  ...syncRequest(world),
   reconcile: 'a'.repeat(digits),
 });

@@ -15,7 +15,11 @@ import {
 } from '../../../machines/workload/instance-rules.ts';
 import { createTreeReference } from '../../../runtime/system/tree-reference.ts';
 import { createTree } from '../../../supervisor/index.ts';
-import { HELD, REFUSED, UNAVAILABLE } from '../../../runtime/charts/models/certificate-model.ts';
+import {
+  INSTALLED,
+  REFUSED,
+  UNAVAILABLE,
+} from '../../../runtime/charts/models/certificate-model.ts';
 import { seededRandom } from '../../support/supervised.ts';
 import { VirtualClock, settle } from '../../support/virtual-clock.ts';
 import { instanceRecord } from '../../../runtime/charts/models/workload-samples.ts';
@@ -29,9 +33,9 @@ const going = new AbortController().signal;
 
 /** Of an hour, from whatever the time is. */
 const held = (nowMs: number): HeldCertificate => ({
-  ...HELD,
+  ...INSTALLED,
   issuedAtMs: nowMs,
-  notAfterMs: nowMs + HELD.notAfterMs,
+  notAfterMs: nowMs + INSTALLED.notAfterMs,
 });
 
 /** A node of a tree, and a Coordinator that answers as it is told. */

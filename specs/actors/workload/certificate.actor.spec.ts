@@ -9,7 +9,7 @@ import type { Certificates } from '../../../actors/workload/ports/certificates.t
 import { certificateMachine } from '../../../machines/workload/certificate.machine.ts';
 import type { HeldCertificate } from '../../../machines/workload/certificate-rules.ts';
 import {
-  HELD,
+  INSTALLED,
   SUBJECT,
   UNAVAILABLE,
   certificateModel,
@@ -38,7 +38,7 @@ function world() {
   const clock = new VirtualClock();
   const change: CertificateChange[] = [];
   const warnings: string[] = [];
-  const domain = /^spiffe:\/\/([^/]+)/.exec(HELD.spiffeId)?.[1];
+  const domain = /^spiffe:\/\/([^/]+)/.exec(INSTALLED.spiffeId)?.[1];
   const state = { isUp: true, found: null as HeldCertificate | null, issued: 0, domain };
   const certificates: Certificates = {
     read: () => Promise.resolve(state.found),
@@ -46,9 +46,9 @@ function world() {
       if (!state.isUp) return Promise.reject(UNAVAILABLE);
       const issuedAtMs = clock.now();
       const serialNumber = String(++state.issued);
-      const notAfterMs = issuedAtMs + HELD.notAfterMs;
-      const spiffeId = HELD.spiffeId.replace(domain ?? '', state.domain ?? '');
-      return Promise.resolve({ ...HELD, spiffeId, serialNumber, issuedAtMs, notAfterMs });
+      const notAfterMs = issuedAtMs + INSTALLED.notAfterMs;
+      const spiffeId = INSTALLED.spiffeId.replace(domain ?? '', state.domain ?? '');
+      return Promise.resolve({ ...INSTALLED, spiffeId, serialNumber, issuedAtMs, notAfterMs });
     },
     isOutdated: async ({ spiffeId }) =>
       state.domain !== undefined && !spiffeId.startsWith(`spiffe://${state.domain}/`),
@@ -131,7 +131,7 @@ describe('createCertificateLogic', () => {
   it('goes on with what it finds, and renews it when that is due', async () => {
     const { clock, change, start, state } = world();
     state.found = {
-      ...HELD,
+      ...INSTALLED,
       issuedAtMs: clock.now() - 1_700_000,
       notAfterMs: clock.now() + 1_900_000,
     };

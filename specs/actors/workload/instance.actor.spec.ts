@@ -10,7 +10,7 @@ import { DEFAULT_SETTINGS } from '../../../machines/workload/instance-rules.ts';
 import { instanceMachine } from '../../../machines/workload/instance.machine.ts';
 import { MeshResources, composeMesh } from '../../../runtime/mesh/compose.ts';
 import { planRequest } from '../../support/fabric-world.ts';
-import { HELD } from '../../../runtime/charts/models/certificate-model.ts';
+import { INSTALLED } from '../../../runtime/charts/models/certificate-model.ts';
 import type { Gates } from '../../support/model/gates.ts';
 import { modelWalk } from '../../support/model/model-walk.suite.ts';
 import { PROCESS, instanceModel } from '../../../runtime/charts/models/workload-models.ts';
@@ -270,8 +270,8 @@ describe('an instance that becomes unhealthy', () => {
     };
     const files = playedFiles({ tls: 'mesh' });
     const certificates = {
-      read: async () => (isRenewed ? HELD : null),
-      obtain: async () => HELD,
+      read: async () => (isRenewed ? INSTALLED : null),
+      obtain: async () => INSTALLED,
       settled: async () => undefined,
       environment: async () => ({}),
     };

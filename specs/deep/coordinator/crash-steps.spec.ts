@@ -124,11 +124,11 @@ describe.each(MOMENTS)('a Coordinator that dies %s a call is done', (moment) => 
       await world.until(peer.set({ previous: transition }));
       await world.advance(0);
       expect(member.status).toBe('stale');
-      const held = member.ports.cell.held;
+      const held = member.ports.cell.current;
       const end = await runUntilDeath(world, crash, () =>
         recoverFromPeer(dying(member.ports, crash), peer.name, signal),
       );
-      if (end === 'died') expect(member.ports.cell.held).toBe(held);
+      if (end === 'died') expect(member.ports.cell.current).toBe(held);
       const again = await world.restart(member);
       await world.advance(20_000);
       expect(again.status).toBe('ready');
@@ -149,7 +149,7 @@ describe.each(MOMENTS)('a Coordinator that dies %s a call is done', (moment) => 
       const end = await runUntilDeath(world, crash, () =>
         recoverByUser(dying(member.ports, crash), user, signal),
       );
-      if (end === 'died') expect(member.ports.cell.held).toBeNull();
+      if (end === 'died') expect(member.ports.cell.current).toBeNull();
       const again = await world.restart(member);
       await world.until(recoverByUser(again.ports, user, signal));
       await world.advance(0);

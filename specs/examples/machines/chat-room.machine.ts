@@ -58,7 +58,7 @@ export const chatRoomMachine = setup({
         }),
       ],
     },
-    send: {
+    say: {
       actions: enqueueActions(({ context, event, enqueue }) => {
         for (const name of context.members)
           if (name !== event.from) enqueue.sendTo(name, { ...event, type: 'hear' });

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { initialTransition, transition } from 'xstate';
 import {
   requesterMachine,
-  nextQuestion,
+  nextRequest,
   progressOf,
   NO_TALLY,
   type RequesterEvent,
@@ -11,13 +11,13 @@ import { ATTEMPTS_MAX, PAGES_MAX } from '../../../machines/gossip/session-limits
 import { hexList } from '../../support/field-cases.ts';
 import { available, idOf, requesterInput } from '../../../runtime/charts/models/gossip-models.ts';
 
-type Told = { readonly type: string; readonly output?: unknown };
+type SentEvent = { readonly type: string; readonly output?: unknown };
 
 /** A requester without an actor, that is told what its effects and its clock would say. */
 function createPure() {
   let [snapshot] = initialTransition(requesterMachine, requesterInput());
   return {
-    notify: (...events: readonly Told[]): void => {
+    notify: (...events: readonly SentEvent[]): void => {
       for (const event of events)
         [snapshot] = transition(requesterMachine, snapshot, event as RequesterEvent);
     },
@@ -30,7 +30,7 @@ function createPure() {
   };
 }
 
-const done = (state: string, output: unknown): Told => ({
+const done = (state: string, output: unknown): SentEvent => ({
   type: `xstate.done.actor.0.requester.${state}`,
   output,
 });
@@ -47,8 +47,12 @@ describe('requester', () => {
       let pages = 0;
       for (; requester.value === 'opening'; pages++) {
         const answers = requester.context.cursor;
-        const answer = available({ answers, cursor: `page-${pages}`, end: false });
-        requester.notify(POSTED, { type: 'available.received', answer } as Told, NOTHING);
+        const response = available({ answers, cursor: `page-${pages}`, end: false });
+        requester.notify(
+          POSTED,
+          { type: 'available.received', answer: response } as SentEvent,
+          NOTHING,
+        );
       }
       expect([pages, requester.value]).toEqual([PAGES_MAX, 'closing']);
       expect(requester.context).toMatchObject({
@@ -74,17 +78,17 @@ describe('requester', () => {
       type: 'relay.reached',
     });
     expect(requester.value).toBe('awaitingAvailable');
-    requester.notify({ type: 'relay.reached', mayHaveLost: true } as Told);
+    requester.notify({ type: 'relay.reached', mayHaveLost: true } as SentEvent);
     expect(requester.value).toBe('opening');
   });
 
   it.each([
     ['leads back to itself', available({ answers: null, cursor: null, end: false })],
     ['is empty and not the last', available({ message_ids: [], cursor: '2', end: false })],
-  ])('gives up a peer whose page %s', (_, answer) => {
+  ])('gives up a peer whose page %s', (_, response) => {
     const requester = createPure();
     requester.notify({ type: 'xstate.after.spread.requester.idle' }, POSTED);
-    requester.notify({ type: 'available.received', answer } as Told);
+    requester.notify({ type: 'available.received', answer: response } as SentEvent);
     expect([requester.value, requester.context.outcome]).toEqual(['closing', 'misbehaved']);
   });
 
@@ -119,10 +123,10 @@ describe('progressOf', () => {
   });
 });
 
-describe('nextQuestion', () => {
+describe('nextRequest', () => {
   it('is a further page, or a round with a mark of its own', () => {
     const page = available({ cursor: '2', end: false });
-    expect(nextQuestion({ page, pages: 1, frame: null }).cursor).toBe('2');
-    expect(nextQuestion({ page, pages: 1, frame: '61' }).cursor).toBe('round-1');
+    expect(nextRequest({ page, pages: 1, frame: null }).cursor).toBe('2');
+    expect(nextRequest({ page, pages: 1, frame: '61' }).cursor).toBe('round-1');
   });
 });

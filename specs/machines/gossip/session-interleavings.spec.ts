@@ -56,9 +56,9 @@ function optionsFor(ids, losses) {
           : { session_id: session, answers: cursor, cursor: null, message_ids: ids, end: true },
       }),
     },
-    sendAnswer: posting(REQUESTER, ({ answer }) => ({
-      type: answer.envelopes ? 'delivery.received' : 'available.received',
-      answer,
+    sendAnswer: posting(REQUESTER, ({ answer: response }) => ({
+      type: response.envelopes ? 'delivery.received' : 'available.received',
+      answer: response,
     })),
     findMissing: {
       compares: ({ stored }, { page }) => ({

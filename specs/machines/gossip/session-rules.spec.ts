@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
-import { verdictOf } from '../../../machines/gossip/outbox.machine.ts';
+import { attemptOutcomeOf } from '../../../machines/gossip/outbox.machine.ts';
 import {
-  deliversThis,
-  hasAnswersLeft,
-  isPageAbsurd,
+  isDeliveryFor,
+  canRespondAgain,
+  isPageImplausible,
   relayBackoffMs,
   restOfInterval,
   sinceOf,
@@ -62,11 +62,11 @@ describe('relayBackoffMs', () => {
 
 describe('hasAnswersLeft', () => {
   it('allows exactly 16,384 answers in a session', () => {
-    expect([16_383, 16_384].map(hasAnswersLeft)).toEqual([true, false]);
+    expect([16_383, 16_384].map(canRespondAgain)).toEqual([true, false]);
   });
 });
 
-describe('isPageAbsurd', () => {
+describe('isPageImplausible', () => {
   it.each([
     [{}, false],
     [{ cursor: null }, true],
@@ -74,14 +74,14 @@ describe('isPageAbsurd', () => {
     [{ cursor: null, reconcile: '61' }, false],
   ])('of a page with %j that is not the last is %s', (fields, isAbsurd) => {
     const page = { answers: '1', cursor: '2', end: false, message_ids: ['a'], ...fields };
-    expect(isPageAbsurd(page)).toBe(isAbsurd);
+    expect(isPageImplausible(page)).toBe(isAbsurd);
   });
 });
 
-describe('deliversThis', () => {
+describe('isDeliveryFor', () => {
   it('refuses a delivery of another session', () => {
     const delivery = { session_id: 'a', cursor: 'request-1' };
-    expect(['a', 'b'].map((session) => deliversThis(delivery, { session, requests: 1 }))).toEqual([
+    expect(['a', 'b'].map((session) => isDeliveryFor(delivery, { session, requests: 1 }))).toEqual([
       true,
       false,
     ]);
@@ -99,7 +99,11 @@ describe('verdictOf', () => {
     'MESH_ERR_RELAY_SENDER',
     'MESH_ERR_RELAY_RECIPIENT',
   ])('gives a message up after %s, a fault of its own', (code) => {
-    expect(verdictOf({ ...refused, code }, state)).toEqual({ type: 'dead', code, reason: 'No.' });
+    expect(attemptOutcomeOf({ ...refused, code }, state)).toEqual({
+      type: 'dead',
+      code,
+      reason: 'No.',
+    });
   });
 
   it.each([
@@ -110,15 +114,15 @@ describe('verdictOf', () => {
     'MESH_ERR_RELAY_INBOX_FULL',
   ])('tries again after %s, which somebody can repair', (code) => {
     const verdict = { type: 'retry', code, reason: 'No.', dueAtMs: NOW + 2000 };
-    expect(verdictOf({ ...refused, code }, state)).toEqual(verdict);
+    expect(attemptOutcomeOf({ ...refused, code }, state)).toEqual(verdict);
   });
 
   it('takes a message that the relay has had before for sent', () => {
-    expect(verdictOf({ type: 'duplicate' }, state)).toEqual({ type: 'sent' });
+    expect(attemptOutcomeOf({ type: 'duplicate' }, state)).toEqual({ type: 'sent' });
   });
 
   it('sends an accepted message again until its receipt comes', () => {
-    const verdict = verdictOf(
+    const verdict = attemptOutcomeOf(
       { type: 'accepted' },
       { attempts: 1, nowMs: NOW, wantsReceipt: true },
     );
@@ -127,7 +131,7 @@ describe('verdictOf', () => {
 
   it('waits twice as long after each failure, up to a quarter of an hour', () => {
     const waits = [0, 1, 2, 40].map((attempts) => {
-      const verdict = verdictOf(
+      const verdict = attemptOutcomeOf(
         { type: 'unreachable', code: 'MESH_ERR_RELAY_UNAVAILABLE', message: 'It is away.' },
         { attempts, nowMs: 0 },
       );

@@ -12,7 +12,7 @@ import {
 import { machineSuite } from '../../support/machine.suite.ts';
 import { given, has, iff, when } from '../../support/model/invariants.ts';
 import {
-  HELD,
+  INSTALLED,
   REFUSED,
   SUBJECT,
   UNAVAILABLE,
@@ -29,11 +29,12 @@ machineSuite(certificateMachine, {
     })),
     'announces exactly the certificates that it has read or obtained': iff(
       (s) => s.event.output,
-      (s) => s.did('tellHeld') && has(s.last('tellHeld'), { subject: SUBJECT, certificate: HELD }),
+      (s) =>
+        s.did('tellHeld') && has(s.last('tellHeld'), { subject: SUBJECT, certificate: INSTALLED }),
     ),
     'watches the lifetime of each certificate': iff(
       (s) => s.event.output,
-      (s) => s.did('watchLife') && s.last('watchLife').certificate === HELD,
+      (s) => s.did('watchLife') && s.last('watchLife').certificate === INSTALLED,
     ),
     'gives up a certificate only when it expires, and says so': iff(
       (s) => s.was('held') && s.is('missing'),
@@ -77,7 +78,7 @@ const after = (delay: string, state: string): EventObject => ({
 });
 
 const READ = done('reading', null);
-const OBTAINED = done('missing.obtaining', HELD);
+const OBTAINED = done('missing.obtaining', INSTALLED);
 
 function walk(...events: EventObject[]) {
   let [snapshot] = initialTransition(certificateMachine, { subject: SUBJECT, jitter: 0.5 });
@@ -88,7 +89,7 @@ function walk(...events: EventObject[]) {
 
 describe('certificate', () => {
   it('uses what is there, and asks for nothing', () => {
-    expect(walk(done('reading', HELD)).value).toEqual({ held: 'fresh' });
+    expect(walk(done('reading', INSTALLED)).value).toEqual({ held: 'fresh' });
   });
 
   it('renews at half life, and stays valid while that fails', () => {
@@ -102,7 +103,7 @@ describe('certificate', () => {
     );
     expect(waiting.value).toEqual({ held: 'waiting' });
     expect(waiting.context).toMatchObject({
-      certificate: HELD,
+      certificate: INSTALLED,
       failures: 1,
       failure: { code: 'MESH_ERR_CERTIFICATE_UNAVAILABLE', isFinal: false },
     });
@@ -115,7 +116,7 @@ describe('certificate', () => {
       { type: 'renewal.due' },
       failed('held.renewing', UNAVAILABLE),
       after('retry', 'held.waiting'),
-      done('held.renewing', { ...HELD, serialNumber: '4b' }),
+      done('held.renewing', { ...INSTALLED, serialNumber: '4b' }),
     );
     expect(value).toEqual({ held: 'fresh' });
     expect(context).toMatchObject({
@@ -129,7 +130,7 @@ describe('certificate', () => {
   it('keeps asking once it has expired, and still knows what it was', () => {
     const { value, context } = walk(READ, OBTAINED, { type: 'certificate.expired' });
     expect(value).toEqual({ missing: 'obtaining' });
-    expect(context.certificate).toEqual(HELD);
+    expect(context.certificate).toEqual(INSTALLED);
   });
 
   it('waits for longer after a refusal', () => {
@@ -151,8 +152,8 @@ describe('certificate', () => {
 
 describe('renewAtMs', () => {
   it('is half of a life, and never less than a second away', () => {
-    expect(renewAtMs(HELD)).toBe(1_800_000);
-    expect(renewAtMs({ ...HELD, notAfterMs: 100 })).toBe(RENEWAL_MS_MIN);
+    expect(renewAtMs(INSTALLED)).toBe(1_800_000);
+    expect(renewAtMs({ ...INSTALLED, notAfterMs: 100 })).toBe(RENEWAL_MS_MIN);
   });
 });
 

@@ -112,14 +112,14 @@ describe('NewMeshCert', () => {
   it('answers with leaf, chain, roots and secret for the proven identity and TLS key', async () => {
     await using at = await front();
     await using client = await connectMeshApi(at.as());
-    const answer = await client.meshApi.newMeshCert({});
+    const response = await client.meshApi.newMeshCert({});
     const { authority, engine } = at.member.ports.cell.take();
-    const leaf = new X509Certificate(answer.certChain[0]);
+    const leaf = new X509Certificate(response.certChain[0]);
     expect(leaf.checkPrivateKey(clientIdentity.privateKey)).toBe(true);
     expect(leaf.subjectAltName).toBe(
       'DNS:hello.mesh.local, IP Address:127.0.0.1, URI:spiffe://mesh.local/workload/hello',
     );
-    expect(answer).toMatchObject({
+    expect(response).toMatchObject({
       certChain: [expect.anything(), authority.intermediateCertificate],
       rootCaCert: authority.rootCertificate,
       meshCaCert: authority.meshCertificate,
@@ -210,12 +210,12 @@ describe('Recover', () => {
 
 describe('a front with a call in flight', () => {
   async function calling(rpcLimits = {}) {
-    const [asked, answer] = [Promise.withResolvers(), Promise.withResolvers()];
-    const getStatus = () => (asked.resolve(), answer.promise);
+    const [asked, response] = [Promise.withResolvers(), Promise.withResolvers()];
+    const getStatus = () => (asked.resolve(), response.promise);
     const at = await front({ userApi: { getStatus }, rpcLimits });
     const outcome = (await at.user()).userApi.getStatus({}).catch((error) => error);
     await asked.promise;
-    return { ...at, outcome, answer: () => answer.resolve({ state: 'ready' }) };
+    return { ...at, outcome, answer: () => response.resolve({ state: 'ready' }) };
   }
 
   it('closes idle plain connections for new ones, never one with a call', async () => {

@@ -166,8 +166,8 @@ describe('nodeKeyring', () => {
       const signature = flipped.toString('hex');
       expect(nodeKeyring.isSignedBy(signingKey, { transition, signature })).toBe(false);
     }
-    const elsewhere = { ...record, transition: 'cd'.repeat(32) as Digest };
-    expect(nodeKeyring.isSignedBy(signingKey, elsewhere)).toBe(false);
+    const otherRecord = { ...record, transition: 'cd'.repeat(32) as Digest };
+    expect(nodeKeyring.isSignedBy(signingKey, otherRecord)).toBe(false);
     const other = nodeKeyring.createSeed();
     for (const key of [other.signingKey, SEED_OWNER_SPKI, new Uint8Array(), randomBytes(120)])
       expect(nodeKeyring.isSignedBy(key, record)).toBe(false);

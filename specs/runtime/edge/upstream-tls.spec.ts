@@ -68,7 +68,7 @@ describe('an edge before instances that speak TLS', () => {
   it('passes requests and their bodies, and goes on with sessions', async () => {
     const served = await instance(mesh.issue('workload/hello'));
     await using at = await world(served);
-    at.tls?.hold(edgeIdentity.pem, edgeIdentity.spiffeId);
+    at.tls?.setIdentity(edgeIdentity.pem, edgeIdentity.spiffeId);
     const body = 'x'.repeat(300_000);
     const echoed = await fetch(`${at.url}/echo`, { method: 'POST', body });
     expect(await echoed.text()).toBe(body);
@@ -81,7 +81,7 @@ describe('an edge before instances that speak TLS', () => {
     const served = await instance(mesh.issue('workload/hello'));
     await using at = await world(served);
     for (let times = 0; times < 2; times++) {
-      at.tls?.hold(edgeIdentity.pem, edgeIdentity.spiffeId);
+      at.tls?.setIdentity(edgeIdentity.pem, edgeIdentity.spiffeId);
       expect((await fetch(`${at.url}/close`)).status).toBe(200);
     }
     expect(served.seen).toEqual({ handshakes: 2, resumed: 0, requests: 2 });
@@ -94,7 +94,7 @@ describe('an edge before instances that speak TLS', () => {
   ])('sends nothing to %s, and says so', async (_, make) => {
     const served = await make();
     await using at = await world(served);
-    at.tls?.hold(edgeIdentity.pem, edgeIdentity.spiffeId);
+    at.tls?.setIdentity(edgeIdentity.pem, edgeIdentity.spiffeId);
     const response = await fetch(`${at.url}/secret`, { method: 'POST', body: 'secret' });
     expect(response.status).toBe(502);
     expect(at.edge.counters().apps['hello']).toMatchObject({ requests: 1 });
@@ -106,7 +106,7 @@ describe('an edge before instances that speak TLS', () => {
     const { authorities } = stranger.issue('edge/edge').pem;
     const served = await instance(mesh.issue('workload/hello'), authorities);
     await using at = await world(served);
-    at.tls?.hold(edgeIdentity.pem, edgeIdentity.spiffeId);
+    at.tls?.setIdentity(edgeIdentity.pem, edgeIdentity.spiffeId);
     const response = await fetch(`${at.url}/secret`, { method: 'POST', body: 'secret' });
     // In TLS 1.3 the server judges after the handshake, and Node's says nothing as it closes.
     expect(await codeOf(response)).toMatch(/^MESH_ERR_EDGE_UPSTREAM_(CLOSED|IDENTITY)$/);
@@ -128,14 +128,14 @@ describe('an edge before instances that speak TLS', () => {
     const served = await instance(mesh.issue('workload/hello'));
     const now = systemClock.now() + 25 * 3_600_000;
     await using at = await world(served, new MeshTls({ now: () => now }));
-    at.tls?.hold(edgeIdentity.pem, edgeIdentity.spiffeId);
+    at.tls?.setIdentity(edgeIdentity.pem, edgeIdentity.spiffeId);
     expect(await codeOf(await fetch(at.url))).toBe('MESH_ERR_EDGE_UPSTREAM_IDENTITY');
     expect(served.seen.handshakes).toBe(0);
   });
 
   it('meets them through the runtime, if it is another process', async () => {
     const tls = new MeshTls(systemClock);
-    tls.hold(edgeIdentity.pem, edgeIdentity.spiffeId);
+    tls.setIdentity(edgeIdentity.pem, edgeIdentity.spiffeId);
     const served = await instance(mesh.issue('workload/hello'));
     const host = '127.0.0.1';
     const target = {
@@ -171,7 +171,7 @@ describe('createHealthProbe', () => {
 
   it('asks as the edge would', async () => {
     const tls = new MeshTls(systemClock);
-    tls.hold(edgeIdentity.pem, edgeIdentity.spiffeId);
+    tls.setIdentity(edgeIdentity.pem, edgeIdentity.spiffeId);
     const own = await instance(mesh.issue('workload/hello'));
     expect(await probe(tls, own.port)).toEqual({ ok: true, status: 200 });
     expect(own.seen).toMatchObject({ handshakes: 1, requests: 1 });

@@ -26,8 +26,8 @@ const DEPTH_MAX = 7;
 const LENGTH_MAX = { array: 30, text: 2_000 };
 const BUILT: Choice = { isBuilt: true, doubt: 0 };
 
-const sure = (...values: unknown[]): Choice[] => values.map((value) => ({ value, doubt: 0 }));
-const unsure = (...values: unknown[]): Choice[] => values.map((value) => ({ value, doubt: 1 }));
+const certain = (...values: unknown[]): Choice[] => values.map((value) => ({ value, doubt: 0 }));
+const uncertain = (...values: unknown[]): Choice[] => values.map((value) => ({ value, doubt: 1 }));
 
 export class Guesser {
   /** The initial context. Its fields are examples for values with the same name. */
@@ -148,7 +148,7 @@ export class Guesser {
         doubt: 0,
       }));
     if (uses.has('object') || fields.size > 0 || types.includes('object')) return [BUILT];
-    if (uses.has('boolean')) return sure(true, false);
+    if (uses.has('boolean')) return certain(true, false);
     const isNumber = uses.has('number') || uses.has('sum');
     const isText = uses.has('text') || uses.has('sized') || types.includes('string');
     const compared = this.#source.compared(shape).filter((one) => !this.#eventTypes.has(one));
@@ -157,20 +157,22 @@ export class Guesser {
     );
     const literals = written.map((value): Choice => ({ value, isLiteral: true, doubt: 0 }));
     if (isNumber && typeof written[0] === 'number')
-      literals.push(...sure(...[1, 100].filter((one) => !written.includes(one))));
+      literals.push(...certain(...[1, 100].filter((one) => !written.includes(one))));
     // One literal implies another value. Several may be all the values of a union.
-    if (literals.length > 0) return literals.length > 1 ? literals : [...literals, ...unsure('1')];
-    if (uses.has('date')) return sure(new Date(this.#nowMs + 864e5), new Date(this.#nowMs - 864e5));
+    if (literals.length > 0)
+      return literals.length > 1 ? literals : [...literals, ...uncertain('1')];
+    if (uses.has('date'))
+      return certain(new Date(this.#nowMs + 864e5), new Date(this.#nowMs - 864e5));
     const long = lengths(LENGTH_MAX.text).map((length) => '1'.repeat(length));
     const example = [...shape.names].map((name) => this.context?.[name]).find(Boolean);
     if (typeof example === 'string' && long.length === 0 && !/^\d+$/.test(example))
-      return [{ value: example, isLiteral: true, doubt: 0 }, ...unsure('1', '')];
-    if (isText) return [...unsure(...new Set([...long, '1', '2'])), ...sure('')];
-    if (types.includes('boolean')) return sure(true, false);
-    if (isNumber || types.includes('number')) return sure(1, 2, 0, 100, 1_000);
-    if (uses.has('key')) return unsure('1', '2', '0', '3', '4');
-    if (/^(is|has|can|should)[A-Z]/.test(key)) return unsure(true, false);
-    return isRoot('input') && shape.names.size === 1 ? sure(undefined) : unsure('1', '2', '');
+      return [{ value: example, isLiteral: true, doubt: 0 }, ...uncertain('1', '')];
+    if (isText) return [...uncertain(...new Set([...long, '1', '2'])), ...certain('')];
+    if (types.includes('boolean')) return certain(true, false);
+    if (isNumber || types.includes('number')) return certain(1, 2, 0, 100, 1_000);
+    if (uses.has('key')) return uncertain('1', '2', '0', '3', '4');
+    if (/^(is|has|can|should)[A-Z]/.test(key)) return uncertain(true, false);
+    return isRoot('input') && shape.names.size === 1 ? certain(undefined) : uncertain('1', '2', '');
   }
 
   #isRoot(shape: Shape): boolean {

@@ -8,7 +8,7 @@
 import type { AnyMachineSnapshot, AnyStateMachine } from 'xstate';
 import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
 import { transitionIdOf, type ChartTransition } from '../../chart.ts';
-import { isPromiseLogic } from '../../explore/stand-ins.ts';
+import { isPromiseLogic } from '../../explore/stubs.ts';
 import { ModelCoverage } from '../model-coverage.ts';
 import {
   createNovelty,
@@ -22,7 +22,7 @@ import {
 import { withPinnedImports } from '../pinned.ts';
 import { deadTransitions, guardTextOf, transitionsOf } from '../uncovered.ts';
 import { Guesser, type Spied } from './guesser.ts';
-import { SourceText, textOf } from './source-text.ts';
+import { SourceText, serializeDefinition } from './source-text.ts';
 import { Steps, pathTo, type Stimulus, type Visit } from './steps.ts';
 import { Stimuli, accepts, actorNameOf } from './stimuli.ts';
 import { Variants } from './variants.ts';
@@ -149,8 +149,8 @@ class Search {
     this.#machine = machine;
     this.#model = model;
     this.#source = new SourceText(
-      textOf([config, implementations, model.always]),
-      textOf(config.context),
+      serializeDefinition([config, implementations, model.always]),
+      serializeDefinition(config.context),
     );
     this.#guarded = new Set(
       transitionsOf(machine).flatMap((one) => guardTextOf(machine, one).match(/\w+/g) ?? []),
@@ -345,7 +345,7 @@ class Search {
         .filter(([key]) => words.has(key))
         .flatMap(([key, value]) => fieldsOf(value, key, 3).map(([, one]) => one));
     const textIn = (visit?: Visit): string => valuesIn(visit).map(String).join();
-    const placeOf = (one?: Visit) =>
+    const positionOf = (one?: Visit) =>
       keyOf([one?.state?.value, Object.keys(one?.state?.children ?? {})]);
     const scoreOf = (visit: Visit): number =>
       valuesIn(missed.event === '' ? visit : visit.before).filter(Boolean).length;
@@ -368,7 +368,7 @@ class Search {
       ]);
       // A step that leaves the path could be followed by a result that nothing waits for.
       const rest = pathTo(other).slice(at + 1, -1);
-      if (rest.some((one, index) => placeOf(one) !== placeOf(path[at + index]))) continue;
+      if (rest.some((one, index) => positionOf(one) !== positionOf(path[at + index]))) continue;
       this.#keepIfNew(other, covered);
       if (covered.has(missed.id)) break;
       if (!other.fault && isNear(missed, other) && scoreOf(other) > scoreOf(best)) best = other;

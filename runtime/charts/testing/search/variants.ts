@@ -55,9 +55,9 @@ export class Variants {
   /** Yields variants that change the values which `guard`, the text of a guard, may depend on. */
   *toward(visit: Visit, guard: string): Generator<Visit> {
     const state = visit.before?.state ?? visit.state;
-    const held = fieldsOf(state?.context, '', 4, true).map(([, value]) => value);
+    const contextValues = fieldsOf(state?.context, '', 4, true).map(([, value]) => value);
     const values = [
-      ...new Set([...literalsIn(guard), ...held.slice(0, 20), ...OTHERS, ...FORMATS]),
+      ...new Set([...literalsIn(guard), ...contextValues.slice(0, 20), ...OTHERS, ...FORMATS]),
     ];
     const words = new Set(guard.match(/\w+/g));
     const isNamed = ({ shape }: Required<Change>) => !shape.names.isDisjointFrom(words);

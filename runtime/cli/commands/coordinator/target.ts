@@ -2,7 +2,7 @@
 import { isIP } from 'node:net';
 import { join, resolve } from 'node:path';
 import { shellWord } from '../../../../machines/kernel/shell-word.ts';
-import { hasOwnCoordinator } from '../../../coordinator/built-in/wanted.ts';
+import { hasOwnCoordinator } from '../../../coordinator/built-in/has-own-coordinator.ts';
 import { BUILT_IN_NAME } from '../../../coordinator/coordinator-view.ts';
 import { addressIn, type Address } from '../../../deploy/coordinator/connection.ts';
 import type { OnProgress } from '../../../deploy/deploy-context.ts';

@@ -13,7 +13,7 @@ import {
 import { peerError } from '../../../gossip/errors.ts';
 import { runningPeer, withPeerApi } from '../../../gossip/peer/control-socket.ts';
 import {
-  keptRelay,
+  readSavedRelay,
   openInvitations,
   readInvitation,
   revokeInvitations,
@@ -111,7 +111,7 @@ export const join: Run = async (invocation) => {
   const { relay, meshId: ownMeshId } = await settings();
   const info = await running?.info();
   const used =
-    info?.relays.map(({ url }) => url) ?? (relay.length > 0 ? relay : keptRelay(paths)?.urls);
+    info?.relays.map(({ url }) => url) ?? (relay.length > 0 ? relay : readSavedRelay(paths)?.urls);
   assertSameMeshAndRelay(invitation, info?.meshId ?? ownMeshId, used);
   const { startPeer } = await import('../../../gossip/peer/start-peer.ts');
   const peer: RunningPeer & Partial<Pick<Peer, 'stop'>> =

@@ -1,7 +1,7 @@
 import { codeOf } from '../../../../machines/kernel/coded-error.ts';
 import { peerError } from '../../../gossip/errors.ts';
 import { runningPeer } from '../../../gossip/peer/control-socket.ts';
-import { keptRelay } from '../../../gossip/peer/invitations.ts';
+import { readSavedRelay } from '../../../gossip/peer/invitations.ts';
 import type { RunningPeer, SyncPeer, SyncStep } from '../../../gossip/peer/peer-control.ts';
 import { peerPaths } from '../../../gossip/peer/peer-home.ts';
 import type { Invocation, Run } from '../../command.ts';
@@ -159,7 +159,7 @@ function outcomeText(outcome: string | null, nextAt: string | null): string {
  */
 export function relayOf(home: string, { relay }: Settings): readonly string[] {
   if (relay.length > 0) return relay.map((url) => url.replace(/\/$/, ''));
-  const kept = keptRelay(peerPaths(home));
+  const kept = readSavedRelay(peerPaths(home));
   if (kept !== undefined) return kept.urls;
   throw peerError('MESH_ERR_PEER_RELAY', 'Cannot reach other peers: no relay is configured.');
 }

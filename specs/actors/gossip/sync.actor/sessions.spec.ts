@@ -1,7 +1,7 @@
 /** One session from its first question to its end, also over the death of the program. */
 import { describe, expect, it } from 'vitest';
 import {
-  ANSWER_TIMEOUT_MS,
+  RESPONSE_TIMEOUT_MS,
   ATTEMPTS_MAX,
   QUERY_INTERVAL_MS,
 } from '../../../../machines/gossip/session-limits.ts';
@@ -18,12 +18,12 @@ describe('a session', () => {
   it('asks, looks, asks for what is missing, and has it', async () => {
     const world = new PuppetWorld();
     await world.runFor(3 * SECOND);
-    const letter = world.make();
-    world.send(world.page({ message_ids: [letter.header.message_id] }));
+    const envelope = world.make();
+    world.send(world.page({ message_ids: [envelope.header.message_id] }));
     await world.runFor(SECOND);
-    world.send(world.delivery({ envelopes: [letter] }));
+    world.send(world.delivery({ envelopes: [envelope] }));
     await world.runFor(SECOND);
-    expect(world.peer.disk.messages.has(letter.header.message_id)).toBe(true);
+    expect(world.peer.disk.messages.has(envelope.header.message_id)).toBe(true);
     expect(world.record).toMatchObject({ open: null, outcome: 'done' });
     expect(world.oracle.violations).toEqual([]);
   });
@@ -40,8 +40,8 @@ describe('a session', () => {
   it('goes on after kill -9, with what is left of its time', async () => {
     const world = new PuppetWorld();
     await world.runFor(3 * SECOND);
-    const letter = world.make();
-    world.send(world.page({ message_ids: [letter.header.message_id] }));
+    const envelope = world.make();
+    world.send(world.page({ message_ids: [envelope.header.message_id] }));
     await world.runFor(5 * SECOND);
     expect(stateOf(world)).toBe('awaitingDelivery');
     world.lastHeard('mesh_request');
@@ -51,8 +51,8 @@ describe('a session', () => {
     await world.runFor(SECOND);
     expect(stateOf(world)).toBe('awaitingDelivery');
     // Half of its time had passed before: the question is asked again when the rest has.
-    await world.runFor(ANSWER_TIMEOUT_MS - 22 * SECOND);
-    world.send(world.delivery({ envelopes: [letter] }));
+    await world.runFor(RESPONSE_TIMEOUT_MS - 22 * SECOND);
+    world.send(world.delivery({ envelopes: [envelope] }));
     await world.runFor(SECOND);
     expect(world.peer.disk.messages.size).toBe(1);
     expect(world.record?.outcome).toBe('done');
@@ -95,7 +95,7 @@ describe('a session', () => {
 
   it('gives up a peer that never answers, visibly, and asks again at the next interval', async () => {
     const world = new PuppetWorld();
-    await world.runFor(3 * SECOND + ATTEMPTS_MAX * (ANSWER_TIMEOUT_MS + SECOND));
+    await world.runFor(3 * SECOND + ATTEMPTS_MAX * (RESPONSE_TIMEOUT_MS + SECOND));
     const asked = world.heard();
     expect(asked.map(({ type }) => type)).toEqual(Array(ATTEMPTS_MAX).fill('message_request'));
     expect(world.record).toMatchObject({ outcome: 'timedOut', open: null, completedAtMs: null });
@@ -107,12 +107,12 @@ describe('a session', () => {
   it('gives up a peer that announces what it never delivers, after all the rest', async () => {
     const world = new PuppetWorld();
     await world.runFor(3 * SECOND);
-    const [bogus, letter] = ['f'.repeat(64), world.make()];
-    const ids = [bogus, letter.header.message_id];
+    const [bogus, envelope] = ['f'.repeat(64), world.make()];
+    const ids = [bogus, envelope.header.message_id];
     world.send(world.page({ message_ids: ids, cursor: 'next', end: false }));
     for (let turn = 0; turn <= ATTEMPTS_MAX; turn++) {
       await world.runFor(SECOND);
-      world.send(world.delivery({ envelopes: [letter] }));
+      world.send(world.delivery({ envelopes: [envelope] }));
     }
     await world.runFor(SECOND);
     world.send(world.page());
@@ -125,18 +125,18 @@ describe('a session', () => {
   it('takes no late answer to one request for the answer to the next', async () => {
     const world = new PuppetWorld();
     await world.runFor(3 * SECOND);
-    const letters = Array.from({ length: 501 }, () => world.make());
-    world.send(world.page({ message_ids: letters.map(({ header }) => header.message_id) }));
-    await world.runFor(ANSWER_TIMEOUT_MS + SECOND);
+    const envelopes = Array.from({ length: 501 }, () => world.make());
+    world.send(world.page({ message_ids: envelopes.map(({ header }) => header.message_id) }));
+    await world.runFor(RESPONSE_TIMEOUT_MS + SECOND);
     // Asked twice by now, and answered twice.
-    const first = world.delivery({ envelopes: letters.slice(0, 500) });
+    const first = world.delivery({ envelopes: envelopes.slice(0, 500) });
     world.send(first);
     await world.runFor(SECOND);
     world.send(first);
     await world.runFor(SECOND);
     expect(world.heard()).toMatchObject([{ type: 'mesh_request', cursor: 'request-1' }]);
     expect(stateOf(world)).toBe('awaitingDelivery');
-    world.send({ ...first, envelopes: letters.slice(500), cursor: 'request-1' });
+    world.send({ ...first, envelopes: envelopes.slice(500), cursor: 'request-1' });
     await world.runFor(SECOND);
     expect(world.peer.disk.messages.size).toBe(501);
     expect(world.refusals).toEqual({});
@@ -145,10 +145,10 @@ describe('a session', () => {
   it('falls back to pages with a peer that cannot reconcile', async () => {
     const world = new PuppetWorld({ reconciles: true });
     await world.runFor(3 * SECOND);
-    const letter = world.make();
-    world.send(world.page({ message_ids: [letter.header.message_id] }));
+    const envelope = world.make();
+    world.send(world.page({ message_ids: [envelope.header.message_id] }));
     await world.runFor(SECOND);
-    world.send(world.delivery({ envelopes: [letter] }));
+    world.send(world.delivery({ envelopes: [envelope] }));
     await world.runFor(SECOND);
     expect(world.record?.outcome).toBe('done');
   });

@@ -11,7 +11,7 @@ import {
   isAlive,
   isCanonical,
   isFromFuture,
-  refuseUntimely,
+  assertTimely,
   wantsReceipt,
   type Envelope,
   type EnvelopeHeader,
@@ -168,14 +168,14 @@ describe('the time of an envelope', () => {
   });
 });
 
-describe('refuseUntimely', () => {
+describe('assertTimely', () => {
   it.each([
     ['nothing', 'home', 0],
     ['MESH_ERR_ENVELOPE_FOREIGN_MESH', 'other', 0],
     ['MESH_ERR_ENVELOPE_EXPIRED', 'home', 60_000],
     ['MESH_ERR_ENVELOPE_FUTURE', 'home', -FUTURE_SKEW_MS - 1],
   ])('throws %s in mesh %s at an age of %i ms', (code, mesh, ageMs) => {
-    expect(codeThrownBy(() => refuseUntimely(header, mesh, header.created_at + ageMs))).toBe(code);
+    expect(codeThrownBy(() => assertTimely(header, mesh, header.created_at + ageMs))).toBe(code);
   });
 });
 

@@ -9,7 +9,7 @@ const durable = (id, logic) => ({ id, logic, resume: 'snapshot' });
 const to = (id, type, more) => ({ to: `t/${id}`, event: { type }, ...more });
 const append = assign({ log: ({ context, event }) => context.log + event.type });
 const logger = createMachine({ context: { log: '' }, on: { '*': { actions: append } } });
-const tell = (id, type) => sendTo(({ system }) => system.get(`t/${id}`), { type });
+const sendEvent = (id, type) => sendTo(({ system }) => system.get(`t/${id}`), { type });
 
 /** Returns the distinct values of `select` in the states at rest. */
 async function endings(spec, options, select = ({ actors }) => actors['t/a'].context.log) {
@@ -69,7 +69,8 @@ describe('a saga', () => {
 
 describe('the search varies', () => {
   it('the order of messages between senders, but not from one sender', async () => {
-    const sender = (...types) => createMachine({ entry: types.map((type) => tell('a', type)) });
+    const sender = (...types) =>
+      createMachine({ entry: types.map((type) => sendEvent('a', type)) });
     const spec = treeOf(
       durable('a', logger),
       durable('b', sender('1', '2')),
@@ -163,8 +164,8 @@ describe('the search varies', () => {
     const child = setup({ actors: { load: fromPromise(async () => {}) } }).createMachine({
       invoke: {
         src: 'load',
-        onDone: { actions: tell('a', 'ok') },
-        onError: { actions: tell('a', 'no') },
+        onDone: { actions: sendEvent('a', 'ok') },
+        onError: { actions: sendEvent('a', 'no') },
       },
     });
     const parent = setup({ actors: { child } }).createMachine({ invoke: { src: 'child' } });
@@ -193,7 +194,7 @@ describe('the search reports', () => {
     }).createMachine({
       id: 'm',
       context: () => ({ id: Math.random() }),
-      entry: ['log', () => real(), tell('callback', 'x')],
+      entry: ['log', () => real(), sendEvent('callback', 'x')],
       invoke: { src: 'watch' },
     });
     const pool = { ...keyed('pool', logger), keyed: undefined };

@@ -26,11 +26,11 @@ const { signal } = new AbortController();
 const refused = (code: string) => expect.objectContaining({ code });
 
 /** A vendor that answers, or does not. */
-function world(folder: string, answer: (url: URL) => Uint8Array<ArrayBuffer> | undefined) {
+function world(folder: string, respond: (url: URL) => Uint8Array<ArrayBuffer> | undefined) {
   const state = { nowMs: NOW_MS, isUp: true, asked: [] as string[] };
   const get = async (url: string): Promise<Response> => {
     state.asked.push(url);
-    const bytes = state.isUp ? answer(new URL(url)) : undefined;
+    const bytes = state.isUp ? respond(new URL(url)) : undefined;
     return bytes === undefined ? new Response(null, { status: 503 }) : new Response(bytes);
   };
   const clock = { now: () => state.nowMs };

@@ -72,7 +72,7 @@ describe('tsmProvider', () => {
 });
 
 describe('createHardwareIssuer', () => {
-  const nobody = () => Promise.reject(new Error('Nobody asks for it.'));
+  const unused = () => Promise.reject(new Error('Nobody asks for it.'));
 
   it('makes SEV-SNP evidence with the certificates of its chip', async () => {
     const amd = syntheticAmd();
@@ -90,7 +90,7 @@ describe('createHardwareIssuer', () => {
         },
         amdAuthorities: async () =>
           pemOf(amd.intermediate.certificate) + pemOf(amd.root.certificate),
-        tdx: nobody,
+        tdx: unused,
       },
       { files },
     );
@@ -114,7 +114,7 @@ describe('createHardwareIssuer', () => {
     const files = fakeTsm('tdx_guest', (bound) => tdxQuote(intel, { reportData: bound }));
     const tdx = async () => published(intel);
     const issuer = await createHardwareIssuer(
-      { amdChipKey: nobody, amdAuthorities: nobody, tdx },
+      { amdChipKey: unused, amdAuthorities: unused, tdx },
       { files },
     );
     const evidence = await issuer?.issue(reportData, signal);
@@ -129,7 +129,7 @@ describe('createHardwareIssuer', () => {
   });
 
   it('is none on a machine without the hardware', async () => {
-    const sources = { amdChipKey: nobody, amdAuthorities: nobody, tdx: nobody };
+    const sources = { amdChipKey: unused, amdAuthorities: unused, tdx: unused };
     const files = fakeTsm(undefined, echo);
     expect(await createHardwareIssuer(sources, { files })).toBeUndefined();
   });
@@ -177,13 +177,13 @@ describe('certificateTable', () => {
 describe('chooseIssuer', () => {
   const issuerOf = (type: string) => ({ type, issue: async () => ({ type, bytes: Buffer.of() }) });
   const typeOf = async (accepted: readonly string[] | undefined, hardware?: string) => {
-    let looks = 0;
+    let probes = 0;
     const issuer = chooseIssuer(issuerOf('software'), async () => {
-      looks++;
+      probes++;
       return hardware === undefined ? undefined : issuerOf(hardware);
     });
     const { type } = await issuer.issue(reportData, signal, accepted);
-    return [type, looks];
+    return [type, probes];
   };
 
   it('takes the hardware where it is there and accepted', async () => {

@@ -126,12 +126,12 @@ describe('attestedConnect', () => {
     );
     plain.close();
 
-    await using silent = await attestedWorld({ onConnection: () => undefined });
-    await expect(silent.connect({ timeoutMs: 50 })).rejects.toEqual(
+    await using idle = await attestedWorld({ onConnection: () => undefined });
+    await expect(idle.connect({ timeoutMs: 50 })).rejects.toEqual(
       coded('MESH_ERR_TRANSPORT_DEADLINE'),
     );
     const given = new AbortController();
-    const connecting = silent.connect({ signal: given.signal });
+    const connecting = idle.connect({ signal: given.signal });
     given.abort(new Error('enough'));
     await expect(connecting).rejects.toThrow('enough');
   });

@@ -100,11 +100,11 @@ describe('listenTls', () => {
 
   it('gives up a slow handshake at its deadline, at whichever step it is slow', async () => {
     await using world = await attestedWorld({ limits: { handshakeTimeoutMs: 500 } });
-    const silent = await world.tcp();
+    const idle = await world.tcp();
     const secure = await world.tls();
     const [refused] = (await once(secure.resume(), 'close')) as [boolean];
     expect(refused).toBe(false);
-    await until(() => silent.closed && world.outcomes.length >= 2);
+    await until(() => idle.closed && world.outcomes.length >= 2);
     for (const outcome of world.outcomes)
       expect(outcome).toEqual(coded('MESH_ERR_TRANSPORT_DEADLINE'));
     await until(() => world.listener.counts.open === 0);

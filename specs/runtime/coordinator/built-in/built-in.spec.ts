@@ -99,8 +99,8 @@ describe('BuiltInCoordinator', { tags: ['slow'] }, () => {
     await using at = builtIn(home.path);
     const apps = ['shop', 'edge', 'localhost', '2048'];
     const issued = await Promise.all(apps.map((app) => at.ask(app)));
-    for (const [index, { chain, held }] of issued.entries()) {
-      expect(held.spiffeId).toBe(`spiffe://mesh.local/workload/${apps[index]}`);
+    for (const [index, { chain, held: installed }] of issued.entries()) {
+      expect(installed.spiffeId).toBe(`spiffe://mesh.local/workload/${apps[index]}`);
       expect(new X509Certificate(chain[0]).checkHost(`${apps[index]}.localhost`)).toBeDefined();
     }
     const { address, connections } = await at.coordinator.view();
@@ -145,7 +145,7 @@ describe('BuiltInCoordinator', { tags: ['slow'] }, () => {
     let last = stolen;
     for (const share of [0, 0.5, 1]) {
       at.time.aheadMs = share * OVERLAP_MS_MIN;
-      const { roots } = await at.coordinator.standing();
+      const { roots } = await at.coordinator.trust();
       const next = await at.ask('shop', 'shop-2');
       expect(next.held.roots).toEqual(roots.map(({ serialNumber }) => serialNumber));
       expect([at.accepts(last, next.chain), at.accepts(next, last.chain)]).toEqual([true, true]);

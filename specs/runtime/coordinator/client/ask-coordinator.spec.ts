@@ -80,9 +80,9 @@ describe('askCoordinator', () => {
       onConnection: ({ socket }) => refuse(socket, { code: 'MESH_ERR_COORDINATOR_NO_MANIFEST' }),
     });
     await using at = await front(give);
-    const nobody = { host: '127.0.0.1', port: 1 };
-    expect(await outcome([nobody, down.address, at.address])).toBe('given');
-    expect(await outcome([down.address, nobody])).toBe('MESH_ERR_CERTIFICATE_UNAVAILABLE');
+    const closedPort = { host: '127.0.0.1', port: 1 };
+    expect(await outcome([closedPort, down.address, at.address])).toBe('given');
+    expect(await outcome([down.address, closedPort])).toBe('MESH_ERR_CERTIFICATE_UNAVAILABLE');
     expect(await outcome([])).toBe('MESH_ERR_CERTIFICATE_UNAVAILABLE');
   });
 

@@ -22,18 +22,21 @@ function world() {
     borrow: async ({ app, key = newKey() }) => {
       state.asked++;
       if (state.refusal) throw certificateError(state.refusal, 'No.');
-      const held = {
+      const installed = {
         issuedAtMs: clock.now(),
         notAfterMs: clock.now() + LIFE_MS,
         roots: [state.root],
       };
-      return { ...authority.issue(`workload/${app}`, key), held };
+      return { ...authority.issue(`workload/${app}`, key), held: installed };
     },
   };
   const warn = (what) => state.warnings.push(what);
   const commands = new CommandCertificates({ certificates, clock, warn });
   const lend = async (instance, digest = 'one') => {
-    const env = await commands.lend({ app: 'shop', digest, instance, node: '', token: '' }, going);
+    const env = await commands.provide(
+      { app: 'shop', digest, instance, node: '', token: '' },
+      going,
+    );
     return () => ({
       cert: readFileSync(env.MESH_CERT_FILE, 'utf8'),
       key: readFileSync(env.MESH_KEY_FILE, 'utf8'),
@@ -63,19 +66,19 @@ describe('CommandCertificates', () => {
     expect(await renewed(OUTDATED_MS)).toBe(key);
     one.state.root = 'second';
     expect(await renewed(OUTDATED_MS)).not.toBe(key);
-    await one.commands.takeBack('a');
+    await one.commands.release('a');
     expect([one.clock.pending, one.commands.running]).toEqual([0, []]);
   });
 
   it('gives the last one while no other can be had, and none that has expired', async () => {
     using one = world();
     const before = (await one.lend('a'))();
-    await one.commands.takeBack('a');
+    await one.commands.release('a');
     one.state.refusal = 'MESH_ERR_CERTIFICATE_REFUSED';
     await one.clock.advance(LIFE_MS / 2);
     expect((await one.lend('b'))()).toEqual(before);
     expect(one.state.warnings).toEqual(['renewing the certificate for commands of shop']);
-    await one.commands.takeBack('b');
+    await one.commands.release('b');
     await one.clock.advance(LIFE_MS / 2);
     await expect(one.lend('c')).rejects.toMatchObject({ code: one.state.refusal });
     one.state.refusal = undefined;

@@ -101,10 +101,12 @@ describe('writeIdentity', () => {
 describe('readIdentity', () => {
   it('gives what is there, and from when it counts', async () => {
     using at = await written();
-    const { held } = (await readIdentity(at.folder, Date.now())) ?? {};
-    expect(held).toMatchObject({ spiffeId: at.spiffeId });
-    expect(Math.abs((held?.issuedAtMs ?? 0) - Date.now())).toBeLessThan(30_000);
-    expect((held?.notAfterMs ?? 0) - (held?.issuedAtMs ?? 0)).toBeGreaterThan(HOUR_MS - 30_000);
+    const { held: installed } = (await readIdentity(at.folder, Date.now())) ?? {};
+    expect(installed).toMatchObject({ spiffeId: at.spiffeId });
+    expect(Math.abs((installed?.issuedAtMs ?? 0) - Date.now())).toBeLessThan(30_000);
+    expect((installed?.notAfterMs ?? 0) - (installed?.issuedAtMs ?? 0)).toBeGreaterThan(
+      HOUR_MS - 30_000,
+    );
   });
 
   it.each<[string, (at: Awaited<ReturnType<typeof written>>) => void]>([

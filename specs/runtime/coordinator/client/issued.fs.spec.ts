@@ -1,7 +1,7 @@
 import { appendFileSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { noteIssued, readIssued } from '../../../../runtime/coordinator/client/issued.fs.ts';
+import { recordIssued, readIssued } from '../../../../runtime/coordinator/client/issued.fs.ts';
 import { scratch } from '../../../support/scratch.ts';
 
 const issued = (serialNumber: string, spiffeId = '') => ({
@@ -15,17 +15,17 @@ const issued = (serialNumber: string, spiffeId = '') => ({
   notAfter: '2026-01-02T00:00:00.000Z',
 });
 
-describe('noteIssued', () => {
+describe('recordIssued', () => {
   it('loses no entry to a line that was cut short, and keeps the newest in two files', async () => {
     using home = scratch();
     const serials = async () => (await readIssued(home.path)).map((one) => one.serialNumber);
     expect(await serials()).toEqual([]);
-    await noteIssued(home.path, issued('1'));
+    await recordIssued(home.path, issued('1'));
     appendFileSync(join(home.path, 'issued', 'certificates.jsonl'), '\n{"serialNum');
-    await noteIssued(home.path, issued('2'));
+    await recordIssued(home.path, issued('2'));
     expect(await serials()).toEqual(['1', '2']);
     for (const serial of ['3', '4', '5', '6', '7'])
-      await noteIssued(home.path, issued(serial, 'x'.repeat(600_000)));
+      await recordIssued(home.path, issued(serial, 'x'.repeat(600_000)));
     expect(await serials()).toEqual(['5', '6', '7']);
     expect(readdirSync(join(home.path, 'issued'))).toHaveLength(2);
   });

@@ -58,9 +58,9 @@ async function serverOf(app: string) {
 
 async function ask(options: RequestOptions): Promise<string> {
   const asking = request({ host: '127.0.0.1', agent: false, ...options }).end();
-  const [answer] = await once(asking, 'response');
+  const [response] = await once(asking, 'response');
   let text = '';
-  for await (const piece of answer) text += String(piece);
+  for await (const piece of response) text += String(piece);
   return text;
 }
 
@@ -101,9 +101,9 @@ describe('a client that knows nothing but HTTPS', () => {
       const accepted: string[] = [];
       for (const servername of names) {
         const host = servername.startsWith('127.') ? {} : { servername };
-        const answered = await ask({ port: server.port, ca, ...host }).catch(String);
-        if (answered === app) accepted.push(servername);
-        else expect(answered).toContain('ERR_TLS_CERT_ALTNAME_INVALID');
+        const result = await ask({ port: server.port, ca, ...host }).catch(String);
+        if (result === app) accepted.push(servername);
+        else expect(result).toContain('ERR_TLS_CERT_ALTNAME_INVALID');
       }
       expect(accepted.toSorted()).toEqual(own.toSorted());
     },

@@ -6,7 +6,7 @@ import { create, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
 import { coordinatorError } from '../../../../machines/coordinator/errors.ts';
 import { createTlsIdentity } from '../../../../runtime/coordinator/attested-tls/tls-identity.ts';
-import { createEvidenceQuestion } from '../../../../runtime/coordinator/rpc/answerer.ts';
+import { createEvidenceChallenge } from '../../../../runtime/coordinator/rpc/answerer.ts';
 import { connectMeshApi, connectUserApi } from '../../../../runtime/coordinator/rpc/client.ts';
 import { SetManifestRequestSchema } from '../../../../runtime/coordinator/rpc/generated/user-api.ts';
 import {
@@ -47,10 +47,10 @@ describe('connectMeshApi', () => {
     await using rpc = await rpcWorld();
     await using client = await meshClient(rpc);
     expect(client.peer.identity).toBe(SERVER_SPORE);
-    const answer = await client.meshApi.newMeshCert({});
-    expect(Buffer.from(answer.rootCaCert).toString()).toBe(CLIENT_SPORE);
-    expect(answer.certChain).toEqual([new Uint8Array(clientIdentity.publicKey)]);
-    expect(answer.workloadSecret).toBeUndefined();
+    const response = await client.meshApi.newMeshCert({});
+    expect(Buffer.from(response.rootCaCert).toString()).toBe(CLIENT_SPORE);
+    expect(response.certChain).toEqual([new Uint8Array(clientIdentity.publicKey)]);
+    expect(response.workloadSecret).toBeUndefined();
     expect((await client.meshApi.recover({})).generation).toBe(7n);
     expect((await client.userApi.getManifests({})).manifests).toEqual([new Uint8Array(3).fill(5)]);
   });
@@ -162,8 +162,8 @@ describe('connectUserApi', () => {
     });
     await relayed;
     const socket = await rpc.world.tls({ ALPNProtocols: ['h2'] });
-    const question = createEvidenceQuestion(socket, identity.publicKey);
-    const replay = question.appraise({ type, bytes: evidence, nonce }, validator, signal);
+    const challenge = createEvidenceChallenge(socket, identity.publicKey);
+    const replay = challenge.appraise({ type, bytes: evidence, nonce }, validator, signal);
     await expect(replay).rejects.toEqual(coded('MESH_ERR_ATTEST_REPORT_DATA'));
   });
 
@@ -183,9 +183,9 @@ describe('connectUserApi', () => {
     ).rejects.toMatchObject({ code: 'ERR_OSSL_X509_KEY_VALUES_MISMATCH' });
     // … and leaves out one that it has no key for, so that the caller is nobody.
     const { privateKey } = createTlsIdentity(Date.now());
-    await using nobody = await userClient(rpc, { identity: { ...identity, privateKey } });
-    const answer = await nobody.userApi.setManifest({ manifest: Buffer.from('{}') });
-    expect(answer.transitionHash).toHaveLength(0);
+    await using anonymous = await userClient(rpc, { identity: { ...identity, privateKey } });
+    const response = await anonymous.userApi.setManifest({ manifest: Buffer.from('{}') });
+    expect(response.transitionHash).toHaveLength(0);
   });
 
   it('is told apart by the key of its certificate', async () => {
@@ -194,9 +194,9 @@ describe('connectUserApi', () => {
     const { transitionHash } = await client.userApi.setManifest({ manifest: Buffer.from('{}') });
     const digest = createHash('sha256').update(clientIdentity.publicKey).digest();
     expect(Buffer.from(transitionHash)).toEqual(digest);
-    await using nobody = await userClient(rpc);
-    const answer = await nobody.userApi.setManifest({ manifest: Buffer.from('{}') });
-    expect(answer.transitionHash).toHaveLength(0);
+    await using anonymous = await userClient(rpc);
+    const response = await anonymous.userApi.setManifest({ manifest: Buffer.from('{}') });
+    expect(response.transitionHash).toHaveLength(0);
   });
 
   it('refuses a message that is too large, either way', async () => {
@@ -207,8 +207,8 @@ describe('connectUserApi', () => {
     await using client = await userClient(rpc);
     const large = client.userApi.setManifest({ manifest: Buffer.alloc(2000) });
     await expect(large).rejects.toEqual(coded('MESH_ERR_RPC_TOO_LARGE'));
-    const answer = client.userApi.getManifests({});
-    await expect(answer).rejects.toEqual(coded('MESH_ERR_RPC_TOO_LARGE'));
+    const response = client.userApi.getManifests({});
+    await expect(response).rejects.toEqual(coded('MESH_ERR_RPC_TOO_LARGE'));
     await expect(client.userApi.recover({})).resolves.toMatchObject({ generation: 9n });
   });
 

@@ -31,9 +31,9 @@ function call(client: Client, { parent, name, input }: DescMethod, request: Uint
     request,
     new Metadata(),
     { deadline: Date.now() + 10_000 },
-    (error: ServiceError | null, answer?: Buffer) => {
+    (error: ServiceError | null, response?: Buffer) => {
       if (error) reject(error);
-      else resolve(answer ?? Buffer.of());
+      else resolve(response ?? Buffer.of());
     },
   );
   expect(input.typeName).not.toBe('');
@@ -49,8 +49,8 @@ describe('UserAPI', () => {
     using client = stockClient(rpc.world.listener.port);
     const { setManifest } = UserAPI.method;
     const request = create(setManifest.input, { manifest: Buffer.from('{"a":1}') });
-    const answer = await call(client, setManifest, toBinary(setManifest.input, request));
-    const { rootCaCert } = fromBinary(setManifest.output, answer);
+    const response = await call(client, setManifest, toBinary(setManifest.input, request));
+    const { rootCaCert } = fromBinary(setManifest.output, response);
     expect(Buffer.from(rootCaCert).toString()).toBe('{"a":1}');
   });
 

@@ -4,7 +4,7 @@ import { appendFileSync, cpSync, existsSync, readFileSync, rmSync, writeFileSync
 import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from 'vitest';
 import {
-  allowing,
+  withWorkload,
   manifestOf,
   manifestText,
 } from '../../../../runtime/coordinator/manifest-template.ts';
@@ -21,7 +21,7 @@ import {
 import { scratch } from '../../../support/scratch.ts';
 
 const allow = (digit) => (manifest) =>
-  allowing(manifest, { digest: digit.repeat(64), app: `app-${digit}` });
+  withWorkload(manifest, { digest: digit.repeat(64), app: `app-${digit}` });
 
 describe('the owner of a Coordinator', { tags: ['slow'] }, () => {
   let root, home, folder, options, coordinator, first;

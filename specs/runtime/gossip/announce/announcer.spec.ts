@@ -4,7 +4,7 @@ import { BY_RENEWAL } from '../../../../machines/workload/certificate-rules.ts';
 import {
   BURST_MAX,
   POST_PERIOD_MS,
-  TROUBLES_EVERY_MS,
+  INCIDENTS_EVERY_MS,
   announcerSpec,
 } from '../../../../runtime/gossip/announce/announcer.ts';
 import { createPeerApi } from '../../../../runtime/gossip/peer/peer-api.ts';
@@ -32,15 +32,15 @@ async function announcing() {
   const store = await openPeerStore({ path: ':memory:', clock });
   const paths = peerPaths('/nowhere');
   const api = createPeerApi({ store, own, clock, home: '/nowhere', paths });
-  const noticed: unknown[] = [];
-  const troubles = [];
+  const openIncidents: unknown[] = [];
+  const incidents = [];
   const parts = {
-    troubles: async () => troubles,
+    incidents: async () => incidents,
     fabric,
     api,
     store,
     clock,
-    warn: (_: string, e: unknown) => noticed.push(e),
+    warn: (_: string, e: unknown) => openIncidents.push(e),
   };
   const start = async () => {
     const spec = { id: 'root', type: 'supervisor', children: [announcerSpec(parts)] } as const;
@@ -51,8 +51,8 @@ async function announcing() {
   let tree = await start();
   return {
     ...world,
-    noticed,
-    troubles,
+    noticed: openIncidents,
+    incidents,
     stop: () => tree.stop(),
     restart: async () => {
       await tree.stop();
@@ -91,29 +91,29 @@ describe('Announcer', () => {
     await world.fabric.publishPlan(planRequest());
     await world.fabric.endDeployment('hello', 1, 'reverted', reason);
     const since = new Date(world.clock.now()).toISOString();
-    world.troubles.push({ kind: 'job', app: 'dump', machine: null, text: '', since });
+    world.incidents.push({ kind: 'job', app: 'dump', machine: null, text: '', since });
     await world.clock.advance(1_000);
     await world.restart();
-    await world.clock.advance(TROUBLES_EVERY_MS);
+    await world.clock.advance(INCIDENTS_EVERY_MS);
     expect(await world.said()).toEqual([]);
   });
 
   it('posts failed jobs and lost machines once, and their end, without what a job printed', async () => {
     await using world = await announcing();
     const since = new Date(world.clock.now()).toISOString();
-    const look = async () => {
-      await world.clock.advance(TROUBLES_EVERY_MS);
+    const poll = async () => {
+      await world.clock.advance(INCIDENTS_EVERY_MS);
       return world.said();
     };
-    world.troubles.push(
+    world.incidents.push(
       { kind: 'job', app: 'dump', machine: 'one', text: 'PASSWORD=hunter2', since },
       { kind: 'machine', app: null, machine: null, text: 'two is silent', since },
       { kind: 'crash', app: 'shop', machine: null, text: 'PASSWORD=hunter2', since },
     );
     const begun = ['the job dump on one has failed', 'two is silent'];
-    expect([await look(), await look()]).toEqual([begun, begun]);
-    world.troubles.length = 0;
-    expect(await look()).toEqual([
+    expect([await poll(), await poll()]).toEqual([begun, begun]);
+    world.incidents.length = 0;
+    expect(await poll()).toEqual([
       ...begun,
       'the job dump on one is no longer failing',
       'resolved: two is silent',
@@ -146,10 +146,10 @@ describe('Announcer', () => {
     const next = planRequest({ digest: DIGEST_B, version: '2.0.0' });
     const bad = await world.fabric.publishPlan(next);
     await world.fabric.endDeployment('hello', bad.generation, 'reverted', reason);
-    const said = await world.said();
-    expect(said.join('\n')).toContain('reverted hello 2.0.0');
-    expect(said.join('\n')).toContain(': MESH_ERR_INSTANCE_EXITED');
-    expect(said.join('\n')).not.toContain('hunter2');
+    const announced = await world.said();
+    expect(announced.join('\n')).toContain('reverted hello 2.0.0');
+    expect(announced.join('\n')).toContain(': MESH_ERR_INSTANCE_EXITED');
+    expect(announced.join('\n')).not.toContain('hunter2');
   });
 
   it('posts a crash loop once an hour, and its end', async () => {

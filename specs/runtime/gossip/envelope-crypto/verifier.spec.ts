@@ -65,8 +65,8 @@ describe('EnvelopeVerifier', () => {
   });
 
   it('gives one verdict for each signature, in order, over many batches', async () => {
-    const letters = Array.from({ length: 200 }, (_, seq) => publicMessage(ann, seq));
-    const checks = letters.map((envelope, seq) =>
+    const envelopes = Array.from({ length: 200 }, (_, seq) => publicMessage(ann, seq));
+    const checks = envelopes.map((envelope, seq) =>
       seq % 7 === 0
         ? {
             envelope: { ...envelope, signature: publicMessage(bob, seq).signature },
@@ -75,7 +75,7 @@ describe('EnvelopeVerifier', () => {
         : { envelope, publicKey: seq % 5 === 0 ? bobKey : annKey },
     );
     const verdicts = await verifier.verify(checks);
-    expect(verdicts).toEqual(letters.map((_, seq) => seq % 7 !== 0 && seq % 5 !== 0));
+    expect(verdicts).toEqual(envelopes.map((_, seq) => seq % 7 !== 0 && seq % 5 !== 0));
   });
 
   it('takes no key that is malformed or not the one of its sender', async () => {

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { invitePeer, joinPeer } from '../../../../runtime/deploy/peers.ts';
 import {
   acceptedBy,
-  answerText,
+  acceptanceText,
   readInvitation,
 } from '../../../../runtime/gossip/peer/invitations.ts';
 import { peerPaths } from '../../../../runtime/gossip/peer/peer-home.ts';
@@ -19,7 +19,7 @@ describe('an invitation', () => {
     const tokens = [];
     for (const name of ['dora', 'dora', 'emil'])
       tokens.push(readInvitation((await invitePeer(at.alice, { name })).invitation).token);
-    const open = () => tokens.map((one) => acceptedBy(peerPaths(home), answerText(one))?.guest);
+    const open = () => tokens.map((one) => acceptedBy(peerPaths(home), acceptanceText(one))?.guest);
     const listed = await run('invitations');
     expect(listed.map(({ name }) => name).toSorted()).toEqual(open());
     await run('revoke', listed.find(({ name }) => name === 'emil').id);

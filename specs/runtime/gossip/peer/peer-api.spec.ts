@@ -113,7 +113,7 @@ describe('createPeerApi', () => {
 
   it('sends sealed to one peer: it waits to be sent, and both ends can read it', async () => {
     await using at = await peerApiWorld();
-    await using there = await peerApiWorld(bobKeys);
+    await using remote = await peerApiWorld(bobKeys);
     await at.api.addPeer({ publicKey: bob, name: 'bob' });
     const { id } = await at.api.send({ to: 'bob', text: 'the code is 4711' });
     const [item] = await at.store.dueOutgoing(at.clock.now(), 10);
@@ -121,14 +121,14 @@ describe('createPeerApi', () => {
     expect(item.envelope.header).toMatchObject({ message_id: id, kind: 'direct' });
     expect(Buffer.from(item.envelope.body, 'base64').toString()).not.toContain('4711');
     expect((await at.api.messages())[0]).toMatchObject({ text: 'the code is 4711', isOwn: true });
-    await there.store.settle({
+    await remote.store.settle({
       nowMs: 0,
       keys: { [at.id]: hex(ownKeys.publicKey) },
       verified: [{ envelope: item.envelope, from: at.id }],
       quarantined: [],
       rejected: [],
     });
-    expect((await there.api.messages())[0]).toMatchObject({
+    expect((await remote.api.messages())[0]).toMatchObject({
       kind: 'direct',
       text: 'the code is 4711',
       isOwn: false,

@@ -152,15 +152,15 @@ describe('startPeer', () => {
     await using at = await peers();
     const { url } = await at.alice.feed();
     const headers = bearer(await sessionOf(url));
-    const look = async (): Promise<number> =>
+    const poll = async (): Promise<number> =>
       (await fetch(new URL('/api/peer', url), { headers })).status;
-    expect(await look()).toBe(200);
+    expect(await poll()).toBe(200);
     await at.alice.stop();
     const again = await at.start('alice');
     try {
       await until(
         () =>
-          look().then(
+          poll().then(
             (status) => status === 200,
             () => false,
           ),

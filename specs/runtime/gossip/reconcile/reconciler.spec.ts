@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 import { RESPONDER_IDLE_MS } from '../../../../machines/gossip/session-limits.ts';
 import {
-  SETS_KEPT_MAX,
+  SETS_CACHED_MAX,
   SET_FRESH_MS,
   createReconciler,
 } from '../../../../runtime/gossip/reconcile/reconciler.ts';
@@ -41,8 +41,8 @@ async function missing(
   const need: string[] = [];
   let frame: string | null = await requester.reconciler.initiate(session);
   while (frame !== null) {
-    const answer: string = await responder.reconciler.respond(session, frame);
-    const round = await requester.reconciler.reconcile(session, answer);
+    const response: string = await responder.reconciler.respond(session, frame);
+    const round = await requester.reconciler.reconcile(session, response);
     need.push(...round.need);
     frame = round.next;
   }
@@ -73,21 +73,21 @@ describe('createReconciler', () => {
     theirs.messages.push(...rows(10, 12));
     theirs.grown();
     const frame = await mine.reconciler.initiate('b');
-    const answers = ['b', 'c'].map((session) => theirs.reconciler.respond(session, frame));
+    const responses = ['b', 'c'].map((session) => theirs.reconciler.respond(session, frame));
     await theirs.clock.advance(SET_FRESH_MS);
-    for (const answer of await Promise.all(answers))
-      expect((await mine.reconciler.reconcile('b', answer)).need).toHaveLength(2);
+    for (const response of await Promise.all(responses))
+      expect((await mine.reconciler.reconcile('b', response)).need).toHaveLength(2);
     expect(theirs.reads()).toBe(2);
   });
 
   it('goes on with a session whose set it no longer has', async () => {
     const [mine, theirs] = [peerWith(rows(0, 300)), peerWith(rows(0, 600))];
     const frame = await mine.reconciler.initiate('a');
-    const answer = await theirs.reconciler.respond('a', frame);
+    const response = await theirs.reconciler.respond('a', frame);
     mine.reconciler.forget('a');
-    for (let other = 0; other <= SETS_KEPT_MAX; other++)
+    for (let other = 0; other <= SETS_CACHED_MAX; other++)
       await theirs.reconciler.respond(`other-${String(other)}`, frame);
-    const round = await mine.reconciler.reconcile('a', answer);
+    const round = await mine.reconciler.reconcile('a', response);
     let { next } = round;
     const need = [...round.need];
     while (next !== null) {

@@ -22,8 +22,8 @@ describe('a request', () => {
   ])('is refused when it %s', async (_, change) => {
     await using world = await relayWorld();
     const path = 'body' in change ? `${inbox}/ack` : inbox;
-    const said = await world.ask(bob, path, change);
-    expect([said.status, said.code]).toEqual([401, 'MESH_ERR_RELAY_PROOF']);
+    const response = await world.ask(bob, path, change);
+    expect([response.status, response.code]).toEqual([401, 'MESH_ERR_RELAY_PROOF']);
   });
 
   it('is heard under each name of the loopback, and under those that the operator gives', async () => {
@@ -69,9 +69,9 @@ describe('a request', () => {
     await using world = await relayWorld();
     for (const timeMs of [0, Date.now() - 61_000, Date.now() + 60_000]) {
       const askedMs = Date.now();
-      const said = await world.ask(bob, inbox, { timeMs });
-      expect([said.status, said.code]).toEqual([401, 'MESH_ERR_RELAY_CLOCK']);
-      const { details } = JSON.parse(said.text) as { details: { nowMs: number } };
+      const response = await world.ask(bob, inbox, { timeMs });
+      expect([response.status, response.code]).toEqual([401, 'MESH_ERR_RELAY_CLOCK']);
+      const { details } = JSON.parse(response.text) as { details: { nowMs: number } };
       expect(details.nowMs).toBeGreaterThanOrEqual(askedMs);
       expect(details.nowMs).toBeLessThanOrEqual(Date.now());
     }
@@ -90,9 +90,9 @@ describe('a request', () => {
       limits: { requestsBurst: 2, requestsPerSecond: 0.001 },
     });
     for (let round = 0; round < 2; round++) await world.ask(bob, inbox);
-    const said = await world.ask(bob, inbox);
-    expect([said.status, said.code]).toEqual([429, 'MESH_ERR_RELAY_RATE']);
-    expect(Number(said.headers['retry-after'])).toBeGreaterThan(0);
+    const response = await world.ask(bob, inbox);
+    expect([response.status, response.code]).toEqual([429, 'MESH_ERR_RELAY_RATE']);
+    expect(Number(response.headers['retry-after'])).toBeGreaterThan(0);
     expect((await world.ask(ann, `/inbox/${ann.id}`)).status).toBe(200);
   });
 
@@ -129,14 +129,14 @@ describe('a request', () => {
     ],
   ] as const)('is %s (%i) for %s', async (code, status, path, change) => {
     await using world = await relayWorld();
-    const said = await world.ask(bob, path, change);
-    expect([said.status, said.code]).toEqual([status, code]);
+    const response = await world.ask(bob, path, change);
+    expect([response.status, response.code]).toEqual([status, code]);
   });
 
   it('whose body has no room beside others is asked to come again', async () => {
     await using world = await relayWorld({ limits: { bodiesBytesMax: 100, bodyWaitMs: 0 } });
-    const said = await world.ask(ann, '/envelopes', { body: lines(letter(ann, bob)) });
-    expect([said.status, said.code]).toEqual([503, 'MESH_ERR_RELAY_BUSY']);
+    const response = await world.ask(ann, '/envelopes', { body: lines(letter(ann, bob)) });
+    expect([response.status, response.code]).toEqual([503, 'MESH_ERR_RELAY_BUSY']);
   });
 
   it('whose body has no room yet is answered when others are done', async () => {
@@ -149,8 +149,8 @@ describe('a request', () => {
 
   it('for mail is put off while too much is on its way to others', async () => {
     await using world = await relayWorld({ limits: { answersBytesMax: 0 } });
-    const said = await world.ask(bob, `/inbox/${bob.id}`);
-    expect([said.status, said.code]).toEqual([503, 'MESH_ERR_RELAY_BUSY']);
+    const response = await world.ask(bob, `/inbox/${bob.id}`);
+    expect([response.status, response.code]).toEqual([503, 'MESH_ERR_RELAY_BUSY']);
   });
 
   it('with more envelopes than one may post at once is put off, the next one not', async () => {
@@ -159,8 +159,8 @@ describe('a request', () => {
     });
     const two = lines(letter(ann, bob), letter(ann, bob, 1));
     expect(linesIn(await world.ask(ann, '/envelopes', { body: two })).length).toBe(2);
-    const said = await world.ask(ann, '/envelopes', { body: two });
-    expect(said.code).toBe('MESH_ERR_RELAY_RATE');
+    const response = await world.ask(ann, '/envelopes', { body: two });
+    expect(response.code).toBe('MESH_ERR_RELAY_RATE');
   });
 });
 

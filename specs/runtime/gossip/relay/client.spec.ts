@@ -123,9 +123,9 @@ describe('a client of a relay', () => {
       const on = request(
         `${world.relay.url}${path}`,
         { method: from.method ?? '', headers: from.headers },
-        (answer) => {
-          to.writeHead(answer.statusCode ?? 0, answer.headers);
-          answer.pipe(to);
+        (response) => {
+          to.writeHead(response.statusCode ?? 0, response.headers);
+          response.pipe(to);
         },
       );
       from.pipe(on);
@@ -155,10 +155,10 @@ describe('a client of a relay', () => {
     expect(await codeFrom(client.post([letter(bob, ann)].map(addressed), ALWAYS))).toBe(
       'MESH_ERR_RELAY_UNAVAILABLE',
     );
-    await using silent = await lyingRelay(() => ({ silent: true }));
-    const waiting = clientOf(silent.url, { timeoutMs: 50 });
+    await using unresponsive = await lyingRelay(() => ({ silent: true }));
+    const waiting = clientOf(unresponsive.url, { timeoutMs: 50 });
     expect(await codeFrom(waiting.lease(1, ALWAYS))).toBe('MESH_ERR_RELAY_UNAVAILABLE');
-    const stopped = clientOf(silent.url);
+    const stopped = clientOf(unresponsive.url);
     const ending = new AbortController();
     const asked = codeFrom(stopped.lease(1, ending.signal));
     ending.abort();
@@ -234,20 +234,20 @@ describe('onWake', () => {
     const from = world.client(ann);
     await from.post([letter(ann, bob)].map(addressed), ALWAYS);
     const client = world.client(bob);
-    let told = 0;
-    const stop = client.onWake(() => told++);
-    await until(() => told >= 2, 'told when it opened, and that something waits');
-    const before = told;
+    let wakeCount = 0;
+    const stop = client.onWake(() => wakeCount++);
+    await until(() => wakeCount >= 2, 'told when it opened, and that something waits');
+    const before = wakeCount;
     await from.post([letter(ann, bob, 1)].map(addressed), ALWAYS);
-    await until(() => told > before);
-    const away = told;
+    await until(() => wakeCount > before);
+    const away = wakeCount;
     await world.restart();
-    await until(() => told > away);
+    await until(() => wakeCount > away);
     stop();
-    const last = told;
+    const last = wakeCount;
     await world.restart();
     await from.post([letter(ann, bob, 2)].map(addressed), ALWAYS);
-    expect(told).toBe(last);
+    expect(wakeCount).toBe(last);
   });
 
   it('comes back after its socket was lost', async () => {
@@ -272,9 +272,9 @@ describe('onWake', () => {
     const other = await world.ask(ann, '/elsewhere', { headers: UPGRADE });
     expect([other.status, other.code]).toEqual([404, 'MESH_ERR_RELAY_NOT_FOUND']);
     const client = world.client(bob);
-    let told = 0;
-    client.onWake(() => told++);
-    await until(() => told > 0);
+    let wakeCount = 0;
+    client.onWake(() => wakeCount++);
+    await until(() => wakeCount > 0);
     const second = await world.ask(bob, `/inbox/${bob.id}/wake`, { headers: UPGRADE });
     expect([second.status, second.code]).toEqual([503, 'MESH_ERR_RELAY_BUSY']);
   });

@@ -3,7 +3,10 @@ import { codeThrownBy } from '../../../support/thrown-code.ts';
 import { readdirSync, statSync, writeFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { expiresAt } from '../../../../machines/gossip/envelope.ts';
-import { openRelayStore, type Mail } from '../../../../runtime/gossip/relay/relay-store.sqlite.ts';
+import {
+  openRelayStore,
+  type RelayMessage,
+} from '../../../../runtime/gossip/relay/relay-store.sqlite.ts';
 import { encodeEnvelope } from '../../../../runtime/gossip/envelope-crypto.ts';
 import { RELAY_LIMITS } from '../../../../runtime/gossip/relay/limits.ts';
 import { NOW_MS, metaMessage, samplePeer } from '../../../support/gossip/letters.ts';
@@ -14,7 +17,7 @@ const clock = new VirtualClock();
 const [ann, bob] = [samplePeer(1), samplePeer(2)];
 const lease = { max: 10, bytesMax: 1_000_000, leaseMs: 1000, nowMs: NOW_MS };
 
-function mail(seq: number, ttlSeconds = 60): Mail {
+function relayMessage(seq: number, ttlSeconds = 60): RelayMessage {
   const envelope = metaMessage(ann, bob, seq, { ttlSeconds });
   return {
     messageId: envelope.header.message_id,
@@ -26,14 +29,15 @@ function mail(seq: number, ttlSeconds = 60): Mail {
   };
 }
 
-const textOf = ({ envelope }: Pick<Mail, 'envelope'>): string => Buffer.from(envelope).toString();
+const textOf = ({ envelope }: Pick<RelayMessage, 'envelope'>): string =>
+  Buffer.from(envelope).toString();
 
 describe('openRelayStore', () => {
   it('lets one relay in at a time, and only its user read the file', async () => {
     using folder = scratch();
     const path = folder.file('relay.sqlite');
     const store = openRelayStore({ path, clock });
-    await store.accept([mail(0)], RELAY_LIMITS);
+    await store.accept([relayMessage(0)], RELAY_LIMITS);
     expect(codeThrownBy(() => openRelayStore({ path, clock }))).toBe('MESH_ERR_DATABASE_LOCKED');
     const modes = readdirSync(folder.path).map((name) => statSync(folder.file(name)).mode & 0o777);
     expect(new Set(modes)).toEqual(new Set([0o600]));
@@ -44,9 +48,9 @@ describe('openRelayStore', () => {
     using folder = scratch();
     const path = folder.file('relay.sqlite');
     writeFileSync(path, 'This is no database, and it is long enough to be looked at.'.repeat(99));
-    const told: CodedError[] = [];
-    const store = openRelayStore({ path, clock, onCorrupt: (error) => told.push(error) });
-    expect(told.map(({ code }) => code)).toEqual(['MESH_ERR_DATABASE_CORRUPT']);
+    const reported: CodedError[] = [];
+    const store = openRelayStore({ path, clock, onCorrupt: (error) => reported.push(error) });
+    expect(reported.map(({ code }) => code)).toEqual(['MESH_ERR_DATABASE_CORRUPT']);
     expect(store.counts().items).toBe(0);
     store.close();
   });
@@ -61,20 +65,20 @@ describe('a relay store', () => {
       bytesMax: 256 * 1024,
     });
     const large = [0, 1, 2, 3, 4].map((seq) => ({
-      ...mail(seq),
+      ...relayMessage(seq),
       envelope: Buffer.alloc(90_000, 'x'),
     }));
     const refused = store.accept(large, RELAY_LIMITS).catch(codeOf);
     expect(await refused).toBe('MESH_ERR_DATABASE_UNAVAILABLE');
     expect(store.counts()).toMatchObject({ items: 0, bytes: 0 });
-    expect(await store.accept([mail(9)], RELAY_LIMITS)).toEqual(['accepted']);
+    expect(await store.accept([relayMessage(9)], RELAY_LIMITS)).toEqual(['accepted']);
     store.close();
     expect(codeThrownBy(() => store.counts())).toBe('MESH_ERR_DATABASE_UNAVAILABLE');
   });
 
   it('shares a commit among those who ask at once, and keeps their order', async () => {
     const store = openRelayStore({ path: ':memory:', clock });
-    const twenty = Array.from({ length: 20 }, (_, seq) => mail(seq));
+    const twenty = Array.from({ length: 20 }, (_, seq) => relayMessage(seq));
     await Promise.all(twenty.map((one) => store.accept([one], RELAY_LIMITS)));
     const leased = store.lease(bob.id, { ...lease, max: 20 });
     expect(leased.map(textOf)).toEqual(twenty.map(textOf));
@@ -83,7 +87,10 @@ describe('a relay store', () => {
 
   it('removes what has expired in portions, with what it remembers of it', async () => {
     const store = openRelayStore({ path: ':memory:', clock });
-    await store.accept([mail(0), mail(1), mail(2, 120), mail(3)], RELAY_LIMITS);
+    await store.accept(
+      [relayMessage(0), relayMessage(1), relayMessage(2, 120), relayMessage(3)],
+      RELAY_LIMITS,
+    );
     const [first] = store.lease(bob.id, { ...lease, max: 1 });
     await store.ack(bob.id, [first?.lease ?? '']);
     expect(store.counts()).toMatchObject({ items: 3, settled: 1 });
@@ -91,7 +98,7 @@ describe('a relay store', () => {
     expect([await store.prune(end - 1, 2), await store.prune(end, 2)]).toEqual([0, 2]);
     expect([await store.prune(end, 2), await store.prune(end, 2)]).toEqual([1, 0]);
     expect(store.counts()).toMatchObject({ items: 1, settled: 0, inboxes: 1, leased: 0 });
-    expect([store.hasMail(bob.id, end), store.hasMail(ann.id, end)]).toEqual([true, false]);
+    expect([store.hasMessages(bob.id, end), store.hasMessages(ann.id, end)]).toEqual([true, false]);
     store.close();
   });
 });

@@ -19,12 +19,12 @@ import { until } from '../../../support/until.ts';
 
 const [ann, bob, eve] = [samplePeer(1), samplePeer(2), samplePeer(3)];
 const inbox = `/inbox/${bob.id}`;
-const idsIn = (said: Said) =>
-  linesIn(said).map(
+const idsIn = (response: Said) =>
+  linesIn(response).map(
     (line) => (line as { envelope: ReturnType<typeof letter> }).envelope.header.seq,
   );
 const acks = (...leases: string[]) => ({ body: JSON.stringify({ leases }) });
-const leasesIn = (said: Said) => linesIn(said).map(({ lease }) => String(lease));
+const leasesIn = (response: Said) => linesIn(response).map(({ lease }) => String(lease));
 
 describe('POST /envelopes', () => {
   it('answers each of a batch on its own, in order, also beside broken ones', async () => {
@@ -39,9 +39,9 @@ describe('POST /envelopes', () => {
       lines(withOld(4)),
       lines(letter(ann, bob, 5)),
     ]);
-    const said = await world.ask(ann, '/envelopes', { body });
-    expect(said.status).toBe(202);
-    const outcome = linesIn(said).map(({ result, code }) => code ?? result);
+    const response = await world.ask(ann, '/envelopes', { body });
+    expect(response.status).toBe(202);
+    const outcome = linesIn(response).map(({ result, code }) => code ?? result);
     expect(outcome).toEqual([
       'accepted',
       'MESH_ERR_ENVELOPE_MALFORMED',
@@ -59,8 +59,8 @@ describe('POST /envelopes', () => {
 
   it('refuses what is of another mesh where it is of one', async () => {
     await using world = await relayWorld({ meshId: 'office' });
-    const said = await world.ask(ann, '/envelopes', { body: lines(letter(ann, bob)) });
-    expect(linesIn(said)).toMatchObject([{ code: 'MESH_ERR_ENVELOPE_FOREIGN_MESH' }]);
+    const response = await world.ask(ann, '/envelopes', { body: lines(letter(ann, bob)) });
+    expect(linesIn(response)).toMatchObject([{ code: 'MESH_ERR_ENVELOPE_FOREIGN_MESH' }]);
   });
 
   it('keeps each message once for each recipient, also after it was acknowledged', async () => {
@@ -93,10 +93,10 @@ describe('a relay whose disk is full', () => {
     await using world = await relayWorld({ bytesMax: 200 * 1024 });
     await world.ask(ann, '/envelopes', { body: lines(letter(ann, bob)) });
     const large = [1, 2, 3, 4].map((seq) => letter(ann, bob, seq, 'x'.repeat(60_000)));
-    const said = await world.ask(ann, '/envelopes', { body: lines(...large) });
-    expect([said.status, said.code]).toEqual([503, 'MESH_ERR_DATABASE_UNAVAILABLE']);
-    expect(said.text).not.toContain('sqlite');
-    expect(said.text).toContain('"retryable":true');
+    const response = await world.ask(ann, '/envelopes', { body: lines(...large) });
+    expect([response.status, response.code]).toEqual([503, 'MESH_ERR_DATABASE_UNAVAILABLE']);
+    expect(response.text).not.toContain('sqlite');
+    expect(response.text).toContain('"retryable":true');
     expect(idsIn(await world.ask(bob, inbox))).toEqual([0]);
   });
 });
@@ -113,12 +113,12 @@ describe('any octets as a post', () => {
         const body = Buffer.concat(
           [...junk, encodeEnvelope(good)].flatMap((one) => [one, LINE_FEED]),
         );
-        const said = linesIn(await world.ask(ann, '/envelopes', { body }));
-        expect(said.slice(0, -1).every(({ code }) => code === 'MESH_ERR_ENVELOPE_MALFORMED')).toBe(
-          true,
-        );
-        expect(said.length).toBe(junk.length + 1);
-        expect(said.at(-1)?.['result']).toMatch(/accepted|duplicate/);
+        const response = linesIn(await world.ask(ann, '/envelopes', { body }));
+        expect(
+          response.slice(0, -1).every(({ code }) => code === 'MESH_ERR_ENVELOPE_MALFORMED'),
+        ).toBe(true);
+        expect(response.length).toBe(junk.length + 1);
+        expect(response.at(-1)?.['result']).toMatch(/accepted|duplicate/);
       }),
       { numRuns: 30 },
     );
@@ -150,8 +150,8 @@ describe('quotas', () => {
       'MESH_ERR_RELAY_INBOX_FULL',
     ]);
     const [one, two] = [letter(eve, bob), letter(eve, bob, 1)];
-    const said = await world.ask(eve, '/envelopes', { body: lines(one, two) });
-    expect(linesIn(said)).toMatchObject([
+    const response = await world.ask(eve, '/envelopes', { body: lines(one, two) });
+    expect(linesIn(response)).toMatchObject([
       { result: 'accepted' },
       { code: 'MESH_ERR_RELAY_INBOX_FULL', retryable: true },
     ]);
@@ -212,11 +212,11 @@ describe('GET /inbox/PEER', () => {
   it('waits for the first message when asked to, and no longer', async () => {
     await using world = await relayWorld();
     const waiting = world.ask(bob, `${inbox}?wait=20000`);
-    const [said] = await Promise.all([
+    const [response] = await Promise.all([
       waiting,
       world.ask(ann, '/envelopes', { body: lines(letter(ann, bob)) }),
     ]);
-    expect(idsIn(said)).toEqual([0]);
+    expect(idsIn(response)).toEqual([0]);
     expect(idsIn(await world.ask(bob, `${inbox}?wait=1`))).toEqual([]);
   });
 

@@ -22,9 +22,9 @@ describe('a relay', () => {
   it('frees the slot of a long poll that has ended', async () => {
     const wakes = new Wakes({ ...RELAY_LIMITS, waitersMax: 1 }, new VirtualClock());
     for (let poll = 0; poll < 2; poll++) {
-      const hasMail = wakes.wait('ann', 1_000, new AbortController().signal);
+      const hasMessages = wakes.wait('ann', 1_000, new AbortController().signal);
       wakes.wake('ann');
-      expect(await hasMail).toBe(true);
+      expect(await hasMessages).toBe(true);
     }
   });
 
@@ -34,6 +34,6 @@ describe('a relay', () => {
     wakes.join('ann', socket, false);
     socket.emit('close');
     expect(wakes.watchers).toBe(0);
-    expect(() => wakes.refuseBeyond('ann')).not.toThrow();
+    expect(() => wakes.assertRoomFor('ann')).not.toThrow();
   });
 });

@@ -55,9 +55,9 @@ describe('openPeerStore', () => {
     using folder = scratch();
     const path = folder.file('peer.sqlite');
     writeFileSync(path, 'This is no database, and it is long enough to be looked at.'.repeat(99));
-    const told: CodedError[] = [];
-    const store = await openPeerStore({ path, clock, onCorrupt: (error) => told.push(error) });
-    expect(told.map(({ code }) => code)).toEqual(['MESH_ERR_DATABASE_CORRUPT']);
+    const reported: CodedError[] = [];
+    const store = await openPeerStore({ path, clock, onCorrupt: (error) => reported.push(error) });
+    expect(reported.map(({ code }) => code)).toEqual(['MESH_ERR_DATABASE_CORRUPT']);
     expect(readdirSync(folder.path).some((name) => name.includes('corrupt'))).toBe(true);
     expect(await store.nextSeq()).toBe(1);
     await store.close();
@@ -144,9 +144,9 @@ describe('a store in SQLite', () => {
       [1, 2].map(async () => openPeerStore({ path: ':memory:', clock })),
     );
     if (!one || !two) throw new Error('Two stores were opened.');
-    const letters = [1, 2].map((seq) => item(publicMessage(ann, seq)));
+    const envelopes = [1, 2].map((seq) => item(publicMessage(ann, seq)));
     const query = { sinceMs: 0, cursor: null, limit: 1, nowMs: NOW_MS };
-    await one.settle(settlement({ verified: letters }));
+    await one.settle(settlement({ verified: envelopes }));
     const { next } = await one.publicSince(query);
     const refused = await codeFrom(two.publicSince({ ...query, cursor: next }));
     expect(refused).toBe('MESH_ERR_GOSSIP_CURSOR');
@@ -159,8 +159,8 @@ describe('a store in SQLite', () => {
     await (await openPeerStore({ path, clock })).close();
     fill(path);
     const store = await openPeerStore({ path, clock });
-    const letter = publicMessage(ann);
-    const full = await codeFrom(store.addOutgoing(letter, [bob.id]));
+    const envelope = publicMessage(ann);
+    const full = await codeFrom(store.addOutgoing(envelope, [bob.id]));
     expect(full).toBe('MESH_ERR_GOSSIP_OUTBOX_FULL');
     const dead = { type: 'dead', code: 'MESH_ERR_RELAY_INBOX_FULL', reason: '' } as const;
     const messageId = Buffer.from('1').toString('hex');
@@ -174,7 +174,7 @@ describe('a store in SQLite', () => {
     });
     // Receipts leave the room to what people write.
     expect(await codeFrom(store.addOutgoing(metaMessage(ann, bob), [bob.id]))).toBe(full);
-    await store.addOutgoing(letter, [bob.id]);
+    await store.addOutgoing(envelope, [bob.id]);
     await store.close();
   });
 });

@@ -101,7 +101,7 @@ describe('treeRows', () => {
   it('puts at the top what has lost its parent', () => {
     const orphan = actorRow('gone/child');
     expect(treeRows(childrenOf(new Map([['gone/child', orphan]])), new Set(), undefined)).toEqual([
-      { row: orphan, depth: 0, isOpen: true, isLeaf: true, place: 1, siblings: 1 },
+      { row: orphan, depth: 0, isOpen: true, isLeaf: true, position: 1, siblings: 1 },
     ]);
   });
 });

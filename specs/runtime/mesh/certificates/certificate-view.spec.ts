@@ -8,7 +8,7 @@ import {
   certificateWarnings,
 } from '../../../../runtime/mesh/certificates/certificate-view.ts';
 import type { MeshParts } from '../../../../runtime/mesh/compose.ts';
-import { HELD, SUBJECT } from '../../../../runtime/charts/models/certificate-model.ts';
+import { INSTALLED, SUBJECT } from '../../../../runtime/charts/models/certificate-model.ts';
 import { instanceRecord } from '../../../../runtime/charts/models/workload-samples.ts';
 
 const NONE: CertificateContext = {
@@ -42,10 +42,10 @@ describe('certificateState', () => {
     ['waits to ask again', { missing: 'waiting' }, { failures: 2 }, 'obtaining'],
     ['was refused', { missing: 'refused' }, { failure: REFUSAL }, 'refused'],
     ['asks after it was refused', { missing: 'obtaining' }, { failure: REFUSAL }, 'refused'],
-    ['holds one', { held: 'fresh' }, { certificate: HELD }, 'valid'],
-    ['renews it', { held: 'renewing' }, { certificate: HELD }, 'renewing'],
-    ['waits to renew it', { held: 'waiting' }, { certificate: HELD }, 'renewing'],
-    ['held one', { missing: 'waiting' }, { certificate: HELD }, 'expired'],
+    ['holds one', { held: 'fresh' }, { certificate: INSTALLED }, 'valid'],
+    ['renews it', { held: 'renewing' }, { certificate: INSTALLED }, 'renewing'],
+    ['waits to renew it', { held: 'waiting' }, { certificate: INSTALLED }, 'renewing'],
+    ['held one', { missing: 'waiting' }, { certificate: INSTALLED }, 'expired'],
   ])('of one that %s', (_, value, context, state) => {
     expect(certificateState({ value, context: { ...NONE, ...context } })).toBe(state);
   });
@@ -53,7 +53,7 @@ describe('certificateState', () => {
 
 describe('certificateRows', () => {
   it("gives the edge's first, then those that instances have", async () => {
-    const held: Seen = { value: { held: 'fresh' }, context: { ...NONE, certificate: HELD } };
+    const held: Seen = { value: { held: 'fresh' }, context: { ...NONE, certificate: INSTALLED } };
     const refused: Seen = { value: { missing: 'refused' }, context: { ...NONE, failure: REFUSAL } };
     const rows = await certificateRows(
       meshOf({
@@ -68,7 +68,7 @@ describe('certificateRows', () => {
         node: null,
         instance: null,
         state: 'valid',
-        spiffeId: HELD.spiffeId,
+        spiffeId: INSTALLED.spiffeId,
         serialNumber: '4a',
         notAfter: '1970-01-01T01:00:00.000Z',
         renewAt: '1970-01-01T00:30:00.000Z',

@@ -3,7 +3,7 @@ import { expect, it, vi } from 'vitest';
 import { assign, createMachine, fromPromise, sendTo, setup } from 'xstate';
 import { exploreTree } from '../../../../../runtime/charts/testing/index.ts';
 
-const tell = (id, type) => sendTo(({ system }) => system.get(`t/${id}`), { type });
+const sendEvent = (id, type) => sendTo(({ system }) => system.get(`t/${id}`), { type });
 const to = (id, type, more) => ({ to: `t/${id}`, event: { type }, ...more });
 const calling = (config) =>
   setup({
@@ -50,7 +50,7 @@ it.each([
     {
       a: named('a'),
       ab: named('ab'),
-      c: createMachine({ entry: [tell('a', 'x'), tell('ab', 'x')] }),
+      c: createMachine({ entry: [sendEvent('a', 'x'), sendEvent('ab', 'x')] }),
     },
     [],
     ['a ab', 'ab a'],

@@ -81,8 +81,8 @@ describe('PeerApi.rotateKey', () => {
     const { peerId } = await at.carol.rotateKey();
     await at.carol.post({ text: 'where I am now' });
     await at.alice.addPeer({ publicKey, name: 'carol' });
-    const told = await at.hears(at.alice, 'where I am now');
-    expect(told).toMatchObject({ author: peerId, authorName: 'carol' });
+    const received = await at.hears(at.alice, 'where I am now');
+    expect(received).toMatchObject({ author: peerId, authorName: 'carol' });
   });
 
   it('is finished by the next program where one was killed over it', async () => {
@@ -126,16 +126,16 @@ describe('PeerApi.replacePeer', () => {
 
 describe('newKeyIn', () => {
   const [ann, bob, eve] = [samplePeer(1), samplePeer(2), samplePeer(3)];
-  const said = (body: Buffer) => newKeyIn(publicMessage(ann, 1, { body }));
+  const newKeyFrom = (body: Buffer) => newKeyIn(publicMessage(ann, 1, { body }));
 
   it('takes a change that both keys have signed, and nothing else', () => {
-    expect(said(keyChangeBody(ann.id, bob))).toBe(Buffer.from(bob.publicKey).toString('hex'));
+    expect(newKeyFrom(keyChangeBody(ann.id, bob))).toBe(Buffer.from(bob.publicKey).toString('hex'));
     // Of the change of somebody else, or of a key that somebody else has.
-    expect(said(keyChangeBody(eve.id, bob))).toBeUndefined();
+    expect(newKeyFrom(keyChangeBody(eve.id, bob))).toBeUndefined();
     const claimed = { id: bob.id, publicKey: bob.publicKey, sign: eve.sign };
-    expect(said(keyChangeBody(ann.id, claimed))).toBeUndefined();
-    expect(said(keyChangeBody(ann.id, ann))).toBeUndefined();
-    expect(said(Buffer.from('{"mesh":"key/1"'))).toBeUndefined();
-    expect(said(Buffer.from('hello'))).toBeUndefined();
+    expect(newKeyFrom(keyChangeBody(ann.id, claimed))).toBeUndefined();
+    expect(newKeyFrom(keyChangeBody(ann.id, ann))).toBeUndefined();
+    expect(newKeyFrom(Buffer.from('{"mesh":"key/1"'))).toBeUndefined();
+    expect(newKeyFrom(Buffer.from('hello'))).toBeUndefined();
   });
 });

@@ -15,7 +15,7 @@ import {
   octets,
   prefixOf,
   setCounter,
-  keepKey,
+  retainKey,
   textOrNull,
 } from './rows.ts';
 import { KINDS, RULES } from './schema.ts';
@@ -41,7 +41,7 @@ export interface OwnMessage {
 /**
  * Store operations that the gossip protocol itself does not need. Every write is one transaction.
  */
-export interface PeopleStore {
+export interface UserDataStore {
   /**
    * Numbers, stores and queues one of this peer's messages, and resolves to its ID. Rejects with
    * MESH_ERR_GOSSIP_OUTBOX_FULL, or with MESH_ERR_PEER_MESSAGE if its key was used for another one.
@@ -85,7 +85,7 @@ export interface PeopleStore {
 
 const UNNUMBERED = `SELECT text FROM outbox WHERE ${LAPSED} AND sequence IS NULL ORDER BY +seq`;
 
-export const peopleOf = (db: GroupDatabase): Omit<PeopleStore, 'publish'> => ({
+export const userDataOf = (db: GroupDatabase): Omit<UserDataStore, 'publish'> => ({
   successors: async () =>
     db.read(() =>
       db.all('SELECT * FROM successors ORDER BY row, peer_id').map((row) => ({
@@ -242,7 +242,7 @@ export function succeed(
   const known =
     'SELECT 1 AS one FROM peers WHERE peer_id = ?1 UNION SELECT 1 FROM rules WHERE peer_id = ?1';
   if (db.get(known, former) === undefined || former.equals(next)) return;
-  keepKey(db, next.toString('hex'), publicKey, nowMs);
+  retainKey(db, next.toString('hex'), publicKey, nowMs);
   db.run(
     'INSERT OR REPLACE INTO peers (peer_id, name, completed_at) ' +
       'SELECT ?, name, completed_at FROM peers WHERE peer_id = ?',

@@ -37,9 +37,9 @@ const mapValues = <From, To>(
   Object.fromEntries(Object.entries(object).map(([key, value]) => [key, map(value, key)]));
 
 /** Throws MESH_ERR_CHART_EXPLORE if the machine invokes inline logic, which cannot be replaced. */
-export function withStandIns(machine: AnyStateMachine, sink: EffectSink): AnyStateMachine {
+export function withStubs(machine: AnyStateMachine, sink: EffectSink): AnyStateMachine {
   const actorFor = (logic: AnyActorLogic, name: string): AnyActorLogic => {
-    if (isMachine(logic) && !sink.replacesAll) return withStandIns(logic, sink);
+    if (isMachine(logic) && !sink.replacesAll) return withStubs(logic, sink);
     if (isPromiseLogic(logic) || sink.replacesAll)
       return fromPromise(({ input, self, signal }) =>
         sink.call(addressOf(self), name, input, signal),
