@@ -78,21 +78,21 @@ export async function startTree<const Spec extends TreeSpec>(
 ): Promise<TreeOf<Spec>> {
   // An invalid spec must not create or change the journal file.
   const root = checkedRoot(spec);
-  const held = heldStart(root);
-  if (held) return held;
+  const deferred = heldStart(root);
+  if (deferred) return deferred;
   const logger = given ? withFallback(given, spec.id) : () => {};
   const own = isObserver(inspect) ? { inspect } : {};
-  const page = inspect === true ? {} : !isObserver(inspect) && inspect;
-  new UnknownFields(logger).inOptions({ ...options, inspect: page }, START_FIELDS);
+  const inspectorOptions = inspect === true ? {} : !isObserver(inspect) && inspect;
+  new UnknownFields(logger).inOptions({ ...options, inspect: inspectorOptions }, START_FIELDS);
   // In a bundle, this module has a different file name or no URL at all.
-  if (page && !/\/start-tree\.[jt]s/.test(import.meta.url))
+  if (inspectorOptions && !/\/start-tree\.[jt]s/.test(import.meta.url))
     throw inspectError(
       'MESH_ERR_INSPECT_PAGE',
       "The inspector's files are not included in this bundle.",
       { hint: BUNDLE_HINT },
     );
   // Load the inspector before the tree starts, so that no transition is missed during the import.
-  if (page) await import('./inspector/inspector.ts');
+  if (inspectorOptions) await import('./inspector/inspector.ts');
   const traced = tracing ? { tracer: await openTelemetryTracer() } : {};
   const starting = startWithJournal(root, {
     warnsOfDeadLetters: true,
@@ -102,13 +102,17 @@ export async function startTree<const Spec extends TreeSpec>(
     logger,
   });
   const tree = await (stopOnSignals ? stopAtSignals(starting) : starting);
-  if (page) await show(tree, page, logger);
+  if (inspectorOptions) await serveInspector(tree, inspectorOptions, logger);
   // `TreeOf` only narrows the types. At run time the tree accepts any path.
   return tree as TreeOf<Spec>;
 }
 
 /** Starts the inspector, and stops the tree if that fails. */
-async function show(tree: Tree, options: InspectorOptions, logger: Logger): Promise<void> {
+async function serveInspector(
+  tree: Tree,
+  options: InspectorOptions,
+  logger: Logger,
+): Promise<void> {
   try {
     const { joinInspector } = await import('./inspector/inspector.ts');
     const inspector = await joinInspector(tree, options, {

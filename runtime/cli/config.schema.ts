@@ -13,7 +13,7 @@ import {
   type ListenAddress,
 } from '../edge/listen-address.ts';
 import type { EdgeSettings } from '../mesh/ingress/compose-edge.ts';
-import type { StoreSettings } from '../mesh/servers/given-store.ts';
+import type { StoreSettings } from '../mesh/servers/external-etcd.ts';
 import { nearest } from '../../machines/kernel/did-you-mean.ts';
 import { pastedIn } from '../../machines/kernel/pasted.ts';
 import { inUnitOf, orWithUnit, withUnits } from '../../machines/kernel/quantities.ts';

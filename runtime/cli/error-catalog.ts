@@ -26,8 +26,8 @@ import { FILE_ERRORS } from '../system/durable.ts';
 import { DATABASE_ERRORS } from '../system/sqlite/errors.ts';
 import { EDGE_ERRORS } from '../edge/errors.ts';
 import { ACCESS_ERRORS } from '../mesh/access/errors.ts';
-import { MACHINE_ERRORS } from '../mesh/servers/errors.ts';
-import { NOTICE_ERRORS } from '../mesh/notices/errors.ts';
+import { SERVER_ERRORS } from '../mesh/servers/errors.ts';
+import { ALERT_ERRORS } from '../mesh/alerts/errors.ts';
 import { PEER_ERRORS } from '../gossip/errors.ts';
 import { RPC_ERRORS } from '../coordinator/rpc/errors.ts';
 import { INSPECT_ERRORS } from '../inspector/errors.ts';
@@ -51,10 +51,10 @@ export const ERROR_TABLES: Readonly<Record<string, ErrorTable>> = {
   certificate: CERTIFICATE_ERRORS,
   edge: EDGE_ERRORS,
   control: CONTROL_ERRORS,
-  machine: MACHINE_ERRORS,
+  machine: SERVER_ERRORS,
   data: DATA_ERRORS,
   access: ACCESS_ERRORS,
-  notice: NOTICE_ERRORS,
+  notice: ALERT_ERRORS,
   chart: CHART_ERRORS,
   inspect: INSPECT_ERRORS,
   coordinator: COORDINATOR_ERRORS,

@@ -14,7 +14,7 @@ import { dataNameOf } from '../../machines/workload/ties.ts';
 import { connectControl } from '../mesh/control/client.ts';
 import type { MeshControl } from '../mesh/control/mesh-control.ts';
 import type { ImportStep, SavedData } from '../mesh/data/data-control.ts';
-import { machineError } from '../mesh/servers/errors.ts';
+import { serverError } from '../mesh/servers/errors.ts';
 import { homeIdOf, ensureHome, homePaths } from '../system/home.ts';
 import { isLiving } from '../system/socket/living.ts';
 import { renewDataFolder } from '../workload/data-folder.fs.ts';
@@ -333,7 +333,7 @@ export async function moveAppData(
     const from = all.find(({ data }) => data.some((one) => one.app === app));
     if (from?.data.every((one) => one.app !== app || one.next === null) !== false) {
       if (from?.name === machine) break;
-      throw machineError(
+      throw serverError(
         'MESH_ERR_MACHINE_DATA',
         `The data of ${app} was not moved. It is on ${from?.name ?? 'no server'}.`,
         { hint: `Find the cause in the log on ${machine}, then try again.` },

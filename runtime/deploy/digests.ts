@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { isDigest, type Digest } from '../../machines/kernel/ids.ts';
 import { sporeError } from '../../machines/workload/spore-errors.ts';
-import { currentPerson } from '../mesh/access/current-person.ts';
-import { mayLook } from '../mesh/access/rights.ts';
+import { restrictedUser } from '../mesh/access/current-user.ts';
+import { mayView } from '../mesh/access/permissions.ts';
 import { connectControl } from '../mesh/control/client.ts';
 import { homePaths } from '../system/home.ts';
 import { isLiving } from '../system/socket/living.ts';
@@ -68,11 +68,11 @@ export async function publishedDigest(
 ): Promise<Digest> {
   if (isDigest(given)) return given;
   const repo = await createRepo(homePaths(home).repo, pool);
-  const person = currentPerson();
+  const person = restrictedUser();
   // A limited user must not learn the digests of other apps from an ambiguous prefix.
   const isVisible = (digest: Digest): boolean =>
     person === undefined ||
-    mayLook(person, String(glanceAt(join(homePaths(home).repo, `${digest}.spore`))?.name));
+    mayView(person, String(glanceAt(join(homePaths(home).repo, `${digest}.spore`))?.name));
   const stored = (await repo.ls())
     .map(({ digest }) => digest)
     .filter((digest) => digest.startsWith(given) && isVisible(digest));

@@ -6,8 +6,8 @@ import { dirname } from 'node:path';
 import { promisify } from 'node:util';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { type Origin } from '../../machines/workload/plan.ts';
-import { type Person } from '../mesh/access/rights.ts';
-import { currentPerson } from '../mesh/access/current-person.ts';
+import { type User } from '../mesh/access/permissions.ts';
+import { restrictedUser } from '../mesh/access/current-user.ts';
 
 const GIT_TIMEOUT_MS = 5_000;
 
@@ -67,7 +67,7 @@ export async function originOf(source: string): Promise<Origin> {
  */
 export function originHere(
   origin: Origin = {},
-  person: Person | undefined = currentPerson(),
+  person: User | undefined = restrictedUser(),
 ): Origin {
   if (person === undefined) return { by: currentUser(), ...origin };
   const { by, onBehalfOf = by, ...commit } = origin;

@@ -371,7 +371,7 @@ async function withUnpacked(
 }
 
 async function machineName(home: string): Promise<string> {
-  const { MachineIdentity } = await import('../mesh/servers/machine-identity.ts');
+  const { ServerIdentity: MachineIdentity } = await import('../mesh/servers/server-identity.ts');
   return MachineIdentity.read(home)?.settings.name ?? KEY_NAME;
 }
 

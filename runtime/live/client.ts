@@ -52,7 +52,7 @@ export interface ConnectOptions {
 }
 
 /** A request is abandoned after this much silence. The server writes at least every 20 seconds. */
-const SILENCE_MS = 40_000;
+const IDLE_TIMEOUT_MS = 40_000;
 /** How long `send` waits for its step to appear in the snapshot. */
 const SHOWN_MS = 2000;
 const BACKOFF_MS_MAX = 5000;
@@ -120,7 +120,7 @@ export function connect(
     const attempt = new AbortController();
     const { signal } = attempt;
     const abort = (): void => attempt.abort();
-    let timer = setTimeout(abort, SILENCE_MS);
+    let timer = setTimeout(abort, IDLE_TIMEOUT_MS);
     stopped.addEventListener('abort', abort);
     try {
       const headers = { accept: 'text/event-stream' };
@@ -133,7 +133,7 @@ export function connect(
       let rest = '';
       for (let chunk; !(chunk = await reader.read()).done && !stopped.aborted;) {
         clearTimeout(timer);
-        timer = setTimeout(abort, SILENCE_MS);
+        timer = setTimeout(abort, IDLE_TIMEOUT_MS);
         const lines = chunk.value.split('\n');
         lines[0] = rest + lines[0];
         rest = lines.pop() ?? '';
@@ -188,9 +188,9 @@ export function connect(
     const headers = { 'content-type': 'application/json', 'idempotency-key': key };
     for (let failures = 0; leftMs() > 0; await backOff(failures++, leftMs())) {
       const attempt = new AbortController();
-      const timer = setTimeout(() => attempt.abort(), Math.min(SILENCE_MS, leftMs()));
+      const timer = setTimeout(() => attempt.abort(), Math.min(IDLE_TIMEOUT_MS, leftMs()));
       let status = 0;
-      let answer: Partial<Receipt> | null = null;
+      let receipt: Partial<Receipt> | null = null;
       try {
         const response = await request(url, {
           method: 'POST',
@@ -199,15 +199,15 @@ export function connect(
           signal: attempt.signal,
         });
         ({ status } = response);
-        answer = (await response.json()) as Partial<Receipt> | null;
+        receipt = (await response.json()) as Partial<Receipt> | null;
       } catch {
         // The request or its answer was lost, or a proxy has answered with a page.
       }
       clearTimeout(timer);
-      if (typeof answer?.isHandled === 'boolean') return answer as Receipt;
+      if (typeof receipt?.isHandled === 'boolean') return receipt as Receipt;
       if (status >= 400 && !isTemporary(status))
         throw failure('MESH_ERR_LIVE_REFUSED', `The server answered with status ${status}.`, {
-          ...answer,
+          ...receipt,
           status,
         });
     }

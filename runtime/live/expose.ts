@@ -105,8 +105,8 @@ export function expose(given: unknown, supervisor: string, typed: unknown): Live
 }
 
 function checkArguments(tree: Tree, supervisor: string, options?: Partial<Options>): void {
-  const demand = (holds: unknown, rule: string): void => {
-    if (!holds) throw liveError('MESH_ERR_LIVE_SETUP', `Cannot expose ${supervisor}: ${rule}.`);
+  const demand = (condition: unknown, rule: string): void => {
+    if (!condition) throw liveError('MESH_ERR_LIVE_SETUP', `Cannot expose ${supervisor}: ${rule}.`);
   };
   const { user, events, view } = options ?? {};
   demand(tree?.cluster?.logicOf(`${supervisor}/key`), 'the tree has no such keyed supervisor');

@@ -13,8 +13,8 @@ import { CertificateReloader } from './certificates/certificate-reloader.ts';
 import type { MeshParts } from './compose.ts';
 import { meshData, type MeshData } from './data/mesh-data.ts';
 import { Jobs } from './jobs/jobs.ts';
-import { Notices } from './notices/notices.ts';
-import type { TeamPage } from './team-page/team-page.ts';
+import { Alerts } from './alerts/alerts.ts';
+import type { Dashboard } from './dashboard/dashboard.ts';
 import { Measurements } from './usage/measurements.ts';
 
 export interface Features {
@@ -22,7 +22,7 @@ export interface Features {
   readonly data: MeshData;
   readonly jobs: Jobs;
   readonly measurements: Measurements;
-  readonly notices: Notices;
+  readonly alerts: Alerts;
   readonly reloader: CertificateReloader;
 }
 
@@ -53,19 +53,19 @@ export function openFeatures(parts: MeshParts, stack: AsyncDisposableStack): Fea
   stack.defer(() => parts.https?.orders?.stop());
   // The server that handles a deployment prunes its own unpacked files. The other servers do it
   // here.
-  open(parts.packages).watch(parts.machines && ((app) => pruneVersions(parts, app)));
+  open(parts.packages).watch(parts.servers && ((app) => pruneVersions(parts, app)));
   const measurements = open(new Measurements(parts));
   const actors = open(new AppActors(parts));
-  const notices = open(new Notices(parts, measurements.noticesElsewhere, actors.problems));
-  measurements.notices = () => notices.own();
-  return { actors, data, jobs, measurements, notices, reloader };
+  const alerts = open(new Alerts(parts, measurements.alertsElsewhere, actors.problems));
+  measurements.alerts = () => alerts.own();
+  return { actors, data, jobs, measurements, alerts, reloader };
 }
 
 /** The subtree `mesh/background`. A feature that is not configured has no child. */
 export function backgroundSpec(
-  { clock, machines, https, identities, packages }: MeshParts,
-  { actors, data: { backups, moves, expire }, jobs, measurements, notices, reloader }: Features,
-  page: TeamPage,
+  { clock, servers, https, identities, packages }: MeshParts,
+  { actors, data: { backups, moves, expire }, jobs, measurements, alerts, reloader }: Features,
+  dashboard: Dashboard,
 ): SupervisorSpec {
   const task = (
     id: string,
@@ -74,12 +74,12 @@ export function backgroundSpec(
     more?: Partial<PeriodicTask>,
   ) => periodic(clock, { id, everyMs, firstDelayMs: everyMs, run, ...more });
   const copying = { timeoutMs: COPY_TIMEOUT_MS };
-  const atOnce = { firstDelayMs: 0 };
+  const immediately = { firstDelayMs: 0 };
   const children = [
-    machines &&
+    servers &&
       moves &&
       supervisor('servers', [
-        ...machines.children(),
+        ...servers.children(),
         task('backup-settings', 2_000, () => backups.shared?.sync(), { shutdown: 'brutal_kill' }),
         task('data-moves', 1_000, (signal) => moves.fetchAll(signal), copying),
       ]),
@@ -91,13 +91,13 @@ export function backgroundSpec(
     task('replaced-data', 600_000, expire, copying),
     task('package-gc', 600_000, () => packages.sweep()),
     identities && task('certificate-reload', 2_000, () => reloader.poll(identities)),
-    task('usage', SAMPLE_MS, () => measurements.sample(), atOnce),
+    task('usage', SAMPLE_MS, () => measurements.sample(), immediately),
     task('app-actors', 60_000, () => actors.check(), {
       shutdown: 'brutal_kill',
     }),
-    ...page.children,
+    ...dashboard.children,
     // Stops first, so that the shutdown of the others raises no alert.
-    task('notices', 5_000, (signal) => notices.poll(signal), atOnce),
+    task('notices', 5_000, (signal) => alerts.poll(signal), immediately),
   ];
   return supervisor(
     BACKGROUND_ID,

@@ -76,16 +76,16 @@ import { createTrustStore } from '../workload/spore/trust.fs.ts';
 import { createActorFiles } from '../workload/actor-files.fs.ts';
 import { composeEdge, httpsOf, type EdgeSettings } from './ingress/compose-edge.ts';
 import type { LastEdge } from './ingress/last-edge.ts';
-import { findMachines, forgetMesh } from './servers/find-machines.ts';
+import { findServers, forgetMesh } from './servers/find-servers.ts';
 import type { Servers } from './servers/servers.ts';
-import type { MachineOptions } from './servers/open-machines.ts';
+import type { MachineOptions } from './servers/open-servers.ts';
 import type { MeshPeerOptions } from './mesh-peer.ts';
 import { JobRuns } from './jobs/job-runs.ts';
 import { lastFailedRun } from './jobs/job-history.ts';
 import { Packages } from './apps/packages.ts';
-import { holdable, type HoldableFiles } from './apps/holdable-files.ts';
+import { deferrable, type DeferrableFiles } from './apps/deferrable-files.ts';
 import { withdrawable } from './apps/withdrawals.ts';
-import { appAt, publishPage } from './team-page/page-host.ts';
+import { appAt, publishDashboard } from './dashboard/dashboard-host.ts';
 import { Services } from './services/services.ts';
 import { watchTreeHealth } from './telemetry/tree-health.ts';
 import { meshTree } from './tree.ts';
@@ -153,10 +153,10 @@ export interface MeshOptions {
 export interface MeshParts {
   readonly paths: HomePaths;
   /** This server's name in the fabric. */
-  readonly machine: string;
+  readonly server: string;
   /** The other servers. Undefined for a single-server mesh. */
-  readonly machines: Servers | undefined;
-  readonly nodes: readonly string[];
+  readonly servers: Servers | undefined;
+  readonly agents: readonly string[];
   readonly clock: Clock;
   readonly logger: Logger | undefined;
   /** Available only after `buildTree` has been called. */
@@ -173,7 +173,7 @@ export interface MeshParts {
   readonly trust: TrustStore;
   readonly pool: WorkerPool;
   readonly ports: WorkloadPorts;
-  readonly files: HoldableFiles;
+  readonly files: DeferrableFiles;
   /** Makes this server's agents stop these apps until the mesh restarts. */
   readonly withdraw: (apps: readonly string[]) => void;
   readonly secrets: Secrets;
@@ -196,7 +196,7 @@ export interface MeshParts {
   readonly detachEdge: () => Promise<LastEdge>;
 }
 
-const NODES_DEFAULT = 3;
+const AGENTS_DEFAULT = 3;
 export const EDGE_PORT_DEFAULT = 8080;
 
 const warnOf =
@@ -212,7 +212,7 @@ async function createPorts(
   paths: HomePaths,
   tree: Supervision,
   coordinator: CoordinatorParts | undefined,
-  machines: Servers | undefined,
+  servers: Servers | undefined,
   stack: AsyncDisposableStack,
 ) {
   const { clock = systemClock, random = systemRandom, rootApps = [], visibleDirs = [] } = options;
@@ -221,30 +221,34 @@ async function createPorts(
   stack.defer(() => pool.close());
   const trust = createTrustStore(paths.trust);
   const ownRepo = await createRepo(paths.repo, pool, { trust });
-  const repo = machines?.share(ownRepo) ?? ownRepo;
+  const repo = servers?.share(ownRepo) ?? ownRepo;
   const manifests = storedManifests(paths.repo, repo);
-  const isSilent = machines?.links.isSilent ?? (() => false);
-  const routes = new RoutingTable({ allowedHosts: options.allowedHosts ?? [], clock, isSilent });
+  const isUnreachable = servers?.links.isUnreachable ?? (() => false);
+  const routes = new RoutingTable({
+    allowedHosts: options.allowedHosts ?? [],
+    clock,
+    isSilent: isUnreachable,
+  });
   const fabric = createFabric({
     path: paths.fabric,
     clock,
-    ...(machines && {
-      machine: machines.identity.settings.name,
-      agreement: machines.agreement,
+    ...(servers && {
+      machine: servers.identity.settings.name,
+      agreement: servers.controlPlane,
     }),
     onListenerError: (error) => warn('a fabric listener', error),
   });
   stack.defer(() => fabric.close());
-  checkPageHost(options, fabric, machines);
+  checkDashboardHost(options, fabric, servers);
   const link = options.coordinator;
   const { logger, builtInCoordinator = false } = options;
-  const machine = machines?.identity.settings.name;
-  if (machine !== undefined)
-    stack.defer(fabric.watchDrained((drained) => routes.setDrained(drained.includes(machine))));
+  const server = servers?.identity.settings.name;
+  if (server !== undefined)
+    stack.defer(fabric.watchDrained((drained) => routes.setDrained(drained.includes(server))));
   const builtIn = builtInCoordinator
-    ? { share: machines?.syncRoots.bind(machines), fabric, tree }
+    ? { share: servers?.syncRoots.bind(servers), fabric, tree }
     : undefined;
-  const basics = { paths, repo, clock, random, warn, logger, machine };
+  const basics = { paths, repo, clock, random, warn, logger, machine: server };
   const identities = await identitiesOf({ ...basics, tree, link, own: coordinator, builtIn });
   stack.defer(() => identities?.builtIn?.close());
   const secrets = createSecrets(paths.secrets);
@@ -256,7 +260,7 @@ async function createPorts(
     tls,
     fabric,
     routes,
-    machines,
+    servers,
     picker,
     predecessorDrained: options.predecessorDrained,
     directServices: options.directServices ?? null,
@@ -270,7 +274,7 @@ async function createPorts(
     portOf: (app, instance) => services.portOf(app, instance),
     tiesOf: (...of) => fabric.ties(...of),
   });
-  const files = stack.use(holdable(onDisk));
+  const files = stack.use(deferrable(onDisk));
   const earlier = earlierRelease(paths.home, warn);
   const ports: WorkloadPorts = {
     tree,
@@ -301,7 +305,7 @@ async function createPorts(
     logs: createLogFiles({ folder: paths.logs, clock }),
     requests: {
       drain: async (instance, rest) => {
-        const elsewhere = machines?.drained(instance, rest.deadlineMs);
+        const elsewhere = servers?.drained(instance, rest.deadlineMs);
         const relayed = services.drain(instance, rest.deadlineMs);
         const drained = await routes.drain(instance, { ...rest, clock });
         const before =
@@ -315,11 +319,11 @@ async function createPorts(
     },
     homeId,
     paused: new Set(),
-    onInstance: (record, news) => instanceEvents.note(record, news, clock.now()),
+    onInstance: (record, event) => instanceEvents.note(record, event, clock.now()),
     onRuntimeDeath: options.onRuntimeDeath ?? 'keep',
   };
-  const kept = { files, secrets, services, instanceEvents, pool, trust, repo, routes, earlier };
-  return { ports, kept, threads, identities, manifests };
+  const adapters = { files, secrets, services, instanceEvents, pool, trust, repo, routes, earlier };
+  return { ports, kept: adapters, threads, identities, manifests };
 }
 
 /**
@@ -327,7 +331,11 @@ async function createPorts(
  * another server may have assigned that host, so this only warns and the dashboard takes precedence
  * here: the mesh must still start.
  */
-function checkPageHost(options: MeshOptions, fabric: Fabric, machines: Servers | undefined): void {
+function checkDashboardHost(
+  options: MeshOptions,
+  fabric: Fabric,
+  servers: Servers | undefined,
+): void {
   const host = options.edge?.pageHost;
   const app = host === undefined ? undefined : appAt(fabric, host);
   if (host === undefined || app === undefined) return;
@@ -335,7 +343,7 @@ function checkPageHost(options: MeshOptions, fabric: Fabric, machines: Servers |
     'MESH_ERR_INSPECT_HOST_TAKEN',
     `Cannot serve the dashboard at ${host}: the app ${app} uses that host.`,
   );
-  if (machines === undefined) throw taken;
+  if (servers === undefined) throw taken;
   warnOf(options)(
     `the dashboard at ${host}`,
     `On this server, the dashboard takes that host instead of ${app}.`,
@@ -367,15 +375,15 @@ async function ownCoordinatorOf(
   );
 }
 
-const nodeNames = (count: number): string[] =>
+const agentNames = (count: number): string[] =>
   Array.from({ length: count }, (_, index) => `node-${index + 1}`);
 
 /**
  * A server that was removed while it was offline gets no agents, so its old instances are stopped.
  */
-function nodesOf(machines: Servers | undefined, { nodes }: MeshOptions): readonly string[] {
-  if (machines === undefined) return nodeNames(nodes ?? NODES_DEFAULT);
-  return machines.isRemoved ? [] : machines.identity.settings.nodes;
+function agentsOf(servers: Servers | undefined, { nodes: count }: MeshOptions): readonly string[] {
+  if (servers === undefined) return agentNames(count ?? AGENTS_DEFAULT);
+  return servers.isRemoved ? [] : servers.identity.settings.nodes;
 }
 
 const journalOf = (paths: HomePaths, { clock, warn }: WorkloadPorts): Journal =>
@@ -411,37 +419,41 @@ export async function composeMesh(
   await recordEarlierRelease(paths, lastRelease(paths.home), options.clock ?? systemClock);
   const https = httpsOf(options, paths);
   const { fill, supervision, tree } = createTreeReference();
-  const machines = await findMachines({ ...options, paths, warn: warnOf(options) });
+  const servers = await findServers({ ...options, paths, warn: warnOf(options) });
   stack.defer(async () => {
-    await machines?.close(stack.reason === 'stop' || stack.reason === 'failed');
-    await forgetMesh(machines, paths);
+    await servers?.close(stack.reason === 'stop' || stack.reason === 'failed');
+    await forgetMesh(servers, paths);
   });
   const coordinator = await ownCoordinatorOf(options, supervision);
   stack.defer(() => coordinator?.close());
-  const { ports, kept, threads, identities, manifests } = await createPorts(
-    options,
-    paths,
-    supervision,
-    coordinator,
-    machines,
-    stack,
-  );
-  const { routes, services } = kept;
+  const {
+    ports,
+    kept: adapters,
+    threads,
+    identities,
+    manifests,
+  } = await createPorts(options, paths, supervision, coordinator, servers, stack);
+  const { routes, services } = adapters;
   // Publish before the edge listens, so that no request is told that the host is unknown.
-  if (options.edge?.pageHost !== undefined) publishPage(routes, options.edge.pageHost);
+  if (options.edge?.pageHost !== undefined) publishDashboard(routes, options.edge.pageHost);
   const { fabric, clock, random } = ports;
-  await machines?.contact();
+  await servers?.contact();
   const flows = new DeploymentFlows(ports, paths.repo);
   const recorded = flows.agentPorts(ports);
-  const nodes = nodesOf(machines, options);
+  const agents = agentsOf(servers, options);
   const capacity = options.nodeCapacity ?? { cpuMilli: 0, memoryMb: 0 };
   const instanceLogic = createInstanceLogic(recorded);
   const { ports: ofAgents, withdraw } = withdrawable(
-    machines?.fence(recorded, manifests) ?? recorded,
+    servers?.fence(recorded, manifests) ?? recorded,
   );
-  const edgeParts = { ports, routes, services, identities, manifests, paths, machines, https };
+  const edgeParts = { ports, routes, services, identities, manifests, paths, servers, https };
   const { edgeLogic, ...edgeOfMesh } = composeEdge(
-    { ...edgeParts, earlier: kept.earlier, settings: options.edge ?? {}, onRoutes: flows.onRoutes },
+    {
+      ...edgeParts,
+      earlier: adapters.earlier,
+      settings: options.edge ?? {},
+      onRoutes: flows.onRoutes,
+    },
     options.port ?? EDGE_PORT_DEFAULT,
     stack,
   );
@@ -452,9 +464,12 @@ export async function composeMesh(
     coordinator: (coordinator ?? identities?.builtIn)?.spec,
     listener: edgeChildSpec(edgeLogic),
     ...(identities && { edgeCertificate: identities.edge }),
-    agents: nodes.map((node) => ({
-      node,
-      agent: agentChildSpec(createAgentLogic(ofAgents, node, instanceLogic), { node, ...capacity }),
+    agents: agents.map((agent) => ({
+      name: agent,
+      agent: agentChildSpec(createAgentLogic(ofAgents, agent, instanceLogic), {
+        node: agent,
+        ...capacity,
+      }),
     })),
     rollouts: rolloutsSpec(createRolloutLogic({ fabric })),
     controller: deploymentControllerChildSpec(createDeploymentController(ports)),
@@ -473,9 +488,9 @@ export async function composeMesh(
   let describe: () => TreeNode = () => tree().describe();
   const parts: MeshParts = {
     paths,
-    machine: machines?.identity.settings.name ?? ONLY_MACHINE,
-    machines,
-    nodes,
+    server: servers?.identity.settings.name ?? ONLY_MACHINE,
+    servers,
+    agents,
     clock,
     get tree() {
       return tree();
@@ -484,7 +499,7 @@ export async function composeMesh(
     fabric: flows.commandFabric(),
     journal,
     ports,
-    ...kept,
+    ...adapters,
     withdraw,
     jobRuns: new JobRuns(ports, paths.jobs),
     logger: options.logger,

@@ -9,10 +9,10 @@ import { recordFor } from '../inspector/recording/record-tree.ts';
 import type { MeshSource } from '../inspector/views/mesh-source.types.ts';
 import type { MeshOptions, MeshParts } from './compose.ts';
 import type { MeshControl } from './control/mesh-control.ts';
-import { sendElsewhere } from './server-api/machine-control.ts';
-import { MachineInspectors } from './server-api/machine-inspectors.ts';
-import type { PageControl } from './team-page/page-control.ts';
-import { openTeamPage, type TeamPage } from './team-page/team-page.ts';
+import { sendElsewhere } from './server-api/server-control.ts';
+import { ServerInspectors } from './server-api/server-inspectors.ts';
+import type { PageControl } from './dashboard/dashboard-control.ts';
+import { openDashboard, type Dashboard } from './dashboard/dashboard.ts';
 
 export type InspectionControl = Pick<MeshControl, 'inspect' | 'record' | 'send'> & PageControl;
 
@@ -24,27 +24,31 @@ export function openInspection(
   { allowSend = false, allowedHosts = [], logger }: MeshOptions,
   source: MeshSource,
   stack: AsyncDisposableStack,
-): { readonly control: InspectionControl; readonly page: TeamPage; readonly open: OpenInspector } {
-  const title = parts.machines && { title: `mesh on ${parts.machine}` };
+): {
+  readonly control: InspectionControl;
+  readonly dashboard: Dashboard;
+  readonly open: OpenInspector;
+} {
+  const title = parts.servers && { title: `mesh on ${parts.server}` };
   const onAudit = (path: string, text: string): void =>
     logger?.({ level: 'warn', message: `audit: ${path}: ${text}` });
   // The tree does not exist yet, because the team dashboard is one of its children.
   let opened: Inspectors | undefined;
   const inspectors = (): Inspectors => (opened ??= new Inspectors(parts.tree, sources));
   stack.defer(() => opened?.close());
-  const others = stack.adopt(new MachineInspectors(parts), (one) => one.close());
+  const others = stack.adopt(new ServerInspectors(parts), (one) => one.close());
   const mesh = { ...source, inspectorOf: others.urlOf };
   const sources = { mesh, coverageDir: parts.paths.coverage, onAudit };
-  const page = stack.adopt(
-    openTeamPage(parts, sources, () => source.info()),
+  const dashboard = stack.adopt(
+    openDashboard(parts, sources, () => source.info()),
     (one) => one.close(),
   );
   const control: InspectionControl = {
-    pageLink: (request) => page.pageLink(request),
-    pageLogOut: (request) => page.pageLogOut(request),
-    inspect: async ({ machines = false, ...options } = {}) => {
+    pageLink: (request) => dashboard.pageLink(request),
+    pageLogOut: (request) => dashboard.pageLogOut(request),
+    inspect: async ({ machines: allServers = false, ...options } = {}) => {
       const own = await inspectors().invite({ allowedHosts, ...title, ...options });
-      return machines ? others.invite(own) : own;
+      return allServers ? others.invite(own) : own;
     },
     record: ({ forMs } = {}, signal) => recordFor(parts.tree, forMs, signal),
     send: async (request) => {
@@ -56,7 +60,7 @@ export function openInspection(
   };
   const open: OpenInspector = (options) =>
     inspectors().open({ allowedHosts, ...title, ...options });
-  return { control, page, open };
+  return { control, dashboard, open };
 }
 
 const readOnly = ({ path, event }: SendRequest) =>

@@ -8,14 +8,14 @@ import type { Origin } from '../../machines/workload/plan.ts';
 import { FOLDER_PLACEHOLDER, SITE_PLACEHOLDER } from '../../machines/workload/manifest.schema.ts';
 import { AppLog } from '../workload/logs/app-log.ts';
 import { limitedControl } from './access/limited-control.ts';
-import { readPeople } from './access/people.ts';
+import { readUsers } from './access/users.ts';
 import { activeUser } from './access/revocation.ts';
 import { watchApps } from './apps/app-changes.ts';
 import type { MeshParts } from './compose.ts';
 import type { JobRun, MeshControl } from './control/mesh-control.ts';
-import { machineNotes } from './servers/machine-notes.ts';
-import { meshLogs } from './server-api/machine-logs.ts';
-import type { NoticesView } from './notices/notice-control.ts';
+import { serverProblems } from './servers/server-problems.ts';
+import { meshLogs } from './server-api/server-logs.ts';
+import type { NoticesView } from './alerts/alert-control.ts';
 import type { Measurements } from './usage/measurements.ts';
 
 /** How many existing log lines per instance are shown when a log is opened. */
@@ -38,7 +38,7 @@ export function inspectorSource(
   const controlFor = async (name = '', since?: string): Promise<MeshControl> =>
     since === undefined
       ? mesh()
-      : limitedControl(mesh(), activeUser(await readPeople(paths.home), { name, since }));
+      : limitedControl(mesh(), activeUser(await readUsers(paths.home), { name, since }));
   return {
     info: () => mesh().info(),
     apps: () => mesh().apps(),
@@ -52,8 +52,8 @@ export function inspectorSource(
       return (await controlFor(by, since)).scale({ ...request, ...(origin && { origin }) });
     },
     stopApp: async (app, by, since) => (await controlFor(by, since)).stopApp(app, originOf(by)),
-    actors: (app, question) =>
-      mesh().actors({ app, method: 'order' in question ? 'order' : 'page', args: [question] }),
+    actors: (app, query) =>
+      mesh().actors({ app, method: 'order' in query ? 'order' : 'page', args: [query] }),
     settings: (app) => mesh().settings(app),
     manifest: async (digest) => {
       const found = manifests.get(digest) ?? (await manifestOf(parts, digest));
@@ -93,7 +93,7 @@ export function inspectorSource(
         (error) => ports.warn(`reading the logs of ${app}`, error),
       );
     },
-    problems: async () => troublesIn(await mesh().notices()),
+    problems: async () => incidentLines(await mesh().notices()),
     serverList: () => membersOf(parts),
     usage: () => measurements.all(),
     trend: (app) => measurements.trendOf(app),
@@ -105,16 +105,16 @@ export function inspectorSource(
   };
 }
 
-async function membersOf({ machine, machines, fabric }: MeshParts): Promise<ServerList | null> {
-  if (machines === undefined) return null;
-  const [views, nodes] = [machines.view(), await fabric.nodes()];
+async function membersOf({ server, servers, fabric }: MeshParts): Promise<ServerList | null> {
+  if (servers === undefined) return null;
+  const [views, agents] = [servers.view(), await fabric.nodes()];
   return {
-    here: machine,
+    here: server,
     machines: views.map(({ name }) => ({
       name,
-      nodes: nodes.flatMap((one) => (one.machine === name ? [one.node] : [])),
+      nodes: agents.flatMap((one) => (one.machine === name ? [one.node] : [])),
     })),
-    notes: machineNotes(views),
+    notes: serverProblems(views),
   };
 }
 
@@ -122,18 +122,18 @@ async function membersOf({ machine, machines, fabric }: MeshParts): Promise<Serv
 const SHOWN_BY_APPS: ReadonlySet<string> = new Set(['crash', 'deployment']);
 
 /** Lists the open incidents and the failing alert channels. */
-function troublesIn({ troubles, receivers }: NoticesView): ProblemLine[] {
-  const untold = receivers
+function incidentLines({ troubles: incidents, receivers: channels }: NoticesView): ProblemLine[] {
+  const failingChannels = channels
     .filter(({ problem }) => problem !== null)
     .map(({ name, address, problem }) => ({
       app: null,
       text: `Alerts to ${name} (${address}) are not being delivered: ${problem}`,
       command: `mesh notify test ${name}`,
     }));
-  const others = troubles
+  const others = incidents
     .filter(({ kind }) => !SHOWN_BY_APPS.has(kind) && kind !== 'notice')
     .map(({ app, text, command }) => ({ app, text, command }));
-  return [...others, ...untold];
+  return [...others, ...failingChannels];
 }
 
 const originOf = (by: string | undefined): Origin | undefined => (by === undefined ? by : { by });

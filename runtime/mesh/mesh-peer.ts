@@ -18,7 +18,7 @@ import type { Peer } from '../gossip/peer/start-peer.ts';
 import type { Relay, RelayOptions } from '../gossip/relay/relay.ts';
 import type { HomePaths } from '../system/home.ts';
 import type { MeshControl } from './control/mesh-control.ts';
-import type { TroubleView } from './notices/notice-control.ts';
+import type { TroubleView } from './alerts/alert-control.ts';
 
 /** The gossip settings of a mesh. */
 export interface MeshPeerOptions {
@@ -76,12 +76,12 @@ export class MeshPeer {
   /**
    * Rejects with the errors of `startPeer` and `startRelay`, unless the peer runs only on demand.
    */
-  async start(sinceMs: number, troubles: () => Promise<readonly TroubleView[]>): Promise<void> {
+  async start(sinceMs: number, incidents: () => Promise<readonly TroubleView[]>): Promise<void> {
     const { tree, fabric, clock, ports } = this.#parts;
-    if (!this.#options.isOnDemand) await this.#open(await this.#kept());
+    if (!this.#options.isOnDemand) await this.#open(await this.#storedRelay());
     else if (existsSync(this.#paths.invited))
-      await this.#kept()
-        .then((kept) => kept && this.#open(kept))
+      await this.#storedRelay()
+        .then((stored) => stored && this.#open(stored))
         .catch((error: unknown) => ports.warn('starting the gossip peer', error));
     try {
       if (this.#options.announce === true) writeFileSync(this.#paths.announcing, '');
@@ -94,7 +94,7 @@ export class MeshPeer {
       fabric,
       clock,
       sinceMs,
-      incidents: troubles,
+      incidents,
       api: { post: ({ text }) => this.#post(text) },
       store: {
         markSeen: async (marks) =>
@@ -119,22 +119,22 @@ export class MeshPeer {
     );
   }
 
-  async #kept(): Promise<SavedRelay | undefined> {
+  async #storedRelay(): Promise<SavedRelay | undefined> {
     if (this.#options.relay !== undefined || !existsSync(this.#paths.relay)) return undefined;
     return (await import('../gossip/peer/invitations.ts')).readSavedRelay(this.#paths);
   }
 
   /** Starts the peer, and the in-process relay if there is no external one. */
-  async #open(kept: SavedRelay | undefined): Promise<void> {
+  async #open(stored: SavedRelay | undefined): Promise<void> {
     const { paths, tree, pool, clock, ports } = this.#parts;
-    const { meshId, relayPort, relay = kept?.own ? undefined : kept?.urls } = this.#options;
+    const { meshId, relayPort, relay = stored?.own ? undefined : stored?.urls } = this.#options;
     const [{ startPeer }, { createFeed }] = await Promise.all([
       import('../gossip/peer/start-peer.ts'),
       import('../inspector/feed/feed.ts'),
     ]);
     if (relay === undefined)
       this.#relay ??= await this.#listen(
-        kept?.own ? { ...kept.own, publicUrls: kept.urls } : { port: relayPort ?? 0 },
+        stored?.own ? { ...stored.own, publicUrls: stored.urls } : { port: relayPort ?? 0 },
       );
     try {
       this.peer = await startPeer({
@@ -165,7 +165,7 @@ export class MeshPeer {
 
   readonly openRelay: MeshControl['openRelay'] = ({ at } = {}) =>
     this.#change(async () => {
-      const before = await this.#kept();
+      const before = await this.#storedRelay();
       const others = this.#options.relay ?? (before?.own ? undefined : before?.urls);
       if (others !== undefined && at !== undefined)
         throw peerError(
@@ -184,10 +184,10 @@ export class MeshPeer {
       const port = wanted.port ?? before?.own?.port ?? this.#relay?.port;
       await this.#close();
       try {
-        const kept = await this.#becomeRelay(wanted, port, before);
-        await this.#open(kept);
-        await (await import('../gossip/peer/invitations.ts')).saveRelay(this.#paths, kept);
-        return { urls: kept.urls.slice(0, 1), isOwn: true };
+        const stored = await this.#becomeRelay(wanted, port, before);
+        await this.#open(stored);
+        await (await import('../gossip/peer/invitations.ts')).saveRelay(this.#paths, stored);
+        return { urls: stored.urls.slice(0, 1), isOwn: true };
       } catch (error) {
         await this.#close();
         if (wasRunning) await this.#open(before);

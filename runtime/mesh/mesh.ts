@@ -25,12 +25,12 @@ import { finishRestore } from './data/backup-format.ts';
 import { openInspection, type InspectionControl, type OpenInspector } from './inspection.ts';
 import { inspectorSource } from './inspector-source.ts';
 import type { LastEdge } from './ingress/last-edge.ts';
-import { leaveFabric, machineControl, serveMachines } from './server-api/machine-control.ts';
+import { leaveFabric, serverControl, startServerApi } from './server-api/server-control.ts';
 import { appCommands, removeApp } from './apps/mesh-commands.ts';
 import { appStatus, appStatuses, instanceRows, withLastRun } from './apps/mesh-view.ts';
 import { MeshPeer } from './mesh-peer.ts';
 import { execInApp } from './jobs/one-offs.ts';
-import { endStrays, removeOrphans } from './apps/orphans.ts';
+import { stopStrays, removeOrphans } from './apps/orphans.ts';
 import { retireAgents } from './apps/retire-agents.ts';
 import { stopDependents } from './apps/stop-order.ts';
 import { meshMetrics } from './telemetry/metrics.ts';
@@ -77,11 +77,11 @@ export async function startMesh(
 ): Promise<Mesh> {
   const stack = new MeshResources();
   stack.adopt(lockHome(options.home), (lock) => lock.release());
-  const advice = initAdvice(process.pid);
-  if (advice !== null)
+  const hint = initAdvice(process.pid);
+  if (hint !== null)
     options.logger?.({
       level: 'warn',
-      message: `The mesh is running as PID 1 in its container. ${advice}`,
+      message: `The mesh is running as PID 1 in its container. ${hint}`,
     });
   try {
     return await openMesh(options, stack, onInspectable);
@@ -109,12 +109,12 @@ async function openMesh(
   keepReserve(homePaths(options.home).reserve);
   await finishRestore(homePaths(options.home));
   const { parts, buildTree } = await composeMesh(options, stack);
-  const beganAtMs = parts.clock.now();
+  const startedAtMs = parts.clock.now();
   stack.defer(() => leaveFabric(parts));
   stack.defer(async () => {
     // Agents that cannot write their records, for example on a full disk, cannot stop what they
     // started.
-    if (stack.reason === 'stop') await endStrays(parts.ports, new Set());
+    if (stack.reason === 'stop') await stopStrays(parts.ports, new Set());
   });
   stack.defer(() => parts.accessLog?.flush());
   stack.defer(async () => {
@@ -129,7 +129,7 @@ async function openMesh(
   const source = inspectorSource(parts, features.measurements, () => control, options.peer?.meshId);
   const inspection = openInspection(parts, options, source, stack);
   onInspectable?.(inspection.open);
-  const tree = buildTree(backgroundSpec(parts, features, inspection.page));
+  const tree = buildTree(backgroundSpec(parts, features, inspection.dashboard));
   treeStack.defer(() => tree.stop());
   treeStack.defer(() => (stack.reason === 'stop' ? retireAgents(parts) : undefined));
   treeStack.defer(() => (stack.reason === 'stop' ? stopDependents(parts) : undefined));
@@ -140,23 +140,23 @@ async function openMesh(
 
   await removeOrphans(parts);
   await features.data.open();
-  await serveMachines(parts, features.measurements, () => control.inspect(), features.data);
+  await startServerApi(parts, features.measurements, () => control.inspect(), features.data);
   await tree.start();
   stack.defer(() => stopBackground(parts));
   const addresses = addressesOf(parts, options);
   info.resolve(infoOf(parts, addresses));
   // If a requested gossip peer cannot start, the mesh does not start either.
-  await peer?.start(beganAtMs, async () => (await features.notices.notices()).troubles);
+  await peer?.start(startedAtMs, async () => (await features.alerts.notices()).troubles);
   return {
     ...control,
-    ...endingsOf(parts, stack),
+    ...shutdownMethodsOf(parts, stack),
     edgeUrl: addresses.edgeUrl,
     home: parts.paths.home,
     pool: parts.pool,
     addresses: () => parts.edge()?.addresses ?? [],
     tree,
     ended: tree.ended,
-    left: parts.machines?.removed ?? new Promise(() => {}),
+    left: parts.servers?.removed ?? new Promise(() => {}),
     get peer() {
       return peer?.peer;
     },
@@ -195,12 +195,12 @@ function addressesOf(parts: MeshParts, { edge }: MeshOptions): MeshAddresses {
   };
 }
 
-const infoOf = ({ paths, nodes, clock }: MeshParts, addresses: MeshAddresses): MeshInfo => ({
+const infoOf = ({ paths, agents, clock }: MeshParts, addresses: MeshAddresses): MeshInfo => ({
   version: VERSION,
   pid: process.pid,
   home: paths.home,
   ...addresses,
-  nodes,
+  nodes: agents,
   startedAt: new Date(clock.now()).toISOString(),
   limits: [...(findControlGroups()?.controllers ?? [])],
 });
@@ -228,7 +228,7 @@ const withoutPeer = (): Promise<never> =>
   );
 
 /** The three ways to shut down a mesh. The first one called takes effect. */
-function endingsOf(
+function shutdownMethodsOf(
   parts: MeshParts,
   stack: MeshResources,
 ): Pick<Mesh, 'stop' | 'detach' | 'handOver' | typeof Symbol.asyncDispose> {
@@ -246,7 +246,7 @@ function endingsOf(
     handOver: async (leaveMs = 0) => {
       if (leaveMs > 0) await parts.edge()?.leave(leaveMs);
       const own = parts.edge();
-      const edge = own && ((await parts.machines?.linger(own, leaveMs > 0)) ?? own);
+      const edge = own && ((await parts.servers?.linger(own, leaveMs > 0)) ?? own);
       let last: LastEdge | undefined;
       await end('handOver', async () => void (last = await parts.detachEdge()));
       return edge && (last?.follow(edge) ?? edge);
@@ -256,12 +256,12 @@ function endingsOf(
 
 function controlOf(
   parts: MeshParts,
-  { actors, data, jobs, measurements, notices }: Features,
+  { actors, data, jobs, measurements, alerts }: Features,
   inspection: InspectionControl,
   peer: MeshPeer | undefined,
   info: Promise<MeshInfo>,
 ): MeshControl {
-  const metrics = meshMetrics(parts, peer && (async () => peer.peer?.info()), () => notices.own());
+  const metrics = meshMetrics(parts, peer && (async () => peer.peer?.info()), () => alerts.own());
   const control: MeshControl = {
     openRelay: peer?.openRelay ?? withoutPeer,
     info: async () => {
@@ -277,7 +277,7 @@ function controlOf(
     exec: (request, signal) => execInApp(parts, request, signal),
     remove: (...request) => removeApp(parts, ...request),
     ps: () => instanceRows(parts, { withJobs: true }),
-    ...machineControl(parts),
+    ...serverControl(parts),
     ...data.control,
     actors: actors.actors,
     actorProblems: actors.actorProblems,
@@ -291,10 +291,10 @@ function controlOf(
     describe: () => Promise.resolve(parts.describe()),
     metrics: () => metrics.text(),
     coordinator: async () => (parts.coordinator ?? parts.identities?.builtIn)?.view(),
-    notices: notices.notices,
-    addReceiver: notices.addReceiver,
-    removeReceiver: notices.removeReceiver,
-    testReceiver: notices.testReceiver,
+    notices: alerts.notices,
+    addReceiver: alerts.addReceiver,
+    removeReceiver: alerts.removeReceiver,
+    testReceiver: alerts.testReceiver,
     ...inspection,
   };
   return control;

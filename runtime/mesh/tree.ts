@@ -27,7 +27,7 @@ export interface MeshChildren {
   readonly listener: ChildSpec;
   /** Set if the mesh has a Coordinator, in which case instances get certificates too. */
   readonly edgeCertificate?: ChildSpec;
-  readonly agents: readonly { readonly node: string; readonly agent: ChildSpec }[];
+  readonly agents: readonly { readonly name: string; readonly agent: ChildSpec }[];
   readonly background: SupervisorSpec;
   readonly rollouts: SupervisorSpec;
   readonly controller: ChildSpec;
@@ -37,23 +37,23 @@ export interface MeshChildren {
  * The restarts allowed within five seconds under one agent. A dozen apps whose actors each restart
  * a few times during one outage must not take the agent down.
  */
-const NODE_INTENSITY = 50;
+const AGENT_INTENSITY = 50;
 
 const supervisorOf = (id: string): SupervisorSpec => ({
   id,
   type: 'supervisor',
-  intensity: NODE_INTENSITY,
+  intensity: AGENT_INTENSITY,
 });
 
 /** The subtree of one agent under `agents`. */
-export const nodeSpec = (
-  node: string,
+export const agentSubtree = (
+  name: string,
   agent: ChildSpec,
   hasCertificates = false,
 ): SupervisorSpec => ({
-  id: node,
+  id: name,
   type: 'supervisor',
-  intensity: NODE_INTENSITY,
+  intensity: AGENT_INTENSITY,
   children: [
     ...(hasCertificates ? [supervisorOf(CERTIFICATES_ID)] : []),
     supervisorOf(INSTANCES_ID),
@@ -88,8 +88,8 @@ export const meshTree = ({
       id: 'agents',
       type: 'supervisor',
       intensity: 5,
-      children: agents.map(({ node, agent }) =>
-        nodeSpec(node, agent, edgeCertificate !== undefined),
+      children: agents.map(({ name, agent }) =>
+        agentSubtree(name, agent, edgeCertificate !== undefined),
       ),
     },
     // Before `rollouts`, so that a restart of the deployment controller does not abort background work.

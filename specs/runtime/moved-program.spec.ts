@@ -138,7 +138,7 @@ const lightMachine = createMachine({
 });
 
 /** A machine that waits for what the world does; `world` is how to make it do that. */
-function listeningMachine(world: EventTarget, answer: Promise<string>) {
+function listeningMachine(world: EventTarget, reply: Promise<string>) {
   const subscribe = ({ next }: { next(this: void, value: number): void }) => {
     world.addEventListener('tick', () => next(7));
     return { unsubscribe: () => {} };
@@ -151,7 +151,7 @@ function listeningMachine(world: EventTarget, answer: Promise<string>) {
       }),
       ticker: fromObservable(() => ({ subscribe }) as never),
       counter: fromTransition((count: number, _event: { type: 'add' }) => count + 1, 0),
-      question: fromPromise(() => answer),
+      question: fromPromise(() => reply),
     },
   }).createMachine({
     context: { keys: 0, answer: '' },
@@ -171,7 +171,7 @@ interface MovedOptions {
 }
 
 /** Both ways to run a machine, with the options that both take. */
-const WAYS = {
+const VARIANTS = {
   createActor: async <Logic extends AnyActorLogic>(logic: Logic, options: MovedOptions = {}) =>
     createActor(logic, options as never).start(),
   'a tree': async <Logic extends AnyActorLogic>(
@@ -184,7 +184,7 @@ const WAYS = {
   },
 };
 
-describe.each(Object.entries(WAYS))('an actor of %s', (_, run) => {
+describe.each(Object.entries(VARIANTS))('an actor of %s', (_, run) => {
   afterEach(() => {
     vi.useRealTimers();
   });
@@ -200,14 +200,14 @@ describe.each(Object.entries(WAYS))('an actor of %s', (_, run) => {
   });
 
   it('has changed as soon as the world has told what it invoked', async () => {
-    const [world, answer] = [new EventTarget(), Promise.withResolvers<string>()];
-    const actor = await run(listeningMachine(world, answer.promise));
+    const [world, reply] = [new EventTarget(), Promise.withResolvers<string>()];
+    const actor = await run(listeningMachine(world, reply.promise));
     const { ticker, counter } = actor.getSnapshot().children;
     world.dispatchEvent(new Event('key'));
     world.dispatchEvent(new Event('tick'));
     counter?.send({ type: 'add' });
-    answer.resolve('yes');
-    await answer.promise;
+    reply.resolve('yes');
+    await reply.promise;
     expect(actor.getSnapshot().context).toEqual({ keys: 1, answer: 'yes' });
     expect(ticker?.getSnapshot()).toMatchObject({ context: 7 });
     expect(counter?.getSnapshot()).toMatchObject({ context: 1 });

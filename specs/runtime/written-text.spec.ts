@@ -11,7 +11,7 @@ import { changedSettings } from '../../runtime/cli/remote/setup-settings.ts';
 import { meshCommand } from '../../runtime/cli/remote/ssh.ts';
 import { serviceUnit } from '../../runtime/cli/service/units.ts';
 import { OwnResponses } from '../../runtime/edge/own-response.ts';
-import { postOf } from '../../runtime/mesh/notices/webhook.ts';
+import { postOf } from '../../runtime/mesh/alerts/webhook.ts';
 import { errorWith } from '../support/thrown-code.ts';
 
 /** Each means something in one of the formats. */

@@ -3,8 +3,8 @@ import { X509Certificate, randomBytes } from 'node:crypto';
 import { existsSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { MACHINE_CERTIFICATE_MS, certifyMachine } from '../../runtime/mesh/servers/ca.ts';
-import type { MachineSettings } from '../../runtime/mesh/servers/machine-identity.ts';
+import { SERVER_CERTIFICATE_MS, certifyServer } from '../../runtime/mesh/servers/ca.ts';
+import type { ServerSettings } from '../../runtime/mesh/servers/server-identity.ts';
 import type { InstanceView } from '../../runtime/workload/mesh-status.ts';
 import { MESH_MAIN } from '../support/bundled.ts';
 import { openLab, type Lab, type LabMachine } from '../support/mesh/lab.ts';
@@ -23,11 +23,11 @@ const write = (lab: Lab, text: string) => writeApp(lab, `response.end('${text} '
 function expireCertificate({ home }: LabMachine, voter: LabMachine): void {
   const read = (folder: string, name: string) =>
     readFileSync(join(folder, 'machine', name), 'utf8');
-  const settings = JSON.parse(read(home, 'machine.json')) as MachineSettings;
+  const settings = JSON.parse(read(home, 'machine.json')) as ServerSettings;
   const { publicKey } = new X509Certificate(read(home, 'machine.crt'));
   const authority = { certificate: read(voter.home, 'ca.crt'), key: read(voter.home, 'ca.key') };
-  const longAgoMs = Date.now() - 3 * MACHINE_CERTIFICATE_MS;
-  const certificate = certifyMachine(authority, { ...settings, publicKey }, longAgoMs);
+  const longAgoMs = Date.now() - 3 * SERVER_CERTIFICATE_MS;
+  const certificate = certifyServer(authority, { ...settings, publicKey }, longAgoMs);
   writeFileSync(join(home, 'machine', 'machine.crt'), certificate);
 }
 

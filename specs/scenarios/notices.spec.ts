@@ -1,7 +1,7 @@
 /** Three machines tell somebody of what fails on all of them: one does, and another one where that is gone. */
 import { execFileSync, spawn } from 'node:child_process';
 import { describe, expect, it } from 'vitest';
-import type { NoticesView } from '../../runtime/mesh/notices/notice-control.ts';
+import type { NoticesView } from '../../runtime/mesh/alerts/alert-control.ts';
 import { joinMachines, openLab, type LabMachine } from '../support/mesh/lab.ts';
 import { writeApp } from '../support/mesh/machines.ts';
 import { needs } from '../support/needs.ts';

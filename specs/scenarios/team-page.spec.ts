@@ -4,7 +4,7 @@ import { writeFileSync } from 'node:fs';
 import { text } from 'node:stream/consumers';
 import { connect } from 'node:tls';
 import { beforeAll, describe, expect, it } from 'vitest';
-import { changePeople } from '../../runtime/mesh/access/people.ts';
+import { changeUsers } from '../../runtime/mesh/access/users.ts';
 import { theAuthority } from '../runtime/edge/edge-certificates.ts';
 import { startPebble } from '../runtime/edge/pebble.ts';
 import { launchBrowser } from '../support/browser.ts';
@@ -28,7 +28,7 @@ async function teamWorld(browser) {
   const certificateFiles = [{ cert: world.file('cert.pem'), key: world.file('key.pem') }];
   writeFileSync(certificateFiles[0].cert, cert + intermediate);
   writeFileSync(certificateFiles[0].key, key);
-  await changePeople(world.home, () => [person('alice', 'look'), person('bob', 'deploy')]);
+  await changeUsers(world.home, () => [person('alice', 'look'), person('bob', 'deploy')]);
   const listen = [{ host: '127.0.0.1', port: await freePort() }];
   const start = () => world.start({ nodes: 1, edge: { listen, certificateFiles, pageHost: HOST } });
   const mesh = await start();
@@ -152,7 +152,7 @@ describe('the page of a team in Chromium', needs('chromium', 'openssl'), () => {
     );
     const stop = `fetch('/api/workloads/hello/stop', { method: 'POST', body: '{}' })`;
     expect(await alice.evaluate(`${stop}.then(({ status }) => status)`)).toBe(403);
-    await changePeople(at.home, (people) => people.filter(({ name }) => name !== 'alice'));
+    await changeUsers(at.home, (people) => people.filter(({ name }) => name !== 'alice'));
     await alice.getByText('Your session has expired.').waitFor();
     await alice.getByText('mesh access link NAME').waitFor();
     expect(await alice.getByText('hello').count()).toBe(0);

@@ -10,7 +10,7 @@ import {
   rolloutsSpec,
 } from '../../actors/workload/rollout.actor.ts';
 import { DEFAULT_SETTINGS } from '../../machines/workload/instance-rules.ts';
-import { nodeSpec } from '../../runtime/mesh/tree.ts';
+import { agentSubtree } from '../../runtime/mesh/tree.ts';
 import { createTreeReference } from '../../runtime/system/tree-reference.ts';
 import { createFabric } from '../../runtime/workload/fabric/fabric.sqlite.ts';
 import { createTree, type Tree } from '../../supervisor/index.ts';
@@ -36,7 +36,7 @@ export function workloadTree(given: PortsOfTree, nodes: readonly string[]): Tree
           id: 'agents',
           type: 'supervisor',
           children: nodes.map((node) =>
-            nodeSpec(node, agentOf(node), ports.certificates !== undefined),
+            agentSubtree(node, agentOf(node), ports.certificates !== undefined),
           ),
         },
         rolloutsSpec(createRolloutLogic(ports)),

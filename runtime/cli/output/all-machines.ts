@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { connectControl } from '../../mesh/control/client.ts';
 import type { LogRequest } from '../../mesh/control/mesh-control.ts';
-import { machineNotes } from '../../mesh/servers/machine-notes.ts';
+import { serverProblems } from '../../mesh/servers/server-problems.ts';
 import { homePaths } from '../../system/home.ts';
 import type { LogFilesOnDisk } from '../../workload/logs/log-files.fs.ts';
 import type { Invocation } from '../command.ts';
@@ -28,7 +28,7 @@ export async function noteMissing<Answer>(
   const silent = isAlone ? [] : connectControl(home).silentMachines();
   const [answer, machines] = await Promise.all([ask, silent]);
   if (!isAlone)
-    for (const note of machineNotes(await connectControl(home).machines())) out.note(note);
+    for (const note of serverProblems(await connectControl(home).machines())) out.note(note);
   noteSilent(out, machines);
   return answer;
 }

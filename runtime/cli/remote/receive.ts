@@ -12,7 +12,7 @@ import { FOLDER_BYTES_MAX } from '../../../machines/workload/spore-limits.ts';
 import { accessError } from '../../mesh/access/errors.ts';
 import { authorize } from '../../mesh/access/authorize.ts';
 import { activeUser } from '../../mesh/access/revocation.ts';
-import { mayChange } from '../../mesh/access/rights.ts';
+import { mayChange } from '../../mesh/access/permissions.ts';
 import { trustSigner } from '../../mesh/access/signers.ts';
 import { connectControl } from '../../mesh/control/client.ts';
 import { writeFailure } from '../../system/durable.ts';
@@ -23,7 +23,7 @@ import { RepoFolder } from '../../workload/spore/repo-folder.fs.ts';
 import { removeLeftovers, tempName } from '../../workload/spore/repo-temp.fs.ts';
 import { sizeLimits } from '../../workload/spore/verify.ts';
 import { type Invocation, type Run } from '../command.ts';
-import { currentPerson } from '../../mesh/access/current-person.ts';
+import { restrictedUser } from '../../mesh/access/current-user.ts';
 import { EXIT, exitCodeOf } from '../exit-code.ts';
 import { byteCount } from '../output/format.ts';
 import { keptBy } from '../../deploy/database-presets.ts';
@@ -50,7 +50,7 @@ export const run: Run = async (invocation) => {
     if (home.status === 'rejected') throw home.reason;
     files = new ReceivedFiles(invocation, channel);
     const app = invocation.args['app'];
-    const person = currentPerson();
+    const person = restrictedUser();
     if (person !== undefined && (app === undefined || !mayChange(person, app)))
       throw accessError(
         'MESH_ERR_ACCESS_REFUSED',
@@ -116,7 +116,7 @@ class ReceivedFiles {
   async answerNext(): Promise<boolean> {
     const request = await this.#channel.receive(requestSchema);
     if (request === undefined) return false;
-    const person = currentPerson();
+    const person = restrictedUser();
     // Restricted users may only store packages, and cannot find out which files exist on the
     // server.
     if (person !== undefined && request.do !== 'package' && request.do !== 'look')
@@ -174,7 +174,7 @@ class ReceivedFiles {
       const isStored = new RepoFolder(this.#paths.repo).want(digest);
       if (!isStored && !(await this.#take(offer, temp))) return { state: 'damaged' };
       const file = isStored ? stored : temp;
-      const person = currentPerson();
+      const person = restrictedUser();
       if (person !== undefined && glanceAt(file)?.name !== app)
         throw accessError(
           'MESH_ERR_ACCESS_REFUSED',

@@ -20,7 +20,7 @@ import { findPackageJSON } from 'node:module';
 import { Socket } from 'node:net';
 import { createInterface } from 'node:readline';
 import type { ListenAddress } from '../../edge/listen-address.ts';
-import { machineSocketAddress, offerMachineSocket } from '../../mesh/servers/machine-socket.ts';
+import { serverSocketAddress, offerServerSocket } from '../../mesh/servers/server-socket.ts';
 import { offerServiceSocket, serviceSocketAddresses } from '../../mesh/services/service-sockets.ts';
 import { isBefore030 } from '../../workload/earlier-release.fs.ts';
 import { ownListenersAt } from '../../workload/process/tcp-listeners.ts';
@@ -70,7 +70,7 @@ export function findPredecessor(): Predecessor | null {
   delete process.env[VARIABLE];
   const machineFd = process.env[MACHINE_VARIABLE];
   delete process.env[MACHINE_VARIABLE];
-  if (machineFd !== undefined) offerMachineSocket(Number(machineFd));
+  if (machineFd !== undefined) offerServerSocket(Number(machineFd));
   for (const [, port, fd] of (process.env[SERVICES_VARIABLE] ?? '').matchAll(/(\d+):(\d+)/g))
     offerServiceSocket(Number(port), Number(fd));
   delete process.env[SERVICES_VARIABLE];
@@ -209,7 +209,7 @@ export async function startSuccessor(
 ): Promise<Successor> {
   const stays = isFirst && !isManaged();
   const sockets = ownListenersAt(addresses);
-  const ofMachines = ownListenersAt([machineSocketAddress() ?? []].flat());
+  const ofMachines = ownListenersAt([serverSocketAddress() ?? []].flat());
   const ofServices = ownListenersAt(inheritsServices(program) ? serviceSocketAddresses() : []);
   const servicesFd = SOCKETS_FD + sockets.length + ofMachines.length;
   const [node, ...args] = [program[0], ...process.execArgv, program[1], ...process.argv.slice(2)];

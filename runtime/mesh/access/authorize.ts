@@ -2,13 +2,13 @@
 import type { Ties } from '../../../machines/workload/plan.ts';
 import type { MeshControl } from '../control/mesh-control.ts';
 import { accessError } from './errors.ts';
-import { mayChange, refuseOther, type Need, type Person } from './rights.ts';
+import { mayChange, assertAllowed, type Permission, type User } from './permissions.ts';
 
 /**
- * A `Need` applies to the app in the first argument. `filtered` is open to all users, who see only
+ * A `Permission` applies to the app in the first argument. `filtered` is open to all users, who see only
  * what concerns them. `administrator` is denied to all users of `mesh access`.
  */
-type Rule = Need | 'filtered' | 'administrator';
+type Rule = Permission | 'filtered' | 'administrator';
 
 export const RULES = {
   status: 'look',
@@ -78,14 +78,14 @@ export const RULES = {
 } as const satisfies Record<keyof MeshControl, Rule>;
 
 /** What an operation affects. */
-export interface Reach {
+export interface Scope {
   readonly app: string;
   /** The ties of the app's current version, and of the version that is about to be deployed. */
   readonly ties?: readonly (Ties | undefined)[];
   /** The names that a deployment would newly take, for Procfile processes and named ports. */
   readonly names?: readonly string[];
   /** All users. Required with `names`. */
-  readonly people?: readonly Person[];
+  readonly users?: readonly User[];
 }
 
 /**
@@ -93,28 +93,28 @@ export interface Reach {
  * app that the user did not specify.
  */
 export function authorize(
-  person: Person,
+  user: User,
   operation: keyof MeshControl,
-  { app, ties = [], names = [], people = [] }: Reach,
+  { app, ties = [], names = [], users = [] }: Scope,
 ): void {
   const rule: Rule = RULES[operation];
   if (rule === 'filtered') return;
   if (rule !== 'look' && rule !== 'change')
-    throw accessError('MESH_ERR_ACCESS_REFUSED', `${person.name} may not use ${operation}.`);
-  refuseOther(person, app, rule);
+    throw accessError('MESH_ERR_ACCESS_REFUSED', `${user.name} may not use ${operation}.`);
+  assertAllowed(user, app, rule);
   if (rule === 'look') return;
   const refusal = (why: string, hint: string): Error =>
-    accessError('MESH_ERR_ACCESS_REFUSED', `${person.name} may not change ${app}: ${why}.`, {
+    accessError('MESH_ERR_ACCESS_REFUSED', `${user.name} may not change ${app}: ${why}.`, {
       hint,
     });
   for (const { partOf = app, dataName = app } of ties.filter((one) => one !== undefined)) {
     // A process runs the code of its parent app, with the parent's secrets.
-    if (!mayChange(person, partOf))
+    if (!mayChange(user, partOf))
       throw refusal(
         'it is a Procfile process of another app',
         'Ask the administrator for access to that app, or to remove the process.',
       );
-    if (!mayChange(person, dataName))
+    if (!mayChange(user, dataName))
       throw refusal(
         'it uses the volume of another app',
         'Ask the administrator to add its "dataName" to your apps.',
@@ -122,8 +122,8 @@ export function authorize(
   }
   // A user who may also change `app` is a teammate, to whom the name means the same process.
   const isReserved = (name: string): boolean =>
-    !mayChange(person, name) &&
-    people.some((other) => mayChange(other, name) && !mayChange(other, app));
+    !mayChange(user, name) &&
+    users.some((other) => mayChange(other, name) && !mayChange(other, app));
   const reserved = names.find(isReserved);
   if (reserved !== undefined)
     throw refusal(

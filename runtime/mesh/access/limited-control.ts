@@ -10,7 +10,7 @@ import { MESH_API } from '../control/operations.ts';
 import { authorize, RULES } from './authorize.ts';
 import { accessError } from './errors.ts';
 import type { UserOrigin } from './revocation.ts';
-import { mayLook, refuseOther, type Person } from './rights.ts';
+import { mayView, assertAllowed, type User } from './permissions.ts';
 
 type Method = (...given: readonly unknown[]) => unknown;
 type Name = keyof MeshControl;
@@ -29,26 +29,26 @@ const ORIGIN_AT: { readonly [Name in keyof MeshControl]?: number } = {
 /** `assertCurrent` rejects if the user's permissions have changed since `person` was read. */
 export function limitedControl(
   control: MeshControl,
-  person: Person,
+  user: User,
   assertCurrent: () => Promise<void> = async () => undefined,
 ): MeshControl {
-  const filtered: Partial<Record<Name, unknown>> = filteredControl(control, person, assertCurrent);
+  const filtered: Partial<Record<Name, unknown>> = filteredControl(control, user, assertCurrent);
   const start = async (name: Name, given: readonly unknown[]): Promise<unknown> => {
     await assertCurrent();
     const app = appIn(given[0]);
     // Check the app first, so that nothing is looked up for a user who may not change it.
-    authorize(person, name, { app });
+    authorize(user, name, { app });
     const isChange = RULES[name] === 'change';
-    const plan = isChange && person.apps !== null ? await planOf(control, app) : undefined;
-    authorize(person, name, { app, ties: [plan?.ties] });
-    const allowed = name === 'run' ? [limitedRun(person, given[0] as RunRequest, plan)] : given;
+    const plan = isChange && user.apps !== null ? await planOf(control, app) : undefined;
+    authorize(user, name, { app, ties: [plan?.ties] });
+    const allowed = name === 'run' ? [limitedRun(user, given[0] as RunRequest, plan)] : given;
     const method = (filtered[name] ?? control[name]) as Method;
-    return method.call(control, ...withAuthor(allowed, ORIGIN_AT[name], person));
+    return method.call(control, ...withAuthor(allowed, ORIGIN_AT[name], user));
   };
   const methods = Object.entries(MESH_API.operations).map(([name, { timeoutMs }]) => {
     const call = (...given: readonly unknown[]) =>
       start(name as Name, given).catch((error: unknown) => {
-        throw withoutOtherApps(error, person);
+        throw withoutOtherApps(error, user);
       });
     async function* stream(...given: readonly unknown[]) {
       yield* (await call(...given)) as AsyncIterable<unknown>;
@@ -60,10 +60,10 @@ export function limitedControl(
 
 function filteredControl(
   control: MeshControl,
-  person: Person,
+  user: User,
   assertCurrent: () => Promise<void>,
 ): Pick<MeshControl, Filtered> {
-  const isVisible = ({ app }: { readonly app: string }): boolean => mayLook(person, app);
+  const isVisible = ({ app }: { readonly app: string }): boolean => mayView(user, app);
   return {
     info: () => control.info(),
     silentMachines: () => control.silentMachines(),
@@ -75,9 +75,9 @@ function filteredControl(
     async instanceUsage() {
       const [rows, usage] = await Promise.all([control.ps(), control.instanceUsage()]);
       const names = new Set(rows.filter(isVisible).map(({ instance }) => instance));
-      const answers = usage.answers.map(({ machine, answer }) => {
+      const answers = usage.answers.map(({ machine: server, answer }) => {
         const instances = Object.entries(answer.instances).filter(([name]) => names.has(name));
-        return { machine, answer: { ...answer, instances: Object.fromEntries(instances) } };
+        return { machine: server, answer: { ...answer, instances: Object.fromEntries(instances) } };
       });
       return { ...usage, answers };
     },
@@ -89,18 +89,18 @@ function filteredControl(
     notices: async () => ({
       receivers: [],
       troubles: (await control.notices()).troubles.filter(
-        ({ app }) => app !== null && mayLook(person, app),
+        ({ app }) => app !== null && mayView(user, app),
       ),
     }),
     // Always act on the calling user, whatever the request specifies.
     async pageLink() {
-      const link = await control.pageLink({ person: person.name });
+      const link = await control.pageLink({ person: user.name });
       // If the key was replaced during the call, the link belongs to the holder of the new key.
       await assertCurrent();
       return link;
     },
-    pageLogOut: () => control.pageLogOut({ person: person.name }),
-    logs: (request, signal) => logsOf(control, person, request, signal),
+    pageLogOut: () => control.pageLogOut({ person: user.name }),
+    logs: (request, signal) => logsOf(control, user, request, signal),
   };
 }
 
@@ -111,7 +111,7 @@ function filteredControl(
 function withAuthor(
   given: readonly unknown[],
   at: number | undefined,
-  { name, since }: Person,
+  { name, since }: User,
 ): readonly unknown[] {
   const author: UserOrigin = { by: name, ...(since !== undefined && { userSince: since }) };
   const by = (origin: unknown): unknown =>
@@ -125,32 +125,32 @@ function withAuthor(
 const appIn = (given: unknown): string =>
   typeof given === 'string' ? given : ((given as { readonly app?: string } | undefined)?.app ?? '');
 
-function refuse(person: Person, what: string): never {
-  throw accessError('MESH_ERR_ACCESS_REFUSED', `${person.name} may not ${what}.`);
+function refuse(user: User, what: string): never {
+  throw accessError('MESH_ERR_ACCESS_REFUSED', `${user.name} may not ${what}.`);
 }
 
 /**
  * Rejects a deployment that would take another app's host or name, or change the app's resource
  * budget.
  */
-function limitedRun(person: Person, request: RunRequest, plan: Plan | undefined): RunRequest {
+function limitedRun(user: User, request: RunRequest, plan: Plan | undefined): RunRequest {
   const { app, anyName, budget, takesHosts, hosts = [] } = request;
-  if (anyName === true) refuse(person, `deploy a package with a different name as ${app}`);
-  if (budget !== undefined) refuse(person, `change the budget of ${app}`);
-  if (person.apps === null) return request;
-  if (hosts.length > 0 && takesHosts === true) refuse(person, 'take a host from another app');
+  if (anyName === true) refuse(user, `deploy a package with a different name as ${app}`);
+  if (budget !== undefined) refuse(user, `change the budget of ${app}`);
+  if (user.apps === null) return request;
+  if (hosts.length > 0 && takesHosts === true) refuse(user, 'take a host from another app');
   const claimed = hosts.find(
     ({ host, path }) =>
-      person.hosts?.includes(host) !== true &&
+      user.hosts?.includes(host) !== true &&
       plan?.hosts?.some((one) => one.host === host && one.path === path) !== true,
   );
-  if (claimed === undefined) return { ...request, onlyData: person.apps };
+  if (claimed === undefined) return { ...request, onlyData: user.apps };
   const { host, path } = claimed;
   throw accessError(
     'MESH_ERR_ACCESS_REFUSED',
-    `${person.name} may not assign the host ${host}${path === '/' ? '' : path} to ${app}.`,
+    `${user.name} may not assign the host ${host}${path === '/' ? '' : path} to ${app}.`,
     {
-      hint: `Deploy without --host, or ask the administrator to run: mesh access set ${person.name} --host ${shellWord(host)}`,
+      hint: `Deploy without --host, or ask the administrator to run: mesh access set ${user.name} --host ${shellWord(host)}`,
     },
   );
 }
@@ -168,12 +168,12 @@ async function planOf(control: MeshControl, app: string): Promise<Plan | undefin
  * Rewrites an error that names an app which the user may not view. Such errors carry that name in
  * `details.other`, or in `details.name` for the name of a package.
  */
-function withoutOtherApps(error: unknown, person: Person): unknown {
+function withoutOtherApps(error: unknown, user: User): unknown {
   if (!(error instanceof CodedError)) return error;
   const { other, name, ...details } = error.details ?? {};
   const isPackage = error.code === 'MESH_ERR_FABRIC_NAME_MISMATCH';
   const named = isPackage ? name : other;
-  if (typeof named !== 'string' || mayLook(person, named)) return error;
+  if (typeof named !== 'string' || mayView(user, named)) return error;
   const { app, host } = details as { readonly app: string; readonly host?: string };
   const what = isPackage ? 'the package' : host === undefined ? 'its name' : `the host ${host}`;
   const message = `Cannot deploy ${app}: ${what} belongs to another app.`;
@@ -185,14 +185,14 @@ function withoutOtherApps(error: unknown, person: Person): unknown {
  */
 async function* logsOf(
   control: MeshControl,
-  person: Person,
+  user: User,
   request: LogRequest,
   signal?: AbortSignal,
 ): AsyncGenerator<LogStep> {
-  if (request.app !== undefined) refuseOther(person, request.app, 'look');
+  if (request.app !== undefined) assertAllowed(user, request.app, 'look');
   for await (const step of control.logs(request, signal)) {
     const isVisible = ({ instance }: { readonly instance: string }): boolean =>
-      request.app !== undefined || mayLook(person, instance);
+      request.app !== undefined || mayView(user, instance);
     yield { ...step, lines: step.lines.filter(isVisible) };
   }
 }

@@ -3,8 +3,8 @@ import { isDeepStrictEqual } from 'node:util';
 import { pause, type Clock } from '../../../machines/kernel/clock.ts';
 import type { Origin } from '../../../machines/workload/plan.ts';
 import { accessError } from './errors.ts';
-import { readPeople, type PersonRecord } from './people.ts';
-import type { Person } from './rights.ts';
+import { readUsers, type UserRecord } from './users.ts';
+import type { User } from './permissions.ts';
 
 /** The longest that work keeps running after its user's permissions change. */
 const POLL_MS = 1_000;
@@ -17,14 +17,11 @@ export interface UserOrigin extends Origin {
   readonly userSince?: string;
 }
 
-type Identity = Pick<Person, 'name' | 'since'>;
+type Identity = Pick<User, 'name' | 'since'>;
 
 /** Throws MESH_ERR_ACCESS_REFUSED if the user was removed or their key was replaced. */
-export function activeUser(
-  people: readonly PersonRecord[],
-  { name, since }: Identity,
-): PersonRecord {
-  const found = people.find((one) => one.name === name && one.since === since);
+export function activeUser(users: readonly UserRecord[], { name, since }: Identity): UserRecord {
+  const found = users.find((one) => one.name === name && one.since === since);
   if (found !== undefined) return found;
   throw changed(name);
 }
@@ -35,10 +32,10 @@ const changed = (name: string): Error =>
   });
 
 /** Rejects with MESH_ERR_ACCESS_REFUSED unless the user list still has exactly these permissions. */
-export async function assertUnchanged(home: string, person: Person): Promise<void> {
-  const now = activeUser(await readPeople(home), person);
-  const rights = ({ may, apps, hosts }: Person) => [may, apps, hosts];
-  if (!isDeepStrictEqual(rights(now), rights(person))) throw changed(person.name);
+export async function assertUnchanged(home: string, user: User): Promise<void> {
+  const now = activeUser(await readUsers(home), user);
+  const permissions = ({ may, apps, hosts }: User) => [may, apps, hosts];
+  if (!isDeepStrictEqual(permissions(now), permissions(user))) throw changed(user.name);
 }
 
 /** Repeats `check` until the result is disposed. The signal aborts with the first rejection. */

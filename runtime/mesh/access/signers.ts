@@ -6,13 +6,13 @@ import type { TrustEntry } from '../../../machines/workload/spore-rules.ts';
 import { homePaths } from '../../system/home.ts';
 import { createTrustStore } from '../../workload/spore/trust.fs.ts';
 import { keyId } from '../../workload/spore/signing.ts';
-import { changePeople, personIn, type PersonRecord } from './people.ts';
-import { mayChange, type Person } from './rights.ts';
+import { changeUsers, findUser, type UserRecord } from './users.ts';
+import { mayChange, type User } from './permissions.ts';
 
 /** How many characters of the key ID go into the trust entry's name. */
 const ID_CHARS = 8;
 /** Keeps the whole entry name within the 63-character limit for names. */
-const PERSON_CHARS_MAX = 54;
+const USER_CHARS_MAX = 54;
 
 /**
  * Trusts a raw Ed25519 key for one app, or for all apps, until the user is removed. Does nothing if
@@ -20,10 +20,10 @@ const PERSON_CHARS_MAX = 54;
  */
 export async function trustSigner(
   home: string,
-  person: string,
+  user: string,
   publicKey: Uint8Array,
   app: string | null,
-  assertAllowed?: (people: readonly PersonRecord[]) => void,
+  assertAllowed?: (users: readonly UserRecord[]) => void,
 ): Promise<void> {
   const store = createTrustStore(homePaths(home).trust);
   const hex = Buffer.from(publicKey).toString('hex');
@@ -31,15 +31,15 @@ export async function trustSigner(
     one.publicKey === hex && (one.app === undefined || one.app === app);
   if ((await store.list()).some(isKnown)) return;
   // The name is deterministic, and unique to this user and key.
-  const name = `${person.slice(0, PERSON_CHARS_MAX)}-${keyId(publicKey).slice(0, ID_CHARS)}`;
-  await changePeople(
+  const name = `${user.slice(0, USER_CHARS_MAX)}-${keyId(publicKey).slice(0, ID_CHARS)}`;
+  await changeUsers(
     home,
-    (people) => {
-      assertAllowed?.(people);
-      const { signers } = personIn(people, person);
-      if (signers.includes(name)) return people;
-      return people.map((one) =>
-        one.name === person ? { ...one, signers: [...signers, name] } : one,
+    (users) => {
+      assertAllowed?.(users);
+      const { signers } = findUser(users, user);
+      if (signers.includes(name)) return users;
+      return users.map((one) =>
+        one.name === user ? { ...one, signers: [...signers, name] } : one,
       );
     },
     async () => {
@@ -55,12 +55,12 @@ export async function trustSigner(
 export async function distrustSigners(
   home: string,
   signers: readonly string[],
-  person: Person | null,
+  user: User | null,
 ): Promise<readonly TrustEntry[]> {
   const store = createTrustStore(homePaths(home).trust);
   const isKept = ({ app }: TrustEntry): boolean =>
-    person !== null &&
-    (app === undefined ? person.apps === null && person.may === 'deploy' : mayChange(person, app));
+    user !== null &&
+    (app === undefined ? user.apps === null && user.may === 'deploy' : mayChange(user, app));
   const removed: TrustEntry[] = [];
   for (const name of signers) {
     const entries = (await store.list()).filter((entry) => entry.name === name);

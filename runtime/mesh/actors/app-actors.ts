@@ -14,8 +14,8 @@ import { isIn } from '../../workload/process/program.ts';
 import { createVariables } from '../../workload/secrets.fs.ts';
 import { unknownApp } from '../apps/mesh-view.ts';
 import type { MeshParts } from '../compose.ts';
-import { answering, askMachine } from '../data/transfer.ts';
-import { dataElsewhere } from '../jobs/machine-jobs.ts';
+import { longRoute, callServer } from '../data/transfer.ts';
+import { dataElsewhere } from '../jobs/server-jobs.ts';
 import { COMMAND_TIMEOUT_MS, type ActorsProblem, type ActorsRequest } from './actors-control.ts';
 import { JournalReaders, type Limits, type ReaderCall } from './journal-readers.ts';
 
@@ -43,8 +43,8 @@ export class AppActors {
   constructor(mesh: MeshParts) {
     this.#mesh = mesh;
     this.#readers = new JournalReaders(mesh.clock);
-    mesh.machines?.route('actors', answering(this.#callHere.bind(this)));
-    mesh.machines?.route('actor-problems', answering(this.#problemsHere.bind(this)));
+    mesh.servers?.route('actors', longRoute(this.#callHere.bind(this)));
+    mesh.servers?.route('actor-problems', longRoute(this.#problemsHere.bind(this)));
   }
 
   async close(): Promise<void> {
@@ -53,17 +53,17 @@ export class AppActors {
   }
 
   actors = async (request: ActorsRequest): Promise<unknown> => {
-    const machine = await this.#elsewhere(request.app);
-    if (machine === undefined) return this.#callHere(request);
-    return askMachine(this.#mesh, machine, '/actors', { body: request });
+    const server = await this.#elsewhere(request.app);
+    if (server === undefined) return this.#callHere(request);
+    return callServer(this.#mesh, server, '/actors', { body: request });
   };
 
   actorProblems = async ({ app }: { app?: string | undefined }): Promise<ActorsProblem[]> => {
-    const others = (this.#mesh.machines?.others() ?? []).map((machine) =>
-      askMachine<ActorsProblem[]>(this.#mesh, machine, '/actor-problems', {
+    const others = (this.#mesh.servers?.others() ?? []).map((server) =>
+      callServer<ActorsProblem[]>(this.#mesh, server, '/actor-problems', {
         body: { app },
         signal: AbortSignal.timeout(2 * CHECKING_MS),
-      }).catch(() => this.#unread(app, machine, `the server ${machine} did not answer`)),
+      }).catch(() => this.#reportUnread(app, server, `the server ${server} did not answer`)),
     );
     return (await Promise.all([this.#problemsHere({ app }), ...others])).flat();
   };
@@ -93,25 +93,25 @@ export class AppActors {
     const known = [...this.problems.values()].flat().filter((one) => one.app === (app ?? one.app));
     const late = `reading the journal took more than ${CHECKING_MS / 1_000} s`;
     // The copy leaves out the results that arrive from now on, which are not in `known`.
-    return [...known, ...(await this.#unread(app, undefined, late, new Map(results)))];
+    return [...known, ...(await this.#reportUnread(app, undefined, late, new Map(results)))];
   }
 
-  /** Reports the apps that `machine` watches, unless `results` says that they were read. */
-  async #unread(only?: string, machine?: string, otherwise?: string, results?: Results) {
+  /** Reports the apps that `server` watches, unless `results` says that they were read. */
+  async #reportUnread(only?: string, server?: string, otherwise?: string, results?: Results) {
     const { fabric, ports } = this.#mesh;
     const found: ActorsProblem[] = [];
     for (const app of only === undefined ? await fabric.apps() : [only]) {
       const why = results?.has(app) ? results.get(app) : otherwise;
-      if (why && (await ports.actorFiles?.hasActors(app)) && (await this.#watches(machine, app)))
+      if (why && (await ports.actorFiles?.hasActors(app)) && (await this.#watches(server, app)))
         found.push(problemOf(app, 'unreadable', `the actors were not checked, because ${why}`));
     }
     return found;
   }
 
-  /** Whether the app runs, and `machine` watches it. Undefined is this server. */
-  async #watches(machine: string | undefined, app: string): Promise<boolean> {
+  /** Whether the app runs, and `server` watches it. Undefined is this server. */
+  async #watches(server: string | undefined, app: string): Promise<boolean> {
     const isRunning = (await this.#mesh.fabric.endpoints(app)).length > 0;
-    return isRunning && (await this.#elsewhere(app).catch(() => '')) === machine;
+    return isRunning && (await this.#elsewhere(app).catch(() => '')) === server;
   }
 
   async #check(app: string): Promise<string | undefined> {
@@ -138,11 +138,11 @@ export class AppActors {
 
   /** The server with the app's volume, or else the first that runs the app. Undefined for this one. */
   async #elsewhere(app: string): Promise<string | undefined> {
-    const { fabric, machines, machine: here } = this.#mesh;
-    if (machines === undefined) return undefined;
+    const { fabric, servers, server: here } = this.#mesh;
+    if (servers === undefined) return undefined;
     const [first] = (await fabric.endpoints(app))
-      .map(({ node }) => machines.machineOf(node) ?? here)
-      .filter((machine) => !machines.isSilent(machine))
+      .map(({ node: agent }) => servers.serverOf(agent) ?? here)
+      .filter((server) => !servers.isUnreachable(server))
       .toSorted();
     return (await dataElsewhere(this.#mesh, app)) ?? (first === here ? undefined : first);
   }

@@ -123,7 +123,7 @@ async function exchange(clock: Clock, reader: Reader, line: string, limits: Limi
   const onClose = (): void => resolve({ why: 'the process that reads it has crashed' });
   reader.once('close', onClose).stdout.on('data', onData);
   reader.stdin.write(`${line}\n`);
-  const answer = await withTimeout(clock, timeoutMs, promise);
+  const reply = await withTimeout(clock, timeoutMs, promise);
   reader.off('close', onClose).stdout.off('data', onData);
-  return answer ?? { why: `there was no answer within ${timeoutMs / 1_000} s` };
+  return reply ?? { why: `there was no answer within ${timeoutMs / 1_000} s` };
 }

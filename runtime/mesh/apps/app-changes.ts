@@ -41,10 +41,10 @@ export function watchApps(parts: MeshParts): AppChanges {
 }
 
 /** An instance fails some health checks before its slot reports anything. This reads only memory. */
-const unhealthyApps = ({ nodes, tree }: MeshParts): string[] =>
-  nodes.flatMap((node) =>
-    tree.whichChildren(instancesPath(node)).flatMap(({ id }) => {
-      const snapshot = tree.snapshotOf(instancePath(node, id));
+const unhealthyApps = ({ agents, tree }: MeshParts): string[] =>
+  agents.flatMap((agent) =>
+    tree.whichChildren(instancesPath(agent)).flatMap(({ id }) => {
+      const snapshot = tree.snapshotOf(instancePath(agent, id));
       if (!snapshot || !('value' in snapshot) || !('context' in snapshot)) return [];
       const { record } = snapshot.context as { readonly record: InstanceRecord };
       return stateText(snapshot.value).endsWith('.healthy') ? [] : [record.app];

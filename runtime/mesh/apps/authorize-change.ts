@@ -5,7 +5,7 @@
 import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
 import type { Ties } from '../../../machines/workload/plan.ts';
 import { authorize } from '../access/authorize.ts';
-import { readPeople } from '../access/people.ts';
+import { readUsers } from '../access/users.ts';
 import { activeUser, type UserOrigin } from '../access/revocation.ts';
 import type { MeshParts } from '../compose.ts';
 import { manifestOf } from '../data/data-guards.ts';
@@ -32,7 +32,7 @@ export async function authorizeChange(
     .filter((port) => !Object.hasOwn(known, port))
     .map((port) => portService(app, port));
   for (const one of next?.apps ?? []) if ((await mesh.fabric.plan(one)) === null) names.push(one);
-  const people = await readPeople(mesh.paths.home);
-  const reach = { app, ties: [plan?.ties, next?.ties], names, people };
-  authorize(activeUser(people, { name, since }), next ? 'run' : 'configure', reach);
+  const users = await readUsers(mesh.paths.home);
+  const scope = { app, ties: [plan?.ties, next?.ties], names, users };
+  authorize(activeUser(users, { name, since }), next ? 'run' : 'configure', scope);
 }

@@ -40,12 +40,12 @@ import type {
 } from '../control/mesh-control.ts';
 import { refuseWithoutData, rescueDatabases } from '../data/data-guards.ts';
 import { serverForVolume } from '../servers/drained.ts';
-import { refuseFullDisks } from '../server-api/machine-views.ts';
+import { refuseFullDisks } from '../server-api/server-views.ts';
 import { instanceRows, progressOf, unknownApp, viewOf } from './mesh-view.ts';
 import { release } from '../jobs/one-offs.ts';
 import { authorizeChange, type NextVersion } from './authorize-change.ts';
 import { pruneVersions } from './orphans.ts';
-import { refusePageHost } from '../team-page/page-host.ts';
+import { refuseDashboardHost } from '../dashboard/dashboard-host.ts';
 import { packageOfProcess, processesFor, processesOf, tiesFor, twinOf } from './processes.ts';
 
 /**
@@ -92,11 +92,11 @@ async function planOf({ fabric }: MeshParts, app: string): Promise<Plan> {
   return plan;
 }
 
-type Wanted = Omit<PlanRequest, 'version' | 'nutrients'>;
-type Counts = RunRequest['processes'] | null;
+type PublishRequest = Omit<PlanRequest, 'version' | 'nutrients'>;
+type ProcessCounts = RunRequest['processes'] | null;
 
 interface Candidate extends NextVersion {
-  readonly request: Wanted;
+  readonly request: PublishRequest;
   readonly settings: Configuration | null;
 }
 
@@ -113,17 +113,21 @@ const PREFLIGHT_CHECKS: Record<string, (mesh: MeshParts, next: Candidate) => unk
     for (const app of apps) await mesh.coordinator?.admit({ app, digest: request.digest });
     await refuseDowngrade(mesh, request);
   },
-  trustedKeys: ({ machines }) => machines?.syncTrust(),
+  trustedKeys: ({ servers }) => servers?.syncTrust(),
 };
 
 /**
  * Publishes a plan for a stored spore, taking the version and resource limits from its manifest.
  * `counts` sets the instance count of each process type; null leaves the processes untouched.
  */
-const publish = (mesh: MeshParts, request: Wanted, counts?: Counts): Promise<Plan> =>
+const publish = (mesh: MeshParts, request: PublishRequest, counts?: ProcessCounts): Promise<Plan> =>
   mesh.packages.whileStarting(request.digest, () => checkAndPublish(mesh, request, counts));
 
-async function checkAndPublish(mesh: MeshParts, request: Wanted, counts: Counts): Promise<Plan> {
+async function checkAndPublish(
+  mesh: MeshParts,
+  request: PublishRequest,
+  counts: ProcessCounts,
+): Promise<Plan> {
   const { fabric, repo, ports } = mesh;
   const packed = await repo.manifest(request.digest);
   const ties = await tiesFor(mesh, request, packed);
@@ -206,10 +210,10 @@ async function configurationOf(
   { fabric }: MeshParts,
   { app, env, variables }: RunRequest,
 ): Promise<Pick<PlanRequest, 'configuration'>> {
-  const { once, ...kept } = (await fabric.configuration(app)) ?? { env: {}, secrets: {} };
-  const isChanged = variables !== undefined && !isDeepStrictEqual({ ...variables }, kept.env);
+  const { once, ...stored } = (await fabric.configuration(app)) ?? { env: {}, secrets: {} };
+  const isChanged = variables !== undefined && !isDeepStrictEqual({ ...variables }, stored.env);
   if (env === undefined && once === undefined && !isChanged) return {};
-  return { configuration: { ...kept, env: variables ?? kept.env, ...(env && { once: env }) } };
+  return { configuration: { ...stored, env: variables ?? stored.env, ...(env && { once: env }) } };
 }
 
 /** Changes environment variables and secrets; see `Fabric.configure`. */
@@ -273,16 +277,16 @@ const noCoordinator = (app: string, digest: string): Error =>
   );
 
 async function runApp(mesh: MeshParts, request: RunRequest): Promise<Plan> {
-  refusePageHost(mesh, request.hosts);
-  const { app, digest: said } = request;
-  if (!isName(app) || !isDigest(said))
+  refuseDashboardHost(mesh, request.hosts);
+  const { app, digest: requested } = request;
+  if (!isName(app) || !isDigest(requested))
     throw fabricError(
       'MESH_ERR_FABRIC_INVALID',
       `Cannot deploy ${app}: an app name must consist of lower-case letters, digits and hyphens, and a digest must be 64 hex digits.`,
-      { details: { app, digest: said } },
+      { details: { app, digest: requested } },
     );
-  const ofApp = request.anyName === true ? undefined : await packageOfProcess(mesh, app, said);
-  const digest = ofApp ?? said;
+  const ofApp = request.anyName === true ? undefined : await packageOfProcess(mesh, app, requested);
+  const digest = ofApp ?? requested;
   const packed = await mesh.repo.manifest(digest);
   const manifest = manifestFor(app, packed, await tiesFor(mesh, { app, digest }, packed));
   const { name, data = false, type, port, ports = {}, schedule, timeZone } = manifest;
@@ -291,7 +295,7 @@ async function runApp(mesh: MeshParts, request: RunRequest): Promise<Plan> {
     throw nameMismatch(app, digest, name);
   refuseOthersData(request, manifest);
   // With several servers, each one checks this when it starts an instance.
-  if (manifest.image && mesh.machines === undefined)
+  if (manifest.image && mesh.servers === undefined)
     await assertImageRuns(manifest.image.architecture, mesh.paths.instances);
   if (request.newerOnly === true) await refuseOlder(mesh, app, digest);
   const { app: _, ...before } = (await mesh.fabric.budget(app)) ?? { app, ...NO_LIMITS };
@@ -519,7 +523,7 @@ export async function removeApp(
   withData = false,
   keepsSettings = false,
 ): Promise<void> {
-  const { fabric, clock, ports, paths, machines } = mesh;
+  const { fabric, clock, ports, paths, servers } = mesh;
   const plan = await fabric.plan(app);
   const home = (await fabric.dataHomes()).find((one) => one.app === app);
   const hasData = isName(app) && (home !== undefined || existsSync(join(paths.data, app)));
@@ -535,13 +539,13 @@ export async function removeApp(
   }
   if (plan !== null) await fabric.removeApp(app, keepsSettings);
   if (withData && home !== undefined) await fabric.putDataHome(home, null);
-  await machines?.claims
+  await servers?.claims
     .forget(app)
     .catch((error: unknown) => ports.warn(`removing the job claims of ${app}`, error));
   const path = `/forget/${app}${withData ? '?data' : ''}`;
-  for (const machine of machines?.others() ?? [])
-    await machines?.links.json(machine, path, { method: 'POST' }).catch((error: unknown) => {
-      ports.warn(`removing the files of ${app} on ${machine}`, error);
+  for (const server of servers?.others() ?? [])
+    await servers?.links.json(server, path, { method: 'POST' }).catch((error: unknown) => {
+      ports.warn(`removing the files of ${app} on ${server}`, error);
     });
   await forgetApp(mesh, app, withData);
 }

@@ -19,14 +19,14 @@ import { manifestOfPlan } from '../jobs/jobs.ts';
 import type { AppState, AppStatus, InstanceView } from '../../workload/mesh-status.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import { broadcast } from '../servers/broadcast.ts';
-import { dataObstacle, obstacleOf, obstacleText } from './obstacles.ts';
+import { volumeBlockerOf, blockerOf, formatBlocker } from './blockers.ts';
 
 export const unknownApp = (app: string) =>
   fabricError('MESH_ERR_FABRIC_UNKNOWN_APP', `There is no app named ${app}.`, { details: { app } });
 
 /** The innermost state of an instance's state machine: `running.up.healthy` becomes `healthy`. */
-function instanceState({ tree }: MeshParts, { node, instance }: InstanceRecord): string {
-  const snapshot = tree.snapshotOf(instancePath(node, instance));
+function instanceState({ tree }: MeshParts, { node: agent, instance }: InstanceRecord): string {
+  const snapshot = tree.snapshotOf(instancePath(agent, instance));
   if (snapshot === undefined || !('value' in snapshot)) return 'unattended';
   return stateText(snapshot.value).split('.').at(-1) ?? 'unattended';
 }
@@ -46,13 +46,15 @@ export async function instanceRows(
   filter: RowFilter = {},
 ): Promise<InstanceView[]> {
   const own = ownInstanceRows(mesh, filter);
-  const { machines } = mesh;
-  if (machines === undefined) return own;
+  const { servers } = mesh;
+  if (servers === undefined) return own;
   const { app, withJobs } = filter;
   const query = new URLSearchParams({ ...(app && { app }), ...(withJobs && { jobs: '' }) });
   const path = `/instances?${query.toString()}`;
-  const [rows, { answers }] = await Promise.all([own, broadcast<InstanceView[]>(mesh, path)]);
-  return [rows, ...answers.values()].flat().toSorted((a, b) => rank(a).localeCompare(rank(b)));
+  const [rows, { responses }] = await Promise.all([own, broadcast<InstanceView[]>(mesh, path)]);
+  return [rows, ...responses.values()]
+    .flat()
+    .toSorted((a, b) => sortKey(a).localeCompare(sortKey(b)));
 }
 
 export async function ownInstanceRows(
@@ -64,8 +66,8 @@ export async function ownInstanceRows(
   for (const app of new Set(records.map((record) => record.app)))
     for (const report of await mesh.fabric.slotReports(app))
       reports.set(`${app} ${report.node} ${report.ordinal}`, report);
-  const reportOf = ({ app, node, ordinal }: InstanceRecord): SlotReport | undefined =>
-    reports.get(`${app} ${node} ${ordinal}`);
+  const reportOf = ({ app, node: agent, ordinal }: InstanceRecord): SlotReport | undefined =>
+    reports.get(`${app} ${agent} ${ordinal}`);
   const rows = records.map(async (record): Promise<InstanceView> => ({
     app: record.app,
     node: record.node,
@@ -81,7 +83,9 @@ export async function ownInstanceRows(
     identity: identityOf(mesh, record),
   }));
   const runs = withJobs ? mesh.jobRuns.rows(filter.app) : [];
-  return [...(await Promise.all(rows)), ...runs].toSorted((a, b) => rank(a).localeCompare(rank(b)));
+  return [...(await Promise.all(rows)), ...runs].toSorted((a, b) =>
+    sortKey(a).localeCompare(sortKey(b)),
+  );
 }
 
 /**
@@ -108,8 +112,8 @@ function identityOf(mesh: MeshParts, record: InstanceRecord): InstanceView['iden
   return { spiffeId, state, notAfter, ...(served && { served }) };
 }
 
-const rank = ({ app, node, role, instance }: InstanceView): string =>
-  `${app} ${node.padStart(80)} ${role} ${instance}`;
+const sortKey = ({ app, node: agent, role, instance }: InstanceView): string =>
+  `${app} ${agent.padStart(80)} ${role} ${instance}`;
 
 interface Verdict {
   readonly state: AppState;
@@ -182,12 +186,15 @@ async function stateOfApp(mesh: MeshParts, view: AppView): Promise<Verdict> {
   const verdict = verdictOf(view);
   const { plan } = view;
   const isWanted = plan.intent === 'run' || verdict.state === 'failed';
-  const away = isWanted ? await dataObstacle(mesh, plan.app) : undefined;
-  if (away !== undefined)
-    return { state: plan.intent === 'run' ? 'degraded' : 'failed', why: obstacleText(away) };
+  const volumeBlocker = isWanted ? await volumeBlockerOf(mesh, plan.app) : undefined;
+  if (volumeBlocker !== undefined)
+    return {
+      state: plan.intent === 'run' ? 'degraded' : 'failed',
+      why: formatBlocker(volumeBlocker),
+    };
   const isShort = verdict.state === 'deploying' || verdict.state === 'degraded';
-  const obstacle = isShort ? await obstacleOf(mesh, plan) : undefined;
-  if (obstacle) return { ...verdict, why: `${verdict.why} ${obstacleText(obstacle)}` };
+  const blocker = isShort ? await blockerOf(mesh, plan) : undefined;
+  if (blocker) return { ...verdict, why: `${verdict.why} ${formatBlocker(blocker)}` };
   if (verdict.state !== 'stopped' || plan.intent === 'stop') return verdict;
   const schedule = scheduleOf(await manifestOfPlan(mesh, plan));
   const next = schedule && nextRunMs(schedule, mesh.clock.now());
@@ -236,9 +243,12 @@ export async function appStatuses(mesh: MeshParts): Promise<readonly AppStatus[]
 }
 
 /** Whether the agent's server is reachable. Reports from an unreachable server are stale. */
-export function isHeard({ machines }: MeshParts, { node }: { readonly node: string }): boolean {
-  const machine = machines?.machineOf(node);
-  return machine === undefined || machines?.isSilent(machine) !== true;
+export function isAgentReachable(
+  { servers }: MeshParts,
+  { node: agent }: { readonly node: string },
+): boolean {
+  const server = servers?.serverOf(agent);
+  return server === undefined || servers?.isUnreachable(server) !== true;
 }
 
 export async function appStatus(
@@ -247,7 +257,7 @@ export async function appStatus(
   instances?: readonly InstanceView[],
 ): Promise<AppStatus> {
   const all = viewOf(mesh, app);
-  const view = { ...all, reports: all.reports.filter((one) => isHeard(mesh, one)) };
+  const view = { ...all, reports: all.reports.filter((one) => isAgentReachable(mesh, one)) };
   return {
     app,
     ...(await stateOfApp(mesh, view).catch(failedWith)),
@@ -256,7 +266,7 @@ export async function appStatus(
     ...(await imageFlag(mesh, view.plan.digest)),
     budget: await mesh.fabric.budget(app),
     slots: view.reports,
-    endpoints: (await mesh.fabric.endpoints(app)).filter((one) => isHeard(mesh, one)),
+    endpoints: (await mesh.fabric.endpoints(app)).filter((one) => isAgentReachable(mesh, one)),
     instances: instances ?? (await instanceRows(mesh, { app })),
     deployments: view.deployments,
     ...(mesh.https && { certificates: certificatesOf(mesh.https, view.plan) }),
@@ -284,10 +294,10 @@ export async function progressOf(
   const digestOf = new Map(view.deployments.map((one) => [one.generation, one.digest]));
   digestOf.set(view.plan.generation, view.plan.digest);
   const digests = endpoints.flatMap((endpoint) => digestOf.get(endpoint.generation) ?? []);
-  const obstacle = deployment.outcome === 'pending' && (await obstacleOf(mesh, view.plan));
+  const blocker = deployment.outcome === 'pending' && (await blockerOf(mesh, view.plan));
   return {
     deployment,
-    ...(obstacle && { waiting: obstacleText(obstacle) }),
+    ...(blocker && { waiting: formatBlocker(blocker) }),
     wanted: view.plan.generation === generation ? view.assignments.length : 0,
     ready: count('candidate_ready', 'serving'),
     serving: count('serving'),

@@ -7,7 +7,7 @@ import type { Version } from '../../workload/spore/spore-files.fs.ts';
 import type { MeshParts } from '../compose.ts';
 
 /** Gracefully stops this state directory's processes, except those whose tokens are in `known`. */
-export async function endStrays(
+export async function stopStrays(
   ports: MeshParts['ports'],
   known: ReadonlySet<string>,
 ): Promise<void> {
@@ -25,14 +25,14 @@ export async function pruneVersions(
   { files, fabric }: Pick<MeshParts, 'files' | 'fabric'>,
   only?: string,
 ): Promise<void> {
-  const named: Version[] = [];
+  const referenced: Version[] = [];
   for (const app of only === undefined ? await fabric.apps() : [only]) {
     const plan = await fabric.plan(app);
     const deployments = (await fabric.history(app)).slice(0, VERSIONS_KEPT);
     for (const { digest } of plan ? [plan, ...deployments] : deployments)
-      named.push({ digest, app });
+      referenced.push({ digest, app });
   }
-  await files.prune(named, only);
+  await files.prune(referenced, only);
 }
 
 /**
@@ -40,16 +40,16 @@ export async function pruneVersions(
  * processes. After a move, the old processes are stopped and new ones start, because instance
  * directories depend on the state directory's path.
  */
-async function leaveFormerPlace({
+async function handleRelocation({
   paths,
   ports,
   fabric,
-  nodes,
-}: Pick<MeshParts, 'paths' | 'ports' | 'fabric' | 'nodes'>): Promise<void> {
+  agents,
+}: Pick<MeshParts, 'paths' | 'ports' | 'fabric' | 'agents'>): Promise<void> {
   const former = formerPlace(paths);
   if (former !== undefined) {
-    for (const { node, instance } of await fabric.instances())
-      if (nodes.includes(node)) await fabric.forgetInstance(instance);
+    for (const { node: agent, instance } of await fabric.instances())
+      if (agents.includes(agent)) await fabric.forgetInstance(instance);
     if (!existsSync(former)) {
       const left = await ports.processes.strays(homeIdOf(former), new Set());
       await endProcesses(ports, left);
@@ -64,17 +64,17 @@ async function leaveFormerPlace({
  * servers are left alone.
  */
 export async function removeOrphans(
-  parts: Pick<MeshParts, 'ports' | 'files' | 'fabric' | 'nodes' | 'machine' | 'machines' | 'paths'>,
+  parts: Pick<MeshParts, 'ports' | 'files' | 'fabric' | 'agents' | 'server' | 'servers' | 'paths'>,
 ): Promise<void> {
-  const { ports, files, fabric, nodes } = parts;
-  await leaveFormerPlace(parts);
+  const { ports, files, fabric, agents } = parts;
+  await handleRelocation(parts);
   // A removed server cannot write to the fabric, and the other servers have already removed its
   // agents.
-  if (parts.machines?.isRemoved !== true)
-    for (const { node, machine } of await fabric.nodes())
-      if (machine === parts.machine && !nodes.includes(node)) await fabric.removeNode(node);
-  for (const { node, instance } of await fabric.instances())
-    if (!nodes.includes(node)) await fabric.forgetInstance(instance);
+  if (parts.servers?.isRemoved !== true)
+    for (const { node: agent, machine: server } of await fabric.nodes())
+      if (server === parts.server && !agents.includes(agent)) await fabric.removeNode(agent);
+  for (const { node: agent, instance } of await fabric.instances())
+    if (!agents.includes(agent)) await fabric.forgetInstance(instance);
   const records = await fabric.instances();
   const known = new Set(records.map(({ token }) => token));
   const strays = await ports.processes.strays(ports.homeId, known);
@@ -89,7 +89,7 @@ export async function removeOrphans(
   if (strays.length === 0 || records.length === 0) return clear();
   // A stray job may use its whole stop time. Meanwhile the edge serves the instances that survived,
   // but nothing new starts, because it could share a port or a volume with the stray.
-  return files.holdUntil(
+  return files.deferUntil(
     clear().catch((error: unknown) => ports.warn('stopping leftover processes', error)),
   );
 }

@@ -17,11 +17,11 @@ import { RepoFolder } from '../../workload/spore/repo-folder.fs.ts';
 /**
  * A user who published a package, or removed an app but kept its data, may still want to run it.
  */
-const UNUSED_KEPT_MS = 30 * 86_400_000;
+const UNUSED_RETENTION_MS = 30 * 86_400_000;
 /** Each version of an image is a whole package, so only this many successful ones are kept. */
 const IMAGES_KEPT = 5;
 /** Yield to the event loop after reading this many histories. */
-const APPS_A_TURN = 10;
+const APPS_PER_TURN = 10;
 
 export interface PackagesParts {
   readonly fabric: Pick<Fabric, 'watchPlans' | 'history' | 'instances'>;
@@ -30,7 +30,7 @@ export interface PackagesParts {
   readonly logger?: Logger | undefined;
 }
 
-interface Named {
+interface References {
   readonly plan: Plan;
   /** The version of each digest, newest first. */
   readonly versions: ReadonlyMap<string, string>;
@@ -42,7 +42,7 @@ export class Packages {
   readonly #parts: PackagesParts;
   readonly #repo: RepoFolder;
   /** The packages that each app refers to. A history is reread only when its plan changes. */
-  readonly #named = new Map<string, Named>();
+  readonly #references = new Map<string, References>();
   /** Digests that have dropped out of a history. */
   readonly #dropped = new Set<string>();
   /** The last digest of each removed app. */
@@ -51,7 +51,7 @@ export class Packages {
   /** Undefined while the plans are unknown, in which case nothing is removed. */
   #plans: readonly Plan[] | undefined;
   readonly #queue = serialize();
-  #isLookDue = false;
+  #isScanDue = false;
   #onChange: (app: string) => Promise<void> = () => Promise.resolve();
   #unwatch = (): void => undefined;
 
@@ -71,8 +71,8 @@ export class Packages {
     this.#unwatch = this.#parts.fabric.watchPlans((plans) => {
       this.#plans = plans;
       this.changes++;
-      if (this.#isLookDue) return;
-      this.#isLookDue = true;
+      if (this.#isScanDue) return;
+      this.#isScanDue = true;
       void this.#inTurn(() => this.#removeDropped());
     });
   }
@@ -116,17 +116,17 @@ export class Packages {
       await this.#removeDropped();
       const stored = new Set(await this.#repo.digests());
       for (const [app, digest] of this.#last) if (!stored.has(digest)) this.#last.delete(app);
-      for (const { versions } of this.#named.values())
+      for (const { versions } of this.#references.values())
         for (const digest of versions.keys()) stored.delete(digest);
-      if (!this.#repo.isSweptFor(UNUSED_KEPT_MS)) return;
-      await attemptAll(stored, (digest) => this.#remove(digest, UNUSED_KEPT_MS));
+      if (!this.#repo.isSweptFor(UNUSED_RETENTION_MS)) return;
+      await attemptAll(stored, (digest) => this.#remove(digest, UNUSED_RETENTION_MS));
     });
   }
 
   /** The known versions of each app. */
-  async versions(): Promise<readonly Named[]> {
+  async versions(): Promise<readonly References[]> {
     await this.#queue.idle();
-    return [...this.#named.values()];
+    return [...this.#references.values()];
   }
 
   #inTurn(work: () => Promise<void>): Promise<void> {
@@ -143,15 +143,15 @@ export class Packages {
     let seen: number;
     do {
       seen = this.changes;
-      this.#isLookDue = false;
+      this.#isScanDue = false;
       if (this.#plans === undefined) break;
       const plans = new Map(this.#plans.map((plan) => [plan.app, plan]));
-      const news = [...plans.values()].filter(({ app, generation, publishedAtMs }) => {
-        const known = this.#named.get(app)?.plan;
+      const changed = [...plans.values()].filter(({ app, generation, publishedAtMs }) => {
+        const known = this.#references.get(app)?.plan;
         return known?.generation !== generation || known.publishedAtMs !== publishedAtMs;
       });
-      for (const [at, plan] of news.entries()) {
-        if (at % APPS_A_TURN === APPS_A_TURN - 1) await turn();
+      for (const [at, plan] of changed.entries()) {
+        if (at % APPS_PER_TURN === APPS_PER_TURN - 1) await turn();
         const history = await this.#parts.fabric.history(plan.app);
         const good = history.filter(({ outcome }) => outcome === 'succeeded');
         const newest = [...new Set(good.map(({ digest }) => digest))].slice(0, IMAGES_KEPT);
@@ -159,34 +159,34 @@ export class Packages {
           index === 0 ||
           newest.includes(digest) ||
           glanceAt(join(this.#parts.folder, `${digest}.spore`))?.image === undefined;
-        const named = [plan, ...history.filter(isKept)];
-        const versions = new Map(named.map(({ digest, version }) => [digest, version]));
+        const referenced = [plan, ...history.filter(isKept)];
+        const versions = new Map(referenced.map(({ digest, version }) => [digest, version]));
         await this.#replace(plan.app, { plan, versions });
       }
-      for (const app of this.#named.keys()) if (!plans.has(app)) await this.#replace(app);
+      for (const app of this.#references.keys()) if (!plans.has(app)) await this.#replace(app);
     } while (seen !== this.changes);
     return seen;
   }
 
-  async #replace(app: string, next?: Named): Promise<void> {
-    const before = this.#named.get(app);
-    if (next) this.#named.set(app, next);
-    else this.#named.delete(app);
+  async #replace(app: string, next?: References): Promise<void> {
+    const before = this.#references.get(app);
+    if (next) this.#references.set(app, next);
+    else this.#references.delete(app);
     if (before === undefined) return;
     const { digest: last } = before.plan;
     for (const digest of before.versions.keys())
       if (next ? !next.versions.has(digest) : digest !== last) this.#dropped.add(digest);
     if (next === undefined) {
       this.#last.set(app, last);
-      if (!this.#isNamed(last)) this.#repo.renew(last);
+      if (!this.#isReferenced(last)) this.#repo.renew(last);
     }
     await this.#onChange(app).catch((error: unknown) =>
       this.#parts.warn(`removing old files of ${app}`, error),
     );
   }
 
-  #isNamed(digest: string): boolean {
-    return this.#named.values().some(({ versions }) => versions.has(digest));
+  #isReferenced(digest: string): boolean {
+    return this.#references.values().some(({ versions }) => versions.has(digest));
   }
 
   async #removeDropped(): Promise<void> {
@@ -203,7 +203,7 @@ export class Packages {
   async #remove(digest: string, minAgeMs: number): Promise<boolean> {
     if (this.#plans === undefined || this.#repo.stays(digest, minAgeMs)) return false;
     const seen = await this.#readHistories();
-    if (this.#isNamed(digest)) return true;
+    if (this.#isReferenced(digest)) return true;
     const records = await this.#parts.fabric.instances();
     // There must be no `await` between this check and the removal.
     if (this.#plans === undefined || seen !== this.changes) return false;

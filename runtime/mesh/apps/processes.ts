@@ -40,11 +40,11 @@ export const processesOf = async (mesh: MeshParts, app: string): Promise<readonl
   (await plansOf(mesh)).filter(({ ties }) => ties?.partOf === app);
 
 /**
- * The name of the process in `whole` that a `--process` package runs, if both have the same files.
+ * The name of the process in `parent` that a `--process` package runs, if both have the same files.
  */
-const processIn = (whole: SporeManifest | undefined, one: SporeManifest | undefined) =>
-  one?.type === 'worker' && whole?.integrity.binary_sha256 === one.integrity.binary_sha256
-    ? Object.entries(whole.processes ?? {}).find(
+const processIn = (parent: SporeManifest | undefined, one: SporeManifest | undefined) =>
+  one?.type === 'worker' && parent?.integrity.binary_sha256 === one.integrity.binary_sha256
+    ? Object.entries(parent.processes ?? {}).find(
         ([, { command, args }]) =>
           command === one.runtime.command && isDeepStrictEqual(args, one.runtime.args),
       )?.[0]
@@ -60,11 +60,11 @@ export async function packageOfProcess(
   digest: Digest,
 ): Promise<Digest | undefined> {
   const partOf = (await mesh.fabric.plan(app))?.ties?.partOf;
-  const whole = partOf === undefined ? null : await mesh.fabric.plan(partOf);
-  if (whole === null) return undefined;
-  if (whole.digest === digest) return digest;
-  const name = processIn(await manifestOf(mesh, whole.digest), await manifestOf(mesh, digest));
-  return name !== undefined && processApp(whole.app, name) === app ? whole.digest : undefined;
+  const parent = partOf === undefined ? null : await mesh.fabric.plan(partOf);
+  if (parent === null) return undefined;
+  if (parent.digest === digest) return digest;
+  const name = processIn(await manifestOf(mesh, parent.digest), await manifestOf(mesh, digest));
+  return name !== undefined && processApp(parent.app, name) === app ? parent.digest : undefined;
 }
 
 /**
@@ -129,14 +129,14 @@ export async function processesFor(
       );
       continue;
     }
-    const said = Object.hasOwn(counts, name) ? counts[name] : undefined;
-    const why = (said ?? last) === null ? await whyIdle(mesh, app, manifest, name) : undefined;
+    const requested = Object.hasOwn(counts, name) ? counts[name] : undefined;
+    const why = (requested ?? last) === null ? await whyIdle(mesh, app, manifest, name) : undefined;
     if (why !== undefined)
       warnings.push(`${process} is not started: ${why}. To start it: mesh scale ${process} 1`);
-    const count = said ?? (why === undefined ? 1 : 0);
-    const { min, max } = said === undefined && last ? last : { min: count, max: count };
-    const isAlone = manifest.data === true || SINGLETONS.test(name);
-    const strategy = isAlone ? 'stop_first' : (last?.strategy ?? 'blue_green');
+    const count = requested ?? (why === undefined ? 1 : 0);
+    const { min, max } = requested === undefined && last ? last : { min: count, max: count };
+    const isSingleton = manifest.data === true || SINGLETONS.test(name);
+    const strategy = isSingleton ? 'stop_first' : (last?.strategy ?? 'blue_green');
     processes.push({ app: process, min, max, strategy });
   }
   return { processes, warnings };
@@ -157,12 +157,12 @@ async function whyIdle(
   if (good === undefined || (await manifestOf(mesh, good.digest))?.processes) return undefined;
   const folder = join(unpackedIn(mesh.paths.instances), unpackedName(good.digest, app), APP_FOLDER);
   // If the files are on another server, assume that the process was already in the Procfile.
-  const wasThere =
+  const wasDeclared =
     !existsSync(folder) ||
     [...((await inspect(app, 'procfile', [folder]))?.processes.keys() ?? [])].some(
       (line) => processName(line) === name,
     );
-  return wasThere ? `${app} has run without it so far` : undefined;
+  return wasDeclared ? `${app} has run without it so far` : undefined;
 }
 
 /**

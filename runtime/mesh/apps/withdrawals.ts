@@ -11,11 +11,11 @@ export function withdrawable(ports: WorkloadPorts): {
 } {
   const withdrawn = new Set<string>();
   const watches = new Set<() => void>();
-  const watchAssignments: WorkloadPorts['fabric']['watchAssignments'] = (node, listener) => {
+  const watchAssignments: WorkloadPorts['fabric']['watchAssignments'] = (agent, listener) => {
     let last: Parameters<typeof listener>[0] | undefined;
     const notify = (): void => last && listener(last.filter(({ app }) => !withdrawn.has(app)));
     watches.add(notify);
-    const unwatch = ports.fabric.watchAssignments(node, (assignments) => {
+    const unwatch = ports.fabric.watchAssignments(agent, (assignments) => {
       last = assignments;
       notify();
     });

@@ -6,15 +6,15 @@ import { OBTAIN_TIMEOUT_MS, failureOf } from '../../../machines/workload/certifi
 import type { IssuedCertificate } from '../../coordinator/client/issued.fs.ts';
 import type { CertificateControl } from './certificate-operations.ts';
 import type { MeshParts } from '../compose.ts';
-import { askAll } from '../server-api/machine-views.ts';
+import { queryAll } from '../server-api/server-views.ts';
 import { instanceRows } from '../apps/mesh-view.ts';
 import { manifestOfPlan } from '../jobs/jobs.ts';
 
 /** Follows the rules of `CertificateReloader`, which can check only what a TLS server presents. */
 async function appsNotReloading(mesh: MeshParts): Promise<readonly string[]> {
-  const holders = (await instanceRows(mesh)).filter(({ identity }) => identity?.spiffeId);
+  const certified = (await instanceRows(mesh)).filter(({ identity }) => identity?.spiffeId);
   const apps = [];
-  for (const app of new Set(holders.map((row) => row.app))) {
+  for (const app of new Set(certified.map((row) => row.app))) {
     const plan = await mesh.fabric.plan(app);
     // An app with an unreadable package is not notified either.
     const manifest = plan && (await manifestOfPlan(mesh, plan).catch(() => undefined));
@@ -26,20 +26,20 @@ async function appsNotReloading(mesh: MeshParts): Promise<readonly string[]> {
 
 export const certificateControl = (mesh: MeshParts): CertificateControl => ({
   issuedCertificates: async () => {
-    const [{ answers, silent }, standing, notReloading] = await Promise.all([
-      askAll(mesh, 'issued'),
+    const [{ answers, silent: unreachable }, authority, notReloading] = await Promise.all([
+      queryAll(mesh, 'issued'),
       mesh.identities?.certifier.trust(),
       appsNotReloading(mesh),
     ]);
     const withEnd = (one: IssuedCertificate): IssuedCertificate => {
-      if (standing === undefined || standing.roots.length === 0) return one;
-      const root = standing.roots.find(({ serialNumber }) => serialNumber === one.root);
+      if (authority === undefined || authority.roots.length === 0) return one;
+      const root = authority.roots.find(({ serialNumber }) => serialNumber === one.root);
       const rootEnd = root === undefined ? 'ended' : root.trustedUntil;
       return rootEnd === null ? one : { ...one, rootEnd };
     };
     const all = answers.flatMap(({ answer }) => answer).map(withEnd);
     return {
-      silent,
+      silent: unreachable,
       notReloading,
       certificates: all.toSorted((a, b) => b.issuedAt.localeCompare(a.issuedAt)),
     };
@@ -70,8 +70,10 @@ export async function refuseDowngrade(mesh: MeshParts, next: Version): Promise<v
   const { app, digest } = next;
   const { certificates } = mesh.ports;
   if (certificates?.rehearse === undefined || mesh.identities?.builtIn !== undefined) return;
-  const holders = (await instanceRows(mesh, { app })).filter(({ identity }) => identity?.spiffeId);
-  if (!holders.some((row) => row.digest !== digest || next.restart === true)) return;
+  const certified = (await instanceRows(mesh, { app })).filter(
+    ({ identity }) => identity?.spiffeId,
+  );
+  if (!certified.some((row) => row.digest !== digest || next.restart === true)) return;
   try {
     await certificates.rehearse({ app, digest }, AbortSignal.timeout(OBTAIN_TIMEOUT_MS));
   } catch (error) {

@@ -15,7 +15,7 @@ import type { InstanceRecord } from '../../../machines/workload/instance-record.
 import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
 import type { MeshIdentities } from '../../coordinator/client/compose-certificates.ts';
 import { confirm } from '../../workload/process/process-group.ts';
-import { heldBy } from './certificate-view.ts';
+import { currentCertificateOf } from './certificate-view.ts';
 import type { MeshParts } from '../compose.ts';
 
 const ROUND_MS = 2_000;
@@ -28,7 +28,7 @@ const RENEWING_MS = 100;
 const UPTAKE_MS = 20_000;
 const COMMAND_TIMEOUT_MS = 30_000;
 /** The delay before another restart, if the previous one did not replace the instance. */
-const RESTART_AGAIN_MS = 10 * 60_000;
+const RESTART_RETRY_MS = 10 * 60_000;
 
 /** A renewal that an instance has been notified of. */
 interface Renewal {
@@ -62,20 +62,20 @@ export class CertificateReloader {
   async poll(identities: MeshIdentities): Promise<number> {
     const { fabric, ports } = this.#parts;
     this.#pauseMs = ROUND_MS;
-    this.#heldAt(EDGE_CERTIFICATE);
+    this.#certificateAt(EDGE_CERTIFICATE);
     const records = await fabric.instances();
     const names = new Set(records.map(({ instance }) => instance));
     for (const known of [this.#renewals, identities.served])
       for (const instance of known.keys()) if (!names.has(instance)) known.delete(instance);
     for (const record of records) {
       const { instance, role } = record;
-      const held = this.#heldAt(certificatePath(record.node, instance));
-      if (held?.isRenewed !== true || role !== 'active' || this.#busy.has(instance)) continue;
+      const current = this.#certificateAt(certificatePath(record.node, instance));
+      if (current?.isRenewed !== true || role !== 'active' || this.#busy.has(instance)) continue;
       // A signal would kill an instance that is still starting.
       if (!this.#isUp(record)) continue;
       const known = this.#renewals.get(instance);
-      if (known?.serialNumber === held.serialNumber && known.isTaken) continue;
-      const work = this.#runIfDue(identities, record, held)
+      if (known?.serialNumber === current.serialNumber && known.isTaken) continue;
+      const work = this.#runIfDue(identities, record, current)
         .catch((error: unknown) => ports.warn(`reloading the certificate of ${instance}`, error))
         .finally(() => this.#busy.delete(instance));
       this.#busy.set(instance, work);
@@ -87,41 +87,45 @@ export class CertificateReloader {
    * Returns the held certificate and triggers a renewal if one is due. The actor's own timer can
    * lag by up to a minute after a clock change or a suspend.
    */
-  #heldAt(path: string): HeldCertificate | undefined {
+  #certificateAt(path: string): HeldCertificate | undefined {
     const { clock, tree } = this.#parts;
-    const { held, step } = heldBy(this.#parts, path) ?? {};
-    const isDue = step === 'fresh' && held !== undefined && clock.now() >= renewAtMs(held);
+    const { current, step } = currentCertificateOf(this.#parts, path) ?? {};
+    const isDue = step === 'fresh' && current !== undefined && clock.now() >= renewAtMs(current);
     if (isDue) tree.send(path, { type: 'renew' });
     if (isDue || step === 'renewing') this.#pauseMs = RENEWING_MS;
-    return held;
+    return current;
   }
 
-  #isUp({ node, instance }: InstanceRecord): boolean {
-    const seen = this.#parts.tree.snapshotOf(instancePath(node, instance)) as
+  #isUp({ node: agent, instance }: InstanceRecord): boolean {
+    const seen = this.#parts.tree.snapshotOf(instancePath(agent, instance)) as
       | { value?: { running?: { up?: unknown } } }
       | undefined;
     return seen?.value?.running?.up !== undefined;
   }
 
-  async #runIfDue({ tls, served }: MeshIdentities, record: InstanceRecord, held: HeldCertificate) {
+  async #runIfDue(
+    { tls, served }: MeshIdentities,
+    record: InstanceRecord,
+    current: HeldCertificate,
+  ) {
     const { instance, port } = record;
     const { clock } = this.#parts;
     const known = this.#renewals.get(instance);
     const renewal =
-      known?.serialNumber === held.serialNumber ? known : await this.#notify(record, held);
+      known?.serialNumber === current.serialNumber ? known : await this.#notify(record, current);
     if (renewal.isTaken) return;
-    const shown = renewal.speaksTls && port !== null ? await tls.inspect(port) : undefined;
-    if (shown?.serialNumber === held.serialNumber) {
+    const presented = renewal.speaksTls && port !== null ? await tls.inspect(port) : undefined;
+    if (presented?.serialNumber === current.serialNumber) {
       served.delete(instance);
       renewal.isTaken = true;
       return;
     }
     // An unresponsive server is left to the health check.
-    if (renewal.speaksTls && shown === undefined) return;
-    if (shown !== undefined) served.set(instance, shown);
+    if (renewal.speaksTls && presented === undefined) return;
+    if (presented !== undefined) served.set(instance, presented);
     const nowMs = clock.now();
     if (nowMs < renewal.restartAtMs || this.#closing.signal.aborted) return;
-    if (await this.#restart(record)) renewal.restartAtMs = nowMs + RESTART_AGAIN_MS;
+    if (await this.#restart(record)) renewal.restartAtMs = nowMs + RESTART_RETRY_MS;
   }
 
   async #notify(record: InstanceRecord, { serialNumber }: HeldCertificate): Promise<Renewal> {
@@ -162,9 +166,9 @@ export class CertificateReloader {
     const signal = AbortSignal.any([this.#closing.signal, AbortSignal.timeout(COMMAND_TIMEOUT_MS)]);
     const { exitCode } = await runOnce(ports, { ...record, kind: 'exec', command }, name, signal);
     if (exitCode === 0 || this.#closing.signal.aborted) return;
-    const [said = 'no output'] = await ports.logs.tail(record.app, name, 1);
+    const [lastLine = 'no output'] = await ports.logs.tail(record.app, name, 1);
     const how = exitCode === null ? 'was terminated' : `exited with code ${exitCode}`;
-    throw new Error(`${command[0]} ${how}: ${said}`);
+    throw new Error(`${command[0]} ${how}: ${lastLine}`);
   }
 
   /**

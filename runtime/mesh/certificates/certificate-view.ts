@@ -14,7 +14,7 @@ type Owner = Pick<CertificateView, 'app' | 'node' | 'instance'>;
 
 type Viewed = Pick<MeshParts, 'tree'> & Partial<Pick<MeshParts, 'identities'>>;
 
-interface Seen {
+interface CertificateSnapshot {
   readonly value: string | { readonly missing?: string; readonly held?: string };
   readonly context: CertificateContext;
 }
@@ -22,7 +22,7 @@ interface Seen {
 const EDGE_OWNER: Owner = { app: null, node: null, instance: null };
 
 /** Maps the state machine's state to a certificate state. */
-export function certificateState({ value, context }: Seen): CertificateState {
+export function certificateState({ value, context }: CertificateSnapshot): CertificateState {
   if (typeof value === 'string') return 'obtaining';
   if (value.held !== undefined) return value.held === 'fresh' ? 'valid' : 'renewing';
   if (context.certificate !== null) return 'expired';
@@ -32,14 +32,14 @@ export function certificateState({ value, context }: Seen): CertificateState {
 const timeOf = (atMs: number): string => new Date(atMs).toISOString();
 
 function viewOf({ tree, identities }: Viewed, path: string, owner: Owner): CertificateView | null {
-  const seen = tree.snapshotOf(path) as unknown as Seen | undefined;
-  if (seen?.context === undefined) return null;
-  const { certificate, failure, renewals } = seen.context;
+  const snapshot = tree.snapshotOf(path) as unknown as CertificateSnapshot | undefined;
+  if (snapshot?.context === undefined) return null;
+  const { certificate, failure, renewals } = snapshot.context;
   const served = identities?.served.get(owner.instance ?? '');
   const authorityMs = certificate?.authorityNotAfterMs;
   return {
     ...owner,
-    state: certificateState(seen),
+    state: certificateState(snapshot),
     spiffeId: certificate?.spiffeId ?? null,
     serialNumber: certificate?.serialNumber ?? null,
     notAfter: certificate && timeOf(certificate.notAfterMs),
@@ -56,21 +56,22 @@ function viewOf({ tree, identities }: Viewed, path: string, owner: Owner): Certi
 /** The certificate of one instance, or null if the instance does not use one. */
 export const certificateOf = (
   mesh: Viewed,
-  { app, node, instance }: Pick<InstanceRecord, 'app' | 'node' | 'instance'>,
-): CertificateView | null => viewOf(mesh, certificatePath(node, instance), { app, node, instance });
+  { app, node: agent, instance }: Pick<InstanceRecord, 'app' | 'node' | 'instance'>,
+): CertificateView | null =>
+  viewOf(mesh, certificatePath(agent, instance), { app, node: agent, instance });
 
 /**
  * The certificate held by the actor at `path`, and its renewal step. Undefined if the actor holds
  * no valid certificate.
  */
-export function heldBy(
+export function currentCertificateOf(
   { tree }: Viewed,
   path: string,
-): { readonly held: HeldCertificate; readonly step: string } | undefined {
-  const seen = tree.snapshotOf(path) as unknown as Seen | undefined;
-  const step = typeof seen?.value === 'object' ? seen.value.held : undefined;
-  const held = seen?.context.certificate;
-  return held && step !== undefined ? { held, step } : undefined;
+): { readonly current: HeldCertificate; readonly step: string } | undefined {
+  const snapshot = tree.snapshotOf(path) as unknown as CertificateSnapshot | undefined;
+  const step = typeof snapshot?.value === 'object' ? snapshot.value.held : undefined;
+  const current = snapshot?.context.certificate;
+  return current && step !== undefined ? { current, step } : undefined;
 }
 
 /**
@@ -84,7 +85,7 @@ export async function certificateRows(
   if (edge === null) return [];
   const records = await mesh.fabric.instances();
   const views = records.flatMap((record) => certificateOf(mesh, record) ?? []);
-  return [edge, ...views.toSorted((a, b) => rank(a).localeCompare(rank(b)))];
+  return [edge, ...views.toSorted((a, b) => sortKey(a).localeCompare(sortKey(b)))];
 }
 
 /**
@@ -112,4 +113,4 @@ export function certificateWarnings(rows: readonly CertificateView[], nowMs: num
   return [...warnings].map(([key, warning]) => ({ key, ...warning }));
 }
 
-const rank = ({ app, node, instance }: Owner): string => `${app} ${node} ${instance}`;
+const sortKey = ({ app, node: agent, instance }: Owner): string => `${app} ${agent} ${instance}`;

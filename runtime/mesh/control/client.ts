@@ -1,6 +1,6 @@
 import { homePaths } from '../../system/home.ts';
 import { connectSocket } from '../../system/socket/socket-client.ts';
-import { currentPerson } from '../access/current-person.ts';
+import { restrictedUser } from '../access/current-user.ts';
 import { limitedControl } from '../access/limited-control.ts';
 import type { MeshControl } from './mesh-control.ts';
 import { MESH_API } from './operations.ts';
@@ -18,12 +18,12 @@ export interface ControlClient extends MeshControl {
  */
 export function connectControl(home: string): ControlClient {
   const control = connectSocket(homePaths(home).socket, MESH_API);
-  const person = currentPerson();
+  const user = restrictedUser();
   const assertCurrent = async (): Promise<void> => {
     // Imported lazily, because loading zod would slow down every short command.
-    if (person?.since !== undefined)
-      await (await import('../access/revocation.ts')).assertUnchanged(home, person);
+    if (user?.since !== undefined)
+      await (await import('../access/revocation.ts')).assertUnchanged(home, user);
   };
-  const limited = person === undefined ? control : limitedControl(control, person, assertCurrent);
+  const limited = user === undefined ? control : limitedControl(control, user, assertCurrent);
   return { ...limited, home, close: () => undefined };
 }

@@ -31,8 +31,8 @@ import type { CertificateControl } from '../certificates/certificate-operations.
 import type { DataControl } from '../data/data-control.ts';
 import type { MachineView } from '../servers/servers.ts';
 import type { ServerConfiguration } from '../servers/shared-configuration.ts';
-import type { NoticeControl } from '../notices/notice-control.ts';
-import type { PageControl } from '../team-page/page-control.ts';
+import type { NoticeControl } from '../alerts/alert-control.ts';
+import type { PageControl } from '../dashboard/dashboard-control.ts';
 import type { UsageControl } from '../usage/usage-control.ts';
 
 export interface RunRequest {

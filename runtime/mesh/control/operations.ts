@@ -9,8 +9,8 @@ import { TAIL_LINES_MAX } from '../../workload/logs/log-tail.ts';
 import { ACTORS_OPERATIONS } from '../actors/actors-control.ts';
 import { CERTIFICATE_OPERATIONS } from '../certificates/certificate-operations.ts';
 import { DATA_OPERATIONS } from '../data/data-control.ts';
-import { NOTICE_OPERATIONS } from '../notices/notice-control.ts';
-import { PAGE_OPERATIONS } from '../team-page/page-control.ts';
+import { ALERT_OPERATIONS } from '../alerts/alert-control.ts';
+import { DASHBOARD_OPERATIONS } from '../dashboard/dashboard-control.ts';
 import { USAGE_OPERATIONS } from '../usage/usage-control.ts';
 import type { MeshControl } from './mesh-control.ts';
 
@@ -35,7 +35,7 @@ const REMOVE_TIMEOUT_MS = 340_000;
 const LEAVE_TIMEOUT_MS = 90_000;
 
 type Z = typeof zod;
-const machine = (z: Z) => z.string().refine(isName, 'is not a valid server name');
+const serverName = (z: Z) => z.string().refine(isName, 'is not a valid server name');
 const count = (z: Z) => z.int().min(0).max(APP_INSTANCES_MAX);
 const amount = (z: Z) => z.int().min(0).max(AMOUNT_MAX);
 const app = (z: Z) =>
@@ -76,7 +76,7 @@ const isRange = ({ min, max }: { min?: number | undefined; max?: number | undefi
   min === undefined || max === undefined || min <= max;
 const RANGE = { message: 'min must not exceed max', path: ['min'] };
 
-const question = (path: string): Operation => ({
+const query = (path: string): Operation => ({
   method: 'GET',
   path,
   takes: [],
@@ -108,10 +108,10 @@ export const MESH_API: SocketApi<MeshControl> = {
     ...ACTORS_OPERATIONS,
     ...CERTIFICATE_OPERATIONS,
     ...DATA_OPERATIONS,
-    ...NOTICE_OPERATIONS,
-    ...PAGE_OPERATIONS,
+    ...ALERT_OPERATIONS,
+    ...DASHBOARD_OPERATIONS,
     ...USAGE_OPERATIONS,
-    info: question('/v1/info'),
+    info: query('/v1/info'),
     openRelay: {
       method: 'POST',
       path: '/v1/relay',
@@ -133,59 +133,59 @@ export const MESH_API: SocketApi<MeshControl> = {
       timeoutMs: SELF_TEST_TIMEOUT_MS,
       input: (z) => z.strictObject({ host: z.string().max(253) }),
     },
-    ps: question('/v1/instances'),
-    machines: question('/v1/machines'),
-    silentMachines: question('/v1/machines/silent'),
+    ps: query('/v1/instances'),
+    machines: query('/v1/machines'),
+    silentMachines: query('/v1/machines/silent'),
     invite: { method: 'POST', path: '/v1/invitations', takes: [], timeoutMs: TIMEOUT_MS },
     shareAccess: { method: 'POST', path: '/v1/access/sync', takes: [], timeoutMs: TIMEOUT_MS },
     machineConfiguration: {
-      ...question('/v1/machines/:name/configuration'),
+      ...query('/v1/machines/:name/configuration'),
       takes: ['name'],
-      input: (z) => z.strictObject({ name: machine(z) }),
+      input: (z) => z.strictObject({ name: serverName(z) }),
     },
     removeMachine: {
       method: 'DELETE',
       path: '/v1/machines/:name',
       takes: ['name'],
       timeoutMs: TIMEOUT_MS,
-      input: (z) => z.strictObject({ name: machine(z) }),
+      input: (z) => z.strictObject({ name: serverName(z) }),
     },
     drainMachine: {
       method: 'POST',
       path: '/v1/machines/:name/drain',
       takes: ['name', 'isDrained'],
       timeoutMs: TIMEOUT_MS,
-      input: (z) => z.strictObject({ name: machine(z), isDrained: z.boolean() }),
+      input: (z) => z.strictObject({ name: serverName(z), isDrained: z.boolean() }),
     },
     moveData: {
       method: 'POST',
       path: '/v1/apps/:app/data',
       takes: ['app', 'machine', 'origin'],
       timeoutMs: TIMEOUT_MS,
-      input: (z) => z.strictObject({ app: app(z), machine: machine(z), origin: origin(z) }),
+      input: (z) => z.strictObject({ app: app(z), machine: serverName(z), origin: origin(z) }),
     },
     setVoter: {
       method: 'POST',
       path: '/v1/machines/:name/vote',
       takes: ['name', 'isVoter'],
       timeoutMs: TIMEOUT_MS,
-      input: (z) => z.strictObject({ name: machine(z), isVoter: z.boolean() }),
+      input: (z) => z.strictObject({ name: serverName(z), isVoter: z.boolean() }),
     },
     renameMachine: {
       method: 'POST',
       path: '/v1/machines/:name/name',
       takes: ['name', 'to'],
       timeoutMs: UPGRADE_TIMEOUT_MS,
-      input: (z) => z.strictObject({ name: machine(z), to: machine(z) }),
+      input: (z) => z.strictObject({ name: serverName(z), to: serverName(z) }),
     },
     leave: { method: 'DELETE', path: '/v1/machine', takes: [], timeoutMs: LEAVE_TIMEOUT_MS },
-    certificates: question('/v1/certificates'),
-    apps: question('/v1/apps'),
-    describe: question('/v1/tree'),
-    trees: question('/v1/trees'),
-    instanceUsage: question('/v1/usage'),
-    metrics: question('/v1/metrics'),
-    coordinator: question('/v1/coordinator'),
+    certificates: query('/v1/certificates'),
+    apps: query('/v1/apps'),
+    describe: query('/v1/tree'),
+    trees: query('/v1/trees'),
+    instanceUsage: query('/v1/usage'),
+    metrics: query('/v1/metrics'),
+    coordinator: query('/v1/coordinator'),
     status: ofApp('GET', '/v1/apps/:app'),
     history: ofApp('GET', '/v1/apps/:app/deployments'),
     endpoints: ofApp('GET', '/v1/apps/:app/endpoints'),

@@ -31,8 +31,8 @@ export async function runningServices(home: string): Promise<readonly string[]> 
   if (!existsSync(folderOf(home))) return [];
   const files = readdirSync(folderOf(home)).filter((file) => file.endsWith(SUFFIX));
   const names = files.map((file) => file.slice(0, -SUFFIX.length)).toSorted();
-  const living = await Promise.all(names.map((name) => isLiving(socketOf(home, name))));
-  return names.filter((_, index) => living[index]);
+  const isRunning = await Promise.all(names.map((name) => isLiving(socketOf(home, name))));
+  return names.filter((_, index) => isRunning[index]);
 }
 
 export const connectService = (home: string, name: string): TreeControl =>

@@ -41,9 +41,9 @@ import { removeAppFiles } from '../../workload/remove-app-files.ts';
 import type { MeshParts } from '../compose.ts';
 import { refuseDrained } from '../servers/drained.ts';
 import { unreachableData } from '../servers/errors.ts';
-import type { MachineRoute } from '../servers/machine-server.ts';
+import type { ServerRoute } from '../servers/server-listener.ts';
 import type { DataDescription, ImportStep, SavedData } from './data-control.ts';
-import { answering, askMachine, fetchFolder, sendFolder } from './transfer.ts';
+import { longRoute, callServer, fetchFolder, sendFolder } from './transfer.ts';
 
 /**
  * Created inside the app's volume, the only persistent place that its backup command can write to.
@@ -70,9 +70,9 @@ export class AppData {
   }
 
   /** The routes that other servers can call. */
-  routes(): Readonly<Record<string, MachineRoute>> {
+  routes(): Readonly<Record<string, ServerRoute>> {
     return {
-      'data-copy': answering(async (app: string, _, signal) => {
+      'data-copy': longRoute(async (app: string, _, signal) => {
         const folder = this.newCopyPath();
         return { ...(await this.#copyHere(app, folder, signal)), name: basename(folder) };
       }),
@@ -82,20 +82,20 @@ export class AppData {
           throw dataError('MESH_ERR_DATA_COPY', `${folder} no longer exists.`);
         await sendFolder(this.#mesh.paths, folder, response).finally(() => removeAppFiles(folder));
       },
-      'data-import': answering(async (step: ImportStep, machine, signal) => {
+      'data-import': longRoute(async (step: ImportStep, server, signal) => {
         const name = `.import-${step.id}`;
         renewDataFolder(this.#mesh.paths);
         if (step.step === 'stage')
           await fetchFolder(
             this.#mesh,
-            { machine, path: `/data-folder/${name}` },
+            { server, path: `/data-folder/${name}` },
             this.#pathOf(name, STAGING_NAME),
             signal,
           );
         await this.#importHere(step);
       }),
-      'data-describe': answering((app: string) => this.#describeHere(app)),
-      'data-init': answering((app: string) => this.#initHere(app)),
+      'data-describe': longRoute((app: string) => this.#describeHere(app)),
+      'data-init': longRoute((app: string) => this.#initHere(app)),
     };
   }
 
@@ -111,10 +111,10 @@ export class AppData {
 
   /** Must be called before any app starts. Also removes copies left behind by a killed mesh. */
   async open(): Promise<void> {
-    const { fabric, paths, machine } = this.#mesh;
+    const { fabric, paths, server } = this.#mesh;
     settleSwaps(paths.data);
     const expected = [];
-    for (const { app } of (await fabric.dataHomes()).filter((home) => home.machine === machine))
+    for (const { app } of (await fabric.dataHomes()).filter((home) => home.machine === server))
       for (const user of await usersOf(fabric, app))
         if (
           (await fabric.history(user)).some(
@@ -141,20 +141,20 @@ export class AppData {
     return [...new Set([...homes.map(({ app }) => app), ...this.#namesHere().filter(isName)])];
   }
 
-  async #machineOf(app: string): Promise<string> {
+  async #serverOf(app: string): Promise<string> {
     const home = (await this.#mesh.fabric.dataHomes()).find((one) => one.app === app);
     if (home?.next)
       throw dataError('MESH_ERR_DATA_COPY', `The data of ${app} is being moved to ${home.next}.`, {
         hint: 'Try again after the move has finished.',
       });
-    if (home && home.machine !== REMOVED_MACHINE && this.#mesh.machines?.isSilent(home.machine))
+    if (home && home.machine !== REMOVED_MACHINE && this.#mesh.servers?.isUnreachable(home.machine))
       throw unreachableData(app, home.machine);
-    return home?.machine ?? this.#mesh.machine;
+    return home?.machine ?? this.#mesh.server;
   }
 
   /** Implements `DataControl.copyData`. */
-  async *lend(asked: string, signal: AbortSignal = new AbortController().signal) {
-    const app = await dataNameIn(this.#mesh.fabric, asked);
+  async *lend(requested: string, signal: AbortSignal = new AbortController().signal) {
+    const app = await dataNameIn(this.#mesh.fabric, requested);
     if (!(await this.apps()).includes(app))
       throw fabricError('MESH_ERR_FABRIC_UNKNOWN_APP', `${app} has no persistent volume.`);
     const folder = this.newCopyPath();
@@ -170,16 +170,16 @@ export class AppData {
 
   /** Copies the app's volume to `to`, a new path in this server's data directory. */
   async copy(app: string, to: string, signal: AbortSignal): Promise<SavedData> {
-    const machine = await this.#machineOf(app);
-    if (machine === REMOVED_MACHINE) throw missingData(app, 'its server was removed');
-    if (machine === this.#mesh.machine) return this.#copyHere(app, to, signal);
-    const { name, ...saved } = await askMachine<SavedData & { name: string }>(
+    const server = await this.#serverOf(app);
+    if (server === REMOVED_MACHINE) throw missingData(app, 'its server was removed');
+    if (server === this.#mesh.server) return this.#copyHere(app, to, signal);
+    const { name, ...saved } = await callServer<SavedData & { name: string }>(
       this.#mesh,
-      machine,
+      server,
       '/data-copy',
       { body: app, signal },
     );
-    await fetchFolder(this.#mesh, { machine, path: `/data-folder/${name}` }, to, signal);
+    await fetchFolder(this.#mesh, { server, path: `/data-folder/${name}` }, to, signal);
     return saved;
   }
 
@@ -215,7 +215,7 @@ export class AppData {
         for (const user of users) ports.paused?.[isPaused ? 'add' : 'delete'](user);
       };
       const pausedMs = await snapshot(folder, to, {
-        ...this.#placesOf(folder),
+        ...this.#copyPathsOf(folder),
         writers: () => this.#processesOf(users),
         onPause,
         signal,
@@ -234,7 +234,7 @@ export class AppData {
     }
   }
 
-  #placesOf(from: string): CopyPlaces {
+  #copyPathsOf(from: string): CopyPlaces {
     return { from, rights: rightsOn(this.#mesh.paths, from), staging: this.newCopyPath() };
   }
 
@@ -280,18 +280,18 @@ export class AppData {
         : { command: ['/bin/sh', '-c', WITH_DUMP, 'sh', ...command] }),
     };
     const instance = nameOneOff(ports, one);
-    const late = AbortSignal.timeout(COMMAND_TIMEOUT_MS);
+    const timeout = AbortSignal.timeout(COMMAND_TIMEOUT_MS);
     await clear();
     try {
-      const exit = await runOnce(ports, one, instance, AbortSignal.any([signal, late]));
-      for (const ending of [signal, late]) ending.throwIfAborted();
+      const exit = await runOnce(ports, one, instance, AbortSignal.any([signal, timeout]));
+      for (const ending of [signal, timeout]) ending.throwIfAborted();
       let fault =
         exit.signal === null
           ? `exited with code ${exit.exitCode}`
           : `was terminated by ${exit.signal}`;
       if (exit.exitCode === 0) {
         // Copy the dump instead of moving it, because the app could keep changing moved files.
-        await using copier = await openCopier(this.#placesOf(from), signal);
+        await using copier = await openCopier(this.#copyPathsOf(from), signal);
         const [empty] = isImage ? await emptyDumps(from) : [];
         if (isImage ? empty === undefined : await copier.call('enter', DUMP)) {
           await copier.call('scan');
@@ -311,12 +311,11 @@ export class AppData {
   }
 
   /** Implements `DataControl.describeData`. */
-  async describe(asked: string): Promise<DataDescription> {
-    const app = await dataNameIn(this.#mesh.fabric, asked);
-    const machine = await this.#machineOf(app);
-    if (machine === this.#mesh.machine || machine === REMOVED_MACHINE)
-      return this.#describeHere(app);
-    return askMachine(this.#mesh, machine, '/data-describe', { body: app });
+  async describe(requested: string): Promise<DataDescription> {
+    const app = await dataNameIn(this.#mesh.fabric, requested);
+    const server = await this.#serverOf(app);
+    if (server === this.#mesh.server || server === REMOVED_MACHINE) return this.#describeHere(app);
+    return callServer(this.#mesh, server, '/data-describe', { body: app });
   }
 
   async #describeHere(app: string): Promise<DataDescription> {
@@ -344,18 +343,17 @@ export class AppData {
    * Implements `DataControl.importData`. If the volume's server was removed, the data is imported
    * on this server.
    */
-  async import(asked: ImportStep): Promise<void> {
-    const step = { ...asked, app: await dataNameIn(this.#mesh.fabric, asked.app) };
-    const machine = await this.#machineOf(step.app);
-    if (step.step === 'stage') await this.#refuseUnfit(step.app, machine);
-    if (machine === this.#mesh.machine || machine === REMOVED_MACHINE)
-      return this.#importHere(step);
-    return askMachine(this.#mesh, machine, '/data-import', { body: step });
+  async import(requested: ImportStep): Promise<void> {
+    const step = { ...requested, app: await dataNameIn(this.#mesh.fabric, requested.app) };
+    const server = await this.#serverOf(step.app);
+    if (step.step === 'stage') await this.#refuseIfDrained(step.app, server);
+    if (server === this.#mesh.server || server === REMOVED_MACHINE) return this.#importHere(step);
+    return callServer(this.#mesh, server, '/data-import', { body: step });
   }
 
   /** The data of a removed server is recreated on this one, which must therefore not be drained. */
-  async #refuseUnfit(app: string, machine: string): Promise<void> {
-    if (machine === REMOVED_MACHINE) await refuseDrained(this.#mesh, this.#mesh.machine, app);
+  async #refuseIfDrained(app: string, server: string): Promise<void> {
+    if (server === REMOVED_MACHINE) await refuseDrained(this.#mesh, this.#mesh.server, app);
   }
 
   async #importHere({ app, id, step }: ImportStep): Promise<void> {
@@ -400,12 +398,12 @@ export class AppData {
   }
 
   /** Implements `DataControl.initData`. */
-  async init(asked: string): Promise<void> {
-    const app = await dataNameIn(this.#mesh.fabric, asked);
-    const machine = await this.#machineOf(app);
-    await this.#refuseUnfit(app, machine);
-    if (machine === this.#mesh.machine || machine === REMOVED_MACHINE) return this.#initHere(app);
-    return askMachine(this.#mesh, machine, '/data-init', { body: app });
+  async init(requested: string): Promise<void> {
+    const app = await dataNameIn(this.#mesh.fabric, requested);
+    const server = await this.#serverOf(app);
+    await this.#refuseIfDrained(app, server);
+    if (server === this.#mesh.server || server === REMOVED_MACHINE) return this.#initHere(app);
+    return callServer(this.#mesh, server, '/data-init', { body: app });
   }
 
   async #initHere(app: string): Promise<void> {
@@ -426,11 +424,11 @@ export class AppData {
   }
 
   async #settleHere(app: string): Promise<void> {
-    const { paths, fabric, machine } = this.#mesh;
+    const { paths, fabric, server } = this.#mesh;
     await recordData(paths, app);
     await fabric.putDataHome(
       { app, machine: REMOVED_MACHINE, next: null },
-      { app, machine, next: null },
+      { app, machine: server, next: null },
     );
   }
 }

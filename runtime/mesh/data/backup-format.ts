@@ -32,12 +32,12 @@ export const SPARSE_FORMAT = 2;
  * Top-level entries of the state directory to exclude. Everything else is saved, so that new files
  * cannot be forgotten.
  */
-const LEFT_OUT =
+const EXCLUDED =
   /^(?:data|data\.next|repo|git|logs|access|instances|machine|coverage|reserve|home\.json|journal\.sqlite)$/;
 const TEMPORARY = /\.(?:lock|pid|tmp|sqlite\.v\d+)$/;
 const COPIES_MAX = 20;
 /** The fabric tables that describe servers and processes. */
-const OF_MACHINES = [
+const SERVER_TABLES = [
   'nodes',
   'lostNodes',
   'drained',
@@ -73,7 +73,7 @@ export async function saveState(
   if (existsSync(join(paths.home, 'git'))) await snapshot(join(paths.home, 'git'), join(to, 'git'));
   using fabric = new DatabaseSync(join(to, basename(paths.fabric)));
   fabric.exec('PRAGMA synchronous = OFF');
-  for (const table of OF_MACHINES) fabric.exec(`DELETE FROM ${table}`);
+  for (const table of SERVER_TABLES) fabric.exec(`DELETE FROM ${table}`);
   fabric.prepare('UPDATE homes SET machine = ?, next = NULL').run(ONLY_MACHINE);
   // Save the current package of each app and the one that `mesh rollback` would return to.
   const packages = fabric
@@ -106,7 +106,7 @@ async function copyState(paths: HomePaths, folder: string, to: string): Promise<
     const [from, copy] = [join(paths.home, path), join(to, path)];
     const isCompanion = SQLITE_COMPANION.test(name) && /\.(?:sqlite|lock)-/.test(name);
     if (
-      LEFT_OUT.test(path) ||
+      EXCLUDED.test(path) ||
       TEMPORARY.test(name) ||
       isCompanion ||
       from === dirname(paths.instances)

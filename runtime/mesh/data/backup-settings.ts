@@ -59,7 +59,7 @@ export const usableBackupSettings = (home: string): BackupSettings | undefined =
 export const accessOf = ({ sealed }: BackupSettings, secrets: Secrets): TargetAccess =>
   JSON.parse(secrets.open(sealed)) as TargetAccess;
 
-export const lastGoodText = ({ lastGood }: Pick<BackupStatus, 'lastGood'>): string =>
+export const formatLastGood = ({ lastGood }: Pick<BackupStatus, 'lastGood'>): string =>
   lastGood === null
     ? 'There is no good backup yet'
     : `The last good backup is ${lastGood.id} from ${lastGood.at.slice(0, 16).replace('T', ' ')} UTC`;

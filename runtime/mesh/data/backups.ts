@@ -30,7 +30,7 @@ import {
 import { Restic } from './restic.ts';
 import { packSparseFiles } from './sparse-files.ts';
 import { SharedBackups } from './shared-backups.ts';
-import { askMachine } from './transfer.ts';
+import { callServer } from './transfer.ts';
 
 /**
  * A failed scheduled backup is retried after this delay, unless the next scheduled time comes
@@ -93,7 +93,7 @@ export class Backups {
   constructor(mesh: MeshParts, data: AppData) {
     this.#mesh = mesh;
     this.#data = data;
-    this.shared = mesh.machines && new SharedBackups(mesh, mesh.machines);
+    this.shared = mesh.servers && new SharedBackups(mesh, mesh.servers);
   }
 
   /**
@@ -101,9 +101,9 @@ export class Backups {
    * if the backup fails.
    */
   async runIfDue(): Promise<void> {
-    const { clock, paths, machines } = this.#mesh;
-    const others = machines?.agreement.isLeading === true ? (this.shared?.elsewhere() ?? []) : [];
-    for (const other of [undefined, ...others.filter(({ isAway }) => isAway)]) {
+    const { clock, paths, servers } = this.#mesh;
+    const others = servers?.controlPlane.isLeading === true ? (this.shared?.elsewhere() ?? []) : [];
+    for (const other of [undefined, ...others.filter(({ isUnreachable }) => isUnreachable)]) {
       const settings = other?.settings ?? readBackupSettings(paths.home);
       const dueMs = (settings && nextBackupMs(settings)) ?? Infinity;
       const [nowMs, tried] = [clock.now(), this.#tried.get(other?.owner)];
@@ -137,26 +137,31 @@ export class Backups {
     const [other] = this.shared?.elsewhere() ?? [];
     if (other !== undefined) return { ...statusOf(other.settings), machine: other.machine };
     // An older release does not share its settings.
-    const asked = (this.#mesh.machines?.others() ?? []).map(async (machine) => {
-      const status = await askMachine<BackupStatus | undefined>(
+    const requests = (this.#mesh.servers?.others() ?? []).map(async (server) => {
+      const status = await callServer<BackupStatus | undefined>(
         this.#mesh,
-        machine,
+        server,
         '/backup-status',
         { timeoutMs: STATUS_TIMEOUT_MS },
       );
-      return status && { ...status, machine };
+      return status && { ...status, machine: server };
     });
-    const answers = await Promise.allSettled(asked);
-    return answers.map((one) => (one.status === 'fulfilled' ? one.value : undefined)).find(Boolean);
+    const results = await Promise.allSettled(requests);
+    return results.map((one) => (one.status === 'fulfilled' ? one.value : undefined)).find(Boolean);
   }
 
   async run(request: BackupRequest): Promise<BackupResult> {
-    const machine = request.target === undefined ? (await this.status())?.machine : null;
-    if (!machine) return this.runHere(request);
-    const away = this.shared?.elsewhere().find((one) => one.machine === machine && one.isAway);
-    if (away !== undefined) return this.runHere(request, away);
+    const server = request.target === undefined ? (await this.status())?.machine : null;
+    if (!server) return this.runHere(request);
+    const unreachable = this.shared
+      ?.elsewhere()
+      .find((one) => one.machine === server && one.isUnreachable);
+    if (unreachable !== undefined) return this.runHere(request, unreachable);
     const call = { body: request, signal: this.#closing.signal };
-    return { ...(await askMachine<BackupResult>(this.#mesh, machine, '/backup', call)), machine };
+    return {
+      ...(await callServer<BackupResult>(this.#mesh, server, '/backup', call)),
+      machine: server,
+    };
   }
 
   /** `other` holds the settings of a server for which this one stands in. */
@@ -178,14 +183,14 @@ export class Backups {
     if (isChange || other) await shared?.confirm();
     const before = other?.settings ?? readBackupSettings(paths.home);
     const { settings, restic, isNew } = await this.#settingsFor(request, before);
-    const keep = (made: BackupSettings): Promise<void> => {
+    const persist = (made: BackupSettings): Promise<void> => {
       if (shared === undefined) return writeBackupSettings(paths.home, made);
       return other ? shared.saveFor(other.owner, made, isChange) : shared.save(made, isChange);
     };
     let { lastGood } = settings;
     const now = (): string => new Date(clock.now()).toISOString();
     // An untested target or passphrase must not replace one that has worked.
-    let isKept = !isNew && request.variables === undefined;
+    let shouldPersist = !isNew && request.variables === undefined;
     try {
       // Create a repository only for a new target. If a known target has none, its disk is probably
       // not mounted.
@@ -195,7 +200,7 @@ export class Backups {
           `${restic.target} contains backups of another mesh.`,
           'Choose another directory or bucket, or restore that mesh with `mesh restore`.',
         );
-      isKept ||= before === undefined;
+      shouldPersist ||= before === undefined;
       const newest = earlier.find(({ isPartial }) => !isPartial);
       if (newest) lastGood ??= { id: newest.id, at: newest.at };
       await shared
@@ -204,7 +209,7 @@ export class Backups {
       await restic.removeLocksOf(shared?.removedHosts() ?? []);
       const saved = await this.#save(restic, settings);
       const good = { ...settings, lastGood: { id: saved.id, at: now() }, failure: null };
-      await keep(good);
+      await persist(good);
       if (earlier.length > 0)
         await restic
           .removeOld()
@@ -212,7 +217,8 @@ export class Backups {
       return { ...statusOf(good), ...saved };
     } catch (error) {
       const failure = { at: now(), message: (error as Error).message };
-      if (isKept && !this.#closing.signal.aborted) await keep({ ...settings, lastGood, failure });
+      if (shouldPersist && !this.#closing.signal.aborted)
+        await persist({ ...settings, lastGood, failure });
       throw error;
     }
   }

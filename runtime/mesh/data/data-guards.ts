@@ -19,9 +19,9 @@ import { dataNameIn } from '../../workload/data/names.ts';
 import { checkData } from '../../workload/data/records.ts';
 import { APP_FOLDER } from '../../workload/spore/unpacked.fs.ts';
 import type { MeshParts } from '../compose.ts';
-import { ANSWER_MS } from '../servers/broadcast.ts';
+import { RESPONSE_MS } from '../servers/broadcast.ts';
 import { refuseLostVolumes } from './image-volumes.ts';
-import { askMachine } from './transfer.ts';
+import { callServer } from './transfer.ts';
 
 /**
  * The scan runs on every deployment, so it covers only the likely places for a database: near the
@@ -55,7 +55,7 @@ export async function refuseWithoutData(
   manifest: SporeManifest,
 ): Promise<void> {
   const { data, dataName = app } = manifest;
-  const { fabric, paths, machine } = mesh;
+  const { fabric, paths, server } = mesh;
   const named = dataName === app ? app : await dataNameIn(fabric, dataName);
   if (named !== dataName)
     throw dataError(
@@ -74,17 +74,13 @@ export async function refuseWithoutData(
     throw fabricError('MESH_ERR_FABRIC_INVALID', `This version of ${app} would have no password.`, {
       hint: `Update it with this release of mesh: mesh run ${app} docker://IMAGE`,
     });
-  const isKeeping = !plan || (before && manifestFor(app, before, plan.ties).data) === true;
-  const had = isKeeping ? homes.find((one) => one.app === dataNameOf(plan ?? { app })) : undefined;
+  const hadVolume = !plan || (before && manifestFor(app, before, plan.ties).data) === true;
+  const had = hadVolume ? homes.find((one) => one.app === dataNameOf(plan ?? { app })) : undefined;
   const home = homes.find((one) => one.app === dataName);
   if (home?.machine === REMOVED_MACHINE) throw missingData(dataName, 'its server was removed');
-  if (data === true && home?.machine === machine) checkData(paths, dataName);
+  if (data === true && home?.machine === server) checkData(paths, dataName);
   if (data !== false && home !== undefined && (data || manifest.image))
-    refuseLostVolumes(
-      app,
-      manifest,
-      home.machine === machine ? join(paths.data, dataName) : before,
-    );
+    refuseLostVolumes(app, manifest, home.machine === server ? join(paths.data, dataName) : before);
   if (had === undefined || data === false || (data === true && had === home)) return;
   if (manifest.image)
     throw dataError(
@@ -122,25 +118,27 @@ export async function rescueDatabases(
   mesh: MeshParts,
   app: string,
 ): Promise<{ warnings?: readonly string[] }> {
-  const { fabric, machines, machine: here, ports } = mesh;
-  const nodes = new Set((await fabric.assignments(app)).map(({ node }) => node));
+  const { fabric, servers, server: here, ports } = mesh;
+  const agents = new Set((await fabric.assignments(app)).map(({ node: agent }) => agent));
   const used = new Set(
-    (await fabric.nodes()).filter(({ node }) => nodes.has(node)).map(({ machine }) => machine),
+    (await fabric.nodes())
+      .filter(({ node: agent }) => agents.has(agent))
+      .map(({ machine: server }) => server),
   );
-  const asked = [...used].map(async (machine) => {
+  const requests = [...used].map(async (server) => {
     try {
-      if (machine === here || machines === undefined) return await rescueHere(mesh, app);
-      const said = await askMachine<string[]>(mesh, machine, '/data-rescue', {
+      if (server === here || servers === undefined) return await rescueHere(mesh, app);
+      const remote = await callServer<string[]>(mesh, server, '/data-rescue', {
         body: app,
-        timeoutMs: ANSWER_MS,
+        timeoutMs: RESPONSE_MS,
       });
-      return said.map((one) => `On ${machine}: ${one}`);
+      return remote.map((one) => `On ${server}: ${one}`);
     } catch (error) {
       ports.warn(`checking ${app} for databases outside its volume`, error);
       return [];
     }
   });
-  const warnings = (await Promise.all(asked)).flat();
+  const warnings = (await Promise.all(requests)).flat();
   return warnings.length > 0 ? { warnings } : {};
 }
 

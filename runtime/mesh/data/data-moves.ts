@@ -18,37 +18,37 @@ import type { InstanceView } from '../../workload/mesh-status.ts';
 import { removeAppFiles } from '../../workload/remove-app-files.ts';
 import type { MeshParts } from '../compose.ts';
 import { fetchFolder, sendFolder } from './transfer.ts';
-import { machineError } from '../servers/errors.ts';
-import type { MachineRoute } from '../servers/machine-server.ts';
+import { serverError } from '../servers/errors.ts';
+import type { ServerRoute } from '../servers/server-listener.ts';
 import type { Servers } from '../servers/servers.ts';
 
 /** A move that keeps failing for this long is cancelled, and the app resumes on its old server. */
 const FAILING_MS_MAX = 60_000;
 
-type Parts = Pick<MeshParts, 'fabric' | 'jobRuns' | 'machine' | 'machines' | 'paths' | 'ports'>;
+type Parts = Pick<MeshParts, 'fabric' | 'jobRuns' | 'server' | 'servers' | 'paths' | 'ports'>;
 
 export class DataMoves {
   readonly #mesh: Parts;
-  readonly #machines: Servers;
+  readonly #servers: Servers;
   /** For each app whose move is failing: when the failures began, and the last error. */
   readonly #failures = new Map<string, { readonly sinceMs: number; readonly text?: string }>();
 
-  constructor(mesh: Parts, machines: Servers) {
+  constructor(mesh: Parts, servers: Servers) {
     this.#mesh = mesh;
-    this.#machines = machines;
+    this.#servers = servers;
   }
 
   /** Serves requests from the destination server of a move. */
-  readonly route: MachineRoute = ({ method, machine = '', url, response }) => {
+  readonly route: ServerRoute = ({ method, server = '', url, response }) => {
     const app = url.pathname.split('/')[2] ?? '';
-    return method === 'POST' ? this.#forget(machine, app) : this.#send(machine, app, response);
+    return method === 'POST' ? this.#forget(server, app) : this.#send(server, app, response);
   };
 
   /** Fetches the data of each app that is moving to this server. */
   async fetchAll(signal: AbortSignal): Promise<void> {
-    const { fabric, machine, ports } = this.#mesh;
+    const { fabric, server, ports } = this.#mesh;
     for (const home of await fabric.dataHomes())
-      if (home.next === machine)
+      if (home.next === server)
         try {
           await this.#fetch(home, signal);
           this.#failures.delete(home.app);
@@ -65,8 +65,8 @@ export class DataMoves {
   }
 
   async #fetch(home: DataHome, signal: AbortSignal): Promise<void> {
-    const { fabric, machine, paths } = this.#mesh;
-    const { links } = this.#machines;
+    const { fabric, server, paths } = this.#mesh;
+    const { links } = this.#servers;
     const { app, machine: from } = home;
     for (const user of await usersOf(fabric, app))
       if ((await links.json<InstanceView[]>(from, `/instances?app=${user}`)).length > 0) return;
@@ -74,7 +74,7 @@ export class DataMoves {
     const [data, next] = [join(paths.data, app), join(paths.data, `.move-${app}`)];
     await removeAppFiles(next);
     try {
-      await fetchFolder(this.#mesh, { machine: from, path: `/data/${app}` }, next, signal);
+      await fetchFolder(this.#mesh, { server: from, path: `/data/${app}` }, next, signal);
       await adoptData(paths.home, app, next);
       // Flush everything to disk before recording the new location.
       const { execa } = await import('execa');
@@ -86,7 +86,7 @@ export class DataMoves {
     }
     await syncFolder(paths.data);
     await recordData(paths, app);
-    await fabric.putDataHome(home, { app, machine, next: null });
+    await fabric.putDataHome(home, { app, machine: server, next: null });
     await links
       .json(from, `/data/${app}`, { method: 'POST' })
       .catch((error: unknown) =>
@@ -95,29 +95,29 @@ export class DataMoves {
   }
 
   /** Sends an app's volume to the calling server, which must be the destination of its move. */
-  async #send(machine: string, app: string, response: ServerResponse): Promise<undefined> {
+  async #send(server: string, app: string, response: ServerResponse): Promise<undefined> {
     const { fabric, jobRuns, paths } = this.#mesh;
     const home = await this.#homeOf(app);
     const users = await usersOf(fabric, app);
     const running = (await fabric.instances()).filter((one) => users.includes(one.app));
-    if (home?.machine !== this.#mesh.machine || home.next !== machine || running.length > 0)
-      throw machineError(
+    if (home?.machine !== this.#mesh.server || home.next !== server || running.length > 0)
+      throw serverError(
         'MESH_ERR_MACHINE_DATA',
-        `The data of ${app} is not ready to be moved to ${machine}.`,
+        `The data of ${app} is not ready to be moved to ${server}.`,
       );
     // A move stops every process that uses the data, and no run starts until the move is over.
     if ((await Promise.all(users.map((user) => jobRuns.end(user)))).includes(false))
-      throw machineError('MESH_ERR_MACHINE_DATA', `A job still uses the data of ${app}.`);
+      throw serverError('MESH_ERR_MACHINE_DATA', `A job still uses the data of ${app}.`);
     checkData(paths, app);
     await withOwners(paths, app, () => sendFolder(paths, join(paths.data, app), response));
     return undefined;
   }
 
   /** Deletes the local copy of a volume that has moved to the calling server. */
-  async #forget(machine: string, app: string): Promise<object> {
+  async #forget(server: string, app: string): Promise<object> {
     const home = await this.#homeOf(app);
-    if (home?.machine !== machine || home.next !== null)
-      throw machineError('MESH_ERR_MACHINE_DATA', `${machine} does not store the data of ${app}.`);
+    if (home?.machine !== server || home.next !== null)
+      throw serverError('MESH_ERR_MACHINE_DATA', `${server} does not store the data of ${app}.`);
     await removeData(this.#mesh.paths, app, true);
     return {};
   }

@@ -3,17 +3,17 @@
  * servers.
  */
 import type { MeshParts } from '../compose.ts';
-import type { MachineRoute } from '../servers/machine-server.ts';
+import type { ServerRoute } from '../servers/server-listener.ts';
 import { AppData } from './app-data.ts';
 import { Backups } from './backups.ts';
 import type { BackupRequest, DataControl } from './data-control.ts';
 import { rescueHere } from './data-guards.ts';
 import { DataMoves } from './data-moves.ts';
-import { answering } from './transfer.ts';
+import { longRoute } from './transfer.ts';
 
 export interface MeshData {
   readonly control: DataControl;
-  readonly routes: Readonly<Record<string, MachineRoute>>;
+  readonly routes: Readonly<Record<string, ServerRoute>>;
   readonly backups: Backups;
   /** Defined only in a multi-server mesh. */
   readonly moves: DataMoves | undefined;
@@ -25,7 +25,7 @@ export interface MeshData {
 export function meshData(mesh: MeshParts): MeshData {
   const data = new AppData(mesh);
   const backups = new Backups(mesh, data);
-  const moves = mesh.machines && new DataMoves(mesh, mesh.machines);
+  const moves = mesh.servers && new DataMoves(mesh, mesh.servers);
   return {
     backups,
     moves,
@@ -39,9 +39,9 @@ export function meshData(mesh: MeshParts): MeshData {
     },
     routes: {
       ...data.routes(),
-      'data-rescue': answering((app: string) => rescueHere(mesh, app)),
-      backup: answering((request: BackupRequest) => backups.runHere(request)),
-      'backup-status': answering(() => backups.statusHere()),
+      'data-rescue': longRoute((app: string) => rescueHere(mesh, app)),
+      backup: longRoute((request: BackupRequest) => backups.runHere(request)),
+      'backup-status': longRoute(() => backups.statusHere()),
       ...(moves && { data: moves.route }),
     },
     expire: () => data.expire(),

@@ -12,7 +12,7 @@ import { orGone } from '../../workload/process/proc.ts';
 import { TRANSFER_TIMEOUT_MS } from './data-control.ts';
 
 /** Without a timeout, restic retries an unreachable target for many minutes. */
-const ANSWER_TIMEOUT_MS = 90_000;
+const RESPONSE_TIMEOUT_MS = 90_000;
 /** restic never gives up on a stalled connection or mount, so it is stopped after this long without progress. */
 const STALL_MS = 120_000;
 /** Keep-alive messages and the Go runtime's wake-ups stay below this. */
@@ -22,11 +22,16 @@ const WATCH_MS = 500;
  * The variables inherited from this process. The target and the passphrase are never among them.
  */
 const INHERITED = /^(?:PATH|HOME|TMPDIR|SSH_AUTH_SOCK|SSL_CERT_(?:FILE|DIR)|(?:HTTPS?|NO)_PROXY)$/i;
-const GIVEN = /^(?:RESTIC_PASSWORD|(?:AWS|B2|AZURE|GOOGLE|OS|RESTIC_REST)_\w+)$/;
+const ALLOWED_VARIABLES = /^(?:RESTIC_PASSWORD|(?:AWS|B2|AZURE|GOOGLE|OS|RESTIC_REST)_\w+)$/;
 const TAG = 'mycelium-mesh';
 /** Incomplete backups have their own tag, so that they never displace a complete one, and earlier releases ignore them. */
 const PARTIAL_TAG = 'mycelium-mesh-partial';
-const KEPT = ['--keep-last=10', '--keep-daily=7', '--keep-weekly=4', '--keep-monthly=12'];
+const RETENTION_FLAGS = [
+  '--keep-last=10',
+  '--keep-daily=7',
+  '--keep-weekly=4',
+  '--keep-monthly=12',
+];
 const UNREADABLE = /Load\(<(?:data|index).*retrying.*(?:EOF|no such file)/;
 
 const VANISHED = /A backup in .* is damaged|Load\(<(?:data|index).*(?:not exist|no such file)/;
@@ -35,7 +40,7 @@ const VANISHED = /A backup in .* is damaged|Load\(<(?:data|index).*(?:not exist|
  * Reads take no lock, so the removal of old backups can delete a file that restic is about to read.
  * A second attempt sees the files that replace it.
  */
-async function againIfVanished<Result>(read: () => Promise<Result>): Promise<Result> {
+async function retryIfVanished<Result>(read: () => Promise<Result>): Promise<Result> {
   try {
     return await read();
   } catch (error) {
@@ -59,7 +64,8 @@ export interface Backup {
 }
 
 /** Formats a target for display, without any embedded password. */
-export const targetText = (target: string): string => target.replace(/(\/\/[^/:@]*):[^/]*@/, '$1@');
+export const formatTarget = (target: string): string =>
+  target.replace(/(\/\/[^/:@]*):[^/]*@/, '$1@');
 
 /**
  * Resolves to true once a process has read and written almost nothing for `stallMs`, or to false when
@@ -89,11 +95,11 @@ export class Restic {
 
   /** Throws MESH_ERR_BACKUP_REFUSED if a variable is missing or unknown. */
   constructor(target: string, variables: Readonly<Record<string, string>>, signal?: AbortSignal) {
-    this.target = targetText(target);
+    this.target = formatTarget(target);
     const keys = target.startsWith('s3:') ? ['AWS_ACCESS_KEY_ID', 'AWS_SECRET_ACCESS_KEY'] : [];
     const needed = ['RESTIC_PASSWORD', ...keys];
     const missing = needed.filter((name) => !variables[name]);
-    const unknown = Object.keys(variables).find((name) => !GIVEN.test(name));
+    const unknown = Object.keys(variables).find((name) => !ALLOWED_VARIABLES.test(name));
     if (missing.length > 0 || unknown !== undefined)
       throw dataError(
         'MESH_ERR_BACKUP_REFUSED',
@@ -109,11 +115,11 @@ export class Restic {
    * Lists the backups, newest first. With `mayCreate`, initializes the repository if there is none.
    */
   list(mayCreate = false): Promise<readonly Backup[]> {
-    return againIfVanished(() => this.#list(mayCreate));
+    return retryIfVanished(() => this.#list(mayCreate));
   }
 
   async #list(mayCreate: boolean): Promise<readonly Backup[]> {
-    const quick = { timeout: ANSWER_TIMEOUT_MS };
+    const quick = { timeout: RESPONSE_TIMEOUT_MS };
     const args = ['snapshots', '--json', '--no-lock', `--tag=${TAG}`, `--tag=${PARTIAL_TAG}`];
     const { stdout, stderr } = await this.#run('Opening', args, quick).catch(
       async (error: unknown) => {
@@ -192,7 +198,7 @@ export class Restic {
   async removeLocksOf(hosts: readonly string[]): Promise<void> {
     if (hosts.length === 0) return;
     const read = async (...args: string[]): Promise<string> =>
-      (await this.#run('Opening', [...args, '--no-lock'], { timeout: ANSWER_TIMEOUT_MS })).stdout;
+      (await this.#run('Opening', [...args, '--no-lock'], { timeout: RESPONSE_TIMEOUT_MS })).stdout;
     await this.#run('Opening', ['unlock']);
     const locks = (await read('list', 'locks')).match(/^[0-9a-f]{64}$/gm) ?? [];
     for (const id of locks) {
@@ -209,7 +215,9 @@ export class Restic {
       '--quiet',
       '--prune',
       '--group-by=',
-      ...(isPartial ? [`--tag=${PARTIAL_TAG}`, '--keep-last=3'] : [`--tag=${TAG}`, ...KEPT]),
+      ...(isPartial
+        ? [`--tag=${PARTIAL_TAG}`, '--keep-last=3']
+        : [`--tag=${TAG}`, ...RETENTION_FLAGS]),
     ]);
   }
 
@@ -221,7 +229,7 @@ export class Restic {
     onWritten?: OnWritten,
   ): Promise<void> {
     const args = ['restore', id, '--no-lock', '--verify', `--target=${folder}`];
-    await againIfVanished(async () => {
+    await retryIfVanished(async () => {
       await rm(folder, { recursive: true, force: true });
       await mkdir(folder, { mode: 0o700 });
       await this.#run(
@@ -274,16 +282,16 @@ export class Restic {
         .split(/\nIs there a repository|\ngithub\.com/)[0]
         ?.split('\n')
         .filter(Boolean) ?? [];
-    const said = lines
+    const reasons = lines
       .filter((_, at) => at === 0 || at === lines.length - 1)
       .map((line) =>
-        targetText(line)
+        formatTarget(line)
           .replace(/^Fatal: /, '')
           .trim(),
       );
-    if (isStalled) said.unshift(`the target stopped responding for ${this.stallMs / 1_000} s`);
-    if (timedOut) said.unshift('the target did not respond');
-    const why = isCanceled ? 'it was interrupted' : said.join('; ');
+    if (isStalled) reasons.unshift(`the target stopped responding for ${this.stallMs / 1_000} s`);
+    if (timedOut) reasons.unshift('the target did not respond');
+    const why = isCanceled ? 'it was interrupted' : reasons.join('; ');
     const hint = HINTS.find(([pattern]) => pattern.test(stderr))?.[1];
     throw dataError(
       'MESH_ERR_BACKUP_TARGET',

@@ -18,13 +18,13 @@ import { recordEarlierRelease } from '../../workload/earlier-release.fs.ts';
 import { lonelyState } from '../../workload/fabric/own-nodes.ts';
 import type { AppStatus } from '../../workload/mesh-status.ts';
 import { createSecrets } from '../../workload/secrets.fs.ts';
-import { loginsIn, readPeople } from '../access/people.ts';
+import { loginsPath, readUsers } from '../access/users.ts';
 import { connectControl } from '../control/client.ts';
 import type { UpgradeRequest } from '../control/mesh-control.ts';
-import { Logins } from '../team-page/logins.ts';
+import { Logins } from '../dashboard/logins.ts';
 import { FORMATS, SPARSE_FORMAT, finishRestore, meshIdOf, restoredIn } from './backup-format.ts';
 import { readBackupSettings, writeBackupSettings, type TargetAccess } from './backup-settings.ts';
-import { Restic, targetText, type Backup, type OnWritten } from './restic.ts';
+import { Restic, formatTarget, type Backup, type OnWritten } from './restic.ts';
 import { unpackSparseFiles } from './sparse-files.ts';
 
 const POLL_MS = 250;
@@ -178,18 +178,18 @@ async function installBackup(
   const { apps } = lonelyState(saved.fabric, systemClock);
   await recordEarlierRelease(saved, release, systemClock);
   // An unreadable list grants no access, and must not prevent the restore.
-  const users = (await readPeople(saved.home).catch(() => [])).map(({ name }) => name);
+  const users = (await readUsers(saved.home).catch(() => [])).map(({ name }) => name);
   // Sessions may have been revoked after the backup was made. Passkeys are restored like SSH keys.
   await rm(peerPaths(saved.home).pages, { force: true });
   // An unreadable file admits nobody, and the dashboard reports it.
-  const logins = await Logins.open(loginsIn(saved.home)).catch(() => undefined);
+  const logins = await Logins.open(loginsPath(saved.home)).catch(() => undefined);
   await logins?.endAll();
   const sealed = await createSecrets(saved.secrets).seal(JSON.stringify(access));
   // Disable the schedule, or the backups of a trial restore would be mistaken for those of the
   // original mesh.
   await writeBackupSettings(saved.home, {
     ...settings,
-    target: targetText(access.target),
+    target: formatTarget(access.target),
     sealed,
     schedule: null,
     lastGood: { id, at },

@@ -10,79 +10,81 @@ import { rightsOn, toolIn } from '../../workload/data/app-rights.ts';
 import { dataError } from '../../workload/data/errors.ts';
 import { unpackInto } from '../../workload/data/incoming.ts';
 import type { MeshParts } from '../compose.ts';
-import { machineError } from '../servers/errors.ts';
-import type { MachineCall } from '../servers/machine-links.ts';
-import type { MachineRoute } from '../servers/machine-server.ts';
+import { serverError } from '../servers/errors.ts';
+import type { ServerCall } from '../servers/server-links.ts';
+import type { ServerRoute } from '../servers/server-listener.ts';
 
 const CHECKSUM = 'x-sha256';
-const ANSWER_TIMEOUT_MS = 10_000;
+const RESPONSE_TIMEOUT_MS = 10_000;
 /**
  * A server that loses power does not close its connections, so a live one sends a space as a
  * keep-alive.
  */
-const SILENCE_MS_MAX = 60_000;
+const IDLE_TIMEOUT_MS = 60_000;
 const KEEP_ALIVE_MS = 5_000;
 
-type Parts = Pick<MeshParts, 'machines'>;
+type Parts = Pick<MeshParts, 'servers'>;
 
 async function open(
-  { machines }: Parts,
-  machine: string,
+  { servers }: Parts,
+  server: string,
   path: string,
-  call: MachineCall,
+  call: ServerCall,
 ): Promise<IncomingMessage> {
-  const silent = machineError('MESH_ERR_MACHINE_SILENT', `${machine} is unreachable.`);
-  if (machines === undefined) throw silent;
-  const answer = await machines.links.call(machine, path, {
-    timeoutMs: ANSWER_TIMEOUT_MS,
+  const unreachable = serverError('MESH_ERR_MACHINE_SILENT', `${server} is unreachable.`);
+  if (servers === undefined) throw unreachable;
+  const response = await servers.links.call(server, path, {
+    timeoutMs: RESPONSE_TIMEOUT_MS,
     ...call,
   });
-  return answer.setTimeout(SILENCE_MS_MAX, () => answer.destroy(silent));
+  return response.setTimeout(IDLE_TIMEOUT_MS, () => response.destroy(unreachable));
 }
 
 /** Replaces Node's bare "aborted" error for a truncated response with a useful one. */
 const rethrowTruncated =
-  (machine: string) =>
+  (server: string) =>
   (cause: unknown): never => {
     if (codeOf(cause) !== 'ECONNRESET') throw cause;
-    throw machineError(
+    throw serverError(
       'MESH_ERR_MACHINE_SILENT',
-      `The connection to ${machine} was closed before the response was complete.`,
+      `The connection to ${server} was closed before the response was complete.`,
       {
         cause,
-        hint: `Try again. The mesh log on ${machine} may show the cause.`,
+        hint: `Try again. The mesh log on ${server} may show the cause.`,
       },
     );
   };
 
 /**
- * Calls a route created by `answering`. Rejects with the error that the route threw on the other
+ * Calls a route created by `longRoute`. Rejects with the error that the route threw on the other
  * server.
  */
-export async function askMachine<Answer>(
+export async function callServer<Answer>(
   mesh: Parts,
-  machine: string,
+  server: string,
   path: string,
-  call: MachineCall,
+  call: ServerCall,
 ): Promise<Answer> {
-  const response = await open(mesh, machine, path, { method: 'POST', ...call });
-  const { answer, error } = (await json(response).catch(rethrowTruncated(machine))) as {
+  const response = await open(mesh, server, path, { method: 'POST', ...call });
+  const { answer: result, error } = (await json(response).catch(rethrowTruncated(server))) as {
     answer: Answer;
     error?: { message: string };
   };
-  if (error === undefined) return answer;
-  throw CodedError.fromJSON({ ...error, message: `On ${machine}: ${error.message}` });
+  if (error === undefined) return result;
+  throw CodedError.fromJSON({ ...error, message: `On ${server}: ${error.message}` });
 }
 
 /** Creates a route for work of any duration. `signal` aborts when the caller disconnects. */
-export const answering =
-  (work: (body: never, caller: string, signal: AbortSignal) => unknown): MachineRoute =>
-  async ({ body, machine = '', response }) => {
-    const left = new AbortController();
-    response.once('close', () => left.abort()).flushHeaders();
+export const longRoute =
+  (work: (body: never, caller: string, signal: AbortSignal) => unknown): ServerRoute =>
+  async ({ body, server = '', response }) => {
+    const disconnected = new AbortController();
+    response.once('close', () => disconnected.abort()).flushHeaders();
     const timer = setInterval(() => response.write(' '), KEEP_ALIVE_MS);
     try {
-      response.end(JSON.stringify({ answer: await work(body as never, machine, left.signal) }));
+      response.end(
+        JSON.stringify({ answer: await work(body as never, server, disconnected.signal) }),
+      );
     } catch (cause) {
       const error =
         cause instanceof CodedError ? cause : dataError('MESH_ERR_DATA_COPY', String(cause));
@@ -116,7 +118,7 @@ export async function sendFolder(
 /** Downloads the directory that `sendFolder` serves at `path` on another server. */
 export async function fetchFolder(
   mesh: Parts,
-  { machine, path }: { readonly machine: string; readonly path: string },
+  { server, path }: { readonly server: string; readonly path: string },
   folder: string,
   signal: AbortSignal,
 ): Promise<void> {
@@ -124,7 +126,7 @@ export async function fetchFolder(
   // Without --ignore-zeros, tar exits at the end of the archive, which closes the response before
   // the checksum arrives.
   const { file, args, options } = await unpackInto(folder, '--ignore-zeros');
-  const answer = await open(mesh, machine, path, { signal });
+  const response = await open(mesh, server, path, { signal });
   const hash = createHash('sha256');
   const tar = execa(file, args, {
     ...options,
@@ -132,12 +134,12 @@ export async function fetchFolder(
     cancelSignal: signal,
     stdout: 'ignore',
   });
-  const received = pipeline(answer, hashing(hash), tar.stdin, { signal }).catch(
-    rethrowTruncated(machine),
+  const received = pipeline(response, hashing(hash), tar.stdin, { signal }).catch(
+    rethrowTruncated(server),
   );
   await Promise.all([received, tar]);
-  if (hash.digest('hex') !== answer.trailers[CHECKSUM])
-    throw machineError('MESH_ERR_MACHINE_DATA', `The data from ${machine} arrived incomplete.`, {
+  if (hash.digest('hex') !== response.trailers[CHECKSUM])
+    throw serverError('MESH_ERR_MACHINE_DATA', `The data from ${server} arrived incomplete.`, {
       hint: 'Try again.',
     });
 }

@@ -63,7 +63,7 @@ export interface EdgeParts {
   readonly routes: RoutingTable;
   readonly services?: Services;
   readonly identities: MeshIdentities | undefined;
-  readonly machines: Servers | undefined;
+  readonly servers: Servers | undefined;
   readonly manifests: Pick<Repo, 'manifest'>;
   readonly earlier: EarlierRelease;
   readonly paths: HomePaths;
@@ -94,7 +94,7 @@ function shareOf(limits: Partial<EdgeLimits>, processes: number): Partial<EdgeLi
   };
 }
 
-const failureText = ({ message, instance }: EdgeFailure, unreported: number): string =>
+const formatFailure = ({ message, instance }: EdgeFailure, unreported: number): string =>
   `${message} [${instance ?? 'no instance'}]` +
   (unreported === 0 ? '' : ` (and ${unreported} more since the last report)`);
 
@@ -105,7 +105,7 @@ interface OpenedWith {
 }
 
 function openEdge(parts: EdgeParts, { port, accessLog, processOf }: OpenedWith): Edge {
-  const { ports, routes, identities, settings, paths, machines, https } = parts;
+  const { ports, routes, identities, settings, paths, servers, https } = parts;
   const { limits = {}, trustedProxies = LOOPBACK, processes = 1 } = settings;
   const { clock, warn } = ports;
   const ofEach = {
@@ -117,11 +117,11 @@ function openEdge(parts: EdgeParts, { port, accessLog, processOf }: OpenedWith):
   };
   const certificates = https?.certificates;
   const onFailure: EdgeFailureListener = (failure, unreported) =>
-    warn('the edge', failureText(failure, unreported));
+    warn('the edge', formatFailure(failure, unreported));
   const edge = createEdge({
     ...ofEach,
     ...(identities && { tls: identities.tls }),
-    ...(machines && { tunnels: machines.links }),
+    ...(servers && { tunnels: servers.links }),
     ...(settings.listen && { listen: settings.listen }),
     ...(settings.sockets && { sockets: settings.sockets }),
     ...(certificates && { certificates }),
@@ -136,14 +136,14 @@ function openEdge(parts: EdgeParts, { port, accessLog, processOf }: OpenedWith):
     isListening: createListenerCheck({ processOf }),
   });
   if (processes === 1) return edge;
-  const connections = { tls: identities?.tls ?? null, tunnels: machines?.links ?? null };
+  const connections = { tls: identities?.tls ?? null, tunnels: servers?.links ?? null };
   const relay =
-    (identities ?? machines) && openRelay(connections, (instance) => routes.targetOf(instance));
+    (identities ?? servers) && openRelay(connections, (instance) => routes.targetOf(instance));
   return createEdgeGroup({
     edge,
     routes,
     certificates,
-    links: machines?.links,
+    links: servers?.links,
     accessLog,
     onFailure,
     processOf,
@@ -164,15 +164,15 @@ function openEdge(parts: EdgeParts, { port, accessLog, processOf }: OpenedWith):
 
 /** The edge serves for as long as the mesh runs, so requests continue while its actor restarts. */
 export function composeEdge(parts: EdgeParts, port: number, stack: AsyncDisposableStack) {
-  const { ports, routes, machines, https } = parts;
+  const { ports, routes, servers, https } = parts;
   const accessLog = accessLogOf(parts);
   const { fabric } = ports;
-  if (machines) {
+  if (servers) {
     const isPublic = parts.settings.listen !== undefined;
     const secrets = createSecrets(parts.paths.secrets);
-    stack.use(shareCertificates({ machines, https, isPublic, secrets, clock: ports.clock }));
-    machines.route(LEAVING, async ({ machine = '' }) => {
-      renewTunnels(routes, machine);
+    stack.use(shareCertificates({ servers, https, isPublic, secrets, clock: ports.clock }));
+    servers.route(LEAVING, async ({ server = '' }) => {
+      renewTunnels(routes, server);
       return {};
     });
   }
@@ -193,7 +193,7 @@ export function composeEdge(parts: EdgeParts, port: number, stack: AsyncDisposab
         parts.onRoutes?.(app, targets ?? []);
       },
     },
-    machineOf: (node) => machines?.machineOf(node),
+    machineOf: (agent) => servers?.serverOf(agent),
     settingsOf: (plan) => readAppSettings(fabric, parts.manifests, plan, parts.earlier),
     warn: ports.warn,
     openListener: () => {

@@ -7,11 +7,11 @@ import type { OrderPeers, OrdersReport } from '../../edge/tls/acme.ts';
 import type { Certificates, Challenge } from '../../edge/tls/certificates.ts';
 import type { Https } from '../../edge/tls/https.ts';
 import type { Secrets } from '../../workload/secrets.fs.ts';
-import { machineError } from '../servers/errors.ts';
+import { serverError } from '../servers/errors.ts';
 import type { Servers } from '../servers/servers.ts';
 
 export interface SharingParts {
-  readonly machines: Pick<Servers, 'identity' | 'links' | 'route' | 'view'>;
+  readonly servers: Pick<Servers, 'identity' | 'links' | 'route' | 'view'>;
   readonly https: Pick<Https, 'certificates' | 'orders'> | undefined;
   /** Whether the edge listens publicly, so that the CA's validation requests may arrive here. */
   readonly isPublic: boolean;
@@ -20,7 +20,7 @@ export interface SharingParts {
   readonly clock: Clock;
 }
 
-type Question =
+type SharingRequest =
   | { readonly kind: 'report' | 'announce' }
   | { readonly kind: 'kept'; readonly host: string | null }
   | { readonly kind: 'answer'; readonly challenge: Challenge };
@@ -33,7 +33,7 @@ interface Sharing extends SharingParts {
 }
 
 const ROUTE = 'https';
-const ANSWER_MS = 5_000;
+const RESPONSE_MS = 5_000;
 /**
  * How long to wait for a live but slow server. Without its report, both servers might request the
  * same certificate.
@@ -49,7 +49,7 @@ const CHALLENGE_MS = 600_000;
 export function shareCertificates(parts: SharingParts): Disposable {
   const closing = new AbortController();
   const sharing: Sharing = { ...parts, ends: new Map(), signal: closing.signal };
-  parts.machines.route(ROUTE, ({ body }) => replyTo(sharing, body as Question));
+  parts.servers.route(ROUTE, ({ body }) => replyTo(sharing, body as SharingRequest));
   if (parts.https?.orders) parts.https.orders.peers = peersOf(sharing);
   return {
     [Symbol.dispose]() {
@@ -59,23 +59,23 @@ export function shareCertificates(parts: SharingParts): Disposable {
   };
 }
 
-async function replyTo(sharing: Sharing, question: Question) {
+async function replyTo(sharing: Sharing, request: SharingRequest) {
   const { https, isPublic, secrets } = sharing;
-  if (question.kind === 'answer') {
-    if (https) answerFor(sharing, https.certificates, question.challenge);
+  if (request.kind === 'answer') {
+    if (https) serveChallenge(sharing, https.certificates, request.challenge);
     return { isDeaf: isPublic && https === undefined };
   }
-  if (question.kind === 'kept') {
-    const text = https?.orders?.kept(question.host);
+  if (request.kind === 'kept') {
+    const text = https?.orders?.kept(request.host);
     if (text !== undefined) return secrets.seal(text);
-    throw machineError('MESH_ERR_MACHINE_REFUSED', 'This server does not have that key.');
+    throw serverError('MESH_ERR_MACHINE_REFUSED', 'This server does not have that key.');
   }
-  if (question.kind === 'report') return https?.orders?.report() ?? null;
+  if (request.kind === 'report') return https?.orders?.report() ?? null;
   https?.orders?.announced();
   return null;
 }
 
-function answerFor(sharing: Sharing, certificates: Certificates, challenge: Challenge): void {
+function serveChallenge(sharing: Sharing, certificates: Certificates, challenge: Challenge): void {
   const { clock, ends, signal } = sharing;
   const isHttp = 'token' in challenge;
   const key = isHttp ? challenge.token : challenge.host;
@@ -86,57 +86,57 @@ function answerFor(sharing: Sharing, certificates: Certificates, challenge: Chal
   const end = isHttp ? { token: key, answer: null } : { host: key, proof: null };
   ends.set(
     key,
-    clock.setTimeout(() => answerFor(sharing, certificates, end), CHALLENGE_MS),
+    clock.setTimeout(() => serveChallenge(sharing, certificates, end), CHALLENGE_MS),
   );
 }
 
-function peersOf({ machines, https, secrets, clock, signal }: Sharing): OrderPeers {
-  const ask = <Answer>(machine: string, body: Question): Promise<Answer> =>
-    machines.links.json(machine, `/${ROUTE}`, {
+function peersOf({ servers, https, secrets, clock, signal }: Sharing): OrderPeers {
+  const call = <Answer>(server: string, body: SharingRequest): Promise<Answer> =>
+    servers.links.json(server, `/${ROUTE}`, {
       method: 'POST',
       body,
-      timeoutMs: ANSWER_MS,
-      signal: AbortSignal.timeout(ANSWER_MS),
+      timeoutMs: RESPONSE_MS,
+      signal: AbortSignal.timeout(RESPONSE_MS),
     });
   /**
    * Queries all other servers, even those that etcd reports as down, because etcd itself may be
    * unavailable. Servers that fail are omitted.
    */
-  const askAll = async <Answer>(question: Question): Promise<[string, Answer][]> => {
-    const others = machines.view().filter(({ isHere }) => !isHere);
-    const answers = await Promise.allSettled(
-      others.map(async ({ name }): Promise<[string, Answer]> => [name, await ask(name, question)]),
+  const callAll = async <Answer>(request: SharingRequest): Promise<[string, Answer][]> => {
+    const others = servers.view().filter(({ isHere }) => !isHere);
+    const results = await Promise.allSettled(
+      others.map(async ({ name }): Promise<[string, Answer]> => [name, await call(name, request)]),
     );
-    return answers.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []));
+    return results.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []));
   };
   /** Whether every live server has reported on each host that is due for a certificate here. */
   const isComplete = (reports: ReadonlyMap<string, OrdersReport | null>): boolean => {
     const due = Object.entries(https?.orders?.report().hosts ?? {}).filter(([, one]) => one.isDue);
     const knows = (name: string, host: string): boolean =>
       reports.get(name) === null || reports.get(name)?.hosts[host] !== undefined;
-    return machines
+    return servers
       .view()
       .filter(({ isHere, state }) => !isHere && state === 'alive')
       .every(({ name }) => due.every(([host]) => knows(name, host)));
   };
   return {
     get name() {
-      return machines.identity.settings.name;
+      return servers.identity.settings.name;
     },
     async reports() {
       const untilMs = clock.monotonicNow() + REPORTS_TIMEOUT_MS;
       for (;;) {
-        const all = await askAll<OrdersReport | null>({ kind: 'report' });
+        const all = await callAll<OrdersReport | null>({ kind: 'report' });
         if (isComplete(new Map(all)) || signal.aborted || clock.monotonicNow() > untilMs)
-          return new Map(all.flatMap(([machine, report]) => (report ? [[machine, report]] : [])));
+          return new Map(all.flatMap(([server, report]) => (report ? [[server, report]] : [])));
         await pause(clock, RETRY_MS, signal);
       }
     },
-    fetch: async (machine, host) => secrets.open(await ask(machine, { kind: 'kept', host })),
+    fetch: async (server, host) => secrets.open(await call(server, { kind: 'kept', host })),
     async answer(challenge) {
-      const all = await askAll<{ readonly isDeaf: boolean }>({ kind: 'answer', challenge });
-      return all.filter(([, { isDeaf }]) => isDeaf).map(([machine]) => machine);
+      const all = await callAll<{ readonly isDeaf: boolean }>({ kind: 'answer', challenge });
+      return all.filter(([, { isDeaf }]) => isDeaf).map(([server]) => server);
     },
-    announce: () => void askAll({ kind: 'announce' }),
+    announce: () => void callAll({ kind: 'announce' }),
   };
 }

@@ -19,7 +19,7 @@ import type { Certificates } from '../../edge/tls/certificates.ts';
 import { callsOver, type Remote } from '../../system/process-calls.ts';
 import { ownListenersAt } from '../../workload/process/tcp-listeners.ts';
 import type { EdgeProcess, EdgeProcessOptions, EdgeRuntime } from './edge-process.ts';
-import type { MachineLinks } from '../servers/machine-links.ts';
+import type { ServerLinks } from '../servers/server-links.ts';
 
 export interface EdgeGroupOptions {
   /** The edge in this process, which is the first of the group. */
@@ -31,7 +31,7 @@ export interface EdgeGroupOptions {
   readonly routes: RoutingTable;
   readonly certificates: Certificates | undefined;
   /** The links to other servers, if there are any. */
-  readonly links: Pick<MachineLinks, 'silent' | 'onSilence'> | undefined;
+  readonly links: Pick<ServerLinks, 'unreachable' | 'onReachability'> | undefined;
   readonly accessLog: AccessLog | undefined;
   readonly onFailure: EdgeFailureListener;
   readonly processOf: EdgeRuntime['processOf'];
@@ -55,7 +55,7 @@ const SOCKETS_FD = 4;
  * A process that is unresponsive for this long is killed, because it may be routing to instances
  * that no longer exist.
  */
-const ANSWER_MS = 10_000;
+const RESPONSE_MS = 10_000;
 /** The start timeout, allowing for a busy server. */
 const START_MS = 60_000;
 const BACKOFF: Backoff = {
@@ -67,13 +67,13 @@ const BACKOFF: Backoff = {
 };
 const COUNT_MS = 1_000;
 
-const NOTHING: EdgeCounters = { apps: {}, connections: 0, accepted: 0, refusals: {} };
+const NO_COUNTERS: EdgeCounters = { apps: {}, connections: 0, accepted: 0, refusals: {} };
 
 class EdgeGroup implements Edge {
   readonly #options: EdgeGroupOptions;
   readonly #members = new Set<Member>();
   /** The accumulated counters of processes that have exited. */
-  #past = NOTHING;
+  #exitedCounters = NO_COUNTERS;
   #timer: TimerId = undefined;
   #isStarted = false;
   readonly #closing = new AbortController();
@@ -87,13 +87,17 @@ class EdgeGroup implements Edge {
       setDrained: (isDrained) => this.#notify((calls) => calls.setDrained(isDrained)),
       spent: (...client) => this.#notify((calls) => calls.spent(...client)),
       drain: async (instance, deadlineMs) => {
-        const drained = await this.#ask((calls) => calls.drain(instance, deadlineMs), deadlineMs);
+        const drained = await this.#callAll(
+          (calls) => calls.drain(instance, deadlineMs),
+          deadlineMs,
+        );
         return { cancelled: cancelledOf(drained) };
       },
     };
     if (certificates)
       certificates.onChange = (change) => this.#notify((calls) => calls.certificateChanged(change));
-    if (links) links.onSilence = (...change) => this.#notify((calls) => calls.setSilent(...change));
+    if (links)
+      links.onReachability = (...change) => this.#notify((calls) => calls.setSilent(...change));
   }
 
   async listen(): ReturnType<Edge['listen']> {
@@ -119,7 +123,7 @@ class EdgeGroup implements Edge {
     this.#options.clock.clearTimeout(this.#timer);
     const [own, others] = await Promise.all([
       this.#options.edge.close(deadlineMs, idleMs),
-      this.#ask((calls) => calls.close(deadlineMs, idleMs), deadlineMs),
+      this.#callAll((calls) => calls.close(deadlineMs, idleMs), deadlineMs),
     ]);
     for (const { child } of this.#members) if (child.connected) child.disconnect();
     return { cancelled: own.cancelled + cancelledOf(others) };
@@ -128,7 +132,7 @@ class EdgeGroup implements Edge {
   async leave(idleMs: number): Promise<void> {
     await Promise.all([
       this.#options.edge.leave(idleMs),
-      this.#ask((calls) => calls.leave(idleMs), idleMs),
+      this.#callAll((calls) => calls.leave(idleMs), idleMs),
     ]);
   }
 
@@ -139,8 +143,12 @@ class EdgeGroup implements Edge {
 
   /** The counters of the other processes are up to a second old. */
   counters(): EdgeCounters {
-    const others = [...this.#members].map(({ counters }) => counters ?? NOTHING);
-    return sumCounters(this.#apps(), [this.#options.edge.counters(), this.#past, ...others]);
+    const others = [...this.#members].map(({ counters }) => counters ?? NO_COUNTERS);
+    return sumCounters(this.#apps(), [
+      this.#options.edge.counters(),
+      this.#exitedCounters,
+      ...others,
+    ]);
   }
 
   readonly #apps = (): string[] => [...this.#options.routes.routes()].map(({ app }) => app);
@@ -183,8 +191,8 @@ class EdgeGroup implements Edge {
     for (const change of certificates?.all() ?? [])
       this.#notifyOne(member, (own) => own.certificateChanged(change));
     if (routes.isDrained) this.#notifyOne(member, (own) => own.setDrained(true));
-    for (const machine of links?.silent() ?? [])
-      this.#notifyOne(member, (own) => own.setSilent(machine, true));
+    for (const server of links?.unreachable() ?? [])
+      this.#notifyOne(member, (own) => own.setSilent(server, true));
     for (const { app, targets, settings: ofApp } of routes.routes()) {
       const published = targets.filter(({ isDraining }) => !isDraining);
       this.#notifyOne(member, (own) =>
@@ -198,7 +206,7 @@ class EdgeGroup implements Edge {
         if (!isAvailable)
           this.#notifyOne(member, (own) => own.setAvailable(target.instance, false));
     }
-    void this.#askOne(member, (own) => own.listen()).then(() => (member.isListening = true));
+    void this.#callOne(member, (own) => own.listen()).then(() => (member.isListening = true));
     await exited;
   }
 
@@ -221,11 +229,11 @@ class EdgeGroup implements Edge {
     this.#members.delete(member);
     const apps = Object.entries(member.counters?.apps ?? {});
     const last = {
-      ...(member.counters ?? NOTHING),
+      ...(member.counters ?? NO_COUNTERS),
       connections: 0,
       apps: Object.fromEntries(apps.map(([app, counted]) => [app, { ...counted, inFlight: 0 }])),
     };
-    this.#past = sumCounters(this.#apps(), [this.#past, last]);
+    this.#exitedCounters = sumCounters(this.#apps(), [this.#exitedCounters, last]);
   }
 
   #notify(call: (calls: Remote<EdgeProcess>) => Promise<unknown>): void {
@@ -233,24 +241,24 @@ class EdgeGroup implements Edge {
   }
 
   #notifyOne(member: Member, call: (calls: Remote<EdgeProcess>) => Promise<unknown>): void {
-    void this.#askOne(member, call);
+    void this.#callOne(member, call);
   }
 
-  #ask<Answer>(
+  #callAll<Answer>(
     call: (calls: Remote<EdgeProcess>) => Promise<Answer>,
     extraMs: number,
   ): Promise<readonly (Answer | undefined)[]> {
-    return Promise.all([...this.#members].map((one) => this.#askOne(one, call, extraMs)));
+    return Promise.all([...this.#members].map((one) => this.#callOne(one, call, extraMs)));
   }
 
   /** Resolves to undefined if the process exits, or is killed, before it responds. */
-  async #askOne<Answer>(
+  async #callOne<Answer>(
     { child, calls, isListening }: Member,
     call: (calls: Remote<EdgeProcess>) => Promise<Answer>,
     extraMs = 0,
   ): Promise<Answer | undefined> {
     const { clock, warn } = this.#options;
-    const deadlineMs = extraMs + (isListening ? ANSWER_MS : START_MS);
+    const deadlineMs = extraMs + (isListening ? RESPONSE_MS : START_MS);
     const timer = clock.setTimeout(() => void child.kill('SIGKILL'), deadlineMs);
     try {
       return await call(calls);
@@ -264,11 +272,11 @@ class EdgeGroup implements Edge {
 
   #count(): void {
     this.#timer = this.#options.clock.setTimeout(() => {
-      const asked = [...this.#members].map(async (member) => {
+      const requests = [...this.#members].map(async (member) => {
         member.counters =
-          (await this.#askOne(member, (calls) => calls.counters())) ?? member.counters;
+          (await this.#callOne(member, (calls) => calls.counters())) ?? member.counters;
       });
-      void Promise.all(asked).then(() => this.#closing.signal.aborted || this.#count());
+      void Promise.all(requests).then(() => this.#closing.signal.aborted || this.#count());
     }, COUNT_MS);
   }
 }

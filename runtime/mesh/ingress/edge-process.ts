@@ -34,7 +34,7 @@ export interface EdgeProcess extends RouteFollower, Pick<Edge, 'close' | 'leave'
   /** Resolves when the process accepts connections. */
   listen(): Promise<unknown>;
   /** Marks a server as unreachable, so that its instances are tried last. */
-  setSilent(machine: string, isSilent: boolean): void;
+  setSilent(server: string, isUnreachable: boolean): void;
   setDrained(isDrained: boolean): void;
   closeWebSockets(): void;
   counters(): EdgeCounters;
@@ -55,7 +55,7 @@ const LOG_MS = 100;
 let edge: Edge;
 let routes: RoutingTable;
 let certificates: Certificates | undefined;
-const silent = new Set<string>();
+const unreachable = new Set<string>();
 
 const logged = new Map<string | null, string[]>();
 let logTimer: TimerId;
@@ -78,7 +78,7 @@ function flushLog(): void {
 
 const own: EdgeProcess = {
   open({ allowedHosts, trustedProxies, ticketKeys, hasAccessLog, relay, ...options }) {
-    routes = new RoutingTable({ allowedHosts, isSilent: (machine) => silent.has(machine) });
+    routes = new RoutingTable({ allowedHosts, isSilent: (server) => unreachable.has(server) });
     routes.follower = {
       publish() {},
       setAvailable() {},
@@ -105,7 +105,8 @@ const own: EdgeProcess = {
   drain: (instance, deadlineMs) => routes.drain(instance, { deadlineMs, clock: systemClock }),
   spent: (app, client) => void routes.routeOf(app)?.rates.spend(client, systemClock.monotonicNow()),
   certificateChanged: (change) => certificates?.apply(change),
-  setSilent: (machine, isSilent) => void (isSilent ? silent.add(machine) : silent.delete(machine)),
+  setSilent: (server, isUnreachable) =>
+    void (isUnreachable ? unreachable.add(server) : unreachable.delete(server)),
   setDrained: (isDrained) => routes.setDrained(isDrained),
   counters: () => edge.counters(),
   closeWebSockets: () => edge.closeWebSockets(),

@@ -25,18 +25,18 @@ export interface Relay {
   readonly token: string;
 }
 
-interface Asked {
+interface RelayRequest {
   readonly token: string;
   readonly instance: string;
 }
 
-const ASKED_BYTES_MAX = 16 * 1024;
-const ASKED_TIMEOUT_MS = 10_000;
+const REQUEST_BYTES_MAX = 16 * 1024;
+const REQUEST_TIMEOUT_MS = 10_000;
 const READ_BYTES = 64 * 1024;
 const TOKEN_BYTES = 32;
 /** The first byte of the reply reports whether the upstream connection was authenticated. */
 const OPENED = '+';
-const UNPROVED = '-';
+const UNAUTHENTICATED = '-';
 
 type Connections = Parameters<typeof secureSocketTo>[0];
 
@@ -47,21 +47,22 @@ export async function openRelay(
 ): Promise<Relay> {
   const token = randomBytes(TOKEN_BYTES).toString('hex');
   const server = createServer({ noDelay: true }, (socket) => {
-    let said = '';
+    let input = '';
     const read = (chunk: Buffer): void => {
-      said += chunk.toString();
-      if (said.length > ASKED_BYTES_MAX) socket.destroy();
-      if (!said.endsWith('\n')) return;
+      input += chunk.toString();
+      if (input.length > REQUEST_BYTES_MAX) socket.destroy();
+      if (!input.endsWith('\n')) return;
       socket.off('data', read);
-      const asked = jsonIn(said) as Asked | null | undefined;
-      const target = asked && isSameSecret(asked.token, token) ? targetOf(asked.instance) : null;
+      const request = jsonIn(input) as RelayRequest | null | undefined;
+      const target =
+        request && isSameSecret(request.token, token) ? targetOf(request.instance) : null;
       socket.setTimeout(0);
       if (target) join(socket, target, connections);
       else socket.destroy();
     };
     // `close` always follows.
     socket.on('data', read).on('error', () => {});
-    socket.setTimeout(ASKED_TIMEOUT_MS, () => socket.destroy());
+    socket.setTimeout(REQUEST_TIMEOUT_MS, () => socket.destroy());
   }).listen(0, '127.0.0.1');
   await once(server, 'listening');
   server.unref();
@@ -79,7 +80,7 @@ function join(socket: Socket, target: Target, connections: Connections): void {
       socket.pipe(upstream);
     })
     .on('error', (error) => {
-      if (isIdentityFault(upstream, error)) socket.end(UNPROVED);
+      if (isIdentityFault(upstream, error)) socket.end(UNAUTHENTICATED);
     })
     .on('end', () => socket.end())
     .on('close', () => socket.end());

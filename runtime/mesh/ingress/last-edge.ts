@@ -21,14 +21,14 @@ export const LEAVING = 'leaving';
 /**
  * Stops sending new requests over the existing tunnels to a server. Requests in flight continue.
  */
-export function renewTunnels(routes: RoutingTable, machine: string): void {
+export function renewTunnels(routes: RoutingTable, server: string): void {
   for (const route of routes.routes()) {
     const targets = route.targets.map(({ target }) => target);
-    if (!targets.some((one) => one.machine === machine)) continue;
+    if (!targets.some((one) => one.machine === server)) continue;
     // Changing the port makes every edge process treat the target as new. A tunnel does not use the
     // port.
     const moved = targets.map((one) =>
-      one.machine === machine ? { ...one, port: one.port + 1 } : one,
+      one.machine === server ? { ...one, port: one.port + 1 } : one,
     );
     routes.publish(route.app, moved);
     routes.publish(route.app, targets);
@@ -88,18 +88,18 @@ export class LastEdge {
 
   async #publish(fabric: Fabric, endpoints: readonly Endpoint[]): Promise<void> {
     const { routes } = this.#parts;
-    const [records, nodes] = await Promise.all([fabric.instances(), fabric.nodes()]);
+    const [records, agents] = await Promise.all([fabric.instances(), fabric.nodes()]);
     this.#records = records;
     // Each server has records only for its own instances.
-    const machineOf = ({ node, instance }: Endpoint): string | undefined =>
+    const serverOf = ({ node: agent, instance }: Endpoint): string | undefined =>
       records.some((one) => one.instance === instance)
         ? undefined
-        : (nodes.find((one) => one.node === node)?.machine ?? node);
+        : (agents.find((one) => one.node === agent)?.machine ?? agent);
     for (const [app, own] of Map.groupBy(endpoints, ({ app }) => app))
       if (routes.routeOf(app) !== undefined)
         routes.publish(
           app,
-          own.flatMap((one) => targetsOf(one, machineOf(one))),
+          own.flatMap((one) => targetsOf(one, serverOf(one))),
         );
   }
 }

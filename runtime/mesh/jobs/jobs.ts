@@ -21,7 +21,7 @@ import type { MeshParts } from '../compose.ts';
 import type { ExecStep, JobView } from '../control/mesh-control.ts';
 import { RUNS_KEPT, newestFirst } from './job-history.ts';
 import type { RunRequest } from './job-runs.ts';
-import { MachineJobs, dataElsewhere } from './machine-jobs.ts';
+import { ServerJobs, dataElsewhere } from './server-jobs.ts';
 
 /** No app name starts with `@`. */
 const WATCHER_ID = '@watcher';
@@ -52,13 +52,13 @@ export const manifestOfPlan = async ({ repo }: MeshParts, plan: Plan): Promise<S
 export class Jobs {
   readonly #mesh: MeshParts;
   /** Undefined on a single server. */
-  readonly #others: MachineJobs | undefined;
+  readonly #others: ServerJobs | undefined;
 
   constructor(mesh: MeshParts) {
     this.#mesh = mesh;
     this.#others =
-      mesh.machines &&
-      new MachineJobs(mesh, mesh.machines, (app, signal) => this.#runHere(app, signal));
+      mesh.servers &&
+      new ServerJobs(mesh, mesh.servers, (app, signal) => this.#runHere(app, signal));
   }
 
   /** The subtree `mesh/background/jobs`. */
@@ -83,13 +83,13 @@ export class Jobs {
    * is not a job.
    */
   async view(app: string): Promise<JobView> {
-    const { clock, jobRuns, machine } = this.#mesh;
+    const { clock, jobRuns, server } = this.#mesh;
     const { schedule } = await this.#requireJob(app);
     const nextMs = nextRunMs(schedule, Math.max(jobRuns.lastDueMs(app), clock.now()));
     const next = nextMs === null ? null : new Date(nextMs).toISOString();
     const view = { app, ...schedule, next, runs: jobRuns.history(app) };
     if (this.#others === undefined) return view;
-    const own = view.runs.map((run) => ({ ...run, machine }));
+    const own = view.runs.map((run) => ({ ...run, machine: server }));
     const runs = newestFirst(await this.#others.withRunsElsewhere(app, own));
     return { ...view, runs: runs.slice(0, RUNS_KEPT) };
   }
@@ -100,9 +100,9 @@ export class Jobs {
    */
   async *run(app: string, signal?: AbortSignal): AsyncGenerator<ExecStep> {
     await this.#requireJob(app);
-    const machine = this.#others && (await dataElsewhere(this.#mesh, app));
-    if (this.#others === undefined || machine === undefined) yield* this.#runHere(app, signal);
-    else yield* this.#others.runOn(machine, app, signal);
+    const server = this.#others && (await dataElsewhere(this.#mesh, app));
+    if (this.#others === undefined || server === undefined) yield* this.#runHere(app, signal);
+    else yield* this.#others.runOn(server, app, signal);
   }
 
   async #syncChildren(plans: readonly Plan[], signal: AbortSignal): Promise<void> {
@@ -127,7 +127,7 @@ export class Jobs {
   }
 
   #childSpec({ app, publishedAtMs }: Plan): ChildSpec {
-    const { clock, fabric, jobRuns, machines } = this.#mesh;
+    const { clock, fabric, jobRuns, servers } = this.#mesh;
     // Only an optimization: the history and the claims are what prevent a duplicate run.
     let handledMs = publishedAtMs;
     return periodic(clock, {
@@ -145,7 +145,7 @@ export class Jobs {
         void this.#others?.share(app);
         const job = await this.#jobOf(app);
         if (job === undefined) return undefined;
-        const claimedMs = machines?.claims.last(app)?.dueMs ?? 0;
+        const claimedMs = servers?.claims.last(app)?.dueMs ?? 0;
         if (claimedMs <= clock.now()) handledMs = Math.max(handledMs, claimedMs);
         const sinceMs = Math.max(handledMs, jobRuns.lastDueMs(app));
         const { count, dueMs } = timesOf(job.schedule, sinceMs, clock.now());
@@ -193,7 +193,7 @@ export class Jobs {
   }
 
   async *#runHere(app: string, signal?: AbortSignal): AsyncGenerator<ExecStep> {
-    const { fabric, jobRuns, machine, tree, earlier } = this.#mesh;
+    const { fabric, jobRuns, server, tree, earlier } = this.#mesh;
     const job = await this.#requireJob(app);
     const request = this.#requestOf(job, null);
     const run = await jobRuns.start({ ...request, signal }, async (isOverlapping) => {
@@ -203,7 +203,7 @@ export class Jobs {
           details: { app },
         });
       const home = this.#others && (await dataHomeOf(fabric, app));
-      if (home === undefined || (home.machine === machine && home.next === null)) return true;
+      if (home === undefined || (home.machine === server && home.next === null)) return true;
       throw dataError('MESH_ERR_DATA_COPY', `The data of ${app} is being moved.`, {
         hint: 'Run the job again after the move.',
       });
@@ -235,13 +235,13 @@ export class Jobs {
   #requestOf({ plan, manifest }: Job, due: string | null): RunRequest {
     const { app, digest, restart, version } = plan;
     const { stopSignal, stopTimeoutMs, jobTimeoutMs } = manifest;
-    const [node = ''] = this.#mesh.nodes;
+    const [agent = ''] = this.#mesh.agents;
     const command: OneOff = {
       app,
       digest,
       restart,
       version,
-      node,
+      node: agent,
       kind: 'job',
       stop: { stopSignal, stopTimeoutMs },
       ...(due !== null && { env: { MESH_JOB_DUE: due } }),

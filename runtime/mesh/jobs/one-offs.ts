@@ -19,11 +19,11 @@ import { LOG_TAIL_LINES } from '../../../actors/workload/instance.actor.ts';
 import type { MeshParts } from '../compose.ts';
 import { RELEASE_TIMEOUT_MS } from '../control/operations.ts';
 import type { ExecRequest } from '../control/mesh-control.ts';
-import { askMachine } from '../data/transfer.ts';
+import { callServer } from '../data/transfer.ts';
 import { inspect } from '../../workload/inspection/inspect.ts';
-import { execOn } from './machine-exec.ts';
+import { execOn } from './server-exec.ts';
 import { dataHomeOf } from '../../workload/data/names.ts';
-import { dataElsewhere } from './machine-jobs.ts';
+import { dataElsewhere } from './server-jobs.ts';
 import { unknownApp } from '../apps/mesh-view.ts';
 
 const RELEASE_LINES_MAX = 200;
@@ -40,7 +40,7 @@ export async function release(
   settings: Configuration | null,
   revoked: AbortSignal = new AbortController().signal,
 ): Promise<readonly string[] | undefined> {
-  const { fabric, nodes } = mesh;
+  const { fabric, agents } = mesh;
   const { variables } = mesh.ports;
   const ports: WorkloadPorts = {
     ...mesh.ports,
@@ -50,14 +50,14 @@ export async function release(
   if (before.some((one) => one.digest === digest && one.outcome === 'succeeded')) return undefined;
   const volume = (await mesh.repo.manifest(digest)).dataName ?? app;
   const isNew = (await dataHomeOf(fabric, volume)) === undefined;
-  const machine = isNew ? dataOn : await dataElsewhere(mesh, volume);
-  if (machine !== undefined && machine !== mesh.machine) {
+  const server = isNew ? dataOn : await dataElsewhere(mesh, volume);
+  if (server !== undefined && server !== mesh.server) {
     const body = [{ app, digest, version }, command, settings];
-    return askMachine(mesh, machine, '/release', { body });
+    return callServer(mesh, server, '/release', { body });
   }
   const restart = (await fabric.plan(app))?.restart ?? 0;
-  const [node = ''] = nodes;
-  const one: OneOff = { app, digest, version, restart, node, kind: 'release', command };
+  const [agent = ''] = agents;
+  const one: OneOff = { app, digest, version, restart, node: agent, kind: 'release', command };
   const instance = nameOneOff(ports, one);
   const deadline = AbortSignal.any([AbortSignal.timeout(RELEASE_TIMEOUT_MS), revoked]);
   const { exitCode, signal } = await runOnce(ports, one, instance, deadline);
@@ -84,15 +84,15 @@ export async function* execInApp(
   signal: AbortSignal = new AbortController().signal,
 ): AsyncGenerator<CommandLine> {
   const { app, command, terminal } = request;
-  const { ports, fabric, nodes } = mesh;
+  const { ports, fabric, agents } = mesh;
   const plan = await fabric.plan(app);
   if (plan === null) throw unknownApp(app);
-  const machine = await dataElsewhere(mesh, app);
-  if (machine !== undefined && mesh.machines !== undefined)
-    return yield* execOn(mesh.machines.links, machine, request, signal);
+  const server = await dataElsewhere(mesh, app);
+  if (server !== undefined && mesh.servers !== undefined)
+    return yield* execOn(mesh.servers.links, server, request, signal);
   const { digest, version, restart } = plan;
-  const [node = ''] = nodes;
-  const one: OneOff = { app, digest, version, restart, node, kind: 'exec', command };
+  const [agent = ''] = agents;
+  const one: OneOff = { app, digest, version, restart, node: agent, kind: 'exec', command };
   const instance = nameOneOff(ports, one);
   const record = recordOf(ports, one, instance);
   try {

@@ -11,15 +11,15 @@ const BATCH = 100;
 export class SharedRuns {
   readonly #etcd: Pick<EtcdClient, 'read' | 'transact'>;
   readonly #prefix: string;
-  readonly #machine: string;
+  readonly #server: string;
   /** The last history that was stored, by app, as JSON. */
   readonly #stored = new Map<string, string>();
   readonly #inTurn = serialize();
 
-  constructor(etcd: Pick<EtcdClient, 'read' | 'transact'>, prefix: string, machine: string) {
+  constructor(etcd: Pick<EtcdClient, 'read' | 'transact'>, prefix: string, server: string) {
     this.#etcd = etcd;
     this.#prefix = prefix;
-    this.#machine = machine;
+    this.#server = server;
   }
 
   /** The runs of all servers. All methods reject without a quorum. */
@@ -31,7 +31,7 @@ export class SharedRuns {
   /** Stores this server's new and changed runs, and deletes the oldest runs of all servers. */
   store(app: string, history: () => readonly JobRun[]): Promise<void> {
     return this.#inTurn(async () => {
-      const own = history().map((run) => ({ ...run, machine: this.#machine }));
+      const own = history().map((run) => ({ ...run, machine: this.#server }));
       const stamp = JSON.stringify(own);
       if (stamp === (this.#stored.get(app) ?? '[]')) return;
       const before = await this.read(app);
@@ -49,9 +49,9 @@ export class SharedRuns {
   }
 
   async #replace(app: string, before: readonly JobRun[], after: readonly JobRun[]): Promise<void> {
-    const textsOf = (runs: readonly JobRun[]) =>
+    const serializeRuns = (runs: readonly JobRun[]) =>
       new Map(runs.map((run) => [`${this.#prefix}${app}/${run.instance}`, JSON.stringify(run)]));
-    const [old, now] = [textsOf(before), textsOf(after)];
+    const [old, now] = [serializeRuns(before), serializeRuns(after)];
     const write = [...new Set([...now.keys(), ...old.keys()])]
       .filter((key) => old.get(key) !== now.get(key))
       .map((key) => ({ key, value: now.get(key) ?? null }));
@@ -61,5 +61,5 @@ export class SharedRuns {
 }
 
 /** The histories are large, so they are stored beside the prefix that every server watches. */
-export const sharedRunsOf = ({ store }: Pick<Servers, 'store'>, machine: string): SharedRuns =>
-  new SharedRuns(store.etcd, `${store.prefix}.runs/`, machine);
+export const sharedRunsOf = ({ store }: Pick<Servers, 'store'>, server: string): SharedRuns =>
+  new SharedRuns(store.etcd, `${store.prefix}.runs/`, server);

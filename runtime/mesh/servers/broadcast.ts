@@ -1,43 +1,41 @@
 import type { MeshParts } from '../compose.ts';
-import type { MachineCall } from './machine-links.ts';
+import type { ServerCall } from './server-links.ts';
 
-interface Answers<Answer> {
+interface Responses<Answer> {
   /** The responses by server name, in the order in which the servers joined. */
-  readonly answers: ReadonlyMap<string, Answer>;
+  readonly responses: ReadonlyMap<string, Answer>;
   /** The other servers, which did not respond or were not queried. */
-  readonly silent: readonly string[];
+  readonly unreachable: readonly string[];
 }
 
-interface Broadcast extends MachineCall {
+interface BroadcastOptions extends ServerCall {
   /** Also queries servers that are known to be unreachable. Default: false. */
-  readonly asksAll?: boolean;
+  readonly queriesAll?: boolean;
 }
 
 /** The timeout for a simple query to another server. */
-export const ANSWER_MS = 2_000;
+export const RESPONSE_MS = 2_000;
 
 /** Queries the other servers in parallel. One that fails or times out does not affect the rest. */
 export async function broadcast<Answer>(
-  { machines, machine: here, ports }: Pick<MeshParts, 'machines' | 'machine' | 'ports'>,
+  { servers, server: here, ports }: Pick<MeshParts, 'servers' | 'server' | 'ports'>,
   path: string,
-  { asksAll = false, timeoutMs = ANSWER_MS, ...call }: Broadcast = {},
-): Promise<Answers<Answer>> {
-  if (machines === undefined) return { answers: new Map(), silent: [] };
-  const alive = machines.others();
-  const known = machines.view().flatMap(({ name }) => (name === here ? [] : [name]));
+  { queriesAll = false, timeoutMs = RESPONSE_MS, ...call }: BroadcastOptions = {},
+): Promise<Responses<Answer>> {
+  if (servers === undefined) return { responses: new Map(), unreachable: [] };
+  const alive = servers.others();
+  const known = servers.view().flatMap(({ name }) => (name === here ? [] : [name]));
   const names = [...new Set([...known, ...alive])];
   const signal = AbortSignal.timeout(timeoutMs);
-  const ask = async (name: string): Promise<readonly (readonly [string, Answer])[]> => {
+  const query = async (name: string): Promise<readonly (readonly [string, Answer])[]> => {
     try {
-      return [
-        [name, await machines.links.json<Answer>(name, path, { timeoutMs, signal, ...call })],
-      ];
+      return [[name, await servers.links.json<Answer>(name, path, { timeoutMs, signal, ...call })]];
     } catch (error) {
       ports.warn(`${path.slice(1)} of ${name}`, error);
       return [];
     }
   };
-  const asked = names.filter((name) => asksAll || alive.includes(name));
-  const answers = new Map((await Promise.all(asked.map(ask))).flat());
-  return { answers, silent: names.filter((name) => !answers.has(name)) };
+  const queried = names.filter((name) => queriesAll || alive.includes(name));
+  const responses = new Map((await Promise.all(queried.map(query))).flat());
+  return { responses, unreachable: names.filter((name) => !responses.has(name)) };
 }

@@ -23,7 +23,7 @@ import {
 
 const DAY_MS = 24 * 3_600_000;
 /** The lifetime of a server certificate. It is renewed halfway through. */
-export const MACHINE_CERTIFICATE_MS = 30 * DAY_MS;
+export const SERVER_CERTIFICATE_MS = 30 * DAY_MS;
 /** The tolerated clock skew between servers. */
 const SKEW_MS = DAY_MS;
 /** The value for "no well-defined expiration date" (RFC 5280 §4.1.2.5). */
@@ -36,7 +36,7 @@ export interface Authority {
 }
 
 /** The contents of a server certificate. */
-export interface MachineCertificateRequest {
+export interface ServerCertificateRequest {
   readonly mesh: string;
   readonly name: string;
   readonly address: string;
@@ -64,7 +64,7 @@ const serialOn = (keyHash: string, day: number): Buffer =>
 const issuerOf = (mesh: string): string => `Mesh ${mesh} machines`;
 
 /** Creates the CA of a new mesh. */
-export function createMachineAuthority(mesh: string, nowMs: number): Authority {
+export function createServerAuthority(mesh: string, nowMs: number): Authority {
   const { privateKey, publicKey } = generateKeyPairSync('ec', { namedCurve: 'P-384' });
   const certificate = signCertificate(
     {
@@ -90,9 +90,9 @@ export function createMachineAuthority(mesh: string, nowMs: number): Authority {
 }
 
 /** Issues a server certificate, in PEM. */
-export function certifyMachine(
+export function certifyServer(
   authority: Authority,
-  { mesh, name, address, listen, publicKey }: MachineCertificateRequest,
+  { mesh, name, address, listen, publicKey }: ServerCertificateRequest,
   nowMs: number,
 ): string {
   const key = createPrivateKey(authority.key);
@@ -102,7 +102,7 @@ export function certifyMachine(
       issuer: issuerOf(mesh),
       subject: name,
       notBefore: seconds(nowMs - SKEW_MS),
-      notAfter: seconds(nowMs + MACHINE_CERTIFICATE_MS),
+      notAfter: seconds(nowMs + SERVER_CERTIFICATE_MS),
       publicKey,
       extensions: [
         basicConstraints(undefined),
@@ -122,21 +122,21 @@ export function certifyMachine(
 }
 
 /** A server that no longer belongs to the mesh. */
-export interface RemovedMachine {
+export interface RemovedServer {
   readonly name: string;
   readonly keyHash: string;
   readonly removedAtMs: number;
 }
 
 /** Builds a revocation list (DER) of every certificate of these servers that may still be valid. */
-export function revokeMachines(
+export function revokeServers(
   authority: Authority,
-  removed: readonly RemovedMachine[],
+  removed: readonly RemovedServer[],
   nowMs: number,
 ): Uint8Array {
   const { subject } = new X509Certificate(authority.certificate);
   // Allow for clock skew on the server that issued the last certificate.
-  const days = (MACHINE_CERTIFICATE_MS + 2 * SKEW_MS) / DAY_MS;
+  const days = (SERVER_CERTIFICATE_MS + 2 * SKEW_MS) / DAY_MS;
   return signRevocationList(
     {
       issuer: subject.replace(/^CN=/, ''),
@@ -165,7 +165,7 @@ export function keyHashOf(certificate: X509Certificate): string {
 }
 
 /** The server name in a verified certificate of this mesh. */
-export function machineIn(certificate: X509Certificate, mesh: string): string | undefined {
+export function serverNameIn(certificate: X509Certificate, mesh: string): string | undefined {
   const prefix = `URI:spiffe://${mesh}/machine/`;
   const names = (certificate.subjectAltName ?? '')
     .split(', ')

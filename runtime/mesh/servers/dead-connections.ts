@@ -4,7 +4,7 @@
  * TCP keepalive is not enough, because it does not run while sent data is unacknowledged.
  */
 import type { Socket } from 'node:net';
-import { probe, type Reach } from './reachability.ts';
+import { probe, type Reachability } from './reachability.ts';
 
 /** A live server sends a heartbeat in every round. */
 const QUIET_ROUNDS = 3;
@@ -22,15 +22,15 @@ interface Caller {
 export class DeadConnections {
   /** By server and source address, which is the relay's address for a relayed connection. */
   readonly #callers = new Map<string, Caller>();
-  readonly #probe: (host: string) => Promise<Reach>;
+  readonly #probe: (host: string) => Promise<Reachability>;
 
   constructor(probeHost = probe) {
     this.#probe = probeHost;
   }
 
-  watch(machine: string, socket: Socket): void {
+  watch(server: string, socket: Socket): void {
     const { remoteAddress: address = '' } = socket;
-    const key = `${machine} ${address}`;
+    const key = `${server} ${address}`;
     const caller = this.#callers.get(key) ?? {
       address,
       sockets: new Set(),
@@ -58,9 +58,9 @@ export class DeadConnections {
     caller.bytesRead = bytesRead;
     if (++caller.quietRounds <= QUIET_ROUNDS || caller.isProbing) return;
     caller.isProbing = true;
-    const reach = await this.#probe(caller.address);
+    const reachability = await this.#probe(caller.address);
     caller.isProbing = false;
-    caller.failedProbes = reach === 'silent' ? caller.failedProbes + 1 : 0;
+    caller.failedProbes = reachability === 'silent' ? caller.failedProbes + 1 : 0;
     if (caller.failedProbes >= FAILED_PROBES) for (const socket of caller.sockets) socket.destroy();
   }
 }

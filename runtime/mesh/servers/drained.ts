@@ -1,27 +1,27 @@
 /** Keeps new volumes off drained servers. The fabric does the same for instances. */
 import type { MeshParts } from '../compose.ts';
-import { machineError } from './errors.ts';
+import { serverError } from './errors.ts';
 
 /** Rejects with MESH_ERR_MACHINE_DATA if `machine` is drained. */
 export async function refuseDrained(
   { fabric }: Pick<MeshParts, 'fabric'>,
-  machine: string,
+  server: string,
   volume: string,
 ): Promise<void> {
-  if (!(await fabric.drainedMachines()).includes(machine)) return;
-  throw machineError(
+  if (!(await fabric.drainedMachines()).includes(server)) return;
+  throw serverError(
     'MESH_ERR_MACHINE_DATA',
-    `Cannot store the data of ${volume} on ${machine}: that server is drained.`,
-    { hint: `Use another server, or run: mesh node drain ${machine} --off` },
+    `Cannot store the data of ${volume} on ${server}: that server is drained.`,
+    { hint: `Use another server, or run: mesh node drain ${server} --off` },
   );
 }
 
 /** The server for a new volume: this one, or a reachable one that is not drained if this one is. */
-export async function serverForVolume({ fabric, machine, machines }: MeshParts): Promise<string> {
+export async function serverForVolume({ fabric, server, servers }: MeshParts): Promise<string> {
   const drained = await fabric.drainedMachines();
-  if (!drained.includes(machine)) return machine;
+  if (!drained.includes(server)) return server;
   const open = (await fabric.nodes()).find(
-    (node) => !drained.includes(node.machine) && machines?.isSilent(node.machine) !== true,
+    (agent) => !drained.includes(agent.machine) && servers?.isUnreachable(agent.machine) !== true,
   );
-  return open?.machine ?? machine;
+  return open?.machine ?? server;
 }

@@ -1,7 +1,7 @@
 import { errorsOf } from '../../../machines/kernel/coded-error.ts';
 
 /** Errors of a multi-server mesh. */
-export const MACHINE_ERRORS = {
+export const SERVER_ERRORS = {
   MESH_ERR_MACHINE_JOIN: {
     hint: 'Create a new invitation with `mesh invite` on any server of the mesh, and try again with it.',
     explain:
@@ -65,17 +65,17 @@ export const MACHINE_ERRORS = {
   },
 } as const;
 
-/** Creates an error from `MACHINE_ERRORS`. */
-export const machineError = errorsOf(MACHINE_ERRORS);
+/** Creates an error from `SERVER_ERRORS`. */
+export const serverError = errorsOf(SERVER_ERRORS);
 
-export const startOrRemove = (machine: string): string =>
-  `Start that server. If it is permanently gone, run: mesh node rm ${machine}`;
+export const startOrRemoveHint = (server: string): string =>
+  `Start that server. If it is permanently gone, run: mesh node rm ${server}`;
 
-export const unreachableData = (app: string, machine: string): Error =>
-  machineError(
+export const unreachableData = (app: string, server: string): Error =>
+  serverError(
     'MESH_ERR_MACHINE_SILENT',
-    `The data of ${app} is on ${machine}, which is unreachable.`,
+    `The data of ${app} is on ${server}, which is unreachable.`,
     {
-      hint: startOrRemove(machine),
+      hint: startOrRemoveHint(server),
     },
   );

@@ -6,7 +6,7 @@ import { pause } from '../../../machines/kernel/clock.ts';
 import { systemClock } from '../../system/clock.system.ts';
 import { EtcdClient, EtcdError } from '../../system/etcd/etcd-client.ts';
 import { peerUrlOf, type EtcdProcess } from './etcd-process.ts';
-import type { MachineIdentity } from './machine-identity.ts';
+import type { ServerIdentity } from './server-identity.ts';
 
 const PROMOTION_TRIES = 120;
 const PROMOTION_PAUSE_MS = 500;
@@ -18,7 +18,7 @@ interface Member {
 }
 
 export interface EtcdMembersParts {
-  readonly identity: MachineIdentity;
+  readonly identity: ServerIdentity;
   readonly etcd: EtcdClient;
   readonly process: EtcdProcess;
 }

@@ -15,10 +15,10 @@ import { writeFileAtomic } from '../../system/durable.ts';
 import { programOnPath } from '../../workload/process/program.ts';
 import { orGone } from '../../workload/process/proc.ts';
 import { portHolder } from '../../workload/process/tcp-listeners.ts';
-import { revokeMachines, type RemovedMachine } from './ca.ts';
-import { machineError } from './errors.ts';
+import { revokeServers, type RemovedServer } from './ca.ts';
+import { serverError } from './errors.ts';
 import { freeBytesIn } from './heartbeats.ts';
-import { ETCD_PEER_PORT, ETCD_PORT, urlOf, type MachineIdentity } from './machine-identity.ts';
+import { ETCD_PEER_PORT, ETCD_PORT, urlOf, type ServerIdentity } from './server-identity.ts';
 
 /** How long a new member may take to write its first data on a busy server. */
 const FIRST_DATA_MS = 30_000;
@@ -52,7 +52,7 @@ const etcdUrlOf = (address: string): string => urlOf(address, ETCD_PORT);
 export async function findEtcd(): Promise<{ program: string; version: string }> {
   const program = programOnPath('etcd');
   if (program === null || program === undefined)
-    throw machineError(
+    throw serverError(
       'MESH_ERR_MACHINE_STORE',
       'A multi-server mesh requires etcd, which is not installed.',
     );
@@ -73,14 +73,14 @@ function isAtLeast(version: string, minorOf3: number): boolean {
  */
 export function refuseOldEtcd(where: string, version: string): void {
   if (isAtLeast(version, 4)) return;
-  throw machineError(
+  throw serverError(
     'MESH_ERR_MACHINE_STORE',
     `${where} is etcd ${version || 'of an unknown version'}, but 3.4 or newer is required.`,
   );
 }
 
 export function argumentsOf(
-  identity: MachineIdentity,
+  identity: ServerIdentity,
   { members, isNew, isLast = false }: EtcdStart,
   version: string,
 ): string[] {
@@ -127,7 +127,7 @@ export function argumentsOf(
 }
 
 export interface EtcdProcessParts {
-  readonly identity: MachineIdentity;
+  readonly identity: ServerIdentity;
   readonly processes: Processes;
   readonly clock: Clock;
   readonly warn: (about: string, error: unknown) => void;
@@ -135,7 +135,7 @@ export interface EtcdProcessParts {
 
 /** Starts, adopts and stops etcd, one operation at a time. Restarts are left to the `etcd` actor. */
 export class EtcdProcess implements EtcdPort {
-  readonly #identity: MachineIdentity;
+  readonly #identity: ServerIdentity;
   readonly #parts: EtcdProcessParts;
   readonly #inTurn = serialize();
   readonly #listeners = new Set<(isWanted: boolean) => void>();
@@ -248,11 +248,11 @@ export class EtcdProcess implements EtcdPort {
   }
 
   /** Revokes the certificates of removed servers. */
-  async revoke(removed: readonly RemovedMachine[]): Promise<void> {
+  async revoke(removed: readonly RemovedServer[]): Promise<void> {
     const { authority, folder } = this.#identity;
     const revoked = JSON.stringify(removed);
     if (authority === undefined || revoked === this.#revoked) return;
-    const list = revokeMachines(authority, removed, Date.now());
+    const list = revokeServers(authority, removed, Date.now());
     await writeFileAtomic(join(folder, REVOKED), list, { mode: 0o600 });
     this.#revoked = revoked;
   }
@@ -275,7 +275,7 @@ export class EtcdProcess implements EtcdPort {
       return 'diskFull';
     if (!existsSync(join(folder, REVOKED))) await this.revoke([]);
     if (!this.isWanted) return 'declined';
-    this.#endUnrecorded();
+    this.#killUnrecorded();
     const logFrom = statSync(this.#log, { throwIfNoEntry: false })?.size ?? 0;
     const spawned = await this.#parts.processes.spawn({
       instance: 'etcd',
@@ -310,12 +310,12 @@ export class EtcdProcess implements EtcdPort {
    * Kills an etcd that a previous runtime failed to record, because it still holds the ports and
    * the data.
    */
-  #endUnrecorded(): void {
-    const holder = portHolder(this.#identity.listen, ETCD_PEER_PORT);
-    if (holder === null) return;
-    const line = orGone(() => readFileSync(`/proc/${holder.pid}/cmdline`, 'utf8')) ?? '';
+  #killUnrecorded(): void {
+    const owner = portHolder(this.#identity.listen, ETCD_PEER_PORT);
+    if (owner === null) return;
+    const line = orGone(() => readFileSync(`/proc/${owner.pid}/cmdline`, 'utf8')) ?? '';
     if (line.split('\0').includes(`--data-dir=${this.#data}`))
-      orGone(() => process.kill(holder.pid, 'SIGKILL'));
+      orGone(() => process.kill(owner.pid, 'SIGKILL'));
   }
 
   /** etcd appends to its log, so the file can be emptied while it runs. */
@@ -346,7 +346,7 @@ export class EtcdProcess implements EtcdPort {
   /**
    * Like `remove`, but quarantines the data as `etcd.damaged` because no other server has a copy.
    */
-  setAside(): Promise<void> {
+  quarantine(): Promise<void> {
     return this.#stopThen(async () => {
       if (existsSync(this.#data)) {
         await rm(`${this.#data}.damaged`, { recursive: true, force: true });
@@ -386,7 +386,7 @@ export class EtcdProcess implements EtcdPort {
     } finally {
       unwatch();
     }
-    throw machineError(
+    throw serverError(
       'MESH_ERR_MACHINE_STORE',
       `etcd (pid ${running.pid}) did not exit after SIGKILL.`,
     );

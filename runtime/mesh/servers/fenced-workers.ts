@@ -31,7 +31,7 @@ export interface Fence {
 export function fenceWorkers(
   ports: WorkloadPorts,
   repo: Pick<Repo, 'manifest'>,
-  standing: LeaseStatus,
+  lease: LeaseStatus,
   pipe: string,
 ): Fence {
   const { fabric, processes, warn } = ports;
@@ -39,7 +39,7 @@ export function fenceWorkers(
   /**
    * Apps that use `stop_first` or have a volume are not started elsewhere, so they need no fencing.
    */
-  const mustEnd = async ({ app, strategy, digest, restart }: Assignment): Promise<boolean> => {
+  const mustFence = async ({ app, strategy, digest, restart }: Assignment): Promise<boolean> => {
     if (strategy === 'stop_first') return false;
     if ((await dataHomeOf(fabric, app)) !== undefined) return false;
     const manifest = await repo.manifest(digest).catch(() => {
@@ -56,12 +56,12 @@ export function fenceWorkers(
    */
   const runningWorkers = async (one: Assignment, records: readonly InstanceRecord[]) => {
     const own = records.filter(
-      ({ app, node, process }) => app === one.app && node === one.node && process !== null,
+      ({ app, node: agent, process }) => app === one.app && agent === one.node && process !== null,
     );
-    const ends = await Promise.all(
-      own.map(({ digest, restart }) => mustEnd({ ...one, digest, restart })),
+    const fenced = await Promise.all(
+      own.map(({ digest, restart }) => mustFence({ ...one, digest, restart })),
     );
-    return own.filter((_, at) => ends[at]);
+    return own.filter((_, at) => fenced[at]);
   };
 
   /** The assignments by agent. */
@@ -73,9 +73,9 @@ export function fenceWorkers(
     const records = await fabric.instances();
     const all = [...assigned.values()].flat();
     const workers = await Promise.all(all.map((one) => runningWorkers(one, records)));
-    if (isClosed || !standing.isGood) return;
+    if (isClosed || !lease.isGood) return;
     const pids = [...new Set(workers.flat())].flatMap(({ process }) => process?.pid ?? []);
-    feedWatchdog(pipe, pids, standing.leftMs + KILL_AFTER_MS);
+    feedWatchdog(pipe, pids, lease.leftMs + KILL_AFTER_MS);
     hasFailed = false;
   };
   const feeding = setInterval(() => {
@@ -87,50 +87,50 @@ export function fenceWorkers(
     });
   }, FEED_MS).unref();
 
-  const kill = async (node: string, apps: ReadonlySet<string>): Promise<void> => {
-    for (const { app, process } of await fabric.instances({ node }))
+  const kill = async (agent: string, apps: ReadonlySet<string>): Promise<void> => {
+    for (const { app, process } of await fabric.instances({ node: agent }))
       if (apps.has(app) && process !== null) await processes.signal(process, 'SIGKILL');
   };
 
-  const watchAssignments: Fabric['watchAssignments'] = (node, listener) => {
+  const watchAssignments: Fabric['watchAssignments'] = (agent, listener) => {
     let all: readonly Assignment[] = [];
     let turn = 0;
     let killing: NodeJS.Timeout | undefined;
-    const fence = async (mine: number): Promise<void> => {
-      const records = await fabric.instances({ node });
-      const ends = await Promise.all(
-        all.map(async (one) => (await runningWorkers(one, records)).length > 0 || mustEnd(one)),
+    const fence = async (ownTurn: number): Promise<void> => {
+      const records = await fabric.instances({ node: agent });
+      const fenced = await Promise.all(
+        all.map(async (one) => (await runningWorkers(one, records)).length > 0 || mustFence(one)),
       );
-      if (mine !== turn) return;
-      const apps = new Set(all.filter((_, at) => ends[at]).map(({ app }) => app));
+      if (ownTurn !== turn) return;
+      const apps = new Set(all.filter((_, at) => fenced[at]).map(({ app }) => app));
       listener(all.filter(({ app }) => !apps.has(app)));
       if (apps.size === 0 || killing !== undefined) return;
       warn([...apps].join(', '), 'workers are stopped while this server has no etcd quorum');
       killing = setTimeout(() => {
-        kill(node, apps).catch((error: unknown) => warn('stopping workers', error));
+        kill(agent, apps).catch((error: unknown) => warn('stopping workers', error));
       }, KILL_AFTER_MS);
     };
     const forget = (): void => {
       clearTimeout(killing);
       killing = undefined;
     };
-    const tell = (): void => {
-      const mine = ++turn;
-      if (standing.isGood) {
+    const notify = (): void => {
+      const ownTurn = ++turn;
+      if (lease.isGood) {
         forget();
         listener(all);
-      } else fence(mine).catch((error: unknown) => warn('stopping workers', error));
+      } else fence(ownTurn).catch((error: unknown) => warn('stopping workers', error));
     };
-    const unwatch = fabric.watchAssignments(node, (assignments) => {
+    const unwatch = fabric.watchAssignments(agent, (assignments) => {
       all = assignments;
-      assigned.set(node, all);
-      tell();
+      assigned.set(agent, all);
+      notify();
     });
-    const leave = standing.watch(tell);
+    const unwatchLease = lease.watch(notify);
     return () => {
       turn++;
       forget();
-      leave();
+      unwatchLease();
       unwatch();
     };
   };

@@ -4,15 +4,15 @@
  */
 import { statfsSync } from 'node:fs';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
-import type { MachineLinks } from './machine-links.ts';
+import type { ServerLinks } from './server-links.ts';
 import { PADDING } from './stalled-links.ts';
 
-const ANSWER_MS = 3_000;
+const RESPONSE_MS = 3_000;
 /** Two consecutive heartbeats. */
-const UNHEARD_MS = 6_000;
+const UNREACHABLE_AFTER_MS = 6_000;
 /** The number of servers polled per round. The rest are learned about second-hand. */
-const ASKED_MAX = 8;
-/** This many heartbeats take longer than `UNHEARD_MS`, so a dead server is not a broken link. */
+const POLLED_MAX = 8;
+/** This many heartbeats take longer than `UNREACHABLE_AFTER_MS`, so a dead server is not a broken link. */
 const BROKEN_HEARTBEATS = 4;
 
 /**
@@ -36,7 +36,7 @@ export interface BrokenLink {
   readonly via: string | null;
 }
 
-interface Answer extends Condition {
+interface HeartbeatResponse extends Condition {
   /** Older releases omit this. */
   readonly brokenLinks?: readonly BrokenLink[];
   readonly nowMs: number;
@@ -45,13 +45,13 @@ interface Answer extends Condition {
   readonly heard: Readonly<Record<string, { readonly agoMs: number; readonly by: string }>>;
 }
 
-interface Known {
+interface ServerState {
   /** Both times are monotonic. */
-  heardMs?: number;
-  askedMs?: number;
-  heardBy?: string;
+  lastSeenMs?: number;
+  polledMs?: number;
+  seenBy?: string;
   hasFailed?: boolean;
-  isAsked?: boolean;
+  isPolling?: boolean;
   /** The number of heartbeats in a row that could not be sent directly although it was alive. */
   indirect?: number;
   condition?: Condition & {
@@ -60,20 +60,20 @@ interface Known {
   };
 }
 
-export interface HearingParts {
+export interface HeartbeatsParts {
   readonly name: string;
   readonly address: string;
-  readonly links: Pick<MachineLinks, 'json' | 'relayOf'>;
+  readonly links: Pick<ServerLinks, 'json' | 'relayOf'>;
   readonly others: () => readonly string[];
   readonly own: () => Condition;
 }
 
 export class Heartbeats {
-  readonly #parts: HearingParts;
-  readonly #known = new Map<string, Known>();
+  readonly #parts: HeartbeatsParts;
+  readonly #known = new Map<string, ServerState>();
   readonly #closing = new AbortController();
 
-  constructor(parts: HearingParts) {
+  constructor(parts: HeartbeatsParts) {
     this.#parts = parts;
   }
 
@@ -82,16 +82,16 @@ export class Heartbeats {
   }
 
   /** Responds to a heartbeat, which also shows that the caller is alive. */
-  answer(caller: string): Answer {
+  respond(caller: string): HeartbeatResponse {
     const nowMs = performance.now();
-    this.#hear(caller, nowMs, this.#parts.name);
-    const heard = [...this.#known].flatMap(([name, { heardMs, heardBy = '' }]) =>
-      heardMs === undefined ? [] : [[name, { agoMs: nowMs - heardMs, by: heardBy }] as const],
+    this.#markSeen(caller, nowMs, this.#parts.name);
+    const sightings = [...this.#known].flatMap(([name, { lastSeenMs, seenBy = '' }]) =>
+      lastSeenMs === undefined ? [] : [[name, { agoMs: nowMs - lastSeenMs, by: seenBy }] as const],
     );
     return {
       ...this.#own(),
       nowMs: Date.now(),
-      heard: Object.fromEntries(heard),
+      heard: Object.fromEntries(sightings),
       padding: PADDING,
     };
   }
@@ -104,90 +104,92 @@ export class Heartbeats {
   }
 
   /** Whether any server has seen this one in the last few seconds. */
-  isHeard(machine: string): boolean {
-    return performance.now() - (this.#known.get(machine)?.heardMs ?? -Infinity) < UNHEARD_MS;
+  wasSeenRecently(server: string): boolean {
+    return (
+      performance.now() - (this.#known.get(server)?.lastSeenMs ?? -Infinity) < UNREACHABLE_AFTER_MS
+    );
   }
 
   /** Whether the last heartbeat failed and no other server has seen this one recently. */
-  isUnreachable(machine: string): boolean {
-    return this.#known.get(machine)?.hasFailed === true && !this.isHeard(machine);
+  isDown(server: string): boolean {
+    return this.#known.get(server)?.hasFailed === true && !this.wasSeenRecently(server);
   }
 
   /** When a server was last seen, and the condition that it last reported. */
-  of(machine: string) {
+  of(server: string) {
     const { name } = this.#parts;
-    const known: Known =
-      machine === name
+    const known: ServerState =
+      server === name
         ? {
-            heardMs: performance.now(),
-            heardBy: name,
+            lastSeenMs: performance.now(),
+            seenBy: name,
             condition: { ...this.#own(), clockOffsetMs: 0 },
           }
-        : (this.#known.get(machine) ?? {});
-    const { heardMs, heardBy = null, condition } = known;
-    const agoMs = heardMs === undefined ? null : performance.now() - heardMs;
+        : (this.#known.get(server) ?? {});
+    const { lastSeenMs, seenBy = null, condition } = known;
+    const agoMs = lastSeenMs === undefined ? null : performance.now() - lastSeenMs;
     return {
       heardAt: agoMs === null ? null : new Date(Date.now() - agoMs).toISOString(),
-      heardBy,
+      heardBy: seenBy,
       ...UNKNOWN,
       ...condition,
     };
   }
 
-  #knownOf(machine: string): Known {
-    const known = this.#known.get(machine) ?? {};
-    this.#known.set(machine, known);
+  #knownOf(server: string): ServerState {
+    const known = this.#known.get(server) ?? {};
+    this.#known.set(server, known);
     return known;
   }
 
-  #hear(machine: string, heardMs: number, heardBy: string): void {
-    const known = this.#knownOf(machine);
-    if (heardMs > (known.heardMs ?? -Infinity)) Object.assign(known, { heardMs, heardBy });
+  #markSeen(server: string, lastSeenMs: number, seenBy: string): void {
+    const known = this.#knownOf(server);
+    if (lastSeenMs > (known.lastSeenMs ?? -Infinity)) Object.assign(known, { lastSeenMs, seenBy });
   }
 
   /** Sends heartbeats without waiting for the responses. Call it every two seconds. */
   round(): void {
     const others = this.#parts.others();
-    for (const machine of this.#known.keys())
-      if (!others.includes(machine)) this.#known.delete(machine);
-    const askedMs = (machine: string): number => this.#knownOf(machine).askedMs ?? 0;
-    const due = others.filter((machine) => this.#knownOf(machine).isAsked !== true);
-    for (const machine of due.toSorted((a, b) => askedMs(a) - askedMs(b)).slice(0, ASKED_MAX))
-      void this.#ask(machine);
+    for (const server of this.#known.keys())
+      if (!others.includes(server)) this.#known.delete(server);
+    const polledMs = (server: string): number => this.#knownOf(server).polledMs ?? 0;
+    const due = others.filter((server) => this.#knownOf(server).isPolling !== true);
+    for (const server of due.toSorted((a, b) => polledMs(a) - polledMs(b)).slice(0, POLLED_MAX))
+      void this.#poll(server);
   }
 
-  async #ask(machine: string): Promise<void> {
+  async #poll(server: string): Promise<void> {
     const { name, address, links } = this.#parts;
-    const known = this.#knownOf(machine);
-    const askedMs = performance.now();
-    Object.assign(known, { askedMs, isAsked: true });
-    const signal = AbortSignal.any([this.#closing.signal, AbortSignal.timeout(ANSWER_MS)]);
+    const known = this.#knownOf(server);
+    const polledMs = performance.now();
+    Object.assign(known, { polledMs, isPolling: true });
+    const signal = AbortSignal.any([this.#closing.signal, AbortSignal.timeout(RESPONSE_MS)]);
     try {
       const path = `/condition?${new URLSearchParams({ address, padding: PADDING }).toString()}`;
-      const answer = await links.json<Answer>(machine, path, {
-        timeoutMs: ANSWER_MS,
+      const response = await links.json<HeartbeatResponse>(server, path, {
+        timeoutMs: RESPONSE_MS,
         signal,
         isRepeated: true,
       });
-      const { hasMajority, freeBytes, storeTrouble, heard, brokenLinks = [] } = answer;
+      const { hasMajority, freeBytes, storeTrouble, heard: sightings, brokenLinks = [] } = response;
       const nowMs = performance.now();
-      const clockOffsetMs = Math.round(answer.nowMs - Date.now() + (nowMs - askedMs) / 2);
+      const clockOffsetMs = Math.round(response.nowMs - Date.now() + (nowMs - polledMs) / 2);
       known.condition = { hasMajority, freeBytes, storeTrouble, clockOffsetMs, brokenLinks };
       known.hasFailed = false;
-      this.#hear(machine, nowMs, name);
+      this.#markSeen(server, nowMs, name);
       // Count from when the request was sent, so that a sighting passed back and forth never
       // appears more recent.
-      for (const [other, { agoMs, by }] of Object.entries(heard))
-        if (other !== name) this.#hear(other, askedMs - agoMs, by);
+      for (const [other, { agoMs, by }] of Object.entries(sightings))
+        if (other !== name) this.#markSeen(other, polledMs - agoMs, by);
     } catch (error) {
       // An older release rejects this route, which still shows that it is alive.
       known.hasFailed = codeOf(error) !== 'MESH_ERR_MACHINE_REFUSED';
-      if (!known.hasFailed) this.#hear(machine, performance.now(), name);
+      if (!known.hasFailed) this.#markSeen(server, performance.now(), name);
     } finally {
-      known.isAsked = false;
+      known.isPolling = false;
       const isIndirect = known.hasFailed
-        ? this.isHeard(machine)
-        : links.relayOf(machine) !== undefined;
+        ? this.wasSeenRecently(server)
+        : links.relayOf(server) !== undefined;
       known.indirect = isIndirect ? (known.indirect ?? 0) + 1 : 0;
     }
   }

@@ -1,7 +1,7 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { z } from 'zod';
 import { trimmed } from '../../system/saved-text.ts';
-import { machineError } from './errors.ts';
+import { serverError } from './errors.ts';
 
 const PREFIX = 'mesh1.';
 /** The lifetime of an invitation, enforced by an etcd lease. */
@@ -51,7 +51,7 @@ export function createInvitation(
 export function readInvitation(token: string): Invitation {
   const text = trimmed(token);
   const refuse = (found: string): Error =>
-    machineError('MESH_ERR_MACHINE_JOIN', `The invitation is invalid: ${found}.`);
+    serverError('MESH_ERR_MACHINE_JOIN', `The invitation is invalid: ${found}.`);
   if (!text.startsWith(PREFIX)) throw refuse(`it does not begin with "${PREFIX}"`);
   try {
     const json: unknown = JSON.parse(

@@ -12,16 +12,16 @@ import { connect, type TLSSocket } from 'node:tls';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { isName } from '../../../machines/kernel/ids.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
-import { certifyMachine, createMachineAuthority, keyHashOf } from './ca.ts';
-import { machineError } from './errors.ts';
+import { certifyServer, createServerAuthority, keyHashOf } from './ca.ts';
+import { serverError } from './errors.ts';
 import { NO_JOINS, readInvitation, type Invitation } from './invitation.ts';
 import {
-  MACHINE_PORT,
-  MachineIdentity,
-  createMachineKey,
+  SERVER_PORT,
+  ServerIdentity,
+  createServerKey,
   type GivenStore,
-} from './machine-identity.ts';
-import { listenAt } from './machine-server.ts';
+} from './server-identity.ts';
+import { listenAt } from './server-listener.ts';
 
 const CONNECT_TIMEOUT_MS = 5_000;
 const JOIN_TIMEOUT_MS = 20_000;
@@ -37,7 +37,7 @@ export interface JoinRequest {
 }
 
 /** The response to a successful join. */
-export interface JoinAnswer {
+export interface JoinResponse {
   readonly mesh: string;
   readonly ca: string;
   readonly certificate: string;
@@ -49,7 +49,7 @@ export interface JoinAnswer {
 }
 
 /** The settings of a server that is founding or joining a mesh. */
-export interface NewMachine {
+export interface NewServer {
   readonly home: string;
   /** The path of the key that encrypts app secrets. */
   readonly secrets: string;
@@ -57,7 +57,7 @@ export interface NewMachine {
   /** The address at which other servers reach it. Default: its own address. */
   readonly advertise?: string | undefined;
   /** Returns the names of its agents. */
-  readonly nodesOf: (machine: string) => readonly string[];
+  readonly agentsOf: (server: string) => readonly string[];
 }
 
 /**
@@ -67,7 +67,7 @@ export interface NewMachine {
 function nameOf(given: string | undefined): string {
   const name = given ?? hostname().toLowerCase().split('.')[0] ?? '';
   if (isName(name) && name !== 'local') return name;
-  throw machineError(
+  throw serverError(
     'MESH_ERR_MACHINE_JOIN',
     `"${name}" is not a valid server name: use lower-case letters, digits and inner hyphens, and not "local".`,
     { hint: 'Set a name with --name NAME.' },
@@ -79,18 +79,18 @@ function nameOf(given: string | undefined): string {
  * unplugged interface is accepted.
  */
 export async function checkAddress(address: string, hint?: string): Promise<void> {
-  const server = createServer();
+  const listener = createServer();
   const isOwn =
     isUnicast(address) &&
     (await new Promise<boolean>((resolve) => {
-      server.once('error', () => resolve(false)).listen(0, address, () => resolve(true));
+      listener.once('error', () => resolve(false)).listen(0, address, () => resolve(true));
     }));
-  server.close();
+  listener.close();
   if (isOwn) return;
   const own = Object.values(networkInterfaces()).flatMap((rows) =>
     (rows ?? []).map((row) => row.address),
   );
-  throw machineError(
+  throw serverError(
     'MESH_ERR_MACHINE_ADDRESS',
     `${address} is not an IP address of this server, which has ${own.join(', ')}.`,
     {
@@ -106,7 +106,7 @@ const isUnicast = (address: string): boolean => isIP(address) !== 0 && !/^[0.:]+
 /** The address settings of a server that listens on `own`. Throws MESH_ERR_MACHINE_ADDRESS. */
 export function addressesOf(own: string, advertise = own) {
   if (!isUnicast(advertise))
-    throw machineError(
+    throw serverError(
       'MESH_ERR_MACHINE_ADDRESS',
       `--advertise ${advertise} is not an IP address.`,
       {
@@ -118,42 +118,48 @@ export function addressesOf(own: string, advertise = own) {
 
 /** Creates a mesh that other servers can join. */
 export async function foundMesh(
-  machine: NewMachine,
+  server: NewServer,
   own: string,
   store?: GivenStore,
-): Promise<MachineIdentity> {
+): Promise<ServerIdentity> {
   await checkAddress(own);
-  const place = addressesOf(own, machine.advertise);
-  const name = nameOf(machine.name);
+  const addresses = addressesOf(own, server.advertise);
+  const name = nameOf(server.name);
   const mesh = `mesh-${randomBytes(8).toString('hex')}`;
   const nowMs = Date.now();
-  const authority = createMachineAuthority(mesh, nowMs);
-  const key = createMachineKey();
+  const authority = createServerAuthority(mesh, nowMs);
+  const key = createServerKey();
   const publicKey = createPublicKey(createPrivateKey(key));
-  const settings = { mesh, name, ...place, nodes: machine.nodesOf(name), voters: [place.address] };
-  return MachineIdentity.create(machine.home, settings, {
+  const settings = {
+    mesh,
+    name,
+    ...addresses,
+    nodes: server.agentsOf(name),
+    voters: [addresses.address],
+  };
+  return ServerIdentity.create(server.home, settings, {
     ca: authority.certificate,
     authorityKey: authority.key,
     key,
     store,
-    certificate: certifyMachine(authority, { mesh, name, ...place, publicKey }, nowMs),
+    certificate: certifyServer(authority, { mesh, name, ...addresses, publicKey }, nowMs),
   });
 }
 
 /** Joins the mesh of an invitation. Rejects with MESH_ERR_MACHINE_JOIN. */
 export async function joinMesh(
-  machine: NewMachine,
+  server: NewServer,
   token: string,
   givenAddress: string | undefined,
-): Promise<MachineIdentity> {
+): Promise<ServerIdentity> {
   const invitation = readInvitation(token);
-  const name = nameOf(machine.name);
+  const name = nameOf(server.name);
   if (givenAddress !== undefined) await checkAddress(givenAddress);
   for (let { addresses } = invitation; ;) {
     const connection = await connectToMesh({ ...invitation, addresses });
     addresses = addresses.slice(addresses.indexOf(connection.host) + 1);
     try {
-      return await joinThrough(connection, invitation, { ...machine, name }, givenAddress);
+      return await joinThrough(connection, invitation, { ...server, name }, givenAddress);
     } catch (error) {
       // A server may have left the quorum since the invitation was created.
       if (errorMessage(error) !== NO_JOINS || addresses.length === 0) throw error;
@@ -164,31 +170,37 @@ export async function joinMesh(
 async function joinThrough(
   { socket, ca }: Connection,
   invitation: Invitation,
-  machine: NewMachine & { readonly name: string },
+  server: NewServer & { readonly name: string },
   givenAddress: string | undefined,
-): Promise<MachineIdentity> {
-  const { name } = machine;
+): Promise<ServerIdentity> {
+  const { name } = server;
   const own = givenAddress ?? socket.localAddress?.replace(/^::ffff:/, '') ?? '';
-  const key = createMachineKey();
+  const key = createServerKey();
   const publicKey = createPublicKey(createPrivateKey(key))
     .export({ type: 'spki', format: 'pem' })
     .toString();
-  mkdirSync(dirname(machine.secrets), { recursive: true, mode: 0o700 });
+  mkdirSync(dirname(server.secrets), { recursive: true, mode: 0o700 });
   // The mesh probes this port to check that this server is reachable, and other servers may connect
   // too. Destroy those connections: with unread data, `end()` would never close them or the
   // listener.
   const probe = createServer((caller) => caller.destroy());
   try {
-    const place = addressesOf(own, machine.advertise);
+    const addresses = addressesOf(own, server.advertise);
     await listenAt(probe, own);
     const { id, secret } = invitation;
-    const answer = await ask(socket, { id, secret, name, address: place.address, publicKey });
-    if (answer.ca !== ca) throw refusal('the response names a different certificate authority');
-    const { mesh, voters, certificate, secrets, store } = answer;
+    const joined = await requestJoin(socket, {
+      id,
+      secret,
+      name,
+      address: addresses.address,
+      publicKey,
+    });
+    if (joined.ca !== ca) throw refusal('the response names a different certificate authority');
+    const { mesh, voters, certificate, secrets, store } = joined;
     const sealing = Buffer.from(secrets, 'base64');
-    await writeFileAtomic(machine.secrets, sealing, { mode: 0o600 });
-    const settings = { mesh, name, ...place, nodes: machine.nodesOf(name), voters };
-    return await MachineIdentity.create(machine.home, settings, { ca, key, certificate, store });
+    await writeFileAtomic(server.secrets, sealing, { mode: 0o600 });
+    const settings = { mesh, name, ...addresses, nodes: server.agentsOf(name), voters };
+    return await ServerIdentity.create(server.home, settings, { ca, key, certificate, store });
   } finally {
     socket.destroy();
     await new Promise((resolve) => {
@@ -198,7 +210,7 @@ async function joinThrough(
 }
 
 const refusal = (found: string, cause?: unknown): Error =>
-  machineError('MESH_ERR_MACHINE_JOIN', `Joining the mesh failed: ${found}.`, { cause });
+  serverError('MESH_ERR_MACHINE_JOIN', `Joining the mesh failed: ${found}.`, { cause });
 
 interface Connection {
   readonly host: string;
@@ -216,9 +228,9 @@ async function connectToMesh(invitation: Invitation): Promise<Connection> {
       if (ca !== undefined && keyHashOf(ca) === invitation.authorityHash)
         return { host, socket, ca: ca.toString() };
       socket.destroy();
-      tried.push(`${host}:${MACHINE_PORT} belongs to another mesh`);
+      tried.push(`${host}:${SERVER_PORT} belongs to another mesh`);
     } catch (error) {
-      tried.push(`${host}:${MACHINE_PORT}: ${errorMessage(error)}`);
+      tried.push(`${host}:${SERVER_PORT}: ${errorMessage(error)}`);
     }
   throw refusal(`none of its servers responded (${tried.join('; ')})`);
 }
@@ -226,7 +238,7 @@ async function connectToMesh(invitation: Invitation): Promise<Connection> {
 function connectTo(host: string): Promise<TLSSocket> {
   return new Promise((resolve, reject) => {
     // The peer is authenticated solely by the CA key hash in the invitation.
-    const socket = connect({ host, port: MACHINE_PORT, rejectUnauthorized: false });
+    const socket = connect({ host, port: SERVER_PORT, rejectUnauthorized: false });
     const timer = setTimeout(
       () => socket.destroy(new Error(`no response within ${CONNECT_TIMEOUT_MS / 1_000} s`)),
       CONNECT_TIMEOUT_MS,
@@ -247,14 +259,14 @@ function connectTo(host: string): Promise<TLSSocket> {
  * that did.
  */
 function authorityOf(socket: TLSSocket): X509Certificate | undefined {
-  const shown = socket.getPeerCertificate(true);
-  const raw = shown.issuerCertificate?.raw as Buffer | undefined;
+  const presented = socket.getPeerCertificate(true);
+  const raw = presented.issuerCertificate?.raw as Buffer | undefined;
   if (raw === undefined) return undefined;
   const ca = new X509Certificate(raw);
-  return new X509Certificate(shown.raw).verify(ca.publicKey) ? ca : undefined;
+  return new X509Certificate(presented.raw).verify(ca.publicKey) ? ca : undefined;
 }
 
-async function ask(socket: TLSSocket, request: JoinRequest): Promise<JoinAnswer> {
+async function requestJoin(socket: TLSSocket, request: JoinRequest): Promise<JoinResponse> {
   const signal = AbortSignal.timeout(JOIN_TIMEOUT_MS);
   const { status, text } = await new Promise<{ status: number; text: string }>(
     (resolve, reject) => {
@@ -272,13 +284,13 @@ async function ask(socket: TLSSocket, request: JoinRequest): Promise<JoinAnswer>
       sent.end(JSON.stringify(request));
     },
   );
-  const answer = JSON.parse(text) as JoinAnswer & { message?: string; hint?: string };
-  if (status === 200) return answer;
-  throw machineError(
+  const body = JSON.parse(text) as JoinResponse & { message?: string; hint?: string };
+  if (status === 200) return body;
+  throw serverError(
     'MESH_ERR_MACHINE_JOIN',
-    answer.message ?? `The mesh responded with status ${status}.`,
+    body.message ?? `The mesh responded with status ${status}.`,
     {
-      ...(answer.hint !== undefined && { hint: answer.hint }),
+      ...(body.hint !== undefined && { hint: body.hint }),
     },
   );
 }
@@ -288,7 +300,7 @@ export async function isReachable(host: string): Promise<string | undefined> {
   const { connect: connectTcp } = await import('node:net');
   if (isIP(host) === 0) return `"${host}" is not an IP address`;
   return new Promise((resolve) => {
-    const socket = connectTcp({ host, port: MACHINE_PORT });
+    const socket = connectTcp({ host, port: SERVER_PORT });
     const end = (found?: string): void => {
       clearTimeout(timer);
       socket.destroy();

@@ -4,7 +4,7 @@
  */
 import { connect, type OnReadOpts, type Socket } from 'node:net';
 import { duplexPair, type Duplex } from 'node:stream';
-import { MACHINE_PORT } from './machine-identity.ts';
+import { SERVER_PORT } from './server-identity.ts';
 import { KEEPALIVE_MS } from './reachability.ts';
 
 /** Followed by a server's name, this replaces the instance name in a tunnel. */
@@ -15,7 +15,7 @@ const RELAY_TIMEOUT_MS = 3_000;
 
 /** The relay's side: joins a tunnel to the server at `host`. */
 export function relay(tunnel: Socket, host: string): Socket {
-  const onward = connect({ host, port: MACHINE_PORT, noDelay: true, allowHalfOpen: true });
+  const onward = connect({ host, port: SERVER_PORT, noDelay: true, allowHalfOpen: true });
   onward.setKeepAlive(true, KEEPALIVE_MS).setTimeout(RELAY_TIMEOUT_MS, () => onward.destroy());
   onward.once('connect', () => {
     onward.setTimeout(0);

@@ -12,40 +12,40 @@ import type { EtcdClient } from '../../system/etcd/etcd-client.ts';
 import type { EtcdControlPlane } from '../../workload/fabric/agreement.etcd.ts';
 import type { Neighbours } from '../../workload/fabric/neighbours.ts';
 import {
-  MACHINE_CERTIFICATE_MS,
-  certifyMachine,
+  SERVER_CERTIFICATE_MS,
+  certifyServer,
   keyHashOf,
-  machineIn,
-  type RemovedMachine,
+  serverNameIn,
+  type RemovedServer,
 } from './ca.ts';
-import { machineError, startOrRemove } from './errors.ts';
+import { serverError, startOrRemoveHint } from './errors.ts';
 import { EtcdMembers } from './etcd-members.ts';
 import type { EtcdProcess } from './etcd-process.ts';
 import { INVITATION_SECONDS, NO_JOINS, createInvitation, secretHash } from './invitation.ts';
-import { isReachable, type JoinAnswer, type JoinRequest } from './join-mesh.ts';
-import type { MachineIdentity, MachineRecord } from './machine-identity.ts';
-import type { MachineLinks } from './machine-links.ts';
+import { isReachable, type JoinResponse, type JoinRequest } from './join-mesh.ts';
+import type { ServerIdentity, ServerRecord } from './server-identity.ts';
+import type { ServerLinks } from './server-links.ts';
 import { configurationKey } from './shared-configuration.ts';
 
 const HANDOVER_TIMEOUT_MS = 60_000;
-const HANDOVER_LOOK_MS = 100;
+const HANDOVER_POLL_MS = 100;
 
-export interface VotersAnswer {
+export interface VotersResponse {
   /** The addresses of the etcd members. */
   readonly voters: readonly string[];
   /** True if the caller no longer belongs to the mesh. */
   readonly wasRemoved?: boolean;
 }
 
-const NOBODY: VotersAnswer = { voters: [] };
+const NO_VOTERS: VotersResponse = { voters: [] };
 
 interface MembershipParts {
-  readonly identity: MachineIdentity;
+  readonly identity: ServerIdentity;
   readonly etcd: EtcdClient;
   readonly prefix: string;
-  readonly agreement: EtcdControlPlane;
+  readonly controlPlane: EtcdControlPlane;
   readonly process: EtcdProcess;
-  readonly links: MachineLinks;
+  readonly links: ServerLinks;
   /** The path of the key that encrypts app secrets. */
   readonly secretsFile: string;
   /** Renews this server's certificate so that it covers its addresses. */
@@ -75,10 +75,10 @@ export class Membership {
   }
 
   /** The servers by name, in the order in which they joined. */
-  get machines(): ReadonlyMap<string, MachineRecord> {
-    const found = [...this.#parts.agreement.neighbours.records]
+  get servers(): ReadonlyMap<string, ServerRecord> {
+    const found = [...this.#parts.controlPlane.neighbours.records]
       .filter(([key]) => key.startsWith('machines/'))
-      .map(([key, value]) => [key.slice(9), JSON.parse(value) as MachineRecord] as const);
+      .map(([key, value]) => [key.slice(9), JSON.parse(value) as ServerRecord] as const);
     // Two servers that joined simultaneously may have the same number.
     return new Map(found.toSorted(([x, a], [y, b]) => a.order - b.order || (x < y ? -1 : 1)));
   }
@@ -86,9 +86,9 @@ export class Membership {
   /**
    * Like `machines`, but falls back to the last known servers before the first contact with etcd.
    */
-  get known(): ReadonlyMap<string, MachineRecord> {
-    const { machines } = this;
-    if (machines.size > 0) return machines;
+  get known(): ReadonlyMap<string, ServerRecord> {
+    const { servers } = this;
+    if (servers.size > 0) return servers;
     const { identity } = this.#parts;
     const { name, address, members } = identity.settings;
     const known = new Map(Object.entries(members ?? {}));
@@ -104,14 +104,14 @@ export class Membership {
    * Records the address that a server reports for itself. If it is the only etcd member, there is
    * no other way to learn it.
    */
-  hear(name: string, address: string): void {
+  recordAddress(name: string, address: string): void {
     if (isIP(address) === 0 || this.known.get(name)?.address === address) this.#moved.delete(name);
     else this.#moved.set(name, address);
   }
 
   /** The addresses of the etcd members, by name. */
   get voters(): ReadonlyMap<string, string> {
-    const found = [...this.#parts.agreement.neighbours.records].filter(([key]) =>
+    const found = [...this.#parts.controlPlane.neighbours.records].filter(([key]) =>
       key.startsWith('voters/'),
     );
     return new Map(found.map(([key, value]) => [key.slice(7), value]));
@@ -125,28 +125,28 @@ export class Membership {
    * Registers this server if it is the first, along with the other known servers if etcd was
    * recreated. Also restores this server's record if an outsider deleted or overwrote it.
    */
-  async enter(): Promise<void> {
-    const { identity, etcd, agreement } = this.#parts;
+  async register(): Promise<void> {
+    const { identity, etcd, controlPlane } = this.#parts;
     const { name, address } = identity.settings;
     // Until etcd has been read, it only appears to be empty.
-    if (!agreement.standing.isGood) return;
-    const isFirst = this.machines.size === 0 && identity.authority !== undefined;
+    if (!controlPlane.standing.isGood) return;
+    const isFirst = this.servers.size === 0 && identity.authority !== undefined;
     if (
       this.isRemoved ||
       this.ownName !== undefined ||
-      this.machines.has(name) ||
+      this.servers.has(name) ||
       !(isFirst || this.#isMember)
     )
       return;
-    const record: MachineRecord = {
+    const record: ServerRecord = {
       address,
       keyHash: keyHashOf(identity.certificate),
       order: this.#nextOrder,
     };
-    const machine = this.#key(`machines/${name}`);
+    const serverKey = this.#key(`machines/${name}`);
     const entered = isFirst ? this.known : new Map([[name, record]]);
     await etcd.transact({
-      unchanged: { [machine]: etcd.foreign.get(machine) ?? 0 },
+      unchanged: { [serverKey]: etcd.foreign.get(serverKey) ?? 0 },
       write: [
         ...[...entered].map(([one, value]) => ({
           key: this.#key(`machines/${one}`),
@@ -165,11 +165,11 @@ export class Membership {
   /** The name of the server that owns the certificate's key. */
   nameOf(certificate: X509Certificate): string | undefined {
     const keyHash = keyHashOf(certificate);
-    return [...this.machines].find(([, record]) => record.keyHash === keyHash)?.[0];
+    return [...this.servers].find(([, record]) => record.keyHash === keyHash)?.[0];
   }
 
   get #nextOrder(): number {
-    return 1 + Math.max(-1, ...[...this.machines.values()].map(({ order }) => order));
+    return 1 + Math.max(-1, ...[...this.servers.values()].map(({ order }) => order));
   }
 
   /** Creates a token that lets one server join within an hour. */
@@ -188,11 +188,11 @@ export class Membership {
   }
 
   /** Handles a join request. Rejects with MESH_ERR_MACHINE_JOIN. */
-  async admit(request: JoinRequest): Promise<JoinAnswer> {
+  async admit(request: JoinRequest): Promise<JoinResponse> {
     const { identity, etcd } = this.#parts;
     const { id, secret, name, address, publicKey } = request;
     const refuse = (found: string, hint?: string): Error =>
-      machineError('MESH_ERR_MACHINE_JOIN', found, hint === undefined ? {} : { hint });
+      serverError('MESH_ERR_MACHINE_JOIN', found, hint === undefined ? {} : { hint });
     const { authority } = identity;
     if (authority === undefined) throw refuse(NO_JOINS);
     if (!isName(name) || isIP(address) === 0)
@@ -201,18 +201,18 @@ export class Membership {
     const invitation = (await etcd.read(this.#key(`join/${id}`))).records[0];
     if (!isSame(invitation?.value, secretHash(secret)))
       throw refuse('The invitation was already used or is more than an hour old.');
-    if (this.machines.has(name))
+    if (this.servers.has(name))
       throw refuse(
         `The mesh already has a server named ${name}.`,
         `Choose another name with --name. If that server is permanently gone, run \`mesh node rm ${name}\` first.`,
       );
-    const [holder] = [...this.machines].find(([, one]) => one.address === address) ?? [];
-    if (holder !== undefined)
+    const [occupant] = [...this.servers].find(([, one]) => one.address === address) ?? [];
+    if (occupant !== undefined)
       throw refuse(
-        `${holder} already has the address ${address}.`,
-        `If that server is permanently gone, run \`mesh node rm ${holder}\` first.`,
+        `${occupant} already has the address ${address}.`,
+        `If that server is permanently gone, run \`mesh node rm ${occupant}\` first.`,
       );
-    const owner = this.#parts.agreement.machineOf(name);
+    const owner = this.#parts.controlPlane.machineOf(name);
     if (owner !== name)
       throw refuse(`${owner} has an agent named ${name}.`, 'Choose another name with --name.');
     const failure = await isReachable(address);
@@ -223,18 +223,18 @@ export class Membership {
           'address of this server with --address. Behind NAT, set --advertise to its public address.',
       );
     const { mesh } = identity.settings;
-    const certificate = certifyMachine(
+    const certificate = certifyServer(
       authority,
       { mesh, name, address, publicKey: key },
       Date.now(),
     );
     const keyHash = keyHashOf(new X509Certificate(certificate));
-    const record: MachineRecord = { address, keyHash, order: this.#nextOrder };
-    const [machineKey, joinKey] = [this.#key(`machines/${name}`), this.#key(`join/${id}`)];
+    const record: ServerRecord = { address, keyHash, order: this.#nextOrder };
+    const [serverKey, joinKey] = [this.#key(`machines/${name}`), this.#key(`join/${id}`)];
     const { isDone } = await etcd.transact({
-      unchanged: { [machineKey]: 0, [joinKey]: invitation?.revision ?? 0 },
+      unchanged: { [serverKey]: 0, [joinKey]: invitation?.revision ?? 0 },
       write: [
-        { key: machineKey, value: JSON.stringify(record) },
+        { key: serverKey, value: JSON.stringify(record) },
         { key: joinKey, value: null },
       ],
     });
@@ -255,10 +255,10 @@ export class Membership {
 
   /** The member that owns a verified certificate's key. The certificate may predate a rename. */
   memberWith(certificate: X509Certificate): string | undefined {
-    const { machines } = this;
-    const name = machineIn(certificate, this.#parts.identity.settings.mesh);
+    const { servers } = this;
+    const name = serverNameIn(certificate, this.#parts.identity.settings.mesh);
     // After a start, no members are known until etcd has been reached.
-    if (name === undefined || machines.size === 0) return name;
+    if (name === undefined || servers.size === 0) return name;
     return this.nameOf(certificate);
   }
 
@@ -266,34 +266,34 @@ export class Membership {
    * The server that owns a certificate's key, even if the certificate has expired. Throws
    * MESH_ERR_MACHINE_UNKNOWN.
    */
-  #ownerOf(certificate: X509Certificate): readonly [string, MachineRecord] {
+  #ownerOf(certificate: X509Certificate): readonly [string, ServerRecord] {
     const keyHash = keyHashOf(certificate);
-    const found = [...this.machines].find(([, record]) => record.keyHash === keyHash);
+    const found = [...this.servers].find(([, record]) => record.keyHash === keyHash);
     if (found !== undefined) return found;
-    throw machineError('MESH_ERR_MACHINE_UNKNOWN', 'No server of the mesh has that key.');
+    throw serverError('MESH_ERR_MACHINE_UNKNOWN', 'No server of the mesh has that key.');
   }
 
   /** Tells a server that has lost contact with etcd where the members are. */
-  async findVoters(certificate: X509Certificate): Promise<VotersAnswer> {
+  async findVoters(certificate: X509Certificate): Promise<VotersResponse> {
     const keyHash = keyHashOf(certificate);
-    const isKnown = [...this.machines.values()].some((record) => record.keyHash === keyHash);
+    const isKnown = [...this.servers.values()].some((record) => record.keyHash === keyHash);
     if (isKnown) return { voters: [...this.voters.values()] };
-    return { voters: [], wasRemoved: this.machines.size > 0 };
+    return { voters: [], wasRemoved: this.servers.size > 0 };
   }
 
   /** Issues a new certificate for the key that the caller presented. */
-  async renew(shown: X509Certificate): Promise<{ readonly certificate: string }> {
+  async renew(presented: X509Certificate): Promise<{ readonly certificate: string }> {
     const { authority, settings } = this.#parts.identity;
-    const [name, { address }] = this.#ownerOf(shown);
+    const [name, { address }] = this.#ownerOf(presented);
     if (authority === undefined)
-      throw machineError(
+      throw serverError(
         'MESH_ERR_MACHINE_REFUSED',
         `${settings.name} does not issue certificates.`,
       );
-    const { publicKey } = shown;
+    const { publicKey } = presented;
     const { mesh } = settings;
     return {
-      certificate: certifyMachine(authority, { mesh, name, address, publicKey }, Date.now()),
+      certificate: certifyServer(authority, { mesh, name, address, publicKey }, Date.now()),
     };
   }
 
@@ -304,8 +304,8 @@ export class Membership {
   async vote(): Promise<void> {
     const { identity, process } = this.#parts;
     const { name } = identity.settings;
-    const wanted = votersOf(this.machines);
-    if (this.hasLostPlans && this.voters.has(name) && this.voters.size > 1)
+    const wanted = votersOf(this.servers);
+    if (this.hasLostEtcdData && this.voters.has(name) && this.voters.size > 1)
       return this.#leaveToRejoin();
     if (wanted.includes(name)) {
       if (this.voters.has(name) || this.#isLeaving) return;
@@ -315,7 +315,7 @@ export class Membership {
       });
       return;
     }
-    if (!this.machines.has(name) || (!this.voters.has(name) && !process.hasData)) return;
+    if (!this.servers.has(name) || (!this.voters.has(name) && !process.hasData)) return;
     // Step down only once the replacement members have caught up.
     const alive = this.#alive;
     if (!wanted.every((one) => this.voters.has(one) && alive.includes(one))) return;
@@ -330,11 +330,11 @@ export class Membership {
   }
 
   get #alive(): readonly string[] {
-    return this.#parts.agreement.neighbours.alive.map(({ machine }) => machine);
+    return this.#parts.controlPlane.neighbours.alive.map(({ machine: server }) => server);
   }
 
   /** True if this server should be an etcd member but has lost its data. */
-  get hasLostPlans(): boolean {
+  get hasLostEtcdData(): boolean {
     const { identity, process } = this.#parts;
     const { address, voters } = identity.settings;
     const isVoter = identity.store === undefined && voters.includes(address);
@@ -356,7 +356,7 @@ export class Membership {
   }
 
   /** Publishes this server's new address. */
-  async #move(record: MachineRecord): Promise<void> {
+  async #move(record: ServerRecord): Promise<void> {
     const { identity, etcd, process } = this.#parts;
     const { name, address } = identity.settings;
     const isVoter = this.voters.has(name);
@@ -379,7 +379,7 @@ export class Membership {
     if (identity.authority === undefined) {
       const [voter = ''] = this.voters.keys();
       const { key } = await links.json<{ key: string }>(voter, '/authority');
-      await identity.keepAuthority(key);
+      await identity.saveAuthority(key);
     }
     await this.#parts.renew();
     await this.#members.start();
@@ -412,12 +412,12 @@ export class Membership {
    * MESH_ERR_MACHINE_VOTERS.
    */
   async setVote(name: string, vote: 'promoted' | 'demoted' | 'leaving'): Promise<void> {
-    const record = this.machines.get(name);
-    if (record === undefined) throw unknownMachine(name);
+    const record = this.servers.get(name);
+    if (record === undefined) throw unknownServer(name);
     const change = { ...record, vote };
-    const voters = votersOf(new Map([...this.machines, [name, change]]));
+    const voters = votersOf(new Map([...this.servers, [name, change]]));
     if (vote === 'promoted' && !voters.includes(name))
-      throw machineError(
+      throw serverError(
         'MESH_ERR_MACHINE_VOTERS',
         `${voters.join(', ')} were promoted before ${name}, and the number of etcd members must be odd.`,
         {
@@ -425,7 +425,7 @@ export class Membership {
         },
       );
     if (voters.length === 0 || (vote === 'demoted' && voters.includes(name)))
-      throw machineError(
+      throw serverError(
         'MESH_ERR_MACHINE_VOTERS',
         `No other server can replace ${name} as an etcd member.`,
         { hint: 'Add a server first with `mesh invite`.' },
@@ -438,20 +438,20 @@ export class Membership {
 
   /** True if this server has left the mesh or was removed from it. */
   get isRemoved(): boolean {
-    const { identity, agreement } = this.#parts;
-    if (this.#wasRemoved || isRemoved(agreement.neighbours, keyHashOf(identity.certificate)))
+    const { identity, controlPlane } = this.#parts;
+    if (this.#wasRemoved || isRemoved(controlPlane.neighbours, keyHashOf(identity.certificate)))
       return true;
-    const { machines } = this;
-    return !this.#isMember && machines.size > 0 && this.ownName === undefined;
+    const { servers } = this;
+    return !this.#isMember && servers.size > 0 && this.ownName === undefined;
   }
 
   /** Removes a server that is permanently gone. Rejects with MESH_ERR_MACHINE_UNKNOWN. */
   async remove(name: string): Promise<void> {
-    const { agreement } = this.#parts;
-    const record = this.machines.get(name);
-    if (record === undefined) throw unknownMachine(name);
-    if (agreement.neighbours.alive.some(({ machine }) => machine === name))
-      throw machineError('MESH_ERR_MACHINE_UNKNOWN', `${name} is still running.`, {
+    const { controlPlane } = this.#parts;
+    const record = this.servers.get(name);
+    if (record === undefined) throw unknownServer(name);
+    if (controlPlane.neighbours.alive.some(({ machine: server }) => server === name))
+      throw serverError('MESH_ERR_MACHINE_UNKNOWN', `${name} is still running.`, {
         hint: `Run \`mesh leave\` on ${name}. Only a server that is gone can be removed from another server.`,
       });
     await this.#members.remove(record.address);
@@ -480,16 +480,19 @@ export class Membership {
   /** Throws MESH_ERR_MACHINE_VOTERS if an unreachable server is needed once `name` has left. */
   #refuseLosingQuorum(name: string): void {
     if (!this.voters.has(name)) return;
-    const isAway = (one: string): boolean => !this.#alive.includes(one);
-    const wanted = votersOf(new Map([...this.machines].filter(([one]) => one !== name)));
+    const isUnreachable = (one: string): boolean => !this.#alive.includes(one);
+    const wanted = votersOf(new Map([...this.servers].filter(([one]) => one !== name)));
     const others = [...this.voters.keys()].filter((one) => one !== name);
-    const away = this.#parts.identity.store === undefined ? others.filter(isAway) : [];
-    const needed = wanted.find(isAway) ?? (2 * away.length >= others.length ? away[0] : undefined);
+    const unreachable =
+      this.#parts.identity.store === undefined ? others.filter(isUnreachable) : [];
+    const needed =
+      wanted.find(isUnreachable) ??
+      (2 * unreachable.length >= others.length ? unreachable[0] : undefined);
     if (needed === undefined) return;
-    throw machineError(
+    throw serverError(
       'MESH_ERR_MACHINE_VOTERS',
       `${name} cannot leave while ${needed} is unreachable, because the mesh needs ${needed} as an etcd member.`,
-      { hint: startOrRemove(needed) },
+      { hint: startOrRemoveHint(needed) },
     );
   }
 
@@ -498,17 +501,17 @@ export class Membership {
     const deadlineMs = performance.now() + HANDOVER_TIMEOUT_MS;
     while (this.#isJoiningEtcd || this.voters.has(name) || process.hasData) {
       if (performance.now() > deadlineMs)
-        throw machineError(
+        throw serverError(
           'MESH_ERR_MACHINE_VOTERS',
           'No other server has taken over as an etcd member.',
         );
-      await pause(systemClock, HANDOVER_LOOK_MS);
+      await pause(systemClock, HANDOVER_POLL_MS);
     }
   }
 
   async #forget(name: string): Promise<void> {
     const { etcd, prefix } = this.#parts;
-    const keyHash = this.machines.get(name)?.keyHash ?? '';
+    const keyHash = this.servers.get(name)?.keyHash ?? '';
     const removal = removalOf(name, keyHash);
     const lease = await etcd.grant(removal.seconds);
     await etcd.transact({
@@ -524,41 +527,43 @@ export class Membership {
 
   /** Applies membership changes, and saves the etcd addresses for the next start. */
   async follow(): Promise<void> {
-    const { agreement, process, identity } = this.#parts;
-    this.#isMember ||= this.machines.has(identity.settings.name);
-    await this.enter();
-    const own = this.machines.get(identity.settings.name);
+    const { controlPlane, process, identity } = this.#parts;
+    this.#isMember ||= this.servers.has(identity.settings.name);
+    await this.register();
+    const own = this.servers.get(identity.settings.name);
     if (own !== undefined && own.address !== identity.settings.address) return this.#move(own);
-    await process.revoke(revokedIn(agreement.neighbours, this.machines));
+    await process.revoke(revokedIn(controlPlane.neighbours, this.servers));
     const voters = [...this.voters.values()];
     if (voters.length === 0) return;
     this.#members.use(voters);
-    const machines = [...this.machines.values()].map(({ address }) => address);
-    await identity.change({ voters, machines, members: Object.fromEntries(this.machines) });
+    const servers = [...this.servers.values()].map(({ address }) => address);
+    await identity.change({ voters, machines: servers, members: Object.fromEntries(this.servers) });
   }
 
   /** Asks other servers where etcd is, because it may have moved while this server was offline. */
-  async lookForVoters(): Promise<void> {
+  async discoverVoters(): Promise<void> {
     const { identity, links } = this.#parts;
-    const { address, voters: last, machines = [] } = identity.settings;
-    for (const one of new Set([...this.#moved.values(), ...last, ...machines])) {
+    const { address, voters: last, machines: servers = [] } = identity.settings;
+    for (const one of new Set([...this.#moved.values(), ...last, ...servers])) {
       if (one === address) continue;
-      const answer = links.json<VotersAnswer>(one, '/voters');
+      const response = links.json<VotersResponse>(one, '/voters');
       // Try the next server. The lost contact has already been reported.
-      const { voters: said, wasRemoved = false } = await answer.catch((): VotersAnswer => NOBODY);
+      const { voters: reported, wasRemoved = false } = await response.catch(
+        (): VotersResponse => NO_VOTERS,
+      );
       if (wasRemoved) this.#wasRemoved = true;
-      if (said.length === 0) continue;
+      if (reported.length === 0) continue;
       // The other server may not know this server's new address yet.
       const before = identity.settings.members?.[identity.settings.name]?.address;
-      const voters = said.map((voter) => (voter === before ? address : voter));
+      const voters = reported.map((voter) => (voter === before ? address : voter));
       this.#members.use(voters);
       return identity.change({ voters });
     }
   }
 }
 
-export const unknownMachine = (name: string): Error =>
-  machineError('MESH_ERR_MACHINE_UNKNOWN', `This mesh has no server named ${name}.`);
+export const unknownServer = (name: string): Error =>
+  serverError('MESH_ERR_MACHINE_UNKNOWN', `This mesh has no server named ${name}.`);
 
 const isSame = (known: string | undefined, given: string): boolean =>
   known !== undefined &&
@@ -570,12 +575,12 @@ const isSame = (known: string | undefined, given: string): boolean =>
  * only if there are no others. The count is odd, because two members tolerate no failure and four
  * tolerate no more than three do.
  */
-export function votersOf(machines: ReadonlyMap<string, MachineRecord>): readonly string[] {
-  const able = [...machines].filter(([, { vote }]) => vote !== 'leaving');
-  const promoted = able.filter(([, { vote }]) => vote === 'promoted');
-  const others = able.filter(([, { vote }]) => vote === undefined);
-  const demoted = able.filter(([, { vote }]) => vote === 'demoted');
-  const count = able.length < 3 ? 1 : able.length < 5 || promoted.length < 4 ? 3 : 5;
+export function votersOf(servers: ReadonlyMap<string, ServerRecord>): readonly string[] {
+  const eligible = [...servers].filter(([, { vote }]) => vote !== 'leaving');
+  const promoted = eligible.filter(([, { vote }]) => vote === 'promoted');
+  const others = eligible.filter(([, { vote }]) => vote === undefined);
+  const demoted = eligible.filter(([, { vote }]) => vote === 'demoted');
+  const count = eligible.length < 3 ? 1 : eligible.length < 5 || promoted.length < 4 ? 3 : 5;
   return [...promoted, ...others, ...demoted].slice(0, count).map(([name]) => name);
 }
 
@@ -588,8 +593,8 @@ const PREFIX = 'removed/';
  * be valid.
  */
 function removalOf(name: string, keyHash: string) {
-  const removed: RemovedMachine = { name, keyHash, removedAtMs: Date.now() };
-  const seconds = (2 * MACHINE_CERTIFICATE_MS) / 1_000;
+  const removed: RemovedServer = { name, keyHash, removedAtMs: Date.now() };
+  const seconds = (2 * SERVER_CERTIFICATE_MS) / 1_000;
   return { key: PREFIX + keyHash, value: JSON.stringify(removed), seconds };
 }
 
@@ -602,10 +607,12 @@ const isRemoved = ({ records }: Pick<Neighbours, 'records'>, keyHash: string): b
  */
 function revokedIn(
   { records, alive }: Pick<Neighbours, 'records' | 'alive'>,
-  machines: ReadonlyMap<string, unknown>,
-): readonly RemovedMachine[] {
+  servers: ReadonlyMap<string, unknown>,
+): readonly RemovedServer[] {
   return [...records]
     .filter(([key]) => key.startsWith(PREFIX))
-    .map(([, value]) => JSON.parse(value) as RemovedMachine)
-    .filter(({ name }) => machines.has(name) || alive.every(({ machine }) => machine !== name));
+    .map(([, value]) => JSON.parse(value) as RemovedServer)
+    .filter(
+      ({ name }) => servers.has(name) || alive.every(({ machine: server }) => server !== name),
+    );
 }

@@ -1,6 +1,6 @@
 import { EtcdClient } from '../../system/etcd/etcd-client.ts';
-import { machineError } from './errors.ts';
-import { MachineIdentity } from './machine-identity.ts';
+import { serverError } from './errors.ts';
+import { ServerIdentity } from './server-identity.ts';
 
 export interface MeshEtcd {
   readonly etcd: EtcdClient;
@@ -15,10 +15,10 @@ export interface MeshEtcd {
  * MESH_ERR_MACHINE_ALONE.
  */
 export function etcdOfMesh(home: string): MeshEtcd {
-  const read = (): MachineIdentity => {
-    const identity = MachineIdentity.read(home);
+  const read = (): ServerIdentity => {
+    const identity = ServerIdentity.read(home);
     if (identity !== undefined) return identity;
-    throw machineError(
+    throw serverError(
       'MESH_ERR_MACHINE_ALONE',
       `The mesh in ${home} has no address for other servers to connect to.`,
     );

@@ -12,15 +12,15 @@ import { serialize } from '../../../machines/kernel/serialize.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
 import { EtcdError, type EtcdClient } from '../../system/etcd/etcd-client.ts';
 import type { ListCopy } from './list-copy.ts';
-import type { MachineIdentity } from './machine-identity.ts';
-import type { MachineLinks } from './machine-links.ts';
+import type { ServerIdentity } from './server-identity.ts';
+import type { ServerLinks } from './server-links.ts';
 
 export interface SharedListParts<Item> {
-  readonly identity: Pick<MachineIdentity, 'folder'>;
+  readonly identity: Pick<ServerIdentity, 'folder'>;
   readonly etcd: Pick<EtcdClient, 'read' | 'transact' | 'foreign'>;
   readonly prefix: string;
   readonly copy: ListCopy;
-  readonly links: Pick<MachineLinks, 'json'>;
+  readonly links: Pick<ServerLinks, 'json'>;
   /** The other servers that are alive. */
   readonly others: () => readonly string[];
   /** Names the etcd key, the route, and the file that holds the last agreed version. */
@@ -96,19 +96,19 @@ export class SharedList<Item> {
     const [record] = (await etcd.read(key)).records;
     const own = await read();
     if (record === undefined && own.length === 0) return true;
-    if (record?.value === hashOf(own)) await this.#keep(own);
+    if (record?.value === hashOf(own)) await this.#saveBase(own);
     const base = this.#base(own);
     if (record !== undefined && record.value !== hashOf(base)) {
       const theirs = await this.#fetch(record.value);
       await change((now) => mergeLists({ base, own: now, theirs }, identify));
-      await this.#keep(theirs);
+      await this.#saveBase(theirs);
     }
     const list = await read();
     const value = hashOf(list);
     const unchanged = { [key]: record?.revision ?? etcd.foreign.get(key) ?? 0 };
     if (value !== record?.value) {
       const isDone = await copy.write(value, list, { unchanged, write: [{ key, value }] });
-      if (isDone) await this.#keep(list);
+      if (isDone) await this.#saveBase(list);
       return isDone;
     }
     const version = `${record.revision} ${value}`;
@@ -126,9 +126,9 @@ export class SharedList<Item> {
     const copied = await copy.read(hash);
     if (copied !== undefined) return parse(copied);
     let failure: unknown = new Error(`No other server has the latest version of the ${name} list.`);
-    for (const machine of others())
+    for (const server of others())
       try {
-        const list = parse(await links.json(machine, `/${name}`));
+        const list = parse(await links.json(server, `/${name}`));
         if (hashOf(list) === hash) return list;
       } catch (error) {
         failure = error;
@@ -148,7 +148,7 @@ export class SharedList<Item> {
     return existsSync(former) && readFileSync(former, 'utf8') === hashOf(own) ? own : [];
   }
 
-  async #keep(list: readonly Item[]): Promise<void> {
+  async #saveBase(list: readonly Item[]): Promise<void> {
     const text = JSON.stringify(list);
     if (existsSync(this.#file) && readFileSync(this.#file, 'utf8') === text) return;
     await writeFileAtomic(this.#file, text, { mode: 0o600 });

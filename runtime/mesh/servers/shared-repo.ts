@@ -6,16 +6,16 @@ import { pipeline } from 'node:stream/promises';
 import type { Repo } from '../../../actors/workload/ports/spore.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { isDigest, type Digest } from '../../../machines/kernel/ids.ts';
-import type { MachineLinks } from './machine-links.ts';
+import type { ServerLinks } from './server-links.ts';
 
 const PULL_TIMEOUT_MS = 10 * 60_000;
-const ANSWER_TIMEOUT_MS = 10_000;
+const RESPONSE_TIMEOUT_MS = 10_000;
 
 export interface SharedRepoParts {
   readonly repo: Repo;
   /** A local directory for downloads in progress. */
   readonly folder: string;
-  readonly links: Pick<MachineLinks, 'call'>;
+  readonly links: Pick<ServerLinks, 'call'>;
   readonly trust: { sync(): Promise<unknown> };
   readonly others: () => readonly string[];
 }
@@ -27,15 +27,15 @@ export interface SharedRepoParts {
 export function shareRepo({ repo, folder, links, trust, others }: SharedRepoParts): Repo {
   const pulls = new Map<Digest, Promise<boolean>>();
 
-  const pullFrom = async (machine: string, digest: Digest): Promise<boolean> => {
+  const pullFrom = async (server: string, digest: Digest): Promise<boolean> => {
     const file = join(folder, `${randomBytes(8).toString('hex')}.spore`);
     const signal = AbortSignal.timeout(PULL_TIMEOUT_MS);
     try {
-      const answer = await links.call(machine, `/spores/${digest}`, {
-        timeoutMs: ANSWER_TIMEOUT_MS,
+      const response = await links.call(server, `/spores/${digest}`, {
+        timeoutMs: RESPONSE_TIMEOUT_MS,
         signal,
       });
-      await pipeline(answer, createWriteStream(file, { flags: 'wx', mode: 0o600 }), { signal });
+      await pipeline(response, createWriteStream(file, { flags: 'wx', mode: 0o600 }), { signal });
       return (await repo.put(file)) === digest;
     } finally {
       await rm(file, { force: true });
@@ -48,9 +48,9 @@ export function shareRepo({ repo, folder, links, trust, others }: SharedRepoPart
     await trust.sync().catch((error: unknown) => {
       failure = error;
     });
-    for (const machine of others().toSorted(() => Math.random() - 0.5))
+    for (const server of others().toSorted(() => Math.random() - 0.5))
       try {
-        if (await pullFrom(machine, digest)) return true;
+        if (await pullFrom(server, digest)) return true;
       } catch (error) {
         // Try the next server. A rejected spore is a more useful error than a missing one.
         if (!codeOf(error)?.startsWith('MESH_ERR_MACHINE_')) failure = error;

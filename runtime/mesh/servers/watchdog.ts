@@ -22,7 +22,7 @@ done`;
  */
 export function feedWatchdog(pipe: string, pids: readonly number[], ms: number): void {
   const words = [Math.max(1, ms / 1_000).toFixed(1), ...pids.map(String)];
-  if (tell(pipe, `${words.join(' ')}\n`) || pids.length === 0) return;
+  if (writeToPipe(pipe, `${words.join(' ')}\n`) || pids.length === 0) return;
   if (!existsSync(pipe)) execFileSync('mkfifo', ['-m', '600', pipe]);
   // Open for writing too, so that the watchdog does not see EOF when a runtime closes the pipe.
   const fd = openSync(pipe, 'r+');
@@ -39,7 +39,7 @@ export function feedWatchdog(pipe: string, pids: readonly number[], ms: number):
 }
 
 /** Writes to the pipe. Returns false if no watchdog is listening. */
-function tell(pipe: string, line: string): boolean {
+function writeToPipe(pipe: string, line: string): boolean {
   let fd: number | undefined;
   try {
     fd = openSync(pipe, constants.O_WRONLY | constants.O_NONBLOCK);

@@ -38,8 +38,8 @@ export async function listenAsService(
   port: number,
   hasPredecessor: boolean,
 ): Promise<boolean> {
-  const listen = (place: object): Promise<boolean> =>
-    once(server.listen(place), 'listening').then(
+  const listen = (target: object): Promise<boolean> =>
+    once(server.listen(target), 'listening').then(
       () => true,
       (error: unknown) => {
         if (codeOf(error) === 'EADDRINUSE') return false;

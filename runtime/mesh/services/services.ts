@@ -48,7 +48,7 @@ const CONNECTIONS_MAX = 4_096;
  */
 const DRAIN_MS = 3_600_000;
 
-export interface ServicesOptions extends Pick<RelayOptions, 'machines'> {
+export interface ServicesOptions extends Pick<RelayOptions, 'servers'> {
   readonly paths: Pick<HomePaths, 'services' | 'instances'>;
   readonly fabric: Fabric;
   readonly repo: Pick<Repo, 'manifest'>;
@@ -98,14 +98,14 @@ export class Services implements PortPicker, Routes {
   readonly #manifests = new Map<string, SporeManifest>();
   readonly #reading = new Map<string, Promise<void>>();
   /** The last routes published for each app, and the additional ports that have routes. */
-  readonly #published = new Map<string, { said: Parameters<Routes['publish']>; ports: string[] }>();
+  readonly #published = new Map<string, { args: Parameters<Routes['publish']>; ports: string[] }>();
   /** Clean-up functions that run when the edge closes. */
   readonly #cleanups: (() => void)[] = [];
   #adopt: ((socket: Socket, app: string) => void) | undefined;
   /** Plans and endpoints are both keyed by app. */
   #plans: ReadonlyMap<string, Plan> = new Map();
   #endpoints: ReadonlyMap<string, readonly Endpoint[]> = new Map();
-  #modes = new Map<string, { readonly plan: Plan; readonly way: RoutingMode }>();
+  #modes = new Map<string, { readonly plan: Plan; readonly mode: RoutingMode }>();
   readonly #inTurn = serialize();
   #next: Promise<void> | undefined;
   #retry: TimerId;
@@ -138,7 +138,7 @@ export class Services implements PortPicker, Routes {
     return this.#endpointsOf(app).map((one) => {
       const instance = portOfInstance(one.instance, name.slice(app.length + 1));
       // Another server looks up the port by that name.
-      const port = this.#options.machines?.machineOf(one.node) ? 1 : this.#ports.get(instance);
+      const port = this.#options.servers?.serverOf(one.node) ? 1 : this.#ports.get(instance);
       return { ...one, instance, url: `tcp://127.0.0.1:${port}` };
     });
   }
@@ -148,7 +148,7 @@ export class Services implements PortPicker, Routes {
    * addresses are listening too.
    */
   async open(adopt: (socket: Socket, app: string) => void): Promise<void> {
-    const { fabric, machines } = this.#options;
+    const { fabric, servers } = this.#options;
     this.#adopt = adopt;
     const settle = (): void => void this.#reconcile();
     watchFile(MACHINE_HOSTS, { persistent: false }, settle);
@@ -163,8 +163,8 @@ export class Services implements PortPicker, Routes {
       }),
       fabric.watchEndpoints((endpoints) => {
         const serving = new Set(endpoints.map(({ instance }) => instance));
-        for (const { instance, node } of [...this.#endpoints.values()].flat())
-          if (!serving.has(instance) && machines?.machineOf(node) !== undefined)
+        for (const { instance, node: agent } of [...this.#endpoints.values()].flat())
+          if (!serving.has(instance) && servers?.serverOf(agent) !== undefined)
             void this.#relays.drain(DRAIN_MS, instance);
         this.#endpoints = Map.groupBy(endpoints, ({ app }) => app);
         settle();
@@ -238,10 +238,10 @@ export class Services implements PortPicker, Routes {
     return this.#inTurn(async () => {
       const { app } = plan;
       const port = this.#ports.get(app);
-      if (port === undefined || this.#modes.get(app)?.way !== 'direct') return this.#ports.free();
+      if (port === undefined || this.#modes.get(app)?.mode !== 'direct') return this.#ports.free();
       // A previous instance still holds the port. The mesh listens on it once that instance has
       // exited.
-      if (await this.#isHeld(app, port)) return this.#ports.free();
+      if (await this.#isPortInUse(app, port)) return this.#ports.free();
       this.#closeListener(app);
       return listeningPorts().has(port) ? this.#move(app) : port;
     });
@@ -273,14 +273,14 @@ export class Services implements PortPicker, Routes {
    * Resolves a name requested by another server. Undefined unless it is an additional port of a
    * local instance.
    */
-  furtherPort(name: string): number | undefined {
+  extraPort(name: string): number | undefined {
     return name === instanceIn(name) ? undefined : this.#ports.get(name);
   }
 
   /** Implements `Routes.publish`, adding a separate route for each additional port of the app. */
-  publish(...said: Parameters<Routes['publish']>): void {
+  publish(...args: Parameters<Routes['publish']>): void {
     const { routes } = this.#options;
-    const [app, targets, settings] = said;
+    const [app, targets, settings] = args;
     const found = this.#plans.get(app);
     const plan = targets === null || found?.ties?.partOf ? undefined : found;
     const before = this.#published.get(app)?.ports ?? [];
@@ -296,17 +296,17 @@ export class Services implements PortPicker, Routes {
       routes.publish(portService(app, name), ofPort, settingsAt(name));
     }
     if (targets === null) this.#published.delete(app);
-    else this.#published.set(app, { said, ports });
+    else this.#published.set(app, { args, ports });
   }
 
-  #targetsOf({ app, instance, node }: Endpoint, name: string) {
-    const machine = this.#options.machines?.machineOf(node);
+  #targetsOf({ app, instance, node: agent }: Endpoint, name: string) {
+    const server = this.#options.servers?.serverOf(agent);
     const target = {
       app: portService(app, name),
       instance: portOfInstance(instance, name),
       host: '127.0.0.1',
     };
-    if (machine !== undefined) return [{ ...target, port: 0, machine }];
+    if (server !== undefined) return [{ ...target, port: 0, machine: server }];
     const port = this.#ports.get(target.instance);
     return port === undefined ? [] : [{ ...target, port }];
   }
@@ -316,10 +316,10 @@ export class Services implements PortPicker, Routes {
    */
   async drain(instance: string, deadlineMs: number): Promise<void> {
     const { routes, clock } = this.#options;
-    const further = this.#ports.names().filter((name) => name.startsWith(`${instance}+`));
+    const extra = this.#ports.names().filter((name) => name.startsWith(`${instance}+`));
     await Promise.all([
       this.#relays.drain(deadlineMs, instance),
-      ...further.map((name) => routes.drain(name, { deadlineMs, clock })),
+      ...extra.map((name) => routes.drain(name, { deadlineMs, clock })),
     ]);
   }
 
@@ -359,11 +359,11 @@ export class Services implements PortPicker, Routes {
   async forget(app: string): Promise<readonly string[]> {
     await this.#reconcile();
     const isLeft = (name: string): boolean => !this.#modes.has(name) && !this.#plans.has(name);
-    const further = this.#ports
+    const extra = this.#ports
       .names()
       .filter((name) => name.startsWith(`${app}-`) && isName(name) && isLeft(name));
     await this.#inTurn(async () => {
-      const names = [app, ...further].filter((name) => isLeft(name) && this.#ports.get(name));
+      const names = [app, ...extra].filter((name) => isLeft(name) && this.#ports.get(name));
       const given = this.#given.among(names);
       for (const name of names)
         // Removing an app must work on a full disk.
@@ -374,7 +374,7 @@ export class Services implements PortPicker, Routes {
         else this.#ports.forget(name);
     });
     await this.#reconcile();
-    return further;
+    return extra;
   }
 
   /** Reads and caches a plan's manifest. Never rejects. Apps wait only for the first attempt. */
@@ -417,17 +417,17 @@ export class Services implements PortPicker, Routes {
       // In parallel, because each new address waits for a disk write and every starting instance
       // waits for the last one.
       await Promise.all(
-        [...this.#modes].map(([name, { plan, way }]) =>
-          this.#reconcileListener(name, plan, way, isTaken).catch(
+        [...this.#modes].map(([name, { plan, mode }]) =>
+          this.#reconcileListener(name, plan, mode, isTaken).catch(
             failed(`assigning an address to ${name}`),
           ),
         ),
       );
-      await this.#holdUnserved(isTaken).catch(failed('holding the addresses of removed apps'));
+      await this.#reserveUnserved(isTaken).catch(failed('holding the addresses of removed apps'));
       await this.#forgetInstances().catch(failed('freeing the ports of instances'));
       try {
-        for (const [app, { said, ports }] of this.#published)
-          if (ports.length > 0 || this.#manifestOf(app)?.ports) this.publish(...said);
+        for (const [app, { args, ports }] of this.#published)
+          if (ports.length > 0 || this.#manifestOf(app)?.ports) this.publish(...args);
         if (this.#plans.size > 0) await writeHosts(paths.instances, [...this.#modes.keys()]);
       } catch (error) {
         warn('publishing the names of apps', error);
@@ -464,19 +464,19 @@ export class Services implements PortPicker, Routes {
       if (manifest.type !== 'worker' && manifest.schedule === undefined)
         this.#modes.set(plan.app, {
           plan,
-          way: routingModeOf(plan, manifest, this.#mayBeDirect(plan.app)),
+          mode: routingModeOf(plan, manifest, this.#mayBeDirect(plan.app)),
         });
       for (const name of Object.keys(manifest.ports ?? {}))
         // The port of an image may have any protocol.
         this.#modes.set(portService(plan.app, name), {
           plan,
-          way: manifest.image ? 'relay' : 'edge',
+          mode: manifest.image ? 'relay' : 'edge',
         });
     }
   }
 
   /** Listens on the addresses that no app serves, as long as an instance may connect to them. */
-  async #holdUnserved(isTaken: (port: number) => boolean): Promise<void> {
+  async #reserveUnserved(isTaken: (port: number) => boolean): Promise<void> {
     const unserved = [...new Set([...this.#ports.names(), ...this.#listeners.keys()])].filter(
       (name) => name === instanceIn(name) && !this.#modes.has(name),
     );
@@ -494,17 +494,19 @@ export class Services implements PortPicker, Routes {
   async #reconcileListener(
     name: string,
     { app, intent }: Plan,
-    way: RoutingMode,
+    mode: RoutingMode,
     isTaken: (port: number) => boolean,
   ): Promise<void> {
-    const { fabric, machines, clock, predecessorDrained } = this.#options;
+    const { fabric, servers, clock, predecessorDrained } = this.#options;
     const port = this.#ports.get(name) ?? (await this.#ports.assignFirst(name));
     this.#ports.markUsed(name);
     const isElsewhere = async (): Promise<boolean> =>
-      (await fabric.assignments(app)).every(({ node }) => machines?.machineOf(node) !== undefined);
+      (await fabric.assignments(app)).every(
+        ({ node: agent }) => servers?.serverOf(agent) !== undefined,
+      );
     const isOnOtherPort = this.#endpointsOf(app).some(({ url }) => !url.endsWith(`:${port}`));
     const isWanted =
-      way !== 'direct' ||
+      mode !== 'direct' ||
       isOnOtherPort ||
       (intent === 'run' ? await isElsewhere() : this.#given.among([name]).size > 0);
     if (!isWanted) return this.#closeListener(name);
@@ -513,7 +515,7 @@ export class Services implements PortPicker, Routes {
       clock.clearTimeout(this.#retry);
       this.#retry = clock.setTimeout(() => void this.#reconcile(), RETRY_MS);
     };
-    if (await this.#isHeld(app, port)) return retry();
+    if (await this.#isPortInUse(app, port)) return retry();
     // Check explicitly: with `reusePort`, a mesh running from a copy of the state directory would
     // share the port without an error.
     const isFree = predecessorDrained !== undefined || !isTaken(port);
@@ -523,7 +525,7 @@ export class Services implements PortPicker, Routes {
   }
 
   /** Whether a local instance of the app holds the port. */
-  async #isHeld(app: string, port: number): Promise<boolean> {
+  async #isPortInUse(app: string, port: number): Promise<boolean> {
     return (await this.#options.fabric.instances({ app })).some((one) => one.port === port);
   }
 
@@ -544,16 +546,16 @@ export class Services implements PortPicker, Routes {
       // A closing edge still serves the connections that were accepted for it.
       const adopt = this.#adopt;
       const pass = (): void => {
-        if (this.#modes.get(name)?.way === 'edge' && adopt) return adopt(socket, name);
+        if (this.#modes.get(name)?.mode === 'edge' && adopt) return adopt(socket, name);
         socket.allowHalfOpen = true;
         return void this.#relays.pass(socket, name);
       };
-      const { plan: { app = name } = {}, way } = this.#modes.get(name) ?? {};
+      const { plan: { app = name } = {}, mode } = this.#modes.get(name) ?? {};
       const { type, serve } = this.#manifestOf(app) ?? {};
       // Do not sniff other protocols for TLS: they may wait for the server to speak first, or start
       // with any byte.
-      const speaksTls = way === 'relay' && app === name && type !== 'tcp' && serve?.tls === 'mesh';
-      if (this.#options.tls === undefined || !(speaksTls || way === 'edge')) return pass();
+      const speaksTls = mode === 'relay' && app === name && type !== 'tcp' && serve?.tls === 'mesh';
+      if (this.#options.tls === undefined || !(speaksTls || mode === 'edge')) return pass();
       return this.#options.tls.accept(socket, { app, port, speaksTls }, pass);
     });
     listener.maxConnections = CONNECTIONS_MAX;
@@ -571,9 +573,9 @@ export class Services implements PortPicker, Routes {
   }
 
   async #forgetInstances(): Promise<void> {
-    const further = this.#ports.names().filter((name) => name !== instanceIn(name));
-    if (further.length === 0) return;
+    const extra = this.#ports.names().filter((name) => name !== instanceIn(name));
+    if (extra.length === 0) return;
     const known = new Set((await this.#options.fabric.instances()).map((one) => one.instance));
-    for (const name of further) if (!known.has(instanceIn(name))) this.#ports.forget(name);
+    for (const name of extra) if (!known.has(instanceIn(name))) this.#ports.forget(name);
   }
 }

@@ -24,7 +24,7 @@ const TLS_SETUP_TURNS = 3;
 
 export interface RelayOptions {
   readonly clock: Clock;
-  readonly machines: Pick<Servers, 'machineOf' | 'links'> | undefined;
+  readonly servers: Pick<Servers, 'serverOf' | 'links'> | undefined;
   readonly isListening: ReturnType<typeof createListenerCheck>;
   /** The endpoints that serve an app now, or undefined if it is not worth waiting for one. */
   readonly endpointsOf: (app: string) => readonly Endpoint[] | undefined;
@@ -86,27 +86,27 @@ export class Relays {
 
   /** Round-robin order, with endpoints on unreachable servers last. */
   #inTurn(endpoints: readonly Endpoint[]): readonly Endpoint[] {
-    const { machines } = this.#options;
+    const { servers } = this.#options;
     const first = this.#turn++ % endpoints.length;
-    const rank = ({ node }: Endpoint): number =>
-      Number(machines?.links.isSilent(machines.machineOf(node) ?? '') ?? false);
+    const rank = ({ node: agent }: Endpoint): number =>
+      Number(servers?.links.isUnreachable(servers.serverOf(agent) ?? '') ?? false);
     return [...endpoints.slice(first), ...endpoints.slice(0, first)].sort(
       (one, other) => rank(one) - rank(other),
     );
   }
 
   /** Resolves to undefined if the instance cannot be reached. */
-  async #connect({ app, node, instance, url }: Endpoint): Promise<Socket | undefined> {
-    const { machines, isListening } = this.#options;
-    const machine = machines?.machineOf(node);
+  async #connect({ app, node: agent, instance, url }: Endpoint): Promise<Socket | undefined> {
+    const { servers, isListening } = this.#options;
+    const server = servers?.serverOf(agent);
     const host = url.includes('[::1]') ? '::1' : '127.0.0.1';
     const port = Number(url.slice(url.lastIndexOf(':') + 1));
     // An endpoint without a port belongs to an earlier version of the app that was not a TCP
     // service.
     if (!(port > 0)) return undefined;
     const signal = AbortSignal.timeout(CONNECT_TIMEOUT_MS);
-    if (machines && machine !== undefined)
-      return machines.links.reach(machine, instance, signal).catch(() => {
+    if (servers && server !== undefined)
+      return servers.links.reach(server, instance, signal).catch(() => {
         // Nothing was sent, so it is safe to try the next endpoint.
         return undefined;
       });

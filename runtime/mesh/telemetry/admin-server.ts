@@ -21,7 +21,7 @@ export interface AdminServer {
 }
 
 /** A scrape that takes longer than this indicates a stuck mesh. */
-const ANSWER_TIMEOUT_MS = 5_000;
+const RESPONSE_TIMEOUT_MS = 5_000;
 const CONNECTIONS_MAX = 32;
 
 /**
@@ -34,18 +34,18 @@ export async function serveAdmin(
   port: number,
   allowedHosts: readonly string[] = [],
 ): Promise<AdminServer> {
-  const server = createServer({ requestTimeout: ANSWER_TIMEOUT_MS }, (request, response) => {
+  const server = createServer({ requestTimeout: RESPONSE_TIMEOUT_MS }, (request, response) => {
     if (!isAllowedHost(request.headers.host, allowedHosts)) {
-      say(response, 403, 'This Host header is not allowed. See allowed_hosts.\n');
+      respond(response, 403, 'This Host header is not allowed. See allowed_hosts.\n');
       return;
     }
     const path = requestUrl(request)?.pathname;
     if (path === undefined) {
-      say(response, 400, 'The request target is not a valid URL.\n');
+      respond(response, 400, 'The request target is not a valid URL.\n');
       return;
     }
-    answer(source, path, response).catch((error: unknown) => {
-      if (!response.headersSent) say(response, 500, `${String(error)}\n`);
+    handle(source, path, response).catch((error: unknown) => {
+      if (!response.headersSent) respond(response, 500, `${String(error)}\n`);
     });
   });
   server.maxConnections = CONNECTIONS_MAX;
@@ -67,18 +67,23 @@ export async function serveAdmin(
   return { url: `http://127.0.0.1:${String(bound)}`, close: () => closeServer(server) };
 }
 
-async function answer(source: AdminSource, path: string, response: ServerResponse): Promise<void> {
-  if (path === '/livez') say(response, 200, 'ok\n');
+async function handle(source: AdminSource, path: string, response: ServerResponse): Promise<void> {
+  if (path === '/livez') respond(response, 200, 'ok\n');
   else if (path === '/readyz') {
     const why = await source.notReady();
-    if (why === null) say(response, 200, 'ok\n');
-    else say(response, 503, `${why}\n`);
+    if (why === null) respond(response, 200, 'ok\n');
+    else respond(response, 503, `${why}\n`);
   } else if (path === '/metrics')
-    say(response, 200, await source.metrics(), 'text/plain; version=0.0.4; charset=utf-8');
-  else say(response, 404, 'Not found. The available paths are /metrics, /livez and /readyz.\n');
+    respond(response, 200, await source.metrics(), 'text/plain; version=0.0.4; charset=utf-8');
+  else respond(response, 404, 'Not found. The available paths are /metrics, /livez and /readyz.\n');
 }
 
-function say(response: ServerResponse, status: number, body: string, type = 'text/plain'): void {
+function respond(
+  response: ServerResponse,
+  status: number,
+  body: string,
+  type = 'text/plain',
+): void {
   response.writeHead(status, { 'content-type': type, 'cache-control': 'no-store' });
   response.end(body);
 }

@@ -42,11 +42,11 @@ const SECRET_PATHS = SECRET_FIELDS.flatMap((field) => [field, `*.${field}`, `*.*
 /** Creates the logger of a mesh. */
 export function createLogger(options: LoggerOptions = {}): MeshLogger {
   const output = options.destination ?? stderrOutput();
-  const isForPeople = options.destination === undefined && process.stderr.isTTY;
+  const isTerminal = options.destination === undefined && process.stderr.isTTY;
   const write = (text: string): void => {
     const before = output.failure();
     const line = withoutPasswords(text);
-    output.write(isForPeople ? readable(line) : line);
+    output.write(isTerminal ? readable(line) : line);
     if (before !== null && output.failure() === null)
       log.warn(before, `${String(before.linesLost)} lines of this log are missing: ${before.code}`);
   };

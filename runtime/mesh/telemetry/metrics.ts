@@ -9,8 +9,8 @@ import { VERSION } from '../../system/version.ts';
 import type { CertificateView, InstanceView } from '../../workload/mesh-status.ts';
 import { certificateRows } from '../certificates/certificate-view.ts';
 import type { MeshParts } from '../compose.ts';
-import { instanceRows, isHeard } from '../apps/mesh-view.ts';
-import type { NoticesView } from '../notices/notice-control.ts';
+import { instanceRows, isAgentReachable } from '../apps/mesh-view.ts';
+import type { NoticesView } from '../alerts/alert-control.ts';
 
 /** The data that metrics are read from on every scrape. */
 export interface MetricsSource {
@@ -35,7 +35,7 @@ export interface MetricsSource {
   /** Present if the Coordinator runs inside the mesh. */
   coordinator?(): Promise<CoordinatorView>;
   /** The open incidents and alert channels, or undefined while they are not monitored. */
-  notices?(): NoticesView | undefined;
+  alerts?(): NoticesView | undefined;
 }
 
 /**
@@ -56,7 +56,7 @@ export interface MeshMetrics {
 export function meshMetrics(
   parts: MeshParts,
   peer?: () => Promise<PeerCounts | undefined>,
-  notices?: () => NoticesView | undefined,
+  alerts?: () => NoticesView | undefined,
 ): MeshMetrics {
   const { tree, fabric, clock, edge } = parts;
   const metrics = createMetrics({
@@ -72,7 +72,7 @@ export function meshMetrics(
     edge: () => edge()?.counters().apps,
     pool: () => parts.pool.stats(),
     ...(peer && { peer }),
-    ...(notices && { notices }),
+    ...(alerts && { alerts }),
     ...(parts.coordinator && { coordinator: parts.coordinator.view }),
     ...(parts.ports.certificates && { certificates: () => certificateRows(parts) }),
   });
@@ -103,7 +103,10 @@ async function servingOf(parts: MeshParts): Promise<ReadonlyMap<string, number>>
   for (const app of await fabric.apps()) {
     const plan = await fabric.plan(app);
     if (plan?.intent !== 'run' || plan.max === 0) continue;
-    serving.set(app, (await fabric.endpoints(app)).filter((one) => isHeard(parts, one)).length);
+    serving.set(
+      app,
+      (await fabric.endpoints(app)).filter((one) => isAgentReachable(parts, one)).length,
+    );
   }
   return serving;
 }

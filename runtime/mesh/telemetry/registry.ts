@@ -4,8 +4,8 @@ import type { TaskStats, WorkerPoolStats } from '../../../actors/pool/ports.ts';
 import type { TreeNode } from '../../../supervisor/index.ts';
 import { coordinatorMetrics } from '../../coordinator/coordinator-metrics.ts';
 import type { CertificateView } from '../../workload/mesh-status.ts';
-import type { NoticesView } from '../notices/notice-control.ts';
-import { TROUBLE_KINDS } from '../notices/trouble-ledger.ts';
+import type { NoticesView } from '../alerts/alert-control.ts';
+import { ALERT_KINDS } from '../alerts/incidents.ts';
 import type { MetricsSource, PeerCounts } from './metrics.ts';
 
 type MachineOf = (path: string, kind: TreeNode['kind']) => string;
@@ -41,7 +41,7 @@ export function registryOf(
     ...(source.peer === undefined ? [] : peerMetrics(source.peer)),
     ...(source.certificates === undefined ? [] : certificateMetrics(source.certificates)),
     ...(source.coordinator === undefined ? [] : coordinatorMetrics(source.coordinator)),
-    ...(source.notices === undefined ? [] : noticeMetrics(source.notices)),
+    ...(source.alerts === undefined ? [] : alertMetrics(source.alerts)),
     latencyHistogram(source),
   ])
     registry.registerMetric(metric);
@@ -244,16 +244,16 @@ const peerMetrics = (peer: () => Promise<PeerCounts | undefined>): Metric[] => [
 const entriesOf = (counts: Readonly<Record<string, number>> = {}): [string, number][] =>
   Object.entries(counts);
 
-const noticeMetrics = (notices: () => NoticesView | undefined): Metric[] => [
+const alertMetrics = (alerts: () => NoticesView | undefined): Metric[] => [
   new Gauge({
     name: 'mesh_troubles',
     help: 'Open incidents, by kind; `mesh notify ls` describes them.',
     labelNames: ['kind'],
     registers: [],
     collect() {
-      const { troubles = [] } = notices() ?? {};
-      for (const kind of TROUBLE_KINDS)
-        this.set({ kind }, troubles.filter((one) => one.kind === kind).length);
+      const { troubles: incidents = [] } = alerts() ?? {};
+      for (const kind of ALERT_KINDS)
+        this.set({ kind }, incidents.filter((one) => one.kind === kind).length);
     },
   }),
   new Gauge({
@@ -261,8 +261,8 @@ const noticeMetrics = (notices: () => NoticesView | undefined): Metric[] => [
     help: 'Alert channels whose last delivery failed.',
     registers: [],
     collect() {
-      const { receivers = [] } = notices() ?? {};
-      this.set(receivers.filter(({ problem }) => problem !== null).length);
+      const { receivers: channels = [] } = alerts() ?? {};
+      this.set(channels.filter(({ problem }) => problem !== null).length);
     },
   }),
 ];
@@ -289,12 +289,13 @@ const certificateMetrics = (certificates: () => Promise<readonly CertificateView
     registers: [],
     async collect() {
       this.reset();
-      for (const [app, seconds] of firstEnds(await certificates())) this.set({ app }, seconds);
+      for (const [app, seconds] of earliestExpiries(await certificates()))
+        this.set({ app }, seconds);
     },
   }),
 ];
 
-function firstEnds(views: readonly CertificateView[]): ReadonlyMap<string, number> {
+function earliestExpiries(views: readonly CertificateView[]): ReadonlyMap<string, number> {
   const first = new Map<string, number>();
   for (const { app, notAfter } of views) {
     if (notAfter === null) continue;

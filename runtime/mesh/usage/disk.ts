@@ -63,13 +63,16 @@ export class Disk {
       this.own(),
       broadcast<readonly AppDisk[] | null>(this.#parts, '/disk', { method: 'POST', body: {} }),
     ]);
-    const answers = [[this.#parts.machine, own] as const, ...others.answers];
-    const rows = answers.flatMap(([, apps]) => apps ?? []);
+    const responses = [[this.#parts.server, own] as const, ...others.responses];
+    const rows = responses.flatMap(([, apps]) => apps ?? []);
     return {
       apps: [...Map.groupBy(rows, ({ app }) => app)].map(([app, all]) =>
         sumAcrossServers(app, all),
       ),
-      missing: [...others.silent, ...answers.flatMap(([name, apps]) => (apps ? [] : [name]))],
+      missing: [
+        ...others.unreachable,
+        ...responses.flatMap(([name, apps]) => (apps ? [] : [name])),
+      ],
     };
   }
 
@@ -78,12 +81,12 @@ export class Disk {
   }
 
   async #measure(): Promise<void> {
-    const { paths, fabric, nodes, packages } = this.#parts;
+    const { paths, fabric, agents, packages } = this.#parts;
     const [startMs, { changes }] = [performance.now(), packages];
     const versions = await packages.versions();
-    const records = (await fabric.instances()).filter(({ node }) => nodes.includes(node));
+    const records = (await fabric.instances()).filter(({ node: agent }) => agents.includes(agent));
     const running = Map.groupBy(records, ({ app, digest }) => `${app} ${digest}`);
-    const places = versions.map(({ plan, plan: { app }, versions: own }) => ({
+    const layouts = versions.map(({ plan, plan: { app }, versions: own }) => ({
       app,
       isProcess: plan.ties?.partOf !== undefined,
       data: join(paths.data, dataNameOf(plan)),
@@ -98,16 +101,16 @@ export class Disk {
         ),
       })),
     }));
-    const all = places.flatMap((one) => one.versions);
+    const all = layouts.flatMap((one) => one.versions);
     const fixed = await this.#fixedBytes(all.flatMap(({ packed, unpacked }) => [packed, unpacked]));
-    const changing = new Map(await this.#bytesOf(places.flatMap(({ logs }) => logs)));
+    const changing = new Map(await this.#bytesOf(layouts.flatMap(({ logs }) => logs)));
     for (const copy of all.flatMap(({ copies }) => copies))
       changing.set(copy, await this.#appBytesOf(copy, join(copy, 'home')));
-    for (const data of new Set(places.map((one) => one.data)))
+    for (const data of new Set(layouts.map((one) => one.data)))
       changing.set(data, await this.#appBytesOf(data, data));
     const bytes = (...wanted: string[]): number =>
       sum(wanted, (path) => fixed.get(path) ?? changing.get(path) ?? 0);
-    const apps = places.map(({ app, isProcess, data, logs, versions }) =>
+    const apps = layouts.map(({ app, isProcess, data, logs, versions }) =>
       withTotal({
         app,
         // A Procfile process shares its app's volume and packages, so they are counted there.
@@ -127,11 +130,11 @@ export class Disk {
 
   async #fixedBytes(wanted: readonly string[]): Promise<ReadonlyMap<string, number>> {
     const { repo, instances } = this.#parts.paths;
-    const there = new Set([...(await pathsIn(repo)), ...(await pathsIn(unpackedIn(instances)))]);
-    const found = wanted.filter((path) => there.has(path));
+    const present = new Set([...(await pathsIn(repo)), ...(await pathsIn(unpackedIn(instances)))]);
+    const found = wanted.filter((path) => present.has(path));
     const known = this.#fixed;
-    const news = await this.#bytesOf(found.filter((path) => !known.has(path)));
-    this.#fixed = new Map(found.map((path) => [path, known.get(path) ?? news.get(path) ?? 0]));
+    const measured = await this.#bytesOf(found.filter((path) => !known.has(path)));
+    this.#fixed = new Map(found.map((path) => [path, known.get(path) ?? measured.get(path) ?? 0]));
     return this.#fixed;
   }
 
@@ -154,8 +157,8 @@ export class Disk {
     const paths = [...new Set(wanted)];
     for (let from = 0; from < paths.length; from += PATHS_MAX) {
       const args = ['-sk', ...paths.slice(from, from + PATHS_MAX)];
-      const said = await du({ file: 'du', args }, this.#ending.signal);
-      for (const [, kib, path = ''] of said.matchAll(/^(\d+)\t(.*)$/gm))
+      const output = await du({ file: 'du', args }, this.#ending.signal);
+      for (const [, kib, path = ''] of output.matchAll(/^(\d+)\t(.*)$/gm))
         bytes.set(path, Number(kib) * 1_024);
     }
     return bytes;

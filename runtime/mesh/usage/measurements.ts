@@ -15,11 +15,11 @@ import { CpuLoad } from '../../system/cpu-load.ts';
 import type { InstanceEvent } from '../../workload/instance-events.ts';
 import { usageOf } from '../../workload/process/usage.ts';
 import type { MeshParts } from '../compose.ts';
-import type { MachineRoute } from '../servers/machine-server.ts';
+import type { ServerRoute } from '../servers/server-listener.ts';
 import type { MachineView } from '../servers/servers.ts';
-import type { NoticesView } from '../notices/notice-control.ts';
+import type { NoticesView } from '../alerts/alert-control.ts';
 import { Disk } from './disk.ts';
-import { TrafficHistory } from './past.ts';
+import { TrafficHistory } from './traffic-history.ts';
 import type { TrafficRequest, UsageControl } from './usage-control.ts';
 
 type UsageByName = Readonly<Record<string, UsageLine>>;
@@ -46,20 +46,20 @@ const WINDOW_MS = 1.3 * SAMPLE_MS;
 const DISK_MS = 30_000;
 
 /** Shares the result of one query among callers that arrive within `SPACING_MS`. */
-class Answer<Value> {
-  readonly #ask: () => Promise<Value>;
+class SharedQuery<Value> {
+  readonly #query: () => Promise<Value>;
   #last: Promise<Value> | undefined;
   #atMs = -Infinity;
 
-  constructor(ask: () => Promise<Value>) {
-    this.#ask = ask;
+  constructor(query: () => Promise<Value>) {
+    this.#query = query;
   }
 
   get(): Promise<Value> {
     const nowMs = performance.now();
     if (this.#last !== undefined && nowMs - this.#atMs < SPACING_MS) return this.#last;
     this.#atMs = nowMs;
-    return (this.#last = this.#ask());
+    return (this.#last = this.#query());
   }
 }
 
@@ -71,44 +71,44 @@ export class Measurements {
   readonly #cpuHistory = new SampleRing();
   /** The instance events of the other servers. */
   #events: readonly InstanceEvent[] = [];
-  readonly #answers = new Map<string, { readonly measured: Measured; readonly atMs: number }>();
+  readonly #responses = new Map<string, { readonly measured: Measured; readonly atMs: number }>();
   readonly #lostSinceMs = new Map<string, number>();
-  readonly #own = new Answer(() => this.#measureOwn());
-  readonly #all = new Answer(() => this.#measureAll());
+  readonly #own = new SharedQuery(() => this.#measureOwn());
+  readonly #all = new SharedQuery(() => this.#measureAll());
   readonly #disk: Disk;
-  readonly #past: TrafficHistory;
+  readonly #traffic: TrafficHistory;
   #disks: ReadonlyMap<string, AppDisk> = new Map();
-  #diskAsked = { atMs: -Infinity, changes: -1 };
+  #diskRequest = { atMs: -Infinity, changes: -1 };
   /** The current generation of each app. */
   #generations: ReadonlyMap<string, number> = new Map();
   readonly #unwatch: () => void;
 
   readonly control: UsageControl = {
     diskUsage: () => this.#disk.all(),
-    traffic: (request) => this.#past.traffic(request),
+    traffic: (request) => this.#traffic.traffic(request),
   };
 
   /** The routes that other servers can call. */
-  readonly routes: Readonly<Record<string, MachineRoute>> = {
+  readonly routes: Readonly<Record<string, ServerRoute>> = {
     measured: () => this.own(),
     disk: () => this.#disk.own(),
-    tallies: ({ body }) => this.#past.own(body as TrafficRequest),
+    tallies: ({ body }) => this.#traffic.own(body as TrafficRequest),
   };
 
   /** Returns this server's alert state. */
-  notices: (() => NoticesView) | undefined;
+  alerts: (() => NoticesView) | undefined;
 
   constructor(parts: MeshParts) {
     this.#parts = parts;
     this.#disk = new Disk(parts);
-    this.#past = new TrafficHistory(parts, (app) => this.#generations.has(app));
+    this.#traffic = new TrafficHistory(parts, (app) => this.#generations.has(app));
     this.#unwatch = parts.fabric.watchPlans((plans) => this.#forgetRemoved(plans));
   }
 
   /** The latest alert state reported by each other server. */
-  readonly noticesElsewhere = (): ReadonlyMap<string, NoticesView> =>
+  readonly alertsElsewhere = (): ReadonlyMap<string, NoticesView> =>
     new Map(
-      [...this.#answers].flatMap(([name, { measured }]) =>
+      [...this.#responses].flatMap(([name, { measured }]) =>
         measured.notices ? [[name, measured.notices] as const] : [],
       ),
     );
@@ -116,7 +116,7 @@ export class Measurements {
   async close(): Promise<void> {
     this.#unwatch();
     this.#disk.stop();
-    await this.#past.close();
+    await this.#traffic.close();
   }
 
   /** This server's measurements. */
@@ -140,13 +140,13 @@ export class Measurements {
    */
   diskOf(app: string): AppDisk | undefined {
     const { packages, ports } = this.#parts;
-    const [nowMs, { atMs, changes }] = [performance.now(), this.#diskAsked];
+    const [nowMs, { atMs, changes }] = [performance.now(), this.#diskRequest];
     if (nowMs - atMs > (changes === packages.changes ? DISK_MS : DISK_MS / 10)) {
-      const asked = (this.#diskAsked = { atMs: nowMs, changes: packages.changes });
+      const request = (this.#diskRequest = { atMs: nowMs, changes: packages.changes });
       this.#disk.all().then(
         ({ apps, missing }) => {
           this.#disks = new Map(apps.map((one) => [one.app, one]));
-          if (missing.length > 0) asked.changes = -1;
+          if (missing.length > 0) request.changes = -1;
         },
         (error: unknown) => ports.warn('measuring disk usage', error),
       );
@@ -172,7 +172,7 @@ export class Measurements {
       this.#parts.instanceEvents.forget(app);
       this.#events = this.#events.filter((one) => one.app !== app);
       this.#history.forget(app);
-      this.#past.forget(app);
+      this.#traffic.forget(app);
       this.#parts.jobRuns
         .forget(app)
         .catch((error: unknown) =>
@@ -185,17 +185,17 @@ export class Measurements {
   async sample(): Promise<void> {
     const atMs = performance.now();
     const own = await this.own();
-    const { apps, machines } = await this.all();
+    const { apps, machines: servers } = await this.all();
     this.#history.add(atMs, apps);
-    this.#cpuHistory.add(atMs, machines[0]?.load?.cpuPercent ?? null);
-    await this.#past.sample(own.apps);
+    this.#cpuHistory.add(atMs, servers[0]?.load?.cpuPercent ?? null);
+    await this.#traffic.sample(own.apps);
   }
 
   async #measureAll(): Promise<MeshUsage> {
-    const { machines, machine, nodes, fabric } = this.#parts;
+    const { servers, server, agents, fabric } = this.#parts;
     const own = await this.own();
-    const name = machines === undefined ? hostname() : machine;
-    const views = machines?.view() ?? [];
+    const name = servers === undefined ? hostname() : server;
+    const views = servers?.view() ?? [];
     const addressOf = (of: string) => views.find((one) => one.name === of)?.address ?? null;
     const others = views.filter((one) => one.name !== name);
     const known = others.length === 0 ? [] : await fabric.nodes();
@@ -216,7 +216,7 @@ export class Measurements {
     this.#events = measured.slice(1).flatMap(({ events }) => events);
     const address = addressOf(name);
     return {
-      machines: [{ name, address, nodes, load: own.load, lostSinceMs: null }, ...states],
+      machines: [{ name, address, nodes: agents, load: own.load, lostSinceMs: null }, ...states],
       apps: sumAcrossServers(measured.map(({ apps }) => apps)),
       instances: sumAcrossServers(measured.map(({ instances }) => instances)),
     };
@@ -227,27 +227,27 @@ export class Measurements {
     name,
     state,
   }: Pick<MachineView, 'name' | 'state'>): Promise<Measured | undefined> {
-    const { machines, ports } = this.#parts;
+    const { servers, ports } = this.#parts;
     try {
-      const measured = await machines?.links.json<Measured>(name, '/measured', {
+      const measured = await servers?.links.json<Measured>(name, '/measured', {
         isRepeated: true,
       });
-      if (measured) this.#answers.set(name, { measured, atMs: performance.now() });
+      if (measured) this.#responses.set(name, { measured, atMs: performance.now() });
       return measured;
     } catch (error) {
-      const last = this.#answers.get(name);
+      const last = this.#responses.get(name);
       if (state === 'alive' && last && performance.now() - last.atMs < BUSY_MS)
         return last.measured;
-      this.#answers.delete(name);
+      this.#responses.delete(name);
       if (state === 'alive') ports.warn(`measurements of ${name}`, error);
       return undefined;
     }
   }
 
-  #lostSince(machine: string, isThere: boolean): number | null {
-    if (isThere) this.#lostSinceMs.delete(machine);
-    else if (!this.#lostSinceMs.has(machine)) this.#lostSinceMs.set(machine, Date.now());
-    return this.#lostSinceMs.get(machine) ?? null;
+  #lostSince(server: string, isReachable: boolean): number | null {
+    if (isReachable) this.#lostSinceMs.delete(server);
+    else if (!this.#lostSinceMs.has(server)) this.#lostSinceMs.set(server, Date.now());
+    return this.#lostSinceMs.get(server) ?? null;
   }
 
   async #measureOwn(): Promise<Measured> {
@@ -265,20 +265,20 @@ export class Measurements {
       );
     const load = await this.#load(atMs);
     const events = this.#parts.instanceEvents.newest();
-    const notices = this.notices?.();
+    const alerts = this.alerts?.();
     return {
       load,
       apps: of(apps.keys()),
       instances: of(instances.keys(), '#'),
       events,
-      ...(notices && { notices }),
+      ...(alerts && { notices: alerts }),
     };
   }
 
   /** Samples only local instances, because a pid is meaningless on another server. */
   async #poll() {
-    const { fabric, nodes, edge } = this.#parts;
-    const records = (await fabric.instances()).filter(({ node }) => nodes.includes(node));
+    const { fabric, agents, edge } = this.#parts;
+    const records = (await fabric.instances()).filter(({ node: agent }) => agents.includes(agent));
     const groups = usageOf(new Set(records.flatMap((one) => one.process?.pid ?? [])));
     const counted = edge()?.counters().apps ?? {};
     const sampleOf = (own: typeof records, counters: AppSample['counters']): AppSample => ({

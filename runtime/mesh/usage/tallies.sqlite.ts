@@ -6,11 +6,11 @@ import type { Clock } from '../../../machines/kernel/clock.ts';
 import { Database } from '../../system/sqlite/database.ts';
 import { databaseError } from '../../system/sqlite/errors.ts';
 import { sumOf, type Addend, type Tally } from './tally.ts';
-import { PAST_MS } from './usage-control.ts';
+import { RETENTION_MS } from './usage-control.ts';
 
 export const FINE_MS = 300_000;
 export const HOUR_MS = 3_600_000;
-const FINE_KEPT_MS = 48 * HOUR_MS;
+const FINE_RETENTION_MS = 48 * HOUR_MS;
 /**
  * Beyond this size, the oldest data is dropped. An app takes 0.3 MB, or up to 7 MB with thousands
  * of visitors around the clock.
@@ -35,7 +35,7 @@ const floor = (atMs: number, stepMs: number): number => atMs - (atMs % stepMs);
 
 /** The start of the tally period that contains this time. */
 export const tallyStartOf = (atMs: number, nowMs: number): number =>
-  floor(atMs, atMs < nowMs - FINE_KEPT_MS ? HOUR_MS : FINE_MS);
+  floor(atMs, atMs < nowMs - FINE_RETENTION_MS ? HOUR_MS : FINE_MS);
 
 const tallyIn = ({ counts, visitors }: Row): Addend =>
   Object.assign(JSON.parse(counts) as Addend, {
@@ -111,7 +111,7 @@ export class Tallies {
    */
   joinHour(nowMs: number): boolean {
     const fine = `FROM tallies WHERE atMs % ${HOUR_MS} <> 0 AND atMs < ?`;
-    const untilMs = floor(nowMs - FINE_KEPT_MS, HOUR_MS);
+    const untilMs = floor(nowMs - FINE_RETENTION_MS, HOUR_MS);
     const [oldest] = this.#rows(`SELECT atMs ${fine} ORDER BY atMs LIMIT 1`, untilMs);
     if (oldest === undefined) return false;
     const hourMs = floor(oldest.atMs, HOUR_MS);
@@ -129,7 +129,7 @@ export class Tallies {
     const bytes = (): number =>
       (Number(database.pragma('page_count')) - Number(database.pragma('freelist_count'))) *
       Number(database.pragma('page_size'));
-    let fromMs = floor(nowMs - PAST_MS, HOUR_MS);
+    let fromMs = floor(nowMs - RETENTION_MS, HOUR_MS);
     do {
       this.#run('DELETE FROM tallies WHERE atMs < ?', fromMs);
       fromMs += 24 * HOUR_MS;
@@ -145,8 +145,8 @@ export class Tallies {
     const [row] = this.#rows('SELECT * FROM tallies WHERE app = ? AND atMs = ?', app, atMs);
     const { visitors, ...counts } = row ? sumOf([tallyIn(row), more]) : more;
     // Omit zero fields, which are read back as zero.
-    const said = Object.entries(counts).filter(([, value]) => [value].flat().some(Boolean));
-    const text = JSON.stringify(Object.fromEntries(said));
+    const nonZero = Object.entries(counts).filter(([, value]) => [value].flat().some(Boolean));
+    const text = JSON.stringify(Object.fromEntries(nonZero));
     const hashes = Buffer.from(Uint32Array.from(visitors).buffer);
     const sql = "REPLACE INTO tallies VALUES (?, ?, ?, coalesce(?, x''))";
     this.#run(sql, atMs, app, text, hashes);

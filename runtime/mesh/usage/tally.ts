@@ -29,7 +29,7 @@ export interface Tally extends Counts {
   readonly visitors: readonly number[];
 }
 
-export const NOTHING: Tally = { ...NO_COUNTS, latency: [], visitors: [] };
+export const EMPTY_TALLY: Tally = { ...NO_COUNTS, latency: [], visitors: [] };
 
 const COUNTS = Object.keys(NO_COUNTS) as readonly (keyof Counts)[];
 const NO_REQUESTS = new AppCounters().snapshot();
@@ -73,13 +73,13 @@ export function sumOf(tallies: readonly Addend[]): Tally {
 }
 
 /** Combines the tallies of two servers for the same period. */
-export const beside = (a: Tally, b: Tally): Tally => ({
+export const combineServers = (a: Tally, b: Tally): Tally => ({
   ...sumOf([a, b]),
   measuredMs: Math.max(a.measuredMs, b.measuredMs),
 });
 
 /** The edge's counts since `before`. A counter that went down has been reset. */
-export function answeredSince(
+export function trafficSince(
   before: AppCountersSnapshot | undefined,
   now: AppCountersSnapshot,
 ): Partial<Tally> {

@@ -4,7 +4,7 @@ import { isName } from '../../../machines/kernel/ids.ts';
 import type { OperationsOf } from '../../system/socket/operation.ts';
 
 /** How long an app's history is kept: five weeks. */
-export const PAST_MS = 35 * 86_400_000;
+export const RETENTION_MS = 35 * 86_400_000;
 /** The limit per request. */
 const PERIODS_MAX = 400;
 const TIMEOUT_MS = 30_000;
@@ -30,7 +30,7 @@ export interface UsageControl {
   traffic(request: TrafficRequest): Promise<Traffic>;
 }
 
-const isRising = (all: readonly number[]): boolean =>
+const isAscending = (all: readonly number[]): boolean =>
   all.every((one, at) => one > (all[at - 1] ?? -1));
 
 export const USAGE_OPERATIONS: OperationsOf<UsageControl> = {
@@ -46,7 +46,7 @@ export const USAGE_OPERATIONS: OperationsOf<UsageControl> = {
           .array(z.int())
           .min(1)
           .max(PERIODS_MAX)
-          .refine(isRising, 'must be in ascending order'),
+          .refine(isAscending, 'must be in ascending order'),
       }),
   },
 };

@@ -2,8 +2,8 @@
  * Records a log's length over time in `X.log.times`, so that lines without timestamps can be dated.
  * Apps write to their logs directly, so the mesh polls the length four times a second.
  *
- * Each line is `MS LENGTH`. The line `0 -COPIED LEFT_OUT` marks a rotation: the log became a copy
- * of COPIED bytes, with its first LEFT_OUT bytes dropped.
+ * Each line is `MS LENGTH`. The line `0 -COPIED EXCLUDED` marks a rotation: the log became a copy
+ * of COPIED bytes, with its first EXCLUDED bytes dropped.
  */
 import {
   appendFileSync,

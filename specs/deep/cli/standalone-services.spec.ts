@@ -1,6 +1,6 @@
 /** `mesh tree` and `mesh inspect` beside services that run without a mesh. */
 import { expect, it } from 'vitest';
-import { asPerson } from '../../../runtime/mesh/access/current-person.ts';
+import { asUser } from '../../../runtime/mesh/access/current-user.ts';
 import { redeem } from '../../support/inspector/session.ts';
 import { end, mesh, startMeshCommand } from '../../support/mesh/command.ts';
 import { scratch } from '../../support/scratch.ts';
@@ -39,7 +39,7 @@ it('shows a standalone Coordinator, peer and relay', async () => {
     expect.stringContaining('--of peer'),
   ]);
   expect(await logsIn()).toBe(true);
-  const env = asPerson({ name: 'alice', apps: null, may: 'deploy' });
+  const env = asUser({ name: 'alice', apps: null, may: 'deploy' });
   expect((await mesh(['tree', '--of', 'peer'], { cwd, env })).stderr).toContain(
     'MESH_ERR_ACCESS_REFUSED',
   );

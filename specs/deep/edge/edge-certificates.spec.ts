@@ -66,7 +66,9 @@ async function startMachines() {
           state: alive.has(one) ? 'alive' : 'silent',
         })),
     } as unknown as SharingParts['machines'];
-    stack.use(shareCertificates({ machines, https, isPublic: true, secrets, clock: systemClock }));
+    stack.use(
+      shareCertificates({ servers: machines, https, isPublic: true, secrets, clock: systemClock }),
+    );
     void https.start(
       () => ['shop.test'],
       async () => {},

@@ -130,7 +130,7 @@ describe('createEdgeGroup', { ...needs('openssl'), tags: ['slow'] }, () => {
   });
 
   it('knows in all of them which machines do not answer', async () => {
-    const links: EdgeGroupOptions['links'] = { silent: () => ['far'], onSilence: null };
+    const links: EdgeGroupOptions['links'] = { unreachable: () => ['far'], onReachability: null };
     await using world = await startGroup({}, systemClock, links);
     await world.leaveToOther();
     const near = { ...world.upstream.target, app: 'shop', instance: 'near-1' };
@@ -139,7 +139,7 @@ describe('createEdgeGroup', { ...needs('openssl'), tags: ['slow'] }, () => {
     for (let count = 0; count < 4; count++) expect((await world.ask('/', 'shop')).status).toBe(200);
     await until(() => counted()?.requests === 4, 'its counters');
     expect(counted()?.retries).toBe(0);
-    links.onSilence?.('far', false);
+    links.onReachability?.('far', false);
     await until(async () => {
       await (await world.ask('/', 'shop')).text();
       return (counted()?.retries ?? 0) > 0;

@@ -1,7 +1,7 @@
 /** What `mesh access link` and `mesh access logout` ask for and print, as processes of their own. @module-tag slow */
 import { userInfo } from 'node:os';
 import { describe, expect, it } from 'vitest';
-import { asPerson } from '../../../runtime/mesh/access/current-person.ts';
+import { asUser } from '../../../runtime/mesh/access/current-user.ts';
 import { serveControl } from '../../../runtime/mesh/control/server.ts';
 import { createFakeMesh } from '../../support/control/fake-mesh.ts';
 import { mesh } from '../../support/mesh/command.ts';
@@ -10,7 +10,7 @@ import { scratchPerSpec } from '../../support/scratch-per-spec.ts';
 const folder = scratchPerSpec();
 
 const URL = 'https://mesh.example.com/#login=secret';
-const ALICE = asPerson({ name: 'alice', apps: ['shop'], may: 'look' });
+const ALICE = asUser({ name: 'alice', apps: ['shop'], may: 'look' });
 const operator = userInfo().username;
 
 async function world(problem = null) {

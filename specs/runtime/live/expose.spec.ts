@@ -7,8 +7,8 @@ import { ROOM_OPTIONS, listMachine, startRooms } from '../../support/cluster/roo
 import { until } from '../../support/until.ts';
 
 const add = (n) => ({ type: 'add', n });
-const textOf = async (reader) => new TextDecoder().decode((await reader.read()).value);
-const frameOf = async (reader) => JSON.parse((await textOf(reader)).slice('data:'.length));
+const readText = async (reader) => new TextDecoder().decode((await reader.read()).value);
+const frameOf = async (reader) => JSON.parse((await readText(reader)).slice('data:'.length));
 
 afterEach(() => void vi.useRealTimers().restoreAllMocks());
 
@@ -73,11 +73,13 @@ describe('expose', () => {
   it('gives a repeated key the first outcome, and keeps it apart from ids of the server', async () => {
     await using rooms = await startRooms();
     await rooms.tree.sendDurably('room/1', add(0), { id: 'same' });
-    const answers = await Promise.all([1, 1, 1].map((n) => rooms.post(1, add(n), { id: 'same' })));
+    const responses = await Promise.all(
+      [1, 1, 1].map((n) => rooms.post(1, add(n), { id: 'same' })),
+    );
     await rooms.post(1, add(2));
-    answers.push(await rooms.post(1, add(1), { id: 'same' }));
-    for (const answer of answers)
-      expect(answer).toEqual({ status: 200, isHandled: true, rev: answers[0].rev });
+    responses.push(await rooms.post(1, add(1), { id: 'same' }));
+    for (const response of responses)
+      expect(response).toEqual({ status: 200, isHandled: true, rev: responses[0].rev });
     expect((await rooms.tree.read('room/1')).context.list.map(({ n }) => n)).toEqual([0, 1, 2]);
   });
 
@@ -169,7 +171,7 @@ describe('expose', () => {
     await reader.read();
     let seconds = 0;
     do vi.advanceTimersByTime(15_000);
-    while ((seconds += 15) < 600 && (await textOf(reader)) === ':\n\n');
+    while ((seconds += 15) < 600 && (await readText(reader)) === ':\n\n');
     expect(seconds).toBeGreaterThan(200);
     expect(seconds).toBeLessThanOrEqual(300);
     expect(vi.getTimerCount()).toBe(0);

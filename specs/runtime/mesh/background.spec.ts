@@ -21,8 +21,8 @@ it('keeps a failing task apart, and shows it in the tree, the inspector and the 
     const { children } = (await mesh.describe()).children.find(({ id }) => id === 'background');
     return Object.fromEntries(children.map((node) => [node.id, node]));
   };
-  const passUntil = (holds) =>
-    until(async () => (await clock.advance(2_000), holds(await tasks())));
+  const passUntil = (condition) =>
+    until(async () => (await clock.advance(2_000), condition(await tasks())));
   const findings = async () =>
     (
       await checkAll({

@@ -7,8 +7,8 @@ import { describe, expect, it } from 'vitest';
 import { serveControl } from '../../../runtime/mesh/control/server.ts';
 import { openRelay } from '../../../runtime/mesh/ingress/edge-relay.ts';
 import { foundMesh } from '../../../runtime/mesh/servers/join-mesh.ts';
-import { MACHINE_PORT } from '../../../runtime/mesh/servers/machine-identity.ts';
-import { MachineServer } from '../../../runtime/mesh/servers/machine-server.ts';
+import { SERVER_PORT } from '../../../runtime/mesh/servers/server-identity.ts';
+import { ServerListener } from '../../../runtime/mesh/servers/server-listener.ts';
 import { serveAdmin } from '../../../runtime/mesh/telemetry/admin-server.ts';
 import { scratchPerSpec } from '../../support/scratch-per-spec.ts';
 
@@ -36,14 +36,14 @@ describe('a request target that is not a URL', () => {
     // The port is fixed, so each run has its own loopback address.
     const host = `127.${180 + (process.pid >> 16)}.${(process.pid >> 8) & 255}.${process.pid & 255}`;
     const secrets = folder.file('secrets');
-    const machine = { home: folder.path, name: 'alpha', secrets, nodesOf: (name) => [name] };
-    const server = new MachineServer({
+    const machine = { home: folder.path, name: 'alpha', secrets, agentsOf: (name) => [name] };
+    const server = new ServerListener({
       identity: await foundMesh(machine, host),
       routes: {},
       open: [],
     });
     await server.listen();
-    const socket = connectTls({ host, port: MACHINE_PORT, rejectUnauthorized: false });
+    const socket = connectTls({ host, port: SERVER_PORT, rejectUnauthorized: false });
     expect(await statusFrom(socket).finally(() => server.close())).toBe(400);
   });
 });

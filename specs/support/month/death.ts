@@ -2,7 +2,7 @@
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
-import { MESSAGES_AN_HOUR } from '../../../runtime/mesh/notices/delivery-pace.ts';
+import { MESSAGES_PER_HOUR } from '../../../runtime/mesh/alerts/delivery-retry.ts';
 import { eventually, until } from '../until.ts';
 import { calmly } from './calmly.ts';
 import type { Tools } from './month.ts';
@@ -20,7 +20,7 @@ const usersOn = async (machine: Computer): Promise<string[]> =>
 /** The recovery messages that a server keeps for its next summary, because it has reached its hourly limit. */
 async function heldBackOn(machine: Computer) {
   const { paces, episodes } = JSON.parse(await machine.ok('cat /var/lib/mesh/notices.json'));
-  const isLimited = Object.values(paces).some(({ sentMs }) => sentMs.length >= MESSAGES_AN_HOUR);
+  const isLimited = Object.values(paces).some(({ sentMs }) => sentMs.length >= MESSAGES_PER_HOUR);
   return isLimited ? episodes.map(({ end, endedMs }) => ({ text: end, ended: endedMs })) : [];
 }
 

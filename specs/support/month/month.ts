@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { appendFileSync, rmSync, statSync, statfsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect } from 'vitest';
-import { MESSAGES_AN_HOUR } from '../../../runtime/mesh/notices/delivery-pace.ts';
+import { MESSAGES_PER_HOUR } from '../../../runtime/mesh/alerts/delivery-retry.ts';
 import { SEAT_CENTS, SEATS } from '../../examples/ticket-shop/machines.ts';
 import { seeded } from '../seeded.ts';
 import { eventually } from '../until.ts';
@@ -261,7 +261,7 @@ export function monthOf(office: Office, seed: number) {
             // A server that has reached its hourly limit keeps this alert for the next summary.
             const sent = seen.senders.filter((one) => one === nameOf(machine)).length;
             const { troubles } = await controlOf(machine).notices();
-            const told = sent < MESSAGES_AN_HOUR ? seen.notices.slice(notices.length) : troubles;
+            const told = sent < MESSAGES_PER_HOUR ? seen.notices.slice(notices.length) : troubles;
             return told.some(({ kind }) => kind === 'disk');
           }, 'an alert about the disk');
           await eventually(async () => {

@@ -26,7 +26,7 @@ const OPENS_DATABASES: Readonly<Record<string, string>> = {
   'gossip/peer/peer-host.ts': OWN_STATE,
   'mesh/compose.ts': OWN_STATE,
   'mesh/data/backup-format.ts': OWN_STATE,
-  'mesh/servers/rename-machine.ts': OWN_STATE,
+  'mesh/servers/rename-server.ts': OWN_STATE,
   'mesh/usage/tallies.sqlite.ts': OWN_STATE,
   'workload/fabric/database.ts': OWN_STATE,
   'workload/fabric/fabric.sqlite.ts': OWN_STATE,

@@ -194,13 +194,13 @@ const noSleep: Rule = {
 const OWN_TIMERS: Readonly<Record<string, string>> = {
   'data/transfer.ts': 'keeps one long request alive',
   'ingress/edge-process.ts': 'runs in another process',
-  'server-api/machine-logs.ts': 'the timeout and retry of one log stream',
+  'server-api/server-logs.ts': 'the timeout and retry of one log stream',
   'servers/fenced-workers.ts': 'must stop workers even if the tree has failed',
   'servers/join-mesh.ts': 'socket timeouts, before the tree exists',
-  'servers/machine-links.ts':
+  'servers/server-links.ts':
     'socket timeouts and reconnects, which outlive the tree in a hand-over',
-  'servers/machine-server.ts': 'the timeout of one handshake',
-  'team-page/team-door.ts': 'runs in the thread of a supervised child',
+  'servers/server-listener.ts': 'the timeout of one handshake',
+  'dashboard/dashboard-auth.ts': 'runs in the thread of a supervised child',
 };
 
 const noOwnTimers: Rule = {

@@ -9,13 +9,8 @@ import { shellWord } from '../../../../machines/kernel/shell-word.ts';
 import { codeOf } from '../../../../machines/kernel/coded-error.ts';
 import { isName } from '../../../../machines/kernel/ids.ts';
 import { accessError } from '../../../mesh/access/errors.ts';
-import {
-  changePeople,
-  personIn,
-  readPeople,
-  type PersonRecord,
-} from '../../../mesh/access/people.ts';
-import { rightsText, type Person } from '../../../mesh/access/rights.ts';
+import { changeUsers, findUser, readUsers, type UserRecord } from '../../../mesh/access/users.ts';
+import { formatPermissions, type User } from '../../../mesh/access/permissions.ts';
 import { distrustSigners, trustSigner } from '../../../mesh/access/signers.ts';
 import { fingerprintOf, sshKeysIn } from '../../../mesh/access/ssh-keys.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
@@ -134,8 +129,8 @@ function refuseOtherUser(home: string): void {
  * that matches it.
  */
 function refuseTaken(
-  { name, keys }: PersonRecord,
-  people: readonly PersonRecord[],
+  { name, keys }: UserRecord,
+  people: readonly UserRecord[],
   { user, file }: Login,
   home: string,
 ): void {
@@ -161,12 +156,12 @@ function refuseTaken(
 async function put(
   { home, out }: Invocation,
   name: string,
-  decide: (known: PersonRecord | undefined) => PersonRecord,
-): Promise<PersonRecord> {
+  decide: (known: UserRecord | undefined) => UserRecord,
+): Promise<UserRecord> {
   refuseOtherUser(home);
   const [login, program] = await Promise.all([findLogin(), findProgram()]);
-  let record: PersonRecord | undefined;
-  await changePeople(
+  let record: UserRecord | undefined;
+  await changeUsers(
     home,
     (people) => {
       const known = people.find((one) => one.name === name);
@@ -187,10 +182,10 @@ async function put(
       `warning: Apps run as ${login.user}, the same user as the mesh, so anyone who can deploy one app can modify all apps. ` +
         'Install bubblewrap, or run the mesh as root.',
     );
-  return record as PersonRecord;
+  return record as UserRecord;
 }
 
-const shown = ({ name, apps, may, hosts = [], since, keys }: PersonRecord) => ({
+const shown = ({ name, apps, may, hosts = [], since, keys }: UserRecord) => ({
   name,
   apps,
   may,
@@ -200,9 +195,9 @@ const shown = ({ name, apps, may, hosts = [], since, keys }: PersonRecord) => ({
 });
 
 /** If two servers change the same user at once, the change that reaches the quorum first wins. */
-async function shareUser(invocation: Invocation, record: PersonRecord): Promise<void> {
+async function shareUser(invocation: Invocation, record: UserRecord): Promise<void> {
   await shareAccess(invocation);
-  const now = (await readPeople(invocation.home)).find(({ name }) => name === record.name);
+  const now = (await readUsers(invocation.home)).find(({ name }) => name === record.name);
   if (now !== undefined && isDeepStrictEqual(shown(now), shown(record))) return;
   throw accessError(
     'MESH_ERR_ACCESS_NOT_SHARED',
@@ -216,7 +211,7 @@ export const add: Run = async (invocation) => {
   const { keys, signing, names } = await keysOf(args['file'] ?? '');
   const name = nameFor(text(options['name']), names);
   const hosts = await hostsOf(invocation);
-  const rights: Person = {
+  const rights: User = {
     name,
     apps: appsOf(invocation) ?? null,
     may: options['look'] === true ? 'look' : 'deploy',
@@ -225,19 +220,19 @@ export const add: Run = async (invocation) => {
   const record = await put(invocation, name, (known) => {
     const made = { ...rights, since: new Date().toISOString(), keys, signers: [] };
     if (known === undefined) return made;
-    const facts = (one: PersonRecord): string =>
+    const facts = (one: UserRecord): string =>
       JSON.stringify([one.apps, one.may, one.hosts ?? [], one.keys]);
     if (facts(known) === facts(made)) return known;
     throw accessError(
       'MESH_ERR_ACCESS_KNOWN',
-      `User ${name} already exists and may ${rightsText(known)}${facts({ ...made, keys: known.keys }) === facts(known) ? ' with a different key' : ''}.`,
+      `User ${name} already exists and may ${formatPermissions(known)}${facts({ ...made, keys: known.keys }) === facts(known) ? ' with a different key' : ''}.`,
     );
   });
   if (signing !== null)
     for (const app of record.apps ?? [null]) await trustSigner(home, name, signing, app);
   await shareUser(invocation, record);
   out.data(shown(record), () => name);
-  out.note(`Added user ${name}, who may ${rightsText(record)}, and nothing else.`);
+  out.note(`Added user ${name}, who may ${formatPermissions(record)}, and nothing else.`);
   if (signing !== null)
     out.note('This key only signs packages. To log in, the user also needs an SSH key.');
   else if (record.may === 'deploy')
@@ -267,7 +262,7 @@ export const set: Run = async (invocation) => {
   const given = file === undefined ? undefined : await keysOf(file);
   let isReplaced = false;
   const record = await put(invocation, name, (known) => {
-    const before = personIn(known === undefined ? [] : [known], name);
+    const before = findUser(known === undefined ? [] : [known], name);
     isReplaced =
       given !== undefined &&
       (given.signing !== null || before.keys.some((key) => !given.keys.includes(key)));
@@ -288,7 +283,7 @@ export const set: Run = async (invocation) => {
   noteSigned(out, signed);
   await shareUser(invocation, record);
   out.data(shown(record), () => name);
-  out.note(`Updated user ${name}, who may ${rightsText(record)}, and nothing else.`);
+  out.note(`Updated user ${name}, who may ${formatPermissions(record)}, and nothing else.`);
   if (isReplaced)
     out.note(`Revoked the sessions, dashboard logins, passkeys and signing keys of ${name}.`);
   if (isReplaced) noteDeployed(out, name, await deployedBy(home, name));
@@ -322,7 +317,7 @@ function noteDeployed(out: Output, name: string, apps: readonly string[] | null)
  * Stops trusting a user's signing keys. Returns the removed keys and the apps that run packages
  * signed with them.
  */
-async function takeBackTrust(home: string, signers: readonly string[], person: Person | null) {
+async function takeBackTrust(home: string, signers: readonly string[], person: User | null) {
   const removed = await distrustSigners(home, signers, person);
   const left = await createTrustStore(homePaths(home).trust).list();
   const apps = removed.length === 0 ? [] : await appsBy(removed, left, connectControl(home));
@@ -341,7 +336,7 @@ type LoginState = 'ok' | 'missing' | 'edited' | 'open' | '-';
 
 /** Checks that the user's keys can log in only through the lines that `mesh` wrote. */
 function stateOf(
-  { keys, name }: PersonRecord,
+  { keys, name }: UserRecord,
   lines: readonly KeyLine[],
   home: string,
   program: readonly string[],
@@ -364,7 +359,7 @@ const ADVICE: { readonly [State in LoginState]?: string } = {
 };
 
 /** Names of removed users who still have lines in authorized_keys. */
-const linesLeft = (text: string, home: string, people: readonly PersonRecord[]): string[] =>
+const linesLeft = (text: string, home: string, people: readonly UserRecord[]): string[] =>
   keyLinesIn(text).flatMap(({ managed }) =>
     managed?.home === home && !people.some(({ name }) => name === managed.name)
       ? [managed.name]
@@ -372,7 +367,7 @@ const linesLeft = (text: string, home: string, people: readonly PersonRecord[]):
   );
 
 export const ls: Run = async ({ home, out }) => {
-  const people = await readPeople(home);
+  const people = await readUsers(home);
   if (people.length === 0)
     out.note('There are no users yet. To grant access, run: mesh access add KEY.pub --app APP');
   const [login, program] = await Promise.all([findLogin(), findProgram()]);
@@ -411,15 +406,15 @@ export const rm: Run = async (invocation) => {
   const name = args['name'] ?? '';
   refuseOtherUser(home);
   const login = await findLogin();
-  let record: PersonRecord | undefined;
+  let record: UserRecord | undefined;
   let failure: unknown;
-  await changePeople(
+  await changeUsers(
     home,
     (people) => {
       // The user may have been removed on another server, which cannot edit this server's
       // authorized_keys.
       const isLeft = linesLeft(readAuthorizedKeys(login.file), home, people).includes(name);
-      record = isLeft ? undefined : personIn(people, name);
+      record = isLeft ? undefined : findUser(people, name);
       return people.filter((one) => one !== record);
     },
     // Access is revoked at this point, even if the line cannot be removed.

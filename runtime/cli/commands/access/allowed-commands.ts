@@ -5,7 +5,7 @@
 import { parseArgs, type ParseArgsOptionDescriptor } from 'node:util';
 import { isName } from '../../../../machines/kernel/ids.ts';
 import { accessError } from '../../../mesh/access/errors.ts';
-import { refuseOther, type Need, type Person } from '../../../mesh/access/rights.ts';
+import { assertAllowed, type Permission, type User } from '../../../mesh/access/permissions.ts';
 import type { Cli, OptionSpec } from '../../command.ts';
 import { nearest } from '../../../../machines/kernel/did-you-mean.ts';
 import { isDigestOrBeginning } from '../../../deploy/digests.ts';
@@ -16,7 +16,7 @@ import { ALIASES, withoutSynonym } from '../../other-words.ts';
 
 interface Allowed {
   /** The permission required for the app in the first operand. Null if the command takes no app. */
-  readonly needs: Need | null;
+  readonly needs: Permission | null;
   /** Whether the app can be omitted to show all of the user's apps. Default false. */
   readonly isForAll?: true;
   /**
@@ -92,7 +92,7 @@ type PersonRequest =
  * an invalid one.
  */
 export function requestIn(
-  person: Person,
+  person: User,
   words: readonly string[] | undefined,
   cli: Cli,
 ): PersonRequest {
@@ -115,7 +115,7 @@ export function requestIn(
   return { kind: 'mesh', argv: isVersion ? ['version'] : argumentsFor(person, given, cli) };
 }
 
-function argumentsFor(person: Person, words: readonly string[], cli: Cli): readonly string[] {
+function argumentsFor(person: User, words: readonly string[], cli: Cli): readonly string[] {
   // `mesh --json ps` is `mesh ps --json`.
   let at = 0;
   while (words[at]?.startsWith('-') === true) at += words[at] === '--progress' ? 2 : 1;
@@ -143,13 +143,13 @@ function argumentsFor(person: Person, words: readonly string[], cli: Cli): reado
   return [...spec.name.split(' '), ...written, '--', ...positionals];
 }
 
-function refusal(person: Person, what: string): Error {
+function refusal(person: User, what: string): Error {
   return accessError('MESH_ERR_ACCESS_REFUSED', `${person.name} may not ${what}.`);
 }
 
-function checkApp(person: Person, app: string, need: Need): void {
+function checkApp(person: User, app: string, need: Permission): void {
   if (!isName(app)) throw cliError('MESH_ERR_CLI_USAGE', `"${app}" is not a valid app name.`);
-  refuseOther(person, app, need);
+  assertAllowed(person, app, need);
 }
 
 function commandIn(words: readonly string[], { commands }: Cli) {

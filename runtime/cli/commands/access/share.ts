@@ -1,7 +1,7 @@
 import { codeOf, errorMessage } from '../../../../machines/kernel/coded-error.ts';
 import { accessError } from '../../../mesh/access/errors.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
-import { MachineIdentity } from '../../../mesh/servers/machine-identity.ts';
+import { ServerIdentity } from '../../../mesh/servers/server-identity.ts';
 import type { Invocation } from '../../command.ts';
 
 /**
@@ -9,7 +9,7 @@ import type { Invocation } from '../../command.ts';
  * MESH_ERR_ACCESS_NOT_SHARED. The local change stays, because a revocation must never be undone.
  */
 export async function shareAccess({ home, out }: Invocation): Promise<void> {
-  const settings = MachineIdentity.read(home)?.settings;
+  const settings = ServerIdentity.read(home)?.settings;
   if (settings === undefined) return;
   try {
     await connectControl(home).shareAccess();

@@ -3,13 +3,13 @@
  * requested.
  */
 import { accessError } from '../../../mesh/access/errors.ts';
-import { readPerson } from '../../../mesh/access/people.ts';
+import { readUser } from '../../../mesh/access/users.ts';
 import { assertUnchanged, watchAccess } from '../../../mesh/access/revocation.ts';
-import { rightsText, type Person } from '../../../mesh/access/rights.ts';
+import { formatPermissions, type User } from '../../../mesh/access/permissions.ts';
 import { fingerprintOf } from '../../../mesh/access/ssh-keys.ts';
 import { systemClock } from '../../../system/clock.system.ts';
 import type { Cli, Run } from '../../command.ts';
-import { asPerson } from '../../../mesh/access/current-person.ts';
+import { asUser } from '../../../mesh/access/current-user.ts';
 import { exitCodeOf } from '../../exit-code.ts';
 import { serveGit } from '../git/hook.ts';
 import { Output } from '../../output/output.ts';
@@ -27,18 +27,18 @@ export const run: Run = async ({ args, options, home, cli }) => {
   const json = options['json'] === true || words?.includes('--json') === true;
   const out = new Output({ json, progress: 'auto' });
   try {
-    const { name, apps, may, hosts, since, keys } = await readPerson(home, args['name'] ?? '');
+    const { name, apps, may, hosts, since, keys } = await readUser(home, args['name'] ?? '');
     // The authorized_keys line may be stale, for example after a change on another server.
     if (!keys.some((key) => fingerprintOf(key) === args['key']))
       throw accessError('MESH_ERR_ACCESS_REFUSED', `This key no longer belongs to ${name}.`);
-    const person: Person = { name, apps, may, since, ...(hosts && { hosts }) };
+    const person: User = { name, apps, may, since, ...(hosts && { hosts }) };
     const request = requestIn(person, words, cli);
     if (request.kind === 'help') {
       out.text(helpFor(person, cli));
       return;
     }
     for (const variable of LEADING_AWAY) delete process.env[variable];
-    Object.assign(process.env, asPerson(person));
+    Object.assign(process.env, asUser(person));
     // Make sure that a digest is never mistaken for a file in the home directory.
     process.chdir('/');
     using _ = endWithRights(home, person, out);
@@ -53,21 +53,21 @@ export const run: Run = async ({ args, options, home, cli }) => {
   }
 };
 
-function helpFor(person: Person, { commands }: Cli): string {
+function helpFor(person: User, { commands }: Cli): string {
   const rows = commands.flatMap(({ name, summary, isHidden }) => {
     const { needs, isForAll } = ALLOWED.get(name) ?? { needs: undefined };
     if (needs === undefined || isHidden || (needs === 'change' && person.may === 'look')) return [];
     const app = isForAll === true ? ' [APP]' : ' APP';
     return [`  mesh --host HOST ${name}${needs === null ? '' : app}`.padEnd(SUMMARY_AT) + summary];
   });
-  return `${person.name} may ${rightsText(person)}. Shell access is not available. Run these commands on your own computer:\n\n${rows.join('\n')}`;
+  return `${person.name} may ${formatPermissions(person)}. Shell access is not available. Run these commands on your own computer:\n\n${rows.join('\n')}`;
 }
 
 /**
  * Exits when the user is removed or their key or permissions change, so that long sessions such as
  * `logs -f` and `git push` end too.
  */
-function endWithRights(home: string, person: Person, out: Output): Disposable {
+function endWithRights(home: string, person: User, out: Output): Disposable {
   const access = watchAccess(systemClock, () => assertUnchanged(home, person));
   const { signal } = access;
   signal.addEventListener('abort', () => {

@@ -4,11 +4,11 @@ import { plainText } from '../../../../machines/kernel/terminal-text.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
 import {
   accessOf,
-  lastGoodText,
+  formatLastGood,
   usableBackupSettings,
   type TargetAccess,
 } from '../../../mesh/data/backup-settings.ts';
-import { Restic, targetText } from '../../../mesh/data/restic.ts';
+import { Restic, formatTarget } from '../../../mesh/data/restic.ts';
 import {
   assertEmpty,
   findBackup,
@@ -48,7 +48,7 @@ function targetOf(said: string): string {
     return said;
   if (/^\w[\w.@-]*:(?!\/\/)./.test(said)) return `sftp:${said}`;
   if (said.includes('/') && !said.includes('://')) return resolve(said);
-  throw cliError('MESH_ERR_CLI_USAGE', `"${targetText(said)}" is not a valid backup target.`, {
+  throw cliError('MESH_ERR_CLI_USAGE', `"${formatTarget(said)}" is not a valid backup target.`, {
     hint: 'Specify a folder such as /mnt/backup or ./backup, USER@SERVER:FOLDER, or s3:HOST/BUCKET.',
   });
 }
@@ -121,7 +121,7 @@ async function accessFor(invocation: Invocation): Promise<TargetAccess> {
         'Pass the target as an argument, such as /mnt/backup.',
       )
     : refused(
-        `Backups are made by the server ${status.machine}. ${lastGoodText(status)}.`,
+        `Backups are made by the server ${status.machine}. ${formatLastGood(status)}.`,
         `Run this command on ${status.machine}, or specify the target: ${status.target}`,
       );
 }
@@ -133,7 +133,7 @@ export const backup: Run = async (invocation) => {
   const before = await control.backupStatus();
   const access = await namedAccess(invocation, true);
   const schedule = options['schedule'] === 'off' ? null : text(options['schedule']);
-  if (before !== undefined) out.note(`${lastGoodText(before)}. Starting a new backup.`);
+  if (before !== undefined) out.note(`${formatLastGood(before)}. Starting a new backup.`);
   const made = await control.backup({ ...access, schedule, timeZone: text(options['timeZone']) });
   out.data(made, () => made.id);
   for (const saved of made.data) noteSaved(out, saved);
@@ -154,7 +154,7 @@ export const ls: Run = async (invocation) => {
   const settings = usableBackupSettings(invocation.home);
   if (settings?.failure)
     invocation.out.note(
-      `The last backup failed: ${settings.failure.message} ${lastGoodText(settings)}.`,
+      `The last backup failed: ${settings.failure.message} ${formatLastGood(settings)}.`,
     );
   invocation.out.data(await new Restic(target, variables).list(), (all) =>
     table(

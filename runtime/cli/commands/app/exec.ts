@@ -4,7 +4,7 @@ import { statSync } from 'node:fs';
 import { constants } from 'node:os';
 import type { CommandLine } from '../../../../actors/workload/ports/process.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
-import { inTerminal } from '../../../mesh/jobs/machine-exec.ts';
+import { inTerminal } from '../../../mesh/jobs/server-exec.ts';
 import { homePaths } from '../../../system/home.ts';
 import { programOnPath } from '../../../workload/process/program.ts';
 import type { Run } from '../../command.ts';

@@ -5,8 +5,8 @@ import { codeOf } from '../../../../machines/kernel/coded-error.ts';
 import { isName } from '../../../../machines/kernel/ids.ts';
 import { logLineText } from '../../../../machines/kernel/terminal-text.ts';
 import { ACCESS_LINE_CHARS_MAX } from '../../../edge/telemetry.ts';
-import { currentPerson } from '../../../mesh/access/current-person.ts';
-import { mayLook } from '../../../mesh/access/rights.ts';
+import { restrictedUser } from '../../../mesh/access/current-user.ts';
+import { mayView } from '../../../mesh/access/permissions.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
 import { systemClock } from '../../../system/clock.system.ts';
 import { homePaths } from '../../../system/home.ts';
@@ -73,14 +73,14 @@ export const run: Run = async (invocation) => {
  * Returns the only app. If there is not exactly one, throws MESH_ERR_CLI_USAGE and lists the apps.
  */
 async function onlyApp(home: string): Promise<string> {
-  const person = currentPerson();
+  const person = restrictedUser();
   const { logs, machine, socket } = homePaths(home);
   // With multiple servers, the local logs cover only the apps that ran on this one.
   const all =
     existsSync(machine) && (await isLiving(socket))
       ? (await connectControl(home).apps()).map(({ app }) => app)
       : await readdir(logs).catch(() => []);
-  const apps = all.filter((app) => person === undefined || mayLook(person, app));
+  const apps = all.filter((app) => person === undefined || mayView(person, app));
   const [only] = apps;
   if (only !== undefined && apps.length === 1) return only;
   throw cliError(
@@ -115,7 +115,7 @@ function instanceLogs(home: string, app: string, only: string | undefined): Sour
 
 function accessLogs(home: string, only: string | undefined): Source {
   const charsMax = ACCESS_LINE_CHARS_MAX;
-  const person = currentPerson();
+  const person = restrictedUser();
   return {
     folder: home,
     group: 'access',
@@ -123,7 +123,7 @@ function accessLogs(home: string, only: string | undefined): Source {
     // Access log files are named after their app.
     isShown: ({ instance }) =>
       (only === undefined || only === instance) &&
-      (person === undefined || mayLook(person, instance)),
+      (person === undefined || mayView(person, instance)),
     value: ({ line }) => readAccessLine(line) ?? line,
     text: ({ instance, line }) => {
       const entry = readAccessLine(line);

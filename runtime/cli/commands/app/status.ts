@@ -5,7 +5,7 @@ import type { HostCertificate } from '../../../edge/tls/acme.ts';
 import type { AppDisk } from '../../../inspector/ui/views.types.ts';
 import type { ActorsProblem } from '../../../mesh/actors/actors-control.ts';
 import { connectControl, type ControlClient } from '../../../mesh/control/client.ts';
-import { lastGoodText } from '../../../mesh/data/backup-settings.ts';
+import { formatLastGood } from '../../../mesh/data/backup-settings.ts';
 import type { AppStatus } from '../../../workload/mesh-status.ts';
 import type { Run } from '../../command.ts';
 import { noteFailingReceivers } from '../notify/failing-receivers.ts';
@@ -80,7 +80,7 @@ async function noteBackup(control: ControlClient, out: Output): Promise<void> {
   try {
     const status = await control.backupStatus();
     if (status?.failure) out.note(`The last backup failed: ${status.failure.message}`);
-    if (status) out.note(`${lastGoodText(status)}.`);
+    if (status) out.note(`${formatLastGood(status)}.`);
   } catch (error) {
     // An older runtime has no backups, and users with access to only some apps may not see their
     // status.

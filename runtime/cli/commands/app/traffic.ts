@@ -1,6 +1,6 @@
 import type { Period, Traffic } from '../../../inspector/ui/views.types.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
-import { PAST_MS } from '../../../mesh/usage/usage-control.ts';
+import { RETENTION_MS } from '../../../mesh/usage/usage-control.ts';
 import type { Run } from '../../command.ts';
 import { milliseconds } from '../../option-values.ts';
 import { noteSilent } from '../../output/all-machines.ts';
@@ -13,7 +13,7 @@ const HOUR_MS = 3_600_000;
 /** Sums an app's traffic across all servers: hourly for periods of up to a day, otherwise daily. */
 export const run: Run = async (invocation) => {
   const { args, home, out } = invocation;
-  const sinceMs = milliseconds(invocation, 'since', PAST_MS) ?? DAY_MS;
+  const sinceMs = milliseconds(invocation, 'since', RETENTION_MS) ?? DAY_MS;
   const startsMs = startsOf(Date.now(), Math.round(sinceMs));
   const traffic = await connectControl(home).traffic({ app: args['app'] ?? '', startsMs });
   out.data(traffic, () => textOf(traffic, sinceMs > DAY_MS));

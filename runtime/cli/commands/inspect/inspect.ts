@@ -4,9 +4,9 @@ import { shellWord } from '../../../../machines/kernel/shell-word.ts';
 import { inspectError } from '../../../inspector/errors.ts';
 import { startReplay } from '../../../inspector/inspector.ts';
 import { RECORDING_BYTES_MAX } from '../../../inspector/recording/bounds.ts';
-import { currentPerson } from '../../../mesh/access/current-person.ts';
+import { restrictedUser } from '../../../mesh/access/current-user.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
-import type { PageLinkRequest } from '../../../mesh/team-page/page-control.ts';
+import type { PageLinkRequest } from '../../../mesh/dashboard/dashboard-control.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { count, milliseconds, text } from '../../option-values.ts';
@@ -37,7 +37,7 @@ export const show: Run = async (invocation) => {
 
 /** Returns the user to log in. Users without shell access can only log in as themselves. */
 function loginOf({ args }: Invocation): PageLinkRequest {
-  const me = currentPerson();
+  const me = restrictedUser();
   const person = args['name'] ?? me?.name;
   if (me !== undefined && person !== me.name)
     throw cliError('MESH_ERR_CLI_USAGE', `${me.name} may not manage the logins of other users.`, {

@@ -1,6 +1,6 @@
 /** Chooses the supervision tree that `mesh tree`, `mesh inspect` and `mesh inspect record` show. */
 import { shellWord } from '../../../../machines/kernel/shell-word.ts';
-import { currentPerson } from '../../../mesh/access/current-person.ts';
+import { restrictedUser } from '../../../mesh/access/current-user.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
 import {
   connectService,
@@ -21,7 +21,7 @@ const MESH = 'mesh';
  */
 export async function inspectedBy({ home, options, out }: Invocation): Promise<TreeControl> {
   // Only the mesh's client applies the access rules, which deny inspection to users of `mesh access`.
-  if (currentPerson() !== undefined) return connectControl(home);
+  if (restrictedUser() !== undefined) return connectControl(home);
   const services = await runningServices(home);
   const hasMesh = services.length > 0 && (await isLiving(homePaths(home).socket));
   const running = hasMesh ? [MESH, ...services] : services;

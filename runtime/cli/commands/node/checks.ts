@@ -1,5 +1,5 @@
 import { connectControl } from '../../../mesh/control/client.ts';
-import { machineNotes } from '../../../mesh/servers/machine-notes.ts';
+import { serverProblems } from '../../../mesh/servers/server-problems.ts';
 import { counted } from '../../output/format.ts';
 import { asCoded } from '../../../deploy/errors.ts';
 
@@ -8,7 +8,7 @@ export async function checkMachines(home: string) {
   const check = 'machines';
   try {
     const machines = await connectControl(home).machines();
-    const notes = machineNotes(machines);
+    const notes = serverProblems(machines);
     if (machines.length === 0) return [];
     if (notes.length > 0)
       return [

@@ -1,5 +1,5 @@
 import { connectControl } from '../../../mesh/control/client.ts';
-import { machineNotes } from '../../../mesh/servers/machine-notes.ts';
+import { serverProblems } from '../../../mesh/servers/server-problems.ts';
 import type { MachineView } from '../../../mesh/servers/servers.ts';
 import { VERSION } from '../../../system/version.ts';
 import type { Run } from '../../command.ts';
@@ -45,7 +45,7 @@ export const run: Run = async ({ home, out }) => {
       ]),
     ),
   );
-  for (const note of machineNotes(machines)) out.note(note);
+  for (const note of serverProblems(machines)) out.note(note);
   const older = upgradeOrder(machines, VERSION);
   if (older.length > 0)
     out.note(

@@ -1,6 +1,6 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { codeOf } from '../../../../machines/kernel/coded-error.ts';
-import { lastGoodText } from '../../../mesh/data/backup-settings.ts';
+import { formatLastGood } from '../../../mesh/data/backup-settings.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
 import type { MeshControl } from '../../../mesh/control/mesh-control.ts';
 import type { MachineView } from '../../../mesh/servers/servers.ts';
@@ -132,7 +132,7 @@ async function removeMachine(control: MeshControl, name: string, out: Output): P
   if (backups === undefined) out.note(`No reachable server makes backups. ${NO_BACKUPS}`);
   else if (before?.machine === name)
     out.note(
-      `${backups.machine ?? 'This server'} now makes the backups. ${lastGoodText(backups)}. ${needsTarget(backups)}`,
+      `${backups.machine ?? 'This server'} now makes the backups. ${formatLastGood(backups)}. ${needsTarget(backups)}`,
     );
   return apps;
 }

@@ -1,12 +1,12 @@
 import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
-import type { NoticesView, ReceiverView } from '../../../mesh/notices/notice-control.ts';
+import type { NoticesView, ReceiverView } from '../../../mesh/alerts/alert-control.ts';
 import {
   ADDRESS_CHARS_MAX,
   type AddReceiverRequest,
   type ReceiverKind,
-} from '../../../mesh/notices/receivers.ts';
-import { TROUBLE_KINDS, type TroubleKind } from '../../../mesh/notices/trouble-ledger.ts';
+} from '../../../mesh/alerts/channels.ts';
+import { ALERT_KINDS, type TroubleKind } from '../../../mesh/alerts/incidents.ts';
 import { readSavedText, savedText, trimmed } from '../../../system/saved-text.ts';
 import type { Invocation, OptionValue, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
@@ -37,13 +37,13 @@ async function lineFromStdin({ out }: Invocation, what: string): Promise<string>
 }
 
 function kindsIn(value: OptionValue): readonly TroubleKind[] | undefined {
-  if (listOf(value)?.includes('all')) return TROUBLE_KINDS;
+  if (listOf(value)?.includes('all')) return ALERT_KINDS;
   return listOf(value)?.map((one) => {
-    const kind = TROUBLE_KINDS.find((known) => known === one);
+    const kind = ALERT_KINDS.find((known) => known === one);
     if (kind !== undefined) return kind;
     throw cliError(
       'MESH_ERR_CLI_USAGE',
-      `--only must be ${TROUBLE_KINDS.join(', ')} or all, not "${one}".`,
+      `--only must be ${ALERT_KINDS.join(', ')} or all, not "${one}".`,
     );
   });
 }

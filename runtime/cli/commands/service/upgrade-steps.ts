@@ -4,8 +4,8 @@ import { join, resolve } from 'node:path';
 import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
 import type { SporeManifest } from '../../../../machines/workload/manifest.schema.ts';
 import { manifestFor } from '../../../../machines/workload/ties.ts';
-import { readPeople } from '../../../mesh/access/people.ts';
-import { mayChange } from '../../../mesh/access/rights.ts';
+import { readUsers } from '../../../mesh/access/users.ts';
+import { mayChange } from '../../../mesh/access/permissions.ts';
 import type { AppSettings, MeshControl } from '../../../mesh/control/mesh-control.ts';
 import { homePaths } from '../../../system/home.ts';
 import { hiddenFromApps } from '../../../workload/data/app-rights.ts';
@@ -111,7 +111,7 @@ function openPort({ manifest, isFrom020 }: Deployed): string[] {
 async function missingRights({ app, mesh, plan: { ties } }: Deployed): Promise<string[]> {
   if (!isBefore030(mesh.version) || ties === undefined) return [];
   const needed = [...new Set([ties.partOf ?? app, ties.dataName ?? app])];
-  return (await readPeople(mesh.home)).flatMap((person) => {
+  return (await readUsers(mesh.home)).flatMap((person) => {
     const missing = needed.filter((name) => mayChange(person, app) && !mayChange(person, name));
     const apps = [...(person.apps ?? []), ...missing].map((name) => `--app ${name}`).join(' ');
     return missing.length === 0

@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { relayInUse } from '../../../gossip/message-view.ts';
-import { machineNotes } from '../../../mesh/servers/machine-notes.ts';
+import { serverProblems } from '../../../mesh/servers/server-problems.ts';
 import { createLogger } from '../../../mesh/telemetry/logger.ts';
 import type { Invocation, Run } from '../../command.ts';
 import type { Settings } from '../../config.ts';
@@ -142,7 +142,7 @@ async function up(invocation: Invocation, predecessor: Predecessor | null): Prom
       );
       // The other servers have not been seen yet.
       const here = (await mesh.machines()).filter(({ isHere }) => isHere);
-      for (const note of machineNotes(here)) out.note(note);
+      for (const note of serverProblems(here)) out.note(note);
       const peer = await mesh.peer?.info();
       if (peer !== undefined)
         out.note(`Gossip peer: ${peer.peerId}, relay: ${relayInUse(peer.relays)?.url ?? 'none'}.`);

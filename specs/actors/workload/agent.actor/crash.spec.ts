@@ -22,7 +22,7 @@ const pidsOf = ({ machine }: PlayedWorkload): number[] =>
 /** Returns a function that lets `ms` pass and then says whether `retireAgents` has returned. */
 function retiring({ tree, clock }: PlayedWorkload) {
   let isDone = false;
-  void retireAgents({ nodes: ['node-1'], tree, clock }).then(() => (isDone = true));
+  void retireAgents({ agents: ['node-1'], tree, clock }).then(() => (isDone = true));
   return async (ms: number): Promise<boolean> => {
     await clock.advance(ms);
     return isDone;

@@ -5,8 +5,8 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import { Channel } from '../../../../runtime/cli/remote/channel.ts';
 import { answerSchema, helloSchema } from '../../../../runtime/cli/remote/messages.ts';
 import { digestOf, sendFile } from '../../../../runtime/cli/remote/transfer.ts';
-import { asPerson } from '../../../../runtime/mesh/access/current-person.ts';
-import { changePeople } from '../../../../runtime/mesh/access/people.ts';
+import { asUser } from '../../../../runtime/mesh/access/current-user.ts';
+import { changeUsers } from '../../../../runtime/mesh/access/users.ts';
 import { homePaths } from '../../../../runtime/system/home.ts';
 import { createTrustStore } from '../../../../runtime/workload/spore/trust.fs.ts';
 import { startMeshCommand } from '../../../support/mesh/command.ts';
@@ -21,14 +21,14 @@ describe('mesh receive, for a user who may only deploy site', () => {
   const paths = () => homePaths(folder.file('home'));
   const shop = () => folder.file('shop.spore');
   beforeEach(async () => {
-    await changePeople(paths().home, () => [{ ...ALICE, keys: [], signers: [] }]);
+    await changeUsers(paths().home, () => [{ ...ALICE, keys: [], signers: [] }]);
     const manifest = manifestFor(BINARY, keyOf(1), { name: 'shop', version: '1.0.0' });
     writeFileSync(shop(), zipOf(draftOf(manifest)));
   });
 
   /** Offers the package of shop as a package of `app`, and resolves to the final answer. */
   async function sendShopAs(app, claimed = {}) {
-    const env = { MESH_HOME: paths().home, ...asPerson(ALICE) };
+    const env = { MESH_HOME: paths().home, ...asUser(ALICE) };
     const child = startMeshCommand(['receive', app], { cwd: folder.path, env, stdin: 'pipe' });
     const exited = once(child, 'exit');
     using channel = new Channel(child.stdout, child.stdin, { peer: 'the server' });

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { authorize } from '../../../../runtime/mesh/access/authorize.ts';
-import { changePeople } from '../../../../runtime/mesh/access/people.ts';
+import { changeUsers } from '../../../../runtime/mesh/access/users.ts';
 import { assertUnchanged, watchAccess } from '../../../../runtime/mesh/access/revocation.ts';
 import { authorizeChange } from '../../../../runtime/mesh/apps/authorize-change.ts';
 import { outcomeOf } from '../../../support/durable-world.ts';
@@ -13,14 +13,14 @@ const REFUSED = 'MESH_ERR_ACCESS_REFUSED';
 const folder = scratchPerSpec();
 const user = (name, ...apps) => ({ name, apps, may: 'deploy', since: '2026-01-01T00:00:00Z' });
 const ALICE = { ...user('alice', 'shop', 'blog'), hosts: ['a.example'] };
-const PEOPLE = [
+const USERS = [
   ALICE,
   user('bob', 'shop-admin'),
   user('carol', 'shop', 'shop-worker'),
   { ...user('dave', 'shop-stats'), may: 'look' },
 ];
 const setUsers = (users) =>
-  changePeople(folder.file('home'), () => users.map((one) => ({ ...one, keys: [], signers: [] })));
+  changeUsers(folder.file('home'), () => users.map((one) => ({ ...one, keys: [], signers: [] })));
 
 describe('authorize', () => {
   const OWN = [undefined, {}, { partOf: 'blog', dataName: 'blog' }];
@@ -28,8 +28,8 @@ describe('authorize', () => {
     { partOf: app, dataName: 'blog' },
     { partOf: 'blog', dataName: app },
   ]);
-  const codeFor = (reach, operation = 'run') =>
-    codeThrownBy(() => authorize(ALICE, operation, { app: 'shop', people: PEOPLE, ...reach }));
+  const codeFor = (scope, operation = 'run') =>
+    codeThrownBy(() => authorize(ALICE, operation, { app: 'shop', users: USERS, ...scope }));
 
   it('checks the parent app and the volume of both the current and the next version', () => {
     for (const current of [...OWN, ...FOREIGN])
@@ -83,7 +83,7 @@ describe('authorizeChange', () => {
     ],
   ])('decides on %s', async (_, current, next, outcome) => {
     await using world = inMemory();
-    await setUsers(PEOPLE);
+    await setUsers(USERS);
     const { ties, manifest, apps } = version(current);
     for (const app of apps) await world.fabric.publishPlan(planRequest({ app, ties, min: 0 }));
     const repo = { manifest: async () => manifest };

@@ -1,10 +1,10 @@
 import { writeFileSync } from 'node:fs';
 import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { rm, set } from '../../../../runtime/cli/commands/access/access.ts';
-import { changePeople, readPeople } from '../../../../runtime/mesh/access/people.ts';
+import { changeUsers, readUsers } from '../../../../runtime/mesh/access/users.ts';
 import { assertUnchanged } from '../../../../runtime/mesh/access/revocation.ts';
 import { trustSigner } from '../../../../runtime/mesh/access/signers.ts';
-import { Logins } from '../../../../runtime/mesh/team-page/logins.ts';
+import { Logins } from '../../../../runtime/mesh/dashboard/logins.ts';
 import { homePaths } from '../../../../runtime/system/home.ts';
 import { createTrustStore } from '../../../../runtime/workload/spore/trust.fs.ts';
 import { scratchPerSpec } from '../../../support/scratch-per-spec.ts';
@@ -32,7 +32,7 @@ describe("a user's signing keys", () => {
   ])('for $apps are trusted for $left after $change', async ({ run, options, apps, left }) => {
     const home = folder.file('home');
     const since = '2026-01-01T00:00:00Z';
-    await changePeople(home, () => [
+    await changeUsers(home, () => [
       { name: 'alice', apps, may: 'deploy', since, keys: [], signers: [] },
     ]);
     for (const key of KEYS)
@@ -53,7 +53,7 @@ describe("a user's signing keys", () => {
       `ssh-ed25519 ${Buffer.concat([Buffer.from('\0\0\0\vssh-ed25519\0\0\0 '), keyOf(seed).publicKey]).toString('base64')}`;
     const home = folder.file('home');
     const alice = { name: 'alice', apps: BOTH, may: 'deploy', since: '2026-01-01T00:00:00Z' };
-    await changePeople(home, () => [{ ...alice, keys: [sshKey(1)], signers: [] }]);
+    await changeUsers(home, () => [{ ...alice, keys: [sshKey(1)], signers: [] }]);
     await trustSigner(home, 'alice', KEYS[0], 'site');
     const logins = await Logins.open(folder.file('logins.json'));
     const owner = { name: 'alice', isOperator: false, since: alice.since };
@@ -64,7 +64,7 @@ describe("a user's signing keys", () => {
     const options = { key: folder.file('new.pub') };
     await set({ args: { name: 'alice' }, options, home, out: { data() {}, note() {} } });
 
-    await logins.setPeople(await readPeople(home));
+    await logins.setUsers(await readUsers(home));
     const [session] = await Promise.allSettled([assertUnchanged(home, alice)]);
     expect([
       session.status === 'fulfilled',

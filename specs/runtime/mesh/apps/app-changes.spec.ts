@@ -9,7 +9,7 @@ it('reports each app once per change, and for as long as an instance is unhealth
   for (const app of ['hello', 'other']) await fabric.publishPlan(planRequest({ app }));
   const instance = { value: { running: { up: 'healthy' } }, context: { record: { app: 'other' } } };
   const tree = { whichChildren: () => [{ id: 'one' }], snapshotOf: () => instance };
-  const changes = watchApps({ fabric, tree, nodes: ['node-1'], jobRuns: { rows: () => [] } });
+  const changes = watchApps({ fabric, tree, agents: ['node-1'], jobRuns: { rows: () => [] } });
   const changed = async () => [...(await changes.take()).changed];
 
   expect(await changed()).toEqual(['hello', 'other']);

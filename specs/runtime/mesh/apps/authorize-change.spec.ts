@@ -1,9 +1,9 @@
 import { beforeAll, beforeEach, describe, expect, it, vi } from 'vitest';
 import { rm } from '../../../../runtime/cli/commands/access/access.ts';
 import { publishedDigest } from '../../../../runtime/deploy/digests.ts';
-import { asPerson } from '../../../../runtime/mesh/access/current-person.ts';
+import { asUser } from '../../../../runtime/mesh/access/current-user.ts';
 import { limitedControl } from '../../../../runtime/mesh/access/limited-control.ts';
-import { changePeople } from '../../../../runtime/mesh/access/people.ts';
+import { changeUsers } from '../../../../runtime/mesh/access/users.ts';
 import { serveControl } from '../../../../runtime/mesh/control/server.ts';
 import { connectControl } from '../../../../runtime/mesh/control/client.ts';
 import { meshWorld } from '../../../support/mesh/world.ts';
@@ -18,7 +18,7 @@ const USERS = [ALICE, user('bob', 'shop-admin'), user('carol', 'shop', 'shop-wor
 describe('a change by a limited user', () => {
   let world, mesh, alice;
   const setUsers = (users) =>
-    changePeople(world.home, () => users.map((one) => ({ ...one, keys: [], signers: [] })));
+    changeUsers(world.home, () => users.map((one) => ({ ...one, keys: [], signers: [] })));
   const spore = (name, manifest) => world.spore({ name, version: '1.0.0', manifest });
   const run = async (control, app, manifest, more) =>
     control.run({ app, digest: await spore(app, manifest), min: 0, max: 0, origin: {}, ...more });
@@ -92,7 +92,7 @@ describe('a change by a limited user', () => {
       expect(JSON.stringify(error)).not.toMatch(/mail(?!-smtp)/);
     }
     expect(await publishedDigest(mesh, digest.slice(0, 12))).toBe(digest);
-    vi.stubEnv(...Object.entries(asPerson(ALICE))[0]);
+    vi.stubEnv(...Object.entries(asUser(ALICE))[0]);
     await expectRefusal(publishedDigest(mesh, digest.slice(0, 12)), 'MESH_ERR_REPO_UNKNOWN');
   });
 

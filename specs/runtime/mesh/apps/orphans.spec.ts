@@ -26,8 +26,11 @@ describe('removeOrphans', () => {
       files: { sweep: async () => {}, prune: () => Promise.reject(new Error('busy')) },
     } as unknown as MeshParts;
     await removeOrphans({ ...parts, paths: homePaths(folder.path) });
-    expect((await world.fabric.nodes()).map(({ node }) => node)).toEqual(['beta', 'node-1']);
-    const places = (await world.fabric.assignments('hello')).map(({ node }) => node);
+    expect((await world.fabric.nodes()).map(({ node: agent }) => agent)).toEqual([
+      'beta',
+      'node-1',
+    ]);
+    const places = (await world.fabric.assignments('hello')).map(({ node: agent }) => agent);
     expect(places).toContain('beta');
     expect(places).toHaveLength(3);
   });

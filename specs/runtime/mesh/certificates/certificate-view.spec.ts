@@ -53,12 +53,12 @@ describe('certificateState', () => {
 
 describe('certificateRows', () => {
   it("gives the edge's first, then those that instances have", async () => {
-    const held: Seen = { value: { held: 'fresh' }, context: { ...NONE, certificate: INSTALLED } };
+    const valid: Seen = { value: { held: 'fresh' }, context: { ...NONE, certificate: INSTALLED } };
     const refused: Seen = { value: { missing: 'refused' }, context: { ...NONE, failure: REFUSAL } };
     const rows = await certificateRows(
       meshOf({
-        [EDGE_CERTIFICATE]: held,
-        [certificatePath('node-1', 'hello-1')]: held,
+        [EDGE_CERTIFICATE]: valid,
+        [certificatePath('node-1', 'hello-1')]: valid,
         [certificatePath('node-1', 'hello-2')]: refused,
       }),
     );

@@ -32,9 +32,9 @@ async function served(home: string, mesh: MeshControl = createFakeMesh()) {
 
 /** A request that no client of ours would make. */
 async function raw(socketPath: string, method: string, path: string, body = '') {
-  const asked = request({ socketPath, method, path, agent: false });
-  asked.end(body);
-  const [response] = await once(asked, 'response');
+  const requests = request({ socketPath, method, path, agent: false });
+  requests.end(body);
+  const [response] = await once(requests, 'response');
   return { status: response.statusCode, json: await readJson(response) };
 }
 
@@ -146,12 +146,12 @@ describe('serveControl', () => {
   });
 
   it('replaces the socket file of a dead mesh', async () => {
-    const holder = createServer().listen(dir.file('first.sock'));
-    await once(holder, 'listening');
+    const occupant = createServer().listen(dir.file('first.sock'));
+    await once(occupant, 'listening');
     // Renamed before the close, so that closing does not unlink it: what a SIGKILL leaves behind.
     renameSync(dir.file('first.sock'), dir.file('mesh.sock'));
-    holder.close();
-    await once(holder, 'close');
+    occupant.close();
+    await once(occupant, 'close');
     expect(statSync(dir.file('mesh.sock')).isSocket()).toBe(true);
     await using at = await served(dir.path);
     expect(await at.client.ps()).toHaveLength(2);
@@ -188,9 +188,9 @@ describe('serveControl', () => {
       ['POST', '/v1/apps/hello/stop', 'x'.repeat(1_048_577), 413, '1048576'],
     ];
     for (const [method, path, body, status, message] of table) {
-      const answer = await raw(socket, method, path, body);
-      expect([path, answer.status]).toEqual([path, status]);
-      expect(JSON.stringify(answer.json)).toContain(message);
+      const response = await raw(socket, method, path, body);
+      expect([path, response.status]).toEqual([path, status]);
+      expect(JSON.stringify(response.json)).toContain(message);
     }
     const { json } = await raw(socket, 'GET', '/v2/instances');
     expect(json).toMatchObject({ error: { code: 'MESH_ERR_CONTROL_UNKNOWN_ROUTE' } });

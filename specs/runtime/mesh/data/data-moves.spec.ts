@@ -25,7 +25,7 @@ async function source(place, { running = [], jobs = [] } = {}) {
   const jobRuns = { end: async (app) => !jobs.includes(app) };
   const { route } = new DataMoves({ ...world, paths, jobRuns }, {});
   const askedByB = (method, path, response) =>
-    route({ method, machine: 'b', url: new URL(path, 'https://a'), response });
+    route({ method, server: 'b', url: new URL(path, 'https://a'), response });
   return { ...world, askedByB, volumes: () => readdirSync(paths.data) };
 }
 
@@ -62,7 +62,7 @@ it('moves a volume once all its apps have stopped, and only then deletes it', as
   };
   const paths = homePaths(folder.file('b'));
   const ports = { warn: (_, error) => expect.fail(String(error)) };
-  const b = new DataMoves({ ...a, machine: 'b', machines: { links }, paths, ports }, { links });
+  const b = new DataMoves({ ...a, server: 'b', servers: { links }, paths, ports }, { links });
   const fetchAll = () => b.fetchAll(new AbortController().signal);
 
   await fetchAll();

@@ -27,25 +27,25 @@ const NIGHTLY = {
 async function threeServers() {
   const etcd = etcdKey();
   await etcd.transact({ unchanged: {}, write: [{ key: '/mesh/leader', value: 'b' }] });
-  const [members, silent] = [new Map(), new Set()];
-  async function join(machine, home = folder.file(machine)) {
+  const [members, unreachable] = [new Map(), new Set()];
+  async function join(server, home = folder.file(server)) {
     mkdirSync(home);
-    const place = { home, name: machine, secrets: '', nodesOf: () => [] };
+    const place = { home, name: server, secrets: '', agentsOf: () => [] };
     const identity = await foundMesh(place, '127.0.0.1');
-    members.set(machine, { keyHash: keyHashOf(identity.certificate) });
-    const neighbours = {
+    members.set(server, { keyHash: keyHashOf(identity.certificate) });
+    const liveServers = {
       get records() {
         return etcd.watched();
       },
     };
     const shared = new SharedBackups(
-      { machine, paths: { home }, clock: systemClock, ports: { warn() {} } },
+      { server, paths: { home }, clock: systemClock, ports: { warn() {} } },
       {
         identity,
         members,
         store: { etcd, prefix: '/mesh' },
-        agreement: { neighbours },
-        isSilent: (name) => silent.has(name),
+        controlPlane: { neighbours: liveServers },
+        isUnreachable: (name) => unreachable.has(name),
       },
     );
     return Object.assign(shared, { home, own: () => readBackupSettings(home) });
@@ -53,7 +53,7 @@ async function threeServers() {
   const [a, b, c] = [await join('a'), await join('b'), await join('c')];
   await writeBackupSettings(a.home, NIGHTLY);
   for (const server of [a, b, c]) await server.sync();
-  return { a, b, c, etcd, members, silent, join };
+  return { a, b, c, etcd, members, silent: unreachable, join };
 }
 
 describe('the backup settings of a server', () => {
@@ -64,10 +64,10 @@ describe('the backup settings of a server', () => {
   });
 
   it('include what a stand-in did while the server was unreachable', async () => {
-    const { a, b, silent } = await threeServers();
-    silent.add('a');
-    const [{ owner, isAway }] = b.elsewhere();
-    expect(isAway).toBe(true);
+    const { a, b, silent: unreachable } = await threeServers();
+    unreachable.add('a');
+    const [{ owner, isUnreachable }] = b.elsewhere();
+    expect(isUnreachable).toBe(true);
     await b.saveFor(owner, { ...NIGHTLY, schedule: null, lastGood: good(2) }, true);
     await a.save({ ...NIGHTLY, lastGood: good(3) }, false);
     const merged = { ...NIGHTLY, schedule: null, lastGood: good(3) };

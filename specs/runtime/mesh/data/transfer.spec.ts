@@ -11,13 +11,13 @@ import { errorWith } from '../../../support/thrown-code.ts';
 import { until } from '../../../support/until.ts';
 
 /** Fetches from a machine `beta` that answers so. */
-async function fetchFrom(answer, to: string): Promise<void> {
-  await using server = createServer((_, response) => void answer(response));
+async function fetchFrom(respond, to: string): Promise<void> {
+  await using server = createServer((_, response) => void respond(response));
   await once(server.listen(0, '127.0.0.1'), 'listening');
   const url = `http://127.0.0.1:${server.address().port}`;
   const call = async () => (await once(get(url, { agent: false }), 'response'))[0];
   const { signal } = new AbortController();
-  await fetchFolder({ machines: { links: { call } } }, { machine: 'beta', path: '/' }, to, signal);
+  await fetchFolder({ servers: { links: { call } } }, { server: 'beta', path: '/' }, to, signal);
 }
 
 describe('fetchFolder', () => {

@@ -13,7 +13,7 @@ it.each([
     let ask;
     using _ = shareCertificates({
       clock,
-      machines: { route: (_name, route) => (ask = route) },
+      servers: { route: (_name, route) => (ask = route) },
       https: { certificates: { apply: (one) => applied.set(one[key], one[field]) } },
     });
     const offer = (name) =>
@@ -35,10 +35,10 @@ it('waits until every live server knows every host that is due', async () => {
   const reports = { quick: { hosts: { a: {}, b: {} } }, slow: { hosts: { a: {} } }, plain: null };
   const view = Object.keys(reports).map((name) => ({ name, state: 'alive' }));
   const json = async (name) => structuredClone(reports[name]) ?? null;
-  const silent = { name: 'down', state: 'silent' };
+  const unreachable = { name: 'down', state: 'silent' };
   reports.down = { hosts: {} };
-  const machines = { route() {}, view: () => [...view, silent], links: { json } };
-  using _ = shareCertificates({ clock, machines, https: { orders } });
+  const servers = { route() {}, view: () => [...view, unreachable], links: { json } };
+  using _ = shareCertificates({ clock, servers, https: { orders } });
   let found;
   void orders.peers.reports().then((all) => (found = all));
   await clock.advance(2_500);

@@ -62,7 +62,7 @@ it.each([
   if (chosen) await world.nextMinute();
   else await world.toNextMinute().then(() => world.clock.advance(2_000));
   const active = world.servers.flatMap(({ runs }) => runs.rows());
-  expect(active.map(({ node }) => node)).toEqual(chosen ? [chosen] : []);
+  expect(active.map(({ node: agent }) => agent)).toEqual(chosen ? [chosen] : []);
 });
 
 it('starts no run by hand while its volume is being moved away', async () => {

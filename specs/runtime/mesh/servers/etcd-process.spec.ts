@@ -12,7 +12,7 @@ import { until } from '../../../support/until.ts';
 const folder = scratchPerSpec();
 const START = { members: [], isNew: true };
 const found = (advertise?: string) =>
-  foundMesh({ home: folder.path, name: 'a', advertise, nodesOf: () => ['a'] }, '127.0.0.1');
+  foundMesh({ home: folder.path, name: 'a', advertise, agentsOf: () => ['a'] }, '127.0.0.1');
 
 describe('etcd of a machine', () => {
   it.each([
@@ -148,7 +148,7 @@ describe('a supervised etcd', () => {
     }
     await reaches('damaged');
     expect([etcd.isDown, etcd.hasLostData]).toEqual([true, true]);
-    await etcd.setAside();
+    await etcd.quarantine();
     await reaches('stopped');
     expect(existsSync(file('etcd.damaged/member/wal/0.wal'))).toBe(true);
   });

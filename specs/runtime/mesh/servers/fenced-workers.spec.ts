@@ -24,16 +24,16 @@ it('takes from a machine without a majority the workers that others would start'
     manifests.set(digest, manifest);
     await fabric.publishPlan(planRequest({ app, digest, min: 1, max: 1, ...plan }));
   }
-  const standing = new LeaseStatus();
+  const lease = new LeaseStatus();
   const repo = { manifest: async (digest: string) => manifests.get(digest) };
-  const fence = fenceWorkers({ fabric, warn: () => undefined }, repo, standing, '/absent');
+  const fence = fenceWorkers({ fabric, warn: () => undefined }, repo, lease, '/absent');
   const fenced = fence.ports.fabric;
   let apps = [];
   const unwatch = fenced.watchAssignments('a', (all) => (apps = all.map(({ app }) => app)));
   const others = ['bold', 'keeper', 'single', 'web'];
   await until(() => apps.length > 0);
   expect(apps.toSorted()).toEqual(others);
-  standing.renew(performance.now() + 1);
+  lease.renew(performance.now() + 1);
   expect(apps).toContain('worker');
   await until(() => !apps.includes('worker'));
   expect(apps.toSorted()).toEqual(others);
@@ -59,15 +59,15 @@ it(
     // A regular file records what the watchdog would receive.
     const pipe = folder.file('watchdog');
     writeFileSync(pipe, '');
-    const standing = new LeaseStatus();
-    standing.renew(performance.now() + 600_000);
+    const lease = new LeaseStatus();
+    lease.renew(performance.now() + 600_000);
     const ports = { fabric: { ...fabric, instances }, warn: () => undefined };
-    const fence = fenceWorkers(ports, { manifest }, standing, pipe);
+    const fence = fenceWorkers(ports, { manifest }, lease, pipe);
     let assigned;
     const unwatch = fence.ports.fabric.watchAssignments('a', (all) => (assigned = all));
     await until(() => readFileSync(pipe, 'utf8').includes(' 4711\n'));
     expect(assigned).toHaveLength(1);
-    standing.renew(performance.now() + 1);
+    lease.renew(performance.now() + 1);
     await until(() => assigned.length === 0);
     unwatch();
     fence.close(true);

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { machineError } from '../../../../runtime/mesh/servers/errors.ts';
+import { serverError } from '../../../../runtime/mesh/servers/errors.ts';
 import { Heartbeats } from '../../../../runtime/mesh/servers/heartbeats.ts';
 import { until } from '../../../support/until.ts';
 
@@ -8,12 +8,12 @@ it('knows who has heard a machine that it cannot reach, and that an earlier rele
   const others = () => ['b', 'c', 'gone', 'old'];
   const b = new Heartbeats({ name: 'b', address: '', own, others, links: {} });
   const sizes = [];
-  const json = async (machine: string, path: string) => {
-    if (machine === 'old') throw machineError('MESH_ERR_MACHINE_REFUSED', 'There is no condition.');
-    if (machine !== 'b') throw machineError('MESH_ERR_MACHINE_SILENT', 'No answer.');
-    b.answer('c');
-    sizes.push(path.length, JSON.stringify(b.answer('a')).length);
-    return b.answer('a');
+  const json = async (server: string, path: string) => {
+    if (server === 'old') throw serverError('MESH_ERR_MACHINE_REFUSED', 'There is no condition.');
+    if (server !== 'b') throw serverError('MESH_ERR_MACHINE_SILENT', 'No answer.');
+    b.respond('c');
+    sizes.push(path.length, JSON.stringify(b.respond('a')).length);
+    return b.respond('a');
   };
   const a = new Heartbeats({
     name: 'a',
@@ -23,7 +23,7 @@ it('knows who has heard a machine that it cannot reach, and that an earlier rele
     links: { json, relayOf: () => undefined },
   });
   a.round();
-  await until(() => a.isUnreachable('gone') && a.isHeard('c'));
+  await until(() => a.isDown('gone') && a.wasSeenRecently('c'));
   a.close();
   // A link that loses only full packets must fail heartbeats too, in both directions.
   expect(sizes.map((size) => size > 1_500)).toEqual([true, true]);

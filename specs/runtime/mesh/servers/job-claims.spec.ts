@@ -11,17 +11,17 @@ describe('JobClaims', needs('etcd'), () => {
     await using etcd = await startEtcd(1);
     const claims = new JobClaims(new EtcdClient(etcd), '/mesh/m', { records: new Map() });
     /** A busy etcd may answer late, and the call may be repeated. */
-    const take = async (machine: string, dueMs: number, app = 'bill'): Promise<boolean> => {
+    const take = async (server: string, dueMs: number, app = 'bill'): Promise<boolean> => {
       let isOurs;
       await until(async () => {
-        const claim = { dueMs, machine, instance: `${machine} ${dueMs}` };
+        const claim = { dueMs, machine: server, instance: `${server} ${dueMs}` };
         [{ value: isOurs }] = await Promise.allSettled([claims.take(app, claim)]);
         return isOurs !== undefined;
       });
       return isOurs;
     };
     expect(await take('a', 5, 'billing')).toBe(true);
-    const taken = await Promise.all(['a', 'b', 'c'].map((machine) => take(machine, 2)));
+    const taken = await Promise.all(['a', 'b', 'c'].map((server) => take(server, 2)));
     expect(taken.filter(Boolean)).toHaveLength(1);
     expect(await take(['a', 'b', 'c'][taken.indexOf(true)], 2)).toBe(true);
     expect([await take('d', 1), await take('d', 3)]).toEqual([false, true]);

@@ -12,7 +12,7 @@ const dir = scratchPerSpec();
 const DEADLINE_MS = 60_000;
 
 async function tlsApp(options = {}) {
-  const first = { home: dir.file('mesh'), name: 'first', secrets: '', nodesOf: () => [] };
+  const first = { home: dir.file('mesh'), name: 'first', secrets: '', agentsOf: () => [] };
   return createTlsServer({ ...(await foundMesh(first, '127.0.0.1')).tls, ...options });
 }
 

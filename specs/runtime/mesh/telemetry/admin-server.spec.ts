@@ -30,8 +30,8 @@ describe('serveAdmin', () => {
     const source = { metrics: async () => 'm 1\n', notReady: async () => null };
     const admin = await serveAdmin(source, 0, ['mesh.example']);
     const statusFor = async (host: string) => {
-      const asked = request(`${admin.url}/metrics`, { headers: { host } }).end();
-      const [response] = (await once(asked, 'response')) as [IncomingMessage];
+      const requests = request(`${admin.url}/metrics`, { headers: { host } }).end();
+      const [response] = (await once(requests, 'response')) as [IncomingMessage];
       response.resume();
       return response.statusCode;
     };
@@ -49,13 +49,13 @@ describe('serveAdmin', () => {
   });
 
   it('refuses a port that is taken', async () => {
-    const holder = createServer().listen(0, '127.0.0.1');
-    await once(holder, 'listening');
-    const { port } = holder.address() as AddressInfo;
+    const occupant = createServer().listen(0, '127.0.0.1');
+    await once(occupant, 'listening');
+    const { port } = occupant.address() as AddressInfo;
     const source = { metrics: () => Promise.resolve(''), notReady: () => Promise.resolve(null) };
     await expect(serveAdmin(source, port)).rejects.toMatchObject({
       code: 'MESH_ERR_CONTROL_ADMIN_PORT',
     });
-    holder.close();
+    occupant.close();
   });
 });

@@ -88,9 +88,9 @@ describe('Tallies', () => {
 
   it('begins anew beside a damaged file, and says so', () => {
     writeFileSync(join(dir.path, 'usage.sqlite'), 'no database'.repeat(1_000));
-    const told = [];
-    using tallies = open({ onCorrupt: ({ message }) => told.push(message) });
+    const warnings = [];
+    using tallies = open({ onCorrupt: ({ message }) => warnings.push(message) });
     tallies.note(0, { requests: 1 });
-    expect([tallies.requests(0), told]).toEqual([[1], [expect.stringContaining('damaged')]]);
+    expect([tallies.requests(0), warnings]).toEqual([[1], [expect.stringContaining('damaged')]]);
   });
 });

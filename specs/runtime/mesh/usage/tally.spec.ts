@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { AppCounters } from '../../../../runtime/edge/telemetry.ts';
 import {
-  answeredSince,
-  beside,
+  trafficSince,
+  combineServers,
   periodOf,
   sumOf,
   visitsIn,
@@ -67,18 +67,21 @@ describe('sumOf', () => {
   it('takes the mean of two times, and the sum of two machines', () => {
     const one = sumOf([{ measuredMs: 10_000, cpuMs: 5_000, memoryByteSeconds: 1_000 }]);
     expect(periodOf(0, sumOf([one, one]))).toMatchObject({ cpuPercent: 50, memoryBytes: 100 });
-    expect(periodOf(0, beside(one, one))).toMatchObject({ cpuPercent: 100, memoryBytes: 200 });
+    expect(periodOf(0, combineServers(one, one))).toMatchObject({
+      cpuPercent: 100,
+      memoryBytes: 200,
+    });
   });
 });
 
-describe('answeredSince', () => {
+describe('trafficSince', () => {
   it('gives what is new, and all of counters that have begun anew', () => {
     const counters = new AppCounters();
     counters.answered(200, 1);
     const first = counters.snapshot();
     for (const status of [404, 503]) counters.answered(status, 700);
-    const news = periodOf(0, sumOf([answeredSince(first, counters.snapshot())]));
-    expect(news).toMatchObject({ requests: 2, clientErrors: 1, errors: 1, p95Ms: 975 });
-    expect(answeredSince(counters.snapshot(), first)).toMatchObject({ requests: 1, errors: 0 });
+    const added = periodOf(0, sumOf([trafficSince(first, counters.snapshot())]));
+    expect(added).toMatchObject({ requests: 2, clientErrors: 1, errors: 1, p95Ms: 975 });
+    expect(trafficSince(counters.snapshot(), first)).toMatchObject({ requests: 1, errors: 0 });
   });
 });

@@ -6,7 +6,7 @@ import { execFileSync } from 'node:child_process';
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { EXIT } from '../../../../../runtime/cli/exit-code.ts';
-import { readPeople } from '../../../../../runtime/mesh/access/people.ts';
+import { readUsers } from '../../../../../runtime/mesh/access/users.ts';
 import { distrustSigners, trustSigner } from '../../../../../runtime/mesh/access/signers.ts';
 import { createTrustStore } from '../../../../../runtime/workload/spore/trust.fs.ts';
 import { mesh } from '../../../../support/mesh/command.ts';
@@ -50,9 +50,9 @@ describe('mesh access', needs('ssh-keygen'), () => {
     expect(await access('add', key, '--app', 'site')).toMatchObject({ exitCode: EXIT.ok });
     expect(lines()).toBe(first);
     await access('set', 'alice-smith', '--look', '--app', 'site', '--app', 'shop');
-    expect(await readPeople(home())).toMatchObject([{ apps: ['site', 'shop'], may: 'look' }]);
+    expect(await readUsers(home())).toMatchObject([{ apps: ['site', 'shop'], may: 'look' }]);
     expect(await access('rm', 'alice-smith')).toMatchObject({ stdout: 'alice-smith\n' });
-    expect([lines(), await readPeople(home())]).toEqual(['', []]);
+    expect([lines(), await readUsers(home())]).toEqual(['', []]);
     expect(await failure('rm', 'alice-smith')).toMatchObject({ code: 'MESH_ERR_ACCESS_UNKNOWN' });
   });
 
@@ -80,7 +80,7 @@ describe('mesh access', needs('ssh-keygen'), () => {
       code: 'MESH_ERR_ACCESS_KEY_TAKEN',
       message: expect.stringMatching(/line 1 .*authorized_keys/),
     });
-    expect(await readPeople(home())).toEqual([]);
+    expect(await readUsers(home())).toEqual([]);
   });
 
   it('says whose line was changed, removed, or comes too late', async () => {
@@ -111,7 +111,7 @@ describe('mesh access', needs('ssh-keygen'), () => {
     const names = ['ann', 'ben', 'cem', 'dan', 'eve'];
     const keys = names.map((name) => keyOf(name));
     await Promise.all(keys.map((key) => access('add', key, '--app', 'site')));
-    expect((await readPeople(home())).map(({ name }) => name).toSorted()).toEqual(names);
+    expect((await readUsers(home())).map(({ name }) => name).toSorted()).toEqual(names);
     expect(lines().trim().split('\n')).toHaveLength(names.length);
   });
 

@@ -7,8 +7,8 @@ import { serveControl } from '../../../../../runtime/mesh/control/server.ts';
 import type {
   NoticesView,
   ReceiverView,
-} from '../../../../../runtime/mesh/notices/notice-control.ts';
-import type { AddReceiverRequest } from '../../../../../runtime/mesh/notices/receivers.ts';
+} from '../../../../../runtime/mesh/alerts/alert-control.ts';
+import type { AddReceiverRequest } from '../../../../../runtime/mesh/alerts/channels.ts';
 import { createFakeMesh } from '../../../../support/control/fake-mesh.ts';
 import { startMeshCommand } from '../../../../support/mesh/command.ts';
 import { scratchPerSpec } from '../../../../support/scratch-per-spec.ts';

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { chmodSync, mkdirSync, writeFileSync } from 'node:fs';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { upgradeSteps } from '../../../../../runtime/cli/commands/service/upgrade-steps.ts';
-import { changePeople } from '../../../../../runtime/mesh/access/people.ts';
+import { changeUsers } from '../../../../../runtime/mesh/access/users.ts';
 import { needs } from '../../../../support/needs.ts';
 import { put, scratch } from '../../../../support/scratch.ts';
 import { BINARY, draftOf, keyOf, manifestFor, zipOf } from '../../../../support/spore-kit.ts';
@@ -78,7 +78,7 @@ describe('upgradeSteps', () => {
       ties: { dataName: 'db' },
     });
     const rest = { may: 'deploy', since: '2026-01-01T00:00:00Z', keys: [], signers: [] };
-    await changePeople(home, () => [
+    await changeUsers(home, () => [
       { ...rest, name: 'alice', apps: ['hello'] },
       { ...rest, name: 'bob', apps: ['hello', 'db'] },
       { ...rest, name: 'carol', apps: ['hello'], may: 'look' },

@@ -3,7 +3,7 @@
  * @module-tag slow
  */
 import { describe, expect, it } from 'vitest';
-import { asPerson } from '../../../../../runtime/mesh/access/current-person.ts';
+import { asUser } from '../../../../../runtime/mesh/access/current-user.ts';
 import { serveControl } from '../../../../../runtime/mesh/control/server.ts';
 import { createFakeMesh } from '../../../../support/control/fake-mesh.ts';
 import { mesh } from '../../../../support/mesh/command.ts';
@@ -28,7 +28,7 @@ describe('a command of a person', () => {
     using folder = scratch();
     const server = await serveControl(createFakeMesh(), { home: folder.file('.mesh') });
     await using _ = { [Symbol.asyncDispose]: () => server.close() };
-    const env = asPerson({ name: 'alice', apps: ['hello'], may: 'deploy' });
+    const env = asUser({ name: 'alice', apps: ['hello'], may: 'deploy' });
     const { stderr } = await mesh(line.split(' '), { cwd: folder.path, env });
     expect(stderr).not.toContain('MESH_ERR_ACCESS_REFUSED');
   });

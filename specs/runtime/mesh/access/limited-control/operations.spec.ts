@@ -13,13 +13,13 @@ const isStream = (name) => MESH_API.operations[name].timeoutMs === null;
 /** Answers each call with its name and arguments, and lists as a mesh with two apps does. */
 function meshWithTwoApps(ties) {
   const names = Object.keys(MESH_API.operations);
-  const answers = names.map((name) => [
+  const results = names.map((name) => [
     name,
     async (...given) => (isStream(name) ? [[name, ...given]] : [name, ...given]),
   ]);
   const rows = ['site', 'shop'].map((app) => ({ app, instance: `${app}-1` }));
   return {
-    ...Object.fromEntries(answers),
+    ...Object.fromEntries(results),
     ps: async () => rows,
     apps: async () => rows,
     actorProblems: async () => rows,
@@ -51,12 +51,12 @@ describe('limitedControl', () => {
     expect(await control.ps()).toHaveLength(1);
     expect(await control.apps()).toHaveLength(1);
     expect(await control.actorProblems({})).toMatchObject([{ app: 'site' }]);
-    const { receivers, troubles } = await control.notices();
-    expect([receivers, troubles.map(({ app }) => app)]).toEqual([[], ['site']]);
+    const { receivers: channels, troubles: incidents } = await control.notices();
+    expect([channels, incidents.map(({ app }) => app)]).toEqual([[], ['site']]);
     expect(await control.machines()).toMatchObject([{ data: [{ app: 'site' }] }]);
     expect((await control.diskUsage()).apps).toMatchObject([{ app: 'site' }]);
-    const { answers } = await control.instanceUsage();
-    expect(answers[0].answer.instances).toEqual({ 'site-1': 1 });
+    const { answers: results } = await control.instanceUsage();
+    expect(results[0].answer.instances).toEqual({ 'site-1': 1 });
   });
 
   it('gives log lines of those apps alone', async () => {
@@ -79,16 +79,16 @@ describe('limitedControl', () => {
   });
 
   it('says who it was, whatever the person calls himself', async () => {
-    const [said, known] = ['bob', 'alice'].map((by) => ({ by, commit: '3f2a' }));
-    expect(await control.restart('site', said)).toEqual(['restart', 'site', known]);
-    expect(await control.rollback('site', 3, true, said)).toEqual([
+    const [output, known] = ['bob', 'alice'].map((by) => ({ by, commit: '3f2a' }));
+    expect(await control.restart('site', output)).toEqual(['restart', 'site', known]);
+    expect(await control.rollback('site', 3, true, output)).toEqual([
       'rollback',
       'site',
       3,
       true,
       known,
     ]);
-    const request = { app: 'site', origin: said };
+    const request = { app: 'site', origin: output };
     expect(await control.run(request)).toEqual([
       'run',
       { ...request, onlyData: ['site'], origin: known },
@@ -107,8 +107,8 @@ describe('limitedControl', () => {
   });
 
   it('deploys to hosts that the app has, or that the person may give it', async () => {
-    const run = (person, more) =>
-      attempt(() => limitedControl(meshWithTwoApps(), person).run({ app: 'site', ...more }));
+    const run = (user, more) =>
+      attempt(() => limitedControl(meshWithTwoApps(), user).run({ app: 'site', ...more }));
     const shop = { host: 'shop.example.com', path: '/' };
     expect(await run(ALICE, { hosts: [HOST] })).toHaveLength(2);
     expect(await run(ALICE, { hosts: [] })).toHaveLength(2);
@@ -131,9 +131,9 @@ describe('the authorization of every operation', () => {
   const CHANGING = 'settings run configure scale rollback restart stopApp runJob exec';
   const ALL_APPS = { ...ALICE, apps: null };
 
-  async function isAllowed(name, person, ties) {
+  async function isAllowed(name, user, ties) {
     const argument = MESH_API.operations[name].takes?.[0] === 'app' ? 'site' : { app: 'site' };
-    const called = limitedControl(meshWithTwoApps(ties), person)[name](argument);
+    const called = limitedControl(meshWithTwoApps(ties), user)[name](argument);
     return (isStream(name) ? Array.fromAsync(called) : called).then(
       () => true,
       (error) => (expect(error).toEqual(REFUSED), false),

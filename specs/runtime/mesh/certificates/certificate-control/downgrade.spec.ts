@@ -8,16 +8,16 @@ it.each([
   [['old'], { digest: 'new' }, true],
   [['new', 'old'], { digest: 'new' }, true],
   [[], { digest: 'new' }, false],
-])('if %j hold certificates, asks the Coordinator before %j: %s', async (holders, next, asks) => {
+])('if %j hold certificates, asks the Coordinator before %j: %s', async (certified, next, asks) => {
   await using world = inMemory();
   const row = { app: 'hello', instance: 'a', role: 'active', node: 'b-1' };
   const rows = [
     { ...row, digest: 'plain', identity: null },
-    ...holders.map((digest) => ({ ...row, digest, identity: { spiffeId: 'spiffe://a/hello' } })),
+    ...certified.map((digest) => ({ ...row, digest, identity: { spiffeId: 'spiffe://a/hello' } })),
   ];
-  const machines = { others: () => ['b'], view: () => [], links: { json: async () => rows } };
+  const servers = { others: () => ['b'], view: () => [], links: { json: async () => rows } };
   let hasAsked = false;
   const ports = { certificates: { rehearse: async () => (hasAsked = true) } };
-  await refuseDowngrade({ ...world, machines, ports, nodes: [] }, { app: 'hello', ...next });
+  await refuseDowngrade({ ...world, servers, ports, agents: [] }, { app: 'hello', ...next });
   expect(hasAsked).toBe(asks);
 });

@@ -1,8 +1,8 @@
 import { mkdirSync, readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import { changePeople, loginsIn } from '../../../../../runtime/mesh/access/people.ts';
+import { changeUsers, loginsPath } from '../../../../../runtime/mesh/access/users.ts';
 import { findBackup, restoreMesh } from '../../../../../runtime/mesh/data/restore.ts';
-import { Logins } from '../../../../../runtime/mesh/team-page/logins.ts';
+import { Logins } from '../../../../../runtime/mesh/dashboard/logins.ts';
 import { meshWorld } from '../../../../support/mesh/world.ts';
 import { needs } from '../../../../support/needs.ts';
 
@@ -11,10 +11,10 @@ describe('restoreMesh', { ...needs('restic'), tags: ['slow'] }, () => {
     await using world = await meshWorld();
     const mesh = await world.start({ nodes: 1 });
     const alice = { name: 'alice', since: '2026-01-01T00:00:00Z' };
-    await changePeople(world.home, () => [
+    await changeUsers(world.home, () => [
       { ...alice, apps: null, may: 'look', keys: [], signers: [] },
     ]);
-    const logins = await Logins.open(loginsIn(world.home));
+    const logins = await Logins.open(loginsPath(world.home));
     const owner = { ...alice, isOperator: false };
     const passkey = {
       ...owner,
@@ -33,7 +33,7 @@ describe('restoreMesh', { ...needs('restic'), tags: ['slow'] }, () => {
     const { users } = await restoreMesh({ home, access, backup: await findBackup(access) });
 
     expect(users).toEqual(['alice']);
-    expect(JSON.parse(readFileSync(loginsIn(home), 'utf8'))).toEqual({
+    expect(JSON.parse(readFileSync(loginsPath(home), 'utf8'))).toEqual({
       format: 1,
       links: [],
       sessions: [],

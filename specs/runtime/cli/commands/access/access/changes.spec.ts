@@ -5,7 +5,7 @@ import { add, ls, rm, set } from '../../../../../../runtime/cli/commands/access/
 import { keyLinesIn } from '../../../../../../runtime/cli/commands/access/authorized-keys.ts';
 import { appsBy } from '../../../../../../runtime/cli/commands/package/trust.ts';
 import { generateKey } from '../../../../../../runtime/index.ts';
-import { changePeople, readPeople } from '../../../../../../runtime/mesh/access/people.ts';
+import { changeUsers, readUsers } from '../../../../../../runtime/mesh/access/users.ts';
 import { createTrustStore } from '../../../../../../runtime/workload/spore/trust.fs.ts';
 import { scratchPerSpec } from '../../../../../support/scratch-per-spec.ts';
 import { keyOf } from '../../../../../support/spore-kit.ts';
@@ -60,16 +60,16 @@ it('refuses a key that logs in to another mesh under the same name', async () =>
 
 it('warns of a key that still logs in as another user', async () => {
   await addUser('anna', [1]);
-  await changePeople(folder.file('mesh'), ([anna]) => [{ ...anna, name: 'ann' }]);
+  await changeUsers(folder.file('mesh'), ([anna]) => [{ ...anna, name: 'ann' }]);
   expect(await run(ls, {})).toMatchObject([{ name: 'ann', login: 'open' }]);
 });
 
 it('ends the sessions of a user who loses one of two keys', async () => {
   await addUser('ann', [1, 2]);
   const since = '2026-01-01T00:00:00Z';
-  await changePeople(folder.file('mesh'), ([ann]) => [{ ...ann, since }]);
+  await changeUsers(folder.file('mesh'), ([ann]) => [{ ...ann, since }]);
   await run(set, { name: 'ann' }, { key: keyFile(2) });
-  expect((await readPeople(folder.file('mesh')))[0].since).not.toBe(since);
+  expect((await readUsers(folder.file('mesh')))[0].since).not.toBe(since);
 });
 
 it('trusts the signing key of a deployer, but not that of a viewer', async () => {

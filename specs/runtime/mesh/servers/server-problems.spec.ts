@@ -1,0 +1,64 @@
+import { describe, expect, it } from 'vitest';
+import { serverProblems, problemsOf } from '../../../../runtime/mesh/servers/server-problems.ts';
+
+const HEALTHY = {
+  state: 'alive',
+  isHeard: true,
+  hasMajority: true,
+  freeBytes: 2 ** 30,
+  storeTrouble: null,
+  clockOffsetMs: 0,
+  brokenLinks: [],
+};
+const UNREACHABLE = { state: 'silent', isHeard: false, heardAt: null };
+const HOUR_MS = 3_600_000;
+
+/** As `a` sees itself, `b` and `c`. */
+function problemsWith(...changes: object[]): string[] {
+  const all = ['a', 'b', 'c'].map((name, at) => ({
+    ...HEALTHY,
+    name,
+    isHere: at === 0,
+    ...changes[at],
+  }));
+  return serverProblems(all.map((one) => ({ ...one, problems: problemsOf(one, all) })));
+}
+
+describe('serverProblems', () => {
+  it.each([
+    ['nothing of machines that are well', [{}, { clockOffsetMs: 900 }], []],
+    [
+      'who heard a silent one last, and nothing of how it was then',
+      [{}, { ...UNREACHABLE, heardAt: '2027-03-01T09:14:07.123Z', heardBy: 'c', freeBytes: 0 }],
+      ['b is unreachable. It was last seen by c at 2027-03-01T09:14:07Z.'],
+    ],
+    [
+      'that a machine is alone',
+      [{ hasMajority: false }, UNREACHABLE, UNREACHABLE],
+      ['a is isolated', 'b has not been seen', 'c has not been seen'],
+    ],
+    ['that one answers without a majority', [{}, { hasMajority: false }], ['b is reachable, but']],
+    ['which disks are full', [{ freeBytes: 0 }, { freeBytes: 2 ** 26 }], ['a is full', '64 MiB']],
+    [
+      'whose etcd has lost its data',
+      [{}, {}, { storeTrouble: 'lost' }],
+      ['c has lost its etcd data'],
+    ],
+    ['which link is broken', [{}, { brokenLinks: [{ to: 'a', via: 'c' }] }], ['through c']],
+    [
+      'nothing of the link to a server that is down',
+      [{ brokenLinks: [{ to: 'b', via: null }] }, UNREACHABLE],
+      ['b has not been seen'],
+    ],
+    ['whose clock is off', [{}, { clockOffsetMs: HOUR_MS }], ['b is 60 minutes ahead']],
+    [
+      'that it is its own clock where the others agree',
+      [{}, { clockOffsetMs: HOUR_MS }, { clockOffsetMs: HOUR_MS + 300 }],
+      ['a is 60 minutes behind'],
+    ],
+  ])('says %s', (_, changes, problems) => {
+    expect(problemsWith(...changes)).toEqual(
+      problems.map((problem) => expect.stringContaining(problem)),
+    );
+  });
+});
