@@ -7,7 +7,7 @@ import { describe, expect, it } from 'vitest';
 import { parseManifestSource } from '../machines/workload/manifest.schema.ts';
 import { COMMANDS } from '../runtime/cli/command-table.ts';
 import { parseProjectFile } from '../runtime/cli/config.schema.ts';
-import { ALIASES, synonymsOf } from '../runtime/cli/other-words.ts';
+import { ALIASES, synonymsOf } from '../runtime/cli/aliases.ts';
 import { commandsPage } from './support/docs/commands-page.ts';
 import { anchorsOf, blocksOf, linksOf, type Block } from './support/docs/markdown.ts';
 import { runDocument } from './support/docs/run-document.ts';

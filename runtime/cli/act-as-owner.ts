@@ -11,17 +11,17 @@ import { orGone } from '../workload/process/proc.ts';
 import { programOnPath } from '../workload/process/program.ts';
 
 /** Opens a name without opening or following the file behind it (open(2)). */
-const PINNED = 0o10_000_000 | fs.constants.O_NOFOLLOW;
+const O_PATH_NOFOLLOW = 0o10_000_000 | fs.constants.O_NOFOLLOW;
 const LINKS_MAX = 40;
 const NAME_MAX = 255;
 const MOUNT_TIMEOUT_MS = 10_000;
 /** Holds the pid of a command that has its own mount namespace. */
-const OWN_MOUNTS = 'MESH_OWN_MOUNTS';
+const OWN_MOUNTS_VARIABLE = 'MESH_OWN_MOUNTS';
 /** Covers $0 with empty, open directories that lead to $1, and mounts descriptor 3 there. */
-const OPEN =
+const MOUNT_SCRIPT =
   'umask 022; mount -t tmpfs -o mode=755 tmpfs "$0" && mkdir -p "$1" && mount -c --bind /proc/self/fd/3 "$1"';
 
-interface Controlled {
+interface ControlledPath {
   readonly owner: fs.Stats;
   /** The last directory that is reached without following a link of that user, and its real path. */
   readonly fd: number;
@@ -35,9 +35,10 @@ interface Controlled {
  * Walks the path through file descriptors, so that a rename cannot make it find another owner.
  * Returns null if only root controls the path.
  */
-function controllerOf(path: string, opened: DisposableStack): Controlled | null {
+function controllerOf(path: string, opened: DisposableStack): ControlledPath | null {
   if (process.platform !== 'linux' || process.geteuid?.() !== 0) return null;
-  const pin = (name: string): number => opened.adopt(fs.openSync(name, PINNED), fs.closeSync);
+  const pin = (name: string): number =>
+    opened.adopt(fs.openSync(name, O_PATH_NOFOLLOW), fs.closeSync);
   const names = (isAbsolute(path) ? path : `${process.cwd()}/${path}`).split('/').filter(Boolean);
   let fd = pin('/');
   let owner: fs.Stats | undefined;
@@ -46,8 +47,8 @@ function controllerOf(path: string, opened: DisposableStack): Controlled | null 
     const next = Buffer.byteLength(names[0] ?? '') > NAME_MAX ? null : orGone(() => pin(entry));
     if (next === null) break;
     const stat = fs.fstatSync(next);
-    const isOfApp = owner !== undefined && isAppUser(owner.uid);
-    if (stat.isSymbolicLink() && stat.uid === 0 && !isOfApp && links++ < LINKS_MAX) {
+    const isOwnedByApp = owner !== undefined && isAppUser(owner.uid);
+    if (stat.isSymbolicLink() && stat.uid === 0 && !isOwnedByApp && links++ < LINKS_MAX) {
       const target = fs.readlinkSync(entry);
       if (isAbsolute(target)) fd = pin('/');
       names.splice(1, 0, ...target.split('/').filter(Boolean));
@@ -57,7 +58,7 @@ function controllerOf(path: string, opened: DisposableStack): Controlled | null 
     } else {
       const isShared = owner !== undefined || (fs.fstatSync(fd).mode & 0o022) !== 0;
       // A person's directory may hold a file of root or of a service, which is used as its owner.
-      const isOwnFile = stat.isFile() && stat.nlink === 1 && !isOfApp;
+      const isOwnFile = stat.isFile() && stat.nlink === 1 && !isOwnedByApp;
       if (isShared && (isOwnFile || (stat.isSymbolicLink() && stat.uid !== 0))) owner = stat;
       break;
     }
@@ -75,7 +76,7 @@ function controllerOf(path: string, opened: DisposableStack): Controlled | null 
 }
 
 /** Whether this process is root, and another user controls the path. */
-export function isOfOtherUser(path: string): boolean {
+export function isControlledByOtherUser(path: string): boolean {
   using opened = new DisposableStack();
   return controllerOf(path, opened) !== null;
 }
@@ -87,7 +88,7 @@ export function isOfOtherUser(path: string): boolean {
 export function prepareToActAsOwner(path: string): void {
   using opened = new DisposableStack();
   const isNeeded = controllerOf(path, opened)?.closed !== undefined;
-  if (!isNeeded || process.env[OWN_MOUNTS] === String(process.pid)) return;
+  if (!isNeeded || process.env[OWN_MOUNTS_VARIABLE] === String(process.pid)) return;
   const unshare = programOnPath('unshare');
   const flags = ['--mount', '--propagation', 'slave', '--'];
   if (unshare === null) return;
@@ -95,7 +96,7 @@ export function prepareToActAsOwner(path: string): void {
   const command = [process.execPath, ...process.execArgv, '--', ...process.argv.slice(1)];
   process.execve?.(unshare, ['unshare', ...flags, ...command], {
     ...process.env,
-    [OWN_MOUNTS]: String(process.pid),
+    [OWN_MOUNTS_VARIABLE]: String(process.pid),
   });
 }
 
@@ -111,9 +112,9 @@ export function actAsOwner(path: string): Disposable & { readonly path: string }
   if (found === null) return { path, [Symbol.dispose]: () => undefined };
   const { owner, fd, folder, rest, closed } = found;
   // The parents of a volume are closed to its app. If this fails, opening the file reports that.
-  if (closed !== undefined && process.env[OWN_MOUNTS] === String(process.pid)) {
+  if (closed !== undefined && process.env[OWN_MOUNTS_VARIABLE] === String(process.pid)) {
     const timeout = MOUNT_TIMEOUT_MS;
-    spawnSync('sh', ['-c', OPEN, closed, folder], { stdio: ['ignore', 2, 2, fd], timeout });
+    spawnSync('sh', ['-c', MOUNT_SCRIPT, closed, folder], { stdio: ['ignore', 2, 2, fd], timeout });
     changed.defer(() => void spawnSync('umount', ['--lazy', closed], { timeout }));
   }
   const [groups = [], group = 0] = [process.getgroups?.(), process.getegid?.()];
@@ -125,6 +126,6 @@ export function actAsOwner(path: string): Disposable & { readonly path: string }
   process.setgroups?.([]);
   process.setegid?.(owner.gid || owner.uid);
   process.seteuid?.(owner.uid);
-  const kept = changed.move();
-  return { path: `${folder}/${rest}`, [Symbol.dispose]: () => kept.dispose() };
+  const cleanup = changed.move();
+  return { path: `${folder}/${rest}`, [Symbol.dispose]: () => cleanup.dispose() };
 }

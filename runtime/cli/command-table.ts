@@ -18,7 +18,7 @@ import { PROJECT_COMMANDS } from './commands/project/table.ts';
 import { serviceCommands } from './commands/service/table.ts';
 import { TOUR_COMMAND } from './commands/tour/table.ts';
 import { UP_COMMANDS } from './commands/up/table.ts';
-import { SETUP_COMMAND } from './remote/setup-command.ts';
+import { SETUP_COMMAND } from './commands/setup/table.ts';
 import { UP_OPTIONS } from './serving-options.ts';
 
 export const GLOBAL_OPTIONS: readonly OptionSpec[] = [

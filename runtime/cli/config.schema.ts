@@ -24,7 +24,7 @@ const LOG_LEVELS = ['trace', 'debug', 'info', 'warn', 'error', 'fatal', 'silent'
 type LogLevel = (typeof LOG_LEVELS)[number];
 
 /** Nodes are agents within one process. For more than this, add servers. */
-const NODES_MAX = 64;
+const AGENTS_MAX = 64;
 /** Default limit for list settings, such as the Coordinator addresses. */
 const LIST_MAX = 16;
 /** CDNs publish up to a few hundred address ranges. */
@@ -43,7 +43,7 @@ const commaList = <Item>(item: z.ZodType<Item, string>, max = LIST_MAX) =>
     .pipe(z.array(item).min(1).max(max, `has more than ${max} entries`))
     .optional();
 
-const whole = (min: number, max: number) => {
+const integer = (min: number, max: number) => {
   const wrong = `is not a whole number from ${min} to ${max}`;
   const error = ({ input }: { readonly input?: unknown }): string =>
     typeof input === 'string' && /^\d+$/.test(input) ? `${wrong}: remove the quotes` : wrong;
@@ -51,7 +51,8 @@ const whole = (min: number, max: number) => {
 };
 
 /** A dotted host name. Passkeys are bound to host names, so IP addresses are not accepted. */
-const PAGE_HOST = /^(?:[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?\.)+[a-z](?:[a-z0-9-]{0,61}[a-z0-9])?$/;
+const DASHBOARD_HOST =
+  /^(?:[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?\.)+[a-z](?:[a-z0-9-]{0,61}[a-z0-9])?$/;
 
 const EDGE_THREADS_MAX = 256;
 const CERTIFICATES_MAX = 1_000;
@@ -76,7 +77,7 @@ const projectSchema = z.strictObject({
   /** State directory, relative to this file. */
   home: z.string().min(1).optional(),
   /** Port of the edge (the reverse proxy) on 127.0.0.1; 0 picks any free port. */
-  port: whole(0, 65_535),
+  port: integer(0, 65_535),
   /** Additional edge addresses for remote clients: `:443`, `10.0.0.1:80`. */
   listen: commaList(
     z.string().transform((text, context): ListenAddress => {
@@ -99,13 +100,13 @@ const projectSchema = z.strictObject({
   /** File with the HMAC key for that id, relative to this file. */
   acme_eab_key_file: z.string().min(1).optional(),
   /** HSTS max-age: how long browsers must keep using HTTPS. 0 sends no HSTS header. */
-  hsts_seconds: whole(0, 63_072_000),
+  hsts_seconds: integer(0, 63_072_000),
   /** Host name of the team dashboard, which is served over HTTPS and requires a login. */
   page_host: z
     .string()
     .toLowerCase()
     .max(253)
-    .regex(PAGE_HOST, 'is not a host name such as mesh.example.com')
+    .regex(DASHBOARD_HOST, 'is not a host name such as mesh.example.com')
     .optional(),
   /**
    * Custom certificates as PEM files, relative to this file. As a string: comma-separated
@@ -127,9 +128,9 @@ const projectSchema = z.strictObject({
   etcd_user: z.string().min(1).optional(),
   etcd_password_file: z.string().min(1).optional(),
   /** Number of agents in this process. */
-  nodes: whole(1, NODES_MAX),
+  nodes: integer(1, AGENTS_MAX),
   /** Port for /metrics, /livez and /readyz on 127.0.0.1. If unset, they are not served. */
-  admin_port: whole(0, 65_535),
+  admin_port: integer(0, 65_535),
   /**
    * Host names to accept in addition to localhost and IP addresses. `.example` includes all
    * subdomains.
@@ -141,21 +142,21 @@ const projectSchema = z.strictObject({
       .regex(/^\.?[a-z0-9-]+(\.[a-z0-9-]+)*$/, 'is not a host name'),
   ),
   /** Number of edge processes; 0 means one per core. */
-  edge_threads: whole(0, EDGE_THREADS_MAX),
+  edge_threads: integer(0, EDGE_THREADS_MAX),
   /** Maximum number of concurrent client connections to the edge. */
-  connections_max: whole(1, 1_000_000),
+  connections_max: integer(1, 1_000_000),
   /**
    * Maximum size of a request body in bytes; 0 means no limit. An app's manifest can override this
    * and the next three.
    */
-  body_bytes_max: whole(0, Number.MAX_SAFE_INTEGER),
+  body_bytes_max: integer(0, Number.MAX_SAFE_INTEGER),
   /** Maximum size of the headers of a request or response, in bytes. */
-  head_bytes_max: whole(1_024, 1_048_576),
-  fields_max: whole(8, 10_000),
+  head_bytes_max: integer(1_024, 1_048_576),
+  fields_max: integer(8, 10_000),
   /** Maximum time from the end of a request to its response headers. */
-  response_timeout_ms: whole(1, 86_400_000),
+  response_timeout_ms: integer(1, 86_400_000),
   /** Maximum time an upload may stall. */
-  body_idle_timeout_ms: whole(1, 86_400_000),
+  body_idle_timeout_ms: integer(1, 86_400_000),
   /**
    * Upstream proxies that are trusted to report the client's address: addresses, ranges, or `none`.
    */
@@ -203,8 +204,8 @@ const projectSchema = z.strictObject({
   /** Resources that each agent may allocate to instances; 0 means no limit. */
   node_capacity: z
     .strictObject({
-      cpu_milli: whole(0, 1_048_576),
-      memory_mb: whole(0, 1_048_576),
+      cpu_milli: integer(0, 1_048_576),
+      memory_mb: integer(0, 1_048_576),
     })
     .optional(),
 });
@@ -323,10 +324,12 @@ function describeIssue(issue: z.core.$ZodIssue): string {
         : Object.keys(projectSchema.shape);
   return issue.keys
     .map((key) => {
-      const near = nearest(key, known);
-      const advice =
-        near === undefined ? `valid keys: ${known.join(', ')}` : `did you mean ${near}?`;
-      return `unknown key ${path === '' ? key : `${path}.${key}`} (${advice})`;
+      const suggestion = nearest(key, known);
+      const hint =
+        suggestion === undefined
+          ? `valid keys: ${known.join(', ')}`
+          : `did you mean ${suggestion}?`;
+      return `unknown key ${path === '' ? key : `${path}.${key}`} (${hint})`;
     })
     .join('; ');
 }
@@ -340,18 +343,18 @@ export function mergeSettings(inputs: SettingInputs): Settings {
   const pick = <Value>(key: Key, fallback: Value): Value => {
     const flag = inputs.flags[camel(FLAGS[key] ?? key)];
     const variable = variableOf(key);
-    const said = inputs.environment[variable];
+    const input = inputs.environment[variable];
     if (flag === true) {
       sources[key] = 'flag';
       return true as Value;
     }
     if (typeof flag === 'string') {
       sources[key] = 'flag';
-      return fromText(key, flag, `--${(FLAGS[key] ?? key).replaceAll('_', '-')}`) as Value;
+      return parseValue(key, flag, `--${(FLAGS[key] ?? key).replaceAll('_', '-')}`) as Value;
     }
-    if (said !== undefined && said !== '') {
+    if (input !== undefined && input !== '') {
       sources[key] = 'environment';
-      return fromText(key, said, variable) as Value;
+      return parseValue(key, input, variable) as Value;
     }
     const written = inputs.project[key];
     sources[key] = written === undefined ? 'default' : 'project file';
@@ -427,7 +430,7 @@ function httpsSettingsOf(
   const bound = keyId !== null &&
     keyFile !== null && { binding: { keyId, keyFile: typedPath(keyFile, keyFolder) } };
   const hstsSeconds = pick('hsts_seconds', 0);
-  const pageHost = pick<string | undefined>('page_host', undefined);
+  const dashboardHost = pick<string | undefined>('page_host', undefined);
   const certificates = pick<NonNullable<ProjectFile['certificates']>>('certificates', []);
   const folder = certificates === project.certificates ? projectFolder : process.cwd();
   const certificateFiles = certificates.map(({ cert, key }) => ({
@@ -439,7 +442,7 @@ function httpsSettingsOf(
     ...(email !== null && { acme: { email, directoryUrl, ...bound } }),
     ...(certificateFiles.length > 0 && { certificateFiles }),
     ...(hstsSeconds > 0 && { hstsSeconds }),
-    ...(pageHost !== undefined && { pageHost }),
+    ...(dashboardHost !== undefined && { pageHost: dashboardHost }),
   };
 }
 
@@ -468,14 +471,14 @@ function linkOf(
   if (addresses?.join() === 'none') return null;
   if (addresses !== null && keys !== null) return { addresses, keys };
   if (addresses === null && keys === null) return null;
-  const [said, missing] =
+  const [present, missing] =
     addresses === null
       ? ['coordinator_key', 'coordinator (its HOST:PORT)']
       : ['coordinator', 'coordinator_key (its public key in hex)'];
-  throw cliError('MESH_ERR_CLI_USAGE', `${said} is set without ${missing}.`);
+  throw cliError('MESH_ERR_CLI_USAGE', `${present} is set without ${missing}.`);
 }
 
-function fromText(key: Key, text: string, name: string): unknown {
+function parseValue(key: Key, text: string, name: string): unknown {
   const digits = String(inUnitOf(key, text)).trim();
   const isNumber = /^\d{1,16}$/.test(digits);
   const checked = projectSchema.shape[key].safeParse(text);

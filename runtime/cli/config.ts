@@ -7,7 +7,7 @@ import { existsSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { readSavedText, typedPath } from '../system/saved-text.ts';
 import type { Settings } from './config.schema.ts';
-import { checkIsOurs } from './safe-folder.ts';
+import { assertSafePath } from './safe-folder.ts';
 
 export type { Settings };
 
@@ -22,9 +22,9 @@ const PROJECT_FILE = 'mesh.toml';
  * Configuration of the system-wide mesh, written by `mesh --host … setup` and by the Debian
  * package.
  */
-export const MACHINE_FILE = '/etc/mycelium-mesh/mesh.toml';
+export const SYSTEM_CONFIG = '/etc/mycelium-mesh/mesh.toml';
 /** Default state directory of the system-wide mesh. */
-export const MACHINE_HOME = '/var/lib/mesh';
+export const SYSTEM_HOME = '/var/lib/mesh';
 
 /** Commands that use the working directory even if the server has a system-wide mesh. */
 const USES_WORKING_DIRECTORY = /^(dev|up|\w+ (start|init))$/;
@@ -34,12 +34,12 @@ const USES_WORKING_DIRECTORY = /^(dev|up|\w+ (start|init))$/;
  * affect the result, because most commands need no other setting and finish in a tenth of a second.
  */
 export async function findHome(flags: Flags, command = ''): Promise<string> {
-  const given = textOf(flags['home']) ?? textOf(process.env['MESH_HOME']);
+  const given = stringOption(flags['home']) ?? stringOption(process.env['MESH_HOME']);
   if (given !== undefined) return typedPath(given);
   const file = projectFile(flags, command);
   if (file === undefined) return resolve(HOME_DEFAULT);
-  if (file === MACHINE_FILE && !/^[ \t]*home\s*=/m.test(readSavedText(file, { isLenient: true })))
-    return MACHINE_HOME;
+  if (file === SYSTEM_CONFIG && !/^[ \t]*home\s*=/m.test(readSavedText(file, { isLenient: true })))
+    return SYSTEM_HOME;
   return (await loadSettings(flags, command)).home;
 }
 
@@ -51,12 +51,12 @@ export async function findHome(flags: Flags, command = ''): Promise<string> {
 export async function loadSettings(flags: Flags, command = ''): Promise<Settings> {
   const { mergeSettings, readProjectFile } = await import('./config.schema.ts');
   const file = projectFile(flags, command);
-  if (file !== undefined) checkIsOurs(file, 'The configuration file');
+  if (file !== undefined) assertSafePath(file, 'The configuration file');
   const project = file === undefined ? {} : readProjectFile(file);
   return mergeSettings({
     flags,
     environment: process.env,
-    project: file === MACHINE_FILE ? { home: MACHINE_HOME, ...project } : project,
+    project: file === SYSTEM_CONFIG ? { home: SYSTEM_HOME, ...project } : project,
     // Relative paths are resolved against the file that contains them.
     projectFolder: file === undefined ? process.cwd() : dirname(file),
     projectFile: file ?? null,
@@ -68,16 +68,16 @@ export async function loadSettings(flags: Flags, command = ''): Promise<Settings
  * system-wide one.
  */
 function projectFile(flags: Flags, command: string): string | undefined {
-  const given = textOf(flags['config']) ?? textOf(process.env['MESH_CONFIG']);
+  const given = stringOption(flags['config']) ?? stringOption(process.env['MESH_CONFIG']);
   if (given !== undefined) return typedPath(given);
   const found = resolve(PROJECT_FILE);
   if (existsSync(found)) return found;
-  const isOfFolder =
+  const usesLocalFile =
     USES_WORKING_DIRECTORY.test(command) ||
-    (textOf(flags['home']) ?? textOf(process.env['MESH_HOME'])) !== undefined ||
+    (stringOption(flags['home']) ?? stringOption(process.env['MESH_HOME'])) !== undefined ||
     existsSync(HOME_DEFAULT);
-  return !isOfFolder && existsSync(MACHINE_FILE) ? MACHINE_FILE : undefined;
+  return !usesLocalFile && existsSync(SYSTEM_CONFIG) ? SYSTEM_CONFIG : undefined;
 }
 
-const textOf = (value: string | boolean | undefined): string | undefined =>
+const stringOption = (value: string | boolean | undefined): string | undefined =>
   typeof value === 'string' && value !== '' ? value : undefined;

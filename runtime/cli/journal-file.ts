@@ -22,7 +22,7 @@ const COPIES_MAX = 5;
 /** A text that may be a mistyped connection string, such as `host=db password=…` or `me:pw@db`. */
 const mayHavePassword = (text: string): boolean => /=|:.*@/s.test(text);
 
-function refusal(path: string, why: string): Error {
+function openError(path: string, why: string): Error {
   if (!mayHavePassword(path))
     return cliError('MESH_ERR_CLI_INPUT', `Cannot open the journal ${path}: ${why}.`);
   return cliError('MESH_ERR_CLI_INPUT', `Cannot open the journal: ${why}.`, {
@@ -31,18 +31,19 @@ function refusal(path: string, why: string): Error {
 }
 
 /** Returns a descriptor. `openJournal` would treat a file that is not a database as corrupt, and rename it. */
-function openChecked(path: string, typed: string, opened: DisposableStack): number {
+function openChecked(path: string, shownPath: string, opened: DisposableStack): number {
   let fd;
   try {
     fd = opened.adopt(fs.openSync(path, fs.constants.O_NONBLOCK), fs.closeSync);
   } catch (error) {
     const code = codeOf(error);
-    if (code === 'EACCES') throw refusal(typed, `user ${process.geteuid?.()} may not read it`);
-    throw refusal(typed, code === 'ENOENT' ? 'the file does not exist' : String(code));
+    if (code === 'EACCES')
+      throw openError(shownPath, `user ${process.geteuid?.()} may not read it`);
+    throw openError(shownPath, code === 'ENOENT' ? 'the file does not exist' : String(code));
   }
   const head = Buffer.alloc(MAGIC.length);
   if (fs.fstatSync(fd).isFile()) fs.readSync(fd, head, { position: 0 });
-  if (head.toString() !== MAGIC) throw refusal(typed, 'it is not a SQLite database');
+  if (head.toString() !== MAGIC) throw openError(shownPath, 'it is not a SQLite database');
   return fd;
 }
 
@@ -57,22 +58,26 @@ function isLocked(path: string): boolean {
   }
 }
 
-/** Returns the path of a private copy, which exists until `kept` is disposed of. */
-export function copyJournal(typed: string, kept: DisposableStack, { ifUnlocked = false } = {}) {
-  prepareToActAsOwner(typed);
+/** Returns the path of a private copy, which exists until `cleanup` is disposed of. */
+export function copyJournal(
+  shownPath: string,
+  cleanup: DisposableStack,
+  { ifUnlocked = false } = {},
+) {
+  prepareToActAsOwner(shownPath);
   const folder = fs.mkdtempSync(join(tmpdir(), 'mesh-journal-'));
-  kept.defer(() => fs.rmSync(folder, { recursive: true, force: true }));
+  cleanup.defer(() => fs.rmSync(folder, { recursive: true, force: true }));
   const copy = join(folder, 'journal');
   for (let attempt = 0; attempt < COPIES_MAX; attempt++) {
     using opened = new DisposableStack();
     let file, log, before;
     {
-      using owner = actAsOwner(typed);
-      file = openChecked(owner.path, typed, opened);
+      using owner = actAsOwner(shownPath);
+      file = openChecked(owner.path, shownPath, opened);
       if (ifUnlocked && isLocked(owner.path))
         throw journalError(
           'MESH_ERR_JOURNAL_LOCKED',
-          `Cannot open ${typed}: another program has it open.`,
+          `Cannot open ${shownPath}: another program has it open.`,
         );
       before = fs.fstatSync(file).mtimeMs;
       const wal = `${fs.realpathSync(owner.path)}-wal`;
@@ -91,7 +96,7 @@ export function copyJournal(typed: string, kept: DisposableStack, { ifUnlocked =
     // The file and its write-ahead log fit together only if no checkpoint happened in between.
     if (fs.fstatSync(file).mtimeMs === before) return copy;
   }
-  throw refusal(typed, 'it changed during each attempt to copy it');
+  throw openError(shownPath, 'it changed during each attempt to copy it');
 }
 
 /**
@@ -99,26 +104,26 @@ export function copyJournal(typed: string, kept: DisposableStack, { ifUnlocked =
  * MESH_ERR_CLI_INPUT, and MESH_ERR_JOURNAL_LOCKED if a program has the journal open.
  */
 export async function withJournalFile<Result>(
-  typed: string,
+  shownPath: string,
   access: Access,
   use: (journal: Journal) => Result | Promise<Result>,
 ): Promise<Result> {
-  using kept = new DisposableStack();
+  using cleanup = new DisposableStack();
   const path =
     access === 'read'
-      ? copyJournal(typed, kept, { ifUnlocked: true })
-      : kept.use(actAsOwner(typed)).path;
-  if (access === 'write') openChecked(path, typed, kept);
+      ? copyJournal(shownPath, cleanup, { ifUnlocked: true })
+      : cleanup.use(actAsOwner(shownPath)).path;
+  if (access === 'write') openChecked(path, shownPath, cleanup);
   const onCorrupt = (cause: CodedError): never => {
     if (access === 'write') throw cause;
-    throw journalError('MESH_ERR_JOURNAL_CORRUPT', `The database ${typed} is damaged.`);
+    throw journalError('MESH_ERR_JOURNAL_CORRUPT', `The database ${shownPath} is damaged.`);
   };
   try {
     const journal = openJournal({ path, clock: systemClock, onCorrupt });
-    kept.defer(() => journal.close());
+    cleanup.defer(() => journal.close());
     return await use(journal);
   } catch (error) {
-    if (error instanceof CodedError) error.message = error.message.replaceAll(path, typed);
+    if (error instanceof CodedError) error.message = error.message.replaceAll(path, shownPath);
     throw error;
   }
 }

@@ -10,7 +10,7 @@ import * as modules from 'node:module';
 
 /** Must match `engines` in package.json. */
 const NODE_NEEDED = [24, 19];
-const END_MS = 2_000;
+const EXIT_TIMEOUT_MS = 2_000;
 
 const [major = 0, minor = 0] = process.versions.node.split('.').map(Number);
 const [majorNeeded = 0, minorNeeded = 0] = NODE_NEEDED;
@@ -33,5 +33,5 @@ async function start(): Promise<void> {
   const { runCli } = await import('./program.ts');
   process.exitCode = await runCli(process.argv.slice(2));
   // Background work that nothing awaits, such as a certificate request, must not delay the exit.
-  setTimeout(() => process.exit(), END_MS).unref();
+  setTimeout(() => process.exit(), EXIT_TIMEOUT_MS).unref();
 }

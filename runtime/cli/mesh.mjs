@@ -9,10 +9,12 @@ import * as modules from 'node:module';
 
 // Node does not run TypeScript below node_modules, and in a clone dist/ may be out of date.
 const compiled = '../../dist/runtime/cli/main.js';
-const places = import.meta.url.includes('/node_modules/')
+const candidates = import.meta.url.includes('/node_modules/')
   ? [compiled, './main.ts']
   : ['./main.ts', compiled];
-const main = places.map((path) => new URL(path, import.meta.url)).find((url) => existsSync(url));
+const main = candidates
+  .map((path) => new URL(path, import.meta.url))
+  .find((url) => existsSync(url));
 const REASONS = {
   ERR_UNKNOWN_FILE_EXTENSION: `the sources of mesh need Node 24.19 or newer, and this is ${process.versions.node}: get it from https://nodejs.org/en/download.`,
   ERR_UNSUPPORTED_NODE_MODULES_TYPE_STRIPPING:

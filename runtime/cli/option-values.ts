@@ -59,7 +59,7 @@ export const text = (value: OptionValue): string | undefined =>
   typeof value === 'string' ? value : undefined;
 
 /** Parses NAME=VALUE arguments. Throws MESH_ERR_CLI_USAGE. */
-export function variablesIn(texts: readonly string[]): Record<string, string> {
+export function parseVariables(texts: readonly string[]): Record<string, string> {
   const found = texts.map((one) => {
     const at = one.indexOf('=');
     if (at > 0) return [one.slice(0, at), one.slice(at + 1)];

@@ -1,8 +1,8 @@
 import { COMMANDS, TOPICS, topicOf } from './command-table.ts';
-import { synonymsOf } from './other-words.ts';
+import { synonymsOf } from './aliases.ts';
 
 /** The commands that a new user needs first. */
-const FIRST: readonly (readonly [command: string, does: string])[] = [
+const FIRST_COMMANDS: readonly (readonly [command: string, does: string])[] = [
   ['mesh tour', 'take a five-minute guided tour'],
   ['mesh machine test NAME', 'run model-based tests on a state machine'],
   ['mesh up', 'start a mesh on this computer, in this terminal'],
@@ -22,5 +22,5 @@ export function overview(): string {
         .map((name = '') => [name, ...synonymsOf(name)].join('|'))
         .join(', ')}`,
   );
-  return `${['An actor runtime for XState that also deploys apps. Start with these commands:', '', ...FIRST.map(([command, does]) => `  ${command.padEnd(24)}${does}`), '', 'All commands:', '', ...topics, '', 'Help for one command: mesh help COMMAND. For all commands: mesh --help.', 'On a remote server, over SSH: mesh --host USER@SERVER COMMAND.'].join('\n')}\n`;
+  return `${['An actor runtime for XState that also deploys apps. Start with these commands:', '', ...FIRST_COMMANDS.map(([command, summary]) => `  ${command.padEnd(24)}${summary}`), '', 'All commands:', '', ...topics, '', 'Help for one command: mesh help COMMAND. For all commands: mesh --help.', 'On a remote server, over SSH: mesh --host USER@SERVER COMMAND.'].join('\n')}\n`;
 }

@@ -16,19 +16,19 @@ import type { Cli, CommandSpec, Invocation } from './command.ts';
 import { findHome, loadSettings } from './config.ts';
 import { CLI_ERRORS, cliError } from './errors.ts';
 import { EXIT, exitCodeOf, type ExitCode } from './exit-code.ts';
-import { becomeOwner } from './machine-owner.ts';
+import { becomeOwner } from './elevate.ts';
 import {
   ALIASES,
-  MISSING,
-  insteadOf,
-  optionInstead,
+  MISSING_ARGUMENT_HINTS,
+  suggestCommand,
+  suggestOption,
   synonymsOf,
   withoutSynonym,
-} from './other-words.ts';
+} from './aliases.ts';
 import { Output, type OutputOptions, type ProgressMode } from './output/output.ts';
 import { overview } from './overview.ts';
 import { targetOf } from './remote/host.ts';
-import { checkIsOurs } from './safe-folder.ts';
+import { assertSafePath } from './safe-folder.ts';
 
 export const CLI: Cli = {
   commands: COMMANDS,
@@ -49,7 +49,7 @@ export async function runCli(argv: readonly string[]): Promise<ExitCode> {
   let exitCode: ExitCode = EXIT.ok;
   let isService = false;
   process.stdout.on('error', (error) => {
-    if (!isService) endWithoutStdout(error, exitCode);
+    if (!isService) exitOnStdoutError(error, exitCode);
   });
   // There is nowhere left to report a failure of stderr.
   process.stderr.on('error', () => undefined);
@@ -65,9 +65,9 @@ export async function runCli(argv: readonly string[]): Promise<ExitCode> {
   });
   try {
     const target = await targetOf(argv);
-    const there = target && (await (await import('./remote/over-ssh.ts')).runOverSsh(target, CLI));
-    if (typeof there === 'number') return there;
-    await program.parseAsync(there ?? argv, { from: 'user' });
+    const remote = target && (await (await import('./remote/over-ssh.ts')).runOverSsh(target, CLI));
+    if (typeof remote === 'number') return remote;
+    await program.parseAsync(remote ?? argv, { from: 'user' });
     return exitCode;
   } catch (thrown) {
     if (thrown instanceof CommanderError && thrown.exitCode === 0) return EXIT.ok;
@@ -85,7 +85,7 @@ export async function runCli(argv: readonly string[]): Promise<ExitCode> {
  * A reader that exits early (`mesh ps | head -1`) is not an error. Any other failure, such as a
  * full disk, loses the result.
  */
-function endWithoutStdout(error: Error, exitCode: ExitCode): never {
+function exitOnStdoutError(error: Error, exitCode: ExitCode): never {
   if (codeOf(error) === 'EPIPE') process.exit(exitCode);
   process.stderr.write(`error: The result could not be written to stdout: ${error.message}.\n`);
   process.exit(exitCode === EXIT.ok ? EXIT.failed : exitCode);
@@ -123,7 +123,7 @@ function buildProgram(options: ProgramOptions): Command {
     .helpCommand(false)
     .showSuggestionAfterError(true)
     .exitOverride((error) => {
-      throw advised(program, error);
+      throw withSuggestion(program, error);
     })
     .configureOutput({ outputError: () => undefined });
   for (const option of GLOBAL_OPTIONS) program.addOption(optionOf(option));
@@ -150,14 +150,14 @@ function buildProgram(options: ProgramOptions): Command {
 }
 
 /** Adds a suggestion to an error about an unknown command or option, if one is known. */
-function advised(command: Command, error: CommanderError): Error {
+function withSuggestion(command: Command, error: CommanderError): Error {
   const word = command.args[0] ?? '';
   const [, option = ''] = /unknown option '([^']*)'/.exec(error.message) ?? [];
   const isRoot = command.parent === null;
-  const instead = isRoot ? insteadOf(word) : optionInstead(command.name(), option);
-  if (error.exitCode === 0 || instead === undefined) return withUsage(command, error);
+  const suggestion = isRoot ? suggestCommand(word) : suggestOption(command.name(), option);
+  if (error.exitCode === 0 || suggestion === undefined) return withUsage(command, error);
   const what = isRoot ? `There is no command \`mesh ${word}\`` : `There is no option ${option}`;
-  return cliError('MESH_ERR_CLI_USAGE', `${what}.`, { hint: `Did you mean: ${instead}` });
+  return cliError('MESH_ERR_CLI_USAGE', `${what}.`, { hint: `Did you mean: ${suggestion}` });
 }
 
 /** Adds the usage line to an error about missing or excess arguments. */
@@ -177,13 +177,13 @@ function withUsage(command: Command, error: CommanderError): Error {
 function usageOf(command: Command): string {
   const words = [command.parent?.parent ? command.parent.name() : '', command.name()];
   const name = words.join(' ').trim();
-  return `Usage: mesh ${name} ${command.usage()}. ${MISSING[name] ?? `See \`mesh help ${name}\`.`}`;
+  return `Usage: mesh ${name} ${command.usage()}. ${MISSING_ARGUMENT_HINTS[name] ?? `See \`mesh help ${name}\`.`}`;
 }
 
 function addCommand(program: Command, spec: CommandSpec, options: ProgramOptions): void {
   const words = spec.name.split(' ');
   const parent = words.length > 1 ? groupOf(program, words[0] ?? '') : program;
-  const command = silent(new Command(words.at(-1)).description(spec.summary));
+  const command = configureErrors(new Command(words.at(-1)).description(spec.summary));
   if (parent === program) command.helpGroup(`${topicOf(words[0] ?? '')}:`);
   for (const { name, summary } of spec.args ?? []) command.argument(name, summary);
   for (const option of spec.options ?? []) command.addOption(optionOf(option));
@@ -220,10 +220,10 @@ function addCommand(program: Command, spec: CommandSpec, options: ProgramOptions
       get home() {
         if (home.status === 'rejected') throw home.reason;
         becomeOwner(home.value);
-        checkIsOurs(home.value, 'The state directory');
+        assertSafePath(home.value, 'The state directory');
         // For a user without a home directory this is in /var/tmp, where another user could create
         // it first.
-        checkIsOurs(homePaths(home.value).instances, 'The apps directory (MESH_APPS_DIR)');
+        assertSafePath(homePaths(home.value).instances, 'The apps directory (MESH_APPS_DIR)');
         return home.value;
       },
       settings: () => loadSettings(flags, spec.name),
@@ -240,18 +240,18 @@ function addCommand(program: Command, spec: CommandSpec, options: ProgramOptions
 function groupOf(program: Command, name: string): Command {
   const known = program.commands.find((command) => command.name() === name);
   if (known !== undefined) return known;
-  const group = silent(new Command(name).description(GROUPS[name] ?? ''));
+  const group = configureErrors(new Command(name).description(GROUPS[name] ?? ''));
   group.helpGroup(`${topicOf(name)}:`);
   program.addCommand(group);
   return group;
 }
 
-const silent = (command: Command): Command =>
+const configureErrors = (command: Command): Command =>
   command
     .helpCommand(false)
     .showSuggestionAfterError(true)
     .exitOverride((error) => {
-      throw advised(command, error);
+      throw withSuggestion(command, error);
     })
     .configureOutput({ outputError: () => undefined });
 
@@ -288,11 +288,11 @@ function hintFor({ code, hint }: CodedError, usage: string): string | undefined 
   const homes = runningHomes();
   return homes.length === 0
     ? undefined
-    : `Start a mesh with \`mesh up\`. To use one that is running in another directory, add --home ${homes.slice(0, SHOWN).map(shellWord).join(' or --home ')}`;
+    : `Start a mesh with \`mesh up\`. To use one that is running in another directory, add --home ${homes.slice(0, HOMES_SHOWN).map(shellWord).join(' or --home ')}`;
 }
 
 /** Maximum number of running meshes to suggest; a developer may have many. */
-const SHOWN = 3;
+const HOMES_SHOWN = 3;
 
 /** Returns the state directories of this user's running meshes (see proc_net(5)). */
 function runningHomes(): string[] {

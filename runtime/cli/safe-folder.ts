@@ -10,7 +10,7 @@ import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { cliError } from './errors.ts';
 
 /** The variable that lists directories to exempt from the check. `*` exempts all. */
-const ALLOWED = 'MESH_SAFE_HOME';
+const EXEMPT_VARIABLE = 'MESH_SAFE_HOME';
 const STICKY = 0o1000;
 
 /**
@@ -18,22 +18,22 @@ const STICKY = 0o1000;
  * `path` or one of its parents. A path that does not exist yet is judged by its parents. `what`
  * names the path in the message.
  */
-export function checkIsOurs(path: string, what: string): void {
-  if (isAllowed(path)) return;
+export function assertSafePath(path: string, what: string): void {
+  if (isExempt(path)) return;
   for (const part of partsOf(path)) {
     const stats = statsOf(part);
     const found = stats && violationOf(stats);
     if (found === undefined) continue;
     const where = part === path ? `${what} ${path}` : `${what} ${path} is in ${part}, which`;
     throw cliError('MESH_ERR_CLI_UNSAFE_FOLDER', `${where} ${found.found}.`, {
-      hint: `${found.advice(part)}, or allow it with ${ALLOWED}=${shellWord(path)}.`,
+      hint: `${found.hint(part)}, or allow it with ${EXEMPT_VARIABLE}=${shellWord(path)}.`,
       details: { path, part },
     });
   }
 }
 
-const isAllowed = (path: string): boolean =>
-  (process.env[ALLOWED] ?? '')
+const isExempt = (path: string): boolean =>
+  (process.env[EXEMPT_VARIABLE] ?? '')
     .split(delimiter)
     .filter((allowed) => allowed !== '')
     .some(
@@ -67,15 +67,15 @@ function statsOf(path: string): Stats | undefined {
 interface Violation {
   /** The rest of the sentence that starts with the directory's name. */
   readonly found: string;
-  readonly advice: (folder: string) => string;
+  readonly hint: (folder: string) => string;
 }
 
 function violationOf(stats: Stats): Violation | undefined {
   const { uid, gid, mode } = stats;
-  if (!ownUsers().has(uid))
+  if (!trustedUsers().has(uid))
     return {
       found: `belongs to ${userName(uid)}`,
-      advice: () => 'Choose another folder',
+      hint: () => 'Choose another folder',
     };
   // In a sticky directory such as /tmp, users cannot replace each other's files.
   if (stats.isSymbolicLink() || (stats.isDirectory() && (mode & STICKY) !== 0)) return undefined;
@@ -83,12 +83,12 @@ function violationOf(stats: Stats): Violation | undefined {
   if (!isOpen) return undefined;
   return {
     found: `is writable by other users (mode ${(mode & 0o777).toString(8)})`,
-    advice: (folder) => `Run \`chmod go-w ${shellWord(folder)}\``,
+    hint: (folder) => `Run \`chmod go-w ${shellWord(folder)}\``,
   };
 }
 
 /** Returns the trusted user ids: this user, root, and the user who ran sudo. */
-function ownUsers(): ReadonlySet<number> {
+function trustedUsers(): ReadonlySet<number> {
   const uid = process.geteuid?.() ?? 0;
   const caller = Number(process.env['SUDO_UID'] ?? 'none');
   return new Set([0, uid, ...(uid === 0 && Number.isInteger(caller) ? [caller] : [])]);
@@ -100,22 +100,22 @@ function ownUsers(): ReadonlySet<number> {
  */
 function isOwnGroup(gid: number): boolean {
   if (gid === 0) return true;
-  const own = rows('/etc/passwd').filter(([, , uid]) => ownUsers().has(Number(uid)));
+  const own = readRows('/etc/passwd').filter(([, , uid]) => trustedUsers().has(Number(uid)));
   const names = new Set(own.map(([name]) => name));
-  const group = rows('/etc/group').find(([, , id]) => Number(id) === gid);
+  const group = readRows('/etc/group').find(([, , id]) => Number(id) === gid);
   const members = (group?.[3] ?? '').split(',').filter((name) => name !== '');
-  const first = rows('/etc/passwd').filter(([, , , id]) => Number(id) === gid);
+  const first = readRows('/etc/passwd').filter(([, , , id]) => Number(id) === gid);
   const all = [...members, ...first.map(([name]) => name)];
   return group !== undefined && all.length > 0 && all.every((name) => names.has(name));
 }
 
 function userName(uid: number): string {
-  const [name] = rows('/etc/passwd').find(([, , id]) => Number(id) === uid) ?? [];
+  const [name] = readRows('/etc/passwd').find(([, , id]) => Number(id) === uid) ?? [];
   return name === undefined ? `uid ${String(uid)}` : `${name} (uid ${String(uid)})`;
 }
 
 /** Parses passwd(5) or group(5) into fields. Returns an empty list if the file does not exist. */
-function rows(file: string): (readonly string[])[] {
+function readRows(file: string): (readonly string[])[] {
   try {
     return readFileSync(file, 'utf8')
       .split('\n')

@@ -20,7 +20,7 @@ import { EXIT, type ExitCode } from './exit-code.ts';
 import { throwWithPort } from './output/port-error.ts';
 import {
   activatedSockets,
-  areSocketsHeld,
+  isSocketActivated,
   isServerStopping,
   notifyManager,
 } from './service/systemd.ts';
@@ -66,8 +66,8 @@ const IDLE_MS = 5_000;
  * Time allowed for a failed successor and its edge processes to release the ports, if the sockets
  * could not be kept open.
  */
-const FREE_MS = 10_000;
-const FREE_PAUSE_MS = 20;
+const PORT_RELEASE_MS = 10_000;
+const PORT_POLL_MS = 20;
 
 /**
  * Serves until a signal arrives or the mesh stops by itself, then stops every instance gracefully.
@@ -86,8 +86,8 @@ export async function serve(options: ServeOptions): Promise<ExitCode> {
   process.umask(process.umask() & 0o022);
   const signals = onSignals();
   try {
-    await options.predecessor?.takeTurn();
-    let before: Before = {
+    await options.predecessor?.takeOver();
+    let before: HandoverState = {
       sockets: options.predecessor?.sockets ?? activatedSockets(),
       drained: options.predecessor?.drained,
       freeByMs: 0,
@@ -96,9 +96,9 @@ export async function serve(options: ServeOptions): Promise<ExitCode> {
       const ended = await serveOnce(options, before, signals);
       if (typeof ended === 'number') return ended;
       try {
-        return await replaceBy(ended, signals);
+        return await handOver(ended, signals);
       } catch (error) {
-        if (areSocketsHeld()) {
+        if (isSocketActivated()) {
           // The service manager holds the sockets, and starts another runtime once this process
           // exits.
           await drain(ended.edge, RESTART_DRAIN_MS, FIRST_REQUEST_MS);
@@ -110,7 +110,7 @@ export async function serve(options: ServeOptions): Promise<ExitCode> {
         // In-flight requests finish while the next edge accepts new ones.
         const both = Promise.all([before.drained, drain(ended.edge, DRAIN_MS, IDLE_MS)]);
         const drained = both.then(() => undefined);
-        before = { sockets, drained, freeByMs: performance.now() + FREE_MS };
+        before = { sockets, drained, freeByMs: performance.now() + PORT_RELEASE_MS };
       }
     }
   } finally {
@@ -119,7 +119,7 @@ export async function serve(options: ServeOptions): Promise<ExitCode> {
 }
 
 /** The state that an edge hands over to the next one. */
-interface Before {
+interface HandoverState {
   readonly sockets: readonly ListenAddress[];
   /** Resolves when the previous edge has answered its last request. */
   readonly drained: Promise<void> | undefined;
@@ -128,7 +128,7 @@ interface Before {
 }
 
 /** The runtime that is taking over, and the edge that keeps serving until it does. */
-interface Replaced {
+interface Replacement {
   readonly successor: Successor;
   readonly edge: Edge | undefined;
 }
@@ -137,7 +137,7 @@ interface Replaced {
  * Checks the listen addresses up front, so that a conflict is reported before anything starts and
  * logs its own failure.
  */
-async function tryAddresses(
+async function checkAddresses(
   { home, port = EDGE_PORT_DEFAULT, edge }: MeshOptions,
   freeByMs: number,
 ): Promise<void> {
@@ -151,28 +151,28 @@ async function tryAddresses(
         isFree = true;
       } catch (error) {
         if (performance.now() >= freeByMs) throw error;
-        await new Promise((resolve) => void setTimeout(resolve, FREE_PAUSE_MS));
+        await new Promise((resolve) => void setTimeout(resolve, PORT_POLL_MS));
       }
 }
 
 async function serveOnce(
   options: ServeOptions,
-  { sockets, drained, freeByMs }: Before,
+  { sockets, drained, freeByMs }: HandoverState,
   signals: Signals,
-): Promise<ExitCode | Replaced> {
+): Promise<ExitCode | Replacement> {
   const edge = { ...options.mesh.edge, ...(sockets.length > 0 && { sockets }) };
-  if (sockets.length === 0) await tryAddresses(options.mesh, freeByMs).catch(throwWithPort);
+  if (sockets.length === 0) await checkAddresses(options.mesh, freeByMs).catch(throwWithPort);
   const mesh = await startMesh({
     ...options.mesh,
     edge,
     ...(drained && { predecessorDrained: drained }),
   }).catch(throwWithPort);
-  using _memory = giveBackMemoryWhenIdle(() => UPKEEP_SHARE * instancesIn(mesh.tree));
+  using _memory = giveBackMemoryWhenIdle(() => CPU_PER_INSTANCE * instancesIn(mesh.tree));
   try {
     const ended = await serveMesh(mesh, options, signals);
     if (typeof ended !== 'number') return { successor: ended, edge: await mesh.handOver() };
     const isRestart =
-      areSocketsHeld() && sockets.length > 0 && signals.signal.aborted && ended === EXIT.ok;
+      isSocketActivated() && sockets.length > 0 && signals.signal.aborted && ended === EXIT.ok;
     // At a reboot, systemd would signal all remaining apps at once, so stop them in order first.
     const isReboot = isRestart && (await isServerStopping());
     if (isRestart && !isReboot && options.mesh.onRuntimeDeath !== 'kill') {
@@ -182,7 +182,7 @@ async function serveOnce(
   } catch (error) {
     // Leave the instances running: they may be healthy, and the next start adopts them. A service
     // manager that holds the sockets restarts the mesh after any error.
-    if (areSocketsHeld() || codeOf(error) === 'MESH_ERR_CLI_MESH_ENDED') await mesh.detach();
+    if (isSocketActivated() || codeOf(error) === 'MESH_ERR_CLI_MESH_ENDED') await mesh.detach();
     throw error;
   } finally {
     // Stop everything that was started here, even after an error.
@@ -191,7 +191,7 @@ async function serveOnce(
 }
 
 /** The fraction of a core needed to health-check and measure one instance. */
-const UPKEEP_SHARE = 0.001;
+const CPU_PER_INSTANCE = 0.001;
 
 const instancesIn = (tree: Mesh['tree']): number =>
   (tree.supervisor(AGENTS)?.whichChildren() ?? []).reduce(
@@ -210,11 +210,11 @@ async function drain(edge: Edge | undefined, deadlineMs: number, idleMs: number)
  * Hands over to the successor. Rejects if the successor fails to serve, in which case the edge
  * keeps running.
  */
-async function replaceBy({ successor, edge }: Replaced, signals: Signals): Promise<ExitCode> {
+async function handOver({ successor, edge }: Replacement, signals: Signals): Promise<ExitCode> {
   using _memory = giveBackMemoryWhenIdle();
-  await successor.go();
+  await successor.handOver();
   const drained = drain(edge, DRAIN_MS, IDLE_MS).then(() => successor.drained());
-  signals.passOn((name) => successor.signal(name));
+  signals.forward((name) => successor.signal(name));
   if (successor.ended === null) {
     await drained;
     return EXIT.ok;
@@ -264,7 +264,7 @@ async function serveMesh(
       await options.onServing(mesh, signals.signal, admin?.url ?? null).catch((thrown: unknown) => {
         if (!signals.signal.aborted) throw thrown;
       });
-      return await Promise.race([untilEnded(mesh, options, signals), replaced.promise]);
+      return await Promise.race([waitForExit(mesh, options, signals), replaced.promise]);
     } finally {
       await admin?.close();
     }
@@ -274,7 +274,7 @@ async function serveMesh(
   }
 }
 
-async function untilEnded(mesh: Mesh, options: ServeOptions, signals: Signals): Promise<ExitCode> {
+async function waitForExit(mesh: Mesh, options: ServeOptions, signals: Signals): Promise<ExitCode> {
   const ended = await Promise.race([
     signals.first.then((name) => ({ name })),
     mesh.left.then(() => ({ hasLeft: true })),
@@ -297,10 +297,10 @@ async function untilEnded(mesh: Mesh, options: ServeOptions, signals: Signals): 
 const adminOf = (mesh: Mesh): AdminSource => ({
   metrics: () => mesh.metrics(),
   notReady: async () => {
-    const troubled = (await mesh.apps()).filter(({ state }) => NOT_READY.has(state));
-    return troubled.length === 0
+    const notReady = (await mesh.apps()).filter(({ state }) => NOT_READY.has(state));
+    return notReady.length === 0
       ? null
-      : troubled.map(({ app, state }) => `${app} is ${state}`).join(', ');
+      : notReady.map(({ app, state }) => `${app} is ${state}`).join(', ');
   },
 });
 

@@ -2,11 +2,11 @@ import type { OptionSpec } from './command.ts';
 import { addressText, coversAddress } from '../edge/listen-address.ts';
 import type { Settings } from './config.ts';
 import { cliError } from './errors.ts';
-import { NODE_PEER } from './commands/gossip/table.ts';
-import { SEVERAL_MACHINES } from './commands/node/table.ts';
+import { MESH_PEER_OPTIONS } from './commands/gossip/table.ts';
+import { MULTI_SERVER_OPTIONS } from './commands/node/table.ts';
 
 /** Options shared by `mesh up` and `mesh dev`. */
-export const SERVING: readonly OptionSpec[] = [
+export const SERVING_OPTIONS: readonly OptionSpec[] = [
   {
     flags: '-p, --port <port>',
     summary: 'port of the reverse proxy on 127.0.0.1 (MESH_PORT, default 8080)',
@@ -57,7 +57,7 @@ export const SERVING: readonly OptionSpec[] = [
 ];
 
 /** Options that expose the edge to remote clients. */
-const PUBLIC: readonly OptionSpec[] = [
+const PUBLIC_OPTIONS: readonly OptionSpec[] = [
   {
     flags: '--listen <address>',
     summary: 'also serve app domains on :PORT or ADDRESS:PORT (MESH_LISTEN)',
@@ -100,11 +100,11 @@ export const ALLOW_SEND: OptionSpec = {
 
 /** The options of `mesh up`. */
 export const UP_OPTIONS: readonly OptionSpec[] = [
-  ...SERVING,
-  ...PUBLIC,
-  ...NODE_PEER,
+  ...SERVING_OPTIONS,
+  ...PUBLIC_OPTIONS,
+  ...MESH_PEER_OPTIONS,
   ALLOW_SEND,
-  ...SEVERAL_MACHINES,
+  ...MULTI_SERVER_OPTIONS,
   {
     flags: '--coordinator <address>',
     summary: 'HOST:PORT of your own Coordinator, or none (MESH_COORDINATOR, default built-in)',
@@ -121,7 +121,7 @@ export const UP_OPTIONS: readonly OptionSpec[] = [
 ];
 
 /** The `mesh up` options that apply to a server. Setup writes them to the server configuration. */
-const SETTINGS = [
+const SETTING_NAMES = [
   'listen',
   'email',
   'acme-directory',
@@ -136,7 +136,7 @@ const SETTINGS = [
   'admin-port',
 ];
 
-export const SETTING_OPTIONS: readonly OptionSpec[] = SETTINGS.flatMap((name) =>
+export const SETTING_OPTIONS: readonly OptionSpec[] = SETTING_NAMES.flatMap((name) =>
   UP_OPTIONS.filter(({ flags }) => new RegExp(`--${name}\\b(?!-)`).test(flags)),
 );
 

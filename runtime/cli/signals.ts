@@ -15,8 +15,8 @@ export interface Signals {
   readonly first: Promise<EndSignal>;
   /** Resolves on a second signal, which means that the user does not want to wait. */
   readonly second: Promise<void>;
-  /** Forwards all later signals to `receiver`. Apart from that, they only abort `signal`. */
-  passOn(receiver: (name: EndSignal) => void): void;
+  /** Forwards all later signals to `handler`. Apart from that, they only abort `signal`. */
+  forward(handler: (name: EndSignal) => void): void;
   /** Restores the default signal handling. */
   release(): void;
 }
@@ -37,10 +37,10 @@ export function onSignals(aborter = new AbortController()): Signals {
   const first = Promise.withResolvers<EndSignal>();
   const second = Promise.withResolvers<void>();
   let seen: { readonly name: EndSignal; readonly atMs: number } | undefined;
-  let receiver: ((name: EndSignal) => void) | undefined;
+  let handler: ((name: EndSignal) => void) | undefined;
   const listener = (name: EndSignal): void => {
     aborter.abort();
-    if (receiver !== undefined) receiver(name);
+    if (handler !== undefined) handler(name);
     else if (seen === undefined) {
       seen = { name, atMs: performance.now() };
       first.resolve(name);
@@ -53,7 +53,7 @@ export function onSignals(aborter = new AbortController()): Signals {
     first: first.promise,
     second: second.promise,
     exitCode: () => EXIT_CODES[seen?.name ?? 'SIGTERM'],
-    passOn: (next) => (receiver = next),
+    forward: (next) => (handler = next),
     release: () => {
       for (const name of names) process.off(name, listener);
     },

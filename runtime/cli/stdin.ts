@@ -19,32 +19,32 @@ const tooLong = (bytesMax: number): Error =>
 const BRACKETED_PASTE = { on: '\u001B[?2004h', off: '\u001B[?2004l' };
 
 /**
- * Reads hidden input from the terminal, up to Enter or Ctrl-D. Echo is disabled before `ask` prints
+ * Reads hidden input from the terminal, up to Enter or Ctrl-D. Echo is disabled before `prompt` prints
  * the prompt. Ctrl-C terminates the process as usual. Throws MESH_ERR_CLI_INPUT if the input
  * exceeds `bytesMax`.
  */
-export async function readHidden(bytesMax: number, ask: () => void): Promise<Buffer> {
+export async function readHidden(bytesMax: number, prompt: () => void): Promise<Buffer> {
   const { stdin, stderr } = process;
-  const say = (text: string): void => {
+  const print = (text: string): void => {
     if (stderr.isTTY) stderr.write(text);
   };
   let keys = '';
   stdin.setRawMode(true);
-  say(BRACKETED_PASTE.on);
-  ask();
+  print(BRACKETED_PASTE.on);
+  prompt();
   try {
     const pieces = stdin.setEncoding('utf8').iterator({ destroyOnReturn: false });
     for await (const piece of pieces as AsyncIterable<string>) {
       keys += piece;
       if (keys.length > bytesMax) throw tooLong(bytesMax);
-      if (typed(keys).end !== null) break;
+      if (parseKeys(keys).end !== null) break;
     }
   } finally {
-    say(BRACKETED_PASTE.off);
+    print(BRACKETED_PASTE.off);
     stdin.setRawMode(false);
     stdin.pause();
   }
-  const { text, end } = typed(keys);
+  const { text, end } = parseKeys(keys);
   if (end === 'cancelled') process.kill(process.pid, 'SIGINT');
   return Buffer.from(text);
 }
@@ -57,7 +57,7 @@ const KEY =
 /**
  * Interprets raw-mode key presses. Returns the resulting text, and whether the input is complete.
  */
-export function typed(keys: string): { text: string; end: 'entered' | 'cancelled' | null } {
+export function parseKeys(keys: string): { text: string; end: 'entered' | 'cancelled' | null } {
   const text: string[] = [];
   for (const { 0: key, 1: pasted, index } of keys.matchAll(KEY)) {
     const isLast = index + key.length === keys.length;

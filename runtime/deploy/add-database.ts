@@ -23,7 +23,7 @@ import {
   type WaitOptions,
 } from './deployment.ts';
 import { asCoded, deployError } from './errors.ts';
-import { originHere } from './origin.ts';
+import { originToRecord } from './origin.ts';
 import { publishSource } from './publish.ts';
 import { isImageSource } from './source-kind.ts';
 
@@ -51,7 +51,7 @@ interface Wanted extends WaitOptions {
   readonly image: string;
 }
 
-function wantedBy({ kind: written, ...options }: DatabaseOptions): Wanted {
+function parseRequest({ kind: written, ...options }: DatabaseOptions): Wanted {
   const usage = (message: string): Error => deployError('MESH_ERR_CLI_USAGE', message);
   const [, kind = '', version] = /^(\w+)(?::(\w[\w.-]*))?$/.exec(written) ?? [];
   const preset = PRESETS.get(kind);
@@ -77,7 +77,7 @@ const conflict = (found: string, hint: string): Error =>
 
 /** Rejects with MESH_ERR_CLI_USAGE, MESH_ERR_DEPLOY_DATABASE, or the errors of a deployment. */
 export async function addDatabase(mesh: DeployTarget, options: DatabaseOptions) {
-  const wanted = wantedBy(options);
+  const wanted = parseRequest(options);
   const { app, name, variable } = wanted;
   return deployCall(mesh, options, async (context) => {
     await mesh.info();
@@ -86,16 +86,26 @@ export async function addDatabase(mesh: DeployTarget, options: DatabaseOptions) 
     if (lock === undefined)
       throw conflict('another one is being added', 'Try again when that command has finished.');
     try {
-      const isAsked = options.image !== undefined || options.kind.includes(':');
-      return { app, database: name, variable, changed: await add(mesh, context, wanted, isAsked) };
+      const hasExplicitImage = options.image !== undefined || options.kind.includes(':');
+      return {
+        app,
+        database: name,
+        variable,
+        changed: await add(mesh, context, wanted, hasExplicitImage),
+      };
     } finally {
       lock.release();
     }
   });
 }
 
-/** `isAsked` is true if the user chose the image. Resolves to whether anything was changed. */
-async function add(mesh: DeployTarget, context: DeployContext, wanted: Wanted, isAsked: boolean) {
+/** `hasExplicitImage` is true if the user chose the image. Resolves to whether anything was changed. */
+async function add(
+  mesh: DeployTarget,
+  context: DeployContext,
+  wanted: Wanted,
+  hasExplicitImage: boolean,
+) {
   const { preset, app, name, variable, image } = wanted;
   const namesOf = async (one: string): Promise<string[]> => {
     const { env, secrets } = await mesh.settings(one);
@@ -105,14 +115,14 @@ async function add(mesh: DeployTarget, context: DeployContext, wanted: Wanted, i
   const apps = await mesh.apps();
   const status = apps.find((one) => one.app === name);
   const own = await mesh.settings(name);
-  const isOurs =
+  const isManaged =
     own.secrets.includes(preset.passwords[0]) &&
     Object.entries(preset.env ?? {}).every(([key, value]) => own.env[key] === value);
   const hasUrl = (await namesOf(app)).includes(variable);
   const hasData = status !== undefined || (await mesh.describeData(name)).entries.length > 0;
-  if (status !== undefined && !isOurs)
+  if (status !== undefined && !isManaged)
     throw conflict(`${name} is a different app`, 'Choose another name with --name.');
-  if (hasData && !isOurs)
+  if (hasData && !isManaged)
     throw conflict(
       `the volume ${name} still has the data of a removed app`,
       `Choose another name with --name, or delete that data: mesh rm ${name} --data`,
@@ -125,7 +135,7 @@ async function add(mesh: DeployTarget, context: DeployContext, wanted: Wanted, i
   // Another server may have the package.
   const running = status && (await repo.manifest(status.plan.digest).catch(() => undefined));
   const source = running?.image?.source;
-  if (isAsked && source !== undefined && source !== image)
+  if (hasExplicitImage && source !== undefined && source !== image)
     throw conflict(
       `${name} already runs ${source}`,
       `To update it, run: mesh run ${name} ${image}. For a version that cannot read its data, add a second database with --name and --variable.`,
@@ -138,7 +148,7 @@ async function add(mesh: DeployTarget, context: DeployContext, wanted: Wanted, i
       `${image} declares no volume`,
       'Use an image that is based on the official one.',
     );
-  const origin = originHere();
+  const origin = originToRecord();
   const secrets = Object.fromEntries(
     (hasData ? [] : preset.passwords).map((one) => [
       one,

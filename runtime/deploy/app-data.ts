@@ -31,7 +31,7 @@ import { readStart } from '../workload/spore/file-identity.ts';
 import { note, warn, type DeployTarget, type ProgressOptions } from './deploy-context.ts';
 import { deployError } from './errors.ts';
 import { checkImport } from './import-checks.ts';
-import { originHere, withOrigin } from './origin.ts';
+import { originToRecord, withOrigin } from './origin.ts';
 import { runningManifest } from './running-image.ts';
 import { LISTING, completeData, placeVolume } from './volume-import.ts';
 
@@ -50,7 +50,7 @@ export async function exportAppData(home: string, app: string, path: string): Pr
   const output = openOutput(path);
   let saved: SavedData | undefined;
   try {
-    for await (const copy of copyOf(home, app)) {
+    for await (const copy of copyData(home, app)) {
       const tar = { file: 'tar', args: ['-czS', '-C', copy.folder, '.'] };
       await runTar(`Saving the data of ${app}`, tar, { stdout: output });
       // A stopping mesh removes its copy, even while tar is reading it.
@@ -79,7 +79,7 @@ const noData = (app: string): Error =>
  * Asks the mesh for a copy. Reads the state directory directly if no mesh is running, or if the
  * mesh is too old to have the route.
  */
-async function* copyOf(home: string, app: string): ReturnType<MeshControl['copyData']> {
+async function* copyData(home: string, app: string): ReturnType<MeshControl['copyData']> {
   const paths = homePaths(home);
   try {
     if (await isLiving(paths.socket)) return yield* connectControl(home).copyData(app);
@@ -199,7 +199,7 @@ export async function replaceAppData<Result>(
   const folder = join(paths.data, `.import-${id}`);
   const take = (step: ImportStep['step']): Promise<void> => control.importData({ app, id, step });
   const current = before?.entries ?? [];
-  const running = toStart(users);
+  const running = appsToRestart(users);
   let isStopped = false;
   renewDataFolder(paths);
   try {
@@ -218,7 +218,7 @@ export async function replaceAppData<Result>(
       if (placed && volumesAmong(current).some((path) => path !== placed.volume)) {
         // The other volumes must not change after they are copied.
         isStopped = true;
-        await stopped(control, users);
+        await waitUntilStopped(control, users);
         for await (const copy of control.copyData(app)) {
           await completeData(folder, placed.rows, copy.folder);
           break;
@@ -226,7 +226,7 @@ export async function replaceAppData<Result>(
       } else if (placed) await completeData(folder, placed.rows);
       await take('stage');
     }
-    await stopped(control, users);
+    await waitUntilStopped(control, users);
   } catch (error) {
     if (isNew) await removeAppFiles(folder);
     if (isStopped) await restartAll(control, running);
@@ -243,7 +243,7 @@ export async function replaceAppData<Result>(
       note(options, `The imported data of ${app} was kept, so that another version can use it.`);
       throw error;
     }
-    await stopped(control, users);
+    await waitUntilStopped(control, users);
     await take('swap');
     if (isNew) await take('drop');
     await restartAll(control, running);
@@ -271,7 +271,7 @@ export async function initAppData(
   note(options, `${app} starts with an empty data directory.`);
   const { users } = await dataOf(control, app);
   noteStopped(options, users);
-  return restartAll(control, toStart(users));
+  return restartAll(control, appsToRestart(users));
 }
 
 function noteStopped(options: Pick<ProgressOptions, 'onProgress'>, users: readonly Plan[]): void {
@@ -288,7 +288,7 @@ async function dataOf(control: MeshControl, app: string) {
 }
 
 /** Returns the apps that were running. Omits Procfile processes that start with their app. */
-function toStart(users: readonly Plan[]): readonly string[] {
+function appsToRestart(users: readonly Plan[]): readonly string[] {
   const running = users.filter(({ intent }) => intent === 'run');
   return running
     .filter(({ ties }) => !running.some(({ app }) => app === ties?.partOf))
@@ -305,7 +305,7 @@ async function restartAll(control: MeshControl, apps: readonly string[]): Promis
   return plans;
 }
 
-async function stopped(control: MeshControl, users: readonly Plan[]): Promise<void> {
+async function waitUntilStopped(control: MeshControl, users: readonly Plan[]): Promise<void> {
   for (const { app } of users) await control.stopApp(app);
   const deadlineMs = performance.now() + STOP_TIMEOUT_MS;
   for (; ; await pause(STOP_POLL_MS)) {
@@ -322,21 +322,21 @@ async function stopped(control: MeshControl, users: readonly Plan[]): Promise<vo
  */
 export async function moveAppData(
   control: MeshControl,
-  asked: string,
-  machine: string,
+  requested: string,
+  server: string,
   onMoving: (name: string, from: string) => void,
 ): Promise<ReadonlyMap<string, string>> {
-  const { name: app, users } = await dataOf(control, asked);
-  await withOrigin(originHere(), (origin) => control.moveData(app, machine, origin));
+  const { name: app, users } = await dataOf(control, requested);
+  await withOrigin(originToRecord(), (origin) => control.moveData(app, server, origin));
   for (;;) {
     const all = await control.machines();
     const from = all.find(({ data }) => data.some((one) => one.app === app));
     if (from?.data.every((one) => one.app !== app || one.next === null) !== false) {
-      if (from?.name === machine) break;
+      if (from?.name === server) break;
       throw serverError(
         'MESH_ERR_MACHINE_DATA',
         `The data of ${app} was not moved. It is on ${from?.name ?? 'no server'}.`,
-        { hint: `Find the cause in the log on ${machine}, then try again.` },
+        { hint: `Find the cause in the log on ${server}, then try again.` },
       );
     }
     onMoving(app, from.name);
@@ -383,10 +383,10 @@ async function runTar(
   });
   if (!failed) return output;
   const isMissing = codeOf(cause) === 'ENOENT' || stderr.includes('execvp tar');
-  const said = stderr.trim().split('\n')[0] ?? '';
+  const firstLine = stderr.trim().split('\n')[0] ?? '';
   throw deployError(
     'MESH_ERR_CLI_INPUT',
-    `${attempt}: ${isMissing ? 'tar is not installed' : said || `tar exited with code ${String(exitCode)}`}.`,
+    `${attempt}: ${isMissing ? 'tar is not installed' : firstLine || `tar exited with code ${String(exitCode)}`}.`,
     isMissing ? { hint: 'Install tar.' } : {},
   );
 }

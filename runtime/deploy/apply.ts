@@ -22,9 +22,9 @@ import {
 import { manifestsOf, previewSource, type Preview } from './dry-run.ts';
 import { asCoded, deployError } from './errors.ts';
 import { readState } from './mesh-state.ts';
-import { originHere, originOf } from './origin.ts';
+import { originToRecord, originOf } from './origin.ts';
 import { replaceVariables, type ProcessStep } from './process-settings.ts';
-import { namesInMesh, renamed } from './project-names.ts';
+import { namesInMesh, renameApps } from './project-names.ts';
 import { publishFile, publishSource } from './publish.ts';
 import { runningImage } from './running-image.ts';
 import { publishProject, withSecrets } from './sources.ts';
@@ -62,8 +62,8 @@ export function applyProject(
     const text = options.text ?? (await readText(file));
     const read = await withSecrets(parseProject(text, file), file);
     const mesh = await control.info();
-    const written = renamed(read, await namesInMesh(control, read, options.adopt));
-    const origin = dryRun ? {} : originHere(options.origin ?? (await originOf(dirname(file))));
+    const written = renameApps(read, await namesInMesh(control, read, options.adopt));
+    const origin = dryRun ? {} : originToRecord(options.origin ?? (await originOf(dirname(file))));
     const previewed = await manifestsOf(context.home, previews);
     const project = await publishProject(
       written,
@@ -80,11 +80,11 @@ export function applyProject(
     );
     const statuses = await control.apps();
     const before = await readState(control, context, statuses, project, previewed);
-    const { services, machine } = homePaths(context.home);
+    const { services, machine: server } = homePaths(context.home);
     const own = addressTimes(services);
-    const assignedAtMs = existsSync(machine) ? addressTimesOfMesh(own, statuses, before) : own;
-    const earlier = earlierRelease(context.home, (about, error) =>
-      warn(context, `Error while ${about}: ${asCoded(error).message}`),
+    const assignedAtMs = existsSync(server) ? addressTimesOfMesh(own, statuses, before) : own;
+    const earlier = earlierRelease(context.home, (subject, error) =>
+      warn(context, `Error while ${subject}: ${asCoded(error).message}`),
     );
     const { steps, dependencies, warnings } = stepsWithDependencies(
       project,
@@ -168,10 +168,10 @@ export async function rollOut(
       signal?.throwIfAborted();
       isVolumeNew = await createsVolume(rollout, request).catch(() => false);
       const restart = secrets && (await control.configure({ app, secrets, origin }));
-      if (restart) await succeeded(rollout, restart, signal);
+      if (restart) await waitForSuccess(rollout, restart, signal);
       const plan = await control.run({ ...request, origin });
       published.push(plan);
-      await succeeded(rollout, plan, signal);
+      await waitForSuccess(rollout, plan, signal);
       isVolumeNew = false;
       for (const one of processes) {
         touched.push(one);
@@ -229,7 +229,7 @@ async function setUpProcess(rollout: Rollout, step: ProcessStep, signal?: AbortS
   const { control, origin } = rollout;
   const { app, env, range, missingSecrets } = step;
   const restart = env && (await replaceVariables(control, app, env, origin));
-  if (restart) await succeeded(rollout, restart, signal);
+  if (restart) await waitForSuccess(rollout, restart, signal);
   // The secrets of a process can only be set once the process exists.
   for (const name of missingSecrets)
     warn(
@@ -237,7 +237,7 @@ async function setUpProcess(rollout: Rollout, step: ProcessStep, signal?: AbortS
       `${app} is not started. Run \`mesh secret set ${app} ${name}\`, then apply again.`,
     );
   if (range && missingSecrets.length === 0)
-    await succeeded(rollout, await control.scale({ app, ...range, origin }), signal);
+    await waitForSuccess(rollout, await control.scale({ app, ...range, origin }), signal);
 }
 
 async function restoreProcess(rollout: Rollout, step: ProcessStep): Promise<void> {
@@ -248,7 +248,7 @@ async function restoreProcess(rollout: Rollout, step: ProcessStep): Promise<void
   await setUpProcess(rollout, { ...step, env, range: step.range && { min, max } });
 }
 
-async function succeeded(
+async function waitForSuccess(
   { control, onProgress, timeoutMs = TIMEOUT_MS_DEFAULT }: Rollout,
   plan: Plan,
   signal?: AbortSignal,
@@ -296,6 +296,6 @@ async function rollBack(rollout: Rollout, { app, generation }: Plan): Promise<vo
   const plan = await control.run({ ...request, ...(hasProcesses && { processes }) });
   // Hosts only change when a deployment succeeds.
   if (then.intent === 'run' || !isDeepStrictEqual(hostsIn(now), hostsIn(then)))
-    await succeeded(rollout, plan);
+    await waitForSuccess(rollout, plan);
   if (then.intent === 'stop') await control.stopApp(app, origin);
 }

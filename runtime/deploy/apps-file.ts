@@ -19,7 +19,7 @@ export const APPS_FILE = 'apps.toml';
 /** Allows 4 KiB for each app of a full mesh. */
 const PROJECT_BYTES_MAX = 4 * 1024 * 1024;
 /** An error lists at most this many faults. */
-const FAULTS_MAX = 100;
+const PROBLEMS_MAX = 100;
 
 /**
  * The mesh.json fields allowed in an app's table. They are validated with the rest of its manifest.
@@ -29,16 +29,16 @@ export const MANIFEST_FIELDS = (
   'jobTimeoutMs withoutMajority drainTimeoutMs health nutrients edge serve security identity onRenewal shmBytes mayExit'
 ).split(' ');
 
-export const hostText = ({ host, path, port }: HostClaim): string =>
+export const formatHostClaim = ({ host, path, port }: HostClaim): string =>
   (port === undefined ? '' : `${port}=`) + (path === '/' ? host : host + path);
 
 /** Strips the `PORT=` prefix, leaving the host and path, which only one app can claim. */
-export const placeIn = (text: string): string => text.replace(/^[^=/]*=/, '');
+export const withoutPort = (text: string): string => text.replace(/^[^=/]*=/, '');
 
 /** Parses `shop.example.com`, `shop.example.com/api` or `console=admin.example.com`. */
-export function claimIn(text: string): HostClaim {
+export function parseHostClaim(text: string): HostClaim {
   const port = /^([^=/]*)=/.exec(text)?.[1];
-  const [name = '', ...path] = placeIn(text).replace(/\/$/, '').split('/');
+  const [name = '', ...path] = withoutPort(text).replace(/\/$/, '').split('/');
   const host = /[\\?#]/.test(name) ? name : domainToASCII(name) || name;
   return {
     host: host.replace(/\.$/, ''),
@@ -48,14 +48,16 @@ export function claimIn(text: string): HostClaim {
 }
 
 const count = z.int().min(0).max(APP_INSTANCES_MAX);
-const host = z.preprocess((text) => claimIn(String(text)), hostClaimSchema).transform(hostText);
+const host = z
+  .preprocess((text) => parseHostClaim(String(text)), hostClaimSchema)
+  .transform(formatHostClaim);
 const value = z.union([z.string(), z.int(), z.boolean()], 'must be quoted').transform(String);
 const instances = z
   .union(
     [count, z.strictObject({ min: count, max: count })],
     'must be an unquoted number, or { min = 1, max = 3 }',
   )
-  .transform((said) => (typeof said === 'number' ? { min: said, max: said } : said))
+  .transform((given) => (typeof given === 'number' ? { min: given, max: given } : given))
   .refine(({ min, max }) => min <= max, 'min must not be greater than max')
   .optional();
 const env = z.record(z.string(), value).pipe(variables).default({});
@@ -116,16 +118,16 @@ export type ProjectApp = z.output<typeof appSchema>;
 export type Project = ReadonlyMap<string, ProjectApp>;
 
 export function projectError(attempt: string, all: readonly string[], hint?: string): Error {
-  const faults = all.slice(0, FAULTS_MAX);
-  const more = all.length > FAULTS_MAX ? '; and more' : '';
-  return deployError('MESH_ERR_CLI_PROJECT_INVALID', `${attempt}: ${faults.join('; ')}${more}.`, {
-    details: { faults },
+  const problems = all.slice(0, PROBLEMS_MAX);
+  const more = all.length > PROBLEMS_MAX ? '; and more' : '';
+  return deployError('MESH_ERR_CLI_PROJECT_INVALID', `${attempt}: ${problems.join('; ')}${more}.`, {
+    details: { faults: problems },
     ...(hint && { hint }),
   });
 }
 
 /** Throws MESH_ERR_CLI_PROJECT_INVALID if `file` has more than `max` of `unit`. */
-export function checkLimit(file: string, amount: number, max: number, unit: string): void {
+export function assertLimit(file: string, amount: number, max: number, unit: string): void {
   if (amount > max)
     throw projectError(`Reading ${file}`, [`it exceeds the limit of ${max} ${unit}`]);
 }
@@ -145,67 +147,69 @@ export async function readText(
     if (cause instanceof CodedError) throw cause;
     throw deployError('MESH_ERR_CLI_INPUT', `${file} cannot be read.`, { cause });
   }
-  checkLimit(file, bytes.length, PROJECT_BYTES_MAX, 'bytes');
+  assertLimit(file, bytes.length, PROJECT_BYTES_MAX, 'bytes');
   return savedText(bytes, file === '-' ? 'stdin' : file);
 }
 
 /** Parses and validates a project file. Throws MESH_ERR_CLI_PROJECT_INVALID. */
 export function parseProject(text: string, file: string): Project {
-  checkLimit(file, Buffer.byteLength(text), PROJECT_BYTES_MAX, 'bytes');
-  const tables = tomlIn(text, file);
+  assertLimit(file, Buffer.byteLength(text), PROJECT_BYTES_MAX, 'bytes');
+  const tables = parseToml(text, file);
   // This also limits a chain of `after`, and with it the recursion in `startOrder`.
-  checkLimit(file, Object.keys(tables['apps'] ?? {}).length, APPS_MAX, 'apps');
+  assertLimit(file, Object.keys(tables['apps'] ?? {}).length, APPS_MAX, 'apps');
   const parsed = fileSchema.safeParse(tables);
   if (!parsed.success) {
-    const faults = parsed.error.issues.map((issue) => {
+    const problems = parsed.error.issues.map((issue) => {
       const { message } = (issue.code === 'invalid_key' && issue.issues[0]) || issue;
       return `${issue.path.join('.') || 'the file'}: ${message}`;
     });
-    throw projectError(`Reading ${file}`, faults);
+    throw projectError(`Reading ${file}`, problems);
   }
-  const { apps, ...ofAll } = parsed.data;
-  const project = new Map(Object.entries(apps).map(([app, said]) => [app, { ...ofAll, ...said }]));
-  const faults = [...faultsOf(project).take(FAULTS_MAX + 1)];
-  if (faults.length > 0) throw projectError(`Reading ${file}`, faults);
+  const { apps, ...shared } = parsed.data;
+  const project = new Map(
+    Object.entries(apps).map(([app, entry]) => [app, { ...shared, ...entry }]),
+  );
+  const problems = [...findProblems(project).take(PROBLEMS_MAX + 1)];
+  if (problems.length > 0) throw projectError(`Reading ${file}`, problems);
   startOrder(new Map([...project].map(([app, { after }]) => [app, after])), `Reading ${file}`);
   return project;
 }
 
-function tomlIn(text: string, file: string): Readonly<Record<string, unknown>> {
+function parseToml(text: string, file: string): Readonly<Record<string, unknown>> {
   try {
     return parse(text);
   } catch (error) {
     if (!(error instanceof TomlError)) throw error;
     // Use only the first line of the message, because the rest quotes the file.
-    const fault = /^services:/m.test(text)
+    const problem = /^services:/m.test(text)
       ? `this is a compose file; convert it with \`mesh convert ${shellWord(file)} > ${APPS_FILE}\``
       : `line ${error.line}: ${error.message.split('\n')[0]}${pastedIn(text, error.line)}`;
-    throw projectError(`Reading ${file}`, [fault]);
+    throw projectError(`Reading ${file}`, [problem]);
   }
 }
 
-function* faultsOf(project: Project): Generator<string> {
+function* findProblems(project: Project): Generator<string> {
   const owners = new Map<string, string>();
-  for (const [app, said] of project) {
-    for (const key of Object.keys(said))
-      if (!KEYS.includes(key)) yield `${app} has the unknown key ${withNearest(key, KEYS)}`;
-    for (const other of said.after)
+  for (const [app, entry] of project) {
+    for (const key of Object.keys(entry))
+      if (!KEYS.includes(key)) yield `${app} has the unknown key ${withSuggestion(key, KEYS)}`;
+    for (const other of entry.after)
       if (!project.has(other))
-        yield `${app} depends on the unknown app ${withNearest(other, [...project.keys()])}`;
-    for (const one of said.hosts.map(placeIn)) {
+        yield `${app} depends on the unknown app ${withSuggestion(other, [...project.keys()])}`;
+    for (const one of entry.hosts.map(withoutPort)) {
       if (owners.has(one)) yield `${one} is claimed by both ${owners.get(one)} and ${app}`;
       owners.set(one, app);
     }
-    for (const name of said.secrets)
-      if (Object.hasOwn(said.env, name)) yield `${app} has ${name} in both env and secrets`;
-    if (said.command !== undefined && said.process !== undefined)
+    for (const name of entry.secrets)
+      if (Object.hasOwn(entry.env, name)) yield `${app} has ${name} in both env and secrets`;
+    if (entry.command !== undefined && entry.process !== undefined)
       yield `${app} has both a command and a process`;
   }
 }
 
-function withNearest(word: string, known: readonly string[]): string {
-  const near = /^(?:needs|depends_on)$/.test(word) ? 'after' : nearest(word, known);
-  return near === undefined ? `"${word}"` : `"${word}" (did you mean ${near}?)`;
+function withSuggestion(word: string, known: readonly string[]): string {
+  const suggestion = /^(?:needs|depends_on)$/.test(word) ? 'after' : nearest(word, known);
+  return suggestion === undefined ? `"${word}"` : `"${word}" (did you mean ${suggestion}?)`;
 }
 
 /**
@@ -240,11 +244,11 @@ const isEmpty = (field: unknown): boolean =>
   field === undefined || (typeof field === 'object' && Object.keys(field ?? {}).length === 0);
 
 /** Formats apps as TOML, omitting empty fields. */
-export function projectText(apps: readonly WrittenApp[]): string {
+export function serializeProject(apps: readonly WrittenApp[]): string {
   const tables = apps.map(({ app, fields, comments = [] }) => {
-    const said = Object.fromEntries(Object.entries(fields).filter(([, one]) => !isEmpty(one)));
+    const nonEmpty = Object.fromEntries(Object.entries(fields).filter(([, one]) => !isEmpty(one)));
     const lines = comments.map((comment) => `# ${comment.replaceAll(/\p{Cc}/gu, ' ')}`);
-    return [...lines, stringify({ apps: { [app]: said } }).trim()].join('\n');
+    return [...lines, stringify({ apps: { [app]: nonEmpty } }).trim()].join('\n');
   });
   return `${tables.join('\n\n') || '[apps]'}\n`;
 }

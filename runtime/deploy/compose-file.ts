@@ -65,13 +65,13 @@ function convert(text: string, file: string, env: Env, name?: string, saved?: Pr
 }
 
 /** Converts a compose file to app tables. `isScoped` adds the project. Throws MESH_ERR_CLI_PROJECT_INVALID. */
-export function draftOf(text: string, file: string, env = process.env, isScoped = false) {
+export function draftProject(text: string, file: string, env = process.env, isScoped = false) {
   const converted = convert(text, file, env, isScoped ? undefined : '');
   const { project, services, once, called, notes, guards } = converted;
   const webs = new Set(
     Map.groupBy(services, ({ image }) => image)
       .values()
-      .map(webAmong),
+      .map(findWebService),
   );
   const shared = dataNames(services);
   const claimed = new Set<string>();
@@ -79,10 +79,14 @@ export function draftOf(text: string, file: string, env = process.env, isScoped 
     const { app, image, port, keys, secrets, fields } = service;
     const hosts = hostsOf(service, guards, claimed);
     const kind = once.has(service)
-      ? runningOnce(service)
-      : { ...serving(service, called.has(service) || webs.has(service)), ...exiting(service) };
+      ? runOnceFields(service)
+      : {
+          ...servingFields(service, called.has(service) || webs.has(service)),
+          ...exitingFields(service),
+        };
     const data = dataOf(service, shared.get(service));
-    const isReadAgain = file !== '-' && [...secrets.values()].some((one) => one !== undefined);
+    const hasSecretsFromFile =
+      file !== '-' && [...secrets.values()].some((one) => one !== undefined);
     const rest = keys.rest();
     const comments = [
       ...(index === 0 ? notes : []),
@@ -93,7 +97,7 @@ export function draftOf(text: string, file: string, env = process.env, isScoped 
         : []),
       ...service.notes,
       ...[...secrets]
-        .filter(([, value]) => value === undefined || !isReadAgain)
+        .filter(([, value]) => value === undefined || !hasSecretsFromFile)
         .map(([name]) => `Set the secret: mesh secret set ${app} ${name}`),
       ...(rest.length > 0 ? [`Not converted: ${rest.join(', ')}.`] : []),
     ];
@@ -108,7 +112,7 @@ export function draftOf(text: string, file: string, env = process.env, isScoped 
         ...data,
         ...hosts,
         secrets: [...secrets.keys()],
-        ...(isReadAgain && { secretsFrom: `${basename(file)}#${service.name}` }),
+        ...(hasSecretsFromFile && { secretsFrom: `${basename(file)}#${service.name}` }),
         env: Object.fromEntries(service.env),
       },
     };
@@ -128,7 +132,7 @@ const isPortless = ({ port, ports, routes }: Service): boolean =>
   port === undefined && ports.length + routes.hosts.length === 0;
 
 /** Among the services of one image, returns the one that most likely listens on the image's port. */
-function webAmong(same: readonly Service[]): Service | undefined {
+function findWebService(same: readonly Service[]): Service | undefined {
   const nameOf = ({ name }: Service) => (same.length > 1 ? name.replaceAll('-', ' ') : '');
   const likely = same
     .filter((one) => !WORKER.test([nameOf(one), ...one.words].join(' ')))
@@ -140,14 +144,14 @@ function webAmong(same: readonly Service[]): Service | undefined {
 const mayExit = ({ keys }: Service): boolean => keys.peek('restart', z.string()) === 'no';
 
 /** Servers and setup commands both have `restart: "no"`. Only running one shows which it is. */
-function exiting(service: Service): object {
+function exitingFields(service: Service): object {
   if (!mayExit(service) || Number(service.fields['instances']) > 1) return {};
   service.keys.take('restart', z.string());
   return { mayExit: true };
 }
 
 /** `isWeb` is false if the service probably does not listen on the port of its image. */
-function serving(service: Service, isWeb: boolean): object {
+function servingFields(service: Service, isWeb: boolean): object {
   const { image, port, secrets, fields, notes } = service;
   const isWorker = isPortless(service);
   if (fields['type'] === 'tcp' && secrets.size === 0)
@@ -165,7 +169,7 @@ function serving(service: Service, isWeb: boolean): object {
 }
 
 /** An app without instances runs only its release command, before the apps that come after it. */
-function runningOnce({ image, keys, words, notes }: Service): object {
+function runOnceFields({ image, keys, words, notes }: Service): object {
   keys.take('restart', z.string());
   const worker = { type: 'worker', port: undefined, health: undefined, instances: 0 };
   if (image !== undefined) {
@@ -180,9 +184,9 @@ function runningOnce({ image, keys, words, notes }: Service): object {
   return { ...worker, release: words };
 }
 
-function hostsOf({ routes, notes }: Service, ofProxy: readonly string[], claimed: Set<string>) {
+function hostsOf({ routes, notes }: Service, proxyGuards: readonly string[], claimed: Set<string>) {
   const { hosts, keepsPath } = routes;
-  const guards = [...routes.guards, ...(hosts.length > 0 ? ofProxy : [])];
+  const guards = [...routes.guards, ...(hosts.length > 0 ? proxyGuards : [])];
   const edge = keepsPath ? { keepPath: true } : undefined;
   if (guards.length > 0) {
     notes.push(

@@ -95,7 +95,7 @@ export const PRESETS: ReadonlyMap<string, Preset> = new Map<string, Preset>([
  * Names the settings that the next version must keep: a kind of database, or `command` if the app's
  * own command has a password.
  */
-export function keptBy(manifest: SporeManifest | undefined): string | undefined {
+export function retainedSettingsOf(manifest: SporeManifest | undefined): string | undefined {
   if (manifest?.image === undefined) return undefined;
   const { command } = manifest.health;
   for (const [kind, { settings }] of PRESETS)
@@ -103,13 +103,17 @@ export function keptBy(manifest: SporeManifest | undefined): string | undefined 
   return hasPassword(manifest) ? 'command' : undefined;
 }
 
-/** Adds the settings that `keptBy` has named to those of `mesh run`. Throws MESH_ERR_DEPLOY_DATABASE. */
-export function withKept(app: string, given: ImageSettings, kept = ''): ImageSettings {
-  if (kept === 'command' && (given.command ?? given.entrypoint) === undefined)
+/** Adds the settings that `retainedSettingsOf` has named to those of `mesh run`. Throws MESH_ERR_DEPLOY_DATABASE. */
+export function withRetainedSettings(
+  app: string,
+  given: ImageSettings,
+  retained = '',
+): ImageSettings {
+  if (retained === 'command' && (given.command ?? given.entrypoint) === undefined)
     throw deployError('MESH_ERR_DEPLOY_DATABASE', `${app} would lose the secret in its command.`, {
       hint: 'To update it, change its source in apps.toml and run: mesh apply --pull',
     });
-  const { settings = {} } = PRESETS.get(kept) ?? {};
+  const { settings = {} } = PRESETS.get(retained) ?? {};
   return {
     ...settings,
     ...given,

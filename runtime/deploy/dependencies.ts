@@ -16,8 +16,8 @@ export const addressTimes = (folder: string): ReadonlyMap<string, number> =>
     (existsSync(folder) ? readdirSync(folder) : []).flatMap((name) => {
       const stat = statSync(join(folder, name), { throwIfNoEntry: false });
       // A port that is only held for a removed app is no address yet.
-      const isHeld = existsSync(join(folder, `${UNUSED_MARK}${name}`));
-      return stat === undefined || isHeld ? [] : [[name, Math.floor(stat.mtimeMs)] as const];
+      const isUnused = existsSync(join(folder, `${UNUSED_MARK}${name}`));
+      return stat === undefined || isUnused ? [] : [[name, Math.floor(stat.mtimeMs)] as const];
     }),
   );
 
@@ -51,8 +51,8 @@ function servicesOf(app: string, project: Project, { plans, manifests }: MeshSta
   // The package is on another server, or the app is not in the project.
   if (manifest === undefined) return plans.get(app)?.ties?.partOf === undefined ? [app] : [];
   const { type, schedule, ports = {} } = manifest;
-  const further = Object.keys(ports).map((port) => portService(app, port));
-  return type === 'worker' || schedule !== undefined ? further : [app, ...further];
+  const portServices = Object.keys(ports).map((port) => portService(app, port));
+  return type === 'worker' || schedule !== undefined ? portServices : [app, ...portServices];
 }
 
 /**
@@ -77,16 +77,16 @@ export function stepsWithDependencies(
   for (const owner of project.keys())
     for (const name of servicesOf(owner, project, mesh))
       known.set(serviceVariable(name), { name, owner });
-  const faults: string[] = [];
+  const problems: string[] = [];
   const warnings: string[] = [];
   const ordered = new Map(project);
   const dependencies = new Map<string, readonly string[]>();
   const needs = new Map<string, readonly string[]>();
-  for (const [app, said] of project) {
-    const tables = Object.entries(said.processes ?? {}).flatMap(([name, one]) =>
+  for (const [app, entry] of project) {
+    const tables = Object.entries(entry.processes ?? {}).flatMap(([name, one]) =>
       typeof one === 'number' ? [] : [{ apps: [processApp(app, name), app], env: one.env }],
     );
-    const variables = [{ apps: [app], env: said.env }, ...tables].flatMap(({ apps, env }) =>
+    const variables = [{ apps: [app], env: entry.env }, ...tables].flatMap(({ apps, env }) =>
       Object.entries(env).filter((entry) => earlier?.expansionOf(apps, ...entry) !== 'none'),
     );
     const used = variables.flatMap(([name, value]) => {
@@ -98,7 +98,7 @@ export function stepsWithDependencies(
       return references.flatMap(({ variable, isOptional }) => {
         const service = known.get(variable);
         if (service === undefined && !isOptional)
-          faults.push(
+          problems.push(
             `${name} of ${app} uses ${variable}, but no app has that address (write $$ for a literal $ before it)`,
           );
         return service === undefined || service.owner === app ? [] : [service];
@@ -106,12 +106,12 @@ export function stepsWithDependencies(
     });
     // Only a new address affects the order, so that running apps can refer to each other.
     const awaited = used.filter(({ name }) => !assignedAtMs.has(name)).map(({ owner }) => owner);
-    ordered.set(app, { ...said, after: [...said.after, ...awaited] });
-    dependencies.set(app, [...new Set([...said.after, ...used.map(({ owner }) => owner)])]);
-    const declared = said.after.flatMap((other) => servicesOf(other, project, mesh));
+    ordered.set(app, { ...entry, after: [...entry.after, ...awaited] });
+    dependencies.set(app, [...new Set([...entry.after, ...used.map(({ owner }) => owner)])]);
+    const declared = entry.after.flatMap((other) => servicesOf(other, project, mesh));
     needs.set(app, [...new Set([...declared, ...used.map(({ name }) => name)])]);
   }
-  if (faults.length > 0) throw projectError('The project cannot be applied', faults);
+  if (problems.length > 0) throw projectError('The project cannot be applied', problems);
   const steps = stepsOf(ordered, mesh).map((step) => {
     const starts = statuses
       .filter(({ app, plan }) => (plan.ties?.partOf ?? app) === step.app)

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import type { Plan } from '../../machines/workload/plan.ts';
 import type { DeploymentProgress, RunRequest } from '../mesh/control/mesh-control.ts';
-import { keptBy, withKept } from './database-presets.ts';
+import { retainedSettingsOf, withRetainedSettings } from './database-presets.ts';
 import { deployCall } from './deploy-call.ts';
 import type { DeployTarget } from './deploy-context.ts';
 import {
@@ -64,13 +64,13 @@ export function startFolder(mesh: DeployTarget, options: DeployFolderOptions): P
       throw deployError('MESH_ERR_CLI_INPUT', `The folder "${folder}" does not exist.`);
     // Contact the mesh first, so that nothing is packed or stored if it is not running.
     const info = await mesh.info();
-    const kept = image && keptBy(await runningManifest(mesh, mesh.home, app));
+    const retained = image && retainedSettingsOf(await runningManifest(mesh, mesh.home, app));
     const [origin, digest] = await Promise.all([
       request.origin ?? originOf(folder),
       publishSource(context, {
         app,
         path: folder,
-        image: image && withKept(app, image, kept),
+        image: image && withRetainedSettings(app, image, retained),
         process,
         createdAt,
         committed,

@@ -17,7 +17,7 @@ const CODES: Readonly<Record<Outcome, keyof typeof DEPLOY_ERRORS>> = {
   failed: 'MESH_ERR_CLI_DEPLOYMENT_FAILED',
 };
 
-const ENDS: Readonly<Record<Outcome, string>> = {
+const OUTCOME_TEXTS: Readonly<Record<Outcome, string>> = {
   pending: 'was cancelled',
   succeeded: 'was replaced',
   superseded: 'was replaced by a newer one',
@@ -26,7 +26,7 @@ const ENDS: Readonly<Record<Outcome, string>> = {
   failed: 'failed',
 };
 
-const ENDED_BY_HAND: readonly Outcome[] = ['pending', 'stopped'];
+const CANCELLED_OUTCOMES: readonly Outcome[] = ['pending', 'stopped'];
 const RUN_AGAIN =
   'The app was stopped or removed during the deployment. Run it again if you still need it.';
 
@@ -104,7 +104,7 @@ const NOT_PACKED =
   'The program cannot find a file or folder. Create it, or check whether it was excluded from the package: .meshignore takes precedence over .gitignore, and empty folders are not packed.';
 
 /** The hint for a program that exited for an unrecognized reason. */
-const ENDED =
+const EXITED =
   'Fix the error above. Put program arguments in a Procfile (web: PROGRAM ARGUMENTS), and set environment variables with `mesh secret set APP NAME`.';
 const NOT_SERVING =
   'The program exited instead of serving. The start command must keep the server running in the foreground. Check it, or set it in a Procfile: web: PROGRAM ARGUMENTS';
@@ -191,7 +191,7 @@ const NOT_LISTENING =
  * True if the instance exited by itself. The exit code cannot show this, because an instance
  * stopped for failing health checks also has one.
  */
-const hasEnded = (reason: Reason | null): boolean => reason?.code === 'MESH_ERR_INSTANCE_EXITED';
+const hasExited = (reason: Reason | null): boolean => reason?.code === 'MESH_ERR_INSTANCE_EXITED';
 
 /** Only the start of a log line is searched, because some hints take more than linear time. */
 const SEARCHED_LENGTH_MAX = 1_000;
@@ -199,25 +199,25 @@ const SEARCHED_LENGTH_MAX = 1_000;
 const REFUSED =
   'Declare renamed states in `meta.renamed`, or add `migrate`. To deploy it anyway and suspend the actors that do not fit, add to `mesh run`: --env MESH_ACCEPT=misfits';
 
-const IMAGE_ENDED =
+const IMAGE_EXITED =
   'Fix the error above. Set variables with `mesh secret set APP NAME`, and the command, user and volumes in apps.toml. For a command that is meant to exit, set there: mayExit = true';
 const IMAGE_NOT_LISTENING =
   'The container does not accept connections on its port. In apps.toml, set the right port, or type = "worker" if it has none, or raise health.startTimeoutMs if it starts slowly.';
 /** Marks the hints that only apply to an app from a folder. */
-const OF_FOLDER = /Procfile|mesh\.json|package|folder|chmod|CRLF|TMPDIR|in PORT/;
+const FOLDER_ONLY = /Procfile|mesh\.json|package|folder|chmod|CRLF|TMPDIR|in PORT/;
 
 /** Returns a hint for the failure, if one is known. */
 export function hintFor(reason: Reason | null, isImage = false): { readonly hint?: string } {
   const { hint } = generalHint(reason);
   if (hint === undefined) return {};
-  if (!isImage || !OF_FOLDER.test(hint) || reason?.code.startsWith('MESH_ERR_IMAGE_'))
+  if (!isImage || !FOLDER_ONLY.test(hint) || reason?.code.startsWith('MESH_ERR_IMAGE_'))
     return { hint };
   if (!STATUS_HINTS.some(([, one]) => one === hint))
     return {
       hint:
-        reason?.lastProbe?.startsWith('connection refused') && !hasEnded(reason)
+        reason?.lastProbe?.startsWith('connection refused') && !hasExited(reason)
           ? IMAGE_NOT_LISTENING
-          : IMAGE_ENDED,
+          : IMAGE_EXITED,
     };
   return { hint: hint.replaceAll('mesh.json', 'apps.toml').replaceAll(/"([\w-]+)": /g, '$1 = ') };
 }
@@ -229,8 +229,8 @@ function generalHint(reason: Reason | null): { readonly hint?: string } {
   if (/cannot have (?:its own network|a network of its own)/.test(reason?.message ?? ''))
     return { hint: NO_NETWORK };
   if (reason?.message.endsWith('this mesh has no Coordinator.')) return { hint: NO_COORDINATOR };
-  const ofImage = Object.entries(IMAGE_ERRORS).find(([code]) => code === reason?.code);
-  if (ofImage !== undefined) return { hint: ofImage[1].hint };
+  const imageError = Object.entries(IMAGE_ERRORS).find(([code]) => code === reason?.code);
+  if (imageError !== undefined) return { hint: imageError[1].hint };
   if (reason?.code === 'MESH_ERR_INSTANCE_PORT_HIJACKED') return { hint: PORT_TAKEN };
   if (reason?.code === 'MESH_ERR_INSTANCE_NOT_HEALTHY') {
     const { lastProbe } = reason;
@@ -253,10 +253,10 @@ function generalHint(reason: Reason | null): { readonly hint?: string } {
     return {
       hint: `The app needs an environment variable: mesh secret set APP ${name.toUpperCase()}`,
     };
-  const [refusal] = CANNOT_WRITE.exec(text) ?? [];
-  if (refusal !== undefined) return { hint: writingHint(refusal) };
+  const [inputError] = CANNOT_WRITE.exec(text) ?? [];
+  if (inputError !== undefined) return { hint: writingHint(inputError) };
   if (NO_FILE.test(text)) return { hint: NOT_PACKED };
-  const isDone = hasEnded(reason) && (reason?.exitCode === 0 || /^[^\w\n]*usage\b/im.test(text));
+  const isDone = hasExited(reason) && (reason?.exitCode === 0 || /^[^\w\n]*usage\b/im.test(text));
   return isDone ? { hint: NOT_SERVING } : {};
 }
 
@@ -274,17 +274,17 @@ export function deploymentError(
   const outcome = last?.deployment.outcome ?? 'pending';
   const reason = last?.reason ?? last?.deployment.reason ?? null;
   const why = reason === null ? '' : `: ${reason.message.replace(/\.$/, '')}`;
-  const isFirstEnd =
-    outcome === 'failed' && hasEnded(reason) && typeof reason?.exitCode === 'number';
-  const ended = last?.isImage ? IMAGE_ENDED : ENDED;
-  const hint = ENDED_BY_HAND.includes(outcome)
+  const isFirstExit =
+    outcome === 'failed' && hasExited(reason) && typeof reason?.exitCode === 'number';
+  const ended = last?.isImage ? IMAGE_EXITED : EXITED;
+  const hint = CANCELLED_OUTCOMES.includes(outcome)
     ? RUN_AGAIN
     : (rollbackHint(last?.deployment, reason) ??
       hintFor(reason, last?.isImage).hint ??
-      (isFirstEnd ? ended : DEPLOY_ERRORS[CODES[outcome]].hint));
+      (isFirstExit ? ended : DEPLOY_ERRORS[CODES[outcome]].hint));
   return deployError(
     CODES[outcome],
-    `The deployment ${plan.app} generation ${String(plan.generation)} ${ENDS[outcome]}${why}.`,
+    `The deployment ${plan.app} generation ${String(plan.generation)} ${OUTCOME_TEXTS[outcome]}${why}.`,
     {
       hint: hint.replaceAll(/\bAPP\b/g, plan.app),
       details: { deployment: last?.deployment, serving: last?.servingDigests ?? [], reason },

@@ -9,7 +9,7 @@ import type { MeshInfo } from '../workload/mesh-status.ts';
 import { note, type ProgressOptions } from './deploy-context.ts';
 import { deploymentError } from './deployment-error.ts';
 import { deployError } from './errors.ts';
-import { originHere, withOrigin } from './origin.ts';
+import { originToRecord, withOrigin } from './origin.ts';
 
 /** Long enough for a few instances to start one after the other, each within its own deadline. */
 export const TIMEOUT_MS_DEFAULT = 600_000;
@@ -63,7 +63,7 @@ export async function startDeployment(
   { origin: given, ...request }: RunRequest,
   options: ProgressOptions,
 ): Promise<Plan> {
-  const plan = await withOrigin(originHere(given), (origin) =>
+  const plan = await withOrigin(originToRecord(given), (origin) =>
     mesh.run({ ...request, ...(origin && { origin }) }),
   ).catch((error: unknown) => {
     reportRelease(options, error);
@@ -88,13 +88,13 @@ export async function waitForDeployment(
   for (const warning of warnings) note(options, warning);
   onProgress?.({ type: 'deployment.started', plan });
   const deadline = AbortSignal.timeout(timeoutMs);
-  const over = signal ? AbortSignal.any([deadline, signal]) : deadline;
+  const abortSignal = signal ? AbortSignal.any([deadline, signal]) : deadline;
   let last: DeploymentProgress | undefined;
   try {
-    for await (last of stepsOf(mesh, plan, over))
+    for await (last of stepsOf(mesh, plan, abortSignal))
       onProgress?.({ type: 'deployment.progressed', progress: last });
   } catch (error) {
-    if (!over.aborted) throw error;
+    if (!abortSignal.aborted) throw error;
   }
   if (signal?.aborted)
     throw deployError(
@@ -120,16 +120,19 @@ async function* stepsOf(
   { app, generation }: Plan,
   signal: AbortSignal,
 ): AsyncGenerator<DeploymentProgress> {
-  for (let awayMs = Infinity; !signal.aborted; await pause(systemClock, RETRY_MS, signal))
+  for (let disconnectedMs = Infinity; !signal.aborted; await pause(systemClock, RETRY_MS, signal))
     try {
       for await (const step of mesh.follow(app, generation, signal)) {
-        awayMs = Infinity;
+        disconnectedMs = Infinity;
         yield step;
       }
       return;
     } catch (error) {
-      awayMs = Math.min(awayMs, performance.now());
-      if (performance.now() - awayMs > REPLACED_MS || !RECONNECT_CODES.has(codeOf(error) ?? ''))
+      disconnectedMs = Math.min(disconnectedMs, performance.now());
+      if (
+        performance.now() - disconnectedMs > REPLACED_MS ||
+        !RECONNECT_CODES.has(codeOf(error) ?? '')
+      )
         throw error;
     }
 }

@@ -19,15 +19,14 @@ const PREFIX = /^[0-9a-f]{4,63}$/;
 /** The maximum number of candidates listed in an error. */
 const LISTED_MAX = 10;
 
-export const isDigestOrBeginning = (given: string): boolean =>
-  isDigest(given) || PREFIX.test(given);
+export const isDigestOrPrefix = (given: string): boolean => isDigest(given) || PREFIX.test(given);
 
 /**
  * Returns the digest in `known` that starts with `given`, or undefined if there is none. A full
  * digest is returned unchanged. Throws MESH_ERR_CLI_USAGE, listing the candidates, if the prefix is
  * ambiguous.
  */
-export async function wholeDigest(
+export async function expandDigest(
   given: string,
   known: readonly string[],
   describe: (digest: string) => string | Promise<string> = () => '',
@@ -52,8 +51,8 @@ export async function wholeDigest(
  * spores it has needed.
  */
 async function deployedElsewhere(home: string): Promise<readonly string[]> {
-  const { machine, socket } = homePaths(home);
-  if (!existsSync(machine) || !(await isLiving(socket))) return [];
+  const { machine: server, socket } = homePaths(home);
+  if (!existsSync(server) || !(await isLiving(socket))) return [];
   const apps = await connectControl(home).apps();
   return apps.flatMap(({ deployments }) => deployments.map(({ digest }) => digest));
 }
@@ -68,16 +67,16 @@ export async function publishedDigest(
 ): Promise<Digest> {
   if (isDigest(given)) return given;
   const repo = await createRepo(homePaths(home).repo, pool);
-  const person = restrictedUser();
+  const user = restrictedUser();
   // A limited user must not learn the digests of other apps from an ambiguous prefix.
   const isVisible = (digest: Digest): boolean =>
-    person === undefined ||
-    mayView(person, String(glanceAt(join(homePaths(home).repo, `${digest}.spore`))?.name));
+    user === undefined ||
+    mayView(user, String(glanceAt(join(homePaths(home).repo, `${digest}.spore`))?.name));
   const stored = (await repo.ls())
     .map(({ digest }) => digest)
     .filter((digest) => digest.startsWith(given) && isVisible(digest));
   const known = [...new Set([...stored, ...(await deployedElsewhere(home))])];
-  const found = await wholeDigest(given, known, async (digest) => {
+  const found = await expandDigest(given, known, async (digest) => {
     try {
       const { name, version } = await repo.manifest(digest as Digest);
       return `(${name} ${version})`;

@@ -44,24 +44,24 @@ export function parseEnvFile(
   let offset = 0;
   const ends = lines.map((line) => (offset += line.length + 1) - 1);
   for (let index = 0; index < lines.length; index++) {
-    const place = `${source}, line ${index + 1}`;
+    const location = `${source}, line ${index + 1}`;
     const line = trimmed(lines[index] ?? '');
     if (line === '' || line.startsWith('#')) continue;
     const [start, name = ''] = START.exec(line) ?? [];
     if (start === undefined) {
-      notes.add(`${place} is skipped: ${whyLeftOut(line)}.`);
+      notes.add(`${location} is skipped: ${skipReason(line)}.`);
       continue;
     }
     const context: Context = {
       variables: { get: (one) => outer?.(one) ?? variables.get(one) },
       rest: (end) => text.slice((ends[index] ?? 0) - end.length),
-      note: (found) => notes.add(`${place}: ${name} ${found}.`),
-      fault: (found, hint) =>
-        deployError('MESH_ERR_CLI_INPUT', `Reading ${place}: ${name} ${found}.`, { hint }),
+      note: (found) => notes.add(`${location}: ${name} ${found}.`),
+      error: (found, hint) =>
+        deployError('MESH_ERR_CLI_INPUT', `Reading ${location}: ${name} ${found}.`, { hint }),
     };
     const whole = lines[index] ?? '';
     const first = whole.slice(whole.indexOf(start) + start.length);
-    const { value, more } = valueOf(first, lines, index + 1, context);
+    const { value, more } = parseValue(first, lines, index + 1, context);
     index += more;
     if (variables.get(name) !== undefined && variables.get(name) !== value)
       context.note('is set again, and this line takes precedence');
@@ -75,7 +75,7 @@ export function parseEnvFile(
 }
 
 /** Names the variables that earlier releases, which used Node's parser, read differently. */
-export function changedReading(
+export function legacyDifferences(
   text: string,
   source: string,
   { variables }: Pick<EnvFile, 'variables'>,
@@ -89,7 +89,7 @@ export function changedReading(
   ];
 }
 
-function whyLeftOut(line: string): string {
+function skipReason(line: string): string {
   const bare = line.replace(/^export\s+/, '');
   if (bare.length <= 40 && USUAL_NAME.test(bare)) return `${bare} has no value`;
   const name = /^(?:set\s+"?|\$env:)?(\w+)/i.exec(bare)?.[1] ?? '';
@@ -103,7 +103,7 @@ interface Context {
   /** Returns the file's text from `end`, which ends the current line. */
   readonly rest: (end: string) => string;
   readonly note: (found: string) => void;
-  readonly fault: (found: string, hint: string) => Error;
+  readonly error: (found: string, hint: string) => Error;
 }
 
 interface Value {
@@ -112,14 +112,19 @@ interface Value {
   readonly more: number;
 }
 
-function valueOf(first: string, lines: readonly string[], next: number, context: Context): Value {
+function parseValue(
+  first: string,
+  lines: readonly string[],
+  next: number,
+  context: Context,
+): Value {
   const written = trimmed(first);
-  if (/^["'`]/.test(written)) return quotedValue(first.slice(first.indexOf(written)), context);
+  if (/^["'`]/.test(written)) return parseQuoted(first.slice(first.indexOf(written)), context);
   if (/^-----BEGIN [A-Z\d ]+-----$/.test(written)) {
     let last = next;
     while (last < lines.length && !lines[last]?.includes('-----END ')) last++;
     if (last === lines.length)
-      throw context.fault('has no -----END line', 'Paste the whole block again.');
+      throw context.error('has no -----END line', 'Paste the whole block again.');
     const block = [written, ...lines.slice(next, last + 1).map(trimmed)];
     return { value: block.join('\n'), more: block.length - 1 };
   }
@@ -138,7 +143,7 @@ function valueOf(first: string, lines: readonly string[], next: number, context:
     !START.test(following)
   )
     context.note('ends at the end of the line. Quote the value if it continues');
-  return { value: expanded(value, { $: '$' }, context), more: 0 };
+  return { value: expand(value, { $: '$' }, context), more: 0 };
 }
 
 const ESCAPES = { n: '\n', r: '\r', t: '\t', '"': '"', '\\': '\\', $: '$' };
@@ -152,12 +157,12 @@ const QUOTED: Readonly<Record<string, RegExp>> = {
   '`': /^`([^`]*)`(.*)/,
 };
 
-function quotedValue(first: string, context: Context) {
+function parseQuoted(first: string, context: Context) {
   const quote = first.charAt(0);
   const read = (text: string) => QUOTED[quote]?.exec(text);
   const [, inner, after = ''] = read(first) ?? read(context.rest(first)) ?? [];
   if (inner === undefined || !/^(?:#|$)/.test(trimmed(after)))
-    throw context.fault(
+    throw context.error(
       inner === undefined || inner.includes('\n')
         ? `has no closing ${quote} at the end of a line`
         : `has text after its closing ${quote}`,
@@ -173,37 +178,37 @@ function quotedValue(first: string, context: Context) {
     context.note(
       String.raw`contains \n, \r or \t, which is read as one character. Put paths in single quotes`,
     );
-  return { value: expanded(inner, ESCAPES, context), more };
+  return { value: expand(inner, ESCAPES, context), more };
 }
 
 /** An escape, `$$`, `$NAME`, or the start of `${` or `$(`. */
 const SPECIAL = /\\([^])|\$(?:\$|([A-Za-z_]\w*)|[{(])/g;
 const BRACED = /^([A-Za-z_]\w*)(?:(:?)([-+?])([^]*))?$/;
 
-function expanded(
+function expand(
   text: string,
   escapes: Readonly<Record<string, string>>,
   context: Context,
   depth = 0,
 ): string {
-  const { variables, note, fault } = context;
-  const kept = (written: string, found: string): string => {
+  const { variables, note, error } = context;
+  const keepLiteral = (written: string, found: string): string => {
     note(`${found}. ${AS_WRITTEN}`);
     return written;
   };
   const braced = (written: string): string => {
     const [, name, colon, operator, other = ''] = BRACED.exec(written.slice(2, -1)) ?? [];
     if (name === undefined || depth === NESTING_MAX)
-      return kept(written, 'has an unsupported ${…} expression');
+      return keepLiteral(written, 'has an unsupported ${…} expression');
     const value = variables.get(name);
     const isSet = value !== undefined && (colon !== ':' || value !== '');
-    const instead = (): string => expanded(other, escapes, context, depth + 1);
-    if (operator === '+') return isSet ? instead() : '';
+    const fallback = (): string => expand(other, escapes, context, depth + 1);
+    if (operator === '+') return isSet ? fallback() : '';
     if (isSet) return value;
-    if (operator === '-') return instead();
+    if (operator === '-') return fallback();
     const shown = USUAL_NAME.test(name) ? name : 'a variable';
-    if (operator === '?') throw fault(`needs ${shown}`, 'Set it on an earlier line.');
-    return kept(written, `refers to ${shown}, which no earlier line sets`);
+    if (operator === '?') throw error(`needs ${shown}`, 'Set it on an earlier line.');
+    return keepLiteral(written, `refers to ${shown}, which no earlier line sets`);
   };
   const ends = closingBraces(text);
   let [result, at] = ['', 0];
@@ -214,11 +219,12 @@ function expanded(
     at = end ?? index + found.length;
     if (end !== undefined) result += braced(text.slice(index, end));
     else if (escaped !== undefined) result += escapes[escaped] ?? found;
-    else if (name === undefined) result += kept(found, `has ${found}`);
+    else if (name === undefined) result += keepLiteral(found, `has ${found}`);
     else
       result +=
-        variables.get(name) ?? kept(found, 'has a $ that does not refer to an earlier variable');
-    if (result.length > VALUE_CHARACTERS_MAX) throw fault('is too long', 'Shorten it.');
+        variables.get(name) ??
+        keepLiteral(found, 'has a $ that does not refer to an earlier variable');
+    if (result.length > VALUE_CHARACTERS_MAX) throw error('is too long', 'Shorten it.');
   }
   return result + text.slice(at);
 }

@@ -101,8 +101,8 @@ export function asCoded(thrown: unknown): CodedError {
  * bug. A full disk has its own code.
  */
 export function fileError(thrown: unknown): unknown {
-  const isOfPath = thrown instanceof Error && 'syscall' in thrown && 'path' in thrown;
-  if (!isOfPath || isNoSpace(thrown)) return thrown;
+  const isPathError = thrown instanceof Error && 'syscall' in thrown && 'path' in thrown;
+  if (!isPathError || isNoSpace(thrown)) return thrown;
   return deployError('MESH_ERR_CLI_FILE_SYSTEM', `The command failed: ${thrown.message}.`, {
     cause: thrown,
   });

@@ -19,7 +19,7 @@ import { writeFailure } from '../system/durable.ts';
 import { orGone } from '../workload/process/proc.ts';
 import { note, type ProgressOptions } from './deploy-context.ts';
 import { assertUnpackable } from './image-size.ts';
-import { keepLayers, seedLayers } from './layer-cache.ts';
+import { cacheLayers, seedLayers } from './layer-cache.ts';
 import { imageTransport } from './source-kind.ts';
 
 const INSPECT_TIMEOUT_MS = 120_000;
@@ -29,7 +29,7 @@ const OUTPUT_BYTES_MAX = 8 * 1024 ** 2;
 /** The waits before the second, third and fourth attempt. */
 const RETRY_MS = [1_000, 2_000, 4_000];
 /** The errors of a busy registry or a dropped connection. skopeo itself retries only status 429. */
-const PASSING =
+const TRANSIENT_ERRORS =
   /(?:code|status)\D{0,30}\b(?:408|50[0234])\b|connection reset|broken pipe|\bEOF\b|timeout|stream error|temporary failure|server misbehaving/i;
 
 /** Captures the repository of `docker://[HOST[:PORT]/]NAME[:TAG][@DIGEST]`, and the digest. */
@@ -78,7 +78,7 @@ interface ImageRequest {
   readonly folder: string;
 }
 
-function failureOf({ source }: ImageRequest, cause: unknown): Error {
+function fetchError({ source }: ImageRequest, cause: unknown): Error {
   if (codeOf(cause) === 'ENOENT')
     return imageError('MESH_ERR_IMAGE_UNSUPPORTED', `Reading ${source} needs skopeo.`, {
       hint: 'Install it on this computer: `sudo apt-get install skopeo` or `brew install skopeo`.',
@@ -86,19 +86,21 @@ function failureOf({ source }: ImageRequest, cause: unknown): Error {
   const { stderr = '' } = cause as { readonly stderr?: string };
   const last = stderr.trim().split('\n').at(-1) ?? '';
   // The address of a redirect may contain a token.
-  const said = plainText(/msg="(.*)"/.exec(last)?.[1] ?? last).replaceAll(/\?[^\s"]+/g, '');
-  const message = `Reading ${source} failed: ${said.replaceAll('\\"', '"') || 'skopeo did not finish'}.`;
-  if (said.includes('no space left'))
-    return writeFailure(`Copying ${source}`, Object.assign(new Error(said), { code: 'ENOSPC' }));
-  if (!source.startsWith('docker://') || /digest did not match/i.test(said))
+  const output = plainText(/msg="(.*)"/.exec(last)?.[1] ?? last).replaceAll(/\?[^\s"]+/g, '');
+  const message = `Reading ${source} failed: ${output.replaceAll('\\"', '"') || 'skopeo did not finish'}.`;
+  if (output.includes('no space left'))
+    return writeFailure(`Copying ${source}`, Object.assign(new Error(output), { code: 'ENOSPC' }));
+  if (!source.startsWith('docker://') || /digest did not match/i.test(output))
     return imageError('MESH_ERR_IMAGE_INVALID', message);
-  if (/too ?many ?requests|(?:code|status)\D{0,30}\b429\b/i.test(said))
+  if (/too ?many ?requests|(?:code|status)\D{0,30}\b429\b/i.test(output))
     return imageError('MESH_ERR_IMAGE_FETCH', `The registry's rate limit was reached. ${message}`, {
       hint: 'Registries limit anonymous downloads per IP address. Run `skopeo login REGISTRY` on this computer for a higher limit, or try again later.',
     });
-  if (/unauthorized|denied|authentication required|invalid username/i.test(said))
+  if (/unauthorized|denied|authentication required|invalid username/i.test(output))
     return imageError('MESH_ERR_IMAGE_LOGIN', message);
-  const isUnknown = /(?:manifest|name) unknown|invalid reference|(?:code|status):? 404/i.test(said);
+  const isUnknown = /(?:manifest|name) unknown|invalid reference|(?:code|status):? 404/i.test(
+    output,
+  );
   return imageError(isUnknown ? 'MESH_ERR_IMAGE_NOT_FOUND' : 'MESH_ERR_IMAGE_FETCH', message);
 }
 
@@ -121,10 +123,10 @@ async function skopeo(request: ImageRequest, args: readonly string[], context: P
       return (await promisify(execFile)('skopeo', all, { ...options, cwd, env })).stdout;
     } catch (cause) {
       signal?.throwIfAborted();
-      const error = failureOf(request, cause);
-      const said = error.message.replaceAll(request.source.slice('docker://'.length), '');
+      const error = fetchError(request, cause);
+      const output = error.message.replaceAll(request.source.slice('docker://'.length), '');
       const waitMs =
-        codeOf(error) === 'MESH_ERR_IMAGE_FETCH' && PASSING.test(said) && waits.shift();
+        codeOf(error) === 'MESH_ERR_IMAGE_FETCH' && TRANSIENT_ERRORS.test(output) && waits.shift();
       if (!waitMs) throw error;
       note(context, `${error.message} Trying again.`);
       await pause(waitMs, undefined, { signal }).catch(() => signal?.throwIfAborted());
@@ -132,7 +134,7 @@ async function skopeo(request: ImageRequest, args: readonly string[], context: P
   }
 }
 
-function parsed<Schema extends z.ZodType>(source: string, schema: Schema, text: string) {
+function parseOutput<Schema extends z.ZodType>(source: string, schema: Schema, text: string) {
   try {
     return schema.parse(JSON.parse(text));
   } catch {
@@ -188,13 +190,13 @@ export async function inspectImage(context: ProgressOptions, request: ImageReque
   const { name: tagged, repository } = nameOf(request);
   const tls = (prefix = '') => (LOOPBACK.test(source) ? [`--${prefix}tls-verify=false`] : []);
   const raw = await skopeo(request, ['inspect', '--raw', ...tls(), tagged], context);
-  const { manifests = [], layers } = parsed(source, manifestSchema, raw);
+  const { manifests = [], layers } = parseOutput(source, manifestSchema, raw);
   const platforms = manifests.flatMap((one) => one.platform ?? []);
   assertPlatform(request, platforms);
   const digest = repository && `sha256:${hash('sha256', raw)}`;
   const name = digest ? `${repository}@${digest}` : tagged;
   const text = await skopeo(request, ['inspect', '--raw', '--config', ...tls(), name], context);
-  const { config, rootfs, ...found } = parsed(source, configSchema, text);
+  const { config, rootfs, ...found } = parseOutput(source, configSchema, text);
   assertPlatform(request, [found]);
   const diffIds = rootfs?.diff_ids ?? [];
   if (diffIds.length > IMAGE_LIMITS.layers) throw imageTooLarge('layers');
@@ -219,7 +221,7 @@ export async function inspectImage(context: ProgressOptions, request: ImageReque
     const args = ['copy', '--quiet', '--remove-signatures', ...format, ...tls('src-'), name, to];
     const ending = AbortSignal.any([full.signal, ...(signal ? [signal] : [])]);
     await skopeo(request, args, { ...context, signal: ending }).finally(() => clearInterval(timer));
-    if (digest) await keepLayers(folder, diffIds);
+    if (digest) await cacheLayers(folder, diffIds);
     check();
     full.signal.throwIfAborted();
     await assertUnpackable(join(folder, IMAGE_LAYOUT.folder, 'blobs/sha256'), signal);

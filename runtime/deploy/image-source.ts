@@ -64,7 +64,7 @@ export function imageOf(source: string, settings: ImageSettings | undefined, pro
   );
 }
 
-function wordsOf(line: string | readonly string[]): string[] {
+function splitCommand(line: string | readonly string[]): string[] {
   if (typeof line !== 'string') return [...line];
   const word = /(?:'[^']*'|"(?:\\.|[^"\\])*"|\\.|[^\s'"\\])+/gs;
   if (line.replaceAll(word, '').trim() !== '')
@@ -97,7 +97,7 @@ function localFiles(path: string): string[] {
 }
 
 /** Hashes everything but the image itself that determines the package. */
-function inputsOf(settings: ImageSettings): string {
+function hashInputs(settings: ImageSettings): string {
   const { command, entrypoint, user, volumes, files = {}, links, manifest } = settings;
   const hash = createHash('sha256');
   hash.update(JSON.stringify([command, entrypoint, user, volumes, links, manifest]));
@@ -112,7 +112,9 @@ function inputsOf(settings: ImageSettings): string {
 
 /** Returns the running package if packing would give the same one, so that no registry is needed. */
 export const unchangedPackage = (source: string, { running, ...settings }: ImageOptions) =>
-  running?.source === source && running.inputs === inputsOf(settings) ? running.package : undefined;
+  running?.source === source && running.inputs === hashInputs(settings)
+    ? running.package
+    : undefined;
 
 function stopSignalOf(context: ProgressOptions, { StopSignal: written }: ImageConfig) {
   if (!written) return {};
@@ -141,10 +143,10 @@ function healthOf({ Healthcheck: check }: ImageConfig) {
 
 function servingOf(config: ImageConfig, given: Readonly<Record<string, unknown>>) {
   if (given['type'] === 'worker' || given['schedule'] !== undefined) return {};
-  const further: unknown[] = [22, ...Object.values(given['ports'] ?? {})];
+  const otherPorts: unknown[] = [22, ...Object.values(given['ports'] ?? {})];
   const exposed = config.ExposedPorts.filter((one) => /^\d+(?:\/tcp)?$/.test(one))
     .map((one) => Number.parseInt(one))
-    .filter((one) => !further.includes(one))
+    .filter((one) => !otherPorts.includes(one))
     .toSorted((a, b) => a - b);
   const checked = checkedPort(config.Healthcheck?.Test?.join(' ') ?? '');
   const web = mainPort(
@@ -165,8 +167,8 @@ function manifestOf(
   { manifest: given = {}, ...settings }: ImageOptions,
   origin: Pick<ImageManifest, 'source' | 'digest' | 'inputs' | 'architecture'>,
 ): SporeManifestSource {
-  const entrypoint = wordsOf(settings.entrypoint ?? config.Entrypoint ?? []);
-  const args = wordsOf(
+  const entrypoint = splitCommand(settings.entrypoint ?? config.Entrypoint ?? []);
+  const args = splitCommand(
     settings.command ?? (settings.entrypoint === undefined ? config.Cmd : []) ?? [],
   );
   if (entrypoint.length + args.length === 0)
@@ -209,7 +211,7 @@ export async function packImage(
   options: ImageOptions,
 ): Promise<PackedSpore> {
   const { pool, signal } = context;
-  const inputs = inputsOf(options);
+  const inputs = hashInputs(options);
   const architecture = architectureOf(options.arch);
   const pinned = options.running?.source === source ? options.running.digest : undefined;
   const folder = join(dirname(posix.resolve(packing.outPath)), tempName());

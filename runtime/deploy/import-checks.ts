@@ -43,7 +43,7 @@ export async function checkImport(
   { app, current }: { readonly app: string; readonly current: readonly string[] },
   options: Pick<ProgressOptions, 'onProgress'>,
 ): Promise<void> {
-  const refused = (why: string): Error =>
+  const inputError = (why: string): Error =>
     deployError(
       'MESH_ERR_CLI_INPUT',
       `The archive ${why}, so the data of ${app} was not replaced.`,
@@ -52,7 +52,7 @@ export async function checkImport(
       },
     );
   const known = new Set(current);
-  if (known.size > 0 && !hasFiles(folder)) throw refused('contains no files');
+  if (known.size > 0 && !hasFiles(folder)) throw inputError('contains no files');
   let wrapper = '';
   let entries = entriesOf(folder);
   const isKnown = (): boolean => entries.some(({ name }) => known.has(name));
@@ -70,7 +70,7 @@ export async function checkImport(
   }
   const source = entries.find(({ name }) => SOURCE_FILES.has(name));
   if (known.size > 0 && source !== undefined)
-    throw refused(`contains source code (${source.name}) and none of the volume's files`);
+    throw inputError(`contains source code (${source.name}) and none of the volume's files`);
   const warn = (message: string): void => options.onProgress?.({ type: 'warning', message });
   if (known.size > 0)
     warn(`The archive has none of the files that ${app} has now, such as ${current[0]}.`);

@@ -8,7 +8,7 @@ import { ensureHome, homePaths } from '../system/home.ts';
 import * as keyFiles from '../workload/spore/keys.fs.ts';
 import { createTrustStore } from '../workload/spore/trust.fs.ts';
 import type { HomeOptions } from './deploy-context.ts';
-import { isDigestOrBeginning, wholeDigest } from './digests.ts';
+import { isDigestOrPrefix, expandDigest } from './digests.ts';
 import { scriptCall } from './script-call.ts';
 
 export interface GenerateKeyOptions {
@@ -91,7 +91,7 @@ export const untrustKey = (options: UntrustKeyOptions): Promise<readonly TrustEn
 /** Expands an abbreviated key id, unless a key has that name. */
 export async function nameOrIdOf(given: string, entries: readonly TrustEntry[]): Promise<string> {
   const isName = entries.some(({ name }) => name === given);
-  if (isName || !isDigestOrBeginning(given)) return given;
+  if (isName || !isDigestOrPrefix(given)) return given;
   const ids = [...new Set(entries.map(({ id }) => id))];
-  return (await wholeDigest(given, ids)) ?? given;
+  return (await expandDigest(given, ids)) ?? given;
 }

@@ -42,7 +42,7 @@ export async function seedLayers(folder: string, diffIds: readonly string[]): Pr
 }
 
 /** Removes the seeded layers that the image does not use, and adds its own to the cache. */
-export async function keepLayers(folder: string, diffIds: readonly string[]): Promise<void> {
+export async function cacheLayers(folder: string, diffIds: readonly string[]): Promise<void> {
   const used = readLayout(folder).blobs.map((path) => basename(path));
   for (const name of await readdir(blobsIn(folder)))
     if (!used.includes(name)) await rm(join(blobsIn(folder), name));

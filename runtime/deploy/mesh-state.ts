@@ -77,13 +77,13 @@ export async function exportProject(
   // The mesh does not know the dependencies, so list TCP apps first: apps connect to their
   // databases on startup.
   const rank = ({ digest }: Plan): number => (mesh.manifests.get(digest)?.type === 'tcp' ? 0 : 1);
-  return run.toSorted((one, other) => rank(one) - rank(other)).map((plan) => exported(plan, mesh));
+  return run.toSorted((one, other) => rank(one) - rank(other)).map((plan) => exportApp(plan, mesh));
 }
 
 const instancesOf = ({ min, max }: Plan) => (min === max ? min : { min, max });
 
 /** A count, or a table if the process has settings of its own. */
-function exportedProcess(plan: Plan, mesh: MeshState): unknown {
+function exportProcess(plan: Plan, mesh: MeshState): unknown {
   const { env, secrets } = settingsIn(mesh, plan.app);
   const instances = plan.intent === 'stop' ? 0 : instancesOf(plan);
   const own = {
@@ -95,7 +95,7 @@ function exportedProcess(plan: Plan, mesh: MeshState): unknown {
     : { instances, ...own };
 }
 
-function exported(plan: Plan, mesh: MeshState): WrittenApp {
+function exportApp(plan: Plan, mesh: MeshState): WrittenApp {
   const { app, digest, version, strategy } = plan;
   const project = mesh.owners?.get(app);
   const { type, data, dataName, schedule } = mesh.manifests.get(digest) ?? {};
@@ -108,7 +108,7 @@ function exported(plan: Plan, mesh: MeshState): WrittenApp {
     hosts: hostsIn(plan),
     ...(schedule === undefined && { instances: instancesOf(plan), strategy }),
     processes: Object.fromEntries(
-      [...processesIn(mesh, plan)].map(([name, one]) => [name, exportedProcess(one, mesh)]),
+      [...processesIn(mesh, plan)].map(([name, one]) => [name, exportProcess(one, mesh)]),
     ),
     ...settingsIn(mesh, app),
   };

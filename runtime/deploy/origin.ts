@@ -65,13 +65,13 @@ export async function originOf(source: string): Promise<Origin> {
  * The origin to record. `origin` may come from `mesh` on another computer, so a user of `mesh access` is always recorded
  * under the name that this mesh knows.
  */
-export function originHere(
+export function originToRecord(
   origin: Origin = {},
-  person: User | undefined = restrictedUser(),
+  user: User | undefined = restrictedUser(),
 ): Origin {
-  if (person === undefined) return { by: currentUser(), ...origin };
+  if (user === undefined) return { by: currentUser(), ...origin };
   const { by, onBehalfOf = by, ...commit } = origin;
-  return { ...commit, by: person.name, ...(onBehalfOf !== undefined && { onBehalfOf }) };
+  return { ...commit, by: user.name, ...(onBehalfOf !== undefined && { onBehalfOf }) };
 }
 
 /**

@@ -89,7 +89,7 @@ export interface JoinPeerOptions extends ProgressOptions {
 export const joinPeer = (peer: PeerControl, options: JoinPeerOptions): Promise<PeerView> =>
   scriptCall('joinPeer', options, ['invitation'], async () => {
     const invitation = readInvitation(options.invitation);
-    const over = deadlineOf(options.timeoutMs ?? JOIN_TIMEOUT_MS, options.signal);
+    const deadline = deadlineOf(options.timeoutMs ?? JOIN_TIMEOUT_MS, options.signal);
     const inviter = peerIdOf(Buffer.from(invitation.key, 'hex'));
     const known = (await peer.peers()).find(({ peerId }) => peerId === inviter)?.name;
     const { name = known ?? (PEER_NAME.test(invitation.name) ? invitation.name : 'mesh') } =
@@ -102,9 +102,9 @@ export const joinPeer = (peer: PeerControl, options: JoinPeerOptions): Promise<P
     if (readSavedRelay(paths) === undefined) await saveRelay(paths, { urls: invitation.relays });
     const { id } = await peer.send({ to: contact.peerId, text: acceptanceText(invitation.token) });
     note(options, `Accepted the invitation. Waiting for ${name} to confirm.`);
-    for (; !over.aborted; await pause(POLL_MS)) {
-      const answers = await peer.messages({ from: contact.peerId, kind: 'direct' });
-      if (answers.some(({ replyTo }) => replyTo === id)) return contact;
+    for (; !deadline.aborted; await pause(POLL_MS)) {
+      const replies = await peer.messages({ from: contact.peerId, kind: 'direct' });
+      if (replies.some(({ replyTo }) => replyTo === id)) return contact;
     }
     throw peerError(
       'MESH_ERR_PEER_INVITATION',
@@ -160,14 +160,14 @@ export interface SyncPeerOptions {
 export const syncPeer = (peer: PeerControl, options: SyncPeerOptions = {}): Promise<SyncStep> =>
   scriptCall('syncPeer', options, [], async () => {
     const { timeoutMs = SYNC_TIMEOUT_MS } = options;
-    const over = deadlineOf(timeoutMs, options.signal);
+    const deadline = deadlineOf(timeoutMs, options.signal);
     const request = options.peer === undefined ? {} : { peer: options.peer };
     let last: SyncStep | undefined;
     try {
-      for await (last of peer[options.now === true ? 'syncNow' : 'sync'](request, over))
+      for await (last of peer[options.now === true ? 'syncNow' : 'sync'](request, deadline))
         options.onProgress?.(last);
     } catch (error) {
-      if (!over.aborted) throw error;
+      if (!deadline.aborted) throw error;
     }
     if (last?.isEnded === true) return last;
     throw peerError('MESH_ERR_PEER_SYNC', `The sync round did not end within ${timeoutMs} ms.`, {

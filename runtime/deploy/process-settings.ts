@@ -29,19 +29,19 @@ export function processStepsOf(
     settings,
   }: { plans: ReadonlyMap<string, Plan>; settings: ReadonlyMap<string, AppSettings> },
 ): readonly ProcessStep[] {
-  return Object.entries(processes).flatMap(([name, said]) => {
-    if (typeof said === 'number') return [];
+  return Object.entries(processes).flatMap(([name, entry]) => {
+    if (typeof entry === 'number') return [];
     const app = processApp(parent, name);
     const plan = plans.get(app);
     const { env = {}, secrets = [] } = settings.get(app) ?? {};
-    const range = said.instances ?? (plan && plan.max > 0 ? undefined : { min: 1, max: 1 });
+    const range = entry.instances ?? (plan && plan.max > 0 ? undefined : { min: 1, max: 1 });
     return {
       app,
       name,
       isNew: plan === undefined,
-      env: isDeepStrictEqual({ ...said.env }, { ...env }) ? undefined : said.env,
+      env: isDeepStrictEqual({ ...entry.env }, { ...env }) ? undefined : entry.env,
       range: range?.min === plan?.min && range?.max === plan?.max ? undefined : range,
-      missingSecrets: said.secrets.filter((secret) => !secrets.includes(secret)),
+      missingSecrets: entry.secrets.filter((secret) => !secrets.includes(secret)),
     };
   });
 }

@@ -18,22 +18,23 @@ export async function namesInMesh(control: DeployTarget, project: Project, adopt
   const statuses = await control.apps();
   const owners = ownersIn(statuses);
   const isScoped = [...project].some(
-    ([app, said]) => said.project && app !== said.formerName && owners.get(app) === said.project,
+    ([app, entry]) =>
+      entry.project && app !== entry.formerName && owners.get(app) === entry.project,
   );
   const names = new Map<string, string>();
-  const unsure = new Map<string, readonly string[]>();
+  const differences = new Map<string, readonly string[]>();
   let [hasNew, sharesHost] = [false, false];
-  for (const [app, said] of project) {
-    const { formerName: former = '', source, env, initialSecrets: secrets = {} } = said;
+  for (const [app, entry] of project) {
+    const { formerName: former = '', source, env, initialSecrets: secrets = {} } = entry;
     const plan = statuses.find((one) => one.app === former)?.plan;
     hasNew ||= plan === undefined;
     if (!plan || (app !== former && (owners.has(app) || project.has(former)))) continue;
-    if (owners.get(former) === said.project) names.set(app, former);
+    if (owners.get(former) === entry.project) names.set(app, former);
     if (owners.get(former) !== undefined || isScoped) continue;
-    sharesHost ||= hostsIn(plan).some((host) => said.hosts.includes(host));
+    sharesHost ||= hostsIn(plan).some((host) => entry.hosts.includes(host));
     const image = isDigest(source) ? undefined : await runningImage(control, control.home, former);
     const variables = Object.entries((await control.settings(former)).env);
-    unsure.set(app, [
+    differences.set(app, [
       ...(isDigest(source) || repository(image?.source) === repository(source) ? [] : ['image']),
       ...hostsIn(plan),
       ...variables.flatMap(([name, value]) =>
@@ -42,29 +43,29 @@ export async function namesInMesh(control: DeployTarget, project: Project, adopt
       ...(await control.differingSecrets({ app: former, secrets })),
     ]);
   }
-  const differing = [...unsure.values()].filter(({ length }) => length > 0);
-  const formers = [...unsure.keys()].map(
+  const differing = [...differences.values()].filter(({ length }) => length > 0);
+  const formers = [...differences.keys()].map(
     (app) => [app, project.get(app)?.formerName ?? app] as const,
   );
-  const faults: string[] = [];
+  const problems: string[] = [];
   if (adopt || sharesHost || (!hasNew && differing.length === 0))
     for (const [app, former] of formers) names.set(app, former);
-  else if (!hasNew || differing.length < unsure.size)
-    faults.push(
+  else if (!hasNew || differing.length < differences.size)
+    problems.push(
       `it is unclear whether the existing ${formers.map(([, one]) => one).join(', ')} came from this project (differences: ${differing.flat().join(', ') || 'new services'}). If not, delete the formerName lines from the file`,
     );
-  for (const [app, said] of project)
-    if (owners.has(app) && owners.get(app) !== said.project && !names.has(app) && !adopt)
-      faults.push(
+  for (const [app, entry] of project)
+    if (owners.has(app) && owners.get(app) !== entry.project && !names.has(app) && !adopt)
+      problems.push(
         `${app} belongs to ${owners.get(app)?.replace(/^/, 'the project ') ?? 'no project'}`,
       );
-  if (faults.length === 0) return names;
+  if (problems.length === 0) return names;
   const hint = 'Use other names. To take over these apps with their data, run: mesh apply --adopt';
-  throw projectError('The project cannot be applied', faults, hint);
+  throw projectError('The project cannot be applied', problems, hint);
 }
 
 /** Renames apps, and every reference to them or to one of their ports. */
-export function renamed(project: Project, names: ReadonlyMap<string, string>): Project {
+export function renameApps(project: Project, names: ReadonlyMap<string, string>): Project {
   const all = new Map(
     [...names].flatMap((both) => [both, both.map(serviceVariable) as typeof both]),
   );
@@ -79,5 +80,5 @@ export function renamed(project: Project, names: ReadonlyMap<string, string>): P
     if (typeof value !== 'object' || value === null) return value;
     return Object.fromEntries(Object.entries(value).map(([k, v]) => [k, visit(v, key || k)]));
   };
-  return new Map([...project].map(([app, said]) => [nameOf(app), visit(said) as ProjectApp]));
+  return new Map([...project].map(([app, entry]) => [nameOf(app), visit(entry) as ProjectApp]));
 }

@@ -35,7 +35,7 @@ import { note, warn, type DeployContext, type ProgressOptions } from './deploy-c
 import { noteLimit } from './deployment.ts';
 import { deployError } from './errors.ts';
 import { packImage, type ImageOptions } from './image-source.ts';
-import { leftOutText, namesText } from './left-out.ts';
+import { formatExcluded, formatPaths } from './excluded-files.ts';
 
 /** The name of the key that signs packages built by this mesh. */
 const KEY_NAME = 'this-mesh';
@@ -94,14 +94,14 @@ export async function packSource(
     );
   }
   const { pool, signal } = context;
-  const place = resolve(options.path);
-  const isFolder = statSync(place).isDirectory();
-  const own = isFolder ? place : dirname(place);
-  const found = options.start ?? startOf(place, isFolder, options);
+  const fullPath = resolve(options.path);
+  const isFolder = statSync(fullPath).isDirectory();
+  const own = isFolder ? fullPath : dirname(fullPath);
+  const found = options.start ?? startOf(fullPath, isFolder, options);
   options.onOwnPath?.(found.manifest.runtime?.env?.['PATH']);
   const started = options.findPrograms?.(own, found) ?? withPath(found, options.programs);
   const isSite = found.manifest.runtime?.args?.includes(SITE_PLACEHOLDER) === true;
-  const shared = isFolder && !isSite && !options.manifest ? workspaceRoot(place) : undefined;
+  const shared = isFolder && !isSite && !options.manifest ? workspaceRoot(fullPath) : undefined;
   const folder = shared ?? own;
   const placed = (one: FoundStart): SporeManifestSource =>
     shared ? startedIn(relative(shared, own), one.manifest) : one.manifest;
@@ -117,14 +117,14 @@ export async function packSource(
   const listing = isFolder
     ? lookAtFolder(folder, { ...wanted, committed: options.committed })
     : undefined;
-  const files = listing?.files ?? [fileAt(folder, basename(place))];
+  const files = listing?.files ?? [fileAt(folder, basename(fullPath))];
   const paths = files.map(({ path }) => path);
   checkNativePackages({ app: options.app, root: folder, own, paths, arch: options.arch });
   const bytes = files.reduce((sum, file) => sum + file.bytes, 0);
   if (isFolder) noteDotEnv(context, options);
-  const around = shared === undefined ? '' : ` of all workspaces in ${shared}`;
-  const amount = `${counted(files.length, 'file')}${around}, ${byteCount(bytes)}`;
-  const leftOut = listing ? leftOutText(listing, found.only) : '';
+  const scope = shared === undefined ? '' : ` of all workspaces in ${shared}`;
+  const amount = `${counted(files.length, 'file')}${scope}, ${byteCount(bytes)}`;
+  const leftOut = listing ? formatExcluded(listing, found.only) : '';
   note(context, `Found ${started.from}; packing ${amount}.${leftOut}`);
   for (const message of started.notes ?? []) warn(context, message);
   if (listing) warnOfUnfetched(context, folder, listing);
@@ -150,8 +150,8 @@ function noteDotEnv(context: ProgressOptions, { app, path }: SourceOptions): voi
   const file = join(path, DOT_ENV);
   // `.env` can also be a directory that holds a Python virtual environment.
   if (statSync(file, { throwIfNoEntry: false })?.isFile() !== true) return;
-  const how = `${hasNodeOptions(file) ? '--import <' : '--env-file'} ${shellWord(file)}`;
-  note(context, `${DOT_ENV} is not packed. To set its variables: mesh secret set ${app} ${how}`);
+  const option = `${hasNodeOptions(file) ? '--import <' : '--env-file'} ${shellWord(file)}`;
+  note(context, `${DOT_ENV} is not packed. To set its variables: mesh secret set ${app} ${option}`);
 }
 
 /** Launchers such as `npx` would apply NODE_OPTIONS from an `--env-file` to themselves. */
@@ -170,12 +170,12 @@ function warnOfUnfetched(context: ProgressOptions, folder: string, listing: List
   if (lfsPointers.length > 0)
     warn(
       context,
-      `These files are Git LFS pointers: ${namesText(lfsPointers)}. Fetch their content: ${git} lfs pull`,
+      `These files are Git LFS pointers: ${formatPaths(lfsPointers)}. Fetch their content: ${git} lfs pull`,
     );
   if (submodules.length > 0)
     warn(
       context,
-      `These submodules have no files: ${namesText(submodules)}. Fetch them: ${git} submodule update --init --recursive`,
+      `These submodules have no files: ${formatPaths(submodules)}. Fetch them: ${git} submodule update --init --recursive`,
     );
 }
 
@@ -201,13 +201,13 @@ const filesNamedBy = (
 export const sporeNameOf = ({ name, version }: SporeManifestSource): string =>
   `${name}-${version}.spore`;
 
-function startOf(place: string, isFolder: boolean, options: SourceOptions): FoundStart {
+function startOf(fullPath: string, isFolder: boolean, options: SourceOptions): FoundStart {
   const { app, process, manifest } = options;
   if (manifest !== undefined) return { from: `the manifest of ${manifest.name}`, manifest };
-  const found = isFolder ? findStart(place, app, process) : findStartOfFile(place, app);
+  const found = isFolder ? findStart(fullPath, app, process) : findStartOfFile(fullPath, app);
   if (found !== undefined)
-    return isFolder && process === undefined ? withProcesses(place, found) : found;
-  throw deployError('MESH_ERR_CLI_USAGE', `Cannot determine how to start ${basename(place)}.`, {
+    return isFolder && process === undefined ? withProcesses(fullPath, found) : found;
+  throw deployError('MESH_ERR_CLI_USAGE', `Cannot determine how to start ${basename(fullPath)}.`, {
     hint: 'Make it executable, or put it in a folder with a mesh.json (see `mesh init`).',
   });
 }
@@ -222,9 +222,9 @@ export async function publishSource(
   options: SourceOptions,
 ): Promise<Digest> {
   const paths = ensureHome(context.home);
-  const isForHere = !existsSync(paths.machine);
-  const findPrograms = isForHere ? withPrograms : withLikelyPrograms;
-  return withUnpacked(paths, isForHere && options.app, (unpackTo) => {
+  const isSingleServer = !existsSync(paths.machine);
+  const findPrograms = isSingleServer ? withPrograms : withLikelyPrograms;
+  return withUnpacked(paths, isSingleServer && options.app, (unpackTo) => {
     const key = ownKey(paths);
     // The key is awaited later, and any error surfaces then. Files are listed in the meantime.
     key.catch(() => undefined);
@@ -232,7 +232,7 @@ export async function publishSource(
       packSource(context, {
         ...options,
         findPrograms,
-        arch: isForHere ? process.arch : undefined,
+        arch: isSingleServer ? process.arch : undefined,
         key,
         outPath,
         unpackTo,
@@ -270,7 +270,7 @@ export async function publishFile(
  */
 export async function publishReceived(
   context: DeployContext,
-  of: {
+  upload: {
     readonly file: string;
     readonly digest: Digest;
     /** The app about to run, if any. */
@@ -287,7 +287,7 @@ export async function publishReceived(
     readonly trustSigner?: (publicKey: Uint8Array) => Promise<void>;
   },
 ): Promise<{ readonly programs: string | null | undefined }> {
-  const { file, digest, app, ownPath, trustSigner } = of;
+  const { file, digest, app, ownPath, trustSigner } = upload;
   const paths = ensureHome(context.home);
   const trust = createTrustStore(paths.trust);
   const findPrograms = existsSync(paths.machine) ? withLikelyPrograms : withPrograms;
@@ -319,7 +319,7 @@ export async function publishReceived(
 }
 
 /** `name`, or `name` with a suffix if it belongs to another key than `id`. */
-const freeName = (entries: readonly TrustEntry[], name: string, id: string): string =>
+const unusedKeyName = (entries: readonly TrustEntry[], name: string, id: string): string =>
   entries.some((entry) => entry.name === name && entry.id !== id)
     ? `${name.slice(0, 54)}-${id.slice(0, 8)}`
     : name;
@@ -337,7 +337,7 @@ export async function trustFor(
   const id = keyId(publicKey);
   const entries = await trust.list();
   const known = entries.find((entry) => entry.id === id)?.name;
-  const name = known ?? freeName(entries, signer, id);
+  const name = known ?? unusedKeyName(entries, signer, id);
   await trust.add(publicKey, { name, app });
 }
 
@@ -370,17 +370,17 @@ async function withUnpacked(
   }
 }
 
-async function machineName(home: string): Promise<string> {
+async function serverName(home: string): Promise<string> {
   const { ServerIdentity: MachineIdentity } = await import('../mesh/servers/server-identity.ts');
   return MachineIdentity.read(home)?.settings.name ?? KEY_NAME;
 }
 
-async function ownKey({ home, machine, keys, trust }: HomePaths): Promise<KeyFile> {
+async function ownKey({ home, machine: server, keys, trust }: HomePaths): Promise<KeyFile> {
   const key = await ensureKey(KEY_NAME, keys);
   // Each server has its own key, which all servers trust.
-  const name = existsSync(machine) ? await machineName(home) : KEY_NAME;
+  const name = existsSync(server) ? await serverName(home) : KEY_NAME;
   const store = createTrustStore(trust);
   // A server that this one replaces keeps its entry, because its packages must still start.
-  await store.add(key.publicKey, { name: freeName(await store.list(), name, key.id) });
+  await store.add(key.publicKey, { name: unusedKeyName(await store.list(), name, key.id) });
   return key;
 }

@@ -11,19 +11,19 @@ const RESERVED_BYTES = 16 * 1024 * 1024;
 export const sizeOnDisk = (bytes: number, files: number): number => bytes + files * 4_096;
 
 /** How many bytes a push may write to the disk of `folder`, which need not exist yet. */
-export function roomIn(folder: string): number {
-  if (!existsSync(folder)) return roomIn(dirname(folder));
+export function availableBytes(folder: string): number {
+  if (!existsSync(folder)) return availableBytes(dirname(folder));
   const { bavail, bsize } = statfsSync(folder);
   return Math.max(0, bavail * bsize - RESERVED_BYTES);
 }
 
 /** Throws MESH_ERR_SPORE_NO_SPACE unless `bytes` fit on the disk of `folder`. */
-export function assertRoom(what: string, bytes: number, folder: string): void {
-  const room = roomIn(folder);
-  if (bytes > room)
+export function assertDiskSpace(what: string, bytes: number, folder: string): void {
+  const available = availableBytes(folder);
+  if (bytes > available)
     throw sporeError(
       'MESH_ERR_SPORE_NO_SPACE',
-      `${what} needs ${byteCount(bytes)}, but the disk that holds ${folder} has room for only ${byteCount(room)}.`,
+      `${what} needs ${byteCount(bytes)}, but the disk that holds ${folder} has room for only ${byteCount(available)}.`,
     );
 }
 

@@ -47,14 +47,19 @@ export async function publishProject(
   runningOf?: (app: string) => Promise<RunningImage | undefined>,
 ): Promise<Project> {
   const project = await withSecrets(written, file);
-  const sources = [...project].map(([app, said]) => ({ said, ...sourceOf(file, app, project) }));
+  const sources = [...project].map(([app, entry]) => ({
+    said: entry,
+    ...sourceOf(file, app, project),
+  }));
   const published = new Map<string, ProjectApp>();
-  for (const { said, ...one } of sources) {
+  for (const { said: entry, ...one } of sources) {
     const image = one.image && { ...one.image, running: await runningOf?.(one.app) };
-    const known = isDigest(said.source) ? said.source : image && unchangedPackage(one.path, image);
+    const known = isDigest(entry.source)
+      ? entry.source
+      : image && unchangedPackage(one.path, image);
     const source = known ?? (await publish({ ...one, ...(image && { image }) }));
-    const kept = Object.entries(said).filter(([key]) => OUTSIDE_PACKAGE.includes(key));
-    published.set(one.app, { ...Object.fromEntries(kept), source } as ProjectApp);
+    const planFields = Object.entries(entry).filter(([key]) => OUTSIDE_PACKAGE.includes(key));
+    published.set(one.app, { ...Object.fromEntries(planFields), source } as ProjectApp);
   }
   return published;
 }
@@ -63,33 +68,34 @@ export async function publishProject(
 export async function withSecrets(project: Project, file: string): Promise<Project> {
   const found = new Map(project);
   const files = new Map<string, ReturnType<typeof secretsIn>>();
-  for (const [app, said] of project) {
-    const [name, service = ''] = said.secretsFrom?.split('#') ?? [];
+  for (const [app, entry] of project) {
+    const [name, service = ''] = entry.secretsFrom?.split('#') ?? [];
     const path = name && typedPath(name, dirname(file));
     if (!path || !existsSync(path)) continue;
     const compose = await import('./compose-file.ts');
-    const prefix = said.project && app.startsWith(said.project) ? said.project : '';
+    const prefix = entry.project && app.startsWith(entry.project) ? entry.project : '';
     if (!files.has(path))
       files.set(path, compose.secretsIn(await readText(path), path, project, prefix));
     const values = files.get(path)?.get(service);
-    const known = said.secrets
+    const known = entry.secrets
       .map((one) => [one, values?.get(one)])
       .filter(([, one]) => one !== undefined);
-    found.set(app, { ...said, secretsFrom: undefined, initialSecrets: Object.fromEntries(known) });
+    found.set(app, { ...entry, secretsFrom: undefined, initialSecrets: Object.fromEntries(known) });
   }
   return found;
 }
 
 function sourceOf(file: string, app: string, project: Project): Source {
-  const said = project.get(app) as ProjectApp;
-  const refusal = (fault: string): Error => projectError(`Reading ${app} in ${file}`, [fault]);
-  const path = said.source.startsWith('docker://')
-    ? said.source
-    : typedPath(said.source, dirname(file));
-  const fields = Object.entries(said).filter(([key]) => MANIFEST_FIELDS.includes(key));
-  const { command, entrypoint, user, volumes, files, links, once } = said;
+  const entry = project.get(app) as ProjectApp;
+  const sourceError = (problem: string): Error =>
+    projectError(`Reading ${app} in ${file}`, [problem]);
+  const path = entry.source.startsWith('docker://')
+    ? entry.source
+    : typedPath(entry.source, dirname(file));
+  const fields = Object.entries(entry).filter(([key]) => MANIFEST_FIELDS.includes(key));
+  const { command, entrypoint, user, volumes, files, links, once } = entry;
   if (isImageSource(path)) {
-    if (said.process !== undefined) throw refusal('an image has no Procfile processes');
+    if (entry.process !== undefined) throw sourceError('an image has no Procfile processes');
     const local = Object.entries(files ?? {}).map(([to, from]) => [
       to,
       typedPath(from, dirname(file)),
@@ -109,25 +115,26 @@ function sourceOf(file: string, app: string, project: Project): Source {
       image: { ...settings, manifest: { ...Object.fromEntries(fields), ...(once && { once }) } },
     };
   }
-  const [ofImages] =
+  const [imageField] =
     Object.entries({ entrypoint, user, volumes, files, links, once }).find(
       ([, one]) => one !== undefined,
     ) ?? [];
-  if (ofImages !== undefined) throw refusal(`${ofImages} needs an image as the source`);
+  if (imageField !== undefined) throw sourceError(`${imageField} needs an image as the source`);
   if (Array.isArray(command))
-    throw refusal('a command must be a string, unless the source is an image');
-  const isStored = isDigest(said.source);
-  if (!isStored && !existsSync(path)) throw refusal(`its source ${path} does not exist`);
+    throw sourceError('a command must be a string, unless the source is an image');
+  const isStored = isDigest(entry.source);
+  if (!isStored && !existsSync(path)) throw sourceError(`its source ${path} does not exist`);
   const isFolder = !isStored && statSync(path).isDirectory();
-  if (!isFolder && (said.command ?? said.process) !== undefined)
-    throw refusal('a command or a process needs a folder as the source');
-  const ofFile = !isStored && !isFolder && isSource(path) ? findStartOfFile(path, app) : undefined;
+  if (!isFolder && (entry.command ?? entry.process) !== undefined)
+    throw sourceError('a command or a process needs a folder as the source');
+  const fileStart =
+    !isStored && !isFolder && isSource(path) ? findStartOfFile(path, app) : undefined;
   const sharing = [...project].filter(([, one]) => typedPath(one.source, dirname(file)) === path);
-  const ofOthers = sharing.flatMap(([, { process }]) => process ?? []);
-  const found = isFolder ? startOfFolder(path, app, said, ofOthers) : ofFile;
+  const otherProcesses = sharing.flatMap(([, { process }]) => process ?? []);
+  const found = isFolder ? startOfFolder(path, app, entry, otherProcesses) : fileStart;
   if (found === undefined) {
     if (fields.length === 0) return { app, path, start: undefined };
-    throw refusal(
+    throw sourceError(
       `${fields.map(([key]) => key).join(', ')} cannot be set for a prebuilt package, because its manifest is signed`,
     );
   }
@@ -136,37 +143,37 @@ function sourceOf(file: string, app: string, project: Project): Source {
     parseManifestSource(manifest, 'folder');
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
-    throw refusal(error.message.replaceAll(/^Invalid manifest: |\.$/g, ''));
+    throw sourceError(error.message.replaceAll(/^Invalid manifest: |\.$/g, ''));
   }
-  const notes = [...(found.notes ?? []), ...(isFolder ? unrunLines(path, app, sharing) : [])];
+  const notes = [...(found.notes ?? []), ...(isFolder ? unusedLines(path, app, sharing) : [])];
   return { app, path, start: { ...found, manifest, ...(notes.length > 0 && { notes }) } };
 }
 
 /** Names the Procfile lines that no app of a folder runs. Only the folder's first app reports them. */
-function unrunLines(folder: string, app: string, sharing: [string, ProjectApp][]): string[] {
-  const apps = sharing.map(([, said]) => said);
+function unusedLines(folder: string, app: string, sharing: [string, ProjectApp][]): string[] {
+  const apps = sharing.map(([, entry]) => entry);
   const path = procfileIn(folder);
   if (path === undefined || sharing[0]?.[0] !== app) return [];
   if (apps.some(({ command, process }) => (command ?? process) === undefined)) return [];
   const chosen = apps.flatMap(({ process }) => process ?? []);
   if (chosen.length === 0) return [`No line of ${path} runs, because ${app} has its own command.`];
   const { processes, release } = readProcfile(folder) as Procfile;
-  const unrun = [...processes.keys()].filter((line) => !chosen.includes(line));
-  if (release !== undefined && !chosen.includes('web')) unrun.push('release');
-  return unrun.length === 0 ? [] : [`No app runs these lines of ${path}: ${unrun.join(', ')}.`];
+  const unused = [...processes.keys()].filter((line) => !chosen.includes(line));
+  if (release !== undefined && !chosen.includes('web')) unused.push('release');
+  return unused.length === 0 ? [] : [`No app runs these lines of ${path}: ${unused.join(', ')}.`];
 }
 
-/** `ofOthers` lists the Procfile processes that other apps in the project run. */
+/** `otherProcesses` lists the Procfile processes that other apps in the project run. */
 function startOfFolder(
   folder: string,
   app: string,
   { command, process, schedule }: ProjectApp,
-  ofOthers: readonly string[],
+  otherProcesses: readonly string[],
 ): FoundStart {
   if (typeof command !== 'string') {
     const found = findStart(folder, app, process);
     if (process !== undefined) return found;
-    return withProcesses(folder, found, ofOthers, schedule !== undefined);
+    return withProcesses(folder, found, otherProcesses, schedule !== undefined);
   }
   const { processes: _processes, ...own } = readManifest(folder) ?? {};
   const runtime = withPortVariables(folder, runtimeOf(folder, command));

@@ -28,7 +28,7 @@ import { createTrustStore } from '../workload/spore/trust.fs.ts';
 import { APP_FOLDER } from '../workload/spore/unpacked.fs.ts';
 import * as verifier from '../workload/spore/verify.ts';
 import type { HomeOptions, ProgressOptions } from './deploy-context.ts';
-import { isDigestOrBeginning, publishedDigest } from './digests.ts';
+import { isDigestOrPrefix, publishedDigest } from './digests.ts';
 import { deployError } from './errors.ts';
 import { packSource, publishFile, sporeNameOf } from './publish.ts';
 import { scriptCall } from './script-call.ts';
@@ -83,7 +83,8 @@ async function pack(options: PackSporeOptions, pool: WorkerPool): Promise<Packed
     throw deployError('MESH_ERR_CLI_USAGE', `${basename(path)} is already a package.`, {
       hint: `Publish it with \`mesh publish ${shellWord(path)}\`.`,
     });
-  const given = typeof options.manifest === 'string' ? jsonIn(options.manifest) : options.manifest;
+  const given =
+    typeof options.manifest === 'string' ? readManifestJson(options.manifest) : options.manifest;
   if (given !== undefined) parseManifestSource(given, isFolder ? 'folder' : 'program');
   const manifest = given as SporeManifestSource | undefined;
   if (manifest === undefined || isFolder) {
@@ -105,7 +106,7 @@ async function pack(options: PackSporeOptions, pool: WorkerPool): Promise<Packed
 }
 
 /** Reads a manifest file, and reports the file's actual type if it is not JSON. */
-function jsonIn(path: string): unknown {
+function readManifestJson(path: string): unknown {
   const bytes = readSmallFile(path, MANIFEST_BYTES_MAX);
   const json = plainJson(savedText(bytes, path, { isLenient: true }));
   const what = whatIs(path, /^\s*\{/.test(json) ? Buffer.from(json) : bytes);
@@ -149,7 +150,7 @@ async function checksOf(options: VerifySporeOptions, pool: WorkerPool) {
 
 /** A prefix is resolved against the published spores, because a prefix alone proves too little. */
 function digestOf(home: string, given: string, pool: WorkerPool) {
-  if (isDigestOrBeginning(given)) return publishedDigest({ home, pool }, given);
+  if (isDigestOrPrefix(given)) return publishedDigest({ home, pool }, given);
   throw deployError('MESH_ERR_CLI_USAGE', `Expected a digest in lower-case hex, got "${given}".`);
 }
 
@@ -233,7 +234,7 @@ export interface SporeOptions extends HomeOptions, ProgressOptions {
 /** Verifies a spore file or a published spore. Returns the file's path and the report. */
 export const checkSpore = ({ spore, ...options }: SporeOptions, pool?: WorkerPool) =>
   withPool(pool, async (pool) => {
-    const isPublished = !existsSync(spore) && isDigestOrBeginning(spore);
+    const isPublished = !existsSync(spore) && isDigestOrPrefix(spore);
     const file = isPublished ? (await findSpore({ ...options, digest: spore }, pool)).path : spore;
     return { file, report: await verifySpore({ ...options, file }, pool) };
   });

@@ -7,9 +7,9 @@ import { processApp } from '../../machines/workload/ties.ts';
 import type { AppSettings, RunRequest } from '../mesh/control/mesh-control.ts';
 import { faultOf, scheduleOf } from '../workload/schedule.ts';
 import {
-  claimIn,
-  hostText,
-  placeIn,
+  parseHostClaim,
+  formatHostClaim,
+  withoutPort,
   projectError,
   startOrder,
   type Project,
@@ -43,127 +43,127 @@ export interface Step {
 export const settingsIn = ({ settings }: MeshState, app: string): AppSettings =>
   settings.get(app) ?? { env: {}, secrets: [] };
 
-export const hostsIn = (plan?: Plan): readonly string[] => (plan?.hosts ?? []).map(hostText);
+export const hostsIn = (plan?: Plan): readonly string[] => (plan?.hosts ?? []).map(formatHostClaim);
 
 /**
  * Computes the steps for a project whose sources are digests. Throws MESH_ERR_CLI_PROJECT_INVALID,
  * listing everything that the mesh is known to reject.
  */
 export function stepsOf(project: Project, mesh: MeshState): readonly Step[] {
-  const faults = [...project].flatMap(([app, said]) => [...faultsOf(app, said, mesh)]);
+  const problems = [...project].flatMap(([app, entry]) => [...findProblems(app, entry, mesh)]);
   const waitsFor = new Map<string, readonly string[]>();
   for (const [app, { after, hosts }] of project) {
-    const givers: string[] = [];
+    const hostOwners: string[] = [];
     for (const [other, plan] of mesh.plans) {
       const taken = hostsIn(plan)
-        .map(placeIn)
-        .find((host) => hosts.map(placeIn).includes(host));
+        .map(withoutPort)
+        .find((host) => hosts.map(withoutPort).includes(host));
       if (other === app || taken === undefined) continue;
-      if (project.has(other)) givers.push(other);
+      if (project.has(other)) hostOwners.push(other);
       else
-        faults.push(
+        problems.push(
           `${app} claims ${taken}, which belongs to ${other}, an app that is not in the file`,
         );
     }
-    waitsFor.set(app, [...after, ...givers]);
+    waitsFor.set(app, [...after, ...hostOwners]);
   }
-  if (faults.length > 0) throw projectError('The project cannot be applied', faults);
+  if (problems.length > 0) throw projectError('The project cannot be applied', problems);
   const order = startOrder(waitsFor, 'Release the moving host in a separate apply first');
   return [...project]
-    .map(([app, said]) => withMovingHosts(stepOf(app, withOnce(said, mesh), mesh), project, mesh))
+    .map(([app, entry]) => withMovingHosts(stepOf(app, withOnce(entry, mesh), mesh), project, mesh))
     .toSorted((one, other) => order.indexOf(one.app) - order.indexOf(other.app));
 }
 
 /** An app that runs `once` has no instances, unless its image turned out to have a port. */
-const withOnce = (said: ProjectApp, { manifests }: MeshState): ProjectApp =>
-  said.once && manifests.get(said.source)?.type === 'worker'
-    ? { ...said, instances: { min: 0, max: 0 } }
-    : said;
+const withOnce = (entry: ProjectApp, { manifests }: MeshState): ProjectApp =>
+  entry.once && manifests.get(entry.source)?.type === 'worker'
+    ? { ...entry, instances: { min: 0, max: 0 } }
+    : entry;
 
 /** A host that moves between apps stays with the old app until the new app is healthy. */
 function withMovingHosts(step: Step, project: Project, { plans }: MeshState): Step {
   const { app, request } = step;
   const isAmong = (hosts: readonly string[]) => (host: string) =>
-    hosts.map(placeIn).includes(placeIn(host));
+    hosts.map(withoutPort).includes(withoutPort(host));
   const others = [...project.keys()].filter((other) => other !== app);
   const leaving = hostsIn(plans.get(app)).filter(
     isAmong(others.flatMap((other) => project.get(other)?.hosts ?? [])),
   );
-  const takes = others
+  const takesHosts = others
     .flatMap((other) => hostsIn(plans.get(other)))
     .some(isAmong(project.get(app)?.hosts ?? []));
-  const hosts = [...(request.hosts ?? []), ...leaving.map(claimIn)];
-  return { ...step, request: { ...request, hosts, ...(takes && { takesHosts: true }) } };
+  const hosts = [...(request.hosts ?? []), ...leaving.map(parseHostClaim)];
+  return { ...step, request: { ...request, hosts, ...(takesHosts && { takesHosts: true }) } };
 }
 
-function* faultsOf(app: string, said: ProjectApp, mesh: MeshState): Generator<string> {
+function* findProblems(app: string, entry: ProjectApp, mesh: MeshState): Generator<string> {
   const { secrets } = settingsIn(mesh, app);
-  const manifest = mesh.manifests.get(said.source);
-  const given = { ...manifest?.runtime.env, ...said.env };
+  const manifest = mesh.manifests.get(entry.source);
+  const given = { ...manifest?.runtime.env, ...entry.env };
   const needed = (manifest?.needs ?? []).filter((name) => !Object.hasOwn(given, name));
-  for (const name of new Set([...said.secrets, ...needed]))
-    if (!secrets.includes(name) && said.initialSecrets?.[name] === undefined)
+  for (const name of new Set([...entry.secrets, ...needed]))
+    if (!secrets.includes(name) && entry.initialSecrets?.[name] === undefined)
       yield `${app} needs ${name} (mesh secret set ${app} ${name})`;
   for (const name of secrets)
-    if (Object.hasOwn(said.env, name))
+    if (Object.hasOwn(entry.env, name))
       yield `${name} is a secret of ${app}, but the file sets it in env (mesh env rm ${app} ${name})`;
-  for (const one of processStepsOf(app, said, mesh)) {
+  for (const one of processStepsOf(app, entry, mesh)) {
     if (!one.isNew && mesh.plans.get(one.app)?.ties?.partOf !== app)
       yield `${one.app} is a separate app, not a process of ${app}`;
     for (const name of one.isNew ? [] : one.missingSecrets)
       yield `${one.app} needs ${name} (mesh secret set ${one.app} ${name})`;
   }
   if (manifest === undefined) return;
-  for (const name of Object.keys(said.processes ?? {}))
+  for (const name of Object.keys(entry.processes ?? {}))
     if (!Object.hasOwn(manifest.processes ?? {}, name)) yield `${app} has no process ${name}`;
-  if (manifest.name !== app && mesh.plans.get(app)?.digest !== said.source)
+  if (manifest.name !== app && mesh.plans.get(app)?.digest !== entry.source)
     yield `the package of ${app} is called ${manifest.name}`;
   const schedule = scheduleOf(manifest);
-  const fault = schedule && faultOf(schedule);
-  if (fault) yield `the schedule of ${app} ${fault}`;
-  if (schedule && said.instances) yield `${app} is a job, which has no instances`;
+  const problem = schedule && faultOf(schedule);
+  if (problem) yield `the schedule of ${app} ${problem}`;
+  if (schedule && entry.instances) yield `${app} is a job, which has no instances`;
 }
 
-function stepOf(app: string, said: ProjectApp, mesh: MeshState): Step {
-  const { source, project, instances, strategy, hosts, env } = said;
-  const steps = processStepsOf(app, said, mesh);
+function stepOf(app: string, entry: ProjectApp, mesh: MeshState): Step {
+  const { source, project, instances, strategy, hosts, env } = entry;
+  const steps = processStepsOf(app, entry, mesh);
   const processes = Object.fromEntries([
-    ...Object.entries(said.processes ?? {}).filter(([, one]) => typeof one === 'number'),
+    ...Object.entries(entry.processes ?? {}).filter(([, one]) => typeof one === 'number'),
     ...steps.filter(({ isNew }) => isNew).map(({ name }) => [name, 0]),
   ]) as Record<string, number>;
   const plan = mesh.plans.get(app);
-  const ofPackage = plan ? packageChanges(plan.digest, source, mesh) : ['new'];
+  const packageDiff = plan ? packageChanges(plan.digest, source, mesh) : ['new'];
   const before = settingsIn(mesh, app).env;
-  const ofEnv = [
+  const envDiff = [
     ...listChanges('variable', Object.keys(before), Object.keys(env)),
     ...Object.keys(env)
       .filter((name) => Object.hasOwn(before, name) && before[name] !== env[name])
       .map((name) => `change variable ${name}`),
   ];
-  const secrets = Object.entries(said.initialSecrets ?? {}).filter(
+  const secrets = Object.entries(entry.initialSecrets ?? {}).filter(
     ([name]) => !settingsIn(mesh, app).secrets.includes(name),
   );
   const changes = [
-    ...ofPackage,
+    ...packageDiff,
     ...(plan && project && mesh.owners?.get(app) !== project ? [`join project ${project}`] : []),
-    ...(plan ? planChanges(plan, said) : []),
-    ...(plan ? processChanges(plan, said, mesh) : []),
+    ...(plan ? planChanges(plan, entry) : []),
+    ...(plan ? processChanges(plan, entry, mesh) : []),
     ...listChanges('host', hostsIn(plan), hosts),
-    ...ofEnv,
+    ...envDiff,
     ...secrets.map(([name]) => `set secret ${name}`),
     ...steps.flatMap(({ name, env, range }) => [
       ...(env ? [`change variables of ${name}`] : []),
-      ...(range ? [`scale ${name} to ${rangeText(range)}`] : []),
+      ...(range ? [`scale ${name} to ${formatRange(range)}`] : []),
     ]),
   ];
   const request: RunRequest = {
     app,
-    digest: plan && ofPackage.length === 0 ? plan.digest : source,
+    digest: plan && packageDiff.length === 0 ? plan.digest : source,
     anyName: true,
-    hosts: hosts.map(claimIn),
+    hosts: hosts.map(parseHostClaim),
     variables: env,
     ...instances,
-    ...(said.processes && { processes }),
+    ...(entry.processes && { processes }),
     ...(strategy && { strategy }),
     ...(project && { origin: { project } }),
   };
@@ -176,13 +176,13 @@ function stepOf(app: string, said: ProjectApp, mesh: MeshState): Step {
   };
 }
 
-const rangeText = ({ min, max }: Pick<Plan, 'min' | 'max'>): string =>
+const formatRange = ({ min, max }: Pick<Plan, 'min' | 'max'>): string =>
   min === max ? String(min) : `${min} to ${max}`;
 
 function* planChanges(plan: Plan, { instances, strategy }: ProjectApp): Generator<string> {
   if (plan.intent === 'stop') yield 'start';
-  if (instances && rangeText(instances) !== rangeText(plan))
-    yield `instances ${rangeText(plan)} → ${rangeText(instances)}`;
+  if (instances && formatRange(instances) !== formatRange(plan))
+    yield `instances ${formatRange(plan)} → ${formatRange(instances)}`;
   if (strategy && strategy !== plan.strategy) yield `strategy ${plan.strategy} → ${strategy}`;
 }
 
@@ -201,16 +201,16 @@ export const processesIn = (
 export const countsIn = (mesh: MeshState, plan: Plan): Record<string, number> =>
   Object.fromEntries([...processesIn(mesh, plan)].map(([name, { min }]) => [name, min]));
 
-function* processChanges(plan: Plan, said: ProjectApp, mesh: MeshState): Generator<string> {
+function* processChanges(plan: Plan, entry: ProjectApp, mesh: MeshState): Generator<string> {
   const known = processesIn(mesh, plan);
   for (const name of Object.keys(mesh.manifests.get(plan.digest)?.processes ?? {})) {
-    const [one, count] = [known.get(name), said.processes?.[name]];
+    const [one, count] = [known.get(name), entry.processes?.[name]];
     if (
       one === undefined ? !mesh.plans.has(processApp(plan.app, name)) : one.intent !== plan.intent
     )
       yield `start ${name}`;
-    if (one && typeof count === 'number' && String(count) !== rangeText(one))
-      yield `${name} ${rangeText(one)} → ${count}`;
+    if (one && typeof count === 'number' && String(count) !== formatRange(one))
+      yield `${name} ${formatRange(one)} → ${count}`;
   }
 }
 

@@ -24,20 +24,20 @@ const unquoted = (text: string): string =>
   });
 
 /** Keeps the setgid and sticky bits of `rwxr-sr-t`, and drops setuid. */
-const modeOf = (text: string): number =>
+const parseMode = (text: string): number =>
   Number.parseInt(text.replaceAll(/[a-z]/g, '1').replaceAll(/\D/g, '0'), 2) +
   (/^.{5}s/i.test(text) ? 0o2000 : 0) +
   (/t$/i.test(text) ? 0o1000 : 0);
 
-const rowsOf = (listing: string): Row[] =>
+const parseListing = (listing: string): Row[] =>
   [...listing.matchAll(LISTED)].map(([, mode = '', uid, gid, name = '']) => [
     posix.resolve('/', unquoted(name)),
     Number(uid),
     Number(gid),
-    modeOf(mode),
+    parseMode(mode),
   ]);
 
-const refusal = (message: string, hint: string): Error =>
+const inputError = (message: string, hint: string): Error =>
   deployError('MESH_ERR_CLI_INPUT', message, { hint });
 
 /** Returns the directory of the archive that stands for the volume, or '' for its top. */
@@ -51,7 +51,7 @@ function rootOf(folder: string, volume: string, rows: readonly Row[]): string {
     all = entriesOf(folder + at);
   }
   if (root !== '' || at === '' || hasTop) return root;
-  throw refusal(
+  throw inputError(
     `Everything in the archive is inside ${plainText(at.split('/')[1] ?? '')}/, which may be the volume ${volume} or a directory in it.`,
     'Create the archive with `tar -czf FILE -C VOLUME .`, or add --force to import it as it is.',
   );
@@ -70,27 +70,27 @@ interface VolumeImport extends Pick<ProgressOptions, 'onProgress'> {
  * owners. Resolves to undefined if `folder` is a whole export. Rejects with MESH_ERR_CLI_INPUT.
  */
 export async function placeVolume(folder: string, listing: string, options: VolumeImport) {
-  const { app, volumes, volume: asked, isChecked } = options;
+  const { app, volumes, volume: requested, isChecked } = options;
   if (volumesAmong(readdirSync(folder)).length > 0 || volumes.length === 0) {
-    if (asked === undefined) return undefined;
+    if (requested === undefined) return undefined;
     throw volumes.length === 0
-      ? refusal(
+      ? inputError(
           `${app} is not a deployed image with volumes.`,
           'Check its name with `mesh status`, or deploy it first.',
         )
-      : refusal('--volume needs a plain archive, but this is an export.', 'Leave it out.');
+      : inputError('--volume needs a plain archive, but this is an export.', 'Leave it out.');
   }
   const volume =
-    asked === undefined && volumes.length === 1 ? volumes[0] : asked?.replace(/\/$/, '');
+    requested === undefined && volumes.length === 1 ? volumes[0] : requested?.replace(/\/$/, '');
   if (volume === undefined || !volumes.includes(volume))
-    throw refusal(
+    throw inputError(
       `${app} has ${volume === undefined ? 'several volumes' : `no volume ${plainText(volume)}`}.`,
       `Choose one with --volume: ${volumes.join(', ')}`,
     );
-  const all = rowsOf(listing);
+  const all = parseListing(listing);
   const large = all.find(([, uid, gid]) => Math.max(uid, gid) >= IMAGE_USERS);
   if (large !== undefined)
-    throw refusal(
+    throw inputError(
       `${plainText(`.${large[0]}`)} belongs to ${large[1]}:${large[2]}, but the limit for IDs is ${IMAGE_USERS - 1}.`,
       'Create the archive with other owners, using tar --owner=UID --group=GID.',
     );
@@ -112,14 +112,14 @@ export async function placeVolume(folder: string, listing: string, options: Volu
 /** Adds the other volumes from `copy`, a snapshot of the current data, and writes the owners. */
 export async function completeData(folder: string, rows: Row[], copy?: string): Promise<void> {
   if (copy !== undefined) {
-    const kept = readdirSync(copy).filter(
+    const otherVolumes = readdirSync(copy).filter(
       (one) => one !== OWNERS && !existsSync(join(folder, one)),
     );
-    for (const name of kept) await rename(join(copy, name), join(folder, name));
+    for (const name of otherVolumes) await rename(join(copy, name), join(folder, name));
     // An earlier import may have left a symbolic link in the list's place.
     const list = await readFile(join(copy, OWNERS), { flag: constants.O_NOFOLLOW });
     const old = JSON.parse(list.toString()) as Row[];
-    rows = [...old.filter(([path]) => kept.includes(path.split('/')[0] ?? '')), ...rows];
+    rows = [...old.filter(([path]) => otherVolumes.includes(path.split('/')[0] ?? '')), ...rows];
   }
   await writeFile(join(folder, OWNERS), JSON.stringify(rows), { flag: 'wx' });
 }

@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import { applyProject } from '../../runtime/index.ts';
 import { parseProject } from '../../runtime/deploy/apps-file.ts';
-import { renamed } from '../../runtime/deploy/project-names.ts';
+import { renameApps } from '../../runtime/deploy/project-names.ts';
 import { deploy, meshWorld } from '../support/mesh/world.ts';
 import { put } from '../support/scratch.ts';
 import { errorWith } from '../support/thrown-code.ts';
@@ -91,7 +91,7 @@ it('renames the references to an app and to its ports, and nothing else', () => 
 a-db = { source = "a-db" }
 a-web = { source = ".", after = ["a-db"], links = { "db:1" = "a-db-p1" }, env = { A = "a-db {address:a-db} $MESH_SERVICE_A_DB {address:a-db2}" } }`;
   expect(
-    Object.fromEntries(renamed(parseProject(text, ''), new Map([['a-db', 'db']]))),
+    Object.fromEntries(renameApps(parseProject(text, ''), new Map([['a-db', 'db']]))),
   ).toMatchObject({
     db: { source: 'a-db' },
     'a-web': {

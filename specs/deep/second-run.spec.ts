@@ -3,7 +3,7 @@ import { existsSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'no
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { connectTo } from '../../runtime/deploy/coordinator/connection.ts';
-import { setAndKeep } from '../../runtime/deploy/coordinator/set-manifest.ts';
+import { setAndSave } from '../../runtime/deploy/coordinator/set-manifest.ts';
 import * as api from '../../runtime/index.ts';
 import { scratch } from '../support/scratch.ts';
 import { expectRefusal } from '../support/thrown-code.ts';
@@ -90,7 +90,7 @@ describe('openCoordinator', () => {
       };
       const lossy = { ...client, userApi: { ...client.userApi, setManifest } };
       const request = { folder, shares, manifest: readFileSync(path), policies: [], previous: '' };
-      await expect(setAndKeep(lossy, request)).rejects.toThrow('The response is lost.');
+      await expect(setAndSave(lossy, request)).rejects.toThrow('The response is lost.');
       before = await rootOf(first);
     }
     await using coordinator = await api.openCoordinator({ home });

@@ -4,10 +4,10 @@ import { parse as parseToml } from 'smol-toml';
 import { describe, expect, it } from 'vitest';
 import { shellWord } from '../../machines/kernel/shell-word.ts';
 import { jsonText, plainText } from '../../machines/kernel/terminal-text.ts';
-import { keyLinesIn, lineFor } from '../../runtime/cli/commands/access/authorized-keys.ts';
-import { parseProject, projectText } from '../../runtime/deploy/apps-file.ts';
-import { draftOf } from '../../runtime/deploy/compose-file.ts';
-import { changedSettings } from '../../runtime/cli/remote/setup-settings.ts';
+import { parseKeyLines, formatKeyLine } from '../../runtime/cli/commands/access/authorized-keys.ts';
+import { parseProject, serializeProject } from '../../runtime/deploy/apps-file.ts';
+import { draftProject } from '../../runtime/deploy/compose-file.ts';
+import { changedSettings } from '../../runtime/cli/commands/setup/settings.ts';
 import { meshCommand } from '../../runtime/cli/remote/ssh.ts';
 import { serviceUnit } from '../../runtime/cli/service/units.ts';
 import { OwnResponses } from '../../runtime/edge/own-response.ts';
@@ -58,13 +58,15 @@ const PLACES: Record<string, (text: string) => unknown> = {
     parseToml(changedSettings('home = "a"\n', { values: { home: text }, isBehindProxy: true }))
       .home,
   'a value and a comment in apps.toml': (text) => {
-    const written = projectText([{ app: 'shop', fields: { env: { A: text } }, comments: [text] }]);
+    const written = serializeProject([
+      { app: 'shop', fields: { env: { A: text } }, comments: [text] },
+    ]);
     const { shop, ...others } = parseToml(written).apps;
     return Object.keys(others).length === 0 && shop.env.A;
   },
   'a command of a compose file in apps.toml': (text) => {
     const compose = { services: { shop: { build: '.', command: [text.replaceAll('$', '$$$$')] } } };
-    const written = projectText(draftOf(JSON.stringify(compose), 'compose.yaml'));
+    const written = serializeProject(draftProject(JSON.stringify(compose), 'compose.yaml'));
     return inShell(parseProject(written, 'apps.toml').get('shop').command);
   },
   'the output of --json': (text) =>
@@ -91,7 +93,7 @@ describe('the text of a user', () => {
   });
 
   it.each(TEXTS)('stays text in authorized_keys, or is refused for its line end: %j', (home) => {
-    const read = () => keyLinesIn(lineFor(['mesh'], { home, name: 'alice', key: KEY }));
+    const read = () => parseKeyLines(formatKeyLine(['mesh'], { home, name: 'alice', key: KEY }));
     if (/[\r\n]/.test(home)) expect(read).toThrow(errorWith('MESH_ERR_ACCESS_FILE', 'line'));
     else expect(read().map(({ ours }) => ours)).toEqual([{ home, name: 'alice' }]);
   });

@@ -5,7 +5,7 @@
 import { execFileSync } from 'node:child_process';
 import { chmodSync, mkdirSync, symlinkSync } from 'node:fs';
 import { beforeAll, describe, expect, it } from 'vitest';
-import type { Finding } from '../../runtime/cli/health-checks.ts';
+import type { Finding } from '../../runtime/cli/commands/help/doctor-checks.ts';
 import { programOnPath } from '../../runtime/workload/process/program.ts';
 import { end, mesh, meshUp } from '../support/mesh/command.ts';
 import { needs } from '../support/needs.ts';

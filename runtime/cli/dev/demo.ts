@@ -71,13 +71,14 @@ export async function deployDemo(
   signal: AbortSignal,
 ): Promise<void> {
   const [first, second] = digests;
-  const before = await planBefore(mesh);
+  const before = await existingPlan(mesh);
   if (before === null) await deploy(mesh, first, out, signal);
-  if (before?.digest === second && before.intent === 'run') await settled(mesh, out, signal);
+  if (before?.digest === second && before.intent === 'run')
+    await waitUntilServing(mesh, out, signal);
   else await deploy(mesh, second, out, signal);
 }
 
-async function planBefore(mesh: MeshControl) {
+async function existingPlan(mesh: MeshControl) {
   try {
     return (await mesh.status(APP)).plan;
   } catch (error) {
@@ -101,7 +102,11 @@ async function deploy(
 }
 
 /** Waits for the instances of an earlier run to serve again. */
-async function settled(mesh: MeshControl, out: Output, signal: AbortSignal): Promise<void> {
+async function waitUntilServing(
+  mesh: MeshControl,
+  out: Output,
+  signal: AbortSignal,
+): Promise<void> {
   out.note('hello 2.0.0 is already deployed.');
   const deadlineMs = performance.now() + DEPLOY_TIMEOUT_MS;
   for (;;) {

@@ -51,7 +51,7 @@ export async function devCoordinator(
 }
 
 /** Formats the banner line: `ready  https://127.0.0.1:7443`. */
-export function coordinatorText(view: CoordinatorView | undefined): string {
+export function formatCoordinator(view: CoordinatorView | undefined): string {
   if (view === undefined) return 'none';
   const { state, address } = view;
   const url = address === null ? '' : `  https://${address.host}:${String(address.port)}`;

@@ -21,7 +21,7 @@ export interface AccessEntry {
 }
 
 /** Returns null for a truncated line, which a power failure can leave behind. */
-export function readAccessLine(line: string): AccessEntry | null {
+export function parseAccessLine(line: string): AccessEntry | null {
   try {
     return JSON.parse(line) as AccessEntry;
   } catch {
@@ -30,12 +30,12 @@ export function readAccessLine(line: string): AccessEntry | null {
 }
 
 /** `2026-01-02T03:04:05.678Z 200 GET shop.localhost:8080/cart 1.2 ms 340 B 127.0.0.1`. */
-export function accessText(entry: AccessEntry): string {
+export function formatAccessEntry(entry: AccessEntry): string {
   const { ts, status, request, duration = 0, size = 0, error } = entry;
   const time = new Date(ts * 1_000).toISOString();
   if (request === undefined) return `${time} ${entry.msg ?? ''}`;
   const { method, host = '', uri = '', client_ip: client = request.remote_ip } = request;
-  const asked = method === undefined ? 'unreadable request' : `${method} ${host}${uri}`;
+  const requestLine = method === undefined ? 'unreadable request' : `${method} ${host}${uri}`;
   const why = error === undefined ? '' : ` ${error.message}`;
-  return `${time} ${String(status)} ${asked} ${(duration * 1_000).toFixed(1)} ms ${byteCount(size)} ${client}${why}`;
+  return `${time} ${String(status)} ${requestLine} ${(duration * 1_000).toFixed(1)} ms ${byteCount(size)} ${client}${why}`;
 }

@@ -11,13 +11,13 @@ import { systemClock } from '../../system/clock.system.ts';
 import { homePaths } from '../../system/home.ts';
 import { appAddress } from '../../workload/app-address.ts';
 import type { AppStatus, MeshAddresses } from '../../workload/mesh-status.ts';
-import { noteOpenPorts } from './machine-notes.ts';
+import { noteOpenPorts } from './open-ports.ts';
 import type { Output } from './output.ts';
 
 /** Limits the delay caused by an unresponsive DNS server. */
 const LOOKUP_MS = 2_000;
 
-type Reached = Pick<AppStatus, 'app' | 'plan' | 'endpoints' | 'certificates'>;
+type AppAddresses = Pick<AppStatus, 'app' | 'plan' | 'endpoints' | 'certificates'>;
 
 /** Prints the address of `app`, and anything that prevents remote clients from reaching it. */
 export async function noteAddress(
@@ -39,7 +39,7 @@ export async function noteAddress(
 /** Returns the lines that need no DNS lookup. */
 export function addressLines(
   info: MeshAddresses,
-  status: Reached,
+  status: AppAddresses,
   isOverSsh = process.env['SSH_CONNECTION'] !== undefined,
 ): string[] {
   const address = addressIn(info, status);
@@ -81,15 +81,15 @@ const publicHost = ({ hosts = [] }: Pick<Plan, 'hosts'>): string | undefined =>
 /** Returns the app's hosts other than the one in its main address. */
 export const otherHosts = ({ hosts = [] }: Pick<Plan, 'hosts'>): string[] => {
   const first = hosts.find(({ host, port }) => !host.startsWith('*') && port === undefined);
-  return hosts.filter((claim) => claim !== first).map(claimText);
+  return hosts.filter((claim) => claim !== first).map(formatClaim);
 };
 
 /** Formats a host as `shop.example.com`, or `shop.example.com/api` if it has a path. */
-export const claimText = ({ host, path, port }: HostClaim): string =>
+export const formatClaim = ({ host, path, port }: HostClaim): string =>
   (path === '/' ? host : host + path) + (port === undefined ? '' : ` (${port})`);
 
 /** Returns the app's main address, or undefined if the app does not listen on a port. */
-export function addressIn(info: MeshAddresses, status: Reached): string | undefined {
+export function addressIn(info: MeshAddresses, status: AppAddresses): string | undefined {
   const { protocol, host } = new URL(status.endpoints[0]?.url ?? 'worker:');
   if (protocol === 'tcp:') return host;
   if (protocol === 'worker:') return undefined;
@@ -104,7 +104,7 @@ export function addressIn(info: MeshAddresses, status: Reached): string | undefi
 async function dnsWarning(host: string): Promise<string | undefined> {
   try {
     const found = (await withTimeout(systemClock, LOOKUP_MS, lookup(host, { all: true }))) ?? [];
-    const own = Object.values(networkInterfaces()).flatMap((of) => of ?? []);
+    const own = Object.values(networkInterfaces()).flatMap((addresses) => addresses ?? []);
     return nameWarning(
       host,
       found.map(({ address }) => address),

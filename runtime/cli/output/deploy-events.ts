@@ -3,7 +3,7 @@ import { logLineText } from '../../../machines/kernel/terminal-text.ts';
 import type { DeployEvent, OnProgress } from '../../deploy/deploy-context.ts';
 import { deploymentName } from '../../deploy/deployment.ts';
 import type { DeploymentProgress } from '../../mesh/control/mesh-control.ts';
-import { evidence } from './deployment-evidence.ts';
+import { failureDetails } from './failure-details.ts';
 import type { Output } from './output.ts';
 import { createByteProgress, createProgress, type Progress } from './progress.ts';
 
@@ -35,7 +35,7 @@ export function eventPrinter(out: Output): OnProgress & Disposable {
       }
       waitedFor = waiting;
       deploying ??= createProgress(out);
-      deploying.update(stepOf(event.progress), wanted === 0 ? 1 : serving / wanted);
+      deploying.update(formatStep(event.progress), wanted === 0 ? 1 : serving / wanted);
     } else {
       endLines();
       if (event.type === 'note') out.note(event.message);
@@ -54,10 +54,10 @@ function failureLines(event: DeployEvent): readonly string[] {
   if (event.type === 'release.failed') return event.logTail.map((line) => `  ${logLineText(line)}`);
   if (event.type !== 'deployment.ended' || event.progress.deployment.outcome === 'succeeded')
     return [];
-  return evidence(event.progress);
+  return failureDetails(event.progress);
 }
 
-function stepOf({ deployment, wanted, ready, serving }: DeploymentProgress): string {
+function formatStep({ deployment, wanted, ready, serving }: DeploymentProgress): string {
   const total = String(wanted);
   const isWatched = deployment.outcome === 'pending' && wanted > 0 && serving === wanted;
   return (

@@ -22,6 +22,6 @@ export function versionBytes({ versions }: AppDisk, digest: string): number {
   return packageBytes + filesBytes;
 }
 
-export const diskText = ({ totalBytes, dataBytes, logsBytes, versions }: AppDisk): string =>
+export const formatDisk = ({ totalBytes, dataBytes, logsBytes, versions }: AppDisk): string =>
   `disk: ${byteCount(totalBytes)} (${counted(versions.length, 'version')} ` +
   `${byteCount(totalBytes - dataBytes - logsBytes)}, data ${byteCount(dataBytes)}, logs ${byteCount(logsBytes)})`;

@@ -5,7 +5,7 @@ import type { OutputFailure } from '../../system/log-output.ts';
 export { shortDigest } from '../../../machines/kernel/ids.ts';
 export { byteCount, counted };
 
-const STEPS: readonly (readonly [string, number])[] = [
+const UNITS: readonly (readonly [string, number])[] = [
   ['d', 86_400_000],
   ['h', 3_600_000],
   ['m', 60_000],
@@ -15,16 +15,16 @@ const STEPS: readonly (readonly [string, number])[] = [
 /** Formats a duration with at most its two largest units: `3d 4h`, `12s`, `0.4s`. */
 export function duration(ms: number): string {
   if (ms < 10_000) return `${(Math.max(0, ms) / 1_000).toFixed(1)}s`;
-  const index = STEPS.findIndex(([, unitMs]) => ms >= unitMs);
-  const [unit, unitMs] = STEPS[index] ?? ['s', 1_000];
-  const next = STEPS[index + 1];
+  const index = UNITS.findIndex(([, unitMs]) => ms >= unitMs);
+  const [unit, unitMs] = UNITS[index] ?? ['s', 1_000];
+  const next = UNITS[index + 1];
   const first = `${String(Math.floor(ms / unitMs))}${unit}`;
   const rest = next === undefined ? 0 : Math.floor((ms % unitMs) / next[1]);
   return next === undefined || rest === 0 ? first : `${first} ${String(rest)}${next[0]}`;
 }
 
 /** Describes why a mesh cannot write its own log. */
-export const logFailureText = ({ code, sinceMs, linesLost }: OutputFailure): string =>
+export const formatLogFailure = ({ code, sinceMs, linesLost }: OutputFailure): string =>
   `its log could not be written for ${age(sinceMs, Date.now())} (${code}), ${counted(linesLost, 'line')} lost`;
 
 /** Formats the time elapsed since an RFC 3339 timestamp or a Unix time in milliseconds. */
@@ -35,4 +35,4 @@ export const age = (since: string | number, nowMs: number): string =>
 export const quoted = (text: string): string => `'${text.replaceAll("'", `'\\''`)}'`;
 
 /** Formats an app's state for display. JSON output keeps the raw value. */
-export const stateText = (state: string): string => state.replaceAll('_', ' ');
+export const formatAppState = (state: string): string => state.replaceAll('_', ' ');

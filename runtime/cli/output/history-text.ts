@@ -13,20 +13,20 @@ const INDENT = '    ';
 const HEAD = ['gen', 'version', 'change', 'by', 'outcome', 'age'] as const;
 const CHANGE = HEAD.indexOf('change');
 
-const cut = (text: string, width: number): string => {
+const truncate = (text: string, width: number): string => {
   const characters = Array.from(text.replace(/\s+/g, ' '));
   return characters.length <= width
     ? characters.join('')
     : `${characters.slice(0, width - 1).join('')}…`;
 };
 
-const bringsCode = ({ changes = [] }: Deployment): boolean =>
+const changesCode = ({ changes = [] }: Deployment): boolean =>
   changes.some(({ kind }) => kind === 'version' || kind === 'rollback');
 
 /** Describes the change. For a code change, adds the commit; the author has a separate column. */
-function changeText(deployment: Deployment): string {
+function formatChange(deployment: Deployment): string {
   const what = changesText(deployment.changes) ?? '-';
-  const commit = bringsCode(deployment) ? commitText(deployment.origin) : undefined;
+  const commit = changesCode(deployment) ? commitText(deployment.origin) : undefined;
   return commit === undefined ? what : `${what}: ${commit}`;
 }
 
@@ -34,12 +34,12 @@ function changeText(deployment: Deployment): string {
  * Prints one row per deployment, with any failure reason below it. Lines are at most 100 characters
  * long.
  */
-export function historyText(history: readonly Deployment[], nowMs: number): string {
+export function formatHistory(history: readonly Deployment[], nowMs: number): string {
   const rows = history.map((row) => [
     String(row.generation),
-    cut(row.version, VERSION_MAX),
-    changeText(row),
-    cut(byText(row.origin) ?? '-', BY_MAX),
+    truncate(row.version, VERSION_MAX),
+    formatChange(row),
+    truncate(byText(row.origin) ?? '-', BY_MAX),
     row.outcome,
     age(row.startedAtMs, nowMs),
   ]);
@@ -48,10 +48,10 @@ export function historyText(history: readonly Deployment[], nowMs: number): stri
       ? 0
       : Math.max(title.length, ...rows.map((row) => Array.from(row[column] ?? '').length)),
   );
-  const room = WIDTH_MAX - others.reduce((sum, width) => sum + width + GAP, -GAP);
-  const fitted = rows.map((row) => row.with(CHANGE, cut(row[CHANGE] ?? '', room)));
+  const available = WIDTH_MAX - others.reduce((sum, width) => sum + width + GAP, -GAP);
+  const fitted = rows.map((row) => row.with(CHANGE, truncate(row[CHANGE] ?? '', available)));
   const [head = '', ...lines] = table(HEAD, fitted).split('\n');
-  const reasons = history.map(({ reason }) => (reason === null ? [] : wrapped(reason.message)));
+  const reasons = history.map(({ reason }) => (reason === null ? [] : wrap(reason.message)));
   return [head, ...lines.flatMap((line, index) => [line, ...(reasons[index] ?? [])])].join('\n');
 }
 
@@ -59,18 +59,18 @@ export function historyText(history: readonly Deployment[], nowMs: number): stri
  * Describes who deployed the serving code, and the latest change. Deployments by older releases
  * lack this information.
  */
-export function servingText(deployments: readonly Deployment[], nowMs: number): string[] {
+export function formatServing(deployments: readonly Deployment[], nowMs: number): string[] {
   const succeeded = deployments.filter(({ outcome }) => outcome === 'succeeded');
-  const shown = new Set([succeeded.find(bringsCode), succeeded[0]]);
+  const shown = new Set([succeeded.find(changesCode), succeeded[0]]);
   return [...shown].flatMap((one) => {
     if (one?.changes === undefined) return [];
     const by = byText(one.origin);
-    const when = `${by === undefined ? '' : `, by ${cut(by, BY_MAX)}`}, ${age(one.startedAtMs, nowMs)} ago`;
-    return [cut(changeText(one), WIDTH_MAX - when.length) + when];
+    const when = `${by === undefined ? '' : `, by ${truncate(by, BY_MAX)}`}, ${age(one.startedAtMs, nowMs)} ago`;
+    return [truncate(formatChange(one), WIDTH_MAX - when.length) + when];
   });
 }
 
-function wrapped(text: string): string[] {
+function wrap(text: string): string[] {
   const lines: string[] = [];
   for (const word of text.split(/\s+/)) {
     const last = lines.at(-1);

@@ -2,13 +2,14 @@ import type { InstanceView } from '../../workload/mesh-status.ts';
 import { duration } from './format.ts';
 
 /** Formats an instance's certificate for a table cell: `workload/hello, 23h 50m`. */
-export function identityText({ identity }: InstanceView, nowMs: number): string {
+export function formatIdentity({ identity }: InstanceView, nowMs: number): string {
   if (identity === null) return '-';
   const { spiffeId, state, notAfter } = identity;
   if (spiffeId === null || notAfter === null) return state;
   const name = spiffeId.replace(/^spiffe:\/\/[^/]+\//, '');
   if (state === 'expired') return `${name}, expired`;
-  if (identity.served) return `${name}, serves an old one, ${leftOf(identity.served, nowMs)}`;
+  if (identity.served)
+    return `${name}, serves an old one, ${formatRemaining(identity.served, nowMs)}`;
   const left = duration(Date.parse(notAfter) - nowMs);
   return state === 'valid' ? `${name}, ${left}` : `${name}, ${left}, ${state}`;
 }
@@ -17,15 +18,15 @@ export function identityText({ identity }: InstanceView, nowMs: number): string 
  * Formats the remaining validity of an instance's certificate (`23h 50m`), or the reason it has
  * none.
  */
-export function certificateText({ identity }: InstanceView, nowMs: number): string {
+export function formatCertificate({ identity }: InstanceView, nowMs: number): string {
   if (identity === null) return '-';
   const { state, notAfter } = identity;
-  if (identity.served) return `${leftOf(identity.served, nowMs)} (old)`;
+  if (identity.served) return `${formatRemaining(identity.served, nowMs)} (old)`;
   const isValid = notAfter !== null && state !== 'expired';
   return isValid ? duration(Date.parse(notAfter) - nowMs) : state;
 }
 
-function leftOf({ notAfter }: { readonly notAfter: string }, nowMs: number): string {
+function formatRemaining({ notAfter }: { readonly notAfter: string }, nowMs: number): string {
   const leftMs = Date.parse(notAfter) - nowMs;
   return leftMs > 0 ? duration(leftMs) : 'expired';
 }

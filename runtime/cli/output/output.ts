@@ -75,7 +75,7 @@ export class Output {
   error(thrown: unknown): void {
     const error = asCoded(thrown);
     if (this.json) process.stdout.write(`${jsonText({ error: error.toJSON() })}\n`);
-    else this.#stderr.write(`${errorText(error)}\n`);
+    else this.#stderr.write(`${formatError(error)}\n`);
     const source = error.code === 'MESH_ERR_CLI_DEFECT' ? error.cause : thrown;
     const stack = source instanceof Error ? source.stack : undefined;
     if (process.env['MESH_DEBUG'] !== undefined && stack !== undefined)
@@ -84,7 +84,7 @@ export class Output {
 }
 
 /** Formats an error: its message, causes, hint and code. */
-function errorText(error: CodedError): string {
+function formatError(error: CodedError): string {
   const { code, message, hint, cause: first } = plainValue(error.toJSON());
   const label = (style: Style, text: string) => paint(process.stderr, style, text);
   const lines = [`${label(['red', 'bold'], 'error')}: ${message}`];

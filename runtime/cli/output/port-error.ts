@@ -3,7 +3,7 @@ import { codeOf, type ErrorDetails } from '../../../machines/kernel/coded-error.
 import { edgeError } from '../../edge/errors.ts';
 import { addressText } from '../../edge/listen-address.ts';
 import { portHolder } from '../../workload/process/tcp-listeners.ts';
-import { MACHINE_FILE } from '../config.ts';
+import { SYSTEM_CONFIG } from '../config.ts';
 
 interface Failure {
   readonly cause?: unknown;
@@ -58,7 +58,7 @@ export function throwWithPort(thrown: unknown): never {
       ...more,
       details: { ...more.details, pid, program },
       ...(program === 'systemd' && {
-        hint: `If that is this server's mesh service, pass your options to it: sudo mesh service install --config ${MACHINE_FILE} OPTIONS. For a second mesh, choose another \`--port\`.`,
+        hint: `If that is this server's mesh service, pass your options to it: sudo mesh service install --config ${SYSTEM_CONFIG} OPTIONS. For a second mesh, choose another \`--port\`.`,
       }),
     },
   );

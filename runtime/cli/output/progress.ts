@@ -37,14 +37,14 @@ function createLine(out: Output): Progress {
 
 function createLines(out: Output): Progress {
   let last = '';
-  const say = (text: string): void => {
+  const print = (text: string): void => {
     if (text !== last) out.note(plainText(text));
     last = text;
   };
   return {
-    update: say,
+    update: print,
     end: (text) => {
-      if (text !== undefined) say(text);
+      if (text !== undefined) print(text);
     },
   };
 }

@@ -79,7 +79,7 @@ export interface Release {
   readonly digest: string;
 }
 
-interface PackageFacts {
+interface PackageJson {
   readonly name: string;
   readonly version: string;
   readonly gitHead?: string;
@@ -93,14 +93,14 @@ interface PackageFacts {
 
 const OWN_ROOT = fileURLToPath(new URL('../../../', import.meta.url));
 
-const factsOf = (folder: string): PackageFacts =>
-  JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8')) as PackageFacts;
+const readPackageJson = (folder: string): PackageJson =>
+  JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8')) as PackageJson;
 
 /**
  * Writes the `.tar.gz` archive. Throws MESH_ERR_CLI_HOST if Node is unavailable for the platform.
  */
 export async function writeRelease({ platform, to, root }: ReleaseOptions): Promise<Release> {
-  const { version } = factsOf(root ?? OWN_ROOT);
+  const { version } = readPackageJson(root ?? OWN_ROOT);
   const name = `mycelium-mesh-${version}`;
   await using node = await nodeFor(platform);
   const files = [...(await releaseFiles(platform, root)), ...node.files];
@@ -168,7 +168,7 @@ const foldersOf = (path: string): readonly string[] =>
     .slice(0, -1)
     .map((_, at, parts) => parts.slice(0, at + 1).join('/'));
 
-const START = `#!/bin/sh
+const LAUNCHER_SCRIPT = `#!/bin/sh
 here=$(dirname "$(readlink -f "$0")")
 exec "$here/node" -- "$here/../lib/SCRIPT" "$@"
 `;
@@ -185,12 +185,16 @@ export async function releaseFiles(
     existsSync(join(top, one)),
   );
   return [
-    { path: 'bin/mesh', from: Buffer.from(START.replace('SCRIPT', script ?? '')), isProgram: true },
+    {
+      path: 'bin/mesh',
+      from: Buffer.from(LAUNCHER_SCRIPT.replace('SCRIPT', script ?? '')),
+      isProgram: true,
+    },
     { path: 'lib/package.json', from: manifestOf(top) },
-    ...filesBelow(manualOf(top), 'docs', () => true),
-    ...OWN.flatMap((one) => filesBelow(join(top, one), `lib/${one}`, isOwnNeeded)),
-    ...(await packagesBelow(top, platform)).flatMap(([path, folder]) =>
-      filesBelow(folder, path, (file) => isNeeded(file, platform)),
+    ...listFiles(manualOf(top), 'docs', () => true),
+    ...OWN_PATHS.flatMap((one) => listFiles(join(top, one), `lib/${one}`, isOwnNeeded)),
+    ...(await findDependencies(top, platform)).flatMap(([path, folder]) =>
+      listFiles(folder, path, (file) => isNeeded(file, platform)),
     ),
   ];
 }
@@ -201,13 +205,13 @@ const manualOf = (top: string): string =>
 
 /** Returns package.json with the commit added. A clone gets the commit from Git. */
 function manifestOf(root: string): Buffer {
-  const manifest = factsOf(root);
+  const manifest = readPackageJson(root);
   const gitHead = manifest.gitHead ?? commit();
   return Buffer.from(`${JSON.stringify({ ...manifest, gitHead }, null, 2)}\n`);
 }
 
 /** The package's own files and folders. */
-const OWN = ['LICENSE', 'actors', 'machines', 'runtime', 'supervisor'];
+const OWN_PATHS = ['LICENSE', 'actors', 'machines', 'runtime', 'supervisor'];
 const isOwnNeeded = (path: string): boolean =>
   !/^ui\/|\/inspector\/ui\/|\.(md|map|d\.ts)$/.test(path);
 
@@ -226,7 +230,7 @@ function isNeeded(path: string, platform: Platform): boolean {
   return !UNUSED.test(path) && !UNUSED_FILE.test(path);
 }
 
-function filesBelow(
+function listFiles(
   folder: string,
   path: string,
   isWanted: (path: string) => boolean,
@@ -264,14 +268,14 @@ const UNUSED_PACKAGE = /^(@types\/|node-linux-)/;
  * different layout, so the tree is rebuilt: a package is hoisted to the top, or nested under a
  * dependent that needs another version.
  */
-async function packagesBelow(
+async function findDependencies(
   root: string,
   platform: Platform,
 ): Promise<readonly (readonly [path: string, folder: string])[]> {
   const placed = new Map<string, string>();
   const waiting = [{ path: 'lib', folder: root }];
   for (const { path, folder } of waiting) {
-    const facts = factsOf(folder);
+    const facts = readPackageJson(folder);
     const { dependencies, optionalDependencies, peerDependencies, peerDependenciesMeta } = facts;
     const names = Object.keys({ ...dependencies, ...optionalDependencies, ...peerDependencies });
     for (const name of names.toSorted()) {
@@ -286,8 +290,8 @@ async function packagesBelow(
           hint: 'Reinstall `mesh`: a release is built from the local installation.',
         });
       // The dependency is optional, or is for another platform.
-      if (found === null || !runsOn(factsOf(found), platform)) continue;
-      const seen = seenFrom(placed, path, name);
+      if (found === null || !runsOn(readPackageJson(found), platform)) continue;
+      const seen = resolveInArchive(placed, path, name);
       if (seen === found) continue;
       const to = `${seen === undefined ? 'lib' : path}/node_modules/${name}`;
       placed.set(to, found);
@@ -298,14 +302,14 @@ async function packagesBelow(
 }
 
 /** Resolves a package name as Node would from a folder in the archive. */
-function seenFrom(
+function resolveInArchive(
   placed: ReadonlyMap<string, string>,
   path: string,
   name: string,
 ): string | undefined {
   const found = placed.get(`${path}/node_modules/${name}`);
   if (found !== undefined || path === 'lib') return found;
-  return seenFrom(placed, path.slice(0, path.lastIndexOf('/node_modules/')), name);
+  return resolveInArchive(placed, path.slice(0, path.lastIndexOf('/node_modules/')), name);
 }
 
 async function findPackage(from: string, name: string): Promise<string | null> {
@@ -314,7 +318,7 @@ async function findPackage(from: string, name: string): Promise<string | null> {
   return dirname(from) === from ? null : findPackage(dirname(from), name);
 }
 
-function runsOn({ os = [], cpu = [] }: PackageFacts, platform: Platform): boolean {
+function runsOn({ os = [], cpu = [] }: PackageJson, platform: Platform): boolean {
   const [wantedOs = '', wantedCpu = ''] = platform.split('-');
   const allows = (list: string | readonly string[], one: string): boolean => {
     const all = [list].flat();

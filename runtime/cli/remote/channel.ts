@@ -27,22 +27,22 @@ const MESSAGE_MAX = 1024 * 1024;
 const HEADER_BYTES = 5;
 
 /** The keep-alive interval, and the idle timeout after which either side gives up. */
-const ALIVE_MS = 10_000;
-const SILENCE_MS = 60_000;
+const KEEP_ALIVE_MS = 10_000;
+const IDLE_TIMEOUT_MS = 60_000;
 
 /**
  * Most of a package is already compressed. After an incompressible frame, this many frames are sent
  * without trying.
  */
 const PLAIN_FRAMES = 15;
-const WORTHWHILE = 0.9;
+const COMPRESSION_RATIO_MAX = 0.9;
 
 type FrameType = 'j' | 'b' | 'z' | '.';
 
 export interface ChannelOptions {
   /** The name of the other side, for error messages. */
   readonly peer: string;
-  readonly silenceMs?: number;
+  readonly idleTimeoutMs?: number;
 }
 
 export class Channel implements Disposable {
@@ -52,12 +52,12 @@ export class Channel implements Disposable {
   readonly #input: Readable;
   readonly #chunks: AsyncIterator<Buffer>;
   readonly peer: string;
-  readonly #silenceMs: number;
-  readonly #alive: NodeJS.Timeout;
+  readonly #idleTimeoutMs: number;
+  readonly #keepAlive: NodeJS.Timeout;
   #plainFrames = 0;
   /** Resolved and replaced whenever the output drains, closes or fails. */
-  #room = Promise.withResolvers<void>();
-  #ahead: Buffer = Buffer.alloc(0);
+  #drained = Promise.withResolvers<void>();
+  #buffered: Buffer = Buffer.alloc(0);
   /** Bytes from data frames that have been read but not yet consumed. */
   #rest: Buffer = Buffer.alloc(0);
 
@@ -66,16 +66,16 @@ export class Channel implements Disposable {
     this.#input = input;
     this.#chunks = (input as AsyncIterable<Buffer>)[Symbol.asyncIterator]();
     this.peer = options.peer;
-    this.#silenceMs = options.silenceMs ?? SILENCE_MS;
-    this.#alive = setInterval(() => {
+    this.#idleTimeoutMs = options.idleTimeoutMs ?? IDLE_TIMEOUT_MS;
+    this.#keepAlive = setInterval(() => {
       if (!output.writableNeedDrain) this.#put('.', Buffer.alloc(0));
-    }, ALIVE_MS).unref();
-    const go = (): void => {
-      this.#room.resolve();
-      this.#room = Promise.withResolvers();
+    }, KEEP_ALIVE_MS).unref();
+    const onDrain = (): void => {
+      this.#drained.resolve();
+      this.#drained = Promise.withResolvers();
     };
     // Wake a blocked writer on errors too, so that it notices the closed connection.
-    output.on('error', go).on('close', go).on('drain', go);
+    output.on('error', onDrain).on('close', onDrain).on('drain', onDrain);
   }
 
   /** Announces the receiver to the other side. */
@@ -86,14 +86,14 @@ export class Channel implements Disposable {
   /** Resolves when the other side's greeting arrives. */
   async awaitGreeting(): Promise<void> {
     for (;;) {
-      const at = this.#ahead.indexOf(MAGIC);
+      const at = this.#buffered.indexOf(MAGIC);
       if (at !== -1) {
-        this.#ahead = this.#ahead.subarray(at + MAGIC.length);
+        this.#buffered = this.#buffered.subarray(at + MAGIC.length);
         return;
       }
-      if (this.#ahead.length > GREETING_MAX)
-        throw this.#damaged('the remote program is not `mesh`');
-      if (!(await this.#more())) throw this.#damaged('the connection closed immediately');
+      if (this.#buffered.length > GREETING_MAX)
+        throw this.#corruptError('the remote program is not `mesh`');
+      if (!(await this.#readChunk())) throw this.#corruptError('the connection closed immediately');
     }
   }
 
@@ -105,9 +105,9 @@ export class Channel implements Disposable {
     for (let at = 0; at < bytes.length; at += FRAME_MAX) {
       const frame = bytes.subarray(at, at + FRAME_MAX);
       const deflated = this.#plainFrames-- > 0 ? frame : deflateRawSync(frame, { level: 1 });
-      if (deflated.length < frame.length * WORTHWHILE) await this.#write('z', deflated);
+      if (deflated.length < frame.length * COMPRESSION_RATIO_MAX) await this.#write('z', deflated);
       else await this.#write('b', frame);
-      if (this.#plainFrames < 0 && deflated.length >= frame.length * WORTHWHILE)
+      if (this.#plainFrames < 0 && deflated.length >= frame.length * COMPRESSION_RATIO_MAX)
         this.#plainFrames = PLAIN_FRAMES;
     }
   }
@@ -117,21 +117,21 @@ export class Channel implements Disposable {
    * or with MESH_ERR_CLI_TRANSFER.
    */
   async receive<Message>(schema: z.ZodType<Message>): Promise<Message | undefined> {
-    if (this.#rest.length > 0) throw this.#damaged('received more bytes than expected');
-    const frame = await this.#frame();
+    if (this.#rest.length > 0) throw this.#corruptError('received more bytes than expected');
+    const frame = await this.#readFrame();
     if (frame === undefined) return undefined;
-    if (frame.type !== 'j') throw this.#damaged('expected a message but received bytes');
+    if (frame.type !== 'j') throw this.#corruptError('expected a message but received bytes');
     let message: unknown;
     try {
       message = parseStrictJsonBytes(frame.payload);
     } catch (cause) {
-      throw this.#damaged('a message is not valid JSON', cause);
+      throw this.#corruptError('a message is not valid JSON', cause);
     }
     if (typeof message === 'object' && message !== null && 'error' in message)
       throw CodedError.fromJSON(message.error);
     const parsed = schema.safeParse(message);
     if (parsed.success) return parsed.data;
-    throw this.#damaged('received an unknown message', parsed.error);
+    throw this.#corruptError('received an unknown message', parsed.error);
   }
 
   /**
@@ -141,7 +141,7 @@ export class Channel implements Disposable {
   async skip(): Promise<true | undefined> {
     this.#rest = Buffer.alloc(0);
     // The caller already has an error, and is only looking for a more specific one.
-    const frame = await this.#frame().catch(() => undefined);
+    const frame = await this.#readFrame().catch(() => undefined);
     if (frame?.type === 'j' && frame.payload.includes('"error"'))
       throw CodedError.fromJSON(
         (JSON.parse(frame.payload.toString()) as { error?: unknown }).error,
@@ -153,10 +153,10 @@ export class Channel implements Disposable {
     const parts = [this.#rest];
     let bytes = this.#rest.length;
     while (bytes < length) {
-      const frame = await this.#frame();
-      if (frame === undefined) throw this.#damaged('the connection closed too early');
-      if (frame.type === 'j') throw this.#damaged('expected bytes but received a message');
-      parts.push(frame.type === 'z' ? this.#inflated(frame.payload) : frame.payload);
+      const frame = await this.#readFrame();
+      if (frame === undefined) throw this.#corruptError('the connection closed too early');
+      if (frame.type === 'j') throw this.#corruptError('expected bytes but received a message');
+      parts.push(frame.type === 'z' ? this.#inflate(frame.payload) : frame.payload);
       bytes += parts.at(-1)?.length ?? 0;
     }
     const all = parts.length === 1 ? this.#rest : Buffer.concat(parts);
@@ -165,70 +165,73 @@ export class Channel implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    clearInterval(this.#alive);
+    clearInterval(this.#keepAlive);
     this.#input.destroy();
     this.#output.end();
   }
 
   /** Returns the next frame that is not a keep-alive, or undefined at the end of the stream. */
-  async #frame(): Promise<{ readonly type: FrameType; readonly payload: Buffer } | undefined> {
+  async #readFrame(): Promise<{ readonly type: FrameType; readonly payload: Buffer } | undefined> {
     for (;;) {
-      if (!(await this.#has(HEADER_BYTES))) {
-        if (this.#ahead.length === 0) return undefined;
-        throw this.#damaged('the connection closed too early');
+      if (!(await this.#fill(HEADER_BYTES))) {
+        if (this.#buffered.length === 0) return undefined;
+        throw this.#corruptError('the connection closed too early');
       }
-      const type = String.fromCharCode(this.#ahead[0] ?? 0);
-      const length = this.#ahead.readUInt32BE(1);
+      const type = String.fromCharCode(this.#buffered[0] ?? 0);
+      const length = this.#buffered.readUInt32BE(1);
       if (!isFrameType(type) || length > (type === 'j' ? MESSAGE_MAX : FRAME_MAX))
-        throw this.#damaged('received an invalid frame');
-      if (!(await this.#has(HEADER_BYTES + length)))
-        throw this.#damaged('the connection closed too early');
-      const payload = this.#ahead.subarray(HEADER_BYTES, HEADER_BYTES + length);
-      this.#ahead = this.#ahead.subarray(HEADER_BYTES + length);
+        throw this.#corruptError('received an invalid frame');
+      if (!(await this.#fill(HEADER_BYTES + length)))
+        throw this.#corruptError('the connection closed too early');
+      const payload = this.#buffered.subarray(HEADER_BYTES, HEADER_BYTES + length);
+      this.#buffered = this.#buffered.subarray(HEADER_BYTES + length);
       if (type !== '.') return { type, payload };
     }
   }
 
-  async #has(bytes: number): Promise<boolean> {
-    while (this.#ahead.length < bytes) if (!(await this.#more())) return false;
+  async #fill(bytes: number): Promise<boolean> {
+    while (this.#buffered.length < bytes) if (!(await this.#readChunk())) return false;
     return true;
   }
 
   /**
    * Returns false at the end of the stream. Throws MESH_ERR_CLI_TRANSFER after the idle timeout.
    */
-  async #more(): Promise<boolean> {
+  async #readChunk(): Promise<boolean> {
     const reading = this.#chunks.next().catch((cause: unknown) => {
-      throw cause instanceof CodedError ? cause : this.#damaged('the connection closed', cause);
+      throw cause instanceof CodedError
+        ? cause
+        : this.#corruptError('the connection closed', cause);
     });
-    const next = await withTimeout(systemClock, this.#silenceMs, reading);
+    const next = await withTimeout(systemClock, this.#idleTimeoutMs, reading);
     if (next === undefined) {
       this.#input.destroy();
-      throw this.#damaged(`nothing was received for ${this.#silenceMs / 1_000} s`);
+      throw this.#corruptError(`nothing was received for ${this.#idleTimeoutMs / 1_000} s`);
     }
     if (next.done === true) return false;
-    this.#ahead = this.#ahead.length === 0 ? next.value : Buffer.concat([this.#ahead, next.value]);
+    this.#buffered =
+      this.#buffered.length === 0 ? next.value : Buffer.concat([this.#buffered, next.value]);
     return true;
   }
 
-  #inflated(payload: Buffer): Buffer {
+  #inflate(payload: Buffer): Buffer {
     try {
       return inflateRawSync(payload, { maxOutputLength: FRAME_MAX });
     } catch (cause) {
-      throw this.#damaged('the compressed data is corrupt', cause);
+      throw this.#corruptError('the compressed data is corrupt', cause);
     }
   }
 
   async #write(type: FrameType, payload: Uint8Array): Promise<void> {
     if (this.#output.destroyed || this.#output.writableEnded)
-      throw this.#damaged('the connection closed');
+      throw this.#corruptError('the connection closed');
     if (this.#put(type, payload)) return;
-    const hasRoom = await withTimeout(
+    const isDrained = await withTimeout(
       systemClock,
-      this.#silenceMs,
-      this.#room.promise.then(() => true),
+      this.#idleTimeoutMs,
+      this.#drained.promise.then(() => true),
     );
-    if (!hasRoom) throw this.#damaged('the other side stopped reading');
+    if (!isDrained) throw this.#corruptError('the other side stopped reading');
   }
 
   #put(type: FrameType, payload: Uint8Array): boolean {
@@ -239,7 +242,7 @@ export class Channel implements Disposable {
     return this.#output.write(Buffer.concat([header, payload]));
   }
 
-  #damaged(reason: string, cause?: unknown): CodedError {
+  #corruptError(reason: string, cause?: unknown): CodedError {
     return cliError(
       'MESH_ERR_CLI_TRANSFER',
       `The transfer to or from ${this.peer} failed: ${reason}.`,

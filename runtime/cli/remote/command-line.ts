@@ -1,7 +1,7 @@
 /** Parses a command line locally before it is sent to a server. */
 import { type Command, type Option } from 'commander';
 import { type Cli, type OptionValue } from '../command.ts';
-import { ALIASES } from '../other-words.ts';
+import { ALIASES } from '../aliases.ts';
 import { Output, type ProgressMode } from '../output/output.ts';
 
 export interface NamedFile {

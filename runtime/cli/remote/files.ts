@@ -11,12 +11,12 @@ import { createByteProgress } from '../output/progress.ts';
 import { asCoded } from '../../deploy/errors.ts';
 import type { Output } from '../output/output.ts';
 import { Channel } from './channel.ts';
-import { answerSchema, helloSchema, type Answer } from './messages.ts';
+import { responseSchema, helloSchema, type ReceiveResponse } from './messages.ts';
 import { meshCommand, outputOf, startSsh, type SshRun } from './ssh.ts';
 import { offerSchema, receiveFile, sendFile, type Offer } from './transfer.ts';
 
 /** Matches the temporary path of a file on the server while it is being verified. */
-const STORED_AS = /(?<!\S)\S*\/\.put-[\w.-]+\.tmp/g;
+const TEMP_PATH = /(?<!\S)\S*\/\.put-[\w.-]+\.tmp/g;
 
 export class RemoteFiles implements AsyncDisposable {
   readonly hello: z.infer<typeof helloSchema>;
@@ -42,7 +42,7 @@ export class RemoteFiles implements AsyncDisposable {
    */
   static async connect(out: Output, host: string, app?: string): Promise<RemoteFiles> {
     const command = meshCommand(['receive', ...(app === undefined ? [] : [app])]);
-    const run = await startSsh(host, command, { stdio: ['pipe', 'pipe'], isSilent: true });
+    const run = await startSsh(host, command, { stdio: ['pipe', 'pipe'], buffersStderr: true });
     const { stdout, stdin } = run.child;
     if (stdout === null || stdin === null) throw new Error('ssh has no streams.');
     const channel = new Channel(stdout, stdin, { peer: host });
@@ -53,11 +53,11 @@ export class RemoteFiles implements AsyncDisposable {
       // An ssh failure takes precedence over the missing greeting.
       await run.ended;
       if (codeOf(error) !== 'MESH_ERR_CLI_TRANSFER') throw error;
-      throw await olderError(host);
+      throw await oldServerError(host);
     }
     run.flushStderr();
     const hello = await channel.receive(helloSchema);
-    if (hello === undefined) throw await olderError(host);
+    if (hello === undefined) throw await oldServerError(host);
     if (hello.version !== VERSION)
       out.note(
         `${host} has mesh ${hello.version}, but the local version is ${VERSION}. To install it on the server, run: mesh --host ${shellWord(host)} setup`,
@@ -72,13 +72,13 @@ export class RemoteFiles implements AsyncDisposable {
   /** Publishes a package on the server. See `requestSchema` for `signer`. */
   async publish(
     path: string,
-    { name, ...how }: { name: string; signer: string | null; ownPath: string | null },
-  ): Promise<Answer> {
+    { name, ...signing }: { name: string; signer: string | null; ownPath: string | null },
+  ): Promise<ReceiveResponse> {
     try {
-      return await this.#put(name, path, (offer) => ({ do: 'package', ...how, offer }));
+      return await this.#put(name, path, (offer) => ({ do: 'package', ...signing, offer }));
     } catch (error) {
       const { message, ...rest } = asCoded(error).toJSON();
-      const found = message.replace(STORED_AS, name);
+      const found = message.replace(TEMP_PATH, name);
       // Transfer errors already name the server.
       if (rest.code === 'MESH_ERR_CLI_TRANSFER') throw error;
       throw CodedError.fromJSON({ ...rest, message: `On ${this.#channel.peer}: ${found}` });
@@ -86,32 +86,32 @@ export class RemoteFiles implements AsyncDisposable {
   }
 
   /** Uploads a file and returns its remote path, which is valid until this connection closes. */
-  async lend(path: string): Promise<string> {
+  async upload(path: string): Promise<string> {
     const name = basename(path);
-    const answer = await this.#put(name, path, (offer) => ({ do: 'file', name, offer }));
-    return answer.path ?? '';
+    const response = await this.#put(name, path, (offer) => ({ do: 'file', name, offer }));
+    return response.path ?? '';
   }
 
   /** Returns a remote path for a command to write a file to. Download the file with `fetch`. */
-  async place(name: string): Promise<string> {
-    return (await this.#ask({ do: 'place', name })).path ?? '';
+  async reservePath(name: string): Promise<string> {
+    return (await this.#request({ do: 'place', name })).path ?? '';
   }
 
-  /** Downloads the file that a command wrote to a path from `place`. */
+  /** Downloads the file that a command wrote to a path from `reservePath`. */
   async fetch(name: string, path: string): Promise<void> {
     await this.#channel.send({ do: 'fetch', name });
     const offer = await this.#channel.receive(offerSchema);
-    if (offer === undefined) throw ended();
+    if (offer === undefined) throw closedError();
     const write = async (_: unknown, temp: string): Promise<void> => {
       await using out = await open(temp, 'r+');
-      if (!(await receiveFile(this.#channel, offer, { out, known: [] }))) throw ended();
+      if (!(await receiveFile(this.#channel, offer, { out, known: [] }))) throw closedError();
     };
     await writeAtomically(path, write, { mode: 0o600 });
   }
 
   /** Whether the file exists on the server. */
   async has(path: string): Promise<boolean> {
-    return (await this.#ask({ do: 'look', path })).exists === true;
+    return (await this.#request({ do: 'look', path })).exists === true;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -121,21 +121,25 @@ export class RemoteFiles implements AsyncDisposable {
     await this.#run.ended.catch(() => undefined);
   }
 
-  async #put(name: string, path: string, request: (offer: Offer) => object): Promise<Answer> {
+  async #put(
+    name: string,
+    path: string,
+    request: (offer: Offer) => object,
+  ): Promise<ReceiveResponse> {
     const progress = createByteProgress(this.#out, `Sending ${name}`);
     try {
       for (const isWhole of [false, true]) {
-        let answer: Answer | undefined;
+        let response: ReceiveResponse | undefined;
         await sendFile(this.#channel, path, {
           isWhole,
           offer: async (offer) => {
-            answer = await this.#ask(request(offer));
-            return answer.state === 'wanted';
+            response = await this.#request(request(offer));
+            return response.state === 'wanted';
           },
           onProgress: progress.onProgress,
         });
-        if (answer?.state === 'wanted') answer = await this.#answer();
-        if (answer?.state === 'done') return answer;
+        if (response?.state === 'wanted') response = await this.#readResponse();
+        if (response?.state === 'done') return response;
       }
     } catch (error) {
       if (codeOf(error) !== 'MESH_ERR_CLI_TRANSFER') throw error;
@@ -147,21 +151,21 @@ export class RemoteFiles implements AsyncDisposable {
     throw cliError('MESH_ERR_CLI_TRANSFER', `${name} was corrupted in transit twice.`);
   }
 
-  async #ask(request: object): Promise<Answer> {
+  async #request(request: object): Promise<ReceiveResponse> {
     await this.#channel.send(request);
-    return this.#answer();
+    return this.#readResponse();
   }
 
-  async #answer(): Promise<Answer> {
-    const answer = await this.#channel.receive(answerSchema);
-    if (answer === undefined) throw ended();
-    return answer;
+  async #readResponse(): Promise<ReceiveResponse> {
+    const response = await this.#channel.receive(responseSchema);
+    if (response === undefined) throw closedError();
+    return response;
   }
 }
 
-const ended = () => cliError('MESH_ERR_CLI_TRANSFER', 'The server closed the connection.');
+const closedError = () => cliError('MESH_ERR_CLI_TRANSFER', 'The server closed the connection.');
 
-async function olderError(host: string) {
+async function oldServerError(host: string) {
   const { output, flushStderr } = await outputOf(host, meshCommand(['--version']));
   flushStderr();
   const version = output.trim().split('\n').at(-1);

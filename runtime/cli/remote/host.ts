@@ -4,7 +4,7 @@
  */
 import { existsSync } from 'node:fs';
 import { readSavedText, typedPath } from '../../system/saved-text.ts';
-import { checkIsOurs } from '../safe-folder.ts';
+import { assertSafePath } from '../safe-folder.ts';
 import { cliError } from '../errors.ts';
 
 export interface Target {
@@ -22,8 +22,8 @@ export async function targetOf(argv: readonly string[]): Promise<Target | undefi
   // `--host` selects a server only as the first argument, because `mesh run` has an option of the
   // same name.
   const [first = '', ...rest] = argv;
-  if (first === '--host') return checked({ host: rest[0] ?? '', args: rest.slice(1) });
-  if (first.startsWith('--host=')) return checked({ host: first.slice(7), args: rest });
+  if (first === '--host') return validateTarget({ host: rest[0] ?? '', args: rest.slice(1) });
+  if (first.startsWith('--host=')) return validateTarget({ host: first.slice(7), args: rest });
   const end = argv.indexOf('--');
   const words = end === -1 ? argv : argv.slice(0, end);
   // An explicit state directory implies a local command.
@@ -31,17 +31,19 @@ export async function targetOf(argv: readonly string[]): Promise<Target | undefi
   if (isHere || argv.length === 0) return undefined;
   const named = process.env['MESH_HOST'];
   if (named !== undefined)
-    return named === '' ? undefined : checked({ host: named, from: 'MESH_HOST', args: argv });
+    return named === ''
+      ? undefined
+      : validateTarget({ host: named, from: 'MESH_HOST', args: argv });
   if ((process.env['MESH_HOME'] ?? '') !== '') return undefined;
   const file = projectFileOf(words);
   // Most projects set no host, and loading the full configuration takes longer than some commands
   // do.
   if (!existsSync(file) || !/^[ \t]*host\s*=/m.test(readSavedText(file, { isLenient: true })))
     return undefined;
-  checkIsOurs(file, 'The configuration file');
+  assertSafePath(file, 'The configuration file');
   const { readProjectFile } = await import('../config.schema.ts');
   const { host } = readProjectFile(file);
-  return host === undefined ? undefined : checked({ host, from: file, args: argv });
+  return host === undefined ? undefined : validateTarget({ host, from: file, args: argv });
 }
 
 function projectFileOf(words: readonly string[]): string {
@@ -51,7 +53,7 @@ function projectFileOf(words: readonly string[]): string {
   return typedPath((at === -1 ? undefined : given) ?? (process.env['MESH_CONFIG'] || 'mesh.toml'));
 }
 
-function checked(target: Target): Target {
+function validateTarget(target: Target): Target {
   const { host, from, args } = target;
   if (host !== '' && !/^-|[\s\0]/.test(host) && args.length > 0) return target;
   throw cliError(

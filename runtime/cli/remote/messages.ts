@@ -20,7 +20,7 @@ export const helloSchema = z.object({
   imageArch: z.string().exactOptional(),
   /** Whether `mesh apply` has the option `--previews`. */
   takesPreviews: z.boolean().exactOptional(),
-  /** See `keptBy`. */
+  /** See `retainedSettingsOf`. */
   kept: z.string().exactOptional(),
   /** The image that the app runs. */
   image: z
@@ -56,7 +56,7 @@ export const requestSchema = z.discriminatedUnion('do', [
 
 export type PackageRequest = Extract<z.infer<typeof requestSchema>, { do: 'package' }>;
 
-export const answerSchema = z.strictObject({
+export const responseSchema = z.strictObject({
   /** `wanted` asks the client to send the file. `damaged` asks it to resend the whole file. */
   state: z.enum(['wanted', 'damaged', 'done']),
   digest: z.string().exactOptional(),
@@ -70,4 +70,4 @@ export const answerSchema = z.strictObject({
   programs: z.string().nullable().exactOptional(),
   exists: z.boolean().exactOptional(),
 });
-export type Answer = z.infer<typeof answerSchema>;
+export type ReceiveResponse = z.infer<typeof responseSchema>;

@@ -13,15 +13,15 @@ import { type RemoteFiles } from './files.ts';
  * Commands whose input files are uploaded. Coordinator commands are excluded, so that their keys
  * are never copied.
  */
-const READ =
+const READS_FILES =
   /^(access (add|set)|cluster repair|data import|notify add|publish|secret set|send|trust add|verify)$/;
 /** Commands that write a file, with the default file name that `--out` overrides. */
-const WRITTEN: Readonly<Record<string, (line: CommandLine) => string>> = {
+const OUTPUT_FILES: Readonly<Record<string, (line: CommandLine) => string>> = {
   'data export': ({ operands: [app = ''] }) => `${app}-data.tar.gz`,
   'inspect record': () => `mesh-${new Date().toISOString().replaceAll(':', '-')}.jsonl`,
 };
 
-export interface ThereOptions {
+export interface RemoteOptions {
   /** Replaces remote paths in the output with local ones. */
   readonly rewrite?: (text: string) => string;
   /** The file descriptor to use as stdin. Default: this process's stdin. */
@@ -29,18 +29,18 @@ export interface ThereOptions {
 }
 
 /** Runs the command on the server. */
-export type RunThere = (args: readonly string[], options: ThereOptions) => Promise<ExitCode>;
+export type RunRemote = (args: readonly string[], options: RemoteOptions) => Promise<ExitCode>;
 
 /** Returns undefined if the command refers to no local file. */
 export async function runWithFiles(
   host: string,
   line: CommandLine,
-  runThere: RunThere,
+  runRemote: RunRemote,
 ): Promise<ExitCode | undefined> {
-  const read = READ.test(line.name) ? line.files.filter(({ path }) => isFile(path)) : [];
+  const read = READS_FILES.test(line.name) ? line.files.filter(({ path }) => isFile(path)) : [];
   const [secret] = read;
-  if (line.name === 'secret set' && secret !== undefined) return setSecret(line, secret, runThere);
-  const written = writtenBy(line);
+  if (line.name === 'secret set' && secret !== undefined) return setSecret(line, secret, runRemote);
+  const written = outputPathOf(line);
   if (read.length === 0 && written === undefined) return undefined;
   // Imported lazily, because most commands are short and use no files.
   const { RemoteFiles } = await import('./files.ts');
@@ -50,20 +50,23 @@ export async function runWithFiles(
     ? { progress: line.out.progress }
     : {};
   const paths: (readonly [there: string, here: string])[] = [];
-  const put = ({ at, path }: NamedFile, there: string): void => {
-    if (typeof at === 'number') operands[at] = there;
-    else options[at] = there;
-    paths.push([there, path]);
+  const put = ({ at, path }: NamedFile, remotePath: string): void => {
+    if (typeof at === 'number') operands[at] = remotePath;
+    else options[at] = remotePath;
+    paths.push([remotePath, path]);
   };
   for (const file of read) {
-    await noteBoth(line, files, host, file.path);
-    put(file, await files.lend(file.path));
+    await noteAmbiguousPath(line, files, host, file.path);
+    put(file, await files.upload(file.path));
   }
   const name = basename(written ?? '');
-  if (written !== undefined) put({ at: 'out', path: written }, await files.place(name));
-  const exitCode = await runThere(line.with(operands, options), {
+  if (written !== undefined) put({ at: 'out', path: written }, await files.reservePath(name));
+  const exitCode = await runRemote(line.with(operands, options), {
     rewrite: (text) =>
-      paths.reduce((result, [there, here]) => result.replaceAll(there, here), text),
+      paths.reduce(
+        (result, [remotePath, localPath]) => result.replaceAll(remotePath, localPath),
+        text,
+      ),
   });
   if (written !== undefined && exitCode === 0) await files.fetch(name, written);
   return exitCode;
@@ -73,19 +76,19 @@ export async function runWithFiles(
 async function setSecret(
   line: CommandLine,
   { at, path }: NamedFile,
-  runThere: RunThere,
+  runRemote: RunRemote,
 ): Promise<ExitCode> {
   const stdin = openSync(path, 'r');
   try {
     const options = { [at]: undefined, ...(at === 'envFile' && { import: true }) };
-    return await runThere(line.with(line.operands, options), { stdin });
+    return await runRemote(line.with(line.operands, options), { stdin });
   } finally {
     closeSync(stdin);
   }
 }
 
 /** Tells the user which file is used if the path exists both locally and on the server. */
-export async function noteBoth(
+export async function noteAmbiguousPath(
   { out }: CommandLine,
   files: RemoteFiles,
   host: string,
@@ -113,8 +116,8 @@ const appOf = ({ name, operands: [first], options: { app } }: CommandLine): stri
  * Returns the local output path. Throws MESH_ERR_CLI_OUTPUT if it exists, before anything runs on
  * the server.
  */
-function writtenBy(line: CommandLine): string | undefined {
-  const path = WRITTEN[line.name]?.(line);
+function outputPathOf(line: CommandLine): string | undefined {
+  const path = OUTPUT_FILES[line.name]?.(line);
   if (path === undefined) return undefined;
   const given = line.options['out'];
   // If the directory does not exist locally, the path refers to the server.

@@ -17,20 +17,20 @@ import { imageOptions } from '../option-values.ts';
 import { onSignals } from '../signals.ts';
 import { readStdin } from '../stdin.ts';
 import { type CommandLine, parseCommandLine } from './command-line.ts';
-import { type ThereOptions } from './named-files.ts';
+import { type RemoteOptions } from './named-files.ts';
 import { type Target } from './host.ts';
 import { afterMark } from './login-shell.ts';
 import { loginShellOf, meshCommand, outputOf, startSsh } from './ssh.ts';
-import { forgetUnderWay, noteUnderWay, reportEnds } from './under-way.ts';
+import { forgetPending, recordPending, reportOutcomes } from './pending-deployments.ts';
 
 /**
  * Commands that run locally unless `mesh --host` is explicit. They work on local files or programs,
  * or other programs invoke them.
  */
-const STAYS_HERE =
+const LOCAL_COMMANDS =
   /^(build|complet(e|ion)|convert|dev|explain|help|init|inspect open|keygen|machine .*|(coordinator|peer|relay) start|tour|up|version|access shell|git (deploy|receive-pack)|receive)$/;
 /** This command runs locally and receives the server as its `--host` option. */
-const ABOUT_HOST = 'setup';
+const SETUP_COMMAND = 'setup';
 
 /**
  * Returns the remote command's exit code, or the arguments to run locally instead. Throws
@@ -40,37 +40,38 @@ export async function runOverSsh(target: Target, cli: Cli): Promise<ExitCode | r
   const { host, from, args } = target;
   const line = parseCommandLine(args, cli);
   if (from !== undefined) {
-    if (line === undefined || STAYS_HERE.test(line.name)) return args;
+    if (line === undefined || LOCAL_COMMANDS.test(line.name)) return args;
     process.stderr.write(`Running on ${host} (set by ${from}):\n`);
   }
   // `convert` needs no mesh, and its input file may contain secrets.
   if (line?.name === 'convert') return args;
-  if (line?.name === ABOUT_HOST) return line.with(line.operands, { host });
-  if (line !== undefined) await reportEnds(host, line.out);
-  if (line?.name === 'inspect') return (await import('./tunnel.ts')).inspectThere(host, line);
+  if (line?.name === SETUP_COMMAND) return line.with(line.operands, { host });
+  if (line !== undefined) await reportOutcomes(host, line.out);
+  if (line?.name === 'inspect') return (await import('./tunnel.ts')).inspectRemote(host, line);
   const source = line?.operands[1] ?? '';
   const isLocal = existsSync(source) || source.startsWith('docker://');
   if (line !== undefined && /^(run|up)$/.test(line.name) && isLocal) return deploy(host, line);
   if (line?.name === 'apply') return apply(host, line);
   // The printed Git URL must work with the local SSH configuration.
   if (line?.name === 'git create' && line.options['machine'] === undefined)
-    return runThere(host, line.with(line.operands, { machine: host }));
+    return runRemote(host, line.with(line.operands, { machine: host }));
   const { runWithFiles } = await import('./named-files.ts');
   const withFiles =
-    line && (await runWithFiles(host, line, (given, options) => runThere(host, given, options)));
+    line && (await runWithFiles(host, line, (given, options) => runRemote(host, given, options)));
   // Hiding typed input requires a remote terminal.
-  const isTyped = /^(secret set|backup|restore)/.test(line?.name ?? '') && process.stdin.isTTY;
+  const needsTerminal =
+    /^(secret set|backup|restore)/.test(line?.name ?? '') && process.stdin.isTTY;
   const sent = line?.isAlias === true ? line.with(line.operands, {}) : args;
-  return withFiles ?? runThere(host, sent, isTyped ? { isTerminal: true } : {});
+  return withFiles ?? runRemote(host, sent, needsTerminal ? { isTerminal: true } : {});
 }
 
 async function deploy(host: string, line: CommandLine): Promise<ExitCode> {
-  const { publishThere } = await import('./publish.ts');
+  const { publishRemote } = await import('./publish.ts');
   const [app = '', source = ''] = line.operands;
   const { imageOf } = await import('../../deploy/image-source.ts');
   const image = imageOf(source, imageOptions(line), line.options['process']);
   const signals = onSignals();
-  const publishing = publishThere(host, line, { app, source, image });
+  const publishing = publishRemote(host, line, { app, source, image });
   const published = await Promise.race([publishing, signals.first]).finally(signals.release);
   if (typeof published === 'string') {
     // The upload either fails when the connection closes or stops when this process exits.
@@ -79,8 +80,8 @@ async function deploy(host: string, line: CommandLine): Promise<ExitCode> {
     return signals.exitCode();
   }
   const { digest, path, atMs, isNew, origin } = published;
-  if (line.name === 'up') return runThere(host, line.with([app, path], {}));
-  noteUnderWay({ host, app, digest, sinceMs: atMs });
+  if (line.name === 'up') return runRemote(host, line.with([app, path], {}));
+  recordPending({ host, app, digest, sinceMs: atMs });
   const options = {
     process: undefined,
     volume: undefined,
@@ -90,7 +91,7 @@ async function deploy(host: string, line: CommandLine): Promise<ExitCode> {
     ...(isNew && { older: true }),
     ...(!hasTerminal() && process.stderr.isTTY && { progress: line.out.progress }),
   };
-  const exitCode = await runThere(host, line.with([app, digest], options)).catch(
+  const exitCode = await runRemote(host, line.with([app, digest], options)).catch(
     (cause: unknown) => {
       if (codeOf(cause) !== 'MESH_ERR_CLI_HOST') throw cause;
       throw cliError(
@@ -103,7 +104,7 @@ async function deploy(host: string, line: CommandLine): Promise<ExitCode> {
       );
     },
   );
-  if (!GOES_ON.has(exitCode)) forgetUnderWay({ host, app });
+  if (!DETACHED_EXIT_CODES.has(exitCode)) forgetPending({ host, app });
   // With a terminal, the remote command has already printed this note.
   else if (exitCode !== EXIT.timedOut && !hasTerminal())
     line.out.note(
@@ -117,20 +118,20 @@ async function deploy(host: string, line: CommandLine): Promise<ExitCode> {
  * sends only their manifests.
  */
 async function apply(host: string, line: CommandLine): Promise<ExitCode> {
-  const { APPS_FILE, parseProject, projectText, readText } =
+  const { APPS_FILE, parseProject, serializeProject, readText } =
     await import('../../deploy/apps-file.ts');
-  const { renamed } = await import('../../deploy/project-names.ts');
+  const { renameApps: renamed } = await import('../../deploy/project-names.ts');
   const { publishProject, withSecrets } = await import('../../deploy/sources.ts');
-  const { publishThere } = await import('./publish.ts');
+  const { publishRemote } = await import('./publish.ts');
   const { originOf } = await import('../../deploy/origin.ts');
   const [file = APPS_FILE] = line.operands;
-  const textOf = (apps: Project) =>
-    projectText([...apps].map(([app, fields]) => ({ app, fields })));
+  const serialize = (apps: Project) =>
+    serializeProject([...apps].map(([app, fields]) => ({ app, fields })));
   let written = await withSecrets(parseProject(await readText(file, readStdin), file), file);
   // Packages contain the names of apps, so the server has to choose the names first.
   if (written.values().some(({ formerName }) => formerName !== undefined)) {
     const command = meshCommand(line.with(['-'], { names: true }));
-    const { output, status, flushStderr } = await outputOf(host, command, textOf(written));
+    const { output, status, flushStderr } = await outputOf(host, command, serialize(written));
     if (status !== EXIT.ok)
       return (flushStderr(), process.stdout.write(output), status as ExitCode);
     const names = JSON.parse(output.slice(output.lastIndexOf('{'))) as Record<string, string>;
@@ -147,20 +148,20 @@ async function apply(host: string, line: CommandLine): Promise<ExitCode> {
     file,
     async ({ path, ...one }) => {
       const source = { ...one, source: path };
-      if (line.options['plan'] !== true) return (await publishThere(host, line, source)).digest;
-      const preview = await (await import('./preview.ts')).previewHere(host, line, source);
+      if (line.options['plan'] !== true) return (await publishRemote(host, line, source)).digest;
+      const preview = await (await import('./preview.ts')).previewLocally(host, line, source);
       previews.push(preview);
       return preview.digest;
     },
     line.options['pull'] === true ? undefined : runningOf,
   );
   const origin = JSON.stringify(await originOf(dirname(file)));
-  const text = textOf(project);
+  const text = serialize(project);
   const hasPreviews = previews.length > 0;
   const input = hasPreviews ? JSON.stringify({ text, previews }) : text;
   const options = { origin, pull: undefined, ...(hasPreviews && { previews: true }) };
-  const exitCode = await runThere(host, line.with(['-'], options), { input });
-  if (GOES_ON.has(exitCode))
+  const exitCode = await runRemote(host, line.with(['-'], options), { input });
+  if (DETACHED_EXIT_CODES.has(exitCode))
     line.out.note(
       `Detached: the deployment continues on the server. See the result with \`mesh --host ${shellWord(host)} status\`.`,
     );
@@ -168,7 +169,7 @@ async function apply(host: string, line: CommandLine): Promise<ExitCode> {
 }
 
 /** Exit codes of a command that exited while its deployment was still running. */
-const GOES_ON: ReadonlySet<ExitCode> = new Set([
+const DETACHED_EXIT_CODES: ReadonlySet<ExitCode> = new Set([
   EXIT.timedOut,
   EXIT.hungUp,
   EXIT.interrupted,
@@ -178,15 +179,15 @@ const GOES_ON: ReadonlySet<ExitCode> = new Set([
 /** If this process has a terminal, the remote command gets one too. */
 const hasTerminal = (): boolean => process.stdin.isTTY && process.stdout.isTTY;
 
-async function runThere(
+async function runRemote(
   host: string,
   args: readonly string[],
-  options: ThereOptions & { readonly isTerminal?: boolean; readonly input?: string } = {},
+  options: RemoteOptions & { readonly isTerminal?: boolean; readonly input?: string } = {},
 ): Promise<ExitCode> {
   const { rewrite, input } = options;
   const stdin = input === undefined ? options.stdin : 'pipe';
-  const isOwn = rewrite === undefined && stdin === undefined;
-  const isTerminal = options.isTerminal ?? (isOwn && hasTerminal());
+  const usesOwnStdio = rewrite === undefined && stdin === undefined;
+  const isTerminal = options.isTerminal ?? (usesOwnStdio && hasTerminal());
   // A greeting would corrupt output that a program reads, such as JSON or a database dump.
   const isData = !process.stdout.isTTY && (args.includes('--json') || args.includes('exec'));
   const skipsGreeting = isData && !isTerminal && (await loginShellOf(host)).greets;
@@ -217,7 +218,7 @@ async function runThere(
 async function copyOutput(
   from: Readable,
   skipsGreeting: boolean,
-  rewrite: ThereOptions['rewrite'],
+  rewrite: RemoteOptions['rewrite'],
 ): Promise<void> {
   async function* edited(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer | string> {
     for await (const bytes of skipsGreeting ? afterMark(chunks) : chunks)

@@ -14,7 +14,7 @@ import { RemoteFiles } from './files.ts';
 import { forServer, needsPacking, signingKey, type Source } from './publish.ts';
 
 /** Packs a source for the server, or verifies a prebuilt package, in a local temporary directory. */
-export async function previewHere(
+export async function previewLocally(
   host: string,
   { out }: CommandLine,
   source: Source,

@@ -9,7 +9,7 @@ import { ensureKey, keyInText, readKey } from '../../workload/spore/keys.fs.ts';
 import { removeLeftovers, tempName } from '../../workload/spore/repo-temp.fs.ts';
 import type { KeyFile } from '../../workload/spore/signing.ts';
 import { text } from '../option-values.ts';
-import { withKept } from '../../deploy/database-presets.ts';
+import { withRetainedSettings } from '../../deploy/database-presets.ts';
 import { originOf } from '../../deploy/origin.ts';
 import { eventPrinter } from '../output/deploy-events.ts';
 import { byteCount } from '../output/format.ts';
@@ -18,8 +18,8 @@ import { packSource, type SourceOptions } from '../../deploy/publish.ts';
 import { withPool } from '../worker-pool.ts';
 import type { CommandLine } from './command-line.ts';
 import { RemoteFiles } from './files.ts';
-import type { Answer } from './messages.ts';
-import { noteBoth } from './named-files.ts';
+import type { ReceiveResponse } from './messages.ts';
+import { noteAmbiguousPath } from './named-files.ts';
 import { userFolder } from './ssh.ts';
 
 export type Source = Pick<SourceOptions, 'app' | 'start' | 'image'> & { readonly source: string };
@@ -55,7 +55,7 @@ export const forServer = (
  * A directory or program is packaged first. A prebuilt package must be signed by a key that the
  * server trusts.
  */
-export async function publishThere(
+export async function publishRemote(
   host: string,
   line: CommandLine,
   { app, source, start, image: given }: Source,
@@ -63,31 +63,32 @@ export async function publishThere(
   const isNew = needsPacking({ app, source, image: given });
   const key = isNew ? await signingKey() : undefined;
   await using files = await RemoteFiles.connect(line.out, host, app);
-  await noteBoth(line, files, host, source);
+  await noteAmbiguousPath(line, files, host, source);
   // A project file has all of the app's settings.
-  const image = given && line.name !== 'apply' ? withKept(app, given, files.hello.kept) : given;
+  const image =
+    given && line.name !== 'apply' ? withRetainedSettings(app, given, files.hello.kept) : given;
   const {
     digest = '',
     path = '',
     atMs = 0,
   } = key
-    ? await packThere(files, line, { app, source, start, image, key })
+    ? await packAndUpload(files, line, { app, source, start, image, key })
     : await files.publish(source, { name: basename(source), signer: null, ownPath: null });
   return { digest, path, atMs, isNew, origin: JSON.stringify(await originOf(source)) };
 }
 
-async function packThere(
+async function packAndUpload(
   files: RemoteFiles,
   { out, options }: CommandLine,
   { app, source, start, image, key }: Source & { readonly key: KeyFile },
-): Promise<Answer> {
+): Promise<ReceiveResponse> {
   const folder = join(userFolder(), 'sending');
   mkdirSync(folder, { recursive: true, mode: 0o700 });
   removeLeftovers(folder);
   const outPath = join(folder, tempName());
   try {
     return await withPool(async (pool) => {
-      const pack = async (to: Output, programs?: string): Promise<Answer> => {
+      const pack = async (to: Output, programs?: string): Promise<ReceiveResponse> => {
         const process = text(options['process']);
         let ownPath: string | null = null;
         const onOwnPath = (PATH = ''): void => void (ownPath = PATH || null);
@@ -98,17 +99,17 @@ async function packThere(
       };
       // The package records the PATH to its programs, which only the server knows. Try the previous
       // PATH first, since it rarely changes.
-      let answer = await pack(out, files.hello.programs);
-      if (answer.programs !== undefined)
-        answer = await pack(
+      let response = await pack(out, files.hello.programs);
+      if (response.programs !== undefined)
+        response = await pack(
           new Output({ json: out.json, progress: 'quiet' }),
-          answer.programs ?? undefined,
+          response.programs ?? undefined,
         );
       const { size } = statSync(outPath);
       const { sentBytes } = files;
       if (sentBytes < size)
         out.note(`Sent ${byteCount(sentBytes)} of ${app}; the full package is ${byteCount(size)}.`);
-      return answer;
+      return response;
     });
   } finally {
     rmSync(outPath, { force: true });
@@ -131,7 +132,7 @@ function ownName(): string {
  * In CI, sign with the SSH login key. Each CI run starts on a fresh host, so generating a key would
  * add a permanently trusted key per deployment.
  */
-function keyOfPipeline(): KeyFile | undefined {
+function ciKey(): KeyFile | undefined {
   const path = join(homedir(), '.ssh/id_ed25519');
   if ((process.env['CI'] ?? '') === '' || !existsSync(path)) return undefined;
   try {
@@ -152,7 +153,7 @@ export async function signingKey(): Promise<KeyFile> {
   const given = process.env['MESH_KEY'] ?? '';
   if (given.includes('PRIVATE KEY')) return keyInText(given, ownName());
   if (given !== '') return readKey(given);
-  const ofPipeline = keyOfPipeline();
-  if (ofPipeline !== undefined) return ofPipeline;
+  const loginKey = ciKey();
+  if (loginKey !== undefined) return loginKey;
   return ensureKey(ownName(), userFolder());
 }

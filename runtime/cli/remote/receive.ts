@@ -26,14 +26,14 @@ import { type Invocation, type Run } from '../command.ts';
 import { restrictedUser } from '../../mesh/access/current-user.ts';
 import { EXIT, exitCodeOf } from '../exit-code.ts';
 import { byteCount } from '../output/format.ts';
-import { keptBy } from '../../deploy/database-presets.ts';
+import { retainedSettingsOf } from '../../deploy/database-presets.ts';
 import { asCoded } from '../../deploy/errors.ts';
 import { withDeployContext } from '../worker-pool.ts';
 import { publishReceived, trustFor } from '../../deploy/publish.ts';
-import { assertRoom, pushTooLarge, sizeOnDisk } from '../../deploy/push-limits.ts';
+import { assertDiskSpace, pushTooLarge, sizeOnDisk } from '../../deploy/push-limits.ts';
 import { runningImage, runningManifest } from '../../deploy/running-image.ts';
 import { Channel } from './channel.ts';
-import { requestSchema, type Answer, type PackageRequest } from './messages.ts';
+import { requestSchema, type ReceiveResponse, type PackageRequest } from './messages.ts';
 import { receiveFile, sendFile, type Offer } from './transfer.ts';
 
 /** How many earlier packages are searched for reusable pieces. */
@@ -50,11 +50,11 @@ export const run: Run = async (invocation) => {
     if (home.status === 'rejected') throw home.reason;
     files = new ReceivedFiles(invocation, channel);
     const app = invocation.args['app'];
-    const person = restrictedUser();
-    if (person !== undefined && (app === undefined || !mayChange(person, app)))
+    const user = restrictedUser();
+    if (user !== undefined && (app === undefined || !mayChange(user, app)))
       throw accessError(
         'MESH_ERR_ACCESS_REFUSED',
-        `${person.name} may not deploy ${app ?? 'all apps'}.`,
+        `${user.name} may not deploy ${app ?? 'all apps'}.`,
       );
     const limits = await connectControl(home.value)
       .info()
@@ -68,9 +68,9 @@ export const run: Run = async (invocation) => {
     const image =
       limits && app ? await runningImage(connectControl(home.value), home.value, app) : undefined;
     const running = limits && app && runningManifest(connectControl(home.value), home.value, app);
-    const ofImages = {
+    const imageInfo = {
       image,
-      kept: running ? keptBy(await running) : undefined,
+      kept: running ? retainedSettingsOf(await running) : undefined,
       imageArch: process.arch,
     };
     await channel.send({
@@ -78,10 +78,10 @@ export const run: Run = async (invocation) => {
       takesPreviews: true,
       limits,
       ...arch,
-      ...ofImages,
+      ...imageInfo,
       ...files.lastPrograms(),
     });
-    while (await files.answerNext());
+    while (await files.handleRequest());
     return EXIT.ok;
   } catch (error) {
     // The client prints the error. If it has disconnected, the error cannot be reported.
@@ -107,32 +107,32 @@ class ReceivedFiles {
   }
 
   lastPrograms(): { readonly programs?: string } {
-    const [last] = this.#known();
+    const [last] = this.#knownPackages();
     const programs = last === undefined ? undefined : glanceAt(last)?.runtime?.env?.PATH;
     return typeof programs === 'string' ? { programs } : {};
   }
 
   /** Returns false when the client has closed the connection. */
-  async answerNext(): Promise<boolean> {
+  async handleRequest(): Promise<boolean> {
     const request = await this.#channel.receive(requestSchema);
     if (request === undefined) return false;
-    const person = restrictedUser();
+    const user = restrictedUser();
     // Restricted users may only store packages, and cannot find out which files exist on the
     // server.
-    if (person !== undefined && request.do !== 'package' && request.do !== 'look')
-      throw accessError('MESH_ERR_ACCESS_REFUSED', `${person.name} may only send packages.`);
+    if (user !== undefined && request.do !== 'package' && request.do !== 'look')
+      throw accessError('MESH_ERR_ACCESS_REFUSED', `${user.name} may only send packages.`);
     switch (request.do) {
       case 'package':
-        await this.#channel.send(await this.#takePackage(request));
+        await this.#channel.send(await this.#receivePackage(request));
         break;
       case 'file': {
-        const path = await this.#place(request.name);
-        const isWhole = await this.#take(request.offer, path);
+        const path = await this.#reservePath(request.name);
+        const isWhole = await this.#receive(request.offer, path);
         await this.#channel.send({ state: isWhole ? 'done' : 'damaged', path });
         break;
       }
       case 'place':
-        await this.#channel.send({ state: 'done', path: await this.#place(request.name) });
+        await this.#channel.send({ state: 'done', path: await this.#reservePath(request.name) });
         break;
       case 'fetch':
         await sendFile(this.#channel, join(this.#folder, request.name), {
@@ -147,7 +147,7 @@ class ReceivedFiles {
       case 'look':
         await this.#channel.send({
           state: 'done',
-          exists: person === undefined && existsSync(request.path),
+          exists: user === undefined && existsSync(request.path),
         });
     }
     return true;
@@ -157,12 +157,12 @@ class ReceivedFiles {
     await rm(this.#folder, { recursive: true, force: true });
   }
 
-  async #place(name: string): Promise<string> {
+  async #reservePath(name: string): Promise<string> {
     await mkdir(this.#folder, { recursive: true, mode: 0o700 });
     return join(this.#folder, name);
   }
 
-  async #takePackage({ signer, ownPath, offer }: PackageRequest): Promise<Answer> {
+  async #receivePackage({ signer, ownPath, offer }: PackageRequest): Promise<ReceiveResponse> {
     const { home, out, args } = this.#invocation;
     const app = args['app'];
     const digest = offer.digest as Digest;
@@ -172,20 +172,20 @@ class ReceivedFiles {
       throw pushTooLarge(`The package (${byteCount(offer.bytes)})`, byteCount(FOLDER_BYTES_MAX));
     try {
       const isStored = new RepoFolder(this.#paths.repo).want(digest);
-      if (!isStored && !(await this.#take(offer, temp))) return { state: 'damaged' };
+      if (!isStored && !(await this.#receive(offer, temp))) return { state: 'damaged' };
       const file = isStored ? stored : temp;
-      const person = restrictedUser();
-      if (person !== undefined && glanceAt(file)?.name !== app)
+      const user = restrictedUser();
+      if (user !== undefined && glanceAt(file)?.name !== app)
         throw accessError(
           'MESH_ERR_ACCESS_REFUSED',
           `This package does not belong to ${app ?? 'an app'}.`,
         );
       if (!isStored) this.#assertFits(file, offer.bytes);
       const trust = async (publicKey: Uint8Array): Promise<void> =>
-        person === undefined
+        user === undefined
           ? trustFor(home, app ?? '', { publicKey, signer: signer ?? '' })
-          : trustSigner(home, person.name, publicKey, app ?? null, (people) =>
-              authorize(activeUser(people, person), 'run', { app: app ?? '' }),
+          : trustSigner(home, user.name, publicKey, app ?? null, (users) =>
+              authorize(activeUser(users, user), 'run', { app: app ?? '' }),
             );
       const by = signer === null || app === undefined ? {} : { trustSigner: trust };
       const what = { file, digest, app, ownPath, ...by };
@@ -210,8 +210,8 @@ class ReceivedFiles {
     if (bytes > FOLDER_BYTES_MAX)
       throw pushTooLarge(`The unpacked package (${byteCount(bytes)})`, byteCount(FOLDER_BYTES_MAX));
     // The package is copied while it is verified.
-    assertRoom('The package', packedBytes, this.#paths.repo);
-    assertRoom(
+    assertDiskSpace('The package', packedBytes, this.#paths.repo);
+    assertDiskSpace(
       'The unpacked package',
       sizeOnDisk(bytes, Number(files) || 0),
       this.#paths.instances,
@@ -219,15 +219,15 @@ class ReceivedFiles {
   }
 
   /** Receives a file and returns whether it matches the offer. */
-  async #take(offer: Offer, path: string): Promise<boolean> {
+  async #receive(offer: Offer, path: string): Promise<boolean> {
     const { repo } = this.#paths;
     await mkdir(repo, { recursive: true, mode: 0o700 });
     removeLeftovers(repo);
-    assertRoom('The upload', offer.bytes, repo);
+    assertDiskSpace('The upload', offer.bytes, repo);
     try {
       await using out = await open(path, 'wx+', 0o600);
       await this.#channel.send({ state: 'wanted' });
-      return await receiveFile(this.#channel, offer, { out, known: this.#known() });
+      return await receiveFile(this.#channel, offer, { out, known: this.#knownPackages() });
     } catch (error) {
       throw codeOf(error)?.startsWith('MESH_ERR_') === true
         ? error
@@ -239,7 +239,7 @@ class ReceivedFiles {
    * The app's packages, newest first. Other apps' packages are excluded, so that a client cannot
    * probe their contents.
    */
-  #known(): readonly string[] {
+  #knownPackages(): readonly string[] {
     const { repo } = this.#paths;
     const app = this.#invocation.args['app'];
     if (!existsSync(repo)) return [];

@@ -40,9 +40,9 @@ const PORT_MAX = 65_535;
 /** The timeout of ssh commands that open no connection. */
 const LOCAL_MS = 10_000;
 /** How long to wait for remaining stderr output after ssh exits. */
-const LAST_WORDS_MS = 200;
+const STDERR_WAIT_MS = 200;
 /** How much of ssh's stderr is kept to find the cause of a failure. */
-const SAID_MAX = 8_192;
+const STDERR_MAX = 8_192;
 
 /**
  * The portable limit on a socket path, minus the temporary suffix that ssh adds while it creates
@@ -54,7 +54,7 @@ const SOCKET_PATH_MAX = 103 - 17;
  * hash of the name as typed). Two aliases in ~/.ssh/config may use the same user with different
  * keys, and so have different permissions.
  */
-const CONNECTION_NAME = 40 + 10;
+const SOCKET_NAME_LENGTH = 40 + 10;
 
 /**
  * Returns the user's client-side directory, which holds keys and records of pending deployments.
@@ -82,12 +82,13 @@ export const meshCommand = (args: readonly string[]): string =>
 function socketFolder(folder: string): string | undefined {
   const { uid } = userInfo();
   const runtime = process.env['XDG_RUNTIME_DIR'] ?? '';
-  const places = [runtime === '' ? '' : join(runtime, 'mesh-ssh'), folder];
-  return [...places, join(tmpdir(), `mycelium-mesh-${uid}`)].find((place) => {
-    if (place === '' || place.length + 1 + CONNECTION_NAME > SOCKET_PATH_MAX) return false;
-    mkdirSync(place, { recursive: true, mode: 0o700 });
+  const candidates = [runtime === '' ? '' : join(runtime, 'mesh-ssh'), folder];
+  return [...candidates, join(tmpdir(), `mycelium-mesh-${uid}`)].find((candidate) => {
+    if (candidate === '' || candidate.length + 1 + SOCKET_NAME_LENGTH > SOCKET_PATH_MAX)
+      return false;
+    mkdirSync(candidate, { recursive: true, mode: 0o700 });
     // Another user could have created the directory in /tmp first.
-    const { uid: owner, mode } = lstatSync(place);
+    const { uid: owner, mode } = lstatSync(candidate);
     return owner === uid && (mode & 0o170077) === 0o040000;
   });
 }
@@ -136,7 +137,7 @@ export interface SshOptions {
   /** Whether to allocate a remote terminal. Default false. */
   readonly isTerminal?: boolean;
   /** Buffers stderr until `flushStderr` is called or ssh fails. Default false. */
-  readonly isSilent?: boolean;
+  readonly buffersStderr?: boolean;
   /** Rewrites the remote command's stderr, for example to replace remote paths with local ones. */
   readonly rewrite?: (text: string) => string;
   /** Whether the command marks the start of its stdout; see `afterMark`. Default false. */
@@ -184,7 +185,7 @@ function sshLine(host: string, options: readonly string[]) {
 }
 
 /** Runs an ssh command that opens no connection, such as `-G` or `-O`. Returns null if it fails. */
-export async function askSsh(host: string, options: readonly string[]): Promise<string | null> {
+export async function querySsh(host: string, options: readonly string[]): Promise<string | null> {
   const { ssh, args, env } = sshLine(host, options);
   return promisify(execFile)(ssh, args, { env, timeout: LOCAL_MS }).then(
     ({ stdout }) => stdout,
@@ -199,7 +200,7 @@ export async function sshSettings(host: string): Promise<ReadonlyMap<string, str
   const known = settingsByHost.get(host);
   if (known !== undefined) return known;
   // If the configuration is invalid, the connection attempt reports that.
-  const lines = (await askSsh(host, [...(await sharedConnection()), '-G'])) ?? '';
+  const lines = (await querySsh(host, [...(await sharedConnection()), '-G'])) ?? '';
   const pairs = lines
     .matchAll(/^(\S+) (.*)$/gm)
     .map(([, key = '', value = '']) => [key, value] as const);
@@ -234,7 +235,7 @@ export async function loginShellOf(host: string): Promise<LoginShell> {
 export async function outputOf(host: string, command: string, input?: string) {
   const run = await startSsh(host, command, {
     stdio: [input ? 'pipe' : 'ignore', 'pipe'],
-    isSilent: true,
+    buffersStderr: true,
   });
   // A command that exits before reading its input reports its own error.
   run.child.stdin?.on('error', () => undefined).end(input);
@@ -250,7 +251,7 @@ async function isStillConnected(host: string, stderr: string): Promise<boolean> 
     settings.get('controlmaster') !== 'false' &&
     settings.get('controlpersist') !== 'no';
   if (!isShared) return !SSH_MESSAGE.test(stderr.trimEnd().split('\n').at(-1) ?? '');
-  return (await askSsh(host, [...(await sharedConnection()), '-O', 'check'])) !== null;
+  return (await querySsh(host, [...(await sharedConnection()), '-O', 'check'])) !== null;
 }
 
 /**
@@ -263,7 +264,7 @@ export async function startSsh(
   {
     stdio = ['inherit', 'inherit'],
     isTerminal,
-    isSilent,
+    buffersStderr,
     rewrite,
     skipsGreeting,
     options = [],
@@ -287,33 +288,33 @@ export async function startSsh(
         : command,
     );
   const child = spawn(ssh, args, { stdio: [...stdio, 'pipe'] as StdioOptions, env });
-  let given = '';
-  let isHeld = isSilent === true;
+  let stderrTail = '';
+  let isBuffering = buffersStderr === true;
   // This includes the remote command's stderr, unless it has a terminal.
   child.stderr?.on('data', (bytes: Buffer) => {
-    if (!isHeld) process.stderr.write(rewrite ? rewrite(bytes.toString()) : bytes);
-    given = (given + bytes.toString('latin1')).slice(-SAID_MAX);
+    if (!isBuffering) process.stderr.write(rewrite ? rewrite(bytes.toString()) : bytes);
+    stderrTail = (stderrTail + bytes.toString('latin1')).slice(-STDERR_MAX);
   });
   const flushStderr = (): void => {
-    if (isHeld) process.stderr.write(Buffer.from(given, 'latin1'));
-    isHeld = false;
+    if (isBuffering) process.stderr.write(Buffer.from(stderrTail, 'latin1'));
+    isBuffering = false;
   };
   const ended = (async () => {
     const [status, signal] = (await once(child, 'exit')) as [number | null, NodeJS.Signals | null];
     // A persistent control connection may hold stderr open, so limit the wait.
     if (child.stderr?.readableEnded === false)
-      await withTimeout(systemClock, LAST_WORDS_MS, once(child.stderr, 'end'));
+      await withTimeout(systemClock, STDERR_WAIT_MS, once(child.stderr, 'end'));
     child.stderr?.destroy();
-    const isOfApp = PASSES_EXIT_CODE.test(command ?? '');
-    if (status === SSH_FAILED && !(isOfApp && (await isStillConnected(host, given)))) {
+    const isAppExitCode = PASSES_EXIT_CODE.test(command ?? '');
+    if (status === SSH_FAILED && !(isAppExitCode && (await isStillConnected(host, stderrTail)))) {
       flushStderr();
-      throw connectionError(host, given);
+      throw connectionError(host, stderrTail);
     }
     // csh exits with 1 instead of 127.
     const isMissing =
-      status === NOT_FOUND || (status === 1 && /^mesh: Command not found/m.test(given));
+      status === NOT_FOUND || (status === 1 && /^mesh: Command not found/m.test(stderrTail));
     // An app's program can exit in the same way. This rejects only if `mesh` is missing.
-    if (isMissing && isOfApp) await outputOf(host, meshCommand(['--version']));
+    if (isMissing && isAppExitCode) await outputOf(host, meshCommand(['--version']));
     else if (isMissing && command?.startsWith('mesh ') === true) throw missingError(host);
     return status ?? 128 + (signal === 'SIGINT' ? 2 : 15);
   })();
@@ -364,10 +365,10 @@ const REASONS: readonly (readonly [RegExp, string, string])[] = [
   ],
 ];
 
-function connectionError(host: string, given: string): CodedError {
+function connectionError(host: string, stderr: string): CodedError {
   const { to, port } = destinationOf(host);
   const destination = port === undefined ? shellWord(to) : `-p ${port} ${shellWord(to)}`;
-  const [, reason, hint] = REASONS.find(([pattern]) => pattern.test(given)) ?? [];
+  const [, reason, hint] = REASONS.find(([pattern]) => pattern.test(stderr)) ?? [];
   return cliError(
     'MESH_ERR_CLI_HOST',
     `Could not connect to ${host} over SSH${reason === undefined ? '' : `: ${reason}`}.`,

@@ -66,14 +66,14 @@ export async function sendFile(
   const { bytes, hasOffsets } = file;
   const offer = { bytes, hasOffsets, digest: await digestOf(path), groups: groups.length };
   if (!(await options.offer({ ...offer, isWhole: options.isWhole }))) return;
-  await channel.sendBytes(rowsOf(groups));
+  await channel.sendBytes(serializePieces(groups));
   const need = (await channel.receive(needSchema))?.need;
   const missing = await missingOf(channel, groups);
   let ranges: readonly { readonly position: number; readonly length: number }[] = missing;
   if (need === 'pieces') {
-    const pieces = missing.flatMap(placed);
+    const pieces = missing.flatMap(withPositions);
     await channel.send({ pieces: pieces.length });
-    await channel.sendBytes(rowsOf(pieces));
+    await channel.sendBytes(serializePieces(pieces));
     ranges = await missingOf(channel, pieces);
   }
   const total = ranges.reduce((sum, { length }) => sum + length, 0);
@@ -85,7 +85,10 @@ export async function sendFile(
 }
 
 /** Returns the pieces of a group with their positions in the file. */
-function placed({ position, pieces }: Group): readonly (Piece & { readonly position: number })[] {
+function withPositions({
+  position,
+  pieces,
+}: Group): readonly (Piece & { readonly position: number })[] {
   let at = position;
   return pieces.map((piece) => {
     const found = { ...piece, position: at };
@@ -94,7 +97,7 @@ function placed({ position, pieces }: Group): readonly (Piece & { readonly posit
   });
 }
 
-function rowsOf(pieces: readonly Piece[]): Buffer {
+function serializePieces(pieces: readonly Piece[]): Buffer {
   const rows = Buffer.allocUnsafe(pieces.length * ROW_BYTES);
   for (const [nth, { digest, length }] of pieces.entries()) {
     digest.copy(rows, nth * ROW_BYTES);
@@ -120,28 +123,28 @@ export async function digestOf(path: string): Promise<string> {
 }
 
 /** The location of a piece in a local file. */
-interface Place {
+interface PieceLocation {
   readonly file: SentFile;
   readonly position: number;
 }
 
 /** An index of the pieces in local packages. */
 class KnownPieces implements AsyncDisposable {
-  readonly #places = new Map<string, Place>();
+  readonly #locations = new Map<string, PieceLocation>();
   readonly #files: SentFile[] = [];
 
   async add(path: string): Promise<void> {
     const file = await SentFile.open(path);
     this.#files.push(file);
     for await (const group of groupsOf(file)) {
-      this.#places.set(keyOf(group), { file, position: group.position });
-      for (const piece of placed(group))
-        this.#places.set(keyOf(piece), { file, position: piece.position });
+      this.#locations.set(keyOf(group), { file, position: group.position });
+      for (const piece of withPositions(group))
+        this.#locations.set(keyOf(piece), { file, position: piece.position });
     }
   }
 
-  find(piece: Piece): Place | undefined {
-    return this.#places.get(keyOf(piece));
+  find(piece: Piece): PieceLocation | undefined {
+    return this.#locations.get(keyOf(piece));
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -164,13 +167,13 @@ export async function receiveFile(
   const { bytes, groups: count } = offer;
   // Group boundaries depend on the content, so a few groups can be small, but never this many.
   if (count > bytes / 2_048 + 1) throw invalid('it has too many groups');
-  const groups = piecesIn(await channel.receiveBytes(count * ROW_BYTES), GROUP_BYTES_MAX);
+  const groups = parsePieces(await channel.receiveBytes(count * ROW_BYTES), GROUP_BYTES_MAX);
   if (lengthOf(groups) !== bytes) throw invalid('its group lengths do not add up to the file size');
   await using pieces = new KnownPieces();
   const isMissing = (piece: Piece): boolean => pieces.find(piece) === undefined;
   for (const path of offer.isWhole ? [] : known) {
     await pieces.add(path);
-    if (groups.filter(isMissing).length < groups.length * ENOUGH) break;
+    if (groups.filter(isMissing).length < groups.length * MISSING_FRACTION_MIN) break;
   }
   const missing = groups.filter(isMissing);
   const need = missing.length === groups.length ? 'bytes' : 'pieces';
@@ -181,11 +184,11 @@ export async function receiveFile(
   let position = 0;
   let next = 0;
   const write = async (piece: Piece): Promise<void> => {
-    const place = pieces.find(piece);
+    const location = pieces.find(piece);
     for (let done = 0; done < piece.length;) {
       const length = Math.min(READ_BYTES, piece.length - done);
-      const part = place
-        ? await place.file.read(place.position + done, length)
+      const part = location
+        ? await location.file.read(location.position + done, length)
         : await channel.receiveBytes(length);
       await out.write(part, 0, length, position + done);
       done += length;
@@ -217,7 +220,7 @@ export async function receiveFile(
 }
 
 /** Stop indexing packages once less than this fraction of the file is missing. */
-const ENOUGH = 0.1;
+const MISSING_FRACTION_MIN = 0.1;
 
 async function detailsOf(
   channel: Channel,
@@ -227,12 +230,12 @@ async function detailsOf(
   const count = (await channel.receive(listSchema))?.pieces ?? -1;
   if (count < groups.length || count > groups.length * 256)
     throw invalid('the number of pieces is invalid');
-  const pieces = piecesIn(await channel.receiveBytes(count * ROW_BYTES), PIECE_MAX);
+  const pieces = parsePieces(await channel.receiveBytes(count * ROW_BYTES), PIECE_MAX);
   await channel.sendBytes(bitsOf(pieces, isMissing));
   return pieces;
 }
 
-function piecesIn(rows: Buffer, lengthMax: number): readonly Piece[] {
+function parsePieces(rows: Buffer, lengthMax: number): readonly Piece[] {
   const pieces: Piece[] = [];
   for (let at = 0; at < rows.length; at += ROW_BYTES) {
     const length = rows.readUInt32LE(at + PIECE_DIGEST_BYTES);

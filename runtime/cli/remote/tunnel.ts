@@ -14,36 +14,32 @@ import { freePort } from '../../system/free-port.ts';
 import { onSignals, serviceExitCode } from '../signals.ts';
 import { type CommandLine } from './command-line.ts';
 import { jsonAfterGreeting } from './login-shell.ts';
-import { askSsh, meshCommand, outputOf, startSsh, type SshRun } from './ssh.ts';
+import { querySsh, meshCommand, outputOf, startSsh, type SshRun } from './ssh.ts';
 
 const POLL_MS = 50;
 const OPEN_TIMEOUT_MS = 20_000;
 
-interface Invitation {
+interface InspectLinks {
   readonly url: string;
   readonly statelyUrl?: string;
   readonly machines?: readonly { readonly machine: string; readonly url: string }[];
 }
 
-export async function inspectThere(host: string, line: CommandLine): Promise<ExitCode> {
+export async function inspectRemote(host: string, line: CommandLine): Promise<ExitCode> {
   const { out } = line;
   const command = meshCommand(line.with([], { json: true }));
   const { output, status, flushStderr } = await outputOf(host, command);
-  const isAnswered = status === 0 || output.includes('"error"');
-  const invitation = (isAnswered ? jsonAfterGreeting(output, host) : {}) as Partial<Invitation> & {
+  const hasResponse = status === 0 || output.includes('"error"');
+  const links = (hasResponse ? jsonAfterGreeting(output, host) : {}) as Partial<InspectLinks> & {
     error?: unknown;
   };
-  if (invitation.error !== undefined) throw CodedError.fromJSON(invitation.error);
-  if (invitation.url === undefined) {
+  if (links.error !== undefined) throw CodedError.fromJSON(links.error);
+  if (links.url === undefined) {
     flushStderr();
     return status as ExitCode;
   }
-  const { url, statelyUrl, machines } = invitation as Invitation;
-  const urls = [
-    url,
-    ...(statelyUrl ? [statelyUrl] : []),
-    ...(machines ?? []).map((one) => one.url),
-  ];
+  const { url, statelyUrl, machines: servers } = links as InspectLinks;
+  const urls = [url, ...(statelyUrl ? [statelyUrl] : []), ...(servers ?? []).map((one) => one.url)];
   const ports = new Map<string, string>();
   for (const { port } of urls.map((one) => new URL(one))) {
     if (ports.has(port)) continue;
@@ -51,14 +47,14 @@ export async function inspectThere(host: string, line: CommandLine): Promise<Exi
     while ([...ports.values()].includes(String(free))) free = await freePort(free + 1);
     ports.set(port, String(free));
   }
-  const here = (there: string): string => {
-    const address = new URL(there);
+  const toLocalUrl = (remote: string): string => {
+    const address = new URL(remote);
     address.port = ports.get(address.port) ?? '';
     return address.href;
   };
-  const forwards = [...ports].flatMap(([there, port]) => [
+  const forwards = [...ports].flatMap(([remote, port]) => [
     '-L',
-    `127.0.0.1:${port}:127.0.0.1:${there}`,
+    `127.0.0.1:${port}:127.0.0.1:${remote}`,
   ]);
   // Keep the names short, because a socket path has a length limit.
   using folder = mkdtempDisposableSync(`${tmpdir()}/mesh-`);
@@ -75,10 +71,10 @@ export async function inspectThere(host: string, line: CommandLine): Promise<Exi
     if (typeof isOpen === 'number' && !signals.signal.aborted)
       throw cliError('MESH_ERR_CLI_HOST', `The tunnel to ${host} closed immediately.`);
     const data = {
-      ...invitation,
-      url: here(url),
-      ...(statelyUrl && { statelyUrl: here(statelyUrl) }),
-      ...(machines && { machines: machines.map((one) => ({ ...one, url: here(one.url) })) }),
+      ...links,
+      url: toLocalUrl(url),
+      ...(statelyUrl && { statelyUrl: toLocalUrl(statelyUrl) }),
+      ...(servers && { machines: servers.map((one) => ({ ...one, url: toLocalUrl(one.url) })) }),
     };
     out.data(data, ({ url, statelyUrl }) => (statelyUrl ? `${url}\n${statelyUrl}` : url));
     const isShown = openBrowser(data.url);
@@ -119,7 +115,7 @@ async function forward(
   }
   // Without a configuration file, the forwards that the user has for this host stay closed.
   if (
-    (await askSsh(host, ['-F', '/dev/null', '-S', socket, '-O', 'forward', ...forwards])) === null
+    (await querySsh(host, ['-F', '/dev/null', '-S', socket, '-O', 'forward', ...forwards])) === null
   )
     throw cliError(
       'MESH_ERR_CLI_HOST',

@@ -8,7 +8,7 @@
  *     old: named          the service manager knows the new runtime as the main process
  *     old: (end)          it has answered its last request
  *
- * Older releases send only `go`, and never `named`.
+ * Older releases send only `handOver`, and never `named`.
  *
  * Without a service manager, the very first process stays alive until the last runtime exits, so
  * that a terminal or container sees a single program. A second pipe, which each runtime passes to
@@ -26,12 +26,12 @@ import { isBefore030 } from '../../workload/earlier-release.fs.ts';
 import { ownListenersAt } from '../../workload/process/tcp-listeners.ts';
 import { cliError } from '../errors.ts';
 import { EXIT } from '../exit-code.ts';
-import { areSocketsHeld, isManaged, notifyManager, socketsFrom } from './systemd.ts';
+import { isSocketActivated, isManaged, notifyManager, socketsFrom } from './systemd.ts';
 
 /** The variable with the number of sockets inherited from the previous runtime. */
 const VARIABLE = 'MESH_SUCCESSOR';
 /** The variable with the descriptor that follows those sockets, on which other servers connect. */
-const MACHINE_VARIABLE = 'MESH_SUCCESSOR_MACHINES';
+const SERVER_VARIABLE = 'MESH_SUCCESSOR_MACHINES';
 /** The variable with the sockets of service addresses that follow, as `PORT:FD,PORT:FD`. */
 const SERVICES_VARIABLE = 'MESH_SUCCESSOR_SERVICES';
 const PIPE_FD = 3;
@@ -53,7 +53,7 @@ export interface Predecessor {
    * Resolves when the state directory is free. Throws MESH_ERR_CLI_UPGRADE if the predecessor does
    * not hand over.
    */
-  takeTurn(): Promise<void>;
+  takeOver(): Promise<void>;
   serving(): void;
   /** Tells the predecessor why this runtime failed to serve. */
   failed(error: unknown): void;
@@ -68,35 +68,35 @@ export function findPredecessor(): Predecessor | null {
   const count = process.env[VARIABLE];
   if (count === undefined) return null;
   delete process.env[VARIABLE];
-  const machineFd = process.env[MACHINE_VARIABLE];
-  delete process.env[MACHINE_VARIABLE];
-  if (machineFd !== undefined) offerServerSocket(Number(machineFd));
+  const serverFd = process.env[SERVER_VARIABLE];
+  delete process.env[SERVER_VARIABLE];
+  if (serverFd !== undefined) offerServerSocket(Number(serverFd));
   for (const [, port, fd] of (process.env[SERVICES_VARIABLE] ?? '').matchAll(/(\d+):(\d+)/g))
     offerServiceSocket(Number(port), Number(fd));
   delete process.env[SERVICES_VARIABLE];
   isFirst = false;
   const pipe = new Socket({ fd: PIPE_FD, readable: true, writable: true });
   const drained = new Promise<void>((resolve) => void pipe.once('close', resolve));
-  const wordOf = wordsFrom(pipe);
-  const turn = wordOf('go');
+  const waitFor = lineWaiter(pipe);
+  const handover = waitFor('go');
   process.once('exit', (code) => writeLine(LIFE_FD, `exit ${process.pid} ${code}`));
-  const tell = (line: string): void => {
+  const send = (line: string): void => {
     // Once the pipe is closed, its descriptor may be reused for another file, such as a database.
     if (!pipe.destroyed) writeLine(PIPE_FD, line);
   };
   return {
     sockets: socketsFrom(SOCKETS_FD, Number(count)),
-    takeTurn: async () => {
-      tell(`ready ${process.pid}`);
-      if ((await turn) === 'names' && isManaged()) wordOf('named', null).catch(exitForRestart);
+    takeOver: async () => {
+      send(`ready ${process.pid}`);
+      if ((await handover) === 'names' && isManaged()) waitFor('named', null).catch(exitForRestart);
     },
     serving: () => {
       writeLine(LIFE_FD, `serving ${process.pid}`);
-      tell('serving');
+      send('serving');
       // This runtime may exit before the predecessor has drained.
       pipe.unref();
     },
-    failed: (error) => tell(`failed ${error instanceof Error ? error.message : ''}`),
+    failed: (error) => send(`failed ${error instanceof Error ? error.message : ''}`),
     drained,
   };
 }
@@ -126,18 +126,18 @@ function writeLine(fd: number, line: string): void {
  * Returns a function that waits for a line starting with `word`, and resolves to the rest of that
  * line. It rejects if the other side fails, exits or times out first.
  */
-function wordsFrom(pipe: Socket): (word: string, withinMs?: number | null) => Promise<string> {
-  const heard = new Map<string, PromiseWithResolvers<string>>();
-  const wordOf = (word: string): PromiseWithResolvers<string> => {
-    const one = heard.get(word) ?? Promise.withResolvers<string>();
+function lineWaiter(pipe: Socket): (word: string, withinMs?: number | null) => Promise<string> {
+  const received = new Map<string, PromiseWithResolvers<string>>();
+  const signalFor = (word: string): PromiseWithResolvers<string> => {
+    const one = received.get(word) ?? Promise.withResolvers<string>();
     // The promise may never be awaited.
     one.promise.catch(() => undefined);
-    heard.set(word, one);
+    received.set(word, one);
     return one;
   };
   const lines = createInterface({ input: pipe }).on('line', (line) => {
     const [word = '', ...rest] = line.split(' ');
-    wordOf(word).resolve(rest.join(' '));
+    signalFor(word).resolve(rest.join(' '));
   });
   const ended = new Promise<void>((resolve) => void pipe.once('close', resolve));
   // Errors are handled through `close`, even if the other side left our last line unread. Both
@@ -145,16 +145,16 @@ function wordsFrom(pipe: Socket): (word: string, withinMs?: number | null) => Pr
   for (const emitter of [pipe, lines]) emitter.on('error', () => undefined);
   pipe.once('end', () => pipe.destroy());
   return async (word, withinMs = STEP_TIMEOUT_MS) => {
-    const late = Promise.withResolvers<void>();
-    const timer = withinMs === null ? undefined : setTimeout(late.resolve, withinMs);
+    const timeout = Promise.withResolvers<void>();
+    const timer = withinMs === null ? undefined : setTimeout(timeout.resolve, withinMs);
     const why = Promise.race([
-      wordOf('failed').promise,
+      signalFor('failed').promise,
       ended.then(() => 'it exited'),
-      late.promise.then(() => `it did not respond for ${STEP_TIMEOUT_MS / 1_000} s`),
+      timeout.promise.then(() => `it did not respond for ${STEP_TIMEOUT_MS / 1_000} s`),
     ]);
     try {
       return await Promise.race([
-        wordOf(word).promise,
+        signalFor(word).promise,
         why.then((found) => {
           throw cliError(
             'MESH_ERR_CLI_UPGRADE',
@@ -175,7 +175,7 @@ export interface Successor {
    * Hands over the state directory, and resolves once the successor is serving as the service's
    * main process. If it fails to serve, kills it and rejects.
    */
-  go(): Promise<void>;
+  handOver(): Promise<void>;
   /** Tells the successor that this runtime has answered its last request. */
   drained(): void;
   /** Sends a signal to whichever runtime is currently serving. */
@@ -207,35 +207,39 @@ export async function startSuccessor(
   program: Program,
   addresses: readonly ListenAddress[],
 ): Promise<Successor> {
-  const stays = isFirst && !isManaged();
+  const waitsForLastExit = isFirst && !isManaged();
   const sockets = ownListenersAt(addresses);
-  const ofMachines = ownListenersAt([serverSocketAddress() ?? []].flat());
-  const ofServices = ownListenersAt(inheritsServices(program) ? serviceSocketAddresses() : []);
-  const servicesFd = SOCKETS_FD + sockets.length + ofMachines.length;
+  const serverSockets = ownListenersAt([serverSocketAddress() ?? []].flat());
+  const serviceSockets = ownListenersAt(inheritsServices(program) ? serviceSocketAddresses() : []);
+  const servicesFd = SOCKETS_FD + sockets.length + serverSockets.length;
   const [node, ...args] = [program[0], ...process.execArgv, program[1], ...process.argv.slice(2)];
   // A service manager only notices the exit of its own children. The shell exits immediately, which
   // reparents the new runtime to the manager.
-  const command = stays ? [node, ...args] : ['/bin/sh', '-c', '"$@" &', 'sh', node, ...args];
+  const command = waitsForLastExit
+    ? [node, ...args]
+    : ['/bin/sh', '-c', '"$@" &', 'sh', node, ...args];
   const child = spawn(command[0] ?? node, command.slice(1), {
     stdio: [
       ...(['inherit', 'inherit', 'inherit', 'pipe'] as const),
-      stays ? 'pipe' : isFirst ? 'ignore' : LIFE_FD,
-      ...[...sockets, ...ofMachines, ...ofServices].map(({ fd }) => fd),
+      waitsForLastExit ? 'pipe' : isFirst ? 'ignore' : LIFE_FD,
+      ...[...sockets, ...serverSockets, ...serviceSockets].map(({ fd }) => fd),
     ],
     env: {
       ...process.env,
       [VARIABLE]: String(sockets.length),
-      ...(ofMachines.length > 0 && { [MACHINE_VARIABLE]: String(SOCKETS_FD + sockets.length) }),
-      ...(ofServices.length > 0 && {
-        [SERVICES_VARIABLE]: ofServices.map(({ port }, at) => `${port}:${servicesFd + at}`).join(),
+      ...(serverSockets.length > 0 && { [SERVER_VARIABLE]: String(SOCKETS_FD + sockets.length) }),
+      ...(serviceSockets.length > 0 && {
+        [SERVICES_VARIABLE]: serviceSockets
+          .map(({ port }, at) => `${port}:${servicesFd + at}`)
+          .join(),
       }),
-      ...(areSocketsHeld() && { LISTEN_PID: 'before' }),
+      ...(isSocketActivated() && { LISTEN_PID: 'before' }),
     },
   });
   // A spawn error also closes the pipe, which reports it.
   child.on('error', () => undefined);
   const pipe = child.stdio[PIPE_FD] as Socket;
-  const wordOf = wordsFrom(pipe);
+  const waitFor = lineWaiter(pipe);
   const runtime = { pid: 0, exitCode: EXIT.failed };
   const signal = (name: NodeJS.Signals): void => {
     try {
@@ -245,7 +249,7 @@ export async function startSuccessor(
     }
   };
   try {
-    runtime.pid = Number(await wordOf('ready'));
+    runtime.pid = Number(await waitFor('ready'));
   } catch (error) {
     // Closing the pipe makes the successor give up.
     pipe.destroy();
@@ -253,10 +257,10 @@ export async function startSuccessor(
   }
   return {
     pid: runtime.pid,
-    go: async () => {
+    handOver: async () => {
       pipe.write('go names\n');
       try {
-        await wordOf('serving');
+        await waitFor('serving');
       } catch (error) {
         signal('SIGKILL');
         throw error;
@@ -267,7 +271,7 @@ export async function startSuccessor(
     },
     drained: () => void pipe.end(),
     signal,
-    ended: stays ? waitForLastExit(child.stdio[LIFE_FD] as Socket, runtime) : null,
+    ended: waitsForLastExit ? waitForLastExit(child.stdio[LIFE_FD] as Socket, runtime) : null,
   };
 }
 

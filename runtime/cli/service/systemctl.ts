@@ -6,7 +6,7 @@ import { cliError } from '../errors.ts';
 import {
   SERVICE_UNIT,
   SOCKET_UNIT,
-  givenBy,
+  meshArgumentsOf,
   startDropIn,
   unitFolder,
   withProgram,
@@ -72,7 +72,7 @@ function writeDropIn({ command, input }: FirstStart): AsyncDisposable {
 }
 
 /** Runs `start`. If that fails, calls `undo` and throws the error that the mesh logged. */
-async function starting(
+async function startOrUndo(
   first: FirstStart | null,
   start: () => Promise<unknown>,
   undo: () => Promise<void>,
@@ -93,22 +93,22 @@ async function starting(
 
 /** Starts the units in the folder and enables them at boot. Removes them if that fails. */
 export const startUnits = (folder: string, first: FirstStart | null): Promise<void> =>
-  starting(
+  startOrUndo(
     first,
     () => systemctl('enable', '--now', '--quiet', SOCKET_UNIT, SERVICE_UNIT),
     () => removeUnits(folder),
   );
 
 /** Returns a unit's text, or an empty string. Falls back to the Debian package's units. */
-function unitIn(folder: string, name: string): string {
-  const places = isSystem() ? [folder, PACKAGE_UNITS] : [folder];
-  const file = places.map((place) => join(place, name)).find((one) => existsSync(one));
+function readUnit(folder: string, name: string): string {
+  const candidates = isSystem() ? [folder, PACKAGE_UNITS] : [folder];
+  const file = candidates.map((candidate) => join(candidate, name)).find((one) => existsSync(one));
   return file === undefined ? '' : readFileSync(file, 'utf8');
 }
 
 /** Whether the units in `folder` run the mesh of this state directory. */
 export const isServiceOf = (folder: string, home: string): boolean =>
-  withProgram(unitIn(folder, SERVICE_UNIT), home, ['', '']) !== null;
+  withProgram(readUnit(folder, SERVICE_UNIT), home, ['', '']) !== null;
 
 const listensAt = (unit: string): readonly string[] => unit.match(/^ListenStream=.*$/gm) ?? [];
 
@@ -125,7 +125,9 @@ export async function renewUnits(
   first: FirstStart | null,
 ): Promise<'unknown' | 'written' | 'restarted'> {
   if (!isServiceOf(folder, home)) return 'unknown';
-  const before = Object.fromEntries(Object.keys(units).map((name) => [name, unitIn(folder, name)]));
+  const before = Object.fromEntries(
+    Object.keys(units).map((name) => [name, readUnit(folder, name)]),
+  );
   const { [SERVICE_UNIT]: service = '', [SOCKET_UNIT]: socket = '' } = before;
   const changed = Object.keys(units).filter((name) => before[name] !== units[name]);
   const write = async (all: Readonly<Record<string, string>>): Promise<void> => {
@@ -137,14 +139,18 @@ export async function renewUnits(
   await systemctl('enable', '--quiet', SOCKET_UNIT, SERVICE_UNIT);
   const wanted = listensAt(units[SOCKET_UNIT] ?? '');
   const isClosed = listensAt(socket).some((one) => !wanted.includes(one));
-  if (!isClosed && first === null && givenBy(service) === givenBy(units[SERVICE_UNIT] ?? ''))
+  if (
+    !isClosed &&
+    first === null &&
+    meshArgumentsOf(service) === meshArgumentsOf(units[SERVICE_UNIT] ?? '')
+  )
     return 'written';
   const restart = async (): Promise<void> => {
     if (!changed.includes(SOCKET_UNIT)) return void (await systemctl('restart', SERVICE_UNIT));
     await systemctl('stop', SOCKET_UNIT, SERVICE_UNIT);
     await systemctl('start', SOCKET_UNIT, SERVICE_UNIT);
   };
-  await starting(first, restart, async () => {
+  await startOrUndo(first, restart, async () => {
     await write(before);
     await restart();
   });
@@ -156,12 +162,12 @@ export async function renewUnits(
  * requires root.
  */
 export async function renewService(home: string, program: readonly string[]): Promise<boolean> {
-  for (const isOfSystem of [true, false]) {
-    const file = join(unitFolder(isOfSystem), SERVICE_UNIT);
+  for (const isSystemUnit of [true, false]) {
+    const file = join(unitFolder(isSystemUnit), SERVICE_UNIT);
     const unit = existsSync(file) ? readFileSync(file, 'utf8') : '';
     const next = withProgram(unit, home, program);
     if (next === null || next === unit) continue;
-    if (isOfSystem !== isSystem()) return false;
+    if (isSystemUnit !== isSystem()) return false;
     writeFileSync(file, next);
     // If systemd is not running, it reads the units when it starts.
     if (existsSync(SYSTEMD)) await systemctl('daemon-reload');

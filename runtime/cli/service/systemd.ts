@@ -25,7 +25,7 @@ export function activatedSockets(): readonly ListenAddress[] {
  * Whether the service manager holds the sockets, so that they outlive this process. A successor
  * inherits them.
  */
-export const areSocketsHeld = (): boolean =>
+export const isSocketActivated = (): boolean =>
   ['before', String(process.pid)].includes(process.env['LISTEN_PID'] ?? '');
 
 /**

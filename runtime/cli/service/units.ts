@@ -35,14 +35,14 @@ export const unitFolder = (isSystem: boolean): string =>
     : join(process.env['XDG_CONFIG_HOME'] ?? join(homedir(), '.config'), 'systemd/user');
 
 /** Quotes arbitrary text as a single word in a unit file. */
-const word = (text: string): string =>
+const quoteWord = (text: string): string =>
   `"${text
     .replaceAll(/["\\]/g, String.raw`\$&`)
     .replaceAll('\n', String.raw`\n`)
     .replaceAll('\r', String.raw`\r`)
     .replaceAll('%', '%%')
     .replaceAll('$', '$$$$')}"`;
-const assigned = (text: string): string => word(text).replaceAll('$$', '$');
+const quoteAssignment = (text: string): string => quoteWord(text).replaceAll('$$', '$');
 
 /**
  * Returns the service unit with its program replaced, or null if the unit is for another state
@@ -53,10 +53,10 @@ export const withProgram = (
   home: string,
   program: readonly string[],
 ): string | null =>
-  unit.includes(`"--home" ${word(home)}`)
+  unit.includes(`"--home" ${quoteWord(home)}`)
     ? unit.replaceAll(
         /^(Exec(?:Start|Reload)=)"(?:[^"\\]|\\.)*" "(?:[^"\\]|\\.)*"/gm,
-        (_, key: string) => key + program.map(word).join(' '),
+        (_, key: string) => key + program.map(quoteWord).join(' '),
       )
     : null;
 
@@ -64,7 +64,7 @@ export const withProgram = (
 export const startDropIn = (command: readonly string[], input: string): string =>
   `[Service]
 ExecStart=
-ExecStart=${command.map(word).join(' ')}
+ExecStart=${command.map(quoteWord).join(' ')}
 StandardInput=file:${input.replaceAll('%', '%%')}
 `;
 
@@ -72,11 +72,11 @@ StandardInput=file:${input.replaceAll('%', '%%')}
  * Returns the options and variables that a service passes to its mesh, without the program. A
  * successor inherits these from its predecessor, so changing them requires a restart.
  */
-export const givenBy = (unit: string): string =>
+export const meshArgumentsOf = (unit: string): string =>
   (unit.match(/(?<=^ExecStart=.*) "up".*$|^Environment="MESH_.*$/gm) ?? []).toSorted().join('\n');
 
 /** `::` also accepts IPv4 connections. */
-const streamOf = (address: ListenAddress): string =>
+const listenStreamOf = (address: ListenAddress): string =>
   address.host === '::' ? String(address.port) : addressText(address);
 
 export const socketUnit = ({ listen }: ServiceSettings): string =>
@@ -84,7 +84,7 @@ export const socketUnit = ({ listen }: ServiceSettings): string =>
 Description=Ports of Mycelium Mesh
 
 [Socket]
-${listen.map((address) => `ListenStream=${streamOf(address)}`).join('\n')}
+${listen.map((address) => `ListenStream=${listenStreamOf(address)}`).join('\n')}
 BindIPv6Only=both
 # At boot this comes before the network.
 FreeBind=yes
@@ -106,7 +106,7 @@ const ownSlice = (user: string): string =>
 export function serviceUnit(settings: ServiceSettings): string {
   const { command, reload, folder, environment, isSystem, runAs } = settings;
   const variables = Object.entries(environment).map(
-    ([name, value]) => `Environment=${assigned(`${name}=${value}`)}`,
+    ([name, value]) => `Environment=${quoteAssignment(`${name}=${value}`)}`,
   );
   return `[Unit]
 Description=Mycelium Mesh
@@ -121,9 +121,9 @@ Type=notify
 NotifyAccess=all
 # Otherwise each start makes the sockets blocking, even for a runtime that still uses them.
 NonBlocking=yes
-ExecStart=${command.map(word).join(' ')}
+ExecStart=${command.map(quoteWord).join(' ')}
 # Starts a new runtime while the old one keeps serving.
-ExecReload=${reload.map(word).join(' ')}
+ExecReload=${reload.map(quoteWord).join(' ')}
 WorkingDirectory=${folder.replaceAll('%', '%%')}
 ${variables.join('\n')}
 ${runAs === undefined ? '' : ownSlice(runAs)}Restart=always

@@ -8,7 +8,7 @@ import type { Reference } from './variables.ts';
 const PIECE =
   /'([^']*)'|"((?:[^"\\]|\\[^])*)"|\\([^])|(\$\([^()]*\)|`[^`]*`|[^\s'"\\;&|<>$`]+|[$`])|(\s+)|[^]/g;
 const CONTROLS: Readonly<Record<string, string>> = { n: '\n', t: '\t' };
-const unescaped = (character: string): string => CONTROLS[character] ?? character;
+const decodeEscape = (character: string): string => CONTROLS[character] ?? character;
 
 /**
  * Splits a command as Docker Compose does. It stops at the first unquoted shell operator, and `cut`
@@ -21,8 +21,8 @@ function split(line: string): { words: string[]; cut: boolean } | undefined {
     const text =
       single ??
       plain ??
-      double?.replaceAll(/\\([^])/g, (_, one: string) => unescaped(one)) ??
-      (escaped && unescaped(escaped));
+      double?.replaceAll(/\\([^])/g, (_, one: string) => decodeEscape(one)) ??
+      (escaped && decodeEscape(escaped));
     if (text !== undefined) {
       word = (word ?? '') + text;
       continue;

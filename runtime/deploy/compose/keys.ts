@@ -11,8 +11,8 @@ export const isMap = (value: unknown): value is Fields =>
 export const listOf = <Item extends z.ZodType>(item: Item) =>
   z.preprocess((value) => [value].flat(), z.array(item));
 
-export const composeError = (file: string, ...faults: string[]): Error =>
-  projectError(`Reading ${file} as a compose file`, faults);
+export const composeError = (file: string, ...problems: string[]): Error =>
+  projectError(`Reading ${file} as a compose file`, problems);
 
 /** A dotted path, or its parts if they may contain dots. */
 type Path = string | readonly string[];
@@ -44,11 +44,11 @@ export class Keys {
     if (value === undefined) return undefined;
     const { data, error } = schema.safeParse(value);
     if (error === undefined) return data;
-    const place = [...this.#prefix, ...partsOf(path)];
-    const faults = error.issues.map(
-      (one) => `${[...place, ...one.path].join('.')}: ${one.message}`,
+    const fullPath = [...this.#prefix, ...partsOf(path)];
+    const problems = error.issues.map(
+      (one) => `${[...fullPath, ...one.path].join('.')}: ${one.message}`,
     );
-    throw composeError(this.#file, ...faults);
+    throw composeError(this.#file, ...problems);
   }
 
   /** Like `peek`, but marks the value and everything in it as converted. */

@@ -5,7 +5,7 @@ import { portService } from '../../mesh/services/services.ts';
 import { inCapitals } from '../../workload/services.fs.ts';
 import type { Project } from '../apps-file.ts';
 import { SIDE_PORTS } from '../image-ports.ts';
-import { portIn } from './routes.ts';
+import { parsePort } from './routes.ts';
 import type { Service } from './service.ts';
 
 const text = z.string();
@@ -40,14 +40,14 @@ function* usesOf(service: Service, find: (host: string) => Service | undefined):
       const to = find(host);
       const isAddress = port ?? before ?? (ADDRESS_NAME.test(variable) || undefined);
       if (to === undefined || isAddress === undefined) continue;
-      const beside = values.get(variable.replace(/HOST(?:NAME)?/, 'PORT'));
+      const paired = values.get(variable.replace(/HOST(?:NAME)?/, 'PORT'));
       const usual = before === '//' && value.endsWith('http://', index) ? 80 : undefined;
-      yield { host, to, port: portIn(port ?? beside) ?? usual, ...(variable && { variable }) };
+      yield { host, to, port: parsePort(port ?? paired) ?? usual, ...(variable && { variable }) };
     }
 }
 
 /** Sorts each service after its dependencies, as far as cycles allow. */
-function sorted(services: Iterable<Service>, needs: (service: Service) => Iterable<Service>) {
+function sortByNeeds(services: Iterable<Service>, needs: (service: Service) => Iterable<Service>) {
   const [seen, order] = [new Set<Service>(), new Map<Service, number>()];
   const visit = (service: Service): void => {
     if (seen.has(service)) return;
@@ -104,7 +104,10 @@ export function connect(services: readonly Service[], saved?: Project) {
   const needs = (service: Service) =>
     new Set([...(after.get(service) ?? []), ...(uses.get(service) ?? []).map(({ to }) => to)]);
   // A name in a variable orders two services only if `depends_on` allows that order.
-  const order = sorted(sorted(services, needs).keys(), (service) => after.get(service) ?? []);
+  const order = sortByNeeds(
+    sortByNeeds(services, needs).keys(),
+    (service) => after.get(service) ?? [],
+  );
   const served = services.filter((to) => to.port !== undefined && !once.has(to));
   const others = served.length > SERVICES_MAX ? [] : served;
   for (const [service, all] of uses) {

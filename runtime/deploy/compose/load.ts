@@ -10,10 +10,10 @@ import { pastedIn } from '../../../machines/kernel/pasted.ts';
 import { readSavedText } from '../../system/saved-text.ts';
 import { parseYaml } from '../../system/yaml-text.ts';
 import { APPS_MAX } from '../../workload/fabric/limits.ts';
-import { checkLimit } from '../apps-file.ts';
+import { assertLimit } from '../apps-file.ts';
 import { parseEnvFile } from '../env-file.ts';
 import { composeError, isMap, Keys, listOf, type Fields } from './keys.ts';
-import { Hidden, interpolated, looksSecret, type Reference, type Scope } from './variables.ts';
+import { Hidden, interpolate, looksSecret, type Reference, type Scope } from './variables.ts';
 
 /** For all files of a project together, and again for what `extends` and variables add to them. */
 const BYTES_MAX = 1024 * 1024;
@@ -40,7 +40,7 @@ interface Loading extends Omit<Compose, 'name'> {
 }
 
 /** The context of one file. `folder` is the base of its relative paths. */
-interface Place {
+interface FileContext {
   readonly file: string;
   readonly folder: string;
   readonly scope: Scope;
@@ -75,25 +75,25 @@ export function loadCompose(source: string, file: string, env: NodeJS.ProcessEnv
     files: new Map(),
     hidden: new Hidden(),
     notes: new Set(),
-    count: (more, kind = 'read') => checkLimit(file, (bytes[kind] += more), BYTES_MAX, 'bytes'),
+    count: (more, kind = 'read') => assertLimit(file, (bytes[kind] += more), BYTES_MAX, 'bytes'),
   };
   const shell: Scope = (name) => (Object.hasOwn(env, name) ? env[name] : undefined);
   const outer = { file, folder: loading.folder, scope: shell, hasEnvFile: false, depth: 0 };
-  const place = withEnvFiles(loading, outer, undefined);
+  const context = withEnvFiles(loading, outer, undefined);
   loading.count(Buffer.byteLength(source));
-  const document = documentOf(loading, source, place);
-  const own = new Keys(withValues(loading, { name: document['name'] }, place, []), file);
+  const document = documentOf(loading, source, context);
+  const own = new Keys(withValues(loading, { name: document['name'] }, context, []), file);
   const project =
-    place.scope('COMPOSE_PROJECT_NAME') ??
+    context.scope('COMPOSE_PROJECT_NAME') ??
     own.peek('name', text) ??
     basename(resolve(dirname(file)));
-  addProject(loading, [document], place);
+  addProject(loading, [document], context);
   const override = file.replace(/\.(ya?ml)$/, '.override.$1');
   if (override !== file && existsSync(override))
     loading.notes.add(
       `${override} is not merged. To include it: docker compose config > merged.yaml && mesh convert merged.yaml`,
     );
-  const active = place.scope('COMPOSE_PROFILES')?.split(',') ?? [];
+  const active = context.scope('COMPOSE_PROFILES')?.split(',') ?? [];
   for (const [name, keys] of loading.services) {
     const profiles = keys.take('profiles', z.array(text)) ?? [];
     if (profiles.length === 0 || ['*', ...profiles].some((one) => active.includes(one))) continue;
@@ -105,32 +105,36 @@ export function loadCompose(source: string, file: string, env: NodeJS.ProcessEnv
   return { ...loading, name: project };
 }
 
-function read(loading: Loading, path: string, { file }: Place): string {
+function read(loading: Loading, path: string, { file }: FileContext): string {
   const stat = statSync(path, { throwIfNoEntry: false });
   if (stat?.isFile() !== true) throw composeError(file, `${path} is not a file on this computer`);
   loading.count(stat.size + 1);
   return readSavedText(path);
 }
 
-function variablesIn(loading: Loading, path: string, place: Place): Record<string, string> {
-  const { variables, notes } = parseEnvFile(read(loading, path, place), path, place.scope);
+function variablesIn(loading: Loading, path: string, context: FileContext): Record<string, string> {
+  const { variables, notes } = parseEnvFile(read(loading, path, context), path, context.scope);
   for (const note of notes) loading.notes.add(note);
   return variables;
 }
 
 /** Adds the variables of `paths`, or of `.env`. The outer scope takes precedence. */
-function withEnvFiles(loading: Loading, place: Place, paths: readonly string[] | undefined): Place {
-  const own = join(place.folder, '.env');
+function withEnvFiles(
+  loading: Loading,
+  context: FileContext,
+  paths: readonly string[] | undefined,
+): FileContext {
+  const own = join(context.folder, '.env');
   const files = paths ?? (statSync(own, { throwIfNoEntry: false })?.isFile() ? [own] : []);
-  const all = new Map(files.flatMap((path) => Object.entries(variablesIn(loading, path, place))));
+  const all = new Map(files.flatMap((path) => Object.entries(variablesIn(loading, path, context))));
   return {
-    ...place,
-    scope: (name) => place.scope(name) ?? all.get(name),
-    hasEnvFile: place.hasEnvFile || files.length > 0,
+    ...context,
+    scope: (name) => context.scope(name) ?? all.get(name),
+    hasEnvFile: context.hasEnvFile || files.length > 0,
   };
 }
 
-function documentOf(loading: Loading, source: string, { file }: Place): Fields {
+function documentOf(loading: Loading, source: string, { file }: FileContext): Fields {
   let document: unknown;
   try {
     // Keep values as written, so that 1.10 does not become 1.1.
@@ -152,45 +156,48 @@ function documentOf(loading: Loading, source: string, { file }: Place): Fields {
 
 const at = (folder: string, path: string): string => (isAbsolute(path) ? path : join(folder, path));
 
-function enter(place: Place, file: string, folder = dirname(file)): Place {
-  if (place.depth < DEPTH_MAX) return { ...place, file, folder, depth: place.depth + 1 };
+function enter(context: FileContext, file: string, folder = dirname(file)): FileContext {
+  if (context.depth < DEPTH_MAX) return { ...context, file, folder, depth: context.depth + 1 };
   throw composeError(file, `include or extends is circular, or nested more than ${DEPTH_MAX} deep`);
 }
 
 /** Adds the services of `documents`, which are merged, and of the projects that they include. */
-function addProject(loading: Loading, documents: readonly Fields[], place: Place): void {
+function addProject(loading: Loading, documents: readonly Fields[], context: FileContext): void {
   const services = new Map<string, unknown>();
   for (const document of documents) {
     const { services: written, ...rest } = document;
     const others = Object.entries(rest).filter(([key]) => !/^(?:x-|version$|name$)/.test(key));
-    const top = new Keys(withValues(loading, Object.fromEntries(others), place, []), place.file);
+    const top = new Keys(
+      withValues(loading, Object.fromEntries(others), context, []),
+      context.file,
+    );
     for (const one of top.take('include', z.array(includeSchema)) ?? []) {
-      const paths = one.path.map((path) => at(place.folder, path));
-      const folder = one.project_directory && at(place.folder, one.project_directory);
-      const envFiles = one.env_file?.map((path) => at(place.folder, path));
-      const inner = withEnvFiles(loading, enter(place, paths[0] ?? '', folder), envFiles);
+      const paths = one.path.map((path) => at(context.folder, path));
+      const folder = one.project_directory && at(context.folder, one.project_directory);
+      const envFiles = one.env_file?.map((path) => at(context.folder, path));
+      const inner = withEnvFiles(loading, enter(context, paths[0] ?? '', folder), envFiles);
       const parts = paths.map((file) =>
-        documentOf(loading, read(loading, file, place), { ...inner, file }),
+        documentOf(loading, read(loading, file, context), { ...inner, file }),
       );
       addProject(loading, parts, inner);
     }
     for (const kind of ['configs', 'secrets'])
       for (const name of top.namesIn(kind)) {
         const path = top.take([kind, name, 'file'], text);
-        if (path) loading.files.set(`${kind}.${name}`, rebased(loading, place, path));
+        if (path) loading.files.set(`${kind}.${name}`, rebased(loading, context, path));
       }
     const unused = top.rest().filter((key) => !/^(?:volumes|networks)\.[^.]+\.name$/.test(key));
     if (unused.length > 0)
-      loading.notes.add(`Not converted in ${place.file}: ${unused.join(', ')}.`);
+      loading.notes.add(`Not converted in ${context.file}: ${unused.join(', ')}.`);
     for (const name of Object.keys(written ?? {}))
-      services.set(name, merged(services.get(name), serviceIn(loading, document, name, place)));
+      services.set(name, merge(services.get(name), serviceIn(loading, document, name, context)));
   }
   for (const [name, service] of services) {
     if (loading.services.has(name))
-      throw composeError(place.file, `the service ${name} is also defined by an included file`);
-    const keys = new Keys(withEnvironment(loading, service as Fields, place), place.file, name);
+      throw composeError(context.file, `the service ${name} is also defined by an included file`);
+    const keys = new Keys(withEnvironment(loading, service as Fields, context), context.file, name);
     loading.services.set(name, keys);
-    checkLimit(place.file, loading.services.size, APPS_MAX, 'services');
+    assertLimit(context.file, loading.services.size, APPS_MAX, 'services');
   }
 }
 
@@ -198,7 +205,7 @@ function addProject(loading: Loading, documents: readonly Fields[], place: Place
 function withValues(
   loading: Loading,
   value: Fields,
-  place: Place,
+  context: FileContext,
   path: readonly string[],
 ): Fields {
   const visit = (one: unknown, keys: readonly string[]): unknown => {
@@ -209,48 +216,57 @@ function withValues(
     const hides = /^(?:environment|command|entrypoint|healthcheck)$/.test(keys[path.length] ?? '');
     try {
       if (one.includes('\0')) throw new SyntaxError('contains a NUL character');
-      return interpolated(one, place.scope, (found) => textOf(loading, found, place, hides));
+      return interpolate(one, context.scope, (found) =>
+        resolveReference(loading, found, context, hides),
+      );
     } catch (error) {
       if (!(error instanceof SyntaxError)) throw error;
-      throw composeError(place.file, `${keys.join('.')}: ${error.message}`);
+      throw composeError(context.file, `${keys.join('.')}: ${error.message}`);
     }
   };
   return visit(value, path) as Fields;
 }
 
-function textOf(loading: Loading, reference: Reference, place: Place, hides: boolean): string {
+function resolveReference(
+  loading: Loading,
+  reference: Reference,
+  context: FileContext,
+  hides: boolean,
+): string {
   const { name, value, isRequired } = reference;
   loading.count(value?.length ?? 0, 'added');
   if (value !== undefined)
     return hides && looksSecret(name, value) ? loading.hidden.hide(reference) : value;
-  if (hides && (isRequired || !place.hasEnvFile)) return loading.hidden.hide(reference);
+  if (hides && (isRequired || !context.hasEnvFile)) return loading.hidden.hide(reference);
   if (isRequired) throw new SyntaxError(`requires ${name}; set it in .env`);
   loading.notes.add(`The variable ${name} is not set, so it is empty. Set it in .env.`);
   return '';
 }
 
 /** Makes a path relative to the first file. URLs and paths of the host stay as they are. */
-function rebased(loading: Loading, { folder }: Place, path: string): string {
+function rebased(loading: Loading, { folder }: FileContext, path: string): string {
   if (/^[/~]|:\/\/|^git@/.test(path)) return path;
   const inner = relative(loading.folder, resolve(folder, path));
   return inner === '' ? '.' : /^\.\.(?:\/|$)/.test(inner) ? inner : `./${inner}`;
 }
 
 /** Returns a service in its long form, merged with the one that it extends. */
-function serviceIn(loading: Loading, document: Fields, name: string, place: Place): Fields {
+function serviceIn(loading: Loading, document: Fields, name: string, context: FileContext): Fields {
   const services = document['services'] as Fields;
   const written = Object.hasOwn(services, name) ? services[name] : undefined;
-  if (!isMap(written)) throw composeError(place.file, `services.${name}: must be a service`);
+  if (!isMap(written)) throw composeError(context.file, `services.${name}: must be a service`);
   loading.count(JSON.stringify(written).length / 4, 'added');
-  const { extends: base, ...own } = withValues(loading, written, place, ['services', name]);
-  const service = longForm(own, place, (path) => rebased(loading, place, path));
-  const from = new Keys({ extends: base }, place.file, name).take('extends', extendsSchema);
+  const { extends: base, ...own } = withValues(loading, written, context, ['services', name]);
+  const service = longForm(own, context, (path) => rebased(loading, context, path));
+  const from = new Keys({ extends: base }, context.file, name).take('extends', extendsSchema);
   if (from === undefined) return service;
   const inner = from.file
-    ? enter(place, at(place.folder, from.file))
-    : enter(place, place.file, place.folder);
-  const other = from.file ? documentOf(loading, read(loading, inner.file, place), inner) : document;
-  return merged(serviceIn(loading, other, from.service, inner), service) as Fields;
+    ? enter(context, at(context.folder, from.file))
+    : enter(context, context.file, context.folder);
+  const other = from.file
+    ? documentOf(loading, read(loading, inner.file, context), inner)
+    : document;
+  return merge(serviceIn(loading, other, from.service, inner), service) as Fields;
 }
 
 /** Converts a list of `NAME=VALUE` or of names to a map. */
@@ -264,7 +280,7 @@ const mapOf = (list: unknown, absent: (name: string) => unknown): unknown =>
       )
     : list;
 
-function longForm(service: Fields, place: Place, rebase: (path: string) => string): Fields {
+function longForm(service: Fields, context: FileContext, rebase: (path: string) => string): Fields {
   const { build, volumes, env_file: files, environment, labels, depends_on, networks } = service;
   const withPath = (one: unknown, key: string, isPath?: (path: string) => boolean): unknown =>
     isMap(one) && typeof one[key] === 'string' && (isPath?.(one[key]) ?? true)
@@ -293,7 +309,7 @@ function longForm(service: Fields, place: Place, rebase: (path: string) => strin
       ? Object.fromEntries(
           Object.entries(variables).map(([name, value]) => [
             name,
-            value ?? place.scope(name) ?? null,
+            value ?? context.scope(name) ?? null,
           ]),
         )
       : variables,
@@ -306,9 +322,9 @@ function longForm(service: Fields, place: Place, rebase: (path: string) => strin
 }
 
 /** Maps are merged and lists are joined, except commands. A later mount replaces an earlier one. */
-function merged(base: unknown, own: unknown, key = ''): unknown {
+function merge(base: unknown, own: unknown, key = ''): unknown {
   if (isMap(base) && isMap(own)) {
-    const both = Object.entries(own).map(([name, one]) => [name, merged(base[name], one, name)]);
+    const both = Object.entries(own).map(([name, one]) => [name, merge(base[name], one, name)]);
     return { ...base, ...Object.fromEntries(both) };
   }
   if (!Array.isArray(base) || !Array.isArray(own) || /^(?:command|entrypoint|test)$/.test(key))
@@ -319,9 +335,9 @@ function merged(base: unknown, own: unknown, key = ''): unknown {
 }
 
 /** Replaces `env_file` with its variables. Those of `environment` take precedence. */
-function withEnvironment(loading: Loading, service: Fields, place: Place): Fields {
+function withEnvironment(loading: Loading, service: Fields, context: FileContext): Fields {
   const { env_file, environment, ...rest } = service;
-  const files = new Keys({ env_file }, place.file).take('env_file', envFileSchema) ?? [];
+  const files = new Keys({ env_file }, context.file).take('env_file', envFileSchema) ?? [];
   const variables = files.flatMap(({ path, required, format }) => {
     const file = at(loading.folder, path);
     if (!existsSync(file)) {
@@ -329,12 +345,12 @@ function withEnvironment(loading: Loading, service: Fields, place: Place): Field
         loading.notes.add(`The env_file ${file} does not exist. Create it, and convert again.`);
       return [];
     }
-    if (format !== 'raw') return Object.entries(variablesIn(loading, file, place));
-    const lines = read(loading, file, place).matchAll(/^([^#=\s]+)=(.*)/gm);
+    if (format !== 'raw') return Object.entries(variablesIn(loading, file, context));
+    const lines = read(loading, file, context).matchAll(/^([^#=\s]+)=(.*)/gm);
     return Array.from(lines, ([, name, value]) => [name, value]);
   });
-  const all = merged(Object.fromEntries(variables), environment ?? {});
-  if (!isMap(all) || !place.hasEnvFile) return { ...rest, environment: all };
+  const all = merge(Object.fromEntries(variables), environment ?? {});
+  if (!isMap(all) || !context.hasEnvFile) return { ...rest, environment: all };
   const unset = Object.keys(all).filter((name) => all[name] === null);
   if (unset.length > 0) loading.notes.add(`Not set in .env, so left out: ${unset.join(', ')}.`);
   const set = Object.entries(all).filter(([, value]) => value !== null);

@@ -12,11 +12,12 @@ export interface Mounts {
   readonly files: Readonly<Record<string, string>>;
 }
 
-const OF_HOST =
+const HOST_PATHS =
   /^\/(?:$|(?:var\/run|var\/log|var\/lib\/docker|run|etc|dev|proc|sys|lib|usr|tmp)(?:\/|$))|\.sock$/;
 /** Names of folders that an app writes to, even if they already have files. */
-const OF_DATA = /data|(?:\b|_)db\b|var\/lib|upload|storage|media|logs?\b|cache|backup|^\/config$/i;
-const NOT_DATA = /initdb|^\/etc\//;
+const DATA_PATHS =
+  /data|(?:\b|_)db\b|var\/lib|upload|storage|media|logs?\b|cache|backup|^\/config$/i;
+const NON_DATA_PATHS = /initdb|^\/etc\//;
 
 const text = z.string();
 
@@ -33,14 +34,14 @@ export function mountsOf(
     const take = (key: string) => keys.take(['volumes', index, key], text);
     const [type = 'volume', source, target = ''] = ['type', 'source', 'target'].map(take);
     const isWritten = take('read_only') !== 'true';
-    const isOfProject = source?.startsWith('.') === true;
+    const isInProject = source?.startsWith('.') === true;
     const isPath = /^[./~]/.test(source ?? '');
     if (!/^(?:volume|bind)$/.test(type)) notes.push(`The ${type} mount ${target} is left out.`);
-    else if (OF_HOST.test(source ?? '') || (isPath && !isOfProject && !isWritten))
+    else if (HOST_PATHS.test(source ?? '') || (isPath && !isInProject && !isWritten))
       notes.push(`The mount of ${source} is left out: apps cannot see the server's files.`);
     else if (build !== undefined && !source && /\/(?:node_modules|\.next|\.?venv)\/?$/.test(target))
       notes.push(`The volume ${target} is left out: packages are deployed with the source.`);
-    else if (isOfProject && (!isWritten || isContent(resolve(folder, source), source, target))) {
+    else if (isInProject && (!isWritten || isContent(resolve(folder, source), source, target))) {
       files.set(target, source);
       if (isWritten && build === undefined) notes.push(`${target} is now read-only.`);
     } else {
@@ -70,7 +71,8 @@ export function mountsOf(
     if (build !== undefined && `${resolve(folder, build)}/`.startsWith(`${path}/`)) return true;
     const stat = statSync(path, { throwIfNoEntry: false });
     if (stat ? stat.isFile() : extname(source) !== '' && extname(target) !== '') return true;
-    if (!NOT_DATA.test(target) && (OF_DATA.test(target) || OF_DATA.test(source))) return false;
+    if (!NON_DATA_PATHS.test(target) && (DATA_PATHS.test(target) || DATA_PATHS.test(source)))
+      return false;
     return stat ? stat.isDirectory() && readdirSync(path).length > 0 : build !== undefined;
   }
 }

@@ -4,7 +4,7 @@
  */
 import { z } from 'zod';
 import { hostClaimSchema } from '../../workload/fabric/arguments.schema.ts';
-import { claimIn, hostText } from '../apps-file.ts';
+import { parseHostClaim, formatHostClaim } from '../apps-file.ts';
 import type { Keys } from './keys.ts';
 
 export interface Routes {
@@ -26,10 +26,10 @@ export const labelsOf = (keys: Keys): Labels =>
       .map((name) => [name, keys.peek(['labels', name], z.string()) ?? ''] as const),
   );
 
-export const portIn = (text = ''): number | undefined =>
+export const parsePort = (text = ''): number | undefined =>
   /^\d+$/.test(text) && Number(text) > 0 && Number(text) < 65_536 ? Number(text) : undefined;
 
-const listIn = (text = ''): string[] => text.split(/[,\s]+/).filter(Boolean);
+const parseList = (text = ''): string[] => text.split(/[,\s]+/).filter(Boolean);
 
 /** A route is one alternative of a rule. */
 type Route = { readonly host?: string; readonly path?: string };
@@ -37,7 +37,7 @@ const ROUTES_MAX = 256;
 const RULE_CHARACTERS_MAX = 4_096;
 
 /** Parses a Traefik rule. Returns undefined if it has anything but `Host` and `PathPrefix`. */
-function routesIn(rule: string): readonly Route[] | undefined {
+function parseRule(rule: string): readonly Route[] | undefined {
   if (rule.length > RULE_CHARACTERS_MAX) return undefined;
   const tokens = rule.match(/(?:Host|PathPrefix)\([^()]*\)|&&|\|\||\S/g) ?? [];
   let isKnown = true;
@@ -76,11 +76,12 @@ function routesIn(rule: string): readonly Route[] | undefined {
 }
 
 /** The kinds of Traefik middleware that let every visitor in. */
-const OPEN = /^(?:redirectscheme|compress|stripprefix|headers|retry|buffering|ratelimit)$/i;
+const PUBLIC_MIDDLEWARE =
+  /^(?:redirectscheme|compress|stripprefix|headers|retry|buffering|ratelimit)$/i;
 const PUBLIC_ENTRY_POINT = /^(?:web|web-?secured?|https?)$/i;
 
 /** `all` holds the labels of all services, because any of them can define a middleware. */
-function ofTraefik(keys: Keys, all: Labels): Routes {
+function traefikRoutes(keys: Keys, all: Labels): Routes {
   const labels = labelsOf(keys);
   const take = (name: string) => keys.take(['labels', name], z.string());
   const [hosts, guards]: [string[], string[]] = [[], []];
@@ -94,28 +95,28 @@ function ofTraefik(keys: Keys, all: Labels): Routes {
     );
   for (const [name, value] of labels) {
     if (/^traefik\.http\.services\.[^.]+\.loadbalancer\.server\.port$/i.test(name))
-      port ??= keys.convert(['labels', name], portIn);
+      port ??= keys.convert(['labels', name], parsePort);
     const [, router, key = ''] = /^(traefik\.http\.routers\.[^.]+)\.(.*)/i.exec(name) ?? [];
     // The mesh requests certificates by itself.
     if (/^tls(?:\.certresolver)?$/i.test(key)) take(name);
     else if (/^tls\.options$/i.test(key) || value.endsWith('@internal')) guards.push(name);
     else if (/^entrypoints$/i.test(key)) {
-      if (!listIn(take(name)).every((one) => PUBLIC_ENTRY_POINT.test(one))) guards.push(name);
+      if (!parseList(take(name)).every((one) => PUBLIC_ENTRY_POINT.test(one))) guards.push(name);
     } else if (/^middlewares$/i.test(key))
-      for (const one of listIn(take(name))) {
+      for (const one of parseList(take(name))) {
         const kinds = definitionOf(one).map(([label]) => label.split('.')[4] ?? '');
-        if (kinds.length === 0 || !kinds.every((kind) => OPEN.test(kind)))
+        if (kinds.length === 0 || !kinds.every((kind) => PUBLIC_MIDDLEWARE.test(kind)))
           guards.push(`the Traefik middleware ${one}`);
       }
     else if (/^rule$/i.test(key)) {
-      const routes = keys.convert(['labels', name], routesIn);
+      const routes = keys.convert(['labels', name], parseRule);
       if (routes === undefined) guards.push(name);
-      const stripped = listIn(labels.get(`${router}.middlewares`))
+      const stripped = parseList(labels.get(`${router}.middlewares`))
         .flatMap(definitionOf)
         .filter(([label]) => /\.stripprefix\.prefixes$/i.test(label));
       for (const { host = '', path = '/' } of routes ?? []) {
         hosts.push(host + path);
-        const [strip] = stripped.find(([, prefixes]) => listIn(prefixes).includes(path)) ?? [];
+        const [strip] = stripped.find(([, prefixes]) => parseList(prefixes).includes(path)) ?? [];
         if (strip !== undefined) take(strip);
         if (path !== '/') keeps.add(strip === undefined);
       }
@@ -125,25 +126,26 @@ function ofTraefik(keys: Keys, all: Labels): Routes {
   return { hosts, guards, port, keepsPath: keeps.has(true) };
 }
 
-function ofNginxProxy(env: ReadonlyMap<string, string | null>): Routes {
+function nginxProxyRoutes(env: ReadonlyMap<string, string | null>): Routes {
   const path = env.get('VIRTUAL_PATH') ?? '/';
-  const hosts = listIn(env.get('VIRTUAL_HOST') ?? '').map((host) => host + path);
+  const hosts = parseList(env.get('VIRTUAL_HOST') ?? '').map((host) => host + path);
   return {
     hosts,
     keepsPath: path !== '/' && env.get('VIRTUAL_DEST') !== '/',
-    port: portIn(env.get('VIRTUAL_PORT') ?? ''),
+    port: parsePort(env.get('VIRTUAL_PORT') ?? ''),
     guards: env.get('NETWORK_ACCESS') === 'internal' ? ['NETWORK_ACCESS'] : [],
   };
 }
 
-function ofCaddy(keys: Keys): Routes {
+function caddyRoutes(keys: Keys): Routes {
   const [hosts, guards]: [string[], string[]] = [[], []];
   let port: number | undefined;
   for (const [name, value] of labelsOf(keys)) {
     const upstream = /^\{\{ *upstreams(?: +(\d+))? *\}\}$/.exec(value);
     if (/^caddy(?:_\d+)?$/.test(name))
-      hosts.push(...listIn(value).map((host) => host.replace(/^https?:\/\//, '')));
-    else if (/^caddy(?:_\d+)?\.reverse_proxy$/.test(name) && upstream) port ??= portIn(upstream[1]);
+      hosts.push(...parseList(value).map((host) => host.replace(/^https?:\/\//, '')));
+    else if (/^caddy(?:_\d+)?\.reverse_proxy$/.test(name) && upstream)
+      port ??= parsePort(upstream[1]);
     else if (/^caddy(?:_\d+)?\./.test(name)) guards.push(name);
     else continue;
     keys.take(['labels', name], z.string());
@@ -157,13 +159,13 @@ export function routesOf(
   env: ReadonlyMap<string, string | null>,
   allLabels: Labels,
 ): Routes & { readonly invalid: readonly string[] } {
-  const all = [ofTraefik(keys, allLabels), ofNginxProxy(env), ofCaddy(keys)];
+  const all = [traefikRoutes(keys, allLabels), nginxProxyRoutes(env), caddyRoutes(keys)];
   const { valid = [], invalid = [] } = Object.groupBy(
     all.flatMap(({ hosts }) => hosts),
-    (host) => (hostClaimSchema.safeParse(claimIn(host)).success ? 'valid' : 'invalid'),
+    (host) => (hostClaimSchema.safeParse(parseHostClaim(host)).success ? 'valid' : 'invalid'),
   );
   return {
-    hosts: [...new Set(valid.map(claimIn).map(hostText))],
+    hosts: [...new Set(valid.map(parseHostClaim).map(formatHostClaim))],
     invalid,
     keepsPath: all.some(
       ({ hosts, keepsPath }) => keepsPath && hosts.some((one) => /\/./.test(one)),

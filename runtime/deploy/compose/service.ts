@@ -8,7 +8,7 @@ import { shellLine, wordsAt } from './commands.ts';
 import type { Keys } from './keys.ts';
 import type { Compose } from './load.ts';
 import { mountsOf, type Mounts } from './mounts.ts';
-import { portIn, routesOf, type Routes } from './routes.ts';
+import { parsePort, routesOf, type Routes } from './routes.ts';
 import { looksSecret, type Reference } from './variables.ts';
 
 export interface Service {
@@ -47,11 +47,11 @@ const TCP_IMAGES: readonly (readonly [RegExp, number])[] = [
 const STOP_SIGNAL = /^(?:SIG)?(TERM|INT|QUIT|USR1|USR2|WINCH)$/;
 const HOUR_MS = 3_600_000;
 /** Variables that only configure nginx-proxy and its companion. */
-const OF_PROXY = /^(?:VIRTUAL_(?:HOST|PORT|PATH|DEST)|LETSENCRYPT_HOST)$/;
+const PROXY_VARIABLES = /^(?:VIRTUAL_(?:HOST|PORT|PATH|DEST)|LETSENCRYPT_HOST)$/;
 
 const text = z.string();
-const countIn = (value: string) => (/^\d{1,9}$/.test(value) ? Number(value) : undefined);
-const timeIn = (value: string): number | undefined =>
+const parseCount = (value: string) => (/^\d{1,9}$/.test(value) ? Number(value) : undefined);
+const parseDuration = (value: string): number | undefined =>
   [durationMs(value)].find((ms) => ms !== undefined && ms <= HOUR_MS);
 /** Drops undefined fields. */
 const defined = (fields: object): object =>
@@ -88,11 +88,14 @@ export function serviceOf(
   const test = JSON.stringify(keys.peek('healthcheck.test', z.unknown()) ?? '');
   // RabbitMQ's management port is often the only one that is published.
   const declared = ports.includes(usualPort ?? 0) ? [] : ports.filter((one) => one !== 15_672);
-  const checked = usualPort ? undefined : (portIn(plain.get('PORT') ?? '') ?? checkedPort(test));
+  const checked = usualPort ? undefined : (parsePort(plain.get('PORT') ?? '') ?? checkedPort(test));
   const port = routes.port ?? mainPort(declared, checked) ?? usualPort;
   const [env, secrets] = [new Map<string, string>(), new Map<string, string | undefined>()];
   for (const [key, { value, isSecret }] of all)
-    if (OF_PROXY.test(key) || (key === 'PORT' && image !== undefined && value === String(port)))
+    if (
+      PROXY_VARIABLES.test(key) ||
+      (key === 'PORT' && image !== undefined && value === String(port))
+    )
       continue;
     else if (!variables.safeParse({ [key]: value ?? '' }).success || (!image && /\W/.test(key)))
       notes.push(`The variable ${key} cannot be set here.`);
@@ -100,7 +103,7 @@ export function serviceOf(
     else env.set(key, value);
 
   const variableOf = (reference: Reference): string => {
-    const value = reference.value && compose.hidden.revealed(reference.value);
+    const value = reference.value && compose.hidden.reveal(reference.value);
     const isFree = (key: string): boolean =>
       variables.safeParse({ [key]: '' }).success &&
       !env.has(key) &&
@@ -146,8 +149,8 @@ export function serviceOf(
     stopSignal: keys.convert('stop_signal', (one) =>
       STOP_SIGNAL.exec(one)?.[1]?.replace(/^/, 'SIG'),
     ),
-    stopTimeoutMs: keys.convert('stop_grace_period', timeIn),
-    instances: keys.convert('deploy.replicas', countIn) ?? keys.convert('scale', countIn),
+    stopTimeoutMs: keys.convert('stop_grace_period', parseDuration),
+    instances: keys.convert('deploy.replicas', parseCount) ?? keys.convert('scale', parseCount),
     health: image === undefined ? undefined : healthOf(keys, withSecrets),
     nutrients: limitsOf(keys),
     shmBytes: image && keys.convert('shm_size', (one) => sizeBytes(one) || undefined),
@@ -155,8 +158,9 @@ export function serviceOf(
   keys.convert('restart', (policy) => /^(?:always|unless-stopped)$/.exec(policy) ?? undefined);
   const mounts = mountsOf(keys, compose, image === undefined ? (build ?? '.') : undefined, notes);
   const isPlain = !whole.some((word) => word.includes('\0'));
-  const ofFolder = () => (isOptions ? [] : isPlain ? whole : ['sh', '-c', `exec ${lineOf(whole)}`]);
-  const words = image === undefined ? ofFolder() : withSecrets(whole);
+  const folderCommand = () =>
+    isOptions ? [] : isPlain ? whole : ['sh', '-c', `exec ${lineOf(whole)}`];
+  const words = image === undefined ? folderCommand() : withSecrets(whole);
   const found = { port, ports, routes, mounts, env, secrets, words, fields, notes };
   return { name, app, keys, image, ...found };
 }
@@ -165,7 +169,7 @@ function variablesOf(keys: Keys, { hidden }: Compose) {
   const written = keys.take('environment', z.record(text, text.nullable())) ?? {};
   return new Map(
     Object.entries(written).map(([name, one]) => {
-      const value = one === null ? undefined : hidden.revealed(one);
+      const value = one === null ? undefined : hidden.reveal(one);
       return [name, { value, isSecret: value !== one || looksSecret(name, value ?? '') }];
     }),
   );
@@ -185,7 +189,7 @@ function portsOf(keys: Keys, notes: string[]): number[] {
     );
   const all = [...published, ...(keys.take('expose', z.array(text)) ?? [])];
   const inner = all.map((one) =>
-    portIn(
+    parsePort(
       one
         .split(':')
         .at(-1)
@@ -204,9 +208,9 @@ function healthOf(keys: Keys, withSecrets: (words: string[]) => string[]): objec
   const [kind, ...words] = keys.peek('healthcheck.test', schema) ?? [];
   if (kind !== 'CMD' && kind !== 'CMD-SHELL') return {};
   keys.take('healthcheck.test', schema);
-  const intervalMs = keys.convert('healthcheck.interval', (one) => timeIn(one) || undefined);
-  const failuresMax = keys.convert('healthcheck.retries', (one) => countIn(one) || undefined);
-  const startMs = keys.convert('healthcheck.start_period', timeIn) ?? 0;
+  const intervalMs = keys.convert('healthcheck.interval', (one) => parseDuration(one) || undefined);
+  const failuresMax = keys.convert('healthcheck.retries', (one) => parseCount(one) || undefined);
+  const startMs = keys.convert('healthcheck.start_period', parseDuration) ?? 0;
   // Docker never stops a container that starts slowly, so the checks can only extend the limit.
   const limitMs = startMs + Math.max(START_TIMEOUT_MS, (intervalMs ?? 30_000) * (failuresMax ?? 3));
   return defined({
@@ -227,6 +231,6 @@ function limitsOf(keys: Keys): object {
   return defined({
     cpu_milli: limit('cpus', 'cpus', (one) => Math.round(Number(one) * 1_000)),
     memory_mb: limit('mem_limit', 'memory', (one) => (sizeBytes(one) ?? 0) / 1024 ** 2),
-    processes: limit('pids_limit', 'pids', countIn),
+    processes: limit('pids_limit', 'pids', parseCount),
   });
 }

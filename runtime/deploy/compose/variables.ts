@@ -29,7 +29,7 @@ function endOfBraces(text: string, from: number): number {
 }
 
 /** Replaces each reference with the result of `write`. Throws a SyntaxError that quotes no value. */
-export function interpolated(
+export function interpolate(
   text: string,
   scope: Scope,
   write: (reference: Reference) => string,
@@ -41,9 +41,9 @@ export function interpolated(
       throw new SyntaxError('has an invalid ${…} expression; write $$ for a literal $');
     const found = scope(name);
     const isSet = found !== undefined && (colon !== ':' || found !== '');
-    const instead = (): string => interpolated(other, scope, write, depth + 1);
-    if (operator === '+') return isSet ? instead() : '';
-    const value = isSet ? found : operator === '-' ? instead() : undefined;
+    const fallback = (): string => interpolate(other, scope, write, depth + 1);
+    if (operator === '+') return isSet ? fallback() : '';
+    const value = isSet ? found : operator === '-' ? fallback() : undefined;
     return write({ name, value, isRequired: operator === '?' });
   };
   let [result, at] = ['', 0];
@@ -84,9 +84,9 @@ export class Hidden {
   }
 
   /** Returns the text with its values, or undefined if one of them is not set. */
-  revealed(text: string): string | undefined {
+  reveal(text: string): string | undefined {
     const parts = this.partsOf(text).map((part) =>
-      typeof part === 'string' ? part : part.value && this.revealed(part.value),
+      typeof part === 'string' ? part : part.value && this.reveal(part.value),
     );
     return parts.includes(undefined) ? undefined : parts.join('');
   }

@@ -13,13 +13,13 @@ import { scriptCall } from '../script-call.ts';
 import type { SporeOptions } from '../spores.ts';
 import {
   connectTo,
-  prove,
+  attest,
   readManifestFile,
   workloadOwnerKey,
   type CoordinatorTarget,
 } from './connection.ts';
-import { asOnlyOwner, finishChange, manifestPathIn, setAndRecord } from './owner-manifest.ts';
-import { activeManifestOf, setAndKeep, type ActiveManifest } from './set-manifest.ts';
+import { withOwnerLock, finishChange, manifestPathIn, setAndRecord } from './owner-manifest.ts';
+import { activeManifestOf, setAndSave, type ActiveManifest } from './set-manifest.ts';
 
 /** Returns the manifest with the entry added, or `undefined` if it already has the entry. */
 export type Change = (manifest: MeshManifest) => MeshManifest | undefined;
@@ -100,7 +100,7 @@ const CONFLICT_RETRIES = 5;
  * has been set yet. The last call of `change` receives the active manifest.
  */
 export const amendActive = (options: AmendOptions, change: Change) =>
-  asOnlyOwner(options.folder, async () => {
+  withOwnerLock(options.folder, async () => {
     for (let retries = CONFLICT_RETRIES; ; retries--)
       try {
         return await amendOnce(options, change);
@@ -114,7 +114,7 @@ async function amendOnce(options: AmendOptions, change: Change) {
   const { folder, onProgress, manifest: path = manifestPathIn(folder) } = options;
   let { manifest } = readManifestFile(path);
   await using client = await connectTo(options, workloadOwnerKey(folder, options.key));
-  await prove(client, change(manifest) ?? manifest);
+  await attest(client, change(manifest) ?? manifest);
   const active = await activeManifestIfAny(client);
   if (active && (await finishChange(path, Buffer.from(active.text)))) ({ manifest } = active);
   const changed = change(manifest);
@@ -125,7 +125,7 @@ async function amendOnce(options: AmendOptions, change: Change) {
   const shares = join(folder, 'seed-shares');
   const setNext = async () =>
     next &&
-    setAndKeep(client, { folder, shares, manifest: bytes, policies: [], previous, onProgress });
+    setAndSave(client, { folder, shares, manifest: bytes, policies: [], previous, onProgress });
   // Verification compares bytes, so a file that differs only in order or layout gets the active manifest's.
   const isInStep = isDeepStrictEqual(wanted, next ?? active?.manifest);
   const set = isInStep ? await setAndRecord(path, bytes, setNext) : await setNext();

@@ -90,15 +90,15 @@ const collateralFolder = (): string =>
  * Attests the Coordinator against the manifest. Call this before sending it anything. Throws
  * MESH_ERR_ATTEST_* or MESH_ERR_COORDINATOR_NOT_AUTHORISED.
  */
-export async function prove(
+export async function attest(
   client: UserApiClient,
   manifest: MeshManifest,
 ): Promise<ProvenIdentity> {
   const collateral = createCollateral({ folder: collateralFolder(), clock: systemClock });
   const validator = createValidator(manifest.referenceValues, { clock: systemClock, collateral });
-  const proven = await client.attest(validator);
-  authoriseCoordinator(manifest, proven);
-  return proven;
+  const attested = await client.attest(validator);
+  authoriseCoordinator(manifest, attested);
+  return attested;
 }
 
 /** Reads a file. Throws MESH_ERR_CLI_INPUT if it is unreadable. */

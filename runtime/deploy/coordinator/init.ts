@@ -151,15 +151,15 @@ async function completeFolder(
   const folder = folderOf(options);
   const paths = coordinatorPaths(folder);
   const key = await ensureNodeKey(paths.keys);
-  const made = {
+  const result = {
     folder,
     name: config.name ?? coordinatorName(key),
     nodeKey: hex(key.publicKey),
     history: historyOf(folder, config).folder,
   };
   if (owner !== undefined) {
-    const isNamed = await admitCoordinator(owner, made.nodeKey, options);
-    return { ...made, manifest: null, owners: null, isNamed };
+    const isNamed = await admitCoordinator(owner, result.nodeKey, options);
+    return { ...result, manifest: null, owners: null, isNamed };
   }
   const [workload, seedShare] = await Promise.all([
     ownerKey(paths.keys, 'workload-owner'),
@@ -168,7 +168,7 @@ async function completeFolder(
   const manifest = join(folder, 'manifest.json');
   const template = manifestOf({
     trustDomain,
-    coordinatorKeys: [made.nodeKey, ...peerKeysOf(options)],
+    coordinatorKeys: [result.nodeKey, ...peerKeysOf(options)],
     nodeKeys: [hex((await nodeKeyOf(home)).publicKey)],
     workloads: [],
     workloadOwner: workload.publicKey,
@@ -178,7 +178,7 @@ async function completeFolder(
     options.immutable === true ? { ...template, workloadOwnerKeyDigests: [] } : template;
   await writeFileAtomic(manifest, manifestText(first));
   const files = { workloadOwner: workload.keyPath, seedShareOwner: seedShare.keyPath };
-  return { ...made, manifest, owners: files };
+  return { ...result, manifest, owners: files };
 }
 
 async function configOf(options: InitCoordinatorOptions): Promise<CoordinatorConfig> {

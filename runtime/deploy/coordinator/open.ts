@@ -70,7 +70,7 @@ function assertTrustDomain(owner: string, wanted: string | undefined): void {
 }
 
 /** These errors of a recovery with the share mean that the Coordinator recovers from a peer, or has done so. */
-const LEFT_TO_PEERS = new Set<string | undefined>([
+const PEER_RECOVERY_CODES = new Set<string | undefined>([
   'MESH_ERR_COORDINATOR_PEER_AVAILABLE',
   'MESH_ERR_COORDINATOR_RECOVERY_NEEDLESS',
   'MESH_ERR_COORDINATOR_STATE_CHANGED',
@@ -83,12 +83,12 @@ async function makeReady(
   { onProgress, signal, timeoutMs = READY_TIMEOUT_MS }: OpenCoordinatorOptions,
 ): Promise<void> {
   const target = { folder: owner, address: coordinator, onProgress, signal };
-  const over = deadlineOf(timeoutMs, signal);
+  const deadline = deadlineOf(timeoutMs, signal);
   for (const startMs = performance.now(); ; await pause(POLL_MS)) {
     const view = await coordinator.view();
     const { name, state, peers } = view;
     if (state === 'ready') break;
-    if (over.aborted) throw notReady(view, timeoutMs);
+    if (deadline.aborted) throw notReady(view, timeoutMs);
     if (state === 'storeUnavailable') continue;
     const hasShare = sharesIn(join(owner, 'seed-shares')).length > 0;
     const isPreceded = peers.some((peer) => peer.isLive && peer.name < name);
@@ -97,7 +97,7 @@ async function makeReady(
       await setManifest(target);
     else if (hasShare && (!isPreceded || performance.now() - startMs > PRECEDENCE_MS))
       await recoverCoordinator(target).catch((error: unknown) => {
-        if (!LEFT_TO_PEERS.has(codeOf(error))) throw error;
+        if (!PEER_RECOVERY_CODES.has(codeOf(error))) throw error;
       });
   }
   // An earlier run was killed before it had saved the CA certificates.

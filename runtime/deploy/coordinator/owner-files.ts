@@ -29,7 +29,7 @@ const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 const manifestName = (generation: number): string => `manifest-${String(generation)}.json`;
 
 /** Fetches the whole history, in as many requests as needed. */
-export async function wholeHistory(
+export async function fetchHistory(
   { userApi }: Pick<UserApiClient, 'userApi'>,
   start?: GetManifestsResponse,
 ) {
@@ -47,17 +47,17 @@ export async function wholeHistory(
   return whole;
 }
 
-/** Like `wholeHistory`, for `keepMesh`. The manifests that `folder` already has are not fetched, and are left empty. */
-export async function historyAfter(folder: string, client: Pick<UserApiClient, 'userApi'>) {
-  const known = keptTransitions(folder);
+/** Like `fetchHistory`, for `saveHistory`. The manifests that `folder` already has are not fetched, and are left empty. */
+export async function fetchNewHistory(folder: string, client: Pick<UserApiClient, 'userApi'>) {
+  const known = savedTransitions(folder);
   const before = known.slice(0, -1);
   const isComplete = known.every((_, index) => existsSync(join(folder, manifestName(index + 1))));
-  if (before.length === 0 || !isComplete) return wholeHistory(client);
+  if (before.length === 0 || !isComplete) return fetchHistory(client);
   const page = await client.userApi.getManifests({ firstGeneration: BigInt(known.length) });
   // Each transition is a hash of all earlier ones, so one comparison covers them.
   if (hex(page.transitionHashes[0] ?? new Uint8Array()) !== known.at(-1))
-    return wholeHistory(client);
-  return wholeHistory(client, {
+    return fetchHistory(client);
+  return fetchHistory(client, {
     ...page,
     manifests: [...before.map(() => new Uint8Array()), ...page.manifests],
     transitionHashes: [...before.map((id) => Buffer.from(id, 'hex')), ...page.transitionHashes],
@@ -65,23 +65,23 @@ export async function historyAfter(folder: string, client: Pick<UserApiClient, '
 }
 
 /** Saves the history to the folder. Manifests that are already saved are not rewritten. */
-export async function keepMesh(folder: string, answer: GetManifestsResponse) {
+export async function saveHistory(folder: string, response: GetManifestsResponse) {
   makeFolder(folder);
-  const known = keptTransitions(folder);
-  const ids = answer.transitionHashes.map(hex);
+  const known = savedTransitions(folder);
+  const ids = response.transitionHashes.map(hex);
   const manifests: string[] = [];
-  for (const [index, manifest] of answer.manifests.entries()) {
+  for (const [index, manifest] of response.manifests.entries()) {
     const name = manifestName(index + 1);
-    const isKept = known[index] === ids[index] && existsSync(join(folder, name));
-    manifests.push(isKept ? join(folder, name) : await writeTo(folder, name, manifest));
+    const isSaved = known[index] === ids[index] && existsSync(join(folder, name));
+    manifests.push(isSaved ? join(folder, name) : await writeTo(folder, name, manifest));
   }
-  const latest = await writeTo(folder, 'latest', answer.latest);
+  const latest = await writeTo(folder, 'latest', response.latest);
   const transitions = await writeTo(folder, 'transitions', `${ids.join('\n')}\n`);
-  return { manifests, transitions, latest, ...(await writeAuthority(folder, answer)) };
+  return { manifests, transitions, latest, ...(await writeAuthority(folder, response)) };
 }
 
 /** Returns the saved transitions, oldest first, or an empty list. */
-export function keptTransitions(folder: string): readonly string[] {
+export function savedTransitions(folder: string): readonly string[] {
   const path = join(folder, 'transitions');
   return existsSync(path) ? readFileSync(path, 'utf8').split('\n').filter(Boolean) : [];
 }
@@ -89,8 +89,8 @@ export function keptTransitions(folder: string): readonly string[] {
 /**
  * Reads the saved history in order to restore it. Throws MESH_ERR_CLI_INPUT if it is incomplete.
  */
-export function readKeptMesh(folder: string) {
-  const transitions = keptTransitions(folder);
+export function readSavedHistory(folder: string) {
+  const transitions = savedTransitions(folder);
   const manifests = transitions.map((_, index) => join(folder, manifestName(index + 1)));
   const latest = join(folder, 'latest');
   const missing = [latest, ...manifests].find((path) => !existsSync(path));
@@ -111,9 +111,9 @@ const PART_BYTES_MAX = 2 * 1024 * 1024;
 const PART_MANIFESTS_MAX = 256;
 
 /** Restores a Coordinator's history, in batches of manifests. */
-export async function restoreMesh(
+export async function restoreHistory(
   { userApi }: Pick<UserApiClient, 'userApi'>,
-  { latest, manifests }: ReturnType<typeof readKeptMesh>,
+  { latest, manifests }: ReturnType<typeof readSavedHistory>,
   secrets: () => { readonly seed: Uint8Array<ArrayBuffer>; readonly salt: Uint8Array<ArrayBuffer> },
 ): Promise<void> {
   let previousTransitionHash: Uint8Array = new Uint8Array();
@@ -132,7 +132,7 @@ export async function restoreMesh(
   }
 }
 
-const keyIn = (certificate: Buffer | Uint8Array): Buffer =>
+const publicKeyOf = (certificate: Buffer | Uint8Array): Buffer =>
   new X509Certificate(certificate).publicKey.export({ type: 'spki', format: 'der' });
 
 /** Checks that the root's key matches the saved one. If none is saved yet, any key is accepted. */
@@ -141,7 +141,7 @@ export function checkRoot(
   knownPath: string,
 ): void {
   if (!existsSync(knownPath)) return;
-  if (keyIn(readFileSync(knownPath)).equals(keyIn(rootCaCert))) return;
+  if (publicKeyOf(readFileSync(knownPath)).equals(publicKeyOf(rootCaCert))) return;
   throw new Error(`The root's key differs from the one in ${knownPath}.`);
 }
 
@@ -172,7 +172,7 @@ export function shareFor(folder: string, owner: Uint8Array): string | undefined 
  * If seed shares exist but the Coordinator is empty, it has lost its history, and a first manifest
  * would start a different mesh in its place. Throws MESH_ERR_CLI_USAGE in that case.
  */
-export async function refuseSecondMesh(folder: string, client: UserApiClient): Promise<void> {
+export async function assertNoEarlierMesh(folder: string, client: UserApiClient): Promise<void> {
   if (sharesIn(folder).length === 0) return;
   const { state } = await client.userApi.getStatus({});
   if (state !== 'empty') return;
@@ -192,21 +192,21 @@ export async function refuseSecondMesh(folder: string, client: UserApiClient): P
  * so an existing file is kept; a share of another mesh gets a different name. Shares are encrypted,
  * but the files are still private.
  */
-export async function keepShares(
+export async function saveShares(
   folder: string,
-  answer: Pick<SetManifestResponse, 'seedShares' | 'rootCaCert'>,
+  response: Pick<SetManifestResponse, 'seedShares' | 'rootCaCert'>,
 ) {
-  const isSameMesh = isRootOf(folder, answer.rootCaCert);
-  const mesh = isSameMesh ? '' : `-${sha256(answer.rootCaCert).slice(0, 8)}`;
-  const kept: { readonly owner: string; readonly path: string }[] = [];
-  for (const { ownerKey, ciphertext } of answer.seedShares) {
+  const isSameMesh = isRootOf(folder, response.rootCaCert);
+  const mesh = isSameMesh ? '' : `-${sha256(response.rootCaCert).slice(0, 8)}`;
+  const saved: { readonly owner: string; readonly path: string }[] = [];
+  for (const { ownerKey, ciphertext } of response.seedShares) {
     const owner = sha256(ownerKey);
     const name = `${owner.slice(0, ID_CHARS)}${mesh}${SUFFIX}`;
     const path = join(folder, name);
     if (!existsSync(path)) await writeTo(folder, name, ciphertext, 0o600);
-    kept.push({ owner, path });
+    saved.push({ owner, path });
   }
-  return kept;
+  return saved;
 }
 
 function isRootOf(folder: string, rootCaCert: Uint8Array): boolean {

@@ -11,7 +11,7 @@ const LOCK_TIMEOUT_MS = 120_000;
 export const manifestPathIn = (folder: string): string => join(folder, 'manifest.json');
 
 /** Runs `work` while no other caller, in any process, reads or changes the manifest as the owner of `folder`. */
-export async function asOnlyOwner<Result>(
+export async function withOwnerLock<Result>(
   folder: string,
   work: () => Promise<Result>,
 ): Promise<Result> {

@@ -12,8 +12,14 @@ import { ownerKeyPath, publicBytesOf, readOwnerKey } from '../../coordinator/own
 import { note, type ProgressOptions } from '../deploy-context.ts';
 import { deployError } from '../errors.ts';
 import { deadlineOf, scriptCall } from '../script-call.ts';
-import { connectTo, manifestFor, prove, readBytes, type CoordinatorTarget } from './connection.ts';
-import { keptTransitions, readKeptMesh, restoreMesh, shareFor, sharesIn } from './owner-files.ts';
+import { connectTo, manifestFor, attest, readBytes, type CoordinatorTarget } from './connection.ts';
+import {
+  savedTransitions,
+  readSavedHistory,
+  restoreHistory,
+  shareFor,
+  sharesIn,
+} from './owner-files.ts';
 
 export interface RecoverCoordinatorOptions extends CoordinatorTarget {
   /** The path of a seed share owner's key. Default: the key in `folder`. */
@@ -52,26 +58,27 @@ async function recover(options: RecoverCoordinatorOptions): Promise<RecoveredCoo
   const { manifest } = manifestFor(folder, options.manifest);
   await using client = await connectTo(options, key);
   // The seed gives full control of the mesh, so attest the Coordinator before sending it.
-  await prove(client, manifest);
-  const kept = join(folder, 'verified');
+  await attest(client, manifest);
+  const historyFolder = join(folder, 'verified');
   const { state } = await client.userApi.getStatus({});
   const isLost = state === 'empty' || state === 'storeUnavailable';
-  const from = history === undefined ? kept : resolve(history);
-  const isRestored = history !== undefined || (isLost && keptTransitions(kept).length > 0);
-  const known = keptTransitions(from);
+  const from = history === undefined ? historyFolder : resolve(history);
+  const isRestored =
+    history !== undefined || (isLost && savedTransitions(historyFolder).length > 0);
+  const known = savedTransitions(from);
   if (isRestored) {
-    await restoreMesh(client, readKeptMesh(from), secrets);
+    await restoreHistory(client, readSavedHistory(from), secrets);
     note(options, `Restored the history from ${from}.`);
     if (state === 'ready') return lastOf(known);
   }
   try {
-    const answer = await client.userApi.recover({
+    const response = await client.userApi.recover({
       ...secrets(),
       force,
       knownTransitionHash: Buffer.from(force ? '' : (known.at(-1) ?? ''), 'hex'),
     });
-    const transition = Buffer.from(answer.transitionHash).toString('hex');
-    const generation = Number(answer.generation);
+    const transition = Buffer.from(response.transitionHash).toString('hex');
+    const generation = Number(response.generation);
     note(
       options,
       `Recovered generation ${String(generation)}, transition ${shortDigest(transition)}. The mesh CA ` +
@@ -115,12 +122,12 @@ export const waitForCoordinator = (
 ): Promise<CoordinatorView> =>
   scriptCall('waitForCoordinator', options, [], async () => {
     const { timeoutMs = READY_TIMEOUT_MS } = options;
-    const over = deadlineOf(timeoutMs, options.signal);
+    const deadline = deadlineOf(timeoutMs, options.signal);
     for (let reported = ''; ; await pause(POLL_MS)) {
       const view = await coordinator.view();
       if (view.state === 'ready') return view;
       if (statusOf(view) !== reported) note(options, (reported = statusOf(view)));
-      if (over.aborted) throw notReady(view, timeoutMs);
+      if (deadline.aborted) throw notReady(view, timeoutMs);
     }
   });
 

@@ -7,31 +7,31 @@ import type { MeshManifest } from '../../../machines/coordinator/mesh-manifest.s
 import { isDigest } from '../../../machines/kernel/ids.ts';
 import type { UserApiClient } from '../../coordinator/rpc/client.ts';
 import { warn, type ProgressOptions } from '../deploy-context.ts';
-import { wholeDigest } from '../digests.ts';
+import { expandDigest } from '../digests.ts';
 import { deployError } from '../errors.ts';
 import { scriptCall } from '../script-call.ts';
 import {
   connectTo,
   manifestFor,
-  prove,
+  attest,
   readBytes,
   workloadOwnerKey,
   type CoordinatorTarget,
 } from './connection.ts';
 import {
   checkRoot,
-  keepMesh,
-  keepShares,
-  keptTransitions,
+  saveHistory,
+  saveShares,
+  savedTransitions,
   makeFolder,
   readSignature,
-  refuseSecondMesh,
-  historyAfter,
+  assertNoEarlierMesh,
+  fetchNewHistory,
   writeAuthority,
   writeTo,
   type ManifestSignature,
 } from './owner-files.ts';
-import { asOnlyOwner, manifestPathIn, setAndRecord } from './owner-manifest.ts';
+import { withOwnerLock, manifestPathIn, setAndRecord } from './owner-manifest.ts';
 
 export interface SetManifestOptions extends CoordinatorTarget {
   /** A manifest, or the path of one. It replaces `manifest.json` in `folder`, which is the default. */
@@ -61,7 +61,7 @@ export interface SetManifestResult {
 
 export const setManifest = (options: SetManifestOptions): Promise<SetManifestResult> =>
   scriptCall('setManifest', options, ['folder'], () =>
-    asOnlyOwner(options.folder, () => set(options)),
+    withOwnerLock(options.folder, () => set(options)),
   );
 
 async function set(options: SetManifestOptions): Promise<SetManifestResult> {
@@ -70,13 +70,14 @@ async function set(options: SetManifestOptions): Promise<SetManifestResult> {
   const policies = (options.policies ?? []).map(readBytes);
   const shares = resolve(options.out ?? join(folder, 'seed-shares'));
   await using client = await connectTo(options, workloadOwnerKey(folder, options.key));
-  await prove(client, manifest);
+  await attest(client, manifest);
   const signature = options.signature === undefined ? undefined : readSignature(options.signature);
-  const previous = signature?.previous ?? (await previousOf(options.previous ?? '', client));
+  const previous = signature?.previous ?? (await resolveTransition(options.previous ?? '', client));
   const request = { folder, shares, manifest: bytes, policies, previous, signature, onProgress };
   const setOnce = async (): Promise<SetManifestResult> => {
-    const done = previous === '' ? await setBefore(client, join(folder, 'verified'), bytes) : null;
-    return done === null ? setAndKeep(client, request) : { ...done, shares: [] };
+    const done =
+      previous === '' ? await findEarlierResult(client, join(folder, 'verified'), bytes) : null;
+    return done === null ? setAndSave(client, request) : { ...done, shares: [] };
   };
   const path = manifestPathIn(folder);
   const { manifest: given = path } = options;
@@ -121,32 +122,34 @@ export async function activeManifestOf({ userApi }: UserApiClient): Promise<Acti
  * Detects a repeated command: this owner already set these exact bytes, they are active, and the
  * seed shares are saved.
  */
-async function setBefore(client: UserApiClient, kept: string, bytes: Uint8Array) {
-  const transitions = keptTransitions(kept);
+async function findEarlierResult(client: UserApiClient, historyFolder: string, bytes: Uint8Array) {
+  const transitions = savedTransitions(historyFolder);
   const transition = transitions.at(-1);
   const generation = transitions.length;
-  const file = join(kept, `manifest-${String(generation)}.json`);
+  const file = join(historyFolder, `manifest-${String(generation)}.json`);
   if (transition === undefined || !existsSync(file) || !readFileSync(file).equals(bytes))
     return null;
-  const hasShares = existsSync(join(dirname(kept), 'seed-shares', 'root-ca.pem'));
-  return hasShares && transition === (await latestOf(client)) ? { transition, generation } : null;
+  const hasShares = existsSync(join(dirname(historyFolder), 'seed-shares', 'root-ca.pem'));
+  return hasShares && transition === (await latestTransition(client))
+    ? { transition, generation }
+    : null;
 }
 
 /**
  * Returns the latest transition, which a newly prepared manifest replaces. Empty if no manifest is
  * set.
  */
-export async function latestOf({ userApi }: UserApiClient): Promise<string> {
+export async function latestTransition({ userApi }: UserApiClient): Promise<string> {
   const { transitionHash } = await userApi.getStatus({});
   return Buffer.from(transitionHash).toString('hex');
 }
 
 /** Expands an abbreviated transition hash against the Coordinator's history. */
-export async function previousOf(given: string, client: UserApiClient): Promise<string> {
+export async function resolveTransition(given: string, client: UserApiClient): Promise<string> {
   if (given === '' || isDigest(given)) return given;
   const { transitionHashes } = await client.userApi.getManifests({});
   const known = transitionHashes.map((hash) => Buffer.from(hash).toString('hex'));
-  const found = await wholeDigest(given, known);
+  const found = await expandDigest(given, known);
   if (found !== undefined) return found;
   throw deployError('MESH_ERR_CLI_USAGE', `No transition hash starts with ${given}.`);
 }
@@ -171,14 +174,15 @@ interface ManifestToSet extends ProgressOptions {
  * Sets the manifest on a Coordinator that was already attested. Throws the RPC's errors and
  * MESH_ERR_CLI_OUTPUT.
  */
-export async function setAndKeep(
+export async function setAndSave(
   client: UserApiClient,
   { folder, shares, manifest, policies, previous, signature, onProgress }: ManifestToSet,
 ) {
   makeFolder(shares);
-  if (previous === '' && !existsSync(join(shares, PENDING))) await refuseSecondMesh(shares, client);
+  if (previous === '' && !existsSync(join(shares, PENDING_FILE)))
+    await assertNoEarlierMesh(shares, client);
   const idempotencyKey = await idempotencyKeyOf(shares, sha256(manifest), previous);
-  const answer = await client.userApi.setManifest({
+  const response = await client.userApi.setManifest({
     manifest,
     policies,
     previousTransitionHash: Buffer.from(previous, 'hex'),
@@ -188,44 +192,44 @@ export async function setAndKeep(
       ownerSignature: Buffer.from(signature.ownerSignature, 'base64'),
     }),
   });
-  const files = await keepShares(shares, answer);
-  const authority = await writeAuthority(shares, answer);
-  await keepHistory(join(folder, 'verified'), client, { onProgress });
-  // The Coordinator now forgets its response. From here on, `setBefore` recognizes a retry by the saved history.
+  const files = await saveShares(shares, response);
+  const authority = await writeAuthority(shares, response);
+  await fetchAndSaveHistory(join(folder, 'verified'), client, { onProgress });
+  // The Coordinator now forgets its response. From here on, `findEarlierResult` recognizes a retry by the saved history.
   if (files.length > 0) await client.userApi.confirmSeedShares({ idempotencyKey });
-  rmSync(join(shares, PENDING), { force: true });
-  const transition = Buffer.from(answer.transitionHash).toString('hex');
-  return { transition, generation: Number(answer.generation), ...authority, shares: files };
+  rmSync(join(shares, PENDING_FILE), { force: true });
+  const transition = Buffer.from(response.transitionHash).toString('hex');
+  return { transition, generation: Number(response.generation), ...authority, shares: files };
 }
 
 /**
  * Saves the history as `verify` does. Together with a seed share, the copy can restore a lost
  * history.
  */
-async function keepHistory(
-  kept: string,
+async function fetchAndSaveHistory(
+  historyFolder: string,
   client: UserApiClient,
   options: ProgressOptions,
 ): Promise<void> {
   try {
-    const history = await historyAfter(kept, client);
-    checkRoot(history, join(kept, 'root-ca.pem'));
-    await keepMesh(kept, history);
+    const history = await fetchNewHistory(historyFolder, client);
+    checkRoot(history, join(historyFolder, 'root-ca.pem'));
+    await saveHistory(historyFolder, history);
   } catch (error) {
     // Not fatal: the manifest is already set.
     warn(
       options,
-      `Cannot save the history in ${kept}: ${String(error)} Run mesh coordinator verify.`,
+      `Cannot save the history in ${historyFolder}: ${String(error)} Run mesh coordinator verify.`,
     );
   }
 }
 
-const PENDING = '.set-manifest';
+const PENDING_FILE = '.set-manifest';
 const IDEMPOTENCY_BYTES = 32;
 
 /** Whether a call that set the folder's `manifest.json` as the first manifest was interrupted. */
 export function isFirstManifestPending(folder: string): boolean {
-  const path = join(folder, 'seed-shares', PENDING);
+  const path = join(folder, 'seed-shares', PENDING_FILE);
   if (!existsSync(path)) return false;
   return readFileSync(path, 'utf8').startsWith(`${sha256(manifestFor(folder, undefined).bytes)}::`);
 }
@@ -239,11 +243,11 @@ async function idempotencyKeyOf(
   manifest: string,
   previous: string,
 ): Promise<string> {
-  const about = `${manifest}:${previous}:`;
-  const path = join(folder, PENDING);
-  const kept = existsSync(path) ? readFileSync(path, 'utf8') : '';
-  if (kept.startsWith(about)) return kept.slice(about.length);
+  const prefix = `${manifest}:${previous}:`;
+  const path = join(folder, PENDING_FILE);
+  const saved = existsSync(path) ? readFileSync(path, 'utf8') : '';
+  if (saved.startsWith(prefix)) return saved.slice(prefix.length);
   const key = randomBytes(IDEMPOTENCY_BYTES).toString('hex');
-  await writeTo(folder, PENDING, `${about}${key}`, 0o600);
+  await writeTo(folder, PENDING_FILE, `${prefix}${key}`, 0o600);
   return key;
 }

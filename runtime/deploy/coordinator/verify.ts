@@ -8,9 +8,9 @@ import type { GetManifestsResponse } from '../../coordinator/rpc/generated/user-
 import { readCertificate } from '../../coordinator/x509/certificate-profile.ts';
 import type { MeshManifest } from '../../../machines/coordinator/mesh-manifest.schema.ts';
 import { scriptCall } from '../script-call.ts';
-import { connectTo, manifestFor, prove, type CoordinatorTarget } from './connection.ts';
-import { checkRoot, keepMesh, keptTransitions, wholeHistory } from './owner-files.ts';
-import { asOnlyOwner, finishChange, manifestPathIn } from './owner-manifest.ts';
+import { connectTo, manifestFor, attest, type CoordinatorTarget } from './connection.ts';
+import { checkRoot, saveHistory, savedTransitions, fetchHistory } from './owner-files.ts';
+import { withOwnerLock, finishChange, manifestPathIn } from './owner-manifest.ts';
 
 export interface VerifyCoordinatorOptions extends CoordinatorTarget {
   /** The expected manifest, or its path. Default: `manifest.json` in `folder`. */
@@ -35,7 +35,7 @@ export interface CoordinatorReport {
 
 export const verifyCoordinator = (options: VerifyCoordinatorOptions): Promise<CoordinatorReport> =>
   scriptCall('verifyCoordinator', options, ['folder'], () =>
-    asOnlyOwner(options.folder, () => verify(options)),
+    withOwnerLock(options.folder, () => verify(options)),
   );
 
 async function verify(options: VerifyCoordinatorOptions): Promise<CoordinatorReport> {
@@ -43,20 +43,20 @@ async function verify(options: VerifyCoordinatorOptions): Promise<CoordinatorRep
   const { bytes, manifest } = manifestFor(folder, given);
   const target = resolve(options.out ?? join(folder, 'verified'));
   await using client = await connectTo(options);
-  const evidence = await checked('evidence', () => prove(client, manifest));
-  const answer = await wholeHistory(client);
-  const active = answer.manifests.at(-1) ?? new Uint8Array();
+  const evidence = await runCheck('evidence', () => attest(client, manifest));
+  const response = await fetchHistory(client);
+  const active = response.manifests.at(-1) ?? new Uint8Array();
   const isOwn = evidence.ok && typeof given === 'string' && (await finishChange(given, active));
   const checks: MeshCheck[] = [
     evidence,
-    await checked('history', () => checkHistory(answer, keptTransitions(target))),
-    await checked('manifest', () => checkManifest(answer, isOwn ? active : bytes)),
-    await checked('authority', () => checkAuthority(answer)),
-    await checked('root', () => checkRoot(answer, join(target, 'root-ca.pem'))),
+    await runCheck('history', () => checkHistory(response, savedTransitions(target))),
+    await runCheck('manifest', () => checkManifest(response, isOwn ? active : bytes)),
+    await runCheck('authority', () => checkAuthority(response)),
+    await runCheck('root', () => checkRoot(response, join(target, 'root-ca.pem'))),
   ];
   const ok = checks.every((check) => check.ok);
   // Save nothing if a check failed, so that unverified data cannot be mistaken for verified data.
-  const files = ok ? await keepMesh(target, answer) : null;
+  const files = ok ? await saveHistory(target, response) : null;
   return { ok, checks, files };
 }
 
@@ -72,7 +72,7 @@ const sha256 = (bytes: Uint8Array): Digest =>
   createHash('sha256').update(bytes).digest('hex') as Digest;
 
 /** Runs one check and turns an error into a failed result. */
-export async function checked(name: MeshCheck['name'], check: () => unknown): Promise<MeshCheck> {
+export async function runCheck(name: MeshCheck['name'], check: () => unknown): Promise<MeshCheck> {
   try {
     await check();
     return { name, ok: true };
@@ -89,7 +89,7 @@ export async function checked(name: MeshCheck['name'], check: () => unknown): Pr
  */
 export function checkHistory(
   { manifests, transitionHashes }: GetManifestsResponse,
-  kept: readonly string[] = [],
+  saved: readonly string[] = [],
 ): void {
   if (manifests.length === 0 || manifests.length !== transitionHashes.length)
     throw new Error('The history has different numbers of manifests and transitions.');
@@ -102,7 +102,7 @@ export function checkHistory(
         `Transition ${String(ids[index])} does not match its manifest and predecessor.`,
       );
   }
-  const lost = kept.find((id, index) => ids[index] !== id);
+  const lost = saved.find((id, index) => ids[index] !== id);
   if (lost !== undefined)
     throw new Error(`Transition ${lost} was saved earlier but is missing from the history.`);
 }
@@ -112,9 +112,9 @@ export function checkManifest({ manifests }: GetManifestsResponse, expected: Uin
   const found = manifests.at(-1) ?? new Uint8Array();
   if (Buffer.compare(found, expected) === 0) return;
   const at = manifests.findIndex((one) => Buffer.compare(one, expected) === 0);
-  const place =
+  const position =
     at === -1 ? 'which was never set' : `which was set earlier, as generation ${at + 1}`;
-  throw new Error(`The active manifest is ${sha256(found)}, not ${sha256(expected)}, ${place}.`);
+  throw new Error(`The active manifest is ${sha256(found)}, not ${sha256(expected)}, ${position}.`);
 }
 
 /** Checks that both CA certificates match the certificate profile and are self-signed. */

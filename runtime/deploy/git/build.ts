@@ -40,7 +40,7 @@ const OUTPUT_TIMEOUT_MS = 2_000;
 const NOT_FOUND = 127;
 
 /** The directories in which a push is unpacked and built. */
-export interface Workplace {
+export interface BuildDirs {
   readonly app: string;
   readonly files: string;
   /** Holds package manager caches, which are kept for the next push. */
@@ -58,35 +58,36 @@ export interface Workplace {
 /**
  * Builds are placed next to the instance folders, which is the layout that the app sandbox expects.
  */
-const placeOf = (home: string, app: string): string => join(homePaths(home).instances, '@git', app);
+const buildRootOf = (home: string, app: string): string =>
+  join(homePaths(home).instances, '@git', app);
 
 const remove = (...paths: readonly string[]): void => paths.forEach(removeAppFilesSync);
 
-export const removeWorkplace = (home: string, app: string): void => remove(placeOf(home, app));
+export const removeBuildDirs = (home: string, app: string): void => remove(buildRootOf(home, app));
 
-export function makeWorkplace(home: string, app: string): Workplace {
+export function createBuildDirs(home: string, app: string): BuildDirs {
   const { instances } = homePaths(home);
-  const place = placeOf(home, app);
+  const root = buildRootOf(home, app);
   const user = appUser(homeIdOf(home), `@git/${app}`);
-  mkdirSync(place, { recursive: true, mode: 0o711 });
-  const at = (name: string): string => join(place, name);
-  const workplace = { files: at('files'), home: at('home'), temp: at('tmp'), passwd: at('passwd') };
+  mkdirSync(root, { recursive: true, mode: 0o711 });
+  const at = (name: string): string => join(root, name);
+  const dirs = { files: at('files'), home: at('home'), temp: at('tmp'), passwd: at('passwd') };
   const staging = at('staging');
-  remove(workplace.files, workplace.temp, staging);
-  for (const folder of [workplace.files, workplace.temp, workplace.home])
+  remove(dirs.files, dirs.temp, staging);
+  for (const folder of [dirs.files, dirs.temp, dirs.home])
     mkdirSync(folder, { recursive: true, mode: 0o700 });
   const boundary = ['package.json', 'signed-modules.cjs'].map((name) => join(instances, name));
   return {
     app,
     user,
-    ...workplace,
+    ...dirs,
     staging,
     hidden: [home, dirname(instances)],
-    readable: [...boundary, workplace.passwd].filter((path) => existsSync(path)),
+    readable: [...boundary, dirs.passwd].filter((path) => existsSync(path)),
   };
 }
 
-export const clearWorkplace = ({ files, temp, staging }: Workplace): void =>
+export const clearBuildDirs = ({ files, temp, staging }: BuildDirs): void =>
   remove(files, temp, staging);
 
 /**
@@ -111,13 +112,13 @@ const INSTALLS: Readonly<Record<NodeTool | 'unlocked', readonly [string, string,
  */
 function nodeCommands(folder: string): readonly string[] {
   if (has(folder, 'node_modules')) return [];
-  const about = packageIn(folder);
+  const packageJson = packageIn(folder);
   const hasPackages =
-    Object.keys({ ...about.dependencies, ...about.devDependencies }).length > 0 ||
+    Object.keys({ ...packageJson.dependencies, ...packageJson.devDependencies }).length > 0 ||
     workspacesOf(folder).length > 0;
   const tool = lockedToolOf(folder);
   const [all, needed, prune] = INSTALLS[tool ?? 'unlocked'];
-  if (scriptOf(about, 'build') === undefined) return hasPackages ? [needed] : [];
+  if (scriptOf(packageJson, 'build') === undefined) return hasPackages ? [needed] : [];
   return [
     ...(hasPackages ? [all] : []),
     `${tool ?? 'npm'} run build`,
@@ -145,26 +146,26 @@ function missingCommands(folder: string, app: string): readonly string[] {
  */
 export async function build(
   options: ProgressOptions,
-  place: Workplace,
+  dirs: BuildDirs,
   command?: string,
 ): Promise<void> {
-  const { files, app, user } = place;
+  const { files, app, user } = dirs;
   const found = command === undefined ? nodeCommands(files) : [command];
   // A program in another language may have a package.json for its scripts and styles.
   const others = command === undefined ? missingCommands(files, app) : [];
-  const isOfNode = (one: string): boolean => languagesOf(one).includes('node');
-  const commands = [...others.filter((one) => !isOfNode(one)), ...found];
+  const isNodeCommand = (one: string): boolean => languagesOf(one).includes('node');
+  const commands = [...others.filter((one) => !isNodeCommand(one)), ...found];
   if (commands.length === 0) return;
   if (user !== null) {
     const others = existsSync('/etc/passwd') ? readFileSync('/etc/passwd', 'utf8') : '';
-    writeFileSync(place.passwd, `${others}${app}:x:${user}:${user}::${place.home}:/bin/sh\n`, {
+    writeFileSync(dirs.passwd, `${others}${app}:x:${user}:${user}::${dirs.home}:/bin/sh\n`, {
       mode: 0o644,
     });
-    await chownTree(user, [files, place.home, place.temp]);
+    await chownTree(user, [files, dirs.home, dirs.temp]);
   }
-  for (const one of commands) await runIn(options, place, one);
+  for (const one of commands) await runIn(options, dirs, one);
   if (user === null) return;
-  if ((await findSandbox()).bwrap === null) return replaceWithCopy(place);
+  if ((await findSandbox()).bwrap === null) return replaceWithCopy(dirs);
   // The build's processes have exited with their sandbox, but it may have opened its directory.
   await chmod(files, 0o700);
   await chownTree(process.getuid?.() ?? 0, [files]);
@@ -174,7 +175,7 @@ export async function build(
  * Without a sandbox, a process can outlive the build and keep its directories open. The mesh packs
  * a copy that is made with the build's rights, and that no such process can reach.
  */
-async function replaceWithCopy({ app, files, staging, user, hidden }: Workplace): Promise<void> {
+async function replaceWithCopy({ app, files, staging, user, hidden }: BuildDirs): Promise<void> {
   await using copier = await openCopier({ from: files, rights: { user, hidden }, staging });
   await copier.call('scan');
   const [changed] = await copier.call('update', 'paused', []);
@@ -191,8 +192,8 @@ async function replaceWithCopy({ app, files, staging, user, hidden }: Workplace)
 const chownTree = (user: number, folders: readonly string[]) =>
   promisify(execFile)('chown', ['-hR', `${user}:${user}`, '--', ...folders]);
 
-async function runIn(options: ProgressOptions, place: Workplace, command: string): Promise<void> {
-  const { app, files, home, temp, passwd, user, hidden, readable } = place;
+async function runIn(options: ProgressOptions, dirs: BuildDirs, command: string): Promise<void> {
+  const { app, files, home, temp, passwd, user, hidden, readable } = dirs;
   const own = [process.env['PATH'] ?? PATH_DEFAULT, dirname(process.execPath)].join(':');
   const line = await commandLineOf(
     {
@@ -259,8 +260,8 @@ async function runIn(options: ProgressOptions, place: Workplace, command: string
   clearTimeout(deadline);
   process.off('exit', end);
   if (status === 0) return;
-  const how = signal === null ? `exited with code ${String(status)}` : `was killed by ${signal}`;
-  throw deployError('MESH_ERR_CLI_INPUT', `Building ${app} failed: \`${command}\` ${how}.`, {
+  const reason = signal === null ? `exited with code ${String(status)}` : `was killed by ${signal}`;
+  throw deployError('MESH_ERR_CLI_INPUT', `Building ${app} failed: \`${command}\` ${reason}.`, {
     hint:
       status === NOT_FOUND
         ? 'Install that program on this server, or deploy from a computer that has it: mesh --host USER@MACHINE run APP FOLDER'

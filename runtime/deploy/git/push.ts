@@ -14,10 +14,10 @@ import { connectControl } from '../../mesh/control/client.ts';
 import { tryLock } from '../../system/sqlite/file-lock.sqlite.ts';
 import { note, type ProgressOptions } from '../deploy-context.ts';
 import { deployError } from '../errors.ts';
-import { namesText } from '../left-out.ts';
-import { assertRoom, pushTooLarge, roomIn, sizeOnDisk } from '../push-limits.ts';
-import { build, clearWorkplace, makeWorkplace } from './build.ts';
-import { pointersIn, removeOuter } from './pushed-files.ts';
+import { formatPaths } from '../excluded-files.ts';
+import { assertDiskSpace, pushTooLarge, availableBytes, sizeOnDisk } from '../push-limits.ts';
+import { build, clearBuildDirs, createBuildDirs } from './build.ts';
+import { findLfsPointers, removeUnsafeFiles } from './pushed-files.ts';
 import {
   SETTINGS,
   branchOf,
@@ -29,8 +29,8 @@ import {
 } from './repository.ts';
 
 /** Longer than any deployment and its build. */
-const TURN_TIMEOUT_MS = 3_600_000;
-const TURN_POLL_MS = 200;
+const LOCK_TIMEOUT_MS = 3_600_000;
+const LOCK_POLL_MS = 200;
 /** Git updates the branch within milliseconds after its hook exits. */
 const TAKEN_TIMEOUT_MS = 2_000;
 
@@ -63,13 +63,13 @@ type Deploy = (checkout: Checkout) => Promise<boolean>;
 export async function receivePush(options: Push, deploy: Deploy): Promise<void> {
   const { home, app, ref, old, commit } = options;
   const repository = repositoryOf(home, app);
-  const isGone = /^0+$/.test(commit);
+  const isDeleted = /^0+$/.test(commit);
   const branch = ref.replace(/^refs\/(?:heads|tags)\//, '');
-  if (!isGone && ref === 'refs/heads/master' && (await isUnborn(repository)))
+  if (!isDeleted && ref === 'refs/heads/master' && (await isUnborn(repository)))
     await git(repository, 'symbolic-ref', 'HEAD', ref);
   const deployed = await branchOf(repository);
-  if (isGone || ref !== `refs/heads/${deployed}`) {
-    if (isGone) return;
+  if (isDeleted || ref !== `refs/heads/${deployed}`) {
+    if (isDeleted) return;
     note(options, `${branch} was stored but not deployed: only ${deployed} is deployed.`);
     if (await isUnborn(repository))
       note(options, `To deploy it: git push REMOTE ${shellWord(`${branch}:${deployed}`)}`);
@@ -94,14 +94,14 @@ const isUnborn = async (repository: string): Promise<boolean> =>
   (await gitMaybe(repository, 'rev-parse', '--verify', '--quiet', 'refs/heads/main')) === undefined;
 
 async function acquireDeployLock(options: ProgressOptions, repository: string) {
-  const deadline = performance.now() + TURN_TIMEOUT_MS;
+  const deadline = performance.now() + LOCK_TIMEOUT_MS;
   for (let isFirst = true; ; isFirst = false) {
     const lock = tryLock(join(repository, 'mesh-deploy.lock'));
     if (lock !== undefined) return lock;
     if (isFirst) note(options, 'Waiting for another push to finish deploying.');
     if (performance.now() > deadline)
       throw deployError('MESH_ERR_CLI_TIMED_OUT', 'Another push is still being deployed.');
-    await pause(TURN_POLL_MS);
+    await pause(LOCK_POLL_MS);
   }
 }
 
@@ -117,7 +117,7 @@ async function assertBranchUnchanged(repository: string, ref: string, old: strin
   while (existsSync(taken) && readFileSync(taken, 'utf8') !== (await present())) {
     // The previous push was interrupted before Git updated the branch.
     if (performance.now() > deadline) rmSync(taken);
-    else await pause(TURN_POLL_MS);
+    else await pause(LOCK_POLL_MS);
   }
   if ((await present()) === old) return;
   throw deployError('MESH_ERR_CLI_INPUT', 'Someone else pushed to this branch in the meantime.', {
@@ -131,29 +131,29 @@ async function deployCommit(options: Push, repository: string, deploy: Deploy): 
     await git(repository, 'log', '-1', '--format=%s%n%cI', commit)
   ).split('\n');
   const entries = await listCommit(repository, commit);
-  refuseSubmodules(entries);
+  assertNoSubmodules(entries);
   // This fails before the build if the mesh is not running.
-  const isNew = !(await isKnown(home, app));
+  const isNew = !(await isDeployed(home, app));
   const host = isNew ? await gitMaybe(repository, 'config', SETTINGS.host) : undefined;
-  const place = makeWorkplace(home, app);
-  const clear = (): void => clearWorkplace(place);
+  const dirs = createBuildDirs(home, app);
+  const clear = (): void => clearBuildDirs(dirs);
   process.once('exit', clear);
   try {
     // The files are written twice: for the build, and for the app.
-    assertRoom('The commit', 2 * sizeOnDisk(bytesOf(entries), entries.length), place.files);
-    await unpack(repository, commit, place.files);
-    removeEscapingLinks(options, place.files);
-    refusePointers(place.files);
-    await build(options, place, await gitMaybe(repository, 'config', SETTINGS.build));
-    removeEscapingLinks(options, place.files);
+    assertDiskSpace('The commit', 2 * sizeOnDisk(bytesOf(entries), entries.length), dirs.files);
+    await unpack(repository, commit, dirs.files);
+    removeEscapingLinks(options, dirs.files);
+    assertNoLfsPointers(dirs.files);
+    await build(options, dirs, await gitMaybe(repository, 'config', SETTINGS.build));
+    removeEscapingLinks(options, dirs.files);
     // A repository created by the build could specify any file on this server as its ignore file.
-    rmSync(join(place.files, '.git'), { recursive: true, force: true });
+    rmSync(join(dirs.files, '.git'), { recursive: true, force: true });
     const origin: Origin = { commit, subject, isChanged: false };
     const createdAt = `${new Date(committedAt).toISOString().slice(0, 19)}Z`;
     const committed = entries.map(({ path }) => path);
-    return await deploy({ folder: place.files, origin, createdAt, committed, host });
+    return await deploy({ folder: dirs.files, origin, createdAt, committed, host });
   } catch (error) {
-    throw asPushed(error, place.files);
+    throw withoutBuildPath(error, dirs.files);
   } finally {
     process.off('exit', clear);
     clear();
@@ -163,7 +163,7 @@ async function deployCommit(options: Push, repository: string, deploy: Deploy): 
 /**
  * Strips the temporary build folder from paths in an error, because it means nothing to the pusher.
  */
-function asPushed(error: unknown, folder: string): unknown {
+function withoutBuildPath(error: unknown, folder: string): unknown {
   if (!(error instanceof CodedError)) return error;
   const text = JSON.stringify(error.toJSON())
     .replaceAll(`cd ${shellWord(folder)} && `, '')
@@ -171,7 +171,7 @@ function asPushed(error: unknown, folder: string): unknown {
   return CodedError.fromJSON(JSON.parse(text.replaceAll(folder, 'the pushed code')));
 }
 
-async function isKnown(home: string, app: string): Promise<boolean> {
+async function isDeployed(home: string, app: string): Promise<boolean> {
   try {
     return (await connectControl(home).history(app)).length > 0;
   } catch (error) {
@@ -186,12 +186,15 @@ async function unpack(repository: string, commit: string, folder: string): Promi
   const tar = spawn('tar', ['-x', '--no-same-owner', '-C', folder], {
     env: { ...process.env, TAR_OPTIONS: '' },
   });
-  const said: Buffer[] = [];
+  const stderrChunks: Buffer[] = [];
   for (const { stderr } of [archive, tar])
-    stderr.on('data', (bytes: Buffer) => void (said.length < 100 && said.push(bytes)));
-  const ends = Promise.all([archive, tar].map((child) => once(child, 'close')));
+    stderr.on(
+      'data',
+      (bytes: Buffer) => void (stderrChunks.length < 100 && stderrChunks.push(bytes)),
+    );
+  const exits = Promise.all([archive, tar].map((child) => once(child, 'close')));
   // Attributes such as `ident` make the files larger than the commit says.
-  const bytesMax = Math.min(sizeOnDisk(FOLDER_BYTES_MAX, FILES_MAX), roomIn(folder));
+  const bytesMax = Math.min(sizeOnDisk(FOLDER_BYTES_MAX, FILES_MAX), availableBytes(folder));
   let bytes = 0;
   async function* limited(chunks: AsyncIterable<Buffer>) {
     for await (const chunk of chunks) {
@@ -201,16 +204,16 @@ async function unpack(repository: string, commit: string, folder: string): Promi
   }
   // Ignore pipe errors: the process that fails reports its own reason on stderr.
   await pipeline(archive.stdout, limited, tar.stdin).catch(() => undefined);
-  const statuses = await ends;
+  const statuses = await exits;
   if (bytes > bytesMax) throw pushTooLarge('The unpacked commit', byteCount(bytesMax));
   if (statuses.every(([status]) => status === 0)) return;
   throw deployError('MESH_ERR_CLI_OUTPUT', 'The files of the commit could not be written.', {
-    cause: new Error(Buffer.concat(said).toString('utf8').trim()),
+    cause: new Error(Buffer.concat(stderrChunks).toString('utf8').trim()),
     hint: 'Check whether the disk on the server is full (df -h), then push again.',
   });
 }
 
-const FROM_A_CLONE = 'Deploy from a clone that has them: mesh --host USER@MACHINE run APP FOLDER';
+const CLONE_HINT = 'Deploy from a clone that has them: mesh --host USER@MACHINE run APP FOLDER';
 
 interface TreeEntry {
   readonly type: string;
@@ -248,23 +251,23 @@ async function listCommit(repository: string, commit: string): Promise<readonly 
   return entries;
 }
 
-function refuseSubmodules(entries: readonly TreeEntry[]): void {
+function assertNoSubmodules(entries: readonly TreeEntry[]): void {
   const modules = entries.filter(({ type }) => type === 'commit').map(({ path }) => path);
   if (modules.length === 0) return;
   throw deployError(
     'MESH_ERR_CLI_INPUT',
-    `A push does not include the files of submodules: ${namesText(modules)}.`,
-    { hint: FROM_A_CLONE },
+    `A push does not include the files of submodules: ${formatPaths(modules)}.`,
+    { hint: CLONE_HINT },
   );
 }
 
-function refusePointers(folder: string): void {
-  const pointers = pointersIn(folder);
+function assertNoLfsPointers(folder: string): void {
+  const pointers = findLfsPointers(folder);
   if (pointers.length === 0) return;
   throw deployError(
     'MESH_ERR_CLI_INPUT',
-    `A push does not include files stored in Git LFS: ${namesText(pointers)}.`,
-    { hint: FROM_A_CLONE },
+    `A push does not include files stored in Git LFS: ${formatPaths(pointers)}.`,
+    { hint: CLONE_HINT },
   );
 }
 
@@ -272,7 +275,7 @@ function refusePointers(folder: string): void {
 const VENV_PYTHON = /(?:^|\/)\.?venv\/bin\/python[\d.]*$/;
 
 function removeEscapingLinks(options: ProgressOptions, folder: string): void {
-  const removed = removeOuter(folder).filter((name) => !VENV_PYTHON.test(name));
+  const removed = removeUnsafeFiles(folder).filter((name) => !VENV_PYTHON.test(name));
   if (removed.length > 0)
-    note(options, `Skipped because they point outside the pushed code: ${namesText(removed)}.`);
+    note(options, `Skipped because they point outside the pushed code: ${formatPaths(removed)}.`);
 }

@@ -30,7 +30,7 @@ const pathOf = ({ parentPath, name }: Dirent): string => join(parentPath, name);
  * Removes pipes, devices and symlinks that are dangling or point outside the folder, and returns
  * their names. No other process may be writing to the folder.
  */
-export function removeOuter(folder: string): string[] {
+export function removeUnsafeFiles(folder: string): string[] {
   const own = realpathSync(folder) + sep;
   const isInner = (entry: Dirent): boolean =>
     entry.isSymbolicLink() && `${targetOf(pathOf(entry)) ?? ''}${sep}`.startsWith(own);
@@ -59,24 +59,24 @@ function targetOf(path: string): string | undefined {
  * An LFS pointer is smaller than 1024 bytes and starts with this line
  * (https://github.com/git-lfs/git-lfs/blob/main/docs/spec.md).
  */
-const POINTER = 'version https://git-lfs.github.com/spec/v1\n';
+const LFS_POINTER = 'version https://git-lfs.github.com/spec/v1\n';
 const POINTER_BYTES_MAX = 1024;
 
 /** Lists the files that are Git LFS pointers. */
-export const pointersIn = (folder: string): string[] =>
+export const findLfsPointers = (folder: string): string[] =>
   entriesIn(folder)
-    .filter((entry) => entry.isFile() && isPointer(pathOf(entry)))
+    .filter((entry) => entry.isFile() && isLfsPointer(pathOf(entry)))
     .map((entry) => relative(folder, pathOf(entry)));
 
-function isPointer(path: string): boolean {
+function isLfsPointer(path: string): boolean {
   const { size } = lstatSync(path);
-  if (size < POINTER.length || size >= POINTER_BYTES_MAX) return false;
-  const start = Buffer.alloc(POINTER.length);
+  if (size < LFS_POINTER.length || size >= POINTER_BYTES_MAX) return false;
+  const start = Buffer.alloc(LFS_POINTER.length);
   const file = openSync(path, 'r');
   try {
     readSync(file, start);
   } finally {
     closeSync(file);
   }
-  return start.toString('latin1') === POINTER;
+  return start.toString('latin1') === LFS_POINTER;
 }

@@ -14,7 +14,7 @@ import { withFileLock } from '../../system/sqlite/file-lock.sqlite.ts';
 import { programOnPath } from '../../workload/process/program.ts';
 import { deployError } from '../errors.ts';
 
-const ENDING = '.git';
+const SUFFIX = '.git';
 const BRANCH_DEFAULT = 'main';
 const GIT_TIMEOUT_MS = 60_000;
 const OUTPUT_BYTES_MAX = 64 * 1024 * 1024;
@@ -27,13 +27,13 @@ export const SETTINGS = { build: 'mesh.build', host: 'mesh.host' } as const;
 const folderOf = (home: string): string => join(home, 'git');
 
 export const repositoryOf = (home: string, app: string): string =>
-  join(folderOf(home), app + ENDING);
+  join(folderOf(home), app + SUFFIX);
 
 export const repositoriesIn = (home: string): string[] =>
   existsSync(folderOf(home))
     ? readdirSync(folderOf(home))
-        .filter((name) => name.endsWith(ENDING))
-        .map((name) => name.slice(0, -ENDING.length))
+        .filter((name) => name.endsWith(SUFFIX))
+        .map((name) => name.slice(0, -SUFFIX.length))
         .toSorted()
     : [];
 
@@ -42,7 +42,7 @@ export const repositoriesIn = (home: string): string[] =>
  * the name is not a valid app name.
  */
 export function appOfRepository(path: string): string | undefined {
-  const app = basename(path, ENDING);
+  const app = basename(path, SUFFIX);
   return isName(app) ? app : undefined;
 }
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { COMMANDS, TOPICS } from '../../../runtime/cli/command-table.ts';
-import { ALIASES } from '../../../runtime/cli/other-words.ts';
+import { ALIASES } from '../../../runtime/cli/aliases.ts';
 import { mesh } from '../../support/mesh/command.ts';
 import { scratch } from '../../support/scratch.ts';
 

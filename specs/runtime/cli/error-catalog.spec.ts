@@ -16,7 +16,7 @@ function filesBelow(folder: string, ending: RegExp): string[] {
     .map((name) => join(folder, name));
 }
 
-const textOf = (file: string): string => readFileSync(join(ROOT, file), 'utf8');
+const readText = (file: string): string => readFileSync(join(ROOT, file), 'utf8');
 const sources = SOURCE_FOLDERS.flatMap((folder) => filesBelow(folder, /\.ts$/));
 const specs = filesBelow('specs', /\.ts$/);
 const documents = [
@@ -28,7 +28,7 @@ const codes = [...ERROR_CATALOG.keys()];
 /** Sources without their comments and without the rows of the tables, which throw nothing. */
 const thrown = new Set(
   sources.flatMap((file) => {
-    const code = textOf(file)
+    const code = readText(file)
       .replace(/\/\*[\s\S]*?\*\/|^\s*\/\/.*$/gm, '')
       .replace(/^\s*MESH_ERR_[A-Z0-9_]+: \{/gm, '');
     return code.match(CODE) ?? [];
@@ -38,7 +38,7 @@ const thrown = new Set(
 /** Codes that a file names and no table has. */
 const unknownIn = (files: readonly string[]): string[] =>
   files.flatMap((file) =>
-    (textOf(file).match(CODE) ?? [])
+    (readText(file).match(CODE) ?? [])
       .filter((code) => !ERROR_CATALOG.has(code))
       .map((code) => `${file}: ${code}`),
   );
@@ -63,13 +63,13 @@ describe('ERROR_CATALOG', () => {
   });
 
   it('has no code that no spec looks for', () => {
-    const here = fileURLToPath(import.meta.url);
+    const local = fileURLToPath(import.meta.url);
     const text = specs
-      .filter((file) => join(ROOT, file) !== here)
-      .map(textOf)
+      .filter((file) => join(ROOT, file) !== local)
+      .map(readText)
       .join('\n');
-    const looked = new Set(text.match(CODE) ?? []);
-    expect(codes.filter((code) => !looked.has(code))).toEqual([]);
+    const lookedUp = new Set(text.match(CODE) ?? []);
+    expect(codes.filter((code) => !lookedUp.has(code))).toEqual([]);
   });
 
   it.each(codes)('says of %s what to do, and at length what it means', (code) => {

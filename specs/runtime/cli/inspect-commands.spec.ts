@@ -14,22 +14,22 @@ const ALICE = asUser({ name: 'alice', apps: ['shop'], may: 'look' });
 const operator = userInfo().username;
 
 async function world(problem = null) {
-  const asked = [];
+  const requests = [];
   const validUntil = new Date(Date.now() + 15 * 60_000).toISOString();
   const control = {
     ...createFakeMesh(),
     pageLink: async (request) => {
-      asked.push(request);
+      requests.push(request);
       return { url: URL, validUntil, problem };
     },
     pageLogOut: async (request) => {
-      asked.push(request);
+      requests.push(request);
       return { ended: 2 };
     },
   };
   const server = await serveControl(control, { home: folder.file('.mesh') });
   return {
-    asked,
+    asked: requests,
     run: (args, env = {}) => mesh(['access', ...args], { cwd: folder.path, env }),
     [Symbol.asyncDispose]: () => server.close(),
   };

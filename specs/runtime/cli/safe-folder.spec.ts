@@ -1,6 +1,6 @@
 import { chmodSync, chownSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { afterEach, describe, expect, it, beforeEach } from 'vitest';
-import { checkIsOurs } from '../../../runtime/cli/safe-folder.ts';
+import { assertSafePath } from '../../../runtime/cli/safe-folder.ts';
 import { EXIT } from '../../../runtime/cli/exit-code.ts';
 import { mesh } from '../../support/mesh/command.ts';
 import { needs } from '../../support/needs.ts';
@@ -17,11 +17,11 @@ beforeEach(() => {
   mkdirSync(home, { recursive: true, mode: 0o700 });
 });
 
-const check = (path: string) => (): void => checkIsOurs(path, 'The state folder');
+const check = (path: string) => (): void => assertSafePath(path, 'The state folder');
 const UNSAFE = 'MESH_ERR_CLI_UNSAFE_FOLDER';
 const refusal = { code: UNSAFE };
 
-describe('checkIsOurs', () => {
+describe('assertSafePath', () => {
   afterEach(() => {
     delete process.env['MESH_SAFE_HOME'];
   });

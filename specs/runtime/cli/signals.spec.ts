@@ -4,7 +4,7 @@ import { onSignals } from '../../../runtime/cli/signals.ts';
 it('aborts what this process still does when it passes a signal on', () => {
   const signals = onSignals();
   const passedOn: string[] = [];
-  signals.passOn((name) => passedOn.push(name));
+  signals.forward((name) => passedOn.push(name));
   process.emit('SIGHUP', 'SIGHUP');
   signals.release();
   expect([passedOn, signals.signal.aborted]).toEqual([['SIGHUP'], true]);

@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { describe, expect, it } from 'vitest';
-import { typed } from '../../../runtime/cli/stdin.ts';
+import { parseKeys } from '../../../runtime/cli/stdin.ts';
 import { MESH_MAIN } from '../../support/mesh/command.ts';
 import { needs } from '../../support/needs.ts';
 import { scratch } from '../../support/scratch.ts';
@@ -20,7 +20,7 @@ describe('typed', () => {
     ['takes lines that come at once for a paste', 'a\rb', 'a\nb', null],
     ['can be corrected', 'wrong\u0015sü\u007F\u007Fsecret\u001B[D\r', 'secret', 'entered'],
   ])('%s', (_, keys, text, end) => {
-    expect(typed(keys)).toEqual({ text, end });
+    expect(parseKeys(keys)).toEqual({ text, end });
   });
 });
 

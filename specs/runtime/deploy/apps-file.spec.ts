@@ -1,6 +1,6 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import { parseProject, projectText, readText } from '../../../runtime/deploy/apps-file.ts';
+import { parseProject, serializeProject, readText } from '../../../runtime/deploy/apps-file.ts';
 import { scratch } from '../../support/scratch.ts';
 import { errorWith } from '../../support/thrown-code.ts';
 
@@ -49,7 +49,7 @@ describe('parseProject', () => {
     const page = readFileSync(new URL('../../../docs/projects.md', import.meta.url), 'utf8');
     const project = parseProject(/toml apps.toml\n([^`]*)/.exec(page)[1], '');
     expect([...project.keys()]).toEqual(['db', 'shop', 'report']);
-    const text = projectText([...project].map(([name, fields]) => ({ app: name, fields })));
+    const text = serializeProject([...project].map(([name, fields]) => ({ app: name, fields })));
     expect(parseProject(text, '')).toEqual(project);
   });
 });

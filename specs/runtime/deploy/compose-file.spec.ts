@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { describe, expect, it } from 'vitest';
-import { parseProject, projectText } from '../../../runtime/deploy/apps-file.ts';
-import { draftOf, secretsIn } from '../../../runtime/deploy/compose-file.ts';
+import { parseProject, serializeProject } from '../../../runtime/deploy/apps-file.ts';
+import { draftProject, secretsIn } from '../../../runtime/deploy/compose-file.ts';
 import { put, scratch } from '../../support/scratch.ts';
 import { errorWith } from '../../support/thrown-code.ts';
 
@@ -10,8 +10,8 @@ function converted(compose, files = {}, env = {}) {
   using folder = scratch();
   put(folder.path, files);
   const file = folder.file('compose.yaml');
-  const draft = draftOf(compose, file, env);
-  const text = projectText(draft);
+  const draft = draftProject(compose, file, env);
+  const text = serializeProject(draft);
   return {
     text,
     apps: Object.fromEntries(parseProject(text, '')),
@@ -229,7 +229,7 @@ services:
     ['name: wiki', { COMPOSE_PROJECT_NAME: '' }, ''],
   ])('names the apps after the project, with "%s" and %j', (name, env, prefix) => {
     const compose = `${name}\nservices: { web: { image: a, depends_on: [db] }, db: { image: postgres } }`;
-    const [web, db] = draftOf(compose, '/absent/My Blog/compose.yaml', env, true);
+    const [web, db] = draftProject(compose, '/absent/My Blog/compose.yaml', env, true);
     expect([web.app, db.app]).toEqual([`${prefix}web`, `${prefix}db`]);
     expect(web.fields).toMatchObject({ after: [db.app], links: { 'db:5432': db.app } });
     expect(db.fields.formerName).toBe(prefix ? 'db' : undefined);
@@ -384,7 +384,7 @@ services:
     [`services: { a: { command: "a 'b" } }`, 'services.a.command'],
     ['services: { a: { ports: a } }', 'services.a.ports'],
   ])('refuses %s', (text, message) => {
-    expect(() => draftOf(text, 'compose.yaml', {})).toThrow(
+    expect(() => draftProject(text, 'compose.yaml', {})).toThrow(
       errorWith('MESH_ERR_CLI_PROJECT_INVALID', message),
     );
   });

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import type { Outcome } from '../../../machines/workload/plan.ts';
 import type { DeploymentProgress } from '../../../runtime/mesh/control/mesh-control.ts';
 import { deploymentError, hintFor } from '../../../runtime/deploy/deployment-error.ts';
-import { evidence } from '../../../runtime/cli/output/deployment-evidence.ts';
+import { failureDetails } from '../../../runtime/cli/output/failure-details.ts';
 
 const hintOf = (...logTail: string[]): string | undefined => hintAfter('failed', logTail);
 const hintAfter = (outcome: Outcome, logTail: readonly string[] = []): string | undefined => {
@@ -113,7 +113,7 @@ describe('evidence', () => {
     ['failed', [], 'no instance is serving'],
   ] as const)('of a deployment that was %s with %j says: %s', (outcome, servingDigests, text) => {
     const last = { deployment: { outcome }, servingDigests } as unknown as DeploymentProgress;
-    expect(evidence(last).at(-1)).toBe(text);
+    expect(failureDetails(last).at(-1)).toBe(text);
   });
 });
 

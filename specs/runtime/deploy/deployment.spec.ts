@@ -10,17 +10,21 @@ const PENDING = deploymentOf({ ...PLAN, digest: DIGEST_1 }, PLAN.generation, 'pe
 const step = (serving: number) => progressOf(PENDING, serving);
 
 it('follows a deployment while the runtime is replaced', async () => {
-  const answers = ['MESH_ERR_CONTROL_DISCONNECTED', 'MESH_ERR_CONTROL_UNREACHABLE', null] as const;
-  let asked = 0;
+  const responses = [
+    'MESH_ERR_CONTROL_DISCONNECTED',
+    'MESH_ERR_CONTROL_UNREACHABLE',
+    null,
+  ] as const;
+  let calls = 0;
   const control = {
     async *follow() {
-      const code = answers[asked++];
+      const code = responses[calls++];
       yield code === null ? progressOf({ ...PENDING, outcome: 'succeeded' }, 1) : step(0);
       if (code) throw controlError(code, 'The runtime is replaced.');
     },
   };
   const last = await waitForDeployment(control, PLAN, {});
-  expect([asked, last.serving]).toEqual([3, 1]);
+  expect([calls, last.serving]).toEqual([3, 1]);
 });
 
 it('rejects at once with what no other runtime would answer otherwise', async () => {

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { changedReading, parseEnvFile } from '../../../runtime/deploy/env-file.ts';
+import { legacyDifferences, parseEnvFile } from '../../../runtime/deploy/env-file.ts';
 import { errorWith, thrownBy } from '../../support/thrown-code.ts';
 
 const { raw } = String;
@@ -51,10 +51,10 @@ describe('parseEnvFile', () => {
     ['hush', undefined, 'line 3 is skipped'],
     ['set A=hush', undefined, 'not of the form A=VALUE'],
     ['A-B=hush', undefined, 'A-B is skipped'],
-  ])('tells of %j by name, without its value', (lines, value, told) => {
+  ])('tells of %j by name, without its value', (lines, value, warning) => {
     const { variables, notes } = read(lines);
     expect(variables['A']).toBe(value);
-    expect(notes.join('\n')).toContain(told);
+    expect(notes.join('\n')).toContain(warning);
     expect(notes.join('\n')).not.toContain('hush');
   });
 
@@ -64,15 +64,15 @@ describe('parseEnvFile', () => {
     ['A="{"hush":1}"', 'A has text after its closing "'],
     ['A=${NONE:?hush}', 'A needs NONE'],
     [`A=hush\n${'A=$A$A\n'.repeat(40)}`, 'A is too long'],
-  ])('refuses a value whose end or content is not clear: %#', (lines, told) => {
+  ])('refuses a value whose end or content is not clear: %#', (lines, warning) => {
     const error = thrownBy(() => read(lines));
-    expect(error).toEqual(errorWith('MESH_ERR_CLI_INPUT', told));
+    expect(error).toEqual(errorWith('MESH_ERR_CLI_INPUT', warning));
     expect(JSON.stringify(error)).not.toContain('hush');
   });
 });
 
-describe('changedReading', () => {
-  const warningsFor = (lines: string) => changedReading(ABOVE + lines, '.env', read(lines));
+describe('legacyDifferences', () => {
+  const warningsFor = (lines: string) => legacyDifferences(ABOVE + lines, '.env', read(lines));
 
   it.each([
     'KEY=hush$USER',

@@ -29,8 +29,8 @@ it('stops a download with the error that `onProgress` throws', async () => {
 
 it('explains a rate limit', async () => {
   using folder = scratch();
-  const said = 'toomanyrequests: You have reached your unauthenticated pull rate limit.';
-  writeFileSync(folder.file('skopeo'), `#!/bin/sh\necho '${said}' >&2; exit 1`, { mode: 0o755 });
+  const message = 'toomanyrequests: You have reached your unauthenticated pull rate limit.';
+  writeFileSync(folder.file('skopeo'), `#!/bin/sh\necho '${message}' >&2; exit 1`, { mode: 0o755 });
   vi.stubEnv('PATH', folder.path);
   onTestFinished(() => void vi.unstubAllEnvs());
   const request = { source: 'docker://localhost/a', architecture: 'amd64', folder: folder.path };

@@ -10,7 +10,7 @@ import {
   checkAuthority,
   checkHistory,
   checkManifest,
-  checked,
+  runCheck,
 } from '../../../runtime/deploy/coordinator/verify.ts';
 import {
   createTlsIdentity,
@@ -29,7 +29,7 @@ const authorityOf = () =>
   createAuthorities(systemClock).create(nodeKeyring.createSeed(), nodeKeyring.createMeshKey());
 
 /** What a Coordinator with these manifests answers. */
-function answerOf(texts: readonly string[], authority = authorityOf()) {
+function responseOf(texts: readonly string[], authority = authorityOf()) {
   const manifests = texts.map((text) => new Uint8Array(Buffer.from(text)));
   let previous: Digest | null = null;
   const transitionHashes = manifests.map((manifest) => {
@@ -46,7 +46,7 @@ function answerOf(texts: readonly string[], authority = authorityOf()) {
 
 describe('checkHistory', () => {
   it('takes a chain in which each transition is of its manifest and of the one before', () => {
-    expect(() => checkHistory(answerOf(['a', 'b', 'c']))).not.toThrow();
+    expect(() => checkHistory(responseOf(['a', 'b', 'c']))).not.toThrow();
   });
 
   it.each([
@@ -56,43 +56,43 @@ describe('checkHistory', () => {
     ['the first was cut off', (one) => [one.manifests.shift(), one.transitionHashes.shift()]],
     ['there is none', (one) => (one.manifests = one.transitionHashes = [])],
   ])('refuses a history of which %s', (_, tamper) => {
-    const answer = answerOf(['a', 'b', 'c']);
-    tamper(answer);
-    expect(() => checkHistory(answer)).toThrow(/different numbers|does not match/);
+    const response = responseOf(['a', 'b', 'c']);
+    tamper(response);
+    expect(() => checkHistory(response)).toThrow(/different numbers|does not match/);
   });
 });
 
 describe('checkHistory, against what was kept earlier,', () => {
-  const ids = answerOf(['a', 'b', 'c']).transitionHashes.map((id) =>
+  const ids = responseOf(['a', 'b', 'c']).transitionHashes.map((id) =>
     Buffer.from(id).toString('hex'),
   );
 
   it('takes one that goes on from it, and refuses one that is older or another', () => {
-    expect(() => checkHistory(answerOf(['a', 'b', 'c']), ids.slice(0, 2))).not.toThrow();
-    expect(() => checkHistory(answerOf(['a', 'b']), ids)).toThrow(ids[2]);
-    expect(() => checkHistory(answerOf(['a', 'x', 'c']), ids)).toThrow(ids[1]);
+    expect(() => checkHistory(responseOf(['a', 'b', 'c']), ids.slice(0, 2))).not.toThrow();
+    expect(() => checkHistory(responseOf(['a', 'b']), ids)).toThrow(ids[2]);
+    expect(() => checkHistory(responseOf(['a', 'x', 'c']), ids)).toThrow(ids[1]);
   });
 });
 
 describe('checkManifest', () => {
   it('takes the expected one in force, and says of another whether it was ever set', () => {
-    const answer = answerOf(['a', 'b']);
-    expect(() => checkManifest(answer, Buffer.from('b'))).not.toThrow();
-    expect(() => checkManifest(answer, Buffer.from('a'))).toThrow('generation 1');
-    expect(() => checkManifest(answer, Buffer.from('c'))).toThrow('never');
+    const response = responseOf(['a', 'b']);
+    expect(() => checkManifest(response, Buffer.from('b'))).not.toThrow();
+    expect(() => checkManifest(response, Buffer.from('a'))).toThrow('generation 1');
+    expect(() => checkManifest(response, Buffer.from('c'))).toThrow('never');
   });
 });
 
 describe('checkAuthority', () => {
   it('takes certificates of the profile that their own keys signed', () => {
-    const answer = answerOf(['a']);
-    expect(() => checkAuthority(answer)).not.toThrow();
-    const other = { ...answer, rootCaCert: answer.meshCaCert };
+    const response = responseOf(['a']);
+    expect(() => checkAuthority(response)).not.toThrow();
+    const other = { ...response, rootCaCert: response.meshCaCert };
     expect(codeThrownBy(() => checkAuthority(other))).toBe(
       'MESH_ERR_COORDINATOR_CERTIFICATE_REFUSED',
     );
     const issued = new Uint8Array(authorityOf().intermediateCertificate);
-    expect(() => checkAuthority({ ...answer, meshCaCert: issued })).toThrow('its own key');
+    expect(() => checkAuthority({ ...response, meshCaCert: issued })).toThrow('its own key');
   });
 });
 
@@ -101,20 +101,20 @@ describe('checkRoot', () => {
     using folder = scratch();
     const authority = authorityOf();
     const path = folder.file('root-ca.pem');
-    expect(() => checkRoot(answerOf(['a'], authority), path)).not.toThrow();
+    expect(() => checkRoot(responseOf(['a'], authority), path)).not.toThrow();
     writeFileSync(path, pemOf(authority.rootCertificate));
-    expect(() => checkRoot(answerOf(['a', 'b'], authority), path)).not.toThrow();
-    expect(() => checkRoot(answerOf(['a']), path)).toThrow('key differs');
+    expect(() => checkRoot(responseOf(['a', 'b'], authority), path)).not.toThrow();
+    expect(() => checkRoot(responseOf(['a']), path)).toThrow('key differs');
     writeFileSync(path, createTlsIdentity(Date.now()).certificates);
-    expect(() => checkRoot(answerOf(['a'], authority), path)).toThrow('key differs');
+    expect(() => checkRoot(responseOf(['a'], authority), path)).toThrow('key differs');
   });
 });
 
 describe('checked', () => {
   it('makes a finding of what is thrown', async () => {
-    expect(await checked('root', () => undefined)).toEqual({ name: 'root', ok: true });
+    expect(await runCheck('root', () => undefined)).toEqual({ name: 'root', ok: true });
     const error = coordinatorError('MESH_ERR_COORDINATOR_NOT_AUTHORISED', 'It has no policy.');
-    expect(await checked('evidence', () => Promise.reject(error))).toEqual({
+    expect(await runCheck('evidence', () => Promise.reject(error))).toEqual({
       name: 'evidence',
       ok: false,
       message: 'It has no policy.',

@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import { nginxText } from '../../../runtime/cli/remote/setup.ts';
+import { nginxConfig } from '../../../runtime/cli/commands/setup/setup.ts';
 import { LOOPBACK, addressList } from '../../../runtime/edge/origin.ts';
 import { blocksOf } from '../../support/docs/markdown.ts';
 import { freePort } from '../../support/mesh/free-port.ts';
@@ -21,7 +21,7 @@ describe('the edge behind nginx', () => {
   it('has the same lines in the manual, in its README and from `mesh setup`', () => {
     const ofManual = wordsOf(linesIn('docs/domains.md'));
     expect(wordsOf(linesIn('runtime/edge/README.md'))).toEqual(ofManual);
-    expect(wordsOf(nginxText(8080).replace(/^.*\n/, ''))).toEqual(ofManual);
+    expect(wordsOf(nginxConfig(8080).replace(/^.*\n/, ''))).toEqual(ofManual);
   });
 
   it(

@@ -1,7 +1,7 @@
 /** Generates `docs/commands.md` from the command table. */
 import type { CommandSpec, OptionSpec } from '../../../runtime/cli/command.ts';
 import { COMMANDS, GLOBAL_OPTIONS, TOPICS } from '../../../runtime/cli/command-table.ts';
-import { ALIASES, synonymsOf } from '../../../runtime/cli/other-words.ts';
+import { ALIASES, synonymsOf } from '../../../runtime/cli/aliases.ts';
 
 /** The text above this marker is written by hand and is preserved. */
 const MARK =

@@ -20,20 +20,20 @@ import { readPublicKey } from '../../../workload/spore/keys.fs.ts';
 import { createTrustStore } from '../../../workload/spore/trust.fs.ts';
 import { findSandbox } from '../../../workload/process/sandbox.ts';
 import type { Invocation, Run } from '../../command.ts';
-import { appsBy } from '../package/trust.ts';
+import { appsSignedBy } from '../package/trust.ts';
 import { cliError } from '../../errors.ts';
 import { text } from '../../option-values.ts';
 import type { Output } from '../../output/output.ts';
 import { readStdin } from '../../stdin.ts';
 import {
-  keyLinesIn,
-  lineFor,
+  parseKeyLines,
+  formatKeyLine,
   readAuthorizedKeys,
   replaceLines,
   type KeyLine,
 } from './authorized-keys.ts';
-import { addressHere, findLogin, findProgram, type Login } from './login.ts';
-import { shareAccess } from './share.ts';
+import { serverAddress, findLogin, findProgram, type Login } from './login.ts';
+import { replicateAccess } from './replicate.ts';
 
 /** Enough for fifty keys of the longest type. */
 const KEYS_BYTES_MAX = 256 * 1024;
@@ -112,7 +112,7 @@ async function hostsOf(invocation: Invocation): Promise<readonly string[] | unde
 }
 
 /** The mesh runs as the owner of its state directory, so sshd must run commands as that user. */
-function refuseOtherUser(home: string): void {
+function assertOwnsHome(home: string): void {
   const { uid } = statSync(ensureHome(home).home);
   if (uid === process.geteuid?.()) return;
   throw accessError(
@@ -128,24 +128,24 @@ function refuseOtherUser(home: string): void {
  * Rejects keys that are already in use. A key identifies one user, and sshd uses the first line
  * that matches it.
  */
-function refuseTaken(
+function assertKeysUnused(
   { name, keys }: UserRecord,
-  people: readonly UserRecord[],
+  users: readonly UserRecord[],
   { user, file }: Login,
   home: string,
 ): void {
   const refusal = (key: string, why: string): Error =>
     accessError('MESH_ERR_ACCESS_KEY_TAKEN', `The key ${fingerprintOf(key)} ${why}.`);
-  for (const other of people)
+  for (const other of users)
     for (const key of other.keys)
       if (other.name !== name && keys.includes(key)) throw refusal(key, `belongs to ${other.name}`);
-  for (const { key, managed, line } of keyLinesIn(readAuthorizedKeys(file))) {
+  for (const { key, managed, line } of parseKeyLines(readAuthorizedKeys(file))) {
     if (!keys.includes(key) || (managed?.home === home && managed.name === name)) continue;
-    const whose =
+    const usage =
       managed === null
         ? `already logs in as ${user}`
         : `belongs to ${managed.name} in the mesh at ${managed.home}`;
-    throw refusal(key, `${whose}: line ${line} of ${file}`);
+    throw refusal(key, `${usage}: line ${line} of ${file}`);
   }
 }
 
@@ -153,26 +153,26 @@ function refuseTaken(
  * Stores the user record that `decide` returns, and writes an authorized_keys line for each of its
  * keys.
  */
-async function put(
+async function saveUser(
   { home, out }: Invocation,
   name: string,
   decide: (known: UserRecord | undefined) => UserRecord,
 ): Promise<UserRecord> {
-  refuseOtherUser(home);
+  assertOwnsHome(home);
   const [login, program] = await Promise.all([findLogin(), findProgram()]);
   let record: UserRecord | undefined;
   await changeUsers(
     home,
-    (people) => {
-      const known = people.find((one) => one.name === name);
-      const made = (record = decide(known));
-      refuseTaken(made, people, login, home);
+    (users) => {
+      const known = users.find((one) => one.name === name);
+      const updated = (record = decide(known));
+      assertKeysUnused(updated, users, login, home);
       return known === undefined
-        ? [...people, made]
-        : people.map((one) => (one === known ? made : one));
+        ? [...users, updated]
+        : users.map((one) => (one === known ? updated : one));
     },
     async () => {
-      const lines = (record?.keys ?? []).map((key) => lineFor(program, { home, name, key }));
+      const lines = (record?.keys ?? []).map((key) => formatKeyLine(program, { home, name, key }));
       await replaceLines(login.file, { home, name }, lines);
     },
   );
@@ -185,7 +185,7 @@ async function put(
   return record as UserRecord;
 }
 
-const shown = ({ name, apps, may, hosts = [], since, keys }: UserRecord) => ({
+const userView = ({ name, apps, may, hosts = [], since, keys }: UserRecord) => ({
   name,
   apps,
   may,
@@ -195,10 +195,10 @@ const shown = ({ name, apps, may, hosts = [], since, keys }: UserRecord) => ({
 });
 
 /** If two servers change the same user at once, the change that reaches the quorum first wins. */
-async function shareUser(invocation: Invocation, record: UserRecord): Promise<void> {
-  await shareAccess(invocation);
+async function replicateUser(invocation: Invocation, record: UserRecord): Promise<void> {
+  await replicateAccess(invocation);
   const now = (await readUsers(invocation.home)).find(({ name }) => name === record.name);
-  if (now !== undefined && isDeepStrictEqual(shown(now), shown(record))) return;
+  if (now !== undefined && isDeepStrictEqual(userView(now), userView(record))) return;
   throw accessError(
     'MESH_ERR_ACCESS_NOT_SHARED',
     `The change was not kept, because ${record.name} was changed elsewhere at the same time.`,
@@ -211,39 +211,39 @@ export const add: Run = async (invocation) => {
   const { keys, signing, names } = await keysOf(args['file'] ?? '');
   const name = nameFor(text(options['name']), names);
   const hosts = await hostsOf(invocation);
-  const rights: User = {
+  const permissions: User = {
     name,
     apps: appsOf(invocation) ?? null,
     may: options['look'] === true ? 'look' : 'deploy',
     ...(hosts && { hosts }),
   };
-  const record = await put(invocation, name, (known) => {
-    const made = { ...rights, since: new Date().toISOString(), keys, signers: [] };
-    if (known === undefined) return made;
+  const record = await saveUser(invocation, name, (known) => {
+    const created = { ...permissions, since: new Date().toISOString(), keys, signers: [] };
+    if (known === undefined) return created;
     const facts = (one: UserRecord): string =>
       JSON.stringify([one.apps, one.may, one.hosts ?? [], one.keys]);
-    if (facts(known) === facts(made)) return known;
+    if (facts(known) === facts(created)) return known;
     throw accessError(
       'MESH_ERR_ACCESS_KNOWN',
-      `User ${name} already exists and may ${formatPermissions(known)}${facts({ ...made, keys: known.keys }) === facts(known) ? ' with a different key' : ''}.`,
+      `User ${name} already exists and may ${formatPermissions(known)}${facts({ ...created, keys: known.keys }) === facts(known) ? ' with a different key' : ''}.`,
     );
   });
   if (signing !== null)
     for (const app of record.apps ?? [null]) await trustSigner(home, name, signing, app);
-  await shareUser(invocation, record);
-  out.data(shown(record), () => name);
+  await replicateUser(invocation, record);
+  out.data(userView(record), () => name);
   out.note(`Added user ${name}, who may ${formatPermissions(record)}, and nothing else.`);
   if (signing !== null)
     out.note('This key only signs packages. To log in, the user also needs an SSH key.');
   else if (record.may === 'deploy')
     out.note(
-      `They can deploy from their computer with: mesh --host ${shellWord(await whereToLogIn())} run ${record.apps?.[0] ?? 'APP'} FOLDER`,
+      `They can deploy from their computer with: mesh --host ${shellWord(await loginAddress())} run ${record.apps?.[0] ?? 'APP'} FOLDER`,
     );
   if ((await invocation.settings()).edge.pageHost !== undefined)
     out.note(`To create a dashboard login link, run: mesh access link ${name}`);
 };
 
-const whereToLogIn = async (): Promise<string> => `${(await findLogin()).user}@${addressHere()}`;
+const loginAddress = async (): Promise<string> => `${(await findLogin()).user}@${serverAddress()}`;
 
 /** Without options, this only rewrites the user's authorized_keys lines. */
 export const set: Run = async (invocation) => {
@@ -251,9 +251,9 @@ export const set: Run = async (invocation) => {
   const name = args['name'] ?? '';
   const [apps, hosts] = [appsOf(invocation), await hostsOf(invocation)];
   const isAll = options['allApps'] === true;
-  const isLook = options['look'] === true;
-  const isDeploy = options['deploy'] === true;
-  if ((isAll && apps !== undefined) || (isLook && isDeploy))
+  const isViewer = options['look'] === true;
+  const isDeployer = options['deploy'] === true;
+  if ((isAll && apps !== undefined) || (isViewer && isDeployer))
     throw cliError(
       'MESH_ERR_CLI_USAGE',
       'You cannot combine --app with --all-apps, or --look with --deploy.',
@@ -261,7 +261,7 @@ export const set: Run = async (invocation) => {
   const file = text(options['key']);
   const given = file === undefined ? undefined : await keysOf(file);
   let isReplaced = false;
-  const record = await put(invocation, name, (known) => {
+  const record = await saveUser(invocation, name, (known) => {
     const before = findUser(known === undefined ? [] : [known], name);
     isReplaced =
       given !== undefined &&
@@ -269,28 +269,28 @@ export const set: Run = async (invocation) => {
     return {
       ...before,
       ...(isAll ? { apps: null } : apps && { apps }),
-      ...(isLook && { may: 'look' }),
-      ...(isDeploy && { may: 'deploy' }),
+      ...(isViewer && { may: 'look' }),
+      ...(isDeployer && { may: 'deploy' }),
       ...(hosts && { hosts }),
       ...(given && { keys: given.keys }),
       // The old key may be stolen. A new `since` ends every session and login that it started.
       ...(isReplaced && { since: new Date().toISOString() }),
     };
   });
-  const { apps: signed } = await takeBackTrust(home, record.signers, isReplaced ? null : record);
+  const { apps: signed } = await revokeTrust(home, record.signers, isReplaced ? null : record);
   if (given?.signing && record.may === 'deploy')
     for (const app of record.apps ?? [null]) await trustSigner(home, name, given.signing, app);
   noteSigned(out, signed);
-  await shareUser(invocation, record);
-  out.data(shown(record), () => name);
+  await replicateUser(invocation, record);
+  out.data(userView(record), () => name);
   out.note(`Updated user ${name}, who may ${formatPermissions(record)}, and nothing else.`);
   if (isReplaced)
     out.note(`Revoked the sessions, dashboard logins, passkeys and signing keys of ${name}.`);
-  if (isReplaced) noteDeployed(out, name, await deployedBy(home, name));
+  if (isReplaced) noteDeployed(out, name, await appsDeployedBy(home, name));
 };
 
 /** The apps whose history has a change by the user, or null if the mesh is not running. */
-async function deployedBy(home: string, name: string): Promise<readonly string[] | null> {
+async function appsDeployedBy(home: string, name: string): Promise<readonly string[] | null> {
   try {
     return (await connectControl(home).apps())
       .filter(({ deployments }) => deployments.some(({ origin }) => origin?.by === name))
@@ -317,10 +317,10 @@ function noteDeployed(out: Output, name: string, apps: readonly string[] | null)
  * Stops trusting a user's signing keys. Returns the removed keys and the apps that run packages
  * signed with them.
  */
-async function takeBackTrust(home: string, signers: readonly string[], person: User | null) {
-  const removed = await distrustSigners(home, signers, person);
+async function revokeTrust(home: string, signers: readonly string[], user: User | null) {
+  const removed = await distrustSigners(home, signers, user);
   const left = await createTrustStore(homePaths(home).trust).list();
-  const apps = removed.length === 0 ? [] : await appsBy(removed, left, connectControl(home));
+  const apps = removed.length === 0 ? [] : await appsSignedBy(removed, left, connectControl(home));
   return { removed, apps };
 }
 
@@ -335,7 +335,7 @@ function noteSigned(out: Output, apps: readonly string[]): void {
 type LoginState = 'ok' | 'missing' | 'edited' | 'open' | '-';
 
 /** Checks that the user's keys can log in only through the lines that `mesh` wrote. */
-function stateOf(
+function loginStateOf(
   { keys, name }: UserRecord,
   lines: readonly KeyLine[],
   home: string,
@@ -346,39 +346,42 @@ function stateOf(
     const first = lines.find((one) => one.key === key);
     if (first === undefined) return 'missing';
     if (first.managed?.home !== home || first.managed.name !== name) return 'open';
-    return first.text === lineFor(program, { home, name, key }) ? 'ok' : 'edited';
+    return first.text === formatKeyLine(program, { home, name, key }) ? 'ok' : 'edited';
   });
   const worst = (['open', 'edited', 'missing', 'ok'] as const).find((one) => states.includes(one));
   return worst ?? '-';
 }
 
-const ADVICE: { readonly [State in LoginState]?: string } = {
+const LOGIN_HINTS: { readonly [State in LoginState]?: string } = {
   missing: 'has no entry',
   edited: 'has an entry that differs from what this version of `mesh` writes',
   open: 'has an earlier entry that gives the key UNRESTRICTED access',
 };
 
 /** Names of removed users who still have lines in authorized_keys. */
-const linesLeft = (text: string, home: string, people: readonly UserRecord[]): string[] =>
-  keyLinesIn(text).flatMap(({ managed }) =>
-    managed?.home === home && !people.some(({ name }) => name === managed.name)
+const staleUserNames = (text: string, home: string, users: readonly UserRecord[]): string[] =>
+  parseKeyLines(text).flatMap(({ managed }) =>
+    managed?.home === home && !users.some(({ name }) => name === managed.name)
       ? [managed.name]
       : [],
   );
 
 export const ls: Run = async ({ home, out }) => {
-  const people = await readUsers(home);
-  if (people.length === 0)
+  const users = await readUsers(home);
+  if (users.length === 0)
     out.note('There are no users yet. To grant access, run: mesh access add KEY.pub --app APP');
   const [login, program] = await Promise.all([findLogin(), findProgram()]);
   const text = readAuthorizedKeys(login.file);
-  for (const name of new Set(linesLeft(text, home, people)))
+  for (const name of new Set(staleUserNames(text, home, users)))
     out.note(
       `${login.file} still has an entry for the removed user ${name}. To remove it, run: mesh access rm ${name}`,
     );
-  if (people.length === 0 && !out.json) return;
-  const lines = keyLinesIn(text);
-  const rows = people.map((one) => ({ ...shown(one), login: stateOf(one, lines, home, program) }));
+  if (users.length === 0 && !out.json) return;
+  const lines = parseKeyLines(text);
+  const rows = users.map((one) => ({
+    ...userView(one),
+    login: loginStateOf(one, lines, home, program),
+  }));
   const { table } = await import('../../output/table.ts');
   out.data(rows, (rows) =>
     table(
@@ -394,9 +397,9 @@ export const ls: Run = async ({ home, out }) => {
     ),
   );
   for (const { name, login: state } of rows)
-    if (ADVICE[state] !== undefined)
+    if (LOGIN_HINTS[state] !== undefined)
       out.note(
-        `warning: ${name} ${ADVICE[state]} in ${login.file}. Review the file, then run: mesh access set ${name}`,
+        `warning: ${name} ${LOGIN_HINTS[state]} in ${login.file}. Review the file, then run: mesh access set ${name}`,
       );
   for (const problem of login.problems) out.note(`warning: ${problem}`);
 };
@@ -404,18 +407,20 @@ export const ls: Run = async ({ home, out }) => {
 export const rm: Run = async (invocation) => {
   const { args, home, out } = invocation;
   const name = args['name'] ?? '';
-  refuseOtherUser(home);
+  assertOwnsHome(home);
   const login = await findLogin();
   let record: UserRecord | undefined;
   let failure: unknown;
   await changeUsers(
     home,
-    (people) => {
+    (users) => {
       // The user may have been removed on another server, which cannot edit this server's
       // authorized_keys.
-      const isLeft = linesLeft(readAuthorizedKeys(login.file), home, people).includes(name);
-      record = isLeft ? undefined : findUser(people, name);
-      return people.filter((one) => one !== record);
+      const hasStaleLines = staleUserNames(readAuthorizedKeys(login.file), home, users).includes(
+        name,
+      );
+      record = hasStaleLines ? undefined : findUser(users, name);
+      return users.filter((one) => one !== record);
     },
     // Access is revoked at this point, even if the line cannot be removed.
     () =>
@@ -424,8 +429,8 @@ export const rm: Run = async (invocation) => {
       }),
   );
   const { keys = [], signers = [] } = record ?? {};
-  const { removed, apps } = await takeBackTrust(home, signers, null);
-  const deployed = await deployedBy(home, name);
+  const { removed, apps } = await revokeTrust(home, signers, null);
+  const deployed = await appsDeployedBy(home, name);
   const unsigned = deployed?.filter((app) => !apps.includes(app)) ?? [];
   out.data({ name, signers: removed.map(({ id }) => id), apps, deployed }, () =>
     [
@@ -434,13 +439,13 @@ export const rm: Run = async (invocation) => {
       ...unsigned.map((app) => `${app}: deployed by ${name}`),
     ].join('\n'),
   );
-  for (const { key, line } of keyLinesIn(readAuthorizedKeys(login.file)))
+  for (const { key, line } of parseKeyLines(readAuthorizedKeys(login.file)))
     if (keys.includes(key))
       out.note(
         `warning: The key can still log in as ${login.user}. See line ${line} of ${login.file}.`,
       );
   try {
-    await shareAccess(invocation);
+    await replicateAccess(invocation);
     if (failure !== undefined) throw failure;
     out.note(`Removed user ${name}.`);
   } finally {

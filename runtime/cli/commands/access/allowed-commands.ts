@@ -8,13 +8,13 @@ import { accessError } from '../../../mesh/access/errors.ts';
 import { assertAllowed, type Permission, type User } from '../../../mesh/access/permissions.ts';
 import type { Cli, OptionSpec } from '../../command.ts';
 import { nearest } from '../../../../machines/kernel/did-you-mean.ts';
-import { isDigestOrBeginning } from '../../../deploy/digests.ts';
+import { isDigestOrPrefix } from '../../../deploy/digests.ts';
 import { cliError } from '../../errors.ts';
 import { appOfRepository } from '../../../deploy/git/repository.ts';
 import type { GitRequest } from '../git/hook.ts';
-import { ALIASES, withoutSynonym } from '../../other-words.ts';
+import { ALIASES, withoutSynonym } from '../../aliases.ts';
 
-interface Allowed {
+interface AllowedCommand {
   /** The permission required for the app in the first operand. Null if the command takes no app. */
   readonly needs: Permission | null;
   /** Whether the app can be omitted to show all of the user's apps. Default false. */
@@ -28,36 +28,36 @@ interface Allowed {
   readonly refuses?: (operands: readonly string[]) => string | undefined;
 }
 
-const FOLLOW = ['detach', 'timeout'];
-const OF_RUN = 'min max strategy host path env process older origin'.split(' ');
+const FOLLOW_OPTIONS = ['detach', 'timeout'];
+const RUN_OPTIONS = 'min max strategy host path env process older origin'.split(' ');
 /** These options only affect the output format. */
-const OUTPUT = new Set(['json', 'progress']);
+const OUTPUT_OPTIONS = new Set(['json', 'progress']);
 
 /** A path would refer to this server, which would let a user package other users' files. */
 const refusePath = ([source = '']: readonly string[]): string | undefined =>
-  isDigestOrBeginning(source) ? undefined : `deploy "${source}", which is a path on this server`;
+  isDigestOrPrefix(source) ? undefined : `deploy "${source}", which is a path on this server`;
 
 /** Allowed commands by name. Any other command is rejected. */
-export const ALLOWED: ReadonlyMap<string, Allowed> = new Map<string, Allowed>([
+export const ALLOWED: ReadonlyMap<string, AllowedCommand> = new Map<string, AllowedCommand>([
   [
     'run',
     {
       needs: 'change',
-      options: [...FOLLOW, 'follow', ...OF_RUN],
+      options: [...FOLLOW_OPTIONS, 'follow', ...RUN_OPTIONS],
       refuses: refusePath,
     },
   ],
   // `receive` checks the app itself, and reports errors in the format that the remote `mesh`
   // expects.
   ['receive', { needs: null }],
-  ['restart', { needs: 'change', options: FOLLOW }],
-  ['rollback', { needs: 'change', options: [...FOLLOW, 'settings'] }],
-  ['scale', { needs: 'change', options: ['min', 'max', ...FOLLOW] }],
+  ['restart', { needs: 'change', options: FOLLOW_OPTIONS }],
+  ['rollback', { needs: 'change', options: [...FOLLOW_OPTIONS, 'settings'] }],
+  ['scale', { needs: 'change', options: ['min', 'max', ...FOLLOW_OPTIONS] }],
   ['stop', { needs: 'change' }],
-  ['env set', { needs: 'change', options: FOLLOW }],
+  ['env set', { needs: 'change', options: FOLLOW_OPTIONS }],
   ['env ls', { needs: 'change' }],
-  ['env rm', { needs: 'change', options: FOLLOW }],
-  ['secret set', { needs: 'change', options: ['as-file', 'import', ...FOLLOW] }],
+  ['env rm', { needs: 'change', options: FOLLOW_OPTIONS }],
+  ['secret set', { needs: 'change', options: ['as-file', 'import', ...FOLLOW_OPTIONS] }],
   ['exec', { needs: 'change' }],
   ['job run', { needs: 'change' }],
   ['job ls', { needs: 'look' }],
@@ -80,7 +80,7 @@ export const ALLOWED: ReadonlyMap<string, Allowed> = new Map<string, Allowed>([
 ]);
 
 /** A user's SSH request, after authorization. */
-type PersonRequest =
+type UserRequest =
   | { readonly kind: 'help' }
   /** Arguments for `runCli`, normalized so that they are unambiguous. */
   | { readonly kind: 'mesh'; readonly argv: readonly string[] }
@@ -91,11 +91,11 @@ type PersonRequest =
  * word splitting. Throws MESH_ERR_ACCESS_REFUSED for a forbidden command and MESH_ERR_CLI_USAGE for
  * an invalid one.
  */
-export function requestIn(
-  person: User,
+export function authorizeRequest(
+  user: User,
   words: readonly string[] | undefined,
   cli: Cli,
-): PersonRequest {
+): UserRequest {
   if (words === undefined)
     throw accessError(
       'MESH_ERR_ACCESS_REFUSED',
@@ -105,37 +105,37 @@ export function requestIn(
   if (program === 'git-receive-pack' || program === 'git-upload-pack') {
     const app = given.length === 1 ? appOfRepository(given[0] ?? '') : undefined;
     // Viewers may not read source code.
-    checkApp(person, app ?? given.join(' '), 'change');
+    assertAppAllowed(user, app ?? given.join(' '), 'change');
     return { kind: 'git', service: program, app: app ?? '' };
   }
   if (program === '' || (program === 'mesh' && /^(?:|help)$/.test(given.join(' '))))
     return { kind: 'help' };
-  if (program !== 'mesh') throw refusal(person, `run ${program} here, only \`mesh\``);
+  if (program !== 'mesh') throw refusedError(user, `run ${program} here, only \`mesh\``);
   const isVersion = /^(?:--version|-V)$/.test(given.join(' '));
-  return { kind: 'mesh', argv: isVersion ? ['version'] : argumentsFor(person, given, cli) };
+  return { kind: 'mesh', argv: isVersion ? ['version'] : authorizeArguments(user, given, cli) };
 }
 
-function argumentsFor(person: User, words: readonly string[], cli: Cli): readonly string[] {
+function authorizeArguments(user: User, words: readonly string[], cli: Cli): readonly string[] {
   // `mesh --json ps` is `mesh ps --json`.
   let at = 0;
   while (words[at]?.startsWith('-') === true) at += words[at] === '--progress' ? 2 : 1;
-  const { spec, given } = commandIn(withoutSynonym(words.slice(at)), cli);
+  const { spec, given } = findCommand(withoutSynonym(words.slice(at)), cli);
   const allowed = ALLOWED.get(spec.name);
-  if (allowed === undefined) throw refusal(person, `use \`mesh ${spec.name}\``);
+  if (allowed === undefined) throw refusedError(user, `use \`mesh ${spec.name}\``);
   const known = [...(spec.options ?? []), ...cli.globalOptions];
-  const { tokens, positionals } = parsed([...words.slice(0, at), ...given], known);
+  const { tokens, positionals } = parseOptions([...words.slice(0, at), ...given], known);
   const options = tokens.flatMap((token) => (token.kind === 'option' ? [token] : []));
   if (options.some(({ name }) => name === 'help')) return [...spec.name.split(' '), '--help'];
   for (const { name } of options)
-    if (!OUTPUT.has(name) && allowed.options?.includes(name) !== true)
-      throw refusal(person, `use --${name} with \`mesh ${spec.name}\``);
+    if (!OUTPUT_OPTIONS.has(name) && allowed.options?.includes(name) !== true)
+      throw refusedError(user, `use --${name} with \`mesh ${spec.name}\``);
   if (allowed.needs !== null) {
     const [app, ...operands] = positionals;
-    if (app !== undefined) checkApp(person, app, allowed.needs);
+    if (app !== undefined) assertAppAllowed(user, app, allowed.needs);
     else if (allowed.isForAll !== true)
       throw cliError('MESH_ERR_CLI_USAGE', `Specify an app: mesh ${spec.name} APP.`);
     const refused = allowed.refuses?.(operands);
-    if (refused !== undefined) throw refusal(person, refused);
+    if (refused !== undefined) throw refusedError(user, refused);
   }
   const written = options.map(({ name, value }) =>
     value === undefined ? `--${name}` : `--${name}=${value}`,
@@ -143,16 +143,16 @@ function argumentsFor(person: User, words: readonly string[], cli: Cli): readonl
   return [...spec.name.split(' '), ...written, '--', ...positionals];
 }
 
-function refusal(person: User, what: string): Error {
-  return accessError('MESH_ERR_ACCESS_REFUSED', `${person.name} may not ${what}.`);
+function refusedError(user: User, what: string): Error {
+  return accessError('MESH_ERR_ACCESS_REFUSED', `${user.name} may not ${what}.`);
 }
 
-function checkApp(person: User, app: string, need: Permission): void {
+function assertAppAllowed(user: User, app: string, need: Permission): void {
   if (!isName(app)) throw cliError('MESH_ERR_CLI_USAGE', `"${app}" is not a valid app name.`);
-  assertAllowed(person, app, need);
+  assertAllowed(user, app, need);
 }
 
-function commandIn(words: readonly string[], { commands }: Cli) {
+function findCommand(words: readonly string[], { commands }: Cli) {
   for (const length of [2, 1]) {
     const word = words.slice(0, length).join(' ');
     const name = Object.hasOwn(ALIASES, word) ? ALIASES[word] : word;
@@ -160,23 +160,23 @@ function commandIn(words: readonly string[], { commands }: Cli) {
     if (spec !== undefined) return { spec, given: words.slice(length) };
   }
   const [first = ''] = words;
-  const near = nearest(first, [...ALLOWED.keys()]);
+  const suggestion = nearest(first, [...ALLOWED.keys()]);
   throw cliError(
     'MESH_ERR_CLI_USAGE',
-    `Unknown command "${first}".${near === undefined ? '' : ` Did you mean ${near}?`}`,
+    `Unknown command "${first}".${suggestion === undefined ? '' : ` Did you mean ${suggestion}?`}`,
   );
 }
 
-const nameIn = (flags: string): string => /--([\w-]+)/.exec(flags)?.[1] ?? '';
+const optionName = (flags: string): string => /--([\w-]+)/.exec(flags)?.[1] ?? '';
 
-function parsed(args: readonly string[], known: readonly OptionSpec[]) {
+function parseOptions(args: readonly string[], known: readonly OptionSpec[]) {
   const options: Record<string, ParseArgsOptionDescriptor> = {
     help: { type: 'boolean', short: 'h' },
   };
   for (const { flags } of known) {
     const short = /^-(\w)/.exec(flags)?.[1];
     const type = /[<[]/.test(flags) ? 'string' : 'boolean';
-    options[nameIn(flags)] = { type, multiple: true, ...(short !== undefined && { short }) };
+    options[optionName(flags)] = { type, multiple: true, ...(short !== undefined && { short }) };
   }
   try {
     return parseArgs({ args: [...args], options, allowPositionals: true, tokens: true });
@@ -199,7 +199,7 @@ const SPACE = /[ \t]+/y;
  * undefined if a shell would do more than split it, such as expand, redirect or run another
  * command.
  */
-export function wordsIn(line: string): readonly string[] | undefined {
+export function splitShellWords(line: string): readonly string[] | undefined {
   const words: string[] = [];
   let word: string | undefined;
   let at = 0;

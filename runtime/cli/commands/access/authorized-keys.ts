@@ -17,7 +17,7 @@ import { accessError } from '../../../mesh/access/errors.ts';
 import { fingerprintOf } from '../../../mesh/access/ssh-keys.ts';
 import { writeAtomically } from '../../../system/durable.ts';
 import { quoted } from '../../output/format.ts';
-import { checkIsOurs } from '../../safe-folder.ts';
+import { assertSafePath } from '../../safe-folder.ts';
 
 /** A line that authorizes a key, whether or not `mesh` wrote it. */
 export interface KeyLine {
@@ -34,19 +34,19 @@ const KEY = /^(?:(?:ssh|ecdsa|sk)-[\w@.-]+) +[A-Za-z0-9+/]+=*(?=\s|$)/;
 /** Options end at the first unquoted space. Inside quotes, `\"` is an escaped quote. */
 const OPTIONS = /^(?:[^\s"]|"(?:\\"|\\(?!")|[^"\\])*")+[ \t]+/;
 const COMMAND = /(?:^|,)command="((?:\\"|[^"])*)"/i;
-/** The end of the command that `lineFor` writes. */
-const OURS = /access shell --home ('(?:[^']|'\\'')*') ([a-z0-9-]+)(?: SHA256:\S+)?$/;
+/** The end of the command that `formatKeyLine` writes. */
+const MANAGED_COMMAND = /access shell --home ('(?:[^']|'\\'')*') ([a-z0-9-]+)(?: SHA256:\S+)?$/;
 
 const unquoted = (text: string): string => text.slice(1, -1).replaceAll(String.raw`'\''`, "'");
 
 /** Decodes UTF-8 bytes that were read as Latin-1. */
-const textOf = (bytes: string): string => Buffer.from(bytes, 'latin1').toString();
+const decodeUtf8 = (bytes: string): string => Buffer.from(bytes, 'latin1').toString();
 
 /**
  * Allows a pty, so that Ctrl-C stops `logs -f` and secrets are not echoed. Disables forwarding, X11
  * and ~/.ssh/rc.
  */
-export function lineFor(
+export function formatKeyLine(
   program: readonly string[],
   { home, name, key }: { readonly home: string; readonly name: string; readonly key: string },
 ): string {
@@ -61,7 +61,7 @@ export function lineFor(
 }
 
 /** `text` is the result of `readAuthorizedKeys`. */
-export function keyLinesIn(text: string): readonly KeyLine[] {
+export function parseKeyLines(text: string): readonly KeyLine[] {
   return text.split('\n').flatMap((whole, index) => {
     const line = whole.trim();
     if (line === '' || line.startsWith('#')) return [];
@@ -69,8 +69,8 @@ export function keyLinesIn(text: string): readonly KeyLine[] {
     const key = KEY.exec(line.slice(options.length))?.[0].replace(/ +/, ' ');
     if (key === undefined) return [];
     const command = COMMAND.exec(options)?.[1]?.replaceAll(String.raw`\"`, '"') ?? '';
-    const [, home, name = ''] = OURS.exec(command) ?? [];
-    const managed = home === undefined ? null : { home: textOf(unquoted(home)), name };
+    const [, home, name = ''] = MANAGED_COMMAND.exec(command) ?? [];
+    const managed = home === undefined ? null : { home: decodeUtf8(unquoted(home)), name };
     return [{ line: index + 1, text: whole.replace(/\r$/, ''), key, managed }];
   });
 }
@@ -98,17 +98,17 @@ export async function replaceLines(
   wanted: readonly string[],
 ): Promise<void> {
   const before = readAuthorizedKeys(file);
-  const his = new Set(
-    keyLinesIn(before)
+  const userLines = new Set(
+    parseKeyLines(before)
       .filter(({ managed }) => managed?.home === home && managed.name === name)
       .map(({ line }) => line),
   );
   const lines = before.split('\n');
-  const kept = lines.filter((_, index) => !his.has(index + 1)).join('\n');
-  const end = kept === '' || kept.endsWith('\n') ? '' : '\n';
-  const after = kept + end + wanted.map((line) => `${line}\n`).join('');
+  const otherLines = lines.filter((_, index) => !userLines.has(index + 1)).join('\n');
+  const end = otherLines === '' || otherLines.endsWith('\n') ? '' : '\n';
+  const after = otherLines + end + wanted.map((line) => `${line}\n`).join('');
   if (after === before) return;
-  refuseIgnored(file);
+  assertStrictModes(file);
   const folder = dirname(file);
   try {
     if (!existsSync(folder)) {
@@ -116,10 +116,10 @@ export async function replaceLines(
       chmodSync(folder, 0o700);
     }
     // Write through a symlink instead of replacing it.
-    const place = lstatSync(file, { throwIfNoEntry: false }) ? realpathSync(file) : file;
-    const mode = statSync(place, { throwIfNoEntry: false })?.mode ?? 0o600;
+    const target = lstatSync(file, { throwIfNoEntry: false }) ? realpathSync(file) : file;
+    const mode = statSync(target, { throwIfNoEntry: false })?.mode ?? 0o600;
     await writeAtomically(
-      place,
+      target,
       async (handle) => {
         await handle.writeFile(after, 'latin1');
         await handle.chmod(mode & 0o777);
@@ -132,9 +132,9 @@ export async function replaceLines(
 }
 
 /** sshd ignores a key file that other users can write to (StrictModes). */
-function refuseIgnored(file: string): void {
+function assertStrictModes(file: string): void {
   try {
-    checkIsOurs(file, 'The file');
+    assertSafePath(file, 'The file');
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
     throw accessError(

@@ -13,7 +13,7 @@ import { PATH_DEFAULT } from '../../../workload/process/program.ts';
 import { VERSION } from '../../../system/version.ts';
 
 const execute = promisify(execFile);
-const ASK_TIMEOUT_MS = 5_000;
+const COMMAND_TIMEOUT_MS = 5_000;
 const SSHD = '/usr/sbin/sshd';
 /** Overrides the authorized_keys path, for an sshd that does not use the system configuration. */
 const FILE_VARIABLE = 'MESH_AUTHORIZED_KEYS';
@@ -31,7 +31,7 @@ export interface Login {
  * MESH_ERR_ACCESS_FILE.
  */
 export async function findLogin(): Promise<Login> {
-  const { username: user, homedir, shell } = whoIsHere();
+  const { username: user, homedir, shell } = currentAccount();
   const given = process.env[FILE_VARIABLE] ?? '';
   if (given !== '') return { user, file: resolve(given), problems: [] };
   const file = join(homedir, '.ssh/authorized_keys');
@@ -64,7 +64,7 @@ export async function findLogin(): Promise<Login> {
   };
 }
 
-function whoIsHere(): UserInfo<string> {
+function currentAccount(): UserInfo<string> {
   try {
     return userInfo();
   } catch (cause) {
@@ -85,8 +85,10 @@ async function sshdSettings(
 ): Promise<ReadonlyMap<string, readonly string[]> | undefined> {
   if (process.getuid?.() !== 0) return undefined;
   try {
-    const who = `user=${user},host=localhost,addr=127.0.0.1`;
-    const { stdout } = await execute(SSHD, ['-T', '-C', who], { timeout: ASK_TIMEOUT_MS });
+    const connection = `user=${user},host=localhost,addr=127.0.0.1`;
+    const { stdout } = await execute(SSHD, ['-T', '-C', connection], {
+      timeout: COMMAND_TIMEOUT_MS,
+    });
     const found = new Map<string, readonly string[]>();
     for (const line of stdout.split('\n')) {
       const [name = '', ...values] = line.trim().split(/\s+/);
@@ -140,7 +142,7 @@ export async function findProgram(): Promise<readonly string[]> {
     .find((path) => existsSync(path));
   if (installed === undefined) return [node, script];
   try {
-    const options = { timeout: ASK_TIMEOUT_MS, env: { PATH: PATH_DEFAULT } };
+    const options = { timeout: COMMAND_TIMEOUT_MS, env: { PATH: PATH_DEFAULT } };
     const { stdout } = await execute(installed, ['--version'], options);
     return stdout.trim() === VERSION ? [installed] : [node, script];
   } catch {
@@ -150,4 +152,5 @@ export async function findProgram(): Promise<readonly string[]> {
 }
 
 /** The server's public host name is unknown, so use the address of the current SSH session. */
-export const addressHere = (): string => process.env['SSH_CONNECTION']?.split(' ')[2] ?? 'MACHINE';
+export const serverAddress = (): string =>
+  process.env['SSH_CONNECTION']?.split(' ')[2] ?? 'MACHINE';

@@ -13,17 +13,17 @@ import { asUser } from '../../../mesh/access/current-user.ts';
 import { exitCodeOf } from '../../exit-code.ts';
 import { serveGit } from '../git/hook.ts';
 import { Output } from '../../output/output.ts';
-import { ALLOWED, requestIn, wordsIn } from './allowed-commands.ts';
+import { ALLOWED, authorizeRequest, splitShellWords } from './allowed-commands.ts';
 
 /** Column of the summaries in the help. */
-const SUMMARY_AT = 38;
+const SUMMARY_COLUMN = 38;
 /** These environment variables would redirect the command to another mesh or server. */
-const LEADING_AWAY = ['MESH_HOME', 'MESH_CONFIG', 'MESH_HOST'];
+const REDIRECTING_VARIABLES = ['MESH_HOME', 'MESH_CONFIG', 'MESH_HOST'];
 
 /** Runs the request in `SSH_ORIGINAL_COMMAND` without passing it through a shell. */
 export const run: Run = async ({ args, options, home, cli }) => {
   const line = process.env['SSH_ORIGINAL_COMMAND'] ?? '';
-  const words = wordsIn(line);
+  const words = splitShellWords(line);
   const json = options['json'] === true || words?.includes('--json') === true;
   const out = new Output({ json, progress: 'auto' });
   try {
@@ -31,17 +31,17 @@ export const run: Run = async ({ args, options, home, cli }) => {
     // The authorized_keys line may be stale, for example after a change on another server.
     if (!keys.some((key) => fingerprintOf(key) === args['key']))
       throw accessError('MESH_ERR_ACCESS_REFUSED', `This key no longer belongs to ${name}.`);
-    const person: User = { name, apps, may, since, ...(hosts && { hosts }) };
-    const request = requestIn(person, words, cli);
+    const user: User = { name, apps, may, since, ...(hosts && { hosts }) };
+    const request = authorizeRequest(user, words, cli);
     if (request.kind === 'help') {
-      out.text(helpFor(person, cli));
+      out.text(helpFor(user, cli));
       return;
     }
-    for (const variable of LEADING_AWAY) delete process.env[variable];
-    Object.assign(process.env, asUser(person));
+    for (const variable of REDIRECTING_VARIABLES) delete process.env[variable];
+    Object.assign(process.env, asUser(user));
     // Make sure that a digest is never mistaken for a file in the home directory.
     process.chdir('/');
-    using _ = endWithRights(home, person, out);
+    using _ = exitOnRevocation(home, user, out);
     if (request.kind === 'git') return await serveGit({ home, ...request });
     const { argv } = request;
     const end = argv.indexOf('--');
@@ -53,22 +53,24 @@ export const run: Run = async ({ args, options, home, cli }) => {
   }
 };
 
-function helpFor(person: User, { commands }: Cli): string {
+function helpFor(user: User, { commands }: Cli): string {
   const rows = commands.flatMap(({ name, summary, isHidden }) => {
     const { needs, isForAll } = ALLOWED.get(name) ?? { needs: undefined };
-    if (needs === undefined || isHidden || (needs === 'change' && person.may === 'look')) return [];
+    if (needs === undefined || isHidden || (needs === 'change' && user.may === 'look')) return [];
     const app = isForAll === true ? ' [APP]' : ' APP';
-    return [`  mesh --host HOST ${name}${needs === null ? '' : app}`.padEnd(SUMMARY_AT) + summary];
+    return [
+      `  mesh --host HOST ${name}${needs === null ? '' : app}`.padEnd(SUMMARY_COLUMN) + summary,
+    ];
   });
-  return `${person.name} may ${formatPermissions(person)}. Shell access is not available. Run these commands on your own computer:\n\n${rows.join('\n')}`;
+  return `${user.name} may ${formatPermissions(user)}. Shell access is not available. Run these commands on your own computer:\n\n${rows.join('\n')}`;
 }
 
 /**
  * Exits when the user is removed or their key or permissions change, so that long sessions such as
  * `logs -f` and `git push` end too.
  */
-function endWithRights(home: string, person: User, out: Output): Disposable {
-  const access = watchAccess(systemClock, () => assertUnchanged(home, person));
+function exitOnRevocation(home: string, user: User, out: Output): Disposable {
+  const access = watchAccess(systemClock, () => assertUnchanged(home, user));
   const { signal } = access;
   signal.addEventListener('abort', () => {
     out.error(signal.reason);

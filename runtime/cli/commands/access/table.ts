@@ -1,8 +1,8 @@
 /** The commands that manage users and their access. */
 import type { CommandSpec, OptionSpec } from '../../command.ts';
 
-const PERSON = { name: '<name>', summary: 'user name, as listed by `mesh access ls`' };
-const RIGHTS: readonly OptionSpec[] = [
+const USER = { name: '<name>', summary: 'user name, as listed by `mesh access ls`' };
+const PERMISSION_OPTIONS: readonly OptionSpec[] = [
   {
     flags: '--app <app>',
     summary: 'app to grant access to; it does not have to exist yet',
@@ -24,7 +24,7 @@ export const ACCESS_COMMANDS: readonly CommandSpec[] = [
       { name: '<file>', summary: 'public SSH key file, such as id_ed25519.pub, or - for stdin' },
     ],
     options: [
-      ...RIGHTS,
+      ...PERMISSION_OPTIONS,
       {
         flags: '--name <name>',
         summary: 'user name (default: derived from the file name or the key)',
@@ -45,9 +45,9 @@ export const ACCESS_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'access set',
     summary: "change a user's role, apps or keys; other fields are kept",
-    args: [PERSON],
+    args: [USER],
     options: [
-      ...RIGHTS,
+      ...PERMISSION_OPTIONS,
       { flags: '--all-apps', summary: 'grant access to all current and future apps' },
       { flags: '--deploy', summary: 'deployer role: deploy and view apps' },
       {
@@ -61,7 +61,7 @@ export const ACCESS_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'access rm',
     summary: "revoke a user's access, and list the apps that run packages they signed",
-    args: [PERSON],
+    args: [USER],
     examples: ['mesh access rm alice'],
     load: async () => (await import('./access.ts')).rm,
   },
@@ -69,7 +69,7 @@ export const ACCESS_COMMANDS: readonly CommandSpec[] = [
     name: 'access shell',
     summary: 'run the SSH request of a `mesh access` user',
     isHidden: true,
-    args: [PERSON, { name: '<key>', summary: 'fingerprint of the key used to log in' }],
+    args: [USER, { name: '<key>', summary: 'fingerprint of the key used to log in' }],
     load: async () => (await import('./shell.ts')).run,
   },
   {

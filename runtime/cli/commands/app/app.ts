@@ -8,14 +8,14 @@ import { homePaths } from '../../../system/home.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { count } from '../../option-values.ts';
-import { originHere, withOrigin } from '../../../deploy/origin.ts';
+import { originToRecord, withOrigin } from '../../../deploy/origin.ts';
 import { followDeployment } from '../../output/follow-deployment.ts';
 import { shortDigest } from '../../output/format.ts';
-import { historyText } from '../../output/history-text.ts';
+import { formatHistory } from '../../output/history-text.ts';
 
 export const restart: Run = async (invocation) => {
   const control = connectControl(invocation.home);
-  const plan = await withOrigin(originHere(), (origin) =>
+  const plan = await withOrigin(originToRecord(), (origin) =>
     control.restart(invocation.args['app'] ?? '', origin),
   );
   return followDeployment(invocation, control, plan);
@@ -23,25 +23,25 @@ export const restart: Run = async (invocation) => {
 
 export const rollback: Run = async (invocation) => {
   const { args, options, home } = invocation;
-  const said = args['generation'];
-  if (said !== undefined && !/^[1-9]\d{0,8}$/.test(said))
-    throw cliError('MESH_ERR_CLI_USAGE', `"${said}" is not a generation number, such as 3.`);
-  const generation = said === undefined ? undefined : Number(said);
+  const input = args['generation'];
+  if (input !== undefined && !/^[1-9]\d{0,8}$/.test(input))
+    throw cliError('MESH_ERR_CLI_USAGE', `"${input}" is not a generation number, such as 3.`);
+  const generation = input === undefined ? undefined : Number(input);
   const control = connectControl(home);
   const app = args['app'] ?? '';
   // Omitted unless requested: an older runtime does not know this field and rejects it rather than
   // ignoring it.
   const withSettings = options['settings'] === true ? true : undefined;
-  const plan = await withOrigin(originHere(), (origin) =>
+  const plan = await withOrigin(originToRecord(), (origin) =>
     control.rollback(app, generation, withSettings, origin),
   );
   const exitCode = await followDeployment(invocation, control, plan);
-  await noteKept(invocation, await control.history(app), plan.generation);
+  await warnOfChangedSettings(invocation, await control.history(app), plan.generation);
   return exitCode;
 };
 
 /** Warns if the restored version originally ran with different environment variables or secrets. */
-async function noteKept(
+async function warnOfChangedSettings(
   { args, out }: Invocation,
   history: readonly Deployment[],
   generation: number,
@@ -61,14 +61,14 @@ const COUNTS = { min: 0, max: APP_INSTANCES_MAX };
 export const scale: Run = async (invocation) => {
   const given = invocation.args['count'] ?? invocation.options['min'];
   // Accepts Heroku's `worker=3` syntax.
-  const [, process = 'web', said = given] = /^([a-z][a-z0-9-]*)=(.*)$/.exec(String(given)) ?? [];
+  const [, process = 'web', input = given] = /^([a-z][a-z0-9-]*)=(.*)$/.exec(String(given)) ?? [];
   const named = invocation.args['app'] ?? '';
-  if (said === undefined)
+  if (input === undefined)
     throw cliError(
       'MESH_ERR_CLI_USAGE',
       'Specify the number of instances, for example: mesh scale shop 3',
     );
-  const min = count({ options: { min: said } }, 'min', COUNTS) ?? 1;
+  const min = count({ options: { min: input } }, 'min', COUNTS) ?? 1;
   const max = count(invocation, 'max', COUNTS) ?? min;
   if (min > max)
     throw cliError(
@@ -77,7 +77,7 @@ export const scale: Run = async (invocation) => {
     );
   const control = connectControl(invocation.home);
   const range = { app: process === 'web' ? named : processApp(named, process), min, max };
-  const plan = await withOrigin(originHere(), (origin) =>
+  const plan = await withOrigin(originToRecord(), (origin) =>
     control.scale({ ...range, ...(origin && { origin }) }),
   );
   return followDeployment(invocation, control, plan);
@@ -86,7 +86,7 @@ export const scale: Run = async (invocation) => {
 /** Resolves once the plan is published. The instances drain afterwards. */
 export const stop: Run = async ({ args, home, out }) => {
   const control = connectControl(home);
-  const plan = await withOrigin(originHere(), (origin) =>
+  const plan = await withOrigin(originToRecord(), (origin) =>
     control.stopApp(args['app'] ?? '', origin),
   );
   out.data(plan, () => `${plan.app} generation ${String(plan.generation)} stops`);
@@ -108,8 +108,8 @@ export const rm: Run = async ({ args, options, home, out }) => {
     out.note(
       `The data of ${app} is still stored in ${data}. Delete it with \`mesh rm ${app} --data\`.`,
     );
-  for (const { name, isHere, data: kept } of withData ? [] : await control.machines())
-    if (!isHere && kept.some((one) => one.app === app))
+  for (const { name, isHere, data: volumes } of withData ? [] : await control.machines())
+    if (!isHere && volumes.some((one) => one.app === app))
       out.note(
         `The data of ${app} is still stored on ${name}. Delete it with \`mesh rm ${app} --data\`.`,
       );
@@ -117,5 +117,5 @@ export const rm: Run = async ({ args, options, home, out }) => {
 
 export const history: Run = async ({ args, home, out }) => {
   const history = await connectControl(home).history(args['app'] ?? '');
-  out.data(history, (history) => historyText(history, Date.now()));
+  out.data(history, (history) => formatHistory(history, Date.now()));
 };

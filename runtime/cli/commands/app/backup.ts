@@ -22,7 +22,7 @@ import { isLiving } from '../../../system/socket/living.ts';
 import { dataError } from '../../../workload/data/errors.ts';
 import { createSecrets } from '../../../workload/secrets.fs.ts';
 import type { Invocation, Run } from '../../command.ts';
-import { changedReading, parseEnvFile } from '../../../deploy/env-file.ts';
+import { legacyDifferences, parseEnvFile } from '../../../deploy/env-file.ts';
 import { cliError } from '../../errors.ts';
 import { EXIT } from '../../exit-code.ts';
 import { text } from '../../option-values.ts';
@@ -36,24 +36,24 @@ const INPUT_BYTES_MAX = 16 * 1024;
 /** Without a terminal, each progress update is a new line. */
 const PLAIN_PROGRESS_MS = 5_000;
 
-const refused = (message: string, hint: string): Error =>
+const backupError = (message: string, hint: string): Error =>
   dataError('MESH_ERR_BACKUP_REFUSED', message, { hint });
 
 /**
  * Converts a target to restic's syntax. A bare word is rejected: it is more likely a mistyped
  * command than a folder.
  */
-function targetOf(said: string): string {
-  if (/^(?:sftp|s3|rest|b2|azure|gs|swift|rclone):/.test(said) && !said.startsWith('s3://'))
-    return said;
-  if (/^\w[\w.@-]*:(?!\/\/)./.test(said)) return `sftp:${said}`;
-  if (said.includes('/') && !said.includes('://')) return resolve(said);
-  throw cliError('MESH_ERR_CLI_USAGE', `"${formatTarget(said)}" is not a valid backup target.`, {
+function targetOf(input: string): string {
+  if (/^(?:sftp|s3|rest|b2|azure|gs|swift|rclone):/.test(input) && !input.startsWith('s3://'))
+    return input;
+  if (/^\w[\w.@-]*:(?!\/\/)./.test(input)) return `sftp:${input}`;
+  if (input.includes('/') && !input.includes('://')) return resolve(input);
+  throw cliError('MESH_ERR_CLI_USAGE', `"${formatTarget(input)}" is not a valid backup target.`, {
     hint: 'Specify a folder such as /mnt/backup or ./backup, USER@SERVER:FOLDER, or s3:HOST/BUCKET.',
   });
 }
 
-function knownAccess(home: string): TargetAccess | undefined {
+function storedAccess(home: string): TargetAccess | undefined {
   const settings = usableBackupSettings(home);
   return settings && accessOf(settings, createSecrets(homePaths(home).secrets));
 }
@@ -62,17 +62,17 @@ function knownAccess(home: string): TargetAccess | undefined {
  * Returns the target argument with its credentials from stdin: either the passphrase or NAME=VALUE
  * lines.
  */
-async function namedAccess(
+async function readTargetAccess(
   { args, home, out }: Invocation,
   isTypedTwice = false,
 ): Promise<TargetAccess | undefined> {
   if (args['target'] === undefined) return undefined;
   const target = targetOf(args['target']);
-  const known = knownAccess(home);
+  const known = storedAccess(home);
   const { isTTY } = process.stdin;
   if (isTTY && known?.target === target) return known;
-  const read = (question: string): Promise<Buffer> =>
-    (isTTY ? readHidden : readStdin)(INPUT_BYTES_MAX, () => out.note(question));
+  const read = (prompt: string): Promise<Buffer> =>
+    (isTTY ? readHidden : readStdin)(INPUT_BYTES_MAX, () => out.note(prompt));
   const bytes = await read('Enter the backup passphrase (input is hidden):');
   const given = savedText(bytes, 'stdin', { isLenient: true }).replace(/\n$/, '');
   if (given === '' && known?.target === target) return known;
@@ -82,45 +82,47 @@ async function namedAccess(
     });
   if (isTTY && isTypedTwice && !(await read('Enter the passphrase again:')).equals(bytes))
     throw cliError('MESH_ERR_CLI_INPUT', 'The passphrases do not match.');
-  const { variables, notes } = LINES.test(given)
+  const { variables, notes } = VARIABLE_LINES.test(given)
     ? parseEnvFile(given, 'stdin')
     : { variables: { RESTIC_PASSWORD: given }, notes: [] };
-  const earlier = asReadEarlier(bytes);
+  const earlier = parseLegacyInput(bytes);
   if (earlier['RESTIC_PASSWORD'] !== variables['RESTIC_PASSWORD']) {
     const [opened] = await Promise.allSettled([new Restic(target, earlier).list()]);
     if (opened.status === 'fulfilled') return { target, variables: earlier };
   }
-  const changed = LINES.test(given) ? changedReading(given, 'stdin', { variables }) : [];
+  const changed = VARIABLE_LINES.test(given)
+    ? legacyDifferences(given, 'stdin', { variables })
+    : [];
   for (const note of [...notes, ...changed]) out.warn(note);
   return { target, variables };
 }
 
-const LINES = /^(?:export )?(?:RESTIC|AWS)_\w+=/m;
+const VARIABLE_LINES = /^(?:export )?(?:RESTIC|AWS)_\w+=/m;
 
 /**
  * Parses the input as older releases did (byte order mark kept, values cut at `#`), so that the
  * same file still opens their backups.
  */
-function asReadEarlier(bytes: Buffer): Record<string, string> {
+function parseLegacyInput(bytes: Buffer): Record<string, string> {
   const given = bytes.toString().replace(/\r?\n$/, '');
-  return LINES.test(given)
+  return VARIABLE_LINES.test(given)
     ? (parseEnv(given) as Record<string, string>)
     : { RESTIC_PASSWORD: given };
 }
 
 async function accessFor(invocation: Invocation): Promise<TargetAccess> {
   const { home } = invocation;
-  const access = (await namedAccess(invocation)) ?? knownAccess(home);
+  const access = (await readTargetAccess(invocation)) ?? storedAccess(home);
   if (access !== undefined) return access;
   const status = (await isLiving(homePaths(home).socket))
     ? await connectControl(home).backupStatus()
     : undefined;
   throw status === undefined
-    ? refused(
+    ? backupError(
         'No backup target is configured.',
         'Pass the target as an argument, such as /mnt/backup.',
       )
-    : refused(
+    : backupError(
         `Backups are made by the server ${status.machine}. ${formatLastGood(status)}.`,
         `Run this command on ${status.machine}, or specify the target: ${status.target}`,
       );
@@ -131,21 +133,21 @@ export const backup: Run = async (invocation) => {
   const { options, home, out } = invocation;
   const control = connectControl(home);
   const before = await control.backupStatus();
-  const access = await namedAccess(invocation, true);
+  const access = await readTargetAccess(invocation, true);
   const schedule = options['schedule'] === 'off' ? null : text(options['schedule']);
   if (before !== undefined) out.note(`${formatLastGood(before)}. Starting a new backup.`);
-  const made = await control.backup({ ...access, schedule, timeZone: text(options['timeZone']) });
-  out.data(made, () => made.id);
-  for (const saved of made.data) noteSaved(out, saved);
+  const result = await control.backup({ ...access, schedule, timeZone: text(options['timeZone']) });
+  out.data(result, () => result.id);
+  for (const saved of result.data) noteSaved(out, saved);
   out.note(
-    `Backed up ${byteCount(made.bytes)} to ${made.target} (${byteCount(made.addedBytes)} new).`,
+    `Backed up ${byteCount(result.bytes)} to ${result.target} (${byteCount(result.addedBytes)} new).`,
   );
-  if (before?.target !== made.target)
+  if (before?.target !== result.target)
     out.note('Store the passphrase somewhere else: backups cannot be restored without it.');
   out.note(
-    made.next === null
+    result.next === null
       ? 'To back up every night: mesh backup --schedule "0 3 * * *"'
-      : `The next backup is scheduled for ${made.next}.`,
+      : `The next backup is scheduled for ${result.next}.`,
   );
 };
 

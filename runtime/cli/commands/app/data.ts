@@ -18,7 +18,7 @@ import { EXIT, type ExitCode } from '../../exit-code.ts';
 import { text } from '../../option-values.ts';
 import { eventPrinter } from '../../output/deploy-events.ts';
 import { followDeployment } from '../../output/follow-deployment.ts';
-import { duration, byteCount, stateText } from '../../output/format.ts';
+import { duration, byteCount, formatAppState } from '../../output/format.ts';
 import type { Output } from '../../output/output.ts';
 import { createProgress } from '../../output/progress.ts';
 import { table } from '../../output/table.ts';
@@ -121,15 +121,15 @@ async function followAll(invocation: Invocation, plans: readonly Plan[]): Promis
 
 /** Ctrl-C only stops the waiting; the move continues. */
 export const move: Run = async ({ args, home, out }) => {
-  const { app = '', machine = '' } = args;
+  const { app = '', machine: server = '' } = args;
   const progress = createProgress(out);
-  const states = await moveAppData(connectControl(home), app, machine, (name, from) =>
-    progress.update(`${name} is stopped while its data moves from ${from} to ${machine}.`),
+  const states = await moveAppData(connectControl(home), app, server, (name, from) =>
+    progress.update(`${name} is stopped while its data moves from ${from} to ${server}.`),
   ).finally(() => progress.end());
   for (const [user, state] of states)
     out.note(
-      `The data of ${user} is now stored on ${machine}, and the app is ${stateText(state)}.`,
+      `The data of ${user} is now stored on ${server}, and the app is ${formatAppState(state)}.`,
     );
   const [first = 'stopped'] = states.values();
-  out.data({ app, machine, state: states.get(app) ?? first }, () => machine);
+  out.data({ app, machine: server, state: states.get(app) ?? first }, () => server);
 };

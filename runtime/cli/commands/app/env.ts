@@ -5,11 +5,11 @@ import { connectControl } from '../../../mesh/control/client.ts';
 import type { ConfigureRequest } from '../../../mesh/control/mesh-control.ts';
 import { savedText, trimmed } from '../../../system/saved-text.ts';
 import type { Invocation, Run } from '../../command.ts';
-import { changedReading, parseEnvFile } from '../../../deploy/env-file.ts';
+import { legacyDifferences, parseEnvFile } from '../../../deploy/env-file.ts';
 import { cliError } from '../../errors.ts';
 import { EXIT, type ExitCode } from '../../exit-code.ts';
-import { count, text, variablesIn } from '../../option-values.ts';
-import { originHere, withOrigin } from '../../../deploy/origin.ts';
+import { count, text, parseVariables } from '../../option-values.ts';
+import { originToRecord, withOrigin } from '../../../deploy/origin.ts';
 import { followDeployment } from '../../output/follow-deployment.ts';
 import type { Output } from '../../output/output.ts';
 import { readHidden, readStdin } from '../../stdin.ts';
@@ -25,7 +25,7 @@ async function configure(
   const { args, home, out } = invocation;
   const app = args['app'] ?? '';
   const control = connectControl(home);
-  const plan = await withOrigin(originHere(), (origin) =>
+  const plan = await withOrigin(originToRecord(), (origin) =>
     control.configure({ app, ...change, ...(origin && { origin }) }),
   );
   if (plan !== undefined) return followDeployment(invocation, control, plan);
@@ -35,7 +35,7 @@ async function configure(
 }
 
 /** Quotes a value with line breaks or other control characters, so that it cannot pose as more variables. */
-export const valueText = (value: string): string =>
+export const formatValue = (value: string): string =>
   /(?!\t)\p{Control}/u.test(value) ? jsonText(value) : value;
 
 /** Lists secrets by name only: their values never leave the runtime. */
@@ -44,7 +44,7 @@ export const ls: Run = async (invocation) => {
   const generation = count(invocation, 'generation', { min: 1, max: GENERATION_MAX });
   const settings = await connectControl(home).settings(args['app'] ?? '', generation);
   const lines = [
-    ...Object.entries(settings.env).map(([name, value]) => `${name}=${valueText(value)}`),
+    ...Object.entries(settings.env).map(([name, value]) => `${name}=${formatValue(value)}`),
     ...settings.secrets.map((name) => `${name}=••••••`),
   ];
   if (lines.length === 0) out.note('No environment variables are set.');
@@ -52,7 +52,7 @@ export const ls: Run = async (invocation) => {
 };
 
 export const set: Run = (invocation) =>
-  configure(invocation, { env: variablesIn(invocation.operands.slice(1)) });
+  configure(invocation, { env: parseVariables(invocation.operands.slice(1)) });
 
 export const rm: Run = (invocation) =>
   configure(invocation, { remove: invocation.operands.slice(1) });
@@ -76,18 +76,18 @@ export const setSecret: Run = async (invocation) => {
     );
   if (envFile !== undefined || isImport) {
     const bytes = envFile === undefined ? await readStdin(SECRET_BYTES_MAX) : read(envFile);
-    return configure(invocation, { secrets: variablesOf(bytes, envFile ?? 'stdin', out) });
+    return configure(invocation, { secrets: readEnvFile(bytes, envFile ?? 'stdin', out) });
   }
   const path = text(options['fromFile']);
-  const ask = (): void => {
+  const prompt = (): void => {
     out.note(`Enter the value of ${name} (input is hidden):`);
   };
   const typed = process.stdin.isTTY ? readHidden : readStdin;
-  const bytes = path === undefined ? await typed(SECRET_BYTES_MAX, ask) : read(path);
+  const bytes = path === undefined ? await typed(SECRET_BYTES_MAX, prompt) : read(path);
   const asFiles = options['asFile'] === true;
-  const given = secretIn(bytes, path ?? name, asFiles);
+  const given = decodeSecret(bytes, path ?? name, asFiles);
   const isLine = given.endsWith('\n') || (path === undefined && typed === readHidden);
-  const value = asFiles ? given : valueIn(given, isLine, name, out);
+  const value = asFiles ? given : cleanValue(given, isLine, name, out);
   if (value === '') throw cliError('MESH_ERR_CLI_USAGE', `No value for ${name} was given.`);
   return configure(invocation, { secrets: { [name]: value }, asFiles });
 };
@@ -96,7 +96,7 @@ export const setSecret: Run = async (invocation) => {
  * Trims invisible characters from a single line that a user saved or pasted. Other values are kept
  * as they are, since the whitespace may be intended.
  */
-export function valueIn(
+export function cleanValue(
   given: string,
   isLine: boolean,
   name: string,
@@ -115,10 +115,11 @@ export function valueIn(
   return isCleaned ? clean : value;
 }
 
-function variablesOf(bytes: Buffer, source: string, out: Output): Record<string, string> {
+function readEnvFile(bytes: Buffer, source: string, out: Output): Record<string, string> {
   const content = savedText(bytes, source);
   const { variables, notes } = parseEnvFile(content, source);
-  for (const note of [...notes, ...changedReading(content, source, { variables })]) out.warn(note);
+  for (const note of [...notes, ...legacyDifferences(content, source, { variables })])
+    out.warn(note);
   const names = Object.keys(variables);
   if (names.length === 0)
     throw cliError('MESH_ERR_CLI_INPUT', `${source} contains no NAME=VALUE lines.`);
@@ -139,7 +140,7 @@ function read(path: string): Buffer {
 }
 
 /** Decodes a secret. A UTF-8 file is kept unchanged, except for a byte order mark. */
-function secretIn(bytes: Buffer, source: string, isFile: boolean): string {
+function decodeSecret(bytes: Buffer, source: string, isFile: boolean): string {
   if (isFile && isUtf8(bytes)) return new TextDecoder().decode(bytes);
   try {
     return savedText(bytes, source, { isValue: true, keepsLineEnds: isFile });

@@ -20,7 +20,7 @@ export const run: Run = async ({ home, operands, out }) => {
   const request = { app, command, ...(terminal && { terminal }) };
   try {
     for await (const line of connectControl(home).exec(request, signals.signal)) {
-      const child = spawn(...spawned(terminal ? inTerminal(line) : line, home, out.json));
+      const child = spawn(...spawnCommand(terminal ? inTerminal(line) : line, home, out.json));
       // If this process receives a signal, the runtime terminates the command.
       const ended = once(child, 'exit') as Promise<[number | null, NodeJS.Signals | null]>;
       const [exitCode, signal] = (await Promise.race([ended, signals.second])) ?? [null, 'SIGKILL'];
@@ -37,7 +37,7 @@ export const run: Run = async ({ home, operands, out }) => {
   }
 };
 
-function spawned({ file, args, env, cwd }: CommandLine, home: string, isJson: boolean) {
+function spawnCommand({ file, args, env, cwd }: CommandLine, home: string, isJson: boolean) {
   const { uid, gid } = statSync(homePaths(home).socket);
   // Run in a separate session, or the command could inject input into our terminal (TIOCSTI).
   const options = { env, cwd, detached: file !== programOnPath('script') };

@@ -6,37 +6,37 @@ import type { ExecStep, JobRun } from '../../../mesh/control/mesh-control.ts';
 import { homePaths } from '../../../system/home.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { EXIT, type ExitCode } from '../../exit-code.ts';
-import { noteMissing } from '../../output/all-machines.ts';
+import { withServerWarnings } from '../../output/all-servers.ts';
 import { counted, duration } from '../../output/format.ts';
 import { onSignals } from '../../signals.ts';
 
 export const ls: Run = async (invocation) => {
   const { args, home, out } = invocation;
-  const job = await noteMissing(invocation, connectControl(home).job(args['app'] ?? ''));
-  const hasMachines = job.runs.some(({ machine }) => machine !== undefined);
+  const job = await withServerWarnings(invocation, connectControl(home).job(args['app'] ?? ''));
+  const hasServers = job.runs.some(({ machine: server }) => server !== undefined);
   const { table } = await import('../../output/table.ts');
   out.note(`Next run: ${job.next ?? 'never'} (${job.schedule}, ${job.timeZone ?? 'UTC'}).`);
   if (job.runs.length === 0 && !out.json) return;
   out.data(job, ({ runs }) =>
     table(
-      ['started', 'took', 'outcome', 'log', ...(hasMachines ? ['machine'] : [])],
+      ['started', 'took', 'outcome', 'log', ...(hasServers ? ['machine'] : [])],
       runs.map((one) => [
         one.startedAt ?? one.due ?? '-',
-        tookOf(one),
-        outcomeOf(one),
+        formatDuration(one),
+        formatOutcome(one),
         one.instance,
-        ...(hasMachines ? [one.machine ?? '-'] : []),
+        ...(hasServers ? [one.machine ?? '-'] : []),
       ]),
     ),
   );
 };
 
-const tookOf = ({ startedAt, endedAt }: JobRun): string =>
+const formatDuration = ({ startedAt, endedAt }: JobRun): string =>
   startedAt === null || endedAt === null
     ? '-'
     : duration(Date.parse(endedAt) - Date.parse(startedAt));
 
-function outcomeOf({ startedAt, endedAt, exitCode, signal, failure, missed }: JobRun): string {
+function formatOutcome({ startedAt, endedAt, exitCode, signal, failure, missed }: JobRun): string {
   if (startedAt === null) return `skipped ${counted(missed, 'time')}`;
   if (endedAt === null) return 'running';
   if (failure !== null) return failure;
@@ -80,10 +80,10 @@ async function followCommand(
     }
   };
   const ended = lastStep();
-  let isOver = false;
+  let isFinished = false;
   // A failure is rethrown below, after the remaining output is printed.
-  const end = ended.finally(() => (isOver = true)).catch(() => undefined);
-  while (!isOver) {
+  const end = ended.finally(() => (isFinished = true)).catch(() => undefined);
+  while (!isFinished) {
     if (!out.json) output.copy();
     await Promise.race([pause(POLL_MS), end]);
   }

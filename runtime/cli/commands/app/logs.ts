@@ -18,8 +18,8 @@ import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { EXIT, type ExitCode } from '../../exit-code.ts';
 import { count, milliseconds, text } from '../../option-values.ts';
-import { accessText, readAccessLine } from '../../output/access-text.ts';
-import { logsOfAll } from '../../output/all-machines.ts';
+import { formatAccessEntry, parseAccessLine } from '../../output/access-text.ts';
+import { logsOfAllServers } from '../../output/all-servers.ts';
 import { paint, type Output } from '../../output/output.ts';
 import { onSignals } from '../../signals.ts';
 
@@ -27,7 +27,7 @@ const LINES_DEFAULT = 50;
 const SINCE_MS_MAX = 366 * 24 * 60 * 60 * 1_000;
 
 /** A set of log files (`FOLDER/GROUP/NAME.log`) and the formatting of their lines. */
-interface Source {
+interface LogSource {
   readonly folder: string;
   readonly group: string;
   readonly files: Pick<LogFilesOnDisk, 'follow'>;
@@ -46,8 +46,8 @@ export const run: Run = async (invocation) => {
     throw cliError('MESH_ERR_CLI_USAGE', `"${app}" is not a valid app name.`);
   const isFollowing = options['follow'] === true;
   const since = milliseconds(invocation, 'since', SINCE_MS_MAX);
-  const most = since === undefined ? LINES_DEFAULT : TAIL_LINES_MAX;
-  const lines = count(invocation, 'lines', { min: 0, max: TAIL_LINES_MAX }) ?? most;
+  const linesMax = since === undefined ? LINES_DEFAULT : TAIL_LINES_MAX;
+  const lines = count(invocation, 'lines', { min: 0, max: TAIL_LINES_MAX }) ?? linesMax;
   const own = isAccess
     ? accessLogs(home, app)
     : instanceLogs(home, app ?? '', text(options['instance']));
@@ -55,7 +55,7 @@ export const run: Run = async (invocation) => {
   if (app !== undefined && names.length === 0) await connectControl(home).status(app);
   const sinceMs = since && Date.now() - since;
   const source = existsSync(homePaths(home).machine)
-    ? { ...own, files: logsOfAll(invocation, { app, isAccess, isFollowing }, own.files) }
+    ? { ...own, files: logsOfAllServers(invocation, { app, isAccess, isFollowing }, own.files) }
     : own;
   if (isFollowing) return followLines(invocation, source, { lines, sinceMs });
   const all: LogLine[] = [];
@@ -73,14 +73,14 @@ export const run: Run = async (invocation) => {
  * Returns the only app. If there is not exactly one, throws MESH_ERR_CLI_USAGE and lists the apps.
  */
 async function onlyApp(home: string): Promise<string> {
-  const person = restrictedUser();
-  const { logs, machine, socket } = homePaths(home);
+  const user = restrictedUser();
+  const { logs, machine: server, socket } = homePaths(home);
   // With multiple servers, the local logs cover only the apps that ran on this one.
   const all =
-    existsSync(machine) && (await isLiving(socket))
+    existsSync(server) && (await isLiving(socket))
       ? (await connectControl(home).apps()).map(({ app }) => app)
       : await readdir(logs).catch(() => []);
-  const apps = all.filter((app) => person === undefined || mayView(person, app));
+  const apps = all.filter((app) => user === undefined || mayView(user, app));
   const [only] = apps;
   if (only !== undefined && apps.length === 1) return only;
   throw cliError(
@@ -100,7 +100,7 @@ function noteTruncated(all: readonly LogLine[], lines: number, out: Output | und
     if (number === lines) out?.note(`Only the last ${lines} lines of ${instance} are shown.`);
 }
 
-function instanceLogs(home: string, app: string, only: string | undefined): Source {
+function instanceLogs(home: string, app: string, only: string | undefined): LogSource {
   const folder = homePaths(home).logs;
   return {
     folder,
@@ -109,25 +109,24 @@ function instanceLogs(home: string, app: string, only: string | undefined): Sour
     isShown: ({ instance }) => only === undefined || only === instance,
     value: ({ atMs, ...line }) => ({ at: new Date(atMs).toISOString(), ...line }),
     text: ({ instance, line, atMs }) =>
-      `${timeText(atMs)} ${paint(process.stdout, 'cyan', instance)} ${logLineText(line)}`,
+      `${formatTime(atMs)} ${paint(process.stdout, 'cyan', instance)} ${logLineText(line)}`,
   };
 }
 
-function accessLogs(home: string, only: string | undefined): Source {
+function accessLogs(home: string, only: string | undefined): LogSource {
   const charsMax = ACCESS_LINE_CHARS_MAX;
-  const person = restrictedUser();
+  const user = restrictedUser();
   return {
     folder: home,
     group: 'access',
     files: createLogFiles({ folder: home, clock: systemClock, charsMax }),
     // Access log files are named after their app.
     isShown: ({ instance }) =>
-      (only === undefined || only === instance) &&
-      (person === undefined || mayView(person, instance)),
-    value: ({ line }) => readAccessLine(line) ?? line,
+      (only === undefined || only === instance) && (user === undefined || mayView(user, instance)),
+    value: ({ line }) => parseAccessLine(line) ?? line,
     text: ({ instance, line }) => {
-      const entry = readAccessLine(line);
-      const shown = logLineText(entry === null ? line : accessText(entry));
+      const entry = parseAccessLine(line);
+      const shown = logLineText(entry === null ? line : formatAccessEntry(entry));
       return only === undefined ? `${paint(process.stdout, 'cyan', instance)} ${shown}` : shown;
     },
   };
@@ -136,7 +135,7 @@ function accessLogs(home: string, only: string | undefined): Source {
 const pad = (number: number): string => String(number).padStart(2, '0');
 
 /** Formats as `09:05:00`, or `12-24 09:05:00` if the time is not today. */
-function timeText(atMs: number): string {
+function formatTime(atMs: number): string {
   const at = new Date(atMs);
   const time = [at.getHours(), at.getMinutes(), at.getSeconds()].map(pad).join(':');
   const isToday = at.toDateString() === new Date().toDateString();
@@ -145,7 +144,7 @@ function timeText(atMs: number): string {
 
 async function followLines(
   { out }: Invocation,
-  { files, group, isShown, value, text: shown }: Source,
+  { files, group, isShown, value, text: shown }: LogSource,
   from: { readonly lines: number; readonly sinceMs: number | undefined },
 ): Promise<ExitCode> {
   const signals = onSignals();

@@ -1,18 +1,18 @@
 import { connectControl } from '../../../mesh/control/client.ts';
 import type { Run } from '../../command.ts';
-import { noteMissing } from '../../output/all-machines.ts';
+import { withServerWarnings } from '../../output/all-servers.ts';
 import { age } from '../../output/format.ts';
-import { certificateText, hasIdentities } from '../../output/identity-text.ts';
+import { formatCertificate, hasIdentities } from '../../output/identity-text.ts';
 
 /** Lists the instances in a table that fits 80 columns. The JSON output contains every field. */
 export const run: Run = async (invocation) => {
   const { home, out } = invocation;
-  const rows = await noteMissing(invocation, connectControl(home).ps());
+  const rows = await withServerWarnings(invocation, connectControl(home).ps());
   if (rows.length === 0)
     out.note('No instances are running. To deploy an app: mesh run shop ./shop');
   if (rows.length === 0 && !out.json) return;
   const { table } = await import('../../output/table.ts');
-  const isCertified = hasIdentities(rows);
+  const hasCertificates = hasIdentities(rows);
   out.data(rows, (rows) =>
     table(
       [
@@ -23,7 +23,7 @@ export const run: Run = async (invocation) => {
         'version',
         'restarts',
         'age',
-        ...(isCertified ? ['cert'] : []),
+        ...(hasCertificates ? ['cert'] : []),
       ],
       rows.map((row) => [
         row.instance,
@@ -33,7 +33,7 @@ export const run: Run = async (invocation) => {
         row.version,
         row.restarts,
         age(row.since, Date.now()),
-        ...(isCertified ? [certificateText(row, Date.now())] : []),
+        ...(hasCertificates ? [formatCertificate(row, Date.now())] : []),
       ]),
     ),
   );

@@ -9,7 +9,7 @@ import type { RunRequest } from '../../../mesh/control/mesh-control.ts';
 import { AMOUNT_MAX, APP_INSTANCES_MAX } from '../../../mesh/control/operations.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
-import { count, imageOptions, originOption, text, variablesIn } from '../../option-values.ts';
+import { count, imageOptions, originOption, text, parseVariables } from '../../option-values.ts';
 import { eventPrinter } from '../../output/deploy-events.ts';
 import { followDeployment } from '../../output/follow-deployment.ts';
 
@@ -96,7 +96,7 @@ export function planOf(
       ['memoryMb', count(invocation, 'memory', AMOUNTS)] as const,
     ].filter(([, value]) => value !== undefined),
   );
-  const env = variablesIn(text(invocation.options['env'])?.split('\0') ?? []);
+  const env = parseVariables(text(invocation.options['env'])?.split('\0') ?? []);
   return {
     app,
     ...(Object.keys(env).length === 0 ? {} : { env }),
@@ -116,8 +116,8 @@ async function digestOf(invocation: Invocation, spore: string): Promise<string> 
       publishFile(context, spore, invocation.args['app']),
     );
   }
-  const { isDigestOrBeginning, publishedDigest } = await import('../../../deploy/digests.ts');
-  if (isDigestOrBeginning(spore))
+  const { isDigestOrPrefix, publishedDigest } = await import('../../../deploy/digests.ts');
+  if (isDigestOrPrefix(spore))
     return withDeployContext(invocation, (context) => publishedDigest(context, spore));
   throw cliError(
     'MESH_ERR_CLI_USAGE',
@@ -131,8 +131,8 @@ async function digestOf(invocation: Invocation, spore: string): Promise<string> 
  */
 export async function hostsOf({ options }: Invocation): Promise<HostClaim[] | undefined> {
   const path = text(options['path']);
-  const said = text(options['host']);
-  if (said === undefined) {
+  const input = text(options['host']);
+  if (input === undefined) {
     if (options['takeHost'] === true)
       throw cliError(
         'MESH_ERR_CLI_USAGE',
@@ -144,14 +144,14 @@ export async function hostsOf({ options }: Invocation): Promise<HostClaim[] | un
       '--path requires --host, because the path applies to those hosts.',
     );
   }
-  return claimsOf(said, path);
+  return parseHostClaims(input, path);
 }
 
 /** Parses a comma-separated list of hosts. Throws MESH_ERR_CLI_USAGE. */
-export async function claimsOf(said: string, path?: string): Promise<HostClaim[]> {
-  if (said === 'none') return [];
+export async function parseHostClaims(input: string, path?: string): Promise<HostClaim[]> {
+  if (input === 'none') return [];
   const { hostClaimSchema } = await import('../../../workload/fabric/arguments.schema.ts');
-  const claims = said.split(',').map((one) => {
+  const claims = input.split(',').map((one) => {
     const [, port, name = ''] = /^(?:([^=/]*)=)?(.*)$/s.exec(one) ?? [];
     const claim = hostClaimSchema.safeParse({
       ...(port !== undefined && { port: port.trim() }),

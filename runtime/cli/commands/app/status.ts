@@ -8,29 +8,29 @@ import { connectControl, type ControlClient } from '../../../mesh/control/client
 import { formatLastGood } from '../../../mesh/data/backup-settings.ts';
 import type { AppStatus } from '../../../workload/mesh-status.ts';
 import type { Run } from '../../command.ts';
-import { noteFailingReceivers } from '../notify/failing-receivers.ts';
-import { noteMissing } from '../../output/all-machines.ts';
-import { claimText } from '../../output/app-address.ts';
+import { noteFailingChannels } from '../notify/failing-channels.ts';
+import { withServerWarnings } from '../../output/all-servers.ts';
+import { formatClaim } from '../../output/app-address.ts';
 import { hintFor } from '../../../deploy/deployment-error.ts';
-import { disksOf, diskText, versionBytes } from '../../output/disk-text.ts';
+import { disksOf, formatDisk, versionBytes } from '../../output/disk-text.ts';
 import {
   age,
   byteCount,
   duration,
-  logFailureText,
+  formatLogFailure,
   shortDigest,
-  stateText,
+  formatAppState,
 } from '../../output/format.ts';
-import { servingText } from '../../output/history-text.ts';
-import { hasIdentities, identityText } from '../../output/identity-text.ts';
+import { formatServing } from '../../output/history-text.ts';
+import { hasIdentities, formatIdentity } from '../../output/identity-text.ts';
 import type { Output } from '../../output/output.ts';
 import { table } from '../../output/table.ts';
 
 /** Number of deployments in the text output. `mesh history` lists all of them. */
-const RECENT = 5;
+const RECENT_DEPLOYMENTS = 5;
 
 /** `disk` is absent until disk usage has been measured. */
-type Shown = AppStatus & {
+type StatusView = AppStatus & {
   readonly disk?: AppDisk | undefined;
   /** Absent if there are none. */
   readonly actorProblems?: readonly ActorsProblem[] | undefined;
@@ -42,14 +42,15 @@ export const run: Run = async (invocation) => {
   const control = connectControl(home);
   const { app } = args;
   const { logFailure, lastOverload } = await control.info();
-  if (logFailure !== undefined) out.note(`The mesh is running, but ${logFailureText(logFailure)}.`);
+  if (logFailure !== undefined)
+    out.note(`The mesh is running, but ${formatLogFailure(logFailure)}.`);
   if (lastOverload !== undefined)
     out.note(`${duration(Date.now() - lastOverload.atMs)} ago: ${lastOverload.message}`);
-  await noteFailingReceivers(control, out);
+  await noteFailingChannels(control, out);
   if (app === undefined) await noteBackup(control, out);
-  const asked = app === undefined ? control.apps() : control.status(app).then((one) => [one]);
+  const request = app === undefined ? control.apps() : control.status(app).then((one) => [one]);
   const [found, disks, problems] = await Promise.all([
-    noteMissing(invocation, asked),
+    withServerWarnings(invocation, request),
     disksOf(control),
     actorProblemsOf(control, app),
   ]);
@@ -60,9 +61,9 @@ export const run: Run = async (invocation) => {
   }));
   const [status] = apps;
   if (app === undefined || status === undefined) return listApps(out, apps);
-  out.data(status, (status) => textOf(status, Date.now()));
-  const advice = adviceFor(status);
-  if (advice !== undefined) out.note(advice);
+  out.data(status, (status) => formatStatus(status, Date.now()));
+  const hint = statusHint(status);
+  if (hint !== undefined) out.note(hint);
   if (status.state === 'stopped')
     out.note(`To start it again: mesh run ${status.app} ${shortDigest(status.plan.digest)}`);
 };
@@ -89,10 +90,10 @@ async function noteBackup(control: ControlClient, out: Output): Promise<void> {
   }
 }
 
-function listApps(out: Output, apps: readonly Shown[]): void {
+function listApps(out: Output, apps: readonly StatusView[]): void {
   if (apps.length === 0) out.note('No apps are deployed. To deploy one: mesh run shop ./shop');
   if (apps.length === 0 && !out.json) return;
-  const sorted = inUrgency(apps);
+  const sorted = sortByUrgency(apps);
   const hasDisk = apps.some(({ disk }) => disk !== undefined);
   out.data(sorted, (apps) =>
     table(
@@ -110,7 +111,7 @@ function listApps(out: Output, apps: readonly Shown[]): void {
         const deployed = deployments.find(({ changes }) => changes?.[0]?.kind !== 'stop');
         return [
           app,
-          stateText(state),
+          formatAppState(state),
           endpoints.length,
           plan.version,
           shortDigest(plan.digest),
@@ -121,29 +122,30 @@ function listApps(out: Output, apps: readonly Shown[]): void {
       }),
     ),
   );
-  for (const status of sorted.slice(0, ADVICE_MAX)) {
-    const advice = adviceFor(status);
-    if (advice !== undefined) out.note(`${status.app}: ${advice}`);
+  for (const status of sorted.slice(0, HINTS_MAX)) {
+    const hint = statusHint(status);
+    if (hint !== undefined) out.note(`${status.app}: ${hint}`);
   }
 }
 
 /** Maximum number of failing apps for which the list prints advice. */
-const ADVICE_MAX = 3;
-const TROUBLED: readonly AppStatus['state'][] = ['crash_looping', 'failed', 'degraded'];
+const HINTS_MAX = 3;
+const FAILING_STATES: readonly AppStatus['state'][] = ['crash_looping', 'failed', 'degraded'];
 
 /** Sorts failing apps first. */
-export function inUrgency<App extends Pick<AppStatus, 'app' | 'state'>>(
+export function sortByUrgency<App extends Pick<AppStatus, 'app' | 'state'>>(
   apps: readonly App[],
 ): readonly App[] {
-  const rank = ({ state }: App): number => TROUBLED.indexOf(state) + 1 || TROUBLED.length + 1;
+  const rank = ({ state }: App): number =>
+    FAILING_STATES.indexOf(state) + 1 || FAILING_STATES.length + 1;
   return apps.toSorted((a, b) => rank(a) - rank(b) || a.app.localeCompare(b.app));
 }
 
 /** Returns advice for a failing app, or undefined for any other app. */
-function adviceFor(status: AppStatus): string | undefined {
+function statusHint(status: AppStatus): string | undefined {
   const { app, state, why, plan, slots, deployments, isImage } = status;
   // If the app's data is unavailable, the reason already includes the commands to run.
-  if (!TROUBLED.includes(state) || why?.startsWith('Its data ')) return undefined;
+  if (!FAILING_STATES.includes(state) || why?.startsWith('Its data ')) return undefined;
   // A deployed job: either a run has failed, or the job cannot run and the reason says what to do.
   // An older runtime writes "The run of".
   if (state === 'failed' && plan.intent === 'run')
@@ -164,12 +166,12 @@ function adviceFor(status: AppStatus): string | undefined {
 /** Number of log lines shown from an instance's last exit. */
 const LOG_LINES = 10;
 
-const troubleText = ({ node, state, reason }: SlotReport): string[] => [
-  `${node} ${state.replaceAll('_', ' ')}: ${reason?.message ?? ''}`,
+const formatProblem = ({ node: agent, state, reason }: SlotReport): string[] => [
+  `${agent} ${state.replaceAll('_', ' ')}: ${reason?.message ?? ''}`,
   ...(reason?.logTail ?? []).slice(-LOG_LINES).map((line) => `  ${line}`),
 ];
 
-function certificateText(certificate: HostCertificate, nowMs: number): string {
+function formatCertificate(certificate: HostCertificate, nowMs: number): string {
   const { host, validUntil, problem, nextTryAt } = certificate;
   const until =
     validUntil === null ? 'no certificate' : `certificate valid until ${validUntil.slice(0, 10)}`;
@@ -178,27 +180,27 @@ function certificateText(certificate: HostCertificate, nowMs: number): string {
   return `https://${host}: ${until}${problem === null ? '' : `: ${problem}.${next}`}`;
 }
 
-const eventText = (
+const formatEvent = (
   what: string,
   { atMs, message, instance }: Pick<EdgeFailure, 'atMs' | 'message' | 'instance'>,
   nowMs: number,
 ): string =>
   `last ${what}, ${age(atMs, nowMs)} ago: ${message}${instance === null ? '' : ` [${instance}]`}`;
 
-function textOf(status: Shown, nowMs: number): string {
+function formatStatus(status: StatusView, nowMs: number): string {
   const { plan, instances, slots, deployments, lastEnd, lastFailure, certificates = [] } = status;
-  const isCertified = hasIdentities(instances);
+  const hasCertificates = hasIdentities(instances);
   const parts = [
-    `${status.app}: ${stateText(status.state)}${status.why === null ? '' : ` (${status.why})`}`,
+    `${status.app}: ${formatAppState(status.state)}${status.why === null ? '' : ` (${status.why})`}`,
     `generation ${String(plan.generation)}, version ${plan.version}, ` +
       `${shortDigest(plan.digest)}, ${String(plan.min)} to ${String(plan.max)} instances, ` +
       plan.strategy,
   ];
-  parts.push(...servingText(deployments, nowMs));
+  parts.push(...formatServing(deployments, nowMs));
   for (const { text, command } of status.actorProblems ?? [])
     parts.push(`actors: ${text}. See: ${command}`);
-  if (plan.hosts) parts.push(`hosts: ${plan.hosts.map(claimText).join(', ')}`);
-  if (status.disk) parts.push(diskText(status.disk));
+  if (plan.hosts) parts.push(`hosts: ${plan.hosts.map(formatClaim).join(', ')}`);
+  if (status.disk) parts.push(formatDisk(status.disk));
   if (instances.length > 0)
     parts.push(
       '',
@@ -212,7 +214,7 @@ function textOf(status: Shown, nowMs: number): string {
           'port',
           'restarts',
           'age',
-          ...(isCertified ? ['certificate'] : []),
+          ...(hasCertificates ? ['certificate'] : []),
         ],
         instances.map((row) => [
           row.instance,
@@ -223,20 +225,20 @@ function textOf(status: Shown, nowMs: number): string {
           row.port ?? (row.socket === undefined ? '-' : 'socket'),
           row.restarts,
           age(row.since, nowMs),
-          ...(isCertified ? [identityText(row, nowMs)] : []),
+          ...(hasCertificates ? [formatIdentity(row, nowMs)] : []),
         ]),
       ),
     );
-  const troubled = slots.filter(({ reason }) => reason !== null);
-  if (troubled.length > 0) parts.push('', ...troubled.flatMap(troubleText));
+  const failing = slots.filter(({ reason }) => reason !== null);
+  if (failing.length > 0) parts.push('', ...failing.flatMap(formatProblem));
   // An older runtime may still be running; it omits `lastEnd` and `lastFailure`.
   else if (lastEnd) {
     const message = lastEnd.reason?.message ?? '';
-    parts.push('', eventText('restart', { ...lastEnd, message }, nowMs));
+    parts.push('', formatEvent('restart', { ...lastEnd, message }, nowMs));
   }
   if (certificates.length > 0)
-    parts.push('', ...certificates.map((one) => certificateText(one, nowMs)));
-  if (lastFailure) parts.push('', eventText('failed request', lastFailure, nowMs));
+    parts.push('', ...certificates.map((one) => formatCertificate(one, nowMs)));
+  if (lastFailure) parts.push('', formatEvent('failed request', lastFailure, nowMs));
   if (deployments.length > 0)
     parts.push(
       '',
@@ -251,7 +253,7 @@ function textOf(status: Shown, nowMs: number): string {
           'reason',
         ],
         deployments
-          .slice(0, RECENT)
+          .slice(0, RECENT_DEPLOYMENTS)
           .map((row) => [
             row.generation,
             row.version,

@@ -4,7 +4,7 @@ import { connectControl } from '../../../mesh/control/client.ts';
 import type { InstanceView } from '../../../workload/mesh-status.ts';
 import type { GroupUsage } from '../../../workload/process/usage.ts';
 import type { Run } from '../../command.ts';
-import { noteSilent } from '../../output/all-machines.ts';
+import { noteUnreachable } from '../../output/all-servers.ts';
 import { disksOf, versionBytes, type Disks } from '../../output/disk-text.ts';
 import { byteCount } from '../../output/format.ts';
 import { table } from '../../output/table.ts';
@@ -19,7 +19,7 @@ interface Sample {
   readonly rows: readonly InstanceView[];
   /** Keyed by instance. `atMs` uses the clock of the instance's server. */
   readonly usage: ReadonlyMap<string, GroupUsage & { readonly atMs: number }>;
-  readonly silent: readonly string[];
+  readonly unreachable: readonly string[];
 }
 
 interface UsageRow extends Pick<InstanceView, 'app' | 'node' | 'instance' | 'pid'> {
@@ -41,11 +41,14 @@ interface UsageRow extends Pick<InstanceView, 'app' | 'node' | 'instance' | 'pid
 export const run: Run = async ({ home, out }) => {
   const control = connectControl(home);
   const sample = async (): Promise<Sample> => {
-    const [rows, { answers, silent }] = await Promise.all([control.ps(), control.instanceUsage()]);
-    const usage = answers.flatMap(({ answer: { atMs, instances } }) =>
+    const [rows, { answers: responses, silent: unreachable }] = await Promise.all([
+      control.ps(),
+      control.instanceUsage(),
+    ]);
+    const usage = responses.flatMap(({ answer: { atMs, instances } }) =>
       Object.entries(instances).map(([name, used]) => [name, { ...used, atMs }] as const),
     );
-    return { rows, usage: new Map(usage), silent };
+    return { rows, usage: new Map(usage), unreachable };
   };
   const isLive = process.stdout.isTTY && !out.json;
   const signals = onSignals();
@@ -65,11 +68,11 @@ export const run: Run = async ({ home, out }) => {
         cursorTo(process.stdout, 0, 0);
         clearScreenDown(process.stdout);
       }
-      noteSilent(out, now.silent);
+      noteUnreachable(out, now.unreachable);
       if (usage.length === 0) out.note('No instances are running.');
       if (usage.length > 0 || out.json)
         out.data(usage, (rows) =>
-          textOf(isLive ? rows.slice(0, linesFree(now.silent.length)) : rows),
+          formatUsage(isLive ? rows.slice(0, availableLines(now.unreachable.length)) : rows),
         );
       if (!isLive) return;
     }
@@ -82,11 +85,12 @@ export const run: Run = async ({ home, out }) => {
  * Rows left after the notes, the table header and the cursor. Some terminals do not report their
  * height.
  */
-const linesFree = (notes: number): number => Math.max(1, (process.stdout.rows || 24) - 2 - notes);
+const availableLines = (notes: number): number =>
+  Math.max(1, (process.stdout.rows || 24) - 2 - notes);
 
 /** Computes the usage between two samples, busiest instance first. */
 function usageBetween(before: Sample, now: Sample, disks: Disks): readonly UsageRow[] {
-  const rows = now.rows.map(({ app, node, instance, pid, digest }) => {
+  const rows = now.rows.map(({ app, node: agent, instance, pid, digest }) => {
     const [old, usage] = [before.usage.get(instance), now.usage.get(instance)];
     const cpuPercent =
       old && usage && usage.atMs > old.atMs
@@ -95,7 +99,7 @@ function usageBetween(before: Sample, now: Sample, disks: Disks): readonly Usage
     const disk = disks.get(app);
     return {
       app,
-      node,
+      node: agent,
       instance,
       pid,
       cpuPercent,
@@ -107,18 +111,20 @@ function usageBetween(before: Sample, now: Sample, disks: Disks): readonly Usage
   return rows.toSorted((a, b) => (b.cpuPercent ?? -1) - (a.cpuPercent ?? -1));
 }
 
-const bytesText = (bytes: number | null): string => (bytes === null ? '-' : byteCount(bytes));
+const formatBytes = (bytes: number | null): string => (bytes === null ? '-' : byteCount(bytes));
 
-function textOf(rows: readonly UsageRow[]): string {
+function formatUsage(rows: readonly UsageRow[]): string {
   const hasDisk = rows.some(({ appDiskBytes }) => appDiskBytes !== null);
   return table(
     ['instance', 'node', 'pid', 'cpu', 'memory', ...(hasDisk ? ['version disk', 'app disk'] : [])],
-    rows.map(({ instance, node, pid, cpuPercent, memoryBytes, versionDiskBytes, appDiskBytes }) => [
-      instance,
-      node,
-      pid ?? '-',
-      cpuPercent === null ? '-' : `${cpuPercent.toFixed(1)}%`,
-      ...[memoryBytes, ...(hasDisk ? [versionDiskBytes, appDiskBytes] : [])].map(bytesText),
-    ]),
+    rows.map(
+      ({ instance, node: agent, pid, cpuPercent, memoryBytes, versionDiskBytes, appDiskBytes }) => [
+        instance,
+        agent,
+        pid ?? '-',
+        cpuPercent === null ? '-' : `${cpuPercent.toFixed(1)}%`,
+        ...[memoryBytes, ...(hasDisk ? [versionDiskBytes, appDiskBytes] : [])].map(formatBytes),
+      ],
+    ),
   );
 }

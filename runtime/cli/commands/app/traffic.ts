@@ -3,7 +3,7 @@ import { connectControl } from '../../../mesh/control/client.ts';
 import { RETENTION_MS } from '../../../mesh/usage/usage-control.ts';
 import type { Run } from '../../command.ts';
 import { milliseconds } from '../../option-values.ts';
-import { noteSilent } from '../../output/all-machines.ts';
+import { noteUnreachable } from '../../output/all-servers.ts';
 import { byteCount, counted } from '../../output/format.ts';
 import { table } from '../../output/table.ts';
 
@@ -14,10 +14,10 @@ const HOUR_MS = 3_600_000;
 export const run: Run = async (invocation) => {
   const { args, home, out } = invocation;
   const sinceMs = milliseconds(invocation, 'since', RETENTION_MS) ?? DAY_MS;
-  const startsMs = startsOf(Date.now(), Math.round(sinceMs));
+  const startsMs = periodStarts(Date.now(), Math.round(sinceMs));
   const traffic = await connectControl(home).traffic({ app: args['app'] ?? '', startsMs });
-  out.data(traffic, () => textOf(traffic, sinceMs > DAY_MS));
-  noteSilent(out, traffic.silent);
+  out.data(traffic, () => formatTraffic(traffic, sinceMs > DAY_MS));
+  noteUnreachable(out, traffic.silent);
   if (!traffic.countsVisits)
     out.note('The access log is disabled, so visitors and page views are not counted.');
 };
@@ -26,7 +26,7 @@ export const run: Run = async (invocation) => {
  * Returns the start of each period in the local time zone. The first period is a partial hour or
  * day.
  */
-function startsOf(nowMs: number, sinceMs: number): number[] {
+function periodStarts(nowMs: number, sinceMs: number): number[] {
   const startsMs = [];
   for (let atMs = nowMs - sinceMs; atMs <= nowMs;) {
     startsMs.push(atMs);
@@ -38,7 +38,7 @@ function startsOf(nowMs: number, sinceMs: number): number[] {
 }
 
 /** Formats as `2026-03-01 14:00` in local time. */
-const timeText = (atMs: number): string =>
+const formatTime = (atMs: number): string =>
   new Date(atMs - new Date(atMs).getTimezoneOffset() * 60_000)
     .toISOString()
     .slice(0, 16)
@@ -56,16 +56,16 @@ const figuresOf = (period: Period): (string | number)[] => [
   period.restarts,
 ];
 
-function textOf({ app, total, periods }: Traffic, isDaily: boolean): string {
+function formatTraffic({ app, total, periods }: Traffic, isDaily: boolean): string {
   const { fromMs, visitors, pages, errors, requests, bytesOut } = total;
   const head =
-    `${app} since ${timeText(fromMs)}: ${counted(visitors, 'visitor')}, ${counted(pages, 'page')}, ` +
+    `${app} since ${formatTime(fromMs)}: ${counted(visitors, 'visitor')}, ${counted(pages, 'page')}, ` +
     `${counted(errors, 'error')} in ${counted(requests, 'request')}, ${byteCount(bytesOut)} sent`;
   // Skip the periods before the first measurement: they are unknown, not idle.
   const first = periods.findIndex((one) => one.measuredMs + one.requests > 0);
   const rows = periods
     .slice(first)
-    .map((one) => [timeText(one.fromMs).slice(0, isDaily ? 10 : 16), ...figuresOf(one)]);
+    .map((one) => [formatTime(one.fromMs).slice(0, isDaily ? 10 : 16), ...figuresOf(one)]);
   const columns = [
     'visitors',
     'pages',

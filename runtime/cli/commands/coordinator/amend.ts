@@ -26,9 +26,9 @@ import {
   type Change,
 } from '../../../deploy/coordinator/amend.ts';
 import { connectTo, readManifestFile } from '../../../deploy/coordinator/connection.ts';
-import { keptTransitions } from '../../../deploy/coordinator/owner-files.ts';
+import { savedTransitions } from '../../../deploy/coordinator/owner-files.ts';
 import { checkSpore } from '../../../deploy/spores.ts';
-import { asOnlyOwner } from '../../../deploy/coordinator/owner-manifest.ts';
+import { withOwnerLock } from '../../../deploy/coordinator/owner-manifest.ts';
 import { writeFileAtomic } from '../../../system/durable.ts';
 import { generateIfMissing } from '../../../workload/spore/keys.fs.ts';
 import type { Invocation, Run } from '../../command.ts';
@@ -36,7 +36,7 @@ import { cliError } from '../../errors.ts';
 import { count, text } from '../../option-values.ts';
 import { shortDigest } from '../../output/format.ts';
 import { withPool } from '../../worker-pool.ts';
-import { commandFor, folderOf, notesTo, targetOf } from './target.ts';
+import { commandFor, folderOf, notePrinter, targetOf } from './target.ts';
 
 /**
  * Adds a policy for a package, given as a file or as the digest of a published package. Throws
@@ -47,21 +47,21 @@ export const allow: Run = async (invocation) => {
   const given = args['file'] ?? '';
   const path = manifestPathOf(invocation);
   readManifestFile(path);
-  const { digest, app } = await verified(given, invocation.home);
+  const { digest, app } = await verifySpore(given, invocation.home);
   const keep = count(invocation, 'keep', { min: 1, max: POLICIES_MAX });
   const { change, reportRemoved } = allowChange(
     { digest, app },
-    { keep, onProgress: notesTo(out) },
+    { keep, onProgress: notePrinter(out) },
   );
-  const again = ['allow', given, ...(keep === undefined ? [] : ['--keep', String(keep)])];
-  const { isNew, transition, next } = await amend(invocation, change, again);
+  const repeatArgs = ['allow', given, ...(keep === undefined ? [] : ['--keep', String(keep)])];
+  const { isNew, transition, next } = await amend(invocation, change, repeatArgs);
   reportRemoved();
   const result = { manifest: path, identity: digest, app, isNew };
   out.data({ ...result, ...(transition && { transition }) }, () => digest);
   out.note(`${path} ${isNew ? 'now' : 'already'} allows ${app} (${shortDigest(digest)}). ${next}`);
 };
 
-async function verified(given: string, home: string) {
+async function verifySpore(given: string, home: string) {
   const { report } = await withPool((pool) => checkSpore({ home, spore: given }, pool));
   if (report.ok && report.manifest) return { digest: report.digest, app: report.manifest.name };
   throw cliError(
@@ -94,8 +94,8 @@ export const addOwner: Run = async (invocation) => {
     await generateOwnerKey(folder, owner);
   });
   const change = withOwner(owner, publicBytesOf(readOwnerKey(key, owner)));
-  const again = ['add-owner', kind, folder];
-  const { isNew, transition, next } = await amend(invocation, change, again);
+  const repeatArgs = ['add-owner', kind, folder];
+  const { isNew, transition, next } = await amend(invocation, change, repeatArgs);
   out.data({ manifest: path, key, isNew, ...(transition && { transition }) }, () => key);
   out.note(
     `${path} ${isNew ? 'now' : 'already'} lists the key ${key}. Keep a copy of the key elsewhere. ${next}`,
@@ -120,7 +120,7 @@ const manifestPathOf = (invocation: Invocation): string =>
  * Applies the change to the active manifest and to the owner's file. The last call of `change`
  * receives the active manifest.
  */
-export async function amendInForce(invocation: Invocation, change: Change): Promise<void> {
+export async function amendActiveManifest(invocation: Invocation, change: Change): Promise<void> {
   await setChange(invocation, change);
 }
 
@@ -133,17 +133,17 @@ interface Amended {
   readonly next: string;
 }
 
-/** `again` holds this command's arguments, for the hint to repeat it with `--set`. */
+/** `repeatArgs` holds this command's arguments, for the hint to repeat it with `--set`. */
 async function amend(
   invocation: Invocation,
   change: Change,
-  again: readonly string[],
+  repeatArgs: readonly string[],
 ): Promise<Amended> {
   if (invocation.options['set'] === true) return setChange(invocation, change);
-  return asOnlyOwner(folderOf(invocation), async () => {
+  return withOwnerLock(folderOf(invocation), async () => {
     const path = manifestPathOf(invocation);
     const { manifest } = readManifestFile(path);
-    const next = await nextStep(invocation, change(manifest) ?? manifest, change, again);
+    const next = await nextStep(invocation, change(manifest) ?? manifest, change, repeatArgs);
     const changed = change(manifest);
     if (changed) await writeFileAtomic(path, manifestText(changed));
     return { next, isNew: changed !== undefined };
@@ -159,17 +159,19 @@ interface ActiveManifest {
  * Asks the Coordinator for the active manifest. If it is unreachable, returns the last one that the
  * owner verified.
  */
-async function lastKnown(invocation: Invocation): Promise<ActiveManifest | undefined> {
+async function lastKnownManifest(invocation: Invocation): Promise<ActiveManifest | undefined> {
   try {
     await using client = await connectTo(targetOf(invocation));
     return await activeManifestIfAny(client);
   } catch (error) {
     if (codeOf(error)?.startsWith('MESH_ERR_') !== true) throw error;
-    const kept = join(folderOf(invocation), 'verified');
-    const transitions = keptTransitions(kept);
+    const historyFolder = join(folderOf(invocation), 'verified');
+    const transitions = savedTransitions(historyFolder);
     const transition = transitions.at(-1);
     if (transition === undefined) return undefined;
-    const { manifest } = readManifestFile(join(kept, `manifest-${transitions.length}.json`));
+    const { manifest } = readManifestFile(
+      join(historyFolder, `manifest-${transitions.length}.json`),
+    );
     return { manifest, transition };
   }
 }
@@ -187,10 +189,10 @@ async function nextStep(
   invocation: Invocation,
   wanted: MeshManifest,
   change: Change,
-  again: readonly string[],
+  repeatArgs: readonly string[],
 ): Promise<string> {
   const path = manifestPathOf(invocation);
-  const active = await lastKnown(invocation);
+  const active = await lastKnownManifest(invocation);
   if (active === undefined) return `To apply it: ${commandFor(invocation, ['set-manifest', path])}`;
   if (change(active.manifest) === undefined)
     return 'The active manifest already includes this entry.';
@@ -199,7 +201,7 @@ async function nextStep(
   const file = invocation.options['manifest'] === undefined ? [] : ['--manifest', path];
   return [
     'The active manifest has entries that this file lacks.',
-    `To add only this entry: ${commandFor(invocation, [...again, '--set', ...file])}`,
+    `To add only this entry: ${commandFor(invocation, [...repeatArgs, '--set', ...file])}`,
     `To replace the active manifest with the file: ${set}`,
   ].join('\n');
 }
@@ -209,7 +211,7 @@ async function setChange(invocation: Invocation, change: Change): Promise<Amende
     ...targetOf(invocation),
     manifest: manifestPathOf(invocation),
     key: text(invocation.options['key']),
-    onProgress: notesTo(invocation.out),
+    onProgress: notePrinter(invocation.out),
   };
   const { transition, generation, isFileChanged, isSet, newShares } = await amendActive(
     options,

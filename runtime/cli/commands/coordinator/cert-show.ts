@@ -21,7 +21,7 @@ export const run: Run = async ({ args, out }) => {
     parse(file, file === '-' ? await readStdin(BYTES_MAX) : readBytes(file)),
     Date.now(),
   );
-  out.data(shown, (shown) => shown.map((one, index) => textOf(one, index)).join('\n\n'));
+  out.data(shown, (shown) => shown.map((one, index) => formatCertificate(one, index)).join('\n\n'));
 };
 
 function parse(file: string, bytes: Uint8Array) {
@@ -36,7 +36,7 @@ function parse(file: string, bytes: Uint8Array) {
   }
 }
 
-function textOf(one: ShownCertificate, index: number): string {
+function formatCertificate(one: ShownCertificate, index: number): string {
   const left = Date.parse(one.notAfter) - Date.now();
   const validity = one.isValidNow
     ? `until ${one.notAfter}, ${duration(left)} left`
@@ -51,7 +51,7 @@ function textOf(one: ShownCertificate, index: number): string {
     ['key', one.key],
     ['serial', one.serialNumber],
     ['sha-256', one.fingerprint],
-    ['signed by', signer(one)],
+    ['signed by', formatSigner(one)],
   ];
   return rows
     .flatMap(([name, value]) => (value === null ? [] : [`${name.padEnd(10)} ${value}`]))
@@ -59,7 +59,7 @@ function textOf(one: ShownCertificate, index: number): string {
     .join('\n');
 }
 
-function signer({ isSignedByNext, issuer, subject }: ShownCertificate): string {
+function formatSigner({ isSignedByNext, issuer, subject }: ShownCertificate): string {
   if (isSignedByNext === null) return 'a certificate that is not in this file';
   if (!isSignedByNext) return paint(process.stdout, 'red', 'NOT the next certificate in this file');
   return issuer === subject ? 'itself' : 'the next certificate in this file';

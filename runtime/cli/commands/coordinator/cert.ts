@@ -21,27 +21,27 @@ import { connectControl } from '../../../mesh/control/client.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { text } from '../../option-values.ts';
-import { originHere } from '../../../deploy/origin.ts';
+import { originToRecord } from '../../../deploy/origin.ts';
 import { counted } from '../../output/format.ts';
 import { table } from '../../output/table.ts';
-import { amendInForce } from './amend.ts';
-import { builtInAt, folderOf } from './target.ts';
+import { amendActiveManifest } from './amend.ts';
+import { builtInAddress, folderOf } from './target.ts';
 
 /** Length of a serial number in the list, and the shortest prefix that `revoke` accepts. */
 const SERIAL_CHARS = 12;
 
-const minuteOf = (time: string): string => `${time.slice(0, 16).replace('T', ' ')} UTC`;
+const formatMinute = (time: string): string => `${time.slice(0, 16).replace('T', ' ')} UTC`;
 
 /** Returns the certificates issued on all servers, newest first. */
-async function issuedIn({ home, out }: Invocation) {
+async function listIssued({ home, out }: Invocation) {
   const {
     certificates,
-    silent,
+    silent: unreachable,
     notReloading = [],
   } = await connectControl(home).issuedCertificates();
-  if (silent.length > 0)
+  if (unreachable.length > 0)
     out.note(
-      `Cannot reach ${silent.join(', ')}, so the certificates issued there are not included.`,
+      `Cannot reach ${unreachable.join(', ')}, so the certificates issued there are not included.`,
     );
   return { certificates, notReloading };
 }
@@ -49,15 +49,15 @@ async function issuedIn({ home, out }: Invocation) {
 const isUnexpired = ({ notAfter, rootEnd }: IssuedCertificate): boolean =>
   rootEnd !== 'ended' && Date.parse(notAfter) > Date.now();
 
-function untilText({ notAfter, rootEnd = notAfter }: IssuedCertificate): string {
+function formatExpiry({ notAfter, rootEnd = notAfter }: IssuedCertificate): string {
   if (rootEnd === 'ended') return 'expired with its root';
-  return rootEnd < notAfter ? `${minuteOf(rootEnd)} (root expires)` : minuteOf(notAfter);
+  return rootEnd < notAfter ? `${formatMinute(rootEnd)} (root expires)` : formatMinute(notAfter);
 }
 
 export const ls: Run = async (invocation) => {
   const { args, options, out } = invocation;
   const { app } = args;
-  const rows = (await issuedIn(invocation)).certificates.filter(
+  const rows = (await listIssued(invocation)).certificates.filter(
     (one) =>
       (app === undefined || one.app === app) && (options['all'] === true || isUnexpired(one)),
   );
@@ -73,7 +73,7 @@ export const ls: Run = async (invocation) => {
     one.app ?? '-',
     one.instance,
     one.machine,
-    untilText(one),
+    formatExpiry(one),
   ];
   out.data(rows, () => table(['serial', 'app', 'instance', 'machine', 'until'], rows.map(cellsOf)));
 };
@@ -86,18 +86,18 @@ async function replaceRoot(invocation: Invocation, replacement: Replacement) {
   const { options, home } = invocation;
   const isNamed = (options['folder'] ?? options['address'] ?? options['manifest']) !== undefined;
   const hasManifest = existsSync(join(folderOf(invocation), 'manifest.json'));
-  const isOwner = isNamed || (hasManifest && (await builtInAt(invocation)) === undefined);
+  const isOwner = isNamed || (hasManifest && (await builtInAddress(invocation)) === undefined);
   const roots = isOwner
     ? await replaceAsOwner(invocation, replacement)
     : await connectControl(home).replaceRoot(replacement);
-  const ends = roots.flatMap(({ trustedUntil }) => trustedUntil ?? []).toSorted();
-  return { issuesFrom: roots.at(-1)?.issuesFrom ?? '', oldTrustedUntil: ends.at(-1) ?? '' };
+  const expiries = roots.flatMap(({ trustedUntil }) => trustedUntil ?? []).toSorted();
+  return { issuesFrom: roots.at(-1)?.issuesFrom ?? '', oldTrustedUntil: expiries.at(-1) ?? '' };
 }
 
 async function replaceAsOwner(invocation: Invocation, replacement: Replacement) {
   const [next, nowMs] = [{ id: newRootId() }, Date.now()];
   let roots: readonly Root[] = [];
-  await amendInForce(invocation, (manifest) => {
+  await amendActiveManifest(invocation, (manifest) => {
     const after = replaced({ roots: FIRST_ROOTS, ...manifest }, next, replacement, nowMs);
     ({ roots } = after);
     return parseMeshManifest({ ...manifest, ...after });
@@ -107,19 +107,19 @@ async function replaceAsOwner(invocation: Invocation, replacement: Replacement) 
 
 export const rotate: Run = async (invocation) => {
   const { options, out } = invocation;
-  const said = text(options['overlap']);
-  const overlapMs = said === undefined ? OVERLAP_MS_DEFAULT : (durationMs(said) ?? 0);
+  const input = text(options['overlap']);
+  const overlapMs = input === undefined ? OVERLAP_MS_DEFAULT : (durationMs(input) ?? 0);
   if (overlapMs < OVERLAP_MS_MIN || overlapMs > OVERLAP_MS_MAX)
     throw cliError(
       'MESH_ERR_CLI_USAGE',
-      `--overlap must be a duration from 4m to 365d, not "${said}".`,
+      `--overlap must be a duration from 4m to 365d, not "${input}".`,
     );
   const steps = await replaceRoot(invocation, { overlapMs });
   out.data(
     steps,
     () =>
-      `The new root is trusted immediately and issues certificates from ${minuteOf(steps.issuesFrom)}. ` +
-      `The old root is trusted until ${minuteOf(steps.oldTrustedUntil)}.`,
+      `The new root is trusted immediately and issues certificates from ${formatMinute(steps.issuesFrom)}. ` +
+      `The old root is trusted until ${formatMinute(steps.oldTrustedUntil)}.`,
   );
 };
 
@@ -127,7 +127,10 @@ export const rotate: Run = async (invocation) => {
  * Finds the valid certificates that match an app, instance or serial number. Throws
  * MESH_ERR_CLI_USAGE if there are none.
  */
-function named(all: readonly IssuedCertificate[], given: string): readonly IssuedCertificate[] {
+function findCertificates(
+  all: readonly IssuedCertificate[],
+  given: string,
+): readonly IssuedCertificate[] {
   // Also accept OpenSSL's format, with colons.
   const serial = given.replaceAll(':', '').toLowerCase();
   const found = all.filter(
@@ -153,8 +156,8 @@ function named(all: readonly IssuedCertificate[], given: string): readonly Issue
 export const revoke: Run = async (invocation) => {
   const { args, home, out } = invocation;
   const control = connectControl(home);
-  const issued = await issuedIn(invocation);
-  const certificates = named(issued.certificates, args['what'] ?? '');
+  const issued = await listIssued(invocation);
+  const certificates = findCertificates(issued.certificates, args['what'] ?? '');
   const holders = new Set(certificates.map(({ instance }) => instance));
   // Only running instances matter: an exited one requests nothing, and the edge uses a new key for
   // each certificate.
@@ -168,7 +171,7 @@ export const revoke: Run = async (invocation) => {
     { serialNumbers, restarted, notReloading, ...steps },
     () =>
       `Revoked ${counted(serialNumbers.length, 'certificate')}. The revocation takes effect at ` +
-      `${minuteOf(steps.oldTrustedUntil)}, when the old root expires.`,
+      `${formatMinute(steps.oldTrustedUntil)}, when the old root expires.`,
   );
   if (notReloading.length > 0)
     out.warn(
@@ -176,7 +179,7 @@ export const revoke: Run = async (invocation) => {
         'If one of them reads MESH_CERT_FILE or MESH_CA_FILE only at startup, restart it after that time, and set "onRenewal" for it.',
     );
   await attemptAll(restarted, async (app) => {
-    await control.restart(app, originHere());
+    await control.restart(app, originToRecord());
     out.note(`Restarting ${app} with a new key. Check it with: mesh status ${app}`);
   });
 };

@@ -2,7 +2,7 @@ import { join, relative } from 'node:path';
 import { createFolder, type InitCoordinatorOptions } from '../../../deploy/coordinator/init.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { text } from '../../option-values.ts';
-import { commandFor, folderOf, notesTo, parseAddress } from './target.ts';
+import { commandFor, folderOf, notePrinter, parseAddress } from './target.ts';
 
 /**
  * Creates a Coordinator's folder with its key, its configuration, the owner keys and a first
@@ -12,7 +12,7 @@ export const run: Run = async (invocation) => {
   const { options, home, out } = invocation;
   const folder = folderOf(invocation);
   const listen = text(options['listen']);
-  const made = await createFolder({
+  const created = await createFolder({
     home,
     folder,
     join: options['join'] === true ? join(home, 'coordinator') : undefined,
@@ -23,11 +23,11 @@ export const run: Run = async (invocation) => {
     trustDomain: text(options['trustDomain']),
     peerKeys: text(options['peerKeys'])?.split(',').filter(Boolean),
     immutable: options['immutable'] === true,
-    onProgress: notesTo(out),
+    onProgress: notePrinter(out),
   });
-  const { manifest, nodeKey, owners, isNamed } = made;
-  out.data(made, () => manifest ?? nodeKey);
-  if (owners !== null) out.note(next(invocation, folder, Object.values(owners)));
+  const { manifest, nodeKey, owners, isNamed } = created;
+  out.data(created, () => manifest ?? nodeKey);
+  if (owners !== null) out.note(formatNextSteps(invocation, folder, Object.values(owners)));
   else
     out.note(
       isNamed
@@ -37,9 +37,9 @@ export const run: Run = async (invocation) => {
     );
 };
 
-function next(invocation: Invocation, folder: string, keys: readonly string[]): string {
-  const here = relative(process.cwd(), folder) || '.';
-  const steps = [['start'], ['set-manifest', join(here, 'manifest.json')], ['verify']];
+function formatNextSteps(invocation: Invocation, folder: string, keys: readonly string[]): string {
+  const shownFolder = relative(process.cwd(), folder) || '.';
+  const steps = [['start'], ['set-manifest', join(shownFolder, 'manifest.json')], ['verify']];
   return [
     `Created a Coordinator in ${folder}. These owner keys are secret; keep copies of them elsewhere:`,
     ...keys.map((key) => `  ${key}`),

@@ -1,7 +1,7 @@
 import { recoverCoordinator } from '../../../deploy/coordinator/recover.ts';
 import type { Run } from '../../command.ts';
 import { text } from '../../option-values.ts';
-import { notesTo, targetOf } from './target.ts';
+import { notePrinter, targetOf } from './target.ts';
 
 /** Recovers a Coordinator with a seed share, after attesting it. */
 export const run: Run = async (invocation) => {
@@ -13,7 +13,7 @@ export const run: Run = async (invocation) => {
     manifest: text(options['manifest']),
     history: text(options['history']),
     force: options['force'] === true,
-    onProgress: notesTo(out),
+    onProgress: notePrinter(out),
   });
   out.data(recovered, () => recovered.transition);
 };

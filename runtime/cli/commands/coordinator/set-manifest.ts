@@ -1,19 +1,19 @@
 import { basename, dirname, join, resolve } from 'node:path';
 import { shellWord } from '../../../../machines/kernel/shell-word.ts';
-import { connectTo, prove, readManifestFile } from '../../../deploy/coordinator/connection.ts';
+import { connectTo, attest, readManifestFile } from '../../../deploy/coordinator/connection.ts';
 import { readSignature, writeTo } from '../../../deploy/coordinator/owner-files.ts';
 import {
-  latestOf,
-  previousOf,
+  latestTransition,
+  resolveTransition,
   setManifest,
   type SetManifestResult,
 } from '../../../deploy/coordinator/set-manifest.ts';
-import { isDigestOrBeginning } from '../../../deploy/digests.ts';
+import { isDigestOrPrefix } from '../../../deploy/digests.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { text } from '../../option-values.ts';
 import { shortDigest } from '../../output/format.ts';
-import { commandFor, notesTo, targetOf } from './target.ts';
+import { commandFor, notePrinter, targetOf } from './target.ts';
 
 /**
  * Sets a manifest on a Coordinator that the manifest itself lists, and saves the seed shares to
@@ -36,14 +36,14 @@ export const run: Run = async (invocation) => {
     policies: text(options['policies'])?.split(',').filter(Boolean),
     signature: text(options['signature']),
     out: shares,
-    onProgress: notesTo(out),
+    onProgress: notePrinter(out),
   });
   out.data(result, () => result.transition);
   if (result.rootCa === undefined) {
     out.note(`This manifest is already active as generation ${String(result.generation)}.`);
     return;
   }
-  out.note(summary(invocation, result, shares));
+  out.note(formatSummary(invocation, result, shares));
   const { manifest } = file;
   if (manifest.workloadOwnerKeyDigests.length === 0)
     out.note('This manifest lists no workload owner, so it can never be replaced.');
@@ -62,10 +62,11 @@ async function prepare(
 ): Promise<undefined> {
   const { options, out } = invocation;
   await using client = await connectTo(targetOf(invocation));
-  await prove(client, manifest);
+  await attest(client, manifest);
   const signature = text(options['signature']);
   const wanted = signature === undefined ? given : readSignature(signature).previous;
-  const previous = wanted === '' ? await latestOf(client) : await previousOf(wanted, client);
+  const previous =
+    wanted === '' ? await latestTransition(client) : await resolveTransition(wanted, client);
   const toSign = {
     kind: 'ManifestToSign',
     version: 1,
@@ -80,15 +81,15 @@ async function prepare(
 }
 
 function givenPrevious({ options }: Invocation): string {
-  const said = text(options['previous']) ?? '';
-  if (said === '' || isDigestOrBeginning(said)) return said;
+  const input = text(options['previous']) ?? '';
+  if (input === '' || isDigestOrPrefix(input)) return input;
   throw cliError(
     'MESH_ERR_CLI_USAGE',
-    `--previous must be a transition hash in hex, not "${said}".`,
+    `--previous must be a transition hash in hex, not "${input}".`,
   );
 }
 
-function summary(
+function formatSummary(
   invocation: Invocation,
   { generation, transition, shares: files }: SetManifestResult,
   folder: string,

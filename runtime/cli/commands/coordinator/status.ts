@@ -13,8 +13,8 @@ export const run: Run = async (invocation) => {
   const { out } = invocation;
   const address = await addressOf(invocation);
   await using client = await connectTo({ folder: folderOf(invocation), address });
-  const status = plain(await client.userApi.getStatus({}), address);
-  out.data(status, (status) => textOf(status, Date.now()));
+  const status = statusView(await client.userApi.getStatus({}), address);
+  out.data(status, (status) => formatStatus(status, Date.now()));
   if (status.state === 'empty')
     out.note(`Set its first manifest: ${commandFor(invocation, ['set-manifest', 'FILE'])}`);
   if (status.state === 'recovering' || status.state === 'stale')
@@ -23,9 +23,9 @@ export const run: Run = async (invocation) => {
     );
 };
 
-const timeOf = (ms: bigint): string => new Date(Number(ms)).toISOString();
+const formatTime = (ms: bigint): string => new Date(Number(ms)).toISOString();
 
-const plain = (
+const statusView = (
   status: GetStatusResponse,
   { host, port }: { readonly host: string; readonly port: number },
 ) => ({
@@ -36,7 +36,7 @@ const plain = (
   generation: status.generation === 0n ? null : Number(status.generation),
   transition:
     status.transitionHash.length === 0 ? null : Buffer.from(status.transitionHash).toString('hex'),
-  meshCaNotAfter: status.meshCaNotAfterMs === 0n ? null : timeOf(status.meshCaNotAfterMs),
+  meshCaNotAfter: status.meshCaNotAfterMs === 0n ? null : formatTime(status.meshCaNotAfterMs),
   peers: status.peers.map((peer) => ({
     name: peer.name,
     host: peer.host,
@@ -53,7 +53,7 @@ const plain = (
     open: status.openConnections,
     refused: Number(status.refused),
   },
-  startedAt: timeOf(status.startedAtMs),
+  startedAt: formatTime(status.startedAtMs),
   policies: status.policies.map((policy) => ({
     identity: Buffer.from(policy.identity).toString('hex'),
     name: policy.name,
@@ -71,9 +71,9 @@ const plain = (
   })),
 });
 
-type Status = ReturnType<typeof plain>;
+type Status = ReturnType<typeof statusView>;
 
-function textOf(status: Status, nowMs: number): string {
+function formatStatus(status: Status, nowMs: number): string {
   const { host, port } = status.address;
   const rows: (readonly [string, string])[] = [
     ['name', status.name],
@@ -89,7 +89,7 @@ function textOf(status: Status, nowMs: number): string {
         ? '-'
         : `expires in ${duration(Date.parse(status.meshCaNotAfter) - nowMs)}`,
     ],
-    ...status.roots.map((root, at) => ['root', rootText(root, at === 0, nowMs)] as const),
+    ...status.roots.map((root, at) => ['root', formatRoot(root, at === 0, nowMs)] as const),
     [
       'connections',
       `${String(status.connections.open)} open, ${String(status.connections.pending)} pending, ` +
@@ -103,10 +103,10 @@ function textOf(status: Status, nowMs: number): string {
       `${status.lastRecoveryFailure.reason}: ${status.lastRecoveryFailure.message}`,
     ]);
   const facts = rows.map(([key, value]) => `${key.padEnd(12)} ${value}`).join('\n');
-  return [facts, ...peersText(status), ...policiesText(status)].join('\n\n');
+  return [facts, ...formatPeers(status), ...formatPolicies(status)].join('\n\n');
 }
 
-function rootText(root: Status['roots'][number], isIssuing: boolean, nowMs: number): string {
+function formatRoot(root: Status['roots'][number], isIssuing: boolean, nowMs: number): string {
   const { serialNumber, issuesFrom, trustedUntil } = root;
   const fromMs = Date.parse(issuesFrom ?? '') - nowMs;
   return [
@@ -117,7 +117,7 @@ function rootText(root: Status['roots'][number], isIssuing: boolean, nowMs: numb
   ].join(', ');
 }
 
-function peersText({ peers }: Status): readonly string[] {
+function formatPeers({ peers }: Status): readonly string[] {
   if (peers.length === 0) return [];
   const rows = peers.map((peer) => [
     peer.name,
@@ -128,7 +128,7 @@ function peersText({ peers }: Status): readonly string[] {
 }
 
 /** Lists the identities that the active manifest issues certificates to, with their names. */
-function policiesText({ policies, policyCount }: Status): readonly string[] {
+function formatPolicies({ policies, policyCount }: Status): readonly string[] {
   if (policies.length === 0) return [];
   const shown = policies.slice(0, POLICIES_PRINTED_MAX);
   const rows = shown.map(({ name, role, spiffeId, identity }) => [

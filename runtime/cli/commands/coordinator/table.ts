@@ -17,7 +17,7 @@ const COORDINATOR_MANIFEST: OptionSpec = {
   summary: 'manifest to verify against (default: manifest.json in --folder)',
 };
 
-const AS_OWNER: readonly OptionSpec[] = [
+const OWNER_OPTIONS: readonly OptionSpec[] = [
   ...COORDINATOR_TARGET,
   {
     flags: '--manifest <file>',
@@ -25,8 +25,8 @@ const AS_OWNER: readonly OptionSpec[] = [
   },
   { flags: '--key <file>', summary: "workload owner's key (default: the one in --folder)" },
 ];
-const AMENDING: readonly OptionSpec[] = [
-  ...AS_OWNER,
+const AMEND_OPTIONS: readonly OptionSpec[] = [
+  ...OWNER_OPTIONS,
   { flags: '--set', summary: 'also apply the change to the active manifest' },
 ];
 
@@ -152,7 +152,7 @@ export const COORDINATOR_COMMANDS: readonly CommandSpec[] = [
       },
     ],
     options: [
-      ...AMENDING,
+      ...AMEND_OPTIONS,
       {
         flags: '--keep <count>',
         summary:
@@ -175,7 +175,7 @@ export const COORDINATOR_COMMANDS: readonly CommandSpec[] = [
         summary: 'folder of the key, which is created if missing (default: keys in --folder)',
       },
     ],
-    options: AMENDING,
+    options: AMEND_OPTIONS,
     examples: ['mesh coordinator add-owner seed-share anna --set'],
     load: async () => (await import('./amend.ts')).addOwner,
   },
@@ -236,7 +236,7 @@ export const COORDINATOR_COMMANDS: readonly CommandSpec[] = [
     name: 'cert revoke',
     summary: 'revoke certificates within five minutes and restart their app',
     args: [{ name: '<what>', summary: 'an app, an instance, or a serial number' }],
-    options: AS_OWNER,
+    options: OWNER_OPTIONS,
     examples: ['mesh cert revoke shop', 'mesh cert revoke 5c0e91b2a7d4'],
     load: async () => (await import('./cert.ts')).revoke,
   },
@@ -248,7 +248,7 @@ export const COORDINATOR_COMMANDS: readonly CommandSpec[] = [
         flags: '--overlap <time>',
         summary: 'how long both roots are trusted, at least 4m (default 48h)',
       },
-      ...AS_OWNER,
+      ...OWNER_OPTIONS,
     ],
     examples: ['mesh cert rotate', 'mesh cert rotate --overlap 1h'],
     load: async () => (await import('./cert.ts')).rotate,

@@ -13,16 +13,16 @@ import type { Invocation } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { text } from '../../option-values.ts';
 import type { Output } from '../../output/output.ts';
-import { checkIsOurs } from '../../safe-folder.ts';
+import { assertSafePath } from '../../safe-folder.ts';
 
 type Given = Pick<Invocation, 'options' | 'home'>;
 
 /** Returns the Coordinator's folder: `--folder`, or the default one in the state directory. */
 export function folderOf(given: Given): string {
-  const said = text(given.options['folder']);
-  if (said === undefined) return join(given.home, 'coordinator');
-  const folder = resolve(said);
-  checkIsOurs(folder, 'The folder');
+  const input = text(given.options['folder']);
+  if (input === undefined) return join(given.home, 'coordinator');
+  const folder = resolve(input);
+  assertSafePath(folder, 'The folder');
   return folder;
 }
 
@@ -31,29 +31,34 @@ export function folderOf(given: Given): string {
  * command.
  */
 export function commandFor({ options }: Given, words: readonly string[]): string {
-  const said = (name: string): string[] => {
+  const optionArgs = (name: string): string[] => {
     const value = text(options[name]);
     return value === undefined ? [] : [`--${name}`, value];
   };
-  const all = ['mesh', 'coordinator', ...words, ...['folder', 'address', 'home'].flatMap(said)];
+  const all = [
+    'mesh',
+    'coordinator',
+    ...words,
+    ...['folder', 'address', 'home'].flatMap(optionArgs),
+  ];
   return all.map(shellWord).join(' ');
 }
 
 /** Parses HOST:PORT, with an IPv6 address in brackets. Throws MESH_ERR_CLI_USAGE. */
-export function parseAddress(option: string, said: string): Address {
-  const [, inner, plain, digits = ''] = /^(?:\[([^\]]+)\]|([^:[\]]+)):(\d{1,5})$/.exec(said) ?? [];
+export function parseAddress(option: string, input: string): Address {
+  const [, inner, plain, digits = ''] = /^(?:\[([^\]]+)\]|([^:[\]]+)):(\d{1,5})$/.exec(input) ?? [];
   const host = inner ?? plain ?? '';
   const port = Number(digits);
   if (host !== '' && (inner === undefined || isIP(inner) === 6) && port <= 65_535 && digits !== '')
     return { host, port };
-  throw cliError('MESH_ERR_CLI_USAGE', `--${option} must be HOST:PORT, not "${said}".`);
+  throw cliError('MESH_ERR_CLI_USAGE', `--${option} must be HOST:PORT, not "${input}".`);
 }
 
 /**
  * Returns the address of the running mesh's built-in Coordinator, unless another Coordinator was
  * specified.
  */
-export async function builtInAt(given: Given): Promise<Address | undefined> {
+export async function builtInAddress(given: Given): Promise<Address | undefined> {
   const { options, home } = given;
   if ((options['folder'] ?? options['address']) !== undefined) return undefined;
   if (!(await isLiving(homePaths(home).socket))) return undefined;
@@ -66,9 +71,9 @@ export async function builtInAt(given: Given): Promise<Address | undefined> {
  * MESH_ERR_CLI_USAGE, MESH_ERR_COORDINATOR_CONFIG or MESH_ERR_TRANSPORT_CONNECT.
  */
 export async function addressOf(given: Given): Promise<Address> {
-  const said = text(given.options['address']);
-  if (said !== undefined) return parseAddress('address', said);
-  const builtIn = hasOwnCoordinator(given.home) ? undefined : await builtInAt(given);
+  const input = text(given.options['address']);
+  if (input !== undefined) return parseAddress('address', input);
+  const builtIn = hasOwnCoordinator(given.home) ? undefined : await builtInAddress(given);
   if (builtIn !== undefined) return builtIn;
   const hint = `Start it with \`${commandFor(given, ['start'])}\`, or specify another one with --address.`;
   return addressIn(folderOf(given), hint);
@@ -81,7 +86,7 @@ export const targetOf = (given: Given) => ({
 });
 
 /** Prints the notes of an owner operation. */
-export const notesTo =
+export const notePrinter =
   (out: Output): OnProgress =>
   (event) => {
     if (event.type === 'note' || event.type === 'warning') out.note(event.message);

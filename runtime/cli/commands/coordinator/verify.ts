@@ -17,7 +17,7 @@ export const run: Run = async (invocation) => {
   const manifest = text(options['manifest']);
   const report = await verifyCoordinator({ ...coordinator, manifest, out: target });
   const { ok, checks } = report;
-  if (ok || !out.json) out.data(report, ({ checks }) => checks.map(lineOf).join('\n'));
+  if (ok || !out.json) out.data(report, ({ checks }) => checks.map(formatCheck).join('\n'));
   if (ok) {
     out.note(
       `Verified the Coordinator. Saved its manifests, transitions and certificates to ${target}.`,
@@ -35,7 +35,7 @@ export const run: Run = async (invocation) => {
   );
 };
 
-const lineOf = ({ name, ok, message, code }: MeshCheck): string =>
+const formatCheck = ({ name, ok, message, code }: MeshCheck): string =>
   ok
     ? `${paint(process.stdout, 'green', 'ok  ')}  ${name}`
     : `${paint(process.stdout, 'red', 'FAIL')}  ${name}: ${message ?? ''}` +

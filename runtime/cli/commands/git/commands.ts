@@ -7,7 +7,7 @@ import type { Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { text } from '../../option-values.ts';
 import { table } from '../../output/table.ts';
-import { removeWorkplace } from '../../../deploy/git/build.ts';
+import { removeBuildDirs } from '../../../deploy/git/build.ts';
 import {
   appOfRepository,
   branchOf,
@@ -23,11 +23,11 @@ const SSH_PORT = '22';
  * Returns this server's SSH address: the given one (from `mesh --host`, for example), or else that
  * of the current SSH session.
  */
-function machineOf(said: string | undefined): string {
-  if (said !== undefined) {
-    const machine = said.replace(/^ssh:\/\//, '').replace(/\/$/, '');
-    if (/^[^\s/-][^\s/]*$/.test(machine)) return machine;
-    throw cliError('MESH_ERR_CLI_USAGE', `--machine must be USER@SERVER, not "${said}".`);
+function sshAddressOf(input: string | undefined): string {
+  if (input !== undefined) {
+    const server = input.replace(/^ssh:\/\//, '').replace(/\/$/, '');
+    if (/^[^\s/-][^\s/]*$/.test(server)) return server;
+    throw cliError('MESH_ERR_CLI_USAGE', `--machine must be USER@SERVER, not "${input}".`);
   }
   const { SUDO_USER, SSH_CONNECTION = '' } = process.env;
   const [, , address = hostname(), port = SSH_PORT] = SSH_CONNECTION.split(' ');
@@ -37,17 +37,17 @@ function machineOf(said: string | undefined): string {
 
 export const create: Run = async ({ args, options, home, out }) => {
   const app = args['app'] ?? '';
-  const machine = machineOf(text(options['machine']));
+  const server = sshAddressOf(text(options['machine']));
   const repository = await openWithHook(home, app, {
     branch: text(options['branch']),
     build: text(options['build']),
     host: text(options['host']),
   });
   const branch = await branchOf(repository);
-  const url = `ssh://${machine}${encodeURI(repository)}`;
+  const url = `ssh://${server}${encodeURI(repository)}`;
   // A non-root user must push through `mesh`, which may be the only command that sudo allows them
   // to run.
-  const isSudo = process.env['SUDO_USER'] !== undefined && !machine.startsWith('root@');
+  const isSudo = process.env['SUDO_USER'] !== undefined && !server.startsWith('root@');
   const commands = [
     `git remote add mesh ${shellWord(url)}`,
     ...(isSudo ? [`git config remote.mesh.receivepack 'mesh git receive-pack'`] : []),
@@ -92,7 +92,7 @@ export const ls: Run = async ({ home, out }) => {
 export const rm: Run = async ({ args, home, out }) => {
   const app = args['app'] ?? '';
   removeRepository(home, app);
-  removeWorkplace(home, app);
+  removeBuildDirs(home, app);
   out.data({ app, removed: true }, () => app);
   out.note(
     `Removed the repository of ${app}. The app is not affected; to remove it, run \`mesh rm ${app}\`.`,

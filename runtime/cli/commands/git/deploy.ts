@@ -6,7 +6,7 @@ import { EXIT, type ExitCode } from '../../exit-code.ts';
 import { eventPrinter } from '../../output/deploy-events.ts';
 import { showDeployment } from '../../output/follow-deployment.ts';
 import { withDeployContext } from '../../worker-pool.ts';
-import { claimsOf } from '../app/run.ts';
+import { parseHostClaims } from '../app/run.ts';
 
 /**
  * The `update` hook of a repository. If it fails, Git rejects the push, so the same commit can be
@@ -33,7 +33,7 @@ async function deployCheckout(
   app: string,
   { folder, host, ...source }: Checkout,
 ): Promise<ExitCode> {
-  const hosts = host === undefined ? undefined : await claimsOf(host);
+  const hosts = host === undefined ? undefined : await parseHostClaims(host);
   const request = { app, folder: '.', ...source, ...(hosts && { hosts }) };
   const control = connectControl(invocation.home);
   const before = process.cwd();

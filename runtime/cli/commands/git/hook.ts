@@ -14,7 +14,7 @@ import {
   PACK_BYTES_MAX,
   repositoriesIn,
 } from '../../../deploy/git/repository.ts';
-import { assertRoom, roomIn } from '../../../deploy/push-limits.ts';
+import { assertDiskSpace, availableBytes } from '../../../deploy/push-limits.ts';
 import { cliError } from '../../errors.ts';
 import type { ExitCode } from '../../exit-code.ts';
 import { quoted } from '../../output/format.ts';
@@ -63,8 +63,8 @@ export async function serveGit({ home, service, app }: GitRequest): Promise<Exit
       hint: 'The first `git push` creates the repository.',
     });
   const repository = await openWithHook(home, app);
-  if (service === 'git-receive-pack') assertRoom('A push', 1, repository);
-  const limit = `receive.maxInputSize=${Math.max(1, Math.min(PACK_BYTES_MAX, roomIn(repository)))}`;
+  if (service === 'git-receive-pack') assertDiskSpace('A push', 1, repository);
+  const limit = `receive.maxInputSize=${Math.max(1, Math.min(PACK_BYTES_MAX, availableBytes(repository)))}`;
   const child = spawn(gitProgram(), ['-c', limit, service.replace('git-', ''), repository], {
     stdio: 'inherit',
     detached: true,

@@ -5,7 +5,7 @@ import type { Run } from '../../command.ts';
 import { peerName } from './message-lines.ts';
 import { messageRequest } from './msg.ts';
 
-const DONE: Readonly<Record<GroupRequest['change'], string>> = {
+const PAST_TENSE: Readonly<Record<GroupRequest['change'], string>> = {
   create: 'Created',
   invite: 'Queued an invitation to',
   join: 'Joined',
@@ -14,7 +14,7 @@ const DONE: Readonly<Record<GroupRequest['change'], string>> = {
 };
 
 /** Creates, joins, leaves or changes a group. */
-export const changing =
+export const changeCommand =
   (change: GroupRequest['change']): Run =>
   async ({ args, home, out, settings }) => {
     const { meshId } = await settings();
@@ -25,17 +25,19 @@ export const changing =
       meshId,
       async (api) => [await api.info(), await api.group(request)] as const,
     );
-    out.data(group, () => groupLine(group));
+    out.data(group, () => formatGroup(group));
     const isRepeat =
       ['create', 'join'].includes(change) && groups.some(({ name }) => name === group.name);
-    out.note(`${isRepeat ? 'This peer is already in' : DONE[change]} the group ${request.name}.`);
+    out.note(
+      `${isRepeat ? 'This peer is already in' : PAST_TENSE[change]} the group ${request.name}.`,
+    );
   };
 
 export const list: Run = async ({ home, out, settings }) => {
   const { meshId } = await settings();
   const { groups } = await withPeerApi(home, meshId, (api) => api.info());
   if (groups.length === 0) out.note('There are no groups. To create one: mesh group create NAME');
-  if (groups.length > 0 || out.json) out.data(groups, () => groups.map(groupLine).join('\n'));
+  if (groups.length > 0 || out.json) out.data(groups, () => groups.map(formatGroup).join('\n'));
 };
 
 /** Sends a message to all members, encrypted so that only they can read it. */
@@ -48,7 +50,7 @@ export const send: Run = async (invocation) => {
   out.note(`Queued the message for the group ${request.group}.`);
 };
 
-export function groupLine({ name, members, error }: GroupView): string {
+export function formatGroup({ name, members, error }: GroupView): string {
   const others = members.map((member) => peerName(member.peerId, member.name)).join(', ');
   return error === null ? `${name}: ${others || 'no other members'}` : `${name}: ${error}`;
 }

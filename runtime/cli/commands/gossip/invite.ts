@@ -72,12 +72,12 @@ export const list: Run = async ({ home, out }) => {
 };
 
 export const revoke: Run = async ({ args, home, out }) => {
-  const who = args['invitation'] ?? '';
-  const revoked = revokeInvitations(peerPaths(home), who);
+  const nameOrId = args['invitation'] ?? '';
+  const revoked = revokeInvitations(peerPaths(home), nameOrId);
   if (revoked.length === 0)
     throw peerError(
       'MESH_ERR_PEER_UNKNOWN',
-      `No open invitation has the name or ID ${who.slice(0, 80)}.`,
+      `No open invitation has the name or ID ${nameOrId.slice(0, 80)}.`,
       {
         hint: 'List them with `mesh peer invitations`. If it was already accepted, remove the contact with `mesh peer rm`.',
       },
@@ -100,8 +100,8 @@ async function ownRelay({ home, options }: Invocation): Promise<readonly string[
 
 export const join: Run = async (invocation) => {
   const { args, options, home, out, settings } = invocation;
-  const said = args['line'] ?? '';
-  const line = said === '-' ? String(await readStdin(LINE_BYTES_MAX)) : said;
+  const input = args['line'] ?? '';
+  const line = input === '-' ? String(await readStdin(LINE_BYTES_MAX)) : input;
   const invitation = readInvitation(line);
   const waitS = count(invocation, 'timeout', { min: 1, max: 3_600 }) ?? WAIT_S_DEFAULT;
   const name = text(options['name']);

@@ -18,7 +18,7 @@ import { text, count } from '../../option-values.ts';
 import { counted } from '../../output/format.ts';
 import { onSignals } from '../../signals.ts';
 import { readStdin } from '../../stdin.ts';
-import { messageLine } from './message-lines.ts';
+import { formatMessage } from './message-lines.ts';
 
 /** Stores the message durably on this peer. Other peers receive it when they sync. */
 export const post: Run = async (invocation) => {
@@ -116,16 +116,16 @@ export const ls: Run = async (invocation) => {
       await api.markRead(Math.max(...found.map(({ row }) => row)));
     return { rows: found, unlisted: await unlistedUnread(api, found) };
   });
-  if (rows.length === 0) out.note(noneText(query));
+  if (rows.length === 0) out.note(formatNoMatches(query));
   const sorted = rows.toSorted((a, b) => a.createdAt.localeCompare(b.createdAt) || a.row - b.row);
-  if (rows.length > 0 || out.json) out.data(sorted, (all) => all.map(messageLine).join('\n'));
+  if (rows.length > 0 || out.json) out.data(sorted, (all) => all.map(formatMessage).join('\n'));
   for (const { kind, length } of unlisted)
     out.note(
       `Not shown: ${counted(length, `unread ${kind} message`)}. To list them: mesh msg ls --unread --kind ${kind}`,
     );
 };
 
-function noneText(query: MessageQuery): string {
+function formatNoMatches(query: MessageQuery): string {
   if (isSearch(query)) return 'No messages match.';
   if (query.isUnread) return 'There are no unread messages.';
   return 'There are no messages. Post one: mesh msg post "hello"';
@@ -239,11 +239,11 @@ async function follow(
     try {
       const from = options['contacts'] === true ? { after: row, isContact: true } : row;
       for await (const message of peer.tail(from, signals.signal)) {
-        out.data(message, messageLine);
+        out.data(message, formatMessage);
         row = message.row;
       }
     } catch (error) {
-      if (!isGone(error) && !signals.signal.aborted) throw error;
+      if (!isPeerGone(error) && !signals.signal.aborted) throw error;
     }
     if (signals.signal.aborted) break;
     out.note('The peer has stopped. Waiting for it to start again.');
@@ -264,5 +264,5 @@ async function waitForPeer(home: string, signal: AbortSignal): Promise<RunningPe
   return undefined;
 }
 
-const isGone = (error: unknown): boolean =>
+const isPeerGone = (error: unknown): boolean =>
   ['MESH_ERR_CONTROL_DISCONNECTED', 'MESH_ERR_CONTROL_UNREACHABLE'].includes(codeOf(error) ?? '');

@@ -11,7 +11,7 @@ import type { Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { text } from '../../option-values.ts';
 import { age, counted } from '../../output/format.ts';
-import { groupLine } from './group.ts';
+import { formatGroup } from './group.ts';
 import { peerName } from './message-lines.ts';
 
 /** Prints this peer's public key, and generates the key if there is none. */
@@ -42,12 +42,12 @@ export const add: Run = async ({ args, options, home, out, settings }) => {
 };
 
 /** Resolves a key argument to hex. Throws MESH_ERR_PEER_KEY. */
-function keyOf(said: string): string {
-  if (/^[0-9a-f]{64}$/.test(pastedHex(said))) return pastedHex(said);
-  if (existsSync(said)) return Buffer.from(readPublicKey(said).publicKey).toString('hex');
+function keyOf(input: string): string {
+  if (/^[0-9a-f]{64}$/.test(pastedHex(input))) return pastedHex(input);
+  if (existsSync(input)) return Buffer.from(readPublicKey(input).publicKey).toString('hex');
   throw peerError(
     'MESH_ERR_PEER_KEY',
-    `"${said.slice(0, 80)}" is neither a public key of 64 hex digits nor a file.`,
+    `"${input.slice(0, 80)}" is neither a public key of 64 hex digits nor a file.`,
   );
 }
 
@@ -78,17 +78,17 @@ export const ls: Run = async ({ home, out, settings }) => {
 
 export const rm: Run = async ({ args, home, out, settings }) => {
   const { meshId } = await settings();
-  const who = args['peer'] ?? '';
+  const nameOrId = args['peer'] ?? '';
   // Revoke first, so that an invitation accepted at this moment still ends with no contact.
-  const revoked = revokeInvitations(peerPaths(home), who);
-  const row = await withPeerApi(home, meshId, (api) => api.removePeer(who)).catch(
+  const revoked = revokeInvitations(peerPaths(home), nameOrId);
+  const row = await withPeerApi(home, meshId, (api) => api.removePeer(nameOrId)).catch(
     (error: unknown) => {
       if (revoked.length === 0 || codeOf(error) !== 'MESH_ERR_PEER_UNKNOWN') throw error;
     },
   );
   if (row?.name) revoked.push(...revokeInvitations(peerPaths(home), row.name));
   if (revoked.length > 0) out.note(`Revoked ${counted(revoked.length, 'open invitation')}.`);
-  if (row === undefined) return out.data({ revoked }, () => who);
+  if (row === undefined) return out.data({ revoked }, () => nameOrId);
   out.data(row, () => row.peerId);
   out.note('Stopped syncing with the peer. Its messages are kept.');
 };
@@ -117,14 +117,14 @@ export const replace: Run = async ({ args, home, out, settings }) => {
  * Mutes or blocks an author, regardless of which peer delivers the messages. `null` removes the
  * rule.
  */
-export const ruling =
+export const ruleCommand =
   (rule: 'muted' | 'blocked' | null): Run =>
   async ({ args, home, out, settings }) => {
     const { meshId } = await settings();
-    const who = args['peer'] ?? '';
-    const done = await withPeerApi(home, meshId, (api) => api.setRule({ who, rule }));
+    const nameOrId = args['peer'] ?? '';
+    const done = await withPeerApi(home, meshId, (api) => api.setRule({ who: nameOrId, rule }));
     out.data(done, () => done.peerId);
-    out.note(`${who} is ${rule === null ? 'no longer muted or blocked' : `now ${rule}`}.`);
+    out.note(`${nameOrId} is ${rule === null ? 'no longer muted or blocked' : `now ${rule}`}.`);
   };
 
 const REFUSED_SHOWN = 10;
@@ -136,32 +136,34 @@ export const status: Run = async ({ home, out, settings }) => {
     ...(await api.info()),
     deadLetters: await api.deadLetters(),
   }));
-  out.data(found, statusText);
+  out.data(found, formatStatus);
 };
 
-function statusText(status: PeerInfo & { readonly deadLetters: readonly DeliveryView[] }): string {
+function formatStatus(
+  status: PeerInfo & { readonly deadLetters: readonly DeliveryView[] },
+): string {
   const { peerId, meshId, pid, counts, deadLetters } = status;
-  const of = (table: string): number => counts[table] ?? 0;
+  const countOf = (table: string): number => counts[table] ?? 0;
   const rows: readonly (readonly [string, string])[] = [
     ['peer', `${peerId} of ${meshId}`],
     ['runs', pid === null ? 'no' : `as process ${String(pid)}`],
-    ...relaysText(status),
-    ['holds', `${counted(of('messages'), 'message')}, ${of('quarantined')} not verified`],
-    ['knows', `${counted(of('peers'), 'peer')}, ${counted(of('keys'), 'key')}`],
-    ['waits', `${counted(of('outbox'), 'message')} to be sent`],
+    ...formatRelays(status),
+    ['holds', `${counted(countOf('messages'), 'message')}, ${countOf('quarantined')} not verified`],
+    ['knows', `${counted(countOf('peers'), 'peer')}, ${counted(countOf('keys'), 'key')}`],
+    ['waits', `${counted(countOf('outbox'), 'message')} to be sent`],
     ['unread', counted(status.unread, 'message')],
     ...status.groups.map((group, index): [string, string] => [
       index === 0 ? 'groups' : '',
-      groupLine(group),
+      formatGroup(group),
     ]),
-    ...countsText('did', status.tallies),
-    ...countsText('refused', status.refusals),
-    ...deadLetters.slice(0, REFUSED_SHOWN).map(refusedText),
+    ...formatCounts('did', status.tallies),
+    ...formatCounts('refused', status.refusals),
+    ...deadLetters.slice(0, REFUSED_SHOWN).map(formatRefused),
   ];
   return rows.map(([name, value]) => `${name.padEnd(8)} ${value}`).join('\n');
 }
 
-const relaysText = ({ relays }: PeerInfo): readonly [string, string][] =>
+const formatRelays = ({ relays }: PeerInfo): readonly [string, string][] =>
   relays.length === 0
     ? [['relay', 'none']]
     : relays.map(({ url, state, since }, index) => [
@@ -170,12 +172,12 @@ const relaysText = ({ relays }: PeerInfo): readonly [string, string][] =>
       ]);
 
 /** One line per code, so that each can be looked up with `mesh explain`. */
-const countsText = (name: string, counts: Readonly<Record<string, number>>): [string, string][] =>
+const formatCounts = (name: string, counts: Readonly<Record<string, number>>): [string, string][] =>
   Object.entries(counts)
     .toSorted(([, a], [, b]) => b - a)
     .map(([what, count], index) => [index === 0 ? name : '', `${String(count)} × ${what}`]);
 
-const refusedText = (
+const formatRefused = (
   { id, recipient, recipientName, code }: DeliveryView,
   index: number,
 ): [string, string] => [

@@ -19,7 +19,7 @@ const DAY_S = 86_400;
  * Online peers respond within seconds. After this long without progress, the remaining peers are
  * assumed to be offline.
  */
-const SILENCE_MS = 20_000;
+const IDLE_TIMEOUT_MS = 20_000;
 
 /** Fetches missed messages and shows the progress. Starts a temporary peer if none is running. */
 export const run: Run = async (invocation) => {
@@ -64,18 +64,22 @@ async function follow(
   signals: Signals,
   timeoutS: number,
 ): Promise<SyncStep> {
-  const silence = new AbortController();
+  const idle = new AbortController();
   const deadline = AbortSignal.timeout(timeoutS * 1_000);
-  const signal = AbortSignal.any([deadline, silence.signal, signals.signal]);
-  const timer = setTimeout(() => silence.abort(), SILENCE_MS);
+  const signal = AbortSignal.any([deadline, idle.signal, signals.signal]);
+  const timer = setTimeout(() => idle.abort(), IDLE_TIMEOUT_MS);
   const progress = createProgress(out);
   let last: SyncStep = { peers: [], received: 0, relay: 'unknown', isEnded: false };
   try {
-    const who = args['peer'];
-    for await (const step of stepsOf(peer, who === undefined ? {} : { peer: who }, signal)) {
+    const nameOrId = args['peer'];
+    for await (const step of stepsOf(
+      peer,
+      nameOrId === undefined ? {} : { peer: nameOrId },
+      signal,
+    )) {
       last = step;
       timer.refresh();
-      progress.update(...stepText(step));
+      progress.update(...describeStep(step));
     }
   } catch (error) {
     if (!signal.aborted) throw error;
@@ -86,13 +90,13 @@ async function follow(
   return last;
 }
 
-async function* stepsOf(peer: RunningPeer, ...asked: Parameters<RunningPeer['sync']>) {
+async function* stepsOf(peer: RunningPeer, ...args: Parameters<RunningPeer['sync']>) {
   try {
-    yield* peer.syncNow(...asked);
+    yield* peer.syncNow(...args);
   } catch (error) {
     if (codeOf(error) !== 'MESH_ERR_CONTROL_UNKNOWN_ROUTE') throw error;
     // The running peer is an older release.
-    yield* peer.sync(...asked);
+    yield* peer.sync(...args);
   }
 }
 
@@ -100,7 +104,7 @@ async function* stepsOf(peer: RunningPeer, ...asked: Parameters<RunningPeer['syn
  * Returns the progress text and the completed fraction. Every peer has equal weight, and its share
  * depends on the messages still missing.
  */
-function stepText({ peers, received }: SyncStep): [string, number] {
+function describeStep({ peers, received }: SyncStep): [string, number] {
   const ended = peers.filter(({ state }) => state === 'ended').length;
   const missing = peers.reduce((sum, one) => sum + one.missing, 0);
   const shares = peers.map((one) =>
@@ -117,10 +121,11 @@ function stepText({ peers, received }: SyncStep): [string, number] {
  */
 function report(out: Invocation['out'], step: SyncStep): ExitCode {
   const { peers, received, relay } = step;
-  const lines = peers.map(peerLine);
-  const isGood = ({ outcome }: SyncPeer): boolean => outcome === 'done' || outcome === 'interval';
-  const isAnswered = peers.length === 0 || peers.some(isGood);
-  if (relay !== 'reachable' || !isAnswered)
+  const lines = peers.map(formatPeer);
+  const hasResponded = ({ outcome }: SyncPeer): boolean =>
+    outcome === 'done' || outcome === 'interval';
+  const hasResponse = peers.length === 0 || peers.some(hasResponded);
+  if (relay !== 'reachable' || !hasResponse)
     throw peerError(
       'MESH_ERR_PEER_SYNC',
       relay === 'reachable'
@@ -133,12 +138,12 @@ function report(out: Invocation['out'], step: SyncStep): ExitCode {
   return EXIT.ok;
 }
 
-function peerLine({ peerId, name, outcome, nextAt, refused }: SyncPeer): string {
+function formatPeer({ peerId, name, outcome, nextAt, refused }: SyncPeer): string {
   const bad = refused === 0 ? '' : `, ${counted(refused, 'message')} refused`;
-  return `${peerName(peerId, name)}: ${outcomeText(outcome, nextAt)}${bad}`;
+  return `${peerName(peerId, name)}: ${formatOutcome(outcome, nextAt)}${bad}`;
 }
 
-function outcomeText(outcome: string | null, nextAt: string | null): string {
+function formatOutcome(outcome: string | null, nextAt: string | null): string {
   switch (outcome) {
     case 'done':
       return 'up to date';
@@ -159,7 +164,7 @@ function outcomeText(outcome: string | null, nextAt: string | null): string {
  */
 export function relayOf(home: string, { relay }: Settings): readonly string[] {
   if (relay.length > 0) return relay.map((url) => url.replace(/\/$/, ''));
-  const kept = readSavedRelay(peerPaths(home));
-  if (kept !== undefined) return kept.urls;
+  const saved = readSavedRelay(peerPaths(home));
+  if (saved !== undefined) return saved.urls;
   throw peerError('MESH_ERR_PEER_RELAY', 'Cannot reach other peers: no relay is configured.');
 }

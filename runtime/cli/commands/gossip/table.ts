@@ -11,7 +11,7 @@ const RELAY: OptionSpec = {
 };
 
 /** Gossip options of the commands that start a mesh. */
-export const NODE_PEER: readonly OptionSpec[] = [
+export const MESH_PEER_OPTIONS: readonly OptionSpec[] = [
   RELAY,
   MESH_ID,
   {
@@ -27,14 +27,14 @@ const AUTHOR = {
   summary: 'name or id of a peer or any other author (the id may be abbreviated)',
 };
 const TEXT = { name: '<text>', summary: 'text of the message, at most 64 KiB; - reads stdin' };
-const WRITING: readonly OptionSpec[] = [
+const WRITE_OPTIONS: readonly OptionSpec[] = [
   { flags: '--id <id>', summary: 'send only once, even if the command is repeated with this id' },
   { flags: '--ttl <seconds>', summary: 'lifetime of the message (default and maximum 604800)' },
   { flags: '--reply-to <id>', summary: 'id of the message to reply to (may be abbreviated)' },
   { flags: '--keep <time>', summary: '"forever" keeps the message on this peer after it expires' },
   MESH_ID,
 ];
-const READING: readonly OptionSpec[] = [
+const READ_OPTIONS: readonly OptionSpec[] = [
   { flags: '--after <row>', summary: 'only messages after this row (as in --json)' },
   MESH_ID,
 ];
@@ -182,21 +182,21 @@ export const GOSSIP_COMMANDS: readonly CommandSpec[] = [
     summary: "hide an author's messages, whichever peer delivers them",
     args: [AUTHOR],
     options: [MESH_ID],
-    load: async () => (await import('./peer.ts')).ruling('muted'),
+    load: async () => (await import('./peer.ts')).ruleCommand('muted'),
   },
   {
     name: 'peer block',
     summary: "delete an author's messages and reject new ones, whichever peer delivers them",
     args: [AUTHOR],
     options: [MESH_ID],
-    load: async () => (await import('./peer.ts')).ruling('blocked'),
+    load: async () => (await import('./peer.ts')).ruleCommand('blocked'),
   },
   {
     name: 'peer unblock',
     summary: 'unmute or unblock an author',
     args: [AUTHOR],
     options: [MESH_ID],
-    load: async () => (await import('./peer.ts')).ruling(null),
+    load: async () => (await import('./peer.ts')).ruleCommand(null),
   },
   {
     name: 'group create',
@@ -204,7 +204,7 @@ export const GOSSIP_COMMANDS: readonly CommandSpec[] = [
     args: [GROUP],
     options: [MESH_ID],
     examples: ['mesh group create ops'],
-    load: async () => (await import('./group.ts')).changing('create'),
+    load: async () => (await import('./group.ts')).changeCommand('create'),
   },
   {
     name: 'group invite',
@@ -212,14 +212,14 @@ export const GOSSIP_COMMANDS: readonly CommandSpec[] = [
     args: [GROUP, AUTHOR],
     options: [MESH_ID],
     examples: ['mesh group invite ops bob'],
-    load: async () => (await import('./group.ts')).changing('invite'),
+    load: async () => (await import('./group.ts')).changeCommand('invite'),
   },
   {
     name: 'group join',
     summary: 'accept the latest invitation to a group',
     args: [GROUP],
     options: [MESH_ID],
-    load: async () => (await import('./group.ts')).changing('join'),
+    load: async () => (await import('./group.ts')).changeCommand('join'),
   },
   {
     name: 'group rotate',
@@ -227,14 +227,14 @@ export const GOSSIP_COMMANDS: readonly CommandSpec[] = [
     args: [GROUP, { ...AUTHOR, name: '[peer]', summary: 'member to exclude from the new key' }],
     options: [MESH_ID],
     examples: ['mesh group rotate ops', 'mesh group rotate ops mallory'],
-    load: async () => (await import('./group.ts')).changing('rotate'),
+    load: async () => (await import('./group.ts')).changeCommand('rotate'),
   },
   {
     name: 'group leave',
     summary: 'leave a group: delete its key and notify the members',
     args: [GROUP],
     options: [MESH_ID],
-    load: async () => (await import('./group.ts')).changing('leave'),
+    load: async () => (await import('./group.ts')).changeCommand('leave'),
   },
   {
     name: 'group ls',
@@ -246,7 +246,7 @@ export const GOSSIP_COMMANDS: readonly CommandSpec[] = [
     name: 'group send',
     summary: 'send an encrypted message to a group and print its id',
     args: [GROUP, TEXT],
-    options: WRITING,
+    options: WRITE_OPTIONS,
     examples: ['mesh group send ops "the code is 4711"'],
     load: async () => (await import('./group.ts')).send,
   },
@@ -254,7 +254,7 @@ export const GOSSIP_COMMANDS: readonly CommandSpec[] = [
     name: 'msg reply',
     summary: 'reply to a message on its original channel: public, direct or group',
     args: [MESSAGE, TEXT],
-    options: WRITING.filter(({ flags }) => !/^--(reply-to|id) /.test(flags)),
+    options: WRITE_OPTIONS.filter(({ flags }) => !/^--(reply-to|id) /.test(flags)),
     examples: ['mesh msg reply 9f86d081 "it is closed again"'],
     load: async () => (await import('./msg.ts')).reply,
   },
@@ -269,7 +269,7 @@ export const GOSSIP_COMMANDS: readonly CommandSpec[] = [
     name: 'msg post',
     summary: 'post a public message and print its id',
     args: [TEXT],
-    options: WRITING,
+    options: WRITE_OPTIONS,
     examples: ['mesh msg post "the door is open"', 'uptime | mesh msg post - --ttl 3600'],
     load: async () => (await import('./msg.ts')).post,
   },
@@ -278,7 +278,7 @@ export const GOSSIP_COMMANDS: readonly CommandSpec[] = [
     summary: 'send an encrypted message to one peer and print its id',
     args: [AUTHOR, TEXT],
     options: [
-      ...WRITING,
+      ...WRITE_OPTIONS,
       {
         flags: '--group <name>',
         summary: 'encrypt the message with the key of this group instead',
@@ -308,7 +308,7 @@ export const GOSSIP_COMMANDS: readonly CommandSpec[] = [
       { flags: '--from <peer>', summary: 'only messages from this author, or `me`' },
       { flags: '--kind <kind>', summary: 'only public, direct or group messages' },
       { flags: '--group <name>', summary: 'only messages in this group' },
-      ...READING,
+      ...READ_OPTIONS,
     ],
     examples: ['mesh msg ls --unread --kind direct', 'mesh msg ls --from bob --search "door code"'],
     load: async () => (await import('./msg.ts')).ls,
@@ -322,7 +322,7 @@ export const GOSSIP_COMMANDS: readonly CommandSpec[] = [
         summary: 'number of earlier messages to print first (default 10)',
       },
       { flags: '--contacts', summary: 'only messages from current contacts' },
-      ...READING,
+      ...READ_OPTIONS,
     ],
     examples: ['mesh msg tail --json --after 1200'],
     load: async () => (await import('./msg.ts')).tail,

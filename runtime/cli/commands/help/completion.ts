@@ -1,7 +1,7 @@
 import type { Cli, CommandSpec, Invocation, OptionSpec, Run } from '../../command.ts';
 import { findHome } from '../../config.ts';
 import { cliError } from '../../errors.ts';
-import { synonymsOf, withoutSynonym } from '../../other-words.ts';
+import { synonymsOf, withoutSynonym } from '../../aliases.ts';
 import { Output } from '../../output/output.ts';
 
 /**
@@ -56,7 +56,7 @@ complete -c mesh -f -a '(__mesh_complete)'`,
 };
 
 /** If the mesh does not respond within this time, nothing is completed. */
-const ANSWER_MS = 3_000;
+const RESPONSE_TIMEOUT_MS = 3_000;
 
 /**
  * Prints the completions of the last word, one per line, each followed by a tab and its
@@ -65,11 +65,11 @@ const ANSWER_MS = 3_000;
 export const complete: Run = async (invocation) => {
   const { out, cli } = invocation;
   // Do not query a remote server: SSH is too slow for a key press.
-  const isThere = invocation.operands[0] === '--host' && invocation.operands.length > 2;
-  const operands = invocation.operands.slice(isThere ? 2 : 0);
+  const isRemote = invocation.operands[0] === '--host' && invocation.operands.length > 2;
+  const operands = invocation.operands.slice(isRemote ? 2 : 0);
   const current = operands.at(-1) ?? '';
   const found = new Map(
-    await candidates(cli, operands.slice(0, -1), current, isThere ? undefined : invocation),
+    await candidates(cli, operands.slice(0, -1), current, isRemote ? undefined : invocation),
   );
   const lines = [...found]
     .filter(([word]) => word.startsWith(current))
@@ -88,8 +88,9 @@ async function candidates(
   current: string,
   invocation: Invocation | undefined,
 ): Promise<readonly Candidate[]> {
-  const { words, values, isValue } = wordsOf(cli, before);
-  if (isValue !== undefined) return (isValue.choices ?? []).map((choice) => [choice, '']);
+  const { words, values, isValue: pendingOption } = parseWords(cli, before);
+  if (pendingOption !== undefined)
+    return (pendingOption.choices ?? []).map((choice) => [choice, '']);
   const spec = commandOf(cli, words);
   if (current.startsWith('-'))
     return [...(spec?.options ?? []), ...cli.globalOptions]
@@ -110,18 +111,19 @@ async function candidates(
 }
 
 /** Splits the words into positional words, option values, and the option whose value comes next. */
-function wordsOf(cli: Cli, before: readonly string[]) {
+function parseWords(cli: Cli, before: readonly string[]) {
   let words: string[] = [];
   const values: Record<string, string> = {};
-  let isValue: OptionSpec | undefined;
+  let pendingOption: OptionSpec | undefined;
   for (const word of before) {
-    if (isValue !== undefined) values[longFlag(isValue).slice(2)] = word;
+    if (pendingOption !== undefined) values[longFlag(pendingOption).slice(2)] = word;
     else if (!word.startsWith('-')) words = withoutSynonym([...words, word]);
     const options = [...(commandOf(cli, words)?.options ?? []), ...cli.globalOptions];
     const option = options.find(({ flags }) => flags.split(/[ ,]+/).includes(word));
-    isValue = isValue === undefined && option?.flags.includes('<') === true ? option : undefined;
+    pendingOption =
+      pendingOption === undefined && option?.flags.includes('<') === true ? option : undefined;
   }
-  return { words, values, isValue };
+  return { words, values, isValue: pendingOption };
 }
 
 /** Finds the command with the longest name that is a prefix of these words. */
@@ -137,9 +139,9 @@ function nextWords({ commands, groups }: Cli, words: readonly string[]): readonl
     .filter((spec) => isShown(spec) && spec.name.startsWith(start))
     .flatMap(({ name, summary }) => {
       const [word = '', ...more] = name.slice(start.length).split(' ');
-      const about = more.length > 0 ? (groups[word] ?? '') : summary;
+      const description = more.length > 0 ? (groups[word] ?? '') : summary;
       const names = words.length === 0 ? [word, ...synonymsOf(word)] : [word];
-      return names.map((one): Candidate => [one, about]);
+      return names.map((one): Candidate => [one, description]);
     });
 }
 
@@ -160,7 +162,7 @@ async function valuesOf(
   const [, named] = /from `mesh ([a-z ]+)`/.exec(arg.summary) ?? [];
   const list = cli.commands.find((spec) => spec.name === (key === 'app' ? 'status' : named));
   if (list === undefined) return [];
-  setTimeout(() => process.exit(), ANSWER_MS).unref();
+  setTimeout(() => process.exit(), RESPONSE_TIMEOUT_MS).unref();
   let rows: unknown;
   const out = new Output({ json: true, progress: 'quiet' });
   out.data = (value) => (rows = value);

@@ -1,6 +1,6 @@
 import type { Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
-import { checkAll, type Finding } from '../../health-checks.ts';
+import { checkAll, type Finding } from './doctor-checks.ts';
 import { paint } from '../../output/output.ts';
 
 const MARKS: Readonly<Record<Finding['verdict'], readonly ['green' | 'yellow' | 'red', string]>> = {
@@ -17,10 +17,10 @@ export const run: Run = async (invocation) => {
   if (failed.length === 0 || !out.json)
     out.data(findings, (findings) =>
       findings
-        .map(({ verdict, check, found, advice }) => {
+        .map(({ verdict, check, found, advice: hint }) => {
           const [colour, mark] = MARKS[verdict];
           const line = `${paint(process.stdout, colour, mark)}  ${check}: ${found}`;
-          return advice === null ? line : `${line}\n      ${advice}`;
+          return hint === null ? line : `${line}\n      ${hint}`;
         })
         .join('\n'),
     );

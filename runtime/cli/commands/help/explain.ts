@@ -7,8 +7,8 @@ import { exitCodeOf } from '../../exit-code.ts';
 const LINE_COLUMNS = 80;
 
 export const run: Run = async ({ args, out }) => {
-  const asked = args['code']?.toUpperCase();
-  const code = RENAMED_CODES[asked ?? ''] ?? asked;
+  const input = args['code']?.toUpperCase();
+  const code = RENAMED_CODES[input ?? ''] ?? input;
   if (code === undefined) {
     const codes = [...ERROR_CATALOG.keys()].sort();
     out.data(codes, () => codes.join('\n'));
@@ -16,10 +16,10 @@ export const run: Run = async ({ args, out }) => {
   }
   const row = ERROR_CATALOG.get(code);
   if (row === undefined) {
-    const near = nearest(code, [...ERROR_CATALOG.keys()]);
+    const suggestion = nearest(code, [...ERROR_CATALOG.keys()]);
     throw cliError(
       'MESH_ERR_CLI_UNKNOWN_CODE',
-      `Unknown error code ${code}.${near === undefined ? '' : ` Did you mean ${near}?`}`,
+      `Unknown error code ${code}.${suggestion === undefined ? '' : ` Did you mean ${suggestion}?`}`,
     );
   }
   const { hint, explain } = row;
@@ -27,7 +27,7 @@ export const run: Run = async ({ args, out }) => {
   const exitCode = exitCodeOf({ code });
   out.data({ code, hint, explain, retryable: isRetryable, exitCode }, () =>
     [
-      code === asked ? code : `${asked ?? ''} has been renamed to ${code}.`,
+      code === input ? code : `${input ?? ''} has been renamed to ${code}.`,
       '',
       wrap(explain),
       '',

@@ -3,7 +3,7 @@ import type { Run } from '../../command.ts';
 import { nearest } from '../../../../machines/kernel/did-you-mean.ts';
 import { release } from '../../../system/version.ts';
 import { cliError } from '../../errors.ts';
-import { insteadOf, withoutSynonym } from '../../other-words.ts';
+import { suggestCommand, withoutSynonym } from '../../aliases.ts';
 
 /** Prints the same text as `mesh COMMAND --help`, or the overview if no command is given. */
 export const run: Run = async ({ args, out, cli }) => {
@@ -15,7 +15,7 @@ export const run: Run = async ({ args, out, cli }) => {
   const words = [args['command'], args['subcommand']].filter((word) => word !== undefined);
   for (const word of withoutSynonym(words)) {
     const found = command.commands.find((known) => known.name() === word);
-    if (found === undefined) throw unknown(words, word, command);
+    if (found === undefined) throw unknownCommandError(words, word, command);
     command = found;
   }
   let help = '';
@@ -27,14 +27,14 @@ export const version: Run = async ({ out }) => {
   out.data({ version: release() }, ({ version }) => version);
 };
 
-function unknown(words: readonly string[], word: string, { commands }: Command): Error {
-  const instead = insteadOf(word);
-  if (instead !== undefined)
+function unknownCommandError(words: readonly string[], word: string, { commands }: Command): Error {
+  const suggestion = suggestCommand(word);
+  if (suggestion !== undefined)
     return cliError('MESH_ERR_CLI_USAGE', `There is no command ${words.join(' ')}.`, {
-      hint: `Did you mean: ${instead}`,
+      hint: `Did you mean: ${suggestion}`,
     });
   const names = commands.map((command) => command.name());
-  const near = nearest(word, names);
-  const advice = near === undefined ? '' : ` Did you mean ${near}?`;
-  return cliError('MESH_ERR_CLI_USAGE', `There is no command ${words.join(' ')}.${advice}`);
+  const closest = nearest(word, names);
+  const hint = closest === undefined ? '' : ` Did you mean ${closest}?`;
+  return cliError('MESH_ERR_CLI_USAGE', `There is no command ${words.join(' ')}.${hint}`);
 }

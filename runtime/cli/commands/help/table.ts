@@ -1,6 +1,6 @@
 /** The help and diagnostic commands. */
 import type { CommandSpec } from '../../command.ts';
-import { SERVING } from '../../serving-options.ts';
+import { SERVING_OPTIONS } from '../../serving-options.ts';
 
 export const HELP_COMMANDS: readonly CommandSpec[] = [
   {
@@ -28,7 +28,7 @@ export const HELP_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'doctor',
     summary: 'check whether a mesh can run on this server',
-    options: SERVING.slice(0, 2),
+    options: SERVING_OPTIONS.slice(0, 2),
     load: async () => (await import('./doctor.ts')).run,
   },
   {

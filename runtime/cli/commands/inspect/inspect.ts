@@ -10,9 +10,9 @@ import type { PageLinkRequest } from '../../../mesh/dashboard/dashboard-control.
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { count, milliseconds, text } from '../../option-values.ts';
-import { noteMissing } from '../../output/all-machines.ts';
+import { withServerWarnings } from '../../output/all-servers.ts';
 import { onSignals, serviceExitCode } from '../../signals.ts';
-import { inspectedBy } from './target.ts';
+import { connectToTree } from './target.ts';
 
 const PORTS = { min: 0, max: 65_535 };
 
@@ -20,14 +20,14 @@ const PORTS = { min: 0, max: 65_535 };
 export const show: Run = async (invocation) => {
   const { options, out } = invocation;
   const port = count(invocation, 'port', PORTS);
-  const asked = (await inspectedBy(invocation)).inspect({
+  const request = (await connectToTree(invocation)).inspect({
     ...(port === undefined ? {} : { port }),
     allowSend: options['allowSend'] === true,
     ...(options['stately'] === true ? { stately: true } : {}),
     // The dashboard shows all servers. Scripts additionally get a link for each server.
     machines: out.json,
   });
-  out.data(await noteMissing(invocation, asked), ({ url, statelyUrl }) =>
+  out.data(await withServerWarnings(invocation, request), ({ url, statelyUrl }) =>
     statelyUrl === undefined ? url : `${url}\n${statelyUrl}`,
   );
   out.note(
@@ -37,27 +37,31 @@ export const show: Run = async (invocation) => {
 
 /** Returns the user to log in. Users without shell access can only log in as themselves. */
 function loginOf({ args }: Invocation): PageLinkRequest {
-  const me = restrictedUser();
-  const person = args['name'] ?? me?.name;
-  if (me !== undefined && person !== me.name)
-    throw cliError('MESH_ERR_CLI_USAGE', `${me.name} may not manage the logins of other users.`, {
-      hint: 'Omit the name.',
-    });
-  return person === undefined ? { operator: userInfo().username } : { person };
+  const current = restrictedUser();
+  const user = args['name'] ?? current?.name;
+  if (current !== undefined && user !== current.name)
+    throw cliError(
+      'MESH_ERR_CLI_USAGE',
+      `${current.name} may not manage the logins of other users.`,
+      {
+        hint: 'Omit the name.',
+      },
+    );
+  return user === undefined ? { operator: userInfo().username } : { person: user };
 }
 
 /** Prints a login link for a dashboard that is served on its own domain. */
 export const link: Run = async (invocation) => {
   const { home, out } = invocation;
   const request = loginOf(invocation);
-  const made = await connectControl(home).pageLink(request);
-  out.data(made, () => made.url);
-  const minutes = Math.round((Date.parse(made.validUntil) - Date.now()) / 60_000);
-  const rights = request.person === undefined ? ', with full access' : '';
+  const created = await connectControl(home).pageLink(request);
+  out.data(created, () => created.url);
+  const minutes = Math.round((Date.parse(created.validUntil) - Date.now()) / 60_000);
+  const accessNote = request.person === undefined ? ', with full access' : '';
   out.note(
-    `This link logs ${request.person ?? 'you'} in once, within ${minutes} minutes${rights}.`,
+    `This link logs ${request.person ?? 'you'} in once, within ${minutes} minutes${accessNote}.`,
   );
-  if (made.problem !== null) out.note(`The dashboard is not reachable yet. ${made.problem}`);
+  if (created.problem !== null) out.note(`The dashboard is not reachable yet. ${created.problem}`);
 };
 
 /** Revokes a user's dashboard sessions and passkeys. */
@@ -65,8 +69,8 @@ export const logOut: Run = async (invocation) => {
   const { home, out } = invocation;
   const request = loginOf(invocation);
   const { ended } = await connectControl(home).pageLogOut(request);
-  const whose = request.person ?? request.operator ?? '';
-  out.data({ ended }, () => `Revoked ${ended} logins and passkeys of ${whose}.`);
+  const name = request.person ?? request.operator ?? '';
+  out.data({ ended }, () => `Revoked ${ended} logins and passkeys of ${name}.`);
 };
 
 /** Serves a recording to the browser until Ctrl-C. No running mesh is needed. */
@@ -77,7 +81,7 @@ export const openRecording: Run = async (invocation) => {
   const options = port === undefined ? {} : { port };
   const replay = /\.[cm]?[jt]s(#|$)/.test(path)
     ? await (await import('../../../inspector/stepper/stepper.ts')).inspectMachine(path, options)
-    : await startReplay(await textOf(path), options);
+    : await startReplay(await readRecording(path), options);
   const signals = onSignals();
   try {
     const url = replay.invite();
@@ -90,7 +94,7 @@ export const openRecording: Run = async (invocation) => {
   }
 };
 
-async function textOf(path: string): Promise<string> {
+async function readRecording(path: string): Promise<string> {
   try {
     const { size } = await stat(path);
     if (size > RECORDING_BYTES_MAX * 2) throw new Error(`the file is too large (${size} bytes)`);
@@ -111,7 +115,7 @@ export const record: Run = async (invocation) => {
   const forMs = milliseconds(invocation, 'for', FOR_MS_MAX);
   const path =
     text(options['out']) ?? `mesh-${new Date().toISOString().replaceAll(':', '-')}.jsonl`;
-  const lines = (await inspectedBy(invocation)).record(forMs === undefined ? {} : { forMs });
+  const lines = (await connectToTree(invocation)).record(forMs === undefined ? {} : { forMs });
   const signals = onSignals();
   const reading = lines[Symbol.asyncIterator]();
   // Read the header first, so that no file is created if the mesh is not running.

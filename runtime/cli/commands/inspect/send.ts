@@ -11,13 +11,13 @@ const EVENT_BYTES_MAX = 64 * 1024;
 /** Sends an event to an actor. The mesh must have been started with `--allow-send`. */
 export const run: Run = async ({ args, home, out }) => {
   const path = args['path'] ?? '';
-  const event = eventOf(await textOf(args['event'] ?? ''));
+  const event = parseEvent(await readEventText(args['event'] ?? ''));
   await connectControl(home).send({ path, event });
   out.data({ path, event: event.type }, () => `${event.type} was sent to ${path}`);
 };
 
 /** Returns the argument if it is JSON, or else the contents of the file that it names. */
-async function textOf(given: string): Promise<string> {
+async function readEventText(given: string): Promise<string> {
   if (given.trimStart().startsWith('{')) return given;
   try {
     const { size } = await stat(given);
@@ -28,7 +28,7 @@ async function textOf(given: string): Promise<string> {
   }
 }
 
-function eventOf(text: string): SendRequest['event'] {
+function parseEvent(text: string): SendRequest['event'] {
   let value: unknown;
   try {
     value = JSON.parse(text);

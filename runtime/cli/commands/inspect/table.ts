@@ -1,8 +1,8 @@
 /** The commands that inspect actors and their saved states. */
 import type { CommandSpec, OptionSpec } from '../../command.ts';
-import { CLUSTER_COMMANDS } from './cluster-table.ts';
+import { CLUSTER_COMMANDS } from '../cluster/table.ts';
 
-const OF: OptionSpec = {
+const OF_OPTION: OptionSpec = {
   flags: '--of <service>',
   summary: 'mesh, coordinator, coordinator-NAME, peer or relay (default: the first that runs)',
 };
@@ -11,7 +11,7 @@ export const INSPECT_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'tree',
     summary: 'print the supervision tree with states and restarts',
-    options: [OF],
+    options: [OF_OPTION],
     load: async () => (await import('./tree.ts')).run,
   },
   {
@@ -24,7 +24,7 @@ export const INSPECT_COMMANDS: readonly CommandSpec[] = [
         summary: 'allow sending events from the inspector; every event is logged',
       },
       { flags: '--stately', summary: 'also open a socket for clients of @statelyai/inspect' },
-      OF,
+      OF_OPTION,
     ],
     examples: ['mesh inspect', 'mesh inspect --port 9091 --allow-send'],
     load: async () => (await import('./inspect.ts')).show,
@@ -38,7 +38,7 @@ export const INSPECT_COMMANDS: readonly CommandSpec[] = [
         summary: 'output file, which must not exist (default mesh-TIME.jsonl)',
       },
       { flags: '--for <time>', summary: 'stop after this time, such as 30s, 5min or 2h' },
-      OF,
+      OF_OPTION,
     ],
     examples: ['mesh inspect record --for 30s', 'mesh inspect record -o night.jsonl'],
     load: async () => (await import('./inspect.ts')).record,

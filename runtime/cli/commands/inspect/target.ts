@@ -19,7 +19,7 @@ const MESH = 'mesh';
  * Connects to the service named with `--of`, or else to the mesh, or else to the first standalone service. Throws
  * MESH_ERR_CONTROL_UNREACHABLE if the named service is not running.
  */
-export async function inspectedBy({ home, options, out }: Invocation): Promise<TreeControl> {
+export async function connectToTree({ home, options, out }: Invocation): Promise<TreeControl> {
   // Only the mesh's client applies the access rules, which deny inspection to users of `mesh access`.
   if (restrictedUser() !== undefined) return connectControl(home);
   const services = await runningServices(home);

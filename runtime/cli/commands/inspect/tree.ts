@@ -1,22 +1,27 @@
 import type { TreeNode } from '../../../../supervisor/index.ts';
 import type { Run } from '../../command.ts';
-import { noteSilent } from '../../output/all-machines.ts';
+import { noteUnreachable } from '../../output/all-servers.ts';
 import { age, counted } from '../../output/format.ts';
 import { paint } from '../../output/output.ts';
-import { inspectedBy } from './target.ts';
+import { connectToTree } from './target.ts';
 
 /** Prints the supervision tree of each server, or of a standalone Coordinator, peer or relay. */
 export const run: Run = async (invocation) => {
   const { out } = invocation;
-  const { answers, silent } = await (await inspectedBy(invocation)).trees();
-  noteSilent(out, silent);
+  const { answers: responses, silent: unreachable } = await (
+    await connectToTree(invocation)
+  ).trees();
+  noteUnreachable(out, unreachable);
   const draw = (root: TreeNode): string => drawTree(root, Date.now()).join('\n');
-  const trees = answers.map(({ machine, answer }) => ({ machine, tree: answer }));
+  const trees = responses.map(({ machine: server, answer: response }) => ({
+    machine: server,
+    tree: response,
+  }));
   const [only] = trees;
-  if (only && trees.length + silent.length === 1) out.data(only.tree, draw);
+  if (only && trees.length + unreachable.length === 1) out.data(only.tree, draw);
   else
     out.data(trees, (trees) =>
-      trees.map(({ machine, tree }) => `${machine}:\n${draw(tree)}`).join('\n\n'),
+      trees.map(({ machine: server, tree }) => `${server}:\n${draw(tree)}`).join('\n\n'),
     );
 };
 
@@ -25,7 +30,7 @@ export const run: Run = async (invocation) => {
  */
 export function drawTree(node: TreeNode, nowMs: number, first = '', rest = ''): string[] {
   const restarts = node.restarts === 0 ? '' : `, ${counted(node.restarts, 'restart')}`;
-  const facts = `${stateOf(node)}${restarts}, ${age(node.sinceMs, nowMs)}${runOf(node, nowMs)}${errorOf(node, nowMs)}`;
+  const facts = `${formatState(node)}${restarts}, ${age(node.sinceMs, nowMs)}${formatLastRun(node, nowMs)}${formatError(node, nowMs)}`;
   const name = node.kind === 'supervisor' ? paint(process.stdout, 'bold', node.id) : node.id;
   const lines = [`${first}${name}  ${paint(process.stdout, 'dim', facts)}`];
   const lastIndex = node.children.length - 1;
@@ -37,14 +42,14 @@ export function drawTree(node: TreeNode, nowMs: number, first = '', rest = ''): 
   return lines;
 }
 
-const stateOf = ({ state, status }: TreeNode): string =>
+const formatState = ({ state, status }: TreeNode): string =>
   state === undefined || state === status ? status : `${status} ${state}`;
 
-const runOf = ({ lastRunAtMs }: TreeNode, nowMs: number): string =>
+const formatLastRun = ({ lastRunAtMs }: TreeNode, nowMs: number): string =>
   typeof lastRunAtMs === 'number' ? `, last run ${age(lastRunAtMs, nowMs)} ago` : '';
 
 /** Includes the error code, for `mesh explain`. */
-function errorOf({ lastError }: TreeNode, nowMs: number): string {
+function formatError({ lastError }: TreeNode, nowMs: number): string {
   if (lastError === undefined) return '';
   const code = 'code' in lastError ? ` (${lastError.code})` : '';
   return `, last error: ${lastError.message}${code}, ${age(lastError.atMs, nowMs)} ago`;

@@ -4,12 +4,12 @@ import { counted } from '../../output/format.ts';
 import { asCoded } from '../../../deploy/errors.ts';
 
 /** The `mesh doctor` check for the servers of a running mesh. Never rejects. */
-export async function checkMachines(home: string) {
+export async function checkServers(home: string) {
   const check = 'machines';
   try {
-    const machines = await connectControl(home).machines();
-    const notes = serverProblems(machines);
-    if (machines.length === 0) return [];
+    const servers = await connectControl(home).machines();
+    const notes = serverProblems(servers);
+    if (servers.length === 0) return [];
     if (notes.length > 0)
       return [
         {
@@ -19,7 +19,7 @@ export async function checkMachines(home: string) {
           advice: 'See `mesh node ls`.',
         },
       ];
-    const found = `${counted(machines.length, 'server')}; all are reachable, have free space, and their clocks agree`;
+    const found = `${counted(servers.length, 'server')}; all are reachable, have free space, and their clocks agree`;
     return [{ check, verdict: 'ok' as const, found, advice: null }];
   } catch (thrown) {
     const { message, hint } = asCoded(thrown);

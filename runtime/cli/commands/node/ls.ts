@@ -28,11 +28,11 @@ const FOREIGN_SHOWN = 10;
 
 /** Lists the servers, and warns if the mesh cannot survive the loss of one. */
 export const run: Run = async ({ home, out }) => {
-  const machines = await connectControl(home).machines();
-  if (machines.length === 0)
+  const servers = await connectControl(home).machines();
+  if (servers.length === 0)
     out.note('The mesh runs on this server only. To let others join: mesh up --address ADDRESS.');
-  if (machines.length === 0 && !out.json) return;
-  out.data(machines, (rows) =>
+  if (servers.length === 0 && !out.json) return;
+  out.data(servers, (rows) =>
     table(
       ['name', 'address', 'state', 'role', 'version', 'heard'],
       rows.map((row) => [
@@ -45,18 +45,18 @@ export const run: Run = async ({ home, out }) => {
       ]),
     ),
   );
-  for (const note of serverProblems(machines)) out.note(note);
-  const older = upgradeOrder(machines, VERSION);
+  for (const note of serverProblems(servers)) out.note(note);
+  const older = upgradeOrder(servers, VERSION);
   if (older.length > 0)
     out.note(
       `These servers do not run version ${VERSION}. Upgrade them one at a time, in this order: ${older.join(', ')}.`,
     );
-  for (const key of machines.flatMap(({ foreignKeys }) => foreignKeys).slice(0, FOREIGN_SHOWN))
+  for (const key of servers.flatMap(({ foreignKeys }) => foreignKeys).slice(0, FOREIGN_SHOWN))
     out.note(
       `The etcd key ${key} was not written by a server of this mesh. Check who has write access to etcd.`,
     );
-  const voters = machines.filter(({ isVoter }) => isVoter);
-  if (voters.length < 3 && machines.every(({ hasStore }) => !hasStore))
+  const voters = servers.filter(({ isVoter }) => isVoter);
+  if (voters.length < 3 && servers.every(({ hasStore }) => !hasStore))
     out.note(
       `The cluster state is stored only on ${voters.map(({ name }) => name).join(' and ') || 'no server'}. If ${voters.length > 1 ? 'either' : 'it'} fails, instances keep running but ` +
         'nothing can be deployed. With three servers, the mesh survives the loss of any one.',

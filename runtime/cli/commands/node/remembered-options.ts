@@ -11,7 +11,7 @@ import { homePaths } from '../../../system/home.ts';
 import type { Invocation } from '../../command.ts';
 import { loadSettings } from '../../config.ts';
 import { UP_OPTIONS } from '../../serving-options.ts';
-import { SEVERAL_MACHINES } from './table.ts';
+import { MULTI_SERVER_OPTIONS } from './table.ts';
 
 type Options = Readonly<Record<string, string | true>>;
 
@@ -23,7 +23,9 @@ export const keyOf = (flag: string): string =>
 /** The multi-server options are excluded: they are stored with the server's identity. */
 const FLAGS = [
   'config',
-  ...UP_OPTIONS.filter((one) => !SEVERAL_MACHINES.includes(one)).map(({ flags }) => flagOf(flags)),
+  ...UP_OPTIONS.filter((one) => !MULTI_SERVER_OPTIONS.includes(one)).map(({ flags }) =>
+    flagOf(flags),
+  ),
 ];
 
 const fileOf = (home: string): string => join(homePaths(home).machine, 'options.json');
@@ -37,8 +39,8 @@ export function withRemembered(invocation: Invocation, home = invocation.home): 
   // The start that founded the mesh may have failed before it saved its options.
   const isMember = (address ?? invitation) !== undefined || existsSync(homePaths(home).machine);
   const file = [fileOf(home), singleFileOf(home)].find(existsSync);
-  const isKept = isMember && file !== undefined && forgetOptions !== true;
-  const before = isKept ? (JSON.parse(readFileSync(file, 'utf8')) as Options) : {};
+  const usesSaved = isMember && file !== undefined && forgetOptions !== true;
+  const before = usesSaved ? (JSON.parse(readFileSync(file, 'utf8')) as Options) : {};
   const added = FLAGS.flatMap((flag) => {
     const value = before[flag];
     const isMissing = value !== undefined && invocation.options[keyOf(flag)] === undefined;

@@ -1,7 +1,7 @@
 import type { CommandSpec, OptionSpec } from '../../command.ts';
 
 /** The `mesh up` options for a multi-server mesh. */
-export const SEVERAL_MACHINES: readonly OptionSpec[] = [
+export const MULTI_SERVER_OPTIONS: readonly OptionSpec[] = [
   {
     flags: '--address <ip>',
     summary:
@@ -39,7 +39,7 @@ export const NODE_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'invite',
     summary: 'print the command that joins another server to this mesh',
-    load: async () => (await import('./machines.ts')).invite,
+    load: async () => (await import('./servers.ts')).invite,
   },
   {
     name: 'node ls',
@@ -52,42 +52,42 @@ export const NODE_COMMANDS: readonly CommandSpec[] = [
     args: [NAME],
     options: [{ flags: '--off', summary: 'let the server accept instances again' }],
     examples: ['mesh node drain beta', 'mesh node drain beta --off'],
-    load: async () => (await import('./machines.ts')).drainMachine,
+    load: async () => (await import('./servers.ts')).drainServer,
   },
   {
     name: 'node promote',
     summary: 'make a server an etcd member; there are one or three, or five if four are promoted',
     args: [NAME],
-    load: async () => (await import('./machines.ts')).promote,
+    load: async () => (await import('./servers.ts')).promote,
   },
   {
     name: 'node demote',
     summary: 'move the etcd membership of a server to another server',
     args: [NAME],
-    load: async () => (await import('./machines.ts')).demote,
+    load: async () => (await import('./servers.ts')).demote,
   },
   {
     name: 'node rename',
     summary: 'rename a server; its apps keep running',
     args: [NAME, { name: '<to>', summary: 'new name' }],
     examples: ['mesh node rename ip-10-0-0-2 beta'],
-    load: async () => (await import('./machines.ts')).rename,
+    load: async () => (await import('./servers.ts')).rename,
   },
   {
     name: 'node replace',
     summary: 'remove a lost server and print the command that joins its replacement',
     args: [NAME],
-    load: async () => (await import('./machines.ts')).replace,
+    load: async () => (await import('./servers.ts')).replace,
   },
   {
     name: 'leave',
     summary: 'move all instances to the other servers and leave the mesh',
-    load: async () => (await import('./machines.ts')).leave,
+    load: async () => (await import('./servers.ts')).leave,
   },
   {
     name: 'node rm',
     summary: 'remove a permanently lost server',
     args: [NAME],
-    load: async () => (await import('./machines.ts')).rm,
+    load: async () => (await import('./servers.ts')).rm,
   },
 ];

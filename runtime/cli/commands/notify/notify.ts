@@ -27,16 +27,16 @@ const listOf = (value: OptionValue): readonly string[] | undefined =>
  * screen.
  */
 async function lineFromStdin({ out }: Invocation, what: string): Promise<string> {
-  const ask = (): void => out.note(`Enter ${what} (input is hidden):`);
+  const prompt = (): void => out.note(`Enter ${what} (input is hidden):`);
   const bytes = await (process.stdin.isTTY
-    ? readHidden(ADDRESS_CHARS_MAX, ask)
+    ? readHidden(ADDRESS_CHARS_MAX, prompt)
     : readStdin(ADDRESS_CHARS_MAX));
   return savedText(bytes, 'stdin', { isValue: true })
     .replace(/^\n+/, '')
     .replace(/\n[^]*$/, '');
 }
 
-function kindsIn(value: OptionValue): readonly TroubleKind[] | undefined {
+function parseKinds(value: OptionValue): readonly TroubleKind[] | undefined {
   if (listOf(value)?.includes('all')) return ALERT_KINDS;
   return listOf(value)?.map((one) => {
     const kind = ALERT_KINDS.find((known) => known === one);
@@ -56,7 +56,7 @@ async function smtpOf(invocation: Invocation): Promise<Pick<AddReceiverRequest, 
     return {};
   const password =
     file !== undefined
-      ? passwordIn(file)
+      ? readPassword(file)
       : user === undefined
         ? undefined
         : await lineFromStdin(invocation, `the password of ${user}`);
@@ -70,7 +70,7 @@ async function smtpOf(invocation: Invocation): Promise<Pick<AddReceiverRequest, 
   };
 }
 
-function passwordIn(path: string): string {
+function readPassword(path: string): string {
   try {
     return readSavedText(path, { isValue: true }).replace(/(?<!\n)\n+$/, '');
   } catch (cause) {
@@ -81,7 +81,7 @@ function passwordIn(path: string): string {
 export const add: Run = async (invocation) => {
   const { args, options, home, out } = invocation;
   const given = args['address'];
-  const only = kindsIn(options['only']);
+  const only = parseKinds(options['only']);
   const apps = listOf(options['app']);
   const name = text(options['name']);
   const kind = text(options['kind']) as ReceiverKind | undefined;
@@ -115,8 +115,8 @@ export const rm: Run = async ({ args, home, out }) => {
 
 export const test: Run = async ({ args, home, out }) => {
   const control = connectControl(home);
-  const { receivers } = await control.notices();
-  const names = args['name'] === undefined ? receivers.map(({ name }) => name) : [args['name']];
+  const { receivers: channels } = await control.notices();
+  const names = args['name'] === undefined ? channels.map(({ name }) => name) : [args['name']];
   if (names.length === 0)
     throw cliError('MESH_ERR_CLI_USAGE', 'No alert channels are configured.', {
       hint: 'Add one: mesh notify add ADDRESS',
@@ -134,7 +134,7 @@ export const test: Run = async ({ args, home, out }) => {
   out.data({ delivered: names }, () => names.join('\n'));
 };
 
-const stateOf = ({ problem, lastSentAt, nextTryAt }: ReceiverView, nowMs: number): string => {
+const formatState = ({ problem, lastSentAt, nextTryAt }: ReceiverView, nowMs: number): string => {
   if (problem !== null) {
     const next = Date.parse(nextTryAt ?? '') - nowMs;
     return `not delivered: ${problem}${next > 0 ? `; next attempt in ${duration(next)}` : ''}`;
@@ -142,26 +142,29 @@ const stateOf = ({ problem, lastSentAt, nextTryAt }: ReceiverView, nowMs: number
   return lastSentAt === null ? 'no messages yet' : `last message ${age(lastSentAt, nowMs)} ago`;
 };
 
-const filterText = ({ apps, only }: ReceiverView): string =>
+const formatFilter = ({ apps, only }: ReceiverView): string =>
   [apps?.join(', '), only?.join(', ')].filter(Boolean).join('; ') || 'everything';
 
 /** Formats the output of `mesh notify ls`. */
-function textOf({ receivers, troubles }: NoticesView, nowMs: number): string {
+function formatAlerts(
+  { receivers: channels, troubles: problems }: NoticesView,
+  nowMs: number,
+): string {
   const parts: string[] = [];
-  if (receivers.length > 0)
+  if (channels.length > 0)
     parts.push(
       table(
         ['name', 'address', 'alerts', 'state'],
-        receivers.map((one) => [one.name, one.address, filterText(one), stateOf(one, nowMs)]),
+        channels.map((one) => [one.name, one.address, formatFilter(one), formatState(one, nowMs)]),
       ),
     );
-  if (troubles.length > 0)
+  if (problems.length > 0)
     parts.push(
       table(
         ['since', 'incident', 'see'],
-        troubles.map(({ since, machine, text: what, command }) => [
+        problems.map(({ since, machine: server, text: what, command }) => [
           age(since, nowMs),
-          machine === null ? what : `${machine}: ${what}`,
+          server === null ? what : `${server}: ${what}`,
           command,
         ]),
       ),
@@ -171,10 +174,10 @@ function textOf({ receivers, troubles }: NoticesView, nowMs: number): string {
 
 export const ls: Run = async ({ home, out }) => {
   const view = await connectControl(home).notices();
-  const { receivers, troubles } = view;
-  if (receivers.length === 0)
+  const { receivers: channels, troubles: problems } = view;
+  if (channels.length === 0)
     out.note('No alert channels are configured. Add one: mesh notify add ADDRESS');
-  else if (troubles.length === 0) out.note('There are no open incidents.');
-  if (receivers.length + troubles.length > 0 || out.json)
-    out.data(view, () => textOf(view, Date.now()));
+  else if (problems.length === 0) out.note('There are no open incidents.');
+  if (channels.length + problems.length > 0 || out.json)
+    out.data(view, () => formatAlerts(view, Date.now()));
 };

@@ -1,7 +1,7 @@
 /** The commands that manage alert channels. */
 import type { CommandSpec } from '../../command.ts';
 
-const RECEIVER = { name: '<name>', summary: 'name from `mesh notify ls`' };
+const CHANNEL = { name: '<name>', summary: 'name from `mesh notify ls`' };
 
 export const NOTIFY_COMMANDS: readonly CommandSpec[] = [
   {
@@ -68,7 +68,7 @@ export const NOTIFY_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'notify rm',
     summary: 'remove an alert channel',
-    args: [RECEIVER],
+    args: [CHANNEL],
     load: async () => (await import('./notify.ts')).rm,
   },
 ];

@@ -6,7 +6,7 @@ import type { OnProgress } from '../../../deploy/deploy-context.ts';
 import { generateKey } from '../../../deploy/keys.ts';
 import { publishSpore, verifySpore } from '../../../deploy/spores.ts';
 import type { Run } from '../../command.ts';
-import { isDigestOrBeginning } from '../../../deploy/digests.ts';
+import { isDigestOrPrefix } from '../../../deploy/digests.ts';
 import { cliError } from '../../errors.ts';
 import { text } from '../../option-values.ts';
 import { shortDigest } from '../../output/format.ts';
@@ -28,7 +28,7 @@ export const verify: Run = async ({ args, options, home, out }) => {
   const file = args['file'] ?? '';
   const app = text(options['app']);
   const digest = text(options['digest']);
-  if (digest !== undefined && !isDigestOrBeginning(digest))
+  if (digest !== undefined && !isDigestOrPrefix(digest))
     throw cliError(
       'MESH_ERR_CLI_USAGE',
       `--digest must be a digest in lower-case hex, not "${digest}".`,
@@ -42,7 +42,7 @@ export const verify: Run = async ({ args, options, home, out }) => {
     verifySpore({ home, file, app, digest, onProgress }, pool),
   ).finally(progress.end);
   const report = manifest ? { ...found, manifest: manifestView(manifest) } : found;
-  if (report.ok || !out.json) out.data(report, ({ checks }) => checks.map(lineOf).join('\n'));
+  if (report.ok || !out.json) out.data(report, ({ checks }) => checks.map(formatCheck).join('\n'));
   if (report.ok) return;
   const failed = report.checks.filter(({ ok, code }) => !ok && code !== UNCHECKED);
   throw cliError(
@@ -58,7 +58,7 @@ export const verify: Run = async ({ args, options, home, out }) => {
 const UNCHECKED = 'MESH_ERR_SPORE_UNCHECKED';
 const CONTAINER = 'MESH_ERR_SPORE_CONTAINER';
 
-function lineOf({ name, ok, code, message }: SporeCheck): string {
+function formatCheck({ name, ok, code, message }: SporeCheck): string {
   if (ok) return `${paint(process.stdout, 'green', 'ok  ')}  ${name}`;
   if (code === UNCHECKED) return `${paint(process.stdout, 'dim', '-   ')}  ${name}: not checked`;
   return `${paint(process.stdout, 'red', 'FAIL')}  ${name}: ${message ?? ''} (${code ?? ''})`;

@@ -7,13 +7,13 @@ import { listTrustedKeys, nameOrIdOf, trustKey, untrustKey } from '../../../depl
 import type { Run } from '../../command.ts';
 import { text } from '../../option-values.ts';
 import { table } from '../../output/table.ts';
-import { shareAccess } from '../access/share.ts';
+import { replicateAccess } from '../access/replicate.ts';
 
 export const add: Run = async (invocation) => {
   const { args, options, home, out } = invocation;
   const app = text(options['app']);
   const entry = await trustKey({ home, publicKey: args['file'] ?? '', app });
-  await shareAccess(invocation);
+  await replicateAccess(invocation);
   out.data(entry, () => entry.id);
   out.note(`${entry.name} is trusted for ${app ?? 'all apps'}.`);
 };
@@ -38,9 +38,9 @@ export const rm: Run = async (invocation) => {
   const { args, options, home, out } = invocation;
   const name = await nameOrIdOf(args['name'] ?? '', await listTrustedKeys({ home }));
   const removed = await untrustKey({ home, key: name });
-  await shareAccess(invocation);
+  await replicateAccess(invocation);
   const control = connectControl(home);
-  const apps = await appsBy(removed, await listTrustedKeys({ home }), control);
+  const apps = await appsSignedBy(removed, await listTrustedKeys({ home }), control);
   if (options['stop'] === true) await attemptAll(apps, (app) => control.stopApp(app));
   const isStopped = options['stop'] === true;
   out.data(
@@ -65,7 +65,7 @@ export const rm: Run = async (invocation) => {
  * Returns the running apps that were signed by a removed key and that no remaining entry trusts it
  * for.
  */
-export async function appsBy(
+export async function appsSignedBy(
   removed: readonly TrustEntry[],
   left: readonly TrustEntry[],
   control: MeshControl,

@@ -1,7 +1,7 @@
 /** `mesh apply`, `mesh export` and `mesh convert`. */
 import { dirname, join } from 'node:path';
 import { applyProject } from '../../../deploy/apply.ts';
-import { APPS_FILE, parseProject, projectText, readText } from '../../../deploy/apps-file.ts';
+import { APPS_FILE, parseProject, serializeProject, readText } from '../../../deploy/apps-file.ts';
 import type { OnProgress } from '../../../deploy/deploy-context.ts';
 import { parsePreviews } from '../../../deploy/dry-run.ts';
 import { exportProject } from '../../../deploy/mesh-state.ts';
@@ -66,15 +66,15 @@ export const exportApps: Run = async (invocation) => {
     exportProject(connectControl(home), context),
   );
   // TOML already escapes control characters, and the values must not be altered.
-  out.data({ apps }, () => projectText(apps));
+  out.data({ apps }, () => serializeProject(apps));
 };
 
 export const convert: Run = async ({ args: { file = '' }, out }) => {
-  const { draftOf } = await import('../../../deploy/compose-file.ts');
+  const { draftProject } = await import('../../../deploy/compose-file.ts');
   const text = await readText(file, readStdin);
-  const scoped = draftOf(text, file, process.env, true);
+  const scoped = draftProject(text, file, process.env, true);
   // `apps` keeps the names without the project, which scripts rely on.
-  out.data(out.json && { apps: draftOf(text, file), scoped }, () => projectText(scoped));
+  out.data(out.json && { apps: draftProject(text, file), scoped }, () => serializeProject(scoped));
   out.note(
     `This is a draft. Save it as ${join(dirname(file), APPS_FILE)}, read its comments, then run: mesh apply --plan`,
   );

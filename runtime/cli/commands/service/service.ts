@@ -8,7 +8,7 @@ import { connectControl } from '../../../mesh/control/client.ts';
 import { homePaths } from '../../../system/home.ts';
 import { isLiving } from '../../../system/socket/living.ts';
 import type { Invocation, Run } from '../../command.ts';
-import { MACHINE_FILE, MACHINE_HOME, findHome, type Settings } from '../../config.ts';
+import { SYSTEM_CONFIG, SYSTEM_HOME, findHome, type Settings } from '../../config.ts';
 import { cliError } from '../../errors.ts';
 import { EXIT } from '../../exit-code.ts';
 import { text } from '../../option-values.ts';
@@ -46,7 +46,7 @@ const FIRST_START_OPTIONS = new Set(['address', 'advertise', 'name', 'join', 'la
  * Returns only the `mesh up` options that were given, so that `mesh.toml` still controls the
  * others.
  */
-function typed(options: Invocation['options']): string[] {
+function explicitOptions(options: Invocation['options']): string[] {
   return UP_OPTIONS.flatMap(({ flags }) => {
     const name = flagOf(flags);
     const value = options[keyOf(name)];
@@ -60,16 +60,16 @@ function settingsOf(invocation: Invocation, settings: Settings): ServiceSettings
   const { home, projectFile, port, edge } = settings;
   const runAs = text(invocation.options['runAs']);
   // With `--print` the user does the first start, so the units keep the first-start options.
-  const lasting = Object.entries(invocation.options).filter(
+  const persistent = Object.entries(invocation.options).filter(
     ([key]) => invocation.options['print'] === true || !FIRST_START_OPTIONS.has(key),
   );
   const same = ['--home', home, ...(projectFile ? ['--config', projectFile] : [])];
   // Keep SUDO_UID: the user who ran sudo may own the state directory, and the ownership check needs
   // to know that.
-  const isOfMachine = projectFile === MACHINE_FILE;
-  const kept = isOfMachine ? /^(PATH|MESH_.*)$/ : /^(PATH|SUDO_UID|MESH_.*)$/;
+  const isSystemConfig = projectFile === SYSTEM_CONFIG;
+  const inheritedNames = isSystemConfig ? /^(PATH|MESH_.*)$/ : /^(PATH|SUDO_UID|MESH_.*)$/;
   const names = Object.keys(process.env).filter(
-    (name) => kept.test(name) && !/^MESH_(HOME|CONFIG)/.test(name),
+    (name) => inheritedNames.test(name) && !/^MESH_(HOME|CONFIG)/.test(name),
   );
   const listen = [{ host: '127.0.0.1', port }, ...(edge.listen ?? [])];
   if (listen.some(({ port }) => port === 0))
@@ -78,10 +78,10 @@ function settingsOf(invocation: Invocation, settings: Settings): ServiceSettings
       'A service needs a fixed port; port 0 (any free port) is not allowed.',
     );
   return {
-    command: [node, script, 'up', ...same, ...typed(Object.fromEntries(lasting))],
+    command: [node, script, 'up', ...same, ...explicitOptions(Object.fromEntries(persistent))],
     reload: [node, script, 'upgrade', ...same],
     // Generate the same unit regardless of the working directory.
-    folder: isOfMachine ? '/' : process.cwd(),
+    folder: isSystemConfig ? '/' : process.cwd(),
     environment: Object.fromEntries(names.map((name) => [name, process.env[name] ?? ''])),
     listen,
     isSystem: isSystem(),
@@ -98,10 +98,13 @@ async function firstStart(
   { command }: ServiceSettings,
 ): Promise<FirstStart | null> {
   const input = await invitationOf(options);
-  const once = Object.fromEntries(
+  const firstStartOptions = Object.fromEntries(
     Object.entries(options).filter(([key]) => FIRST_START_OPTIONS.has(key)),
   );
-  const words = typed({ ...once, ...(input !== undefined && { join: '-' }) });
+  const words = explicitOptions({
+    ...firstStartOptions,
+    ...(input !== undefined && { join: '-' }),
+  });
   return words.length === 0 ? null : { command: [...command, ...words], input: input ?? '' };
 }
 
@@ -110,14 +113,14 @@ async function firstStart(
  * ownership check.
  */
 async function checkedSettings(invocation: Invocation): Promise<Settings> {
-  const isForOther = text(invocation.options['runAs']) !== undefined;
+  const isForOtherUser = text(invocation.options['runAs']) !== undefined;
   const before = process.env['MESH_SAFE_HOME'];
-  if (isForOther) process.env['MESH_SAFE_HOME'] = process.cwd();
+  if (isForOtherUser) process.env['MESH_SAFE_HOME'] = process.cwd();
   const settings = await invocation.settings();
   if (before === undefined) delete process.env['MESH_SAFE_HOME'];
   else process.env['MESH_SAFE_HOME'] = before;
   checkListen(settings);
-  return isForOther ? settings : { ...settings, home: invocation.home };
+  return isForOtherUser ? settings : { ...settings, home: invocation.home };
 }
 
 /** Contains a file for each user whose services start at boot; see loginctl(1). */
@@ -169,7 +172,7 @@ export const install: Run = async (given) => {
   );
   if (!isAtBoot)
     out.note('To start it at boot and keep it running after you log out: loginctl enable-linger');
-  if (info.home !== MACHINE_HOME || !existsSync(MACHINE_FILE))
+  if (info.home !== SYSTEM_HOME || !existsSync(SYSTEM_CONFIG))
     out.note(`To use it from other directories: export MESH_HOME=${shellWord(info.home)}`);
 };
 

@@ -65,8 +65,8 @@ async function privatePrograms({ mesh, manifest, settings, isFrom020 }: Deployed
     data: null,
   };
   const file = programOnPath(command, path) ?? '/bin/sh';
-  const ofMesh = pathOfMesh(process.execPath, environment.get('PATH') ?? '');
-  const { refused } = visiblePrograms(file, path, sandbox, ofMesh);
+  const meshPath = pathOfMesh(process.execPath, environment.get('PATH') ?? '');
+  const { refused } = visiblePrograms(file, path, sandbox, meshPath);
   const folders = new Set([refused.program ?? [], refused.path].flat().map(visibleDirFor));
   const fix = 'to visible_dirs in mesh.toml, and run `mesh upgrade` again.';
   return [...folders].map((folder) =>
@@ -108,19 +108,19 @@ function openPort({ manifest, isFrom020 }: Deployed): string[] {
   ];
 }
 
-async function missingRights({ app, mesh, plan: { ties } }: Deployed): Promise<string[]> {
+async function missingPermissions({ app, mesh, plan: { ties } }: Deployed): Promise<string[]> {
   if (!isBefore030(mesh.version) || ties === undefined) return [];
   const needed = [...new Set([ties.partOf ?? app, ties.dataName ?? app])];
-  return (await readUsers(mesh.home)).flatMap((person) => {
-    const missing = needed.filter((name) => mayChange(person, app) && !mayChange(person, name));
-    const apps = [...(person.apps ?? []), ...missing].map((name) => `--app ${name}`).join(' ');
+  return (await readUsers(mesh.home)).flatMap((user) => {
+    const missing = needed.filter((name) => mayChange(user, app) && !mayChange(user, name));
+    const apps = [...(user.apps ?? []), ...missing].map((name) => `--app ${name}`).join(' ');
     return missing.length === 0
       ? []
-      : `${person.name} now needs access to ${missing.join(' and ')} to change this app. To grant it: mesh access set ${person.name} ${apps}`;
+      : `${user.name} now needs access to ${missing.join(' and ')} to change this app. To grant it: mesh access set ${user.name} ${apps}`;
   });
 }
 
-const CHECKS = [privatePrograms, unexpandedValues, openPort, missingRights];
+const CHECKS = [privatePrograms, unexpandedValues, openPort, missingPermissions];
 
 /** Works against a running mesh of any release. Never rejects, because the upgrade may be the repair. */
 export async function upgradeSteps(

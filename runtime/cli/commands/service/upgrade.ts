@@ -53,18 +53,18 @@ export const run: Run = async ({ home, out, options }) => {
     );
 };
 
-function printOrder(out: Output, { version }: MeshInfo, machines: readonly MachineView[]): void {
+function printOrder(out: Output, { version }: MeshInfo, servers: readonly MachineView[]): void {
   // A mesh on a single server lists no servers.
-  const alone = version === VERSION ? [] : [hostname()];
-  const order = machines.length === 0 ? alone : upgradeOrder(machines, VERSION);
-  const unknown = machines.filter((one) => one.version === null).map(({ name }) => name);
+  const singleServer = version === VERSION ? [] : [hostname()];
+  const order = servers.length === 0 ? singleServer : upgradeOrder(servers, VERSION);
+  const unknown = servers.filter((one) => one.version === null).map(({ name }) => name);
   out.data(order, (names) => names.join('\n'));
   if (version !== VERSION)
     out.note(`This server runs version ${version}. \`mesh upgrade\` replaces it with ${VERSION}.`);
   if (unknown.length > 0)
     out.note(`These servers are unreachable, so their version is unknown: ${unknown.join(', ')}.`);
   else if (order.length === 0) out.note(`No server runs a version other than ${VERSION}.`);
-  if (machines.length > 0 && order.length > 0)
+  if (servers.length > 0 && order.length > 0)
     out.note('Run `mesh upgrade` on one server at a time, in this order.');
 }
 

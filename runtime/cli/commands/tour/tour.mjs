@@ -72,7 +72,8 @@ const STEPS = [
       await deploySpore(mesh, { app: 'hello', digest: blue, min: 3, signal });
       await expectServing('1.0.0');
       expectFlow('deployment', 'succeeded', ['PublishPlan', 'HealthOK', 'RegisterEndpoint']);
-      for (const { node, url } of await mesh.endpoints('hello')) ok(`${node} serves at ${url}`);
+      for (const { node: agent, url } of await mesh.endpoints('hello'))
+        ok(`${agent} serves at ${url}`);
     },
     look: 'In Flows, follow PublishPlan down to RegisterEndpoint. Click an arrow to see the\nstatechart at that step, and then click Follow to keep up with the tour.',
   },
@@ -366,12 +367,12 @@ async function expectServing(version) {
   await until(`hello ${version} to answer on all three agents`, async () => {
     if ((await mesh.ps()).length !== 3 || (await mesh.endpoints('hello')).length !== 3)
       return false;
-    const answered = new Set();
+    const responders = new Set();
     for (let count = 0; count < 12; count += 1) {
-      const answer = await request();
-      if (answer.version === version) answered.add(answer.agent);
+      const response = await request();
+      if (response.version === version) responders.add(response.agent);
     }
-    return answered.size === 3;
+    return responders.size === 3;
   });
 }
 
@@ -385,8 +386,8 @@ function expectFlow(kind, outcome, arrows) {
 
 // The terminal.
 
-const say = (text = '') => console.log(text);
-const ok = (text) => say(`  ${styleText('green', '✓')} ${text}`);
+const print = (text = '') => console.log(text);
+const ok = (text) => print(`  ${styleText('green', '✓')} ${text}`);
 const status = (text) => process.stdout.isTTY && process.stdout.write(`\r\x1b[K${text}`);
 
 async function waitForEnter(prompt) {
@@ -402,8 +403,8 @@ const { signal } = stopping;
 const stopWith = (name) => () => stopping.abort(name);
 for (const name of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(name, stopWith(name));
 process.stdout.on('error', stopWith('SIGPIPE'));
-const isAttended = process.stdin.isTTY && !flags.check;
-const keyboard = isAttended && createInterface({ input: process.stdin, terminal: false });
+const isInteractive = process.stdin.isTTY && !flags.check;
+const keyboard = isInteractive && createInterface({ input: process.stdin, terminal: false });
 if (keyboard) keyboard.on('close', stopWith('SIGINT'));
 
 const folder = mkdtempSync(join(tmpdir(), 'mesh-tour-'));
@@ -429,30 +430,31 @@ try {
   const options = { home, nodes: 3, port: 0, onRuntimeDeath: 'kill' };
   // The Coordinators and peers join this page. `flows: 'process'` keeps their flows after they stop.
   mesh = running.use(await startMesh({ ...options, inspect: { flows: 'process' } }));
-  say(styleText('bold', `The Mycelium Mesh tour: ${STEPS.length} steps, about five minutes`));
-  say(`It runs in ${folder}, which is deleted at the end. Ctrl-C stops it.`);
-  say('\nOpen this link beside your terminal. Its Flows view draws each step as it happens.');
-  say(`\n  ${styleText('bold', `${mesh.inspector.url}#/flows`)}`);
-  if (!keyboard && !flags.check) say('\nThe input is not a terminal, so the tour does not pause.');
+  print(styleText('bold', `The Mycelium Mesh tour: ${STEPS.length} steps, about five minutes`));
+  print(`It runs in ${folder}, which is deleted at the end. Ctrl-C stops it.`);
+  print('\nOpen this link beside your terminal. Its Flows view draws each step as it happens.');
+  print(`\n  ${styleText('bold', `${mesh.inspector.url}#/flows`)}`);
+  if (!keyboard && !flags.check)
+    print('\nThe input is not a terminal, so the tour does not pause.');
 
   for (const [index, { title, about, run, look }] of STEPS.entries()) {
     await waitForEnter(`for step ${index + 1}: ${title}`);
     signal.throwIfAborted();
     current = `Step ${index + 1} (${title})`;
     earlierFlows = new Set(listFlows().map(({ id }) => id));
-    say(`\n${styleText('bold', `${index + 1}/${STEPS.length} ${title}`)}\n  ${about}`);
+    print(`\n${styleText('bold', `${index + 1}/${STEPS.length} ${title}`)}\n  ${about}`);
     await run();
     const hint = typeof look === 'function' ? look() : look;
-    if (keyboard) say(styleText('cyan', `  → ${hint.replaceAll('\n', '\n    ')}`));
+    if (keyboard) print(styleText('cyan', `  → ${hint.replaceAll('\n', '\n    ')}`));
   }
 
   const command = process.env.npm_lifecycle_event === 'tour' ? 'npm run tour --' : 'mesh tour';
-  say(`\nAll ${STEPS.length} steps passed. The tour is one script that you can read and change.`);
-  say(`To get a copy, run: ${command} --write ~/my-tour`);
+  print(`\nAll ${STEPS.length} steps passed. The tour is one script that you can read and change.`);
+  print(`To get a copy, run: ${command} --write ~/my-tour`);
   await waitForEnter('to stop everything and clean up.');
 } catch (error) {
   if (signal.aborted) {
-    say('\nStopping and cleaning up.');
+    print('\nStopping and cleaning up.');
     process.exitCode = 128 + constants.signals[signal.reason];
   } else {
     console.error(`\nerror: ${current} failed. ${error.message}`);

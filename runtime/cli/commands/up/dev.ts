@@ -9,14 +9,14 @@ import { createLogger } from '../../../mesh/telemetry/logger.ts';
 import type { CoordinatorView } from '../../../coordinator/coordinator-view.ts';
 import type { Invocation, Run } from '../../command.ts';
 import {
-  coordinatorText,
+  formatCoordinator,
   devCoordinator,
   prepareDevCoordinator,
 } from '../../dev/dev-coordinator.ts';
 import { deployDemo, prepareDemo, type Demo } from '../../dev/demo.ts';
 import type { ExitCode } from '../../exit-code.ts';
 import { freePort } from '../../../system/free-port.ts';
-import { devPeer } from '../../node-peer.ts';
+import { devPeer } from '../../peer-options.ts';
 import { count } from '../../option-values.ts';
 import { shortDigest } from '../../output/format.ts';
 import { paint } from '../../output/output.ts';
@@ -52,7 +52,7 @@ async function runIn(invocation: Invocation, home: string): Promise<ExitCode> {
   const [demo] = await Promise.all([prepareDemo(home, out), prepareDevCoordinator(home)]);
   const workloads = demo.digests.map((digest) => ({ digest, app: 'hello' }));
   const ownCoordinator = await devCoordinator(home, workloads, settings.port === 0);
-  const of = {
+  const context = {
     home,
     port,
     nodes,
@@ -67,7 +67,7 @@ async function runIn(invocation: Invocation, home: string): Promise<ExitCode> {
     logger: logger.line,
   };
   return serve({
-    mesh: { ...of, ownCoordinator, peer: await devPeer(settings) },
+    mesh: { ...context, ownCoordinator, peer: await devPeer(settings) },
     adminPort,
     logger,
     onServing: async (mesh, signal, adminUrl) => {
@@ -123,7 +123,7 @@ function banner(
     ['page', `${strong(inspectUrl)}   (dashboard and actor inspector)`],
     ...(feedUrl === null ? [] : [['messages', strong(feedUrl)] as const]),
     ...(adminUrl === null ? [] : [['metrics', `${adminUrl}/metrics`] as const]),
-    ['coordinator', coordinatorText(coordinator)],
+    ['coordinator', formatCoordinator(coordinator)],
     ['try', `curl -s ${shellWord(appUrl)}`],
     ['', `${mesh$} status`],
     ['', `${mesh$} logs hello -f`],

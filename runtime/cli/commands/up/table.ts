@@ -1,8 +1,8 @@
 /** The commands that run a mesh in the foreground. */
 import type { CommandSpec } from '../../command.ts';
-import { ALLOW_SEND, SERVING, UP_OPTIONS } from '../../serving-options.ts';
+import { ALLOW_SEND, SERVING_OPTIONS, UP_OPTIONS } from '../../serving-options.ts';
 import { VARIABLE } from '../app/table.ts';
-import { NODE_PEER } from '../gossip/table.ts';
+import { MESH_PEER_OPTIONS } from '../gossip/table.ts';
 
 export const UP_COMMANDS: readonly CommandSpec[] = [
   {
@@ -10,10 +10,10 @@ export const UP_COMMANDS: readonly CommandSpec[] = [
     isService: true,
     summary: 'start a complete local mesh with a sample app',
     options: [
-      ...SERVING,
+      ...SERVING_OPTIONS,
       ALLOW_SEND,
       { flags: '--inspect-port <port>', summary: 'port of the dashboard (default: any free port)' },
-      ...NODE_PEER,
+      ...MESH_PEER_OPTIONS,
       {
         flags: '--feed-port <port>',
         summary: 'port of the message feed (default: any free port)',

@@ -7,19 +7,19 @@ import type { Invocation, Run } from '../../command.ts';
 import type { Settings } from '../../config.ts';
 import { cliError } from '../../errors.ts';
 import type { ExitCode } from '../../exit-code.ts';
-import { upPeer } from '../../node-peer.ts';
+import { upPeer } from '../../peer-options.ts';
 import { text } from '../../option-values.ts';
 import { serve } from '../../serve.ts';
 import { checkListen } from '../../serving-options.ts';
 import { checkCertificateFiles } from '../../../edge/tls/certificate-files.ts';
 import { findPredecessor, type Predecessor } from '../../service/successor.ts';
-import { areSocketsHeld, isManaged } from '../../service/systemd.ts';
+import { isSocketActivated, isManaged } from '../../service/systemd.ts';
 import { invitationOf } from '../node/invitation.ts';
 import { remember, withRemembered } from '../node/remembered-options.ts';
 import { configurationOf } from './configuration.ts';
 
 /** Returns the number of agents and the multi-server options. */
-async function machineOf(given: Invocation, settings: Settings, isUpgrade: boolean) {
+async function serverOptionsOf(given: Invocation, settings: Settings, isUpgrade: boolean) {
   const { nodes, sources, etcd } = settings;
   // During an upgrade, the server keeps its identity, and stdin has already been consumed.
   const options = isUpgrade ? {} : given.options;
@@ -80,8 +80,9 @@ function deploy({ args, options, home, out }: Invocation, signal: AbortSignal): 
       const at = options['home'] === undefined ? [] : ['--home', home];
       // Hide the values, which may be secrets.
       const named = variables.map((variable) => `--env ${variable.replace(/=.*/s, '=…')}`);
-      const again = ['mesh run', app, source, ...flags, ...named, ...at].join(' ');
-      if (exitCode && !signal.aborted) out.note(`The mesh keeps running. Try again with: ${again}`);
+      const retryCommand = ['mesh run', app, source, ...flags, ...named, ...at].join(' ');
+      if (exitCode && !signal.aborted)
+        out.note(`The mesh keeps running. Try again with: ${retryCommand}`);
     });
 }
 
@@ -114,7 +115,7 @@ async function up(invocation: Invocation, predecessor: Predecessor | null): Prom
     mesh: {
       home,
       port,
-      ...(await machineOf(invocation, settings, predecessor !== null)),
+      ...(await serverOptionsOf(invocation, settings, predecessor !== null)),
       onRuntimeDeath,
       rootApps,
       visibleDirs: settings.visibleDirs,
@@ -141,8 +142,8 @@ async function up(invocation: Invocation, predecessor: Predecessor | null): Prom
         `The mesh serves at ${info.edgeUrl}, with its state in ${info.home}.${isManaged() ? '' : ' Press Ctrl-C to stop it.'}`,
       );
       // The other servers have not been seen yet.
-      const here = (await mesh.machines()).filter(({ isHere }) => isHere);
-      for (const note of serverProblems(here)) out.note(note);
+      const local = (await mesh.machines()).filter(({ isHere }) => isHere);
+      for (const note of serverProblems(local)) out.note(note);
       const peer = await mesh.peer?.info();
       if (peer !== undefined)
         out.note(`Gossip peer: ${peer.peerId}, relay: ${relayInUse(peer.relays)?.url ?? 'none'}.`);
@@ -159,7 +160,7 @@ async function up(invocation: Invocation, predecessor: Predecessor | null): Prom
       // End the progress line of a running deployment.
       if (out.progress === 'tty') out.line('');
       out.note(
-        areSocketsHeld() && onRuntimeDeath === 'keep'
+        isSocketActivated() && onRuntimeDeath === 'keep'
           ? `${name}: stopping. Apps keep running, and the next start adopts them.`
           : `${name}: stopping. Instances finish their requests; repeat the signal to stop them immediately.`,
       );

@@ -58,8 +58,8 @@ describe('addressLines', () => {
   const shop = { host: 'shop.test', path: '/' };
 
   it('says that a host is reached by nobody while the mesh listens on its machine only', () => {
-    const [here, others] = addressLines({ edgeUrl }, plain([shop]), false);
-    expect(here).toBe('On this server it answers at http://shop.localhost:8080/');
+    const [local, others] = addressLines({ edgeUrl }, plain([shop]), false);
+    expect(local).toBe('On this server it answers at http://shop.localhost:8080/');
     expect(others).toMatch(/listens on localhost only.*shop\.test.*--listen :80/);
     expect(addressLines({ edgeUrl, httpPort: 80 }, plain([shop]), false)).toEqual([
       'It answers at http://shop.test/',
@@ -87,8 +87,8 @@ describe('nameWarning', () => {
     ['leads to IPv6 of another one', ['2001:db8::1'], ['2001:db8::2', 'fe80::1'], /2001:db8::2/],
     ['was not found in time', [], ['203.0.113.4'], undefined],
   ])('judges a name that %s', (_, found, own, warning) => {
-    const said = nameWarning('shop.test', found, own);
-    if (warning === undefined) expect(said).toBeUndefined();
-    else expect(said).toMatch(warning);
+    const output = nameWarning('shop.test', found, own);
+    if (warning === undefined) expect(output).toBeUndefined();
+    else expect(output).toMatch(warning);
   });
 });

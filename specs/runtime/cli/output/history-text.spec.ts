@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
-import { historyText, servingText } from '../../../../runtime/cli/output/history-text.ts';
+import { formatHistory, formatServing } from '../../../../runtime/cli/output/history-text.ts';
 import { DIGEST_1, EPOCH_MS, deploymentOf } from '../../../support/control/records.ts';
 
 const request = { app: 'shop', digest: DIGEST_1, min: 1, max: 1 };
 const row = (generation, over) => ({ ...deploymentOf(request, generation, 'succeeded'), ...over });
 
-describe('historyText', () => {
+describe('formatHistory', () => {
   it('has a row for each deployment, and why one did not succeed', () => {
     const origin = {
       by: 'ci',
@@ -13,7 +13,7 @@ describe('historyText', () => {
       commit: 'c0ffee1234',
       subject: 'New cart',
     };
-    const text = historyText(
+    const text = formatHistory(
       [
         row(3, {
           version: '1.1.0',
@@ -38,7 +38,7 @@ describe('historyText', () => {
 
   it('fits 100 columns, whatever people write', () => {
     const long = 'Say more\n\tthan fits 💥 '.repeat(20);
-    const text = historyText(
+    const text = formatHistory(
       [
         row(123_456, {
           version: '1.0.0-a-very-long-prerelease',
@@ -53,7 +53,7 @@ describe('historyText', () => {
   });
 });
 
-describe('servingText', () => {
+describe('formatServing', () => {
   it('says who deployed what serves, and what was changed since', () => {
     const version = {
       changes: [{ kind: 'version', from: null }],
@@ -62,11 +62,11 @@ describe('servingText', () => {
     const scale = { changes: [{ kind: 'scale', min: 2, max: 2 }], origin: { by: 'bob' } };
     const failed = { ...version, outcome: 'reverted' };
     const at = EPOCH_MS + 5_000;
-    expect(servingText([row(3, failed), row(2, scale), row(1, version)], at)).toEqual([
+    expect(formatServing([row(3, failed), row(2, scale), row(1, version)], at)).toEqual([
       'first version: c0ffee1, by alice, 5.0s ago',
       '2 instances, by bob, 5.0s ago',
     ]);
-    expect(servingText([row(1, version)], at)).toHaveLength(1);
-    expect(servingText([row(1, {})], at)).toEqual([]);
+    expect(formatServing([row(1, version)], at)).toHaveLength(1);
+    expect(formatServing([row(1, {})], at)).toEqual([]);
   });
 });

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import {
-  certificateText,
+  formatCertificate,
   hasIdentities,
-  identityText,
+  formatIdentity,
 } from '../../../../runtime/cli/output/identity-text.ts';
 import type { InstanceView } from '../../../../runtime/workload/mesh-status.ts';
 import { rowsOf } from '../../../support/control/records.ts';
@@ -24,12 +24,12 @@ describe('an instance that serves an earlier certificate', () => {
   };
 
   it('is shown with the time that this one has left', () => {
-    expect(identityText({ identity }, 0)).toMatch(/^workload\/shop, serves an old one, 1h/);
-    expect(certificateText({ identity }, 7_200_000)).toBe('expired (old)');
+    expect(formatIdentity({ identity }, 0)).toMatch(/^workload\/shop, serves an old one, 1h/);
+    expect(formatCertificate({ identity }, 7_200_000)).toBe('expired (old)');
   });
 });
 
-describe('identityText', () => {
+describe('formatIdentity', () => {
   it.each<[InstanceView['identity'], string]>([
     [null, '-'],
     [{ spiffeId: null, notAfter: null, state: 'obtaining' }, 'obtaining'],
@@ -38,18 +38,18 @@ describe('identityText', () => {
     [{ spiffeId, notAfter, state: 'renewing' }, 'workload/hello, 23h 50m, renewing'],
     [{ spiffeId, notAfter, state: 'expired' }, 'workload/hello, expired'],
   ])('says of %j: %s', (identity, text) => {
-    expect(identityText(rowWith(identity), NOW_MS)).toBe(text);
+    expect(formatIdentity(rowWith(identity), NOW_MS)).toBe(text);
   });
 });
 
-describe('certificateText', () => {
+describe('formatCertificate', () => {
   it.each<[InstanceView['identity'], string]>([
     [null, '-'],
     [{ spiffeId: null, notAfter: null, state: 'obtaining' }, 'obtaining'],
     [{ spiffeId, notAfter, state: 'renewing' }, '23h 50m'],
     [{ spiffeId, notAfter, state: 'expired' }, 'expired'],
   ])('says of %j: %s', (identity, text) => {
-    expect(certificateText(rowWith(identity), NOW_MS)).toBe(text);
+    expect(formatCertificate(rowWith(identity), NOW_MS)).toBe(text);
   });
 });
 

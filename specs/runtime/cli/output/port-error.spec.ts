@@ -19,13 +19,13 @@ describe('throwWithPort', () => {
     ['127.0.0.1', us],
     ['0.0.0.0', us],
     ['127.0.0.2', {}],
-  ])('names a listener on %s only if it is in the way', async (host, who) => {
+  ])('names a listener on %s only if it is in the way', async (host, holder) => {
     await using server = createServer().listen(0, host);
     await once(server, 'listening');
     const { port } = server.address() as AddressInfo;
     const error = thrownBy(() => throwWithPort(refused(port, 'EADDRINUSE')));
-    expect(error).toEqual(errorWith('MESH_ERR_EDGE_LISTEN', String(who.pid ?? 'another user')));
-    expect(error.details).toEqual({ host: '127.0.0.1', port, reason: 'EADDRINUSE', ...who });
+    expect(error).toEqual(errorWith('MESH_ERR_EDGE_LISTEN', String(holder.pid ?? 'another user')));
+    expect(error.details).toEqual({ host: '127.0.0.1', port, reason: 'EADDRINUSE', ...holder });
   });
 
   it('says how a user gets a low port', () => {

@@ -3,7 +3,7 @@ import { copyFileSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeEach, describe, expect, it } from 'vitest';
 import { Channel } from '../../../../runtime/cli/remote/channel.ts';
-import { answerSchema, helloSchema } from '../../../../runtime/cli/remote/messages.ts';
+import { responseSchema, helloSchema } from '../../../../runtime/cli/remote/messages.ts';
 import { digestOf, sendFile } from '../../../../runtime/cli/remote/transfer.ts';
 import { asUser } from '../../../../runtime/mesh/access/current-user.ts';
 import { changeUsers } from '../../../../runtime/mesh/access/users.ts';
@@ -35,7 +35,7 @@ describe('mesh receive, for a user who may only deploy site', () => {
     try {
       await channel.awaitGreeting();
       await channel.receive(helloSchema);
-      let answer;
+      let response;
       const offer = async (file) => {
         await channel.send({
           do: 'package',
@@ -43,11 +43,11 @@ describe('mesh receive, for a user who may only deploy site', () => {
           signer: 'alice',
           offer: { ...file, ...claimed },
         });
-        answer = await channel.receive(answerSchema);
-        return answer.state === 'wanted';
+        response = await channel.receive(responseSchema);
+        return response.state === 'wanted';
       };
       await sendFile(channel, shop(), { isWhole: true, offer, onProgress() {} });
-      return answer.state === 'wanted' ? await channel.receive(answerSchema) : answer;
+      return response.state === 'wanted' ? await channel.receive(responseSchema) : response;
     } finally {
       child.stdin.end();
       await exited;

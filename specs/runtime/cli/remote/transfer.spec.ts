@@ -61,11 +61,11 @@ describe('a file that is sent', () => {
   ) {
     const [path, copy] = [folder.file('sent'), folder.file('copy')];
     await writeFile(path, content);
-    const [there, here] = [faulty(up), faulty(down)];
+    const [remote, local] = [faulty(up), faulty(down)];
     // Only a fault leaves one side without a word.
-    const silenceMs = up || down ? 100 : 60_000;
-    using sender = new Channel(here, there, { peer: 'the receiver', silenceMs });
-    using receiver = new Channel(there, here, { peer: 'the sender', silenceMs });
+    const idleTimeoutMs = up || down ? 100 : 60_000;
+    using sender = new Channel(local, remote, { peer: 'the receiver', idleTimeoutMs });
+    using receiver = new Channel(remote, local, { peer: 'the sender', idleTimeoutMs });
     const receive = async (): Promise<boolean> => {
       try {
         const offer = await receiver.receive(offerSchema);
@@ -87,7 +87,7 @@ describe('a file that is sent', () => {
     const [sent, received] = await Promise.allSettled([
       sendFile(sender, path, options).finally(() => {
         // As a process that ends. What has been written still arrives.
-        there.end();
+        remote.end();
       }),
       receive(),
     ]);
@@ -204,7 +204,7 @@ describe('Channel', () => {
   it('gives up on somebody who says nothing', async () => {
     using channel = new Channel(new PassThrough(), new PassThrough(), {
       peer: 'somebody',
-      silenceMs: 20,
+      idleTimeoutMs: 20,
     });
     await expect(channel.awaitGreeting()).rejects.toThrow(
       errorWith('MESH_ERR_CLI_TRANSFER', '0.02 s'),
@@ -212,9 +212,9 @@ describe('Channel', () => {
   });
 
   it('hands on the error of the other side with its code', async () => {
-    const [there, here] = [new PassThrough(), new PassThrough()];
-    using one = new Channel(here, there, { peer: 'a' });
-    using other = new Channel(there, here, { peer: 'b' });
+    const [remote, local] = [new PassThrough(), new PassThrough()];
+    using one = new Channel(local, remote, { peer: 'a' });
+    using other = new Channel(remote, local, { peer: 'b' });
     await one.send({ error: { code: 'MESH_ERR_SPORE_NO_SPACE', message: 'Full.', hint: '' } });
     await expect(other.receive(z.json())).rejects.toMatchObject({
       code: 'MESH_ERR_SPORE_NO_SPACE',

@@ -87,11 +87,11 @@ describe('units of the service', () => {
     const settings = { ...SETTINGS, runAs: 'root' };
     writeFileSync(paths[0] ?? '', socketUnit(settings));
     writeFileSync(paths[1] ?? '', serviceUnit(settings));
-    const said = execFileSync('systemd-analyze', ['verify', '--man=no', ...paths], {
+    const output = execFileSync('systemd-analyze', ['verify', '--man=no', ...paths], {
       encoding: 'utf8',
       stdio: 'pipe',
     });
-    expect(said).toBe('');
+    expect(output).toBe('');
   });
 });
 

@@ -1,17 +1,17 @@
 import { expect, it } from 'vitest';
-import { parseProject, projectText } from '../../../../runtime/deploy/apps-file.ts';
-import { draftOf } from '../../../../runtime/deploy/compose-file.ts';
+import { parseProject, serializeProject } from '../../../../runtime/deploy/apps-file.ts';
+import { draftProject } from '../../../../runtime/deploy/compose-file.ts';
 import { put, scratch } from '../../../support/scratch.ts';
 
 function appOf(a, others = {}) {
   using folder = scratch();
   put(folder.path, { 'database/package.json': '{}', 'data/rows': '' });
-  const draft = draftOf(
+  const draft = draftProject(
     JSON.stringify({ services: { a, ...others } }),
     folder.file('compose.yaml'),
     {},
   );
-  return parseProject(projectText(draft), '').get('a');
+  return parseProject(serializeProject(draft), '').get('a');
 }
 
 it.each([

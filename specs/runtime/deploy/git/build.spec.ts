@@ -2,7 +2,7 @@
 import * as fs from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { build, makeWorkplace, removeWorkplace } from '../../../../runtime/deploy/git/build.ts';
+import { build, createBuildDirs, removeBuildDirs } from '../../../../runtime/deploy/git/build.ts';
 import { needs } from '../../../support/needs.ts';
 import { scratch } from '../../../support/scratch.ts';
 import { until } from '../../../support/until.ts';
@@ -28,13 +28,13 @@ describe('a build as root', needs('root'), () => {
       vi.stubEnv('MESH_APPS_DIR', dir.file('apps'));
       fs.mkdirSync(dir.file('home'));
       fs.writeFileSync(dir.file('marker'), 'only for root', { mode: 0o600 });
-      const place = makeWorkplace(dir.file('home'), 'site');
+      const place = createBuildDirs(dir.file('home'), 'site');
       await build({}, place, `export MARKER=${dir.file('marker')}; ${BUILD}`);
       fs.writeFileSync(join(place.home, 'go'), '');
       await until(() => fs.existsSync(join(place.home, 'done')));
       expect(fs.readFileSync(join(place.files, 'link'), 'utf8')).toBe('built\n');
       expect(fs.statSync(place.files)).toMatchObject({ uid: 0, mode: 0o40_700 });
-      removeWorkplace(dir.file('home'), 'site');
+      removeBuildDirs(dir.file('home'), 'site');
       expect(fs.existsSync(place.home)).toBe(false);
     },
   );

@@ -14,9 +14,9 @@ describe('receivePush', needs('git'), () => {
     using folder = scratch();
     const home = folder.file('home');
     const cwd = await openRepository(home, 'site');
-    const who = ['-c', 'user.name=A', '-c', 'user.email=a@example.com'];
+    const identity = ['-c', 'user.name=A', '-c', 'user.email=a@example.com'];
     const git = (input, ...args) =>
-      execFileSync('git', [...who, ...args], { cwd, input, encoding: 'utf8' }).trim();
+      execFileSync('git', [...identity, ...args], { cwd, input, encoding: 'utf8' }).trim();
     let id = git(Buffer.alloc(bytes), 'hash-object', '-w', '--stdin');
     for (let level = 0; level < levels; level++) {
       const entry = `${level === 0 ? '100644 blob' : '040000 tree'} ${id}`;

@@ -1,10 +1,10 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import { pointersIn, removeOuter } from '../../../../runtime/deploy/git/pushed-files.ts';
+import { findLfsPointers, removeUnsafeFiles } from '../../../../runtime/deploy/git/pushed-files.ts';
 import { scratch } from '../../../support/scratch.ts';
 
-describe('removeOuter', () => {
+describe('removeUnsafeFiles', () => {
   it('leaves nothing by which a file outside could be read, and no pipe', () => {
     using folder = scratch();
     const root = folder.file('pushed');
@@ -26,16 +26,16 @@ describe('removeOuter', () => {
     };
     for (const [name, target] of Object.entries(links)) symlinkSync(target, at(name));
     execFileSync('mkfifo', [at('package.json')]);
-    expect(removeOuter(root).toSorted()).toEqual(
+    expect(removeUnsafeFiles(root).toSorted()).toEqual(
       ['Procfile', 'absolute', 'dangling', 'itself', 'package.json', 'second', 'trick'].toSorted(),
     );
     expect(readdirSync(root).toSorted()).toEqual(['a', 'inner', 'whole']);
     expect(existsSync(at('a/b/up'))).toBe(true);
-    expect(removeOuter(root)).toEqual([]);
+    expect(removeUnsafeFiles(root)).toEqual([]);
   });
 });
 
-describe('pointersIn', () => {
+describe('findLfsPointers', () => {
   it('finds pointers of Git LFS, and follows no link', () => {
     using folder = scratch();
     const text = 'version https://git-lfs.github.com/spec/v1\noid sha256:0\nsize 1\n';
@@ -44,6 +44,6 @@ describe('pointersIn', () => {
     writeFileSync(folder.file('README.md'), `A pointer: ${text}`);
     writeFileSync(folder.file('long'), text.padEnd(2_000));
     symlinkSync('.', folder.file('loop'));
-    expect(pointersIn(folder.path)).toEqual(['a/logo.psd']);
+    expect(findLfsPointers(folder.path)).toEqual(['a/logo.psd']);
   });
 });

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { logLineText } from '../../../../machines/kernel/terminal-text.ts';
 import { parseProject, readText } from '../../../../runtime/deploy/apps-file.ts';
-import { draftOf } from '../../../../runtime/deploy/compose-file.ts';
+import { draftProject } from '../../../../runtime/deploy/compose-file.ts';
 import { hintFor } from '../../../../runtime/deploy/deployment-error.ts';
 import { parseEnvFile } from '../../../../runtime/deploy/env-file.ts';
 import { repairHead } from '../../../../runtime/edge/wire/response-head.ts';
@@ -135,9 +135,11 @@ describe('limits', () => {
   it('refuses an oversized project or compose file without reading all of it', async () => {
     await expect(readText('/dev/zero')).rejects.toEqual(INVALID);
     expect(() => parseProject(`[apps]\n#${'a'.repeat(4 * 2 ** 20)}`, 'apps.toml')).toThrow(INVALID);
-    expect(() => draftOf(`services: {}\n#${'a'.repeat(2 ** 20)}`, 'compose.yml')).toThrow(INVALID);
+    expect(() => draftProject(`services: {}\n#${'a'.repeat(2 ** 20)}`, 'compose.yml')).toThrow(
+      INVALID,
+    );
     const many = `services:\n${lines(1_001, (at) => `  a${at}: {}`)}`;
-    expect(() => draftOf(many, 'compose.yml')).toThrow(INVALID);
+    expect(() => draftProject(many, 'compose.yml')).toThrow(INVALID);
   });
 
   it.each([
@@ -150,7 +152,7 @@ describe('limits', () => {
     using folder = scratch();
     const text = `${aliases}\nservices: {}`;
     put(folder.path, { 'a.yaml': text });
-    expect(() => finished(() => draftOf(text, 'compose.yml'))).toThrow(INVALID);
+    expect(() => finished(() => draftProject(text, 'compose.yml'))).toThrow(INVALID);
     expect(finished(() => yamlIn(folder.path, 'a.yaml'))).toEqual({});
   });
 

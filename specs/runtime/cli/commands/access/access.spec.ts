@@ -117,8 +117,8 @@ describe('mesh access', needs('ssh-keygen'), () => {
 
   it('trusts keys on behalf of somebody for as long as he is there', async () => {
     await mesh(['keygen', 'alice'], { cwd: folder.path });
-    const said = await access('add', 'alice.pub', '--app', 'site');
-    expect(said.stderr).toContain('This key only signs packages.');
+    const output = await access('add', 'alice.pub', '--app', 'site');
+    expect(output.stderr).toContain('This key only signs packages.');
     const trust = createTrustStore(folder.file('home/trust.json'));
     const [entry] = await trust.list();
     expect(entry).toMatchObject({

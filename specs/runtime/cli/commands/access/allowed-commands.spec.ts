@@ -3,8 +3,8 @@ import { execFileSync } from 'node:child_process';
 import { describe, expect, it } from 'vitest';
 import { CodedError } from '../../../../../machines/kernel/coded-error.ts';
 import {
-  requestIn,
-  wordsIn,
+  authorizeRequest,
+  splitShellWords,
   ALLOWED,
 } from '../../../../../runtime/cli/commands/access/allowed-commands.ts';
 import { quoted } from '../../../../../runtime/cli/output/format.ts';
@@ -19,9 +19,9 @@ const EVE = { name: 'eve', apps: null, may: 'deploy' } as const;
 const DIGEST = '3f2a91bc'.repeat(8);
 
 /** What `mesh` is run with, or why it is not. */
-function outcomeOf(person: Parameters<typeof requestIn>[0], line: string): string {
+function outcomeOf(user: Parameters<typeof authorizeRequest>[0], line: string): string {
   try {
-    const request = requestIn(person, wordsIn(line), CLI);
+    const request = authorizeRequest(user, splitShellWords(line), CLI);
     if (request.kind === 'git') return `${request.service} ${request.app}`;
     return request.kind === 'help' ? 'help' : request.argv.join(' ');
   } catch (error) {
@@ -172,33 +172,35 @@ describe('what a person may type over SSH', () => {
   });
 });
 
-describe('wordsIn', () => {
+describe('splitShellWords', () => {
   const next = seeded(27);
-  const textOf = (signs: readonly string[], length: number): string =>
+  const randomText = (signs: readonly string[], length: number): string =>
     Array.from({ length }, () => signs[Math.floor(next() * signs.length)]).join('');
   const SIGNS = [...`ab'"\\ \t\n$\`*?~!#&;|<>(){}[]=-/.,:%ü€`.split(''), `'\\''`, `''`, 'mesh'];
 
   it('reads any words back that `mesh --host` has quoted', () => {
     for (let round = 0; round < 2_000; round++) {
       const words = Array.from({ length: Math.floor(next() * 4) }, () =>
-        textOf(SIGNS, Math.floor(next() * 12)),
+        randomText(SIGNS, Math.floor(next() * 12)),
       );
-      expect(wordsIn(words.map(quoted).join(' '))).toEqual(words);
+      expect(splitShellWords(words.map(quoted).join(' '))).toEqual(words);
     }
   });
 
   it('splits what it takes exactly as a POSIX shell does', () => {
-    const lines = Array.from({ length: 60_000 }, () => textOf(SIGNS, 1 + Math.floor(next() * 7)));
-    const taken = [...new Set(lines)].filter((line) => (wordsIn(line) ?? []).length > 0);
+    const lines = Array.from({ length: 60_000 }, () =>
+      randomText(SIGNS, 1 + Math.floor(next() * 7)),
+    );
+    const taken = [...new Set(lines)].filter((line) => (splitShellWords(line) ?? []).length > 0);
     expect(taken.length).toBeGreaterThan(500);
     const script = taken.map((line) => `printf '%s\\0' ${line}\nprintf '@\\0'`).join('\n');
     const output = execFileSync('sh', ['-s'], { input: script, encoding: 'utf8' });
     const split = output.split('@\0').slice(0, -1);
-    expect(split).toEqual(taken.map((line) => `${wordsIn(line)?.join('\0')}\0`));
+    expect(split).toEqual(taken.map((line) => `${splitShellWords(line)?.join('\0')}\0`));
   });
 });
 
-describe('requestIn, with random words,', { tags: ['slow'] }, () => {
+describe('authorizeRequest, with random words,', { tags: ['slow'] }, () => {
   const alice = { name: 'alice', apps: ['site'], may: 'deploy' } as const;
 
   it('checks the words that `mesh` then reads, in whatever order they come', () => {
@@ -229,7 +231,7 @@ describe('requestIn, with random words,', { tags: ['slow'] }, () => {
       words.splice(next() < 0.8 ? 0 : 1, 0, pick(names));
       let request;
       try {
-        request = requestIn(alice, ['mesh', ...words], CLI);
+        request = authorizeRequest(alice, ['mesh', ...words], CLI);
       } catch (error) {
         expect(error, words.join(' ')).toBeInstanceOf(CodedError);
         continue;

@@ -1,8 +1,8 @@
 import { chmodSync, lstatSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import {
-  keyLinesIn,
-  lineFor,
+  parseKeyLines,
+  formatKeyLine,
   replaceLines,
 } from '../../../../../runtime/cli/commands/access/authorized-keys.ts';
 import { scratch } from '../../../../support/scratch.ts';
@@ -10,9 +10,9 @@ import { scratch } from '../../../../support/scratch.ts';
 const KEY = 'ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIHSpP40OtYPYvy';
 const HOME = `/var/lib/it's "ours", für 5 €`;
 const alice = { home: HOME, name: 'alice' };
-const LINE = lineFor(['/usr/bin/mesh'], { ...alice, key: KEY });
+const LINE = formatKeyLine(['/usr/bin/mesh'], { ...alice, key: KEY });
 
-describe('keyLinesIn', () => {
+describe('parseKeyLines', () => {
   it('finds the keys of all lines, and whose ours are', () => {
     const text = [
       '# a comment',
@@ -22,7 +22,7 @@ describe('keyLinesIn', () => {
       'nonsense',
       '',
     ].join('\n');
-    expect(keyLinesIn(text)).toEqual([
+    expect(parseKeyLines(text)).toEqual([
       { line: 2, text: KEY, key: KEY, managed: null },
       { line: 3, text: expect.any(String), key: KEY, managed: null },
       { line: 4, text: LINE, key: KEY, managed: alice },
@@ -41,12 +41,9 @@ describe('replaceLines', () => {
     await replaceLines(file, alice, [LINE]);
     await replaceLines(file, { ...alice, name: 'bob' }, [LINE.replace(/alice/g, 'bob')]);
     await replaceLines(file, alice, [LINE]);
-    expect(keyLinesIn(readFileSync(file, 'latin1')).map(({ managed }) => managed?.name)).toEqual([
-      undefined,
-      undefined,
-      'bob',
-      'alice',
-    ]);
+    expect(parseKeyLines(readFileSync(file, 'latin1')).map(({ managed }) => managed?.name)).toEqual(
+      [undefined, undefined, 'bob', 'alice'],
+    );
     await replaceLines(file, alice, []);
     await replaceLines(file, { ...alice, name: 'bob' }, []);
     // Only the newline that the last line lacked.

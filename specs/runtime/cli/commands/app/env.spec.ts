@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { valueIn, valueText } from '../../../../../runtime/cli/commands/app/env.ts';
+import { cleanValue, formatValue } from '../../../../../runtime/cli/commands/app/env.ts';
 
 describe('valueIn', () => {
   it.each([
@@ -8,18 +8,18 @@ describe('valueIn', () => {
     ['\n\u200Bhush\n\n', 'hush', /was removed/],
     [' hush ', ' hush ', /stored unchanged/],
     [' a\nb\n\n', ' a\nb\n', /stored unchanged/],
-  ])('takes %j as %j', (given, value, told) => {
+  ])('takes %j as %j', (given, value, warned) => {
     const warnings: string[] = [];
     const out = { warn: (text: string) => void warnings.push(text) };
-    expect(valueIn(given, given.endsWith('\n'), 'KEY', out)).toBe(value);
-    expect(warnings.join()).toMatch(told);
+    expect(cleanValue(given, given.endsWith('\n'), 'KEY', out)).toBe(value);
+    expect(warnings.join()).toMatch(warned);
     expect(warnings.join()).not.toContain('hush');
   });
 });
 
 describe('valueText', () => {
   it('keeps a value with line breaks on one line of env ls', () => {
-    expect(valueText('a\nADMIN=1\r')).toBe(String.raw`"a\nADMIN=1\r"`);
-    expect(valueText('a "b"\tc\\n')).toBe('a "b"\tc\\n');
+    expect(formatValue('a\nADMIN=1\r')).toBe(String.raw`"a\nADMIN=1\r"`);
+    expect(formatValue('a "b"\tc\\n')).toBe('a "b"\tc\\n');
   });
 });

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { serveUntilSignal } from '../../../../../runtime/cli/serve-until-signal.ts';
-import { messageLine } from '../../../../../runtime/cli/commands/gossip/message-lines.ts';
+import { formatMessage } from '../../../../../runtime/cli/commands/gossip/message-lines.ts';
 import type { MessageView } from '../../../../../runtime/gossip/message-view.ts';
 
 const row: MessageView = {
@@ -28,29 +28,31 @@ const row: MessageView = {
   deliveries: [],
 };
 
-describe('messageLine', () => {
+describe('formatMessage', () => {
   it('says when, who and what, with further lines set in', () => {
-    expect(messageLine({ ...row, text: 'one\ntwo\n' })).toBe(
+    expect(formatMessage({ ...row, text: 'one\ntwo\n' })).toBe(
       `2026-11-21 10:11:12  ${row.id.slice(0, 8)}  bob  one\n    two`,
     );
   });
 
   it('marks what is not verified, not public, one’s own, or not readable', () => {
-    expect(messageLine({ ...row, isVerified: false, authorName: null })).toContain(
+    expect(formatMessage({ ...row, isVerified: false, authorName: null })).toContain(
       'abababab?  hello',
     );
-    expect(messageLine({ ...row, kind: 'direct' })).toContain('bob (direct)  hello');
+    expect(formatMessage({ ...row, kind: 'direct' })).toContain('bob (direct)  hello');
     const own = { ...row, kind: 'direct', isOwn: true, recipient: 'c'.repeat(64) } as const;
-    expect(messageLine({ ...own, recipientName: 'carol' })).toContain('me (to carol)  hello');
-    expect(messageLine({ ...row, kind: 'group', group: 'ops' })).toContain(
+    expect(formatMessage({ ...own, recipientName: 'carol' })).toContain('me (to carol)  hello');
+    expect(formatMessage({ ...row, kind: 'group', group: 'ops' })).toContain(
       'bob (group ops)  hello',
     );
-    expect(messageLine({ ...row, isUnread: true })).toContain(`*${row.id.slice(0, 8)}  bob  hello`);
-    expect(messageLine({ ...row, text: null })).toContain('(5 bytes, not readable here)');
+    expect(formatMessage({ ...row, isUnread: true })).toContain(
+      `*${row.id.slice(0, 8)}  bob  hello`,
+    );
+    expect(formatMessage({ ...row, text: null })).toContain('(5 bytes, not readable here)');
   });
 });
 
-describe('messageLine of a reply', () => {
+describe('formatMessage of a reply', () => {
   it('says what it answers, and that it came late', () => {
     const late = { isLate: true, createdAt: row.createdAt, storedAt: '2026-11-21T12:11:12.000Z' };
     const reply = {
@@ -59,7 +61,9 @@ describe('messageLine of a reply', () => {
       replyTo: 'cd'.repeat(32),
       replyToText: 'is it open?\nor not?',
     };
-    expect(messageLine(reply)).toContain('bob (re cdcdcdcd: is it open?, arrived 2h late)  hello');
+    expect(formatMessage(reply)).toContain(
+      'bob (re cdcdcdcd: is it open?, arrived 2h late)  hello',
+    );
   });
 });
 

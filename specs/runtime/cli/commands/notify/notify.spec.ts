@@ -16,7 +16,7 @@ import { scratchPerSpec } from '../../../../support/scratch-per-spec.ts';
 const dir = scratchPerSpec();
 
 const HOOK = 'https://hooks.slack.com/services/T0/B0/secret-token';
-const receiver: ReceiverView = {
+const channel: ReceiverView = {
   name: 'slack',
   kind: 'slack',
   address: 'hooks.slack.com/…oken',
@@ -29,7 +29,7 @@ const receiver: ReceiverView = {
   waiting: 1,
 };
 const view: NoticesView = {
-  receivers: [receiver],
+  receivers: [channel],
   troubles: [
     {
       kind: 'crash',
@@ -50,7 +50,7 @@ async function world() {
     notices: async () => view,
     addReceiver: async (request: AddReceiverRequest) => {
       added.push(request);
-      return receiver;
+      return channel;
     },
   };
   const server = await serveControl(control, { home: dir.file('.mesh') });

@@ -11,9 +11,9 @@ describe('receivePush', needs('git'), () => {
     using folder = scratch();
     const home = folder.file('home');
     const cwd = await openRepository(home, 'site');
-    const who = ['-c', 'user.name=A', '-c', 'user.email=a@example.com'];
+    const identity = ['-c', 'user.name=A', '-c', 'user.email=a@example.com'];
     const git = (...args) =>
-      execFileSync('git', [...who, ...args], { cwd, input: '', encoding: 'utf8' }).trim();
+      execFileSync('git', [...identity, ...args], { cwd, input: '', encoding: 'utf8' }).trim();
     const tree = git('mktree');
     const [commit, other] = ['mine', 'theirs'].map((text) => git('commit-tree', '-m', text, tree));
     git('update-ref', 'refs/heads/main', other);

@@ -2,8 +2,8 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { beforeEach, expect, it, vi } from 'vitest';
 import { add, ls, rm, set } from '../../../../../../runtime/cli/commands/access/access.ts';
-import { keyLinesIn } from '../../../../../../runtime/cli/commands/access/authorized-keys.ts';
-import { appsBy } from '../../../../../../runtime/cli/commands/package/trust.ts';
+import { parseKeyLines } from '../../../../../../runtime/cli/commands/access/authorized-keys.ts';
+import { appsSignedBy } from '../../../../../../runtime/cli/commands/package/trust.ts';
 import { generateKey } from '../../../../../../runtime/index.ts';
 import { changeUsers, readUsers } from '../../../../../../runtime/mesh/access/users.ts';
 import { createTrustStore } from '../../../../../../runtime/workload/spore/trust.fs.ts';
@@ -46,7 +46,7 @@ it('removes only the lines of that user in that mesh', async () => {
   await addUser('anna', [2]);
   await addUser('ann', [3], 'mesh-2');
   await run(rm, { name: 'ann' });
-  const lines = keyLinesIn(readFileSync(folder.file('authorized_keys'), 'utf8'));
+  const lines = parseKeyLines(readFileSync(folder.file('authorized_keys'), 'utf8'));
   expect(lines.map(({ managed }) => managed)).toEqual([
     { home: folder.file('mesh'), name: 'anna' },
     { home: folder.file('mesh-2'), name: 'ann' },
@@ -91,5 +91,5 @@ it('blames a removed key only for running apps that no other entry trusts it for
       { app: 'other', signedBy: 'key-2' },
     ],
   };
-  expect(await appsBy([entry], [{ ...entry, app: 'shop' }], control)).toEqual(['shop-eu']);
+  expect(await appsSignedBy([entry], [{ ...entry, app: 'shop' }], control)).toEqual(['shop-eu']);
 });

@@ -11,8 +11,8 @@ import type { Output } from './output.ts';
 type Files = Pick<LogFilesOnDisk, 'follow'>;
 
 /** Warns about unreachable servers, whose data is missing from the output. */
-export function noteSilent(out: Output, machines: readonly string[]): void {
-  for (const name of machines)
+export function noteUnreachable(out: Output, servers: readonly string[]): void {
+  for (const name of servers)
     out.note(`${name} is unreachable, so its data is missing from this output.`);
 }
 
@@ -20,21 +20,21 @@ export function noteSilent(out: Output, machines: readonly string[]): void {
  * Awaits a query to all servers, and meanwhile warns about unreachable servers and other server
  * problems.
  */
-export async function noteMissing<Answer>(
+export async function withServerWarnings<Answer>(
   { home, out }: Invocation,
-  ask: Promise<Answer>,
+  query: Promise<Answer>,
 ): Promise<Answer> {
-  const isAlone = !existsSync(homePaths(home).machine);
-  const silent = isAlone ? [] : connectControl(home).silentMachines();
-  const [answer, machines] = await Promise.all([ask, silent]);
-  if (!isAlone)
+  const isSingleServer = !existsSync(homePaths(home).machine);
+  const unreachable = isSingleServer ? [] : connectControl(home).silentMachines();
+  const [result, servers] = await Promise.all([query, unreachable]);
+  if (!isSingleServer)
     for (const note of serverProblems(await connectControl(home).machines())) out.note(note);
-  noteSilent(out, machines);
-  return answer;
+  noteUnreachable(out, servers);
+  return result;
 }
 
 /** Reads the logs of all servers, or only the local ones if the mesh is not running here. */
-export const logsOfAll = (
+export const logsOfAllServers = (
   { home, out }: Invocation,
   request: Pick<LogRequest, 'app' | 'isAccess' | 'isFollowing'>,
   files: Files,
@@ -44,7 +44,7 @@ export const logsOfAll = (
     try {
       const steps = connectControl(home).logs({ ...request, lines, sinceMs }, signal);
       for await (const step of steps) {
-        noteSilent(out, step.silent);
+        noteUnreachable(out, step.silent);
         yield* step.lines;
       }
     } catch (error) {

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import { type ServerFacts } from '../../../../runtime/cli/remote/setup-look.ts';
-import { planSetup } from '../../../../runtime/cli/remote/setup-plan.ts';
-import { TOOLS, toolsIn } from '../../../../runtime/cli/remote/setup-tools.ts';
-import { errorWith } from '../../../support/thrown-code.ts';
+import { type ServerFacts } from '../../../../../runtime/cli/commands/setup/facts.ts';
+import { planSetup } from '../../../../../runtime/cli/commands/setup/plan.ts';
+import { TOOLS, parseTools } from '../../../../../runtime/cli/commands/setup/tools.ts';
+import { errorWith } from '../../../../support/thrown-code.ts';
 
 const HOST = 'me@server';
 const RELEASE = 'mycelium-mesh-1.2.0-0123abcd';
@@ -12,7 +12,7 @@ const FRESH = {
   architecture: 'x86_64',
   name: 'Debian GNU/Linux 12 (bookworm)',
   glibc: '2.36',
-  aheadS: 0,
+  clockSkewS: 0,
   user: 'root',
   root: 'is',
   hasSystemd: true,
@@ -20,17 +20,17 @@ const FRESH = {
   missingTools: [],
   unavailableTools: [],
   packageManager: 'apt-get',
-  room: 4e9,
-  roomAtHome: 4e9,
+  freeBytes: 4e9,
+  homeFreeBytes: 4e9,
   releases: [],
   current: null,
   command: null,
-  isCommandOurs: false,
+  isCommandManaged: false,
   package: null,
   isServing: false,
   isAtBoot: false,
   start: '',
-  mayRunMesh: false,
+  hasSudoRule: false,
   isPending: false,
   settings: null,
   ports: new Map(),
@@ -40,28 +40,28 @@ const SET_UP = {
   releases: [RELEASE],
   current: RELEASE,
   command: '/usr/local/bin/mesh',
-  isCommandOurs: true,
+  isCommandManaged: true,
   isServing: true,
   isAtBoot: true,
   start: `"/opt/mycelium-mesh/${RELEASE}/bin/node" "main.js" "up" "--home" "/var/lib/mesh"`,
   settings: 'listen = [ ":80" ]\n',
   ports: new Map([[80, 'node']]),
 } as const satisfies ServerFacts;
-const WISH = {
+const OPTIONS = {
   host: HOST,
   version: '1.2.0',
   values: {},
   isBehindProxy: false,
   isReplaced: false,
   hasService: true,
-  canAsk: false,
+  canPrompt: false,
 } as const;
 
 const whatOf = ({ changes }: ReturnType<typeof planSetup>) => changes.map(([what]) => what);
 
 describe('planSetup', () => {
   it('brings everything to a fresh server', () => {
-    const plan = planSetup(FRESH, { ...WISH, values: { acme_email: 'me@example.com' } });
+    const plan = planSetup(FRESH, { ...OPTIONS, values: { acme_email: 'me@example.com' } });
     expect(plan).toMatchObject({
       platform: 'linux-x64',
       switchTo: null,
@@ -76,23 +76,23 @@ describe('planSetup', () => {
 
   it('offers missing tools, and installs only those that the user chose', () => {
     const bare = { ...SET_UP, missingTools: TOOLS };
-    expect(planSetup(bare, WISH)).toMatchObject({ changes: [], tools: [], offered: TOOLS });
-    expect(planSetup(bare, { ...WISH, tools: toolsIn('none') }).offered).toEqual([]);
-    const plan = planSetup(bare, { ...WISH, tools: toolsIn('npm,git') });
+    expect(planSetup(bare, OPTIONS)).toMatchObject({ changes: [], tools: [], offered: TOOLS });
+    expect(planSetup(bare, { ...OPTIONS, tools: parseTools('none') }).offered).toEqual([]);
+    const plan = planSetup(bare, { ...OPTIONS, tools: parseTools('npm,git') });
     expect([whatOf(plan), plan.service]).toEqual([['git', 'npm'], null]);
-    expect(whatOf(planSetup(SET_UP, { ...WISH, tools: toolsIn('all') }))).toEqual([]);
-    expect(() => toolsIn('git,gti')).toThrow(errorWith('MESH_ERR_CLI_USAGE', 'gti'));
+    expect(whatOf(planSetup(SET_UP, { ...OPTIONS, tools: parseTools('all') }))).toEqual([]);
+    expect(() => parseTools('git,gti')).toThrow(errorWith('MESH_ERR_CLI_USAGE', 'gti'));
   });
 
   it('names the tools that it cannot install without a package manager', () => {
     const facts = { ...SET_UP, missingTools: TOOLS, packageManager: null };
-    const plan = planSetup(facts, { ...WISH, tools: toolsIn('bubblewrap,npm') });
+    const plan = planSetup(facts, { ...OPTIONS, tools: parseTools('bubblewrap,npm') });
     expect(whatOf(plan)).toEqual(['npm']);
     expect(plan.notes).toContainEqual(expect.stringContaining('bubblewrap'));
   });
 
   it('changes nothing on one that is set up', () => {
-    expect(planSetup(SET_UP, WISH)).toMatchObject({
+    expect(planSetup(SET_UP, OPTIONS)).toMatchObject({
       changes: [],
       platform: null,
       switchTo: null,
@@ -141,7 +141,7 @@ describe('planSetup', () => {
     [
       'a user whom sudo asks',
       { ...SET_UP, user: 'ada', root: 'password' },
-      { canAsk: true },
+      { canPrompt: true },
       { rule: true, service: null },
     ],
     [
@@ -150,12 +150,12 @@ describe('planSetup', () => {
       {},
       { platform: null, service: 'install' },
     ],
-  ] as const)('completes %s', (_, facts, wish, expected) => {
-    expect(planSetup(facts, { ...WISH, ...wish })).toMatchObject(expected);
+  ] as const)('completes %s', (_, facts, options, expected) => {
+    expect(planSetup(facts, { ...OPTIONS, ...options })).toMatchObject(expected);
   });
 
   it('says that an address which is served no more takes a restart', () => {
-    const plan = planSetup(SET_UP, { ...WISH, isBehindProxy: true });
+    const plan = planSetup(SET_UP, { ...OPTIONS, isBehindProxy: true });
     expect(whatOf(plan)).toEqual(['/etc/mycelium-mesh/mesh.toml', 'mesh.service']);
     expect(plan.changes[1]?.[1]).toContain('restarts');
   });
@@ -167,8 +167,8 @@ describe('planSetup', () => {
     [{ glibc: '2.17' }, /2\.17.*2\.28/],
     [{ hasSystemd: false }, 'systemd'],
     [{ hasTar: false }, 'tar or gzip'],
-    [{ room: 3e8 }, /free.*\/opt\/mycelium-mesh/],
-    [{ roomAtHome: 1e6 }, /free.*home/],
+    [{ freeBytes: 3e8 }, /free.*\/opt\/mycelium-mesh/],
+    [{ homeFreeBytes: 1e6 }, /free.*home/],
     [{ ports: new Map([[80, 'nginx']]) }, /nginx.*port 80\b/],
     [{ ports: new Map([[8080, '?']]) }, 'port 8080'],
     [{ command: '/usr/bin/mesh' }, '/usr/bin/mesh'],
@@ -177,13 +177,13 @@ describe('planSetup', () => {
     [{ user: 'ada', root: 'password' }, /sudo.*password.*ada/],
     [{ start: '"node" "main.js" "up" "--home" "/srv/mesh"' }, '/srv/mesh'],
   ] as const)('refuses %j', (facts, message) => {
-    expect(() => planSetup({ ...FRESH, ...facts }, WISH)).toThrow(
+    expect(() => planSetup({ ...FRESH, ...facts }, OPTIONS)).toThrow(
       errorWith('MESH_ERR_CLI_SETUP', message),
     );
   });
 
   it('refuses to bring an older release', () => {
-    expect(() => planSetup(SET_UP, { ...WISH, version: '1.1.9' })).toThrow(
+    expect(() => planSetup(SET_UP, { ...OPTIONS, version: '1.1.9' })).toThrow(
       errorWith('MESH_ERR_CLI_SETUP', /me@server.*1\.2\.0.*1\.1\.9/),
     );
   });
@@ -192,14 +192,14 @@ describe('planSetup', () => {
 describe('a package that the distribution lacks', () => {
   const facts = {
     ...SET_UP,
-    missingTools: toolsIn('git,passt'),
-    unavailableTools: toolsIn('passt'),
+    missingTools: parseTools('git,passt'),
+    unavailableTools: parseTools('passt'),
   };
 
   it('is neither offered nor installed, and the plan says so', () => {
-    expect(planSetup(facts, WISH).offered).toEqual(toolsIn('git'));
-    const { tools, notes } = planSetup(facts, { ...WISH, tools: TOOLS });
-    expect(tools).toEqual(toolsIn('git'));
+    expect(planSetup(facts, OPTIONS).offered).toEqual(parseTools('git'));
+    const { tools, notes } = planSetup(facts, { ...OPTIONS, tools: TOOLS });
+    expect(tools).toEqual(parseTools('git'));
     expect(notes).toContainEqual(expect.stringContaining('no package passt'));
   });
 });

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { changedSettings } from '../../../../runtime/cli/remote/setup-settings.ts';
-import { codeThrownBy } from '../../../support/thrown-code.ts';
+import { changedSettings } from '../../../../../runtime/cli/commands/setup/settings.ts';
+import { codeThrownBy } from '../../../../support/thrown-code.ts';
 
 const change = (before: string, values: Record<string, string | number | readonly string[]>) =>
   changedSettings(before, { values, isBehindProxy: false });

@@ -1,7 +1,7 @@
 import { mkdirSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { parseProject } from '../../../runtime/deploy/apps-file.ts';
-import { leftOutText } from '../../../runtime/deploy/left-out.ts';
+import { formatExcluded } from '../../../runtime/deploy/excluded-files.ts';
 import { publishProject } from '../../../runtime/deploy/sources.ts';
 import { lookAtFolder } from '../../../runtime/workload/spore/list-folder.ts';
 import { put, scratch } from '../../support/scratch.ts';
@@ -9,7 +9,7 @@ import { put, scratch } from '../../support/scratch.ts';
 const empty = (paths) => Object.fromEntries(paths.map((path) => [path, '']));
 const many = (count, pathAt) => Array.from({ length: count }, (_, at) => pathAt(at));
 
-describe('leftOutText', () => {
+describe('formatExcluded', () => {
   it('names every path that is not packed, and similar ones by a pattern', () => {
     using folder = scratch();
     const single = [...many(12, (at) => `secret${at}`), 'api/.env', '.env.local'];
@@ -20,11 +20,11 @@ describe('leftOutText', () => {
       ...empty(many(5, (at) => [`p${at}/a.py`, `p${at}/__pycache__/a.pyc`]).flat()),
     });
     mkdirSync(folder.file('dist/uploads'));
-    const text = leftOutText(lookAtFolder(folder.path));
+    const text = formatExcluded(lookAtFolder(folder.path));
     const folders = ['node_modules/.cache/', 'dist/uploads/'];
     for (const name of [...single, ...folders, 'src/*.o (6)', '**/__pycache__/ (5)'])
       expect(text).toContain(name);
-    expect(leftOutText(lookAtFolder(folder.path, { only: 'dist' }), 'dist')).toContain(
+    expect(formatExcluded(lookAtFolder(folder.path, { only: 'dist' }), 'dist')).toContain(
       'outside dist/',
     );
   });

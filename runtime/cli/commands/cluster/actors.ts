@@ -11,7 +11,7 @@ import { cliError } from '../../errors.ts';
 import { count as countOption, milliseconds, text } from '../../option-values.ts';
 import { age, counted, duration } from '../../output/format.ts';
 import { table } from '../../output/table.ts';
-import { placeOf, withCluster } from './cluster-journal.ts';
+import { locationOf, withCluster } from './open-journal.ts';
 
 const AGE_MS_MAX = 100 * 365 * 24 * 3_600_000;
 const LIMIT_DEFAULT = 100;
@@ -200,7 +200,7 @@ export const replay: Run = (invocation) => {
 
 export const repair: Run = async (invocation) => {
   const { path = '', file = '' } = invocation.args;
-  prepareToActAsOwner(placeOf(invocation));
+  prepareToActAsOwner(locationOf(invocation));
   let edited: Repair & { readonly path?: string };
   try {
     edited = { ...JSON.parse(await readFile(file, 'utf8')) };

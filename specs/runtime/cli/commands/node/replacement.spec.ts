@@ -1,13 +1,13 @@
 import { execFileSync } from 'node:child_process';
 import { afterEach, expect, it, vi } from 'vitest';
-import { successorOf } from '../../../../../runtime/cli/commands/node/successor.ts';
+import { replacementOf } from '../../../../../runtime/cli/commands/node/replacement.ts';
 import { configurationOf } from '../../../../../runtime/cli/commands/up/configuration.ts';
 import { loadSettings } from '../../../../../runtime/cli/config.ts';
 import { put, scratch } from '../../../../support/scratch.ts';
 
 afterEach(() => void vi.unstubAllEnvs());
 
-const withOptions = (options) => successorOf('beta', { options, variables: {}, file: null });
+const withOptions = (options) => replacementOf('beta', { options, variables: {}, file: null });
 
 it('records options, variables and the file, but no invitation or comment', async () => {
   using folder = scratch();
@@ -22,7 +22,7 @@ it('records options, variables and the file, but no invitation or comment', asyn
     variables: { MESH_ID: 'office' },
     file: { path, text: 'listen = [ ":80" ]' },
   });
-  expect(successorOf('beta', configuration)).toEqual({
+  expect(replacementOf('beta', configuration)).toEqual({
     words: ['--port', '81', '--announce'],
     steps: [expect.stringContaining('export MESH_ID=office'), expect.stringContaining(path)],
   });
@@ -54,7 +54,7 @@ it.each([
 });
 
 it('reminds the operator of the options if an older release stored none', () => {
-  expect(successorOf('beta', undefined)).toEqual({
+  expect(replacementOf('beta', undefined)).toEqual({
     words: [],
     steps: [expect.stringContaining('--listen')],
   });

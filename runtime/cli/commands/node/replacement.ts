@@ -15,7 +15,7 @@ function isLocal([flag, value]: readonly [string, string | true]): boolean {
 const indented = (lines: readonly string[]): string => lines.map((line) => `\n  ${line}`).join('');
 
 /** Returns the words to append to `mesh up --join`, and the steps that the operator must take. */
-export function successorOf(name: string, configuration: ServerConfiguration | undefined) {
+export function replacementOf(name: string, configuration: ServerConfiguration | undefined) {
   if (configuration === undefined)
     return {
       words: [],

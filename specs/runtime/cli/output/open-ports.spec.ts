@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer, type AddressInfo } from 'node:net';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { noteOpenPorts } from '../../../../runtime/cli/output/machine-notes.ts';
+import { noteOpenPorts } from '../../../../runtime/cli/output/open-ports.ts';
 
 describe('noteOpenPorts', () => {
   it.each([

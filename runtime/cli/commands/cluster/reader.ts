@@ -17,45 +17,45 @@ import { requestClient, type ClusterClient } from '../../../system/keyed-store/f
 import type { Invocation } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { counted } from '../../output/format.ts';
-import { withCluster } from './cluster-journal.ts';
+import { withCluster } from './open-journal.ts';
 import { importInto, restoreIn } from './cluster.ts';
 
 /** The app answers for its SQLite file, so the numbers may be anything. */
 async function problemsOf(cluster: ClusterClient): Promise<string[][]> {
-  const { supervisors, held } = await cluster.overview();
-  const such = (path: unknown) => plainText(String(path).slice(0, 200));
+  const { supervisors, held: suspended } = await cluster.overview();
+  const formatPath = (path: unknown) => plainText(String(path).slice(0, 200));
   const unowned = supervisors.filter((one) => one.unowned > 0);
   const slots = unowned.reduce((sum, one) => sum + Number(one.unowned as unknown), 0);
-  const [first] = held.newest;
+  const [first] = suspended.newest;
   return [
     slots > 0 && [
       'unowned',
-      `${counted(slots, 'slot')} without an owner, in ${such(unowned[0]?.path)}`,
+      `${counted(slots, 'slot')} without an owner, in ${formatPath(unowned[0]?.path)}`,
     ],
-    held.count > 0 && [
+    suspended.count > 0 && [
       'suspended',
-      `${counted(Number(held.count as unknown), 'suspended actor')}, such as ${such(first?.path)}`,
+      `${counted(Number(suspended.count as unknown), 'suspended actor')}, such as ${formatPath(first?.path)}`,
     ],
   ].filter((one) => one !== false);
 }
 
 let hasDropped = false;
 
-function dropPrivileges({ rights }: ReaderCall, path = '/'): void {
+function dropPrivileges({ rights: credentials }: ReaderCall, path = '/'): void {
   // In the user namespace of images, any user may own the journal.
-  const user = rights.isImage
+  const user = credentials.isImage
     ? (lstatSync(path, { throwIfNoEntry: false })?.uid ?? 0)
-    : rights.user;
+    : credentials.user;
   if (hasDropped || user === null) return;
   process.setgroups?.([]);
   process.setgid?.(user);
   // The capabilities in a user namespace are lost only by a switch away from its user 0.
-  if (rights.isImage) process.setuid?.(0);
+  if (credentials.isImage) process.setuid?.(0);
   process.setuid?.(user);
   hasDropped = true;
 }
 
-async function answer(call: ReaderCall): Promise<unknown> {
+async function handleCall(call: ReaderCall): Promise<unknown> {
   const { method, args, url, schema, volume = '', mayLock } = call;
   const file = call.file && join(volume, join('/', call.file));
   // A read works on a temporary copy of a stopped app's file, and the sandbox has no other place for it.
@@ -96,7 +96,7 @@ if (import.meta.main) {
   await loadPg();
   for await (const line of createInterface({ input: process.stdin })) {
     const call = JSON.parse(line) as ReaderCall;
-    const said = await answer(call).then(
+    const response = await handleCall(call).then(
       (result) => ({ result }),
       (thrown: unknown) => {
         const { code, message, hint } = asCoded(thrown);
@@ -104,6 +104,6 @@ if (import.meta.main) {
         return { error: { code, message: withoutPasswords(inVolume), hint } };
       },
     );
-    process.stdout.write(`${JSON.stringify(said)}\n`);
+    process.stdout.write(`${JSON.stringify(response)}\n`);
   }
 }

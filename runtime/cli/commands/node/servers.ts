@@ -6,13 +6,13 @@ import type { MeshControl } from '../../../mesh/control/mesh-control.ts';
 import type { MachineView } from '../../../mesh/servers/servers.ts';
 import { missingDataHint } from '../../../workload/data/errors.ts';
 import type { Run } from '../../command.ts';
-import { MACHINE_FILE } from '../../config.ts';
+import { SYSTEM_CONFIG } from '../../config.ts';
 import { cliError } from '../../errors.ts';
 import type { Output } from '../../output/output.ts';
 import { createProgress } from '../../output/progress.ts';
-import { successorOf } from './successor.ts';
+import { replacementOf } from './replacement.ts';
 
-const AS_SERVICE = `To run the mesh as a service there, replace \`mesh up\` with: sudo mesh service install --config ${MACHINE_FILE}`;
+const SERVICE_HINT = `To run the mesh as a service there, replace \`mesh up\` with: sudo mesh service install --config ${SYSTEM_CONFIG}`;
 
 /** Prints the command that joins another server to the mesh. */
 export const invite: Run = async ({ home, out }) => {
@@ -20,7 +20,7 @@ export const invite: Run = async ({ home, out }) => {
   const command = `mesh up --join ${invitation}`;
   out.data({ invitation, command }, () => command);
   out.note('Run this command on the new server. It works once, within an hour.');
-  out.note(AS_SERVICE);
+  out.note(SERVICE_HINT);
 };
 
 const POLL_MS = 250;
@@ -28,7 +28,7 @@ const POLL_MS = 250;
 const DRAIN_TIMEOUT_MS = 600_000;
 
 /** Waits until only apps with persistent data remain on the server. */
-export const drainMachine: Run = async ({ args, options, home, out }) => {
+export const drainServer: Run = async ({ args, options, home, out }) => {
   const name = args['name'] ?? '';
   const control = connectControl(home);
   if (options['off'] === true) {
@@ -54,13 +54,13 @@ async function drain(control: MeshControl, name: string, out: Output): Promise<r
   const deadlineMs = performance.now() + DRAIN_TIMEOUT_MS;
   const progress = createProgress(out);
   for (; ; await pause(POLL_MS)) {
-    const machine = (await control.machines()).find((one) => one.name === name);
-    const apps = await appsOn(control, machine);
-    const staying = machine?.data.map(({ app }) => app) ?? [];
-    const leaving = apps.filter((app) => !staying.includes(app));
+    const server = (await control.machines()).find((one) => one.name === name);
+    const apps = await appsOn(control, server);
+    const pinnedApps = server?.data.map(({ app }) => app) ?? [];
+    const leaving = apps.filter((app) => !pinnedApps.includes(app));
     if (leaving.length === 0) {
       progress.end();
-      return staying;
+      return pinnedApps;
     }
     progress.update(`Moving off ${name}: ${leaving.join(', ')}.`);
     if (performance.now() > deadlineMs)
@@ -73,12 +73,14 @@ async function drain(control: MeshControl, name: string, out: Output): Promise<r
 
 async function appsOn(
   control: MeshControl,
-  machine: MachineView | undefined,
+  server: MachineView | undefined,
 ): Promise<readonly string[]> {
   // A job run is not moved: it finishes where it started.
   const rows = (await control.ps()).filter(({ kind }) => kind !== 'job');
   return [
-    ...new Set(rows.filter(({ node }) => machine?.nodes.includes(node)).map(({ app }) => app)),
+    ...new Set(
+      rows.filter(({ node: agent }) => server?.nodes.includes(agent)).map(({ app }) => app),
+    ),
   ];
 }
 
@@ -89,8 +91,8 @@ const needsTarget = ({ target }: { readonly target: string }): string =>
   `That requires restic and access to ${target}. To test that, run: mesh backup`;
 
 /** Resolves to undefined if the runtime is too old for the request. */
-const ifSupported = <Answer>(answer: Promise<Answer>) =>
-  answer.catch((error: unknown) => {
+const ifSupported = <Answer>(request: Promise<Answer>) =>
+  request.catch((error: unknown) => {
     if (codeOf(error) !== 'MESH_ERR_CONTROL_UNKNOWN_ROUTE') throw error;
     return undefined;
   });
@@ -100,30 +102,30 @@ const backupsOf = (control: MeshControl) => ifSupported(control.backupStatus());
 /** Moves this server's instances to other servers, then leaves the mesh. */
 export const leave: Run = async ({ home, out }) => {
   const control = connectControl(home);
-  const here = (await control.machines()).find(({ isHere }) => isHere);
+  const local = (await control.machines()).find(({ isHere }) => isHere);
   // Leaving is rejected if the server stores app data, so there is no point in draining it.
-  if (here?.data.length === 0) await drain(control, here.name, out);
+  if (local?.data.length === 0) await drain(control, local.name, out);
   const backups = await backupsOf(control);
   await control.leave().catch(async (error: unknown) => {
     // The server stays, so its health endpoint must not keep failing.
-    if (here?.state === 'alive' && codeOf(error) === 'MESH_ERR_MACHINE_VOTERS')
-      await control.drainMachine(here.name, false);
+    if (local?.state === 'alive' && codeOf(error) === 'MESH_ERR_MACHINE_VOTERS')
+      await control.drainMachine(local.name, false);
     throw error;
   });
   if (backups?.machine === null)
     out.note(
       `This server made the backups. Another server takes them over. ${needsTarget(backups)}`,
     );
-  out.data({ name: here?.name }, () => here?.name ?? '');
+  out.data({ name: local?.name }, () => local?.name ?? '');
   out.note('This server has left the mesh, and its `mesh up` is exiting.');
 };
 
 /** Resolves to the apps whose data was stored on the server. */
-async function removeMachine(control: MeshControl, name: string, out: Output): Promise<string[]> {
-  const machine = (await control.machines()).find((one) => one.name === name);
+async function removeServer(control: MeshControl, name: string, out: Output): Promise<string[]> {
+  const server = (await control.machines()).find((one) => one.name === name);
   const before = await backupsOf(control);
   await control.removeMachine(name);
-  const apps = machine?.data.map(({ app }) => app) ?? [];
+  const apps = server?.data.map(({ app }) => app) ?? [];
   for (const app of apps)
     out.note(
       `The data of ${app} was stored on that server, and the app cannot run without it. ${missingDataHint(app)}`,
@@ -143,21 +145,21 @@ export const replace: Run = async ({ args, home, out }) => {
   const control = connectControl(home);
   // Removing the server deletes its configuration.
   const configuration = await ifSupported(control.machineConfiguration(name));
-  const { words, steps } = successorOf(name, configuration);
-  await removeMachine(control, name, out);
+  const { words, steps } = replacementOf(name, configuration);
+  await removeServer(control, name, out);
   const { invitation } = await control.invite();
   const command = ['mesh up --join', invitation, '--name', name, ...words].join(' ');
   out.data({ invitation, command, configuration: configuration ?? null }, () => command);
   out.note(`Removed ${name} from the mesh.`);
   out.note('Run this command on the replacement server. It works once, within an hour.');
   for (const step of steps) out.note(step);
-  out.note(AS_SERVICE);
+  out.note(SERVICE_HINT);
 };
 
 /** Removes a permanently lost server, so that another one can take its place. */
 export const rm: Run = async ({ args, home, out }) => {
   const name = args['name'] ?? '';
-  const withoutData = await removeMachine(connectControl(home), name, out);
+  const withoutData = await removeServer(connectControl(home), name, out);
   out.data({ name, withoutData }, () => name);
   out.note(`Removed ${name} from the mesh.`);
 };
@@ -172,12 +174,12 @@ export const rename: Run = async ({ args, home, out }) => {
   await control.renameMachine(name, to);
   const deadlineMs = performance.now() + RENAME_TIMEOUT_MS;
   for (; performance.now() < deadlineMs; await pause(POLL_MS)) {
-    const machines = await control.machines().catch((error: unknown) => {
+    const servers = await control.machines().catch((error: unknown) => {
       // The control socket does not respond while the runtime restarts.
       if (codeOf(error)?.startsWith('MESH_ERR_CONTROL_') === true) return [];
       throw error;
     });
-    if (!machines.some((one) => one.name === to && one.hasMajority)) continue;
+    if (!servers.some((one) => one.name === to && one.hasMajority)) continue;
     out.data({ name: to }, () => to);
     out.note(
       `Renamed ${name} to ${to}. Instances see the new name in MESH_NODE from their next start.`,

@@ -16,7 +16,7 @@ import { actAsOwner } from '../../act-as-owner.ts';
 import type { Invocation } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { withJournalFile, type Access } from '../../journal-file.ts';
-import { appClient } from './cluster-app.ts';
+import { appClient } from './app-client.ts';
 
 const CONNECTION_STRING = /^(?:jdbc:)?postgres(?:ql)?:|^[^/]*\bpassword\s*=/i;
 
@@ -29,9 +29,9 @@ export async function withCluster(
   use: (cluster: ClusterClient) => Promise<void>,
   access: Access = 'read',
 ): Promise<void> {
-  const [place, ofApp] = [placeOf(invocation), appClient(invocation)];
-  if (ofApp) return use(ofApp);
-  const isHosted = place.includes('://') ? undefined : false;
+  const [location, client] = [locationOf(invocation), appClient(invocation)];
+  if (client) return use(client);
+  const isHosted = location.includes('://') ? undefined : false;
   try {
     await withStore(invocation, access, (store) =>
       use({
@@ -43,13 +43,13 @@ export async function withCluster(
     );
   } catch (error) {
     if (codeOf(error) !== 'MESH_ERR_JOURNAL_LOCKED') throw error;
-    using owner = actAsOwner(place);
+    using owner = actAsOwner(location);
     await use(requestClient(owner.path));
   }
 }
 
 /** Returns an empty string with `--app`, because only the mesh knows that place. */
-export function placeOf({ args, options }: Invocation): string {
+export function locationOf({ args, options }: Invocation): string {
   // Errors repeat the other arguments, so none of them may be the connection string.
   for (const [name, value] of Object.entries(args))
     if (name !== 'journal' && CONNECTION_STRING.test(value ?? ''))
@@ -57,16 +57,16 @@ export function placeOf({ args, options }: Invocation): string {
         hint: 'The journal is the last argument.',
       });
   if (options['app'] !== undefined) return '';
-  const place = args['journal'] ?? process.env['DATABASE_URL'];
-  if (!place)
+  const location = args['journal'] ?? process.env['DATABASE_URL'];
+  if (!location)
     throw cliError('MESH_ERR_CLI_USAGE', 'Specify the journal or --app, or set DATABASE_URL.');
-  return place;
+  return location;
 }
 
 export function postgresOf(invocation: Invocation): PostgresJournal {
   const { schema } = invocation.options;
   return postgresJournal({
-    url: placeOf(invocation),
+    url: locationOf(invocation),
     ...(typeof schema === 'string' && { schema }),
   });
 }
@@ -76,8 +76,8 @@ export async function withStore(
   access: Access,
   use: (store: ClusterStore) => Promise<void>,
 ): Promise<void> {
-  const place = placeOf(invocation);
-  if (!place.includes('://')) return withFile(place, access, use);
+  const location = locationOf(invocation);
+  if (!location.includes('://')) return withFile(location, access, use);
   const store = await openPostgresStore(postgresOf(invocation), { creates: false });
   return use(store).finally(() => store.close());
 }

@@ -8,32 +8,26 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { Transform } from 'node:stream';
-import { text as textOf } from 'node:stream/consumers';
+import { text as readText } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
-import { shellWord } from '../../../machines/kernel/shell-word.ts';
-import { VERSION } from '../../system/version.ts';
-import type { Invocation, Run } from '../command.ts';
-import { cliError } from '../errors.ts';
-import { text } from '../option-values.ts';
-import { quoted } from '../output/format.ts';
-import type { Output } from '../output/output.ts';
-import { createByteProgress } from '../output/progress.ts';
-import { fetchPinned, writeRelease, type Platform } from '../release/archive.ts';
-import { SETTING_OPTIONS } from '../serving-options.ts';
-import { LOOK, factsIn, type ServerFacts } from './setup-look.ts';
-import {
-  applyScript,
-  planSetup,
-  type Sent,
-  type SetupPlan,
-  type SetupOptions,
-} from './setup-plan.ts';
-import { checkFlags, type SettingValue } from './setup-settings.ts';
-import { PINNED_NPM, isFromDistribution, toolsIn, type Tool } from './setup-tools.ts';
-import { sshSettings, startSsh, type SshOptions } from './ssh.ts';
+import { shellWord } from '../../../../machines/kernel/shell-word.ts';
+import { VERSION } from '../../../system/version.ts';
+import type { Invocation, Run } from '../../command.ts';
+import { cliError } from '../../errors.ts';
+import { text } from '../../option-values.ts';
+import { quoted } from '../../output/format.ts';
+import type { Output } from '../../output/output.ts';
+import { createByteProgress } from '../../output/progress.ts';
+import { fetchPinned, writeRelease, type Platform } from '../../release/archive.ts';
+import { SETTING_OPTIONS } from '../../serving-options.ts';
+import { FACTS_SCRIPT, parseFacts, type ServerFacts } from './facts.ts';
+import { applyScript, planSetup, type Sent, type SetupPlan, type SetupOptions } from './plan.ts';
+import { checkFlags, type SettingValue } from './settings.ts';
+import { PINNED_NPM, isFromDistribution, parseTools, type Tool } from './tools.ts';
+import { sshSettings, startSsh, type SshOptions } from '../../remote/ssh.ts';
 
 /** The upload directory, relative to the login user's home directory. */
-const INBOX = '.cache/mycelium-mesh';
+const UPLOAD_FOLDER = '.cache/mycelium-mesh';
 /** A firewall that drops packets never responds, so the port check needs a timeout. */
 const CONNECT_MS = 5_000;
 
@@ -44,14 +38,14 @@ export const run: Run = async (invocation) => {
     throw cliError('MESH_ERR_CLI_USAGE', 'Specify the server: mesh --host USER@SERVER setup.', {
       hint: 'Or run this on the server itself: sudo mesh service install --listen :80 --listen :443 --email YOU@EXAMPLE.COM',
     });
-  const wish = wishOf(invocation, host);
+  const setup = setupOptionsOf(invocation, host);
   out.note(`Inspecting ${host}.`);
-  const facts = await look(host);
+  const facts = await gatherFacts(host);
   const isPlan = options['plan'] === true;
-  let plan = planSetup(facts, wish);
-  const canOffer = !isPlan && !out.json && wish.canAsk && plan.changes.length > 0;
-  if (canOffer && plan.offered.length > 0 && (await accepts(host, plan.offered)))
-    plan = planSetup(facts, { ...wish, tools: plan.offered });
+  let plan = planSetup(facts, setup);
+  const canOffer = !isPlan && !out.json && setup.canPrompt && plan.changes.length > 0;
+  if (canOffer && plan.offered.length > 0 && (await confirmInstall(host, plan.offered)))
+    plan = planSetup(facts, { ...setup, tools: plan.offered });
   const { changes, notes } = plan;
   const result = { host, version: VERSION, changes: changes.map(([what, how]) => ({ what, how })) };
   if (changes.length > 0) {
@@ -59,28 +53,28 @@ export const run: Run = async (invocation) => {
     const width = Math.max(...changes.map(([what]) => what.length));
     for (const [what, how] of changes) out.note(`  ${what.padEnd(width)}  ${how}`);
   }
-  if (changes.length > 0 || wish.tools !== undefined) for (const note of notes) out.note(note);
+  if (changes.length > 0 || setup.tools !== undefined) for (const note of notes) out.note(note);
   if (plan.offered.length > 0 && !canOffer)
-    out.note(`${offerText(host, plan.offered)}To install them, add: --install all`);
+    out.note(`${formatOffer(host, plan.offered)}To install them, add: --install all`);
   if (isPlan || changes.length === 0) {
     out.data(result, () =>
       changes.length === 0 ? `${host} has mesh ${VERSION}, set up as it should be.` : '',
     );
-    if (changes.length === 0) await sayNext(host, plan, wish, out);
+    if (changes.length === 0) await printNextSteps(host, plan, setup, out);
     return;
   }
   await apply(host, plan, facts, out);
   await checkTools(host, plan.tools);
   out.data(result, () => `${host} has mesh ${VERSION} now.`);
-  await sayNext(host, plan, wish, out);
+  await printNextSteps(host, plan, setup, out);
 };
 
-const offerText = (host: string, tools: readonly Tool[]): string =>
+const formatOffer = (host: string, tools: readonly Tool[]): string =>
   `These optional tools are missing on ${host}:\n${tools.map(({ name, purpose }) => `  ${name} ${purpose}\n`).join('')}`;
 
 /** Asks whether to install the tools. The end of input means no. */
-async function accepts(host: string, tools: readonly Tool[]): Promise<boolean> {
-  process.stderr.write(`${offerText(host, tools)}Install them? [Y/n] `);
+async function confirmInstall(host: string, tools: readonly Tool[]): Promise<boolean> {
+  process.stderr.write(`${formatOffer(host, tools)}Install them? [Y/n] `);
   const lines = createInterface({ input: process.stdin, terminal: false });
   const { value = 'no' } = (await lines[Symbol.asyncIterator]().next()) as { value?: string };
   lines.close();
@@ -90,7 +84,7 @@ async function accepts(host: string, tools: readonly Tool[]): Promise<boolean> {
 /** Throws MESH_ERR_CLI_SETUP if one of the tools is still missing. */
 async function checkTools(host: string, tools: readonly Tool[]): Promise<void> {
   if (tools.length === 0) return;
-  const { missingTools } = await look(host);
+  const { missingTools } = await gatherFacts(host);
   const names = tools.filter((tool) => missingTools.includes(tool)).map(({ name }) => name);
   if (names.length === 0) return;
   throw cliError(
@@ -102,7 +96,7 @@ async function checkTools(host: string, tools: readonly Tool[]): Promise<void> {
   );
 }
 
-function wishOf({ options }: Invocation, host: string): SetupOptions {
+function setupOptionsOf({ options }: Invocation, host: string): SetupOptions {
   const values: Record<string, SettingValue> = {};
   for (const { flags, isList } of SETTING_OPTIONS) {
     const [, name = ''] = /--([\w-]+)/.exec(flags) ?? [];
@@ -122,14 +116,14 @@ function wishOf({ options }: Invocation, host: string): SetupOptions {
     );
   const install = text(options['install']);
   return {
-    ...(install !== undefined && { tools: toolsIn(install) }),
+    ...(install !== undefined && { tools: parseTools(install) }),
     host,
     version: VERSION,
     values,
     isBehindProxy,
     isReplaced: options['replace'] === true,
     hasService: options['withoutService'] !== true,
-    canAsk: options['plan'] === true || (process.stdin.isTTY && process.stderr.isTTY),
+    canPrompt: options['plan'] === true || (process.stdin.isTTY && process.stderr.isTTY),
   };
 }
 
@@ -137,13 +131,17 @@ function wishOf({ options }: Invocation, host: string): SetupOptions {
  * Runs a remote command with `input` as its stdin and returns its stdout. Throws MESH_ERR_CLI_SETUP
  * if it fails.
  */
-async function ask(host: string, command: string, input: string | Buffer = ''): Promise<string> {
+async function runRemote(
+  host: string,
+  command: string,
+  input: string | Buffer = '',
+): Promise<string> {
   const { child, ended } = await startSsh(host, `sh -c ${quoted(command)}`, {
     stdio: ['pipe', 'pipe'],
   });
   // The command may exit without reading all of its input.
   child.stdin?.on('error', () => undefined).end(input);
-  const given = child.stdout === null ? '' : await textOf(child.stdout);
+  const given = child.stdout === null ? '' : await readText(child.stdout);
   const status = await ended;
   if (status === 0) return given;
   throw cliError('MESH_ERR_CLI_SETUP', `A command on ${host} failed with exit code ${status}.`, {
@@ -152,22 +150,22 @@ async function ask(host: string, command: string, input: string | Buffer = ''): 
 }
 
 /** Returns the one line that a remote command prints, without the output of the login shell. */
-async function valueOf(host: string, command: string): Promise<string> {
-  const given = await ask(host, `value=$(${command}) && echo && echo "mesh-value=$value"`);
+async function readRemoteLine(host: string, command: string): Promise<string> {
+  const given = await runRemote(host, `value=$(${command}) && echo && echo "mesh-value=$value"`);
   return /^mesh-value=(.*)$/m.exec(given)?.[1] ?? '';
 }
 
 /**
  * Gathers facts about the server. Uses passwordless sudo if available, because root can see more.
  */
-async function look(host: string): Promise<ServerFacts> {
+async function gatherFacts(host: string): Promise<ServerFacts> {
   const nowS = Date.now() / 1_000;
-  const answer = await ask(
+  const output = await runRemote(
     host,
     'if [ "$(id -u)" != 0 ] && sudo -n true 2>/dev/null; then exec sudo -n sh -s; else exec sh -s; fi',
-    LOOK,
+    FACTS_SCRIPT,
   );
-  return factsIn(answer, host, nowS);
+  return parseFacts(output, host, nowS);
 }
 
 async function apply(
@@ -176,19 +174,26 @@ async function apply(
   facts: ServerFacts,
   out: Output,
 ): Promise<void> {
-  const home = await valueOf(host, `umask 077; mkdir -p ${INBOX} && cd ${INBOX} && pwd -P`);
+  const home = await readRemoteLine(
+    host,
+    `umask 077; mkdir -p ${UPLOAD_FOLDER} && cd ${UPLOAD_FOLDER} && pwd -P`,
+  );
   const sent = plan.platform === null ? null : await sendRelease(host, home, plan.platform, out);
   const npm = plan.tools.every(isFromDistribution) ? null : await sendNpm(host, home, out);
   const isQuiet = out.progress === 'quiet';
   const script = join(home, 'setup.sh');
-  await ask(host, `cat > ${quoted(script)}`, applyScript(plan, facts, { sent, npm, isQuiet }));
+  await runRemote(
+    host,
+    `cat > ${quoted(script)}`,
+    applyScript(plan, facts, { sent, npm, isQuiet }),
+  );
   if (facts.root === 'password') {
     out.note(`sudo on ${host} needs your password for that server.`);
-    await inTerminal(host, `sudo sh ${quoted(script)}`);
-  } else await ask(host, `${facts.root === 'is' ? '' : 'sudo -n '}sh ${quoted(script)}`);
+    await runInTerminal(host, `sudo sh ${quoted(script)}`);
+  } else await runRemote(host, `${facts.root === 'is' ? '' : 'sudo -n '}sh ${quoted(script)}`);
 }
 
-async function inTerminal(host: string, command: string): Promise<void> {
+async function runInTerminal(host: string, command: string): Promise<void> {
   const options: SshOptions = { isTerminal: true };
   const { ended } = await startSsh(host, command, options);
   const status = await ended;
@@ -200,15 +205,15 @@ async function inTerminal(host: string, command: string): Promise<void> {
 
 /** Downloads npm here, where a registry is known to be reachable, and returns its remote path. */
 async function sendNpm(host: string, folder: string, out: Output): Promise<string> {
-  const here = mkdtempSync(join(tmpdir(), 'mesh-npm-'));
+  const temp = mkdtempSync(join(tmpdir(), 'mesh-npm-'));
   try {
     out.note(`Sending ${PINNED_NPM.name} to ${host}.`);
-    const tarball = readFileSync(await fetchPinned(PINNED_NPM, PINNED_NPM.name, here));
+    const tarball = readFileSync(await fetchPinned(PINNED_NPM, PINNED_NPM.name, temp));
     const file = join(folder, 'npm.tar.gz');
-    await ask(host, `cat > ${quoted(file)}`, tarball);
+    await runRemote(host, `cat > ${quoted(file)}`, tarball);
     return file;
   } finally {
-    rmSync(here, { recursive: true, force: true });
+    rmSync(temp, { recursive: true, force: true });
   }
 }
 
@@ -219,15 +224,17 @@ async function sendRelease(
   platform: Platform,
   out: Output,
 ): Promise<Sent> {
-  const here = mkdtempSync(join(tmpdir(), 'mesh-release-'));
+  const temp = mkdtempSync(join(tmpdir(), 'mesh-release-'));
   try {
-    const archive = join(here, 'release.tar.gz');
+    const archive = join(temp, 'release.tar.gz');
     out.note(`Packaging mesh ${VERSION} for ${platform}.`);
     const { digest, bytes: total } = await writeRelease({ platform, to: archive });
     const release = `mycelium-mesh-${VERSION}-${digest.slice(0, 8)}`;
     const file = join(folder, `${release}.tar.gz`);
-    const there = Number(await valueOf(host, `cat ${quoted(file)} 2>/dev/null | wc -c`));
-    const start = there <= total ? there : 0;
+    const uploadedBytes = Number(
+      await readRemoteLine(host, `cat ${quoted(file)} 2>/dev/null | wc -c`),
+    );
+    const start = uploadedBytes <= total ? uploadedBytes : 0;
     if (start === total) return { file, sha256: digest, release };
     const progress = createByteProgress(out, `Sending the release to ${host}`);
     let done = start;
@@ -259,7 +266,7 @@ async function sendRelease(
       );
     return { file, sha256: digest, release };
   } finally {
-    rmSync(here, { recursive: true, force: true });
+    rmSync(temp, { recursive: true, force: true });
   }
 }
 
@@ -267,20 +274,20 @@ async function sendRelease(
 const addressOf = async (host: string): Promise<string> =>
   (await sshSettings(host)).get('hostname') ?? host;
 
-const isOpen = (host: string, port: number): Promise<boolean> =>
+const isPortOpen = (host: string, port: number): Promise<boolean> =>
   new Promise((resolve) => {
     const socket = connect({ host, port, timeout: CONNECT_MS });
-    const end = (isOpen: boolean) => () => (socket.destroy(), resolve(isOpen));
+    const end = (isPortOpen: boolean) => () => (socket.destroy(), resolve(isPortOpen));
     socket.on('connect', end(true)).on('timeout', end(false)).on('error', end(false));
   });
 
-async function sayNext(
+async function printNextSteps(
   host: string,
   { result, service }: SetupPlan,
-  wish: SetupOptions,
+  setup: SetupOptions,
   out: Output,
 ): Promise<void> {
-  if (!wish.hasService && service === null) {
+  if (!setup.hasService && service === null) {
     out.note(
       'Run this on the server as root, now and at each boot: mesh up --config /etc/mycelium-mesh/mesh.toml',
     );
@@ -289,18 +296,18 @@ async function sayNext(
   const address = await addressOf(host);
   const ports = (result.edge.listen ?? []).map(({ port }) => port);
   const closed: number[] = [];
-  for (const port of ports) if (!(await isOpen(address, port))) closed.push(port);
+  for (const port of ports) if (!(await isPortOpen(address, port))) closed.push(port);
   if (closed.length > 0)
     out.note(
       `Port ${closed.join(' and ')} of ${address} cannot be reached from here. Check the server's firewall (for example, \`ufw allow ${closed.join(',')}/tcp\`) and your hosting provider's firewall.`,
     );
-  if (wish.isBehindProxy) out.note(nginxText(result.port));
+  if (setup.isBehindProxy) out.note(nginxConfig(result.port));
   out.note(
     `Point your app's DNS record to ${address}, then deploy a local directory:\n  mesh --host ${shellWord(host)} run shop ./shop --host shop.example.com`,
   );
 }
 
-export const nginxText = (port: number): string =>
+export const nginxConfig = (port: number): string =>
   `For nginx, add this to a file such as /etc/nginx/conf.d/shop.conf:
   server {
     listen 80;

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import { givenBy, serviceUnit } from '../../../../runtime/cli/service/units.ts';
+import { meshArgumentsOf, serviceUnit } from '../../../../runtime/cli/service/units.ts';
 
 const given = (command: string, environment = {}) =>
-  givenBy(
+  meshArgumentsOf(
     serviceUnit({
       command: command.split(' '),
       reload: [],
@@ -13,7 +13,7 @@ const given = (command: string, environment = {}) =>
     }),
   );
 
-describe('givenBy', () => {
+describe('meshArgumentsOf', () => {
   const before = given('/old/node /old/main.js up --home /h', { PATH: '/bin' });
 
   it('is the same for another release, which takes over without a restart', () => {

@@ -8,7 +8,7 @@ import type { Invocation } from '../../command.ts';
  * Resolves once a quorum has this server's users and trusted keys. Otherwise it rejects with
  * MESH_ERR_ACCESS_NOT_SHARED. The local change stays, because a revocation must never be undone.
  */
-export async function shareAccess({ home, out }: Invocation): Promise<void> {
+export async function replicateAccess({ home, out }: Invocation): Promise<void> {
   const settings = ServerIdentity.read(home)?.settings;
   if (settings === undefined) return;
   try {

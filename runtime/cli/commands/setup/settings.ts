@@ -1,14 +1,14 @@
 /** Creates and edits a server's `/etc/mycelium-mesh/mesh.toml` for `mesh setup`. */
 import { isDeepStrictEqual } from 'node:util';
 import { parse, stringify } from 'smol-toml';
-import { MACHINE_FILE, MACHINE_HOME } from '../config.ts';
-import { type ProjectFile, mergeSettings, parseProjectFile } from '../config.schema.ts';
-import { checkListen } from '../serving-options.ts';
+import { SYSTEM_CONFIG, SYSTEM_HOME } from '../../config.ts';
+import { type ProjectFile, mergeSettings, parseProjectFile } from '../../config.schema.ts';
+import { checkListen } from '../../serving-options.ts';
 
 export type SettingValue = string | number | readonly string[];
 
-const HEADER = `# Settings of the mesh of this machine, with its state in ${MACHINE_HOME}.
-# After a change: sudo mesh service install --config ${MACHINE_FILE}
+const HEADER = `# Settings of the mesh of this machine, with its state in ${SYSTEM_HOME}.
+# After a change: sudo mesh service install --config ${SYSTEM_CONFIG}
 `;
 /** The default port for local requests. */
 const PORT = 8080;
@@ -27,7 +27,7 @@ export interface Wanted {
  * MESH_ERR_CLI_CONFIG_INVALID, or MESH_ERR_CLI_USAGE for conflicting values.
  */
 export function changedSettings(before: string | null, { values, isBehindProxy }: Wanted): string {
-  const known = before === null ? {} : (parseProjectFile(before, MACHINE_FILE), parse(before));
+  const known = before === null ? {} : (parseProjectFile(before, SYSTEM_CONFIG), parse(before));
   const wanted: Record<string, SettingValue | undefined> = { ...values };
   const hasEmail = 'acme_email' in { ...known, ...values };
   // Custom listen addresses are preserved.
@@ -45,7 +45,7 @@ export function changedSettings(before: string | null, { values, isBehindProxy }
     wanted['listen'] = hasEmail ? HTTPS : HTTP;
   let text = before ?? HEADER;
   for (const [key, value] of Object.entries(wanted)) text = withSetting(text, key, value);
-  checkListen(settingsIn(text));
+  checkListen(parseSettings(text));
   return text;
 }
 
@@ -60,13 +60,13 @@ export const checkFlags = (flags: Readonly<Record<string, string | boolean | und
   });
 
 /** Returns the effective settings for a configuration file's text. */
-export const settingsIn = (text: string) =>
+export const parseSettings = (text: string) =>
   mergeSettings({
     flags: {},
     environment: {},
-    project: parseProjectFile(text, MACHINE_FILE) satisfies ProjectFile,
+    project: parseProjectFile(text, SYSTEM_CONFIG) satisfies ProjectFile,
     projectFolder: '/etc/mycelium-mesh',
-    projectFile: MACHINE_FILE,
+    projectFile: SYSTEM_CONFIG,
   });
 
 /** Sets one key. Preserves comments and order if the change affects a single line. */
@@ -87,9 +87,9 @@ function withSetting(text: string, key: string, value: SettingValue | undefined)
     ...line.split('\n').slice(0, -1),
   );
   try {
-    const made = edited.join('\n');
+    const result = edited.join('\n');
     // The parser's objects have no prototype.
-    if (isDeepStrictEqual({ ...parse(made) }, after)) return made;
+    if (isDeepStrictEqual({ ...parse(result) }, after)) return result;
   } catch {
     // The old value spanned several lines, so rewrite the whole file.
   }

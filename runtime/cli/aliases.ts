@@ -52,7 +52,7 @@ const SERVICE = 'sudo mesh service install';
 const SECRET = 'mesh secret set APP NAME';
 
 /** Suggestions for commands that have no exact equivalent. */
-const INSTEAD: Readonly<Record<string, string>> = {
+const SUGGESTIONS: Readonly<Record<string, string>> = {
   shell: SHELL,
   sh: SHELL,
   bash: SHELL,
@@ -102,16 +102,16 @@ const INSTEAD: Readonly<Record<string, string>> = {
 };
 
 /** Returns the suggestion for a foreign command such as `ssh` or `domains:add`. */
-export function insteadOf(word: string): string | undefined {
+export function suggestCommand(word: string): string | undefined {
   const [group = '', second] = word.split(':');
-  const known = Object.hasOwn(INSTEAD, group) ? INSTEAD[group] : undefined;
+  const known = Object.hasOwn(SUGGESTIONS, group) ? SUGGESTIONS[group] : undefined;
   if (known !== undefined || second === undefined) return known;
   const alias = Object.hasOwn(ALIASES, second) ? ALIASES[second] : undefined;
   return alias === undefined ? undefined : `mesh ${alias}`;
 }
 
 /** Extra hints for commands with missing arguments, when the usage line is not enough. */
-export const MISSING: Readonly<Record<string, string>> = {
+export const MISSING_ARGUMENT_HINTS: Readonly<Record<string, string>> = {
   run: 'For example: mesh run shop ./shop. To start a stopped app: mesh restart shop',
   deploy: 'For example: mesh deploy shop ./shop',
   exec: 'For example: mesh exec shop -- bash',
@@ -121,7 +121,7 @@ export const MISSING: Readonly<Record<string, string>> = {
 };
 
 /** Suggestions for other tools' options, by command. */
-const OPTIONS_INSTEAD: Readonly<Record<string, Readonly<Record<string, string>>>> = {
+const OPTION_SUGGESTIONS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   up: { '-d': SERVICE, '--detach': SERVICE, '--build': RUN },
   logs: { '--tail': '--lines 100' },
   run: {
@@ -131,5 +131,5 @@ const OPTIONS_INSTEAD: Readonly<Record<string, Readonly<Record<string, string>>>
   },
 };
 
-export const optionInstead = (command: string, option: string): string | undefined =>
-  OPTIONS_INSTEAD[command]?.[option];
+export const suggestOption = (command: string, option: string): string | undefined =>
+  OPTION_SUGGESTIONS[command]?.[option];

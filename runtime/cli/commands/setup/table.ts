@@ -1,5 +1,5 @@
-import type { CommandSpec } from '../command.ts';
-import { SETTING_OPTIONS } from '../serving-options.ts';
+import type { CommandSpec } from '../../command.ts';
+import { SETTING_OPTIONS } from '../../serving-options.ts';
 
 export const SETUP_COMMAND: CommandSpec = {
   name: 'setup',

@@ -3,30 +3,34 @@ import { accessSync, constants, existsSync, statSync, statfsSync } from 'node:fs
 import { createServer } from 'node:net';
 import { dirname } from 'node:path';
 import semver from 'semver';
-import { shellWord } from '../../machines/kernel/shell-word.ts';
-import { codeOf } from '../../machines/kernel/coded-error.ts';
-import type { TreeNode } from '../../supervisor/index.ts';
-import { DEFAULT_LIMITS, connectionBounds, openFilesMax } from '../edge/limits.ts';
-import { connectControl } from '../mesh/control/client.ts';
-import { homePaths } from '../system/home.ts';
-import { initAdvice } from '../system/init-process.ts';
-import type { MeshInfo } from '../workload/mesh-status.ts';
-import { findControlGroups } from '../workload/process/control-groups.ts';
-import { isUnsandboxed, isolationHere, type Isolation } from '../workload/process/isolation.ts';
-import { selfTest, type Outcome, type SelfTest } from '../workload/process/self-test.ts';
-import { createTrustStore } from '../workload/spore/trust.fs.ts';
-import { checkMachines } from './commands/node/checks.ts';
-import type { Settings } from './config.ts';
-import { becomeOwner } from './machine-owner.ts';
-import { byteCount, counted, logFailureText } from './output/format.ts';
-import { asCoded } from '../deploy/errors.ts';
-import { systemProgram } from '../workload/image/support.ts';
-import { programOnPath } from '../workload/process/program.ts';
-import { checkIsOurs } from './safe-folder.ts';
+import { shellWord } from '../../../../machines/kernel/shell-word.ts';
+import { codeOf } from '../../../../machines/kernel/coded-error.ts';
+import type { TreeNode } from '../../../../supervisor/index.ts';
+import { DEFAULT_LIMITS, connectionBounds, openFilesMax } from '../../../edge/limits.ts';
+import { connectControl } from '../../../mesh/control/client.ts';
+import { homePaths } from '../../../system/home.ts';
+import { initAdvice } from '../../../system/init-process.ts';
+import type { MeshInfo } from '../../../workload/mesh-status.ts';
+import { findControlGroups } from '../../../workload/process/control-groups.ts';
+import {
+  isUnsandboxed,
+  isolationHere,
+  type Isolation,
+} from '../../../workload/process/isolation.ts';
+import { selfTest, type Outcome, type SelfTest } from '../../../workload/process/self-test.ts';
+import { createTrustStore } from '../../../workload/spore/trust.fs.ts';
+import { checkServers } from '../node/checks.ts';
+import type { Settings } from '../../config.ts';
+import { becomeOwner } from '../../elevate.ts';
+import { byteCount, counted, formatLogFailure } from '../../output/format.ts';
+import { asCoded } from '../../../deploy/errors.ts';
+import { systemProgram } from '../../../workload/image/support.ts';
+import { programOnPath } from '../../../workload/process/program.ts';
+import { assertSafePath } from '../../safe-folder.ts';
 
 export interface Finding {
   readonly check: string;
-  /** `notice` means that the mesh works, but the user should know about the finding. */
+  /** `warning` means that the mesh works, but the user should know about the finding. */
   readonly verdict: 'ok' | 'notice' | 'failed';
   readonly found: string;
   /** Null if no action is needed. */
@@ -48,20 +52,20 @@ const ok = (check: string, found: string): Finding => ({
   found,
   advice: null,
 });
-const notice = (check: string, found: string, advice: string): Finding => ({
+const warning = (check: string, found: string, hint: string): Finding => ({
   check,
   verdict: 'notice',
   found,
-  advice,
+  advice: hint,
 });
-const failed = (check: string, found: string, advice: string): Finding => ({
+const failed = (check: string, found: string, hint: string): Finding => ({
   check,
   verdict: 'failed',
   found,
-  advice,
+  advice: hint,
 });
 
-const LOG_ADVICE =
+const LOG_HINT =
   'The mesh keeps running. Free some disk space, or restart it with stderr redirected elsewhere.';
 
 /** Runs all checks. Never rejects. */
@@ -74,7 +78,7 @@ export async function checkAll(settings: Settings): Promise<readonly Finding[]> 
   const tested = await selfTestOf(settings.home, mesh.info, host).catch((error: unknown) => {
     const found = `no test app was started: ${asCoded(error).message}`;
     untested.push(
-      notice('self-test', found, 'If the mesh is of an earlier release, run: mesh upgrade'),
+      warning('self-test', found, 'If the mesh is of an earlier release, run: mesh upgrade'),
     );
     return undefined;
   });
@@ -85,7 +89,7 @@ export async function checkAll(settings: Settings): Promise<readonly Finding[]> 
     checkHome(settings.home),
     checkSpace(settings.home),
     mesh.finding,
-    ...(mesh.info === null ? [] : await checkMachines(settings.home)),
+    ...(mesh.info === null ? [] : await checkServers(settings.home)),
     ...(mesh.info === null ? [] : await checkSupervision(settings.home)),
     ...(mesh.info === null ? [] : await checkAppActors(settings.home)),
     checkInit(mesh.info?.pid ?? process.pid),
@@ -124,7 +128,7 @@ function checkNames(tested: SelfTest | undefined, host: string): readonly Findin
   const { app, image } = tested;
   if (!app.resolves)
     return [
-      notice(
+      warning(
         'dns',
         `apps cannot resolve ${host}`,
         'Check /etc/resolv.conf. On a closed network, set MESH_DOCTOR_HOST to a name that exists there.',
@@ -133,7 +137,7 @@ function checkNames(tested: SelfTest | undefined, host: string): readonly Findin
   if ('why' in image) return [ok('dns', `apps resolve ${host}`)];
   if (image.resolves) return [ok('dns', `apps and images resolve ${host}`)];
   return [
-    notice(
+    warning(
       'dns',
       `apps resolve ${host}, but images do not`,
       'Images need a name server that is not on the loopback interface. Add one to /etc/resolv.conf or to systemd-resolved.',
@@ -151,13 +155,13 @@ function checkIsolation(
     return failed('isolation', `a test app did not start: ${outcome.why}`, outcome.hint);
   const users = hasOwnUsers ? 'each app runs as its own user' : "apps run as the mesh's user";
   if (noSandbox !== null)
-    return notice(
+    return warning(
       'isolation',
       `${users}, without a sandbox: ${noSandbox.reason}`,
       noSandbox.advice,
     );
   if (outside.length === 0) return ok('isolation', `${users}, in a sandbox`);
-  return notice(
+  return warning(
     'isolation',
     `${users}, and new instances get a sandbox, but these apps still run without one: ${outside.join(', ')}`,
     `Restart them: ${outside.map((app) => `mesh restart ${app}`).join('; ')}`,
@@ -172,7 +176,8 @@ async function unsandboxedApps(home: string, mesh: MeshInfo | null): Promise<rea
     .ps()
     .catch(() => []);
   const outside = instances.filter(
-    ({ node, pid }) => mesh.nodes.includes(node) && pid !== null && isUnsandboxed(pid, mesh.pid),
+    ({ node: agent, pid }) =>
+      mesh.nodes.includes(agent) && pid !== null && isUnsandboxed(pid, mesh.pid),
   );
   return [...new Set(outside.map(({ app }) => app))];
 }
@@ -182,11 +187,11 @@ function checkImages(isolation: Isolation, outcome: Outcome | undefined): readon
   const noImages = outcome !== undefined && 'why' in outcome ? outcome : isolation.noImages;
   if (noImages === undefined) return [];
   if (noImages !== null)
-    return [notice('images', `container images cannot run: ${noImages.why}`, noImages.hint)];
+    return [warning('images', `container images cannot run: ${noImages.why}`, noImages.hint)];
   const links = systemProgram('iptables') ? '' : '; without iptables, their links share 127.0.0.1';
   if (programOnPath('skopeo') !== null) return [ok('images', `container images can run${links}`)];
   return [
-    notice(
+    warning(
       'images',
       'container images can run, but not be fetched here: skopeo is not installed',
       'Run: sudo apt-get install skopeo',
@@ -196,13 +201,13 @@ function checkImages(isolation: Isolation, outcome: Outcome | undefined): readon
 
 /** Checks whether several apps can listen on the same fixed port. */
 async function checkNetworks({ programs }: Isolation): Promise<Finding> {
-  const { whyNoOwnNetwork } = await import('../workload/process/own-ports.ts');
+  const { whyNoOwnNetwork } = await import('../../../workload/process/own-ports.ts');
   const why =
     (await whyNoOwnNetwork()) ??
     (programs.pasta === null ? "pasta is not on the mesh's PATH" : null);
   if (why === null)
     return ok('ports', 'an app whose fixed port is in use gets its own network namespace');
-  return notice(
+  return warning(
     'ports',
     `two apps cannot use the same fixed port: ${why}`,
     'Make apps listen on PORT. Fixed ports need passt (apt-get install passt), /dev/net/tun, and root or user namespaces.',
@@ -218,7 +223,7 @@ function checkLimits(mesh: MeshInfo | null): Finding {
   const names = [...controllers].join(', ');
   if (controllers.size === CONTROLLERS_ALL) return ok('limits', `the kernel limits ${names}`);
   const others = controllers.has('memory') ? '' : '; memory is polled once a second';
-  return notice(
+  return warning(
     'limits',
     `the kernel limits ${names === '' ? 'nothing' : `only ${names}`}${others}`,
     'On a server with cgroup v2 and systemd, run the mesh as a service: mesh service install',
@@ -232,7 +237,7 @@ const HARDWARE = { sev_guest: 'AMD SEV-SNP', tdx_guest: 'Intel TDX' } as const;
  * because its certificates are large.
  */
 async function checkEvidence(): Promise<Finding> {
-  const { tsmProvider } = await import('../coordinator/attest/tsm-report.ts');
+  const { tsmProvider } = await import('../../../coordinator/attest/tsm-report.ts');
   try {
     const provider = await tsmProvider();
     return ok(
@@ -243,7 +248,7 @@ async function checkEvidence(): Promise<Finding> {
     );
   } catch (error) {
     const found = `cannot query the attestation hardware: ${codeOf(error) ?? String(error)}`;
-    return notice('evidence', found, 'Run the mesh as a user with write access to configfs.');
+    return warning('evidence', found, 'Run the mesh as a user with write access to configfs.');
   }
 }
 
@@ -281,7 +286,7 @@ function checkSettings(
 
 function checkHome(home: string): Finding {
   try {
-    checkIsOurs(home, 'The state directory');
+    assertSafePath(home, 'The state directory');
   } catch (thrown) {
     const { message, hint } = asCoded(thrown);
     return failed('state folder', message, hint);
@@ -300,7 +305,7 @@ function checkHome(home: string): Finding {
   const mode = statSync(home).mode & 0o777;
   if ((mode & 0o077) === 0) return ok('state folder', home);
   const octal = mode.toString(8);
-  return notice(
+  return warning(
     'state folder',
     `${home} has mode ${octal}`,
     `Other users can read it. Run \`chmod 700 ${shellWord(home)}\`.`,
@@ -322,13 +327,13 @@ async function runningMesh(home: string): Promise<{ finding: Finding; info: Mesh
     const finding =
       info.logFailure === undefined
         ? ok('mesh', found)
-        : notice('mesh', `${found}; ${logFailureText(info.logFailure)}`, LOG_ADVICE);
+        : warning('mesh', `${found}; ${formatLogFailure(info.logFailure)}`, LOG_HINT);
     return { finding, info };
   } catch (thrown) {
     const { code, message, hint } = asCoded(thrown);
     const isAbsent = code === 'MESH_ERR_CONTROL_UNREACHABLE';
     const finding = isAbsent
-      ? notice('mesh', 'no mesh is running in this state directory', hint)
+      ? warning('mesh', 'no mesh is running in this state directory', hint)
       : failed('mesh', message, hint);
     return { finding, info: null };
   }
@@ -342,12 +347,12 @@ async function checkSupervision(home: string): Promise<readonly Finding[]> {
     ...node.children.flatMap(looping),
   ];
   try {
-    const { answers } = await connectControl(home).trees();
-    const findings = answers.flatMap(({ machine, answer }) =>
-      looping(answer).map(({ path, restarts, lastError }) =>
+    const { answers: responses } = await connectControl(home).trees();
+    const findings = responses.flatMap(({ machine: server, answer: tree }) =>
+      looping(tree).map(({ path, restarts, lastError }) =>
         failed(
           check,
-          `${path}${answers.length > 1 ? ` on ${machine}` : ''} keeps crashing (${counted(restarts, 'restart')}): ${lastError?.message ?? 'see the log'}`,
+          `${path}${responses.length > 1 ? ` on ${server}` : ''} keeps crashing (${counted(restarts, 'restart')}): ${lastError?.message ?? 'see the log'}`,
           'Fix the cause of this error; the supervisor keeps retrying. `mesh tree` shows the current state.',
         ),
       ),
@@ -355,7 +360,7 @@ async function checkSupervision(home: string): Promise<readonly Finding[]> {
     return findings.length > 0 ? findings : [ok(check, 'no actor keeps crashing')];
   } catch (thrown) {
     const { message, hint } = asCoded(thrown);
-    return [notice(check, message, hint)];
+    return [warning(check, message, hint)];
   }
 }
 
@@ -366,14 +371,14 @@ async function checkAppActors(home: string): Promise<readonly Finding[]> {
     .actorProblems({})
     .catch(() => []);
   return problems.map(({ app, kind, text, command }) =>
-    (kind === 'unowned' ? failed : notice)('actors', `${app}: ${text}`, `See: ${command}`),
+    (kind === 'unowned' ? failed : warning)('actors', `${app}: ${text}`, `See: ${command}`),
   );
 }
 
 function checkInit(pid: number): Finding {
-  const advice = initAdvice(pid);
-  if (advice === null) return ok('init', 'another process reaps orphaned processes');
-  return notice('init', 'the mesh is process 1 of its container', advice);
+  const hint = initAdvice(pid);
+  if (hint === null) return ok('init', 'another process reaps orphaned processes');
+  return warning('init', 'the mesh is process 1 of its container', hint);
 }
 
 async function checkPort(port: number, info: MeshInfo | null): Promise<Finding> {
@@ -401,10 +406,10 @@ async function checkPort(port: number, info: MeshInfo | null): Promise<Finding> 
 function checkConnections({ edge }: Settings, info: MeshInfo | null): Finding {
   const wanted = edge.limits?.connectionsMax ?? DEFAULT_LIMITS.connectionsMax;
   const files = openFilesMax(info?.pid);
-  const room = connectionBounds(Infinity, files).clientsMax * (edge.processes ?? 1);
-  const found = `the limit of ${files} open files allows ${room} connections`;
-  if (room >= wanted) return ok('connections', found);
-  return notice(
+  const capacity = connectionBounds(Infinity, files).clientsMax * (edge.processes ?? 1);
+  const found = `the limit of ${files} open files allows ${capacity} connections`;
+  if (capacity >= wanted) return ok('connections', found);
+  return warning(
     'connections',
     `${found}, but connections_max is ${wanted}`,
     "If you expect that many concurrent clients, raise `ulimit -Hn` or the service's `LimitNOFILE`.",
@@ -422,13 +427,9 @@ async function checkTrust(home: string): Promise<Finding> {
   }
 }
 
-function checkProgram(
-  { programs }: Isolation,
-  name: 'setpriv' | 'prlimit',
-  advice: string,
-): Finding {
+function checkProgram({ programs }: Isolation, name: 'setpriv' | 'prlimit', hint: string): Finding {
   const path = programs[name];
-  return path === null ? notice(name, 'not on PATH', advice) : ok(name, path);
+  return path === null ? warning(name, 'not on PATH', hint) : ok(name, path);
 }
 
 /** Returns the folder, or its nearest existing ancestor. */

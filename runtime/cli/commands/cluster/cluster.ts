@@ -8,9 +8,9 @@ import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { age, duration } from '../../output/format.ts';
 import { table } from '../../output/table.ts';
-import { filterOf, listActors } from './cluster-actors.ts';
-import { appCaller } from './cluster-app.ts';
-import { postgresOf, withCluster, withFile, withStore } from './cluster-journal.ts';
+import { filterOf, listActors } from './actors.ts';
+import { appCaller } from './app-client.ts';
+import { postgresOf, withCluster, withFile, withStore } from './open-journal.ts';
 
 export const ls: Run = (invocation) => {
   const { options, out } = invocation;
@@ -23,11 +23,11 @@ export const ls: Run = (invocation) => {
     if (typeof key === 'string') {
       const found = await cluster.find(key);
       if (found.length === 0) out.note(`No key starts with ${key}.`);
-      if (found.length > 0 || out.json) out.data(found, actorsText);
+      if (found.length > 0 || out.json) out.data(found, formatActors);
     } else {
       const overview = await cluster.overview();
       if (overview.processes.length === 0) out.note('No process is running.');
-      out.data(overview, overviewText);
+      out.data(overview, formatOverview);
     }
   });
 };
@@ -81,8 +81,15 @@ export const importFile: Run = async (invocation) => {
   invocation.out.data({ actors }, () => `Actors imported: ${actors}.`);
 };
 
-function overviewText(overview: ClusterOverview): string {
-  const { processes, supervisors, mail, deadLetters, held, quarantined } = overview;
+function formatOverview(overview: ClusterOverview): string {
+  const {
+    processes,
+    supervisors,
+    mail: messages,
+    deadLetters,
+    held: suspended,
+    quarantined,
+  } = overview;
   // A running program with an earlier release of the library answers without this field.
   const suspects = (overview as Partial<ClusterOverview>).waitingSuspects ?? {
     count: 0,
@@ -109,18 +116,18 @@ function overviewText(overview: ClusterOverview): string {
       ['supervisor', 'actors', 'slots', 'without owner'],
       supervisors.map(({ path, actors, slots, unowned }) => [path, actors, slots, unowned]),
     ),
-    `Queued messages: ${mail.waiting}. Dead letters: ${deadLetters.count}. Suspended actors: ${held.count}.`,
+    `Queued messages: ${messages.waiting}. Dead letters: ${deadLetters.count}. Suspended actors: ${suspended.count}.`,
     section(
       [`waiting to start after crashes of the process (${suspects.count})`],
       suspects.paths.map((path) => [path]),
     ),
     section(
       ['suspended actor', 'age', 'reason'],
-      held.newest.map(({ path, ageMs, reason }) => [path, duration(ageMs), reason]),
+      suspended.newest.map(({ path, ageMs, reason }) => [path, duration(ageMs), reason]),
     ),
     section(
       ['oldest message for', 'event', 'age'],
-      mail.oldest.map(({ path, event, ageMs }) => [path, event.type, duration(ageMs)]),
+      messages.oldest.map(({ path, event, ageMs }) => [path, event.type, duration(ageMs)]),
     ),
     section(
       ['dead letter for', 'event', 'age', 'reason'],
@@ -135,7 +142,7 @@ function overviewText(overview: ClusterOverview): string {
     .join('\n\n');
 }
 
-function actorsText(actors: readonly KeyedActorView[]): string {
+function formatActors(actors: readonly KeyedActorView[]): string {
   const nowMs = Date.now();
   const wakes = (ms: number | null) =>
     ms === null ? '-' : ms > nowMs ? `in ${duration(ms - nowMs)}` : 'now';

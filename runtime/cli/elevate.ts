@@ -6,10 +6,10 @@ import { spawnSync } from 'node:child_process';
 import { statSync } from 'node:fs';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { programOnPath } from '../workload/process/program.ts';
-import { MACHINE_HOME } from './config.ts';
+import { SYSTEM_HOME } from './config.ts';
 import { cliError } from './errors.ts';
 
-const ASK_TIMEOUT_MS = 10_000;
+const SUDO_TIMEOUT_MS = 10_000;
 
 /**
  * If `home` is the system-wide state directory and belongs to root, replaces this process with
@@ -17,9 +17,9 @@ const ASK_TIMEOUT_MS = 10_000;
  * from stdin. Throws MESH_ERR_CLI_UNSAFE_FOLDER if the user cannot use sudo.
  */
 export function becomeOwner(home: string): void {
-  if (home !== MACHINE_HOME || process.getuid?.() === 0 || ownerOf(home) !== 0) return;
+  if (home !== SYSTEM_HOME || process.getuid?.() === 0 || ownerOf(home) !== 0) return;
   const [sudo, mesh] = [programOnPath('sudo'), programOnPath('mesh')];
-  const refused = (found: string): Error =>
+  const permissionError = (found: string): Error =>
     cliError(
       'MESH_ERR_CLI_UNSAFE_FOLDER',
       `The mesh on this server belongs to root, and ${found}.`,
@@ -28,13 +28,16 @@ export function becomeOwner(home: string): void {
       },
     );
   if (sudo === null || mesh === null)
-    throw refused(`\`${sudo === null ? 'sudo' : 'mesh'}\` is not on PATH`);
+    throw permissionError(`\`${sudo === null ? 'sudo' : 'mesh'}\` is not on PATH`);
   // In a terminal, sudo can prompt for the password.
-  const canAsk = process.stdin.isTTY && process.stderr.isTTY;
-  const may = spawnSync(sudo, ['-n', '-l', mesh], { stdio: 'ignore', timeout: ASK_TIMEOUT_MS });
-  if (may.status !== 0 && !canAsk)
-    throw refused('sudo does not let you run `mesh` without a password');
-  const flags = canAsk ? [] : ['-n'];
+  const canPrompt = process.stdin.isTTY && process.stderr.isTTY;
+  const sudoCheck = spawnSync(sudo, ['-n', '-l', mesh], {
+    stdio: 'ignore',
+    timeout: SUDO_TIMEOUT_MS,
+  });
+  if (sudoCheck.status !== 0 && !canPrompt)
+    throw permissionError('sudo does not let you run `mesh` without a password');
+  const flags = canPrompt ? [] : ['-n'];
   process.execve?.(sudo, ['sudo', ...flags, '--', mesh, ...process.argv.slice(2)], process.env);
 }
 

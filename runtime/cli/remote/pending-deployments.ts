@@ -10,7 +10,7 @@ import { type Output } from '../output/output.ts';
 import { jsonAfterGreeting } from './login-shell.ts';
 import { meshCommand, outputOf, userFolder } from './ssh.ts';
 
-interface UnderWay {
+interface PendingDeployment {
   readonly host: string;
   readonly app: string;
   readonly digest: string;
@@ -34,19 +34,19 @@ function folder(): string {
   return path;
 }
 
-const pathOf = ({ host, app }: Pick<UnderWay, 'host' | 'app'>): string =>
+const pathOf = ({ host, app }: Pick<PendingDeployment, 'host' | 'app'>): string =>
   join(folder(), createHash('sha256').update(`${host} ${app}`).digest('hex').slice(0, 32));
 
 /** Records a deployment before it starts. */
-export const noteUnderWay = (what: Omit<UnderWay, 'pid'>): void =>
-  writeFileSync(pathOf(what), JSON.stringify({ ...what, pid: process.pid }), { mode: 0o600 });
+export const recordPending = (pending: Omit<PendingDeployment, 'pid'>): void =>
+  writeFileSync(pathOf(pending), JSON.stringify({ ...pending, pid: process.pid }), { mode: 0o600 });
 
 /** Removes the record once the result has been seen. */
-export const forgetUnderWay = (what: Pick<UnderWay, 'host' | 'app'>): void =>
-  rmSync(pathOf(what), { force: true });
+export const forgetPending = (pending: Pick<PendingDeployment, 'host' | 'app'>): void =>
+  rmSync(pathOf(pending), { force: true });
 
 /** Prints one line with the result of each recorded deployment on that server. */
-export async function reportEnds(host: string, out: Output): Promise<void> {
+export async function reportOutcomes(host: string, out: Output): Promise<void> {
   for (const path of records()) {
     const found = read(path);
     if (found?.host !== host || isAlive(found.pid)) continue;
@@ -54,7 +54,7 @@ export async function reportEnds(host: string, out: Output): Promise<void> {
     const command = meshCommand(['history', app, '--json']);
     const { output, status } = await outputOf(host, command);
     // Forget it first, so that an unreadable response cannot fail every later command.
-    forgetUnderWay(found);
+    forgetPending(found);
     const history = status === 0 ? (jsonAfterGreeting(output, host) as readonly Deployment[]) : [];
     const last = history.find((one) => one.digest === digest && one.startedAtMs >= sinceMs);
     if (last?.outcome === 'pending') {
@@ -80,9 +80,9 @@ function records(): readonly string[] {
 }
 
 /** Returns undefined if another command has removed the record. */
-function read(path: string): UnderWay | undefined {
+function read(path: string): PendingDeployment | undefined {
   try {
-    return JSON.parse(readFileSync(path, 'utf8')) as UnderWay;
+    return JSON.parse(readFileSync(path, 'utf8')) as PendingDeployment;
   } catch (error) {
     if (codeOf(error) !== 'ENOENT') rmSync(path, { force: true });
     return undefined;

@@ -2,9 +2,9 @@
  * Inspects a server before `mesh setup` changes it: a POSIX shell script and a parser for its
  * output.
  */
-import { cliError } from '../errors.ts';
-import { type Platform } from '../release/archive.ts';
-import { FIND_PACKAGES, TOOLS, type PackageManager, type Tool } from './setup-tools.ts';
+import { cliError } from '../../errors.ts';
+import { type Platform } from '../../release/archive.ts';
+import { FIND_PACKAGES, TOOLS, type PackageManager, type Tool } from './tools.ts';
 
 /** Ports that a mesh may need. */
 const PORTS = [80, 443, 8080] as const;
@@ -21,7 +21,7 @@ const END = '=== mesh has looked';
  * A read-only script that prints `key=value` lines, omitting what it cannot determine. The system
  * files are world-readable, but only root can see which process listens on a port.
  */
-export const LOOK = `
+export const FACTS_SCRIPT = `
 PATH=$PATH:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 say() { printf '%s=%s\\n' "$1" "$2"; }
 echo '${BEGIN}'
@@ -84,7 +84,7 @@ export interface ServerFacts {
   /** The glibc version, or null for another libc. */
   readonly glibc: string | null;
   /** How many seconds the server's clock is ahead of the local clock. */
-  readonly aheadS: number;
+  readonly clockSkewS: number;
   /** The SSH login user. */
   readonly user: string;
   /**
@@ -100,14 +100,14 @@ export interface ServerFacts {
   /** Null if the server has no package manager that setup can use. */
   readonly packageManager: PackageManager | null;
   /** Free bytes for releases, and in the user's home directory. */
-  readonly room: number;
-  readonly roomAtHome: number;
+  readonly freeBytes: number;
+  readonly homeFreeBytes: number;
   /** The directories of the installed releases, and the active one. */
   readonly releases: readonly string[];
   readonly current: string | null;
   /** The `mesh` on the PATH, and whether it belongs to one of these releases. */
   readonly command: string | null;
-  readonly isCommandOurs: boolean;
+  readonly isCommandManaged: boolean;
   /** The version of the Debian package, if installed. */
   readonly package: string | null;
   readonly isServing: boolean;
@@ -115,7 +115,7 @@ export interface ServerFacts {
   /** The command line of the systemd service. */
   readonly start: string;
   /** Whether this user may run `mesh` as root without a password. */
-  readonly mayRunMesh: boolean;
+  readonly hasSudoRule: boolean;
   /** Whether an earlier setup was interrupted. */
   readonly isPending: boolean;
   /** The contents of the server configuration file, or null if it does not exist. */
@@ -135,16 +135,16 @@ const WEB_SERVERS = /^(nginx|apache2|httpd|caddy|haproxy|traefik|lighttpd|docker
  * `nowS` is the local time at which the script ran. Throws MESH_ERR_CLI_HOST if the text is not the
  * script's output.
  */
-export function factsIn(text: string, host: string, nowS: number): ServerFacts {
+export function parseFacts(text: string, host: string, nowS: number): ServerFacts {
   // A login shell may print other text before and after the script's output.
   const [, rest] = text.split(`${BEGIN}\n`);
-  const answer = rest?.split(`${END}\n`);
-  if (answer?.length !== 2)
+  const sections = rest?.split(`${END}\n`);
+  if (sections?.length !== 2)
     throw cliError('MESH_ERR_CLI_HOST', `${host} does not run SSH commands in a Unix shell.`, {
       hint: 'A mesh requires Linux. Choose another server, or a user with a standard shell.',
     });
   const given = new Map<string, string[]>();
-  for (const line of (answer[0] ?? '').split('\n')) {
+  for (const line of (sections[0] ?? '').split('\n')) {
     const at = line.indexOf('=');
     const key = line.slice(0, at);
     given.set(key, [...(given.get(key) ?? []), line.slice(at + 1)]);
@@ -167,7 +167,7 @@ export function factsIn(text: string, host: string, nowS: number): ServerFacts {
     architecture: first('machine'),
     name: first('name') || first('system'),
     glibc: first('musl') === '' ? (/^glibc ([\d.]+)/.exec(first('glibc'))?.[1] ?? null) : null,
-    aheadS: Number(first('time')) - nowS,
+    clockSkewS: Number(first('time')) - nowS,
     user: first('user'),
     root: isRoot ? (first('user') === 'root' ? 'is' : 'sudo') : bySudo,
     hasSystemd: first('systemd') === 'yes',
@@ -175,18 +175,18 @@ export function factsIn(text: string, host: string, nowS: number): ServerFacts {
     missingTools: TOOLS.filter(({ program }) => given.get('missing')?.includes(program)),
     unavailableTools: TOOLS.filter(({ name }) => given.get('unavailable')?.includes(name)),
     packageManager: (['apt-get', 'dnf'] as const).find((one) => one === first('manager')) ?? null,
-    room: kilobytes('room'),
-    roomAtHome: kilobytes('roomAtHome'),
+    freeBytes: kilobytes('room'),
+    homeFreeBytes: kilobytes('roomAtHome'),
     releases: given.get('release') ?? [],
     current: first('current') || null,
     command: command || null,
-    isCommandOurs: link.startsWith(`${RELEASES}/`),
+    isCommandManaged: link.startsWith(`${RELEASES}/`),
     // Debian sorts 1.0.0~rc before 1.0.0.
     package: first('package').replace('~', '-') || null,
     isServing: first('service').startsWith('active'),
     isAtBoot: ['service', 'socket'].every((key) => first(key).endsWith(',enabled')),
     start: first('start'),
-    mayRunMesh: first('rule') !== '',
+    hasSudoRule: first('rule') !== '',
     isPending: first('pending') !== '',
     settings: given.has('settings') ? `${given.get('settings')?.join('\n')}\n` : null,
     ports: new Map(owners),

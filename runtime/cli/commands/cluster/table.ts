@@ -6,7 +6,7 @@ const JOURNAL = {
   summary: 'postgres://… URL or SQLite file (default: DATABASE_URL)',
 };
 const ACTOR = { name: '<path>', summary: 'path of the actor, as in `mesh cluster ls`' };
-const PLACE: readonly OptionSpec[] = [
+const LOCATION_OPTIONS: readonly OptionSpec[] = [
   { flags: '--app <name>', summary: 'use the journal of this app; a file is then in its volume' },
   { flags: '--schema <name>', summary: 'PostgreSQL schema (default mesh)' },
 ];
@@ -28,7 +28,7 @@ const LIMIT: OptionSpec = {
 };
 const YES: OptionSpec = { flags: '--yes', summary: 'confirm a change to all selected actors' };
 
-const actors = () => import('./cluster-actors.ts');
+const actors = () => import('./actors.ts');
 
 const CHANGES = [
   ['pause', 'pause', 'suspend keyed actors and queue their messages', '--state charging'],
@@ -56,7 +56,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
       SUPERVISOR,
       { flags: '--after <path>', summary: 'continue the list after this actor' },
       LIMIT,
-      ...PLACE,
+      ...LOCATION_OPTIONS,
     ],
     examples: [
       'mesh cluster ls --app shop',
@@ -69,21 +69,21 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
     name: 'cluster count',
     summary: 'count keyed actors by state',
     args: [JOURNAL],
-    options: [...FILTER, SUPERVISOR, ...PLACE],
+    options: [...FILTER, SUPERVISOR, ...LOCATION_OPTIONS],
     load: async () => (await actors()).count,
   },
   {
     name: 'cluster show',
     summary: "print a keyed actor's stored snapshot and revision as JSON",
     args: [ACTOR, JOURNAL],
-    options: PLACE,
+    options: LOCATION_OPTIONS,
     load: async () => (await actors()).show,
   },
   {
     name: 'cluster history',
     summary: "list a keyed actor's latest steps",
     args: [ACTOR, JOURNAL],
-    options: PLACE,
+    options: LOCATION_OPTIONS,
     load: async () => (await actors()).history,
   },
   ...CHANGES.map(([verb, run, summary, filter]) => ({
@@ -96,7 +96,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
       },
       JOURNAL,
     ],
-    options: [...FILTER, YES, ...PLACE],
+    options: [...FILTER, YES, ...LOCATION_OPTIONS],
     examples: [
       `mesh cluster ${verb} shop/order/42`,
       `mesh cluster ${verb} shop/order ${filter} --yes`,
@@ -107,7 +107,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
     name: 'cluster repair',
     summary: "replace a keyed actor's snapshot with an edited copy",
     args: [ACTOR, { name: '<file>', summary: 'edited output of `mesh cluster show`' }, JOURNAL],
-    options: PLACE,
+    options: LOCATION_OPTIONS,
     examples: ['mesh cluster repair shop/order/42 order.json'],
     load: async () => (await actors()).repair,
   },
@@ -119,7 +119,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
       ...FILTER,
       { flags: '--after <number>', summary: 'continue the list after this dead letter' },
       LIMIT,
-      ...PLACE,
+      ...LOCATION_OPTIONS,
     ],
     load: async () => (await actors()).deadLetters,
   },
@@ -138,7 +138,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
       ...FILTER,
       { flags: '--all', summary: "select all of the supervisor's actors" },
       YES,
-      ...PLACE,
+      ...LOCATION_OPTIONS,
     ],
     examples: ['mesh cluster replay 17', 'mesh cluster replay shop/order --all --yes'],
     load: async () => (await actors()).replay,
@@ -150,7 +150,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
       { name: '<file>', summary: 'journal file of a stopped tree' },
       { name: '[journal]', summary: 'postgres://… (default: DATABASE_URL)' },
     ],
-    options: PLACE,
+    options: LOCATION_OPTIONS,
     examples: ['mesh cluster import shop.sqlite', 'mesh cluster import shop.sqlite --app shop'],
     load: async () => (await import('./cluster.ts')).importFile,
   },
@@ -158,7 +158,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
     name: 'cluster restore',
     summary: "restore a keyed actor's quarantined snapshot",
     args: [ACTOR, JOURNAL],
-    options: PLACE,
+    options: LOCATION_OPTIONS,
     examples: ['mesh cluster restore shop/order/42'],
     load: async () => (await import('./cluster.ts')).restore,
   },

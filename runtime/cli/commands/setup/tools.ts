@@ -1,6 +1,6 @@
 /** The optional programs that `mesh setup` offers to install on a server. */
-import { cliError } from '../errors.ts';
-import { quoted } from '../output/format.ts';
+import { cliError } from '../../errors.ts';
+import { quoted } from '../../output/format.ts';
 
 /** `name` is the package name for apt and, except for iproute2, for dnf. `program` shows whether it is installed. */
 export const TOOLS = [
@@ -35,7 +35,7 @@ export const PINNED_NPM = {
 export const isFromDistribution = ({ name }: Tool): boolean => name !== 'npm';
 
 /** Parses the value of `--install`. Throws MESH_ERR_CLI_USAGE. */
-export function toolsIn(value: string): readonly Tool[] {
+export function parseTools(value: string): readonly Tool[] {
   if (value === 'all') return TOOLS;
   if (value === 'none') return [];
   const names = value.split(',');

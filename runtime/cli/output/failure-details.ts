@@ -9,11 +9,11 @@ import { paint } from './output.ts';
  * Describes a failed deployment: the last log lines, the last health check, and the version that is
  * serving now.
  */
-export function evidence(last: DeploymentProgress): readonly string[] {
+export function failureDetails(last: DeploymentProgress): readonly string[] {
   const reason = last.reason ?? last.deployment.reason ?? null;
   const dim = (text: string): string => paint(process.stderr, 'dim', text);
   // The error gives the whole reason, and the log would only repeat it in a stack trace.
-  if (reason?.code === RELEASE_REFUSED) return [dim(servingNow(last))];
+  if (reason?.code === RELEASE_REFUSED) return [dim(formatServing(last))];
   const lines: string[] = [];
   const tail = reason?.logTail?.slice(-20) ?? [];
   const where = [reason?.instance, reason?.node].filter((part) => part !== undefined).join(' on ');
@@ -21,12 +21,12 @@ export function evidence(last: DeploymentProgress): readonly string[] {
     lines.push(dim(`last ${counted(tail.length, 'line')} of the log of ${where}:`));
     lines.push(...tail.map((line) => `  ${logLineText(line)}`));
   } else if (where !== '') lines.push(dim(`the log of ${where} is empty`));
-  lines.push(...endOf(reason).map((text) => dim(plainText(text))));
-  lines.push(dim(servingNow(last)));
+  lines.push(...formatExit(reason).map((text) => dim(plainText(text))));
+  lines.push(dim(formatServing(last)));
   return lines;
 }
 
-function servingNow({ servingDigests, deployment }: DeploymentProgress): string {
+function formatServing({ servingDigests, deployment }: DeploymentProgress): string {
   // Some instances of the reverted version may not have given their traffic back yet.
   const others = servingDigests.filter((digest) => digest !== deployment.digest);
   const serving = deployment.outcome === 'reverted' && others.length > 0 ? others : servingDigests;
@@ -36,7 +36,7 @@ function servingNow({ servingDigests, deployment }: DeploymentProgress): string 
   return 'no instance is serving';
 }
 
-function endOf(reason: Reason | null): string[] {
+function formatExit(reason: Reason | null): string[] {
   const lines: string[] = [];
   if (typeof reason?.exitCode === 'number') lines.push(`exit code: ${String(reason.exitCode)}`);
   if (typeof reason?.signal === 'string') lines.push(`killed by: ${reason.signal}`);

@@ -1,13 +1,13 @@
 /** Plans the changes that `mesh setup` makes, based on the facts gathered from the server. */
 import semver from 'semver';
-import { addressText } from '../../edge/listen-address.ts';
-import { MACHINE_FILE, MACHINE_HOME, type Settings } from '../config.ts';
-import { cliError } from '../errors.ts';
-import { byteCount, quoted } from '../output/format.ts';
-import type { Platform } from '../release/archive.ts';
-import { COMMAND, RELEASES, type ServerFacts } from './setup-look.ts';
-import { changedSettings, settingsIn, type Wanted } from './setup-settings.ts';
-import { isFromDistribution, npmScript, packagesScript, type Tool } from './setup-tools.ts';
+import { addressText } from '../../../edge/listen-address.ts';
+import { SYSTEM_CONFIG, SYSTEM_HOME, type Settings } from '../../config.ts';
+import { cliError } from '../../errors.ts';
+import { byteCount, quoted } from '../../output/format.ts';
+import type { Platform } from '../../release/archive.ts';
+import { COMMAND, RELEASES, type ServerFacts } from './facts.ts';
+import { changedSettings, parseSettings, type Wanted } from './settings.ts';
+import { isFromDistribution, npmScript, packagesScript, type Tool } from './tools.ts';
 
 /** The glibc version that the bundled Node requires. */
 const GLIBC_MIN = '2.28';
@@ -20,7 +20,7 @@ const STATE_BYTES = 100 * 1024 * 1024;
  * Beyond this clock skew, certificates and signatures from other hosts may appear to be from the
  * future.
  */
-const CLOCK_S = 300;
+const CLOCK_SKEW_MAX_S = 300;
 
 export interface SetupOptions extends Wanted {
   /** The SSH destination, for messages. */
@@ -31,7 +31,7 @@ export interface SetupOptions extends Wanted {
   /**
    * True if sudo can prompt for a password, or if no prompt is needed because this is a dry run.
    */
-  readonly canAsk: boolean;
+  readonly canPrompt: boolean;
   /** The tools to install if they are missing. Absent if the user has not chosen. */
   readonly tools?: readonly Tool[];
 }
@@ -63,46 +63,46 @@ const versionOf = (release: string): string | null =>
   /^mycelium-mesh-(.+)-[0-9a-f]{8}$/.exec(release)?.[1] ?? null;
 
 /** Throws MESH_ERR_CLI_SETUP if the user must first fix the server or the login. */
-export function planSetup(facts: ServerFacts, wish: SetupOptions): SetupPlan {
-  checkSystem(facts, wish);
-  const { host, version } = wish;
+export function planSetup(facts: ServerFacts, options: SetupOptions): SetupPlan {
+  checkSystem(facts, options);
+  const { host, version } = options;
   const program =
     facts.package === null ? facts.current && versionOf(facts.current) : facts.package;
-  checkProgram(facts, wish, program);
-  const isThere = program === version && !wish.isReplaced;
+  checkProgram(facts, options, program);
+  const isInstalled = program === version && !options.isReplaced;
   const ready = facts.releases.findLast((one) => versionOf(one) === version) ?? null;
-  const switchTo = isThere || wish.isReplaced ? null : ready;
-  const isSent = !isThere && switchTo === null;
-  checkRoom(facts, wish, isSent);
-  const settings = changedSettings(facts.settings, wish);
-  const result = settingsIn(settings);
-  checkPorts(facts, wish, result);
+  const switchTo = isInstalled || options.isReplaced ? null : ready;
+  const isSent = !isInstalled && switchTo === null;
+  checkDiskSpace(facts, options, isSent);
+  const settings = changedSettings(facts.settings, options);
+  const result = parseSettings(settings);
+  checkPorts(facts, options, result);
   const areNew = settings !== facts.settings;
   const runsIt = facts.package !== null || facts.start.includes(`${RELEASES}/${facts.current}/`);
   const isRunning = facts.isServing && facts.isAtBoot;
-  const isOutdated = !isThere || areNew || !runsIt || facts.isPending;
+  const isOutdated = !isInstalled || areNew || !runsIt || facts.isPending;
   const service =
-    !wish.hasService || (isRunning && !isOutdated) ? null : isRunning ? 'renew' : 'install';
-  const rule = facts.root === 'password' && !facts.mayRunMesh;
+    !options.hasService || (isRunning && !isOutdated) ? null : isRunning ? 'renew' : 'install';
+  const rule = facts.root === 'password' && !facts.hasSudoRule;
   const changes: (readonly [string, string])[] = [];
   const canInstall = (tool: Tool) =>
     !isFromDistribution(tool) ||
     (facts.packageManager !== null && !facts.unavailableTools.includes(tool));
-  const chosen = facts.missingTools.filter((tool) => wish.tools?.includes(tool));
+  const chosen = facts.missingTools.filter((tool) => options.tools?.includes(tool));
   const tools = chosen.filter(canInstall);
   for (const { name, purpose } of tools) changes.push([name, `is installed; it ${purpose}`]);
-  if (!isThere) {
+  if (!isInstalled) {
     const size = isSent ? 'with a bundled Node' : 'already on the server';
     const from = program === null ? '' : `, replacing ${program}`;
     changes.push([RELEASES, `mesh ${version}${from}, ${size}`]);
   }
-  if (!facts.isCommandOurs && facts.package === null)
+  if (!facts.isCommandManaged && facts.package === null)
     changes.push([COMMAND, 'links to that release']);
-  if (areNew) changes.push([MACHINE_FILE, settingsText(result)]);
+  if (areNew) changes.push([SYSTEM_CONFIG, formatSettings(result)]);
   if (service === 'install')
     changes.push([
       'mesh.service',
-      `starts the mesh now and at boot, with its state in ${MACHINE_HOME}`,
+      `starts the mesh now and at boot, with its state in ${SYSTEM_HOME}`,
     ]);
   if (service === 'renew')
     changes.push([
@@ -116,12 +116,12 @@ export function planSetup(facts: ServerFacts, wish: SetupOptions): SetupPlan {
       `/etc/sudoers.d`,
       `${facts.user} may run \`mesh\` as root without a password, because later commands cannot prompt for one`,
     ]);
-  if (changes.length > 0) checkRoot(facts, wish);
+  if (changes.length > 0) checkRoot(facts, options);
   return {
     changes,
     notes: [
-      ...notesOn(facts, host, result),
-      ...(wish.tools === undefined ? facts.missingTools : chosen)
+      ...setupNotes(facts, host, result),
+      ...(options.tools === undefined ? facts.missingTools : chosen)
         .filter((tool) => !canInstall(tool))
         .map(({ name, purpose }) =>
           facts.packageManager === null
@@ -130,7 +130,7 @@ export function planSetup(facts: ServerFacts, wish: SetupOptions): SetupPlan {
         ),
     ],
     tools,
-    offered: wish.tools === undefined ? facts.missingTools.filter(canInstall) : [],
+    offered: options.tools === undefined ? facts.missingTools.filter(canInstall) : [],
     platform: isSent ? facts.platform : null,
     switchTo,
     settings: areNew ? settings : null,
@@ -140,7 +140,7 @@ export function planSetup(facts: ServerFacts, wish: SetupOptions): SetupPlan {
   };
 }
 
-const refused = (message: string, hint: string): Error =>
+const setupError = (message: string, hint: string): Error =>
   cliError('MESH_ERR_CLI_SETUP', message, { hint });
 
 const addressesOf = ({ port, edge }: Settings): readonly string[] =>
@@ -152,67 +152,69 @@ const addressesOf = ({ port, edge }: Settings): readonly string[] =>
 function closesPort({ settings }: ServerFacts, result: Settings): boolean {
   const after = addressesOf(result);
   return (
-    settings !== null && !addressesOf(settingsIn(settings)).every((one) => after.includes(one))
+    settings !== null && !addressesOf(parseSettings(settings)).every((one) => after.includes(one))
   );
 }
 
 function checkSystem(facts: ServerFacts, { host, hasService }: SetupOptions): void {
   const { system, platform, architecture, name, glibc, hasSystemd, hasTar } = facts;
   if (system !== 'Linux')
-    throw refused(`${host} runs ${name}, but a mesh requires Linux.`, 'Choose another server.');
+    throw setupError(`${host} runs ${name}, but a mesh requires Linux.`, 'Choose another server.');
   if (platform === null)
-    throw refused(
+    throw setupError(
       `${host} has the unsupported architecture ${architecture}. Releases are available for x86_64 and aarch64.`,
       'Choose another server.',
     );
   if (glibc === null || semver.lt(`${glibc}.0`, `${GLIBC_MIN}.0`))
-    throw refused(
+    throw setupError(
       `${host} runs ${name} with ${glibc === null ? 'a C library other than glibc, such as musl' : `glibc ${glibc}`}, but Node needs glibc ${GLIBC_MIN} or newer.`,
       'Choose a server with Debian 10, Ubuntu 20.04, RHEL 8 or newer.',
     );
-  if (!hasTar) throw refused(`${host} is missing tar or gzip.`, 'Install both on the server.');
+  if (!hasTar) throw setupError(`${host} is missing tar or gzip.`, 'Install both on the server.');
   if (!hasSystemd && hasService)
-    throw refused(
+    throw setupError(
       `systemd is not running on ${host}, so the mesh cannot be started at boot.`,
       'Add --without-service. Setup then prints the command that you need to run on the server.',
     );
 }
 
-function checkProgram(facts: ServerFacts, wish: SetupOptions, program: string | null): void {
-  const { host, version } = wish;
+function checkProgram(facts: ServerFacts, options: SetupOptions, program: string | null): void {
+  const { host, version } = options;
   if (program !== null && semver.valid(program) !== null && semver.gt(program, version))
-    throw refused(
+    throw setupError(
       `${host} has mesh ${program}, which is newer than the local version, ${version}.`,
       'Upgrade your local `mesh`, then try again.',
     );
   if (facts.package !== null && facts.package !== version)
-    throw refused(
+    throw setupError(
       `${host} has mesh ${facts.package} from a Debian package, but the local version is ${version}.`,
       'Upgrade it on the server with apt, which also upgrades the running mesh.',
     );
   if (
     facts.start !== '' &&
-    !facts.start.includes(`"--home" "${MACHINE_HOME}"`) &&
+    !facts.start.includes(`"--home" "${SYSTEM_HOME}"`) &&
     facts.settings === null
   )
-    throw refused(
+    throw setupError(
       `${host} already runs a mesh as a service, with its state in ${/"--home" "([^"]*)"/.exec(facts.start)?.[1] ?? 'another directory'}.`,
       'To use that mesh, set MESH_HOME on the server. Otherwise, remove the service first: mesh service uninstall',
     );
-  if (facts.package === null && facts.command !== null && !facts.isCommandOurs)
-    throw refused(
+  if (facts.package === null && facts.command !== null && !facts.isCommandManaged)
+    throw setupError(
       `${host} already has another \`mesh\` program at ${facts.command}.`,
       'Remove it first, for example with `npm uninstall -g mycelium-mesh`. This does not delete the state of its mesh.',
     );
 }
 
-function checkRoom(facts: ServerFacts, { host }: SetupOptions, isSent: boolean): void {
-  const { room, roomAtHome } = facts;
+function checkDiskSpace(facts: ServerFacts, { host }: SetupOptions, isSent: boolean): void {
+  const { freeBytes, homeFreeBytes } = facts;
   const needed = STATE_BYTES + (isSent ? RELEASE_BYTES : 0);
   const [free, where, least] =
-    room < needed ? [room, RELEASES, needed] : [roomAtHome, 'the home directory', ARCHIVE_BYTES];
-  if (free >= least || (!isSent && room >= needed)) return;
-  throw refused(
+    freeBytes < needed
+      ? [freeBytes, RELEASES, needed]
+      : [homeFreeBytes, 'the home directory', ARCHIVE_BYTES];
+  if (free >= least || (!isSent && freeBytes >= needed)) return;
+  throw setupError(
     `${host} has ${byteCount(free)} free for ${where}, but setup needs ${byteCount(least)}.`,
     'Free up space on the server, for example with `apt-get clean`, or use a larger disk.',
   );
@@ -232,34 +234,34 @@ function checkPorts(
   const taken = wanted.find((port) => facts.ports.has(port));
   if (taken === undefined) return;
   const owner = facts.ports.get(taken) ?? '?';
-  const who = owner === '?' ? 'another program' : owner;
+  const ownerName = owner === '?' ? 'another program' : owner;
   if (taken === result.port)
-    throw refused(
-      `${who} is using port ${taken} on ${host}, which the mesh needs for local requests.`,
-      `Stop ${who} on the server${owner === 'node' ? ' (it may be a mesh with another state directory)' : ''}, or choose another port with --port.`,
+    throw setupError(
+      `${ownerName} is using port ${taken} on ${host}, which the mesh needs for local requests.`,
+      `Stop ${ownerName} on the server${owner === 'node' ? ' (it may be a mesh with another state directory)' : ''}, or choose another port with --port.`,
     );
-  throw refused(
-    `${who} is using port ${taken} on ${host}.`,
+  throw setupError(
+    `${ownerName} is using port ${taken} on ${host}.`,
     isBehindProxy
-      ? `Stop ${who} on the server.`
-      : `To keep ${who} and have it forward requests to the mesh, add --behind-proxy. Otherwise, stop it: systemctl disable --now ${owner === '?' ? 'NAME' : owner}`,
+      ? `Stop ${ownerName} on the server.`
+      : `To keep ${ownerName} and have it forward requests to the mesh, add --behind-proxy. Otherwise, stop it: systemctl disable --now ${owner === '?' ? 'NAME' : owner}`,
   );
 }
 
-function checkRoot({ root, user }: ServerFacts, { host, canAsk }: SetupOptions): void {
+function checkRoot({ root, user }: ServerFacts, { host, canPrompt }: SetupOptions): void {
   if (root === 'never')
-    throw refused(
+    throw setupError(
       `${user} is not root on ${host}, and sudo is not installed.`,
       'Log in as root, or install sudo on the server.',
     );
-  if (root === 'password' && !canAsk)
-    throw refused(
+  if (root === 'password' && !canPrompt)
+    throw setupError(
       `sudo on ${host} requires a password for ${user}, but there is no terminal to prompt for it.`,
       `Run this once in a terminal, log in as root, or add this rule to /etc/sudoers.d: ${user} ALL=(ALL) NOPASSWD: ALL`,
     );
 }
 
-function settingsText({ edge, port }: Settings): string {
+function formatSettings({ edge, port }: Settings): string {
   const addresses = (edge.listen ?? []).map((one) =>
     one.host === '::' ? `:${one.port}` : addressText(one),
   );
@@ -268,10 +270,10 @@ function settingsText({ edge, port }: Settings): string {
   return `listens on ${addresses.join(' and ')}${https}`;
 }
 
-function notesOn({ aheadS }: ServerFacts, host: string, { edge }: Settings): string[] {
+function setupNotes({ clockSkewS }: ServerFacts, host: string, { edge }: Settings): string[] {
   const notes: string[] = [];
-  const minutes = Math.round(Math.abs(aheadS) / 60);
-  if (Math.abs(aheadS) > CLOCK_S)
+  const minutes = Math.round(Math.abs(clockSkewS) / 60);
+  if (Math.abs(clockSkewS) > CLOCK_SKEW_MAX_S)
     notes.push(
       `The clock on ${host} differs from the local clock by ${minutes} minutes. A wrong clock breaks certificates. To fix it, run: timedatectl set-ntp true`,
     );
@@ -294,7 +296,7 @@ export interface Sent {
  */
 const MESH = `env -i PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root LANG=C.UTF-8 mesh`;
 
-const UNPACK = `
+const UNPACK_SCRIPT = `
 unpack() { # file, its SHA-256, release
   [ -d "$at/$3" ] && return
   echo "$2  $1" | sha256sum --check --quiet --strict
@@ -307,7 +309,7 @@ unpack() { # file, its SHA-256, release
 `;
 
 /** Removes all but the two newest releases, except those that a process is still running from. */
-const TIDY = `
+const PRUNE_SCRIPT = `
 for old in $(ls -dt "$at"/mycelium-mesh-*/ | tail -n +3); do
   old=\${old%/}
   [ "$(readlink "$at/current")" = "\${old##*/}" ] && continue
@@ -329,7 +331,7 @@ export function applyScript(
   }: { readonly sent: Sent | null; readonly npm: string | null; readonly isQuiet: boolean },
 ): string {
   const { user, packageManager } = facts;
-  const say = (text: string): string => (isQuiet ? ':' : `echo ${quoted(text)} >&2`);
+  const echo = (text: string): string => (isQuiet ? ':' : `echo ${quoted(text)} >&2`);
   const packages = plan.tools.filter(isFromDistribution);
   const release = sent?.release ?? plan.switchTo;
   const steps = [
@@ -340,14 +342,14 @@ export function applyScript(
   ];
   if (packageManager !== null && packages.length > 0)
     steps.push(
-      say(`Installing ${packages.map(({ name }) => name).join(', ')} with ${packageManager}.`),
+      echo(`Installing ${packages.map(({ name }) => name).join(', ')} with ${packageManager}.`),
       packagesScript(packageManager, packages),
     );
-  if (npm !== null) steps.push(say('Installing npm.'), npmScript(npm));
+  if (npm !== null) steps.push(echo('Installing npm.'), npmScript(npm));
   if (sent !== null)
     steps.push(
-      say('Unpacking the release.'),
-      UNPACK,
+      echo('Unpacking the release.'),
+      UNPACK_SCRIPT,
       `unpack ${quoted(sent.file)} ${sent.sha256} ${sent.release}`,
     );
   if (release !== null)
@@ -357,7 +359,7 @@ export function applyScript(
       `link ${RELEASES}/current/bin/mesh ${COMMAND}`,
     );
   if (plan.settings !== null)
-    steps.push(`put ${MACHINE_FILE} << 'END OF SETTINGS'\n${plan.settings}END OF SETTINGS`);
+    steps.push(`put ${SYSTEM_CONFIG} << 'END OF SETTINGS'\n${plan.settings}END OF SETTINGS`);
   if (plan.rule) {
     const line = `${user} ALL=(root) NOPASSWD: ${facts.package === null ? COMMAND : '/usr/bin/mesh'}`;
     // sudo ignores files in sudoers.d whose names contain a dot.
@@ -368,10 +370,10 @@ export function applyScript(
   }
   if (plan.service !== null)
     steps.push(
-      say(plan.service === 'install' ? 'Starting the mesh.' : 'Updating the running mesh.'),
-      `${MESH} service install --config ${MACHINE_FILE} > /dev/null`,
+      echo(plan.service === 'install' ? 'Starting the mesh.' : 'Updating the running mesh.'),
+      `${MESH} service install --config ${SYSTEM_CONFIG} > /dev/null`,
     );
-  if (release !== null) steps.push(TIDY);
+  if (release !== null) steps.push(PRUNE_SCRIPT);
   steps.push('rm -f "$at/.pending" "$0"');
   if (sent !== null) steps.push(`rm -f ${quoted(sent.file)}`);
   return `${steps.join('\n')}\n`;
