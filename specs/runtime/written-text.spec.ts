@@ -33,7 +33,7 @@ const shown = (markup: string): string =>
   markup.replaceAll(/<[^>]*>|&[#\w]+;/g, (found) => ENTITIES[found] ?? '');
 
 function inChat(kind, text: string) {
-  const message = { machine: 'a', title: 'b', lines: ['c', text], items: [] };
+  const message = { server: 'a', title: 'b', lines: ['c', text], items: [] };
   return postOf({ kind, url: 'https://chat.example/topic' }, message).body;
 }
 

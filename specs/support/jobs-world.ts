@@ -42,7 +42,7 @@ export async function jobsWorld({
   const etcd = etcdKey();
   const routes = new Map();
   /** The servers that do not respond. */
-  const silent = new Set();
+  const unreachable = new Set();
   /** The servers whose disk is full. */
   const full = new Set();
   const json = (server, path) =>
@@ -58,22 +58,22 @@ export async function jobsWorld({
   }
 
   /** A second start with the same name finds the history of the first. */
-  async function start(machine) {
-    const machines = {
+  async function start(own) {
+    const peers = {
       claims: new JobClaims(etcd, '/mesh', { records: isReplicated ? etcd : new Map() }),
-      route: (name, handler) => routes.set(`${machine} ${name}`, handler),
-      others: () => names.filter((other) => other !== machine && !silent.has(other)),
-      isSilent: (other) => silent.has(other),
+      route: (name, handler) => routes.set(`${own} ${name}`, handler),
+      others: () => names.filter((other) => other !== own && !unreachable.has(other)),
+      isUnreachable: (other) => unreachable.has(other),
       store: { etcd, prefix: '/mesh' },
-      agreement: { isAway: false },
+      controlPlane: { isAway: false },
       view: () => names.map((name) => ({ name })),
       hasFullDisk: (other) => full.has(other),
       links: { json },
     };
-    const runs = new JobRuns(ports, folder.file(machine));
-    const parts = { fabric, clock, ports, repo, machine, jobRuns: runs, nodes: [machine] };
+    const runs = new JobRuns(ports, folder.file(own));
+    const parts = { fabric, clock, ports, repo, server: own, jobRuns: runs, agents: [own] };
     parts.earlier = { isFrom020: () => isFrom020 };
-    if (names.length > 1) parts.machines = machines;
+    if (names.length > 1) parts.servers = peers;
     const jobs = new Jobs(parts);
     const background = { id: 'background', type: 'supervisor', children: [jobs.spec()] };
     const root = { id: 'mesh', type: 'supervisor', strategy: 'rest_for_one', intensity: 9 };
@@ -85,7 +85,7 @@ export async function jobsWorld({
         tree.stop().then(() => runs.close()),
         500,
       );
-    const server = { jobs, runs, tree, claims: machines.claims, stop };
+    const server = { jobs, runs, tree, claims: peers.claims, stop };
     servers.push(server);
     await tree.start();
     await scheduled(server);
@@ -109,7 +109,7 @@ export async function jobsWorld({
     ...store,
     ...servers[0],
     servers,
-    silent,
+    unreachable,
     full,
     host,
     ports,

@@ -13,8 +13,8 @@ export async function placeVolume(fabric, app, machine, next = null) {
   await fabric.putDataHome(from, { app, machine, next });
 }
 
-/** `hello` is deployed. The servers in `silent` do not respond, and those in `gone` have no node. */
-export async function volumeWorld({ silent = [], gone = [], drained = [], plan = {} } = {}) {
+/** `hello` is deployed. The servers in `unreachable` do not respond, and those in `gone` have no node. */
+export async function volumeWorld({ unreachable = [], gone = [], drained = [], plan = {} } = {}) {
   const world = inMemory({ machine: 'a' });
   const nodes = ['a', 'b', 'c'].filter((name) => !gone.includes(name));
   // A fabric in memory registers the nodes of one server only.
@@ -24,6 +24,6 @@ export async function volumeWorld({ silent = [], gone = [], drained = [], plan =
   };
   for (const machine of drained) await fabric.drainMachine(machine, true);
   await fabric.publishPlan(planRequest({ min: 0, ...plan }));
-  const machines = { isSilent: (name) => silent.includes(name) };
-  return { ...world, fabric, machines, machine: 'a' };
+  const servers = { isUnreachable: (name) => unreachable.includes(name) };
+  return { ...world, fabric, servers, server: 'a' };
 }

@@ -28,7 +28,7 @@ describe('readAlertState', () => {
       isShared: true,
       graceMs: 60_000,
     } as const;
-    const found = { troubles: [problem], unsure: new Set<string>(), ends: new Map() };
+    const found = { problems: [problem], unsure: new Set<string>(), ends: new Map() };
     const state: AlertState = {
       channels: [
         { name: 'ops', kind: 'json', address: 'a', sealed: 'b', only: ['disk'], addedMs: 1 },

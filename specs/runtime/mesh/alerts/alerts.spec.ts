@@ -27,8 +27,8 @@ async function world(servers?: object, elsewhere = new Map()) {
     paths,
     fabric,
     clock,
-    machine: 'local',
-    machines: servers,
+    server: 'local',
+    servers,
     secrets: createSecrets(paths.secrets),
     instanceEvents: new InstanceEvents(),
     tree: { snapshotOf: () => undefined, whichChildren: () => [] },
@@ -44,7 +44,7 @@ async function world(servers?: object, elsewhere = new Map()) {
   await fabric.endDeployment('hello', 1, 'succeeded', null);
   const start = (): Alerts => new Alerts(parts, () => elsewhere);
   const at = {
-    notices: start(),
+    alerts: start(),
     hook,
     fabric,
     clock,
@@ -57,18 +57,18 @@ async function world(servers?: object, elsewhere = new Map()) {
     async passUntil(condition: () => boolean | Promise<boolean>): Promise<void> {
       for (let polls = 0; polls < POLLS_MAX; polls++) {
         await clock.advance(POLL_MS);
-        await at.notices.poll(new AbortController().signal);
-        await at.notices.settled();
+        await at.alerts.poll(new AbortController().signal);
+        await at.alerts.settled();
         if (await condition()) return;
       }
       throw new Error(`Still false after ${POLLS_MAX} polls: ${condition.toString()}`);
     },
     /** What has arrived, without first messages. */
     texts: () => hook.posted.flatMap(({ body }) => (body.test === true ? [] : [body.text])),
-    stop: (): Promise<void> => at.notices.close(),
+    stop: (): Promise<void> => at.alerts.close(),
     async restart(): Promise<void> {
       await at.stop();
-      at.notices = start();
+      at.alerts = start();
     },
     async [Symbol.asyncDispose](): Promise<void> {
       await at.stop();
@@ -91,7 +91,7 @@ function twoServers() {
     states,
     records,
     identity: { certificate: { validTo: '2999-01-01' } },
-    agreement: { isAway: false, neighbours: { records, alive: [] } },
+    controlPlane: { isAway: false, neighbours: { records, alive: [] } },
     view: () =>
       [...states].map(([name, state]) => ({
         name,
@@ -99,15 +99,15 @@ function twoServers() {
         isHere: name === 'local',
         brokenLinks: [],
       })),
-    machineOf: () => 'beta',
-    isSilent: (name: string) => states.get(name) !== 'alive',
+    serverOf: () => 'beta',
+    isUnreachable: (name: string) => states.get(name) !== 'alive',
   };
 }
 
 describe('Notices', () => {
   it('sends an outage despite the hourly limit, but not each flap of it', async () => {
     await using at = await world();
-    await at.notices.addReceiver({ address: at.hook.url });
+    await at.alerts.addReceiver({ address: at.hook.url });
     await at.report('serving');
     const pass = async (ms: number): Promise<void> => {
       const endMs = at.clock.now() + ms;
@@ -171,7 +171,7 @@ describe('Notices', () => {
 
   it('tells a crash loop once and its end once, also over restarts of the runtime', async () => {
     await using at = await world();
-    await at.notices.addReceiver({ address: `${at.hook.url}/in/secret-token` });
+    await at.alerts.addReceiver({ address: `${at.hook.url}/in/secret-token` });
     await at.report('crash_looping');
     await at.passUntil(() => at.texts().length === 1);
     await at.restart();
@@ -190,10 +190,10 @@ describe('Notices', () => {
 
   it('tells of a deployment that succeeded only who asks for it, and as no trouble', async () => {
     await using at = await world();
-    await at.notices.addReceiver({ address: `${at.hook.url}/failures` });
-    await at.notices.addReceiver({ address: at.hook.url, only: ['deployed'] });
+    await at.alerts.addReceiver({ address: `${at.hook.url}/failures` });
+    await at.alerts.addReceiver({ address: at.hook.url, only: ['deployed'] });
     await at.passUntil(() => at.texts().length > 0);
-    expect((await at.notices.notices()).troubles).toEqual([]);
+    expect((await at.alerts.notices()).troubles).toEqual([]);
     expect(at.hook.posted.at(-1).body.notices).toMatchObject([
       { kind: 'deployed', state: 'ended', app: 'hello', command: null },
     ]);
@@ -208,10 +208,10 @@ describe('Notices', () => {
 
   it('shows whom it cannot tell, and tells him later', async () => {
     await using at = await world();
-    await at.notices.addReceiver({ address: at.hook.url, name: 'ops' });
+    await at.alerts.addReceiver({ address: at.hook.url, name: 'ops' });
     at.hook.answer = (response) => void response.writeHead(500).end();
     await at.report('crash_looping');
-    const channel = async () => (await at.notices.notices()).receivers[0];
+    const channel = async () => (await at.alerts.notices()).receivers[0];
     await at.passUntil(async () => (await channel())?.problem !== null);
     expect(await channel()).toMatchObject({
       problem: '127.0.0.1 responded with status 500',
@@ -226,17 +226,17 @@ describe('Notices', () => {
   it('adds nobody whom it cannot reach, and says what fails now to whom it can', async () => {
     await using at = await world();
     await at.report('crash_looping');
-    await at.passUntil(async () => (await at.notices.notices()).troubles.length === 1);
+    await at.passUntil(async () => (await at.alerts.notices()).troubles.length === 1);
     at.hook.answer = (response) => void response.writeHead(403).end('invalid_token');
     const request = { address: `${at.hook.url}/in/secret-token`, name: 'ops' };
-    await expect(at.notices.addReceiver(request)).rejects.toMatchObject({
+    await expect(at.alerts.addReceiver(request)).rejects.toMatchObject({
       code: 'MESH_ERR_NOTICE_UNDELIVERED',
       message: expect.not.stringContaining('secret-token'),
     });
-    expect((await at.notices.notices()).receivers).toEqual([]);
+    expect((await at.alerts.notices()).receivers).toEqual([]);
     at.hook.answer = (response) => void response.end();
-    await at.notices.addReceiver(request);
-    await expect(at.notices.addReceiver({ ...request, name: 'again' })).rejects.toMatchObject({
+    await at.alerts.addReceiver(request);
+    await expect(at.alerts.addReceiver({ ...request, name: 'again' })).rejects.toMatchObject({
       code: 'MESH_ERR_NOTICE_INVALID',
       message: expect.stringMatching(/ops.*address/),
     });
@@ -247,8 +247,8 @@ describe('Notices', () => {
     await at.report('serving');
     await at.passUntil(() => at.texts().length > 0);
     expect(at.texts()).toEqual([expect.stringContaining('hello is healthy again')]);
-    await at.notices.removeReceiver('ops');
-    await expect(at.notices.testReceiver('ops')).rejects.toMatchObject({
+    await at.alerts.removeReceiver('ops');
+    await expect(at.alerts.testReceiver('ops')).rejects.toMatchObject({
       code: 'MESH_ERR_NOTICE_UNKNOWN',
     });
   });

@@ -25,7 +25,7 @@ const crashOf = (app: string, more: Partial<Problem> = {}): Problem => ({
   ...more,
 });
 const found = (problems: readonly Problem[], unsure: readonly string[] = []) => ({
-  troubles: problems,
+  problems,
   unsure: new Set(unsure),
   ends: new Map(problems.map(({ key, app }) => [key, `${app} serves again`])),
 });

@@ -25,8 +25,8 @@ it.each([
 ])('judges the runs: %s', async (history, expected) => {
   const servers = {
     store: { etcd: etcdKey(), prefix: '/mesh' },
-    agreement: { isAway: false },
-    isSilent: (name) => name === 'b',
+    controlPlane: { isAway: false },
+    isUnreachable: (name) => name === 'b',
     view: () => [{ state: 'alive' }, { state: 'silent' }],
   };
   for (const [at, kind] of history.split(' ').entries()) {
@@ -35,7 +35,7 @@ it.each([
     const run = { instance: kind, due, startedAt: due, endedAt: due, failure: null, ...fields };
     await sharedRunsOf(servers, server).store('hello', () => [run]);
   }
-  const mesh = { machines: servers, machine: 'a', clock: new VirtualClock() };
+  const mesh = { servers, server: 'a', clock: new VirtualClock() };
   expect(await checkLostRun(mesh, 'hello', false)).toEqual(expected);
   servers.view = () => [];
   expect(await checkLostRun(mesh, 'hello', true)).toEqual(expected);

@@ -14,7 +14,7 @@ import { needs } from '../../../support/needs.ts';
 import { scratch } from '../../../support/scratch.ts';
 import { tmpfs } from '../../../support/tmpfs.ts';
 
-const HERE = { hasMajority: true, silent: [], reachable: [], sender: 'local' };
+const HERE = { hasQuorum: true, unreachable: [], reachable: [], sender: 'local' };
 const reasonOf = (...logTail: string[]) => ({
   code: 'MESH_ERR_INSTANCE_EXITED',
   message: 'The process exited with code 3.',
@@ -32,7 +32,7 @@ async function world(home?: string) {
     paths,
     fabric,
     clock,
-    machine: 'alpha',
+    server: 'alpha',
     secrets,
     instanceEvents: new InstanceEvents(),
     tree: { snapshotOf: () => undefined, whichChildren: () => [] },
@@ -42,7 +42,7 @@ async function world(home?: string) {
         throw new Error(about, { cause: error });
       },
     },
-    machines: undefined as unknown,
+    servers: undefined as unknown,
     https: undefined as unknown,
     pageHost: undefined as string | undefined,
   };
@@ -56,10 +56,10 @@ async function world(home?: string) {
     clock,
     paths,
     parts,
-    async look(open: readonly string[] = [], contact = HERE) {
+    async check(open: readonly string[] = [], contact = HERE) {
       const { problems, unsure, ends } = await observer.check(new Set(open), contact);
       return {
-        troubles: problems,
+        problems,
         texts: problems.map(({ text }) => text),
         unsure: [...unsure],
         ends,
@@ -78,26 +78,26 @@ describe('Observer', () => {
     await using at = await world();
     const reason = reasonOf('Error: s3cret-token is no password');
     await at.fabric.reportSlot(slotReport({ state: 'crash_looping', reason }));
-    expect(await at.look()).toMatchObject({
+    expect(await at.check()).toMatchObject({
       texts: [
         'hello keeps crashing: its process exited with code 3 repeatedly (Error: (secret) is no password)',
       ],
-      troubles: [{ key: 'crash hello', command: 'mesh logs hello' }],
+      problems: [{ key: 'crash hello', command: 'mesh logs hello' }],
     });
     await at.fabric.reportSlot(slotReport({ state: 'launching' }));
-    expect((await at.look(['crash hello'])).unsure).toContain('crash hello');
+    expect((await at.check(['crash hello'])).unsure).toContain('crash hello');
     await at.fabric.reportSlot(slotReport({ state: 'serving' }));
-    expect((await at.look()).ends.get('crash hello')).toBe('hello is healthy again');
+    expect((await at.check()).ends.get('crash hello')).toBe('hello is healthy again');
     await at.fabric.stopApp('hello');
-    expect((await at.look()).ends.get('crash hello')).toBe('hello was stopped');
+    expect((await at.check()).ends.get('crash hello')).toBe('hello was stopped');
   });
 
   it('sees an app that cannot be started for what the machine lacks', async () => {
     await using at = await world();
     const reason = { code: 'MESH_ERR_SPORE_NO_SPACE', message: 'There is no space left.' };
     await at.fabric.reportSlot(slotReport({ state: 'backing_off', reason }));
-    expect((await at.look()).texts).toEqual(['hello is not running: there is no space left']);
-    expect((await at.look(['crash hello'])).texts).toEqual([]);
+    expect((await at.check()).texts).toEqual(['hello is not running: there is no space left']);
+    expect((await at.check(['crash hello'])).texts).toEqual([]);
   });
 
   it('tells of each deployment that failed, by whom, until one succeeds', async () => {
@@ -106,17 +106,17 @@ describe('Observer', () => {
     const plan = await at.fabric.publishPlan(
       planRequest({ version: '2.0.0', restart: true, origin }),
     );
-    expect((await at.look()).unsure).toContain('deployment hello');
+    expect((await at.check()).unsure).toContain('deployment hello');
     await at.fabric.endDeployment('hello', plan.generation, 'reverted', reasonOf());
-    expect(await at.look()).toMatchObject({
+    expect(await at.check()).toMatchObject({
       texts: [
         'hello 2.0.0 was not deployed: its process exited with code 3. The previous version is still running. By alice: 3f2a1bc Mend the cart.',
       ],
-      troubles: [{ occurrence: String(plan.generation) }],
+      problems: [{ occurrence: String(plan.generation) }],
     });
     const next = await at.fabric.publishPlan(planRequest({ version: '2.0.1', restart: true }));
     await at.fabric.endDeployment('hello', next.generation, 'succeeded', null);
-    expect((await at.look()).ends.get('deployment hello')).toBe('hello 2.0.1 was deployed');
+    expect((await at.check()).ends.get('deployment hello')).toBe('hello 2.0.1 was deployed');
   });
 
   it('reports a job run whose server was lost, until a later run succeeds', async () => {
@@ -125,19 +125,20 @@ describe('Observer', () => {
     const unreachable = new Set<string>();
     const servers = {
       store: { etcd: etcdKey(), prefix: '/mesh' },
-      agreement: { isAway: false },
+      controlPlane: { isAway: false },
       identity: { certificate: {} },
-      isSilent: (name) => unreachable.has(name),
+      isUnreachable: (name) => unreachable.has(name),
       view: () => [...unreachable].map((name) => ({ name, state: 'silent' })),
     };
     // The other checks need more of a server than this.
-    Object.assign(at.parts, { machines: servers }).ports.warn = () => undefined;
+    Object.assign(at.parts, { servers }).ports.warn = () => undefined;
     const record = (server, startedAt, end = {}) =>
       sharedRunsOf(servers, server).store('nightly', () => [
         { instance: server, startedAt, endedAt: null, failure: null, exitCode: null, ...end },
       ]);
     const key = 'lost-run nightly';
-    const lost = async (...open) => (await at.look(open)).troubles.filter((one) => one.key === key);
+    const lost = async (...open) =>
+      (await at.check(open)).problems.filter((one) => one.key === key);
     await record('beta', '2026-01-01T03:00:00Z');
     expect(await lost()).toEqual([]);
     unreachable.add('beta');
@@ -147,12 +148,12 @@ describe('Observer', () => {
     expect(await lost()).toMatchObject(alert);
     await record('gamma', '2026-01-02T03:00:00Z');
     expect(await lost(key)).toMatchObject(alert);
-    servers.agreement.isAway = true;
-    expect((await at.look([key])).unsure).toContain(key);
-    servers.agreement.isAway = false;
+    servers.controlPlane.isAway = true;
+    expect((await at.check([key])).unsure).toContain(key);
+    servers.controlPlane.isAway = false;
     await record('gamma', '2026-01-02T03:00:00Z', { endedAt: '2026-01-02T03:01:00Z', exitCode: 0 });
     expect(await lost(key)).toEqual([]);
-    expect((await at.look([key])).ends.get(key)).toBe('nightly ran successfully');
+    expect((await at.check([key])).ends.get(key)).toBe('nightly ran successfully');
   });
 
   it.each([
@@ -179,7 +180,7 @@ describe('Observer', () => {
     ];
     mkdirSync(at.paths.jobs);
     writeFileSync(pathOf(at.paths.jobs, 'hello.json'), JSON.stringify(runs));
-    expect((await at.look()).texts).toEqual(text === undefined ? [] : [text]);
+    expect((await at.check()).texts).toEqual(text === undefined ? [] : [text]);
   });
 
   it('reports the other apps if one cannot be read, and a job that cannot be scheduled', async () => {
@@ -196,7 +197,7 @@ describe('Observer', () => {
     writeFileSync(pathOf(at.paths.jobs, 'bad.json'), '{');
     const run = { instance: 'a', exitCode: 3, signal: null, failure: null };
     writeFileSync(pathOf(at.paths.jobs, 'zulu.json'), JSON.stringify([run]));
-    const { troubles: problems, unsure } = await at.look();
+    const { problems, unsure } = await at.check();
     expect(problems.map(({ key }) => key)).toEqual(['crash hello', 'job lost', 'job zulu']);
     expect(unsure).toEqual(expect.arrayContaining(['deployment bad', 'job bad']));
     expect(warnings).toEqual(['MESH_ERR_FABRIC_INVALID', 'MESH_ERR_FABRIC_JOB_HISTORY']);
@@ -225,7 +226,7 @@ describe('Observer', () => {
       certificateOf: (host: string) => known[host],
       certificates: { lifeOf: () => 90 * day },
     };
-    expect((await at.look()).texts).toEqual([
+    expect((await at.check()).texts).toEqual([
       'The certificate of mesh.test has expired and was not renewed: no such name',
       'There is no certificate for a.test: no such name',
       'The certificate of b.test expires in 25 days and was not renewed: no such name',
@@ -247,7 +248,7 @@ describe('Observer', () => {
         certificateOf: () => ({ validUntil: null, problem: 'no such name', nextTryAt: 'soon' }),
         orders: { alikeAt: () => alike },
       };
-      expect((await at.look([], { ...HERE, sender })).troubles).toMatchObject([{ isShared }]);
+      expect((await at.check([], { ...HERE, sender })).problems).toMatchObject([{ isShared }]);
     },
   );
 
@@ -255,23 +256,23 @@ describe('Observer', () => {
     await using at = await world();
     const validTo = new Date(at.clock.now() + 30 * 86_400_000).toUTCString();
     const identity = { certificate: { validTo } };
-    at.parts.machines = {
+    at.parts.servers = {
       identity,
-      machineOf: () => undefined,
+      serverOf: () => undefined,
       view: () => ['alpha', 'beta', 'gamma'].map((name) => ({ name, brokenLinks: [] })),
     };
     const contact = {
-      hasMajority: false,
-      silent: ['beta', 'gamma'],
+      hasQuorum: false,
+      unreachable: ['beta', 'gamma'],
       reachable: [],
       sender: 'alpha',
     };
-    expect((await at.look([], contact)).troubles.map(({ key }) => key)).toEqual([
+    expect((await at.check([], contact)).problems.map(({ key }) => key)).toEqual([
       'majority',
       'machine beta',
       'machine gamma',
     ]);
-    expect((await at.look()).ends.get('machine beta')).toBe('beta is reachable again');
+    expect((await at.check()).ends.get('machine beta')).toBe('beta is reachable again');
   });
 });
 
@@ -286,19 +287,19 @@ describe('Observer on a small disk', () => {
       const fill = (file: string, mib: number) =>
         writeFileSync(pathOf(disk.path, file), Buffer.alloc(mib * 1024 ** 2));
       const [low, full] = [`disk ${disk.path}`, `disk ${disk.path} full`];
-      expect((await at.look()).texts).toEqual([]);
+      expect((await at.check()).texts).toEqual([]);
       fill('a', 59);
-      expect((await at.look()).troubles).toMatchObject([{ key: low }]);
+      expect((await at.check()).problems).toMatchObject([{ key: low }]);
       // A little more room does not end it.
       fill('a', 57);
-      expect((await at.look([low])).troubles).toMatchObject([{ key: low }]);
-      expect((await at.look()).troubles).toEqual([]);
+      expect((await at.check([low])).problems).toMatchObject([{ key: low }]);
+      expect((await at.check()).problems).toEqual([]);
       fill('a', 63);
-      const found = await at.look([low]);
-      expect(found.troubles).toMatchObject([{ key: full }]);
+      const found = await at.check([low]);
+      expect(found.problems).toMatchObject([{ key: full }]);
       expect(found.unsure).toContain(low);
       fill('a', 10);
-      const { ends } = await at.look([low, full]);
+      const { ends } = await at.check([low, full]);
       expect([ends.get(full), ends.get(low)]).toEqual([
         null,
         `The disk at ${disk.path} has free space again`,

@@ -8,12 +8,12 @@ const PLANNED = { cause: expect.any(String), isPlanned: true };
 
 it.each([
   [['a'], { gone: ['a'] }, undefined],
-  [['b'], { silent: ['c'] }, undefined],
-  [['b'], { silent: ['b'] }, fixedBy('mesh node rm b')],
+  [['b'], { unreachable: ['c'] }, undefined],
+  [['b'], { unreachable: ['b'] }, fixedBy('mesh node rm b')],
   [['b'], { gone: ['b'] }, fixedBy('mesh node rm b')],
   [['b', 'c'], {}, PLANNED],
-  [['b', 'c'], { silent: ['b'] }, fixedBy('mesh node rm b')],
-  [['b', 'c'], { silent: ['c'] }, fixedBy('mesh data move hello b')],
+  [['b', 'c'], { unreachable: ['b'] }, fixedBy('mesh node rm b')],
+  [['b', 'c'], { unreachable: ['c'] }, fixedBy('mesh data move hello b')],
   [[REMOVED_MACHINE], {}, fixedBy('mesh data')],
 ])('explains the wait for a volume on %j with %j', async (place, servers, blocker) => {
   await using mesh = await volumeWorld({ ...servers, plan: { max: 0 } });
@@ -31,9 +31,9 @@ it.each([
 ])(
   'explains the wait of a %s app if %j are unreachable',
   async (strategy, unreachable, blocker) => {
-    await using mesh = await volumeWorld({ silent: unreachable });
+    await using mesh = await volumeWorld({ unreachable });
     mesh.fabric.assignments = async () => [{ node: 'b-1' }, { node: 'c-1' }];
-    mesh.machines.machineOf = (agent) => agent[0];
+    mesh.servers.serverOf = (agent) => agent[0];
     expect(await blockerOf(mesh, { ...(await mesh.fabric.plan('hello')), strategy })).toEqual(
       blocker,
     );

@@ -19,8 +19,8 @@ describe('removeOrphans', () => {
     await world.fabric.publishPlan(planRequest({ min: 3 }));
     const parts = {
       fabric: world.fabric,
-      machine: ONLY_MACHINE,
-      nodes: ['node-1'],
+      server: ONLY_MACHINE,
+      agents: ['node-1'],
       ports: { processes: { strays: async () => [] }, warn: () => {} },
       // A folder that cannot be removed does not fail the start.
       files: { sweep: async () => {}, prune: () => Promise.reject(new Error('busy')) },

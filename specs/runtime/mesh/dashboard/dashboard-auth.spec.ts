@@ -151,10 +151,10 @@ describe('DashboardAuth', () => {
     }
     auth.closeRevoked();
     expect(codes).toEqual({ alice: [], root: [] });
-    await logins.setPeople([{ name: 'alice', apps: ['shop'], may: 'deploy' }]);
+    await logins.setUsers([{ name: 'alice', apps: ['shop'], may: 'deploy' }]);
     auth.closeRevoked();
     expect(codes).toEqual({ alice: [4_403], root: [] });
-    await logins.setPeople([]);
+    await logins.setUsers([]);
     auth.closeRevoked();
     expect(codes).toEqual({ alice: [4_403, 4_401], root: [] });
   });

@@ -83,21 +83,21 @@ describe('Logins', () => {
     const session = await logins.begin(ALICE);
     const other = await logins.begin(ROOT);
     await logins.putPasskey(passkey('his'));
-    await logins.setPeople(users);
+    await logins.setUsers(users);
     expect(logins.ownerOf(session.secret)).toBeUndefined();
     expect(logins.passkey('his')).toBeUndefined();
     expect(await logins.redeem(link.secret)).toBeUndefined();
     expect(logins.ownerOf(other.secret)).toMatchObject(ROOT);
     // For good: he may come back.
-    await logins.setPeople([user]);
+    await logins.setUsers([user]);
     expect(logins.ownerOf(session.secret)).toBeUndefined();
   });
 
   it('lets in no people while it is not known who has access, and forgets nothing', async () => {
     const session = await logins.begin(ALICE);
-    await logins.setPeople(null);
+    await logins.setUsers(null);
     expect(logins.ownerOf(session.secret)).toBeUndefined();
-    await logins.setPeople([user]);
+    await logins.setUsers([user]);
     expect(logins.ownerOf(session.secret)).toMatchObject(ALICE);
   });
 

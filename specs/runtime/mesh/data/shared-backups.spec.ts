@@ -53,18 +53,18 @@ async function threeServers() {
   const [a, b, c] = [await join('a'), await join('b'), await join('c')];
   await writeBackupSettings(a.home, NIGHTLY);
   for (const server of [a, b, c]) await server.sync();
-  return { a, b, c, etcd, members, silent: unreachable, join };
+  return { a, b, c, etcd, members, unreachable, join };
 }
 
 describe('the backup settings of a server', () => {
   it('are usable on the others, which do not schedule them', async () => {
     const { b } = await threeServers();
-    expect(b.elsewhere()).toMatchObject([{ machine: 'a', isAway: false }]);
+    expect(b.elsewhere()).toMatchObject([{ machine: 'a', isUnreachable: false }]);
     expect([b.own(), usableBackupSettings(b.home)]).toEqual([undefined, NIGHTLY]);
   });
 
   it('include what a stand-in did while the server was unreachable', async () => {
-    const { a, b, silent: unreachable } = await threeServers();
+    const { a, b, unreachable } = await threeServers();
     unreachable.add('a');
     const [{ owner, isUnreachable }] = b.elsewhere();
     expect(isUnreachable).toBe(true);

@@ -36,7 +36,7 @@ describe('a job on several servers', () => {
     const runs = async () => (await world.jobs.view('hello')).runs;
     const ended = { machine: 'b', exitCode: 3, failure: null };
     expect(await runs()).toMatchObject([{ machine: 'b', endedAt: null }, ended]);
-    world.silent.add('b');
+    world.unreachable.add('b');
     const lost = { machine: 'b', endedAt: expect.any(String), failure: expect.any(String) };
     expect(await runs()).toMatchObject([lost, ended]);
     await world.runs.forget('hello');
@@ -46,7 +46,7 @@ describe('a job on several servers', () => {
   it('has a scheduled run in etcd by the time its process starts', async () => {
     await using world = await threeServers();
     await world.nextMinute();
-    world.silent.add('a');
+    world.unreachable.add('a');
     expect((await world.servers[1].jobs.view('hello')).runs).toMatchObject([{ machine: 'a' }]);
   });
 

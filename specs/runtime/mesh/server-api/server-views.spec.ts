@@ -11,7 +11,7 @@ const REFUSED = 'MESH_ERR_MACHINE_REFUSED';
 /** `hello` has an instance on `c`. */
 async function withFullDisks({ full, volume, drained }) {
   const mesh = await volumeWorld({ drained });
-  mesh.machines.hasFullDisk = (name) => full.includes(name);
+  mesh.servers.hasFullDisk = (name) => full.includes(name);
   mesh.fabric.assignments = async () => [{ node: 'c-1' }];
   if (volume) await placeVolume(mesh.fabric, 'hello', volume);
   return mesh;

@@ -7,8 +7,8 @@ it.each([
   [{ drained: ['b', 'aa'] }, 'a'],
   [{ drained: ['a'] }, 'b'],
   [{ drained: ['a', 'b'] }, 'c'],
-  [{ drained: ['a'], silent: ['b'] }, 'c'],
-  [{ drained: ['a', 'b'], silent: ['c'] }, 'a'],
+  [{ drained: ['a'], unreachable: ['b'] }, 'c'],
+  [{ drained: ['a', 'b'], unreachable: ['c'] }, 'a'],
 ])('with %j, puts a new volume on %s', async (servers, chosen) => {
   await using mesh = await volumeWorld(servers);
   expect(await serverForVolume(mesh)).toBe(chosen);
