@@ -9,7 +9,7 @@ const SLOT = 1024;
 const HOUR = 3_600_000;
 const ALL = { slots: new Uint8Array(2048).fill(1, SLOT), except: [], also: [] };
 
-const letter = (key, id) => ({ slot: SLOT, path: `a/${key}`, event: '{"type":"é\\"😀"}', id });
+const message = (key, id) => ({ slot: SLOT, path: `a/${key}`, event: '{"type":"é\\"😀"}', id });
 const row = (key, more) => {
   const times = { wakeAtMs: null, expiresAtMs: null };
   return { path: `a/${key}`, slot: SLOT, rev: 1, record: '{}', ...times, ...more };
@@ -23,7 +23,7 @@ export function clusterStoreSuite(open) {
   let store;
   let node;
   const join = (name, more) => store.join({ name, leaseMs: HOUR, replaces: false, ...more });
-  const waiting = async (of) => (await store.mail({ ...ALL, ...of })).map(({ path }) => path);
+  const waiting = async (of) => (await store.messages({ ...ALL, ...of })).map(({ path }) => path);
   const slot = async () => (await store.layout()).slots.find((one) => one.slot === SLOT);
   const recordOf = async (path) => (await store.load([{ path, rev: 0 }]))[0]?.record;
 
@@ -44,7 +44,7 @@ export function clusterStoreSuite(open) {
     expect(await store.evict()).toEqual(['late']);
     expect(await join('first', { replaces: true })).toBe(late + 1);
     const beat = { node, inbox: node, leaseMs: HOUR, versions: {}, awake: 0, commitMs: 0.5 };
-    expect(await store.beat(beat)).toMatchObject([{ node: late + 1 }]);
+    expect(await store.heartbeat(beat)).toMatchObject([{ node: late + 1 }]);
   });
 
   it('gives a slot to one of two that saw it free, and ignores a move that comes late', async () => {
@@ -69,7 +69,7 @@ export function clusterStoreSuite(open) {
         number,
         changesOf({ rows: [row(key)], condition: { path: `a/${key}`, sender: 7, batch: number } }),
       );
-    await store.post(8, 1, [letter(1), letter(20)]);
+    await store.post(8, 1, [message(1), message(20)]);
     expect([await commit(1, 1), await commit(1, 1), await recordOf('a/1')]).toEqual([
       'refused',
       'refused',
@@ -83,7 +83,7 @@ export function clusterStoreSuite(open) {
     await store.post(
       8,
       2,
-      Array.from({ length: 100 }, () => letter(1)),
+      Array.from({ length: 100 }, () => message(1)),
     );
     expect(await commit(3, 3)).toBe('refused');
     await store.leave(node);
@@ -91,59 +91,70 @@ export function clusterStoreSuite(open) {
   });
 
   it('refuses as stale a commit that consumes a message of a paused actor', async () => {
-    await store.post(7, 1, [letter(1), letter(2)]);
-    const [paused, other] = (await store.mail(ALL)).map(({ seq }) => seq);
-    const holds = [{ path: 'a/1', slot: SLOT, code: 'MESH_ERR_CLUSTER_PAUSED', reason: 'why' }];
-    await store.commit(node, 1, changesOf({ rows: [], holds }));
+    await store.post(7, 1, [message(1), message(2)]);
+    const [paused, other] = (await store.messages(ALL)).map(({ seq }) => seq);
+    const suspensions = [
+      { path: 'a/1', slot: SLOT, code: 'MESH_ERR_CLUSTER_PAUSED', reason: 'why' },
+    ];
+    await store.commit(node, 1, changesOf({ rows: [], suspensions }));
     expect(await store.commit(node, 2, changesOf({ consumed: [paused] }))).toBe('stale');
     expect(await store.commit(node, 2, changesOf({ consumed: [other] }))).toBe('committed');
   });
 
   it('stores a repeated batch once, and names the same duplicates', async () => {
-    for (const _ of [1, 2]) await store.post(7, 1, [letter(0)]);
-    await store.post(7, 2, [letter(1, 'x')]);
-    const batch = [letter(3, 'x'), letter(1, 'x'), letter(2)];
+    for (const _ of [1, 2]) await store.post(7, 1, [message(0)]);
+    await store.post(7, 2, [message(1, 'x')]);
+    const batch = [message(3, 'x'), message(1, 'x'), message(2)];
     for (const _ of [1, 2]) expect(await store.post(8, 1, batch)).toEqual([1]);
     expect(await waiting()).toEqual(['a/0', 'a/1', 'a/3', 'a/2']);
-    expect((await store.mail(ALL))[0].event).toBe(letter(0).event);
+    expect((await store.messages(ALL))[0].event).toBe(message(0).event);
   });
 
   it('selects mail by slot, with exceptions, and answers by their address', async () => {
-    const elsewhere = [3, 4].map((key) => ({ ...letter(key), slot: 5000 }));
-    await store.post(7, 1, [letter(1), letter(2), ...elsewhere, { ...letter('/@7//1'), slot: 0 }]);
+    const elsewhere = [3, 4].map((key) => ({ ...message(key), slot: 5000 }));
+    await store.post(7, 1, [
+      message(1),
+      message(2),
+      ...elsewhere,
+      { ...message('/@7//1'), slot: 0 },
+    ]);
     expect(await waiting({ except: ['a/1'], also: ['a/4'] })).toEqual(['a/2', 'a/4']);
-    expect(await store.answers('a//@8//')).toEqual([]);
-    await store.remove((await store.answers('a//@7//')).map(({ seq }) => seq));
+    expect(await store.replies('a//@8//')).toEqual([]);
+    await store.remove((await store.replies('a//@7//')).map(({ seq }) => seq));
     expect(await store.backlog()).toHaveLength(4);
   });
 
   it('tells the age of letters', async () => {
-    await store.post(7, 1, [letter(1), letter(2)]);
-    const [{ seq }] = await store.mail(ALL);
+    await store.post(7, 1, [message(1), message(2)]);
+    const [{ seq }] = await store.messages(ALL);
     const ages = await store.ages([seq]);
     expect(ages).toEqual([{ seq, ageMs: expect.any(Number) }]);
     expect(ages[0].ageMs).toBeGreaterThanOrEqual(0);
   });
 
   it('commits state, consumed and sent mail once, and nothing for the dead', async () => {
-    await store.post(7, 1, [letter(1), letter(2)]);
-    const [first, second] = await store.mail(ALL);
-    const changes = changesOf({ consumed: [first.seq], letters: [letter(3)] });
+    await store.post(7, 1, [message(1), message(2)]);
+    const [first, second] = await store.messages(ALL);
+    const changes = changesOf({ consumed: [first.seq], messages: [message(3)] });
     for (const _ of [1, 2]) expect(await store.commit(node, 1, changes)).toBe('committed');
     await store.leave(node);
-    const late = { rows: [row(1, { record: null })], consumed: [second.seq], letters: [letter(4)] };
+    const late = {
+      rows: [row(1, { record: null })],
+      consumed: [second.seq],
+      messages: [message(4)],
+    };
     expect(await store.commit(node, 2, changesOf(late))).toBe('evicted');
     expect([await waiting(), await recordOf('a/1')]).toEqual([['a/2', 'a/3'], '{}']);
     expect(await store.load([{ path: 'a/1', rev: 1 }])).toEqual([]);
   });
 
   it('refuses a whole commit that is based on an old revision or on consumed mail', async () => {
-    await store.post(7, 1, [letter(1), letter(2)]);
-    const [first, second] = await store.mail(ALL);
+    await store.post(7, 1, [message(1), message(2)]);
+    const [first, second] = await store.messages(ALL);
     await store.commit(node, 1, changesOf({ consumed: [first.seq] }));
     const commit = (rev, consumed) => {
       const rows = [row(2), row(1, { rev, record: 'new' })];
-      return store.commit(node, 2, changesOf({ rows, consumed, letters: [letter(3)] }));
+      return store.commit(node, 2, changesOf({ rows, consumed, messages: [message(3)] }));
     };
     for (const rev of [1, 3]) expect(await commit(rev, [second.seq])).toBe('stale');
     expect(await commit(2, [first.seq, second.seq])).toBe('stale');
@@ -162,23 +173,23 @@ export function clusterStoreSuite(open) {
   });
 
   it('keeps a held actor out of mail and timers until its slot is taken again', async () => {
-    const hold = { path: 'a/1', code: 'bad', reason: 'why' };
-    await store.post(7, 1, [letter(1), letter(2), letter(1)]);
-    const seqs = (await store.mail(ALL)).map(({ seq }) => seq);
+    const suspension = { path: 'a/1', code: 'bad', reason: 'why' };
+    await store.post(7, 1, [message(1), message(2), message(1)]);
+    const seqs = (await store.messages(ALL)).map(({ seq }) => seq);
     await store.commit(
       node,
       1,
-      changesOf({ rows: [row(1, { wakeAtMs: 5 })], holds: [{ ...hold, slot: SLOT }] }),
+      changesOf({ rows: [row(1, { wakeAtMs: 5 })], suspensions: [{ ...suspension, slot: SLOT }] }),
     );
     await store.commit(node, 2, changesOf({ rows: [], parked: seqs }));
     expect([await waiting(), (await store.due(ALL, 10)).paths]).toEqual([['a/2'], []]);
     expect((await store.load([{ path: 'a/1', rev: 0 }]))[0].isHeld).toBeTruthy();
-    expect(await store.overview()).toMatchObject({ waiting: 3, heldCount: 1, held: [hold] });
+    expect(await store.overview()).toMatchObject({ waiting: 3, heldCount: 1, held: [suspension] });
     expect(await store.find('a/', 1)).toMatchObject([{ waiting: 2, heldReason: 'why' }]);
     expect(await store.backlog()).toContainEqual({ path: 'a/1', waiting: 2, last: seqs[2] });
 
     await store.move({ node, number: 1, take: [await slot()], give: [] });
-    expect((await store.mail(ALL)).map(({ seq }) => seq)).toEqual(seqs);
+    expect((await store.messages(ALL)).map(({ seq }) => seq)).toEqual(seqs);
     expect((await store.due(ALL, 10)).paths).toEqual(['a/1']);
     expect((await store.load([{ path: 'a/1', rev: 0 }]))[0].isHeld).toBeFalsy();
   });
@@ -190,11 +201,11 @@ export function clusterStoreSuite(open) {
       ['a/2'],
     ]);
     for (const number of [2, 3]) {
-      const surveys = new Map([[SLOT, `release ${number}`]]);
-      await store.commit(node, number, changesOf({ rows: [], woken: ['a/2'], surveys }));
+      const releaseScans = new Map([[SLOT, `release ${number}`]]);
+      await store.commit(node, number, changesOf({ rows: [], woken: ['a/2'], releaseScans }));
     }
     expect((await store.due(ALL, 0)).paths).toEqual(['a/2']);
-    expect(await store.surveys()).toEqual([{ slot: SLOT, release: 'release 3' }]);
+    expect(await store.releaseScans()).toEqual([{ slot: SLOT, release: 'release 3' }]);
   });
 
   it('cleans up finished actors by age, and quarantined records by count or with their actor', async () => {
@@ -247,10 +258,10 @@ export function clusterStoreSuite(open) {
   });
 
   it('counts a bounded range of the queue, with parked messages in their place', async () => {
-    await store.post(7, 1, [letter(1), ...Array(COUNTED_MAX).fill(letter(2)), letter(1)]);
-    const seqs = (await store.mail(ALL)).map(({ seq }) => seq);
-    const holds = [{ path: 'a/1', slot: SLOT, code: 'bad', reason: 'why' }];
-    await store.commit(node, 1, changesOf({ holds }));
+    await store.post(7, 1, [message(1), ...Array(COUNTED_MAX).fill(message(2)), message(1)]);
+    const seqs = (await store.messages(ALL)).map(({ seq }) => seq);
+    const suspensions = [{ path: 'a/1', slot: SLOT, code: 'bad', reason: 'why' }];
+    await store.commit(node, 1, changesOf({ suspensions }));
     await store.commit(node, 2, changesOf({ rows: [], parked: seqs }));
     const counted = async (...range) =>
       Object.fromEntries(

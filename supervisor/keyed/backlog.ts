@@ -4,7 +4,7 @@
  * range, so the counts of the others can only fall, and are checked when a mailbox seems full.
  */
 import type { ClusterScope, Loop } from './loop.ts';
-import { COUNTED_MAX, type Waiting } from './store.ts';
+import { COUNTED_MAX, type QueueCount } from './store.ts';
 
 /** The maximum age of the last range's counts. Other senders can overfill a mailbox in the meantime. */
 const FRESH_MS = 1000;
@@ -66,8 +66,8 @@ export class Backlog {
       ({ path, capacity }) => this.#waiting(path) + batch.length > capacity,
     );
     let isFresh = isOld;
-    for (const [path, letters] of Map.groupBy(near, (letter) => letter.path)) {
-      const isFull = () => this.#waiting(path) + letters.length > (letters[0] as Letter).capacity;
+    for (const [path, messages] of Map.groupBy(near, (message) => message.path)) {
+      const isFull = () => this.#waiting(path) + messages.length > (messages[0] as Letter).capacity;
       if (isFull()) for (; !isFresh || this.isBehind; isFresh = true) await this.#advance();
       while (isFull() && (await this.#hasLeftOldestRange(path)));
     }
@@ -111,21 +111,22 @@ export class Backlog {
     if (range.counts.size === 0) this.#closed.splice(this.#closed.indexOf(range), 1);
   }
 
-  #replace(range: Range, rows: readonly Waiting[]): void {
+  #replace(range: Range, rows: readonly QueueCount[]): void {
     for (const [path, waiting] of range.counts) add(this.#older, path, -waiting);
     const named = rows.filter(({ path }) => path !== '');
     range.counts = countsOf(named.toSorted((a, b) => b.waiting - a.waiting).slice(0, PATHS_MAX));
     for (const [path, waiting] of range.counts) add(this.#older, path, waiting);
   }
 
-  #count(after: number, until?: number): Promise<readonly Waiting[]> {
+  #count(after: number, until?: number): Promise<readonly QueueCount[]> {
     return this.#loop.retry('Storing messages', () =>
       this.#scope.store.backlog(after, until, this.#few),
     );
   }
 }
 
-const countsOf = (rows: readonly Waiting[]) => new Map(rows.map((row) => [row.path, row.waiting]));
+const countsOf = (rows: readonly QueueCount[]) =>
+  new Map(rows.map((row) => [row.path, row.waiting]));
 
 function add(counts: Map<string, number>, path: string, count: number): void {
   const sum = (counts.get(path) ?? 0) + count;

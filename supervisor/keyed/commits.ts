@@ -19,7 +19,7 @@ export type Loss = 'evicted' | 'stale' | 'crashed';
 /** What the parts of an owner share. It lasts until the process leaves or loses its lease. */
 export interface OwnerScope extends ClusterScope {
   readonly tree: TreeScope;
-  readonly node: number;
+  readonly processNumber: number;
   /** The loop that runs the owner's turns. */
   readonly loop: Loop;
   readonly commits: Commits;
@@ -37,15 +37,15 @@ interface Group {
 export const noChanges = (): Changes => ({
   actors: new Map(),
   consumed: [],
-  answered: [],
-  letters: [],
+  deliveredReplies: [],
+  messages: [],
   dead: [],
   quarantined: [],
   versions: [],
-  holds: [],
+  suspensions: [],
   parked: [],
   woken: [],
-  surveys: new Map(),
+  releaseScans: new Map(),
   states: new Map(),
   indexed: [],
   attempts: new Map(),
@@ -68,11 +68,11 @@ export class Commits {
   readonly #waiting: Group[] = [];
   readonly #onLost: () => void;
   #uncommitted = 0;
-  #answered: string[] = [];
+  #deliveredReplies: string[] = [];
 
   constructor(
     scope: ClusterScope,
-    node: number,
+    processNumber: number,
     onCommitted: (changes: Changes) => void,
     onLost: (loss: Loss) => void,
   ) {
@@ -85,8 +85,8 @@ export class Commits {
       const startedMs = clock.monotonicNow();
       number++;
       const { changes, request } = group;
-      if (!request) changes.answered = this.#answered.splice(0);
-      const send = (all: Changes) => store.commit(node, number, all);
+      if (!request) changes.deliveredReplies = this.#deliveredReplies.splice(0);
+      const send = (all: Changes) => store.commit(processNumber, number, all);
       const result = await this.#loop.retry('Committing', () =>
         request ? request.commit(changes, send) : send(changes),
       );
@@ -122,7 +122,7 @@ export class Commits {
 
   /** Deletes the replies at these addresses with the next commit, without causing one. */
   discard(addresses: readonly string[]): void {
-    this.#answered = this.#answered.concat(addresses);
+    this.#deliveredReplies = this.#deliveredReplies.concat(addresses);
   }
 
   stop(): void {

@@ -16,7 +16,7 @@ import type { Slot } from './store.ts';
  */
 const WAIT_MS = [0, 3000, 8000, 48_000];
 export const ATTEMPTS_MAX = WAIT_MS.length;
-const LAST = ATTEMPTS_MAX - 1;
+const LAST_LEVEL = ATTEMPTS_MAX - 1;
 /** A trial lasts this many times as long as the suspect was last seen running, within the limits. */
 const TRIAL_FACTOR = 3;
 const TRIAL_MS_MIN = 1000;
@@ -33,32 +33,32 @@ interface Suspect {
   readonly sinceMs: number;
 }
 
-interface Trial extends Suspect {
+interface SuspectRun extends Suspect {
   readonly untilMs: number;
   /** When to store that it is still running. The intervals double. */
-  noteMs: number;
+  saveAtMs: number;
 }
 
 export class CrashIsolation<Actor extends Target> {
   readonly #scope: ClusterScope;
   readonly #commits: Commits;
-  readonly #node: number;
+  readonly #processNumber: number;
   readonly #attempts = new Map<string, Attempt>();
   /** The slots of a dead process, until their backlog is handled or `#inheritedUntilMs` passes. */
   readonly #inherited = new Set<number>();
   #inheritedUntilMs = 0;
   readonly #waiting = new Map<Actor, Suspect>();
-  readonly #running = new Map<Actor, Trial>();
+  readonly #running = new Map<Actor, SuspectRun>();
   /** The smallest size of the next group, by level. */
   readonly #widths = WAIT_MS.map(() => 1);
   #admitMs = Infinity;
   #loggedMs = -Infinity;
   #unwatchExit: (() => void) | undefined;
 
-  constructor(scope: ClusterScope, commits: Commits, node: number) {
+  constructor(scope: ClusterScope, commits: Commits, processNumber: number) {
     this.#scope = scope;
     this.#commits = commits;
-    this.#node = node;
+    this.#processNumber = processNumber;
   }
 
   get hasSuspects(): boolean {
@@ -68,8 +68,8 @@ export class CrashIsolation<Actor extends Target> {
   /** The monotonic time at which to call `review` and `admit` again. */
   get nextMs(): number {
     let nextMs = this.#waiting.size > 0 ? this.#admitMs : Infinity;
-    for (const { untilMs, noteMs } of this.#running.values())
-      nextMs = Math.min(nextMs, untilMs, noteMs);
+    for (const { untilMs, saveAtMs } of this.#running.values())
+      nextMs = Math.min(nextMs, untilMs, saveAtMs);
     return nextMs;
   }
 
@@ -91,7 +91,7 @@ export class CrashIsolation<Actor extends Target> {
   }
 
   /** Judges an actor that was just loaded. One that `waits` must not start until `admit` returns it. */
-  judge(actor: Actor): 'runs' | 'waits' | 'guilty' {
+  classify(actor: Actor): 'runs' | 'waits' | 'guilty' {
     const { clock, store, watchExit } = this.#scope;
     const level = this.#attempts.get(actor.path)?.attempts ?? 0;
     if (level >= ATTEMPTS_MAX) return 'guilty';
@@ -100,7 +100,7 @@ export class CrashIsolation<Actor extends Target> {
     if (level === 0 && !isInherited) return 'runs';
     this.#waiting.set(actor, { level, sinceMs: clock.monotonicNow() });
     this.#admitMs = 0;
-    this.#unwatchExit ??= watchExit?.(() => store.clearAttempts(this.#node));
+    this.#unwatchExit ??= watchExit?.(() => store.clearAttempts(this.#processNumber));
     return 'waits';
   }
 
@@ -120,7 +120,7 @@ export class CrashIsolation<Actor extends Target> {
     if (first && nowMs - this.#loggedMs >= REMIND_MS) {
       this.#loggedMs = nowMs;
       const { size } = this.#waiting;
-      const message = `${size} keyed actors, such as ${first.path}, wait to start, because their process died repeatedly while they had work in progress. They start in groups within ${(WAIT_MS[LAST] as number) / 1000} s. List them with \`mesh cluster ls\`.`;
+      const message = `${size} keyed actors, such as ${first.path}, wait to start, because their process died repeatedly while they had work in progress. They start in groups within ${(WAIT_MS[LAST_LEVEL] as number) / 1000} s. List them with \`mesh cluster ls\`.`;
       logger?.({ level: 'warn', message, details: { waiting: size } });
     }
     return admitted;
@@ -136,32 +136,32 @@ export class CrashIsolation<Actor extends Target> {
       (ms, { path }) => Math.max(ms, this.#attempts.get(path)?.trialMs ?? 0),
       level === 0 ? TRIAL_MS_MAX : TRIAL_MS_MIN,
     );
-    const fromMs = sinceMs + (level === LAST ? Math.min(2 * trialMs, CONTROL_MS_MAX) : 0);
+    const fromMs = sinceMs + (level === LAST_LEVEL ? Math.min(2 * trialMs, CONTROL_MS_MAX) : 0);
     const deadlineMs = sinceMs + (WAIT_MS[level] as number);
     this.#admitMs = Math.min(this.#admitMs, nowMs < fromMs ? fromMs : deadlineMs);
     const isBusy = this.#running
       .values()
-      .some((trial) => (level === LAST ? trial.level > 0 : trial.level === level));
+      .some((trial) => (level === LAST_LEVEL ? trial.level > 0 : trial.level === level));
     if (nowMs < fromMs || (isBusy && nowMs < deadlineMs)) return [];
 
     const groupsLeft = Math.floor(Math.max(0, deadlineMs - nowMs) / trialMs) + 1;
     const size = Math.max(this.#widths[level] ?? 1, Math.ceil(waiting.length / groupsLeft));
     // The last groups are as small as the deadline allows, to single out the guilty actor.
-    if (level < LAST) this.#widths[level] = 2 * size;
+    if (level < LAST_LEVEL) this.#widths[level] = 2 * size;
     const group = waiting.slice(0, size);
-    const attempts = level < LAST || (group.length === 1 && !isBusy) ? level + 1 : LAST;
+    const attempts = level < LAST_LEVEL || (group.length === 1 && !isBusy) ? level + 1 : LAST_LEVEL;
     // A suspect on its last trial no longer runs alone, so a death would not prove its guilt.
     for (const [actor, trial] of this.#running)
-      if (trial.level === LAST) this.#store(actor, { attempts: LAST });
+      if (trial.level === LAST_LEVEL) this.#store(actor, { attempts: LAST_LEVEL });
     for (const actor of group) {
-      const noteMs = nowMs + TRIAL_MS_MIN / 2;
+      const saveAtMs = nowMs + TRIAL_MS_MIN / 2;
       this.#waiting.delete(actor);
-      this.#running.set(actor, { level, sinceMs: nowMs, untilMs: nowMs + trialMs, noteMs });
+      this.#running.set(actor, { level, sinceMs: nowMs, untilMs: nowMs + trialMs, saveAtMs });
       this.#store(actor, { attempts, trialMs: TRIAL_MS_MIN, isWaiting: false });
     }
     // If the process dies now, only this group remains at the last level, where it is split again.
     if (attempts === level)
-      for (const actor of waiting.slice(size)) this.#store(actor, { attempts: LAST - 1 });
+      for (const actor of waiting.slice(size)) this.#store(actor, { attempts: LAST_LEVEL - 1 });
     return group;
   }
 
@@ -170,9 +170,9 @@ export class CrashIsolation<Actor extends Target> {
     const nowMs = this.#scope.clock.monotonicNow();
     for (const [actor, trial] of this.#running)
       if (trial.untilMs <= nowMs || isIdle(actor)) this.release(actor);
-      else if (trial.noteMs <= nowMs) {
+      else if (trial.saveAtMs <= nowMs) {
         const ranMs = nowMs - trial.sinceMs;
-        trial.noteMs = nowMs + ranMs;
+        trial.saveAtMs = nowMs + ranMs;
         this.#store(actor, { trialMs: Math.min(TRIAL_FACTOR * ranMs, TRIAL_MS_MAX) });
       }
   }
@@ -180,11 +180,11 @@ export class CrashIsolation<Actor extends Target> {
   /** Called when an actor leaves memory. A suspect that has not run keeps its count. */
   release(actor: Actor): void {
     this.#waiting.delete(actor);
-    if (this.#running.delete(actor)) this.pardon(actor);
+    if (this.#running.delete(actor)) this.clear(actor);
     if (!this.hasSuspects) this.stop();
   }
 
-  pardon(actor: Target): void {
+  clear(actor: Target): void {
     if (this.#attempts.has(actor.path)) this.#store(actor, { attempts: 0 });
   }
 

@@ -43,9 +43,9 @@ export function damageOf(kind: Kind, { path, record, isIntact }: ActorRow): Code
   if (read instanceof CodedError)
     return read.code === 'MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED' ? read : undefined;
   if (!isSnapshot(read.snapshot)) return damaged(path, 'its snapshot is incomplete');
-  for (const [name, holds] of Object.entries(LISTS)) {
+  for (const [name, isValid] of Object.entries(LISTS)) {
     const { [name]: list = [] } = read as unknown as Fields;
-    if (!Array.isArray(list) || !list.every((item) => isObject(item) && holds(item)))
+    if (!Array.isArray(list) || !list.every((item) => isObject(item) && isValid(item)))
       return damaged(path, `the field \`${name}\` of its record is invalid`);
   }
   return undefined;

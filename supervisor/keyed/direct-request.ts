@@ -12,18 +12,18 @@ import {
   type Changes,
   type CommitResult,
   type Condition,
-  type Letter,
-  type StoredLetter,
+  type Message,
+  type StoredMessage,
 } from './store.ts';
 
 /** The `seq` of a direct request. No stored message has it. */
 export const UNSTORED = 0;
 
 export class DirectRequest {
-  readonly letter: StoredLetter;
+  readonly message: StoredMessage;
   readonly condition: Condition;
   /** The reply or refusal. It is not stored either. */
-  readonly replies: Letter[] = [];
+  readonly replies: Message[] = [];
   /** Resolves when the owner has finished with the request, or has stopped. */
   readonly done = Promise.withResolvers<void>();
   /** Set by the owner, to discard the step before its effects run. */
@@ -33,7 +33,7 @@ export class DirectRequest {
   #result: CommitResult | undefined;
 
   constructor(event: string, replyTo: string, condition: Condition) {
-    this.letter = { seq: UNSTORED, path: condition.path, event };
+    this.message = { seq: UNSTORED, path: condition.path, event };
     this.condition = condition;
     this.#replyTo = replyTo;
   }
@@ -44,10 +44,10 @@ export class DirectRequest {
     send: (changes: Changes) => Promise<CommitResult>,
   ): Promise<CommitResult> {
     if (!this.#commit) {
-      for (const letter of changes.letters.splice(0)) {
-        const { path } = letter;
+      for (const message of changes.messages.splice(0)) {
+        const { path } = message;
         const isReply = path === this.#replyTo || path === this.#replyTo + REFUSAL_SUFFIX;
-        (isReply ? this.replies : changes.letters).push(letter);
+        (isReply ? this.replies : changes.messages).push(message);
       }
       this.#commit = () => send({ ...changes, condition: this.condition });
     }

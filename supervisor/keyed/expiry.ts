@@ -6,19 +6,23 @@ import type { Clock } from '../../machines/kernel/clock.ts';
 import type { OwnerScope } from './commits.ts';
 import { damageOf } from './damage.ts';
 import { kindAt, type Kind } from './kind.ts';
-import { entryOf, outlookOf, type Outlook } from './records.ts';
-import type { LoadedRow, StoredLetter } from './store.ts';
+import { indexEntryOf, wakeStateOf, type WakeState } from './records.ts';
+import type { LoadedRow, StoredMessage } from './store.ts';
 
 /** The wake time for the row of an actor that has just handled a message. */
-export const wakeTimeOf = ({ keepIdleMs }: Kind, outlook: Outlook, clock: Clock): number | null =>
-  outlook.wakeAtMs ??
-  (outlook.isFinished || keepIdleMs === Infinity ? null : clock.now() + keepIdleMs);
+export const wakeTimeOf = (
+  { keepIdleMs }: Kind,
+  wakeState: WakeState,
+  clock: Clock,
+): number | null =>
+  wakeState.wakeAtMs ??
+  (wakeState.isFinished || keepIdleMs === Infinity ? null : clock.now() + keepIdleMs);
 
 function hasExpired(kind: Kind, row: LoadedRow, nowMs: number): boolean {
   if (!row.wakeAtMs || damageOf(kind, row)) return false;
-  const { wakeAtMs, isFinished } = outlookOf(kind, row.record);
+  const { wakeAtMs, isFinished } = wakeStateOf(kind, row.record);
   // The option may have been raised since the wake time was stored.
-  const { savedAtMs = nowMs } = entryOf(row.record);
+  const { savedAtMs = nowMs } = indexEntryOf(row.record);
   return wakeAtMs === null && !isFinished && savedAtMs + kind.keepIdleMs <= nowMs;
 }
 
@@ -29,7 +33,7 @@ function hasExpired(kind: Kind, row: LoadedRow, nowMs: number): boolean {
 export async function expireIdle(
   { store, clock, kinds, loop, commits }: OwnerScope,
   due: readonly string[],
-  last: StoredLetter | undefined,
+  last: StoredMessage | undefined,
 ): Promise<Set<string>> {
   const asleep = new Set(
     due.filter((path) => (kindAt(kinds, path)?.keepIdleMs ?? Infinity) < Infinity),

@@ -39,7 +39,7 @@ export class Snapshots {
   }
 
   /** Caches a row that was committed or read, and notifies its observers. */
-  saw(row: ActorRow): void {
+  remember(row: ActorRow): void {
     const { path } = row;
     const known = this.#rowOf(path);
     const newest = known && known.rev >= row.rev ? known : row;
@@ -75,7 +75,7 @@ export class Snapshots {
     this.#reading.paths.add(path);
     const cached = this.#rowOf(path);
     const row = (await this.#reading.rows).get(path);
-    if (row) this.saw(row);
+    if (row) this.remember(row);
     else if (cached && cached === this.#rowOf(path)) this.forget(path, []);
     return row && this.last(path);
   }
@@ -129,7 +129,7 @@ export class Snapshots {
       for (const path of paths) {
         const row = rows.get(path);
         const seen = informed.get(path) ?? [];
-        if (row?.rev) this.saw(row);
+        if (row?.rev) this.remember(row);
         else if (seen.length > 0 && (row || fromStart.has(path))) this.forget(path, seen);
       }
     return pollMs;

@@ -39,21 +39,21 @@ import { Member } from './member.ts';
 import { ClusterMetrics } from './admin/metrics.ts';
 import { withId } from './admin/operations-store.ts';
 import { createOperations } from './admin/operations.ts';
-import { SendQueue, eventText, idText, type Outgoing } from './send-queue.ts';
+import { SendQueue, serializeEvent, serializeId, type OutgoingMessage } from './send-queue.ts';
 import { Outcomes, type Post } from './outcomes.ts';
-import { eventOf } from './messages.ts';
+import { parseEvent } from './messages.ts';
 import type { OwnerHost } from './owner.ts';
 import { findActors, overviewOf } from './records.ts';
 import { Replies } from './replies.ts';
 import {
-  ANSWER_SLOT,
+  REPLY_SLOT,
   LOCAL_SLOT,
   hasOutcome,
   type ClusterStore,
-  type Joining,
-  type Letter,
+  type JoinOptions,
+  type Message,
 } from './store.ts';
-import { Gate, UNREGISTERED, type Admission } from './trial.ts';
+import { TrialGate, UNREGISTERED, type Admission } from './trial.ts';
 import type { Cell } from '../delivery/cell.ts';
 
 /**
@@ -67,13 +67,13 @@ const LEAVE_MS = 5000;
  * The part of a reply address that follows the root's id. The number identifies the requester's
  * inbox.
  */
-const ANSWER_ADDRESS = /^\/\/@(\d{1,15})\/\/[\w-]{1,64}$/;
+const REPLY_ADDRESS = /^\/\/@(\d{1,15})\/\/[\w-]{1,64}$/;
 
 /**
  * How a process joins the cluster. If `leaseMs` is Infinity, it is the only process and never
  * polls.
  */
-export interface Membership extends Joining, Pick<ClusterScope, 'watchExit'> {
+export interface Membership extends JoinOptions, Pick<ClusterScope, 'watchExit'> {
   readonly owns: boolean;
   /** Opens the store. The tree closes it after it stops. */
   open(): Promise<ClusterStore>;
@@ -104,8 +104,8 @@ export async function createKeyedTree(
     const kinds = found.map((kind, at) => ({ ...kind, firstSlot: slots[at] ?? UNREGISTERED }));
     // A living predecessor keeps its actors during the trial, and then hands them over.
     const mayReplace = !admission.trial || membership.leaseMs === Infinity;
-    const joining = { ...membership, replaces: membership.replaces && mayReplace };
-    const inbox = await once('Joining', () => store.join(joining));
+    const joinOptions = { ...membership, replaces: membership.replaces && mayReplace };
+    const inbox = await once('Joining', () => store.join(joinOptions));
     return new KeyedTree(spec, options, membership, admission, { store, kinds, inbox });
   } catch (error) {
     await store.close();
@@ -142,11 +142,11 @@ class KeyedTree extends RootedTree {
   readonly cluster: Cluster;
   readonly #cluster: ClusterScope;
   readonly #member: Member;
-  readonly #outbox: SendQueue;
-  readonly #gate: Gate;
+  readonly #sendQueue: SendQueue;
+  readonly #gate: TrialGate;
   readonly #outcomes: Outcomes;
   readonly #snapshots: Snapshots;
-  readonly #answers: Replies;
+  readonly #replies: Replies;
   readonly #metrics: ClusterMetrics;
   readonly #tracer: Tracer | undefined;
   #forwarder: Loop | undefined;
@@ -180,7 +180,7 @@ class KeyedTree extends RootedTree {
         const cause = error.toJSON();
         reports.emit({ type: 'cluster_error', atMs: clock.now(), path, incarnation: 1, cause });
       },
-      posted: (letters) => this.#posted(letters),
+      posted: (messages) => this.#posted(messages),
     };
     const host: OwnerHost = {
       tree: scope,
@@ -189,36 +189,36 @@ class KeyedTree extends RootedTree {
         const mayRun = membership.owns && this.#gate.mayRun(kind);
         return mayRun && supervisor?.status === 'running' ? supervisor : undefined;
       },
-      createLedger: (journal, onOverdue) =>
+      createPersistence: (journal, onOverdue) =>
         this.createLedger(options, journal, scope.host, reports, onOverdue),
       slotAt: (to) => this.#slotAt(to),
       committed: (changes) => {
-        const { actors, letters, deleted, expired } = changes;
-        for (const row of actors.values()) this.#snapshots.saw(row);
+        const { actors, messages, deleted, expired } = changes;
+        for (const row of actors.values()) this.#snapshots.remember(row);
         for (const gone of deleted) this.#snapshots.forget(gone);
         for (const gone of expired) this.#snapshots.forget(gone.path);
         this.#metrics.committed(member.owner?.commitMs ?? 0);
         this.#nextCommit?.abort();
         this.#nextCommit = undefined;
-        this.#posted(letters);
+        this.#posted(messages);
         this.#outcomes.committed(changes);
         member.cleaner.runIfDue();
-        return this.#answers.committed(changes);
+        return this.#replies.committed(changes);
       },
     };
     const member = new Member(cluster, host, membership, admission.trial);
-    this.#gate = new Gate(cluster, member, scope.asks, admission);
+    this.#gate = new TrialGate(cluster, member, scope.asks, admission);
     this.#outcomes = new Outcomes(cluster, scope);
     this.#cluster = cluster;
     this.#member = member;
     this.#metrics = new ClusterMetrics(cluster);
     this.#tracer = options.tracer;
-    this.#outbox = new SendQueue(cluster, {
+    this.#sendQueue = new SendQueue(cluster, {
       offer: (request) => (member.owner ? member.owner.offer(request) : request.done.resolve()),
-      deliver: (reply) => this.#answers.deliver(reply),
+      deliver: (reply) => this.#replies.deliver(reply),
     });
     this.#snapshots = new Snapshots(cluster);
-    this.#answers = new Replies(cluster, scope, `${path}//@${inbox}//`);
+    this.#replies = new Replies(cluster, scope, `${path}//@${inbox}//`);
     this.cluster = {
       ...createOperations({
         store,
@@ -230,13 +230,13 @@ class KeyedTree extends RootedTree {
         nextCommit: () => (this.#nextCommit ??= new AbortController()).signal,
       }),
       get node() {
-        return member.owner?.node;
+        return member.owner?.processNumber;
       },
       async overview() {
         const overview = await overviewOf(store);
         // This process's row is only as recent as its last heartbeat, and a SQLite tree sends no
         // periodic heartbeats.
-        const { node, awake = 0, commitMs = 0 } = member.owner ?? {};
+        const { processNumber: node, awake = 0, commitMs = 0 } = member.owner ?? {};
         const processes = overview.processes.map((one) =>
           one.node === node ? { ...one, awake, commitMs } : one,
         );
@@ -247,14 +247,14 @@ class KeyedTree extends RootedTree {
       revOf: (snapshot) => this.#snapshots.revOf(snapshot),
     };
     store.listen?.(inbox, (hint) => {
-      if (hint === 'layout') member.beatNow();
-      else if (hint === 'answer') this.#answers.wake();
+      if (hint === 'layout') member.heartbeatNow();
+      else if (hint === 'answer') this.#replies.wake();
       else if (hint === 'command') member.owner?.readCommands();
       else member.owner?.wake();
     });
     for (const kind of kinds)
       this.watch(kind.path, () => {
-        member.beatNow();
+        member.heartbeatNow();
         member.owner?.wake();
       });
     this.ended = this.ended.then(async (reason) => {
@@ -283,21 +283,21 @@ class KeyedTree extends RootedTree {
       await this.#member.owner?.settled();
       this.#hasEnded = true;
       this.#gate.stop();
-      await this.#outbox.drained();
+      await this.#sendQueue.drained();
       await once('Leaving', () => this.#member.leave());
     };
     let timer: TimerId;
     const deadline = new Promise<never>((_, reject) => {
       const message = `Leaving the cluster took more than ${LEAVE_MS} ms. Other processes take over when the lease expires.`;
-      const giveUp = () => reject(clusterError('MESH_ERR_CLUSTER_UNAVAILABLE', message));
-      timer = clock.setTimeout(giveUp, LEAVE_MS);
+      const onTimeout = () => reject(clusterError('MESH_ERR_CLUSTER_UNAVAILABLE', message));
+      timer = clock.setTimeout(onTimeout, LEAVE_MS);
     });
     this.#forwarder?.stop();
     await Promise.race([inOrder(), deadline]).catch(report);
     clock.clearTimeout(timer);
     this.#hasEnded = true;
-    for (const part of [this.#gate, this.#member, this.#outbox, this.#outcomes]) part.stop();
-    for (const part of [this.#snapshots, this.#answers]) part.stop();
+    for (const part of [this.#gate, this.#member, this.#sendQueue, this.#outcomes]) part.stop();
+    for (const part of [this.#snapshots, this.#replies]) part.stop();
     await once('Leaving', () => store.close()).catch(report);
   }
 
@@ -314,20 +314,20 @@ class KeyedTree extends RootedTree {
     return path && (this.#kindAt(path) || this.#cluster.pollMs === Infinity) ? path : undefined;
   };
 
-  #textOf(path: string, event: EventObject): string {
-    return withTrace(eventText(path, event, this.#pathOf), this.#tracer?.current());
+  #serialize(path: string, event: EventObject): string {
+    return withTrace(serializeEvent(path, event, this.#pathOf), this.#tracer?.current());
   }
 
   /** The inbox of the process that is waiting for a reply at this path. */
   #inboxAt(path: string): number | undefined {
-    const found = path.startsWith(this.path) && ANSWER_ADDRESS.exec(path.slice(this.path.length));
+    const found = path.startsWith(this.path) && REPLY_ADDRESS.exec(path.slice(this.path.length));
     return found ? Number(found[1]) : undefined;
   }
 
   #slotAt(path: string): number | undefined {
     const kind = this.#kindAt(path);
     if (kind) return slotOf(kind, path);
-    if (this.#inboxAt(path) !== undefined) return ANSWER_SLOT;
+    if (this.#inboxAt(path) !== undefined) return REPLY_SLOT;
     const at = path.lastIndexOf('/');
     const child = this.supervisorAt(path.slice(0, at))?.table.get(path.slice(at + 1));
     return child?.durable && !child.placed ? LOCAL_SLOT : undefined;
@@ -341,9 +341,9 @@ class KeyedTree extends RootedTree {
   ) {
     const kind = this.#kindAt(path);
     const { inbox } = this.#cluster;
-    const asker = kind ? undefined : this.#inboxAt(path);
+    const requester = kind ? undefined : this.#inboxAt(path);
     // The reply to an `ask` with an ID goes through the store, which saves it.
-    if (!kind && (asker === undefined || (asker === inbox && !hasOutcome(path))))
+    if (!kind && (requester === undefined || (requester === inbox && !hasOutcome(path))))
       return super.mail(path, event, source, caller);
     const reject = (error: CodedError | undefined): void => {
       this.scope.asks.lost(event);
@@ -358,13 +358,13 @@ class KeyedTree extends RootedTree {
     return this.#post(kind, event, {
       // A reply that must be saved cannot skip the store.
       replyTo: isAsked && !hasOutcome(replyTo) ? replyTo : undefined,
-      slot: kind ? slotOf(kind, path) : ANSWER_SLOT,
+      slot: kind ? slotOf(kind, path) : REPLY_SLOT,
       path,
-      event: this.#textOf(path, event),
+      event: this.#serialize(path, event),
       id: undefined,
       capacity: kind?.capacity ?? Infinity,
       deadlineMs: Infinity,
-      resolve: () => void (asker === inbox && this.#answers.wake()),
+      resolve: () => void (requester === inbox && this.#replies.wake()),
       reject,
     });
   }
@@ -373,22 +373,22 @@ class KeyedTree extends RootedTree {
   #post(
     kind: Kind | undefined,
     { type }: EventObject,
-    letter: Outgoing,
+    message: OutgoingMessage,
     send = this.#add,
   ): boolean {
-    return (kind && this.#gate.hold(kind, type, letter, send)) ?? send(letter);
+    return (kind && this.#gate.queueIfBlocked(kind, type, message, send)) ?? send(message);
   }
 
-  readonly #add = (letter: Outgoing): boolean => this.#outbox.add(letter);
+  readonly #add = (message: OutgoingMessage): boolean => this.#sendQueue.add(message);
 
   /** How a call that waits for an outcome sends its event. */
   #poster(kind: Kind, path: string): Post {
-    return (event, wrap, letter) => {
+    return (event, wrap, message) => {
       if (this.#hasEnded) throw eventRefused(path, 'ended');
-      this.#answers.expect(this.scope.asks.pending === 1);
-      const text = wrap(this.#textOf(path, event));
+      this.#replies.expect(this.scope.asks.pending === 1);
+      const text = wrap(this.#serialize(path, event));
       const where = { slot: slotOf(kind, path), path, capacity: kind.capacity };
-      this.#post(kind, event, { ...letter, ...where, event: text, deadlineMs: Infinity });
+      this.#post(kind, event, { ...message, ...where, event: text, deadlineMs: Infinity });
     };
   }
 
@@ -411,11 +411,11 @@ class KeyedTree extends RootedTree {
       }
       if (client !== undefined && typeof client?.query !== 'function')
         throw eventRefused(path, 'client_is_not_a_pg_client');
-      const storedId = idText(path, id);
-      const letter = {
+      const storedId = serializeId(path, id);
+      const message = {
         slot: slotOf(kind, path),
         path,
-        event: withId(this.#textOf(path, event), storedId),
+        event: withId(this.#serialize(path, event), storedId),
         id: storedId,
         capacity: kind.capacity,
         deadlineMs: this.scope.clock.monotonicNow() + timeoutMs,
@@ -423,15 +423,16 @@ class KeyedTree extends RootedTree {
         reject,
       };
       const addWith =
-        client && ((one: Outgoing) => (void this.#outbox.addWith(client, one).catch(reject), true));
-      this.#post(kind, event, letter, addWith);
+        client &&
+        ((one: OutgoingMessage) => (void this.#sendQueue.addWith(client, one).catch(reject), true));
+      this.#post(kind, event, message, addWith);
     });
   }
 
   override ask(path: string, event: EventObject, options?: AskOptions) {
     const kind = options?.id === undefined ? undefined : this.#kindAt(path);
     if (kind) return this.#askOnce(kind, path, event, options);
-    this.#answers.expect();
+    this.#replies.expect();
     return super.ask(path, event, options);
   }
 
@@ -441,19 +442,19 @@ class KeyedTree extends RootedTree {
   }
 
   /** Notifies the recipients of newly stored messages. */
-  #posted(letters: readonly Letter[]): void {
+  #posted(messages: readonly Message[]): void {
     const { store, inbox } = this.#cluster;
     const { owner } = this.#member;
     const owners = new Set<number | undefined>();
-    const askers = new Set<number | undefined>();
-    for (const { slot, path } of letters)
-      if (slot === ANSWER_SLOT) askers.add(this.#inboxAt(path));
+    const requesters = new Set<number | undefined>();
+    for (const { slot, path } of messages)
+      if (slot === REPLY_SLOT) requesters.add(this.#inboxAt(path));
       else if (slot === LOCAL_SLOT) this.#forwarder?.wake();
       else owners.add(owner?.slots.inboxes[slot] ?? inbox);
     if (owners.delete(inbox)) owner?.wake();
-    askers.delete(inbox);
+    requesters.delete(inbox);
     for (const other of owners) store.notify?.(other as number, 'mail');
-    for (const other of askers) store.notify?.(other as number, 'answer');
+    for (const other of requesters) store.notify?.(other as number, 'answer');
   }
 
   /**
@@ -462,26 +463,26 @@ class KeyedTree extends RootedTree {
    */
   async #forward(loop: Loop): Promise<number> {
     const slots = Uint8Array.from({ length: LOCAL_SLOT + 1 }, (_, at) => Number(at === LOCAL_SLOT));
-    const read = () => this.#cluster.store.mail({ slots, except: [], also: [] });
-    const letters = await loop.retry('Reading messages', read);
-    if (letters.length === 0) return Infinity;
+    const read = () => this.#cluster.store.messages({ slots, except: [], also: [] });
+    const messages = await loop.retry('Reading messages', read);
+    if (messages.length === 0) return Infinity;
     const results = await Promise.allSettled(
-      letters.map((letter) => {
-        const event = eventOf(letter, this.scope) ?? { type: '?' };
-        const send = () => super.sendDurably(letter.path, event, { id: `keyed#${letter.seq}` });
-        return this.#tracer ? this.#tracer.within(traceIn(letter.event), send) : send();
+      messages.map((message) => {
+        const event = parseEvent(message, this.scope) ?? { type: '?' };
+        const send = () => super.sendDurably(message.path, event, { id: `keyed#${message.seq}` });
+        return this.#tracer ? this.#tracer.within(traceIn(message.event), send) : send();
       }),
     );
     const isRunning = this.supervisorAt(this.path)?.isEnding === false;
-    const through = letters.filter((_, at) => {
+    const forwarded = messages.filter((_, at) => {
       const result = results[at];
       if (result?.status !== 'rejected') return true;
       // The message crashed its recipient, which was reported, or it became a dead letter.
       return isRunning && !/_(TIMED_OUT|UNAVAILABLE)$/.test(codeOf(result.reason) ?? '');
     });
-    const seqs = through.map(({ seq }) => seq);
+    const seqs = forwarded.map(({ seq }) => seq);
     await loop.retry('Deleting messages', () => this.#cluster.store.remove(seqs));
-    return through.length === letters.length ? 0 : POLL_MS;
+    return forwarded.length === messages.length ? 0 : POLL_MS;
   }
 
   override async metrics(): Promise<string> {

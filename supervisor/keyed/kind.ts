@@ -63,10 +63,10 @@ export function kindsOf(spec: SupervisorSpec, path = spec.id): Omit<Kind, 'first
     throw invalidSpec(path, 'its template', 'keyed', 'without `keyed`, which needs a fixed path');
   if (keyed === undefined)
     return children.filter(isSupervisorSpec).flatMap((one) => kindsOf(one, `${path}/${one.id}`));
-  const demand = (holds: boolean, field: string, found: unknown, wanted: string): void => {
-    if (!holds) throw invalidSpec(path, field, found, wanted);
+  const check = (isValid: boolean, field: string, found: unknown, wanted: string): void => {
+    if (!isValid) throw invalidSpec(path, field, found, wanted);
   };
-  demand(typeof keyed === 'object' && keyed !== null, 'keyed', keyed, 'an object, such as {}');
+  check(typeof keyed === 'object' && keyed !== null, 'keyed', keyed, 'an object, such as {}');
   const {
     sleepAfterMs = SLEEP_AFTER_MS_DEFAULT,
     keepFinishedMs = KEEP_FINISHED_MS_DEFAULT,
@@ -77,15 +77,15 @@ export function kindsOf(spec: SupervisorSpec, path = spec.id): Omit<Kind, 'first
   } = keyed;
   const times = { sleepAfterMs, keepFinishedMs, keepIdleMs, keepDeadLettersMs };
   for (const field of Object.keys(unknown))
-    demand(false, 'a field of keyed', field, `${Object.keys(times).join(', ')} or deadLettersMax`);
+    check(false, 'a field of keyed', field, `${Object.keys(times).join(', ')} or deadLettersMax`);
   for (const [field, ms] of Object.entries(times))
-    demand(typeof ms === 'number' && ms >= 0, `keyed.${field}`, ms, 'milliseconds ≥ 0');
+    check(typeof ms === 'number' && ms >= 0, `keyed.${field}`, ms, 'milliseconds ≥ 0');
   const isCount = max === Infinity || (Number.isInteger(max) && max >= 0);
-  demand(isCount, 'keyed.deadLettersMax', max, 'an integer ≥ 0, or Infinity');
+  check(isCount, 'keyed.deadLettersMax', max, 'an integer ≥ 0, or Infinity');
   const min = keyed.keepDeadLettersMs === undefined ? DEAD_LETTER_LIMITS.min : 0;
   const { strategy, maxChildren: awakeMax = AWAKE_MAX_DEFAULT } = spec;
-  demand(strategy === 'simple_one_for_one', 'strategy', strategy, 'simple_one_for_one with keyed');
-  demand(awakeMax > 0, 'maxChildren', awakeMax, 'at least 1 with keyed');
+  check(strategy === 'simple_one_for_one', 'strategy', strategy, 'simple_one_for_one with keyed');
+  check(awakeMax > 0, 'maxChildren', awakeMax, 'at least 1 with keyed');
 
   const child = children[0] as ChildSpec;
   const resume = resumeOf(child);
@@ -101,7 +101,7 @@ export function kindsOf(spec: SupervisorSpec, path = spec.id): Omit<Kind, 'first
     ['mailbox.overflow', mailbox.overflow, 'refuse'],
     ['ready', child.ready, 'omitted'],
   ] as [string, unknown, ...unknown[]][])
-    demand(
+    check(
       found === undefined || allowed.includes(found),
       `${field} of its keyed child`,
       found,
@@ -109,7 +109,7 @@ export function kindsOf(spec: SupervisorSpec, path = spec.id): Omit<Kind, 'first
     );
   const tag = tagOf(child.logic, resume?.version);
   const isOrdered = /^\d+(\.\d+)*$/.test(tag.version ?? '0');
-  demand(isOrdered, 'the version of its keyed child', tag.version, 'numbers and dots, such as 2.1');
+  check(isOrdered, 'the version of its keyed child', tag.version, 'numbers and dots, such as 2.1');
 
   const template = {
     ...child,

@@ -7,7 +7,7 @@ import { clusterError } from './errors.ts';
 import type { Indexer } from './admin/indexer.ts';
 import { keyOf, slotOf, type Kind } from './kind.ts';
 import { FINISHED } from './admin/operations-store.ts';
-import { outlookOf, validTime, type Outlook } from './records.ts';
+import { wakeStateOf, validTime, type WakeState } from './records.ts';
 import type { LoadedRow } from './store.ts';
 import type { ReleaseScan } from './release-scan.ts';
 
@@ -25,21 +25,21 @@ const RESULT_FAILURES_MAX = 3;
 /** The actors of one kind in this process. */
 export interface Pool {
   readonly kind: Kind;
-  readonly survey: ReleaseScan;
+  readonly releaseScan: ReleaseScan;
   readonly indexer: Indexer;
   supervisor: Supervisor | undefined;
   /** Ordered by last message, least recent first. */
-  readonly actors: Set<Loaded>;
+  readonly actors: Set<LoadedActor>;
 }
 
-export class Loaded {
+export class LoadedActor {
   readonly path: string;
   readonly pool: Pool;
   readonly slot: number;
   /** The newest record, committed or not. Undefined if the actor has never had one. */
   record: string | null | undefined;
   rev: number;
-  outlook: Outlook;
+  wakeState: WakeState;
   /** The wake time in its row, which for an idle actor is its expiry. */
   wakeAtMs: number | null;
   expiresAtMs: number | null;
@@ -51,13 +51,13 @@ export class Loaded {
   /** Consecutive failures. */
   failures = 0;
   /** This many messages are delivered one per turn, to find the one whose result cannot be written. */
-  suspects = 0;
+  suspectMessages = 0;
   readonly #tree: TreeScope;
   #startedMs = 0;
   #resultFailures = 0;
   #failure = '';
   /** The actor finished during its start, so a fresh start could not handle a message either. */
-  #endsAtOnce = false;
+  #finishesAtStart = false;
 
   /** An actor with a corrupt record starts from scratch. */
   constructor(tree: TreeScope, pool: Pool, path: string, row?: LoadedRow, damage?: CodedError) {
@@ -68,7 +68,7 @@ export class Loaded {
     this.record = damage ? undefined : row?.record;
     // Start above the revision of any earlier actor with this key that cleanup has deleted.
     this.rev = row?.rev ?? Math.floor(tree.clock.now()) * 1000;
-    this.outlook = outlookOf(pool.kind, this.record);
+    this.wakeState = wakeStateOf(pool.kind, this.record);
     this.wakeAtMs = validTime(row?.wakeAtMs);
     this.expiresAtMs = row?.expiresAtMs ?? null;
   }
@@ -79,11 +79,11 @@ export class Loaded {
   }
 
   /** The reason why the actor accepts no more messages, or undefined if it still does. */
-  get end(): string | undefined {
+  get closedReason(): string | undefined {
     const { restart, resume } = this.pool.kind.template;
     if (this.record === undefined) return this.failures >= STARTS_MAX ? this.#failure : undefined;
-    const isOver = this.outlook.isFinished && restart !== 'permanent' && !resume.beginAnew;
-    return isOver || this.#endsAtOnce ? FINISHED : undefined;
+    const isFinished = this.wakeState.isFinished && restart !== 'permanent' && !resume.beginAnew;
+    return isFinished || this.#finishesAtStart ? FINISHED : undefined;
   }
 
   start(supervisor: Supervisor, onCrash: (child: Child, cause?: ErrorJson) => void): void {
@@ -101,7 +101,7 @@ export class Loaded {
     child.isRestart = this.failures > 0;
     child.waiters = [({ type }) => type === 'failed' && supervisor.remove(child)];
     child.launch();
-    this.#endsAtOnce = child.cell?.exit?.type === 'normal';
+    this.#finishesAtStart = child.cell?.exit?.type === 'normal';
   }
 
   /** Returns the error for which to suspend the actor, or undefined if it may restart. */
@@ -120,8 +120,8 @@ export class Loaded {
     const nowMs = clock.monotonicNow();
     if (nowMs - this.#startedMs >= resetAfterMs) this.failures = 0;
     // Without a `backoff` in the spec, the first restart is immediate.
-    const isAtOnce = backoff === BACKOFF_DEFAULT && this.failures === 0;
-    const delayMs = isAtOnce ? 0 : backoffDelayMs(backoff, this.failures, random);
+    const isImmediate = backoff === BACKOFF_DEFAULT && this.failures === 0;
+    const delayMs = isImmediate ? 0 : backoffDelayMs(backoff, this.failures, random);
     const attempt = ++this.failures;
     this.#failure = failure;
     if (delayMs > 0) reports.tell(child, 'backoff', () => ({ delayMs, attempt }));

@@ -7,7 +7,7 @@ import { CodedError, errorMessage } from '../../machines/kernel/coded-error.ts';
 import type { Defer, Logger } from '../ports.ts';
 import { clusterError } from './errors.ts';
 import type { Kind } from './kind.ts';
-import type { ClusterStore, Letter } from './store.ts';
+import type { ClusterStore, Message } from './store.ts';
 
 const RETRY_MS_MIN = 50;
 /**
@@ -40,7 +40,7 @@ export interface ClusterScope {
   readonly watchExit?: ((listener: () => void) => () => void) | undefined;
   report(error: CodedError): void;
   /** Called after these messages have been stored. */
-  posted(letters: readonly Letter[]): void;
+  posted(messages: readonly Message[]): void;
 }
 
 /** Returns a function that reports a problem at most once per kind and `REMIND_MS`. */
@@ -58,7 +58,7 @@ export function throttled(
 }
 
 /** The delays before restarts. They double, and start over after a minute without a crash. */
-export class Restarts {
+export class RestartBackoff {
   #crashes = 0;
   #lastMs = -Infinity;
 
@@ -147,7 +147,7 @@ export class Loop {
 
   async #supervise(name: string, turn: () => Promise<number>, onCrash?: () => void): Promise<void> {
     const { clock, report } = this.#scope;
-    const restarts = new Restarts();
+    const restarts = new RestartBackoff();
     while (!this.#isStopped)
       try {
         await this.#run(turn);

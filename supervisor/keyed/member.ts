@@ -5,14 +5,14 @@
 import { Cleaner } from './cleaner.ts';
 import type { Loss } from './commits.ts';
 import { clusterError } from './errors.ts';
-import { Loop, Restarts, type ClusterScope } from './loop.ts';
+import { Loop, RestartBackoff, type ClusterScope } from './loop.ts';
 import { TAKES_COMMANDS, releaseKey } from './admin/operations-store.ts';
 import { Owner, type OwnerHost } from './owner.ts';
-import { EVERYBODY, type Joining, type Process } from './store.ts';
+import { ALL_INBOXES, type JoinOptions, type Process } from './store.ts';
 import type { Trial } from './trial.ts';
 
 /** Without notifications, other processes only notice a join or leave at their next heartbeat. */
-const BEAT_MS_MAX = 1000;
+const HEARTBEAT_MS_MAX = 1000;
 const DISCONNECTED_HINT =
   'Its connections closed before it stopped its tree. If it did not crash, call `tree.stop()` before it exits, or set `stopOnSignals`.';
 
@@ -25,36 +25,36 @@ export class Member {
   readonly #trial: Trial | undefined;
   readonly #scope: ClusterScope;
   readonly #host: OwnerHost;
-  readonly #joining: Joining;
-  readonly #heart: Loop;
-  readonly #restarts = new Restarts();
+  readonly #joinOptions: JoinOptions;
+  readonly #loop: Loop;
+  readonly #restarts = new RestartBackoff();
   /** After a crash of the owner, the process does not rejoin before this monotonic time. */
   #rejoinMs = -Infinity;
-  #node: number;
-  #beatenMs: number;
+  #processNumber: number;
+  #lastHeartbeatMs: number;
   /** The time since which all heartbeats have been on schedule. */
   #steadySinceMs: number;
   #announced = '{}';
-  #seen = '';
+  #lastProcesses = '';
   #hasStarted = false;
 
   /** The process has already joined, with the node number `scope.inbox`. */
-  constructor(scope: ClusterScope, host: OwnerHost, joining: Joining, trial?: Trial) {
+  constructor(scope: ClusterScope, host: OwnerHost, joinOptions: JoinOptions, trial?: Trial) {
     this.#trial = trial;
     this.#scope = scope;
     this.#host = host;
     // Two live processes with the same name must not keep evicting each other.
-    this.#joining = { ...joining, replaces: false };
-    this.#node = scope.inbox;
-    this.#steadySinceMs = this.#beatenMs = scope.clock.monotonicNow();
-    this.#heart = new Loop(scope, 'heartbeat', () => this.#beat());
+    this.#joinOptions = { ...joinOptions, replaces: false };
+    this.#processNumber = scope.inbox;
+    this.#steadySinceMs = this.#lastHeartbeatMs = scope.clock.monotonicNow();
+    this.#loop = new Loop(scope, 'heartbeat', () => this.#heartbeat());
     this.cleaner = new Cleaner(scope, trial);
-    this.#own();
+    this.#createOwner();
   }
 
   /** Call this when processes, slots or this tree's keyed supervisors may have changed. */
-  beatNow(): void {
-    this.#heart.wake();
+  heartbeatNow(): void {
+    this.#loop.wake();
   }
 
   /**
@@ -63,30 +63,30 @@ export class Member {
   async leave(): Promise<void> {
     const { store } = this.#scope;
     this.stop();
-    await store.leave(this.#node);
-    store.notify?.(EVERYBODY, 'layout');
+    await store.leave(this.#processNumber);
+    store.notify?.(ALL_INBOXES, 'layout');
   }
 
   stop(): void {
-    this.#heart.stop();
+    this.#loop.stop();
     this.cleaner.stop();
     this.owner?.stop();
     this.owner = undefined;
   }
 
-  #own(): Owner {
-    const owner: Owner = new Owner(this.#scope, this.#host, this.#node, (loss) =>
-      this.#lose(owner, loss),
+  #createOwner(): Owner {
+    const owner: Owner = new Owner(this.#scope, this.#host, this.#processNumber, (loss) =>
+      this.#dropOwner(owner, loss),
     );
     this.#announced = '{}';
     return (this.owner = owner);
   }
 
-  #lose(owner: Owner, loss: Loss): void {
+  #dropOwner(owner: Owner, loss: Loss): void {
     if (this.owner !== owner) return;
     this.owner = undefined;
     owner.stop();
-    const { name } = this.#joining;
+    const { name } = this.#joinOptions;
     if (loss === 'crashed') {
       const nowMs = this.#scope.clock.monotonicNow();
       this.#rejoinMs = nowMs + this.#restarts.delayMsAt(nowMs);
@@ -96,50 +96,50 @@ export class Member {
         clusterError('MESH_ERR_CLUSTER_COMMIT_STALE', message, { details: { name } }),
       );
     } else this.#reportLoss(name, 'This process drops its actors and rejoins');
-    this.#heart.wake();
+    this.#loop.wake();
   }
 
   /** Returns undefined during a backoff, in which other processes can take the slots. */
-  async #joinAgain(): Promise<Owner | undefined> {
+  async #rejoin(): Promise<Owner | undefined> {
     const { store, clock } = this.#scope;
-    await this.#heart.retry('Joining', () => store.leave(this.#node));
+    await this.#loop.retry('Joining', () => store.leave(this.#processNumber));
     if (clock.monotonicNow() < this.#rejoinMs) return undefined;
-    this.#node = await this.#heart.retry('Joining', () => store.join(this.#joining));
-    return this.#own();
+    this.#processNumber = await this.#loop.retry('Joining', () => store.join(this.#joinOptions));
+    return this.#createOwner();
   }
 
-  async #beat(): Promise<number> {
+  async #heartbeat(): Promise<number> {
     const { store, clock, kinds, inbox } = this.#scope;
-    const { leaseMs, name } = this.#joining;
-    const owner = this.owner ?? (await this.#joinAgain());
+    const { leaseMs, name } = this.#joinOptions;
+    const owner = this.owner ?? (await this.#rejoin());
     if (!owner) return this.#rejoinMs - clock.monotonicNow();
     const running = kinds.filter((kind) => this.#host.supervisorOf(kind));
     const versions = Object.fromEntries(running.map(({ path, tag }) => [path, tag.version ?? '']));
     if (running.length > 0) versions[TAKES_COMMANDS] = '';
     for (const { path, release } of running) versions[releaseKey(path)] = release;
-    const { node, awake, commitMs } = owner;
-    const processes = await this.#heart.retry('Renewing the lease', () =>
-      store.beat({ node, inbox, leaseMs, versions, awake, commitMs }),
+    const { processNumber, awake, commitMs } = owner;
+    const processes = await this.#loop.retry('Renewing the lease', () =>
+      store.heartbeat({ node: processNumber, inbox, leaseMs, versions, awake, commitMs }),
     );
-    if (!processes.some((one) => one.node === node)) {
-      this.#lose(owner, 'evicted');
+    if (!processes.some((one) => one.node === processNumber)) {
+      this.#dropOwner(owner, 'evicted');
       return 0;
     }
     this.processes = processes;
     const announced = JSON.stringify(versions);
-    if (announced !== this.#announced) store.notify?.(EVERYBODY, 'layout');
+    if (announced !== this.#announced) store.notify?.(ALL_INBOXES, 'layout');
     this.#announced = announced;
     const seen = JSON.stringify(processes);
-    if (seen !== this.#seen) owner.slots.rebalance();
-    this.#seen = seen;
+    if (seen !== this.#lastProcesses) owner.slots.rebalance();
+    this.#lastProcesses = seen;
     if (leaseMs === Infinity) return Infinity;
 
     this.cleaner.runIfDue();
     // After a database outage, all leases have expired. A process therefore evicts others only
     // after it has been connected for a whole lease.
     const nowMs = clock.monotonicNow();
-    if (nowMs - this.#beatenMs > leaseMs * 0.75) this.#steadySinceMs = nowMs;
-    this.#beatenMs = nowMs;
+    if (nowMs - this.#lastHeartbeatMs > leaseMs * 0.75) this.#steadySinceMs = nowMs;
+    this.#lastHeartbeatMs = nowMs;
     if (nowMs - this.#steadySinceMs >= leaseMs && (await this.#evict(() => store.evict())))
       return 0;
     // Only a starting process evicts a disconnected one, which is probably its own predecessor.
@@ -151,7 +151,7 @@ export class Member {
       this.#hasStarted ||= running.length > 0;
       if (await this.#evict(() => store.evictDisconnected?.(), DISCONNECTED_HINT)) return 0;
     }
-    return Math.min(leaseMs / 4, BEAT_MS_MAX);
+    return Math.min(leaseMs / 4, HEARTBEAT_MS_MAX);
   }
 
   async #evict(
@@ -160,13 +160,14 @@ export class Member {
   ): Promise<boolean> {
     const { store, clock } = this.#scope;
     // For the same reason, an eviction must not be retried after an outage.
-    const isFresh = () => clock.monotonicNow() - this.#beatenMs < this.#joining.leaseMs / 4;
-    const names = await this.#heart.retry(
+    const isFresh = () =>
+      clock.monotonicNow() - this.#lastHeartbeatMs < this.#joinOptions.leaseMs / 4;
+    const names = await this.#loop.retry(
       'Evicting',
       async () => (isFresh() && (await evict())) || [],
     );
     for (const name of names) this.#reportLoss(name, 'Other processes take over its actors', hint);
-    if (names.length > 0) store.notify?.(EVERYBODY, 'layout');
+    if (names.length > 0) store.notify?.(ALL_INBOXES, 'layout');
     return names.length > 0;
   }
 

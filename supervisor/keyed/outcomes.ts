@@ -10,8 +10,8 @@ import { eventRefused, timedOut, type DurableReceipt } from '../durable/acknowle
 import type { TreeScope } from '../supervisor.ts';
 import { Loop, type ClusterScope } from './loop.ts';
 import { DELETED, FINISHED, withId } from './admin/operations-store.ts';
-import { idText, type Outgoing } from './send-queue.ts';
-import { eventOf } from './messages.ts';
+import { serializeId, type OutgoingMessage } from './send-queue.ts';
+import { parseEvent } from './messages.ts';
 import { refuse } from './replies.ts';
 import {
   BATCH_MAX,
@@ -35,7 +35,7 @@ const TIMEOUT_MS_MAX = 2 ** 31 - 1;
 export type Post = (
   event: EventObject,
   wrap: (text: string) => string,
-  letter: Pick<Outgoing, 'id' | 'outcomeAt' | 'resolve' | 'reject'>,
+  message: Pick<OutgoingMessage, 'id' | 'outcomeAt' | 'resolve' | 'reject'>,
 ) => void;
 
 interface Call {
@@ -47,17 +47,17 @@ interface Call {
 }
 
 /** A call whose message, or an earlier one with its ID, is stored. Its times are monotonic. */
-interface Waiting extends Record<'path' | 'id' | 'address', string> {
+interface PendingCall extends Record<'path' | 'id' | 'address', string> {
   readonly isDuplicate: boolean;
   readonly sinceMs: number;
-  lookAtMs: number;
+  pollAtMs: number;
 }
 
 export class Outcomes {
   readonly #scope: ClusterScope;
   readonly #tree: TreeScope;
   readonly #loop: Loop;
-  readonly #waiting = new Set<Waiting>();
+  readonly #waiting = new Set<PendingCall>();
 
   constructor(scope: ClusterScope, tree: TreeScope) {
     this.#scope = scope;
@@ -66,12 +66,12 @@ export class Outcomes {
   }
 
   async reply(call: Call): Promise<EventObject> {
-    return (await this.#request(call, REPLY_SUFFIX)).answer;
+    return (await this.#request(call, REPLY_SUFFIX)).reply;
   }
 
   async receipt(call: Call & { readonly timeoutMs: number }): Promise<DurableReceipt> {
     const timeoutMs = Math.max(1, Math.min(call.timeoutMs, TIMEOUT_MS_MAX));
-    const { answer, isDuplicate } = await this.#request(
+    const { reply, isDuplicate } = await this.#request(
       { ...call, timeoutMs },
       RECEIPT_SUFFIX,
     ).catch((error: unknown) => {
@@ -81,7 +81,7 @@ export class Outcomes {
         ? eventRefused(call.path, 'too_many')
         : error;
     });
-    const { reason, isHandled, rev } = answer as Partial<DurableReceipt> & { reason?: string };
+    const { reason, isHandled, rev } = reply as Partial<DurableReceipt> & { reason?: string };
     if (reason !== undefined) throw eventRefused(call.path, reason);
     return { isDuplicate, isHandled, rev };
   }
@@ -91,16 +91,16 @@ export class Outcomes {
     const isAsk = suffix === REPLY_SUFFIX;
     const { outdated } = this.#scope.store;
     if (outdated) throw outdated(isAsk ? 'An `ask` with an id' : 'A receipt');
-    let waiting: Waiting | undefined;
+    let waiting: PendingCall | undefined;
     const send = (asked: Asked<EventObject>): boolean => {
       const address = asked.replyTo as string;
       const local = address.slice(address.indexOf('//'));
-      const storedId = idText(path, id === undefined ? local : id) as string;
+      const storedId = serializeId(path, id === undefined ? local : id) as string;
       const resolve = ({ isDuplicate }: DurableReceipt): void => {
         if (!asks.isPending(address)) return;
         const sinceMs = clock.monotonicNow();
-        const lookAtMs = isDuplicate ? sinceMs : after(sinceMs, SLOW_MS);
-        waiting = { path, id: storedId, address, isDuplicate, sinceMs, lookAtMs };
+        const pollAtMs = isDuplicate ? sinceMs : after(sinceMs, SLOW_MS);
+        waiting = { path, id: storedId, address, isDuplicate, sinceMs, pollAtMs };
         if (this.#waiting.add(waiting).size === 1 || isDuplicate) this.#loop.wake();
       };
       post(isAsk ? asked : event, (text) => withId(text, storedId, isAsk ? undefined : local), {
@@ -114,8 +114,8 @@ export class Outcomes {
     try {
       // The event of `sendDurably` may have a `replyTo` of its own.
       const request = isAsk ? event : { type: event.type };
-      const answer = await asks.ask(path, request, { timeoutMs }, send, suffix);
-      return { answer, isDuplicate: waiting?.isDuplicate ?? false };
+      const reply = await asks.ask(path, request, { timeoutMs }, send, suffix);
+      return { reply, isDuplicate: waiting?.isDuplicate ?? false };
     } finally {
       if (waiting) this.#waiting.delete(waiting);
     }
@@ -127,7 +127,7 @@ export class Outcomes {
     const gone = new Set([...deleted, ...dead.map(({ path }) => path)]);
     for (const one of this.#waiting)
       if (gone.has(one.path) || (one.isDuplicate && actors.has(one.path))) {
-        one.lookAtMs = -Infinity;
+        one.pollAtMs = -Infinity;
         this.#loop.wake();
       }
   }
@@ -141,17 +141,17 @@ export class Outcomes {
   async #turn(): Promise<number> {
     const { store, clock } = this.#scope;
     const nowMs = clock.monotonicNow();
-    const isDue = ({ lookAtMs }: Waiting): boolean => lookAtMs <= nowMs;
+    const isDue = ({ pollAtMs }: PendingCall): boolean => pollAtMs <= nowMs;
     const due = this.#waiting.values().filter(isDue).take(BATCH_MAX).toArray();
     for (const one of due) {
-      one.lookAtMs = after(nowMs, nowMs - one.sinceMs < SLOW_MS ? POLL_MS : SLOW_MS);
+      one.pollAtMs = after(nowMs, nowMs - one.sinceMs < SLOW_MS ? POLL_MS : SLOW_MS);
       // Move it to the end, so that all calls get their turn.
       this.#waiting.delete(one);
       this.#waiting.add(one);
     }
     if (due.length > 0)
       for (const found of await this.#loop.retry('Reading outcomes', () => store.outcomes(due)))
-        this.#settle((due[found.index] as Waiting).address, found);
+        this.#settle((due[found.index] as PendingCall).address, found);
     return this.#waiting.size === 0 ? Infinity : POLL_MS;
   }
 
@@ -160,7 +160,7 @@ export class Outcomes {
     const isAsk = address.endsWith(REPLY_SUFFIX);
     const isSameKind = firstAddress?.endsWith(isAsk ? REPLY_SUFFIX : RECEIPT_SUFFIX);
     if (outcome !== null && isSameKind)
-      asks.answer(address, eventOf({ event: outcome }, this.#tree) ?? { type: '?' });
+      asks.answer(address, parseEvent({ event: outcome }, this.#tree) ?? { type: '?' });
     else if (reason !== null)
       refuse(
         asks,

@@ -27,22 +27,22 @@ import { Indexer } from './admin/indexer.ts';
 import { kindAt, type Kind } from './kind.ts';
 import { Loop, throttled, type ClusterScope } from './loop.ts';
 import { KILLS_PROCESS, type Target } from './admin/operations-store.ts';
-import { Loaded, type Pool } from './loaded-actor.ts';
-import { eventOf, fillsBatch, receiptAddressOf } from './messages.ts';
+import { LoadedActor, type Pool } from './loaded-actor.ts';
+import { parseEvent, fillsBatch, receiptAddressOf } from './messages.ts';
 import { Slots } from './slots.ts';
 import { RecordWriter } from './record-writer.ts';
 import { anyRevision, pageOf } from './pages.ts';
 import { ATTEMPTS_MAX, CrashIsolation } from './crash-isolation.ts';
 import { validTime } from './records.ts';
 import {
-  ANSWER_SLOT,
+  REPLY_SLOT,
   BATCH_MAX,
   SLOTS,
   type Changes,
   type LoadedRow,
   type Selection,
-  type StoredLetter,
-  type Written,
+  type StoredMessage,
+  type WritePosition,
 } from './store.ts';
 import { ReleaseScan } from './release-scan.ts';
 
@@ -58,7 +58,7 @@ export interface OwnerHost {
   readonly tree: TreeScope;
   /** Returns undefined unless the supervisor is running and should have actors. */
   supervisorOf(kind: Kind): Supervisor | undefined;
-  createLedger(journal: Journal, onOverdue: (path: string) => void): Persistence;
+  createPersistence(journal: Journal, onOverdue: (path: string) => void): Persistence;
   /** Returns undefined for a path whose messages are not stored. */
   slotAt(path: string): number | undefined;
   /** Returns the addresses of the replies that it has delivered, which the next commit deletes. */
@@ -66,10 +66,10 @@ export interface OwnerHost {
 }
 
 /** Returns the time at which a message was stored, on this process's wall clock. */
-type StoredMs = (letter: StoredLetter) => number;
+type StoredMs = (message: StoredMessage) => number;
 
 export class Owner {
-  readonly node: number;
+  readonly processNumber: number;
   readonly slots: Slots;
   readonly #scope: OwnerScope;
   readonly #host: OwnerHost;
@@ -78,32 +78,32 @@ export class Owner {
   readonly #writer: RecordWriter;
   readonly #commandHost: CommandHost;
   readonly #persistence: Persistence;
-  readonly #probation: CrashIsolation<Loaded>;
+  readonly #isolation: CrashIsolation<LoadedActor>;
   readonly #pools: ReadonlyMap<Kind | undefined, Pool>;
   readonly #reportFull: (kind: Kind) => void;
-  readonly #actors = new Map<string, Loaded>();
+  readonly #actors = new Map<string, LoadedActor>();
   /**
    * Crashed actors, and when their backoff expires. Their messages stay in the store. Suspects wait
    * here too, until probation admits them.
    */
-  readonly #backingOff = new Map<Loaded, number>();
+  readonly #backingOff = new Map<LoadedActor, number>();
   /** Actors that were suspended in this turn and are still in memory. */
-  readonly #held = new Set<Loaded>();
+  readonly #suspended = new Set<LoadedActor>();
   /**
    * Actors with a due timer. The timer fires once all messages stored before its due time have been
    * delivered.
    */
-  readonly #overdue = new Set<Loaded>();
+  readonly #overdue = new Set<LoadedActor>();
   /**
    * Actors that must leave this process but are waiting for a promise, and when their grace period
    * expires. They receive no messages.
    */
-  readonly #leaving = new Map<Loaded, number>();
+  readonly #leaving = new Map<LoadedActor, number>();
   /**
    * Set after a write that may have restored parked messages, until they are consumed. A former
    * primary would show only the newer messages, so reads must prove that they include this write.
    */
-  #unparked: Written | undefined;
+  #unparked: WritePosition | undefined;
   /**
    * No sleeping actor is due before this wall-clock time. Only the owner changes their timers, so
    * it need not poll.
@@ -113,34 +113,45 @@ export class Owner {
   #commandsMs = 0;
   /** Requests are not applied directly before this monotonic time. */
   #directFromMs = -Infinity;
-  #isCrowded = false;
+  #isAtCapacity = false;
   #isStopped = false;
 
-  constructor(cluster: ClusterScope, host: OwnerHost, node: number, onLost: (loss: Loss) => void) {
-    this.node = node;
+  constructor(
+    cluster: ClusterScope,
+    host: OwnerHost,
+    processNumber: number,
+    onLost: (loss: Loss) => void,
+  ) {
+    this.processNumber = processNumber;
     this.#host = host;
     this.#reportFull = throttled(cluster, awakeFull);
     const onCommitted = (changes: Changes): void => {
       this.#commits.discard(host.committed(changes));
       const isStopping = this.#pools.values().some((pool) => pool.supervisor?.isEnding);
-      const isWatching = this.#leaving.size > 0 || this.#probation.hasSuspects;
-      if (this.#isCrowded || isStopping || isWatching) this.wake();
+      const isWatching = this.#leaving.size > 0 || this.#isolation.hasSuspects;
+      if (this.#isAtCapacity || isStopping || isWatching) this.wake();
     };
-    this.#commits = new Commits(cluster, node, onCommitted, onLost);
+    this.#commits = new Commits(cluster, processNumber, onCommitted, onLost);
     this.#loop = new Loop(
       cluster,
       'delivery',
       () => this.#turn(),
       () => onLost('crashed'),
     );
-    const scope = { ...cluster, tree: host.tree, node, loop: this.#loop, commits: this.#commits };
+    const scope = {
+      ...cluster,
+      tree: host.tree,
+      processNumber,
+      loop: this.#loop,
+      commits: this.#commits,
+    };
     this.#scope = scope;
-    this.#probation = new CrashIsolation(scope, this.#commits, node);
+    this.#isolation = new CrashIsolation(scope, this.#commits, processNumber);
     this.#pools = new Map(
       scope.kinds.map((kind) => {
-        const survey = new ReleaseScan(scope, kind);
+        const releaseScan = new ReleaseScan(scope, kind);
         const indexer = new Indexer(scope, kind);
-        return [kind, { kind, survey, indexer, supervisor: undefined, actors: new Set() }];
+        return [kind, { kind, releaseScan, indexer, supervisor: undefined, actors: new Set() }];
       }),
     );
     this.slots = new Slots(scope, {
@@ -148,7 +159,7 @@ export class Owner {
       adopt: (owned) => this.#adopt(owned),
       busySlots: () => new Set(this.#leaving.keys().map(({ slot }) => slot)),
       moved: () => this.#markUnparked(),
-      inherit: (taken, attempts) => this.#probation.inherit(taken, attempts),
+      inherit: (taken, attempts) => this.#isolation.inherit(taken, attempts),
     });
     this.#writer = new RecordWriter(scope, {
       slots: this.slots,
@@ -160,18 +171,18 @@ export class Owner {
       poolOf: (path) => this.#pools.get(kindAt(scope.kinds, path)),
       runningAt: (path) => {
         const actor = this.#actors.get(path);
-        return actor && !this.#held.has(actor) ? actor : undefined;
+        return actor && !this.#suspended.has(actor) ? actor : undefined;
       },
       flush: () => this.#persistence.flush(),
       sleep: (paths) => this.#sleep(paths.flatMap((path) => this.#actors.get(path) ?? [])),
-      applied: (target) => this.#probation.pardon(target),
+      applied: (target) => this.#isolation.clear(target),
       batchApplied: () => {
         this.#markUnparked();
         this.#dueMs = this.#commandsMs = 0;
       },
     };
-    this.#persistence = host.createLedger(this.#writer.journal(), (path) => {
-      this.#overdue.add(this.#actors.get(path) as Loaded);
+    this.#persistence = host.createPersistence(this.#writer.journal(), (path) => {
+      this.#overdue.add(this.#actors.get(path) as LoadedActor);
       this.wake();
     });
   }
@@ -207,7 +218,7 @@ export class Owner {
     this.#writer.request?.done.resolve();
     this.#loop.stop();
     this.#commits.stop();
-    this.#probation.stop();
+    this.#isolation.stop();
     for (const actor of this.#actors.values()) actor.stop();
     this.#persistence.close();
   }
@@ -221,7 +232,7 @@ export class Owner {
   async #applyDirectly(request: DirectRequest): Promise<void> {
     const { clock } = this.#scope;
     this.#persistence.flush();
-    const actor = this.#actors.get(request.letter.path);
+    const actor = this.#actors.get(request.message.path);
     const durable = actor?.child?.durable;
     // A refusal puts the actor to sleep, which must not interrupt its work.
     const isIdle = actor && this.#canSleep(actor) && !this.#leaving.has(actor);
@@ -229,7 +240,7 @@ export class Owner {
     if (durable && isIdle && isCurrent && clock.monotonicNow() >= this.#directFromMs) {
       request.onRefused = () => (durable.isDiscarded = true);
       this.#keepAwake(actor, clock.monotonicNow() + actor.pool.kind.sleepAfterMs);
-      await this.#deliver([request.letter], () => -Infinity);
+      await this.#deliver([request.message], () => -Infinity);
       if (durable.isDiscarded) {
         this.#directFromMs = clock.monotonicNow() + REFUSED_MS;
         await this.#sleep([actor]);
@@ -244,7 +255,7 @@ export class Owner {
 
   async #turn(): Promise<number> {
     const { store, clock, pollMs } = this.#scope;
-    if (this.#leaving.size > 0) await this.#dismiss([]);
+    if (this.#leaving.size > 0) await this.#drain([]);
     for (const pool of this.#pools.values()) await this.#attach(pool);
     if (!this.slots.isBalanced) await this.slots.balance();
     if (this.slots.isEmpty) return earliestOf(this.#leaving) - clock.monotonicNow();
@@ -258,14 +269,14 @@ export class Owner {
       await indexer.step((path) => this.#actors.get(path));
       this.wake();
     }
-    const survey = this.#pools.values().find((pool) => !pool.survey.isDone)?.survey;
-    if (survey) {
-      await survey.step((path) => this.#actors.has(path));
+    const releaseScan = this.#pools.values().find((pool) => !pool.releaseScan.isDone)?.releaseScan;
+    if (releaseScan) {
+      await releaseScan.step((path) => this.#actors.has(path));
       this.#dueMs = 0;
       this.wake();
     }
 
-    if (this.#probation.hasSuspects) await this.#trySuspects();
+    if (this.#isolation.hasSuspects) await this.#admitSuspects();
     const wanted = new Set<string>();
     for (const [actor, untilMs] of this.#backingOff)
       if (untilMs <= clock.monotonicNow() && this.#backingOff.delete(actor)) wanted.add(actor.path);
@@ -273,46 +284,46 @@ export class Owner {
     const due = this.#dueMs <= clock.now() ? await this.#due(selection) : [];
     for (const path of due) wanted.add(path);
     let readMs = 0;
-    const letters = await this.#loop.retry('Reading messages', () => {
+    const messages = await this.#loop.retry('Reading messages', () => {
       readMs = clock.now();
-      return store.mail(selection, this.#unparked);
+      return store.messages(selection, this.#unparked);
     });
-    if (due.length > 0) for (const path of await this.#expire(due, letters)) wanted.delete(path);
-    for (const { path } of letters) wanted.add(path);
+    if (due.length > 0) for (const path of await this.#expire(due, messages)) wanted.delete(path);
+    for (const { path } of messages) wanted.add(path);
     let applied = 0;
     if (wanted.size > 0 || this.#overdue.size > 0) {
-      const held = await this.#wakeAll(wanted);
-      if (held.size > 0)
-        for (const { path, seq } of letters)
-          if (held.has(path)) this.#commits.next(0).parked.push(seq);
+      const suspended = await this.#wakeAll(wanted);
+      if (suspended.size > 0)
+        for (const { path, seq } of messages)
+          if (suspended.has(path)) this.#commits.next(0).parked.push(seq);
       // `due` leaves out suspended actors, so this suspension was outdated when it was read.
-      if (due.some((path) => held.has(path))) this.#dueMs = 0;
+      if (due.some((path) => suspended.has(path))) this.#dueMs = 0;
       for (const path of due) this.#correctWakeTime(path);
-      const storedMs = await this.#storedTimes(letters);
-      this.#fireTimers(letters, storedMs, readMs);
-      applied = await this.#deliver(letters, storedMs);
-      if (this.#unparked && applied > 0 && applied === letters.length) {
-        const isAll = selection.except.length === 0 && !fillsBatch(letters);
+      const storedMs = await this.#storedTimes(messages);
+      this.#fireTimers(messages, storedMs, readMs);
+      applied = await this.#deliver(messages, storedMs);
+      if (this.#unparked && applied > 0 && applied === messages.length) {
+        const isAll = selection.except.length === 0 && !fillsBatch(messages);
         if (isAll && this.slots.mask.every((bit, slot) => bit === selection.slots[slot]))
           this.#unparked = undefined;
       }
     }
-    await this.#sleep([...this.#dueToSleep(), ...this.#held]);
+    await this.#sleep([...this.#dueToSleep(), ...this.#suspended]);
     // After a lone message, reading again would most likely find nothing. A new one wakes the loop.
     const isLone =
       applied === 1 &&
-      letters.length === 1 &&
+      messages.length === 1 &&
       wanted.size === 1 &&
       due.length === 0 &&
-      !fillsBatch(letters);
+      !fillsBatch(messages);
     if (wanted.size > 0 && !isLone) return 0;
     // Slots that were just acquired have not been read yet.
-    if (this.slots.isBalanced) this.#probation.caughtUp();
+    if (this.slots.isBalanced) this.#isolation.caughtUp();
 
     let nextMs = Math.min(
       earliestOf(this.#backingOff),
       earliestOf(this.#leaving),
-      this.#probation.nextMs,
+      this.#isolation.nextMs,
     );
     for (const { actors } of this.#pools.values())
       nextMs = Math.min(nextMs, actors.values().next().value?.sleepAtMs ?? Infinity);
@@ -322,37 +333,43 @@ export class Owner {
   }
 
   /** Returns the due actors that must not wake. */
-  async #expire(due: readonly string[], letters: readonly StoredLetter[]): Promise<Set<string>> {
-    const addressed = new Set(letters.map(({ path }) => path));
-    const quiet = due.filter((path) => !addressed.has(path) && !this.#actors.has(path));
-    const last = fillsBatch(letters) ? letters.at(-1) : undefined;
-    const asleep = await expireIdle(this.#scope, quiet, last);
+  async #expire(due: readonly string[], messages: readonly StoredMessage[]): Promise<Set<string>> {
+    const addressed = new Set(messages.map(({ path }) => path));
+    const withoutMessages = due.filter((path) => !addressed.has(path) && !this.#actors.has(path));
+    const last = fillsBatch(messages) ? messages.at(-1) : undefined;
+    const asleep = await expireIdle(this.#scope, withoutMessages, last);
     if (asleep.size > 0) this.#dueMs = 0;
     return asleep;
   }
 
-  async #trySuspects(): Promise<void> {
+  async #admitSuspects(): Promise<void> {
     const nowMs = this.#scope.clock.now();
-    this.#probation.review(({ outlook }) => (outlook.wakeAtMs ?? Infinity) > nowMs);
-    const admitted = this.#probation.admit();
+    this.#isolation.review(({ wakeState }) => (wakeState.wakeAtMs ?? Infinity) > nowMs);
+    const admitted = this.#isolation.admit();
     // A suspect must be counted before it can kill the process.
     await this.#commits.settled;
     for (const actor of admitted) this.#backingOff.set(actor, 0);
   }
 
   #markUnparked(): void {
-    this.#unparked = { node: this.node, commits: this.#commits.count, moves: this.slots.moves };
+    this.#unparked = {
+      node: this.processNumber,
+      commits: this.#commits.count,
+      moves: this.slots.moves,
+    };
   }
 
   /**
    * Looks up only the last message and those that compete with a timer. All others are treated as
    * older than their actor's timers.
    */
-  async #storedTimes(letters: readonly StoredLetter[]): Promise<StoredMs> {
-    if (this.#overdue.size === 0 || letters.length === 0) return () => -Infinity;
+  async #storedTimes(messages: readonly StoredMessage[]): Promise<StoredMs> {
+    if (this.#overdue.size === 0 || messages.length === 0) return () => -Infinity;
     const { store, clock } = this.#scope;
     const paths = new Set(this.#overdue.values().map(({ path }) => path));
-    const needed = letters.filter((letter) => paths.has(letter.path) || letter === letters.at(-1));
+    const needed = messages.filter(
+      (message) => paths.has(message.path) || message === messages.at(-1),
+    );
     const times = await this.#loop.retry('Reading messages', async () => {
       // Ages are unaffected by skew in the database's clock.
       const nowMs = clock.now();
@@ -366,10 +383,12 @@ export class Owner {
    * Fires the timers that no undelivered message can precede. `readMs` is when the messages were
    * read.
    */
-  #fireTimers(letters: readonly StoredLetter[], storedMs: StoredMs, readMs: number): void {
+  #fireTimers(messages: readonly StoredMessage[], storedMs: StoredMs, readMs: number): void {
     if (this.#overdue.size === 0) return;
-    const unreadMs = fillsBatch(letters) ? storedMs(letters.at(-1) as StoredLetter) : readMs;
-    const firstMs = new Map(letters.toReversed().map((letter) => [letter.path, storedMs(letter)]));
+    const unreadMs = fillsBatch(messages) ? storedMs(messages.at(-1) as StoredMessage) : readMs;
+    const firstMs = new Map(
+      messages.toReversed().map((message) => [message.path, storedMs(message)]),
+    );
     for (const actor of this.#overdue) {
       const isRunning = actor.child?.status === 'running' && !this.#leaving.has(actor);
       if (isRunning) actor.child?.durable?.fireOverdue(firstMs.get(actor.path) ?? unreadMs);
@@ -381,11 +400,11 @@ export class Owner {
    * Puts actors that must leave this process to sleep, each once its promises settle or its grace
    * period expires.
    */
-  async #dismiss(actors: readonly Loaded[]): Promise<void> {
+  async #drain(actors: readonly LoadedActor[]): Promise<void> {
     const nowMs = this.#scope.clock.monotonicNow();
     for (const actor of actors)
       this.#leaving.set(actor, this.#leaving.get(actor) ?? nowMs + actor.pool.kind.graceMs);
-    const ready: Loaded[] = [];
+    const ready: LoadedActor[] = [];
     for (const [actor, untilMs] of this.#leaving) {
       const cell = actor.child?.cell;
       if (untilMs <= nowMs || !cell || !hasRunningPromise(cell)) ready.push(actor);
@@ -399,7 +418,7 @@ export class Owner {
   async #attach(pool: Pool): Promise<void> {
     const supervisor = this.#host.supervisorOf(pool.kind);
     if (supervisor === pool.supervisor) return;
-    await this.#dismiss([...pool.actors]);
+    await this.#drain([...pool.actors]);
     if (pool.actors.size > 0) return;
     pool.supervisor = supervisor;
     this.#dueMs = 0;
@@ -413,11 +432,11 @@ export class Owner {
   #adopt(owned: ReadonlyMap<number, string>): Promise<void> {
     this.#dueMs = 0;
     this.#commandsMs = 0;
-    for (const { survey, indexer } of this.#pools.values()) {
-      survey.adopt(owned.keys());
+    for (const { releaseScan, indexer } of this.#pools.values()) {
+      releaseScan.adopt(owned.keys());
       indexer.adopt(owned.keys());
     }
-    return this.#dismiss([...this.#actors.values()].filter(({ slot }) => !owned.has(slot)));
+    return this.#drain([...this.#actors.values()].filter(({ slot }) => !owned.has(slot)));
   }
 
   /** Excludes messages that cannot be delivered now, so that they do not block all others. */
@@ -425,19 +444,19 @@ export class Owner {
     const slots = this.slots.mask.slice();
     const also: string[] = [];
     const waiting = new Set([...this.#backingOff.keys(), ...this.#leaving.keys()]);
-    const wasCrowded = this.#isCrowded;
-    this.#isCrowded = false;
+    const wasAtCapacity = this.#isAtCapacity;
+    this.#isAtCapacity = false;
     for (const { kind, supervisor, actors } of this.#pools.values()) {
       const isFull = actors.size >= kind.awakeMax && !actors.values().some(this.#canSleep);
       const isRunning = supervisor?.isEnding === false;
       if (isFull || !isRunning) slots.fill(0, kind.firstSlot, kind.firstSlot + SLOTS);
       if (!isFull || !isRunning) continue;
-      this.#isCrowded = true;
+      this.#isAtCapacity = true;
       this.#reportFull(kind);
       for (const actor of actors) if (!waiting.has(actor)) also.push(actor.path);
     }
     // The timers of an excluded kind are still due.
-    if (wasCrowded) this.#dueMs = 0;
+    if (wasAtCapacity) this.#dueMs = 0;
     return { slots, also, except: Array.from(waiting, ({ path }) => path) };
   }
 
@@ -445,8 +464,8 @@ export class Owner {
     const { store, clock } = this.#scope;
     const nowMs = clock.now();
     const except: string[] = [];
-    for (const { path, outlook, wakeAtMs } of this.#actors.values())
-      if ((outlook.wakeAtMs ?? wakeAtMs ?? Infinity) <= nowMs) except.push(path);
+    for (const { path, wakeState, wakeAtMs } of this.#actors.values())
+      if ((wakeState.wakeAtMs ?? wakeAtMs ?? Infinity) <= nowMs) except.push(path);
     const { paths, nextMs } = await this.#loop.retry('Reading timers', () =>
       store.due({ slots, except, also: [] }, nowMs),
     );
@@ -461,8 +480,8 @@ export class Owner {
     const actor = this.#actors.get(path);
     if (
       actor?.record !== undefined &&
-      !this.#held.has(actor) &&
-      (actor.outlook.wakeAtMs ?? Infinity) > this.#scope.clock.now()
+      !this.#suspended.has(actor) &&
+      (actor.wakeState.wakeAtMs ?? Infinity) > this.#scope.clock.now()
     )
       this.#writer.write({ path, record: actor.record, ids: [] });
   }
@@ -473,15 +492,15 @@ export class Owner {
    */
   async #wakeAll(wanted: ReadonlySet<string>): Promise<Set<string>> {
     const { store, kinds, clock } = this.#scope;
-    const held = new Set<string>();
+    const suspended = new Set<string>();
     const asleep = [...wanted].filter((path) => !this.#actors.has(path));
     for (const [kind, paths] of Map.groupBy(asleep, (path) => kindAt(kinds, path))) {
       const pool = this.#pools.get(kind);
       if (!pool) {
         for (const path of paths) {
-          held.add(path);
-          this.#holdAsleep(
-            { path, slot: ANSWER_SLOT },
+          suspended.add(path);
+          this.#suspendUnstarted(
+            { path, slot: REPLY_SLOT },
             damaged(path, 'it is not the path of a keyed actor'),
           );
         }
@@ -499,7 +518,7 @@ export class Owner {
       if (page.paths.length < paths.length) this.#dueMs = 0;
       for (const path of page.paths) {
         const row = page.rows.get(path);
-        if (row?.isHeld) held.add(path);
+        if (row?.isHeld) suspended.add(path);
         else this.#load(pool, path, row);
       }
     }
@@ -509,42 +528,47 @@ export class Owner {
       if (!actor) continue;
       this.#keepAwake(actor, nowMs + actor.pool.kind.sleepAfterMs);
       if (!actor.child) this.#host.tree.queue.post({ run: () => (this.#start(actor), 1) });
-      else if (actor.child.cell && (actor.outlook.wakeAtMs ?? Infinity) <= wallMs)
+      else if (actor.child.cell && (actor.wakeState.wakeAtMs ?? Infinity) <= wallMs)
         this.#host.tree.host.expireTimers(actor.child.cell, wallMs);
     }
     await this.#supervisorsIdle();
-    return held;
+    return suspended;
   }
 
   #load(pool: Pool, path: string, row: LoadedRow | undefined): void {
     const damage = row && damageOf(pool.kind, row);
-    const actor = new Loaded(this.#host.tree, pool, path, row, damage);
+    const actor = new LoadedActor(this.#host.tree, pool, path, row, damage);
     this.#actors.set(path, actor);
     if (damage) {
       this.#writer.quarantine(path, row.record ?? '', damage.code);
       this.#persistence.host.setAside(path, damage);
     }
-    const verdict = this.#probation.judge(actor);
-    if (verdict === 'waits') this.#backingOff.set(actor, Infinity);
-    else if (verdict === 'guilty') {
-      this.#holdAsleep(actor, killsProcess(path));
-      this.#held.add(actor);
+    const status = this.#isolation.classify(actor);
+    if (status === 'waits') this.#backingOff.set(actor, Infinity);
+    else if (status === 'guilty') {
+      this.#suspendUnstarted(actor, killsProcess(path));
+      this.#suspended.add(actor);
     }
   }
 
   /** Suspends an actor that has not started. */
-  #holdAsleep(target: Target, error: CodedError): void {
+  #suspendUnstarted(target: Target, error: CodedError): void {
     this.#writer.suspend(target, error.code, error.message);
     this.#scope.report(error);
   }
 
-  #start(actor: Loaded): void {
+  #start(actor: LoadedActor): void {
     const { supervisor } = actor.pool;
     if (this.#isStopped || supervisor?.status !== 'running') return;
-    if (this.#backingOff.has(actor) || this.#held.has(actor) || actor.end !== undefined) return;
+    if (
+      this.#backingOff.has(actor) ||
+      this.#suspended.has(actor) ||
+      actor.closedReason !== undefined
+    )
+      return;
     actor.start(supervisor, (child, cause) => {
       const fatal = actor.countCrash(child, cause);
-      if (fatal) this.#hold(actor, child, fatal);
+      if (fatal) this.#suspend(actor, child, fatal);
       else this.#backingOff.set(actor, actor.backOff(child, cause?.message ?? ''));
       this.#loop.wake();
     });
@@ -554,13 +578,13 @@ export class Owner {
    * Suspends an actor. The suspension is stored, so that neither the actor nor its messages take
    * capacity from healthy actors.
    */
-  #hold(actor: Loaded, child: Child, cause: ErrorJson): void {
+  #suspend(actor: LoadedActor, child: Child, cause: ErrorJson): void {
     const { code = cause.code, reason = cause.message } = cause.details as {
       code?: string;
       reason?: string;
     };
     this.#writer.suspend(actor, code, reason);
-    this.#held.add(actor);
+    this.#suspended.add(actor);
     this.#host.tree.reports.tell(child, 'set_aside', () => ({ suspended: cause, cause }));
   }
 
@@ -568,11 +592,11 @@ export class Owner {
    * Resolves when each message is committed, dead-lettered or left for the next turn. Returns how
    * many were applied.
    */
-  async #deliver(letters: readonly StoredLetter[], storedMs: StoredMs): Promise<number> {
+  async #deliver(messages: readonly StoredMessage[], storedMs: StoredMs): Promise<number> {
     const { receipts } = this.#writer;
-    const failed = new Map<Loaded, [StoredLetter, unknown][]>();
+    const failed = new Map<LoadedActor, [StoredMessage, unknown][]>();
     /** Actors whose remaining messages are left for the next turn. */
-    const postponed = new Set<Loaded>();
+    const postponed = new Set<LoadedActor>();
     const all = Promise.withResolvers<void>();
     let open = 1;
     let applied = 0;
@@ -583,47 +607,47 @@ export class Owner {
       applied++;
       close();
     };
-    for (const letter of letters) {
-      const { path, seq } = letter;
+    for (const message of messages) {
+      const { path, seq } = message;
       const actor = this.#actors.get(path);
       if (!actor || postponed.has(actor)) continue;
       const { child } = actor;
       if (!child?.cell || child.cell.exit) {
-        const end = actor.end;
-        if (end !== undefined) this.#writer.deadLetter(letter, end);
+        const closedReason = actor.closedReason;
+        if (closedReason !== undefined) this.#writer.deadLetter(message, closedReason);
         continue;
       }
-      if (child.status === 'stopping' || actor.overdueSinceMs <= storedMs(letter)) {
+      if (child.status === 'stopping' || actor.overdueSinceMs <= storedMs(message)) {
         postponed.add(actor);
         continue;
       }
-      if (actor.suspects > 0 && postponed.add(actor)) actor.suspects--;
+      if (actor.suspectMessages > 0 && postponed.add(actor)) actor.suspectMessages--;
       const reject = (error: unknown): void => {
         if (codeOf(error) !== 'MESH_ERR_JOURNAL_EVENT_REFUSED')
-          failed.set(actor, [...(failed.get(actor) ?? []), [letter, error]]);
+          failed.set(actor, [...(failed.get(actor) ?? []), [message, error]]);
         close();
       };
-      const event = eventOf(letter, this.#host.tree);
+      const event = parseEvent(message, this.#host.tree);
       // XState's stop signal crashes the actor outside a step, so it would never be consumed.
       if (!event || event.type === STOP_SIGNAL.type) {
-        this.#writer.deadLetter(letter, 'The stored message is not a valid event.');
+        this.#writer.deadLetter(message, 'The stored message is not a valid event.');
         continue;
       }
       open++;
       const id = String(seq);
       const awaited: Awaited = { path, id, deadlineMs: Infinity, resolve, reject };
-      const to = receiptAddressOf(letter);
+      const to = receiptAddressOf(message);
       if (to) awaited.onStep = (isHandled) => void receipts.set(id, { to, isHandled });
       this.#persistence.acknowledgements.add(event, awaited);
       const { tracer } = this.#persistence;
-      if (tracer) tracer.within(traceIn(letter.event), () => sendToChild(child, event, undefined));
+      if (tracer) tracer.within(traceIn(message.event), () => sendToChild(child, event, undefined));
       else sendToChild(child, event, undefined);
     }
     close();
     await all.promise;
     await this.#supervisorsIdle();
     for (const [actor, [first, ...others]] of failed) {
-      if (others.length > 0) actor.suspects = others.length + 1;
+      if (others.length > 0) actor.suspectMessages = others.length + 1;
       else if (first) this.#writer.deadLetter(first[0], (first[1] as Error).message);
       // One message caused the crash, so the following messages need not wait for the backoff.
       actor.failures = Math.min(actor.failures, 1);
@@ -639,29 +663,30 @@ export class Owner {
     return new Promise((resolve) => this.#host.tree.queue.post({ run: () => (resolve(), 1) }));
   }
 
-  readonly #canSleep = (actor: Loaded): boolean =>
-    (actor.outlook.wakeAtMs ?? Infinity) > this.#scope.clock.now() && !this.#backingOff.has(actor);
+  readonly #canSleep = (actor: LoadedActor): boolean =>
+    (actor.wakeState.wakeAtMs ?? Infinity) > this.#scope.clock.now() &&
+    !this.#backingOff.has(actor);
 
-  #keepAwake(actor: Loaded, untilMs: number): void {
+  #keepAwake(actor: LoadedActor, untilMs: number): void {
     actor.sleepAtMs = untilMs;
     actor.pool.actors.delete(actor);
     actor.pool.actors.add(actor);
   }
 
-  #dueToSleep(): Loaded[] {
+  #dueToSleep(): LoadedActor[] {
     const nowMs = this.#scope.clock.monotonicNow();
-    const sleepy: Loaded[] = [];
+    const idle: LoadedActor[] = [];
     this.#persistence.flush();
     for (const { kind, actors } of this.#pools.values())
       for (const actor of actors) {
         if (actor.sleepAtMs > nowMs) break;
-        if (this.#canSleep(actor) && actor.suspects === 0) sleepy.push(actor);
+        if (this.#canSleep(actor) && actor.suspectMessages === 0) idle.push(actor);
         else this.#keepAwake(actor, nowMs + Math.max(kind.sleepAfterMs, BUSY_MS));
       }
-    return sleepy;
+    return idle;
   }
 
-  async #sleep(actors: readonly Loaded[]): Promise<void> {
+  async #sleep(actors: readonly LoadedActor[]): Promise<void> {
     if (actors.length === 0) return;
     for (const actor of actors) actor.stop();
     await this.settled();
@@ -670,15 +695,15 @@ export class Owner {
       this.#actors.delete(actor.path);
       this.#backingOff.delete(actor);
       this.#leaving.delete(actor);
-      this.#held.delete(actor);
-      this.#probation.release(actor);
+      this.#suspended.delete(actor);
+      this.#isolation.release(actor);
       actor.pool.actors.delete(actor);
-      this.#dueMs = Math.min(this.#dueMs, actor.outlook.wakeAtMs ?? actor.wakeAtMs ?? Infinity);
+      this.#dueMs = Math.min(this.#dueMs, actor.wakeState.wakeAtMs ?? actor.wakeAtMs ?? Infinity);
     }
   }
 }
 
-const earliestOf = (times: ReadonlyMap<Loaded, number>): number =>
+const earliestOf = (times: ReadonlyMap<LoadedActor, number>): number =>
   times.values().reduce((a, b) => Math.min(a, b), Infinity);
 
 const killsProcess = (path: string): CodedError =>

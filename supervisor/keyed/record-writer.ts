@@ -14,18 +14,18 @@ import { wakeTimeOf } from './expiry.ts';
 import type { Kind } from './kind.ts';
 import { throttled } from './loop.ts';
 import { FINISHED, type Target } from './admin/operations-store.ts';
-import { LETTER_CHARS_MAX, letterTooLarge } from './send-queue.ts';
-import type { Loaded } from './loaded-actor.ts';
-import { eventOf, receiptAddressOf } from './messages.ts';
+import { MESSAGE_CHARS_MAX, messageTooLarge } from './send-queue.ts';
+import type { LoadedActor } from './loaded-actor.ts';
+import { parseEvent, receiptAddressOf } from './messages.ts';
 import { versionOlder, type Slots } from './slots.ts';
-import { entryOf, outlookOf } from './records.ts';
+import { indexEntryOf, wakeStateOf } from './records.ts';
 import { isSameState } from './same-state.ts';
 import {
-  ANSWER_SLOT,
+  REPLY_SLOT,
   LOCAL_SLOT,
   REFUSAL_SUFFIX,
   type Changes,
-  type StoredLetter,
+  type StoredMessage,
 } from './store.ts';
 
 const RECORD_CHARS_WARNED = 64 * 1024;
@@ -33,7 +33,7 @@ const REASON_CHARS_MAX = 1000;
 
 export interface WriterHost {
   readonly slots: Pick<Slots, 'stampVersion'>;
-  actorAt(path: string): Loaded | undefined;
+  actorAt(path: string): LoadedActor | undefined;
   /** Returns undefined for a path whose messages are not stored. */
   slotAt(path: string): number | undefined;
 }
@@ -67,7 +67,7 @@ export class RecordWriter {
       },
       carries: (path) => this.#host.slotAt(path) !== undefined,
       quarantine: (path, code) => {
-        const actor = this.#host.actorAt(path) as Loaded;
+        const actor = this.#host.actorAt(path) as LoadedActor;
         // Fail the start instead, so that the messages wait for a process that can read the record.
         if (code === 'MESH_ERR_JOURNAL_SNAPSHOT_NEWER') throw versionOlder(actor.pool.kind, '');
         this.quarantine(path, actor.record ?? '', code);
@@ -83,8 +83,8 @@ export class RecordWriter {
 
   /** Returns the batch that contains the write. */
   write(
-    { path, record, ids, letters = [] }: JournalWrite,
-    actor = this.#host.actorAt(path) as Loaded,
+    { path, record, ids, letters: messages = [] }: JournalWrite,
+    actor = this.#host.actorAt(path) as LoadedActor,
   ): Changes {
     const { slot } = actor;
     const { kind } = actor.pool;
@@ -93,24 +93,25 @@ export class RecordWriter {
       actor.expiresAtMs === null &&
       typeof record === 'string' &&
       typeof actor.record === 'string' &&
-      !actor.outlook.isFinished &&
-      isSameState(actor.record, record, actor.outlook.wakeAtMs !== null);
+      !actor.wakeState.isFinished &&
+      isSameState(actor.record, record, actor.wakeState.wakeAtMs !== null);
     const chars = isSame ? 0 : (record?.length ?? 0);
     if (chars > RECORD_CHARS_WARNED) this.#reportLarge(kind, path);
     const before =
-      actor.state ?? (actor.record === undefined ? undefined : entryOf(actor.record).state);
-    const state = (actor.state = actor.child?.durable?.labelOf(record) ?? entryOf(record).state);
+      actor.state ?? (actor.record === undefined ? undefined : indexEntryOf(actor.record).state);
+    const state = (actor.state =
+      actor.child?.durable?.labelOf(record) ?? indexEntryOf(record).state);
     if (!isSame) {
       actor.record = record;
-      actor.outlook = outlookOf(kind, record);
+      actor.wakeState = wakeStateOf(kind, record);
     }
-    const wakeAtMs = (actor.wakeAtMs = wakeTimeOf(kind, actor.outlook, this.#scope.clock));
-    const expires = actor.outlook.isFinished && kind.keepFinishedMs < Infinity;
+    const wakeAtMs = (actor.wakeAtMs = wakeTimeOf(kind, actor.wakeState, this.#scope.clock));
+    const expires = actor.wakeState.isFinished && kind.keepFinishedMs < Infinity;
     const expiresAtMs = expires ? this.#scope.clock.now() + kind.keepFinishedMs : null;
 
     const changes = this.#consume(
       ids,
-      letters.reduce((sum, one) => sum + one.event.length, chars),
+      messages.reduce((sum, one) => sum + one.event.length, chars),
     );
     const wasUnchanged = changes.actors.get(path)?.isUnchanged ?? true;
     if (wasUnchanged && !isSame) actor.rev++;
@@ -131,13 +132,13 @@ export class RecordWriter {
     if (this.receipts.size > 0)
       for (const { to, isHandled } of ids.flatMap((id) => this.receipts.get(id) ?? [])) {
         const event = JSON.stringify({ type: 'mesh.receipt', isHandled, rev: actor.rev });
-        changes.letters.push({ slot: ANSWER_SLOT, path: to, event });
+        changes.messages.push({ slot: REPLY_SLOT, path: to, event });
       }
-    for (const { path: to, event } of letters)
-      if (event.length <= LETTER_CHARS_MAX)
-        changes.letters.push({ slot: this.#host.slotAt(to) ?? LOCAL_SLOT, path: to, event });
+    for (const { path: to, event } of messages)
+      if (event.length <= MESSAGE_CHARS_MAX)
+        changes.messages.push({ slot: this.#host.slotAt(to) ?? LOCAL_SLOT, path: to, event });
       else {
-        const error = letterTooLarge(to, event);
+        const error = messageTooLarge(to, event);
         changes.dead.push({ path: to, event, reason: error.message });
         this.#scope.report(error);
       }
@@ -145,18 +146,18 @@ export class RecordWriter {
     return changes;
   }
 
-  deadLetter(letter: StoredLetter, why: string): void {
-    const { seq, path, event } = letter;
+  deadLetter(message: StoredMessage, reason: string): void {
+    const { seq, path, event } = message;
     const changes = this.#consume([seq], event.length);
-    changes.dead.push({ path, event, reason: storedReason(why) });
-    const parsed: Asked<EventObject> = eventOf(letter, this.#scope.tree) ?? { type: '?' };
+    changes.dead.push({ path, event, reason: storedReason(reason) });
+    const parsed: Asked<EventObject> = parseEvent(message, this.#scope.tree) ?? { type: '?' };
     this.#scope.tree.letter(path, parsed, 'unhandled');
-    const to = receiptAddressOf(letter) ?? parsed.replyTo;
+    const to = receiptAddressOf(message) ?? parsed.replyTo;
     if (typeof to !== 'string') return;
     const address = to + REFUSAL_SUFFIX;
-    const refusal = JSON.stringify({ type: 'mesh.refused', isFinished: why === FINISHED });
-    if (this.#host.slotAt(address) === ANSWER_SLOT)
-      changes.letters.push({ slot: ANSWER_SLOT, path: address, event: refusal });
+    const refusal = JSON.stringify({ type: 'mesh.refused', isFinished: reason === FINISHED });
+    if (this.#host.slotAt(address) === REPLY_SLOT)
+      changes.messages.push({ slot: REPLY_SLOT, path: address, event: refusal });
   }
 
   quarantine(path: string, record: string, code: string): void {
@@ -164,7 +165,9 @@ export class RecordWriter {
   }
 
   suspend({ path, slot }: Target, code: string, reason: string): void {
-    this.#scope.commits.next(0).holds.push({ path, slot, code, reason: storedReason(reason) });
+    this.#scope.commits
+      .next(0)
+      .suspensions.push({ path, slot, code, reason: storedReason(reason) });
   }
 
   /** Returns the batch for a step that consumes these messages. */

@@ -19,11 +19,11 @@ import {
   PARKED_OFFSET,
   SHOWN_MAX,
   type ClusterStore,
-  type ShownLetter,
+  type ShownMessage,
   type StoredRelease,
 } from './store.ts';
 
-export interface Outlook {
+export interface WakeState {
   /**
    * 0 while the actor has work in progress, so that the work restarts immediately if its process
    * dies.
@@ -32,17 +32,17 @@ export interface Outlook {
   readonly isFinished: boolean;
 }
 
-export interface Persisted {
+export interface PersistedSnapshot {
   readonly status?: string;
   readonly value?: unknown;
   readonly historyValue?: unknown;
   readonly children?: Readonly<
-    Record<string, { readonly src: string; readonly snapshot: Persisted }>
+    Record<string, { readonly src: string; readonly snapshot: PersistedSnapshot }>
   >;
 }
 
-const IDLE: Outlook = { wakeAtMs: null, isFinished: false };
-const FINISHED: Outlook = { wakeAtMs: null, isFinished: true };
+const IDLE: WakeState = { wakeAtMs: null, isFinished: false };
+const FINISHED: WakeState = { wakeAtMs: null, isFinished: true };
 /** A machine's record that does not match is idle, and does not need to be parsed. */
 const NOT_IDLE = /"(?:deadlines":\[|mail":\[|children":\{"|status":"done")/;
 
@@ -51,7 +51,7 @@ export const validTime = (ms: number | null = null): number | null =>
   Number.isFinite(ms) ? ms : null;
 
 /** Lists in the record must be valid. See `damageOf`. */
-export function outlookOf({ template }: Kind, text: string | null | undefined): Outlook {
+export function wakeStateOf({ template }: Kind, text: string | null | undefined): WakeState {
   if (text === null) return FINISHED;
   if (text === undefined || ('idMap' in template.logic && !NOT_IDLE.test(text))) return IDLE;
   const { snapshot, deadlines = [], mail = [] } = parsed(text);
@@ -67,14 +67,14 @@ export function outlookOf({ template }: Kind, text: string | null | undefined): 
 /**
  * Whether the snapshot is, or contains, a running non-machine actor such as a promise or callback.
  */
-function isWorking(snapshot: Persisted | undefined): boolean {
+function isWorking(snapshot: PersistedSnapshot | undefined): boolean {
   if (snapshot?.status !== 'active') return false;
   if (!snapshot.children) return true;
   return Object.values(snapshot.children).some((child) => isWorking(child?.snapshot));
 }
 
 /** Parses a record's JSON without validating it. */
-export function parsed(text: string): Partial<DurableRecord & { snapshot: Persisted }> {
+export function parsed(text: string): Partial<DurableRecord & { snapshot: PersistedSnapshot }> {
   try {
     return { ...(JSON.parse(text) as object) };
   } catch {
@@ -84,7 +84,10 @@ export function parsed(text: string): Partial<DurableRecord & { snapshot: Persis
 }
 
 /** Returns what the state index holds for a record. */
-export function entryOf(text: string | null | undefined): { state: string; savedAtMs?: number } {
+export function indexEntryOf(text: string | null | undefined): {
+  state: string;
+  savedAtMs?: number;
+} {
   if (typeof text !== 'string') return { state: text === null ? 'done' : UNKNOWN_STATE };
   const { snapshot, savedAtMs } = parsed(text);
   const state = storedLabel(stateLabel(snapshot));
@@ -149,7 +152,15 @@ export const releasesIn = (rows: readonly Record<'path' | 'release', string>[]):
 
 export const overviewOf = (store: ClusterStore): Promise<ClusterOverview> =>
   once('Reading the cluster', async () => {
-    const { waiting, oldest, deadCount, dead, heldCount, held, ...rest } = await store.overview();
+    const {
+      waiting,
+      oldest,
+      deadCount,
+      dead,
+      heldCount: suspendedCount,
+      held: suspended,
+      ...rest
+    } = await store.overview();
     const suspects = (await store.attempts()).flatMap(({ path, isWaiting }) =>
       isWaiting ? path : [],
     );
@@ -162,18 +173,18 @@ export const overviewOf = (store: ClusterStore): Promise<ClusterOverview> =>
       }),
       mail: { waiting, oldest: oldest.map(withEvent) },
       waitingSuspects: { count: suspects.length, paths: suspects.sort().slice(0, SHOWN_MAX) },
-      suspended: { count: heldCount, newest: held },
-      held: { count: heldCount, newest: held },
+      suspended: { count: suspendedCount, newest: suspended },
+      held: { count: suspendedCount, newest: suspended },
       deadLetters: { count: deadCount, newest: dead.map(withEvent) },
     };
   });
 
-export const withEvent = <Shown extends ShownLetter>(
-  letter: Shown,
+export const withEvent = <Shown extends ShownMessage>(
+  message: Shown,
 ): Omit<Shown, 'event'> & LetterView => ({
-  ...letter,
-  seq: letter.seq < 0 ? letter.seq + PARKED_OFFSET : letter.seq,
-  event: { type: '?', ...parsed(letter.event) },
+  ...message,
+  seq: message.seq < 0 ? message.seq + PARKED_OFFSET : message.seq,
+  event: { type: '?', ...parsed(message.event) },
 });
 
 /** The maximum number of search results. */

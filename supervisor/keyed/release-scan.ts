@@ -13,7 +13,7 @@ import { damageOf } from './damage.ts';
 import { clusterError } from './errors.ts';
 import { slotOf, type Kind } from './kind.ts';
 import { nextAfter } from './pages.ts';
-import { inputOf, parsed, type Persisted } from './records.ts';
+import { inputOf, parsed, type PersistedSnapshot } from './records.ts';
 import { SHOWN_MAX, SLOTS, type LoadedRow } from './store.ts';
 
 /**
@@ -101,10 +101,12 @@ export class ReleaseScan {
     const { store, loop, commits } = this.#scope;
     const slots = this.#pending;
     this.#pending = new Set();
-    for (const { slot, release } of await loop.retry('Surveying actors', () => store.surveys()))
+    for (const { slot, release } of await loop.retry('Surveying actors', () =>
+      store.releaseScans(),
+    ))
       if (release === this.#mark) slots.delete(slot);
       // This process is going to write records that the other release has not seen.
-      else if (slots.has(slot)) commits.next(0).surveys.set(slot, '');
+      else if (slots.has(slot)) commits.next(0).releaseScans.set(slot, '');
     return { slots, unfit: new Set(), verdicts: new Map(), misfits: new Map(), lastPath: '' };
   }
 
@@ -113,7 +115,8 @@ export class ReleaseScan {
     this.#pass = undefined;
     // A single page is cheaper to reread than to remember.
     if (lastPath !== '')
-      for (const slot of slots.difference(unfit)) commits.next(0).surveys.set(slot, this.#mark);
+      for (const slot of slots.difference(unfit))
+        commits.next(0).releaseScans.set(slot, this.#mark);
     const { path } = this.#kind;
     for (const [cause, actors] of misfits)
       report(
@@ -166,7 +169,7 @@ export class ReleaseScan {
  * Returns the states of a machine and its children. The record may be corrupt, so any field may be
  * missing.
  */
-const statesOf = (snapshot: Persisted | undefined): unknown => [
+const statesOf = (snapshot: PersistedSnapshot | undefined): unknown => [
   snapshot?.status,
   snapshot?.value,
   snapshot?.historyValue,

@@ -7,14 +7,14 @@ import type { EventObject } from 'xstate';
 import type { Asks } from '../delivery/asks.ts';
 import type { TreeScope } from '../supervisor.ts';
 import { Loop, type ClusterScope } from './loop.ts';
-import { eventOf } from './messages.ts';
+import { parseEvent } from './messages.ts';
 import {
-  MAIL_MAX,
+  MESSAGES_MAX,
   RECEIPT_SUFFIX,
   REFUSAL_SUFFIX,
   hasOutcome,
   type Changes,
-  type Letter,
+  type Message,
 } from './store.ts';
 
 const REFUSALS = {
@@ -78,17 +78,17 @@ export class Replies {
   }
 
   /** Delivers the replies in one of this process's commits, and returns their addresses. */
-  committed({ letters, answered }: Changes): string[] {
-    for (const path of answered)
+  committed({ messages, deliveredReplies }: Changes): string[] {
+    for (const path of deliveredReplies)
       if (this.#deletedMeanwhile) this.#deletedMeanwhile.push(path);
       else this.#delivered.delete(path);
     const paths: string[] = [];
-    for (const letter of letters) {
-      if (!letter.path.startsWith(this.#prefix)) continue;
+    for (const message of messages) {
+      if (!message.path.startsWith(this.#prefix)) continue;
       // Refusals and late replies are rare, and are read from the store.
-      if (this.#tree.asks.answer(letter.path, this.#eventOf(letter))) {
-        this.#delivered.add(letter.path);
-        paths.push(letter.path);
+      if (this.#tree.asks.answer(message.path, this.#parseEvent(message))) {
+        this.#delivered.add(message.path);
+        paths.push(message.path);
       } else this.wake();
     }
     return paths;
@@ -110,20 +110,20 @@ export class Replies {
     const { store } = this.#scope;
     this.#hasHint = false;
     const deleted: string[] = (this.#deletedMeanwhile = []);
-    const letters = await this.#loop.retry('Reading replies', () => store.answers(this.#prefix));
-    const fresh = letters.filter(({ path }) => !this.#delivered.delete(path));
+    const messages = await this.#loop.retry('Reading replies', () => store.replies(this.#prefix));
+    const fresh = messages.filter(({ path }) => !this.#delivered.delete(path));
     this.#deletedMeanwhile = undefined;
     for (const path of deleted) this.#delivered.delete(path);
-    for (const letter of fresh) this.deliver(letter);
-    const seqs = letters.map(({ seq }) => seq);
+    for (const message of fresh) this.deliver(message);
+    const seqs = messages.map(({ seq }) => seq);
     if (seqs.length > 0) await this.#loop.retry('Deleting messages', () => store.remove(seqs));
-    return fresh.length > 0 || letters.length === MAIL_MAX;
+    return fresh.length > 0 || messages.length === MESSAGES_MAX;
   }
 
-  deliver(letter: Omit<Letter, 'slot'>): void {
+  deliver(message: Omit<Message, 'slot'>): void {
     const { asks } = this.#tree;
-    const { path } = letter;
-    const event = this.#eventOf(letter);
+    const { path } = message;
+    const event = this.#parseEvent(message);
     const { isFinished } = event as { isFinished?: boolean };
     if (path.endsWith(REFUSAL_SUFFIX))
       refuse(asks, path.slice(0, -REFUSAL_SUFFIX.length), isFinished ? 'finished' : 'dead_letter');
@@ -132,7 +132,7 @@ export class Replies {
       this.#tree.letter(path, event, 'late_answer');
   }
 
-  #eventOf(letter: Pick<Letter, 'event'>): EventObject {
-    return eventOf(letter, this.#tree) ?? { type: '?' };
+  #parseEvent(message: Pick<Message, 'event'>): EventObject {
+    return parseEvent(message, this.#tree) ?? { type: '?' };
   }
 }

@@ -12,19 +12,19 @@ import { DirectRequest } from './direct-request.ts';
 import { Backlog } from './backlog.ts';
 import { clusterError } from './errors.ts';
 import { Loop, type ClusterScope } from './loop.ts';
-import { BATCH_CHARS_MAX, BATCH_MAX, type Letter, type Posted } from './store.ts';
+import { BATCH_CHARS_MAX, BATCH_MAX, type Message, type PostedMessage } from './store.ts';
 
-export const LETTER_CHARS_MAX = 1024 * 1024;
+export const MESSAGE_CHARS_MAX = 1024 * 1024;
 /** The ID and the path together must fit in a database index. */
 const ID_CHARS_MAX = 256;
-const OUTBOX_MAX = 100_000;
-const OUTBOX_CHARS_MAX = 128 * 1024 * 1024;
+const QUEUED_MAX = 100_000;
+const QUEUED_CHARS_MAX = 128 * 1024 * 1024;
 /** Deadlines are checked in batches, so that all messages share one timer. */
 const SWEEP_MS = 100;
 /** The pause between two counts of a long queue, in which other work can run. */
 const CATCH_UP_MS = 1;
 
-export interface Outgoing extends Posted {
+export interface OutgoingMessage extends PostedMessage {
   /** The maximum number of messages that may be queued for the recipient. */
   readonly capacity: number;
   /** A monotonic time. After it the sender stops waiting, but the message stays queued. */
@@ -38,7 +38,7 @@ export interface Outgoing extends Posted {
 /** How the outbox hands a request to this process's owner, and returns its reply. */
 export interface DirectPath {
   offer(request: DirectRequest): void;
-  deliver(reply: Letter): void;
+  deliver(reply: Message): void;
 }
 
 export class SendQueue {
@@ -47,7 +47,7 @@ export class SendQueue {
   readonly #loop: Loop;
   readonly #backlog: Backlog;
   /** The queued messages, including the batch in flight. */
-  readonly #letters: Outgoing[] = [];
+  readonly #messages: OutgoingMessage[] = [];
   #chars = 0;
   #batch = 0;
   #sweep: TimerId;
@@ -61,40 +61,40 @@ export class SendQueue {
   }
 
   /** Returns false if the message was rejected immediately. */
-  add(letter: Outgoing): boolean {
-    if (this.#letters.length >= OUTBOX_MAX || this.#chars >= OUTBOX_CHARS_MAX) {
-      const found = `${this.#letters.length} events are waiting to be stored`;
-      letter.reject(refused('MESH_ERR_CLUSTER_OUTBOX_FULL', letter.path, found));
+  add(message: OutgoingMessage): boolean {
+    if (this.#messages.length >= QUEUED_MAX || this.#chars >= QUEUED_CHARS_MAX) {
+      const found = `${this.#messages.length} events are waiting to be stored`;
+      message.reject(refused('MESH_ERR_CLUSTER_OUTBOX_FULL', message.path, found));
       return false;
     }
-    this.#letters.push(letter);
-    this.#chars += letter.event.length;
-    if (letter.deadlineMs < Infinity) this.#arm();
-    if (this.#letters.length === 1) this.#loop.wake();
+    this.#messages.push(message);
+    this.#chars += message.event.length;
+    if (message.deadlineMs < Infinity) this.#arm();
+    if (this.#messages.length === 1) this.#loop.wake();
     return true;
   }
 
   /** Stores a message in the application's transaction. It does not wait behind the queued messages. */
-  async addWith(client: SqlClient, letter: Outgoing): Promise<void> {
+  async addWith(client: SqlClient, message: OutgoingMessage): Promise<void> {
     const { store, clock } = this.#scope;
     const inTime = <Result>(work: Promise<Result>) =>
-      withTimeout(clock, letter.deadlineMs - clock.monotonicNow(), work);
+      withTimeout(clock, message.deadlineMs - clock.monotonicNow(), work);
     // After a timeout, the application may have passed the client on, so it must not be used any more.
-    const admitted = await inTime(this.#admit([letter]));
+    const admitted = await inTime(this.#admit([message]));
     if (admitted?.length === 0) return;
-    const isDuplicate = admitted && (await inTime(store.postWith!(client, letter)));
-    if (isDuplicate === undefined) this.#timeOut(letter);
-    else letter.resolve({ isDuplicate });
+    const isDuplicate = admitted && (await inTime(store.postWith!(client, message)));
+    if (isDuplicate === undefined) this.#timeOut(message);
+    else message.resolve({ isDuplicate });
   }
 
   async drained(): Promise<void> {
-    if (this.#letters.length > 0) await new Promise<void>((resolve) => (this.#onEmpty = resolve));
+    if (this.#messages.length > 0) await new Promise<void>((resolve) => (this.#onEmpty = resolve));
   }
 
   stop(): void {
     this.#loop.stop();
     this.#scope.clock.clearTimeout(this.#sweep);
-    for (const letter of this.#letters.splice(0)) this.#timeOut(letter);
+    for (const message of this.#messages.splice(0)) this.#timeOut(message);
   }
 
   async #turn(): Promise<number> {
@@ -106,50 +106,50 @@ export class SendQueue {
       await this.#backlog.overflowOf([]);
       return CATCH_UP_MS;
     }
-    if (batch.length === 1 && (await this.#applyDirectly(batch[0] as Outgoing))) return 0;
+    if (batch.length === 1 && (await this.#applyDirectly(batch[0] as OutgoingMessage))) return 0;
     const admitted = await this.#admit(batch);
     const [unique, repeated] = splitRepeated(admitted);
     const number = ++this.#batch;
     const known = new Set(
       await this.#loop.retry('Storing messages', () => store.post(inbox, number, unique)),
     );
-    for (const { event } of this.#letters.splice(0, batch.length)) this.#chars -= event.length;
-    unique.forEach((letter, at) => letter.resolve({ isDuplicate: known.has(at) }));
-    for (const letter of repeated) letter.resolve({ isDuplicate: true });
+    for (const { event } of this.#messages.splice(0, batch.length)) this.#chars -= event.length;
+    unique.forEach((message, at) => message.resolve({ isDuplicate: known.has(at) }));
+    for (const message of repeated) message.resolve({ isDuplicate: true });
     posted(unique);
     return 0;
   }
 
   /** Later messages wait meanwhile, so that they cannot overtake a request that must be stored after all. */
-  async #applyDirectly({ path, event, replyTo }: Outgoing): Promise<boolean> {
+  async #applyDirectly({ path, event, replyTo }: OutgoingMessage): Promise<boolean> {
     if (replyTo === undefined) return false;
     const condition = { path, sender: this.#scope.inbox, batch: ++this.#batch };
     const request = new DirectRequest(event, replyTo, condition);
     this.#direct.offer(request);
     if (!(await request.isApplied(this.#loop))) return false;
-    if (this.#letters.shift()) this.#chars -= event.length;
+    if (this.#messages.shift()) this.#chars -= event.length;
     for (const reply of request.replies) this.#direct.deliver(reply);
     return true;
   }
 
-  #nextBatch(): Outgoing[] {
-    const batch: Outgoing[] = [];
+  #nextBatch(): OutgoingMessage[] {
+    const batch: OutgoingMessage[] = [];
     let chars = 0;
-    for (const letter of this.#letters) {
-      chars += letter.event.length;
-      if (batch.push(letter) === BATCH_MAX || chars >= BATCH_CHARS_MAX) break;
+    for (const message of this.#messages) {
+      chars += message.event.length;
+      if (batch.push(message) === BATCH_MAX || chars >= BATCH_CHARS_MAX) break;
     }
     return batch;
   }
 
   /** Rejects the messages whose mailbox is full. */
-  async #admit(batch: readonly Outgoing[]): Promise<readonly Outgoing[]> {
+  async #admit(batch: readonly OutgoingMessage[]): Promise<readonly OutgoingMessage[]> {
     const overflow = new Set(await this.#backlog.overflowOf(batch));
-    for (const letter of overflow) {
-      const found = `${letter.capacity} events are already waiting for it`;
-      letter.reject(refused('MESH_ERR_CLUSTER_MAILBOX_FULL', letter.path, found));
+    for (const message of overflow) {
+      const found = `${message.capacity} events are already waiting for it`;
+      message.reject(refused('MESH_ERR_CLUSTER_MAILBOX_FULL', message.path, found));
     }
-    return overflow.size === 0 ? batch : batch.filter((letter) => !overflow.has(letter));
+    return overflow.size === 0 ? batch : batch.filter((message) => !overflow.has(message));
   }
 
   #arm(): void {
@@ -157,36 +157,38 @@ export class SendQueue {
     this.#sweep ??= clock.setTimeout(() => {
       this.#sweep = undefined;
       const nowMs = clock.monotonicNow();
-      for (const letter of this.#letters)
-        if (letter.deadlineMs <= nowMs) this.#timeOut(letter);
-        else if (letter.deadlineMs < Infinity) this.#arm();
+      for (const message of this.#messages)
+        if (message.deadlineMs <= nowMs) this.#timeOut(message);
+        else if (message.deadlineMs < Infinity) this.#arm();
     }, SWEEP_MS);
   }
 
-  #timeOut(letter: Outgoing): void {
-    const { path } = letter;
-    const message = `An event for ${path} was not stored in time.`;
+  #timeOut(message: OutgoingMessage): void {
+    const { path } = message;
+    const text = `An event for ${path} was not stored in time.`;
     const options = { cause: this.#loop.failure, details: { path } };
-    letter.deadlineMs = Infinity;
-    letter.reject(journalError('MESH_ERR_JOURNAL_EVENT_TIMED_OUT', message, options));
+    message.deadlineMs = Infinity;
+    message.reject(journalError('MESH_ERR_JOURNAL_EVENT_TIMED_OUT', text, options));
   }
 }
 
 /** Separates out messages that repeat an earlier ID for the same actor in this batch. */
-function splitRepeated(batch: readonly Outgoing[]): [unique: Outgoing[], repeated: Outgoing[]] {
-  const unique: Outgoing[] = [];
-  const repeated: Outgoing[] = [];
+function splitRepeated(
+  batch: readonly OutgoingMessage[],
+): [unique: OutgoingMessage[], repeated: OutgoingMessage[]] {
+  const unique: OutgoingMessage[] = [];
+  const repeated: OutgoingMessage[] = [];
   const seen = new Set<string>();
-  for (const letter of batch) {
-    const key = letter.id && `${letter.path}/${letter.id}`;
-    (key && seen.has(key) ? repeated : unique).push(letter);
+  for (const message of batch) {
+    const key = message.id && `${message.path}/${message.id}`;
+    (key && seen.has(key) ? repeated : unique).push(message);
     if (key) seen.add(key);
   }
   return [unique, repeated];
 }
 
 /** Serializes an event for storage. Throws `MESH_ERR_CLUSTER_LETTER_INVALID`. */
-export function eventText(
+export function serializeEvent(
   path: string,
   event: EventObject,
   pathOf: (value: object) => string | undefined,
@@ -199,7 +201,7 @@ export function eventText(
     const { at, found } = error.details as { at: string; found: string };
     throw refused('MESH_ERR_CLUSTER_LETTER_INVALID', path, `${at || 'the event'} is ${found}`);
   }
-  if (text.length > LETTER_CHARS_MAX) throw letterTooLarge(path, text);
+  if (text.length > MESSAGE_CHARS_MAX) throw messageTooLarge(path, text);
   return text;
 }
 
@@ -207,18 +209,18 @@ export function eventText(
  * Serializes an ID as JSON, which has no control characters. Throws
  * `MESH_ERR_CLUSTER_LETTER_INVALID`.
  */
-export function idText(path: string, id: unknown): string | undefined {
+export function serializeId(path: string, id: unknown): string | undefined {
   if (id === undefined) return undefined;
   if (typeof id === 'string' && id.length <= ID_CHARS_MAX) return JSON.stringify(id);
   const found = `its id is not a string of at most ${ID_CHARS_MAX} characters`;
   throw refused('MESH_ERR_CLUSTER_LETTER_INVALID', path, found);
 }
 
-export const letterTooLarge = (path: string, { length }: string): CodedError =>
+export const messageTooLarge = (path: string, { length }: string): CodedError =>
   refused(
     'MESH_ERR_CLUSTER_LETTER_INVALID',
     path,
-    `it is ${length} characters long, and the limit is ${LETTER_CHARS_MAX}`,
+    `it is ${length} characters long, and the limit is ${MESSAGE_CHARS_MAX}`,
   );
 
 export const refused = (code: Parameters<typeof clusterError>[0], path: string, found: string) =>

@@ -5,7 +5,7 @@ import type { OwnerScope } from './commits.ts';
 import { clusterError } from './errors.ts';
 import { placement, type Kind } from './kind.ts';
 import { throttled } from './loop.ts';
-import { EVERYBODY, SLOTS, type Changes, type Layout, type Slot } from './store.ts';
+import { ALL_INBOXES, SLOTS, type Changes, type Layout, type Slot } from './store.ts';
 
 /** What the owner does when its slots change. */
 export interface SlotsHost {
@@ -64,7 +64,7 @@ export class Slots {
 
   /** Releases slots that belong to other processes, and acquires free slots that belong to this one. */
   async balance(): Promise<void> {
-    const { store, loop, node } = this.#scope;
+    const { store, loop, processNumber } = this.#scope;
     this.isBalanced = true;
     const layout = await loop.retry('Reading slots', () => store.layout());
     const { take, give: unwanted } = this.#adopt(layout);
@@ -73,17 +73,17 @@ export class Slots {
     const busy = this.#host.busySlots();
     const give = unwanted.filter((slot) => !busy.has(slot));
     if (take.length + give.length === 0) return;
-    const move = { node, number: ++this.moves, take, give };
+    const move = { node: processNumber, number: ++this.moves, take, give };
     await loop.retry('Moving slots', () => store.move(move));
     this.#host.moved();
-    store.notify?.(EVERYBODY, 'layout');
+    store.notify?.(ALL_INBOXES, 'layout');
     if (take.length > 0)
       this.#host.inherit(take, await loop.retry('Moving slots', () => store.attempts()));
     this.rebalance();
   }
 
   #adopt({ processes, slots }: Layout): { take: Slot[]; give: number[] } {
-    const { kinds, node } = this.#scope;
+    const { kinds, processNumber } = this.#scope;
     const inboxes = new Map<number | null, number>(processes.map((one) => [one.node, one.inbox]));
     const take: Slot[] = [];
     const give: number[] = [];
@@ -99,9 +99,9 @@ export class Slots {
         this.inboxes[slot] = inboxes.get(owner);
         const wanted = ownerOf(one);
         if (wanted === undefined && isOffered) this.#reportOlder(kind, version);
-        if (wanted !== node) {
-          if (owner === node && inboxes.has(owner)) give.push(slot);
-        } else if (owner === node) {
+        if (wanted !== processNumber) {
+          if (owner === processNumber && inboxes.has(owner)) give.push(slot);
+        } else if (owner === processNumber) {
           this.#owned.set(slot, version);
           this.mask[slot] = 1;
         } else if (!inboxes.has(owner)) take.push(one);

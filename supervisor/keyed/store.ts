@@ -22,12 +22,12 @@ export interface ClusterStore extends OperationsStore {
   register(supervisors: readonly string[]): Promise<readonly number[]>;
 
   /** Adds a process, and returns its number. */
-  join(joining: Joining): Promise<number>;
+  join(joinOptions: JoinOptions): Promise<number>;
   /**
    * Renews a lease and returns all processes. The caller is missing from the list if it was
    * evicted.
    */
-  beat(beat: Beat): Promise<readonly Process[]>;
+  heartbeat(heartbeat: Heartbeat): Promise<readonly Process[]>;
   /** Deletes the processes whose lease has expired, and returns their names. */
   evict(): Promise<readonly string[]>;
   /**
@@ -36,14 +36,14 @@ export interface ClusterStore extends OperationsStore {
    */
   evictDisconnected?(): Promise<readonly string[]>;
   /** Deletes a process. Unless it was evicted, its slots become RELEASED and their suspects are cleared. */
-  leave(node: number): Promise<void>;
+  leave(processNumber: number): Promise<void>;
 
   /** Returns a consistent snapshot of the processes and slots. */
   layout(): Promise<Layout>;
   /**
    * Acquires slots that are unchanged since they were read, and releases others. Fenced and
    * numbered like `commit`. In the acquired slots, it lifts suspensions other than
-   * LASTING_HOLDS, and restores their parked messages.
+   * LASTING_SUSPENSIONS, and restores their parked messages.
    */
   move(move: Move): Promise<void>;
 
@@ -52,32 +52,36 @@ export interface ClusterStore extends OperationsStore {
    * batch must not repeat an ID for the same path. Skips messages whose ID was already known, and
    * returns their indexes.
    */
-  post(sender: number, batch: number, letters: readonly Posted[]): Promise<readonly number[]>;
+  post(
+    sender: number,
+    batch: number,
+    messages: readonly PostedMessage[],
+  ): Promise<readonly number[]>;
   /** Finds what became of the messages with these IDs. */
   outcomes(ids: readonly Record<'path' | 'id', string>[]): Promise<readonly StoredOutcome[]>;
   /** Stores a message in the client's transaction. Returns true if its ID was already known. */
-  postWith?(client: SqlClient, letter: Posted): Promise<boolean>;
+  postWith?(client: SqlClient, message: PostedMessage): Promise<boolean>;
   /**
    * Counts the first COUNTED_MAX messages with `after < seq <= until` by recipient. Parked messages
    * count with their original `seq`. If there are that many, recipients with at most `few` messages
    * share one row with an empty path.
    */
-  backlog(after?: number, until?: number, few?: number): Promise<readonly Waiting[]>;
+  backlog(after?: number, until?: number, few?: number): Promise<readonly QueueCount[]>;
   /**
-   * Returns the oldest unparked messages: at most MAIL_MAX, and about BATCH_CHARS_MAX characters. With
+   * Returns the oldest unparked messages: at most MESSAGES_MAX, and about BATCH_CHARS_MAX characters. With
    * `after`, a server that lacks those writes returns none.
    */
-  mail(of: Selection, after?: Written): Promise<readonly StoredLetter[]>;
+  messages(of: Selection, after?: WritePosition): Promise<readonly StoredMessage[]>;
   /**
-   * Returns the ages of these messages, on the database's clock. It is separate from `mail` so that
+   * Returns the ages of these messages, on the database's clock. It is separate from `messages` so that
    * ordinary events do not pay for it.
    */
   ages(seqs: readonly number[]): Promise<readonly Pick<LetterView, 'seq' | 'ageMs'>[]>;
   /**
-   * Returns the messages in ANSWER_SLOT whose path starts with `prefix`, with the same limits as
-   * `mail`.
+   * Returns the messages in REPLY_SLOT whose path starts with `prefix`, with the same limits as
+   * `messages`.
    */
-  answers(prefix: string): Promise<readonly StoredLetter[]>;
+  replies(prefix: string): Promise<readonly StoredMessage[]>;
   /** Deletes messages that no keyed actor consumes. */
   remove(seqs: readonly number[]): Promise<void>;
 
@@ -98,15 +102,15 @@ export interface ClusterStore extends OperationsStore {
    */
   paths(supervisor: string, after: string): Promise<readonly string[]>;
   /** Returns the release that last surveyed each slot. See `release-scan.ts`. */
-  surveys(): Promise<readonly { readonly slot: number; readonly release: string }[]>;
+  releaseScans(): Promise<readonly { readonly slot: number; readonly release: string }[]>;
   /** Returns the release that last began to run each keyed supervisor. It skips corrupt rows. */
   releases(): Promise<readonly StoredRelease[]>;
   saveRelease(release: StoredRelease): Promise<void>;
   /** Commits atomically. A commit number that has already been written is skipped. */
-  commit(node: number, number: number, changes: Changes): Promise<CommitResult>;
+  commit(processNumber: number, number: number, changes: Changes): Promise<CommitResult>;
 
   /** Deletes a batch of expired rows, and of the dead letters that exceed these rules. */
-  cleanUp(nowMs: number, rules?: readonly DeadLetterRule[]): Promise<Cleaned>;
+  cleanUp(nowMs: number, rules?: readonly DeadLetterRule[]): Promise<CleanupResult>;
   overview(): Promise<StoredOverview>;
   /** Returns one page of the actors whose path starts with `prefix` and follows `after`. */
   find(prefix: string, limit: number, after?: string): Promise<readonly FoundActor[]>;
@@ -145,7 +149,7 @@ export interface Condition {
 export const CONDITION_ROWS_MAX = 100;
 
 export type Hint = 'mail' | 'answer' | 'layout' | 'command';
-export const EVERYBODY = 0;
+export const ALL_INBOXES = 0;
 
 /**
  * The number of slots per keyed supervisor. It can never change, because stored rows contain their
@@ -156,7 +160,7 @@ export const SLOTS = 1024;
  * Slots below SLOTS belong to no supervisor. This one holds replies on their way to the requesting
  * process.
  */
-export const ANSWER_SLOT = 0;
+export const REPLY_SLOT = 0;
 /**
  * Appended to a reply address to signal that no reply will come. A process from an older release
  * has no request at such an address, so it cannot mistake the message for the reply.
@@ -186,7 +190,7 @@ export const BATCH_MAX = 1000;
  * The maximum number of messages per turn. It exceeds a batch, so that an owner with a backlog
  * writes each actor less often.
  */
-export const MAIL_MAX = 4000;
+export const MESSAGES_MAX = 4000;
 /** The maximum number of messages that one statement counts. It takes about a millisecond. */
 export const COUNTED_MAX = 2000;
 /** The maximum number of characters in one statement. One message or record may exceed it. */
@@ -194,9 +198,9 @@ export const BATCH_CHARS_MAX = 16 * 1024 * 1024;
 /** The maximum size of the records, commands or dead letters in one read. The last may exceed it. */
 export const PAGE_BYTES_MAX = 4 * 1024 * 1024;
 /** How long a `sendDurably` ID is remembered. Webhooks are retried for days. */
-export const ID_KEPT_MS = 7 * 24 * 3_600_000;
+export const ID_RETENTION_MS = 7 * 24 * 3_600_000;
 /** How long a reply, or the result of a command, is kept for a process that may have died. */
-export const ANSWER_KEPT_MS = 3_600_000;
+export const REPLY_RETENTION_MS = 3_600_000;
 export const DEAD_LETTER_LIMITS: DeadLetterLimits = {
   keepMs: 30 * 24 * 3_600_000,
   min: 10_000,
@@ -222,13 +226,13 @@ export interface DeadLetterRule extends DeadLetterLimits {
   readonly isRecipientGone: boolean;
 }
 
-interface Cleaned {
+interface CleanupResult {
   readonly hasMore: boolean;
   /** The number of deleted dead letters for each rule. */
   readonly dropped: readonly number[];
 }
 
-export interface Joining {
+export interface JoinOptions {
   readonly name: string;
   readonly leaseMs: number;
   /** Whether to evict existing processes with the same name. */
@@ -242,7 +246,7 @@ export interface Process extends Pick<ProcessView, 'node' | 'name' | 'versions'>
   readonly moves: number;
 }
 
-interface Beat extends Pick<ProcessView, 'node' | 'versions' | 'awake' | 'commitMs'> {
+interface Heartbeat extends Pick<ProcessView, 'node' | 'versions' | 'awake' | 'commitMs'> {
   readonly inbox: number;
   readonly leaseMs: number;
 }
@@ -268,13 +272,13 @@ interface Move {
 }
 
 /** The strings in a message or row never contain control characters. */
-export interface Letter {
+export interface Message {
   readonly slot: number;
   readonly path: string;
   readonly event: string;
 }
 
-export interface Posted extends Letter {
+export interface PostedMessage extends Message {
   readonly id: string | undefined;
   /** The address whose first message is the outcome of this one. It is saved as long as the ID. */
   readonly outcomeAt?: string | undefined;
@@ -310,11 +314,11 @@ export interface StoredRelease {
   readonly accepted?: readonly string[];
 }
 
-export interface StoredLetter extends Omit<Letter, 'slot'> {
+export interface StoredMessage extends Omit<Message, 'slot'> {
   readonly seq: number;
 }
 
-export interface Waiting {
+export interface QueueCount {
   readonly path: string;
   readonly waiting: number;
   /** The highest `seq` among the counted messages. */
@@ -330,7 +334,7 @@ export interface Selection {
 }
 
 /** The numbers of a commit and a move that a process has written. */
-export type Written = Readonly<Record<'node' | 'commits' | 'moves', number>>;
+export type WritePosition = Readonly<Record<'node' | 'commits' | 'moves', number>>;
 
 export interface ActorRow {
   readonly path: string;
@@ -368,13 +372,13 @@ export interface Changes {
   readonly actors: Map<string, ActorWrite>;
   readonly consumed: number[];
   /** The addresses of delivered replies, which are deleted if they are still stored. */
-  answered: readonly string[];
-  readonly letters: Letter[];
+  deliveredReplies: readonly string[];
+  readonly messages: Message[];
   /** The ID of a dead letter is forgotten, so that the event can be sent again. */
   readonly dead: { readonly path: string; readonly event: string; readonly reason: string }[];
   readonly quarantined: { readonly path: string; readonly record: string; readonly code: string }[];
   readonly versions: Omit<Slot, 'owner'>[];
-  readonly holds: (Omit<HeldActorView, 'ageMs'> & { readonly slot: number })[];
+  readonly suspensions: (Omit<HeldActorView, 'ageMs'> & { readonly slot: number })[];
   /**
    * The `seq` of each message to park. A message is parked only if an earlier commit suspended its
    * actor.
@@ -383,7 +387,7 @@ export interface Changes {
   /** The paths of sleeping actors that become due immediately. None of them is in `actors`. */
   readonly woken: string[];
   /** The release that surveyed each slot. */
-  readonly surveys: Map<number, string>;
+  readonly releaseScans: Map<number, string>;
   /** Entries of the state index. An entry keeps its `sinceMs` if its state is unchanged. */
   readonly states: Map<string, StateEntry>;
   /** The slots whose state index is now complete. */
@@ -405,7 +409,7 @@ interface StateEntry extends Pick<ActorWrite, 'path' | 'expiresAtMs'> {
   readonly sinceMs: number;
 }
 
-export interface ShownLetter extends Omit<LetterView, 'event'> {
+export interface ShownMessage extends Omit<LetterView, 'event'> {
   readonly event: string;
 }
 
@@ -414,11 +418,11 @@ export interface StoredOverview extends Omit<
   'mail' | 'deadLetters' | 'held' | 'suspended' | 'waitingSuspects'
 > {
   readonly waiting: number;
-  readonly oldest: readonly ShownLetter[];
+  readonly oldest: readonly ShownMessage[];
   readonly heldCount: number;
   readonly held: readonly HeldActorView[];
   readonly deadCount: number;
-  readonly dead: readonly (ShownLetter & { readonly reason: string })[];
+  readonly dead: readonly (ShownMessage & { readonly reason: string })[];
 }
 
 export type FoundActor = Pick<

@@ -12,7 +12,7 @@ import { slotOf, type Kind } from './kind.ts';
 import { Loop, type ClusterScope } from './loop.ts';
 import type { Member } from './member.ts';
 import { releaseKey } from './admin/operations-store.ts';
-import { refused, type Outgoing } from './send-queue.ts';
+import { refused, type OutgoingMessage } from './send-queue.ts';
 import type { StoredRelease } from './store.ts';
 
 const POLL_MS = 100;
@@ -29,8 +29,8 @@ const RETURN_MS = 10_000;
 /** Actors that nobody asks wait this long. By default, an unhealthy release is reverted sooner. */
 const UNOWNED_MS_MAX = 60_000;
 /** A trial takes seconds, so these limits are a tenth of the outbox's. */
-const HELD_MAX = 10_000;
-const HELD_CHARS_MAX = 16 * 1024 * 1024;
+const QUEUED_MAX = 10_000;
+const QUEUED_CHARS_MAX = 16 * 1024 * 1024;
 /** The `firstSlot` of a keyed supervisor that a trial has not added to the store yet. */
 export const UNREGISTERED = -(2 ** 20);
 
@@ -50,16 +50,16 @@ export interface Admission {
   readonly releases?: readonly StoredRelease[];
 }
 
-interface Held {
+interface QueuedMessage {
   readonly kind: Kind;
   readonly type: string;
-  readonly letter: Outgoing;
-  readonly send: (letter: Outgoing) => void;
+  readonly message: OutgoingMessage;
+  readonly send: (message: OutgoingMessage) => void;
 }
 
-export class Gate {
+export class TrialGate {
   readonly #scope: ClusterScope;
-  readonly #member: Pick<Member, 'processes' | 'owner' | 'beatNow'>;
+  readonly #member: Pick<Member, 'processes' | 'owner' | 'heartbeatNow'>;
   readonly #asks: Asks;
   readonly #admission: Admission;
   readonly #loop: Loop;
@@ -70,7 +70,7 @@ export class Gate {
   readonly #wanted = new Set<Kind>();
   /** The earlier releases that may still run actors, by supervisor. */
   readonly #running: Map<string, StoredRelease>;
-  readonly #held = new Map<string, Held[]>();
+  readonly #queued = new Map<string, QueuedMessage[]>();
   readonly #warned = new Set<Kind>();
   #count = 0;
   #chars = 0;
@@ -95,24 +95,29 @@ export class Gate {
    * Returns undefined if the message need not wait, true if it is passed to `send` or rejected later,
    * and false if it was rejected immediately.
    */
-  hold(kind: Kind, type: string, letter: Outgoing, send: Held['send']): boolean | undefined {
-    const { path, outcomeAt } = letter;
+  queueIfBlocked(
+    kind: Kind,
+    type: string,
+    message: OutgoingMessage,
+    send: QueuedMessage['send'],
+  ): boolean | undefined {
+    const { path, outcomeAt } = message;
     if (this.#closed.size + this.#running.size + this.#count === 0 && !outcomeAt) return undefined;
-    const isHeld = this.#held.has(path) || this.#mustWait({ kind, type, letter, send });
-    const isAwaited = letter.replyTo ?? outcomeAt ?? (isHeld && letter.deadlineMs < Infinity);
+    const isQueued = this.#queued.has(path) || this.#mustWait({ kind, type, message, send });
+    const isAwaited = message.replyTo ?? outcomeAt ?? (isQueued && message.deadlineMs < Infinity);
     if (isAwaited && this.#closed.has(kind) && !this.#wanted.has(kind)) {
       this.#wanted.add(kind);
       this.#loop.wake();
     }
-    if (!isHeld) return undefined;
-    if (this.#count >= HELD_MAX || this.#chars >= HELD_CHARS_MAX) {
+    if (!isQueued) return undefined;
+    if (this.#count >= QUEUED_MAX || this.#chars >= QUEUED_CHARS_MAX) {
       const found = `${this.#count} events are waiting for this release to take over the actors`;
-      letter.reject(refused('MESH_ERR_CLUSTER_OUTBOX_FULL', path, found));
+      message.reject(refused('MESH_ERR_CLUSTER_OUTBOX_FULL', path, found));
       return false;
     }
-    if (!this.#held.has(path)) this.#held.set(path, []);
-    this.#held.get(path)?.push({ kind, type, letter, send });
-    this.#chars += letter.event.length;
+    if (!this.#queued.has(path)) this.#queued.set(path, []);
+    this.#queued.get(path)?.push({ kind, type, message, send });
+    this.#chars += message.event.length;
     if (++this.#count === 1) this.#loop.wake();
     return true;
   }
@@ -120,9 +125,9 @@ export class Gate {
   stop(): void {
     this.#loop.stop();
     this.#releaseAll();
-    for (const { letter } of [...this.#held.values()].flat())
-      letter.reject(eventRefused(letter.path, 'ended'));
-    this.#held.clear();
+    for (const { message } of [...this.#queued.values()].flat())
+      message.reject(eventRefused(message.path, 'ended'));
+    this.#queued.clear();
   }
 
   /** The processes that offer to run a kind. */
@@ -130,18 +135,18 @@ export class Gate {
     return this.#member.processes?.filter(({ versions }) => versions?.[path] !== undefined);
   }
 
-  #mustWait({ kind, type, letter }: Held): boolean {
+  #mustWait({ kind, type, message }: QueuedMessage): boolean {
     if (kind.firstSlot === UNREGISTERED) return true;
     const running = this.#running.get(kind.path);
-    const isNew = running && takes(kind.events, type) && !takes(running.events, type);
+    const isNew = running && acceptsEvent(kind.events, type) && !acceptsEvent(running.events, type);
     if (isNew && this.#closed.has(kind)) return true;
-    if (!isNew && (!letter.outcomeAt || this.#scope.pollMs === Infinity)) return false;
+    if (!isNew && (!message.outcomeAt || this.#scope.pollMs === Infinity)) return false;
     const older = this.#hostsOf(kind)?.filter(({ versions }) => {
       const id = versions[releaseKey(kind.path)];
       return id === undefined || (isNew && id === running.id);
     });
     if (older?.length === 0) return false;
-    const inbox = this.#member.owner?.slots.inboxes[slotOf(kind, letter.path)];
+    const inbox = this.#member.owner?.slots.inboxes[slotOf(kind, message.path)];
     return !older || inbox === undefined || older.some((one) => one.inbox === inbox);
   }
 
@@ -171,11 +176,11 @@ export class Gate {
   }
 
   #releaseAll(): void {
-    for (const [path, all] of this.#held) {
-      const left: Held[] = [];
+    for (const [path, all] of this.#queued) {
+      const left: QueuedMessage[] = [];
       for (const one of all) if (!this.#release(one, left.length > 0)) left.push(one);
-      if (left.length > 0) this.#held.set(path, left);
-      else this.#held.delete(path);
+      if (left.length > 0) this.#queued.set(path, left);
+      else this.#queued.delete(path);
     }
   }
 
@@ -193,36 +198,36 @@ export class Gate {
       this.#closed.delete(kind);
       this.#wanted.delete(kind);
     }
-    this.#member.beatNow();
+    this.#member.heartbeatNow();
     this.#member.owner?.wake();
   }
 
   /** Sends a message, or drops it if its sender has stopped waiting. Returns false if it stays. */
-  #release(held: Held, isBehind: boolean): boolean {
-    const { kind, type, letter, send } = held;
+  #release(queued: QueuedMessage, followsQueued: boolean): boolean {
+    const { kind, type, message, send } = queued;
     const { clock, logger } = this.#scope;
-    const address = letter.replyTo ?? letter.outcomeAt;
+    const address = message.replyTo ?? message.outcomeAt;
     const isLate = address
       ? !this.#asks.isPending(address)
-      : letter.deadlineMs <= clock.monotonicNow();
-    if (!isLate && (isBehind || this.#mustWait(held))) return false;
+      : message.deadlineMs <= clock.monotonicNow();
+    if (!isLate && (followsQueued || this.#mustWait(queued))) return false;
     this.#count--;
-    this.#chars -= letter.event.length;
+    this.#chars -= message.event.length;
     if (!isLate) {
-      send({ ...letter, slot: slotOf(kind, letter.path) });
+      send({ ...message, slot: slotOf(kind, message.path) });
       return true;
     }
-    if (!address) letter.reject(timedOut(letter.path));
+    if (!address) message.reject(timedOut(message.path));
     if (!this.#warned.has(kind) && this.#warned.add(kind)) {
-      const message = `An event ${type} for ${letter.path} timed out and was not stored, because it had to wait until this release runs the actor. The release that runs it lacks an event type, or uses an earlier version of the library.`;
-      logger?.({ level: 'warn', message });
+      const warning = `An event ${type} for ${message.path} timed out and was not stored, because it had to wait until this release runs the actor. The release that runs it lacks an event type, or uses an earlier version of the library.`;
+      logger?.({ level: 'warn', message: warning });
     }
     return true;
   }
 }
 
 /** Whether a machine with these event descriptors can take the event. Other logic takes any event. */
-const takes = (descriptors: readonly string[] | undefined, type: string): boolean =>
+const acceptsEvent = (descriptors: readonly string[] | undefined, type: string): boolean =>
   descriptors?.some((one) =>
     one.endsWith('*') ? `${type}.`.startsWith(one.slice(0, -1)) : one === type,
   ) ?? true;

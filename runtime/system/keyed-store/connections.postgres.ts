@@ -40,7 +40,7 @@ interface Listener {
   /** The name of an advisory lock. The connection holds it, so the server releases it when the process dies. */
   readonly lock: string;
   onPayload(payload: string): void;
-  onLock(isHeld: boolean): void;
+  onLock(isLocked: boolean): void;
 }
 
 export interface Connections {
@@ -139,7 +139,7 @@ export async function connectTo(
   /** The connections without a pooler in between. */
   const direct = new WeakSet<PoolClient>();
 
-  async function answerOf<Result>(statement: Promise<Result>): Promise<Result> {
+  async function resultOf<Result>(statement: Promise<Result>): Promise<Result> {
     const result = await withTimeout(systemClock, statementMs, statement);
     if (result === undefined)
       throw new Error(`the server did not respond within ${statementMs} ms`);
@@ -156,7 +156,7 @@ export async function connectTo(
     generations.set(client, generation);
     try {
       const sql = `SELECT current_setting('transaction_read_only') AS "readOnly", pg_backend_pid() AS pid`;
-      const [{ readOnly, pid }] = (await answerOf(client.query(sql))).rows;
+      const [{ readOnly, pid }] = (await resultOf(client.query(sql))).rows;
       // A connection pooler reports a fake process ID to its clients.
       if (pid === backendPidOf(client)) direct.add(client);
       if (readOnly === 'off' || (acceptsStandby && servers.length === 1)) return client;
@@ -194,15 +194,15 @@ export async function connectTo(
     name?: string,
   ): Promise<Result> {
     const client = await acquire(pool);
-    let unanswered: Promise<unknown> | undefined;
+    let pending: Promise<unknown> | undefined;
     const query: Query = async (sql, ...values) => {
       const text = sql.replaceAll('@.', `"${schema}".`);
       const statement =
         name && direct.has(client)
           ? client.query({ name, text, values })
           : client.query(text, values);
-      unanswered = statement;
-      return (await answerOf(statement.finally(() => (unanswered = undefined)))).rows;
+      pending = statement;
+      return (await resultOf(statement.finally(() => (pending = undefined)))).rows;
     };
     try {
       const result = await work(query, client);
@@ -210,7 +210,7 @@ export async function connectTo(
       return result;
     } catch (error) {
       if (isConnectionError(error)) generation++;
-      if (unanswered && pool !== probes) void releaseWhenIdle(client, unanswered);
+      if (pending && pool !== probes) void releaseWhenIdle(client, pending);
       else client.release(true);
       throw error;
     }
@@ -222,12 +222,12 @@ export async function connectTo(
    * Cancelling the statement would confirm a commit that no standby has.
    */
   async function releaseWhenIdle(client: PoolClient, statement: Promise<unknown>): Promise<void> {
-    const answered = Promise.allSettled([statement]);
+    const settled = Promise.allSettled([statement]);
     const sql = `SELECT FROM pg_stat_activity WHERE pid = $1 AND state <> 'idle'`;
     while (!closing.signal.aborted) {
       // If the probe fails, a new connection would fail too.
       const busy = await queryOn(probes)(sql, backendPidOf(client)).catch(ignore);
-      if (busy?.length === 0 || (await withTimeout(systemClock, statementMs / 3, answered))) break;
+      if (busy?.length === 0 || (await withTimeout(systemClock, statementMs / 3, settled))) break;
     }
     client.release(true);
   }
@@ -267,10 +267,10 @@ export async function connectTo(
       await query(channels.map((channel) => `LISTEN "${channel}"`).join(';'));
       // The lock of an earlier connection remains until the server notices that it was lost.
       const take = 'SELECT WHERE pg_try_advisory_lock(hashtextextended($1, 0))';
-      let isHeld = false;
+      let isLocked = false;
       while (!signal.aborted && generations.get(client) === generation) {
-        if (isHeld) await query('');
-        else if ((isHeld = (await query(take, lock)).length > 0)) {
+        if (isLocked) await query('');
+        else if ((isLocked = (await query(take, lock)).length > 0)) {
           client.once('end', () => onLock(false));
           onLock(true);
         }

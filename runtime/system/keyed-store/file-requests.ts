@@ -25,7 +25,7 @@ const METHODS = [
 const WATCH_MS = 500;
 const POLL_MS = 25;
 /** How long a command waits for a sign of life. An older request is discarded. */
-const SILENCE_MS = 10_000;
+const UNRESPONSIVE_MS = 10_000;
 const PRIVATE = { flag: 'wx', mode: 0o600 };
 
 interface Request {
@@ -57,14 +57,14 @@ export function serveRequests(
   onError: (error: unknown) => void,
 ): () => void {
   const path = requestFile(journal);
-  async function answer({ mtimeMs }: Stats): Promise<void> {
+  async function respond({ mtimeMs }: Stats): Promise<void> {
     const text = await readOwned(path, process.getuid?.() ?? 0);
     if (text === undefined) return;
     // This fails if the command has given up and withdrawn the request.
     await fs.unlink(path);
     const { id, method, args } = JSON.parse(text) as Request;
     const isValid = /^[\da-f-]{36}$/.test(id) && METHODS.includes(method);
-    if (!isValid || Date.now() - mtimeMs > 2 * SILENCE_MS) return;
+    if (!isValid || Date.now() - mtimeMs > 2 * UNRESPONSIVE_MS) return;
     const partial = `${responseFile(journal, id)}.tmp`;
     await using file = await fs.open(partial, PRIVATE.flag, PRIVATE.mode);
     const touch = () => void file.utimes(new Date(), new Date()).catch(onError);
@@ -79,7 +79,7 @@ export function serveRequests(
     await fs.rename(partial, responseFile(journal, id));
   }
   const onChange = (stats: Stats): void => {
-    if (stats.isFile()) answer(stats).catch(onError);
+    if (stats.isFile()) respond(stats).catch(onError);
   };
   watchFile(path, { interval: WATCH_MS, persistent: false }, onChange);
   // A request may have been placed while the program was starting.
@@ -112,7 +112,7 @@ async function send(journal: string, request: Request): Promise<unknown> {
     // The program's user can replace the path with a symlink, so root must use the descriptor.
     if (process.geteuid?.() === 0) await file.chown(uid, gid);
     let isPlaced = false;
-    for (let aliveMs = Date.now(); Date.now() - aliveMs < SILENCE_MS;) {
+    for (let aliveMs = Date.now(); Date.now() - aliveMs < UNRESPONSIVE_MS;) {
       // A link appears with its whole content, and never replaces the request of another command.
       isPlaced ||= await fs.link(draft, path).then(
         () => true,
@@ -136,7 +136,7 @@ async function send(journal: string, request: Request): Promise<unknown> {
         )));
     throw clusterError(
       'MESH_ERR_CLUSTER_UNAVAILABLE',
-      `The program that has locked ${journal} did not answer for ${SILENCE_MS} ms. ` +
+      `The program that has locked ${journal} did not answer for ${UNRESPONSIVE_MS} ms. ` +
         (isUnread ? 'Nothing was changed.' : 'It may have applied the command.'),
       {
         hint: 'Check that the program is responsive, runs keyed actors, and uses this release of the library.',

@@ -46,7 +46,7 @@ export function postgresOperations(connections: Connections, version: number): O
         untilMs,
       ),
 
-    heldCounts: (supervisor, untilMs) =>
+    suspendedCounts: (supervisor, untilMs) =>
       read(
         `SELECT ${STATE} AS state, count(*) AS held, count(*) - count(rev) AS unsaved FROM @.mesh_hold
           LEFT JOIN @.mesh_state USING (path) LEFT JOIN @.mesh_actor USING (path)
@@ -66,19 +66,19 @@ export function postgresOperations(connections: Connections, version: number): O
         SELECT label FROM found WHERE label IS NOT NULL`,
       ),
 
-    list(supervisor, { states, untilMs, isHeld, after, limit }) {
-      const isFree =
-        isHeld === false ? 'AND NOT EXISTS (SELECT FROM @.mesh_hold WHERE path = t.path)' : '';
+    list(supervisor, { states, untilMs, isHeld: isSuspended, after, limit }) {
+      const unlessSuspended =
+        isSuspended === false ? 'AND NOT EXISTS (SELECT FROM @.mesh_hold WHERE path = t.path)' : '';
       // LIMIT makes each join a lookup, whatever the statistics say.
       const lookup = (table: string, columns: string): string => `LEFT JOIN LATERAL (
         SELECT ${columns} FROM @.${table} WHERE path = t.path LIMIT 1) AS ${table} ON true`;
       const page = (from: string, where: string): string => `SELECT path, ${STATE} AS state, since
         FROM ${from} WHERE path > $1 || '/' AND path > $2 AND path < $1 || '0'
-          AND coalesce(since, 0) <= $3 AND ${where} ${isFree} ORDER BY path LIMIT $4`;
+          AND coalesce(since, 0) <= $3 AND ${where} ${unlessSuspended} ORDER BY path LIMIT $4`;
       const found =
-        isHeld || !states || states.includes(UNKNOWN_STATE)
+        isSuspended || !states || states.includes(UNKNOWN_STATE)
           ? page(
-              `@.${isHeld ? 'mesh_hold' : 'mesh_actor'} AS t ${lookup('mesh_state', 'state, since')}`,
+              `@.${isSuspended ? 'mesh_hold' : 'mesh_actor'} AS t ${lookup('mesh_state', 'state, since')}`,
               `($5::text[] IS NULL OR ${STATE} = ANY ($5))`,
             )
           : // Only the index on (state, path) can produce this order without sorting.
@@ -144,7 +144,7 @@ export function postgresOperations(connections: Connections, version: number): O
       return read(sql, ...paths, after, limit);
     },
 
-    async replay(letters) {
+    async replay(deadLetters) {
       // IDs are inserted in the same order as by `post`, so the two cannot deadlock.
       const sql = `WITH chosen AS (SELECT r.* FROM json_to_recordset($1) AS r (seq bigint, path text, slot int, id text)
           JOIN @.mesh_dead_letter AS d USING (seq) ORDER BY seq FOR UPDATE OF d),
@@ -155,7 +155,7 @@ export function postgresOperations(connections: Connections, version: number): O
           WHERE d.seq = c.seq AND (c.id IS NULL OR (c.path, c.id) IN (TABLE fresh))
           RETURNING d.seq, c.slot, d.path, d.event)
         INSERT INTO @.mesh_mail (slot, path, event) SELECT slot, path, event FROM moved ORDER BY seq RETURNING 1`;
-      return (await writeSlowly(sql, JSON.stringify(letters))).length;
+      return (await writeSlowly(sql, JSON.stringify(deadLetters))).length;
     },
   };
 }

@@ -56,7 +56,7 @@ export function sqliteOperations(db: Database, clock: Clock): OperationsStore {
         untilMs,
       ),
 
-    heldCounts: async (supervisor, untilMs) =>
+    suspendedCounts: async (supervisor, untilMs) =>
       all(
         `SELECT ${STATE} AS state, count(*) AS held, count(*) - count(rev) AS unsaved FROM mesh_hold
           LEFT JOIN mesh_state USING (path) LEFT JOIN mesh_actor USING (path)
@@ -73,17 +73,17 @@ export function sqliteOperations(db: Database, clock: Clock): OperationsStore {
           SELECT (SELECT min(state) FROM mesh_state WHERE state > label) FROM found WHERE label IS NOT NULL)
         SELECT label FROM found WHERE label IS NOT NULL`),
 
-    async list(supervisor, { states, untilMs, isHeld, after, limit }) {
+    async list(supervisor, { states, untilMs, isHeld: isSuspended, after, limit }) {
       const values = [supervisor, after, untilMs, limit];
       const page = (from: string, where: string): string => `SELECT path, ${STATE} AS state,
           since AS sinceMs, wake_at AS wakeAtMs, code AS heldCode, reason AS heldReason FROM ${from}
         WHERE path > max(?1 || '/', ?2) AND path < ?1 || '0' AND coalesce(since, 0) <= ?3 AND ${where}
-          ${isHeld === false ? 'AND code IS NULL' : ''} ORDER BY path LIMIT ?4`;
+          ${isSuspended === false ? 'AND code IS NULL' : ''} ORDER BY path LIMIT ?4`;
       const joined = (...tables: string[]): string =>
         tables.map((table, at) => (at > 0 ? `LEFT JOIN ${table} USING (path)` : table)).join(' ');
       const inStates = `(?5 = 'null' OR ${STATE} IN (SELECT value FROM json_each(?5)))`;
       const list = JSON.stringify(states ?? null);
-      if (isHeld)
+      if (isSuspended)
         return all(
           page(joined('mesh_hold', 'mesh_state', 'mesh_actor'), inStates),
           ...values,
@@ -171,14 +171,14 @@ export function sqliteOperations(db: Database, clock: Clock): OperationsStore {
         limit,
       ),
 
-    replay: async (letters) =>
+    replay: async (deadLetters) =>
       db.transaction(() => {
         const run = (sql: string, ...values: SQLInputValue[]): boolean =>
           db.statement(sql).run(...values).changes > 0;
         const dead = 'FROM mesh_dead_letter WHERE seq = ? AND path = ?';
         const claim = `INSERT OR IGNORE INTO mesh_id SELECT path, ?, 0, 0, ? ${dead}`;
         const post = `INSERT INTO mesh_mail SELECT NULL, ?, path, ?, event ${dead}`;
-        return letters.filter(
+        return deadLetters.filter(
           ({ seq, path, slot, id }) =>
             (id === undefined || run(claim, id, clock.now(), seq, path)) &&
             run(post, slot, clock.now(), seq, path) &&

@@ -1,12 +1,12 @@
 /** How both databases save and find the outcomes of events. See `supervisor/keyed/outcomes.ts`. */
-import { ANSWER_SLOT, hasOutcome, type Letter } from '../../../supervisor/keyed/store.ts';
+import { REPLY_SLOT, hasOutcome, type Message } from '../../../supervisor/keyed/store.ts';
 import { REV } from './checksum.ts';
 
 /** Returns the first of these messages for each address whose outcome is saved. */
-export function outcomesAmong(letters: readonly Letter[]): readonly Letter[] {
-  const found = letters.filter(({ slot, path }) => slot === ANSWER_SLOT && hasOutcome(path));
+export function outcomesAmong(messages: readonly Message[]): readonly Message[] {
+  const found = messages.filter(({ slot, path }) => slot === REPLY_SLOT && hasOutcome(path));
   if (found.length < 2) return found;
-  return [...new Map(found.toReversed().map((letter) => [letter.path, letter])).values()];
+  return [...new Map(found.toReversed().map((message) => [message.path, message])).values()];
 }
 
 /**

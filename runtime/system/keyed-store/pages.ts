@@ -4,14 +4,14 @@ import { PAGE_BYTES_MAX } from '../../../supervisor/keyed/store.ts';
 /** Takes rows until their texts are `max` characters long. */
 export function firstPage<Row>(
   rows: Iterable<Row>,
-  textOf: (row: Row) => string | null,
+  contentOf: (row: Row) => string | null,
   max = PAGE_BYTES_MAX,
 ): { rows: Row[]; isFull: boolean } {
   const page: Row[] = [];
   let chars = 0;
   for (const row of rows) {
     page.push(row);
-    if ((chars += textOf(row)?.length ?? 0) >= max) return { rows: page, isFull: true };
+    if ((chars += contentOf(row)?.length ?? 0) >= max) return { rows: page, isFull: true };
   }
   return { rows: page, isFull: false };
 }

@@ -50,18 +50,18 @@ export function postgresJournal({
   ...unknown
 }: PostgresJournalOptions): PostgresJournal {
   // Messages never include the values, because the URL contains a password.
-  const demand = (holds: boolean, rule: string): void => {
-    if (!holds) throw clusterError('MESH_ERR_CLUSTER_SETUP', `Invalid journal options: ${rule}.`);
+  const check = (isValid: boolean, rule: string): void => {
+    if (!isValid) throw clusterError('MESH_ERR_CLUSTER_SETUP', `Invalid journal options: ${rule}.`);
   };
-  demand(isPostgresUrl(url), 'url must start with postgres:// and specify a server');
-  demand(
+  check(isPostgresUrl(url), 'url must start with postgres:// and specify a server');
+  check(
     /^[a-z_][a-z\d_]{0,39}$/.test(schema),
     'schema must be 1 to 40 characters from a-z, 0-9 and _',
   );
-  demand(Number.isFinite(leaseMs) && leaseMs >= 500, 'leaseMs must be a number of at least 500');
+  check(Number.isFinite(leaseMs) && leaseMs >= 500, 'leaseMs must be a number of at least 500');
   const isName = typeof name === 'string' && /^\P{Cc}{1,200}$/u.test(name);
-  demand(name === undefined || isName, 'name must be a string of 1 to 200 characters');
-  demand(typeof owns === 'boolean', 'owns must be true or false');
-  for (const field of Object.keys(unknown)) demand(false, `there is no option ${field}`);
+  check(name === undefined || isName, 'name must be a string of 1 to 200 characters');
+  check(typeof owns === 'boolean', 'owns must be true or false');
+  for (const field of Object.keys(unknown)) check(false, `there is no option ${field}`);
   return { type: 'postgres', url, schema, leaseMs, name, owns };
 }

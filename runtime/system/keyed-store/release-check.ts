@@ -6,7 +6,7 @@ import type { ClusterStore, StoredRelease } from '../../../supervisor/keyed/stor
 import { onMisfitOf } from '../../../supervisor/durable/resume-options.ts';
 import { isMachine } from '../../../supervisor/xstate/shape.ts';
 import { Check, type Finding } from '../../charts/releases/check-release.ts';
-import type { Candidate, Terms } from './release.ts';
+import type { Candidate, AdmitOptions } from './release.ts';
 
 /** This many actors of each state are checked before all the others. */
 const SAMPLES = 20;
@@ -16,7 +16,11 @@ export async function checkStored(
   store: ClusterStore,
   kind: Candidate,
   old: StoredRelease | undefined,
-  { clock, logger, budgetMs }: Pick<Terms, 'clock' | 'logger'> & { readonly budgetMs: number },
+  {
+    clock,
+    logger,
+    budgetMs,
+  }: Pick<AdmitOptions, 'clock' | 'logger'> & { readonly budgetMs: number },
 ): Promise<Finding[]> {
   const { logic, resume } = kind.template;
   const { version } = kind.tag;

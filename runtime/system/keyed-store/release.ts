@@ -24,7 +24,7 @@ const REFUSED = 'MESH_ERR_CLUSTER_RELEASE_REFUSED';
 
 export type Candidate = Omit<Kind, 'firstSlot'>;
 
-export interface Terms {
+export interface AdmitOptions {
   readonly clock: Clock;
   readonly logger: Logger | undefined;
   readonly owns: boolean;
@@ -35,16 +35,18 @@ export interface Terms {
 export async function admit(
   store: ClusterStore,
   kinds: readonly Candidate[],
-  terms: Terms,
+  options: AdmitOptions,
 ): Promise<Admission> {
   const file = process.env['MESH_TRIAL_FILE'];
   const running = await store.releases();
-  const isChecked = Boolean(file) || terms.checkRelease;
+  const isChecked = Boolean(file) || options.checkRelease;
   const outdated = store.outdated?.('This release was not checked, because the check');
-  if (outdated && isChecked && terms.owns)
-    terms.logger?.({ level: 'warn', message: `${outdated.message} ${outdated.hint}` });
+  if (outdated && isChecked && options.owns)
+    options.logger?.({ level: 'warn', message: `${outdated.message} ${outdated.hint}` });
   const releases =
-    terms.owns && !outdated ? await changedReleases(store, kinds, running, isChecked, terms) : [];
+    options.owns && !outdated
+      ? await changedReleases(store, kinds, running, isChecked, options)
+      : [];
   const mode = file ? contentOf(file) : undefined;
   if (!file || mode === undefined) return { releases };
   let isOver = false;
@@ -61,8 +63,8 @@ export async function admit(
  * the first warning that `start` logs.
  */
 export async function reportedToMesh<Result>(
-  logger: Terms['logger'],
-  start: (logger: Terms['logger']) => Promise<Result>,
+  logger: AdmitOptions['logger'],
+  start: (logger: AdmitOptions['logger']) => Promise<Result>,
 ): Promise<Result> {
   const file = process.env['MESH_TRIAL_FILE'];
   if (!file) return start(logger);
@@ -116,7 +118,7 @@ async function changedReleases(
   kinds: readonly Candidate[],
   running: readonly StoredRelease[],
   isChecked: boolean,
-  { clock, logger }: Terms,
+  { clock, logger }: AdmitOptions,
 ): Promise<StoredRelease[]> {
   const endMs = clock.monotonicNow() + CHECK_MS;
   const releases: StoredRelease[] = [];
@@ -165,14 +167,14 @@ async function newerVersion(store: ClusterStore, kind: Candidate): Promise<strin
       slot >= pool.firstSlot && slot < pool.firstSlot + SLOTS && isHigher(version),
   );
   const version = written[0]?.version;
-  const advice = `and this release has ${own ? `version ${own}` : 'no version'}. Give its machine a higher version`;
+  const hint = `and this release has ${own ? `version ${own}` : 'no version'}. Give its machine a higher version`;
   if (version === undefined) {
     const live = processes.map(({ versions }) => versions?.[kind.path]).find(isHigher);
-    return live && `version ${live} runs them, ${advice}`;
+    return live && `version ${live} runs them, ${hint}`;
   }
   const blocked = new Set(written.map(({ slot }) => slot));
   const isBlocked = (path: string): boolean => blocked.has(slotOf(pool, path));
   const paths = await store.paths(kind.path, '');
   const sample = paths.find(isBlocked);
-  return `version ${version} has written to them${sample ? ` (such as ${sample})` : ''}, ${advice}`;
+  return `version ${version} has written to them${sample ? ` (such as ${sample})` : ''}, ${hint}`;
 }

@@ -4,7 +4,7 @@
  */
 import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { clusterError } from '../../../supervisor/keyed/errors.ts';
-import { ANSWER_SLOT } from '../../../supervisor/keyed/store.ts';
+import { REPLY_SLOT } from '../../../supervisor/keyed/store.ts';
 import { journalError } from '../../../supervisor/index.ts';
 import type { Query } from './connections.postgres.ts';
 import { copyGrants } from './privileges.postgres.ts';
@@ -62,7 +62,7 @@ export const MIGRATIONS: readonly Migration[] = [
         path  text COLLATE "C" NOT NULL,
         event text NOT NULL
       ) WITH (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 10000, vacuum_truncate = false);
-      CREATE INDEX ON @.mesh_mail (seq) WHERE slot = ${ANSWER_SLOT};
+      CREATE INDEX ON @.mesh_mail (seq) WHERE slot = ${REPLY_SLOT};
       -- The newest batch of each sender, so that a repeated one is stored once.
       CREATE TABLE @.mesh_sender (
         sender bigint PRIMARY KEY, batch bigint NOT NULL, at timestamptz NOT NULL DEFAULT now()

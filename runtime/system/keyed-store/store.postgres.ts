@@ -9,21 +9,21 @@ import { once } from '../../../supervisor/keyed/loop.ts';
 import {
   DELETED,
   ID_PREFIX,
-  LASTING_HOLDS,
+  LASTING_SUSPENSIONS,
   RELEASED,
   TAKES_COMMANDS,
 } from '../../../supervisor/keyed/admin/operations-store.ts';
 import { releasesIn } from '../../../supervisor/keyed/records.ts';
 import {
-  ANSWER_KEPT_MS,
-  ANSWER_SLOT,
+  REPLY_RETENTION_MS,
+  REPLY_SLOT,
   BATCH_CHARS_MAX,
   BATCH_MAX,
   CLEANED_MAX,
   CONDITION_ROWS_MAX,
-  EVERYBODY,
-  ID_KEPT_MS,
-  MAIL_MAX,
+  ALL_INBOXES,
+  ID_RETENTION_MS,
+  MESSAGES_MAX,
   PAGE_BYTES_MAX,
   PARKED_OFFSET,
   SHOWN_MAX,
@@ -31,11 +31,11 @@ import {
   type Changes,
   type ClusterStore,
   type Hint,
-  type Letter,
+  type Message,
   type LoadedRow,
   type Process,
   type Slot,
-  type StoredLetter,
+  type StoredMessage,
   type StoredOverview,
 } from '../../../supervisor/keyed/store.ts';
 import { QUARANTINED_MAX } from '../../../supervisor/index.ts';
@@ -58,7 +58,7 @@ import { postWith } from './transaction.postgres.ts';
  * Vacuum after deleting this many messages. Autovacuum runs at most once a minute, and each poll
  * has to skip the dead rows.
  */
-const VACUUM_LETTERS = 50_000;
+const VACUUM_MESSAGES = 50_000;
 
 /**
  * The SQLSTATEs with which a stale commit deliberately fails: a null `rev`, or a division by zero.
@@ -82,7 +82,7 @@ const PROCESSES = `SELECT node, name, coalesce(inbox, node) AS inbox, versions, 
 const SELECTED = `(${MASK_BYTE} NOT IN ('', '\\x00') AND path <> ALL ($2::text[])
   OR path = ANY ($3::text[]))`;
 
-const NO_HOLDS = `(SELECT '' AS path, '' AS code, '' AS reason, now() AS at LIMIT 0)`;
+const NO_SUSPENSIONS = `(SELECT '' AS path, '' AS code, '' AS reason, now() AS at LIMIT 0)`;
 
 /** Reinserts the deleted messages in `from` with their `seq` shifted by `by`. */
 const renumber = (
@@ -94,13 +94,13 @@ const renumber = (
 const listOf = (sql: string): string => `(SELECT coalesce(json_agg(r), '[]') FROM (${sql}) AS r)`;
 
 /** Reads messages as one row, because `pg` spends more time on each row than on its bytes. */
-async function lettersWhere(
+async function messagesWhere(
   query: Query,
   where: string,
   ...values: unknown[]
-): Promise<StoredLetter[]> {
+): Promise<StoredMessage[]> {
   // The limit is a subquery, so that the planner walks the index instead of sorting, even without statistics.
-  const oldest = `SELECT seq, path, event FROM @.mesh_mail WHERE ${where} ORDER BY seq LIMIT (SELECT ${MAIL_MAX})`;
+  const oldest = `SELECT seq, path, event FROM @.mesh_mail WHERE ${where} ORDER BY seq LIMIT (SELECT ${MESSAGES_MAX})`;
   // Paths outlive their batch, so they are not slices of one string. A corrupt event stays invalid JSON.
   const [found] = await query<{ seqs: number[] | null; paths: string[]; events: string }>(
     `SELECT to_json(array_agg(seq)) AS seqs, to_json(array_agg(path)) AS paths,
@@ -121,8 +121,8 @@ async function lettersWhere(
 const EVENT_ID = `split_part(substr(event, ${ID_PREFIX.length + 1}), chr(9), 1)`;
 
 /** Returns the part of a statement that saves the outcomes among these messages, if there are any. */
-function savingOutcomes(values: unknown[], letters: readonly Letter[], when: string): string[] {
-  const outcomes = outcomesAmong(letters);
+function savingOutcomes(values: unknown[], messages: readonly Message[], when: string): string[] {
+  const outcomes = outcomesAmong(messages);
   if (outcomes.length === 0) return [];
   return [
     `UPDATE @.mesh_outcome SET outcome = r.event FROM ${tableOf(values, outcomes, { path: 'text', event: 'text' })}
@@ -131,7 +131,7 @@ function savingOutcomes(values: unknown[], letters: readonly Letter[], when: str
 }
 
 const FENCE = 'UPDATE @.mesh_node SET commits = $2 WHERE node = $1 AND commits < $2 RETURNING node';
-/** Follows the fence of a conditional commit. The limit is a subquery, as in `lettersWhere`. */
+/** Follows the fence of a conditional commit. The limit is a subquery, as in `messagesWhere`. */
 const CONDITION = `INSERT INTO @.mesh_sender (sender, batch) SELECT $3, $4 FROM fence
   WHERE (SELECT count(*) < ${CONDITION_ROWS_MAX} AND bool_or(path = $5) IS NOT TRUE FROM (
     SELECT path FROM @.mesh_mail WHERE seq > 0 ORDER BY seq LIMIT (SELECT ${CONDITION_ROWS_MAX})) AS m)
@@ -147,15 +147,15 @@ function addOperations(parts: string[], values: unknown[], changes: Changes): vo
   const add = (part: string): string => `part${parts.push(part) - 1}`;
   const among = (paths: readonly string[]): string =>
     `path = ANY ($${values.push(paths)}::text[]) AND ${isAlive}`;
-  const bury = (from: string): void => {
-    const buried = add(
+  const deadLetter = (from: string): void => {
+    const deadLetters = add(
       `INSERT INTO @.mesh_dead_letter (path, event, reason) ${from} RETURNING path, event`,
     );
     add(`DELETE FROM @.mesh_id WHERE (path, id) IN (SELECT path, ${EVENT_ID}
-      FROM ${buried} WHERE starts_with(event, '${ID_PREFIX}'))`);
+      FROM ${deadLetters} WHERE starts_with(event, '${ID_PREFIX}'))`);
   };
   if (dead.length > 0)
-    bury(`SELECT * FROM json_to_recordset($${values.push(JSON.stringify(dead))})
+    deadLetter(`SELECT * FROM json_to_recordset($${values.push(JSON.stringify(dead))})
       AS r (path text, event text, reason text) WHERE ${isAlive}`);
   if (states.size > 0) {
     const columns = {
@@ -202,8 +202,8 @@ function addOperations(parts: string[], values: unknown[], changes: Changes): vo
     const chosen = among(deleted);
     for (const table of ['actor', 'state', 'hold', 'quarantine', 'id'])
       add(`DELETE FROM @.mesh_${table} WHERE ${chosen}`);
-    const mail = add(`DELETE FROM @.mesh_mail WHERE ${chosen} RETURNING *`);
-    bury(`SELECT path, event, '${DELETED}' FROM ${mail} ORDER BY seq`);
+    const mailRows = add(`DELETE FROM @.mesh_mail WHERE ${chosen} RETURNING *`);
+    deadLetter(`SELECT path, event, '${DELETED}' FROM ${mailRows} ORDER BY seq`);
   }
 }
 
@@ -233,16 +233,16 @@ export async function openPostgresStore(
 
 function storeOn(connections: Connections, schema: string, version: number): ClusterStore {
   // Commands read the tables without migrating them.
-  const holds = version > 1 ? '@.mesh_hold' : NO_HOLDS;
+  const suspensions = version > 1 ? '@.mesh_hold' : NO_SUSPENSIONS;
   const { query, read, writeSlowly, exclusively } = connections;
   const one = async <Row>(sql: string, ...values: unknown[]) =>
     (await query<Row>(sql, ...values))[0] as Row;
   const lockPrefix = `mycelium ${schema} `;
-  let holdsLock = false;
+  let hasLock = false;
   let database = '';
   let deleted = 0;
-  const vacuumAfter = (letters: number): void => {
-    if ((deleted += letters) < VACUUM_LETTERS) return;
+  const vacuumAfter = (messages: number): void => {
+    if ((deleted += messages) < VACUUM_MESSAGES) return;
     deleted = 0;
     // If this fails, or the role does not own the table, autovacuum cleans up later.
     void writeSlowly('VACUUM (SKIP_LOCKED) @.mesh_mail').catch(() => {});
@@ -282,13 +282,13 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       return joined.node;
     },
 
-    async beat({ node, inbox, leaseMs, versions, awake, commitMs }) {
+    async heartbeat({ node, inbox, leaseMs, versions, awake, commitMs }) {
       const sql = `WITH renewed AS (
           UPDATE @.mesh_node SET lease_until = clock_timestamp() + $2 * ${MS}, inbox = $3,
             versions = CASE WHEN $7 THEN jsonb_set($4::jsonb, '{${TAKES_COMMANDS}}', to_jsonb(${SERVER_RUN}), false) ELSE $4 END,
             awake = $5, commit_ms = $6 WHERE node = $1 RETURNING node, name, inbox, versions, moves)
         SELECT * FROM renewed UNION ALL SELECT * FROM (${PROCESSES}) AS p WHERE node <> $1 ORDER BY node`;
-      return query(sql, node, leaseMs, inbox, JSON.stringify(versions), awake, commitMs, holdsLock);
+      return query(sql, node, leaseMs, inbox, JSON.stringify(versions), awake, commitMs, hasLock);
     },
 
     async evict() {
@@ -351,31 +351,31 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
           RETURNING s.slot, r.owner AS previous, s.owner),
         indexed AS (UPDATE @.mesh_indexed AS i SET owner = m.owner FROM (TABLE given UNION ALL TABLE taken) AS m
           WHERE i.slot = m.slot AND i.owner = m.previous),
-        retried AS (DELETE FROM @.mesh_hold WHERE slot IN (SELECT slot FROM taken) AND code NOT IN ${LASTING_HOLDS}
+        retried AS (DELETE FROM @.mesh_hold WHERE slot IN (SELECT slot FROM taken) AND code NOT IN ${LASTING_SUSPENSIONS}
           RETURNING path),
         parked AS (DELETE FROM @.mesh_mail WHERE seq < 0 AND path IN (TABLE retried) RETURNING *)
         ${renumber('parked', PARKED_OFFSET)}`;
       await query(sql, node, number, give, JSON.stringify(take));
     },
 
-    async post(sender, batch, letters) {
+    async post(sender, batch, messages) {
       const values: unknown[] = [sender, batch];
       const columns = { slot: 'int', path: 'text', event: 'text' } as const;
       const isTurn = 'EXISTS (SELECT FROM turn)';
-      const saved = savingOutcomes(values, letters, isTurn).map((part) => `, saved AS (${part})`);
+      const saved = savingOutcomes(values, messages, isTurn).map((part) => `, saved AS (${part})`);
       const turn = `turn AS (INSERT INTO @.mesh_sender AS s (sender, batch) VALUES ($1, $2)
         ON CONFLICT (sender) DO UPDATE SET batch = $2, at = now() WHERE s.batch < $2 RETURNING 1)${saved.join()}`;
       const store = 'INSERT INTO @.mesh_mail (slot, path, event) SELECT slot, path, event';
-      if (letters.every(({ id }) => id === undefined)) {
-        const table = tableOf(values, letters, columns);
+      if (messages.every(({ id }) => id === undefined)) {
+        const table = tableOf(values, messages, columns);
         await query(`WITH ${turn} ${store} FROM ${table} WHERE ${isTurn} ORDER BY n`, ...values);
         return [];
       }
-      const isAwaited = letters.some(({ outcomeAt }) => outcomeAt);
+      const isAwaited = messages.some(({ outcomeAt }) => outcomeAt);
       const more = isAwaited
         ? ({ id: 'text', outcomeAt: 'text' } as const)
         : ({ id: 'text' } as const);
-      const table = tableOf(values, letters, { ...columns, ...more });
+      const table = tableOf(values, messages, { ...columns, ...more });
       const awaited = `awaited AS (INSERT INTO @.mesh_outcome (address, path, id)
         SELECT outcomeAt, path, id FROM letters JOIN fresh USING (path, id) WHERE outcomeAt IS NOT NULL),`;
       // All senders insert IDs in the same order, so they cannot deadlock.
@@ -391,7 +391,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       // The batch was already stored, but the response was lost. Its own IDs do not count as
       // duplicates.
       const own: unknown[] = [sender, batch];
-      const again = `SELECT n FROM ${tableOf(own, letters, { path: 'text', id: 'text' })}
+      const again = `SELECT n FROM ${tableOf(own, messages, { path: 'text', id: 'text' })}
         JOIN @.mesh_id USING (path, id) WHERE (sender, batch) <> ($1, $2)`;
       return (await query<{ n: number }>(again, ...own)).map(({ n }) => n - 1);
     },
@@ -402,16 +402,16 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       return read(outcomesSql('@.', wanted, EVENT_ID), ...values);
     },
 
-    postWith: (client, letter) => postWith(client, { schema, database }, letter),
+    postWith: (client, message) => postWith(client, { schema, database }, message),
 
     backlog: (after = 0, until = SEQ_MAX, few = 0) =>
       query(backlogSql('@.mesh_mail', '$1::bigint', '$2::bigint', '$3::int'), after, until, few),
 
-    mail({ slots, except, also }, after) {
-      if (!after) return lettersWhere(query, `seq > 0 AND ${SELECTED}`, slots, except, also);
+    messages({ slots, except, also }, after) {
+      if (!after) return messagesWhere(query, `seq > 0 AND ${SELECTED}`, slots, except, also);
       const where = `seq > 0 AND ${SELECTED}
         AND EXISTS (SELECT FROM @.mesh_node WHERE node = $4 AND commits >= $5 AND moves >= $6)`;
-      return lettersWhere(
+      return messagesWhere(
         query,
         where,
         slots,
@@ -430,8 +430,8 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
         seqs,
       ),
 
-    answers: (prefix) =>
-      lettersWhere(query, `slot = ${ANSWER_SLOT} AND starts_with(path, $1)`, prefix),
+    replies: (prefix) =>
+      messagesWhere(query, `slot = ${REPLY_SLOT} AND starts_with(path, $1)`, prefix),
 
     async remove(seqs) {
       await query('DELETE FROM @.mesh_mail WHERE seq = ANY ($1::bigint[])', seqs);
@@ -453,7 +453,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       const found = `SELECT n, path, record, coalesce(a.rev, 0) AS rev, wake_at AS "wakeAtMs", expires_at AS "expiresAtMs",
           code IS NOT NULL AS "isHeld", code AS "heldCode", reason AS "heldReason" FROM ${table}
         LEFT JOIN LATERAL (SELECT record, ${REV} AS rev, wake_at, expires_at FROM @.mesh_actor AS a WHERE path = r.path LIMIT 1) AS a ON true
-        LEFT JOIN LATERAL (SELECT code, reason FROM ${holds} AS h WHERE path = r.path LIMIT 1) AS h ON true
+        LEFT JOIN LATERAL (SELECT code, reason FROM ${suspensions} AS h WHERE path = r.path LIMIT 1) AS h ON true
         WHERE coalesce(a.rev, CASE WHEN code IS NOT NULL THEN 0 END) > r.rev OR (a.rev IS NULL AND r.rev > 0)`;
       const sql = `SELECT path, record, rev, "wakeAtMs", "expiresAtMs", "isHeld", "heldCode", "heldReason",
         bytes >= ${PAGE_BYTES_MAX} AS "endsPage" FROM ${firstPageSql(found, 'record', 'n')}`;
@@ -466,7 +466,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       return rows.map(({ path }) => path);
     },
 
-    surveys: () => query('SELECT slot, release FROM @.mesh_survey'),
+    releaseScans: () => query('SELECT slot, release FROM @.mesh_survey'),
 
     releases: async () =>
       version < 4 ? [] : releasesIn(await read('SELECT path, release FROM @.mesh_release')),
@@ -482,8 +482,17 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
      * missing message fails the whole statement.
      */
     async commit(node, number, changes) {
-      const { actors, consumed, letters, results, quarantined, versions, parked, woken, surveys } =
-        changes;
+      const {
+        actors,
+        consumed,
+        messages,
+        results,
+        quarantined,
+        versions,
+        parked,
+        woken,
+        releaseScans,
+      } = changes;
       const values: unknown[] = [node, number];
       const { condition } = changes;
       if (condition) values.push(condition.sender, condition.batch, condition.path);
@@ -536,16 +545,16 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       if (consumed.length > 0)
         parts.push(`DELETE FROM @.mesh_mail
           WHERE seq = ANY ((SELECT $${values.push(binaryArray('bigint', consumed))}::bigint[])::bigint[]) AND ${isAlive}
-            AND NOT EXISTS (SELECT FROM @.mesh_hold AS h WHERE h.path = mesh_mail.path AND code IN ${LASTING_HOLDS}) RETURNING 1`);
-      if (letters.length > 0)
+            AND NOT EXISTS (SELECT FROM @.mesh_hold AS h WHERE h.path = mesh_mail.path AND code IN ${LASTING_SUSPENSIONS}) RETURNING 1`);
+      if (messages.length > 0)
         parts.push(`INSERT INTO @.mesh_mail (slot, path, event) SELECT slot, path, event
-          FROM ${tableOf(values, letters, { slot: 'int', path: 'text', event: 'text' })}
+          FROM ${tableOf(values, messages, { slot: 'int', path: 'text', event: 'text' })}
           WHERE ${isAlive} ORDER BY n`);
-      parts.push(...savingOutcomes(values, letters, isAlive));
+      parts.push(...savingOutcomes(values, messages, isAlive));
       // A reader may be deleting the same replies, and waiting for it could deadlock.
-      if (changes.answered.length > 0)
-        parts.push(`DELETE FROM @.mesh_mail WHERE ctid = ANY (ARRAY(SELECT ctid FROM @.mesh_mail WHERE slot = ${ANSWER_SLOT}
-          AND path = ANY ($${values.push(changes.answered)}::text[]) AND ${isAlive} FOR UPDATE SKIP LOCKED))`);
+      if (changes.deliveredReplies.length > 0)
+        parts.push(`DELETE FROM @.mesh_mail WHERE ctid = ANY (ARRAY(SELECT ctid FROM @.mesh_mail WHERE slot = ${REPLY_SLOT}
+          AND path = ANY ($${values.push(changes.deliveredReplies)}::text[]) AND ${isAlive} FOR UPDATE SKIP LOCKED))`);
       checkNext(results);
       if (results.length > 0)
         parts.push(`UPDATE @.mesh_command AS c SET result = r.result FROM ${json(results)} AS r (seq bigint, result text)
@@ -557,9 +566,9 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       if (versions.length > 0)
         parts.push(`UPDATE @.mesh_slot AS s SET version = r.version
           FROM ${json(versions)} AS r (slot int, version text) WHERE s.slot = r.slot AND ${isAlive}`);
-      if (changes.holds.length > 0)
+      if (changes.suspensions.length > 0)
         parts.push(`INSERT INTO @.mesh_hold (path, slot, code, reason)
-          SELECT * FROM ${json(changes.holds)} AS r (path text, slot int, code text, reason text)
+          SELECT * FROM ${json(changes.suspensions)} AS r (path text, slot int, code text, reason text)
           WHERE ${isAlive} ON CONFLICT (path) DO UPDATE SET code = excluded.code, reason = excluded.reason, at = now()`);
       if (parked.length > 0)
         parts.push(
@@ -571,15 +580,15 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
         parts.push(
           `UPDATE @.mesh_actor SET wake_at = 0 WHERE path = ANY ($${values.push(woken)}::text[]) AND ${isAlive}`,
         );
-      if (surveys.size > 0)
+      if (releaseScans.size > 0)
         parts.push(`INSERT INTO @.mesh_survey (slot, release)
-          SELECT * FROM ${json(Array.from(surveys, ([slot, release]) => ({ slot, release })))} AS r (slot int, release text)
+          SELECT * FROM ${json(Array.from(releaseScans, ([slot, release]) => ({ slot, release })))} AS r (slot int, release text)
           WHERE ${isAlive} ON CONFLICT (slot) DO UPDATE SET release = excluded.release`);
       const sql = `WITH ${condition ? `fence AS (${FENCE}),` : ''} ${parts.map((part, at) => `part${at} AS (${part})`).join(', ')} SELECT ${checks.join()} FROM part0`;
       try {
         const isWritten =
           (await (condition ? connections.prepared : query)(sql, ...values)).length > 0;
-        vacuumAfter(consumed.length + parked.length + changes.answered.length);
+        vacuumAfter(consumed.length + parked.length + changes.deliveredReplies.length);
         if (isWritten) return 'committed';
       } catch (error) {
         if (!STALE.has(codeOf(error))) throw error;
@@ -609,10 +618,10 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       const others = Object.entries({
         mesh_actor: 'expires_at <= $1',
         mesh_state: 'expires_at <= $1',
-        mesh_command: `result IS NOT NULL AND at < now() - ${ANSWER_KEPT_MS} * ${MS}`,
-        mesh_id: `at < now() - ${ID_KEPT_MS} * ${MS}`,
-        mesh_sender: `at < now() - ${ID_KEPT_MS} * ${MS}`,
-        mesh_mail: `slot = ${ANSWER_SLOT} AND at < now() - ${ANSWER_KEPT_MS} * ${MS}`,
+        mesh_command: `result IS NOT NULL AND at < now() - ${REPLY_RETENTION_MS} * ${MS}`,
+        mesh_id: `at < now() - ${ID_RETENTION_MS} * ${MS}`,
+        mesh_sender: `at < now() - ${ID_RETENTION_MS} * ${MS}`,
+        mesh_mail: `slot = ${REPLY_SLOT} AND at < now() - ${REPLY_RETENTION_MS} * ${MS}`,
         mesh_quarantine: `path IN (SELECT path FROM @.mesh_actor WHERE expires_at <= $1)
           OR (SELECT count(*) FROM @.mesh_quarantine WHERE path = t.path AND seq > t.seq) >= ${QUARANTINED_MAX}`,
       });
@@ -635,19 +644,19 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       const list = (columns: string, table: string, order: string) =>
         listOf(`SELECT ${columns}, ${ms('clock_timestamp() - at')} AS "ageMs" FROM ${table}
           ORDER BY ${order} LIMIT ${SHOWN_MAX}`);
-      const mail = `@.mesh_mail WHERE slot <> ${ANSWER_SLOT}`;
+      const mailRows = `@.mesh_mail WHERE slot <> ${REPLY_SLOT}`;
       const [overview] = await read<StoredOverview>(`SELECT
         ${listOf(`SELECT node, name, ${ms('lease_until - now()')} AS "leaseLeftMs", awake, commit_ms AS "commitMs", versions,
           count(slot) AS slots FROM @.mesh_node LEFT JOIN @.mesh_slot ON owner = node GROUP BY node ORDER BY node`)} AS processes,
         ${listOf(`SELECT path, count(*) AS slots, count(*) - count(node) AS unowned
           FROM @.mesh_supervisor JOIN @.mesh_slot ON slot / ${SLOTS} = id LEFT JOIN @.mesh_node ON node = owner
           GROUP BY path ORDER BY path`)} AS supervisors,
-        (SELECT count(*) FROM ${mail}) AS waiting,
-        ${list('seq, path, event', mail, 'seq')} AS oldest,
+        (SELECT count(*) FROM ${mailRows}) AS waiting,
+        ${list('seq, path, event', mailRows, 'seq')} AS oldest,
         (SELECT count(*) FROM @.mesh_dead_letter) AS "deadCount",
         ${list('seq, path, event, reason', '@.mesh_dead_letter', 'seq DESC')} AS dead,
-        (SELECT count(*) FROM ${holds} AS h) AS "heldCount",
-        ${list('path, code, reason', `${holds} AS h`, 'at DESC, path')} AS held,
+        (SELECT count(*) FROM ${suspensions} AS h) AS "heldCount",
+        ${list('path, code, reason', `${suspensions} AS h`, 'at DESC, path')} AS held,
         ${list('path, code', '@.mesh_quarantine', 'seq DESC')} AS quarantined`);
       const count = `SELECT count(*) AS actors FROM @.mesh_actor WHERE path > $1 || '/' AND path < $1 || '0'`;
       for (const supervisor of overview?.supervisors ?? [])
@@ -661,7 +670,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       const sql = `SELECT path, record, wake_at AS "wakeAtMs", name AS process, coalesce(waiting, 0) AS waiting,
           reason AS "heldReason", bytes >= ${PAGE_BYTES_MAX} AS "endsPage"
         FROM (SELECT * FROM ${firstPageSql(chosen, 'record', 'path')}) AS a
-        JOIN @.mesh_slot USING (slot) LEFT JOIN @.mesh_node ON node = owner LEFT JOIN ${holds} AS h USING (path)
+        JOIN @.mesh_slot USING (slot) LEFT JOIN @.mesh_node ON node = owner LEFT JOIN ${suspensions} AS h USING (path)
         LEFT JOIN (SELECT path, count(*) AS waiting FROM @.mesh_mail GROUP BY 1) AS m USING (path) ORDER BY path`;
       return read(sql, prefix, `${prefix}\u{10FFFF}`, limit, after);
     },
@@ -697,11 +706,11 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
 
     listen: (inbox, onHint) =>
       connections.listen({
-        channels: [`${schema}_${inbox}`, `${schema}_${EVERYBODY}`],
+        channels: [`${schema}_${inbox}`, `${schema}_${ALL_INBOXES}`],
         lock: lockPrefix + inbox,
         onPayload: (payload) => onHint(payload as Hint),
-        onLock(isHeld) {
-          holdsLock = isHeld;
+        onLock(isLocked) {
+          hasLock = isLocked;
           // The heartbeat that follows tells the other processes.
           onHint('layout');
         },

@@ -9,20 +9,20 @@ import { kindAt, slotOf } from '../../../supervisor/keyed/kind.ts';
 import {
   DELETED,
   ID_PREFIX,
-  LASTING_HOLDS,
+  LASTING_SUSPENSIONS,
   RELEASED,
   idIn,
 } from '../../../supervisor/keyed/admin/operations-store.ts';
 import { releasesIn } from '../../../supervisor/keyed/records.ts';
 import {
-  ANSWER_KEPT_MS,
-  ANSWER_SLOT,
+  REPLY_RETENTION_MS,
+  REPLY_SLOT,
   BATCH_CHARS_MAX,
   BATCH_MAX,
   CLEANED_MAX,
   CONDITION_ROWS_MAX,
-  ID_KEPT_MS,
-  MAIL_MAX,
+  ID_RETENTION_MS,
+  MESSAGES_MAX,
   PARKED_OFFSET,
   SHOWN_MAX,
   SLOTS,
@@ -30,12 +30,12 @@ import {
   type ClusterStore,
   type CommitResult,
   type FoundActor,
-  type Letter,
+  type Message,
   type LoadedRow,
   type Process,
   type Selection,
   type Slot,
-  type StoredLetter,
+  type StoredMessage,
 } from '../../../supervisor/keyed/store.ts';
 import { isOutcomeEntry } from '../../../supervisor/durable/outcomes.ts';
 import { QUARANTINED_MAX, type Journal } from '../../../supervisor/index.ts';
@@ -65,7 +65,7 @@ const SCHEMA = `
   CREATE INDEX IF NOT EXISTS mesh_actor_expiry ON mesh_actor (expires_at) WHERE expires_at IS NOT NULL;
   CREATE TABLE IF NOT EXISTS mesh_mail (
     seq INTEGER PRIMARY KEY AUTOINCREMENT, slot INTEGER, path TEXT, at REAL, event TEXT);
-  CREATE INDEX IF NOT EXISTS mesh_mail_answer ON mesh_mail (seq) WHERE slot = ${ANSWER_SLOT};
+  CREATE INDEX IF NOT EXISTS mesh_mail_answer ON mesh_mail (seq) WHERE slot = ${REPLY_SLOT};
   CREATE TABLE IF NOT EXISTS mesh_sender (sender INTEGER PRIMARY KEY, batch INTEGER, at REAL);
   CREATE TABLE IF NOT EXISTS mesh_id (
     path TEXT, id TEXT, sender INTEGER, batch INTEGER, at REAL, PRIMARY KEY (path, id));
@@ -102,8 +102,8 @@ const LOAD = `SELECT path, CAST(record AS TEXT) AS record, iif(a.path IS NULL, 0
   WHERE iif(a.path IS NULL, ?2 > 0 OR (isHeld AND ?2 < 0), ${REV} > ?2)`;
 /** The number of messages in one INSERT. Each statement also has to update the sequence. */
 const INSERTED = 16;
-const ADD_LETTER = 'INSERT INTO mesh_mail VALUES (NULL, ?, ?, ?, ?)';
-const ADD_LETTERS = ADD_LETTER + ', (NULL, ?, ?, ?, ?)'.repeat(INSERTED - 1);
+const ADD_MESSAGE = 'INSERT INTO mesh_mail VALUES (NULL, ?, ?, ?, ?)';
+const ADD_MESSAGES = ADD_MESSAGE + ', (NULL, ?, ?, ?, ?)'.repeat(INSERTED - 1);
 const WRITE = `INSERT INTO mesh_actor AS a VALUES (?1, ?2, ?3, ?4, ?5, ?6)
   ON CONFLICT DO UPDATE SET rev = ?3, wake_at = ?4, expires_at = ?5, record = ?6 WHERE ${REV} + 1 = ?3`;
 const TOUCH = `UPDATE mesh_actor AS a SET wake_at = ? WHERE path = ? AND ${REV} = ?`;
@@ -158,14 +158,14 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
     withVersions<Process>(
       'SELECT node, name, coalesce(inbox, node) AS inbox, versions, moves FROM mesh_node ORDER BY node',
     );
-  const addLetters = (added: readonly Letter[]): void => {
+  const addMessages = (added: readonly Message[]): void => {
     const nowMs = clock.now();
     for (let at = 0; at < added.length;) {
       const count = added.length - at >= INSERTED ? INSERTED : 1;
       const values: SQLInputValue[] = [];
       for (const { slot, path, event } of added.slice(at, (at += count)))
         values.push(slot, path, nowMs, event);
-      run(count === 1 ? ADD_LETTER : ADD_LETTERS, ...values);
+      run(count === 1 ? ADD_MESSAGE : ADD_MESSAGES, ...values);
     }
     for (const { path, event } of outcomesAmong(added))
       run('UPDATE mesh_outcome SET outcome = ? WHERE address = ? AND outcome IS NULL', event, path);
@@ -178,15 +178,15 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
   };
   const remove = (seqs: readonly number[]): number =>
     seqs.length && run(`DELETE FROM mesh_mail WHERE seq IN ${LIST}`, JSON.stringify(seqs));
-  const setAside = (path: string, record: string | null, code: string) =>
+  const quarantine = (path: string, record: string | null, code: string) =>
     run('INSERT INTO mesh_quarantine VALUES (NULL, ?, ?, ?, ?)', path, record, code, clock.now());
-  const letters = (where: string, ...values: SQLInputValue[]): StoredLetter[] => {
-    const sql = `SELECT seq, ${text('path')}, ${text('event')} FROM mesh_mail WHERE ${where} ORDER BY seq LIMIT ${MAIL_MAX}`;
-    const rows = prepared(sql).iterate(...values) as Iterable<unknown> as Iterable<StoredLetter>;
+  const messagesWhere = (where: string, ...values: SQLInputValue[]): StoredMessage[] => {
+    const sql = `SELECT seq, ${text('path')}, ${text('event')} FROM mesh_mail WHERE ${where} ORDER BY seq LIMIT ${MESSAGES_MAX}`;
+    const rows = prepared(sql).iterate(...values) as Iterable<unknown> as Iterable<StoredMessage>;
     return firstPage(rows, ({ event }) => event, BATCH_CHARS_MAX).rows;
   };
 
-  const bury = (path: string, event: string, reason: string): void => {
+  const deadLetter = (path: string, event: string, reason: string): void => {
     run('INSERT INTO mesh_dead_letter VALUES (NULL, ?, ?, ?, ?)', path, event, reason, clock.now());
     run('DELETE FROM mesh_id WHERE path = ? AND id = ?', path, idIn(event) ?? null);
   };
@@ -199,9 +199,9 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
   };
 
   const lift = (where: string, list: string): void => {
-    const held = `SELECT path FROM mesh_hold WHERE ${where}`;
+    const suspended = `SELECT path FROM mesh_hold WHERE ${where}`;
     run(
-      `UPDATE mesh_mail SET seq = seq + ${PARKED_OFFSET} WHERE seq < 0 AND path IN (${held})`,
+      `UPDATE mesh_mail SET seq = seq + ${PARKED_OFFSET} WHERE seq < 0 AND path IN (${suspended})`,
       list,
     );
     run(`DELETE FROM mesh_hold WHERE ${where}`, list);
@@ -227,9 +227,9 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
     if (changes.lifted.length > 0) lift(`path IN ${LIST}`, JSON.stringify(changes.lifted));
     if (changes.deleted.length > 0) {
       const paths = JSON.stringify(changes.deleted);
-      const mail = `SELECT path, event FROM mesh_mail WHERE path IN ${LIST} ORDER BY seq`;
-      for (const { path, event } of prepared(mail).iterate(paths))
-        bury(path as string, event as string, DELETED);
+      const mailRows = `SELECT path, event FROM mesh_mail WHERE path IN ${LIST} ORDER BY seq`;
+      for (const { path, event } of prepared(mailRows).iterate(paths))
+        deadLetter(path as string, event as string, DELETED);
       for (const table of ['mail', 'actor', 'state', 'hold', 'quarantine', 'id'])
         run(`DELETE FROM mesh_${table} WHERE path IN ${LIST}`, paths);
     }
@@ -265,7 +265,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
       for (const path of paths) {
         const { record = null, ids = [], isSound } = from.load(path) ?? {};
         if (!isSound || !kindAt([pool], path)) {
-          setAside(
+          quarantine(
             path,
             record,
             isSound ? 'MESH_ERR_JOURNAL_SNAPSHOT_REFUSED' : 'MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED',
@@ -311,7 +311,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
         return value('SELECT last_insert_rowid()');
       }),
 
-    async beat({ node, inbox, leaseMs, versions, awake, commitMs }) {
+    async heartbeat({ node, inbox, leaseMs, versions, awake, commitMs }) {
       const sql = `UPDATE mesh_node SET lease_until = ?, inbox = ?, versions = ?, awake = ?, commit_ms = ?
         WHERE node = ?`;
       run(sql, leaseUntil(leaseMs), inbox, JSON.stringify(versions), awake, commitMs, node);
@@ -353,7 +353,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
         );
         const slots = JSON.stringify(taken.map(({ slot }) => slot));
         assign(node, `slot IN ${LIST}`, slots);
-        lift(`slot IN ${LIST} AND code NOT IN ${LASTING_HOLDS}`, slots);
+        lift(`slot IN ${LIST} AND code NOT IN ${LASTING_SUSPENSIONS}`, slots);
         assign(RELEASED, `slot IN ${LIST} AND owner = ?`, JSON.stringify(give), node);
       }),
 
@@ -362,18 +362,19 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
         const isNew = countBatch(sender, batch);
         const add = 'INSERT OR IGNORE INTO mesh_id VALUES (?, ?, ?, ?, ?)';
         const added = 'SELECT 1 FROM mesh_id WHERE (path, id, sender, batch) = (?, ?, ?, ?)';
-        const fresh: Letter[] = [];
-        const known = posted.flatMap((letter, at) => {
-          if (letter.id !== undefined) {
-            const row = [letter.path, letter.id, sender, batch];
+        const fresh: Message[] = [];
+        const known = posted.flatMap((message, at) => {
+          if (message.id !== undefined) {
+            const row = [message.path, message.id, sender, batch];
             if (!(isNew ? run(add, ...row, clock.now()) : value(added, ...row))) return [at];
             const awaited = 'INSERT OR REPLACE INTO mesh_outcome VALUES (?, ?, ?, NULL)';
-            if (isNew && letter.outcomeAt) run(awaited, letter.outcomeAt, letter.path, letter.id);
+            if (isNew && message.outcomeAt)
+              run(awaited, message.outcomeAt, message.path, message.id);
           }
-          if (isNew) fresh.push(letter);
+          if (isNew) fresh.push(message);
           return [];
         });
-        addLetters(fresh);
+        addMessages(fresh);
         return known;
       }),
 
@@ -383,7 +384,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
       all(backlogSql('mesh_mail', '?1', '?2', '?3'), after, until, few),
 
     // A file has no replica, so it always has the writes in `after`.
-    mail: async (of) => letters(`seq > 0 AND ${SELECTED}`, ...valuesOf(of)),
+    messages: async (of) => messagesWhere(`seq > 0 AND ${SELECTED}`, ...valuesOf(of)),
 
     ages: async (seqs) =>
       all(
@@ -392,7 +393,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
         JSON.stringify(seqs),
       ),
 
-    answers: async (prefix) => letters(`slot = ${ANSWER_SLOT} AND instr(path, ?) = 1`, prefix),
+    replies: async (prefix) => messagesWhere(`slot = ${REPLY_SLOT} AND instr(path, ?) = 1`, prefix),
 
     remove: async (seqs) => void remove(seqs),
 
@@ -419,7 +420,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
       );
     },
 
-    surveys: async () => all('SELECT slot, release FROM mesh_survey'),
+    releaseScans: async () => all('SELECT slot, release FROM mesh_survey'),
 
     releases: async () => releasesIn(all('SELECT path, release FROM mesh_release')),
 
@@ -440,9 +441,9 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
           return condition ? 'refused' : 'committed';
         }
         if (condition) {
-          const holds = `SELECT count(*) < ${CONDITION_ROWS_MAX} AND NOT total(path = ?)
+          const isSatisfied = `SELECT count(*) < ${CONDITION_ROWS_MAX} AND NOT total(path = ?)
             FROM (SELECT path FROM mesh_mail WHERE seq > 0 LIMIT ${CONDITION_ROWS_MAX})`;
-          if (!value(holds, condition.path)) return 'refused';
+          if (!value(isSatisfied, condition.path)) return 'refused';
           countBatch(condition.sender, condition.batch);
         }
         for (const row of changes.actors.values()) {
@@ -453,20 +454,20 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
           if (!written) throw new StaleCommit();
         }
         const consume = `DELETE FROM mesh_mail WHERE seq IN ${LIST} AND NOT EXISTS (
-          SELECT 1 FROM mesh_hold WHERE path = mesh_mail.path AND code IN ${LASTING_HOLDS})`;
+          SELECT 1 FROM mesh_hold WHERE path = mesh_mail.path AND code IN ${LASTING_SUSPENSIONS})`;
         if (run(consume, JSON.stringify(changes.consumed)) < changes.consumed.length)
           throw new StaleCommit();
-        if (changes.answered.length > 0)
+        if (changes.deliveredReplies.length > 0)
           run(
-            `DELETE FROM mesh_mail WHERE slot = ${ANSWER_SLOT} AND path IN ${LIST}`,
-            JSON.stringify(changes.answered),
+            `DELETE FROM mesh_mail WHERE slot = ${REPLY_SLOT} AND path IN ${LIST}`,
+            JSON.stringify(changes.deliveredReplies),
           );
-        addLetters(changes.letters);
-        for (const { path, event, reason } of changes.dead) bury(path, event, reason);
-        for (const { path, record, code } of changes.quarantined) setAside(path, record, code);
+        addMessages(changes.messages);
+        for (const { path, event, reason } of changes.dead) deadLetter(path, event, reason);
+        for (const { path, record, code } of changes.quarantined) quarantine(path, record, code);
         for (const { slot, version } of changes.versions)
           run('UPDATE mesh_slot SET version = ? WHERE slot = ?', version, slot);
-        for (const { path, slot, code, reason } of changes.holds)
+        for (const { path, slot, code, reason } of changes.suspensions)
           run(
             'INSERT OR REPLACE INTO mesh_hold VALUES (?, ?, ?, ?, ?)',
             path,
@@ -480,8 +481,8 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
         for (const seq of changes.parked) run(park, seq);
         for (const path of changes.woken)
           run('UPDATE mesh_actor SET wake_at = 0 WHERE path = ?', path);
-        for (const survey of changes.surveys)
-          run('INSERT OR REPLACE INTO mesh_survey VALUES (?, ?)', ...survey);
+        for (const releaseScan of changes.releaseScans)
+          run('INSERT OR REPLACE INTO mesh_survey VALUES (?, ?)', ...releaseScan);
         commitOperations(node, changes);
         return 'committed';
       }).catch((error: unknown) => {
@@ -504,10 +505,10 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
           ),
           sweep('mesh_actor', 'expires_at <= ?', nowMs),
           sweep('mesh_state', 'expires_at <= ?', nowMs),
-          sweep('mesh_command', 'result IS NOT NULL AND at < ?', nowMs - ANSWER_KEPT_MS),
-          sweep('mesh_id', 'at < ?', nowMs - ID_KEPT_MS),
-          sweep('mesh_sender', 'at < ?', nowMs - ID_KEPT_MS),
-          sweep('mesh_mail', `slot = ${ANSWER_SLOT} AND at < ?`, nowMs - ANSWER_KEPT_MS),
+          sweep('mesh_command', 'result IS NOT NULL AND at < ?', nowMs - REPLY_RETENTION_MS),
+          sweep('mesh_id', 'at < ?', nowMs - ID_RETENTION_MS),
+          sweep('mesh_sender', 'at < ?', nowMs - ID_RETENTION_MS),
+          sweep('mesh_mail', `slot = ${REPLY_SLOT} AND at < ?`, nowMs - REPLY_RETENTION_MS),
           sweep(
             'mesh_quarantine',
             '(SELECT count(*) FROM mesh_quarantine WHERE path = t.path AND seq > t.seq) >= ?',
@@ -527,7 +528,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
           `SELECT ${columns}, ? - at AS ageMs FROM ${table} ORDER BY ${order} LIMIT ${SHOWN_MAX}`,
           clock.now(),
         );
-      const mail = `mesh_mail WHERE slot <> ${ANSWER_SLOT}`;
+      const mailRows = `mesh_mail WHERE slot <> ${REPLY_SLOT}`;
       return {
         processes: withVersions(
           `SELECT node, name, lease_until - ? AS leaseLeftMs, awake, commit_ms AS commitMs, versions,
@@ -538,8 +539,8 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
           ${SLOTS} - (SELECT count(*) FROM mesh_slot JOIN mesh_node ON node = owner WHERE slot / ${SLOTS} = id) AS unowned,
           (SELECT count(*) FROM mesh_actor WHERE path > s.path || '/' AND path < s.path || '0') AS actors
           FROM mesh_supervisor AS s ORDER BY path`),
-        waiting: value(`SELECT count(*) FROM ${mail}`),
-        oldest: list('seq, path, event', mail, 'seq'),
+        waiting: value(`SELECT count(*) FROM ${mailRows}`),
+        oldest: list('seq, path, event', mailRows, 'seq'),
         deadCount: value('SELECT count(*) FROM mesh_dead_letter'),
         dead: list('seq, path, event, reason', 'mesh_dead_letter', 'seq DESC'),
         heldCount: value('SELECT count(*) FROM mesh_hold'),
@@ -570,7 +571,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
         if (!found) return 'not_found';
         if (found.isOwned) return 'owned';
         run('DELETE FROM mesh_quarantine WHERE seq = ?', found.seq);
-        setAside(path, found.record, 'replaced');
+        quarantine(path, found.record, 'replaced');
         const sql =
           'UPDATE mesh_actor SET record = ?, rev = rev + 1, wake_at = 0, expires_at = NULL';
         run(`${sql} WHERE path = ?`, found.old, path);

@@ -1,6 +1,6 @@
 /** Stores a message with the application's own connection, so that it is part of the application's transaction. */
 import { clusterError } from '../../../supervisor/keyed/errors.ts';
-import type { Posted } from '../../../supervisor/keyed/store.ts';
+import type { PostedMessage } from '../../../supervisor/keyed/store.ts';
 import type { SqlClient } from '../../../supervisor/durable/acknowledgements.ts';
 
 /**
@@ -11,7 +11,7 @@ import type { SqlClient } from '../../../supervisor/durable/acknowledgements.ts'
 export async function postWith(
   client: SqlClient,
   { schema, database }: { readonly schema: string; readonly database: string },
-  { slot, path, event, id }: Posted,
+  { slot, path, event, id }: PostedMessage,
 ): Promise<boolean> {
   // Every result is text, because the application may have replaced the type parsers of `pg`.
   const sql = `WITH here AS (SELECT WHERE current_database() = $5),

@@ -130,7 +130,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     await store.commit(node, 1, changesOf());
     const all = { slots: new Uint8Array(2048).fill(1), except: [], also: [] };
     const count = async (commits, moves) =>
-      (await store.mail(all, { node, commits, moves })).length;
+      (await store.messages(all, { node, commits, moves })).length;
     expect([await count(1, 0), await count(2, 0), await count(1, 1)]).toEqual([1, 0, 0]);
     await store.close();
   });
@@ -507,7 +507,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     await sql(
       `INSERT INTO @.mesh_mail (slot, path, event) VALUES (0, 'a', '1'), (0, 'b', chr(1)), (0, 'c', '3')`,
     );
-    expect(await store.answers('')).toMatchObject([
+    expect(await store.replies('')).toMatchObject([
       { event: '1' },
       { path: 'b' },
       { seq: 3, path: 'c', event: '3' },

@@ -9,7 +9,7 @@ async function unfenced(store, changes) {
   const rows = await store.load([...changes.actors.keys()].map((path) => ({ path, rev: 0 })));
   const actors = new Map(changes.actors);
   for (const { path, rev } of rows) actors.set(path, { ...actors.get(path), rev: rev + 1 });
-  const mail = await store.mail({ slots: new Uint8Array(2048).fill(1), except: [], also: [] });
+  const mail = await store.messages({ slots: new Uint8Array(2048).fill(1), except: [], also: [] });
   const consumed = changes.consumed.filter((seq) => mail.some((letter) => letter.seq === seq));
   return { ...changes, actors, consumed };
 }

@@ -29,7 +29,7 @@ async function awake(logic) {
   const calls = [];
   const hooks = {};
   const plant = (store) => {
-    const counted = ['post', 'mail', 'answers', 'commit'].map((name) => [
+    const counted = ['post', 'messages', 'replies', 'commit'].map((name) => [
       name,
       (...args) => {
         calls.push(name);
@@ -68,7 +68,7 @@ describe('DirectRequest', () => {
     ]);
     expect(world.calls).toEqual(['commit', 'commit']);
     expect(effects).toEqual(['1', '1,2', '1,2,3']);
-    expect(await world.store.answers('')).toEqual([]);
+    expect(await world.store.replies('')).toEqual([]);
     expect((await world.store.load([{ path: ORDER, rev: 0 }]))[0].record).toContain('[1,2,3]');
   });
 

@@ -13,10 +13,10 @@ const breaking = (method, fault) => (store) => ({
 
 describe('Loop', () => {
   it.each([
-    ['delivery', 'mail'],
-    ['heartbeat', 'beat'],
+    ['delivery', 'messages'],
+    ['heartbeat', 'heartbeat'],
     ['outbox', 'backlog'],
-    ['reply', 'answers'],
+    ['reply', 'replies'],
   ])('restarts the %s loop after an exception, and no event is lost', async (name, method) => {
     const fault = { left: 0 };
     await using world = clusterWorld({ plant: breaking(method, fault) });
@@ -39,16 +39,19 @@ describe('Loop', () => {
     ]);
   });
 
-  it.each(['mail', 'backlog'])('backs off while `%s` keeps crashing its loop', async (method) => {
-    const fault = { left: Infinity };
-    await using world = clusterWorld({ plant: breaking(method, fault) });
-    const { tree, reports } = await world.start('a', () => shopOf());
-    const items = itemsOf(tree, ORDER);
-    await world.run(6000);
-    // The crashes are at 0, 50, 150, 350, 750, 1550 and 3150 ms.
-    expect(troublesOf(reports)).toEqual(Array(7).fill(CRASHED));
-    fault.left = 0;
-    await world.run(1000);
-    expect(await items).toEqual([]);
-  });
+  it.each(['messages', 'backlog'])(
+    'backs off while `%s` keeps crashing its loop',
+    async (method) => {
+      const fault = { left: Infinity };
+      await using world = clusterWorld({ plant: breaking(method, fault) });
+      const { tree, reports } = await world.start('a', () => shopOf());
+      const items = itemsOf(tree, ORDER);
+      await world.run(6000);
+      // The crashes are at 0, 50, 150, 350, 750, 1550 and 3150 ms.
+      expect(troublesOf(reports)).toEqual(Array(7).fill(CRASHED));
+      fault.left = 0;
+      await world.run(1000);
+      expect(await items).toEqual([]);
+    },
+  );
 });

@@ -21,7 +21,7 @@ it('takes three statements for an event and its receipt, whose revision is that 
   await during(world, 210, apply(tree, add(1), 'a'));
   calls.length = 0;
   const [{ rev }] = await during(world, 5, apply(tree, add(2), 'b'));
-  expect(calls).toEqual(['post', 'mail', 'commit']);
+  expect(calls).toEqual(['post', 'messages', 'commit']);
   const [snapshot] = await during(world, 5, tree.read(ORDER));
   expect(tree.cluster.revOf(snapshot)).toBe(rev);
   expect(rev).toBe(world.rows('SELECT rev FROM mesh_actor')[0].rev);
@@ -57,9 +57,9 @@ it('tells a caller in another process that the actor was deleted, and forgets it
 it('sends nothing that needs an outcome to an owner with an earlier release of the library', async () => {
   const plant = (store) => ({
     ...store,
-    beat({ versions, ...beat }) {
+    heartbeat({ versions, ...beat }) {
       const { [releaseKey('shop/order')]: _, ...older } = versions;
-      return store.beat({ ...beat, versions: beat.node === 1 ? older : versions });
+      return store.heartbeat({ ...beat, versions: beat.node === 1 ? older : versions });
     },
   });
   await using world = clusterWorld({ plant });

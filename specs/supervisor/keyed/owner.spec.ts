@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import { createMachine, forwardTo } from 'xstate';
 import { pause } from '../../../machines/kernel/clock.ts';
-import { BATCH_MAX, MAIL_MAX } from '../../../supervisor/keyed/store.ts';
+import { BATCH_MAX, MESSAGES_MAX } from '../../../supervisor/keyed/store.ts';
 import { audit, auditedOf, numbering } from '../../support/cluster/audit.ts';
 import {
   add,
@@ -68,7 +68,7 @@ describe('messages and timers of a keyed actor', () => {
       .concat([
         ['no process runs', 450, 'paid', nested, 0],
         ['no process runs', 550, 'expired', nested, 0],
-        ['no process runs', 450, 'paid', order, MAIL_MAX],
+        ['no process runs', 450, 'paid', order, MESSAGES_MAX],
       ]),
   )(
     'keep their order while %s: a payment after %i ms leaves it %s (%#)',

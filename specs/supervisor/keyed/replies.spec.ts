@@ -15,8 +15,8 @@ it('answers concurrent requests to an own actor after three statements, and dele
     calls.length = 0;
     await Promise.all([itemsOf(tree, ORDER), itemsOf(tree, ORDER), world.run(5)]);
   }
-  expect(calls.slice(0, 3)).toEqual(['post', 'mail', 'commit']);
-  expect(await world.store.answers('shop//')).toHaveLength(2);
+  expect(calls.slice(0, 3)).toEqual(['post', 'messages', 'commit']);
+  expect(await world.store.replies('shop//')).toHaveLength(2);
 
   // A request that another process must answer makes this one read the stored replies.
   await world.start('b', () => shopOf());
@@ -31,7 +31,7 @@ it('gets the reply from a commit whose outcome the process never learns', async 
     ...store,
     async commit(node, number, changes) {
       const result = await store.commit(node, number, changes);
-      if (changes.letters.length === 0) return result;
+      if (changes.messages.length === 0) return result;
       await store.leave(node);
       return 'evicted';
     },

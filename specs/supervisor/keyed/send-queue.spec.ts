@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
-import { LETTER_CHARS_MAX, SendQueue } from '../../../supervisor/keyed/send-queue.ts';
+import { MESSAGE_CHARS_MAX, SendQueue } from '../../../supervisor/keyed/send-queue.ts';
 import { outcomeOf } from '../../support/durable-world.ts';
 import { VirtualClock, settle } from '../../support/virtual-clock.ts';
 
-const LARGEST = 'x'.repeat(LETTER_CHARS_MAX);
+const LARGEST = 'x'.repeat(MESSAGE_CHARS_MAX);
 /** The outbox holds 128 MiB. */
 const FITTING = 128;
 
@@ -46,8 +46,8 @@ describe('Outbox', () => {
 
   it('stores events whose ids repeat in one batch', async () => {
     const batches = [];
-    const post = async (_sender, _number, letters) => (
-      batches.push(letters.map(({ id }) => id)),
+    const post = async (_sender, _number, messages) => (
+      batches.push(messages.map(({ id }) => id)),
       [1]
     );
     const store = { post, backlog: async () => [] };

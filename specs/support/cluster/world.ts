@@ -88,7 +88,7 @@ export function clusterWorld({
       lag = { rows: await store.load(all), untilMs: clock.now() + ms };
     };
     let lag;
-    let lastMail;
+    let lastRead;
     const overrides = {
       async join(joining) {
         const node = await store.join(joining);
@@ -102,17 +102,17 @@ export function clusterWorld({
               known.some(({ path, rev }) => path === row.path && rev < row.rev),
             )
           : store.load(known),
-      async mail(of, after) {
-        const last = lastMail;
-        lastMail = undefined;
+      async messages(of, after) {
+        const last = lastRead;
+        lastRead = undefined;
         const hasWrites = ({ node, commits, moves }) =>
           node === after.node && commits >= after.commits && moves >= after.moves;
         if (lag?.untilMs > clock.now() && isDeepStrictEqual(last?.of, of))
-          return !after || last.nodes.some(hasWrites) ? last.letters : [];
+          return !after || last.nodes.some(hasWrites) ? last.messages : [];
         const nodes = rows('SELECT node, commits, moves FROM mesh_node');
-        const letters = await store.mail(of);
-        lastMail = letters.length > 0 ? { of, letters, nodes } : last;
-        return letters;
+        const messages = await store.messages(of);
+        lastRead = messages.length > 0 ? { of, messages, nodes } : last;
+        return messages;
       },
     };
     const own = {
@@ -155,8 +155,8 @@ export function clusterWorld({
       listen: (inbox, onHint) =>
         listeners.set(inbox, (hint) => own.setTimeout(() => onHint(hint), delay())),
       notify(inbox, hint) {
-        for (const [at, tell] of listeners)
-          if ((inbox === 0 || inbox === at) && random() >= 5 * world.faults) tell(hint);
+        for (const [at, listener] of listeners)
+          if ((inbox === 0 || inbox === at) && random() >= 5 * world.faults) listener(hint);
       },
       close: async () => {},
     };

@@ -4,10 +4,10 @@ import type { OwnerScope } from '../commits.ts';
 import { damageOf } from '../damage.ts';
 import { invalid } from './operations-input.ts';
 import { PAUSED, type StoredCommand, type Target } from './operations-store.ts';
-import { Loaded, type Pool } from '../loaded-actor.ts';
+import { LoadedActor, type Pool } from '../loaded-actor.ts';
 import type { RecordWriter } from '../record-writer.ts';
 import { anyRevision, pagesOf } from '../pages.ts';
-import { outlookOf, parsed } from '../records.ts';
+import { wakeStateOf, parsed } from '../records.ts';
 import type { ClusterStore, LoadedRow } from '../store.ts';
 
 const TYPES: readonly unknown[] = ['pause', 'resume', 'retry', 'delete', 'repair'];
@@ -18,7 +18,7 @@ export interface CommandHost {
   readonly writer: Pick<RecordWriter, 'write'>;
   poolOf(path: string): Pool | undefined;
   /** Returns the actor if it is in memory and not suspended. */
-  runningAt(path: string): Loaded | undefined;
+  runningAt(path: string): LoadedActor | undefined;
   /** Brings the records in memory up to date. */
   flush(): void;
   sleep(paths: readonly string[]): Promise<void>;
@@ -51,7 +51,7 @@ export async function applyCommands(
     // The suspension of an actor that is still in memory may not be stored yet.
     const actor = host.runningAt(stored.path);
     const { result } = actor
-      ? decide(actor.pool.kind, { ...actor, heldCode: null }, command, clock.now())
+      ? decide(actor.pool.kind, { ...actor, suspensionCode: null }, command, clock.now())
       : { result: APPLIED };
     if (result === APPLIED) accepted.set(stored.path, stored);
     else commits.next(result.length).results.push({ seq: stored.seq, result });
@@ -103,27 +103,32 @@ function apply(
   const { kind } = pool;
   const nowMs = clock.now();
   const command = JSON.parse(text) as Command;
-  const { rev = 0, heldCode = null } = row ?? {};
+  const { rev = 0, heldCode: suspensionCode = null } = row ?? {};
   const old = rev > 0 ? row?.record : undefined;
-  const actor = new Loaded(tree, pool, path, row, row && damageOf(kind, row));
-  const { result, record } = decide(kind, { path, record: old, rev, heldCode }, command, nowMs);
+  const actor = new LoadedActor(tree, pool, path, row, row && damageOf(kind, row));
+  const { result, record } = decide(
+    kind,
+    { path, record: old, rev, suspensionCode },
+    command,
+    nowMs,
+  );
   const { slot } = actor;
   const changes =
     record === undefined ? commits.next(0) : host.writer.write({ path, record, ids: [] }, actor);
   changes.results.push({ seq, result });
   if (result !== APPLIED) return;
   if (command.type === 'pause')
-    changes.holds.push({ path, slot, code: PAUSED, reason: `An operator paused ${path}.` });
+    changes.suspensions.push({ path, slot, code: PAUSED, reason: `An operator paused ${path}.` });
   else if (command.type === 'delete') changes.deleted.push(path);
   else if (command.type === 'repair') {
     changes.quarantined.push({ path, record: old ?? '', code: 'replaced' });
     // The timers and invocations of its new state begin when the actor wakes.
     const written = changes.actors.get(path);
-    if (written && !outlookOf(kind, record).isFinished)
+    if (written && !wakeStateOf(kind, record).isFinished)
       changes.actors.set(path, { ...written, wakeAtMs: 0 });
   } else {
     changes.lifted.push(path);
-    if (!actor.outlook.isFinished) changes.woken.push(path);
+    if (!actor.wakeState.isFinished) changes.woken.push(path);
   }
   host.applied(actor);
 }

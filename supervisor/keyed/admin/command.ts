@@ -8,7 +8,7 @@ import { isInState } from '../../durable/state-label.ts';
 import { clusterError } from '../errors.ts';
 import type { Kind } from '../kind.ts';
 import { PAUSED } from './operations-store.ts';
-import { entryOf, inputOf, snapshotFrom } from '../records.ts';
+import { indexEntryOf, inputOf, snapshotFrom } from '../records.ts';
 
 export type Command =
   | {
@@ -31,7 +31,7 @@ export interface Subject {
   /** Undefined if the actor has never been saved. */
   readonly record: string | null | undefined;
   readonly rev: number;
-  readonly heldCode: string | null;
+  readonly suspensionCode: string | null;
 }
 
 /** Returns the result of the command, and for a repair the new record. Changes nothing. */
@@ -57,17 +57,17 @@ export function decide(
       });
       return { result: JSON.stringify(refusal) };
     }
-  const { type, state, isHeld } = command;
-  const { record, heldCode } = subject;
+  const { type, state, isHeld: isSuspended } = command;
+  const { record, suspensionCode } = subject;
   const applies = {
-    pause: heldCode !== PAUSED,
-    resume: heldCode !== null,
-    retry: heldCode !== PAUSED,
+    pause: suspensionCode !== PAUSED,
+    resume: suspensionCode !== null,
+    retry: suspensionCode !== PAUSED,
     delete: true,
   }[type];
   const isMember =
-    (state === undefined || isInState(entryOf(record).state, state)) &&
-    (isHeld === undefined || isHeld === (heldCode !== null));
+    (state === undefined || isInState(indexEntryOf(record).state, state)) &&
+    (isSuspended === undefined || isSuspended === (suspensionCode !== null));
   return { result: applies && isMember ? APPLIED : SKIPPED };
 }
 
@@ -84,11 +84,11 @@ function repaired(
   const { logic, resume } = kind.template;
   const input = (): unknown => inputOf(kind, path);
   const { record, addresses } = fitRepair(path, stored, snapshot, { logic, resume, input });
-  const { failures: _, ...kept } = record;
+  const { failures: _, ...rest } = record;
   const children = new Set([...(addresses?.values() ?? [])].flat());
   // With another fingerprint, the actor is fitted when it wakes, which starts and saves its new waits.
   const fields = { ...kind.tag, savedAtMs: nowMs, release: 'repaired' };
-  const next = toPlainJson(path, { ...kept, ...fields }, children);
+  const next = toPlainJson(path, { ...rest, ...fields }, children);
   if (next.length > RECORD_CHARS_MAX)
     throw new Error(`the snapshot is longer than ${RECORD_CHARS_MAX} characters`);
   snapshotFrom(kind, path, next);

@@ -5,7 +5,7 @@
 import type { OwnerScope } from '../commits.ts';
 import { slotOf, type Kind } from '../kind.ts';
 import { nextAfter } from '../pages.ts';
-import { entryOf } from '../records.ts';
+import { indexEntryOf } from '../records.ts';
 import { SLOTS, type LoadedRow } from '../store.ts';
 
 type Row = Pick<LoadedRow, 'expiresAtMs'> & { readonly record: string | null | undefined };
@@ -56,7 +56,7 @@ export class Indexer {
     for (const row of rows) {
       const { path } = row;
       const { record, expiresAtMs } = inMemory(path) ?? row;
-      const { state, savedAtMs = clock.now() } = entryOf(record);
+      const { state, savedAtMs = clock.now() } = indexEntryOf(record);
       const entry = { path, state, sinceMs: savedAtMs, expiresAtMs };
       commits.next(path.length).states.set(path, entry);
     }

@@ -23,11 +23,11 @@ export class ClusterMetrics {
 
   /** Rejects with `MESH_ERR_CLUSTER_UNAVAILABLE`. */
   async text(cluster: Cluster, dropped: readonly Sample[]): Promise<string> {
-    const { supervisors, mail, deadLetters, waitingSuspects } = await cluster.overview();
+    const { supervisors, mail: messages, deadLetters, waitingSuspects } = await cluster.overview();
     const counts = await stateCounts(cluster, supervisors, this.#scope.clock.monotonicNow());
     const byState = (field: 'actors' | 'held'): Sample[] =>
       counts.map((one) => [one[field], { supervisor: one.supervisor, state: one.state }]);
-    const oldestMs = Math.max(0, ...mail.oldest.map(({ ageMs }) => ageMs));
+    const oldestMs = Math.max(0, ...messages.oldest.map(({ ageMs }) => ageMs));
     return [
       gauge('actors', 'Stored keyed actors by state.', byState('actors')),
       gauge('actors_suspended', 'Suspended or paused keyed actors by state.', byState('held')),
@@ -41,7 +41,7 @@ export class ClusterMetrics {
         'Slots whose actors no process runs.',
         supervisors.map(({ path, unowned }) => [unowned, { supervisor: path }]),
       ),
-      gauge('messages_waiting', 'Messages that are queued for keyed actors.', [[mail.waiting]]),
+      gauge('messages_waiting', 'Messages that are queued for keyed actors.', [[messages.waiting]]),
       gauge('message_age_seconds', 'The age of the oldest queued message.', [[oldestMs / 1000]]),
       gauge('timer_lag_seconds', 'The delay of the most overdue timer.', await this.#timerLags()),
       gauge('dead_letters', 'Dead letters in the journal.', [[deadLetters.count]]),
@@ -51,7 +51,7 @@ export class ClusterMetrics {
         'Dead letters that this process has deleted.',
         dropped,
       ),
-      this.#commitText(),
+      this.#formatCommits(),
     ].join('');
   }
 
@@ -70,7 +70,7 @@ export class ClusterMetrics {
     return lags;
   }
 
-  #commitText(): string {
+  #formatCommits(): string {
     const buckets = this.#buckets.map(({ boundMs, commits }): Sample => {
       const le = boundMs === Infinity ? '+Inf' : String(boundMs / 1000);
       return [commits, { le }, '_bucket'];

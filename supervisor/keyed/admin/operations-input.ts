@@ -7,9 +7,9 @@ import { BATCH_MAX } from '../store.ts';
 
 type Rule = readonly [wanted: string, holds: (value: unknown) => boolean];
 
-const optional = ([wanted, holds]: Rule): Rule => [
+const optional = ([wanted, isValid]: Rule): Rule => [
   wanted,
-  (value) => value === undefined || holds(value),
+  (value) => value === undefined || isValid(value),
 ];
 
 const TEXT: Rule = [
@@ -87,7 +87,7 @@ export function checked<Given extends object>(
   for (const field of Object.keys(given))
     if (!Object.hasOwn(rules, field))
       throw invalid(`\`${field}\` in the ${name}`, `one of ${Object.keys(rules).join(', ')}`);
-  for (const [field, [wanted, holds]] of Object.entries(rules))
-    if (!holds(given[field as keyof Given])) throw invalid(`\`${field}\``, wanted);
+  for (const [field, [wanted, isValid]] of Object.entries(rules))
+    if (!isValid(given[field as keyof Given])) throw invalid(`\`${field}\``, wanted);
   return given;
 }

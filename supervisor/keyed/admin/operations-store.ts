@@ -1,6 +1,6 @@
 /** The part of the store port that lists actors and carries commands to their owners. See `../store.ts`. */
 import type { ListedActor, StateCount } from '../keyed.types.ts';
-import type { ShownLetter } from '../store.ts';
+import type { ShownMessage } from '../store.ts';
 
 export interface OperationsStore {
   supervisors(): Promise<readonly { readonly path: string; readonly firstSlot: number }[]>;
@@ -17,7 +17,7 @@ export interface OperationsStore {
     untilMs: number,
   ): Promise<readonly Pick<StateCount, 'state' | 'actors'>[]>;
   /** Counts the suspended actors in the same way. `unsaved` of them have no row. */
-  heldCounts(supervisor: string, untilMs: number): Promise<readonly HeldCount[]>;
+  suspendedCounts(supervisor: string, untilMs: number): Promise<readonly SuspendedCount[]>;
   /** Counts the rows of a supervisor's actors, indexed or not. */
   total(supervisor: string): Promise<number>;
   /** Returns all labels in the state index. */
@@ -38,7 +38,7 @@ export interface OperationsStore {
   /** Returns the actors whose last start is unresolved. See `../crash-isolation.ts`. */
   attempts(): Promise<readonly Attempt[]>;
   /** Deletes the attempts in a process's slots. The statement is sent before it returns, and may be lost. */
-  clearAttempts(node: number): void;
+  clearAttempts(processNumber: number): void;
 
   /** Returns up to `limit` dead letters and about PAGE_BYTES_MAX, oldest first. */
   deadLetters(of: DeadSelection): Promise<readonly StoredDeadLetter[]>;
@@ -46,10 +46,10 @@ export interface OperationsStore {
    * Moves dead letters back to the mailboxes, in order, and returns how many it moved. It skips
    * those whose ID is in use again. A batch must not repeat an ID for the same path.
    */
-  replay(letters: readonly Replayed[]): Promise<number>;
+  replay(deadLetters: readonly ReplayedDeadLetter[]): Promise<number>;
 }
 
-interface HeldCount extends Pick<StateCount, 'state' | 'held'> {
+interface SuspendedCount extends Pick<StateCount, 'state' | 'held'> {
   readonly unsaved: number;
 }
 
@@ -89,7 +89,7 @@ export interface DeadSelection {
   readonly limit: number;
 }
 
-export interface StoredDeadLetter extends ShownLetter {
+export interface StoredDeadLetter extends ShownMessage {
   readonly reason: string;
   /** The recipient's entry in the state index. */
   readonly state: string;
@@ -98,7 +98,7 @@ export interface StoredDeadLetter extends ShownLetter {
   readonly isHeld: boolean | number;
 }
 
-export interface Replayed extends Target {
+export interface ReplayedDeadLetter extends Target {
   readonly seq: number;
   readonly id: string | undefined;
 }
@@ -115,7 +115,7 @@ export const RELEASED = 0;
 export const PAUSED = 'MESH_ERR_CLUSTER_PAUSED';
 export const KILLS_PROCESS = 'MESH_ERR_CLUSTER_KILLS_PROCESS';
 /** The suspensions that only a command lifts, as an SQL list. */
-export const LASTING_HOLDS = `('${PAUSED}', '${KILLS_PROCESS}')`;
+export const LASTING_SUSPENSIONS = `('${PAUSED}', '${KILLS_PROCESS}')`;
 /** The reason for the dead letters that were sent to a finished actor. */
 export const FINISHED = 'The actor has finished.';
 /** The reason for the dead letters that were queued for a deleted actor. */

@@ -24,7 +24,7 @@ import {
   TAKES_COMMANDS,
   idIn,
   type DeadSelection,
-  type Replayed,
+  type ReplayedDeadLetter,
   type StoredDeadLetter,
 } from './operations-store.ts';
 import {
@@ -38,8 +38,8 @@ import {
   invalid,
   suspendedIn,
 } from './operations-input.ts';
-import { entryOf, parsed, withEvent } from '../records.ts';
-import { BATCH_MAX, EVERYBODY, SLOTS, type ClusterStore } from '../store.ts';
+import { indexEntryOf, parsed, withEvent } from '../records.ts';
+import { BATCH_MAX, ALL_INBOXES, SLOTS, type ClusterStore } from '../store.ts';
 
 const TIMEOUT_MS_DEFAULT = 30_000;
 const LIMIT_DEFAULT = 100;
@@ -125,7 +125,7 @@ export function createOperations(scope: OperationsScope): ClusterOperations {
   }
 
   async function list(supervisor: string, filter: ActorFilter, after: string, limit: number) {
-    const [state, isHeld] = [filter.state, suspendedIn(filter)];
+    const [state, isSuspended] = [filter.state, suspendedIn(filter)];
     const states =
       state === undefined
         ? undefined
@@ -133,7 +133,13 @@ export function createOperations(scope: OperationsScope): ClusterOperations {
             isInState(label, state),
           );
     if (states?.length === 0) return [];
-    return store.list(supervisor, { states, untilMs: untilMsOf(filter), isHeld, after, limit });
+    return store.list(supervisor, {
+      states,
+      untilMs: untilMsOf(filter),
+      isHeld: isSuspended,
+      after,
+      limit,
+    });
   }
 
   async function* pagesOf(target: string | ActorGroup): AsyncGenerator<readonly string[]> {
@@ -167,11 +173,11 @@ export function createOperations(scope: OperationsScope): ClusterOperations {
       const command = { ...given, isHeld: suspendedIn(group), untilMs };
       const text = JSON.stringify({ ...command, state: group?.state });
       const seqs = await store.submit(targets, text);
-      store.notify?.(EVERYBODY, 'command');
+      store.notify?.(ALL_INBOXES, 'command');
       scope.wake?.();
       let results: readonly string[] = [];
-      const isAnswered = async () => (results = await store.results(seqs)).length === seqs.length;
-      const isLate = isHosted && !(await poll(timeoutMs, isAnswered));
+      const hasResults = async () => (results = await store.results(seqs)).length === seqs.length;
+      const isLate = isHosted && !(await poll(timeoutMs, hasResults));
       report.queued += seqs.length - results.length;
       for (const result of results)
         if (result === APPLIED || result === SKIPPED) report[result]++;
@@ -197,32 +203,32 @@ export function createOperations(scope: OperationsScope): ClusterOperations {
   /** Leaves out a second dead letter with the same ID, which would be a duplicate. */
   async function replayAll(
     pool: Pool,
-    letters: AsyncIterable<StoredDeadLetter> | StoredDeadLetter[],
+    deadLetters: AsyncIterable<StoredDeadLetter> | StoredDeadLetter[],
   ) {
-    const unique = new Map<string | number, Replayed>();
+    const unique = new Map<string | number, ReplayedDeadLetter>();
     let count = 0;
     // Read them all first, because a replayed event may become a dead letter again.
-    for await (const { seq, path, event } of letters) {
+    for await (const { seq, path, event } of deadLetters) {
       count++;
       const id = idIn(event);
       const key = id === undefined ? seq : `${path}/${id}`;
       if (!unique.has(key)) unique.set(key, { seq, path, id, slot: slotOf(pool, path) });
     }
     const applied = unique.size > 0 ? await store.replay([...unique.values()]) : 0;
-    store.notify?.(EVERYBODY, 'mail');
+    store.notify?.(ALL_INBOXES, 'mail');
     scope.wake?.();
     return { applied, skipped: count - applied, queued: 0 };
   }
 
   async function* deadLettersOf(path: string, filter: ActorPage<number> = {}) {
-    const [state, isHeld] = [filter.state, suspendedIn(filter)];
+    const [state, isSuspended] = [filter.state, suspendedIn(filter)];
     const [paths, untilMs] = [await rangeOf(path), untilMsOf(filter)];
     for (let after = filter.after ?? 0; ;) {
       const page = await store.deadLetters({ paths, after, limit: DEAD_PAGE });
       yield* page.filter(
         (one) =>
           (state === undefined || isInState(one.state, state)) &&
-          (isHeld === undefined || isHeld === Boolean(one.isHeld)) &&
+          (isSuspended === undefined || isSuspended === Boolean(one.isHeld)) &&
           (one.sinceMs ?? 0) <= untilMs,
       );
       if (page.length === 0) return;
@@ -232,24 +238,28 @@ export function createOperations(scope: OperationsScope): ClusterOperations {
 
   async function replayOne(seq: number, options?: CommandOptions): Promise<CommandReport> {
     if (!Number.isSafeInteger(seq)) throw invalid('the number of a dead letter', 'an integer');
-    const [letter] = await store.deadLetters({ paths: ['', LAST_CHAR], after: seq - 1, limit: 1 });
-    if (letter?.seq !== seq) throw notFound(`There is no dead letter ${seq}.`, '');
-    return replayAll((await prepare(letter.path, options)).pool, [letter]);
+    const [deadLetter] = await store.deadLetters({
+      paths: ['', LAST_CHAR],
+      after: seq - 1,
+      limit: 1,
+    });
+    if (deadLetter?.seq !== seq) throw notFound(`There is no dead letter ${seq}.`, '');
+    return replayAll((await prepare(deadLetter.path, options)).pool, [deadLetter]);
   }
 
   async function count(supervisor: string, filter: ActorFilter = {}): Promise<StateCount[]> {
     const { state, olderThanMs } = checked('filter', filter, FILTER);
-    const isHeld = suspendedIn(filter);
+    const isSuspended = suspendedIn(filter);
     const pool = await poolAt(supervisor);
     const untilMs = untilMsOf(filter);
     const counts = new Map<string, Omit<StateCount, 'suspended'>>();
-    const add = (label: string, actors: number, held: number): void => {
+    const add = (label: string, actors: number, suspended: number): void => {
       const sum = counts.get(label) ?? { actors: 0, held: 0 };
-      counts.set(label, { state: label, actors: sum.actors + actors, held: sum.held + held });
+      counts.set(label, { state: label, actors: sum.actors + actors, held: sum.held + suspended });
     };
     const indexed = await store.counts(supervisor, untilMs);
     for (const one of indexed) add(one.state, one.actors, 0);
-    for (const one of await store.heldCounts(supervisor, untilMs))
+    for (const one of await store.suspendedCounts(supervisor, untilMs))
       add(one.state, one.unsaved, one.held);
     if (olderThanMs === undefined && !(await isIndexed(pool))) {
       const known = indexed.reduce((sum, { actors }) => sum + actors, 0);
@@ -257,8 +267,8 @@ export function createOperations(scope: OperationsScope): ClusterOperations {
     }
     return [...counts.values()]
       .map((one) => {
-        if (isHeld === undefined) return one;
-        return isHeld
+        if (isSuspended === undefined) return one;
+        return isSuspended
           ? { ...one, actors: one.held }
           : { ...one, actors: one.actors - one.held, held: 0 };
       })
@@ -277,7 +287,7 @@ export function createOperations(scope: OperationsScope): ClusterOperations {
     const steps = Array.isArray(history) ? (history as SavedStep[]).filter(Array.isArray) : [];
     return {
       path,
-      state: entryOf(rev === 0 ? undefined : record).state,
+      state: indexEntryOf(rev === 0 ? undefined : record).state,
       rev,
       suspended: suspensionOf(row),
       heldCode,

@@ -44,7 +44,7 @@ it('refuses commands beside an earlier release, and indexes what that release wr
 
   // An earlier release announces only its machines, and its commits do not touch the state index.
   const node = await store.join({ name: 'old', leaseMs: 2000, replaces: false });
-  await store.beat({
+  await store.heartbeat({
     node,
     inbox: node,
     leaseMs: 2000,

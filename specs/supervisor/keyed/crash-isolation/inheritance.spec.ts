@@ -9,8 +9,8 @@ it.each([
 ])('an actor in slot %i, %i ms after the owner of slot 1 died, %s', async (slot, ms, verdict) => {
   const clock = new VirtualClock();
   // `caughtUp` is never called, as in a process that always has a backlog.
-  const probation = new CrashIsolation({ clock }, undefined, 2);
-  probation.inherit([{ slot: 1, owner: 7 }], []);
+  const isolation = new CrashIsolation({ clock }, undefined, 2);
+  isolation.inherit([{ slot: 1, owner: 7 }], []);
   await clock.advance(ms);
-  expect(probation.judge({ path: 'shop/order/1', slot })).toBe(verdict);
+  expect(isolation.classify({ path: 'shop/order/1', slot })).toBe(verdict);
 });

@@ -12,7 +12,7 @@ it.each([
     .fn()
     .mockRejectedValueOnce(new Error('connection lost'))
     .mockResolvedValue(result);
-  await expect(request.commit({ letters: [] }, send)).rejects.toThrow('connection lost');
+  await expect(request.commit({ messages: [] }, send)).rejects.toThrow('connection lost');
   request.done.resolve();
   expect(await request.isApplied({ retry: (_, call) => call() })).toBe(isApplied);
   expect(send).toHaveBeenCalledTimes(2);

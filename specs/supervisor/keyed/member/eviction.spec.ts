@@ -5,7 +5,10 @@ import { LEASE_MS, clusterWorld } from '../../../support/cluster/world.ts';
 it('evicts nobody after an outage that began between a heartbeat and the eviction', async () => {
   let afterBeat;
   await using world = clusterWorld({
-    plant: (store) => ({ ...store, beat: (...all) => store.beat(...all).finally(afterBeat) }),
+    plant: (store) => ({
+      ...store,
+      heartbeat: (...all) => store.heartbeat(...all).finally(afterBeat),
+    }),
   });
   const both = [await world.start('a', () => shopOf()), await world.start('b', () => shopOf())];
   await world.run(2 * LEASE_MS);
