@@ -33,15 +33,13 @@ export function createResponderLogic(
 ) {
   const { counters } = ports;
   const actors: Bindings = {
-    admitQuestion: fromPromise(
-      async ({ input: { peer, session, hasAnswersLeft: hasResponsesLeft } }) => {
-        if (hasResponsesLeft && sessions.admit(peer, session)) return { isAdmitted: true };
-        const code = hasResponsesLeft ? 'MESH_ERR_GOSSIP_SESSIONS' : 'MESH_ERR_GOSSIP_ANSWERS';
-        counters.refuse(code, peer);
-        ports.report?.({ type: 'refused', peer, session, code });
-        return { isAdmitted: false };
-      },
-    ),
+    admitQuestion: fromPromise(async ({ input: { peer, session, hasAnswersLeft: canRespond } }) => {
+      if (canRespond && sessions.admit(peer, session)) return { isAdmitted: true };
+      const code = canRespond ? 'MESH_ERR_GOSSIP_SESSIONS' : 'MESH_ERR_GOSSIP_ANSWERS';
+      counters.refuse(code, peer);
+      ports.report?.({ type: 'refused', peer, session, code });
+      return { isAdmitted: false };
+    }),
     readAnswer: fromPromise(async ({ input: { peer, question: request } }) => ({
       answer: request === null ? null : await buildResponse(ports, peer, request),
     })),

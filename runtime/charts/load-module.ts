@@ -20,7 +20,7 @@ interface LoadedModule {
 
 /** Marks the module's own code, including its later callbacks. The caller can still start trees. */
 const loading = new AsyncLocalStorage<(spec: unknown) => void>();
-const interceptStart: StartHook = (spec) => {
+const onStart: StartHook = (spec) => {
   const collect = loading.getStore();
   collect?.(spec);
   return collect && new Promise<never>(() => {});
@@ -43,10 +43,7 @@ export async function loadModule(name: string, path: string, onFile?: (url: stri
 }
 
 async function load(href: string, onFile?: (url: string) => void): Promise<LoadedModule> {
-  const shared = Object.assign(globalThis, { [START_HOOK]: interceptStart }) as Record<
-    symbol,
-    unknown
-  >;
+  const shared = Object.assign(globalThis, { [START_HOOK]: onStart }) as Record<symbol, unknown>;
   // `import()` returns nothing until a module has finished, so a cyclic import hands over its exports earlier.
   const key = `exports of ${href}`;
   const handover = `import * as all from ${JSON.stringify(href)};globalThis[Symbol.for(${JSON.stringify(key)})]=all`;

@@ -32,12 +32,7 @@ import { generateIfMissing } from '../workload/spore/keys.fs.ts';
 import { appIdentity } from './app-identity.ts';
 import { newRootId } from './built-in/roots.fs.ts';
 import { coordinatorPaths, ensureNodeKey } from './coordinator-identity.ts';
-import {
-  amendManifest,
-  manifestOf,
-  manifestText,
-  type ManifestTemplate,
-} from './manifest-template.ts';
+import { amend, manifestOf, manifestText, type ManifestTemplate } from './manifest-template.ts';
 import { openShare } from './keyring.ts';
 import {
   generateOwnerKey,
@@ -168,7 +163,7 @@ class HomeOwner {
   /** Keeps all other entries, because a user may have set a manifest by hand. */
   async #amend(ports: CoordinatorPorts, workloads: readonly Workload[]): Promise<void> {
     const { record, manifest } = ports.cell.take();
-    const next = amendManifest(manifest, { ...this.#template, workloads });
+    const next = amend(manifest, { ...this.#template, workloads });
     if (next !== undefined) await this.#setNext(ports, next, record.transition);
   }
 

@@ -198,10 +198,7 @@ export function withCoordinator(manifest: MeshManifest, nodeKey: string): MeshMa
  * Adds a template's missing identities and node keys to the current manifest. Returns `undefined`
  * if nothing is missing, or if the manifest requires hardware, which templates do not support.
  */
-export function amendManifest(
-  inForce: MeshManifest,
-  template: ManifestTemplate,
-): MeshManifest | undefined {
+export function amend(inForce: MeshManifest, template: ManifestTemplate): MeshManifest | undefined {
   const wanted = manifestOf(template);
   const { process, hardware } = inForce.referenceValues;
   if (hardware === 'required') return undefined;

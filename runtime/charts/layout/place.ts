@@ -77,14 +77,11 @@ export function shapesOf(
   }
   const isFirst = ({ id }: ChartState): boolean => id === state.initial;
   const children = state.states.toSorted((a, b) => Number(isFirst(b)) - Number(isFirst(a)));
-  const positions = new Map(
+  const order = new Map(
     children.flatMap((child, index) => [...statesOf(child)].map(({ id }) => [id, index] as const)),
   );
   const links = arrows.flatMap((arrow): Link[] => {
-    const [v, w] = [
-      arrow.from === state.id ? -1 : positions.get(arrow.from),
-      positions.get(arrow.to),
-    ];
+    const [v, w] = [arrow.from === state.id ? -1 : order.get(arrow.from), order.get(arrow.to)];
     if (v === undefined || w === undefined || v === w) return [];
     const lines = isBare ? [] : arrow.transitions.flatMap((one) => linesOf(one, isBrief));
     return [{ arrow, v, w, ...labelOf(isBare && v < 0 ? [{ text: 'any state' }] : lines) }];

@@ -2,7 +2,7 @@
 import type { AnyStateMachine, AnyStateNode } from 'xstate';
 import { nodeAt, nodesOf } from '../../../supervisor/durable/releases/chart.ts';
 import { chartOf, statesOf, transitionIdOf, type ChartTransition } from '../chart.ts';
-import { serializeDefinition } from './search/source-text.ts';
+import { serialize } from './search/source-text.ts';
 
 export const transitionsOf = (machine: AnyStateMachine): ChartTransition[] =>
   [...statesOf(chartOf(machine).root)].flatMap(({ transitions }) => transitions);
@@ -20,9 +20,7 @@ export function guardTextOf(machine: AnyStateMachine, transition: ChartTransitio
     const named: unknown = typeof type === 'string' && machine.implementations.guards[type];
     return [guard, ...(named ? [named] : []).flatMap(resolved), ...guards.flatMap(resolved)];
   };
-  return serializeDefinition(
-    competitorsOf(machine, transition).flatMap(({ guard }) => resolved(guard)),
-  );
+  return serialize(competitorsOf(machine, transition).flatMap(({ guard }) => resolved(guard)));
 }
 
 /** The reasons by transition id. It assumes that every guard can be true or false. */

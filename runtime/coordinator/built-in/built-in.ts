@@ -56,9 +56,7 @@ export class BuiltInCoordinator implements Certifier {
   #running: MemoryCoordinator | undefined;
   #planned: Promise<void> | undefined;
   readonly #enqueue = serialize();
-  #cachedTrust:
-    | { readonly atMs: number; readonly trust: Promise<TrustState | undefined> }
-    | undefined;
+  #cache: { readonly atMs: number; readonly trust: Promise<TrustState | undefined> } | undefined;
   readonly #closing = new AbortController();
 
   constructor(options: BuiltInOptions) {
@@ -81,15 +79,12 @@ export class BuiltInCoordinator implements Certifier {
   readonly trust: Certifier['trust'] = async () => {
     await this.#due;
     const atMs = this.#options.clock.now();
-    if (
-      this.#cachedTrust === undefined ||
-      Math.abs(atMs - this.#cachedTrust.atMs) >= TRUST_CACHE_MS
-    ) {
+    if (this.#cache === undefined || Math.abs(atMs - this.#cache.atMs) >= TRUST_CACHE_MS) {
       // `ask` reports why the Coordinator is unavailable.
       const trust = this.#use((running) => running.trust()).catch(() => undefined);
-      this.#cachedTrust = { atMs, trust };
+      this.#cache = { atMs, trust };
     }
-    return this.#cachedTrust.trust;
+    return this.#cache.trust;
   };
 
   async view(): Promise<CoordinatorView | undefined> {
@@ -115,7 +110,7 @@ export class BuiltInCoordinator implements Certifier {
     await share?.();
     // Synchronize again to detect a write that lost a race with another server.
     await share?.();
-    this.#cachedTrust = undefined;
+    this.#cache = undefined;
     const roots = withoutSecrets(await this.#roots());
     if (roots.some(({ id }) => id === next.id)) return roots;
     throw certificateError(

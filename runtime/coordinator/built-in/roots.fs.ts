@@ -102,8 +102,7 @@ async function write(path: string, stored: StoredRoots): Promise<void> {
  * server joins with its own roots, the mesh's copy takes precedence.
  */
 export const sharedRoots = (home: string) => {
-  const listOf = (stored: StoredRoots | undefined): readonly StoredRoots[] =>
-    stored ? [stored] : [];
+  const listOf = (roots: StoredRoots | undefined): readonly StoredRoots[] => (roots ? [roots] : []);
   return {
     read: async () => listOf(await readRoots(home)),
     change: (to: (now: readonly StoredRoots[]) => readonly StoredRoots[]) =>

@@ -69,10 +69,7 @@ const WARN_MS = 60_000;
 export class AddressTls {
   readonly #options: AddressTlsOptions;
   readonly #callerOf: ReturnType<typeof createCallerFinder>;
-  readonly #appCertificates = new Map<
-    string,
-    { loading: Promise<AppCertificate>; checkedAtMs: number }
-  >();
+  readonly #byApp = new Map<string, { loading: Promise<AppCertificate>; checkedAtMs: number }>();
   readonly #idleClients = new Set<Socket>();
   /** Maps a caller's source port to the app port that it connected to. */
   readonly #arrivals = new Map<number | undefined, number>();
@@ -166,7 +163,7 @@ export class AddressTls {
   #certificateFor(app: string): Promise<AppCertificate> {
     const { clock, certificates, warn } = this.#options;
     const nowMs = clock.now();
-    const known = this.#appCertificates.get(app);
+    const known = this.#byApp.get(app);
     if (known && Math.abs(nowMs - known.checkedAtMs) < CHECK_MS) return known.loading;
     const check = async (): Promise<AppCertificate> => {
       // The earlier caller already received this error.
@@ -180,16 +177,15 @@ export class AddressTls {
       });
     };
     const loading = check();
-    this.#appCertificates.set(app, { loading, checkedAtMs: nowMs });
-    loading.catch(() => this.#appCertificates.delete(app));
+    this.#byApp.set(app, { loading, checkedAtMs: nowMs });
+    loading.catch(() => this.#byApp.delete(app));
     return loading;
   }
 
   async #obtain(app: string): Promise<AppCertificate> {
     const { fabric, certificates, commands } = this.#options;
     const apps = await fabric.apps();
-    for (const known of this.#appCertificates.keys())
-      if (!apps.includes(known)) this.#appCertificates.delete(known);
+    for (const known of this.#byApp.keys()) if (!apps.includes(known)) this.#byApp.delete(known);
     const { digest = '' } =
       (await fabric.plan(app)) ?? commands.running.find((one) => one.app === app) ?? {};
     const signal = AbortSignal.timeout(OBTAIN_TIMEOUT_MS);

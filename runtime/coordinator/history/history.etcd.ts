@@ -36,9 +36,8 @@ export interface EtcdHistoryOptions {
 const RETRIES_MAX = 5;
 const RETRY_MS = 200;
 
-const encodeBase64 = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64');
-const decodeBase64 = ({ value }: EtcdRecord): Uint8Array =>
-  Uint8Array.from(Buffer.from(value, 'base64'));
+const encode = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64');
+const decode = ({ value }: EtcdRecord): Uint8Array => Uint8Array.from(Buffer.from(value, 'base64'));
 
 /**
  * Creates the store without contacting etcd. Calls reject with MESH_ERR_HISTORY_UNAVAILABLE if
@@ -61,18 +60,18 @@ class EtcdHistory implements History {
 
   async put(kind: ContentKind, bytes: Uint8Array): Promise<Digest> {
     const digest = digestOf(kind, bytes);
-    await this.#write({ key: `content/${kind}/${digest}`, value: encodeBase64(bytes) });
+    await this.#write({ key: `content/${kind}/${digest}`, value: encode(bytes) });
     return digest;
   }
 
   async get(kind: ContentKind, digest: Digest): Promise<Uint8Array> {
     const found = await this.#find(`content/${kind}/${digest}`);
-    return checkedContent(kind, digest, found && decodeBase64(found));
+    return checkedContent(kind, digest, found && decode(found));
   }
 
   async latest(): Promise<LatestRecord | null> {
     const found = await this.#find('latest');
-    return found === undefined ? null : decodeLatest(decodeBase64(found));
+    return found === undefined ? null : decodeLatest(decode(found));
   }
 
   async compareAndSwap(
@@ -80,11 +79,11 @@ class EtcdHistory implements History {
     next: LatestRecord,
   ): Promise<SwapResult> {
     const key = `${this.#prefix}/latest`;
-    const write = [{ key, value: encodeBase64(encodeLatest(next)) }];
+    const write = [{ key, value: encode(encodeLatest(next)) }];
     try {
       for (;;) {
         const record = await this.#find('latest');
-        const { isExpected, found } = compareLatest(expected, record && decodeBase64(record));
+        const { isExpected, found } = compareLatest(expected, record && decode(record));
         if (!isExpected) return { type: 'mismatch', found };
         const unchanged = { [key]: record?.revision ?? 0 };
         const { isDone } = await this.#attempt(() => this.#etcd.transact({ unchanged, write }));
@@ -109,7 +108,7 @@ class EtcdHistory implements History {
 
   async saveDelivery(id: Digest, bytes: Uint8Array): Promise<void> {
     digestOf('deliveries', bytes);
-    await this.#write({ key: `deliveries/${id}`, value: encodeBase64(bytes) });
+    await this.#write({ key: `deliveries/${id}`, value: encode(bytes) });
     const surplus = (await this.deliveries()).slice(DELIVERIES_MAX);
     await Promise.all(surplus.map((one) => this.dropDelivery(one.id)));
   }
@@ -121,7 +120,7 @@ class EtcdHistory implements History {
       .toSorted((a, b) => b.revision - a.revision)
       .map((record) => ({
         id: record.key.slice(from.length) as Digest,
-        bytes: decodeBase64(record),
+        bytes: decode(record),
       }));
   }
 

@@ -32,10 +32,10 @@ export const createDisk = (): HistoryDisk => ({
  */
 export function createMemoryHistory(
   disk: HistoryDisk = createDisk(),
-  { hears = true }: { readonly hears?: boolean } = {},
+  { hears: notifies = true }: { readonly hears?: boolean } = {},
 ): History {
   const watchers = new Watchers();
-  if (hears) disk.handles.add(watchers);
+  if (notifies) disk.handles.add(watchers);
   let isClosed = false;
   const open = (): HistoryDisk => {
     if (isClosed) throw historyError('MESH_ERR_HISTORY_UNAVAILABLE', 'The history is closed.');

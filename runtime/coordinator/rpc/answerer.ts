@@ -59,10 +59,7 @@ export interface EvidenceChallenge {
 }
 
 /** Call this before HTTP/2 takes over the socket. `publicKey` is the server's key. */
-export function createEvidenceChallenge(
-  socket: TLSSocket,
-  publicKey: Uint8Array,
-): EvidenceChallenge {
+export function createChallenge(socket: TLSSocket, publicKey: Uint8Array): EvidenceChallenge {
   const exported = answererKeysOf(socket);
   const nonce = randomBytes(NONCE_BYTES);
   return {

@@ -26,7 +26,7 @@ import { peerCertificateOf, peerPublicKeyOf, type AttestedPeer } from '../attest
 import { LISTENER_LIMITS, PLAIN_PROTOCOL } from '../attested-tls/limits.ts';
 import { tlsOptionsOf, type TlsIdentity } from '../attested-tls/tls-identity.ts';
 import { spiffeIdIn } from '../client/spiffe-id.ts';
-import { createEvidenceChallenge } from './answerer.ts';
+import { createChallenge } from './answerer.ts';
 import { rpcError } from './errors.ts';
 import { MeshAPI, type RecoverResponse as RecoverMessage } from './generated/mesh-api.ts';
 import { UserAPI } from './generated/user-api.ts';
@@ -115,7 +115,7 @@ export async function connectMeshApi(options: AttestedConnectOptions): Promise<M
 export async function connectUserApi(options: UserApiConnectOptions): Promise<UserApiClient> {
   const socket = await plainSocket(options);
   const certificate = peerCertificateOf(socket) ?? Buffer.of();
-  const challenge = createEvidenceChallenge(socket, peerPublicKeyOf(socket));
+  const challenge = createChallenge(socket, peerPublicKeyOf(socket));
   const { transport, ...connection } = openSession(socket);
   const userApi = callsOf(UserAPI, transport);
   return {

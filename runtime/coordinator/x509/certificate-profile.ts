@@ -150,7 +150,7 @@ const refused = (found: string): Error =>
     `Invalid leaf certificate: ${found}.`,
   );
 
-const decodeLatin1 = (node: Der | undefined): string => reader.bytes(node).toString('latin1');
+const latin1 = (node: Der | undefined): string => reader.bytes(node).toString('latin1');
 
 /**
  * Checks that the body has exactly a version, serial number, algorithm, names, validity, key and
@@ -162,8 +162,7 @@ function checkBody(
   kind: CertificateKind,
 ): void {
   const parts = reader.children(body, 8);
-  if (decodeLatin1(reader.children(parts[0], 1)[0]) !== '\x02')
-    throw new TypeError('expected version 3');
+  if (latin1(reader.children(parts[0], 1)[0]) !== '\x02') throw new TypeError('expected version 3');
   for (const one of [algorithm, parts[2]])
     if (reader.oid(reader.children(one, 1)[0]) !== OIDS.ecdsaWithSha384)
       throw new TypeError('the signature algorithm is not ECDSA with SHA-384');
@@ -180,9 +179,9 @@ function checkExtension(
   const parts = reader.children(extension, row.isCritical ? 3 : 2);
   if (reader.oid(parts[0]) !== row.id)
     throw new TypeError(`expected extension ${row.id}, got ${reader.oid(parts[0])}`);
-  if (row.isCritical && decodeLatin1(parts[1]) !== '\xff')
+  if (row.isCritical && latin1(parts[1]) !== '\xff')
     throw new TypeError('an extension is not marked critical');
-  const value = decodeLatin1(parts.at(-1));
+  const value = latin1(parts.at(-1));
   if (row.value !== undefined && value !== encode(row.value).toString('latin1'))
     throw new TypeError(`extension ${row.id} has an unexpected value`);
   if (row.id === OIDS.subjectKeyIdentifier) {
@@ -208,7 +207,7 @@ interface Names {
 function namesOf(value: string): Names {
   const names = reader.children(reader.parse(Buffer.from(value, 'latin1')));
   const withTag = (tag: Der['type']): string[] =>
-    names.filter(({ type }) => type === tag).map((one) => decodeLatin1(one));
+    names.filter(({ type }) => type === tag).map((one) => latin1(one));
   const [hosts, uris] = [withTag(SAN_TAGS.dns), withTag(SAN_TAGS.uri)];
   if (hosts.length + uris.length + withTag(SAN_TAGS.ip).length !== names.length)
     throw new TypeError('a subject alternative name has an unsupported type');

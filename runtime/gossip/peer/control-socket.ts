@@ -98,7 +98,7 @@ const SEARCH_CHARS_MAX = 1_000;
 const TIMEOUT_MS = 30_000;
 
 type Z = typeof zod;
-const nameOrId = (z: Z) => z.string().max(NAME_OR_ID_CHARS_MAX);
+const ref = (z: Z) => z.string().max(NAME_OR_ID_CHARS_MAX);
 /** A feed row number. Rows stay far below the safe integer limit. */
 const row = (z: Z) => z.int().min(0);
 const filtered = (z: Z) => z.strictObject({ after: row(z), isContact: z.boolean().optional() });
@@ -106,7 +106,7 @@ const message = (z: Z) => ({
   id: z.string().min(1).max(ID_CHARS_MAX).exactOptional(),
   text: z.string().max(BODY_BYTES_MAX),
   ttlSeconds: z.int().min(1).max(TTL_SECONDS_MAX).exactOptional(),
-  replyTo: nameOrId(z).exactOptional(),
+  replyTo: ref(z).exactOptional(),
   isKept: z.boolean().exactOptional(),
 });
 
@@ -129,7 +129,7 @@ export const PEER_API: SocketApi<RunningPeer> = {
     addPeer: operation('add', {
       input: (z) =>
         z.strictObject({
-          publicKey: nameOrId(z),
+          publicKey: ref(z),
           name: z
             .string()
             .regex(PEER_NAME, 'must be at most 63 letters, digits, spaces, dots or hyphens')
@@ -138,35 +138,34 @@ export const PEER_API: SocketApi<RunningPeer> = {
     }),
     removePeer: operation('remove', {
       takes: ['who'],
-      input: (z) => z.strictObject({ who: nameOrId(z) }),
+      input: (z) => z.strictObject({ who: ref(z) }),
     }),
     rotateKey: operation('rotate', { takes: [] }),
     replacePeer: operation('replace', {
-      input: (z) => z.strictObject({ who: nameOrId(z), publicKey: nameOrId(z) }),
+      input: (z) => z.strictObject({ who: ref(z), publicKey: ref(z) }),
     }),
     post: operation('post', { input: (z) => z.strictObject(message(z)) }),
     send: operation('send', {
       input: (z) =>
         z.strictObject({
           ...message(z),
-          to: nameOrId(z).exactOptional(),
-          group: nameOrId(z).exactOptional(),
+          to: ref(z).exactOptional(),
+          group: ref(z).exactOptional(),
         }),
     }),
-    reply: operation('reply', { input: (z) => z.strictObject({ ...message(z), id: nameOrId(z) }) }),
+    reply: operation('reply', { input: (z) => z.strictObject({ ...message(z), id: ref(z) }) }),
     keep: operation('keep', {
-      input: (z) => z.strictObject({ id: nameOrId(z), isKept: z.boolean() }),
+      input: (z) => z.strictObject({ id: ref(z), isKept: z.boolean() }),
     }),
     setRule: operation('rule', {
-      input: (z) =>
-        z.strictObject({ who: nameOrId(z), rule: z.enum(['muted', 'blocked']).nullable() }),
+      input: (z) => z.strictObject({ who: ref(z), rule: z.enum(['muted', 'blocked']).nullable() }),
     }),
     group: operation('group', {
       input: (z) =>
         z.strictObject({
-          name: nameOrId(z),
+          name: ref(z),
           change: z.enum(['create', 'invite', 'join', 'rotate', 'leave']),
-          peer: nameOrId(z).exactOptional(),
+          peer: ref(z).exactOptional(),
         }),
     }),
     markRead: operation('read', {
@@ -175,7 +174,7 @@ export const PEER_API: SocketApi<RunningPeer> = {
     }),
     resend: operation('resend', {
       takes: ['id'],
-      input: (z) => z.strictObject({ id: nameOrId(z) }),
+      input: (z) => z.strictObject({ id: ref(z) }),
     }),
     messages: operation('messages', {
       input: (z) =>
@@ -184,9 +183,9 @@ export const PEER_API: SocketApi<RunningPeer> = {
           limit: z.int().min(1).max(MESSAGES_MAX).exactOptional(),
           isUnread: z.boolean().exactOptional(),
           search: z.string().max(SEARCH_CHARS_MAX).exactOptional(),
-          from: nameOrId(z).exactOptional(),
+          from: ref(z).exactOptional(),
           kind: z.enum(['public', 'direct', 'group']).exactOptional(),
-          group: nameOrId(z).exactOptional(),
+          group: ref(z).exactOptional(),
         }),
     }),
     feed: operation('feed', {
@@ -202,11 +201,11 @@ export const PEER_API: SocketApi<RunningPeer> = {
     }),
     sync: operation('sync', {
       timeoutMs: null,
-      input: (z) => z.strictObject({ peer: nameOrId(z).exactOptional() }),
+      input: (z) => z.strictObject({ peer: ref(z).exactOptional() }),
     }),
     syncNow: operation('syncNow', {
       timeoutMs: null,
-      input: (z) => z.strictObject({ peer: nameOrId(z).exactOptional() }),
+      input: (z) => z.strictObject({ peer: ref(z).exactOptional() }),
     }),
   },
 };

@@ -41,7 +41,7 @@ export const memberId = (publicKey: string): string => peerIdOf(Buffer.from(publ
 export type SendDirect = (peerId: string, text: string) => Promise<unknown>;
 
 /** Sends a direct message to every member, including those whose key is not stored yet. */
-export async function notifyMembers(
+export async function sendToAll(
   { store }: RowParts,
   { members }: Pick<Group, 'members'>,
   text: string,
@@ -69,7 +69,7 @@ export async function changeGroup(
       key: sharedKey,
       members: isLeaving ? [] : [...group.members],
     });
-    await notifyMembers(parts, { members: to }, text, send);
+    await sendToAll(parts, { members: to }, text, send);
   };
   const save = async (group: Group): Promise<Group> => {
     await writeGroup(paths.groups, group);

@@ -15,7 +15,7 @@ import { SEALED_OVERHEAD_BYTES, sealDirect, sealGroup } from '../sealed.ts';
 import type { OwnKeys } from '../signer.ts';
 import type { UserDataStore } from '../store/user-data.ts';
 import { MESSAGES_MAX, findAuthor, findMessage, findMessages, findPeer } from './find.ts';
-import { changeGroup, groupRows, memberId, notifyMembers, type SendDirect } from './group-api.ts';
+import { changeGroup, groupRows, memberId, sendToAll, type SendDirect } from './group-api.ts';
 import { groupsIn, readGroup, invitationIn, invitationText } from './groups.ts';
 import type { PeerApi, PostRequest, SendRequest } from './peer-control.ts';
 import { ensureNextKey, useNextKey, type PeerPaths } from './peer-home.ts';
@@ -273,12 +273,7 @@ async function changeOwnKey(parts: PeerApiParts, send: SendDirect): Promise<void
   const { publicKey, secretKey } = await ensureNextKey(paths);
   const members = [Buffer.from(publicKey).toString('hex')];
   for (const group of groupsIn(paths.groups))
-    await notifyMembers(
-      parts,
-      group,
-      invitationText({ name: group.name, key: null, members }),
-      send,
-    );
+    await sendToAll(parts, group, invitationText({ name: group.name, key: null, members }), send);
   own.renew(secretKey);
   const nowMs = clock.now();
   const sign = () => own.keyChange(former.peerId, nowMs);

@@ -145,9 +145,7 @@ class Client implements ClosableRelayClient {
     const { body } = await this.#call('GET', `${this.#inbox()}?max=${max}`, undefined, OK, signal);
     const items = linesOf(body).map((line) => this.#itemOf(line));
     if (items.length <= max) return items;
-    throw this.#responseError(
-      `it returned ${items.length} messages, but at most ${max} were requested`,
-    );
+    throw this.#invalid(`it returned ${items.length} messages, but at most ${max} were requested`);
   }
 
   async ack(leases: readonly string[], signal: AbortSignal): Promise<void> {
@@ -239,9 +237,7 @@ class Client implements ClosableRelayClient {
       const response = await this.#call('POST', '/envelopes', body, ACCEPTED, signal);
       const results = linesOf(response.body).map((line) => this.#resultOf(line));
       if (results.length === batch.length) return results;
-      throw this.#responseError(
-        `it returned ${results.length} results for ${batch.length} messages`,
-      );
+      throw this.#invalid(`it returned ${results.length} results for ${batch.length} messages`);
     } catch (error) {
       if (!isRefusal(error)) throw error;
       // Split the batch, because the relay or a proxy in front of it has a smaller size limit.
@@ -343,7 +339,7 @@ class Client implements ClosableRelayClient {
 
   #resultOf(line: Buffer): PostResult {
     const parsed = postedSchema.safeParse(jsonOf(line));
-    if (!parsed.success) throw this.#responseError('one of its results is malformed');
+    if (!parsed.success) throw this.#invalid('one of its results is malformed');
     const posted = parsed.data;
     if (posted.result !== 'refused') return { type: posted.result };
     const { code, message, retryable } = posted;
@@ -352,7 +348,7 @@ class Client implements ClosableRelayClient {
 
   #itemOf(line: Buffer): InboxItem {
     const parsed = itemSchema.safeParse(jsonOf(line));
-    if (!parsed.success) throw this.#responseError('one of its messages is malformed');
+    if (!parsed.success) throw this.#invalid('one of its messages is malformed');
     const { lease, envelope, sender_key: senderKey } = parsed.data;
     return { lease, envelope, ...(senderKey === undefined ? {} : { senderKey }) };
   }
@@ -364,11 +360,11 @@ class Client implements ClosableRelayClient {
         'MESH_ERR_RELAY_TOO_LARGE',
         `The request is too large for the relay at ${this.#url}, or for a proxy in front of it.`,
       );
-    if (!parsed.success) return this.#responseError(`its status is ${status}`);
+    if (!parsed.success) return this.#invalid(`its status is ${status}`);
     return CodedError.fromJSON(parsed.data);
   }
 
-  #responseError(found: string): CodedError {
+  #invalid(found: string): CodedError {
     return relayError('MESH_ERR_RELAY_ANSWER', `Unexpected response from ${this.#url}: ${found}.`);
   }
 }

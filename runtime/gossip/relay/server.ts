@@ -216,14 +216,11 @@ const FULL = {
   senderFull: ['MESH_ERR_RELAY_SENDER_FULL', 'its sender has too many undelivered messages'],
 } as const;
 
-function resultOf(relayMessage: RelayMessage, result: AcceptResult): PostedResult {
+function resultOf(item: RelayMessage, result: AcceptResult): PostedResult {
   if (result === 'accepted' || result === 'duplicate') return { result };
   const [code, found] = FULL[result];
   return refusal(
-    relayError(
-      code,
-      `Cannot accept message ${relayMessage.messageId} for ${relayMessage.recipient}: ${found}.`,
-    ),
+    relayError(code, `Cannot accept message ${item.messageId} for ${item.recipient}: ${found}.`),
   );
 }
 

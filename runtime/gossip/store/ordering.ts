@@ -51,14 +51,8 @@ export function nextPosition(db: GroupDatabase, to: string, nowMs: number): Posi
 export function defer(db: GroupDatabase, envelope: Envelope, at: Position, nowMs: number) {
   const { message_id: id, sender_id: sender, created_at: createdAt } = envelope.header;
   const author = octets(currentId(db, sender));
-  const positionValues = [
-    at.stream,
-    at.sequence,
-    at.oldest,
-    createdAt + 1000 * at.waitSeconds,
-    nowMs,
-  ];
-  const values = [octets(id), author, ...positionValues, canonicalEnvelope(envelope)];
+  const columns = [at.stream, at.sequence, at.oldest, createdAt + 1000 * at.waitSeconds, nowMs];
+  const values = [octets(id), author, ...columns, canonicalEnvelope(envelope)];
   db.run('INSERT INTO held VALUES (?, ?, ?, ?, ?, ?, ?, ?)', ...values);
   return author;
 }

@@ -46,7 +46,7 @@ import { queriesOf } from './queries.ts';
 import { checkStamp, restamp, stampOf } from './restore-check.ts';
 import {
   countIn,
-  retainKey,
+  saveKey,
   envelopeOf,
   octets,
   counter,
@@ -367,11 +367,11 @@ export async function openPeerStore(
         }
         return found;
       }),
-    addKey: (peerId, publicKey) => db.write(() => retainKey(db, peerId, publicKey, clock.now())),
+    addKey: (peerId, publicKey) => db.write(() => saveKey(db, peerId, publicKey, clock.now())),
     peers: async () => db.read(() => db.all('SELECT * FROM peers ORDER BY peer_id').map(peerOf)),
     addPeer: (peer) =>
       db.write(() => {
-        retainKey(db, peer.peerId, peer.publicKey, clock.now());
+        saveKey(db, peer.peerId, peer.publicKey, clock.now());
         db.run(
           'INSERT INTO peers (peer_id, name) VALUES (?, ?) ' +
             'ON CONFLICT (peer_id) DO UPDATE SET name = excluded.name',
@@ -574,7 +574,7 @@ function settle(
     return 'quarantined';
   };
 
-  for (const [peerId, key] of Object.entries(keys)) retainKey(db, peerId, key, nowMs);
+  for (const [peerId, key] of Object.entries(keys)) saveKey(db, peerId, key, nowMs);
   const result = { verified: verified.map(store), quarantined: quarantined.map(quarantine) };
   // A held message may have waited long enough.
   if (isSweep) release(db, nowMs, append);

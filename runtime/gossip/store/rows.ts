@@ -68,12 +68,7 @@ const KEY_RETENTION_MS = 1000 * TTL_SECONDS_MAX;
  * Stores a key or extends its expiry; call it inside a write. The key for an ID never changes,
  * because the ID is its hash.
  */
-export function retainKey(
-  db: GroupDatabase,
-  peerId: string,
-  publicKey: string,
-  nowMs: number,
-): void {
+export function saveKey(db: GroupDatabase, peerId: string, publicKey: string, nowMs: number): void {
   db.run(
     'INSERT INTO keys (peer_id, public_key, expires_at) VALUES (?, ?, ?) ' +
       'ON CONFLICT (peer_id) DO UPDATE SET expires_at = max(expires_at, excluded.expires_at)',

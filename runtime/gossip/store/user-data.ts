@@ -15,7 +15,7 @@ import {
   octets,
   prefixOf,
   setCounter,
-  retainKey,
+  saveKey,
   textOrNull,
 } from './rows.ts';
 import { KINDS, RULES } from './schema.ts';
@@ -242,7 +242,7 @@ export function succeed(
   const known =
     'SELECT 1 AS one FROM peers WHERE peer_id = ?1 UNION SELECT 1 FROM rules WHERE peer_id = ?1';
   if (db.get(known, former) === undefined || former.equals(next)) return;
-  retainKey(db, next.toString('hex'), publicKey, nowMs);
+  saveKey(db, next.toString('hex'), publicKey, nowMs);
   db.run(
     'INSERT OR REPLACE INTO peers (peer_id, name, completed_at) ' +
       'SELECT ?, name, completed_at FROM peers WHERE peer_id = ?',

@@ -30,7 +30,7 @@ import { closeServer } from '../../system/close-server.ts';
 import { relayInUse } from '../../gossip/message-view.ts';
 import { inspectError } from '../errors.ts';
 import { feedPageDir } from '../page-dir.ts';
-import { sessionAuthenticator, type Authenticator } from '../server/authenticator.ts';
+import { sessionAuth, type Authenticator } from '../server/authenticator.ts';
 import { Sessions } from '../server/sessions.ts';
 import { WebSocketRouter } from '../server/websocket-router.ts';
 import { refuse, type Env } from '../server/replies.ts';
@@ -65,7 +65,7 @@ export async function serveFeed(
   options: FeedOptions = {},
 ): Promise<FeedServer> {
   const { sessions = new Sessions(), allowedHosts = [] } = options;
-  const authenticator = sessionAuthenticator({ sessions, allowedHosts });
+  const authenticator = sessionAuth({ sessions, allowedHosts });
   const pageDir = options.pageDir ?? (await feedPageDir());
   const app = createFeedApp(authenticator, source, pageDir);
   const ended = new AbortController();

@@ -151,9 +151,8 @@ export function machineRows(
   const byMachine = Map.groupBy(actors, ({ machine }) => machine);
   return [...charts].map(([key, { name }]) => {
     const own = byMachine.get(key) ?? [];
-    const stateCounts: Record<string, number> = {};
-    for (const { active } of own)
-      for (const id of active) stateCounts[id] = (stateCounts[id] ?? 0) + 1;
-    return { key, name, actors: own.length, standing: stateCounts };
+    const counts: Record<string, number> = {};
+    for (const { active } of own) for (const id of active) counts[id] = (counts[id] ?? 0) + 1;
+    return { key, name, actors: own.length, standing: counts };
   });
 }

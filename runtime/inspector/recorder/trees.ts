@@ -49,29 +49,26 @@ export class Trees {
     for (let count = 2; this.#trees.has(name); count++) name = `${tree.path}~${count}`;
     const named = { name, tree, label };
     this.#trees.set(name, named);
-    for (const [observer, unsubscribers] of this.#observers)
-      unsubscribers.set(name, subscribe(named, observer));
+    for (const [observer, stops] of this.#observers) stops.set(name, subscribe(named, observer));
     return name;
   }
 
   remove(name: string): void {
     this.#trees.delete(name);
-    for (const [observer, unsubscribers] of this.#observers) {
-      unsubscribers.get(name)?.();
-      unsubscribers.delete(name);
+    for (const [observer, stops] of this.#observers) {
+      stops.get(name)?.();
+      stops.delete(name);
       observer.onRemoved(name);
     }
   }
 
   /** Observes all present and later trees. Returns a function that unsubscribes. */
   observe(observer: TreesObserver): () => void {
-    const unsubscribers = new Map(
-      this.all().map((named) => [named.name, subscribe(named, observer)]),
-    );
-    this.#observers.set(observer, unsubscribers);
+    const stops = new Map(this.all().map((named) => [named.name, subscribe(named, observer)]));
+    this.#observers.set(observer, stops);
     return () => {
       this.#observers.delete(observer);
-      for (const end of unsubscribers.values()) end();
+      for (const end of stops.values()) end();
     };
   }
 
@@ -111,7 +108,7 @@ function subscribe({ name, tree }: NamedTree, observer: TreesObserver): () => vo
     if (seen.type !== 'transition.taken') return renamed(seen);
     return Object.assign(renamed(seen), { state: seen.state, timers: () => seen.timers?.() ?? [] });
   };
-  const unsubscribers =
+  const stops =
     name === tree.path
       ? [tree.inspect(onEntry, options), tree.onReport(onReport)]
       : [
@@ -119,6 +116,6 @@ function subscribe({ name, tree }: NamedTree, observer: TreesObserver): () => vo
           tree.onReport((one) => onReport(renamed(one))),
         ];
   return () => {
-    for (const end of unsubscribers) end();
+    for (const end of stops) end();
   };
 }

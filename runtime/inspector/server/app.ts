@@ -120,7 +120,7 @@ export function protect(app: Hono<Env>, authenticator: Authenticator): void {
         authenticator.refusal ?? 'MESH_ERR_INSPECT_TOKEN',
         'The request has no valid session.',
       );
-    context.set('visitor', user);
+    context.set('user', user);
     await next();
     return undefined;
   });
@@ -133,7 +133,7 @@ function restrictToOwnApps(app: Hono<Env>): void {
     const isAppRoute =
       APP_ROUTES.test(path) &&
       ['recording', 'machine'].every((name) => context.req.query(name) === undefined);
-    if (!context.get('visitor').seesAll && !isAppRoute)
+    if (!context.get('user').seesAll && !isAppRoute)
       return refuse(
         context,
         'MESH_ERR_INSPECT_RIGHTS',
@@ -144,7 +144,7 @@ function restrictToOwnApps(app: Hono<Env>): void {
   });
   app.use('/api/workloads/:app/*', async (context, next) => {
     const name = context.req.param('app');
-    if (!context.get('visitor').mayView(name))
+    if (!context.get('user').mayView(name))
       return refuse(
         context,
         'MESH_ERR_INSPECT_RIGHTS',
@@ -220,7 +220,7 @@ function addReadRoutes(app: Hono<Env>, options: AppOptions): void {
     respondWith(
       context,
       ask(context, { what: 'view', view }),
-      (body) => shownTo(context.get('visitor'), view, body as never) as unknown as Json,
+      (body) => shownTo(context.get('user'), view, body as never) as unknown as Json,
     );
   app.get('/api/workloads/:app', (context) =>
     respondWithView(context, `app/${context.req.param('app')}`),
@@ -242,7 +242,7 @@ function addChangeRoutes(app: Hono<Env>, { ask, recordings }: AppOptions): void 
   });
   for (const [what, schema] of Object.entries(CHANGES))
     app.post(`/api/workloads/:app/${what}`, async (context) => {
-      const user = context.get('visitor');
+      const user = context.get('user');
       const name = context.req.param('app');
       if (!user.canChange)
         return refuse(context, 'MESH_ERR_INSPECT_READ_ONLY', 'This dashboard is read-only.');

@@ -43,7 +43,7 @@ const TOKEN_BYTES_MAX = 4_096;
  * If the inspector follows restarts, the last route also returns the ID of this run to anyone, and
  * the key to a valid session.
  */
-export function sessionAuthenticator({
+export function sessionAuth({
   sessions,
   allowedHosts,
   permissions,

@@ -36,7 +36,7 @@ export function addClusterRoutes(
   askTree: (context: Context<Env>, request: InspectorRequest) => Promise<Reply>,
 ): void {
   const ask = (context: Context<Env>, request: ClusterRequest): Promise<Reply> => {
-    const [name, by] = [context.req.query('app'), context.get('visitor').name];
+    const [name, by] = [context.req.query('app'), context.get('user').name];
     return askTree(context, name ? { what: 'appActors', app: name, request, by } : request);
   };
   app.get('/api/cluster', (context) => {
@@ -51,7 +51,7 @@ export function addClusterRoutes(
   );
   for (const what of ['preview', 'command'] as const)
     app.post(`/api/cluster/${what}`, async (context) => {
-      const [user, name] = [context.get('visitor'), context.req.query('app')];
+      const [user, name] = [context.get('user'), context.req.query('app')];
       if (name && !(user.canChange && user.mayChange(name)))
         return refuse(context, 'MESH_ERR_INSPECT_READ_ONLY', 'This dashboard is read-only.');
       if (!name && !user.canSend)

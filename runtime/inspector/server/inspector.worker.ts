@@ -1,7 +1,7 @@
 /** The worker thread of a local inspector, which listens on 127.0.0.1 and uses one-time tokens. */
 import { workerData } from 'node:worker_threads';
 import { giveBackMemoryWhenIdle } from '../../system/idle-memory.ts';
-import { sessionAuthenticator } from './authenticator.ts';
+import { sessionAuth } from './authenticator.ts';
 import { serveInspector } from './inspector-server.ts';
 import type { LocalServerOptions } from './link.types.ts';
 import { Sessions } from './sessions.ts';
@@ -13,7 +13,7 @@ sessions.followKey = options.followKey;
 const permissions = { canSend: false, canChange: false };
 await serveInspector({
   ...options,
-  authenticator: sessionAuthenticator({ ...options, sessions, permissions }),
+  authenticator: sessionAuth({ ...options, sessions, permissions }),
   listen: { host: '127.0.0.1', port: options.port },
   onInvite: (token, tree) => sessions.invite(token, tree),
   onHead: ({ sendsTo, canChange }) =>

@@ -16,7 +16,7 @@ const PING_MS = 5_000;
 /** The most browser messages queued until the remote connection opens. */
 const WAITING_MAX = 16;
 
-interface Entry {
+interface RemoteSession {
   readonly origin: string;
   readonly session: string;
 }
@@ -26,7 +26,7 @@ export class RemoteInspectors {
   /**
    * Sessions by server. A failed one is dropped, because the remote inspector may have restarted.
    */
-  readonly #sessions = new Map<string, Promise<Entry>>();
+  readonly #sessions = new Map<string, Promise<RemoteSession>>();
 
   constructor(ask: (request: InspectorRequest) => Promise<Reply>) {
     this.#ask = ask;
@@ -78,14 +78,14 @@ export class RemoteInspectors {
     }, fail);
   }
 
-  #sessionFor(server: string): Promise<Entry> {
+  #sessionFor(server: string): Promise<RemoteSession> {
     const remote = this.#sessions.get(server) ?? this.#open(server);
     this.#sessions.set(server, remote);
     remote.catch(() => this.#sessions.delete(server));
     return remote;
   }
 
-  async #open(server: string): Promise<Entry> {
+  async #open(server: string): Promise<RemoteSession> {
     const reply = await this.#ask({ what: 'inspector', machine: server });
     if (reply.type === 'error') throw new Error(reply.error.message);
     const url: Json | undefined = reply.type === 'body' ? reply.body : undefined;

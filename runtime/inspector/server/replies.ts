@@ -52,7 +52,7 @@ export class Questions {
 }
 
 /** `visitor` is the authenticated caller of a route under `/api/`. */
-export type Env = { Bindings: HttpBindings; Variables: { visitor: AuthenticatedUser } };
+export type Env = { Bindings: HttpBindings; Variables: { user: AuthenticatedUser } };
 export type InspectCode = keyof typeof INSPECT_ERRORS;
 
 const STATUS_OF: Readonly<Record<string, ContentfulStatusCode>> = {

@@ -18,7 +18,7 @@ import type { InspectorOptions } from '../inspector.types.ts';
 import { pageDir } from '../page-dir.ts';
 import { refuse, type Env } from '../server/replies.ts';
 import { protect, withUi } from '../server/app.ts';
-import { sessionAuthenticator } from '../server/authenticator.ts';
+import { sessionAuth } from '../server/authenticator.ts';
 import { Sessions } from '../server/sessions.ts';
 import type { Walk } from '../ui/stepper/wire.types.ts';
 import { MachineFile } from './machine-file.ts';
@@ -65,7 +65,7 @@ export async function inspectMachine(
   // A file may open itself.
   await heldStart({ id: 'machine', logic: given });
   const [source, sessions, app] = [sourceOf(given), new Sessions(), new Hono<Env>()];
-  protect(app, sessionAuthenticator({ sessions, allowedHosts }));
+  protect(app, sessionAuth({ sessions, allowedHosts }));
   app.get('/api/stepper', (context) => context.json({ version: source.version() }));
   app.post('/api/stepper', async (context) => {
     const isSmall = Number(context.req.header('content-length') ?? Infinity) <= BODY_BYTES_MAX;

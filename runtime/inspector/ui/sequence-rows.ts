@@ -50,13 +50,13 @@ export function sequenceOf(rows: readonly LogRow[], paths: readonly string[]): S
   const lanes = [...counts.keys()].every((path) => named.includes(path))
     ? named
     : [OTHERS, ...named];
-  const laneIndexOf = (path: string): number => Math.max(0, lanes.indexOf(path));
+  const laneOf = (path: string): number => Math.max(0, lanes.indexOf(path));
   return {
     lanes,
     messages: ends.map(({ row, from, to }) => ({
       row,
-      from: laneIndexOf(from),
-      to: laneIndexOf(to),
+      from: laneOf(from),
+      to: laneOf(to),
     })),
   };
 }

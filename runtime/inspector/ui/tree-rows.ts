@@ -125,24 +125,24 @@ interface OverviewRows {
   /** The state machines that have handled the most events. */
   readonly busiest: readonly ActorRow[];
   /** The actors with the most restarts. */
-  readonly mostRestarted: readonly ActorRow[];
+  readonly restarted: readonly ActorRow[];
 }
 
 /** Computes the overview in a single pass, because it runs ten times a second. */
 export function overviewOf(actors: Iterable<ActorRow>): OverviewRows {
   let [supervisors, machines, restarts, crashed] = [0, 0, 0, 0];
   const busiest: ActorRow[] = [];
-  const mostRestarted: ActorRow[] = [];
+  const restarted: ActorRow[] = [];
   for (const row of actors) {
     if (row.kind === 'supervisor') supervisors++;
     if (row.status === 'crashed') crashed++;
     restarts += row.restarts;
-    if (row.restarts > 0) insertRanked(mostRestarted, row, (one) => one.restarts);
+    if (row.restarts > 0) insertRanked(restarted, row, (one) => one.restarts);
     if (row.machine === null) continue;
     machines++;
     insertRanked(busiest, row, (one) => one.events);
   }
-  return { supervisors, machines, restarts, crashed, busiest, mostRestarted };
+  return { supervisors, machines, restarts, crashed, busiest, restarted };
 }
 
 /** Inserts a row into a top-N list. Earlier rows win ties. */

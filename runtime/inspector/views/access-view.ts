@@ -137,10 +137,10 @@ function perApp(holders: readonly CertificateView[]): string {
 
 function listed(names: readonly string[], last: 'and' | 'or' = 'and'): string {
   const hidden = names.length - NAMES_MAX;
-  const shown = hidden > 0 ? [...names.slice(0, NAMES_MAX), `${hidden} more`] : names;
-  return shown.length < 2
-    ? shown.join('')
-    : `${shown.slice(0, -1).join(', ')} ${last} ${shown.at(-1)}`;
+  const items = hidden > 0 ? [...names.slice(0, NAMES_MAX), `${hidden} more`] : names;
+  return items.length < 2
+    ? items.join('')
+    : `${items.slice(0, -1).join(', ')} ${last} ${items.at(-1)}`;
 }
 
 function coordinatorLines(

@@ -98,10 +98,8 @@ function percentileSince(
   before: AppCountersSnapshot | undefined,
 ): number | null {
   const { boundsMs, counts } = now.latency;
-  const increments = counts.map((count, at) =>
-    Math.max(0, count - (before?.latency.counts[at] ?? 0)),
-  );
-  return percentileOf(boundsMs, increments);
+  const added = counts.map((count, at) => Math.max(0, count - (before?.latency.counts[at] ?? 0)));
+  return percentileOf(boundsMs, added);
 }
 
 /**

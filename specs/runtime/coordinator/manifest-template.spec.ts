@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { COORDINATOR_IDENTITY } from '../../../machines/coordinator/identities.ts';
 import { checkManifestRules } from '../../../machines/coordinator/manifest-rules.ts';
 import {
-  amendManifest,
+  amend,
   manifestOf,
   manifestText,
   withCoordinator,
@@ -26,7 +26,7 @@ describe('amended', () => {
     });
     for (let number = 1; number <= 1_000; number++) {
       const workloads = [{ digest: version(number), app: 'hello' }];
-      manifest = amendManifest(manifest, { ...template, workloads }) ?? manifest;
+      manifest = amend(manifest, { ...template, workloads }) ?? manifest;
     }
     const named = Object.keys(manifest.policies);
     expect(named).toContain('cc'.repeat(32));

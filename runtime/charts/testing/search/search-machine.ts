@@ -22,7 +22,7 @@ import {
 import { withPinnedImports } from '../pinned.ts';
 import { deadTransitions, guardTextOf, transitionsOf } from '../uncovered.ts';
 import { Guesser, type Spied } from './guesser.ts';
-import { SourceText, serializeDefinition } from './source-text.ts';
+import { SourceText, serialize } from './source-text.ts';
 import { Steps, pathTo, type Stimulus, type Visit } from './steps.ts';
 import { Stimuli, accepts, actorNameOf } from './stimuli.ts';
 import { Variants } from './variants.ts';
@@ -149,8 +149,8 @@ class Search {
     this.#machine = machine;
     this.#model = model;
     this.#source = new SourceText(
-      serializeDefinition([config, implementations, model.always]),
-      serializeDefinition(config.context),
+      serialize([config, implementations, model.always]),
+      serialize(config.context),
     );
     this.#guarded = new Set(
       transitionsOf(machine).flatMap((one) => guardTextOf(machine, one).match(/\w+/g) ?? []),

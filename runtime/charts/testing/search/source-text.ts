@@ -4,11 +4,11 @@ import type { Shape } from './shape.ts';
 const LITERAL = String.raw`'[^'\n]*'|"[^"\n]*"|-?\b\d[\d_]*(?:\.\d+)?(?:e\d+|n)?|\btrue\b|\bfalse\b`;
 
 /** The text of the functions and parameters in a definition. Built-in ones keep them in fields. */
-export function serializeDefinition(value: unknown, seen = new Set<unknown>()): string {
+export function serialize(value: unknown, seen = new Set<unknown>()): string {
   if (Object(value) !== value || seen.has(value) || 'transition' in (value as object)) return '';
   seen.add(value);
   const isOwn = typeof value === 'function' && !('resolve' in value) && !('check' in value);
-  const inner = Object.values(value as object).map((one) => serializeDefinition(one, seen));
+  const inner = Object.values(value as object).map((one) => serialize(one, seen));
   return [isOwn ? Function.prototype.toString.call(value) : '', ...inner].join('\n');
 }
 

@@ -161,13 +161,13 @@ function addressOf(): Readonly<Record<string, string>> {
 }
 
 /** Sets or clears a mute or block rule, and reloads the list so that it applies immediately. */
-export async function setRule(peerId: string, rule: KnownPeer['rule']): Promise<void> {
+export async function setRule(who: string, rule: KnownPeer['rule']): Promise<void> {
   try {
     const headers = { 'Content-Type': 'application/json' };
     await fetchJson('/api/rule', {
       method: 'POST',
       headers,
-      body: JSON.stringify({ who: peerId, rule }),
+      body: JSON.stringify({ who, rule }),
     });
     await loadPeer();
     const rows = await fetchJson<FeedMessage[]>('/api/messages');

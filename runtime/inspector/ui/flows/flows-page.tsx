@@ -14,7 +14,7 @@ import { save } from '../parts/chart/exports.tsx';
 import { Icon, IconButton } from '../parts/icon.tsx';
 import { Empty } from '../parts/panel.tsx';
 import type { Severity } from '../parts/severity.ts';
-import { StatusLabel } from '../parts/status.tsx';
+import { Badge } from '../parts/status.tsx';
 import { hashOf } from '../route.ts';
 import { go, hasMesh, isLive, route, zoom } from '../store.ts';
 import { flowToMermaid, onlyGroup } from './flow-diagram.ts';
@@ -42,7 +42,7 @@ const SEVERITIES: Readonly<Record<FlowOutcome, Severity>> = {
 const LANES_BESIDE_CHART_MAX = 5;
 
 const Outcome = ({ flow }: { readonly flow: FlowSummary }) => (
-  <StatusLabel severity={SEVERITIES[flow.outcome]} text={flow.outcome} />
+  <Badge severity={SEVERITIES[flow.outcome]} text={flow.outcome} />
 );
 
 function FlowList() {

@@ -20,7 +20,7 @@ import { CrashBanner } from './crash.tsx';
 import { Empty, Figure } from './panel.tsx';
 import { Facts } from './facts.tsx';
 import { Icon } from './icon.tsx';
-import { Past, RecordingScrubber, Scrubber } from './scrubber.tsx';
+import { PastBanner, RecordingScrubber, Scrubber } from './scrubber.tsx';
 import { Status, shownStatus } from './status.tsx';
 import { SupervisorView } from './supervisor-view.tsx';
 
@@ -57,7 +57,7 @@ function Picture({ shown, row }: { readonly shown: ActorDetails; readonly row?: 
         accepts: new Map(at ? [] : shown.accepts.map((one) => [one.event, one.isEnabled] as const)),
       }}
     >
-      {at && <Past at={at} />}
+      {at && <PastBanner at={at} />}
       {latest?.refusedBy !== undefined && (
         <p class="refused">
           <Icon name="warning" />
@@ -182,7 +182,7 @@ function List({ title, rows, count }: ListProps) {
 function Overview() {
   const all = overviewOf(shownActors.value.values());
   // Restarts count even if their actors are hidden.
-  const { restarts, crashed, mostRestarted } = overviewOf(actors.value.values());
+  const { restarts, crashed, restarted } = overviewOf(actors.value.values());
   return (
     <div class="overview">
       <dl class="figures">
@@ -195,7 +195,7 @@ function Overview() {
       <div class="lists">
         <List
           title="Restarted"
-          rows={mostRestarted}
+          rows={restarted}
           count={(row) => counted(row.restarts, 'restart')}
         />
         <List title="Busiest" rows={all.busiest} count={(row) => counted(row.events, 'event')} />

@@ -5,7 +5,7 @@ import { Icon, IconButton } from './icon.tsx';
 import { goToStep } from './keys.tsx';
 
 /** The banner shown over a statechart that displays a past state. */
-export const Past = ({ at }: { readonly at: Step }) => (
+export const PastBanner = ({ at }: { readonly at: Step }) => (
   <p class="then">
     <b>Not live.</b> Showing the state at {clock(at.atMs)}, after {at.name ?? eventName(at.event)}.{' '}
     <button type="button" class="link" onClick={() => go({ at: null })}>

@@ -4,7 +4,7 @@ import type { GuardStatus } from '../../../../machines/coordinator/stateguard.ma
 export type Severity = 'good' | 'bad' | 'busy' | 'idle' | 'next' | 'time';
 
 /** The severity of each Coordinator state. */
-export const COORDINATOR_SEVERITIES: Readonly<Record<GuardStatus, Severity>> = {
+export const STATE_SEVERITIES: Readonly<Record<GuardStatus, Severity>> = {
   ready: 'good',
   empty: 'idle',
   recovering: 'busy',

@@ -8,7 +8,7 @@ interface StatusStyle {
 }
 
 /** Each status has a symbol, so that colour is not the only indicator. */
-const STATUS_STYLES: Readonly<Record<string, StatusStyle>> = {
+const STYLES: Readonly<Record<string, StatusStyle>> = {
   running: { sign: '●', severity: 'good' },
   crashed: { sign: '✕', severity: 'bad' },
   'crash looping': { sign: '✕', severity: 'bad' },
@@ -19,8 +19,7 @@ const STATUS_STYLES: Readonly<Record<string, StatusStyle>> = {
   done: { sign: '○', severity: 'idle' },
 };
 
-const styleOf = (status: string): StatusStyle =>
-  STATUS_STYLES[status] ?? { sign: '●', severity: 'good' };
+const styleOf = (status: string): StatusStyle => STYLES[status] ?? { sign: '●', severity: 'good' };
 
 /** Shows a running actor as crash looping if the process that it manages keeps exiting. */
 export const shownStatus = ({ status, state }: Pick<ActorRow, 'status' | 'state'>): string =>
@@ -49,7 +48,7 @@ const ICONS: Readonly<Record<Severity, IconName>> = {
 };
 
 /** A status label with an icon. */
-export const StatusLabel = ({
+export const Badge = ({
   severity,
   text,
 }: {

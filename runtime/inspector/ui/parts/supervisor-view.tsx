@@ -6,7 +6,7 @@ import { childrenOf } from '../tree-rows.ts';
 import type { ActorDetails, ActorRow, ChildExit, SupervisorDetails } from '../wire.types.ts';
 import { Table } from './panel.tsx';
 import type { Severity } from './severity.ts';
-import { Sign, StatusLabel, shownStatus } from './status.tsx';
+import { Sign, Badge, shownStatus } from './status.tsx';
 
 const STRATEGIES: Readonly<Record<SupervisorDetails['strategy'], string>> = {
   one_for_one: 'Restarts only the child that exited.',
@@ -122,7 +122,7 @@ const Exits = ({
               </th>
               <td class="why">{exit.reason}</td>
               <td>
-                <StatusLabel {...OUTCOMES[exit.outcome]} />
+                <Badge {...OUTCOMES[exit.outcome]} />
               </td>
             </tr>
           ))}

@@ -6,7 +6,7 @@ import { create, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
 import { coordinatorError } from '../../../../machines/coordinator/errors.ts';
 import { createTlsIdentity } from '../../../../runtime/coordinator/attested-tls/tls-identity.ts';
-import { createEvidenceChallenge } from '../../../../runtime/coordinator/rpc/answerer.ts';
+import { createChallenge } from '../../../../runtime/coordinator/rpc/answerer.ts';
 import { connectMeshApi, connectUserApi } from '../../../../runtime/coordinator/rpc/client.ts';
 import { SetManifestRequestSchema } from '../../../../runtime/coordinator/rpc/generated/user-api.ts';
 import {
@@ -162,7 +162,7 @@ describe('connectUserApi', () => {
     });
     await relayed;
     const socket = await rpc.world.tls({ ALPNProtocols: ['h2'] });
-    const challenge = createEvidenceChallenge(socket, identity.publicKey);
+    const challenge = createChallenge(socket, identity.publicKey);
     const replay = challenge.appraise({ type, bytes: evidence, nonce }, validator, signal);
     await expect(replay).rejects.toEqual(coded('MESH_ERR_ATTEST_REPORT_DATA'));
   });

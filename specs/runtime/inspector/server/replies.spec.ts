@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { createApp } from '../../../../runtime/inspector/server/app.ts';
-import { sessionAuthenticator } from '../../../../runtime/inspector/server/authenticator.ts';
+import { sessionAuth } from '../../../../runtime/inspector/server/authenticator.ts';
 import { Questions } from '../../../../runtime/inspector/server/replies.ts';
 import { Recordings } from '../../../../runtime/inspector/server/recordings.ts';
 import { Rows } from '../../../../runtime/inspector/server/rows.ts';
@@ -35,7 +35,7 @@ describe('createApp', () => {
     const rows = new Rows();
     rows.apply({ cursor: 1, actors: [actorRow('house')], gone: [], log: [] }, true);
     const recordings = new Recordings();
-    const authenticator = sessionAuthenticator({ sessions, allowedHosts: [] });
+    const authenticator = sessionAuth({ sessions, allowedHosts: [] });
     const options = { authenticator, rows, recordings, pageDir: '/nowhere' };
     const app = createApp({ ...options, ask: () => Promise.resolve(busy) });
     const get = (path: string) =>

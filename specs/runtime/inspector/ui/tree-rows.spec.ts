@@ -27,7 +27,7 @@ describe('overviewOf', () => {
     const rows = counts.map((count, index) =>
       actorRow(`mesh/${index}`, { machine: 'm', events: count, restarts: count > 7 ? count : 0 }),
     );
-    const { busiest, mostRestarted } = overviewOf(rows);
+    const { busiest, restarted } = overviewOf(rows);
     expect(busiest.map(({ id, events }) => [id, events])).toEqual([
       ['1', 9],
       ['4', 9],
@@ -36,7 +36,7 @@ describe('overviewOf', () => {
       ['7', 4],
       ['0', 3],
     ]);
-    expect(mostRestarted.map(({ id }) => id)).toEqual(['1', '4', '6']);
+    expect(restarted.map(({ id }) => id)).toEqual(['1', '4', '6']);
   });
 });
 

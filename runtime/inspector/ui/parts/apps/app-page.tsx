@@ -11,7 +11,7 @@ import type {
 import { Icon } from '../icon.tsx';
 import type { Severity } from '../severity.ts';
 import { Unavailable } from '../pages/unavailable.tsx';
-import { StatusLabel } from '../status.tsx';
+import { Badge } from '../status.tsx';
 import { Panel } from '../panel.tsx';
 import { APP_STATES, isFailing, versionOf, sentence, versionsBefore } from './app-labels.ts';
 import { Crumbs } from './app-actors.tsx';
@@ -83,7 +83,7 @@ export function AppPage({ name }: { readonly name: string }) {
 const Head = ({ app }: { readonly app: WorkloadLine }) => (
   <div class="title">
     <Crumbs name={app.app} />
-    <StatusLabel {...APP_STATES[app.state]} />
+    <Badge {...APP_STATES[app.state]} />
     <span class="soft">{versionOf(app)}</span>
     {app.address?.startsWith('http') === true && (
       <a class="address" href={app.address} target="_blank" rel="noreferrer">
@@ -160,10 +160,7 @@ const Instances = ({ view: { app, usage } }: { readonly view: Known }) => (
                 )}
               </th>
               <td title={`since ${when(row.sinceMs, now.value)}`}>
-                <StatusLabel
-                  severity={SEVERITIES[markOf(row, app.state)]}
-                  text={stateText(row, app)}
-                />
+                <Badge severity={SEVERITIES[markOf(row, app.state)]} text={stateText(row, app)} />
               </td>
               <td class="num">
                 <Value value={usage[row.instance]?.cpuPercent} unit="%" />

@@ -9,7 +9,7 @@ import type {
   WorkloadLine,
 } from '../../views.types.ts';
 import { useInView } from '../in-view.ts';
-import { StatusLabel } from '../status.tsx';
+import { Badge } from '../status.tsx';
 import { APP_STATES, isFailing, servedBefore, versionOf } from './app-labels.ts';
 import { Marks, markOf, marksText, Memory, Value, Bars, Spark } from './marks.tsx';
 import { Steps, StatusReason } from './status-reason.tsx';
@@ -84,11 +84,11 @@ function Cells({ app, servers }: RowProps) {
     <>
       <td role="cell" class="state">
         {job && state === 'scheduled' ? (
-          <StatusLabel severity="time" text={nextText(job)} />
+          <Badge severity="time" text={nextText(job)} />
         ) : (
-          <StatusLabel {...APP_STATES[state]} />
+          <Badge {...APP_STATES[state]} />
         )}
-        {!isFailing(app) && app.failure && <Past failure={app.failure} />}
+        {!isFailing(app) && app.failure && <PastFailure failure={app.failure} />}
       </td>
       <td role="cell" class="version">
         {before && before.digest !== app.digest ? (
@@ -100,7 +100,11 @@ function Cells({ app, servers }: RowProps) {
         )}
       </td>
       <td role="cell" class="on">
-        {job ? <span class="soft">{runsText(job)}</span> : <Places app={app} servers={servers} />}
+        {job ? (
+          <span class="soft">{runsText(job)}</span>
+        ) : (
+          <InstancesByServer app={app} servers={servers} />
+        )}
       </td>
       {job ? <Runs job={job} /> : <Requests app={app} />}
       <Trend name="p95" series={app.trend?.p95Ms} value={usage?.p95Ms} unit="ms" kind="quiet" />
@@ -121,7 +125,7 @@ function Cells({ app, servers }: RowProps) {
 }
 
 /** A small marker for a past failure that the app has recovered from. */
-const Past = ({ failure }: { readonly failure: FailureLine }) => {
+const PastFailure = ({ failure }: { readonly failure: FailureLine }) => {
   const text = `${failure.what} ${when(failure.lastMs, now.value)}`;
   return (
     <span class="once" title={text}>
@@ -220,7 +224,7 @@ const Trend = ({ name, series = [], value, unit, kind }: TrendProps) => {
 };
 
 /** An app's instances, with one column per server if there are few servers. */
-function Places({ app: { instances, state }, servers }: RowProps) {
+function InstancesByServer({ app: { instances, state }, servers }: RowProps) {
   if (instances.length === 0) return <span class="soft">none</span>;
   const byServer = Map.groupBy(
     instances,

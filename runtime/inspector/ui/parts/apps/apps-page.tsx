@@ -246,10 +246,8 @@ function Deployed({ apps }: { readonly apps: readonly WorkloadLine[] }) {
     .flatMap(({ app, deployments }) =>
       deployments.flatMap((one) => {
         const { startedAtMs } = one;
-        const index = positionOf(startedAtMs, now.value);
-        return index === null
-          ? []
-          : [{ text: `${app} ${versionOf(one)}`, startedAtMs, place: index }];
+        const x = positionOf(startedAtMs, now.value);
+        return x === null ? [] : [{ text: `${app} ${versionOf(one)}`, startedAtMs, x }];
       }),
     )
     .toSorted((a, b) => a.startedAtMs - b.startedAtMs)
@@ -259,13 +257,13 @@ function Deployed({ apps }: { readonly apps: readonly WorkloadLine[] }) {
   let last = -Infinity;
   return (
     <>
-      {marks.map(({ text, place: index, startedAtMs }) => {
-        const isNamed = index - last >= SPACING && index < 100 - SPACING;
-        if (isNamed) last = index;
+      {marks.map(({ text, x, startedAtMs }) => {
+        const isNamed = x - last >= SPACING && x < 100 - SPACING;
+        if (isNamed) last = x;
         return (
           <i
             key={text + startedAtMs}
-            style={{ left: `${index}%` }}
+            style={{ left: `${x}%` }}
             title={`${text}, ${when(startedAtMs, now.value)}`}
           >
             {isNamed && <span>{text}</span>}

@@ -5,19 +5,16 @@ import { mayChangeApps, now } from '../../store.ts';
 import type { JobLine, WorkloadLine } from '../../views.types.ts';
 import { Icon } from '../icon.tsx';
 import { Panel, Table } from '../panel.tsx';
-import { StatusLabel } from '../status.tsx';
+import { Badge } from '../status.tsx';
 import { scheduleText } from './app-row.tsx';
 
 type Run = JobLine['runs'][number];
 
 const Result = ({ run: { tookMs, isFailed, outcome } }: { readonly run: Run }) =>
   tookMs === null ? (
-    <StatusLabel severity="busy" text="running" />
+    <Badge severity="busy" text="running" />
   ) : (
-    <StatusLabel
-      severity={isFailed ? 'bad' : outcome === 'stopped' ? 'idle' : 'good'}
-      text={outcome}
-    />
+    <Badge severity={isFailed ? 'bad' : outcome === 'stopped' ? 'idle' : 'good'} text={outcome} />
   );
 
 /** A job's schedule, its next and last run, and the button that runs it now. */

@@ -19,7 +19,7 @@ export function Exports({ drawn, box }: ExportsProps) {
   return (
     <details
       class="menu"
-      onToggle={closeOnOutsideClick}
+      onToggle={closeOnClick}
       onKeyDown={({ key, currentTarget }) => {
         if (key === 'Escape') currentTarget.open = false;
       }}
@@ -51,11 +51,7 @@ export function Exports({ drawn, box }: ExportsProps) {
 }
 
 /** Closes the menu on the next click outside its button. */
-function closeOnOutsideClick({
-  currentTarget,
-}: {
-  readonly currentTarget: HTMLDetailsElement;
-}): void {
+function closeOnClick({ currentTarget }: { readonly currentTarget: HTMLDetailsElement }): void {
   if (!currentTarget.open) return;
   const close = (event: Event): void => {
     if (

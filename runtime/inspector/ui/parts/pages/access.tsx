@@ -2,7 +2,7 @@ import type { CoordinatorView, PolicyEntry } from '../../../../coordinator/coord
 import { shortDigest } from '../../names.ts';
 import type { AccessEnd, AccessLine } from '../../views.types.ts';
 import type { Severity } from '../severity.ts';
-import { StatusLabel } from '../status.tsx';
+import { Badge } from '../status.tsx';
 import { Unavailable, type MeshPart } from './unavailable.tsx';
 import { Table } from '../panel.tsx';
 
@@ -50,7 +50,7 @@ const Lines = ({ rows, hiddenApps }: LinesProps) => (
               <End end={row.to} isArrived />
             </td>
             <td>
-              <StatusLabel severity={GUARDS[row.guard].severity} text={row.over} />
+              <Badge severity={GUARDS[row.guard].severity} text={row.over} />
               <div class="soft">{GUARDS[row.guard].label}</div>
             </td>
             <td>{row.meaning}</td>

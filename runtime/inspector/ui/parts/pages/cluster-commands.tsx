@@ -46,10 +46,7 @@ export const Commands = ({
   </div>
 );
 
-function confirmationText(
-  { command, target }: KeyedCommand,
-  { count, hasMore }: CommandPreview,
-): string {
+function promptOf({ command, target }: KeyedCommand, { count, hasMore }: CommandPreview): string {
   const [verb] = COMMANDS[command];
   if (typeof target === 'number') return `${verb} dead letter ${target}?`;
   const deadLettersText = `${hasMore ? 'at least ' : ''}${counted(count, 'dead letter')} for`;
@@ -93,7 +90,7 @@ export function CommandDialog({ order }: { readonly order: KeyedCommand }) {
   }
   return (
     <Dialog name={verb} onClose={close}>
-      {preview && <b class="breaks">{confirmationText(order, preview)}</b>}
+      {preview && <b class="breaks">{promptOf(order, preview)}</b>}
       <p class="soft">{effect}</p>
       {text !== undefined && !report && (
         <>

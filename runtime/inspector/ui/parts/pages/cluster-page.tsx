@@ -7,7 +7,7 @@ import type { ClusterView } from '../../views.types.ts';
 import { Crumbs, StoredChart } from '../apps/app-actors.tsx';
 import { Icon } from '../icon.tsx';
 import { Empty, Hint, Panel, Table } from '../panel.tsx';
-import { StatusLabel } from '../status.tsx';
+import { Badge } from '../status.tsx';
 import { ActorDialog, CommandDialog, proposed } from './cluster-commands.tsx';
 import { Choose, Listed, Manage, States } from './cluster-states.tsx';
 
@@ -87,8 +87,8 @@ const Path = ({ path }: { readonly path: string }) => (
 
 function Lease({ leftMs }: { readonly leftMs: number | null }) {
   if (leftMs === null) return <span class="soft">not needed</span>;
-  if (leftMs > 0) return <StatusLabel severity="good" text={`${duration(leftMs)} left`} />;
-  return <StatusLabel severity="bad" text={`expired ${duration(-leftMs)} ago`} />;
+  if (leftMs > 0) return <Badge severity="good" text={`${duration(leftMs)} left`} />;
+  return <Badge severity="bad" text={`expired ${duration(-leftMs)} ago`} />;
 }
 
 const Processes = ({ processes, supervisors, node: process }: Known) => (
@@ -119,7 +119,7 @@ const Processes = ({ processes, supervisors, node: process }: Known) => (
       <p key={path} class="fine">
         <code>{path}</code> has {counted(actors, 'actor')} in {counted(slots, 'slot')}.{' '}
         {unowned > 0 && (
-          <StatusLabel severity="bad" text={`${counted(unowned, 'slot')} without an owner`} />
+          <Badge severity="bad" text={`${counted(unowned, 'slot')} without an owner`} />
         )}
       </p>
     ))}
@@ -194,27 +194,18 @@ function Actors({ found, hasMore }: Known) {
       <div class="scrolled">
         <Table columns={['actor', 'state', 'process', '#queued', 'saved', 'next timer', 'details']}>
           {found.map(
-            ({
-              path,
-              state,
-              isFinished,
-              process,
-              waiting,
-              savedAtMs,
-              wakeAtMs,
-              heldReason: suspendedReason,
-            }) => (
+            ({ path, state, isFinished, process, waiting, savedAtMs, wakeAtMs, heldReason }) => (
               <tr key={path}>
                 <Path path={path} />
                 <td class="mono">
                   {isFinished ? `${state} (done)` : state}
-                  {suspendedReason && <div class="hot breaks">Suspended: {suspendedReason}</div>}
+                  {heldReason && <div class="hot breaks">Suspended: {heldReason}</div>}
                 </td>
                 <td>{process ?? 'none'}</td>
                 <td class="count">{waiting}</td>
                 <td>{ago(savedAtMs, now.value)}</td>
                 <td>
-                  {wakeAtMs === 0 && !suspendedReason
+                  {wakeAtMs === 0 && !heldReason
                     ? 'busy'
                     : wakeAtMs
                       ? due(wakeAtMs, now.value)

@@ -71,22 +71,18 @@ export function Listed({ page, rows, hasMore }: NonNullable<Known['listed']>) {
       </div>
       <div class="scrolled" key={after}>
         <Table columns={['actor', 'state', 'entered', 'next timer', 'details']}>
-          {rows.map(({ path, state: label, sinceMs, wakeAtMs, heldReason: suspendedReason }) => (
+          {rows.map(({ path, state: label, sinceMs, wakeAtMs, heldReason }) => (
             <tr key={path}>
               <th scope="row">
                 <a href={linkToStored(path)}>{path}</a>
               </th>
               <td class="mono">
                 {label}
-                {suspendedReason && <div class="hot breaks">Suspended: {suspendedReason}</div>}
+                {heldReason && <div class="hot breaks">Suspended: {heldReason}</div>}
               </td>
               <td>{sinceMs === null ? '–' : ago(sinceMs, now.value)}</td>
               <td>
-                {wakeAtMs === 0 && !suspendedReason
-                  ? 'busy'
-                  : wakeAtMs
-                    ? due(wakeAtMs, now.value)
-                    : '–'}
+                {wakeAtMs === 0 && !heldReason ? 'busy' : wakeAtMs ? due(wakeAtMs, now.value) : '–'}
               </td>
               <Manage path={path} />
             </tr>

@@ -7,11 +7,11 @@ import {
   isNearEnd,
   peerSeverity,
   relaySeverity,
-  COORDINATOR_SEVERITIES,
+  STATE_SEVERITIES,
   type Severity,
 } from '../severity.ts';
 import { Figure, Panel, Table } from '../panel.tsx';
-import { StatusLabel } from '../status.tsx';
+import { Badge } from '../status.tsx';
 import { Icon } from '../icon.tsx';
 import { Access } from './access.tsx';
 import { MeshPicture } from './mesh-picture.tsx';
@@ -69,7 +69,7 @@ const Peer = ({ row }: { readonly row: PeerLine }) => (
       {row.peer.length > 20 ? `${row.peer.slice(0, 12)}…` : row.peer}
     </th>
     <td>
-      <StatusLabel severity={peerSeverity(row.state)} text={row.state} />
+      <Badge severity={peerSeverity(row.state)} text={row.state} />
     </td>
     <td class="mono">{row.address ?? ''}</td>
     <td class="soft">
@@ -82,9 +82,7 @@ function Relay({ view: { relay } }: MeshPart) {
   return (
     <Panel
       name="Relay"
-      aside={
-        relay.available && <StatusLabel severity={relaySeverity(relay.state)} text={relay.state} />
-      }
+      aside={relay.available && <Badge severity={relaySeverity(relay.state)} text={relay.state} />}
     >
       {relay.available ? (
         <p class="fine mono">{relay.address}</p>
@@ -133,7 +131,7 @@ function CertificateTable({ rows }: { readonly rows: readonly CertificateView[] 
             {row.spiffeId !== null && <div class="soft mono breaks">{row.spiffeId}</div>}
           </th>
           <td>
-            <StatusLabel severity={CERTIFICATES[row.state]} text={row.state} />
+            <Badge severity={CERTIFICATES[row.state]} text={row.state} />
             {row.failure !== null && <div class="soft breaks">{row.failure}</div>}
           </td>
           <td>
@@ -150,7 +148,7 @@ function CertificateTable({ rows }: { readonly rows: readonly CertificateView[] 
 function Expiry({ row: { renewAt, notAfter } }: { readonly row: CertificateView }) {
   if (notAfter === null) return <span class="soft">–</span>;
   const left = Date.parse(notAfter) - now.value;
-  if (left <= 0) return <StatusLabel severity="bad" text={`expired ${duration(-left)} ago`} />;
+  if (left <= 0) return <Badge severity="bad" text={`expired ${duration(-left)} ago`} />;
   const isLate = isNearEnd(renewAt, notAfter, now.value);
   return (
     <span class={isLate ? 'expiry late' : 'expiry'} title={day(Date.parse(notAfter))}>
@@ -168,10 +166,7 @@ function Coordinator({ view: { coordinator } }: MeshPart) {
       <div class="bar">
         <h2>Coordinator</h2>
         {coordinator.available && (
-          <StatusLabel
-            severity={COORDINATOR_SEVERITIES[coordinator.state]}
-            text={coordinator.state}
-          />
+          <Badge severity={STATE_SEVERITIES[coordinator.state]} text={coordinator.state} />
         )}
       </div>
       {coordinator.available ? (
@@ -222,7 +217,7 @@ function CoordinatorFacts({ one }: { readonly one: CoordinatorView }) {
           <li key={row.transition} class={index === 0 ? 'good' : 'idle'}>
             <div>
               <b>{row.generation}</b> <code title={row.manifest}>{shortDigest(row.manifest)}</code>
-              {index === 0 && <StatusLabel severity="good" text="current" />}
+              {index === 0 && <Badge severity="good" text="current" />}
             </div>
             <div class="soft">
               transition <code title={row.transition}>{shortDigest(row.transition)}</code>
@@ -253,13 +248,9 @@ function CoordinatorPeers({ view }: { readonly view: CoordinatorView }) {
                 {peer.host}:{peer.port}
               </td>
               <td>
-                <StatusLabel
+                <Badge
                   severity={
-                    peer.isLive
-                      ? peer.state
-                        ? COORDINATOR_SEVERITIES[peer.state]
-                        : 'good'
-                      : 'idle'
+                    peer.isLive ? (peer.state ? STATE_SEVERITIES[peer.state] : 'good') : 'idle'
                   }
                   text={peer.isLive ? (peer.state ?? 'reachable') : 'unreachable'}
                 />

@@ -8,7 +8,7 @@ const AGENTS_MAX = 6;
 const INSIDE = 12;
 const AGENT_ROW = 24;
 
-interface Place {
+interface Component {
   readonly name: string;
   readonly description: string;
   readonly x: number;
@@ -16,14 +16,14 @@ interface Place {
   readonly isPresent: boolean;
 }
 
-interface Asked extends Place {
+interface Service extends Component {
   readonly what: string;
 }
 
 const fitting = (text: string): string => (text.length > 23 ? `${text.slice(0, 22)}…` : text);
 
 /** The services that the agents and the edge connect to, from top to bottom. */
-function servicesOf({ coordinator, relay, peers }: Known, top: number): readonly Asked[] {
+function servicesOf({ coordinator, relay, peers }: Known, top: number): readonly Service[] {
   const rows: readonly (readonly [string, string, string | undefined])[] = [
     ['Coordinator', 'certificates', coordinator.available ? coordinator.state : undefined],
     ['relay', 'messages', relay.available ? relay.state : undefined],
@@ -118,7 +118,7 @@ export function MeshPicture({ view }: { readonly view: Known }) {
   );
 }
 
-const Box = ({ name, description, x, y, isPresent }: Place) => (
+const Box = ({ name, description, x, y, isPresent }: Component) => (
   <g class={isPresent ? 'place' : 'place absent'}>
     <rect x={x} y={y} {...BOX} rx={9} />
     <text class="key" x={x + INSIDE} y={y + 20}>

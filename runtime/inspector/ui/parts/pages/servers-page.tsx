@@ -3,7 +3,7 @@ import { ago, counted, duration, figure, timeOfDay } from '../../names.ts';
 import type { ServerLine, ServerLoad, RoomLine } from '../../views.types.ts';
 import { Marks, markOf, marksText, Memory, Value, sized, Spark, YAxis } from '../apps/marks.tsx';
 import { useInView } from '../in-view.ts';
-import { StatusLabel } from '../status.tsx';
+import { Badge } from '../status.tsx';
 import type { Severity } from '../severity.ts';
 import { MeshDetails } from './mesh-details.tsx';
 import { Unavailable, type Known, type MeshPart } from './unavailable.tsx';
@@ -47,7 +47,7 @@ function Server({ server }: { readonly server: ServerLine }) {
     <section class={load ? 'panel node' : 'panel node lost'} aria-label={name}>
       <div class="bar">
         <h2 class="large">{name}</h2>
-        <StatusLabel severity={load ? 'good' : 'bad'} text={load ? 'healthy' : 'unreachable'} />
+        <Badge severity={load ? 'good' : 'bad'} text={load ? 'healthy' : 'unreachable'} />
         <span class="soft">
           {load && `up ${duration(Math.max(0, now.value - load.upSinceMs))}`}
           {!load && lostSinceMs !== null && `for ${duration(Math.max(0, now.value - lostSinceMs))}`}
@@ -198,7 +198,7 @@ const MeshStatus = ({ view }: MeshPart) => (
           <div key={name}>
             <dt>{name}</dt>
             <dd>
-              <StatusLabel severity={severity} text={text} />
+              <Badge severity={severity} text={text} />
             </dd>
             <dd class="soft">{note}</dd>
           </div>
@@ -235,17 +235,16 @@ function deployments({ machines: servers }: Known): Fact {
   };
 }
 
-function certificates({ certificates: availability }: Known): Fact {
+function certificates({ certificates: section }: Known): Fact {
   const name = 'certificates';
-  if (!availability.available)
-    return { name, severity: 'idle', text: 'none', note: availability.why };
-  const valid = availability.rows.filter(({ state }) => state === 'valid' || state === 'renewing');
-  const bad = availability.rows.length - valid.length;
+  if (!section.available) return { name, severity: 'idle', text: 'none', note: section.why };
+  const valid = section.rows.filter(({ state }) => state === 'valid' || state === 'renewing');
+  const bad = section.rows.length - valid.length;
   const nextMs = Math.min(...valid.flatMap(({ renewAt }) => (renewAt ? Date.parse(renewAt) : [])));
   return {
     name,
     severity: bad > 0 ? 'bad' : 'good',
-    text: bad > 0 ? `${bad} of ${availability.rows.length} not valid` : `${valid.length} valid`,
+    text: bad > 0 ? `${bad} of ${section.rows.length} not valid` : `${valid.length} valid`,
     note: Number.isFinite(nextMs)
       ? `next renewal in ${duration(Math.max(0, nextMs - now.value))}`
       : '',

@@ -1,6 +1,6 @@
 /** Adapts `callsOver` to a message port between two threads. */
 import type { MessagePort } from 'node:worker_threads';
-import { callsOver, type Remote } from '../../system/process-calls.ts';
+import { callsOver, type Remote } from './process-calls.ts';
 
 type Methods<Api> = { readonly [Name in keyof Api]: (...args: never[]) => unknown };
 
