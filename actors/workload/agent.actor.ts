@@ -8,12 +8,12 @@ import { causeOf } from '../../machines/kernel/coded-error.ts';
 import { crash } from '../../machines/kernel/unbound.ts';
 import {
   agentAppMachine,
-  rememberedOf,
+  restoredStateOf,
   reportOf,
   type AgentAppContext,
   type AgentAppInput,
   type Goal,
-  type Live,
+  type SlotInstance,
   type StopEvent,
   type Switch,
 } from '../../machines/workload/agent-app.machine.ts';
@@ -33,12 +33,19 @@ import {
 import { childSpec, type ChildSpec } from '../../supervisor/index.ts';
 import { instanceChildSpec, type createInstanceLogic } from './instance.actor.ts';
 import { holdsPort, inUrl } from './own-port.ts';
-import { AGENT_ID, instancePath, instancesPath, nodePath, pairId, pairPath } from './paths.ts';
+import {
+  AGENT_ID,
+  instancePath,
+  instancesPath,
+  agentSupervisorPath,
+  pairId,
+  pairPath,
+} from './paths.ts';
 import { isUnavailable } from './ports/fabric.ts';
 import type { WorkloadPorts } from './ports/instance.ts';
 import type { Supervision } from './ports/supervision.ts';
 import { trialMsOf } from './rollout.actor.ts';
-import { untilRelieved } from './trial.ts';
+import { untilSuccessorTakesOver } from './trial.ts';
 
 type Provided = NonNullable<Parameters<typeof agentMachine.provide>[0]>;
 type Bindings = Required<NonNullable<Provided['actors']>>;
@@ -64,28 +71,28 @@ function reportSlot(ports: WorkloadPorts, report: ReturnType<typeof reportOf>): 
 const contextOf = (tree: Supervision, slot: Slot): AgentAppContext | undefined =>
   (tree.snapshotOf(pairPath(slot)) as { context?: AgentAppContext } | undefined)?.context;
 
-type PairKeeper = ReturnType<typeof createPairKeeper>;
+type PairManager = ReturnType<typeof createPairManager>;
 
 /**
  * Keeps one pair per slot of a node. The pairs are children of the node's supervisor and stop with
  * it, so a keeper serves only one incarnation of that supervisor and is then closed.
  */
-function createPairKeeper(ports: WorkloadPorts, node: string, instance: InstanceLogic) {
+function createPairManager(ports: WorkloadPorts, agent: string, instance: InstanceLogic) {
   const { tree } = ports;
   const pairs = new Map<string, Pair>();
   const goneListeners = new Set<() => void>();
-  const keepers: InstanceKeepers = new Map();
-  const logic = createAgentAppLogic(ports, instance, keepers);
+  const managers: InstanceManagers = new Map();
+  const logic = createAgentAppLogic(ports, instance, managers);
   /**
    * Slots with recorded instances. Their pairs start only once the assignments arrive, because a
    * pair without an assignment stops its instances.
    */
   let found: readonly Slot[] = [];
   let isClosed = false;
-  const unwatchNode = tree.watch(nodePath(node), ({ type }) => {
+  const unwatchSupervisor = tree.watch(agentSupervisorPath(agent), ({ type }) => {
     if (type === 'up') return;
     isClosed = true;
-    unwatchNode();
+    unwatchSupervisor();
     for (const { unwatch } of pairs.values()) unwatch();
     pairs.clear();
   });
@@ -93,12 +100,12 @@ function createPairKeeper(ports: WorkloadPorts, node: string, instance: Instance
   const remove = (pair: Pair): void => {
     pair.unwatch();
     pairs.delete(pairId(pair.slot));
-    keepers.delete(pairId(pair.slot));
+    managers.delete(pairId(pair.slot));
     if (pairs.size === 0 && !isClosed) for (const listener of goneListeners) listener();
   };
 
   const forget = async (pair: Pair): Promise<void> => {
-    await tree.deleteChild(nodePath(node), pairId(pair.slot));
+    await tree.deleteChild(agentSupervisorPath(agent), pairId(pair.slot));
     remove(pair);
     // The slot was assigned again while it was stopping.
     if (pair.desired) keep(pair.slot, pair.desired);
@@ -110,7 +117,7 @@ function createPairKeeper(ports: WorkloadPorts, node: string, instance: Instance
     await Promise.resolve();
     if (isClosed) return;
     const spec = agentAppChildSpec(logic, pair.slot, () => pair.desired);
-    const started = await tree.startChild(nodePath(node), spec);
+    const started = await tree.startChild(agentSupervisorPath(agent), spec);
     if (isClosed) return;
     if (!started.ok && started.reason !== 'already_started')
       throw new Error(`The pair ${spec.id} could not be started: ${started.reason}.`);
@@ -139,7 +146,7 @@ function createPairKeeper(ports: WorkloadPorts, node: string, instance: Instance
     pairs.set(pairId(slot), pair);
     start(pair).catch((error: unknown) => {
       remove(pair);
-      ports.warn(`starting the pair of ${slot.app} on ${node}`, error);
+      ports.warn(`starting the pair of ${slot.app} on ${agent}`, error);
     });
   };
 
@@ -165,8 +172,8 @@ function createPairKeeper(ports: WorkloadPorts, node: string, instance: Instance
     },
     /** Finds the slots whose instances were started by an earlier runtime or an earlier keeper. */
     async resume(): Promise<void> {
-      const records = await ports.fabric.instances({ node });
-      found = records.map(({ app, ordinal }) => ({ app, node, ordinal }));
+      const records = await ports.fabric.instances({ node: agent });
+      found = records.map(({ app, ordinal }) => ({ app, node: agent, ordinal }));
     },
     watchGone(listener: () => void): () => void {
       goneListeners.add(listener);
@@ -176,36 +183,36 @@ function createPairKeeper(ports: WorkloadPorts, node: string, instance: Instance
   };
 }
 
-export function createAgentLogic(ports: WorkloadPorts, node: string, instance: InstanceLogic) {
-  let current: PairKeeper | undefined;
-  const keeper = (): PairKeeper =>
-    current?.isClosed() === false ? current : (current = createPairKeeper(ports, node, instance));
+export function createAgentLogic(ports: WorkloadPorts, agent: string, instance: InstanceLogic) {
+  let current: PairManager | undefined;
+  const manager = (): PairManager =>
+    current?.isClosed() === false ? current : (current = createPairManager(ports, agent, instance));
   const actors: Bindings = {
     crash,
     joinMesh: fromPromise(async ({ input, signal }) => {
       // Keep managing running instances even if the fabric is unavailable. The node registers later
       // through its heartbeats.
-      await ports.fabric.registerNode(input).catch((error: unknown) => {
+      await ports.fabric.registerAgent(input).catch((error: unknown) => {
         if (!isUnavailable(error)) throw error;
-        ports.warn(`joining as ${node}`, error);
+        ports.warn(`joining as ${agent}`, error);
       });
       signal.throwIfAborted();
-      keeper().reportAgain();
-      await keeper().resume();
+      manager().reportAgain();
+      await manager().resume();
     }),
     watchAssignments: fromCallback<AgentEvent, { node: string }>(({ sendBack }) =>
-      ports.fabric.watchAssignments(node, (assignments) =>
+      ports.fabric.watchAssignments(agent, (assignments) =>
         sendBack({ type: 'assignments.changed', assignments }),
       ),
     ),
     sendHeartbeats: createHeartbeats(ports),
     watchPairs: fromCallback<AgentEvent, { node: string }>(({ sendBack }) =>
-      keeper().watchGone(() => sendBack({ type: 'pairs.gone' })),
+      manager().watchGone(() => sendBack({ type: 'pairs.gone' })),
     ),
   };
   return agentMachine.provide({
     actors,
-    actions: { assignPairs: (_, { assignments }) => keeper().assign(assignments) },
+    actions: { assignPairs: (_, { assignments }) => manager().assign(assignments) },
   });
 }
 
@@ -231,7 +238,7 @@ const TOKEN_BYTES = 16;
 const INSTANCE_ID_BYTES = 4;
 
 /** Starts, adopts, stops and watches the instance actors of one slot. */
-function createInstanceKeeper(ports: WorkloadPorts, slot: Slot, logic: InstanceLogic) {
+function createInstanceManager(ports: WorkloadPorts, slot: Slot, logic: InstanceLogic) {
   const { tree } = ports;
   const found = new Map<string, InstanceRecord>();
   const starting = new Map<string, Promise<void>>();
@@ -256,16 +263,16 @@ function createInstanceKeeper(ports: WorkloadPorts, slot: Slot, logic: InstanceL
   };
 
   const start = (record: InstanceRecord, adopt: boolean): Promise<void> => {
-    const begun = begin(record, adopt).finally(() => starting.delete(record.instance));
-    starting.set(record.instance, begun);
-    return begun;
+    const launched = begin(record, adopt).finally(() => starting.delete(record.instance));
+    starting.set(record.instance, launched);
+    return launched;
   };
 
   /**
    * Resolves when the instance's actor exists; undefined if there is nothing to wait for. An
    * instance launched in this same turn has no actor yet.
    */
-  const arrivalOf = (instance: string): Promise<void> | undefined => {
+  const pendingStartOf = (instance: string): Promise<void> | undefined => {
     const record = found.get(instance);
     const path = instancePath(slot.node, instance);
     if (starting.has(instance)) return starting.get(instance);
@@ -293,7 +300,7 @@ function createInstanceKeeper(ports: WorkloadPorts, slot: Slot, logic: InstanceL
     launch: (record: InstanceRecord): void => {
       start(record, false).catch(() => reportLost(record.instance));
     },
-    adopt(active: Live | null): void {
+    adopt(active: SlotInstance | null): void {
       const record = active && found.get(active.instance);
       if (record) start(record, true).catch(() => reportLost(record.instance));
     },
@@ -302,13 +309,13 @@ function createInstanceKeeper(ports: WorkloadPorts, slot: Slot, logic: InstanceL
         const send = (): void => void tree.send(instancePath(slot.node, instance), { type: how });
         const notify = (): void => {
           if (how === 'abort' || ports.actorFiles === undefined) return send();
-          void untilRelieved(ports, slot, instance)
+          void untilSuccessorTakesOver(ports, slot, instance)
             .catch((error: unknown) => ports.warn(`keeping ${instance} for its actors`, error))
             .then(send);
         };
-        const begun = arrivalOf(instance);
-        if (begun === undefined) notify();
-        else begun.then(notify).catch(() => reportLost(instance));
+        const launched = pendingStartOf(instance);
+        if (launched === undefined) notify();
+        else launched.then(notify).catch(() => reportLost(instance));
       }
     },
   };
@@ -348,7 +355,7 @@ async function recordInstance(
  */
 async function switchTraffic(
   ports: WorkloadPorts,
-  { slot, to, from }: { slot: Slot; to: Live | null; from: Live | null },
+  { slot, to, from }: { slot: Slot; to: SlotInstance | null; from: SlotInstance | null },
   signal: AbortSignal,
 ): Promise<Switch> {
   if (to === null) return { trialMs: 0, holdsPort: false };
@@ -360,17 +367,17 @@ async function switchTraffic(
   signal.throwIfAborted();
   await fabric.promote(endpoint, from?.instance ?? null);
   // A worker or TCP service on standby keeps doing its work, so only its keyed actors justify that.
-  const standsBy =
+  const keepsStandby =
     from !== null &&
     (!/^(?:worker|tcp):/.test(endpoint.url) || (await ports.actorFiles?.hasActors(slot.app)));
   return {
-    trialMs: standsBy ? await trialMsOf(ports, to.digest, await fabric.history(slot.app)) : 0,
+    trialMs: keepsStandby ? await trialMsOf(ports, to.digest, await fabric.history(slot.app)) : 0,
     holdsPort: await holdsPort(ports, to.instance),
   };
 }
 
 /** Keyed by pair ID. */
-type InstanceKeepers = Map<string, ReturnType<typeof createInstanceKeeper>>;
+type InstanceManagers = Map<string, ReturnType<typeof createInstanceManager>>;
 
 /**
  * One logic is shared by all pairs of a node, because every machine has its own state nodes and
@@ -379,25 +386,25 @@ type InstanceKeepers = Map<string, ReturnType<typeof createInstanceKeeper>>;
 export function createAgentAppLogic(
   ports: WorkloadPorts,
   instance: InstanceLogic,
-  keepers: InstanceKeepers = new Map(),
+  managers: InstanceManagers = new Map(),
 ) {
-  const keeperOf = ({ slot }: { readonly slot: Slot }) => {
-    const keeper = keepers.get(pairId(slot)) ?? createInstanceKeeper(ports, slot, instance);
-    keepers.set(pairId(slot), keeper);
-    return keeper;
+  const managerOf = ({ slot }: { readonly slot: Slot }) => {
+    const manager = managers.get(pairId(slot)) ?? createInstanceManager(ports, slot, instance);
+    managers.set(pairId(slot), manager);
+    return manager;
   };
   const actors: PairBindings = {
     crash,
-    recoverSlot: fromPromise(({ input, signal }) => keeperOf(input).recover(signal)),
+    recoverSlot: fromPromise(({ input, signal }) => managerOf(input).recover(signal)),
     recordInstance: fromPromise(({ input }) => recordInstance(ports, input.slot, input.goal)),
     switchTraffic: fromPromise(({ input, signal }) => switchTraffic(ports, input, signal)),
   };
   return agentAppMachine.provide({
     actors,
     actions: {
-      startInstance: ({ context }, { record }) => keeperOf(context).launch(record),
-      adoptFound: ({ context }, { active }) => keeperOf(context).adopt(active),
-      stopInstances: ({ context }, { instances, how }) => keeperOf(context).stop(instances, how),
+      startInstance: ({ context }, { record }) => managerOf(context).launch(record),
+      adoptFound: ({ context }, { active }) => managerOf(context).adopt(active),
+      stopInstances: ({ context }, { instances, how }) => managerOf(context).stop(instances, how),
       report: (_, { report }) => reportSlot(ports, report),
     },
   });
@@ -426,7 +433,7 @@ export const agentAppChildSpec = (
       beginAnew: ({ snapshot, input, leftMs }): AgentAppInput => {
         const { context } = snapshot as { readonly context: AgentAppContext };
         const waitMs = leftMs('xstate.after.backoff') ?? context.waitMs;
-        return { ...(input as AgentAppInput), remembered: rememberedOf(context, waitMs) };
+        return { ...(input as AgentAppInput), remembered: restoredStateOf(context, waitMs) };
       },
     },
     backoff: { minMs: 20, maxMs: 5_000, factor: 2, jitter: 0.2, resetAfterMs: 30_000 },
@@ -450,7 +457,7 @@ const schemeOf = ({ type = 'web', tls, protocol }: LaunchSettings): Scheme => {
 /** The address and protocol of an instance. */
 async function endpointOf(
   { files, ownPorts }: WorkloadPorts,
-  { app, node, instance, generation, digest, port, process }: Served,
+  { app, node: agent, instance, generation, digest, port, process }: Served,
 ): Promise<Endpoint> {
   const settings = await files.settings(digest, instance);
   const host = (process && port !== null && (await ownPorts?.hostOf(process, port))) || '127.0.0.1';
@@ -458,7 +465,7 @@ async function endpointOf(
     settings.socket === undefined
       ? `${schemeOf(settings)}://${inUrl(host)}:${port ?? 0}`
       : `unix:${encodeURI(settings.socket)}`;
-  return { app, node, instance, generation, url };
+  return { app, node: agent, instance, generation, url };
 }
 
 /** An instance is serving if its pair considers it active and its own actor reports it as up. */
@@ -488,10 +495,10 @@ async function restoreEndpoints(
   await fabric.restoreEndpoints(endpoints);
 }
 
-async function beat(ports: WorkloadPorts, node: string): Promise<void> {
+async function sendHeartbeat(ports: WorkloadPorts, agent: string): Promise<void> {
   const { fabric } = ports;
-  await fabric.renew(node);
-  const all = await fabric.instances({ node });
+  await fabric.renew(agent);
+  const all = await fabric.instances({ node: agent });
   await restoreEndpoints(
     ports,
     all.filter(({ role }) => role === 'active'),
@@ -504,23 +511,23 @@ async function beat(ports: WorkloadPorts, node: string): Promise<void> {
  * crashes and rejoins.
  */
 const createHeartbeats = (ports: WorkloadPorts) =>
-  fromCallback<AgentEvent, { node: string }>(({ input: { node }, sendBack }) => {
-    const ending = new AbortController();
-    const { signal } = ending;
+  fromCallback<AgentEvent, { node: string }>(({ input: { node: agent }, sendBack }) => {
+    const controller = new AbortController();
+    const { signal } = controller;
     const run = async (): Promise<void> => {
       let isFailing = false;
       for (; !signal.aborted; await pause(ports.clock, HEARTBEAT_MS, signal))
         try {
-          await beat(ports, node);
+          await sendHeartbeat(ports, agent);
           isFailing = false;
         } catch (error) {
           if (signal.aborted) return;
           if (!isUnavailable(error))
             return sendBack({ type: 'heartbeat.failed', ...causeOf(error) });
-          if (!isFailing) ports.warn(`heartbeat of ${node}`, error);
+          if (!isFailing) ports.warn(`heartbeat of ${agent}`, error);
           isFailing = true;
         }
     };
     void run();
-    return () => ending.abort();
+    return () => controller.abort();
   });

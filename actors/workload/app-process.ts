@@ -47,7 +47,7 @@ const KEEP = `
 shift $(($1 + 1))
 exec "$@"`;
 
-const keeping = (keep: readonly string[], line: readonly string[]): [string, ...string[]] => {
+const withKeptPaths = (keep: readonly string[], line: readonly string[]): [string, ...string[]] => {
   const count = String(keep.length);
   return ['/bin/sh', '-c', KEEP, 'sh', count, ...keep, ...line];
 };
@@ -67,17 +67,17 @@ export async function processSpecOf(
     .prepare(record.app, record.instance)
     .catch((error: unknown) => withoutLog(ports, record, error));
   const inImage = files.confinement?.image?.ports;
-  const further = Object.entries((await ports.ports.further?.(record)) ?? {}).map(
+  const extraPorts = Object.entries((await ports.ports.further?.(record)) ?? {}).map(
     ([name, outer]) => [name, Number(inImage?.[name] ?? outer), outer] as const,
   );
   const withPort = (text: string): string =>
-    further.reduce(
+    extraPorts.reduce(
       (all, [name, number]) => all.replaceAll(`{port:${name}}`, String(number)),
       text.replaceAll(PORT_PLACEHOLDER, String(port ?? '')),
     );
   const env = Object.entries(files.env).map(([name, value]) => [name, withPort(value)]);
   const line = [files.command, ...files.args.map(withPort)] as const;
-  const [command, ...args] = files.keep ? keeping(files.keep, line) : line;
+  const [command, ...args] = files.keep ? withKeptPaths(files.keep, line) : line;
   const { NODE_OPTIONS: options, ...variables } = await ports.variables.of(record);
   return {
     instance: record.instance,
@@ -92,7 +92,10 @@ export async function processSpecOf(
       // A manifest can set PORT only to a socket path.
       ...(port !== null && { PORT: files.env['PORT'] ?? String(port) }),
       ...Object.fromEntries(
-        further.map(([name, one]) => [`PORT_${name.toUpperCase().replaceAll('-', '_')}`, `${one}`]),
+        extraPorts.map(([name, one]) => [
+          `PORT_${name.toUpperCase().replaceAll('-', '_')}`,
+          `${one}`,
+        ]),
       ),
       MESH_APP: record.app,
       MESH_NODE: record.node,
@@ -108,7 +111,7 @@ export async function processSpecOf(
     ...(network && {
       network: {
         ...network,
-        inward: [...network.inward, ...further.map(([, one, outer]) => [outer, one] as const)],
+        inward: [...network.inward, ...extraPorts.map(([, one, outer]) => [outer, one] as const)],
       },
     }),
     ...(files.confinement && { confinement: files.confinement }),
@@ -233,7 +236,7 @@ export const recordOf = (
  * every few seconds, so it gets a certificate only if its instance uses TLS. `mesh exec` and
  * backups run without one if it cannot be obtained.
  */
-async function certifyOnce(
+async function certifyOneOff(
   { certificates, warn }: WorkloadPorts,
   { kind }: OneOff,
   record: InstanceRecord,
@@ -254,7 +257,7 @@ async function certifyOnce(
  * jobs get their own container, and so does `mesh exec` if no instance of its version runs on this
  * server. Another version may not be an image, and root must never enter an app's sandbox.
  */
-async function confinementOfOnce(
+async function confinementOfOneOff(
   { fabric, processes }: WorkloadPorts,
   { app, digest, kind, instance: related }: OneOff,
   { confinement }: PreparedFiles,
@@ -271,8 +274,8 @@ async function confinementOfOnce(
   throw workloadError('MESH_ERR_INSTANCE_GONE', `Instance ${related} is no longer running.`);
 }
 
-/** Prepares the command's files, which remain until `discardOnce`. */
-export async function specOfOnce(
+/** Prepares the command's files, which remain until `discardOneOff`. */
+export async function specOfOneOff(
   ports: WorkloadPorts,
   one: OneOff,
   record: InstanceRecord,
@@ -282,18 +285,18 @@ export async function specOfOnce(
   // A release command runs new code, which must not take the keyed actors either.
   const files = one.kind === 'release' ? await withTrial(ports, record, prepared) : prepared;
   const [command = files.command, ...args] = one.command ?? [files.command, ...files.args];
-  const certificate = await certifyOnce(ports, one, record, files.settings, signal);
+  const certificate = await certifyOneOff(ports, one, record, files.settings, signal);
   const env = { ...files.env, ...one.env, ...certificate };
   return processSpecOf(
     ports,
     record,
-    { ...files, ...(await confinementOfOnce(ports, one, files)), command, args, env },
+    { ...files, ...(await confinementOfOneOff(ports, one, files)), command, args, env },
     record.port,
   );
 }
 
-/** Cleans up after `specOfOnce`, whether or not it succeeded. */
-export async function discardOnce(ports: WorkloadPorts, instance: string): Promise<void> {
+/** Cleans up after `specOfOneOff`, whether or not it succeeded. */
+export async function discardOneOff(ports: WorkloadPorts, instance: string): Promise<void> {
   await ports.certificates?.commands?.release(instance);
   await ports.files.discard(instance);
 }
@@ -303,7 +306,7 @@ export async function discardOnce(ports: WorkloadPorts, instance: string): Promi
  * stops it. The command has no record in the fabric, so if it outlives this runtime, the next
  * runtime stops it.
  */
-export async function runOnce(
+export async function runOneOff(
   ports: WorkloadPorts,
   one: OneOff,
   instance: string,
@@ -311,7 +314,7 @@ export async function runOnce(
   onSpawn?: (pid: number) => void,
 ): Promise<ProcessExit> {
   try {
-    const spec = await specOfOnce(ports, one, recordOf(ports, one, instance), signal);
+    const spec = await specOfOneOff(ports, one, recordOf(ports, one, instance), signal);
     const process = await ports.processes.spawn(spec, signal);
     onSpawn?.(process.pid);
     const unlimit = ports.logs.limit(one.app, instance, (error) =>
@@ -332,6 +335,6 @@ export async function runOnce(
     await killProcess(ports, process);
     return exit;
   } finally {
-    await discardOnce(ports, instance);
+    await discardOneOff(ports, instance);
   }
 }

@@ -8,7 +8,7 @@ import {
   type CertificateFailure,
   type CertificateInput,
   type CertificateSubject,
-  type HeldCertificate,
+  type CertificateInfo,
 } from '../../machines/workload/certificate-rules.ts';
 import { childSpec, type ChildSpec } from '../../supervisor/index.ts';
 import type { Certificates } from './ports/certificates.ts';
@@ -19,7 +19,7 @@ type Bindings = Required<NonNullable<Provided['actors']>>;
 
 /** A notification for callers that are waiting for a certificate. */
 export type CertificateChange =
-  | { readonly type: 'held'; readonly certificate: HeldCertificate }
+  | { readonly type: 'held'; readonly certificate: CertificateInfo }
   | { readonly type: 'failed'; readonly failure: CertificateFailure };
 
 export interface CertificateActorPorts {
@@ -31,12 +31,12 @@ export interface CertificateActorPorts {
 }
 
 /** A clock change or a system suspend is noticed within this time. */
-export const LOOK_MS_MAX = 60_000;
+export const POLL_MS_MAX = 60_000;
 /** A new trust domain or root is noticed within this time. */
 export const OUTDATED_MS = 20_000;
 
 /** Names the holder in log lines. */
-const subjectText = (subject: CertificateSubject): string =>
+const formatSubject = (subject: CertificateSubject): string =>
   subject.kind === 'edge' ? 'the edge' : `instance ${subject.instance}`;
 
 /** Logs only the 1st, 2nd, 4th, 8th, … consecutive failure. */
@@ -48,29 +48,29 @@ const shouldLog = (failures: number): boolean => Number.isInteger(Math.log2(fail
  */
 function watchOutdated(
   { certificates, clock }: Pick<CertificateActorPorts, 'certificates' | 'clock'>,
-  certificate: HeldCertificate,
+  certificate: CertificateInfo,
   onChanged: () => void,
 ): () => void {
   let isOver = false;
   let timer: unknown;
-  const look = async (): Promise<void> => {
+  const poll = async (): Promise<void> => {
     const isOutdated = await certificates.isOutdated?.(certificate);
     if (isOver) return;
     if (isOutdated === true) onChanged();
-    else timer = clock.setTimeout(() => void look(), OUTDATED_MS);
+    else timer = clock.setTimeout(() => void poll(), OUTDATED_MS);
   };
   // A certificate read from disk may be old, so the first check may be due immediately.
   const firstMs = Math.max(0, certificate.issuedAtMs + OUTDATED_MS - clock.now());
   if (certificates.isOutdated)
-    timer = clock.setTimeout(() => void look(), Math.min(OUTDATED_MS, firstMs));
+    timer = clock.setTimeout(() => void poll(), Math.min(OUTDATED_MS, firstMs));
   return () => {
     isOver = true;
     clock.clearTimeout(timer);
   };
 }
 
-const createLifeWatch = (ports: Pick<CertificateActorPorts, 'certificates' | 'clock'>) =>
-  fromCallback<CertificateFact, { certificate: HeldCertificate | null }>(
+const createExpiryWatch = (ports: Pick<CertificateActorPorts, 'certificates' | 'clock'>) =>
+  fromCallback<CertificateFact, { certificate: CertificateInfo | null }>(
     ({ input: { certificate }, sendBack }) => {
       if (certificate === null) return undefined;
       const { clock } = ports;
@@ -81,7 +81,7 @@ const createLifeWatch = (ports: Pick<CertificateActorPorts, 'certificates' | 'cl
         isDueSent = true;
         sendBack({ type: 'renewal.due' });
       });
-      const look = (): void => {
+      const poll = (): void => {
         const nowMs = clock.now();
         if (nowMs >= certificate.notAfterMs) return sendBack({ type: 'certificate.expired' });
         if (nowMs >= dueAtMs && !isDueSent) {
@@ -89,10 +89,10 @@ const createLifeWatch = (ports: Pick<CertificateActorPorts, 'certificates' | 'cl
           sendBack({ type: 'renewal.due' });
         }
         const nextMs = (isDueSent ? certificate.notAfterMs : dueAtMs) - nowMs;
-        timer = clock.setTimeout(look, Math.min(LOOK_MS_MAX, nextMs));
+        timer = clock.setTimeout(poll, Math.min(POLL_MS_MAX, nextMs));
       };
       // Defer the first check, so that its event arrives after the state has been entered.
-      timer = clock.setTimeout(look, 0);
+      timer = clock.setTimeout(poll, 0);
       return () => {
         stopWatching();
         clock.clearTimeout(timer);
@@ -107,7 +107,7 @@ export function createCertificateLogic(ports: CertificateActorPorts) {
     obtainCertificate: fromPromise(({ input, signal }) =>
       certificates.obtain(input.subject, signal),
     ),
-    watchLife: createLifeWatch(ports),
+    watchLife: createExpiryWatch(ports),
   };
   return certificateMachine.provide({
     actors,
@@ -120,11 +120,11 @@ export function createCertificateLogic(ports: CertificateActorPorts) {
         onChange?.(subject, { type: 'failed', failure });
         const { code, message } = failure;
         if (shouldLog(failures))
-          warn(`getting a certificate for ${subjectText(subject)}`, `${code}: ${message}`);
+          warn(`getting a certificate for ${formatSubject(subject)}`, `${code}: ${message}`);
       },
       tellExpired: (_, { subject }) => {
         const found = 'It could not be renewed in time.';
-        warn(`the certificate of ${subjectText(subject)} has expired`, found);
+        warn(`the certificate of ${formatSubject(subject)} has expired`, found);
       },
     },
   });

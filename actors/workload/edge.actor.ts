@@ -30,7 +30,7 @@ export interface EdgeActorPorts {
   /** Reports an app whose manifest is unreadable, or that exceeds a routing table limit. */
   readonly warn?: Warn;
   /** Returns a node's server, or undefined for this server. Default: all nodes are local. */
-  readonly machineOf?: (node: string) => string | undefined;
+  readonly serverOf?: (agent: string) => string | undefined;
 }
 
 /** How long the edge delays listening for packages that must come from another server. */
@@ -47,16 +47,16 @@ const UNREAD: EdgeAppSettings = { waitMs: 10_000 };
  */
 export function targetsOf(
   { app, instance, url }: Endpoint,
-  machine: string | undefined,
+  server: string | undefined,
 ): EdgeTarget[] {
   if (!/^(?:https?|unix|h2c):/.test(url)) return [];
   const { hostname, port, protocol, pathname } = new URL(url);
   if (protocol === 'unix:') {
     const target = { app, instance, host: 'localhost', port: 0 };
-    return [{ ...target, ...(machine ? { machine } : { socket: decodeURI(pathname) }) }];
+    return [{ ...target, ...(server ? { machine: server } : { socket: decodeURI(pathname) }) }];
   }
   const target = { app, instance, host: hostname.replace(/^\[|\]$/g, ''), port: Number(port) };
-  if (machine !== undefined) return protocol === 'http:' ? [{ ...target, machine }] : [];
+  if (server !== undefined) return protocol === 'http:' ? [{ ...target, machine: server }] : [];
   if (protocol === 'h2c:') return [{ ...target, protocol: 'h2c' }];
   return [protocol === 'https:' ? { ...target, tls: 'mesh' } : target];
 }
@@ -66,7 +66,7 @@ export function targetsOf(
  * request cannot pick a removed endpoint. `read` resolves once each manifest has been tried.
  */
 function followRoutes(
-  { fabric, routes, clock, settingsOf, warn, machineOf = () => undefined }: EdgeActorPorts,
+  { fabric, routes, clock, settingsOf, warn, serverOf = () => undefined }: EdgeActorPorts,
   settings: Map<string, SettingsFor>,
   notify: (event: EdgeEvent) => void,
 ): { readonly read: Promise<unknown>; readonly stop: () => void } {
@@ -101,11 +101,11 @@ function followRoutes(
           hosts,
           generation,
         };
-        const told = isExpected ? all : { ...all, waitMs: 0 };
-        const text = JSON.stringify([own, told]);
+        const effective = isExpected ? all : { ...all, waitMs: 0 };
+        const text = JSON.stringify([own, effective]);
         if (published.get(app) === text) continue;
         try {
-          routes.publish(app, own, told);
+          routes.publish(app, own, effective);
           published.set(app, text);
           refused.delete(app);
         } catch (error) {
@@ -140,14 +140,14 @@ function followRoutes(
   };
   const stopPlans = fabric.watchPlans((next) => {
     const before = new Map(plans.map((plan) => [plan.app, plan.digest]));
-    const gone = new Set(before.keys()).difference(new Set(next.map(({ app }) => app)));
+    const removedApps = new Set(before.keys()).difference(new Set(next.map(({ app }) => app)));
     // Other proxy processes are updated one app at a time, so publish the app that gains a host
     // before the app that loses it.
     const had = new Map(plans.map(({ app, hosts }) => [app, hosts?.length]));
     const hasFewer = ({ app, hosts = [] }: Plan): number =>
       Number(hosts.length < (had.get(app) ?? 0));
     plans = next.toSorted((one, other) => hasFewer(one) - hasFewer(other));
-    for (const app of gone) {
+    for (const app of removedApps) {
       settings.delete(app);
       published.delete(app);
       refused.delete(app);
@@ -159,7 +159,7 @@ function followRoutes(
     read = Promise.all(changed.map(readSettings));
   });
   const stopEndpoints = fabric.watchEndpoints((endpoints) => {
-    targets = endpoints.flatMap((one) => targetsOf(one, machineOf(one.node)));
+    targets = endpoints.flatMap((one) => targetsOf(one, serverOf(one.node)));
     served = Map.groupBy(endpoints, ({ app }) => app);
     publish();
   });

@@ -12,8 +12,8 @@ import {
 } from '../../machines/workload/instance-rules.ts';
 import type { WorkloadPorts } from './ports/instance.ts';
 import type { Address, ProbeRequest, ProbeResult } from './ports/process.ts';
-import { runOnce } from './app-process.ts';
-import { createPortSearch, settleAt } from './own-port.ts';
+import { runOneOff } from './app-process.ts';
+import { createPortSearch, recordAddress } from './own-port.ts';
 
 /** Initial and maximum delay between start-up probes. The delay doubles each time. */
 const START_PROBE_MIN_MS = 1;
@@ -23,7 +23,7 @@ const COMMAND_PAUSE_MS = 1_000;
 /** A health check that takes longer than this fails. */
 const PROBE_TIMEOUT_MS = 2_000;
 /** Retry delay after port forwarding into an instance's network failed. */
-const FOLLOW_AGAIN_MS = 600_000;
+const FORWARD_RETRY_MS = 600_000;
 /** How long a probe waits for a listener before other ports are searched. */
 const CONNECT_WITHIN_MS = 300;
 /** The longest gap between probes of an idle instance, in intervals. */
@@ -63,7 +63,7 @@ async function isInconclusive(
 }
 
 /** The address at which an instance is probed, which may differ from its assigned port. */
-interface Place {
+interface ProbeAddress {
   address: Address;
   /** Builds a probe request, by default for the current address. */
   request(timeoutMs: number, at?: Address): ProbeRequest;
@@ -73,30 +73,34 @@ interface Place {
    * Probes the instance's other listening addresses and switches to the first healthy one. Returns
    * undefined if none responds.
    */
-  move(timeoutMs: number, onlyTold: boolean, signal: AbortSignal): Promise<ProbeResult | undefined>;
+  move(
+    timeoutMs: number,
+    onlyAssigned: boolean,
+    signal: AbortSignal,
+  ): Promise<ProbeResult | undefined>;
   /** A suffix for a "connection refused" message, if the instance listens on other ports. */
   refusal(): string;
 }
 
-function createPlace(
+function createProbeAddress(
   ports: WorkloadPorts,
   watch: HealthWatch,
   notify: (fact: InstanceFact) => void,
 ) {
   const { owner, process, settings } = watch;
   const search = createPortSearch(ports, watch);
-  const place: Place = {
+  const probed: ProbeAddress = {
     address: { host: '127.0.0.1', port: watch.port ?? 0 },
-    request: (timeoutMs, at = place.address) => ({
+    request: (timeoutMs, at = probed.address) => ({
       ...probeTargetOf(watch),
       ...(at.host === '::1' && { host: at.host }),
       port: settings.healthPort ?? at.port,
       timeoutMs,
     }),
     async findHost() {
-      const { port } = place.address;
+      const { port } = probed.address;
       const host = process && (await ports.ownPorts?.hostOf(process, port));
-      place.address = { host: host ?? '127.0.0.1', port };
+      probed.address = { host: host ?? '127.0.0.1', port };
     },
     refusal() {
       const others = search.seen();
@@ -106,26 +110,26 @@ function createPlace(
           : `not at ${settings.socket}`;
       return others.length === 0 ? '' : `: it listens on port ${others.join(', ')}, ${wanted}`;
     },
-    async move(timeoutMs, onlyTold, signal) {
+    async move(timeoutMs, onlyAssigned, signal) {
       let first: ProbeResult | undefined;
-      for await (const found of search.look(onlyTold)) {
+      for await (const found of search.candidates(onlyAssigned)) {
         const { host, port } = found.address;
-        if (host === place.address.host && port === place.address.port) break;
-        const seen = await ports.health.probe(place.request(timeoutMs, found.address), signal);
+        if (host === probed.address.host && port === probed.address.port) break;
+        const seen = await ports.health.probe(probed.request(timeoutMs, found.address), signal);
         if (!seen.ok) {
           if (seen.status !== null)
             first ??= { ...seen, message: `${seen.message} at port ${found.own ?? port}` };
           continue;
         }
-        await settleAt(ports, owner, found, signal);
-        place.address = { host, port };
+        await recordAddress(ports, owner, found, signal);
+        probed.address = { host, port };
         if (!signal.aborted) notify({ type: 'port.found', port });
         return seen;
       }
       return first;
     },
   };
-  return place;
+  return probed;
 }
 
 /**
@@ -134,7 +138,7 @@ function createPlace(
  */
 async function probeStarting(
   ports: WorkloadPorts,
-  { watch, place }: { readonly watch: HealthWatch; readonly place: Place },
+  { watch, probed }: { readonly watch: HealthWatch; readonly probed: ProbeAddress },
   waitsForListener: boolean,
   signal: AbortSignal,
 ): Promise<StartProbe> {
@@ -148,13 +152,16 @@ async function probeStarting(
   if (settings.type === 'worker') return checkHealthCommand(ports, watch, signal);
   const timeoutMs = Math.min(PROBE_TIMEOUT_MS, settings.startTimeoutMs);
   // An adopted instance keeps its port, but its host address must be detected.
-  if (watch.toldPort === null) await place.findHost();
+  if (watch.toldPort === null) await probed.findHost();
   const connectWithinMs = waitsForListener ? Math.min(timeoutMs, CONNECT_WITHIN_MS) : 0;
-  const here = await ports.health.probe({ ...place.request(timeoutMs), connectWithinMs }, signal);
-  const isSilent = !here.ok && here.status === null && waitsForListener;
-  const seen = (isSilent && (await place.move(timeoutMs, false, signal))) || here;
-  if (!seen.ok) return failed(seen.message + (seen.isRefused ? place.refusal() : ''));
-  const { host, port } = place.address;
+  const direct = await ports.health.probe(
+    { ...probed.request(timeoutMs), connectWithinMs },
+    signal,
+  );
+  const isUnreachable = !direct.ok && direct.status === null && waitsForListener;
+  const seen = (isUnreachable && (await probed.move(timeoutMs, false, signal))) || direct;
+  if (!seen.ok) return failed(seen.message + (seen.isRefused ? probed.refusal() : ''));
+  const { host, port } = probed.address;
   // No ownership check is needed for a socket, because its directory is private.
   const own = settings.socket === undefined ? [port, settings.healthPort ?? port] : [];
   for (const one of new Set(own)) {
@@ -162,7 +169,7 @@ async function probeStarting(
     if (owner === 'foreign') return { fact: { type: 'port.hijacked' }, isLast: true };
     if (owner === 'none') return failed(`Nothing is listening on port ${one}.`);
   }
-  const isReady = await ready(ports, watch, place.request(timeoutMs), signal);
+  const isReady = await checkReadiness(ports, watch, probed.request(timeoutMs), signal);
   return isReady.ok
     ? checkHealthCommand(ports, { ...watch, port }, signal)
     : failed(`not ready: ${isReady.message}`);
@@ -184,7 +191,7 @@ async function checkHealthCommand(
 }
 
 /** Runs the readiness check, if the app has one. */
-async function ready(
+async function checkReadiness(
   { health }: WorkloadPorts,
   watch: HealthWatch,
   request: ProbeRequest,
@@ -201,19 +208,19 @@ async function ready(
  */
 export const createStartWatch = (ports: WorkloadPorts) =>
   fromCallback<InstanceFact, HealthWatch>(({ input, sendBack }) => {
-    const ending = new AbortController();
+    const controller = new AbortController();
     let waitMs = START_PROBE_MIN_MS;
     let lastMessage: string | null = null;
     let timer: unknown;
-    const place = createPlace(ports, input, sendBack);
-    const look = async (): Promise<void> => {
+    const probed = createProbeAddress(ports, input, sendBack);
+    const poll = async (): Promise<void> => {
       const { fact, isLast } = await probeStarting(
         ports,
-        { watch: input, place },
+        { watch: input, probed },
         lastMessage !== null,
-        ending.signal,
+        controller.signal,
       );
-      if (ending.signal.aborted) return;
+      if (controller.signal.aborted) return;
       const message = fact.type === 'health.failed' ? fact.message : '';
       if (isLast || message !== lastMessage) sendBack(fact);
       lastMessage = message;
@@ -226,8 +233,8 @@ export const createStartWatch = (ports: WorkloadPorts) =>
       waitMs = Math.min(START_PROBE_MAX_MS, waitMs * 2);
     };
     const run = (): void => {
-      look().catch((error: unknown) => {
-        if (ending.signal.aborted) return;
+      poll().catch((error: unknown) => {
+        if (controller.signal.aborted) return;
         // Probes never reject, so this is a runtime failure that may not recur.
         ports.warn(`checking the health of ${input.owner.instance}`, error);
         timer = ports.clock.setTimeout(run, START_PROBE_MAX_MS);
@@ -235,7 +242,7 @@ export const createStartWatch = (ports: WorkloadPorts) =>
     };
     run();
     return () => {
-      ending.abort();
+      controller.abort();
       ports.clock.clearTimeout(timer);
       ports.processes.starts?.leave(input.owner.instance);
     };
@@ -245,7 +252,7 @@ export const createStartWatch = (ports: WorkloadPorts) =>
  * Checks a running TCP service by looking for its listener. Connecting would prove no more, because
  * the kernel accepts the connection, and many databases would log each one.
  */
-async function listens(
+async function checkListener(
   { processes }: WorkloadPorts,
   { process }: HealthWatch,
   port: number,
@@ -256,14 +263,14 @@ async function listens(
 }
 
 /** Checks a running instance. A worker is healthy for as long as it runs. */
-async function ask(
+async function checkRunning(
   ports: WorkloadPorts,
   watch: HealthWatch,
   request: ProbeRequest,
   signal: AbortSignal,
 ): Promise<ProbeResult> {
   if (watch.settings.type === 'worker') return { ok: true, status: null };
-  if (watch.settings.type === 'tcp') return listens(ports, watch, request.port);
+  if (watch.settings.type === 'tcp') return checkListener(ports, watch, request.port);
   return ports.health.probe(request, signal);
 }
 
@@ -276,13 +283,13 @@ function createProbeSchedule({ requests }: WorkloadPorts, { owner, settings }: H
   const { type = 'web', intervalMs, readyPath } = settings;
   const mayBackOff =
     type === 'web' && intervalMs === DEFAULT_SETTINGS.intervalMs && readyPath === undefined;
-  let [rest, waited, begun] = [1, 0, 0];
+  let [rest, waited, requestCount] = [1, 0, 0];
   return {
     /** Called once per interval. */
     isDue(): boolean {
-      const before = begun;
-      begun = requests.begun?.(owner.instance) ?? before + 1;
-      return !mayBackOff || ++waited >= rest || begun !== before;
+      const before = requestCount;
+      requestCount = requests.requestCount?.(owner.instance) ?? before + 1;
+      return !mayBackOff || ++waited >= rest || requestCount !== before;
     },
     note(isHealthy: boolean): void {
       rest = isHealthy ? Math.min(IDLE_INTERVALS_MAX, rest * 2) : 1;
@@ -295,7 +302,7 @@ function createProbeSchedule({ requests }: WorkloadPorts, { owner, settings }: H
 function createPortUpkeep(
   ports: WorkloadPorts,
   { owner, process, settings }: HealthWatch,
-  place: Place,
+  probed: ProbeAddress,
 ) {
   const { ownPorts, clock } = ports;
   const startsUntilMs = clock.monotonicNow() + settings.startTimeoutMs;
@@ -308,9 +315,9 @@ function createPortUpkeep(
       settings.port === undefined &&
       ownPorts.of(owner.instance) !== null
     )
-      await place.move(PROBE_TIMEOUT_MS, true, signal);
+      await probed.move(PROBE_TIMEOUT_MS, true, signal);
     if (clock.monotonicNow() < followsFromMs) return;
-    followsFromMs = clock.monotonicNow() + FOLLOW_AGAIN_MS;
+    followsFromMs = clock.monotonicNow() + FORWARD_RETRY_MS;
     followsFromMs = (await ownPorts.follow(owner.instance, process)) ? 0 : Infinity;
   };
 }
@@ -321,45 +328,45 @@ export const createHealthWatch = (ports: WorkloadPorts) =>
     const { settings } = input;
     // A worker without a health command is healthy for as long as it runs.
     if (settings.type === 'worker' && !settings.healthCommand) return undefined;
-    const ending = new AbortController();
-    const pace = createProbeSchedule(ports, input);
-    const place = createPlace(ports, input, sendBack);
-    const care = createPortUpkeep(ports, input, place);
+    const controller = new AbortController();
+    const schedule = createProbeSchedule(ports, input);
+    const probed = createProbeAddress(ports, input, sendBack);
+    const upkeep = createPortUpkeep(ports, input, probed);
     const warn = (error: unknown): void => {
-      if (!ending.signal.aborted)
+      if (!controller.signal.aborted)
         ports.warn(`checking the health of ${input.owner.instance}`, error);
     };
     let isFound = false;
-    const look = async (): Promise<void> => {
-      if (input.port === null || !pace.isDue()) return;
-      if (!isFound) await place.findHost();
-      const request = place.request(Math.min(PROBE_TIMEOUT_MS, settings.intervalMs));
-      const answer = await ask(ports, input, request, ending.signal);
-      isFound ||= answer.ok;
+    const poll = async (): Promise<void> => {
+      if (input.port === null || !schedule.isDue()) return;
+      if (!isFound) await probed.findHost();
+      const request = probed.request(Math.min(PROBE_TIMEOUT_MS, settings.intervalMs));
+      const result = await checkRunning(ports, input, request, controller.signal);
+      isFound ||= result.ok;
       const seen =
-        answer.ok && settings.healthCommand
-          ? await probeByCommand(ports, input, ending.signal)
-          : answer;
+        result.ok && settings.healthCommand
+          ? await probeByCommand(ports, input, controller.signal)
+          : result;
       if (!seen.ok && (await isInconclusive(ports, input, seen))) return;
-      if (ending.signal.aborted) return;
-      pace.note(seen.ok);
+      if (controller.signal.aborted) return;
+      schedule.note(seen.ok);
       sendBack(
         seen.ok ? { type: 'health.passed' } : { type: 'health.failed', message: seen.message },
       );
       if (!seen.ok || settings.readyPath === undefined) return;
-      const { ok } = await ready(ports, input, request, ending.signal);
-      if (!ending.signal.aborted) ports.requests.setAvailable(input.owner.instance, ok);
+      const { ok } = await checkReadiness(ports, input, request, controller.signal);
+      if (!controller.signal.aborted) ports.requests.setAvailable(input.owner.instance, ok);
     };
     const run = async (): Promise<void> => {
       for (;;) {
-        await pause(ports.clock, settings.intervalMs, ending.signal);
-        if (ending.signal.aborted) return;
-        await look().catch(warn);
-        await care(ending.signal).catch(warn);
+        await pause(ports.clock, settings.intervalMs, controller.signal);
+        if (controller.signal.aborted) return;
+        await poll().catch(warn);
+        await upkeep(controller.signal).catch(warn);
       }
     };
     void run();
-    return () => ending.abort();
+    return () => controller.abort();
   });
 
 // Health commands such as `pg_isready`. They run like `mesh exec`, and exit code 0 means healthy.
@@ -387,7 +394,7 @@ async function probeByCommand(
   const timer = ports.clock.setTimeout(() => late.abort(), COMMAND_TIMEOUT_MS);
   try {
     const one = { ...owner, kind: 'health', command, port } as const;
-    const { exitCode } = await runOnce(
+    const { exitCode } = await runOneOff(
       ports,
       one,
       instance,
@@ -395,8 +402,8 @@ async function probeByCommand(
     );
     if (late.signal.aborted) return failed(`took longer than ${COMMAND_TIMEOUT_MS} ms`);
     if (exitCode === 0) return { ok: true, status: null };
-    const [said = 'no output'] = await ports.logs.tail(owner.app, instance, 1);
-    return failed(`exited with code ${exitCode}: ${said}`);
+    const [output = 'no output'] = await ports.logs.tail(owner.app, instance, 1);
+    return failed(`exited with code ${exitCode}: ${output}`);
   } catch (error) {
     return failed(`failed: ${errorMessage(error)}`);
   } finally {

@@ -18,10 +18,10 @@ import { instanceMachine } from '../../machines/workload/instance.machine.ts';
 import type { Reason } from '../../machines/workload/plan.ts';
 import { childSpec, type ChildSpec } from '../../supervisor/index.ts';
 import { endProcesses, killProcess, processSpecOf } from './app-process.ts';
-import { createInstanceCertificates, type InstanceCertificates } from './certificate-keeper.ts';
+import { createInstanceCertificates, type InstanceCertificates } from './certificate-manager.ts';
 import { createHealthWatch, createStartWatch } from './health-watch.ts';
 import {
-  answersAtPort,
+  servesHttpAtPort,
   expectTaken,
   explainTaken,
   prepareRetry,
@@ -58,7 +58,7 @@ async function startProcess(
   const taken = known ?? (await expectTaken(ports, record, files.settings));
   const pick = () => ports.ports.pick(type === 'tcp' ? record.app : undefined);
   const port = taken === null && fixed !== undefined ? fixed : await pick();
-  const toldPort = fixed ?? port;
+  const assignedPort = fixed ?? port;
   // The port that it failed to bind is not necessarily its serving port.
   const own = fixed ?? (known === null ? taken?.[0] : null) ?? null;
   const network =
@@ -67,9 +67,9 @@ async function startProcess(
       : { taken: await withOthersTaken(ports, taken), inward: [[port, own ?? port] as const] };
   const offered = (await ports.actorFiles?.offer(record.app, files)) ?? files;
   const tried = await withTrial(ports, record, offered);
-  const spec = await processSpecOf(ports, record, tried, toldPort, network);
+  const spec = await processSpecOf(ports, record, tried, assignedPort, network);
   signal.throwIfAborted();
-  if (answersAtPort(files.settings)) ports.ownPorts?.keep(record.instance, own);
+  if (servesHttpAtPort(files.settings)) ports.ownPorts?.keep(record.instance, own);
   const MESH_SLOT = `${record.app}/${record.node}/${record.ordinal}`;
   const process = await ports.processes.spawn({ ...spec, env: { ...spec.env, MESH_SLOT } });
   try {
@@ -80,7 +80,7 @@ async function startProcess(
     await killProcess(ports, process);
     throw error;
   }
-  return { process, port, toldPort };
+  return { process, port, toldPort: assignedPort };
 }
 
 async function adoptProcess(
@@ -152,7 +152,7 @@ async function reap(
   if (hasQuit && context.settings.mayExit) await finish(ports, record);
   const logTail =
     failure === null ? [] : await ports.logs.tail(record.app, record.instance, LOG_TAIL_LINES);
-  const advice = failure === null ? '' : await explainTaken(ports, context);
+  const hint = failure === null ? '' : await explainTaken(ports, context);
   const refusal = failure && (await ports.actorFiles?.report(record.instance))?.refusal;
   await identities.release(record);
   // Continue on failure: a leftover directory is removed at the next start, but a leftover record
@@ -169,7 +169,7 @@ async function reap(
   return (
     failure && {
       ...failure,
-      message: hasQuit && left > 0 ? DAEMON : failure.message + advice,
+      message: hasQuit && left > 0 ? DAEMON : failure.message + hint,
       lastProbe: failure.lastProbe ?? context.lastProbe,
       logTail,
     }
@@ -201,15 +201,15 @@ const createProcessWatch = (ports: WorkloadPorts) =>
         ports.requests.setAvailable(instance, false, isCrash(exit));
         sendBack({ type: 'process.exited', exit });
       });
-      const ending = new AbortController();
+      const controller = new AbortController();
       void followTrial(
         ports,
         { app, instance },
         () => endProcesses(ports, [process]),
-        ending.signal,
+        controller.signal,
       );
       return () => {
-        ending.abort();
+        controller.abort();
         unwatch();
         if (unlimitMemory) unlimitMemory();
         unlimit();
@@ -300,8 +300,8 @@ export const instanceChildSpec = (
 /** How often a waiting instance checks for its turn. */
 const TURN_POLL_MS = 1_000;
 
-const isUp = ({ tree }: WorkloadPorts, { node, instance }: InstanceRecord): boolean => {
-  const snapshot = tree.snapshotOf(instancePath(node, instance)) as
+const isUp = ({ tree }: WorkloadPorts, { node: agent, instance }: InstanceRecord): boolean => {
+  const snapshot = tree.snapshotOf(instancePath(agent, instance)) as
     | { value?: { running?: { up?: unknown } } }
     | undefined;
   return snapshot?.value?.running?.up !== undefined;

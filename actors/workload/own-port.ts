@@ -32,7 +32,7 @@ const LOG_LINES = 50;
 const CANNOT_LISTEN =
   /EADDRINUSE|\b(?:address|port)\b.{0,300}\bin use\b|failed to bind|(?:listen|bind)\b.{0,300}permission denied/i;
 
-export const answersAtPort = ({ type = 'web', socket, healthPort }: LaunchSettings): boolean =>
+export const servesHttpAtPort = ({ type = 'web', socket, healthPort }: LaunchSettings): boolean =>
   type === 'web' && socket === undefined && healthPort === undefined;
 
 /**
@@ -63,7 +63,7 @@ export async function expectTaken(
 ): Promise<readonly number[] | null> {
   if (settings.isImage) return settings.port === undefined ? [] : [settings.port];
   const { ownPorts } = ports;
-  if (ownPorts === undefined || !answersAtPort(settings)) return null;
+  if (ownPorts === undefined || !servesHttpAtPort(settings)) return null;
   const wanted = settings.port === undefined ? await portsOfOthers(ports, record) : [settings.port];
   const taken = wanted.filter((port): port is number => port !== null && ownPorts.isTaken(port));
   return taken.length > 0 && (await ownPorts.whyNoNetwork()) === null ? [...new Set(taken)] : null;
@@ -92,20 +92,20 @@ async function findTaken(
   { ownPorts, logs }: WorkloadPorts,
   { record, settings, exit, failure, lastProbe }: InstanceContext,
 ): Promise<readonly number[] | null> {
-  if (ownPorts === undefined || !answersAtPort(settings) || settings.isImage) return null;
+  if (ownPorts === undefined || !servesHttpAtPort(settings) || settings.isImage) return null;
   // Some servers share their port with any other process that binds it.
   const own = ownPorts.of(record.instance);
   if (failure?.code === 'MESH_ERR_INSTANCE_PORT_HIJACKED') return own === null ? null : [own];
   const lines = await logs.tail(record.app, record.instance, LOG_LINES);
-  const said = lines.filter((line) => CANNOT_LISTEN.test(line));
+  const listenErrors = lines.filter((line) => CANNOT_LISTEN.test(line));
   // Servers that ignore bind errors simply exit with code 0. So do those that the mesh has stopped.
   const hasQuit = failure?.code === 'MESH_ERR_INSTANCE_EXITED' && exit?.exitCode === 0;
   // An answer to the health check may come from the program that holds a fixed port.
-  const hasAnswered = lastProbe?.startsWith('HTTP ') && settings.port === undefined;
-  if (said.length === 0 && (!hasQuit || hasAnswered || settings.mayExit)) return null;
+  const hasResponded = lastProbe?.startsWith('HTTP ') && settings.port === undefined;
+  if (listenErrors.length === 0 && (!hasQuit || hasResponded || settings.mayExit)) return null;
   const { port: fixed } = settings;
-  if (said.length === 0 && fixed !== undefined && !ownPorts.isTaken(fixed)) return null;
-  const named = [...said.join('\n').matchAll(/(?:port |[\d\]: ]:|localhost:)(\d{2,5})\b/gi)]
+  if (listenErrors.length === 0 && fixed !== undefined && !ownPorts.isTaken(fixed)) return null;
+  const named = [...listenErrors.join('\n').matchAll(/(?:port |[\d\]: ]:|localhost:)(\d{2,5})\b/gi)]
     .map(([, number]) => Number(number))
     .filter((one) => one === 80 || ownPorts.isTaken(one));
   return [...new Set([...named, ...(fixed === undefined ? [] : [fixed])])];
@@ -152,7 +152,7 @@ export async function holdsPort({ ownPorts }: WorkloadPorts, instance: string): 
  * An address at which an instance may be serving. `own` is its self-chosen port, or null if it uses
  * PORT.
  */
-export interface Found {
+export interface CandidateAddress {
   readonly address: Address;
   readonly own: number | null;
 }
@@ -160,7 +160,7 @@ export interface Found {
 /** Searches for the ports of an instance that does not respond on the expected one. */
 export function createPortSearch(ports: WorkloadPorts, watch: HealthWatch) {
   const { ownPorts, clock } = ports;
-  const { owner, process, settings, toldPort } = watch;
+  const { owner, process, settings, toldPort: assignedPort } = watch;
   const seenAtMs = new Map<number, number>();
   let seen: readonly number[] = [];
   // An image declares its port, and usually opens it before the first scan is due.
@@ -172,8 +172,8 @@ export function createPortSearch(ports: WorkloadPorts, watch: HealthWatch) {
   };
 
   const likely = async (all: readonly Address[]): Promise<readonly Address[]> => {
-    const told = all.filter(({ port }) => port === toldPort);
-    if (told.length > 0 || all.length === 0 || settings.port !== undefined) return told;
+    const assigned = all.filter(({ port }) => port === assignedPort);
+    if (assigned.length > 0 || all.length === 0 || settings.port !== undefined) return assigned;
     const others = await portsOfOthers(ports, owner);
     const nowMs = clock.monotonicNow();
     const rank = ({ port }: Address): number =>
@@ -192,8 +192,8 @@ export function createPortSearch(ports: WorkloadPorts, watch: HealthWatch) {
   return {
     /** The instance's listening ports on any address, as of the last scan. */
     seen: (): readonly number[] => seen,
-    /** Yields candidates, most likely first. `onlyTold` restricts the search to PORT. */
-    async *look(onlyTold: boolean): AsyncGenerator<Found> {
+    /** Yields candidates, most likely first. `onlyAssigned` restricts the search to PORT. */
+    async *candidates(onlyAssigned: boolean): AsyncGenerator<CandidateAddress> {
       const beganAtMs = clock.monotonicNow();
       if (process === null || beganAtMs < nextAtMs) return;
       seen = await ports.processes.portsOf(process);
@@ -201,15 +201,17 @@ export function createPortSearch(ports: WorkloadPorts, watch: HealthWatch) {
       nextAtMs = beganAtMs + Math.min(SCAN.everyMsMax, Math.max(SCAN.everyMs, tookMs / SCAN.share));
       if (
         ownPorts === undefined ||
-        toldPort === null ||
-        !answersAtPort(settings) ||
+        assignedPort === null ||
+        !servesHttpAtPort(settings) ||
         seen.length === 0
       )
         return;
       const all = await ownPorts.addressesOf(process);
-      for (const inside of await likely(all.filter(({ port }) => !onlyTold || port === toldPort))) {
+      for (const inside of await likely(
+        all.filter(({ port }) => !onlyAssigned || port === assignedPort),
+      )) {
         const address = await ownPorts.reach(owner.instance, process, inside);
-        const own = settings.port ?? (inside.port === toldPort ? null : inside.port);
+        const own = settings.port ?? (inside.port === assignedPort ? null : inside.port);
         if (address !== null) yield { address, own };
       }
     },
@@ -217,10 +219,10 @@ export function createPortSearch(ports: WorkloadPorts, watch: HealthWatch) {
 }
 
 /** Records an instance's serving address, and updates its endpoint if it has one. */
-export async function settleAt(
+export async function recordAddress(
   { fabric, ownPorts }: WorkloadPorts,
   { app, instance }: HealthWatch['owner'],
-  { address: { host, port }, own }: Found,
+  { address: { host, port }, own }: CandidateAddress,
   signal: AbortSignal,
 ): Promise<void> {
   const endpoint = (await fabric.endpoints(app)).find((one) => one.instance === instance);

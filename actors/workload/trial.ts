@@ -17,7 +17,7 @@ const REVIEW_MS = 200;
 const isSame = (a: Revision | undefined, b: Revision): boolean =>
   a?.digest === b.digest && a.restart === b.restart;
 
-interface Standing {
+interface Revisions {
   readonly app: string;
   readonly history: readonly Deployment[];
   /** The revision that a revert would return to. */
@@ -28,19 +28,19 @@ interface Standing {
  * The standing of `app`, followed by that of the apps from the same Procfile. Their deployments can
  * be reverted until all of them have succeeded.
  */
-async function standingsOf(fabric: Fabric, app: string): Promise<Standing[]> {
-  const whole = (await fabric.plan(app))?.ties?.partOf ?? app;
-  const others = whole === app ? [] : [whole];
+async function revisionsOf(fabric: Fabric, app: string): Promise<Revisions[]> {
+  const parentApp = (await fabric.plan(app))?.ties?.partOf ?? app;
+  const others = parentApp === app ? [] : [parentApp];
   for (const name of await fabric.apps())
-    if (name !== app && name.startsWith(`${whole}-`))
-      if ((await fabric.plan(name))?.ties?.partOf === whole) others.push(name);
+    if (name !== app && name.startsWith(`${parentApp}-`))
+      if ((await fabric.plan(name))?.ties?.partOf === parentApp) others.push(name);
   // Read `app` last, so that a revert in between cannot look like the success of all.
   const histories = new Map<string, readonly Deployment[]>();
   for (const name of [...others, app]) histories.set(name, await fabric.history(name));
-  const generation = histories.get(whole)?.[0]?.generation ?? 0;
+  const generation = histories.get(parentApp)?.[0]?.generation ?? 0;
   const together = [...histories.values()]
     .flatMap((history) => history.slice(0, 1))
-    .filter((one) => one.app === whole || isDeployedWith(one, generation));
+    .filter((one) => one.app === parentApp || isDeployedWith(one, generation));
   const open = together.some(({ outcome }) => outcome === 'pending') ? together : [];
   return [...histories].toReversed().map(([name, history]) => ({
     app: name,
@@ -50,7 +50,7 @@ async function standingsOf(fabric: Fabric, app: string): Promise<Standing[]> {
 }
 
 /** Whether any server runs the accepted revision. A revert has no entry in the history. */
-async function isServing(fabric: Fabric, { app, history, accepted }: Standing): Promise<boolean> {
+async function isServing(fabric: Fabric, { app, history, accepted }: Revisions): Promise<boolean> {
   return (await fabric.endpoints(app)).some(({ generation }) => {
     const deployment = history.find((one) => one.generation === generation);
     return deployment === undefined || isSame(accepted, deployment);
@@ -64,9 +64,9 @@ export async function withTrial(
   files: PreparedFiles,
 ): Promise<PreparedFiles> {
   if (actorFiles === undefined) return files;
-  const standings = await standingsOf(fabric, record.app);
-  if (isSame(standings[0]?.accepted, record)) return files;
-  const earlier = standings.filter(({ accepted }) => accepted !== undefined);
+  const revisions = await revisionsOf(fabric, record.app);
+  if (isSame(revisions[0]?.accepted, record)) return files;
+  const earlier = revisions.filter(({ accepted }) => accepted !== undefined);
   if (earlier.length === 0) return actorFiles.beginTrial(record.instance, files, null);
   const hasStandby =
     ((files.settings.type ?? 'web') === 'web' || (await actorFiles.hasActors(record.app))) &&
@@ -92,7 +92,7 @@ export async function followTrial(
       if (report === null) return;
       if (report.refusal !== undefined) return await stop();
       const record = (await fabric.instances({ app })).find((one) => one.instance === instance);
-      const [own] = await standingsOf(fabric, app);
+      const [own] = await revisionsOf(fabric, app);
       if (record && isSame(own?.accepted, record)) return await actorFiles.endTrial(instance);
     } catch (error) {
       if (!isFailing && !signal.aborted) warn(`following the trial of ${instance}`, error);
@@ -101,17 +101,17 @@ export async function followTrial(
 }
 
 /** Waits while a replaced instance must run keyed actors, because its slot's successor is on trial. */
-export async function untilRelieved(
+export async function untilSuccessorTakesOver(
   { fabric, actorFiles, clock, tree }: WorkloadPorts,
-  { app, node, ordinal }: Slot,
+  { app, node: agent, ordinal }: Slot,
   instance: string,
 ): Promise<void> {
   if (!(await actorFiles?.hasActors(app))) return;
-  while (tree.snapshotOf(instancePath(node, instance))?.status === 'active') {
-    const records = await fabric.instances({ app, node });
+  while (tree.snapshotOf(instancePath(agent, instance))?.status === 'active') {
+    const records = await fabric.instances({ app, node: agent });
     const own = records.find((one) => one.instance === instance);
     const active = records.find((one) => one.ordinal === ordinal && one.role === 'active');
-    const accepted = (await standingsOf(fabric, app))[0]?.accepted;
+    const accepted = (await revisionsOf(fabric, app))[0]?.accepted;
     if (!own || !active || !isSame(accepted, own) || isSame(accepted, active)) return;
     await pause(clock, REVIEW_MS);
   }

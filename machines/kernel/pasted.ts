@@ -13,7 +13,7 @@ const TRACES: readonly (readonly [RegExp, string])[] = [
  * Returns a suffix for a parse error on `line` (1-based), such as `; the line has …`, or an empty
  * string.
  */
-export function pastedIn(text: string, line: number): string {
+export function pasteHintFor(text: string, line: number): string {
   const written = text.split('\n', line)[line - 1] ?? '';
   const found = TRACES.find(([trace]) => trace.test(written));
   return found === undefined ? '' : `; the line has ${found[1]}`;

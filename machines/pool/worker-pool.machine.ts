@@ -46,10 +46,10 @@ export const START_TIMEOUT_MS = 10_000;
 /** Milliseconds that a stop waits for accepted work by default. */
 export const DRAIN_TIMEOUT_MS = 4_000;
 
-const isTroubled = (deaths: number, isQueueFull: boolean): boolean =>
+const isDegraded = (deaths: number, isQueueFull: boolean): boolean =>
   deaths >= DEATHS_DEGRADED || isQueueFull;
 
-const isBeyondMending = (deaths: number): boolean => deaths > DEATHS_MAX;
+const hasTooManyDeaths = (deaths: number): boolean => deaths > DEATHS_MAX;
 
 /** Converts a thrown value to an error that can be stored in a snapshot. */
 export function causeOf(thrown: unknown, attempt: string): ErrorJson {
@@ -82,8 +82,8 @@ export const workerPoolMachine = setup({
     watchThreads: unboundWatch<WorkerPoolFact, undefined>('watchThreads'),
   },
   guards: {
-    isTroubled: ({ context }) => isTroubled(context.deaths, context.isQueueFull),
-    isBeyondMending: ({ context }) => isBeyondMending(context.deaths + 1),
+    isTroubled: ({ context }) => isDegraded(context.deaths, context.isQueueFull),
+    isBeyondMending: ({ context }) => hasTooManyDeaths(context.deaths + 1),
   },
   actions: {
     countDeath: assign({ deaths: ({ context }) => Math.min(context.deaths + 1, DEATHS_MAX + 1) }),

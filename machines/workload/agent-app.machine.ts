@@ -17,7 +17,7 @@ import { reasonOf, type InstanceChange } from './instance-rules.ts';
 import type { Assignment, Reason, Revision, Slot, SlotReport, SlotState } from './plan.ts';
 
 /** An instance of this slot. */
-export interface Live extends Revision {
+export interface SlotInstance extends Revision {
   readonly instance: string;
   readonly generation: number;
   readonly version: string;
@@ -37,7 +37,7 @@ type Phase = Exclude<SlotState, 'failed'>;
  * State restored after the actor or runtime restarts, because the instance records do not contain
  * it.
  */
-interface Remembered extends Pick<
+interface RestoredState extends Pick<
   AgentAppContext,
   | 'generation'
   | 'lastServed'
@@ -54,21 +54,21 @@ interface Remembered extends Pick<
 export interface AgentAppInput {
   readonly slot: Slot;
   readonly desired: Assignment | null;
-  readonly remembered?: Remembered;
+  readonly remembered?: RestoredState;
 }
 
 export interface AgentAppContext extends Omit<AgentAppInput, 'remembered'> {
   /** The most recently assigned generation, even if the assignment was withdrawn. */
   readonly generation: number;
-  readonly active: Live | null;
-  readonly candidate: Live | null;
+  readonly active: SlotInstance | null;
+  readonly candidate: SlotInstance | null;
   /** The previous active instance, which takes over again if the new one fails its trial. */
-  readonly standby: Live | null;
+  readonly standby: SlotInstance | null;
   /** Duration of the trial. */
   readonly trialMs: number;
   /** The active instance holds a fixed port, so no other instance can start while it runs. */
   readonly holdsPort: boolean;
-  readonly lastServed: Live | null;
+  readonly lastServed: SlotInstance | null;
   /** IDs of instances that were told to stop and have not exited yet. */
   readonly retiring: readonly string[];
   /** Consecutive failures; see STABLE_AFTER_MS. */
@@ -95,7 +95,7 @@ type AgentAppFact =
   | ({ type: 'report.failed' } & ErrorCause);
 type AgentAppEvent = AgentAppCommand | AgentAppFact;
 
-type Ending = Pick<
+type InstanceEnd = Pick<
   Extract<InstanceChange, { type: 'instance.ended' }>,
   'reason' | 'jitter' | 'livedMs'
 >;
@@ -203,12 +203,12 @@ export function stableAfterMs(
 }
 
 /** The slot's initial state: empty, or restored from the previous actor. */
-const knownOf = ({ desired, remembered }: AgentAppInput): Remembered => {
-  const known = remembered ?? NOTHING;
+const initialStateOf = ({ desired, remembered }: AgentAppInput): RestoredState => {
+  const known = remembered ?? EMPTY_STATE;
   return desired === null ? known : { ...known, ...newGeneration(known, desired) };
 };
 
-const NOTHING: Remembered = {
+const EMPTY_STATE: RestoredState = {
   generation: 0,
   lastServed: null,
   failures: 0,
@@ -231,9 +231,9 @@ const newGeneration = (
     : { generation: desired.generation, failures: 0, reason: null, waitMs: null };
 
 /** Extracts the state to restore from an earlier context. `waitMs` is the remaining backoff. */
-export function rememberedOf(context: AgentAppContext, waitMs: number | null): Remembered {
-  const kept = Object.entries(context).filter(([field]) => field in NOTHING);
-  return { ...NOTHING, ...Object.fromEntries(kept), waitMs };
+export function restoredStateOf(context: AgentAppContext, waitMs: number | null): RestoredState {
+  const kept = Object.entries(context).filter(([field]) => field in EMPTY_STATE);
+  return { ...EMPTY_STATE, ...Object.fromEntries(kept), waitMs };
 }
 
 /**
@@ -250,7 +250,7 @@ function backoffMs({
   return Math.min(maxMs, BACKOFF_MIN_MS * 2 ** doublings) * (1 + jitter / 2);
 }
 
-const live = (record: InstanceRecord): Live => ({
+const live = (record: InstanceRecord): SlotInstance => ({
   instance: record.instance,
   generation: record.generation,
   version: record.version,
@@ -261,7 +261,7 @@ const live = (record: InstanceRecord): Live => ({
 /** Adds instances to the retiring list, which is limited to RETIRING_MAX. */
 export const retire = (
   retiring: readonly string[],
-  ...leaving: readonly (Live | null)[]
+  ...leaving: readonly (SlotInstance | null)[]
 ): readonly string[] =>
   [...retiring, ...leaving.flatMap((one) => (one === null ? [] : [one.instance]))].slice(
     -RETIRING_MAX,
@@ -295,7 +295,7 @@ function foundOf(
 }
 
 /** Whether the event concerns this instance. */
-const isOf = (one: Live | null, event: AgentAppEvent): boolean =>
+const isOf = (one: SlotInstance | null, event: AgentAppEvent): boolean =>
   'instance' in event && one?.instance === event.instance;
 
 /**
@@ -304,7 +304,7 @@ const isOf = (one: Live | null, event: AgentAppEvent): boolean =>
  */
 export const forgetActive = (
   { failures, restarts }: Pick<AgentAppContext, 'failures' | 'restarts'>,
-  { reason, jitter, livedMs = 0 }: Ending,
+  { reason, jitter, livedMs = 0 }: InstanceEnd,
 ) => ({
   active: null,
   failures: reason?.code === 'MESH_ERR_INSTANCE_GONE' ? failures : failures + 1,
@@ -319,7 +319,7 @@ export const forgetActive = (
 /** Records that the candidate exited or never started. */
 const failCandidate = (
   context: Pick<AgentAppContext, 'desired' | 'lastServed' | 'failures'>,
-  { reason, jitter }: Ending,
+  { reason, jitter }: InstanceEnd,
 ) => ({
   candidate: null,
   failures: context.failures + 1,
@@ -374,7 +374,7 @@ const ADOPT_TIMEOUT_MS = 300_000;
  */
 const FABRIC_TIMEOUT_MS = 30_000;
 
-const SILENT: Ending = {
+const CANDIDATE_TIMED_OUT: InstanceEnd = {
   reason: {
     code: 'MESH_ERR_INSTANCE_SILENT',
     message: 'The new instance neither became ready nor exited within ten minutes.',
@@ -382,21 +382,21 @@ const SILENT: Ending = {
   jitter: 0,
 };
 
-const endingOf = (event: AgentAppEvent): Ending => {
+const instanceEndOf = (event: AgentAppEvent): InstanceEnd => {
   assertEvent(event, 'instance.ended');
   return event;
 };
 
-interface Given {
+interface Args {
   readonly context: AgentAppContext;
 }
 
-const idsOf = (one: Live | null): string[] => (one === null ? [] : [one.instance]);
+const idsOf = (one: SlotInstance | null): string[] => (one === null ? [] : [one.instance]);
 
 /** Stops the active instance once its requests have finished. */
 const drainActive = {
   type: 'stopInstances',
-  params: ({ context }: Given) => ({
+  params: ({ context }: Args) => ({
     instances: idsOf(context.active),
     how: 'drain' as const,
   }),
@@ -406,7 +406,7 @@ const drainActive = {
 const dismissStandby = [
   {
     type: 'stopInstances',
-    params: ({ context }: Given) => ({ instances: idsOf(context.standby), how: 'drain' as const }),
+    params: ({ context }: Args) => ({ instances: idsOf(context.standby), how: 'drain' as const }),
   },
   'retireStandby',
 ] as const;
@@ -414,7 +414,7 @@ const dismissStandby = [
 /** Stops the candidate immediately, because it has received no traffic. */
 const abortCandidate = {
   type: 'stopInstances',
-  params: ({ context }: Given) => ({
+  params: ({ context }: Args) => ({
     instances: idsOf(context.candidate),
     how: 'abort' as const,
   }),
@@ -422,7 +422,7 @@ const abortCandidate = {
 
 const report = {
   type: 'report',
-  params: ({ context }: Given) => ({ report: reportOf(context) }),
+  params: ({ context }: Args) => ({ report: reportOf(context) }),
 } as const;
 
 /** Removes a retiring instance that has exited. */
@@ -446,12 +446,13 @@ export const agentAppMachine = setup({
     crash,
     recoverSlot: unbound<readonly InstanceRecord[], { slot: Slot }>('recoverSlot'),
     recordInstance: unbound<InstanceRecord, { slot: Slot; goal: Goal | null }>('recordInstance'),
-    switchTraffic: unbound<Switch, { slot: Slot; to: Live | null; from: Live | null }>(
-      'switchTraffic',
-    ),
+    switchTraffic: unbound<
+      Switch,
+      { slot: Slot; to: SlotInstance | null; from: SlotInstance | null }
+    >('switchTraffic'),
   },
   actions: {
-    adoptFound: unboundAction<{ active: Live | null }>('adoptFound'),
+    adoptFound: unboundAction<{ active: SlotInstance | null }>('adoptFound'),
     startInstance: unboundAction<{ record: InstanceRecord }>('startInstance'),
     stopInstances: unboundAction<{ instances: readonly string[]; how: StopEvent }>('stopInstances'),
     report: unboundAction<{ report: UnsentReport }>('report'),
@@ -509,12 +510,12 @@ export const agentAppMachine = setup({
       retiring: context.retiring.filter((one) => one !== instance),
     })),
     forgetAllRetired: assign({ retiring: [] }),
-    forgetActive: assign(({ context, event }) => forgetActive(context, endingOf(event))),
-    failCandidate: assign(({ context, event }) => failCandidate(context, endingOf(event))),
+    forgetActive: assign(({ context, event }) => forgetActive(context, instanceEndOf(event))),
+    failCandidate: assign(({ context, event }) => failCandidate(context, instanceEndOf(event))),
     failLaunch: assign(({ context }, { error }: { error: unknown }) =>
       failCandidate(context, { reason: reasonOf(error), jitter: 0 }),
     ),
-    failSilent: assign(({ context }) => failCandidate(context, SILENT)),
+    failSilent: assign(({ context }) => failCandidate(context, CANDIDATE_TIMED_OUT)),
     forgetFailures: assign({ failures: 0, reason: null }),
   },
   guards: {
@@ -554,7 +555,7 @@ export const agentAppMachine = setup({
 }).createMachine({
   id: 'agent-app',
   context: ({ input }) => ({
-    ...knownOf(input),
+    ...initialStateOf(input),
     slot: input.slot,
     desired: input.desired,
     active: null,

@@ -7,9 +7,9 @@
 import { assign, setup } from 'xstate';
 import type { ErrorCause } from '../kernel/coded-error.ts';
 import { causeIn, crash, unbound, unboundAction, unboundWatch } from '../kernel/unbound.ts';
-import type { Assignment, NodeCapacity } from './plan.ts';
+import type { Assignment, AgentCapacity } from './plan.ts';
 
-export type AgentInput = NodeCapacity;
+export type AgentInput = AgentCapacity;
 
 export interface AgentContext extends AgentInput {
   readonly assignments: readonly Assignment[];

@@ -13,7 +13,7 @@ export type CertificateSubject =
   | { readonly kind: 'edge' };
 
 /** Public details of an issued certificate. */
-export interface HeldCertificate {
+export interface CertificateInfo {
   readonly spiffeId: string;
   /** Lower-case hex. */
   readonly serialNumber: string;
@@ -44,7 +44,7 @@ export interface CertificateInput {
 
 export interface CertificateContext extends CertificateInput {
   /** The most recent certificate. In the `missing` state, it has expired. */
-  readonly certificate: HeldCertificate | null;
+  readonly certificate: CertificateInfo | null;
   /** Failures since the last success. */
   readonly failures: number;
   readonly failure: CertificateFailure | null;
@@ -86,7 +86,7 @@ export function retryMs(failures: number, jitter: number): number {
 }
 
 /** The renewal time: halfway through the certificate's lifetime. */
-export const renewAtMs = ({ issuedAtMs, notAfterMs }: HeldCertificate): number =>
+export const renewAtMs = ({ issuedAtMs, notAfterMs }: CertificateInfo): number =>
   issuedAtMs + Math.max(RENEWAL_MS_MIN, Math.floor((notAfterMs - issuedAtMs) / 2));
 
 /** Summarises a failed attempt's error, without its stack. */

@@ -22,14 +22,14 @@ import {
   type CertificateFailure,
   type CertificateInput,
   type CertificateSubject,
-  type HeldCertificate,
+  type CertificateInfo,
 } from './certificate-rules.ts';
 
-interface Given {
+interface Args {
   readonly context: CertificateContext;
 }
 
-const subjectOf = ({ context: { subject } }: Given) => ({ subject });
+const subjectOf = ({ context: { subject } }: Args) => ({ subject });
 
 const failError = {
   type: 'assignFailure',
@@ -38,17 +38,17 @@ const failError = {
   }),
 } as const;
 const failTimeout = { type: 'assignFailure', params: { failure: TIMED_OUT } } as const;
-const tellFailed = {
+const notifyFailed = {
   type: 'tellFailed',
-  params: ({ context }: Given) => ({
+  params: ({ context }: Args) => ({
     subject: context.subject,
     failure: context.failure,
     failures: context.failures,
   }),
 } as const;
-const hold = {
+const assignCertificate = {
   type: 'assignCertificate',
-  params: ({ event }: { readonly event: { readonly output: HeldCertificate } }) => ({
+  params: ({ event }: { readonly event: { readonly output: CertificateInfo } }) => ({
     certificate: event.output,
   }),
 } as const;
@@ -56,20 +56,20 @@ const hold = {
 export const certificateMachine = setup({
   types: {} as { input: CertificateInput; context: CertificateContext; events: CertificateEvent },
   actors: {
-    readCertificate: unbound<HeldCertificate | null, { subject: CertificateSubject }>(
+    readCertificate: unbound<CertificateInfo | null, { subject: CertificateSubject }>(
       'readCertificate',
     ),
-    obtainCertificate: unbound<HeldCertificate, { subject: CertificateSubject }>(
+    obtainCertificate: unbound<CertificateInfo, { subject: CertificateSubject }>(
       'obtainCertificate',
     ),
-    watchLife: unboundWatch<CertificateFact, { certificate: HeldCertificate | null }>('watchLife'),
+    watchLife: unboundWatch<CertificateFact, { certificate: CertificateInfo | null }>('watchLife'),
   },
   guards: {
-    isThere: (_, { found }: { found: HeldCertificate | null }) => found !== null,
+    isThere: (_, { found }: { found: CertificateInfo | null }) => found !== null,
     isFinal: (_, { failure }: { failure: CertificateFailure }) => failure.isFinal,
   },
   actions: {
-    tellHeld: unboundAction<{ subject: CertificateSubject; certificate: HeldCertificate | null }>(
+    tellHeld: unboundAction<{ subject: CertificateSubject; certificate: CertificateInfo | null }>(
       'tellHeld',
     ),
     tellFailed: unboundAction<{
@@ -78,7 +78,7 @@ export const certificateMachine = setup({
       failures: number;
     }>('tellFailed'),
     tellExpired: unboundAction<{ subject: CertificateSubject }>('tellExpired'),
-    assignCertificate: assign((_, { certificate }: { certificate: HeldCertificate | null }) => ({
+    assignCertificate: assign((_, { certificate }: { certificate: CertificateInfo | null }) => ({
       certificate,
       failure: null,
       failures: 0,
@@ -134,7 +134,7 @@ export const certificateMachine = setup({
           invoke: {
             src: 'obtainCertificate',
             input: subjectOf,
-            onDone: { target: '#certificate.held', actions: hold },
+            onDone: { target: '#certificate.held', actions: assignCertificate },
             onError: [
               {
                 guard: {
@@ -150,12 +150,12 @@ export const certificateMachine = setup({
           after: { OBTAIN_TIMEOUT_MS: { target: 'waiting', actions: failTimeout } },
         },
         waiting: {
-          entry: tellFailed,
+          entry: notifyFailed,
           on: { renew: 'obtaining' },
           after: { retry: 'obtaining' },
         },
         refused: {
-          entry: tellFailed,
+          entry: notifyFailed,
           on: { renew: 'obtaining' },
           after: { REFUSED_MS: 'obtaining' },
         },
@@ -186,7 +186,7 @@ export const certificateMachine = setup({
             onDone: {
               target: '#certificate.held',
               reenter: true,
-              actions: [hold, 'countRenewal'],
+              actions: [assignCertificate, 'countRenewal'],
             },
             onError: { target: 'waiting', actions: failError },
           },
@@ -194,7 +194,7 @@ export const certificateMachine = setup({
         },
         // Renewal failed, but the certificate is still valid, so its holder is unaffected.
         waiting: {
-          entry: tellFailed,
+          entry: notifyFailed,
           on: { renew: 'renewing' },
           after: { retry: 'renewing' },
         },

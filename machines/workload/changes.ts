@@ -42,13 +42,13 @@ export function changesOf(difference: Difference): Change[] {
   if (secrets !== undefined) changes.push({ kind: 'secrets', ...secrets });
   if (last !== undefined && (last.min !== plan.min || last.max !== plan.max))
     changes.push({ kind: 'scale', min: plan.min, max: plan.max });
-  if (hosts !== null && textOf(hosts) !== textOf(last?.hosts ?? []))
+  if (hosts !== null && serializeHosts(hosts) !== serializeHosts(last?.hosts ?? []))
     changes.push({ kind: 'hosts', hosts });
   if (isRestart) changes.push({ kind: 'restart' });
   return changes;
 }
 
-const textOf = (hosts: readonly HostClaim[]): string =>
+const serializeHosts = (hosts: readonly HostClaim[]): string =>
   hosts
     .map(({ host, path, port = '' }) => `${port}=${host}${path}`)
     .toSorted()
@@ -104,7 +104,7 @@ export function goodDeployments(history: readonly Deployment[]): Deployment[] {
 }
 
 /** `alice`, or `ci for alice`; undefined if unknown. */
-export const byText = ({ by, onBehalfOf }: Origin = {}): string | undefined =>
+export const formatRequester = ({ by, onBehalfOf }: Origin = {}): string | undefined =>
   by !== undefined && onBehalfOf !== undefined && onBehalfOf !== by
     ? `${by} for ${onBehalfOf}`
     : (by ?? onBehalfOf);
@@ -113,16 +113,16 @@ export const byText = ({ by, onBehalfOf }: Origin = {}): string | undefined =>
  * `3f2a1bc Fix the cart`, with `+` after the hash if there were uncommitted changes; undefined if
  * the commit is unknown.
  */
-export const commitText = ({ commit, subject, isChanged }: Origin = {}): string | undefined =>
+export const formatCommit = ({ commit, subject, isChanged }: Origin = {}): string | undefined =>
   commit === undefined
     ? undefined
     : `${commit.slice(0, 7)}${isChanged === true ? '+' : ''} ${subject ?? ''}`.trimEnd();
 
 /** `new version, MODE set, 2 to 4 instances`; undefined for deployments of earlier releases. */
-export const changesText = (changes: readonly Change[] | undefined): string | undefined =>
-  changes?.length === 0 ? 'no changes' : changes?.map(changeText).join(', ');
+export const formatChanges = (changes: readonly Change[] | undefined): string | undefined =>
+  changes?.length === 0 ? 'no changes' : changes?.map(formatChange).join(', ');
 
-function changeText(change: Change): string {
+function formatChange(change: Change): string {
   switch (change.kind) {
     case 'version':
       return change.from === null ? 'first version' : 'new version';

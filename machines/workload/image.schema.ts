@@ -22,7 +22,7 @@ export const volumesAmong = (names: readonly string[]): string[] =>
     }
   });
 
-const place = z
+const mountPath = z
   .string()
   .regex(/^(?:\/(?!\.\.?(?:\/|$))[^/\p{Cc}\p{Cs}]+)+$/u, 'must be an absolute path such as /data')
   .refine((path) => !/^\/(?:proc|sys|dev)(?:\/|$)/.test(path), 'must not be in /proc, /sys or /dev')
@@ -53,9 +53,9 @@ export const imageSchema = z.strictObject({
   entrypoint: z.array(z.string().max(4096)).max(64),
   /** USER or USER:GROUP, as names or numbers. Empty means root. */
   user: z.string().regex(/^(?:[\w.$-]{1,64}(?::[\w.$-]{1,64})?)?$/, 'must be USER or USER:GROUP'),
-  volumes: z.array(place).max(32),
+  volumes: z.array(mountPath).max(32),
   /** The paths at which the packed files are mounted read-only. */
-  files: z.array(place).max(64),
+  files: z.array(mountPath).max(64),
   /** Maps an address inside the instance, such as `db:5432`, to an app. */
   links: z
     .record(link, z.string().refine(isName, 'must be the name of an app'))

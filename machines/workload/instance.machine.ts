@@ -46,7 +46,7 @@ const REAP_TIMEOUT_MS = 10_000;
  * re-evaluated.
  */
 const TURN_TIMEOUT_MS = 600_000;
-const isBeyondTolerance = (failedProbes: number, failuresMax: number): boolean =>
+const hasTooManyFailures = (failedProbes: number, failuresMax: number): boolean =>
   failedProbes >= failuresMax;
 
 /** Describes an unexpected exit for the operator. */
@@ -85,15 +85,15 @@ function failureMessage(code: FailureCode, { settings, lastProbe }: InstanceCont
     code === 'MESH_ERR_INSTANCE_NOT_HEALTHY'
       ? ` The limit is ${settings.startTimeoutMs / 1000} s (health.startTimeoutMs).`
       : '';
-  const answer = /^HTTP (?:40[45]|5\d\d)$/.test(lastProbe ?? '')
+  const hint = /^HTTP (?:40[45]|5\d\d)$/.test(lastProbe ?? '')
     ? ` GET ${settings.healthPath} returned ${lastProbe}.`
     : '';
-  return FAILURES[code] + limit + answer;
+  return FAILURES[code] + limit + hint;
 }
 
 function healthWatchOf({
   context: { record, process, port, toldPort, settings },
-}: Given): HealthWatch {
+}: Args): HealthWatch {
   const { app, node, instance, digest, version, restart } = record;
   return {
     owner: { app, node, instance, digest, version, restart },
@@ -109,7 +109,7 @@ const messageOf = (event: InstanceEvent): string => {
   return event.message;
 };
 
-interface Given {
+interface Args {
   readonly context: InstanceContext;
 }
 
@@ -141,7 +141,7 @@ const failError = {
 /** Signals go to the whole process group. */
 const sendStopSignal = {
   type: 'signalProcess',
-  params: ({ context: { process, settings } }: Given) => ({
+  params: ({ context: { process, settings } }: Args) => ({
     process,
     signal: settings.stopSignal ?? 'SIGTERM',
   }),
@@ -149,29 +149,29 @@ const sendStopSignal = {
 
 const kill = {
   type: 'signalProcess',
-  params: ({ context: { process } }: Given) => ({ process, signal: 'SIGKILL' as const }),
+  params: ({ context: { process } }: Args) => ({ process, signal: 'SIGKILL' as const }),
 } as const;
 
 /** The proxy prefers available instances over unavailable ones. */
 const setAvailable = (isAvailable: boolean) =>
   ({
     type: 'setAvailable',
-    params: ({ context: { record } }: Given) => ({ instance: record.instance, isAvailable }),
+    params: ({ context: { record } }: Args) => ({ instance: record.instance, isAvailable }),
   }) as const;
 
 /** The instance is responding again. */
 const recover = ['forgetFailedProbes', setAvailable(true)] as const;
 
 /** Tells the slot that the instance can receive traffic. */
-const tellReady = {
+const notifyReady = {
   type: 'tellReady',
-  params: ({ context: { record, port } }: Given) => ({ record, port }),
+  params: ({ context: { record, port } }: Args) => ({ record, port }),
 } as const;
 
 /** Tells the slot that the instance has exited and been cleaned up, and why. */
-const tellEnded = {
+const notifyEnded = {
   type: 'tellEnded',
-  params: ({ context: { record, failure } }: Given) => ({ record, reason: failure }),
+  params: ({ context: { record, failure } }: Args) => ({ record, reason: failure }),
 } as const;
 
 export const instanceMachine = setup({
@@ -213,7 +213,7 @@ export const instanceMachine = setup({
     isPortTaken: (_, { taken }: { taken: readonly number[] | null }) => taken !== null,
     isWarm: ({ context }) => context.adopt || context.settings.warmupMs === 0,
     isBeyondTolerance: ({ context }) =>
-      isBeyondTolerance(context.failedProbes + 1, context.settings.failuresMax),
+      hasTooManyFailures(context.failedProbes + 1, context.settings.failuresMax),
   },
   actions: {
     tellReady: unboundAction<{ record: InstanceRecord; port: number | null }>('tellReady'),
@@ -459,7 +459,7 @@ export const instanceMachine = setup({
               after: { warmup: 'healthy' },
             },
             healthy: {
-              entry: tellReady,
+              entry: notifyReady,
               on: {
                 'health.failed': [
                   {
@@ -561,7 +561,7 @@ export const instanceMachine = setup({
       },
       after: { REAP_TIMEOUT_MS: 'ended' },
     },
-    ended: { type: 'final', entry: tellEnded },
+    ended: { type: 'final', entry: notifyEnded },
     detached: { type: 'final' },
   },
 });

@@ -9,7 +9,7 @@ import { orWithUnit, withUnits } from '../kernel/quantities.ts';
 import type { CodedError } from '../kernel/coded-error.ts';
 import { withoutValues } from '../kernel/secrets.ts';
 import { checkImage, imageSchema } from './image.schema.ts';
-import { nutrients, writtenNutrients } from './nutrients.schema.ts';
+import { builtLimitsSchema, sourceLimitsSchema } from './resource-limits.schema.ts';
 import { sporeError } from './spore-errors.ts';
 import { BINARY_BYTES_FORMAT_MAX, FILES_MAX } from './spore-limits.ts';
 
@@ -336,7 +336,7 @@ export const usesSocket = ({ runtime: { args, env } }: Started): boolean =>
 /**
  * Unix sockets work only for plain HTTP/1.1: TCP services, TLS and HTTP/2 are all reached by port.
  */
-const maySocket = (
+const allowsSocket = (
   manifest: Started & {
     readonly type?: string;
     readonly serve?: object;
@@ -349,7 +349,7 @@ const maySocket = (
     manifest.serve === undefined &&
     manifest.port === undefined &&
     manifest.health.port === undefined);
-const MAY_SOCKET = {
+const ALLOWS_SOCKET = {
   message: `uses ${SOCKET_PLACEHOLDER}, which cannot be combined with "port", "serve", "health.port" or a type other than "web"`,
   path: ['runtime'],
 };
@@ -412,7 +412,7 @@ const sourceSchema = z
       })),
     drainTimeoutMs: milliseconds(0).default(DRAIN_TIMEOUT_MS),
     provides: provides.default([]),
-    nutrients: writtenNutrients,
+    nutrients: sourceLimitsSchema,
     ...optional,
     security: z
       .strictObject({
@@ -425,7 +425,7 @@ const sourceSchema = z
   .refine(hasIdentity, HAS_IDENTITY)
   .refine(hasDataToKeep, HAS_DATA)
   .refine(hasNamedData, HAS_NAMED_DATA)
-  .refine(maySocket, MAY_SOCKET)
+  .refine(allowsSocket, ALLOWS_SOCKET)
   .superRefine(checkImage);
 
 /** The source form for a single program. */
@@ -466,7 +466,7 @@ const sporeManifestSchema = z
     health: z.strictObject(health),
     drainTimeoutMs: milliseconds(0),
     provides,
-    nutrients,
+    nutrients: builtLimitsSchema,
     ...optional,
     security: z.strictObject({ lsm_profile: lsmProfile, read_only_fs: z.boolean(), root }),
     integrity,
@@ -475,7 +475,7 @@ const sporeManifestSchema = z
   .refine(hasIdentity, HAS_IDENTITY)
   .refine(hasDataToKeep, HAS_DATA)
   .refine(hasNamedData, HAS_NAMED_DATA)
-  .refine(maySocket, MAY_SOCKET)
+  .refine(allowsSocket, ALLOWS_SOCKET)
   .superRefine(checkImage);
 
 /** The manifest as a user writes it. */
@@ -529,9 +529,9 @@ export function parseSporeManifest(value: unknown): SporeManifest {
 
 function manifestError(what: string, error: z.ZodError): CodedError {
   const findings = error.issues.map((issue) => {
-    const place = issue.path.map(String).join('.') || 'the manifest';
+    const fieldPath = issue.path.map(String).join('.') || 'the manifest';
     const or = issue.code === 'invalid_type' ? orWithUnit(String(issue.path.at(-1))) : '';
-    return `${place}: ${issue.message}${or}`;
+    return `${fieldPath}: ${issue.message}${or}`;
   });
   const more = findings.length - FINDINGS_MAX;
   const listed = findings.slice(0, FINDINGS_MAX).join('; ') + (more > 0 ? `; ${more} more` : '');

@@ -5,7 +5,7 @@
 import type { Budget, Nutrients, Plan, Slot } from './plan.ts';
 
 /** A live node and the resources that other apps use on it. A capacity of 0 means no limit. */
-export interface PlacementNode {
+export interface PlacementAgent {
   readonly node: string;
   /** The node's server. Nodes on one server fail together. Default: all nodes share one server. */
   readonly machine?: string;
@@ -19,7 +19,7 @@ export interface PlacementInput {
   readonly plan: Pick<Plan, 'app' | 'min' | 'max' | 'nutrients' | 'intent'>;
   /** Null = no limit. */
   readonly budget: Budget | null;
-  readonly nodes: readonly PlacementNode[];
+  readonly agents: readonly PlacementAgent[];
   /** The app's current slots, including those on lost nodes. */
   readonly current: readonly Slot[];
   /** All instances are about to be replaced. Default false. */
@@ -29,7 +29,7 @@ export interface PlacementInput {
 /** The constraint that keeps the number of instances below the desired number. */
 interface PlacementLimit {
   readonly source: 'budget' | 'capacity';
-  /** `nodes` means that there are no nodes. */
+  /** `agents` means that there are no nodes. */
   readonly field: 'maxInstances' | 'cpuMilli' | 'memoryMb' | 'nodes';
   /** How many instances the constraint allows. */
   readonly fits: number;
@@ -61,46 +61,46 @@ export interface Placement {
  * slots at the next placement.
  */
 export function place(input: PlacementInput): Placement {
-  const { plan, budget, nodes } = input;
+  const { plan, budget, agents } = input;
   if (plan.intent === 'stop') return { verdict: 'placed', slots: [], wanted: 0, limit: null };
-  const wanted = Math.min(plan.max, Math.max(plan.min, nodes.length));
+  const wanted = Math.min(plan.max, Math.max(plan.min, agents.length));
   const scarce = budgetLimit(budget, plan.nutrients);
   const target = Math.min(wanted, scarce?.fits ?? wanted);
   const shares = sharesOf(input);
-  settleOn(target, shares);
+  adjustTo(target, shares);
   if (input.isNew === true) evenOut((scarce?.fits ?? Infinity) - target, shares);
   const slots = shares.flatMap((share) => slotsOf(plan.app, share));
   const limit =
     slots.length >= wanted
       ? null
       : slots.length < target
-        ? capacityLimit(nodes, plan.nutrients, slots.length)
+        ? capacityLimit(agents, plan.nutrients, slots.length)
         : scarce;
   return { verdict: slots.length < plan.min ? 'short' : 'placed', slots, wanted, limit };
 }
 
 interface Share {
-  readonly node: string;
-  readonly machine: string | undefined;
+  readonly agent: string;
+  readonly server: string | undefined;
   readonly room: number;
   readonly weight: number;
   readonly ordinals: readonly number[];
   count: number;
 }
 
-function sharesOf({ plan, nodes, current }: PlacementInput): Share[] {
-  return nodes
-    .map((node) => {
-      const room = roomOn(node, plan.nutrients);
+function sharesOf({ plan, agents, current }: PlacementInput): Share[] {
+  return agents
+    .map((agent) => {
+      const room = roomOn(agent, plan.nutrients);
       const ordinals = current
-        .filter((slot) => slot.node === node.node)
+        .filter((slot) => slot.node === agent.node)
         .map((slot) => slot.ordinal)
         .sort((a, b) => a - b);
-      const weight = rendezvous(plan.app, node.node);
+      const weight = rendezvous(plan.app, agent.node);
       const count = Math.min(room, ordinals.length);
-      return { node: node.node, machine: node.machine, room, weight, ordinals, count };
+      return { agent: agent.node, server: agent.machine, room, weight, ordinals, count };
     })
-    .sort((a, b) => b.weight - a.weight || (a.node < b.node ? -1 : 1));
+    .sort((a, b) => b.weight - a.weight || (a.agent < b.agent ? -1 : 1));
 }
 
 /**
@@ -108,10 +108,10 @@ function sharesOf({ plan, nodes, current }: PlacementInput): Share[] {
  * and then nodes.
  */
 function excessIn(shares: readonly Share[]): (one: Share, other: Share) => number {
-  const counts = new Map<Share['machine'], number>();
-  const onMachineOf = ({ machine }: Share): number => counts.get(machine) ?? 0;
-  for (const share of shares) counts.set(share.machine, onMachineOf(share) + share.count);
-  return (one, other) => onMachineOf(one) - onMachineOf(other) || one.count - other.count;
+  const counts = new Map<Share['server'], number>();
+  const onServerOf = ({ server }: Share): number => counts.get(server) ?? 0;
+  for (const share of shares) counts.set(share.server, onServerOf(share) + share.count);
+  return (one, other) => onServerOf(one) - onServerOf(other) || one.count - other.count;
 }
 
 /** The emptiest node that has room. The first one wins a tie. */
@@ -133,7 +133,7 @@ function fullestOf(shares: readonly Share[]): Share | undefined {
 }
 
 /** Adds to the emptiest and takes from the fullest until `target` is met or there is no room. */
-function settleOn(target: number, shares: readonly Share[]): void {
+function adjustTo(target: number, shares: readonly Share[]): void {
   const total = shares.reduce((sum, share) => sum + share.count, 0);
   for (let left = Math.abs(target - total); left > 0; left--) {
     const share = total > target ? fullestOf(shares) : emptiestOf(shares);
@@ -150,7 +150,7 @@ function evenOut(free: number, shares: readonly Share[]): void {
   const goals = shares.map((share) => ({ ...share }));
   for (let added = 0; added < free; added++) {
     const [fullest, emptiest] = [fullestOf(goals), emptiestOf(goals)];
-    const share = shares.find(({ node }) => node === emptiest?.node);
+    const share = shares.find(({ agent }) => agent === emptiest?.agent);
     if (!fullest || !emptiest || !share || excessIn(goals)(fullest, emptiest) < 2) return;
     fullest.count--;
     emptiest.count++;
@@ -158,44 +158,44 @@ function evenOut(free: number, shares: readonly Share[]): void {
   }
 }
 
-function slotsOf(app: string, { node, ordinals, count }: Share): Slot[] {
+function slotsOf(app: string, { agent, ordinals, count }: Share): Slot[] {
   const kept = ordinals.slice(0, count);
   for (let next = 0; kept.length < count; next++) if (!ordinals.includes(next)) kept.push(next);
-  return kept.sort((a, b) => a - b).map((ordinal) => ({ app, node, ordinal }));
+  return kept.sort((a, b) => a - b).map((ordinal) => ({ app, node: agent, ordinal }));
 }
 
 const quotient = (available: number, each: number): number =>
   each === 0 ? Infinity : Math.max(0, Math.floor(available / each));
 
-const cpuRoom = (node: PlacementNode, { cpuMilli }: Nutrients): number =>
-  node.cpuMilli === 0 ? Infinity : quotient(node.cpuMilli - node.usedCpuMilli, cpuMilli);
+const cpuRoom = (agent: PlacementAgent, { cpuMilli }: Nutrients): number =>
+  agent.cpuMilli === 0 ? Infinity : quotient(agent.cpuMilli - agent.usedCpuMilli, cpuMilli);
 
-const memoryRoom = (node: PlacementNode, { memoryMb }: Nutrients): number =>
-  node.memoryMb === 0 ? Infinity : quotient(node.memoryMb - node.usedMemoryMb, memoryMb);
+const memoryRoom = (agent: PlacementAgent, { memoryMb }: Nutrients): number =>
+  agent.memoryMb === 0 ? Infinity : quotient(agent.memoryMb - agent.usedMemoryMb, memoryMb);
 
-const roomOn = (node: PlacementNode, nutrients: Nutrients): number =>
-  Math.min(cpuRoom(node, nutrients), memoryRoom(node, nutrients));
+const roomOn = (agent: PlacementAgent, resources: Nutrients): number =>
+  Math.min(cpuRoom(agent, resources), memoryRoom(agent, resources));
 
-function budgetLimit(budget: Budget | null, nutrients: Nutrients): PlacementLimit | null {
+function budgetLimit(budget: Budget | null, resources: Nutrients): PlacementLimit | null {
   if (!budget) return null;
   const { maxInstances, cpuMilli, memoryMb } = budget;
   const limits = [
     { field: 'maxInstances', fits: maxInstances === 0 ? Infinity : maxInstances },
-    { field: 'cpuMilli', fits: cpuMilli === 0 ? Infinity : quotient(cpuMilli, nutrients.cpuMilli) },
-    { field: 'memoryMb', fits: memoryMb === 0 ? Infinity : quotient(memoryMb, nutrients.memoryMb) },
+    { field: 'cpuMilli', fits: cpuMilli === 0 ? Infinity : quotient(cpuMilli, resources.cpuMilli) },
+    { field: 'memoryMb', fits: memoryMb === 0 ? Infinity : quotient(memoryMb, resources.memoryMb) },
   ] as const;
   const tightest = limits.reduce((best, limit) => (limit.fits < best.fits ? limit : best));
   return tightest.fits === Infinity ? null : { source: 'budget', ...tightest };
 }
 
 function capacityLimit(
-  nodes: readonly PlacementNode[],
-  nutrients: Nutrients,
+  agents: readonly PlacementAgent[],
+  resources: Nutrients,
   fits: number,
 ): PlacementLimit {
   const total = (room: typeof cpuRoom): number =>
-    nodes.reduce((sum, node) => sum + room(node, nutrients), 0);
-  if (nodes.length === 0) return { source: 'capacity', field: 'nodes', fits };
+    agents.reduce((sum, agent) => sum + room(agent, resources), 0);
+  if (agents.length === 0) return { source: 'capacity', field: 'nodes', fits };
   const field = total(memoryRoom) < total(cpuRoom) ? 'memoryMb' : 'cpuMilli';
   return { source: 'capacity', field, fits };
 }
@@ -203,9 +203,9 @@ function capacityLimit(
 /**
  * FNV-1a of both names, followed by the MurmurHash3 finalizer so that short keys are well mixed.
  */
-function rendezvous(app: string, node: string): number {
+function rendezvous(app: string, agent: string): number {
   let hash = 0x811c9dc5;
-  for (const character of `${app}\n${node}`)
+  for (const character of `${app}\n${agent}`)
     hash = Math.imul(hash ^ (character.codePointAt(0) ?? 0), 0x01000193);
   hash = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b);
   hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2ae35);

@@ -288,13 +288,13 @@ export const LEASE_MS = 15_000;
 export const HEARTBEAT_MS = 5_000;
 
 /** The server name in a single-server mesh. */
-export const ONLY_MACHINE = 'local';
+export const ONLY_SERVER = 'local';
 
 /**
  * The location of a volume whose server was removed. No server has this name, so the app is not
  * placed anywhere.
  */
-export const REMOVED_MACHINE = '(removed)';
+export const REMOVED_SERVER = '(removed)';
 
 /** The server that holds an app's volume. The app's instances run only there. */
 export interface DataHome {
@@ -308,14 +308,14 @@ export interface DataHome {
 }
 
 /** The resources that a node offers to instances. 0 means no limit. */
-export interface NodeCapacity {
+export interface AgentCapacity {
   readonly node: string;
   readonly cpuMilli: number;
   readonly memoryMb: number;
 }
 
 /** A node's agent, as the fabric knows it. */
-export interface NodeRecord extends NodeCapacity {
+export interface AgentRecord extends AgentCapacity {
   /** The node's server. Other servers do not remove the node while that server is alive. */
   readonly machine: string;
 }

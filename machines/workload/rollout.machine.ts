@@ -110,7 +110,7 @@ const lossOf = (context: RolloutContext): SlotReport | undefined =>
     .find((report) => report !== undefined && report.reason !== null);
 
 /** The slot whose turn it is, for `stop_first`. */
-const nextHeld = (context: RolloutContext): Assignment | undefined =>
+const nextPausedSlot = (context: RolloutContext): Assignment | undefined =>
   context.assignments.find((slot) => slot.permission === 'hold');
 
 const areAllowedServing = (context: RolloutContext): boolean =>
@@ -118,7 +118,7 @@ const areAllowedServing = (context: RolloutContext): boolean =>
     .filter((slot) => slot.permission !== 'hold')
     .every((slot) => isServing(context, slot));
 
-const SILENT: Reason = {
+const NO_PROGRESS: Reason = {
   code: 'MESH_ERR_ROLLOUT_TIMEOUT',
   message: 'The deployment made no progress for ten minutes.',
 };
@@ -177,7 +177,7 @@ export const rolloutMachine = setup({
         reason:
           failure === undefined
             ? context.isSeen
-              ? SILENT
+              ? NO_PROGRESS
               : UNPLACED
             : {
                 ...(failure.reason ?? {
@@ -197,7 +197,7 @@ export const rolloutMachine = setup({
     areAllServing: ({ context }) => areAllServing(context),
     hasNewSlot: (_, { assignments }: { assignments: readonly Assignment[] }) =>
       assignments.some((slot) => slot.permission === 'launch'),
-    isNextDue: ({ context }) => nextHeld(context) !== undefined && areAllowedServing(context),
+    isNextDue: ({ context }) => nextPausedSlot(context) !== undefined && areAllowedServing(context),
     hasSucceeded: (_, { outcome }: { outcome: Outcome }) => outcome === 'succeeded',
     wasReverted: (_, { outcome }: { outcome: Outcome }) =>
       outcome === 'reverted' || outcome === 'failed',
@@ -287,7 +287,7 @@ export const rolloutMachine = setup({
             input: ({ context }) => ({
               app: context.app,
               generation: context.generation,
-              slots: [nextHeld(context)].filter((slot) => slot !== undefined),
+              slots: [nextPausedSlot(context)].filter((slot) => slot !== undefined),
               permission: 'serve',
             }),
             onDone: 'replacing',

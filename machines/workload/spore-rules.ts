@@ -53,12 +53,12 @@ export interface SporePolicy {
 }
 
 /** Lists the manifest's policy violations. An empty list means that it is allowed. */
-export function policyObjections(manifest: SporeManifest, policy: SporePolicy): string[] {
-  const { nutrients, security, integrity } = manifest;
+export function policyViolations(manifest: SporeManifest, policy: SporePolicy): string[] {
+  const { nutrients: resources, security, integrity } = manifest;
   const { command } = manifest.runtime;
-  const objections = [
-    overLimit('nutrients.cpu_milli', nutrients.cpu_milli, policy.cpuMilliMax),
-    overLimit('nutrients.memory_mb', nutrients.memory_mb, policy.memoryMbMax),
+  const violations = [
+    overLimit('nutrients.cpu_milli', resources.cpu_milli, policy.cpuMilliMax),
+    overLimit('nutrients.memory_mb', resources.memory_mb, policy.memoryMbMax),
     overLimit('integrity.binary_size', integrity.binary_size, policy.binaryBytesMax),
     command === '{binary}' || (policy.commands?.includes(command) ?? true)
       ? undefined
@@ -73,15 +73,19 @@ export function policyObjections(manifest: SporeManifest, policy: SporePolicy): 
       ? 'security.root is not allowed here: the app is not listed in allow_root'
       : undefined,
   ];
-  return objections.filter((objection) => objection !== undefined);
+  return violations.filter((violation) => violation !== undefined);
 }
 
 function hasProfile({ lsmProfiles = [] }: SporePolicy, profile: string): boolean {
   return profile === '' || lsmProfiles === 'any' || lsmProfiles.includes(profile);
 }
 
-function overLimit(field: string, asked: number, limit: number | undefined): string | undefined {
-  return limit === undefined || asked <= limit
+function overLimit(
+  field: string,
+  requested: number,
+  limit: number | undefined,
+): string | undefined {
+  return limit === undefined || requested <= limit
     ? undefined
-    : `${field} is ${asked}, above the limit of ${limit}`;
+    : `${field} is ${requested}, above the limit of ${limit}`;
 }

@@ -6,7 +6,7 @@
  */
 import { sporeError } from './spore-errors.ts';
 import type { CodedError } from '../kernel/coded-error.ts';
-import { pastedIn } from '../kernel/pasted.ts';
+import { pasteHintFor } from '../kernel/pasted.ts';
 
 export type StrictJson =
   | null
@@ -50,7 +50,7 @@ const LITERALS = new Map<string, null | boolean>([
   ['t', true],
   ['f', false],
 ]);
-const ESCAPES: { readonly [letter: string]: string } = {
+const ESCAPES: { readonly [character: string]: string } = {
   '"': '"',
   '\\': '\\',
   '/': '/',
@@ -75,14 +75,14 @@ class Reader {
     if (next === '{') return this.#object(depth + 1);
     if (next === '[') return this.#array(depth + 1);
     if (next === '"') return this.#string();
-    if (next === undefined) throw this.#fault('unexpected end of input');
+    if (next === undefined) throw this.#syntaxError('unexpected end of input');
     const literal = LITERALS.get(next);
     return literal === undefined ? this.#number() : this.#literal(literal);
   }
 
   end(): void {
     this.#skipSpace();
-    if (this.#at < this.#text.length) throw this.#fault('unexpected text after the value');
+    if (this.#at < this.#text.length) throw this.#syntaxError('unexpected text after the value');
   }
 
   #object(depth: number): StrictJson {
@@ -93,9 +93,9 @@ class Reader {
       this.#skipSpace();
       const start = this.#at;
       const key = this.#string();
-      if (key === '__proto__') throw this.#fault('the key "__proto__" is not allowed', start);
+      if (key === '__proto__') throw this.#syntaxError('the key "__proto__" is not allowed', start);
       if (Object.hasOwn(members, key))
-        throw this.#fault(`duplicate key ${JSON.stringify(key)}`, start);
+        throw this.#syntaxError(`duplicate key ${JSON.stringify(key)}`, start);
       this.#take(':');
       members[key] = this.value(depth);
     } while (this.#tryTake(','));
@@ -114,13 +114,13 @@ class Reader {
   }
 
   #enter(depth: number): void {
-    if (depth > JSON_DEPTH_MAX) throw this.#fault(`more than ${JSON_DEPTH_MAX} levels`);
+    if (depth > JSON_DEPTH_MAX) throw this.#syntaxError(`more than ${JSON_DEPTH_MAX} levels`);
     this.#at++;
   }
 
   #string(): string {
     const start = this.#at;
-    if (this.#text[this.#at] !== '"') throw this.#fault('expected a string in double quotes');
+    if (this.#text[this.#at] !== '"') throw this.#syntaxError('expected a string in double quotes');
     this.#at++;
     let value = '';
     for (;;) {
@@ -128,36 +128,37 @@ class Reader {
       while (isPlain(this.#text.charCodeAt(this.#at))) this.#at++;
       value += this.#text.slice(from, this.#at);
       const stop = this.#text[this.#at];
-      if (stop === undefined) throw this.#fault('unterminated string', start);
-      if (stop !== '"' && stop !== '\\') throw this.#fault('a raw control character in a string');
+      if (stop === undefined) throw this.#syntaxError('unterminated string', start);
+      if (stop !== '"' && stop !== '\\')
+        throw this.#syntaxError('a raw control character in a string');
       this.#at++;
       if (stop === '"') break;
       value += this.#escape();
     }
-    if (!value.isWellFormed()) throw this.#fault('a lone surrogate in a string', start);
+    if (!value.isWellFormed()) throw this.#syntaxError('a lone surrogate in a string', start);
     return value;
   }
 
   #escape(): string {
-    const letter = this.#text[this.#at++] ?? '';
-    if (letter === 'u') {
+    const escaped = this.#text[this.#at++] ?? '';
+    if (escaped === 'u') {
       const digits = this.#text.slice(this.#at, this.#at + 4);
-      if (!/^[0-9a-fA-F]{4}$/.test(digits)) throw this.#fault('\\u needs four hex digits');
+      if (!/^[0-9a-fA-F]{4}$/.test(digits)) throw this.#syntaxError('\\u needs four hex digits');
       this.#at += 4;
       return String.fromCharCode(Number.parseInt(digits, 16));
     }
-    const character = Object.hasOwn(ESCAPES, letter) ? ESCAPES[letter] : undefined;
-    if (character === undefined) throw this.#fault('an unknown escape', this.#at - 1);
+    const character = Object.hasOwn(ESCAPES, escaped) ? ESCAPES[escaped] : undefined;
+    if (character === undefined) throw this.#syntaxError('an unknown escape', this.#at - 1);
     return character;
   }
 
   #number(): number {
     INTEGER.lastIndex = this.#at;
     const digits = INTEGER.exec(this.#text)?.[0];
-    if (digits === undefined) throw this.#fault('expected a JSON value');
+    if (digits === undefined) throw this.#syntaxError('expected a JSON value');
     const value = Number(digits);
     if (!/^-?[0-9]+$/.test(digits) || Object.is(value, -0) || !Number.isSafeInteger(value))
-      throw this.#fault(
+      throw this.#syntaxError(
         `${digits.slice(0, 40)} is not a safe integer${/\.0+$/.test(digits) ? ': write it without a point' : ''}`,
       );
     this.#at += digits.length;
@@ -166,7 +167,7 @@ class Reader {
 
   #literal(value: null | boolean): null | boolean {
     const word = String(value);
-    if (!this.#text.startsWith(word, this.#at)) throw this.#fault('expected a JSON value');
+    if (!this.#text.startsWith(word, this.#at)) throw this.#syntaxError('expected a JSON value');
     this.#at += word.length;
     return value;
   }
@@ -183,16 +184,16 @@ class Reader {
   }
 
   #take(mark: string): void {
-    if (!this.#tryTake(mark)) throw this.#fault(`expected "${mark}"`);
+    if (!this.#tryTake(mark)) throw this.#syntaxError(`expected "${mark}"`);
   }
 
-  #fault(what: string, at = this.#at): CodedError {
+  #syntaxError(what: string, at = this.#at): CodedError {
     const before = this.#text.slice(0, at);
     const line = before.split('\n').length;
     const column = at - before.lastIndexOf('\n');
     return sporeError(
       'MESH_ERR_SPORE_JSON',
-      `Invalid JSON at line ${line}, column ${column}: ${what}${pastedIn(this.#text, line)}.`,
+      `Invalid JSON at line ${line}, column ${column}: ${what}${pasteHintFor(this.#text, line)}.`,
       { details: { line, column } },
     );
   }

@@ -15,7 +15,7 @@ import {
 import type { EdgeSettings } from '../mesh/ingress/compose-edge.ts';
 import type { StoreSettings } from '../mesh/servers/external-etcd.ts';
 import { nearest } from '../../machines/kernel/did-you-mean.ts';
-import { pastedIn } from '../../machines/kernel/pasted.ts';
+import { pasteHintFor } from '../../machines/kernel/pasted.ts';
 import { inUnitOf, orWithUnit, withUnits } from '../../machines/kernel/quantities.ts';
 import { readSavedText, typedPath } from '../system/saved-text.ts';
 import { cliError } from './errors.ts';
@@ -305,7 +305,7 @@ export function parseProjectFile(text: string, file: string): ProjectFile {
     const [first = 'it is not valid TOML'] =
       cause instanceof Error ? cause.message.split('\n') : [];
     if (!(cause instanceof TomlError)) throw invalid(first, cause);
-    throw invalid(`line ${cause.line}: ${first}${pastedIn(text, cause.line)}`, cause);
+    throw invalid(`line ${cause.line}: ${first}${pasteHintFor(text, cause.line)}`, cause);
   }
   const checked = projectSchema.safeParse(withUnits(value));
   if (checked.success) return checked.data;

@@ -9,8 +9,8 @@ import { tryAddress, type ListenAddress } from '../edge/listen-address.ts';
 import type { UpgradeRequest } from '../mesh/control/mesh-control.ts';
 import type { MeshInfo } from '../workload/mesh-status.ts';
 import { homeIdOf, homePaths } from '../system/home.ts';
-import { giveBackMemoryWhenIdle } from '../system/idle-memory.ts';
-import { isLiving } from '../system/socket/living.ts';
+import { releaseMemoryWhenIdle } from '../system/idle-memory.ts';
+import { isListening } from '../system/socket/is-listening.ts';
 import { startMesh, type Mesh } from '../mesh/mesh.ts';
 import { EDGE_PORT_DEFAULT, type MeshOptions } from '../mesh/compose.ts';
 import { serveAdmin, type AdminSource } from '../mesh/telemetry/admin-server.ts';
@@ -143,7 +143,7 @@ async function checkAddresses(
 ): Promise<void> {
   // If this directory's own mesh is running, it probably holds the ports, and "already running" is
   // the better error.
-  if (await isLiving(homePaths(home).socket)) return;
+  if (await isListening(homePaths(home).socket)) return;
   for (const address of [{ host: '127.0.0.1', port }, ...(edge?.listen ?? [])])
     for (let isFree = false; !isFree;)
       try {
@@ -167,7 +167,7 @@ async function serveOnce(
     edge,
     ...(drained && { predecessorDrained: drained }),
   }).catch(throwWithPort);
-  using _memory = giveBackMemoryWhenIdle(() => CPU_PER_INSTANCE * instancesIn(mesh.tree));
+  using _memory = releaseMemoryWhenIdle(() => CPU_PER_INSTANCE * instancesIn(mesh.tree));
   try {
     const ended = await serveMesh(mesh, options, signals);
     if (typeof ended !== 'number') return { successor: ended, edge: await mesh.handOver() };
@@ -211,7 +211,7 @@ async function drain(edge: Edge | undefined, deadlineMs: number, idleMs: number)
  * keeps running.
  */
 async function handOver({ successor, edge }: Replacement, signals: Signals): Promise<ExitCode> {
-  using _memory = giveBackMemoryWhenIdle();
+  using _memory = releaseMemoryWhenIdle();
   await successor.handOver();
   const drained = drain(edge, DRAIN_MS, IDLE_MS).then(() => successor.drained());
   signals.forward((name) => successor.signal(name));

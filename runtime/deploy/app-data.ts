@@ -10,21 +10,21 @@ import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { isName } from '../../machines/kernel/ids.ts';
 import { volumeFolder, volumesAmong } from '../../machines/workload/image.schema.ts';
 import type { Plan } from '../../machines/workload/plan.ts';
-import { dataNameOf } from '../../machines/workload/ties.ts';
+import { dataNameOf } from '../../machines/workload/related-apps.ts';
 import { connectControl } from '../mesh/control/client.ts';
 import type { MeshControl } from '../mesh/control/mesh-control.ts';
 import type { ImportStep, SavedData } from '../mesh/data/data-control.ts';
 import { serverError } from '../mesh/servers/errors.ts';
 import { homeIdOf, ensureHome, homePaths } from '../system/home.ts';
-import { isLiving } from '../system/socket/living.ts';
+import { isListening } from '../system/socket/is-listening.ts';
 import { renewDataFolder } from '../workload/data-folder.fs.ts';
-import { rightsOn } from '../workload/data/app-rights.ts';
+import { permissionsOn } from '../workload/data/app-permissions.ts';
 import { dataError } from '../workload/data/errors.ts';
 import { specialFileIn, unpackInto } from '../workload/data/incoming.ts';
 import { checkData } from '../workload/data/records.ts';
-import { REPLACED_KEPT_DAYS } from '../workload/data/replaced.ts';
+import { REPLACED_RETENTION_DAYS } from '../workload/data/replaced.ts';
 import { snapshot } from '../workload/data/snapshot.ts';
-import { orGone, readEnvironment } from '../workload/process/proc.ts';
+import { nullIfGone, readEnvironment } from '../workload/process/proc.ts';
 import { findStrays } from '../workload/process/process-group.ts';
 import { removeAppFiles } from '../workload/remove-app-files.ts';
 import { readStart } from '../workload/spore/file-identity.ts';
@@ -82,7 +82,7 @@ const noData = (app: string): Error =>
 async function* copyData(home: string, app: string): ReturnType<MeshControl['copyData']> {
   const paths = homePaths(home);
   try {
-    if (await isLiving(paths.socket)) return yield* connectControl(home).copyData(app);
+    if (await isListening(paths.socket)) return yield* connectControl(home).copyData(app);
   } catch (error) {
     if (codeOf(error) === 'MESH_ERR_FABRIC_UNKNOWN_APP') throw noData(app);
     if (codeOf(error) !== 'MESH_ERR_CONTROL_UNKNOWN_ROUTE') throw error;
@@ -98,7 +98,10 @@ async function* copyData(home: string, app: string): ReturnType<MeshControl['cop
       .map(({ pid }) => pid)
       .filter((pid) => hasData(readEnvironment(pid), app));
   try {
-    const pausedMs = await snapshot(from, folder, { writers, rights: rightsOn(paths, from) });
+    const pausedMs = await snapshot(from, folder, {
+      writers,
+      permissions: permissionsOn(paths, from),
+    });
     yield { app, folder, byCommand: false, pausedMs };
   } finally {
     await removeAppFiles(folder);
@@ -143,10 +146,10 @@ export const fromArchive =
 
 async function unpack(file: string, folder: string): Promise<string | undefined> {
   const attempt = `Reading ${file}`;
-  const stat = orGone(() => statSync(file));
+  const stat = nullIfGone(() => statSync(file));
   if (!stat?.isDirectory()) {
     // A pipe cannot be read twice.
-    const start = stat?.isFile() ? orGone(() => readStart(file, 262)) : null;
+    const start = stat?.isFile() ? nullIfGone(() => readStart(file, 262)) : null;
     const flags = start?.toString('latin1').endsWith('ustar') ? LISTING : ['-z', ...LISTING];
     return runTar(attempt, await unpackInto(folder, ...flags), { inputFile: file, stdout: 'pipe' });
   }
@@ -256,7 +259,7 @@ export async function replaceAppData<Result>(
   else if (before.entries.length > 0)
     note(
       options,
-      `The replaced data is kept for ${REPLACED_KEPT_DAYS} days. Bring it back with \`mesh data undo ${app}\`, or delete it with \`mesh data prune ${app}\`.`,
+      `The replaced data is kept for ${REPLACED_RETENTION_DAYS} days. Bring it back with \`mesh data undo ${app}\`, or delete it with \`mesh data prune ${app}\`.`,
     );
   return result;
 }

@@ -4,7 +4,7 @@ import { dirname } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 import type { Origin, Plan } from '../../machines/workload/plan.ts';
-import { dataNameOf } from '../../machines/workload/ties.ts';
+import { dataNameOf } from '../../machines/workload/related-apps.ts';
 import type { MeshControl } from '../mesh/control/mesh-control.ts';
 import { homePaths } from '../system/home.ts';
 import { recordDependencies } from '../workload/dependencies.fs.ts';

@@ -5,7 +5,7 @@ import { domainToASCII } from 'node:url';
 import { parse, stringify, TomlError } from 'smol-toml';
 import { z } from 'zod';
 import { CodedError } from '../../machines/kernel/coded-error.ts';
-import { pastedIn } from '../../machines/kernel/pasted.ts';
+import { pasteHintFor } from '../../machines/kernel/pasted.ts';
 import { shellWord } from '../../machines/kernel/shell-word.ts';
 import { nearest } from '../../machines/kernel/did-you-mean.ts';
 import type { HostClaim } from '../../machines/workload/plan.ts';
@@ -183,7 +183,7 @@ function parseToml(text: string, file: string): Readonly<Record<string, unknown>
     // Use only the first line of the message, because the rest quotes the file.
     const problem = /^services:/m.test(text)
       ? `this is a compose file; convert it with \`mesh convert ${shellWord(file)} > ${APPS_FILE}\``
-      : `line ${error.line}: ${error.message.split('\n')[0]}${pastedIn(text, error.line)}`;
+      : `line ${error.line}: ${error.message.split('\n')[0]}${pasteHintFor(text, error.line)}`;
     throw projectError(`Reading ${file}`, [problem]);
   }
 }

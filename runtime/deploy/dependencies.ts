@@ -1,7 +1,7 @@
 /** Makes sure that each app of a project gets the current addresses of the apps that it needs. */
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { processApp } from '../../machines/workload/ties.ts';
+import { processApp } from '../../machines/workload/related-apps.ts';
 import { portService } from '../mesh/services/services.ts';
 import type { Dependencies } from '../workload/dependencies.fs.ts';
 import type { EarlierRelease } from '../workload/earlier-release.fs.ts';

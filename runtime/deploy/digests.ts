@@ -8,8 +8,8 @@ import { restrictedUser } from '../mesh/access/current-user.ts';
 import { mayView } from '../mesh/access/permissions.ts';
 import { connectControl } from '../mesh/control/client.ts';
 import { homePaths } from '../system/home.ts';
-import { isLiving } from '../system/socket/living.ts';
-import { glanceAt } from '../workload/spore/pieces.ts';
+import { isListening } from '../system/socket/is-listening.ts';
+import { readUnverifiedManifest } from '../workload/spore/pieces.ts';
 import { createRepo } from '../workload/spore/repo.fs.ts';
 import type { DeployContext } from './deploy-context.ts';
 import { deployError } from './errors.ts';
@@ -52,7 +52,7 @@ export async function expandDigest(
  */
 async function deployedElsewhere(home: string): Promise<readonly string[]> {
   const { machine: server, socket } = homePaths(home);
-  if (!existsSync(server) || !(await isLiving(socket))) return [];
+  if (!existsSync(server) || !(await isListening(socket))) return [];
   const apps = await connectControl(home).apps();
   return apps.flatMap(({ deployments }) => deployments.map(({ digest }) => digest));
 }
@@ -71,7 +71,10 @@ export async function publishedDigest(
   // A limited user must not learn the digests of other apps from an ambiguous prefix.
   const isVisible = (digest: Digest): boolean =>
     user === undefined ||
-    mayView(user, String(glanceAt(join(homePaths(home).repo, `${digest}.spore`))?.name));
+    mayView(
+      user,
+      String(readUnverifiedManifest(join(homePaths(home).repo, `${digest}.spore`))?.name),
+    );
   const stored = (await repo.ls())
     .map(({ digest }) => digest)
     .filter((digest) => digest.startsWith(given) && isVisible(digest));

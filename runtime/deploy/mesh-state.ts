@@ -5,7 +5,7 @@ import type { Digest } from '../../machines/kernel/ids.ts';
 import type { SporeManifest } from '../../machines/workload/manifest.schema.ts';
 import type { Plan } from '../../machines/workload/plan.ts';
 import { isTrustedBy } from '../../machines/workload/spore-rules.ts';
-import { processApp } from '../../machines/workload/ties.ts';
+import { processApp } from '../../machines/workload/related-apps.ts';
 import type { AppSettings, MeshControl } from '../mesh/control/mesh-control.ts';
 import { homePaths } from '../system/home.ts';
 import type { AppStatus } from '../workload/mesh-status.ts';

@@ -1,7 +1,7 @@
 /** The settings that a project file gives to single Procfile processes of an app. */
 import { isDeepStrictEqual } from 'node:util';
 import type { Origin, Plan } from '../../machines/workload/plan.ts';
-import { processApp } from '../../machines/workload/ties.ts';
+import { processApp } from '../../machines/workload/related-apps.ts';
 import type { AppSettings, MeshControl } from '../mesh/control/mesh-control.ts';
 import type { ProjectApp } from './apps-file.ts';
 

@@ -15,7 +15,7 @@ import { withLikelyPrograms, withPrograms } from '../workload/find-programs.ts';
 import { mapProcesses, withProcesses } from '../workload/procfile-processes.ts';
 import type { TrustEntry } from '../../machines/workload/spore-rules.ts';
 import { ensureKey } from '../workload/spore/keys.fs.ts';
-import { fileAt, lookAtFolder, type Listing } from '../workload/spore/list-folder.ts';
+import { fileAt, scanFolder, type Listing } from '../workload/spore/list-folder.ts';
 import { packFolder, startThreads, type PackedSpore } from '../workload/spore/pack.ts';
 import { createRepo, storePacked } from '../workload/spore/repo.fs.ts';
 import { keyId, type KeyFile } from '../workload/spore/signing.ts';
@@ -73,7 +73,7 @@ export interface SourceOptions {
 
 /**
  * Packs a folder or program together with its start command. Rejects with the errors of `findStart`
- * and `lookAtFolder`.
+ * and `scanFolder`.
  */
 export async function packSource(
   context: Omit<DeployContext, 'home'>,
@@ -115,7 +115,7 @@ export async function packSource(
   );
   const wanted = { only: found.only, needed: named, onMany: () => startThreads(pool) };
   const listing = isFolder
-    ? lookAtFolder(folder, { ...wanted, committed: options.committed })
+    ? scanFolder(folder, { ...wanted, committed: options.committed })
     : undefined;
   const files = listing?.files ?? [fileAt(folder, basename(fullPath))];
   const paths = files.map(({ path }) => path);

@@ -4,7 +4,7 @@ import { imageSchema } from '../../machines/workload/image.schema.ts';
 import type { SporeManifest } from '../../machines/workload/manifest.schema.ts';
 import type { MeshControl } from '../mesh/control/mesh-control.ts';
 import { homePaths } from '../system/home.ts';
-import { glanceAt } from '../workload/spore/pieces.ts';
+import { readUnverifiedManifest } from '../workload/spore/pieces.ts';
 
 /** The digest of the app's package, and fields of `image` in its manifest. */
 export type RunningImage = Readonly<Record<'package' | 'source' | 'digest' | 'inputs', string>>;
@@ -16,7 +16,7 @@ export async function runningManifest(
   app: string,
 ): Promise<(SporeManifest & { readonly package: string }) | undefined> {
   const { digest } = (await control.apps()).find((one) => one.app === app)?.plan ?? {};
-  const manifest = digest && glanceAt(join(homePaths(home).repo, `${digest}.spore`));
+  const manifest = digest && readUnverifiedManifest(join(homePaths(home).repo, `${digest}.spore`));
   return manifest && { ...(manifest as SporeManifest), package: digest };
 }
 

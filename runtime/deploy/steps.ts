@@ -3,9 +3,9 @@ import { isDeepStrictEqual } from 'node:util';
 import { shortDigest } from '../../machines/kernel/ids.ts';
 import type { SporeManifest } from '../../machines/workload/manifest.schema.ts';
 import type { Plan } from '../../machines/workload/plan.ts';
-import { processApp } from '../../machines/workload/ties.ts';
+import { processApp } from '../../machines/workload/related-apps.ts';
 import type { AppSettings, RunRequest } from '../mesh/control/mesh-control.ts';
-import { faultOf, scheduleOf } from '../workload/schedule.ts';
+import { scheduleProblem, scheduleOf } from '../workload/schedule.ts';
 import {
   parseHostClaim,
   formatHostClaim,
@@ -119,7 +119,7 @@ function* findProblems(app: string, entry: ProjectApp, mesh: MeshState): Generat
   if (manifest.name !== app && mesh.plans.get(app)?.digest !== entry.source)
     yield `the package of ${app} is called ${manifest.name}`;
   const schedule = scheduleOf(manifest);
-  const problem = schedule && faultOf(schedule);
+  const problem = schedule && scheduleProblem(schedule);
   if (problem) yield `the schedule of ${app} ${problem}`;
   if (schedule && entry.instances) yield `${app} is a job, which has no instances`;
 }

@@ -17,10 +17,10 @@ export interface ClientSocket extends Sending {
   destroySoon(): unknown;
   resetAndDestroy(): unknown;
   /**
-   * Forwards the trailers of `answering`, the upstream socket. Present only if the client can
+   * Forwards the trailers of `upstream`, the upstream socket. Present only if the client can
    * receive trailers.
    */
-  passTrailersOf?(answering: object): void;
+  passTrailersOf?(upstream: object): void;
 }
 
 /** The view of a `ClientConnection` that the handlers of its current request get. */

@@ -28,9 +28,9 @@ export function withSockets(
   const given = (wanted: ListenAddress): ListenAddress | undefined =>
     sockets.find(({ host, port }) => host === wanted.host && port === wanted.port);
   const first = given(own) ?? sockets.find(({ host }) => host === own.host) ?? own;
-  const further = others.map((address) => given(address) ?? address);
-  const rest = sockets.filter((socket) => socket !== first && !further.includes(socket));
-  return [first, ...further, ...rest];
+  const additional = others.map((address) => given(address) ?? address);
+  const rest = sockets.filter((socket) => socket !== first && !additional.includes(socket));
+  return [first, ...additional, ...rest];
 }
 
 /**

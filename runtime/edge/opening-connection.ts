@@ -118,13 +118,13 @@ export class OpeningConnection {
   }
 
   /** Pushes the buffered bytes back, so that the next handler reads them from the start. */
-  #handOver(goOn: () => void): void {
+  #handOver(next: () => void): void {
     const socket = this.#socket;
     this.#isOver = true;
     if (!(socket instanceof BareSocket)) socket.off('data', this.#read);
     socket.pause();
     if (this.#bytes.length > 0) socket.unshift(this.#bytes);
-    goOn();
+    next();
   }
 }
 

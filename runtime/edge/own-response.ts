@@ -10,8 +10,8 @@ import { nameIn } from '../system/allowed-hosts.ts';
 import { readSavedText } from '../system/saved-text.ts';
 import { EDGE_ERRORS, type EdgeErrorCode } from './errors.ts';
 import type { Origin } from './origin.ts';
-import type { AppRoute, Place, RoutingTable, Site } from './routing-table.ts';
-import type { Asked } from './telemetry.ts';
+import type { AppRoute, RouteMatch, RoutingTable, Site } from './routing-table.ts';
+import type { RoutedRequest } from './telemetry.ts';
 import type { Certificates } from './tls/certificates.ts';
 import type { RequestHead } from './wire/request-head.ts';
 import type { Stamp } from './wire/response-head.ts';
@@ -65,25 +65,25 @@ export class OwnResponses {
     origin: Origin,
     head: RequestHead,
     site: Site | null,
-    place: Place | null,
+    match: RouteMatch | null,
     isPublic: boolean,
   ): OwnResponse | null {
-    if ((isPublic || place === null) && head.path.startsWith(WELL_KNOWN)) {
-      const reply = this.#wellKnown(head.path, place);
+    if ((isPublic || match === null) && head.path.startsWith(WELL_KNOWN)) {
+      const reply = this.#wellKnown(head.path, match);
       if (reply !== null) return reply;
     }
     if (site === null) return null;
-    if (place === null) return isPublic ? null : this.#appList(head);
-    const secure = isPublic ? this.#httpsLocation(origin, head, place.movedTo ?? head.host) : null;
-    const to = secure ?? redirectOf(head, site, place, origin);
+    if (match === null) return isPublic ? null : this.#appList(head);
+    const secure = isPublic ? this.#httpsLocation(origin, head, match.movedTo ?? head.host) : null;
+    const to = secure ?? redirectOf(head, site, match, origin);
     return to === null ? null : { status: 308, fields: `Location: ${to}\r\n`, body: '' };
   }
 
-  #wellKnown(path: string, place: Place | null): OwnResponse | null {
+  #wellKnown(path: string, match: RouteMatch | null): OwnResponse | null {
     if (HEALTH.test(path) && this.#options.routes.isDrained)
       return { status: 503, fields: TEXT, body: 'This server is drained.\n' };
     if (HEALTH.test(path))
-      return place === null || isServed(place.route)
+      return match === null || isServed(match.route)
         ? { status: 200, fields: TEXT, body: 'ok\n' }
         : {
             status: 503,
@@ -91,7 +91,7 @@ export class OwnResponses {
             body: 'No instance of the app is reachable from this server.\n',
           };
     if (!path.startsWith(CHALLENGE)) return null;
-    const body = this.#options.certificates?.httpAnswers.get(path.slice(CHALLENGE.length));
+    const body = this.#options.certificates?.httpChallenges.get(path.slice(CHALLENGE.length));
     return body === undefined ? null : { status: 200, fields: TEXT, body };
   }
 
@@ -140,18 +140,23 @@ export class OwnResponses {
    * Builds an error response. Browsers get a custom page if one exists: `APP.html` for 502 to 504,
    * or else `STATUS.html`.
    */
-  error(code: EdgeErrorCode, message: string, requestId: string, asked?: Asked): OwnResponse {
+  error(
+    code: EdgeErrorCode,
+    message: string,
+    requestId: string,
+    request?: RoutedRequest,
+  ): OwnResponse {
     const { status } = EDGE_ERRORS[code];
-    if (!asked?.head || !wantsPage(asked.head)) {
+    if (!request?.head || !wantsPage(request.head)) {
       const body = JSON.stringify({ error: { code, message } });
       return { status, fields: 'Content-Type: application/json; charset=utf-8\r\n', body };
     }
-    const ofApp = asked.app === null || status < 502 ? undefined : this.#page(asked.app);
+    const ofApp = request.app === null || status < 502 ? undefined : this.#page(request.app);
     const page = ofApp ?? this.#page(String(status));
     if (page !== undefined) return { status, fields: HTML, body: page };
     const body = pageWith(
       `${status} ${STATUS_CODES[status]}`,
-      `<p>${ADVICE[status] ?? ADVICE[status < 500 ? 400 : 500]}</p>
+      `<p>${HINTS[status] ?? HINTS[status < 500 ? 400 : 500]}</p>
 <p><small>${escaped(message)}<br>${code}<br>Request ${escaped(requestId)}</small></p>`,
     );
     return { status, fields: HTML + PAGE_POLICY, body };
@@ -192,7 +197,7 @@ export class OwnResponses {
  * would do better.
  */
 const isServed = ({ targets, waiting }: AppRoute): boolean =>
-  targets.length === 0 ? waiting.isOpen : targets.some(({ isSilent }) => !isSilent);
+  targets.length === 0 ? waiting.isOpen : targets.some(({ isUnreachable }) => !isUnreachable);
 
 const LOOPBACK = /^(?:localhost|127(?:\.\d+){3}|\[::1\])$/;
 /**
@@ -219,15 +224,20 @@ const isNavigation = ({ fields: { lines } }: RequestHead): boolean =>
  * and modify each other's pages, so browsers are redirected to the app's own host. A bare prefix
  * gets a trailing slash, which relative links need.
  */
-function redirectOf(head: RequestHead, site: Site, place: Place, origin: Origin): string | null {
+function redirectOf(
+  head: RequestHead,
+  site: Site,
+  match: RouteMatch,
+  origin: Origin,
+): string | null {
   const { host, path, method } = head;
-  const { route, prefix, target, movedTo } = place;
+  const { route, prefix, target, movedTo } = match;
   if (movedTo !== null) {
     const port = host?.slice(nameIn(host).length) ?? '';
     const scheme = origin.isSecure(head) ? 'https' : 'http';
     return `${scheme}://${movedTo}${port}${origin.prefixOf(head)}${path}`;
   }
-  if (prefix === '' || place.keepsPrefix) return null;
+  if (prefix === '' || match.keepsPrefix) return null;
   const isPathOfApp = site.hasPaths && prefix === `/${route.app}`;
   if (isPathOfApp && host !== null && isNavigation(head) && !isForwarded(head)) {
     const own = ownHostOf(route, host, origin.isSecure(head) ? 'https' : 'http');
@@ -276,7 +286,7 @@ const ESCAPES: Readonly<Record<string, string>> = {
 };
 const escaped = (text: string): string => text.replace(/[&<>"]/g, (found) => ESCAPES[found] ?? '');
 
-const ADVICE: Readonly<Record<number, string>> = {
+const HINTS: Readonly<Record<number, string>> = {
   400: 'The server cannot process this request.',
   404: 'Check the address.',
   421: 'Check the address. If it is correct, this domain has not been assigned to an app yet.',

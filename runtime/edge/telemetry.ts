@@ -68,7 +68,7 @@ export class AppCounters {
   readonly #latency = new Float64Array(LATENCY_BOUNDS_MS.length + 1);
   #latencySumMs = 0;
 
-  answered(status: number, latencyMs: number): void {
+  recordResponse(status: number, latencyMs: number): void {
     const digit = (status / 100) | 0;
     this.#byClass[digit] = (this.#byClass[digit] ?? 0) + 1;
     this.#latencySumMs += latencyMs;
@@ -152,17 +152,17 @@ const REPORT_PAUSE_MS = 10_000;
 export class FailureRecord {
   last: EdgeFailure | null = null;
   #unreported = 0;
-  #silentUntilMs = -Infinity;
+  #suppressedUntilMs = -Infinity;
 
   add(failure: EdgeFailure, listener: EdgeFailureListener | null): void {
     this.last = failure;
-    if (failure.atMs < this.#silentUntilMs) {
+    if (failure.atMs < this.#suppressedUntilMs) {
       this.#unreported++;
       return;
     }
     listener?.(failure, this.#unreported);
     this.#unreported = 0;
-    this.#silentUntilMs = failure.atMs + REPORT_PAUSE_MS;
+    this.#suppressedUntilMs = failure.atMs + REPORT_PAUSE_MS;
   }
 }
 
@@ -182,7 +182,7 @@ export interface Problem {
 }
 
 /** The request that a response belongs to. */
-export interface Asked {
+export interface RoutedRequest {
   /** Null if the head could not be parsed. */
   readonly head: RequestHead | null;
   /** Null if the request reached no app. */
@@ -192,7 +192,7 @@ export interface Asked {
 }
 
 /** The outcome of a request. */
-interface Outcome extends Asked {
+interface Outcome extends RoutedRequest {
   readonly status: number;
   /** The size of the response payload. */
   readonly bytesOut: number;

@@ -24,7 +24,7 @@ export interface UpstreamTls {
 /**
  * The single byte (ASCII NAK) that a server sends in a tunnel if it cannot connect to the instance.
  */
-export const NOBODY_LISTENS = 0x15;
+export const NO_LISTENER = 0x15;
 
 /** Opens connections to instances on other servers. */
 export interface UpstreamTunnels {

@@ -4,7 +4,7 @@
  */
 import type { Clock } from '../../machines/kernel/clock.ts';
 
-/** A waiting request. It is removed from the queue before `go` or `giveUp` is called. */
+/** A waiting request. It is removed from the queue before `proceed` or `fail` is called. */
 export interface Waiter {
   /** The memory that the request holds. */
   readonly bytes: number;
@@ -18,9 +18,9 @@ export interface Waiter {
    */
   readonly isSuspect: boolean;
   /** Whether there is an instance to try, or waiting has become pointless. */
-  mayGo(): boolean;
-  go(): void;
-  giveUp(): void;
+  canProceed(): boolean;
+  proceed(): void;
+  fail(): void;
 }
 
 interface WaitingBounds {
@@ -95,11 +95,12 @@ export class WaitingRoom {
 
   /** Releases the oldest request that is not a suspect. */
   callNext(): void {
-    if (!this.#isRefused) this.#release(this.#waiters.find((one) => !one.isSuspect && one.mayGo()));
+    if (!this.#isRefused)
+      this.#release(this.#waiters.find((one) => !one.isSuspect && one.canProceed()));
   }
 
   /** Releases two suspects for each one that turned out to be harmless. */
-  suspectAnswered(): void {
+  suspectSucceeded(): void {
     this.#releaseSuspect();
     this.#releaseSuspect();
   }
@@ -111,7 +112,7 @@ export class WaitingRoom {
   #releaseSuspect(): void {
     let last: Waiter | undefined;
     for (const one of this.#waiters)
-      if (one.isSuspect && one.arrivedMs >= (last?.arrivedMs ?? 0) && one.mayGo()) last = one;
+      if (one.isSuspect && one.arrivedMs >= (last?.arrivedMs ?? 0) && one.canProceed()) last = one;
     if (last) this.#nextSuspectMs = this.#clock.monotonicNow() + SUSPECT_INTERVAL_MS;
     this.#release(last);
   }
@@ -119,7 +120,7 @@ export class WaitingRoom {
   #release(waiter: Waiter | undefined): void {
     if (waiter === undefined) return;
     this.leave(waiter);
-    waiter.go();
+    waiter.proceed();
   }
 
   #schedulePoll(): void {
@@ -132,7 +133,7 @@ export class WaitingRoom {
     for (let first = this.#waiters[0]; first; first = this.#waiters[0]) {
       if (this.#untilMs(first.sinceMs) > nowMs) break;
       this.leave(first);
-      first.giveUp();
+      first.fail();
     }
     this.instancesChanged();
     if (this.#nextSuspectMs <= nowMs) this.#releaseSuspect();

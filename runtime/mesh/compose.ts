@@ -19,7 +19,7 @@ import {
 } from '../../actors/workload/rollout.actor.ts';
 import { withTimeout, type Clock } from '../../machines/kernel/clock.ts';
 import type { Random } from '../../machines/kernel/random.ts';
-import { ONLY_MACHINE } from '../../machines/workload/plan.ts';
+import { ONLY_SERVER } from '../../machines/workload/plan.ts';
 import {
   createTree,
   type Journal,
@@ -43,7 +43,7 @@ import { inspectError } from '../inspector/errors.ts';
 import { nodeAttribution } from '../system/attribution.node.ts';
 import { systemClock } from '../system/clock.system.ts';
 import { ensureHome, homeIdOf, instanceFolder, type HomePaths } from '../system/home.ts';
-import { lastRelease } from '../system/home-place.ts';
+import { lastRelease } from '../system/home-record.ts';
 import { openJournal } from '../system/journal/journal.sqlite.ts';
 import { createSupervisedWorkerPool } from '../system/pool/worker-pool.piscina.ts';
 import { systemRandom } from '../system/random.system.ts';
@@ -227,14 +227,14 @@ async function createPorts(
   const routes = new RoutingTable({
     allowedHosts: options.allowedHosts ?? [],
     clock,
-    isSilent: isUnreachable,
+    isUnreachable,
   });
   const fabric = createFabric({
     path: paths.fabric,
     clock,
     ...(servers && {
-      machine: servers.identity.settings.name,
-      agreement: servers.controlPlane,
+      server: servers.identity.settings.name,
+      controlPlane: servers.controlPlane,
     }),
     onListenerError: (error) => warn('a fabric listener', error),
   });
@@ -315,7 +315,7 @@ async function createPorts(
         return drained;
       },
       setAvailable: (...change) => routes.setAvailable(...change),
-      begun: (instance) => routes.begun(instance),
+      requestCount: (instance) => routes.requestCount(instance),
     },
     homeId,
     paused: new Set(),
@@ -488,7 +488,7 @@ export async function composeMesh(
   let describe: () => TreeNode = () => tree().describe();
   const parts: MeshParts = {
     paths,
-    server: servers?.identity.settings.name ?? ONLY_MACHINE,
+    server: servers?.identity.settings.name ?? ONLY_SERVER,
     servers,
     agents,
     clock,

@@ -107,7 +107,7 @@ export function inspectorSource(
 
 async function membersOf({ server, servers, fabric }: MeshParts): Promise<ServerList | null> {
   if (servers === undefined) return null;
-  const [views, agents] = [servers.view(), await fabric.nodes()];
+  const [views, agents] = [servers.view(), await fabric.agents()];
   return {
     here: server,
     machines: views.map(({ name }) => ({

@@ -9,13 +9,13 @@ import { httpPortOf, httpsPortOf, type ListenAddress } from '../edge/listen-addr
 import type { RunningPeer } from '../gossip/peer/peer-control.ts';
 import { lockHome } from '../system/home-lock.ts';
 import { homePaths } from '../system/home.ts';
-import { initAdvice } from '../system/init-process.ts';
+import { initHint } from '../system/init-process.ts';
 import { controlError } from '../system/socket/errors.ts';
 import { keepReserve } from '../system/space-reserve.ts';
 import { VERSION } from '../system/version.ts';
 import type { MeshAddresses, MeshInfo } from '../workload/mesh-status.ts';
 import { findControlGroups } from '../workload/process/control-groups.ts';
-import { isolationHere } from '../workload/process/isolation.ts';
+import { detectIsolation } from '../workload/process/isolation.ts';
 import { selfTest } from '../workload/process/self-test.ts';
 import { certificateControl } from './certificates/certificate-control.ts';
 import { backgroundSpec, openFeatures, type Features } from './background.ts';
@@ -77,7 +77,7 @@ export async function startMesh(
 ): Promise<Mesh> {
   const stack = new MeshResources();
   stack.adopt(lockHome(options.home), (lock) => lock.release());
-  const hint = initAdvice(process.pid);
+  const hint = initHint(process.pid);
   if (hint !== null)
     options.logger?.({
       level: 'warn',
@@ -266,7 +266,7 @@ function controlOf(
     openRelay: peer?.openRelay ?? withoutPeer,
     info: async () => {
       const lastOverload = parts.edge()?.counters().lastOverload;
-      const isolation = await isolationHere();
+      const isolation = await detectIsolation();
       return { ...(await info), isolation, ...(lastOverload && { lastOverload }) };
     },
     upgrade,

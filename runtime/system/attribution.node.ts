@@ -39,7 +39,7 @@ function onRejection(reason: unknown): void {
  */
 const RESOURCE = { requireManualDestroy: true };
 
-function scopeFromHere(owner: object): AsyncResource {
+function captureScope(owner: object): AsyncResource {
   owners.enterWith(owner);
   return new AsyncResource('Actor', RESOURCE);
 }
@@ -105,7 +105,7 @@ function contextsByFrames(of: Frames): Contexts {
 /** The fallback: every event gets its own context, which is slower but correct. */
 const contextsByResources = (): Contexts => ({
   scope: (owner) =>
-    new AsyncResource('Actor', RESOURCE).runInAsyncScope(scopeFromHere, undefined, owner),
+    new AsyncResource('Actor', RESOURCE).runInAsyncScope(captureScope, undefined, owner),
   current: () => ({}),
   capture: () => new AsyncResource('Actor', RESOURCE),
   detached: new AsyncResource('Actor', RESOURCE),

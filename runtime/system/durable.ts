@@ -93,7 +93,7 @@ export async function writeAtomically<Result>(
   path: string,
   write: (file: FileHandle, temp: string) => Promise<Result>,
   options: WriteOptions = {},
-  place: (temp: string, path: string) => Promise<void> = rename,
+  commit: (temp: string, path: string) => Promise<void> = rename,
 ): Promise<Result> {
   const temp = join(dirname(path), `.${basename(path)}.${randomBytes(8).toString('hex')}.tmp`);
   try {
@@ -105,7 +105,7 @@ export async function writeAtomically<Result>(
     } finally {
       await file.close();
     }
-    await place(temp, path);
+    await commit(temp, path);
     await syncFolder(dirname(path));
     return result;
   } catch (cause) {
@@ -137,7 +137,7 @@ export async function createFileAtomic(
   options: WriteOptions = {},
 ): Promise<boolean> {
   let isCreated = true;
-  const place = async (temp: string): Promise<void> => {
+  const commit = async (temp: string): Promise<void> => {
     try {
       await link(temp, path).catch((error: unknown) => {
         if (!NO_LINKS.has(codeOf(error) ?? '')) throw error;
@@ -150,6 +150,6 @@ export async function createFileAtomic(
     }
     await rm(temp);
   };
-  await writeAtomically(path, (file) => file.writeFile(content), options, place);
+  await writeAtomically(path, (file) => file.writeFile(content), options, commit);
   return isCreated;
 }

@@ -1,7 +1,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { CodedError, errorMessage } from '../../machines/kernel/coded-error.ts';
 import { ensureHome } from './home.ts';
-import { checkHome } from './home-place.ts';
+import { checkHome } from './home-record.ts';
 import { controlError } from './socket/errors.ts';
 import { tryLock, type FileLock } from './sqlite/file-lock.sqlite.ts';
 

@@ -72,8 +72,8 @@ export const SERVICE_RUNTIME = '/run/mycelium-mesh';
 /** Returns the places for secret files in memory, the best one first. */
 export function secretFolders(homeId: string): string[] {
   // logind removes an ordinary user's files from /dev/shm when that user logs out.
-  const isOurs = statSync(SERVICE_RUNTIME, { throwIfNoEntry: false })?.uid === process.getuid?.();
-  return [...(isOurs ? [SERVICE_RUNTIME] : []), SHARED_MEMORY]
+  const isOwn = statSync(SERVICE_RUNTIME, { throwIfNoEntry: false })?.uid === process.getuid?.();
+  return [...(isOwn ? [SERVICE_RUNTIME] : []), SHARED_MEMORY]
     .filter((folder) => existsSync(folder))
     .map((folder) => join(folder, `mycelium-mesh-${homeId}`));
 }
@@ -155,8 +155,8 @@ function realPath(path: string): string {
  * mesh, instances run as other users.
  */
 function appsFolder(): string {
-  const said = process.env['MESH_APPS_DIR'] ?? '';
-  if (said !== '') return typedPath(said);
+  const configured = process.env['MESH_APPS_DIR'] ?? '';
+  if (configured !== '') return typedPath(configured);
   const user = process.getuid?.() ?? 0;
   if (user === 0) return '/var/lib/mycelium-mesh';
   const state = process.env['XDG_STATE_HOME'] ?? '';

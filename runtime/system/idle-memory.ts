@@ -28,30 +28,30 @@ type Collect = (options: { type: 'major'; execution: 'sync'; flavor: 'last-resor
  * Runs until the result is disposed, without keeping the process alive. `upkeep` returns the
  * fraction of a core that the thread uses for background work when idle.
  */
-export function giveBackMemoryWhenIdle(upkeep: () => number = () => 0): Disposable {
+export function releaseMemoryWhenIdle(upkeep: () => number = () => 0): Disposable {
   // Bun and Deno have neither event loop utilization nor Node's compile cache. Early releases of
   // Node 22 cannot measure a thread's CPU time.
   if ('bun' in process.versions || 'deno' in process.versions || !('threadCpuUsage' in process))
     return { [Symbol.dispose]: () => undefined };
-  let keptBytes = 0;
+  let retainedBytes = 0;
   let creditMs = CREDIT_MS;
-  let lookedMs = cpuMs();
+  let lastCpuMs = cpuMs();
   let loop = performance.eventLoopUtilization();
   const timer = setInterval(() => {
     const { utilization } = performance.eventLoopUtilization(loop);
-    const share = (cpuMs() - lookedMs) / POLL_MS;
+    const share = (cpuMs() - lastCpuMs) / POLL_MS;
     const isIdle = share < IDLE_SHARE + upkeep() && utilization < ACTIVE_SHARE + upkeep();
     creditMs = Math.min(CREDIT_MS, creditMs + PAUSED_SHARE * POLL_MS);
-    keptBytes = Math.min(keptBytes, heldBytes());
-    if (isIdle && creditMs > 0 && heldBytes() - keptBytes > GROWTH_BYTES) {
+    retainedBytes = Math.min(retainedBytes, allocatedBytes());
+    if (isIdle && creditMs > 0 && allocatedBytes() - retainedBytes > GROWTH_BYTES) {
       const fromMs = cpuMs();
       // Otherwise Node keeps every module's compile cache in memory until the process exits.
       modules.flushCompileCache();
       collect();
       creditMs -= cpuMs() - fromMs;
-      keptBytes = heldBytes();
+      retainedBytes = allocatedBytes();
     }
-    lookedMs = cpuMs();
+    lastCpuMs = cpuMs();
     loop = performance.eventLoopUtilization();
   }, POLL_MS).unref();
   return { [Symbol.dispose]: () => clearInterval(timer) };
@@ -62,7 +62,7 @@ function cpuMs(): number {
   return (user + system) / 1_000;
 }
 
-function heldBytes(): number {
+function allocatedBytes(): number {
   const { total_physical_size: heap, external_memory: buffers } = getHeapStatistics();
   return heap + buffers;
 }

@@ -22,7 +22,7 @@ interface Call {
   readonly args: readonly never[];
 }
 
-interface Answer {
+interface Reply {
   readonly answered: number;
   readonly result?: unknown;
   readonly error?: string;
@@ -35,11 +35,11 @@ export function callsOver<Other extends Methods<Other>, Own extends Methods<Own>
 ): Remote<Other> {
   const waiting = new Map<number, PromiseWithResolvers<unknown>>();
   let calls = 0;
-  const post = (message: Call | Answer): void => {
+  const post = (message: Call | Reply): void => {
     // Ignore send errors. The `disconnect` event reports that the other process is gone.
     if (channel.connected) channel.send?.(message, undefined, undefined, () => undefined);
   };
-  const answer = async ({ id, name, args }: Call): Promise<void> => {
+  const respond = async ({ id, name, args }: Call): Promise<void> => {
     try {
       post({ answered: id, result: await own[name as keyof Own](...args) });
     } catch (error) {
@@ -47,12 +47,12 @@ export function callsOver<Other extends Methods<Other>, Own extends Methods<Own>
     }
   };
   channel.on('message', (message) => {
-    const said = message as Call | Answer;
-    if ('id' in said) return void answer(said);
-    const call = waiting.get(said.answered);
-    waiting.delete(said.answered);
-    if (said.error === undefined) call?.resolve(said.result);
-    else call?.reject(new Error(said.error));
+    const received = message as Call | Reply;
+    if ('id' in received) return void respond(received);
+    const call = waiting.get(received.answered);
+    waiting.delete(received.answered);
+    if (received.error === undefined) call?.resolve(received.result);
+    else call?.reject(new Error(received.error));
     return undefined;
   });
   channel.once('disconnect', () => {

@@ -25,7 +25,7 @@ type Paths = Pick<HomePaths, 'data' | 'instances'>;
  * completed.
  */
 const nextOf = (data: string): string => `${data}.next`;
-const isThere = (path: string): boolean => lstatSync(path, { throwIfNoEntry: false }) !== undefined;
+const exists = (path: string): boolean => lstatSync(path, { throwIfNoEntry: false }) !== undefined;
 
 /** True if `data` is a symlink to a folder outside the state directory. */
 export const isDataOutside = ({ data }: Pick<HomePaths, 'data'>): boolean =>
@@ -52,7 +52,7 @@ export function ensureDataFolder(paths: Paths): void {
  * Like `ensureDataFolder`, but recreates a missing directory. Used when data is restored or reset.
  */
 export function renewDataFolder(paths: Paths): void {
-  if (!existsSync(paths.data)) place(paths);
+  if (!existsSync(paths.data)) createDataFolder(paths);
 }
 
 /**
@@ -61,18 +61,18 @@ export function renewDataFolder(paths: Paths): void {
  */
 export function moveDataOutside(paths: Paths): void {
   const { data } = paths;
-  if (isThere(nextOf(data)) || (existsSync(data) && !isDataOutside(paths))) place(paths);
+  if (exists(nextOf(data)) || (existsSync(data) && !isDataOutside(paths))) createDataFolder(paths);
 }
 
-function place(paths: Paths): void {
+function createDataFolder(paths: Paths): void {
   const { data, instances } = paths;
   if (isDataOutside(paths)) {
     mkdirSync(readlinkSync(data), { recursive: true, mode: 0o711 });
     return;
   }
   const next = nextOf(data);
-  if (!isThere(next)) {
-    if (!isLasting(paths)) {
+  if (!exists(next)) {
+    if (!isDurable(paths)) {
       mkdirSync(data, { recursive: true, mode: 0o700 });
       return;
     }
@@ -98,7 +98,7 @@ function place(paths: Paths): void {
  * True if the instances folder is as durable as the state directory. In a container, often only the
  * state directory is on a volume, and temporary folders get cleared.
  */
-function isLasting({ data, instances }: Paths): boolean {
+function isDurable({ data, instances }: Paths): boolean {
   if (/^\/(var\/)?tmp\//.test(instances)) return false;
   mkdirSync(instances, { recursive: true, mode: 0o711 });
   return statSync(instances).dev === statSync(dirname(data)).dev;

@@ -80,11 +80,11 @@ export class DeploymentFlows {
   readonly #published: PublishFlows;
   readonly #apps = new Map<string, App>();
   readonly #commands = new Map<string, Command>();
-  readonly #nodes = new Set<string>();
+  readonly #agentNames = new Set<string>();
   /** An entry is removed when its instance ends. */
   readonly #instances = new Map<string, InstanceRecord>();
   /** Starting instances by port, until their first health check passes. */
-  readonly #probed = new Map<number, { readonly record: InstanceRecord; isAsked: boolean }>();
+  readonly #probed = new Map<number, { readonly record: InstanceRecord; isProbed: boolean }>();
 
   /** Create it before anything else watches the fabric, so that a flow exists when the agents receive its plan. */
   constructor({ tree, fabric }: Pick<WorkloadPorts, 'tree' | 'fabric'>, repo: string) {
@@ -156,8 +156,8 @@ export class DeploymentFlows {
           if (probed === undefined) return health.probe(request, signal);
           // The query string may hold a token.
           const name = request.path === null ? 'TCP connect' : `GET ${request.path.split('?')[0]}`;
-          if (!probed.isAsked) this.#ofInstance(probed.record, 'agent', 'service', { name });
-          probed.isAsked = true;
+          if (!probed.isProbed) this.#ofInstance(probed.record, 'agent', 'service', { name });
+          probed.isProbed = true;
           const result = await health.probe(request, signal);
           if (result.ok && this.#probed.delete(request.port))
             this.#ofInstance(probed.record, 'service', 'agent', {
@@ -215,9 +215,9 @@ export class DeploymentFlows {
   #agentFabric(fabric: Fabric): Fabric {
     return {
       ...fabric,
-      watchAssignments: (node, listener) => {
-        this.#nodes.add(node);
-        return fabric.watchAssignments(node, (assignments) => {
+      watchAssignments: (agent, listener) => {
+        this.#agentNames.add(agent);
+        return fabric.watchAssignments(agent, (assignments) => {
           for (const one of assignments) this.#onAssignment(one);
           listener(assignments);
         });
@@ -227,7 +227,7 @@ export class DeploymentFlows {
         const { instance, process, port } = record;
         if (process === null) return;
         this.#instances.set(instance, record);
-        if (port !== null) this.#probed.set(port, { record, isAsked: false });
+        if (port !== null) this.#probed.set(port, { record, isProbed: false });
         this.#ofInstance(record, 'agent', 'service', { name: 'Start process', detail: instance });
       },
       reportSlot: (report) => {
@@ -334,7 +334,7 @@ export class DeploymentFlows {
     return flow;
   }
 
-  #agents = (): string[] => [...this.#nodes].slice(0, 3).map(agentPath);
+  #agents = (): string[] => [...this.#agentNames].slice(0, 3).map(agentPath);
 
   #awaitOutcome(app: App, { app: name, generation }: Plan, flow: FlowRecord): void {
     const actors = [`${ROLLOUTS}/${rolloutId(name, generation)}`];
@@ -358,23 +358,23 @@ export class DeploymentFlows {
   }
 
   #onAssignment(assignment: Assignment): void {
-    const { node, generation, version, permission } = assignment;
+    const { node: agent, generation, version, permission } = assignment;
     const app = this.#apps.get(assignment.app);
     if (app === undefined) return;
-    const key = `${node}/${pairId(assignment)}`;
+    const key = `${agent}/${pairId(assignment)}`;
     const isNewPlan = isNew(app, `plan ${key}`, String(generation));
     if (!isNew(app, `permission ${key}`, `${generation} ${permission}`) || !app.flow) return;
     const arrow = isNewPlan
       ? { name: 'Plan', detail: `${version}, ${permission}` }
       : { name: `Permit ${permission}` };
-    const actors = [agentPath(node), `${ROLLOUTS}/${rolloutId(assignment.app, generation)}`];
+    const actors = [agentPath(agent), `${ROLLOUTS}/${rolloutId(assignment.app, generation)}`];
     this.#ofSlot(assignment, 'fabric', 'agent', arrow, [pairPath(assignment), ...actors]);
   }
 
   #onReport(report: SlotReport): void {
-    const { node, state, reason } = report;
+    const { node: agent, state, reason } = report;
     const app = this.#apps.get(report.app);
-    if (!app?.flow || !isNew(app, `report ${node}/${pairId(report)}`, state)) return;
+    if (!app?.flow || !isNew(app, `report ${agent}/${pairId(report)}`, state)) return;
     const arrow = { name: 'ReportSlot', detail: state, isInAction: true };
     if (state === 'candidate_ready') this.#ofSlot(report, 'agent', 'fabric', arrow);
     else if (SLOT_FAILURES.has(state))
@@ -410,8 +410,8 @@ export class DeploymentFlows {
   }
 
   /** After a process has exited, its group is sent SIGKILL as a precaution. An arrow would suggest a forced stop. */
-  #isReaping({ node, instance }: InstanceRecord): boolean {
-    const snapshot = this.#tree.snapshotOf(instancePath(node, instance));
+  #isReaping({ node: agent, instance }: InstanceRecord): boolean {
+    const snapshot = this.#tree.snapshotOf(instancePath(agent, instance));
     return snapshot !== undefined && 'value' in snapshot && snapshot.value === 'reaping';
   }
 

@@ -93,7 +93,7 @@ export interface EarlierRelease {
 /** Follows changes of the file. A damaged file is reported and lists nothing, so that apps still start. */
 export function earlierRelease(
   home: string,
-  warn: (about: string, error: unknown) => void,
+  warn: (subject: string, error: unknown) => void,
 ): EarlierRelease {
   let [record, readAt] = [NOTHING, ''];
   const ofApp = (app: string): Stored['apps'][string] | undefined => {

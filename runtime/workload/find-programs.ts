@@ -22,7 +22,7 @@ const SHEBANG_BYTES = 128;
  * requires.
  */
 export const withPrograms = (folder: string, found: FoundStart): FoundStart =>
-  withFolders(folder, found, { isOnlyMachine: true });
+  withFolders(folder, found, { isOnlyServer: true });
 
 /**
  * Like `withPrograms`, for a multi-server mesh. Servers are usually set up alike, so the local
@@ -30,12 +30,12 @@ export const withPrograms = (folder: string, found: FoundStart): FoundStart =>
  * another server.
  */
 export const withLikelyPrograms = (folder: string, found: FoundStart): FoundStart =>
-  withFolders(folder, found, { isOnlyMachine: false });
+  withFolders(folder, found, { isOnlyServer: false });
 
 function withFolders(
   folder: string,
   found: FoundStart,
-  { isOnlyMachine }: { readonly isOnlyMachine: boolean },
+  { isOnlyServer }: { readonly isOnlyServer: boolean },
 ): FoundStart {
   const { runtime = {}, name } = found.manifest;
   const start = startOf(folder, runtime, name, workspaceRoot);
@@ -45,7 +45,7 @@ function withFolders(
     } catch (error) {
       if (!/_(PROGRAM_MISSING|NOT_EXECUTABLE)$/.test(codeOf(error) ?? '')) throw error;
       // In a shell command the word may be a builtin, so it is not necessarily missing.
-      if (isOnlyMachine && !start.isShell) throw explained(error, program, start.cwd);
+      if (isOnlyServer && !start.isShell) throw withProgramHint(error, program, start.cwd);
       return [];
     }
   });
@@ -57,10 +57,10 @@ function withFolders(
   const notes = [...(found.notes ?? [])];
   if (isOfNode(start, files)) {
     const { file, unmet } = chooseNode(start, nodeOn(start));
-    const said = `package.json requires Node ${unmet?.wanted}, but this server has ${unmet?.versions}`;
-    if (unmet?.newer !== undefined) notes.push(`${said}. Trying ${unmet.newer}.`);
+    const message = `package.json requires Node ${unmet?.wanted}, but this server has ${unmet?.versions}`;
+    if (unmet?.newer !== undefined) notes.push(`${message}. Trying ${unmet.newer}.`);
     else if (unmet !== undefined)
-      throw processError('MESH_ERR_PROCESS_NOT_EXECUTABLE', `Starting ${name}: ${said}.`, {
+      throw processError('MESH_ERR_PROCESS_NOT_EXECUTABLE', `Starting ${name}: ${message}.`, {
         hint: `Install a matching Node and put it on your PATH, or change "engines" in package.json.`,
       });
     // Put it first, because package executables run with the first Node on PATH.
@@ -133,7 +133,7 @@ function fileOf(command: string, { instance, path, cwd }: Start): string {
     return resolveProgram({ instance, command, path, cwd });
   } catch (error) {
     if (codeOf(error) !== 'MESH_ERR_PROCESS_PROGRAM_MISSING') throw error;
-    const files = placesOfUser(cwd).map((one) => join(one, command));
+    const files = searchFoldersOfUser(cwd).map((one) => join(one, command));
     const file = files.find((one) => existsSync(one));
     if (file === undefined) throw error;
     return file;
@@ -161,7 +161,7 @@ const isScriptOfNode = (file: string): boolean =>
   file.startsWith('/') && /^#!.*\bnode\b/.test(readStart(file, SHEBANG_BYTES).toString('latin1'));
 
 /** Adds a specific hint to a "program missing" error. */
-function explained(cause: unknown, program: string, folder: string): unknown {
+function withProgramHint(cause: unknown, program: string, folder: string): unknown {
   if (!(cause instanceof CodedError) || !cause.code.endsWith('_MISSING')) return cause;
   if (/^python3\.\d+$/.test(program))
     return processError('MESH_ERR_PROCESS_PROGRAM_MISSING', cause.message, {
@@ -172,8 +172,8 @@ function explained(cause: unknown, program: string, folder: string): unknown {
     (one) => missingIn(folder, one) ?? [],
   );
   if (missing !== undefined) return notInstalled(folder, missing);
-  const about = packageIn(folder);
-  if (scriptOf(about, 'start')?.split(/\s+/).includes(program) !== true) return cause;
+  const packageJson = packageIn(folder);
+  if (scriptOf(packageJson, 'start')?.split(/\s+/).includes(program) !== true) return cause;
   if (program === 'yarn' || program === 'pnpm')
     return processError('MESH_ERR_PROCESS_PROGRAM_MISSING', cause.message, {
       hint: `The start script calls ${program}. Install it (npm install -g ${program}), or put the command that starts the server in a Procfile: web: PROGRAM ARGUMENTS`,
@@ -188,7 +188,7 @@ function explained(cause: unknown, program: string, folder: string): unknown {
 /**
  * Lists the virtual environment's Python first, because the user's may be a version manager shim.
  */
-function placesOfUser(folder: string): string[] {
+function searchFoldersOfUser(folder: string): string[] {
   const homes = ['.venv', 'venv'].flatMap(
     (name) => /^home *= *(\/.*)$/m.exec(textIn(folder, `${name}/pyvenv.cfg`))?.[1] ?? [],
   );

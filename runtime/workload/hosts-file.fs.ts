@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { writeAtomically } from '../system/durable.ts';
 import { canMountFor } from './data/mount.ts';
 
-export const MACHINE_HOSTS = '/etc/hosts';
+export const SYSTEM_HOSTS = '/etc/hosts';
 
 /** `instances` is the folder that contains all instances. */
 const hostsFileIn = (instances: string): string => join(instances, 'hosts');
@@ -25,11 +25,11 @@ export const hostsFor = async (
 /** An existing file is updated in place, because running apps have it bind-mounted. */
 export async function writeHosts(instances: string, names: readonly string[]): Promise<void> {
   const path = hostsFileIn(instances);
-  const isThere = existsSync(path);
-  if (!existsSync(MACHINE_HOSTS)) return;
+  const exists = existsSync(path);
+  if (!existsSync(SYSTEM_HOSTS)) return;
   const lines = names.map((name) => `127.0.0.1 ${name}.localhost\n`).join('');
-  const bytes = Buffer.from(`${readFileSync(MACHINE_HOSTS, 'latin1')}\n${lines}`, 'latin1');
-  if (!isThere) {
+  const bytes = Buffer.from(`${readFileSync(SYSTEM_HOSTS, 'latin1')}\n${lines}`, 'latin1');
+  if (!exists) {
     mkdirSync(instances, { recursive: true, mode: 0o711 });
     await writeAtomically(path, async (file) => {
       await file.writeFile(bytes);

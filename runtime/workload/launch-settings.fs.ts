@@ -6,7 +6,7 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { DEFAULT_SETTINGS, type LaunchSettings } from '../../machines/workload/instance-rules.ts';
 import { usesSocket, type SporeManifest } from '../../machines/workload/manifest.schema.ts';
-import { limitsOf } from '../../machines/workload/nutrients.schema.ts';
+import { limitsOf } from '../../machines/workload/resource-limits.schema.ts';
 
 /** The cache size. A digest's settings never change, and are needed for every traffic switch. */
 const SETTINGS_MAX = 1_024;
@@ -23,7 +23,7 @@ function settingsOf(manifest: SporeManifest): LaunchSettings {
     stopTimeoutMs = DEFAULT_SETTINGS.stopTimeoutMs,
     identity = 'optional',
     serve,
-    nutrients,
+    nutrients: resources,
   } = manifest;
   const isTask = manifest.mayExit === true && type === 'worker';
   return {
@@ -46,7 +46,7 @@ function settingsOf(manifest: SporeManifest): LaunchSettings {
     ...(stopSignal && { stopSignal }),
     stopTimeoutMs,
     identity,
-    limits: limitsOf(nutrients),
+    limits: limitsOf(resources),
     ...serve,
     // The socket path is filled in per instance.
     ...(usesSocket(manifest) && { socket: '' }),
@@ -59,7 +59,7 @@ function settingsOf(manifest: SporeManifest): LaunchSettings {
  */
 const FILE = 'settings.json';
 
-async function keptIn(folder: string): Promise<LaunchSettings | undefined> {
+async function readStoredSettings(folder: string): Promise<LaunchSettings | undefined> {
   try {
     return JSON.parse(await readFile(join(folder, FILE), 'utf8')) as LaunchSettings;
   } catch {
@@ -99,7 +99,7 @@ export function createLaunchSettings({ folderOf, socketOf, manifest }: SettingsO
     async of(digest: string, instance: string): Promise<LaunchSettings> {
       const found =
         known.get(keyOf(digest, instance)) ??
-        (await keptIn(folderOf(instance))) ??
+        (await readStoredSettings(folderOf(instance))) ??
         settingsOf(await manifest(digest));
       return withSocket(remember(keyOf(digest, instance), found), instance);
     },

@@ -54,11 +54,11 @@ function removeEntry(path: string): boolean {
  */
 function emptyInline(top: string, owner: number): boolean {
   let left = INLINE_MAX;
-  const isOurs = ({ uid }: fs.Stats): boolean => uid === 0 || uid === owner;
+  const isOwn = ({ uid }: fs.Stats): boolean => uid === 0 || uid === owner;
   function emptySubdirectory(path: string): boolean {
     const fd = fs.openSync(path, DIRECTORY);
     try {
-      return isOurs(fs.fstatSync(fd)) && emptyDirectory(`/proc/self/fd/${fd}`);
+      return isOwn(fs.fstatSync(fd)) && emptyDirectory(`/proc/self/fd/${fd}`);
     } finally {
       fs.closeSync(fd);
     }
@@ -68,7 +68,7 @@ function emptyInline(top: string, owner: number): boolean {
     for (let entry; (entry = entries.readSync()) !== null;) {
       const path = join(folder, entry.name);
       const stat = fs.lstatSync(path);
-      if (left-- === 0 || stat.size > INLINE_BYTES_MAX || (folder !== top && !isOurs(stat)))
+      if (left-- === 0 || stat.size > INLINE_BYTES_MAX || (folder !== top && !isOwn(stat)))
         return false;
       if (!removeEntry(path) && !(emptySubdirectory(path) && removeEntry(path))) return false;
     }

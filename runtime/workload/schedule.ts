@@ -33,7 +33,7 @@ export const nextRunMs = (schedule: Schedule, afterMs: number): number | null =>
  * Returns the problem as a phrase that follows "the schedule", or undefined if the schedule is
  * valid.
  */
-export function faultOf(schedule: Schedule): string | undefined {
+export function scheduleProblem(schedule: Schedule): string | undefined {
   const zone = zoneOf(schedule);
   if (!isTimeZone(zone))
     return `has the unknown time zone "${zone}": use a name such as Europe/Berlin or America/New_York`;

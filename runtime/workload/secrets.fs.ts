@@ -75,14 +75,14 @@ export function createSecretFiles(
 ) {
   // An instance that was adopted from another runtime may have its files in another place. Any user
   // can create folders in shared memory, so check the owner.
-  const places = (): string[] =>
+  const roots = (): string[] =>
     [...new Set([secretFiles, ...secretFolders(homeId)])].filter(
-      (place) => lstatSync(place, { throwIfNoEntry: false })?.uid === process.getuid?.(),
+      (root) => lstatSync(root, { throwIfNoEntry: false })?.uid === process.getuid?.(),
     );
   const remove = (instance: string): void => {
-    for (const place of places()) {
-      rmSync(join(place, instance), { recursive: true, force: true });
-      if (readdirSync(place).length === 0) rmdirSync(place);
+    for (const root of roots()) {
+      rmSync(join(root, instance), { recursive: true, force: true });
+      if (readdirSync(root).length === 0) rmdirSync(root);
     }
   };
   return {
@@ -116,7 +116,7 @@ export function createSecretFiles(
     },
     /** Removes the secret files of all instances except those in `keep`. */
     sweep(keep: ReadonlySet<string>): void {
-      for (const instance of places().flatMap((place) => readdirSync(place)))
+      for (const instance of roots().flatMap((root) => readdirSync(root)))
         if (!keep.has(instance)) remove(instance);
     },
   };

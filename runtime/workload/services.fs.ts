@@ -79,7 +79,7 @@ export const PROXIED_MARK = '.proxied-';
 export const UNUSED_MARK = '.unused-';
 
 /** Stores each name's port in its own file in a folder. */
-export class KeptPorts {
+export class StoredPorts {
   readonly #folder: string;
   readonly #picker: PortPicker;
   readonly #ports = new Map<string, number>();

@@ -63,9 +63,9 @@ export type { FoundStart };
  */
 export function findStart(folder: string, app: string, process?: string): FoundStart {
   const own = process === undefined ? readManifest(folder) : undefined;
-  const said = { name: app, version: versionOf(folder) };
+  const identity = { name: app, version: versionOf(folder) };
   if (own?.runtime?.command !== undefined) {
-    const manifest = checked(folder, { ...said, ...own });
+    const manifest = checked(folder, { ...identity, ...own });
     const { runtime, notes } = withScript(folder, own.runtime);
     const procfile = procfileIn(folder);
     if (procfile !== undefined)
@@ -74,7 +74,7 @@ export function findStart(folder: string, app: string, process?: string): FoundS
     return { from: FOLDER_MANIFEST, manifest: { ...manifest, runtime }, ...more };
   }
   const { from, runtime, only, notes = [], needed = [], ...rest } = foundIn(folder, app, process);
-  const manifest = { ...manifestOf(folder, app, runtime), ...said, ...rest };
+  const manifest = { ...manifestOf(folder, app, runtime), ...identity, ...rest };
   const unrun =
     own === undefined && !from.startsWith('Procfile') ? migrationsOf(folder, runtime) : [];
   if (own?.release !== undefined && rest.release !== undefined)
@@ -235,11 +235,11 @@ function commandOfImage(folder: string): string | undefined {
 
 /** Whether a folder looks like an app, not like a library. */
 function isApp(folder: string): boolean {
-  const about = packageIn(folder);
-  const isLibrary = about.main !== undefined || about.exports !== undefined;
+  const packageJson = packageIn(folder);
+  const isLibrary = packageJson.main !== undefined || packageJson.exports !== undefined;
   return (
-    scriptOf(about, 'start') !== undefined ||
-    (scriptOf(about, 'dev') !== undefined && !isLibrary) ||
+    scriptOf(packageJson, 'start') !== undefined ||
+    (scriptOf(packageJson, 'dev') !== undefined && !isLibrary) ||
     has(folder, FOLDER_MANIFEST, 'Procfile', 'server.js', 'manage.py', 'app.py', 'main.py') ||
     has(folder, 'config.ru', 'index.php', 'go.mod', 'pom.xml', 'Cargo.toml') ||
     (has(folder, 'index.html') && basename(folder) !== 'templates')
@@ -251,21 +251,21 @@ function isApp(folder: string): boolean {
  * program.
  */
 export function findStartOfFile(path: string, app: string): FoundStart | undefined {
-  const place = `${DIR}/${basename(path)}`;
-  const byNode = { command: 'node', args: [place], env: { NODE_ENV: 'production' } };
+  const packedPath = `${DIR}/${basename(path)}`;
+  const byNode = { command: 'node', args: [packedPath], env: { NODE_ENV: 'production' } };
   const runtimes: Readonly<Record<string, Runtime>> = {
     '.cjs': byNode,
     '.js': byNode,
     '.mjs': byNode,
-    '.jar': { command: 'java', args: ['-jar', place] },
-    '.py': { command: 'python3', args: [place], env: pythonEnv(undefined) },
+    '.jar': { command: 'java', args: ['-jar', packedPath] },
+    '.py': { command: 'python3', args: [packedPath], env: pythonEnv(undefined) },
   };
   const known = runtimes[extname(path)];
   // On a Windows file system, every file is executable.
   const isItself = known
     ? isScript(path) && isExecutable(path)
     : statSync(path).isFile() && (isScript(path) || isExecutable(path));
-  const wanted = isItself ? { command: place, ...(known?.env && { env: known.env }) } : known;
+  const wanted = isItself ? { command: packedPath, ...(known?.env && { env: known.env }) } : known;
   if (wanted === undefined) return undefined;
   const { runtime, notes } = withScript(dirname(path), wanted);
   const from = [wanted.command, ...(wanted.args ?? [])].join(' ').replaceAll(`${DIR}/`, '');

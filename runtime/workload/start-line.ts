@@ -121,13 +121,13 @@ export function runtimeOf(folder: string, written: string, note: Note = () => un
   const languages = languagesOf(command);
   const isOfNode =
     languages.includes('node') || has(folder, 'package.json', 'deno.json', 'deno.jsonc');
-  const about = packageIn(folder);
+  const packageJson = packageIn(folder);
   // Inline yarn and pnpm scripts: servers rarely have these tools, and Corepack would download them
   // on each start.
-  const inlined = withScriptsOf(about, command, /yarn|pnpm/);
+  const inlined = withScriptsOf(packageJson, command, /yarn|pnpm/);
   const env = {
     ...(isOfNode && nodeEnv(folder)),
-    ...(inlined !== command && packageEnv(about)),
+    ...(inlined !== command && packageEnv(packageJson)),
     ...(packages !== undefined && pythonEnv(packages)),
     ...(languages.includes('ruby') && has(folder, GEMS) && rubyEnv(folder)),
     PATH: `${DIR}/node_modules/.bin:${PATH_DEFAULT}`,
@@ -136,8 +136,8 @@ export function runtimeOf(folder: string, written: string, note: Note = () => un
   const wanted = withoutLocalSetup(inlined, packages);
   const line = wanted.replaceAll(/[^;&|\s][^;&|]*/g, (one) => {
     const [before = ''] = BEFORE_PROGRAM.exec(one) ?? [];
-    const bound = boundToLoopback(folder, about, one.slice(before.length), before);
-    const own = withOwnProgram(folder, withOwnBin(folder, about, bound), note);
+    const bound = boundToLoopback(folder, packageJson, one.slice(before.length), before);
+    const own = withOwnProgram(folder, withOwnBin(folder, packageJson, bound), note);
     const served = own.replace(
       /^php(?= +-S )(?!.*session\.save_path)/,
       ['php', ...PHP_SESSIONS].join(' '),
@@ -153,9 +153,14 @@ export function runtimeOf(folder: string, written: string, note: Note = () => un
 }
 
 /** Also handles a server behind `npm start`, which passes extra options on to its script. */
-function boundToLoopback(folder: string, about: Package, command: string, before: string): string {
+function boundToLoopback(
+  folder: string,
+  packageJson: Package,
+  command: string,
+  before: string,
+): string {
   const [, name] = /^npm (?:run )?([\w:-]+) *$/.exec(command) ?? [];
-  const last = scriptOf(about, name ?? '')
+  const last = scriptOf(packageJson, name ?? '')
     ?.split(/&&|;/)
     .at(-1)
     ?.trim();
@@ -179,7 +184,7 @@ const SCRIPT_CALLS_MAX = 200;
 
 /** Replaces calls such as `yarn start`, made with one of `tools`, by the script's own command. */
 export function withScriptsOf(
-  about: Package,
+  packageJson: Package,
   line: string,
   tools: RegExp,
   depth = 0,
@@ -188,9 +193,9 @@ export function withScriptsOf(
   if (depth === SCRIPT_DEPTH_MAX) return line;
   const call = new RegExp(`(?<=^|&& )(?:${tools.source}) (?:run )?([\\w:-]+)(?=$| &&)`, 'g');
   return line.replaceAll(call, (whole, name: string) => {
-    if (scriptOf(about, name) === undefined || ++calls.count > SCRIPT_CALLS_MAX) return whole;
-    const lines = [`pre${name}`, name].flatMap((one) => scriptOf(about, one) ?? []);
-    return withScriptsOf(about, lines.join(' && '), tools, depth + 1, calls);
+    if (scriptOf(packageJson, name) === undefined || ++calls.count > SCRIPT_CALLS_MAX) return whole;
+    const lines = [`pre${name}`, name].flatMap((one) => scriptOf(packageJson, one) ?? []);
+    return withScriptsOf(packageJson, lines.join(' && '), tools, depth + 1, calls);
   });
 }
 

@@ -5,7 +5,7 @@
 import { readFileSync, readdirSync } from 'node:fs';
 import { execaNode } from 'execa';
 import pg from 'pg';
-import { orGone } from '../../runtime/workload/process/proc.ts';
+import { nullIfGone } from '../../runtime/workload/process/proc.ts';
 import { startPostgres } from '../support/postgres.ts';
 import { scratch } from '../support/scratch.ts';
 import { until } from '../support/until.ts';
@@ -25,7 +25,9 @@ function serverSeconds(postmaster) {
       ? cpuSecondsOf(pid)
       : 0;
   const pids = readdirSync('/proc').filter((name) => /^\d+$/.test(name));
-  return cpuSecondsOf(postmaster, true) + sum(pids.map((pid) => orGone(() => ofChild(pid)) ?? 0));
+  return (
+    cpuSecondsOf(postmaster, true) + sum(pids.map((pid) => nullIfGone(() => ofChild(pid)) ?? 0))
+  );
 }
 
 export const bench: Bench = async () => {

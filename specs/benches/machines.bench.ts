@@ -196,7 +196,7 @@ export const bench: Bench = async () => {
     fabrics.push(fabric);
   }
   const alone = createFabric({ path: ':memory:', clock: systemClock });
-  await alone.registerNode({ node: 'node-1', cpuMilli: 0, memoryMb: 0 });
+  await alone.registerAgent({ node: 'node-1', cpuMilli: 0, memoryMb: 0 });
   const [first = alone] = fabrics;
   let deployed = { readyS: Number.NaN, servingS: Number.NaN };
   return {

@@ -113,7 +113,7 @@ describe('a fabric with faults', () => {
     };
     const node = { node: 'node-1', cpuMilli: 0, memoryMb: 0 };
     const budget = { app: 'hello', maxInstances: 3, cpuMilli: 0, memoryMb: 0 };
-    await insist(() => port.registerNode(node));
+    await insist(() => port.registerAgent(node));
     await insist(() => port.setBudget(budget));
     await insist(() => port.publishPlan(planRequest()));
     const { generation } = (await world.fabric.plan('hello')) ?? { generation: 0 };
@@ -131,8 +131,8 @@ describe('a fabric with faults', () => {
     await insist(() => port.forgetInstance('hello-1'));
     await insist(() => port.stopApp('hello'));
     await insist(() => port.removeApp('hello'));
-    await insist(() => port.removeNode('node-1'));
+    await insist(() => port.removeAgent('node-1'));
     expect(await world.fabric.apps()).toEqual([]);
-    expect(await world.fabric.nodes()).toEqual([]);
+    expect(await world.fabric.agents()).toEqual([]);
   });
 });

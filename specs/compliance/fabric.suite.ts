@@ -1,5 +1,5 @@
 import { describe, expect, it, beforeEach } from 'vitest';
-import { LEASE_MS, ONLY_MACHINE, type Plan } from '../../machines/workload/plan.ts';
+import { LEASE_MS, ONLY_SERVER, type Plan } from '../../machines/workload/plan.ts';
 import {
   DIGEST_A,
   DIGEST_B,
@@ -217,7 +217,7 @@ function specify(make: MakeFabricWorld): void {
     });
 
     it('refuses what the nodes do not hold beside other apps', async () => {
-      await fabric.registerNode({ node: 'node-1', cpuMilli: 250, memoryMb: 0 });
+      await fabric.registerAgent({ node: 'node-1', cpuMilli: 250, memoryMb: 0 });
       await publish({ app: 'other', min: 2, max: 2 });
       await expect(publish()).rejects.toMatchObject({
         code: 'MESH_ERR_FABRIC_CAPACITY_EXCEEDED',
@@ -426,8 +426,8 @@ function specify(make: MakeFabricWorld): void {
     });
 
     it.each(['stopApp', 'removeApp'] as const)('gives room to other apps by %s', async (end) => {
-      await fabric.registerNode({ node: 'node-1', cpuMilli: 200, memoryMb: 0 });
-      await fabric.registerNode({ node: 'node-2', cpuMilli: 100, memoryMb: 0 });
+      await fabric.registerAgent({ node: 'node-1', cpuMilli: 200, memoryMb: 0 });
+      await fabric.registerAgent({ node: 'node-2', cpuMilli: 100, memoryMb: 0 });
       await publish({ app: 'other', min: 2, max: 2 });
       await publish({ max: 2 });
       expect(await fabric.assignments('hello')).toHaveLength(1);
@@ -495,11 +495,11 @@ function specify(make: MakeFabricWorld): void {
   describe('nodes', () => {
     it('upserts, lists and removes', async () => {
       const record = { node: 'node-1', cpuMilli: 500, memoryMb: 0 };
-      await fabric.registerNode({ ...record, cpuMilli: 100 });
-      await fabric.registerNode(record);
-      expect(await fabric.nodes()).toEqual([{ ...record, machine: ONLY_MACHINE }]);
-      await fabric.removeNode('node-1');
-      await fabric.removeNode('node-1');
+      await fabric.registerAgent({ ...record, cpuMilli: 100 });
+      await fabric.registerAgent(record);
+      expect(await fabric.nodes()).toEqual([{ ...record, machine: ONLY_SERVER }]);
+      await fabric.removeAgent('node-1');
+      await fabric.removeAgent('node-1');
       expect(await fabric.nodes()).toEqual([]);
     });
 
@@ -515,12 +515,12 @@ function specify(make: MakeFabricWorld): void {
 
     it('serves apps below their min before those that could have more', async () => {
       const register = (node: string, cpuMilli: number) =>
-        fabric.registerNode({ node, cpuMilli, memoryMb: 0 });
+        fabric.registerAgent({ node, cpuMilli, memoryMb: 0 });
       await register('lost', 100);
       await publish({ app: 'zeta', max: 1 });
       await register('node-1', 200);
       await publish({ min: 2 });
-      await fabric.removeNode('lost');
+      await fabric.removeAgent('lost');
       for (const small of ['small-1', 'small-2']) await register(small, 1);
       expect(await fabric.assignments('zeta')).toEqual([]);
       await register('node-2', 100);
@@ -542,7 +542,7 @@ function specify(make: MakeFabricWorld): void {
     it('places the slots of a removed node elsewhere and leaves the others', async () => {
       await join(world, 'node-1', 'node-2', 'node-3');
       await publish({ min: 3 });
-      await fabric.removeNode('node-2');
+      await fabric.removeAgent('node-2');
       const left = await places(world);
       expect(left).toHaveLength(3);
       expect(left).toEqual(expect.arrayContaining(['node-1 0', 'node-3 0']));
@@ -727,7 +727,7 @@ function specify(make: MakeFabricWorld): void {
       expect(await fabric.slotReports('hello')).toHaveLength(2);
       await fabric.stopApp('hello');
       expect(await fabric.slotReports('hello')).toEqual([slotReport({ node: 'node-2' })]);
-      await fabric.removeNode('node-2');
+      await fabric.removeAgent('node-2');
       expect(await fabric.slotReports('hello')).toEqual([]);
       await fabric.reportSlot(slotReport({ node: 'node-2', state: 'draining' }));
       expect(await fabric.slotReports('hello')).toEqual([]);

@@ -1,8 +1,8 @@
 import { randomUUID } from 'node:crypto';
 import { afterAll, describe, it } from 'vitest';
-import { ONLY_MACHINE } from '../../machines/workload/plan.ts';
+import { ONLY_SERVER } from '../../machines/workload/plan.ts';
 import { EtcdClient } from '../../runtime/system/etcd/etcd-client.ts';
-import { EtcdControlPlane } from '../../runtime/workload/fabric/agreement.etcd.ts';
+import { EtcdControlPlane } from '../../runtime/workload/fabric/control-plane.etcd.ts';
 import { fabricSuite } from '../compliance/fabric.suite.ts';
 import { startEtcd } from '../support/etcd.ts';
 import { inMemory } from '../support/fabric-world.ts';
@@ -22,11 +22,11 @@ for (const size of [1, 3])
       const agreement = new EtcdControlPlane({
         etcd: new EtcdClient({ urls: cluster.urls }),
         prefix: `/mesh/${randomUUID()}`,
-        machine: ONLY_MACHINE,
-        nodes: ['node-1', 'node-2', 'node-3'],
-        about: '{}',
+        server: ONLY_SERVER,
+        agents: ['node-1', 'node-2', 'node-3'],
+        info: '{}',
         onContact: () => {},
       });
-      return inMemory({ agreement });
+      return inMemory({ controlPlane: agreement });
     });
   }

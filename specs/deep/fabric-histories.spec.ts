@@ -46,7 +46,7 @@ async function step(fabric: Fabric, random: Random, done: Acknowledged[]): Promi
     },
     () => fabric.setBudget({ app, maxInstances: 2 + (min % 5), cpuMilli: 0, memoryMb: 0 }),
     () => fabric.stopApp(app),
-    () => fabric.drainMachine(pick(MACHINES, random), random.fraction() < 0.3),
+    () => fabric.drainServer(pick(MACHINES, random), random.fraction() < 0.3),
   ];
   const act = random.fraction() < 0.6 ? acts[0] : pick(acts, random);
   try {
@@ -107,7 +107,7 @@ describe('machines that share a control plane', needs('etcd'), () => {
     if (first === undefined) return;
     // With the next decision everybody has the same. During a deployment an app may have more instances than it wants.
     await eventually(async () => {
-      for (const machine of MACHINES) await first.drainMachine(machine, false);
+      for (const machine of MACHINES) await first.drainServer(machine, false);
       for (const app of APPS)
         for (const { generation, outcome } of await first.history(app))
           if (outcome === 'pending') await first.endDeployment(app, generation, 'succeeded', null);

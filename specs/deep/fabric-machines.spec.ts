@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest';
 import type { Fabric } from '../../actors/workload/ports/fabric.ts';
 import { systemClock } from '../../runtime/system/clock.system.ts';
 import { EtcdClient } from '../../runtime/system/etcd/etcd-client.ts';
-import { EtcdControlPlane } from '../../runtime/workload/fabric/agreement.etcd.ts';
+import { EtcdControlPlane } from '../../runtime/workload/fabric/control-plane.etcd.ts';
 import { createFabric } from '../../runtime/workload/fabric/fabric.sqlite.ts';
 import { startEtcd, type EtcdCluster } from '../support/etcd.ts';
 import { endpointOf, planRequest, slotReport } from '../support/fabric-world.ts';
@@ -33,15 +33,15 @@ async function machineOf(
   const agreement = new EtcdControlPlane({
     etcd: new EtcdClient({ urls, ...(key && { key }) }),
     prefix,
-    machine: name,
-    nodes: [name],
-    about: '{}',
+    server: name,
+    agents: [name],
+    info: '{}',
     onContact: (error) => void contacts.push(error === undefined ? 'back' : 'lost'),
     onForeign: (name) => void foreign.push(name),
   });
-  const fabric = createFabric({ path, clock: systemClock, machine: name, agreement });
+  const fabric = createFabric({ path, clock: systemClock, server: name, controlPlane: agreement });
   await agreement.contact;
-  await fabric.registerNode({ node: name, cpuMilli: 0, memoryMb: 0 });
+  await fabric.registerAgent({ node: name, cpuMilli: 0, memoryMb: 0 });
   return {
     name,
     fabric,
@@ -70,10 +70,10 @@ describe('machines that share a control plane', needs('etcd'), () => {
     const prefix = prefixOf();
     await using alpha = await machineOf(cluster, prefix, 'alpha');
     await using beta = await machineOf(cluster, prefix, 'beta');
-    await beta.fabric.registerNode({ node: 'beta-2', cpuMilli: 0, memoryMb: 0 });
-    await eventually(() => expect(alpha.agreement.machineOf('beta-2')).toBe('beta'));
+    await beta.fabric.registerAgent({ node: 'beta-2', cpuMilli: 0, memoryMb: 0 });
+    await eventually(() => expect(alpha.agreement.serverOf('beta-2')).toBe('beta'));
     await alpha.fabric.close();
-    expect(alpha.agreement.machineOf('beta-2')).toBe('beta');
+    expect(alpha.agreement.serverOf('beta-2')).toBe('beta');
   });
 
   it('see the same plans, and the endpoints of each other', async () => {
@@ -205,7 +205,7 @@ describe('machines that share a control plane', needs('etcd'), () => {
     const singletons = async (): Promise<string[]> =>
       (await beta.fabric.assignments('once')).map(({ node }) => node);
     expect(await singletons()).toEqual(['alpha', 'beta', 'gamma']);
-    await beta.fabric.removeMachine('gamma');
+    await beta.fabric.removeServer('gamma');
     expect(await singletons()).toHaveLength(3);
     expect(await singletons()).not.toContain('gamma');
   });
@@ -229,7 +229,7 @@ describe('machines that share a control plane', needs('etcd'), () => {
       return (await beta.fabric.assignments(app)).map(({ node }) => node);
     };
     await eventually(async () => expect(await beta.fabric.slotReports('once')).toHaveLength(1));
-    await beta.fabric.drainMachine('alpha', true);
+    await beta.fabric.drainServer('alpha', true);
     expect(await nodesOf('hello')).toEqual(['alpha', 'beta']);
     expect(await nodesOf('once')).toEqual([]);
     await beta.fabric.reportSlot(slotReport({ node: 'beta' }));
@@ -297,7 +297,7 @@ describe('machines that share a control plane', needs('etcd'), () => {
         expect(await machine.fabric.plan('hello')).toMatchObject({ version: '1.0.0', min: 2 });
         expect(await served(machine)).toEqual(['hello-a']);
       }
-      await gamma.fabric.removeNode('gamma');
+      await gamma.fabric.removeAgent('gamma');
     };
     for (const [name, value] of [
       ['wanted/plans/hello', plan.replace('1.0.0', '6.6.6')],

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { startMesh } from '../../runtime/mesh/mesh.ts';
 import { homePaths } from '../../runtime/system/home.ts';
-import { checkHome, formerPlace, takePlace } from '../../runtime/system/home-place.ts';
+import { checkHome, formerPath, writeHomeRecord } from '../../runtime/system/home-record.ts';
 import { tryLock } from '../../runtime/system/sqlite/file-lock.sqlite.ts';
 import { deploy, meshWorld } from '../support/mesh/world.ts';
 import { scratch } from '../support/scratch.ts';
@@ -57,7 +57,7 @@ function copied(folder) {
   mkdirSync(folder.file('kept/shop'), { recursive: true });
   mkdirSync(paths.home);
   symlinkSync(folder.file('kept'), paths.data);
-  takePlace(paths);
+  writeHomeRecord(paths);
   const copy = homePaths(folder.file('copy'));
   cpSync(paths.home, copy.home, { recursive: true, verbatimSymlinks: true });
   return { paths, copy };
@@ -66,7 +66,7 @@ function copied(folder) {
 it('a copy does not write into the data of its original', () => {
   using folder = scratch();
   const { copy, paths } = copied(folder);
-  expect(formerPlace(copy)).toBe(paths.home);
+  expect(formerPath(copy)).toBe(paths.home);
   expect(codeThrownBy(() => checkHome(copy))).toBe('MESH_ERR_CONTROL_COPY');
   expect(codeThrownBy(() => checkHome(paths))).toBe('nothing');
 });

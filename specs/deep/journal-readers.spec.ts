@@ -8,7 +8,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { startTree } from '../../runtime/index.ts';
 import { JournalReaders } from '../../runtime/mesh/actors/journal-readers.ts';
 import { systemClock } from '../../runtime/system/clock.system.ts';
-import { rightsOn } from '../../runtime/workload/data/app-rights.ts';
+import { permissionsOn } from '../../runtime/workload/data/app-permissions.ts';
 import { imageRoot } from '../../runtime/workload/image/users.ts';
 import { add, shopOf } from '../support/cluster/shop.ts';
 import { freePort } from '../support/mesh/free-port.ts';
@@ -33,7 +33,7 @@ async function readerWorld(owner: number, user = owner) {
   await until(() => fs.readdirSync(volume).length === 1, 'the journal to be closed');
   fs.chownSync(data, owner, owner);
   execFileSync('chown', ['-R', `${user}:${user}`, volume]);
-  const rights = rightsOn({ home: folder.path, instances: folder.file('apps/all') }, data);
+  const rights = permissionsOn({ home: folder.path, instances: folder.file('apps/all') }, data);
   const ask = (call: object, limits = {}) =>
     readers.ask('shop', { ...COUNT, volume, rights, ...call }, { ...LIMITS, ...limits });
   return { volume, ask };

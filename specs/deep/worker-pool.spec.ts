@@ -457,7 +457,7 @@ describe('a worker that dies under its task', () => {
           queuedAtMs: 0,
           lane: 'verify',
           isRepeatable: true,
-          order,
+          toMessage: order,
           resolve,
           reject,
         };

@@ -9,7 +9,7 @@ import {
 } from '../../runtime/coordinator/coordinator-config.ts';
 import { branchOf, openRepository } from '../../runtime/deploy/git/repository.ts';
 import { createFileAtomic } from '../../runtime/system/durable.ts';
-import { isLiving } from '../../runtime/system/socket/living.ts';
+import { isListening } from '../../runtime/system/socket/is-listening.ts';
 import { Database } from '../../runtime/system/sqlite/database.ts';
 import { withFileLock } from '../../runtime/system/sqlite/file-lock.sqlite.ts';
 import { createSecrets } from '../../runtime/workload/secrets.fs.ts';
@@ -85,7 +85,7 @@ describe('isLiving', () => {
       const { promise, resolve } = Promise.withResolvers();
       // Block in the check phase, so that the timers run before the failed connection is reported.
       setImmediate(() => {
-        resolve(isLiving(folder.file('mesh.sock')));
+        resolve(isListening(folder.file('mesh.sock')));
         Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1_050);
       });
       expect(await promise).toBe(false);

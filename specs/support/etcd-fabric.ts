@@ -1,7 +1,7 @@
 import type { Fabric } from '../../actors/workload/ports/fabric.ts';
 import { systemClock } from '../../runtime/system/clock.system.ts';
 import { EtcdClient } from '../../runtime/system/etcd/etcd-client.ts';
-import { EtcdControlPlane } from '../../runtime/workload/fabric/agreement.etcd.ts';
+import { EtcdControlPlane } from '../../runtime/workload/fabric/control-plane.etcd.ts';
 import { createFabric } from '../../runtime/workload/fabric/fabric.sqlite.ts';
 import type { EtcdCluster } from './etcd.ts';
 
@@ -16,13 +16,18 @@ export async function openEtcdFabric(
   const agreement = new EtcdControlPlane({
     etcd: new EtcdClient({ urls }),
     prefix,
-    machine,
-    nodes,
-    about: '{}',
+    server: machine,
+    agents: nodes,
+    info: '{}',
     onContact: () => {},
   });
-  const fabric = createFabric({ path: ':memory:', clock: systemClock, machine, agreement });
+  const fabric = createFabric({
+    path: ':memory:',
+    clock: systemClock,
+    server: machine,
+    controlPlane: agreement,
+  });
   await agreement.contact;
-  for (const node of nodes) await fabric.registerNode({ node, ...capacity });
+  for (const node of nodes) await fabric.registerAgent({ node, ...capacity });
   return fabric;
 }

@@ -32,7 +32,7 @@ export const inFile: MakeFabricWorld = () => {
 export function inMemory({
   path = ':memory:',
   ...more
-}: Partial<Pick<FabricOptions, 'path' | 'machine' | 'agreement'>> = {}): FabricWorld {
+}: Partial<Pick<FabricOptions, 'path' | 'server' | 'controlPlane'>> = {}): FabricWorld {
   const clock = new VirtualClock();
   const reported: unknown[] = [];
   const onListenerError = (error: unknown): void => void reported.push(error);
@@ -42,7 +42,7 @@ export function inMemory({
 
 /** Registers nodes without limits. */
 export async function join({ fabric }: FabricWorld, ...names: string[]): Promise<void> {
-  for (const node of names) await fabric.registerNode({ node, cpuMilli: 0, memoryMb: 0 });
+  for (const node of names) await fabric.registerAgent({ node, cpuMilli: 0, memoryMb: 0 });
 }
 
 /** Looks for ended leases each second, as a mesh does; the nodes that were lost. */

@@ -24,7 +24,7 @@ export async function jobsWorld({
   isFrom020 = false,
 } = {}) {
   const folder = scratch();
-  const store = inMemory({ machine: 'a' });
+  const store = inMemory({ server: 'a' });
   const { fabric, clock } = store;
   const host = new FakeMachine(clock);
   const ports = {
@@ -65,7 +65,7 @@ export async function jobsWorld({
       others: () => names.filter((other) => other !== own && !unreachable.has(other)),
       isUnreachable: (other) => unreachable.has(other),
       store: { etcd, prefix: '/mesh' },
-      controlPlane: { isAway: false },
+      controlPlane: { lacksQuorum: false },
       view: () => names.map((name) => ({ name })),
       hasFullDisk: (other) => full.has(other),
       links: { json },

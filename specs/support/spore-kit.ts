@@ -189,13 +189,13 @@ function endRecord(draft: ZipDraft, directorySize: number, directoryOffset: numb
   return Buffer.concat([numbers, Buffer.from(comment)]);
 }
 
-export type Questions = Partial<Omit<VerifyPayload, 'path'>>;
+export type VerifyFields = Partial<Omit<VerifyPayload, 'path'>>;
 
 /** Writes the bytes to `path` and asks the worker's own function about them, in this thread. */
 export async function examine(
   path: string,
   bytes: Uint8Array,
-  questions: Questions = {},
+  questions: VerifyFields = {},
 ): Promise<VerifyResult> {
   writeFileSync(path, bytes);
   return run(

@@ -1,6 +1,6 @@
 import type {
   CertificateSubject,
-  HeldCertificate,
+  CertificateInfo,
 } from '../../../machines/workload/certificate-rules.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
 
@@ -18,13 +18,13 @@ export interface Certificates {
    * Returns the existing certificate if it is valid and unexpired, or null. Rejects only if the
    * directory cannot be read.
    */
-  read(subject: CertificateSubject): Promise<HeldCertificate | null>;
+  read(subject: CertificateSubject): Promise<CertificateInfo | null>;
   /**
    * Requests a certificate from the Coordinator, and resolves when its files are written. Rejects
    * with MESH_ERR_CERTIFICATE_REFUSED, _UNAVAILABLE, _UNTRUSTED, _UNSOUND or _IO, leaving existing
    * files unchanged.
    */
-  obtain(subject: CertificateSubject, signal: AbortSignal): Promise<HeldCertificate>;
+  obtain(subject: CertificateSubject, signal: AbortSignal): Promise<CertificateInfo>;
   /**
    * Requests a throwaway certificate, to check whether this version would get one. Rejects like
    * `obtain`.
@@ -37,7 +37,7 @@ export interface Certificates {
    * Whether the mesh's trust domain or roots have changed, so that holders of newer certificates
    * will soon reject this one. False if no Coordinator confirms a change. Never rejects.
    */
-  isOutdated?(certificate: HeldCertificate): Promise<boolean>;
+  isOutdated?(certificate: CertificateInfo): Promise<boolean>;
   /** Certificates for one-off commands. */
   readonly commands?: {
     /**

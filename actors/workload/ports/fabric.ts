@@ -8,8 +8,8 @@ import type {
   DataHome,
   Deployment,
   Endpoint,
-  NodeCapacity,
-  NodeRecord,
+  AgentCapacity,
+  AgentRecord,
   Origin,
   Permission,
   Plan,
@@ -112,7 +112,7 @@ export interface Fabric {
     permission: Permission,
   ): Promise<void>;
   /** Watches all slots of a node. Slots of a stopped app disappear from the list. */
-  watchAssignments(node: string, listener: (all: readonly Assignment[]) => void): Unsubscribe;
+  watchAssignments(agent: string, listener: (all: readonly Assignment[]) => void): Unsubscribe;
   assignments(app: string): Promise<readonly Assignment[]>;
   /**
    * Idempotent upsert. A report is ignored if its generation is older than the last report's or
@@ -129,33 +129,33 @@ export interface Fabric {
    * plans that lacked capacity. A new slot gets the initial permission of its pending deployment,
    * or `serve` if there is none.
    */
-  registerNode(node: NodeCapacity): Promise<void>;
+  registerAgent(agent: AgentCapacity): Promise<void>;
   /** Removes a node and its endpoints, and places its slots elsewhere. */
-  removeNode(node: string): Promise<void>;
-  nodes(): Promise<readonly NodeRecord[]>;
+  removeAgent(agent: string): Promise<void>;
+  agents(): Promise<readonly AgentRecord[]>;
   /**
    * The heartbeat, which renews a node's lease. Rejects with MESH_ERR_FABRIC_UNKNOWN_NODE if the
    * lease had expired; the caller must then register again and restore its endpoints.
    */
-  renew(node: string): Promise<void>;
+  renew(agent: string): Promise<void>;
   /**
    * Removes a server's nodes permanently. Even singletons are placed elsewhere, but apps with a
    * volume on that server are not placed anywhere.
    */
-  removeMachine(machine: string): Promise<void>;
+  removeServer(server: string): Promise<void>;
   /**
    * Drains a server, or puts it back into service. Its instances stop once replacements are
    * serving. Instances of `stop_first` apps stop before their replacements start, and apps with a
    * volume stay.
    */
-  drainMachine(machine: string, isDrained: boolean): Promise<void>;
-  drainedMachines(): Promise<readonly string[]>;
-  watchDrained(listener: (machines: readonly string[]) => void): Unsubscribe;
+  drainServer(server: string, isDrained: boolean): Promise<void>;
+  drainedServers(): Promise<readonly string[]>;
+  watchDrained(listener: (servers: readonly string[]) => void): Unsubscribe;
   dataHomes(): Promise<readonly DataHome[]>;
   /**
    * A compare-and-swap of a volume's location: ignored unless it is currently `from`. While `next`
-   * is set, the app has no instances; otherwise they run on `machine`. Null deletes the record. An
-   * app without a record counts as being on REMOVED_MACHINE.
+   * is set, the app has no instances; otherwise they run on `server`. Null deletes the record. An
+   * app without a record counts as being on REMOVED_SERVER.
    */
   putDataHome(from: DataHome, to: DataHome | null): Promise<void>;
   /**

@@ -78,7 +78,7 @@ interface Rotation {
    * A counter that changes with each request to the instance. If absent, the instance is never
    * considered idle.
    */
-  begun?(instance: string): number;
+  requestCount?(instance: string): number;
 }
 
 /**
@@ -98,7 +98,7 @@ export interface Variables {
 }
 
 /** Logs and counts an error that has no caller to receive it. */
-export type Warn = (about: string, error: unknown) => void;
+export type Warn = (subject: string, error: unknown) => void;
 
 /** The dependencies of the workload actors. */
 export interface WorkloadPorts {

@@ -3,7 +3,7 @@ import type { certificateMachine } from '../../../machines/workload/certificate.
 import type {
   CertificateContext,
   CertificateSubject,
-  HeldCertificate,
+  CertificateInfo,
 } from '../../../machines/workload/certificate-rules.ts';
 import type { ModelOptions } from '../testing/model-paths.ts';
 
@@ -16,7 +16,7 @@ export const SUBJECT: CertificateSubject = {
 };
 
 /** A certificate that is issued at time 0 and is valid for one hour. */
-export const INSTALLED: HeldCertificate = {
+export const INSTALLED: CertificateInfo = {
   spiffeId: 'spiffe://mesh.local/workload/hello',
   serialNumber: '4a',
   issuedAtMs: 0,

@@ -4,7 +4,7 @@ import {
   hasFailed,
   type AgentAppContext,
   type Goal,
-  type Live,
+  type SlotInstance,
   type agentAppMachine,
 } from '../../../machines/workload/agent-app.machine.ts';
 import type { agentMachine } from '../../../machines/workload/agent.machine.ts';
@@ -76,7 +76,7 @@ export const agentAppModel: ModelOptions<typeof agentAppMachine> = {
   ],
   outputs: {
     recoverSlot: [[], [SERVED]],
-    switchTraffic: ({ to, from }: { to: Live | null; from: Live | null }) =>
+    switchTraffic: ({ to, from }: { to: SlotInstance | null; from: SlotInstance | null }) =>
       to?.digest === DIGEST_B && from !== null
         ? [SWITCHED, { ...SWITCHED, trialMs: TRIAL_MS }]
         : [SWITCHED],

@@ -1,5 +1,9 @@
 /** Formats an app's deployment history as a table. */
-import { byText, changesText, commitText } from '../../../machines/workload/changes.ts';
+import {
+  formatRequester,
+  formatChanges,
+  formatCommit,
+} from '../../../machines/workload/changes.ts';
 import { type Deployment } from '../../../machines/workload/plan.ts';
 import { age } from './format.ts';
 import { table } from './table.ts';
@@ -25,8 +29,8 @@ const changesCode = ({ changes = [] }: Deployment): boolean =>
 
 /** Describes the change. For a code change, adds the commit; the author has a separate column. */
 function formatChange(deployment: Deployment): string {
-  const what = changesText(deployment.changes) ?? '-';
-  const commit = changesCode(deployment) ? commitText(deployment.origin) : undefined;
+  const what = formatChanges(deployment.changes) ?? '-';
+  const commit = changesCode(deployment) ? formatCommit(deployment.origin) : undefined;
   return commit === undefined ? what : `${what}: ${commit}`;
 }
 
@@ -39,7 +43,7 @@ export function formatHistory(history: readonly Deployment[], nowMs: number): st
     String(row.generation),
     truncate(row.version, VERSION_MAX),
     formatChange(row),
-    truncate(byText(row.origin) ?? '-', BY_MAX),
+    truncate(formatRequester(row.origin) ?? '-', BY_MAX),
     row.outcome,
     age(row.startedAtMs, nowMs),
   ]);
@@ -64,7 +68,7 @@ export function formatServing(deployments: readonly Deployment[], nowMs: number)
   const shown = new Set([succeeded.find(changesCode), succeeded[0]]);
   return [...shown].flatMap((one) => {
     if (one?.changes === undefined) return [];
-    const by = byText(one.origin);
+    const by = formatRequester(one.origin);
     const when = `${by === undefined ? '' : `, by ${truncate(by, BY_MAX)}`}, ${age(one.startedAtMs, nowMs)} ago`;
     return [truncate(formatChange(one), WIDTH_MAX - when.length) + when];
   });

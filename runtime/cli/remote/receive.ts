@@ -18,7 +18,7 @@ import { connectControl } from '../../mesh/control/client.ts';
 import { writeFailure } from '../../system/durable.ts';
 import { ensureHome, type HomePaths } from '../../system/home.ts';
 import { VERSION } from '../../system/version.ts';
-import { glanceAt } from '../../workload/spore/pieces.ts';
+import { readUnverifiedManifest } from '../../workload/spore/pieces.ts';
 import { RepoFolder } from '../../workload/spore/repo-folder.fs.ts';
 import { removeLeftovers, tempName } from '../../workload/spore/repo-temp.fs.ts';
 import { sizeLimits } from '../../workload/spore/verify.ts';
@@ -108,7 +108,8 @@ class ReceivedFiles {
 
   lastPrograms(): { readonly programs?: string } {
     const [last] = this.#knownPackages();
-    const programs = last === undefined ? undefined : glanceAt(last)?.runtime?.env?.PATH;
+    const programs =
+      last === undefined ? undefined : readUnverifiedManifest(last)?.runtime?.env?.PATH;
     return typeof programs === 'string' ? { programs } : {};
   }
 
@@ -175,7 +176,7 @@ class ReceivedFiles {
       if (!isStored && !(await this.#receive(offer, temp))) return { state: 'damaged' };
       const file = isStored ? stored : temp;
       const user = restrictedUser();
-      if (user !== undefined && glanceAt(file)?.name !== app)
+      if (user !== undefined && readUnverifiedManifest(file)?.name !== app)
         throw accessError(
           'MESH_ERR_ACCESS_REFUSED',
           `This package does not belong to ${app ?? 'an app'}.`,
@@ -205,7 +206,7 @@ class ReceivedFiles {
    * package that is larger than its manifest says.
    */
   #assertFits(file: string, packedBytes: number): void {
-    const { binary_size: size, files } = glanceAt(file)?.integrity ?? {};
+    const { binary_size: size, files } = readUnverifiedManifest(file)?.integrity ?? {};
     const bytes = Number(size) || 0;
     if (bytes > FOLDER_BYTES_MAX)
       throw pushTooLarge(`The unpacked package (${byteCount(bytes)})`, byteCount(FOLDER_BYTES_MAX));
@@ -248,7 +249,7 @@ class ReceivedFiles {
       .map((name) => join(repo, name))
       .map((path) => ({ path, storedMs: statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0 }))
       .toSorted((a, b) => b.storedMs - a.storedMs)
-      .filter(({ path }) => glanceAt(path)?.name === app)
+      .filter(({ path }) => readUnverifiedManifest(path)?.name === app)
       .slice(0, KNOWN_MAX)
       .map(({ path }) => path);
   }

@@ -25,7 +25,7 @@ import {
   OBTAIN_TIMEOUT_MS,
   failureOf,
   renewAtMs,
-  type HeldCertificate,
+  type CertificateInfo,
 } from '../../../machines/workload/certificate-rules.ts';
 import { createCallerFinder, type CallerOptions } from './caller.ts';
 import type { MeshCertificates } from './coordinator-certificates.ts';
@@ -48,7 +48,7 @@ export interface AppAddress {
 
 /** The certificate that the mesh presents on behalf of an app. */
 interface AppCertificate {
-  readonly held: HeldCertificate;
+  readonly held: CertificateInfo;
   readonly context: SecureContext;
   /** This server does not listen. Connections are handed to it. */
   readonly server: Server;

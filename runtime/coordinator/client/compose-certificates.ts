@@ -13,9 +13,9 @@ import type { Warn } from '../../../actors/workload/ports/instance.ts';
 import type { Random } from '../../../machines/kernel/random.ts';
 import type {
   CertificateSubject,
-  HeldCertificate,
+  CertificateInfo,
 } from '../../../machines/workload/certificate-rules.ts';
-import { ONLY_MACHINE } from '../../../machines/workload/plan.ts';
+import { ONLY_SERVER } from '../../../machines/workload/plan.ts';
 import type { ChildSpec, Logger } from '../../../supervisor/index.ts';
 import { homeIdOf } from '../../system/home.ts';
 import { BuiltInCoordinator, type BuiltInOptions } from '../built-in/built-in.ts';
@@ -107,8 +107,8 @@ async function plannedIn(fabric: Fabric, repo: MeshIdentitiesOptions['repo']) {
 
 /** Records an issued certificate in the log and in the list of certificates. */
 const issuedRecorder =
-  ({ paths, machine: server = ONLY_MACHINE, logger, warn }: MeshIdentitiesOptions) =>
-  async (subject: CertificateSubject, installed: HeldCertificate): Promise<void> => {
+  ({ paths, machine: server = ONLY_SERVER, logger, warn }: MeshIdentitiesOptions) =>
+  async (subject: CertificateSubject, installed: CertificateInfo): Promise<void> => {
     const { serialNumber, spiffeId, roots: [root = ''] = [] } = installed;
     const { app, instance } = subject.kind === 'edge' ? { app: null, instance: 'edge' } : subject;
     const issuedAt = new Date(installed.issuedAtMs).toISOString();

@@ -13,7 +13,7 @@ import { certificateError } from '../../../machines/workload/certificate-errors.
 import type { Digest } from '../../../machines/kernel/ids.ts';
 import type {
   CertificateSubject,
-  HeldCertificate,
+  CertificateInfo,
 } from '../../../machines/workload/certificate-rules.ts';
 import { instanceFolder, type HomePaths } from '../../system/home.ts';
 import { keyId } from '../../workload/spore/signing.ts';
@@ -39,7 +39,7 @@ export interface CertificatesOptions {
   /** Called whenever the edge gets a new certificate. */
   readonly onEdge: (pem: IdentityPem, spiffeId: string) => void;
   /** Called for each certificate that is installed. Never rejects. */
-  readonly onIssued: (subject: CertificateSubject, installed: HeldCertificate) => Promise<void>;
+  readonly onIssued: (subject: CertificateSubject, installed: CertificateInfo) => Promise<void>;
 }
 
 /**
@@ -54,13 +54,13 @@ const EDGE_FOLDER = 'edge';
 
 /** An app's certificate that is not tied to an instance. */
 export interface Borrowed {
-  readonly held: HeldCertificate;
+  readonly held: CertificateInfo;
   readonly issued: IssuedIdentity;
   readonly key: KeyObject;
 }
 
 export interface MeshCertificates extends Certificates {
-  isOutdated(certificate: HeldCertificate): Promise<boolean>;
+  isOutdated(certificate: CertificateInfo): Promise<boolean>;
   folderOf(subject: CertificateSubject): string;
   /**
    * Obtains an in-memory certificate, which is listed under the instance `APP-USE`. Omit `key` to

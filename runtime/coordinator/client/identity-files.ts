@@ -28,7 +28,7 @@ import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { certificateError } from '../../../machines/workload/certificate-errors.ts';
 import {
   RENEWAL_MS_MIN,
-  type HeldCertificate,
+  type CertificateInfo,
 } from '../../../machines/workload/certificate-rules.ts';
 import { readCertificate, verifyLeaf } from '../x509/certificate-profile.ts';
 
@@ -93,7 +93,7 @@ async function readPem(folder: string): Promise<IdentityPem | undefined> {
 export async function readIdentity(
   folder: string,
   nowMs: number,
-): Promise<{ readonly held: HeldCertificate; readonly pem: IdentityPem } | null> {
+): Promise<{ readonly held: CertificateInfo; readonly pem: IdentityPem } | null> {
   const pem = await readPem(folder);
   if (pem === undefined) return null;
   try {
@@ -154,7 +154,7 @@ export function checkIssued(
   issued: IssuedIdentity,
   key: KeyObject,
   nowMs: number,
-): HeldCertificate {
+): CertificateInfo {
   const { chain, root, meshAuthority } = issued;
   try {
     const leaf = verifyLeaf(chain, { certificate: root, kind: 'root' }, nowMs);

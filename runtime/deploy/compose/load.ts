@@ -6,7 +6,7 @@ import { existsSync, statSync } from 'node:fs';
 import { basename, dirname, isAbsolute, join, relative, resolve } from 'node:path';
 import type { YAMLError } from 'yaml';
 import { z } from 'zod';
-import { pastedIn } from '../../../machines/kernel/pasted.ts';
+import { pasteHintFor } from '../../../machines/kernel/pasted.ts';
 import { readSavedText } from '../../system/saved-text.ts';
 import { parseYaml } from '../../system/yaml-text.ts';
 import { APPS_MAX } from '../../workload/fabric/limits.ts';
@@ -144,7 +144,7 @@ function documentOf(loading: Loading, source: string, { file }: FileContext): Fi
     const { message, linePos } = error as YAMLError;
     throw composeError(
       file,
-      message.replace(/:?\n[^]*/, '') + pastedIn(source, linePos?.[0].line ?? 0),
+      message.replace(/:?\n[^]*/, '') + pasteHintFor(source, linePos?.[0].line ?? 0),
     );
   }
   if (/: +!(?:reset|override)\b/.test(source))

@@ -176,7 +176,7 @@ export async function build(
  * a copy that is made with the build's rights, and that no such process can reach.
  */
 async function replaceWithCopy({ app, files, staging, user, hidden }: BuildDirs): Promise<void> {
-  await using copier = await openCopier({ from: files, rights: { user, hidden }, staging });
+  await using copier = await openCopier({ from: files, permissions: { user, hidden }, staging });
   await copier.call('scan');
   const [changed] = await copier.call('update', 'paused', []);
   if (changed !== undefined)

@@ -6,7 +6,7 @@ import type { Encoding, ResponseHead } from '../wire/response-head.ts';
 import { SpooledBody } from './spool.ts';
 
 /** The total time that an instance waits for a slow client. After that, the response is spooled. */
-const HELD_MS_MAX = 200;
+const PAUSED_MS_MAX = 200;
 const EVENT_STREAM = /^content-type: *text\/event-stream/im;
 
 interface OutletOptions {
@@ -27,7 +27,7 @@ export interface Outlet {
   /** The payload size after transformation, if the outlet transforms the response. */
   readonly bytesOut?: number;
   /** Called when the client's buffer is full. The instance waits, but only briefly. */
-  hold(): void;
+  pauseUpstream(): void;
   clientDrained(): void;
   /**
    * Starts spooling after the instance has waited long enough. Returns false if the instance was
@@ -46,8 +46,8 @@ export class ClientOutlet implements Outlet {
   readonly #options: OutletOptions;
   readonly #mayRunAhead: boolean;
   #spooled: SpooledBody | null = null;
-  #heldSinceMs = 0;
-  #heldMs = 0;
+  #pausedSinceMs = 0;
+  #pausedMs = 0;
   #hasEnded = false;
 
   constructor(options: OutletOptions) {
@@ -61,23 +61,23 @@ export class ClientOutlet implements Outlet {
     return this.#spooled !== null;
   }
 
-  hold(): void {
+  pauseUpstream(): void {
     if (!this.#mayRunAhead) return;
     const { context, client } = this.#options;
-    if (this.#heldSinceMs === 0) this.#heldSinceMs = context.nowMs;
-    client.setDeadline(Math.max(0, HELD_MS_MAX - this.#heldMs));
+    if (this.#pausedSinceMs === 0) this.#pausedSinceMs = context.nowMs;
+    client.setDeadline(Math.max(0, PAUSED_MS_MAX - this.#pausedMs));
   }
 
   clientDrained(): void {
     const { context, upstream } = this.#options;
-    if (this.#heldSinceMs !== 0) this.#heldMs += context.nowMs - this.#heldSinceMs;
-    this.#heldSinceMs = 0;
+    if (this.#pausedSinceMs !== 0) this.#pausedMs += context.nowMs - this.#pausedSinceMs;
+    this.#pausedSinceMs = 0;
     if (this.#spooled === null) upstream.resume();
     else this.#spooled.pump();
   }
 
   takeAhead(): boolean {
-    if (this.#heldSinceMs === 0 || this.#spooled !== null) return false;
+    if (this.#pausedSinceMs === 0 || this.#spooled !== null) return false;
     const { context, client, upstream, onLost } = this.#options;
     this.#spooled = new SpooledBody(context.spools, {
       caughtUp: () => this.#caughtUp(),
@@ -169,7 +169,7 @@ export class CompressedOutlet implements Outlet {
     this.#encoded.sendTo(client.socket, true);
   }
 
-  hold(): void {}
+  pauseUpstream(): void {}
 
   takeAhead(): boolean {
     return false;

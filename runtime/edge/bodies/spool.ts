@@ -68,7 +68,7 @@ export class SpoolRoom {
   }
 
   /** Returns a block. Set `isInUse` if a write from it may still be pending. */
-  giveBlock(bytes: Buffer, isInUse: boolean): void {
+  releaseBlock(bytes: Buffer, isInUse: boolean): void {
     this.memoryBytes -= bytes.length;
     if (isInUse || bytes.length < BLOCK_BYTES) return;
     if (this.#spare.length < SPARE_BLOCKS_MAX) this.#spare.push(bytes);
@@ -245,7 +245,7 @@ class Spool implements SpanSink {
 
   #free(isTaken: boolean): void {
     for (const { bytes, isLent } of this.#blocks)
-      this.#room.giveBlock(bytes, this.#isWriting || (isLent && !isTaken));
+      this.#room.releaseBlock(bytes, this.#isWriting || (isLent && !isTaken));
     this.#blocks.length = 0;
     this.#room.diskBytes -= this.#onDisk;
   }
@@ -291,7 +291,7 @@ class Spool implements SpanSink {
       for (const { bytes, used, isLent } of this.#blocks.splice(0, count)) {
         this.#onDisk += used;
         this.#room.diskBytes += used;
-        this.#room.giveBlock(bytes, isLent);
+        this.#room.releaseBlock(bytes, isLent);
       }
     this.#spill();
     return this.#onReady();

@@ -22,7 +22,7 @@ export class StreamBuffers {
   }
 
   /** Returns a buffer. Set `isFree` only if no write from it is pending. */
-  give(buffer: Buffer, isFree: boolean): void {
+  release(buffer: Buffer, isFree: boolean): void {
     this.#lent--;
     if (isFree && this.#idle.length < IDLE_MAX) this.#idle.push(buffer);
   }

@@ -13,8 +13,8 @@ import { readResponseHead } from '../wire/response-head.ts';
 /** No app serves this path, so none reads the body of a request for it. */
 const PATH = '/.well-known/mycelium-mesh';
 const HIDDEN = `GET ${PATH} HTTP/1.1\r\nHost: localhost\r\n\r\n`.repeat(3);
-const ASKED = ['GET', 'OPTIONS', 'GET'] as const;
-const ANSWER_BYTES_MAX = 1024 * 1024;
+const PROBE_METHODS = ['GET', 'OPTIONS', 'GET'] as const;
+const RESPONSE_BYTES_MAX = 1024 * 1024;
 const NOTHING = { span: (): void => {} };
 
 /**
@@ -24,33 +24,33 @@ const NOTHING = { span: (): void => {} };
  */
 export function skipsUnreadBodies(context: EdgeContext, state: TargetState): boolean {
   if (state.skipsUnreadBodies === null) {
-    const { tls, machine, protocol } = state.target;
-    const isPlain = tls === undefined && machine === undefined && protocol === undefined;
+    const { tls, machine: server, protocol } = state.target;
+    const isPlain = tls === undefined && server === undefined && protocol === undefined;
     state.skipsUnreadBodies = false;
-    if (isPlain) ask(context, state, () => (state.skipsUnreadBodies = true));
+    if (isPlain) probe(context, state, () => (state.skipsUnreadBodies = true));
   }
   return state.skipsUnreadBodies;
 }
 
-function ask({ clock, limits }: EdgeContext, state: TargetState, onProved: () => void): void {
-  const answers = new Answers(limits);
+function probe({ clock, limits }: EdgeContext, state: TargetState, onProved: () => void): void {
+  const responses = new ProbeResponses(limits);
   const { host, port, socket: path } = state.target;
   const start = (method: string): string => `${method} ${PATH} HTTP/1.1\r\nHost: localhost\r\n`;
   const length = HIDDEN.length;
   const socket = connect(path === undefined ? { host, port } : { path }, () =>
     socket.write(
-      `${start(ASKED[0])}Content-Length: ${length}\r\n\r\n${HIDDEN}` +
-        `${start(ASKED[1])}Transfer-Encoding: chunked\r\n\r\n${length.toString(16)}\r\n${HIDDEN}\r\n0\r\n\r\n` +
-        `${start(ASKED[2])}Connection: close\r\n\r\n`,
+      `${start(PROBE_METHODS[0])}Content-Length: ${length}\r\n\r\n${HIDDEN}` +
+        `${start(PROBE_METHODS[1])}Transfer-Encoding: chunked\r\n\r\n${length.toString(16)}\r\n${HIDDEN}\r\n0\r\n\r\n` +
+        `${start(PROBE_METHODS[2])}Connection: close\r\n\r\n`,
     ),
   );
   const timer = clock.setTimeout(() => socket.destroy(), limits.connectTimeoutMs);
   socket
     .on('data', (bytes) => {
-      if (!answers.read(bytes)) socket.destroy();
+      if (!responses.read(bytes)) socket.destroy();
     })
     .on('end', () => {
-      if (answers.areAsExpected) onProved();
+      if (responses.areAsExpected) onProved();
     })
     // After an error, the probe simply does not pass.
     .on('error', () => {})
@@ -58,7 +58,7 @@ function ask({ clock, limits }: EdgeContext, state: TargetState, onProved: () =>
 }
 
 /** Checks that the probe gets exactly one response per request. */
-class Answers {
+class ProbeResponses {
   readonly #parser: HeadParser;
   readonly #body = new BodyReader();
   readonly #statuses: number[] = [];
@@ -70,7 +70,7 @@ class Answers {
 
   get areAsExpected(): boolean {
     const [first, , last] = this.#statuses;
-    return this.#statuses.length === ASKED.length && this.#body.done && first === last;
+    return this.#statuses.length === PROBE_METHODS.length && this.#body.done && first === last;
   }
 
   /** Returns false as soon as the responses are not as expected. */
@@ -86,16 +86,16 @@ class Answers {
       }
       if (this.#body.failed !== null) return false;
     }
-    return this.#bytes <= ANSWER_BYTES_MAX;
+    return this.#bytes <= RESPONSE_BYTES_MAX;
   }
 
   #begin(text: string): boolean {
-    const method = ASKED[this.#statuses.length];
+    const method = PROBE_METHODS[this.#statuses.length];
     if (method === undefined) return false;
     const head = readResponseHead(text, this.#parser.marks, { method, upgrade: false });
     this.#parser.reset();
     if (isRefusal(head)) return false;
-    const isLast = this.#statuses.push(head.status) === ASKED.length;
+    const isLast = this.#statuses.push(head.status) === PROBE_METHODS.length;
     this.#body.begin(head.framing, head.contentLength);
     return head.framing !== 'untilClose' && (isLast || head.reusable);
   }

@@ -71,7 +71,7 @@ export class FrameWriter {
     }
     this.flush();
     this.#socket.write(bytes.subarray(0, end), (error) => {
-      if (own !== null) this.#buffers.give(own, !error);
+      if (own !== null) this.#buffers.release(own, !error);
     });
     return undefined;
   }

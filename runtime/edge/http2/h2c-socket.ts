@@ -72,19 +72,19 @@ export class H2cSocket extends Duplex {
     this.trailers = [];
     const stream = this.#session.request(fields, { endStream: this.#body.done });
     this.#stream = stream;
-    let isChunkedAnswer = false;
+    let isChunkedResponse = false;
     stream
-      .on('headers', (_headers, _flags, given) => this.#give(responseText(given, true)))
+      .on('headers', (_headers, _flags, given) => this.#deliver(responseText(given, true)))
       .on('response', (_headers, flags, given) => {
         const text = responseText(given, isLast(flags));
-        isChunkedAnswer = text.includes('\r\ntransfer-encoding: chunked\r\n');
-        this.#give(text);
+        isChunkedResponse = text.includes('\r\ntransfer-encoding: chunked\r\n');
+        this.#deliver(text);
       })
       .on('trailers', (_headers, _flags, given) => (this.trailers = given))
-      .on('data', (data: Buffer) => this.#give(isChunkedAnswer ? chunkOf(data) : data))
+      .on('data', (data: Buffer) => this.#deliver(isChunkedResponse ? chunkOf(data) : data))
       .on('end', () => {
         if (this.#stream === stream) this.#stream = null;
-        if (isChunkedAnswer) this.#give(LAST_CHUNK);
+        if (isChunkedResponse) this.#deliver(LAST_CHUNK);
       })
       .on('error', (error) => this.destroy(error))
       .on('close', () => {
@@ -94,7 +94,7 @@ export class H2cSocket extends Duplex {
     return end + HEAD_END.length;
   }
 
-  #give(piece: string | Buffer): void {
+  #deliver(piece: string | Buffer): void {
     const bytes = typeof piece === 'string' ? Buffer.from(piece, 'latin1') : piece;
     const { buffer, callback } = this.#onread;
     for (let start = 0; start < bytes.length && !this.destroyed;) {

@@ -18,15 +18,15 @@ export function requestText(fields: readonly Field[], hasBody: boolean): string 
   let cookies = '';
   let host: string | undefined;
   let length = '';
-  let isBehind = false;
+  let hasRegularField = false;
   for (const { name, value, line, isValid } of fields) {
     if (!isValid) return null;
     if (name.charCodeAt(0) === COLON) {
-      if (isBehind || !PSEUDO_FIELDS.has(name) || pseudo[name] !== undefined) return null;
+      if (hasRegularField || !PSEUDO_FIELDS.has(name) || pseudo[name] !== undefined) return null;
       pseudo[name] = value;
       continue;
     }
-    isBehind = true;
+    hasRegularField = true;
     // Clients split cookies for better compression, but apps expect one header (RFC 9113 §8.2.3).
     if (name === 'cookie') cookies += cookies === '' ? value : `; ${value}`;
     else if (name === 'host') host = value;

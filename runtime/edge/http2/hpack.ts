@@ -223,13 +223,13 @@ export class FieldEncoder {
   field(name: string, value: string, line: string): string {
     const index = STATIC_NAMES.get(name) ?? 0;
     const size = sizeOf(line);
-    const isKept = !NOT_INDEXED.has(name) && size <= this.#tableBytesMax / 4;
-    if (isKept) {
+    const isIndexable = !NOT_INDEXED.has(name) && size <= this.#tableBytesMax / 4;
+    if (isIndexable) {
       this.#table.set(line, ++this.#added);
       this.#tableBytes += size;
       this.#evict();
     }
-    const start = isKept ? integer(index, 6, 64) : integer(index, 4, 0);
+    const start = isIndexable ? integer(index, 6, 64) : integer(index, 4, 0);
     return start + (index === 0 ? literal(name) : '') + literal(value);
   }
 

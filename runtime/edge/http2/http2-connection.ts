@@ -41,7 +41,7 @@ const WIDENED_SHARE = 1 / 8;
  * The time that a client that connects during shutdown gets to notice GOAWAY. Requests sent
  * meanwhile are answered.
  */
-const NOTICE_MS = 1_000;
+const GOAWAY_GRACE_MS = 1_000;
 /** Reading from a client pauses while more than this much output is waiting for it. */
 const UNSENT_BYTES_MAX = 256 * 1024;
 /** The maximum number of stream objects kept for reuse. */
@@ -103,7 +103,7 @@ export class Http2Connection implements StreamOwner {
   #isLast: boolean;
   #idleUntilMs: number;
   /** The time at which the last request began. */
-  #begunAtMs = 0;
+  #lastRequestAtMs = 0;
   readonly #floods: Floods;
 
   constructor(context: EdgeContext, opened: Opened, isPublic: boolean) {
@@ -168,7 +168,7 @@ export class Http2Connection implements StreamOwner {
     if (this.#isClosing) return undefined;
     if (idleMs === 0) return this.#close(ERROR.none);
     const check = (): void => {
-      const leftMs = this.#begunAtMs + idleMs - clock.monotonicNow();
+      const leftMs = this.#lastRequestAtMs + idleMs - clock.monotonicNow();
       if (leftMs <= 0) this.endWhenIdle();
       else timer = clock.setTimeout(check, leftMs);
     };
@@ -326,8 +326,8 @@ export class Http2Connection implements StreamOwner {
     stream.leave = leave;
     this.#streams.set(id, stream);
     stream.socket.begin(id, text, hasBody, this.#streamWindow);
-    this.#begunAtMs = context.nowMs;
-    if (this.#isLast) this.endWhenIdle(NOTICE_MS);
+    this.#lastRequestAtMs = context.nowMs;
+    if (this.#isLast) this.endWhenIdle(GOAWAY_GRACE_MS);
     this.#isLast = false;
   }
 

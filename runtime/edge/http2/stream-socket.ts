@@ -177,8 +177,8 @@ export class StreamSocket extends EventEmitter implements ClientSocket, SpanSink
     this.#giveCredit();
   }
 
-  passTrailersOf(answering: object): void {
-    if (answering instanceof H2cSocket) this.#upstream = answering;
+  passTrailersOf(upstream: object): void {
+    if (upstream instanceof H2cSocket) this.#upstream = upstream;
   }
 
   write(given: string | Uint8Array): boolean {

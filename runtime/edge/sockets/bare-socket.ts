@@ -365,10 +365,10 @@ async function acceptTwice(
 
 /** Connects a `BareSocket`. Returns null if the caller must use `net.connect` instead. */
 export function connectBare(
-  place: { readonly host: string; readonly port: number; readonly path?: string | undefined },
+  address: { readonly host: string; readonly port: number; readonly path?: string | undefined },
   onread: OnReadOpts,
 ): BareSocket | null {
-  const { host, port, path } = place;
+  const { host, port, path } = address;
   const version = isIP(host);
   if (missingPart || (path === undefined && version === 0)) return null;
   const isPipe = path !== undefined;

@@ -27,7 +27,7 @@ export interface Handle {
   writeBuffer(request: Request, bytes: Uint8Array): number;
   shutdown(request: Request): number;
   close(): void;
-  connect(request: Request, place: string, port?: number): number;
+  connect(request: Request, address: string, port?: number): number;
   /** The remaining methods exist only for TCP. */
   connect6(request: Request, host: string, port: number): number;
   getpeername?: (peer: Peer) => number;

@@ -24,7 +24,7 @@ export interface AcmeSettings {
   readonly binding?: { readonly keyId: string; readonly keyFile: string };
 }
 
-interface Wanted {
+interface CertificateRequest {
   readonly host: string;
   /** Whether HTTP-01 is preferred to TLS-ALPN-01. */
   readonly byHttp: boolean;
@@ -33,11 +33,11 @@ interface Wanted {
   /**
    * Publishes a challenge response. Resolves once every server that the CA might contact has it.
    */
-  readonly answer: (challenge: Challenge) => Promise<void>;
+  readonly publishChallenge: (challenge: Challenge) => Promise<void>;
 }
 
 /** The CA's suggested renewal window for a certificate. */
-export interface Suggestion {
+export interface RenewalWindow {
   readonly id: string;
   readonly startMs: number;
   readonly endMs: number;
@@ -51,19 +51,19 @@ interface Directory {
 }
 
 const REQUEST_TIMEOUT_MS = 30_000;
-const ANSWER_CHARACTERS_MAX = 64 * 1024;
+const RESPONSE_CHARACTERS_MAX = 64 * 1024;
 /**
  * A CA usually answers within seconds, but some validate from several locations first. Each order
  * polls twice.
  */
-const ANSWER_POLLS = { backoffAttempts: 12, backoffMin: 1_000, backoffMax: 10_000 };
+const STATUS_POLLS = { backoffAttempts: 12, backoffMin: 1_000, backoffMax: 10_000 };
 /** Caps `Retry-After`. No CA has a rate limit window longer than a week. */
 const BUSY_MS_MAX = 7 * 86_400_000;
 
 /** Matches the message, because acme-client keeps only the text of a problem document. */
 const NO_ACCOUNT = /\baccount\b.*(?:not found|does not exist)/i;
 
-export class Authority {
+export class CertificateAuthority {
   readonly #settings: AcmeSettings;
   readonly #accountFile: string;
   #client: Promise<Client> | null = null;
@@ -90,10 +90,10 @@ export class Authority {
   }
 
   /** Orders a certificate. Returns PEM: a new key, followed by the certificate and its chain. */
-  async obtain(wanted: Wanted, isAgain = false): Promise<string> {
+  async obtain(wanted: CertificateRequest, isAgain = false): Promise<string> {
     const { directoryUrl, binding } = this.#settings;
     // Fetch the directory first, because acme-client's error for an unreachable CA is unhelpful.
-    const { meta } = (await ask<Directory>(directoryUrl)).body;
+    const { meta } = (await fetchJson<Directory>(directoryUrl)).body;
     this.#replaces.set(wanted.host, wanted.replaces);
     const wasRegistered = this.#client !== null;
     let client: Client | undefined;
@@ -108,30 +108,35 @@ export class Authority {
       const isUnbound = client !== undefined && !hasAccount(client);
       if (meta?.externalAccountRequired !== true || !isUnbound || cause instanceof BusyError)
         throw cause;
-      const advice =
+      const hint =
         binding === undefined
           ? 'The CA requires an external account binding: set `acme_eab_kid` and `acme_eab_key_file`'
           : 'The CA did not create an account: check `acme_eab_kid` and `acme_eab_key_file`';
-      throw new Error(`${advice}. The CA responded: ${causeOf(cause).message}`, { cause });
+      throw new Error(`${hint}. The CA responded: ${causeOf(cause).message}`, { cause });
     } finally {
       this.#replaces.delete(wanted.host);
     }
   }
 
   /** Fetches the suggested renewal window, or returns null if the CA offers none. */
-  async renewalOf(cert: string): Promise<Suggestion | null> {
-    const { renewalInfo } = (await ask<Directory>(this.#settings.directoryUrl)).body;
+  async renewalOf(cert: string): Promise<RenewalWindow | null> {
+    const { renewalInfo } = (await fetchJson<Directory>(this.#settings.directoryUrl)).body;
     const id = renewalIdOf(new X509Certificate(cert));
     if (renewalInfo === undefined || id === null) return null;
     const url = `${renewalInfo.replace(/\/$/, '')}/${id}`;
-    const { body, headers } = await ask<{ suggestedWindow?: { start: string; end: string } }>(url);
+    const { body, headers } = await fetchJson<{ suggestedWindow?: { start: string; end: string } }>(
+      url,
+    );
     const startMs = Date.parse(body.suggestedWindow?.start ?? '');
     const endMs = Date.parse(body.suggestedWindow?.end ?? '');
     if (!(startMs < endMs)) throw new Error(`${url} returned no valid renewal window`);
     return { id, startMs, endMs, retryAfterMs: retryAfterIn(headers) };
   }
 
-  async #order(client: Client, { host, byHttp, answer }: Wanted): Promise<string> {
+  async #order(
+    client: Client,
+    { host, byHttp, publishChallenge }: CertificateRequest,
+  ): Promise<string> {
     const { crypto } = await import('acme-client');
     const privateKey = await crypto.createPrivateEcdsaKey();
     const [key, csr] = await crypto.createCsr({ altNames: [host] }, privateKey);
@@ -144,14 +149,14 @@ export class Authority {
       challengePriority: byHttp ? kinds : kinds.toReversed(),
       challengeCreateFn: async (authorization, challenge, text) => {
         const { token, type }: { readonly token: string; readonly type: string } = challenge;
-        if (type === 'http-01') return answer({ token, answer: text });
+        if (type === 'http-01') return publishChallenge({ token, answer: text });
         if (type !== 'tls-alpn-01')
           throw new Error(`The CA offers only the unsupported challenge type ${type}.`);
         const [proofKey, proof] = await crypto.createAlpnCertificate(authorization, text);
-        return answer({ host, proof: { key: String(proofKey), cert: String(proof) } });
+        return publishChallenge({ host, proof: { key: String(proofKey), cert: String(proof) } });
       },
       challengeRemoveFn: (_, { token, type }) =>
-        answer(type === 'http-01' ? { token, answer: null } : { host, proof: null }),
+        publishChallenge(type === 'http-01' ? { token, answer: null } : { host, proof: null }),
     });
     return `${key.toString().trimEnd()}\n${cert.trimEnd()}\n`;
   }
@@ -169,7 +174,7 @@ export class Authority {
       await this.keepAccountKey(accountKey);
     }
     limitWaits(acme.axios);
-    const client = new acme.Client({ directoryUrl, accountKey, ...bound, ...ANSWER_POLLS });
+    const client = new acme.Client({ directoryUrl, accountKey, ...bound, ...STATUS_POLLS });
     const create = client.createOrder.bind(client);
     // acme-client does not support `replaces` (RFC 9773 §5).
     client.createOrder = async (order) => {
@@ -234,8 +239,8 @@ interface AuthorityResponse {
 
 function retryAfterIn(headers: AuthorityResponse['headers']): number {
   const after = String(headers['retry-after']);
-  const askedMs = /^\d+$/.test(after) ? Number(after) * 1_000 : Date.parse(after) - Date.now();
-  return Math.min(BUSY_MS_MAX, askedMs || 0);
+  const requestedMs = /^\d+$/.test(after) ? Number(after) * 1_000 : Date.parse(after) - Date.now();
+  return Math.min(BUSY_MS_MAX, requestedMs || 0);
 }
 
 /** The CA is rate limiting or overloaded, and may have said when to retry (RFC 8555 §6.6). */
@@ -265,7 +270,9 @@ function limitWaits({ defaults, interceptors }: typeof axios): void {
 }
 
 /** Fetches JSON from an ACME endpoint that needs no account. */
-async function ask<Body>(url: string): Promise<{ body: Body } & Pick<IncomingMessage, 'headers'>> {
+async function fetchJson<Body>(
+  url: string,
+): Promise<{ body: Body } & Pick<IncomingMessage, 'headers'>> {
   const signal = AbortSignal.timeout(REQUEST_TIMEOUT_MS);
   let response: IncomingMessage;
   let text = '';
@@ -275,7 +282,7 @@ async function ask<Body>(url: string): Promise<{ body: Body } & Pick<IncomingMes
       get(url, { signal, headers: { 'user-agent': 'mycelium-mesh' } }, resolve).on('error', reject);
     });
     for await (const chunk of response.setEncoding('utf8'))
-      if ((text += chunk).length > ANSWER_CHARACTERS_MAX) break;
+      if ((text += chunk).length > RESPONSE_CHARACTERS_MAX) break;
   } catch (cause) {
     const found = signal.aborted
       ? 'did not respond'

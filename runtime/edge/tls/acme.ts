@@ -7,7 +7,12 @@ import { join } from 'node:path';
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import type { Random } from '../../../machines/kernel/random.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
-import { Authority, BusyError, type AcmeSettings, type Suggestion } from './acme-client.ts';
+import {
+  CertificateAuthority,
+  BusyError,
+  type AcmeSettings,
+  type RenewalWindow,
+} from './acme-client.ts';
 import type { Certificates, Challenge } from './certificates.ts';
 import { certifiedKey, type CertifiedKey } from './certified-key.ts';
 
@@ -22,7 +27,7 @@ interface AcmeOptions extends AcmeSettings {
   readonly clock: Clock;
   readonly random: Random;
   /** Called for each order that fails. */
-  readonly onTrouble: (host: string, error: unknown) => void;
+  readonly onError: (host: string, error: unknown) => void;
 }
 
 /** The certificate status of a host. */
@@ -61,13 +66,13 @@ export interface OrderPeers {
   readonly name: string;
   /** Returns the reports of the reachable servers that use ACME, by server name. */
   reports(): Promise<ReadonlyMap<string, OrdersReport>>;
-  /** Returns the result of `kept` on another server. */
-  fetch(machine: string, host: string | null): Promise<string>;
+  /** Returns the result of `storedPem` on another server. */
+  fetch(server: string, host: string | null): Promise<string>;
   /**
    * Shares a challenge response with the reachable servers. Resolves with the public servers that
    * cannot serve it.
    */
-  answer(challenge: Challenge): Promise<readonly string[]>;
+  publishChallenge(challenge: Challenge): Promise<readonly string[]>;
   /** Notifies the other servers that an order has finished. */
   announce(): void;
 }
@@ -81,7 +86,7 @@ interface Order {
   obtained: string | null;
 }
 
-interface Held extends CertifiedKey {
+interface LoadedCertificate extends CertifiedKey {
   /** The contents of the stored file. */
   readonly text: string;
   /** Whether the currently configured CA issued the certificate. */
@@ -89,9 +94,9 @@ interface Held extends CertifiedKey {
   /** When the certificate replaced another, or 0 if it is the first since startup. */
   readonly renewedAtMs: number;
   renewMs: number;
-  suggestion: Suggestion | null;
+  suggestion: RenewalWindow | null;
   /** When to next ask the CA for a renewal window. */
-  askMs: number;
+  renewalInfoMs: number;
 }
 
 const HOUR_MS = 3_600_000;
@@ -118,7 +123,7 @@ const RENEW_UNTIL = 2 / 3;
 /** The latest renewal point, whatever the CA suggests. It leaves time to retry failed orders. */
 const RENEW_LATEST = 0.9;
 /** The interval between requests for renewal information (RFC 9773 §4.3). */
-const ASK_MS = { min: 60_000, usual: 6 * HOUR_MS, max: 24 * HOUR_MS };
+const RENEWAL_INFO_MS = { min: 60_000, usual: 6 * HOUR_MS, max: 24 * HOUR_MS };
 
 /** The last line of a stored certificate is the directory URL of the CA that issued it. */
 const ISSUER = /^# (.*)$/m;
@@ -139,9 +144,9 @@ export class AcmeOrders {
   /** Null if this is the only server. */
   peers: OrderPeers | null = null;
   readonly #options: AcmeOptions;
-  readonly #authority: Authority;
+  readonly #authority: CertificateAuthority;
   readonly #orders = new Map<string, Order>();
-  readonly #held = new Map<string, Held>();
+  readonly #loaded = new Map<string, LoadedCertificate>();
   /** The latest reports of the other servers that use the same CA, and when they were received. */
   #peerReports = { reports: new Map<string, OrdersReport>(), atMs: 0 };
   /** Why another server's certificate could not be copied, by host. */
@@ -154,13 +159,13 @@ export class AcmeOrders {
 
   constructor(options: AcmeOptions) {
     this.#options = options;
-    this.#authority = new Authority(options, options.folder);
+    this.#authority = new CertificateAuthority(options, options.folder);
   }
 
   /** Starts serving the stored certificates of the claimed hosts. Does not contact the CA. */
   loadSaved(): void {
     const nowMs = this.#options.clock.now();
-    for (const host of this.#wanted()) if (!this.#held.has(host)) this.#loadSaved(host, nowMs);
+    for (const host of this.#wanted()) if (!this.#loaded.has(host)) this.#loadSaved(host, nowMs);
   }
 
   /** Call this once the edge is listening. Idempotent. */
@@ -193,11 +198,11 @@ export class AcmeOrders {
    * Returns the other servers that have the same certificate for a host as this server, or that
    * also have none.
    */
-  alikeAt(host: string): readonly string[] {
-    const held = this.#held.get(host);
-    const ownMs = held?.isCurrent === true ? held.notBeforeMs : null;
+  serversSharing(host: string): readonly string[] {
+    const loaded = this.#loaded.get(host);
+    const ownMs = loaded?.isCurrent === true ? loaded.notBeforeMs : null;
     return this.#peerReportsFor(host).flatMap((one) =>
-      one.notBeforeMs === ownMs ? [one.machine] : [],
+      one.notBeforeMs === ownMs ? [one.server] : [],
     );
   }
 
@@ -206,8 +211,8 @@ export class AcmeOrders {
     const nowMs = clock.now();
     const hosts = this.#wanted().map((host): [string, HostReport] => {
       const { isUnderWay, failures, problem, nextMs } = this.#orders.get(host) ?? newOrder();
-      const held = this.#held.get(host);
-      const notBeforeMs = held?.isCurrent === true ? held.notBeforeMs : null;
+      const loaded = this.#loaded.get(host);
+      const notBeforeMs = loaded?.isCurrent === true ? loaded.notBeforeMs : null;
       const pauseMs = Math.max(0, nextMs - nowMs);
       const isDue = this.#isDue(host, nowMs);
       return [host, { notBeforeMs, isDue, isUnderWay, failures, problem, pauseMs }];
@@ -217,8 +222,10 @@ export class AcmeOrders {
   }
 
   /** Returns a host's key and certificate, or the account key if `host` is null. */
-  kept(host: string | null): string | undefined {
-    return host === null ? (this.#authority.accountKey() ?? undefined) : this.#held.get(host)?.text;
+  storedPem(host: string | null): string | undefined {
+    return host === null
+      ? (this.#authority.accountKey() ?? undefined)
+      : this.#loaded.get(host)?.text;
   }
 
   /** Called when another server has finished an order. */
@@ -241,10 +248,10 @@ export class AcmeOrders {
       if (!isUnderWay && !wanted.includes(host)) this.#orders.delete(host);
     this.loadSaved();
     // One request per poll is enough for thousands of hosts.
-    const unasked = wanted
-      .map((host) => this.#held.get(host))
-      .find((one) => one && one.askMs <= nowMs);
-    if (unasked) void this.#askForSuggestion(unasked);
+    const needsRenewalInfo = wanted
+      .map((host) => this.#loaded.get(host))
+      .find((one) => one && one.renewalInfoMs <= nowMs);
+    if (needsRenewalInfo) void this.#fetchRenewalInfo(needsRenewalInfo);
     const due = wanted.filter((host) => this.#isDue(host, nowMs));
     const isFree = (host: string): boolean => this.#lastTry(host).nextMs <= nowMs;
     if (this.peers === null) for (const host of due) this.#orderUnlessBusy(host);
@@ -254,34 +261,36 @@ export class AcmeOrders {
 
   #isDue(host: string, nowMs: number): boolean {
     if (typeof this.#orders.get(host)?.obtained === 'string') return true;
-    return (this.#held.get(host)?.renewMs ?? this.#options.certificates.endOf(host) ?? 0) <= nowMs;
+    return (
+      (this.#loaded.get(host)?.renewMs ?? this.#options.certificates.endOf(host) ?? 0) <= nowMs
+    );
   }
 
   /** Returns the other servers' reports for a host. */
-  #peerReportsFor(host: string): readonly (HostReport & { readonly machine: string })[] {
-    return [...this.#peerReports.reports].flatMap(([machine, { hosts }]) =>
-      hosts[host] ? [{ ...hosts[host], machine }] : [],
+  #peerReportsFor(host: string): readonly (HostReport & { readonly server: string })[] {
+    return [...this.#peerReports.reports].flatMap(([server, { hosts }]) =>
+      hosts[host] ? [{ ...hosts[host], server }] : [],
     );
   }
 
   /** Returns the failed order, on any server, whose backoff expires last. */
   #lastTry(host: string): Pick<Order, 'problem' | 'nextMs'> {
     let last: Pick<Order, 'problem' | 'nextMs'> = this.#orders.get(host) ?? newOrder();
-    for (const { problem, pauseMs, machine, notBeforeMs } of this.#peerReportsFor(host)) {
+    for (const { problem, pauseMs, server, notBeforeMs } of this.#peerReportsFor(host)) {
       const nextMs = this.#peerReports.atMs + pauseMs;
-      const isPast = (this.#held.get(host)?.notBeforeMs ?? 0) > (notBeforeMs ?? 0);
+      const isPast = (this.#loaded.get(host)?.notBeforeMs ?? 0) > (notBeforeMs ?? 0);
       if (
         problem !== null &&
         !isPast &&
         (last.problem === null || (pauseMs > 0 && nextMs > last.nextMs))
       )
-        last = { problem: `on ${machine}: ${problem}`, nextMs };
+        last = { problem: `on ${server}: ${problem}`, nextMs };
     }
     return last;
   }
 
   async #compare(peers: OrderPeers): Promise<void> {
-    const { clock, directoryUrl, onTrouble } = this.#options;
+    const { clock, directoryUrl, onError } = this.#options;
     this.#isComparing = true;
     const atMs = clock.now();
     this.#compareMs = atMs + COMPARE_MS;
@@ -296,7 +305,7 @@ export class AcmeOrders {
       if (owner !== undefined && !this.#isOrdering() && this.#authority.accountKey() === null)
         await this.#authority.keepAccountKey(await peers.fetch(owner, null));
     } catch (error) {
-      onTrouble('the shared ACME account', error);
+      onError('the shared ACME account', error);
     }
     const wereDue = this.#wereDue;
     this.#wereDue = this.#wanted().filter((host) => this.#isDue(host, clock.now()));
@@ -313,27 +322,28 @@ export class AcmeOrders {
 
   /** Returns the server with the newest certificate, if that is newer than the local one. */
   #newerAt(host: string): string | undefined {
-    const held = this.#held.get(host);
-    const ownMs = held?.isCurrent === true ? held.notBeforeMs : 0;
+    const loaded = this.#loaded.get(host);
+    const ownMs = loaded?.isCurrent === true ? loaded.notBeforeMs : 0;
     return this.#peerReportsFor(host)
       .filter(({ notBeforeMs }) => (notBeforeMs ?? 0) > ownMs)
-      .toSorted((a, b) => (b.notBeforeMs ?? 0) - (a.notBeforeMs ?? 0))[0]?.machine;
+      .toSorted((a, b) => (b.notBeforeMs ?? 0) - (a.notBeforeMs ?? 0))[0]?.server;
   }
 
   #isOwnTurn(host: string, name: string): boolean {
     const { failures, obtained } = this.#orders.get(host) ?? newOrder();
-    const goesFirst = (other: HostReport & { readonly machine: string }): boolean =>
-      other.failures === failures ? other.machine < name : other.failures < failures;
-    const ownMs = this.#held.get(host)?.notBeforeMs ?? 0;
+    const hasPrecedence = (other: HostReport & { readonly server: string }): boolean =>
+      other.failures === failures ? other.server < name : other.failures < failures;
+    const ownMs = this.#loaded.get(host)?.notBeforeMs ?? 0;
     const rivals = this.#peerReportsFor(host).filter(
       // A server that has not yet copied this server's certificate will copy it instead of
       // ordering.
-      (one) => one.isDue && (this.#held.get(host)?.isCurrent !== true || one.notBeforeMs === ownMs),
+      (one) =>
+        one.isDue && (this.#loaded.get(host)?.isCurrent !== true || one.notBeforeMs === ownMs),
     );
     if (!this.#isDue(host, this.#options.clock.now())) return false;
     return (
       obtained !== null ||
-      !rivals.some((one) => one.isUnderWay || one.pauseMs > 0 || goesFirst(one))
+      !rivals.some((one) => one.isUnderWay || one.pauseMs > 0 || hasPrecedence(one))
     );
   }
 
@@ -368,35 +378,38 @@ export class AcmeOrders {
     const isCurrent = issuer === directoryUrl;
     const share = RENEW_FROM + (RENEW_UNTIL - RENEW_FROM) * random.fraction();
     const renewMs = isCurrent ? partOfLife(certified, share) : nowMs;
-    const askMs = isCurrent ? nowMs : Infinity;
+    const renewalInfoMs = isCurrent ? nowMs : Infinity;
     certificates.use(`acme ${host}`, certified);
-    const renewedAtMs = this.#held.has(host) ? nowMs : 0;
-    const times = { renewedAtMs, renewMs, askMs };
-    this.#held.set(host, { ...certified, ...times, text, isCurrent, suggestion: null });
+    const renewedAtMs = this.#loaded.has(host) ? nowMs : 0;
+    const times = { renewedAtMs, renewMs, renewalInfoMs };
+    this.#loaded.set(host, { ...certified, ...times, text, isCurrent, suggestion: null });
   }
 
   /**
    * Asks the CA for a renewal window. The CA may want an early renewal, for example before a
    * revocation (RFC 9773 §4.2).
    */
-  async #askForSuggestion(held: Held): Promise<void> {
+  async #fetchRenewalInfo(loaded: LoadedCertificate): Promise<void> {
     const { clock, random } = this.#options;
-    held.askMs = clock.now() + ASK_MS.usual;
+    loaded.renewalInfoMs = clock.now() + RENEWAL_INFO_MS.usual;
     try {
-      const suggestion = await this.#authority.renewalOf(held.cert);
+      const suggestion = await this.#authority.renewalOf(loaded.cert);
       if (suggestion === null) return;
       const { startMs, endMs, retryAfterMs } = suggestion;
-      const pauseMs = Math.max(ASK_MS.min, Math.min(ASK_MS.max, retryAfterMs || ASK_MS.usual));
-      held.askMs = clock.now() + pauseMs;
-      if (startMs === held.suggestion?.startMs && endMs === held.suggestion.endMs) return;
-      held.suggestion = suggestion;
+      const pauseMs = Math.max(
+        RENEWAL_INFO_MS.min,
+        Math.min(RENEWAL_INFO_MS.max, retryAfterMs || RENEWAL_INFO_MS.usual),
+      );
+      loaded.renewalInfoMs = clock.now() + pauseMs;
+      if (startMs === loaded.suggestion?.startMs && endMs === loaded.suggestion.endMs) return;
+      loaded.suggestion = suggestion;
       const pickedMs = startMs + (endMs - startMs) * random.fraction();
       // Avoid a renewal loop if the CA wants every new certificate renewed immediately.
-      const earliestMs = held.renewedAtMs + HOUR_MS;
-      held.renewMs = Math.min(Math.max(earliestMs, pickedMs), partOfLife(held, RENEW_LATEST));
+      const earliestMs = loaded.renewedAtMs + HOUR_MS;
+      loaded.renewMs = Math.min(Math.max(earliestMs, pickedMs), partOfLife(loaded, RENEW_LATEST));
     } catch {
       // Keep the previous renewal time. An unreachable CA is reported by the next order.
-      held.askMs = clock.now() + HOUR_MS;
+      loaded.renewalInfoMs = clock.now() + HOUR_MS;
     }
   }
 
@@ -410,7 +423,7 @@ export class AcmeOrders {
       if (this.#orders.get(host)?.isUnderWay === false) this.#orders.delete(host);
       this.#copyErrors.delete(host);
     } catch (error) {
-      if (this.#copyErrors.get(host) !== reasonOf(error)) this.#options.onTrouble(host, error);
+      if (this.#copyErrors.get(host) !== reasonOf(error)) this.#options.onError(host, error);
       this.#copyErrors.set(host, reasonOf(error));
     }
   }
@@ -425,7 +438,7 @@ export class AcmeOrders {
   }
 
   async #order(host: string): Promise<void> {
-    const { clock, random, onTrouble } = this.#options;
+    const { clock, random, onError } = this.#options;
     const order = this.#orders.get(host) ?? newOrder();
     if (order.isUnderWay) return;
     this.#orders.set(host, order);
@@ -442,11 +455,11 @@ export class AcmeOrders {
       const pauseMs =
         failures === 0 ? FIRST_RETRY_MS : Math.min(RETRY_MS_MAX, RETRY_MS_MIN * 3 ** failures);
       order.failures++;
-      const askedMs = error instanceof BusyError ? error.retryAfterMs : 0;
-      order.nextMs = clock.now() + Math.max(askedMs, pauseMs * (0.75 + random.fraction() / 2));
+      const requestedMs = error instanceof BusyError ? error.retryAfterMs : 0;
+      order.nextMs = clock.now() + Math.max(requestedMs, pauseMs * (0.75 + random.fraction() / 2));
       order.problem = reasonOf(error);
       order.isUnderWay = false;
-      onTrouble(host, error);
+      onError(host, error);
     }
     this.peers?.announce();
   }
@@ -460,17 +473,17 @@ export class AcmeOrders {
         // Alternate the challenge type after a failure, because a firewall may allow only one of
         // the ports.
         byHttp: hasPort80 === (failures % 2 === 0),
-        replaces: this.#held.get(host)?.suggestion?.id,
-        answer: async (challenge) => {
+        replaces: this.#loaded.get(host)?.suggestion?.id,
+        publishChallenge: async (challenge) => {
           certificates.apply(challenge);
-          unableServers = (await this.peers?.answer(challenge)) ?? [];
+          unableServers = (await this.peers?.publishChallenge(challenge)) ?? [];
         },
       });
       return `${text}# ${directoryUrl}\n`;
     } catch (cause) {
       if (unableServers.length === 0 || cause instanceof BusyError) throw cause;
-      const advice = `If the domain points to ${unableServers.join(' or ')}, start the mesh there with --email, too`;
-      throw new Error(`${reasonOf(cause).replace(/\.$/, '')}. ${advice}`, { cause });
+      const hint = `If the domain points to ${unableServers.join(' or ')}, start the mesh there with --email, too`;
+      throw new Error(`${reasonOf(cause).replace(/\.$/, '')}. ${hint}`, { cause });
     }
   }
 }

@@ -23,7 +23,7 @@ export type CertificateChange =
   | { readonly source: string; readonly certified: CertifiedKey | null }
   | Challenge;
 
-interface Held extends CertifiedKey {
+interface LoadedCertificate extends CertifiedKey {
   readonly context: SecureContext;
 }
 
@@ -63,12 +63,12 @@ const parentOf = (name: string): string => `*.${name.slice(name.indexOf('.') + 1
 
 export class Certificates {
   /** Certificates by source: a file, or the host that the certificate was ordered for. */
-  readonly #held = new Map<string, Held>();
-  #byName: ReadonlyMap<string, Held> = new Map();
+  readonly #loaded = new Map<string, LoadedCertificate>();
+  #byName: ReadonlyMap<string, LoadedCertificate> = new Map();
   /** Responses to HTTP-01 challenges, by token (RFC 8555 §8.3). */
-  readonly httpAnswers = new Map<string, string>();
+  readonly httpChallenges = new Map<string, string>();
   /** Certificates that answer TLS-ALPN-01 challenges, by host (RFC 8737 §3). */
-  readonly alpnAnswers = new Map<string, SecureContext>();
+  readonly alpnChallenges = new Map<string, SecureContext>();
   /** Processes that share these keys can resume each other's TLS sessions. */
   readonly ticketKeys: Buffer;
   /** Called after each change. */
@@ -88,14 +88,14 @@ export class Certificates {
   }
 
   apply(change: CertificateChange): void {
-    if ('token' in change) put(this.httpAnswers, change.token, change.answer);
+    if ('token' in change) put(this.httpChallenges, change.token, change.answer);
     else if ('host' in change) {
       const { host, proof } = change;
-      put(this.alpnAnswers, host, proof && contextOf(proof, [ACME_PROTOCOL]));
+      put(this.alpnChallenges, host, proof && contextOf(proof, [ACME_PROTOCOL]));
     } else {
       const { source, certified } = change;
-      const held = certified && { ...certified, context: contextOf(certified, PROTOCOLS) };
-      put(this.#held, source, held);
+      const loaded = certified && { ...certified, context: contextOf(certified, PROTOCOLS) };
+      put(this.#loaded, source, loaded);
       this.#changed();
     }
     this.onChange?.(change);
@@ -106,7 +106,7 @@ export class Certificates {
    * processes.
    */
   all(): readonly CertificateChange[] {
-    return [...this.#held].map(([source, { cert, key, names, notBeforeMs, notAfterMs }]) => ({
+    return [...this.#loaded].map(([source, { cert, key, names, notBeforeMs, notAfterMs }]) => ({
       source,
       certified: { cert, key, names, notBeforeMs, notAfterMs },
     }));
@@ -124,8 +124,8 @@ export class Certificates {
 
   /** Returns the total lifetime of the host's certificate, in milliseconds. */
   lifeOf(host: string): number | undefined {
-    const held = this.#find(host);
-    return held && held.notAfterMs - held.notBeforeMs;
+    const loaded = this.#find(host);
+    return loaded && loaded.notAfterMs - loaded.notBeforeMs;
   }
 
   contextFor(host: string): SecureContext | undefined {
@@ -133,15 +133,15 @@ export class Certificates {
   }
 
   get count(): number {
-    return this.#held.size;
+    return this.#loaded.size;
   }
 
   /** The default certificate, for clients that send no SNI. */
   get first(): CertifiedKey | undefined {
-    return this.#held.values().next().value;
+    return this.#loaded.values().next().value;
   }
 
-  #find(host: string): Held | undefined {
+  #find(host: string): LoadedCertificate | undefined {
     return this.#byName.get(host) ?? this.#byName.get(parentOf(host));
   }
 
@@ -149,10 +149,10 @@ export class Certificates {
    * Rebuilds the index. If several certificates cover a name, the one that expires last is used.
    */
   #changed(): void {
-    const byName = new Map<string, Held>();
-    for (const held of this.#held.values())
-      for (const name of held.names)
-        if ((byName.get(name)?.notAfterMs ?? 0) < held.notAfterMs) byName.set(name, held);
+    const byName = new Map<string, LoadedCertificate>();
+    for (const loaded of this.#loaded.values())
+      for (const name of loaded.names)
+        if ((byName.get(name)?.notAfterMs ?? 0) < loaded.notAfterMs) byName.set(name, loaded);
     this.#byName = byName;
   }
 }

@@ -49,7 +49,8 @@ export function certifiedKey(
     });
   const chain = readChain(cert, refused);
   const [leaf] = chain;
-  if (leaf === undefined) throw refused(`the file contains no PEM certificate${heldBy(cert)}`);
+  if (leaf === undefined)
+    throw refused(`the file contains no PEM certificate${describeContents(cert)}`);
   const privateKey = readKey(key, refused);
   if (!leaf.checkPrivateKey(privateKey))
     throw refused(
@@ -101,7 +102,7 @@ function blocksIn(text: string) {
 }
 
 /** Describes what a file contains instead of the expected PEM block. */
-function heldBy(text: string): string {
+function describeContents(text: string): string {
   const labels = new Set(blocksIn(text).map(({ label }) => label));
   if (labels.size > 0) return ` (found ${[...labels].join(' and ')})`;
   // DER starts with a SEQUENCE tag and contains many low bytes as tags and lengths.
@@ -123,7 +124,8 @@ function readChain(cert: string, refused: Refuse): X509Certificate[] {
 
 function readKey(key: string, refused: Refuse): KeyObject {
   const block = blocksIn(key).find(({ label }) => label.endsWith('PRIVATE KEY'));
-  if (block === undefined) throw refused(`the key file contains no PEM private key${heldBy(key)}`);
+  if (block === undefined)
+    throw refused(`the key file contains no PEM private key${describeContents(key)}`);
   if (block.hasPassword)
     throw refused(
       'the key is protected by a password. To print it without one, run `openssl pkey -in KEY`',

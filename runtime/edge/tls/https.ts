@@ -24,7 +24,7 @@ interface HttpsOptions extends HttpsSettings {
   readonly hasPort80: boolean;
   readonly clock: Clock;
   readonly random: Random;
-  readonly warn: (about: string, error: unknown) => void;
+  readonly warn: (subject: string, error: unknown) => void;
 }
 
 export interface Https {
@@ -62,7 +62,7 @@ export function openHttps(options: HttpsOptions): Https | undefined {
       certificates,
       folder: join(folder, 'acme'),
       hosts: () => hosts(),
-      onTrouble: (host, error) => warn(`requesting a certificate for ${host}`, error),
+      onError: (host, error) => warn(`requesting a certificate for ${host}`, error),
     });
   return {
     certificates,

@@ -42,7 +42,7 @@ export class TlsServer {
     this.#forChallenges = createServer({
       ...options,
       ALPNProtocols: [ACME_PROTOCOL],
-      SNICallback: (name, callback) => callback(null, certificates.alpnAnswers.get(name)),
+      SNICallback: (name, callback) => callback(null, certificates.alpnChallenges.get(name)),
     });
     // The handshake has already told the client why it failed, so just close the socket.
     for (const server of [this.#single, this.#bySni, this.#forChallenges])
@@ -53,7 +53,7 @@ export class TlsServer {
    * Calls `onSecure` when the handshake completes. If the handshake fails, the socket is closed.
    */
   secure(socket: Socket, onSecure: (socket: Socket) => void): void {
-    const isChallenge = this.#certificates.alpnAnswers.size > 0 && isAcmeChallenge(socket);
+    const isChallenge = this.#certificates.alpnChallenges.size > 0 && isAcmeChallenge(socket);
     if (isChallenge) return void this.#forChallenges.emit('connection', socket);
     const key = keyOf(socket);
     this.#waiting.set(key, onSecure);

@@ -244,14 +244,14 @@ export class WriteBatch implements SpanSink {
   }
 
   /**
-   * Writes the contents. Returns `false` if the caller should wait for `drain`. With `isKept`, a
+   * Writes the contents. Returns `false` if the caller should wait for `drain`. With `isStable`, a
    * long span is written without copying, and `true` means that its buffer is free again.
    */
-  flush(socket: Sending, isKept = false): boolean {
+  flush(socket: Sending, isStable = false): boolean {
     if (this.#bytes === 0 && this.#text === '') return !socket.writableNeedDrain;
     const [span] = this.#spans;
     // Only a write of at least this length is guaranteed to be followed by `drain`.
-    if (isKept && span && this.#text === '' && this.#bytes >= socket.writableHighWaterMark) {
+    if (isStable && span && this.#text === '' && this.#bytes >= socket.writableHighWaterMark) {
       if (this.#spans.length === 1) {
         this.clear();
         socket.write(span.bytes.subarray(span.start, span.end));

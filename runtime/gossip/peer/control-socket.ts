@@ -4,7 +4,7 @@ import type * as zod from 'zod';
 import { BODY_BYTES_MAX, TTL_SECONDS_MAX } from '../../../machines/gossip/limits.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { systemClock } from '../../system/clock.system.ts';
-import { isLiving } from '../../system/socket/living.ts';
+import { isListening } from '../../system/socket/is-listening.ts';
 import type { Operation, SocketApi } from '../../system/socket/operation.ts';
 import { connectSocket } from '../../system/socket/socket-client.ts';
 import { peerError } from '../errors.ts';
@@ -71,7 +71,7 @@ export async function openPeerApi(
 /** Connects to the peer running in `home`; undefined if there is none. */
 export async function runningPeer(home: string): Promise<RunningPeer | undefined> {
   const { socket } = peerPaths(home);
-  return (await isLiving(socket)) ? connectPeer(socket) : undefined;
+  return (await isListening(socket)) ? connectPeer(socket) : undefined;
 }
 
 /** Like `runningPeer`, but rejects with MESH_ERR_PEER_NOT_RUNNING if there is none. */

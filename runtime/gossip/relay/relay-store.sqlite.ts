@@ -160,7 +160,7 @@ export function openRelayStore(options: SqliteRelayStoreOptions): RelayStore {
       migrations: MIGRATIONS,
       bytesMax,
       cacheBytes: CACHE_BYTES,
-      setAside: { clock, onCorrupt },
+      quarantine: { clock, onCorrupt },
     }),
   );
 }

@@ -132,7 +132,7 @@ export async function openPeerStore(
     migrations: MIGRATIONS,
     bytesMax,
     isChecked: options.isChecked ?? true,
-    setAside: { clock, onCorrupt: (error) => (damage = error) },
+    quarantine: { clock, onCorrupt: (error) => (damage = error) },
   });
   const lost = `The database ${path} was emptied or deleted. Its contacts and messages are lost.`;
   if (damage || (wasUsed && db.read(() => counter(db, 'epoch')) === 0))

@@ -1,12 +1,12 @@
 /** The worker thread of a local inspector, which listens on 127.0.0.1 and uses one-time tokens. */
 import { workerData } from 'node:worker_threads';
-import { giveBackMemoryWhenIdle } from '../../system/idle-memory.ts';
+import { releaseMemoryWhenIdle } from '../../system/idle-memory.ts';
 import { sessionAuth } from './authenticator.ts';
 import { serveInspector } from './inspector-server.ts';
 import type { LocalServerOptions } from './link.types.ts';
 import { Sessions } from './sessions.ts';
 
-giveBackMemoryWhenIdle();
+releaseMemoryWhenIdle();
 const options = workerData as LocalServerOptions;
 const sessions = new Sessions();
 sessions.followKey = options.followKey;

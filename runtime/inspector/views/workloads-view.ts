@@ -1,5 +1,9 @@
 import { instancePath } from '../../../actors/workload/paths.ts';
-import { byText, changesText, commitText } from '../../../machines/workload/changes.ts';
+import {
+  formatRequester,
+  formatChanges,
+  formatCommit,
+} from '../../../machines/workload/changes.ts';
 import type { Deployment, SlotReport } from '../../../machines/workload/plan.ts';
 import { appAddress } from '../../workload/app-address.ts';
 import type { InstanceEvent } from '../../workload/instance-events.ts';
@@ -181,9 +185,9 @@ function deploymentLine({ reason, ...row }: Deployment): DeploymentLine {
     },
     startedAtMs,
     endedAtMs,
-    by: byText(origin) ?? null,
-    commit: commitText(origin) ?? null,
-    changes: changesText(changes) ?? null,
+    by: formatRequester(origin) ?? null,
+    commit: formatCommit(origin) ?? null,
+    changes: formatChanges(changes) ?? null,
     isStop: changes?.some(({ kind }) => kind === 'stop') === true,
     keptSettings: changes?.flatMap((one) => (one.kind === 'rollback' ? one.kept : [])) ?? [],
   };

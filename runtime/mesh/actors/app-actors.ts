@@ -5,10 +5,10 @@ import { withTimeout } from '../../../machines/kernel/clock.ts';
 import { CodedError, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { volumeFolder } from '../../../machines/workload/image.schema.ts';
 import type { Plan } from '../../../machines/workload/plan.ts';
-import { dataNameOf } from '../../../machines/workload/ties.ts';
+import { dataNameOf } from '../../../machines/workload/related-apps.ts';
 import { clusterError } from '../../../supervisor/keyed/errors.ts';
 import { readAnnouncement } from '../../workload/actor-files.fs.ts';
-import { hiddenFromApps, rightsOn } from '../../workload/data/app-rights.ts';
+import { hiddenFromApps, permissionsOn } from '../../workload/data/app-permissions.ts';
 import { appUser } from '../../workload/process/app-user.ts';
 import { isIn } from '../../workload/process/program.ts';
 import { createVariables } from '../../workload/secrets.fs.ts';
@@ -203,7 +203,7 @@ export class AppActors {
     if (lstatSync(volume, { throwIfNoEntry: false })?.isDirectory() !== true)
       throw noJournal(`${plan.app} has no volume.`);
     const inside = file.startsWith('/') ? relative(mount ?? '', file) : file;
-    return { file: inside, volume, rights: rightsOn(paths, data) };
+    return { file: inside, volume, rights: permissionsOn(paths, data) };
   }
 }
 

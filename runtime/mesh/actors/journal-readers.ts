@@ -8,7 +8,7 @@ import { fileURLToPath } from 'node:url';
 import { withTimeout, type Clock, type TimerId } from '../../../machines/kernel/clock.ts';
 import { CodedError } from '../../../machines/kernel/coded-error.ts';
 import { clusterError } from '../../../supervisor/keyed/errors.ts';
-import { confine, type AppRights } from '../../workload/data/app-rights.ts';
+import { confine, type AppPermissions } from '../../workload/data/app-permissions.ts';
 
 const PROGRAM = fileURLToPath(new URL('../../cli/commands/cluster/reader.ts', import.meta.url));
 /** This package and its dependencies, in case they are in a folder that apps cannot see. */
@@ -30,7 +30,7 @@ export interface ReaderCall {
   readonly volume?: string | undefined;
   /** If false, the reader only asks the running app, so that it cannot take the lock from it. */
   readonly mayLock: boolean;
-  readonly rights: AppRights;
+  readonly rights: AppPermissions;
 }
 
 export interface Limits {

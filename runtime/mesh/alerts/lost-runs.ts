@@ -23,7 +23,7 @@ export async function checkLostRun(
   // Run histories are large, so they are read only while a server is missing or an alert is open.
   if (servers === undefined || !(isOpen || servers.view().some(({ state }) => state === 'silent')))
     return { end: null };
-  if (servers.controlPlane.isAway) return undefined;
+  if (servers.controlPlane.lacksQuorum) return undefined;
   const runsInEtcd = sharedRunsOf(servers, server);
   // A lost quorum has its own alert.
   const reading = runsInEtcd.read(app).catch(() => undefined);

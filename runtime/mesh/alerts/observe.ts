@@ -10,7 +10,7 @@ import { shellWord } from '../../../machines/kernel/shell-word.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { SECRET, withoutPasswords } from '../../../machines/kernel/secrets.ts';
 import { BY_RENEWAL } from '../../../machines/workload/certificate-rules.ts';
-import { byText, commitText } from '../../../machines/workload/changes.ts';
+import { formatRequester, formatCommit } from '../../../machines/workload/changes.ts';
 import type {
   Deployment,
   Origin,
@@ -473,7 +473,7 @@ export class Observer {
     const command = app === null ? 'mesh doctor' : `mesh status ${app}`;
     // Servers share certificate requests and so fail together. If the sending server sees the same
     // failure, alert only once.
-    const alike = https.orders?.alikeAt(host) ?? [];
+    const alike = https.orders?.serversSharing(host) ?? [];
     const isShared = alike.some((other) => sender === other || sender === this.#parts.server);
     const about = { key, kind: 'certificate', app, command, isShared } as const;
     if (validUntil === null) {
@@ -632,7 +632,7 @@ async function freeSpaceAt(folder: string): Promise<FreeSpace | undefined> {
 
 /** Formats an origin, for example ` By alice: 3f2a1bc Fix the cart.` */
 function formatOrigin(origin: Origin | undefined): string {
-  const [by, commit] = [byText(origin), commitText(origin)];
+  const [by, commit] = [formatRequester(origin), formatCommit(origin)];
   if (by === undefined && commit === undefined) return '';
   return by === undefined
     ? ` Commit: ${commit}.`

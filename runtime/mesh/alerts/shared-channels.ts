@@ -60,11 +60,11 @@ export class SharedChannels {
     if (servers === undefined)
       return { hasQuorum: true, unreachable: [], reachable: [server], sender: server };
     const others = servers.view().filter(({ isHere }) => !isHere);
-    const { isAway: lacksQuorum, neighbours: liveServers } = servers.controlPlane;
+    const { lacksQuorum, liveServers } = servers.controlPlane;
     if (!lacksQuorum) {
       this.#noQuorumSinceMs = undefined;
       const unreachable = others.filter(({ state }) => state === 'silent').map(({ name }) => name);
-      const reachable = [server, ...liveServers.alive.map((one) => one.machine)];
+      const reachable = [server, ...liveServers.alive.map((one) => one.server)];
       return {
         hasQuorum: true,
         unreachable,
@@ -90,8 +90,8 @@ export class SharedChannels {
   /** The current and former servers. Undefined in a single-server mesh, and without a quorum. */
   members(): Members | undefined {
     const { servers } = this.#parts;
-    if (servers === undefined || servers.controlPlane.isAway) return undefined;
-    const removed = [...servers.controlPlane.neighbours.records]
+    if (servers === undefined || servers.controlPlane.lacksQuorum) return undefined;
+    const removed = [...servers.controlPlane.liveServers.records]
       .filter(([key]) => key.startsWith('removed/'))
       .map(([, value]) => JSON.parse(value) as RemovedServer)
       .toSorted((a, b) => a.removedAtMs - b.removedAtMs);
@@ -117,8 +117,8 @@ export class SharedChannels {
    */
   known(own: readonly Channel[]): readonly Channel[] | undefined {
     const { controlPlane } = this.#parts.servers ?? {};
-    if (controlPlane === undefined || controlPlane.isAway) return own;
-    const text = controlPlane.neighbours.records.get(KEY);
+    if (controlPlane === undefined || controlPlane.lacksQuorum) return own;
+    const text = controlPlane.liveServers.records.get(KEY);
     if (text === undefined) return this.#version === 0 ? undefined : own;
     const { version, receivers: channels } = sharedSchema.parse(JSON.parse(text));
     if (version < this.#version) return own;

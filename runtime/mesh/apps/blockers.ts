@@ -1,5 +1,5 @@
 /** Explains what an app without instances is waiting for, and which command ends the wait. */
-import { REMOVED_MACHINE, type Plan } from '../../../machines/workload/plan.ts';
+import { REMOVED_SERVER, type Plan } from '../../../machines/workload/plan.ts';
 import { missingDataHint } from '../../workload/data/errors.ts';
 import { dataHomeOf } from '../../workload/data/names.ts';
 import type { MeshParts } from '../compose.ts';
@@ -25,9 +25,9 @@ export async function volumeBlockerOf(
   const home = await dataHomeOf(fabric, app);
   if (home === undefined) return undefined;
   const { machine: server, next } = home;
-  if (server === REMOVED_MACHINE)
+  if (server === REMOVED_SERVER)
     return { cause: 'its data was on a server that was removed', fix: missingDataHint(app) };
-  const agents = await fabric.nodes();
+  const agents = await fabric.agents();
   const isUnreachable = (name: string): boolean =>
     name !== here &&
     (!agents.some((agent) => agent.machine === name) || servers?.isUnreachable(name) === true);
@@ -56,7 +56,7 @@ export async function blockerOf(
   const { fabric, servers } = mesh;
   const slots = await fabric.assignments(app);
   if (slots.length === 0) {
-    const [drained] = await fabric.drainedMachines();
+    const [drained] = await fabric.drainedServers();
     return {
       cause: 'no reachable server has room for it',
       fix:

@@ -20,12 +20,12 @@ import type {
   PlanRequest,
 } from '../../../machines/workload/plan.ts';
 import { isPackageMissing } from '../../../machines/workload/spore-errors.ts';
-import { manifestFor } from '../../../machines/workload/ties.ts';
+import { manifestFor } from '../../../machines/workload/related-apps.ts';
 import { forgetAnnouncement } from '../../workload/actor-files.fs.ts';
 import { dataNameIn, usersOf } from '../../workload/data/names.ts';
 import { removeData } from '../../workload/data/records.ts';
 import { assertImageRuns } from '../../workload/image/support.ts';
-import { faultOf } from '../../workload/schedule.ts';
+import { scheduleProblem } from '../../workload/schedule.ts';
 import { accessError } from '../access/errors.ts';
 import { watchAccess, type UserOrigin } from '../access/revocation.ts';
 import { refuseDowngrade } from '../certificates/certificate-control.ts';
@@ -311,7 +311,7 @@ async function runApp(mesh: MeshParts, request: RunRequest): Promise<Plan> {
     hosts: request.hosts,
     ...(request.takesHosts === true && { takesHosts: true }),
   };
-  const fault = schedule === undefined ? undefined : faultOf({ schedule, ...zone });
+  const fault = schedule === undefined ? undefined : scheduleProblem({ schedule, ...zone });
   if (fault !== undefined)
     throw fabricError(
       'MESH_ERR_FABRIC_INVALID',

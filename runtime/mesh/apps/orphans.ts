@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { endProcesses } from '../../../actors/workload/app-process.ts';
 import { homeIdOf } from '../../system/home.ts';
-import { formerPlace, takePlace } from '../../system/home-place.ts';
+import { formerPath, writeHomeRecord } from '../../system/home-record.ts';
 import type { Version } from '../../workload/spore/spore-files.fs.ts';
 import type { MeshParts } from '../compose.ts';
 
@@ -46,7 +46,7 @@ async function handleRelocation({
   fabric,
   agents,
 }: Pick<MeshParts, 'paths' | 'ports' | 'fabric' | 'agents'>): Promise<void> {
-  const former = formerPlace(paths);
+  const former = formerPath(paths);
   if (former !== undefined) {
     for (const { node: agent, instance } of await fabric.instances())
       if (agents.includes(agent)) await fabric.forgetInstance(instance);
@@ -55,7 +55,7 @@ async function handleRelocation({
       await endProcesses(ports, left);
     }
   }
-  takePlace(paths);
+  writeHomeRecord(paths);
 }
 
 /**
@@ -71,8 +71,8 @@ export async function removeOrphans(
   // A removed server cannot write to the fabric, and the other servers have already removed its
   // agents.
   if (parts.servers?.isRemoved !== true)
-    for (const { node: agent, machine: server } of await fabric.nodes())
-      if (server === parts.server && !agents.includes(agent)) await fabric.removeNode(agent);
+    for (const { node: agent, machine: server } of await fabric.agents())
+      if (server === parts.server && !agents.includes(agent)) await fabric.removeAgent(agent);
   for (const { node: agent, instance } of await fabric.instances())
     if (!agents.includes(agent)) await fabric.forgetInstance(instance);
   const records = await fabric.instances();

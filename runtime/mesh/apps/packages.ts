@@ -11,7 +11,7 @@ import type { Warn } from '../../../actors/workload/ports/instance.ts';
 import { serialize } from '../../../machines/kernel/serialize.ts';
 import type { Plan } from '../../../machines/workload/plan.ts';
 import type { Logger } from '../../../supervisor/index.ts';
-import { glanceAt } from '../../workload/spore/pieces.ts';
+import { readUnverifiedManifest } from '../../workload/spore/pieces.ts';
 import { RepoFolder } from '../../workload/spore/repo-folder.fs.ts';
 
 /**
@@ -158,7 +158,7 @@ export class Packages {
         const isKept = ({ digest }: Pick<Plan, 'digest'>, index: number): boolean =>
           index === 0 ||
           newest.includes(digest) ||
-          glanceAt(join(this.#parts.folder, `${digest}.spore`))?.image === undefined;
+          readUnverifiedManifest(join(this.#parts.folder, `${digest}.spore`))?.image === undefined;
         const referenced = [plan, ...history.filter(isKept)];
         const versions = new Map(referenced.map(({ digest, version }) => [digest, version]));
         await this.#replace(plan.app, { plan, versions });

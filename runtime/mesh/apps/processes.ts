@@ -10,7 +10,7 @@ import { isName, type Digest } from '../../../machines/kernel/ids.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
 import type { Plan, ProcessRequest, Ties } from '../../../machines/workload/plan.ts';
-import { processApp } from '../../../machines/workload/ties.ts';
+import { processApp } from '../../../machines/workload/related-apps.ts';
 import { inspect } from '../../workload/inspection/inspect.ts';
 import { processName } from '../../workload/procfile-processes.ts';
 import { APP_FOLDER, unpackedIn, unpackedName } from '../../workload/spore/unpacked.fs.ts';

@@ -1,9 +1,9 @@
 /** Stops apps before the services that they depend on, when the mesh shuts down. */
-import { AGENT_ID, nodePath, pairPath } from '../../../actors/workload/paths.ts';
+import { AGENT_ID, agentSupervisorPath, pairPath } from '../../../actors/workload/paths.ts';
 import { pause } from '../../../machines/kernel/clock.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
 import { DEFAULT_SETTINGS } from '../../../machines/workload/instance-rules.ts';
-import { manifestFor } from '../../../machines/workload/ties.ts';
+import { manifestFor } from '../../../machines/workload/related-apps.ts';
 import { readDependencies } from '../../workload/dependencies.fs.ts';
 import type { MeshParts } from '../compose.ts';
 
@@ -58,7 +58,7 @@ export async function stopDependents(mesh: MeshParts): Promise<void> {
   const isStopping = (record: InstanceRecord): boolean =>
     tree.snapshotOf(pairPath(record)) !== undefined &&
     tree
-      .whichChildren(nodePath(record.node))
+      .whichChildren(agentSupervisorPath(record.node))
       .some(({ id, status }) => id === AGENT_ID && status === 'running');
   try {
     for (const wave of stopWaves(await appsOf(mesh)).slice(0, -1)) {

@@ -3,13 +3,13 @@
  * `onRenewal` specifies, checks which certificate a TLS server then presents, and restarts an app
  * that keeps serving the old one.
  */
-import { runOnce } from '../../../actors/workload/app-process.ts';
+import { runOneOff } from '../../../actors/workload/app-process.ts';
 import { EDGE_CERTIFICATE, certificatePath, instancePath } from '../../../actors/workload/paths.ts';
 import { serialize } from '../../../machines/kernel/serialize.ts';
 import {
   BY_RENEWAL,
   renewAtMs,
-  type HeldCertificate,
+  type CertificateInfo,
 } from '../../../machines/workload/certificate-rules.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
 import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
@@ -87,7 +87,7 @@ export class CertificateReloader {
    * Returns the held certificate and triggers a renewal if one is due. The actor's own timer can
    * lag by up to a minute after a clock change or a suspend.
    */
-  #certificateAt(path: string): HeldCertificate | undefined {
+  #certificateAt(path: string): CertificateInfo | undefined {
     const { clock, tree } = this.#parts;
     const { current, step } = currentCertificateOf(this.#parts, path) ?? {};
     const isDue = step === 'fresh' && current !== undefined && clock.now() >= renewAtMs(current);
@@ -106,7 +106,7 @@ export class CertificateReloader {
   async #runIfDue(
     { tls, served }: MeshIdentities,
     record: InstanceRecord,
-    current: HeldCertificate,
+    current: CertificateInfo,
   ) {
     const { instance, port } = record;
     const { clock } = this.#parts;
@@ -128,7 +128,7 @@ export class CertificateReloader {
     if (await this.#restart(record)) renewal.restartAtMs = nowMs + RESTART_RETRY_MS;
   }
 
-  async #notify(record: InstanceRecord, { serialNumber }: HeldCertificate): Promise<Renewal> {
+  async #notify(record: InstanceRecord, { serialNumber }: CertificateInfo): Promise<Renewal> {
     const { repo, clock, ports } = this.#parts;
     const renewal = { serialNumber, speaksTls: false, restartAtMs: Infinity, isTaken: true };
     // Record the renewal first, so that an unreadable spore is reported only once.
@@ -164,7 +164,7 @@ export class CertificateReloader {
     const { command } = onRenewal;
     const name = `${record.instance}-renewal`;
     const signal = AbortSignal.any([this.#closing.signal, AbortSignal.timeout(COMMAND_TIMEOUT_MS)]);
-    const { exitCode } = await runOnce(ports, { ...record, kind: 'exec', command }, name, signal);
+    const { exitCode } = await runOneOff(ports, { ...record, kind: 'exec', command }, name, signal);
     if (exitCode === 0 || this.#closing.signal.aborted) return;
     const [lastLine = 'no output'] = await ports.logs.tail(record.app, name, 1);
     const how = exitCode === null ? 'was terminated' : `exited with code ${exitCode}`;

@@ -4,7 +4,7 @@ import {
   AUTHORITY_LEFT_MS,
   renewAtMs,
   type CertificateContext,
-  type HeldCertificate,
+  type CertificateInfo,
 } from '../../../machines/workload/certificate-rules.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
 import type { MeshParts } from '../compose.ts';
@@ -67,7 +67,7 @@ export const certificateOf = (
 export function currentCertificateOf(
   { tree }: Viewed,
   path: string,
-): { readonly current: HeldCertificate; readonly step: string } | undefined {
+): { readonly current: CertificateInfo; readonly step: string } | undefined {
   const snapshot = tree.snapshotOf(path) as unknown as CertificateSnapshot | undefined;
   const step = typeof snapshot?.value === 'object' ? snapshot.value.held : undefined;
   const current = snapshot?.context.certificate;

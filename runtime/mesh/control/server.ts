@@ -1,7 +1,7 @@
 import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { ensureHome } from '../../system/home.ts';
 import { controlError } from '../../system/socket/errors.ts';
-import { isLiving } from '../../system/socket/living.ts';
+import { isListening } from '../../system/socket/is-listening.ts';
 import { serveSocket, type SocketServer } from '../../system/socket/socket-server.ts';
 import type { MeshControl } from './mesh-control.ts';
 import { MESH_API } from './operations.ts';
@@ -26,7 +26,7 @@ export async function serveControl(
 ): Promise<ControlServer> {
   const { home, socket } = ensureHome(folder);
   const isFree = async (path: string): Promise<void> => {
-    if (!(await isLiving(path))) return;
+    if (!(await isListening(path))) return;
     throw controlError(
       'MESH_ERR_CONTROL_ALREADY_RUNNING',
       `A mesh is already running in ${home}.`,

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import type { Logger, Tree } from '../../../supervisor/index.ts';
 import { ensureHome, homePaths } from '../../system/home.ts';
 import { controlError } from '../../system/socket/errors.ts';
-import { isLiving } from '../../system/socket/living.ts';
+import { isListening } from '../../system/socket/is-listening.ts';
 import type { SocketApi } from '../../system/socket/operation.ts';
 import { connectSocket } from '../../system/socket/socket-client.ts';
 import type { MeshControl } from './mesh-control.ts';
@@ -31,7 +31,7 @@ export async function runningServices(home: string): Promise<readonly string[]> 
   if (!existsSync(folderOf(home))) return [];
   const files = readdirSync(folderOf(home)).filter((file) => file.endsWith(SUFFIX));
   const names = files.map((file) => file.slice(0, -SUFFIX.length)).toSorted();
-  const isRunning = await Promise.all(names.map((name) => isLiving(socketOf(home, name))));
+  const isRunning = await Promise.all(names.map((name) => isListening(socketOf(home, name))));
   return names.filter((_, index) => isRunning[index]);
 }
 
@@ -67,7 +67,7 @@ export async function serveTree({
     record: ({ forMs } = {}, signal) => recordFor(tree, forMs, signal),
   };
   const isFree = async (path: string): Promise<void> => {
-    if (await isLiving(path))
+    if (await isListening(path))
       throw controlError('MESH_ERR_CONTROL_ALREADY_RUNNING', `Another ${name} runs in ${home}.`);
   };
   const stack = new AsyncDisposableStack();

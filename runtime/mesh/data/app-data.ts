@@ -9,18 +9,18 @@ import { existsSync, readdirSync, renameSync } from 'node:fs';
 import { mkdir, readdir } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { attemptAll } from '../../../machines/kernel/attempt-all.ts';
-import { nameOneOff, runOnce, type OneOff } from '../../../actors/workload/app-process.ts';
+import { nameOneOff, runOneOff, type OneOff } from '../../../actors/workload/app-process.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { isName } from '../../../machines/kernel/ids.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
-import { REMOVED_MACHINE } from '../../../machines/workload/plan.ts';
-import { manifestFor } from '../../../machines/workload/ties.ts';
+import { REMOVED_SERVER } from '../../../machines/workload/plan.ts';
+import { manifestFor } from '../../../machines/workload/related-apps.ts';
 import { syncFolder } from '../../system/durable.ts';
 import { instanceFolder } from '../../system/home.ts';
 import { ensureDataFolder, renewDataFolder } from '../../workload/data-folder.fs.ts';
-import { rightsOn } from '../../workload/data/app-rights.ts';
-import { openCopier, type CopyPlaces } from '../../workload/data/copier.ts';
+import { permissionsOn } from '../../workload/data/app-permissions.ts';
+import { openCopier, type CopyOptions } from '../../workload/data/copier.ts';
 import { missingData, dataError } from '../../workload/data/errors.ts';
 import { adoptData } from '../../workload/data/incoming.ts';
 import { recordEarlierData } from '../../workload/data/mount.ts';
@@ -30,7 +30,7 @@ import {
   listReplaced,
   recordReplaced,
   removeReplaced,
-  settleSwaps,
+  recoverSwaps,
   swapData,
 } from '../../workload/data/replaced.ts';
 import { snapshot } from '../../workload/data/snapshot.ts';
@@ -112,7 +112,7 @@ export class AppData {
   /** Must be called before any app starts. Also removes copies left behind by a killed mesh. */
   async open(): Promise<void> {
     const { fabric, paths, server } = this.#mesh;
-    settleSwaps(paths.data);
+    recoverSwaps(paths.data);
     const expected = [];
     for (const { app } of (await fabric.dataHomes()).filter((home) => home.machine === server))
       for (const user of await usersOf(fabric, app))
@@ -147,7 +147,7 @@ export class AppData {
       throw dataError('MESH_ERR_DATA_COPY', `The data of ${app} is being moved to ${home.next}.`, {
         hint: 'Try again after the move has finished.',
       });
-    if (home && home.machine !== REMOVED_MACHINE && this.#mesh.servers?.isUnreachable(home.machine))
+    if (home && home.machine !== REMOVED_SERVER && this.#mesh.servers?.isUnreachable(home.machine))
       throw unreachableData(app, home.machine);
     return home?.machine ?? this.#mesh.server;
   }
@@ -171,7 +171,7 @@ export class AppData {
   /** Copies the app's volume to `to`, a new path in this server's data directory. */
   async copy(app: string, to: string, signal: AbortSignal): Promise<SavedData> {
     const server = await this.#serverOf(app);
-    if (server === REMOVED_MACHINE) throw missingData(app, 'its server was removed');
+    if (server === REMOVED_SERVER) throw missingData(app, 'its server was removed');
     if (server === this.#mesh.server) return this.#copyHere(app, to, signal);
     const { name, ...saved } = await callServer<SavedData & { name: string }>(
       this.#mesh,
@@ -234,8 +234,12 @@ export class AppData {
     }
   }
 
-  #copyPathsOf(from: string): CopyPlaces {
-    return { from, rights: rightsOn(this.#mesh.paths, from), staging: this.newCopyPath() };
+  #copyPathsOf(from: string): CopyOptions {
+    return {
+      from,
+      permissions: permissionsOn(this.#mesh.paths, from),
+      staging: this.newCopyPath(),
+    };
   }
 
   async #instancesOf(apps: readonly string[]): Promise<readonly InstanceRecord[]> {
@@ -283,7 +287,7 @@ export class AppData {
     const timeout = AbortSignal.timeout(COMMAND_TIMEOUT_MS);
     await clear();
     try {
-      const exit = await runOnce(ports, one, instance, AbortSignal.any([signal, timeout]));
+      const exit = await runOneOff(ports, one, instance, AbortSignal.any([signal, timeout]));
       for (const ending of [signal, timeout]) ending.throwIfAborted();
       let fault =
         exit.signal === null
@@ -314,7 +318,7 @@ export class AppData {
   async describe(requested: string): Promise<DataDescription> {
     const app = await dataNameIn(this.#mesh.fabric, requested);
     const server = await this.#serverOf(app);
-    if (server === this.#mesh.server || server === REMOVED_MACHINE) return this.#describeHere(app);
+    if (server === this.#mesh.server || server === REMOVED_SERVER) return this.#describeHere(app);
     return callServer(this.#mesh, server, '/data-describe', { body: app });
   }
 
@@ -347,13 +351,13 @@ export class AppData {
     const step = { ...requested, app: await dataNameIn(this.#mesh.fabric, requested.app) };
     const server = await this.#serverOf(step.app);
     if (step.step === 'stage') await this.#refuseIfDrained(step.app, server);
-    if (server === this.#mesh.server || server === REMOVED_MACHINE) return this.#importHere(step);
+    if (server === this.#mesh.server || server === REMOVED_SERVER) return this.#importHere(step);
     return callServer(this.#mesh, server, '/data-import', { body: step });
   }
 
   /** The data of a removed server is recreated on this one, which must therefore not be drained. */
   async #refuseIfDrained(app: string, server: string): Promise<void> {
-    if (server === REMOVED_MACHINE) await refuseDrained(this.#mesh, this.#mesh.server, app);
+    if (server === REMOVED_SERVER) await refuseDrained(this.#mesh, this.#mesh.server, app);
   }
 
   async #importHere({ app, id, step }: ImportStep): Promise<void> {
@@ -402,7 +406,7 @@ export class AppData {
     const app = await dataNameIn(this.#mesh.fabric, requested);
     const server = await this.#serverOf(app);
     await this.#refuseIfDrained(app, server);
-    if (server === this.#mesh.server || server === REMOVED_MACHINE) return this.#initHere(app);
+    if (server === this.#mesh.server || server === REMOVED_SERVER) return this.#initHere(app);
     return callServer(this.#mesh, server, '/data-init', { body: app });
   }
 
@@ -427,7 +431,7 @@ export class AppData {
     const { paths, fabric, server } = this.#mesh;
     await recordData(paths, app);
     await fabric.putDataHome(
-      { app, machine: REMOVED_MACHINE, next: null },
+      { app, machine: REMOVED_SERVER, next: null },
       { app, machine: server, next: null },
     );
   }

@@ -13,7 +13,7 @@ import { basename, dirname, join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { Digest } from '../../../machines/kernel/ids.ts';
-import { ONLY_MACHINE } from '../../../machines/workload/plan.ts';
+import { ONLY_SERVER } from '../../../machines/workload/plan.ts';
 import { isPackageMissing } from '../../../machines/workload/spore-errors.ts';
 import type { HomePaths } from '../../system/home.ts';
 import { SQLITE_COMPANION, copyDatabase } from '../../workload/data/copy.worker.ts';
@@ -74,7 +74,7 @@ export async function saveState(
   using fabric = new DatabaseSync(join(to, basename(paths.fabric)));
   fabric.exec('PRAGMA synchronous = OFF');
   for (const table of SERVER_TABLES) fabric.exec(`DELETE FROM ${table}`);
-  fabric.prepare('UPDATE homes SET machine = ?, next = NULL').run(ONLY_MACHINE);
+  fabric.prepare('UPDATE homes SET machine = ?, next = NULL').run(ONLY_SERVER);
   // Save the current package of each app and the one that `mesh rollback` would return to.
   const packages = fabric
     .prepare(`

@@ -10,7 +10,7 @@ import { VERSION } from '../../system/version.ts';
 import { dataError } from '../../workload/data/errors.ts';
 import { usersOf } from '../../workload/data/names.ts';
 import { isIn } from '../../workload/process/program.ts';
-import { faultOf, nextRunMs } from '../../workload/schedule.ts';
+import { scheduleProblem, nextRunMs } from '../../workload/schedule.ts';
 import type { MeshParts } from '../compose.ts';
 import type { AppData } from './app-data.ts';
 import { FORMATS, SPARSE_FORMAT, meshIdOf, saveState } from './backup-format.ts';
@@ -238,7 +238,7 @@ export class Backups {
         `${target} is inside a directory that is being backed up.`,
         'Choose a directory on another disk.',
       );
-    const fault = faultOf({ schedule: schedule ?? '0 0 * * *', timeZone });
+    const fault = scheduleProblem({ schedule: schedule ?? '0 0 * * *', timeZone });
     if (fault !== undefined)
       throw refused(
         `The schedule ${fault}.`,

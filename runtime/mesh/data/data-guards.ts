@@ -8,11 +8,11 @@ import type { Digest } from '../../../machines/kernel/ids.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import { hasPassword } from '../../../machines/workload/image.schema.ts';
 import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
-import { REMOVED_MACHINE } from '../../../machines/workload/plan.ts';
+import { REMOVED_SERVER } from '../../../machines/workload/plan.ts';
 import { isPackageMissing } from '../../../machines/workload/spore-errors.ts';
-import { dataNameOf, manifestFor } from '../../../machines/workload/ties.ts';
+import { dataNameOf, manifestFor } from '../../../machines/workload/related-apps.ts';
 import { instanceFolder } from '../../system/home.ts';
-import { rightsOn } from '../../workload/data/app-rights.ts';
+import { permissionsOn } from '../../workload/data/app-permissions.ts';
 import { openCopier } from '../../workload/data/copier.ts';
 import { missingData, dataError } from '../../workload/data/errors.ts';
 import { dataNameIn } from '../../workload/data/names.ts';
@@ -77,7 +77,7 @@ export async function refuseWithoutData(
   const hadVolume = !plan || (before && manifestFor(app, before, plan.ties).data) === true;
   const had = hadVolume ? homes.find((one) => one.app === dataNameOf(plan ?? { app })) : undefined;
   const home = homes.find((one) => one.app === dataName);
-  if (home?.machine === REMOVED_MACHINE) throw missingData(dataName, 'its server was removed');
+  if (home?.machine === REMOVED_SERVER) throw missingData(dataName, 'its server was removed');
   if (data === true && home?.machine === server) checkData(paths, dataName);
   if (data !== false && home !== undefined && (data || manifest.image))
     refuseLostVolumes(app, manifest, home.machine === server ? join(paths.data, dataName) : before);
@@ -121,7 +121,7 @@ export async function rescueDatabases(
   const { fabric, servers, server: here, ports } = mesh;
   const agents = new Set((await fabric.assignments(app)).map(({ node: agent }) => agent));
   const used = new Set(
-    (await fabric.nodes())
+    (await fabric.agents())
       .filter(({ node: agent }) => agents.has(agent))
       .map(({ machine: server }) => server),
   );
@@ -155,7 +155,7 @@ export async function rescueHere(mesh: MeshParts, app: string): Promise<string[]
     await using copier = await openCopier(
       {
         from: own,
-        rights: rightsOn(mesh.paths, own),
+        permissions: permissionsOn(mesh.paths, own),
         staging,
         ...(existsSync(packed) && { packed }),
       },

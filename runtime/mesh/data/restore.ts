@@ -10,12 +10,12 @@ import { peerPaths } from '../../gossip/peer/peer-home.ts';
 import { systemClock } from '../../system/clock.system.ts';
 import { lockHome } from '../../system/home-lock.ts';
 import { homePaths, type HomePaths } from '../../system/home.ts';
-import { isLiving } from '../../system/socket/living.ts';
+import { isListening } from '../../system/socket/is-listening.ts';
 import { tryLock } from '../../system/sqlite/file-lock.sqlite.ts';
 import { renewDataFolder } from '../../workload/data-folder.fs.ts';
 import { dataError } from '../../workload/data/errors.ts';
 import { recordEarlierRelease } from '../../workload/earlier-release.fs.ts';
-import { lonelyState } from '../../workload/fabric/own-nodes.ts';
+import { readSingleServerState } from '../../workload/fabric/own-agents.ts';
 import type { AppStatus } from '../../workload/mesh-status.ts';
 import { createSecrets } from '../../workload/secrets.fs.ts';
 import { loginsPath, readUsers } from '../access/users.ts';
@@ -89,9 +89,9 @@ export async function findBackup(
 
 /** Rejects with MESH_ERR_BACKUP_REFUSED if a restore would overwrite apps or data. */
 export async function assertEmpty(paths: HomePaths): Promise<void> {
-  const planned = (await isLiving(paths.socket))
+  const planned = (await isListening(paths.socket))
     ? (await connectControl(paths.home).apps()).map(({ app }) => app)
-    : lonelyState(paths.fabric, systemClock).apps;
+    : readSingleServerState(paths.fabric, systemClock).apps;
   const apps = new Set([
     ...planned,
     ...(existsSync(paths.data) ? readdirSync(paths.data).filter(isName) : []),
@@ -175,7 +175,7 @@ async function installBackup(
   const settings = readBackupSettings(saved.home);
   if (settings === undefined || !existsSync(saved.fabric) || !existsSync(join(folder, 'data')))
     throw dataError('MESH_ERR_BACKUP_REFUSED', `The backup ${id} is incomplete.`);
-  const { apps } = lonelyState(saved.fabric, systemClock);
+  const { apps } = readSingleServerState(saved.fabric, systemClock);
   await recordEarlierRelease(saved, release, systemClock);
   // An unreadable list grants no access, and must not prevent the restore.
   const users = (await readUsers(saved.home).catch(() => [])).map(({ name }) => name);
@@ -196,7 +196,7 @@ async function installBackup(
   });
   await execa('sync', ['-f', folder]);
   await assertEmpty(paths);
-  const isRunning = await isLiving(paths.socket);
+  const isRunning = await isListening(paths.socket);
   const lock = isRunning ? undefined : lockHome(home);
   await rename(folder, restoredIn(paths));
   if (lock !== undefined) await finishRestore(paths).finally(() => lock.release());

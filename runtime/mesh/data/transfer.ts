@@ -6,7 +6,7 @@ import { Transform } from 'node:stream';
 import { json } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
 import { CodedError, codeOf } from '../../../machines/kernel/coded-error.ts';
-import { rightsOn, toolIn } from '../../workload/data/app-rights.ts';
+import { permissionsOn, toolIn } from '../../workload/data/app-permissions.ts';
 import { dataError } from '../../workload/data/errors.ts';
 import { unpackInto } from '../../workload/data/incoming.ts';
 import type { MeshParts } from '../compose.ts';
@@ -106,7 +106,7 @@ export async function sendFolder(
   const { execa } = await import('execa');
   const hash = createHash('sha256');
   const { file, args, options } = existsSync(folder)
-    ? await toolIn(rightsOn(paths, folder), folder, ['tar', '-cS', '.'])
+    ? await toolIn(permissionsOn(paths, folder), folder, ['tar', '-cS', '.'])
     : { file: 'tar', args: ['-c', '-T', '/dev/null'], options: {} };
   response.writeHead(200, { trailer: CHECKSUM });
   const tar = execa(file, args, { ...options, extendEnv: false, stdin: 'ignore', buffer: false });

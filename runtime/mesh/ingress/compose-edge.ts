@@ -126,7 +126,7 @@ function openEdge(parts: EdgeParts, { port, accessLog, processOf }: OpenedWith):
     ...(settings.sockets && { sockets: settings.sockets }),
     ...(certificates && { certificates }),
     ...(accessLog && { accessLog }),
-    ...(parts.services && { doors: parts.services }),
+    ...(parts.services && { appListeners: parts.services }),
     routes,
     clock,
     port,
@@ -193,7 +193,7 @@ export function composeEdge(parts: EdgeParts, port: number, stack: AsyncDisposab
         parts.onRoutes?.(app, targets ?? []);
       },
     },
-    machineOf: (agent) => servers?.serverOf(agent),
+    serverOf: (agent) => servers?.serverOf(agent),
     settingsOf: (plan) => readAppSettings(fabric, parts.manifests, plan, parts.earlier),
     warn: ports.warn,
     openListener: () => {

@@ -66,7 +66,7 @@ async function replyTo(sharing: Sharing, request: SharingRequest) {
     return { isDeaf: isPublic && https === undefined };
   }
   if (request.kind === 'kept') {
-    const text = https?.orders?.kept(request.host);
+    const text = https?.orders?.storedPem(request.host);
     if (text !== undefined) return secrets.seal(text);
     throw serverError('MESH_ERR_MACHINE_REFUSED', 'This server does not have that key.');
   }
@@ -133,7 +133,7 @@ function peersOf({ servers, https, secrets, clock, signal }: Sharing): OrderPeer
       }
     },
     fetch: async (server, host) => secrets.open(await call(server, { kind: 'kept', host })),
-    async answer(challenge) {
+    async publishChallenge(challenge) {
       const all = await callAll<{ readonly isDeaf: boolean }>({ kind: 'answer', challenge });
       return all.filter(([, { isDeaf }]) => isDeaf).map(([server]) => server);
     },

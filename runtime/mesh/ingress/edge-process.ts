@@ -78,7 +78,7 @@ function flushLog(): void {
 
 const own: EdgeProcess = {
   open({ allowedHosts, trustedProxies, ticketKeys, hasAccessLog, relay, ...options }) {
-    routes = new RoutingTable({ allowedHosts, isSilent: (server) => unreachable.has(server) });
+    routes = new RoutingTable({ allowedHosts, isUnreachable: (server) => unreachable.has(server) });
     routes.follower = {
       publish() {},
       setAvailable() {},

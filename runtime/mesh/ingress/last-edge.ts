@@ -88,7 +88,7 @@ export class LastEdge {
 
   async #publish(fabric: Fabric, endpoints: readonly Endpoint[]): Promise<void> {
     const { routes } = this.#parts;
-    const [records, agents] = await Promise.all([fabric.instances(), fabric.nodes()]);
+    const [records, agents] = await Promise.all([fabric.instances(), fabric.agents()]);
     this.#records = records;
     // Each server has records only for its own instances.
     const serverOf = ({ node: agent, instance }: Endpoint): string | undefined =>

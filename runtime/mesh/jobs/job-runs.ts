@@ -4,7 +4,7 @@
  * running when an actor crashes.
  */
 import { rm } from 'node:fs/promises';
-import { runOnce, type OneOff } from '../../../actors/workload/app-process.ts';
+import { runOneOff, type OneOff } from '../../../actors/workload/app-process.ts';
 import type { WorkloadPorts } from '../../../actors/workload/ports/instance.ts';
 import { withTimeout } from '../../../machines/kernel/clock.ts';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
@@ -199,7 +199,7 @@ export class JobRuns {
     }
     let failure: unknown;
     const onSpawn = (pid: number): void => void (run.pid = pid);
-    const exit = await runOnce(this.#ports, command, instance, stop.signal, onSpawn).catch(
+    const exit = await runOneOff(this.#ports, command, instance, stop.signal, onSpawn).catch(
       (error: unknown) => void (failure = error),
     );
     failure = timeout ?? failure;

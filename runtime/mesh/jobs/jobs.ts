@@ -12,7 +12,7 @@ import { withTimeout } from '../../../machines/kernel/clock.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
 import type { Plan } from '../../../machines/workload/plan.ts';
-import { manifestFor } from '../../../machines/workload/ties.ts';
+import { manifestFor } from '../../../machines/workload/related-apps.ts';
 import type { ChildSpec, SupervisorSpec } from '../../../supervisor/index.ts';
 import { dataError } from '../../workload/data/errors.ts';
 import { dataHomeOf } from '../../workload/data/names.ts';

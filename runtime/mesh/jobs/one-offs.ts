@@ -4,11 +4,11 @@
  */
 import { once } from 'node:events';
 import {
-  discardOnce,
+  discardOneOff,
   nameOneOff,
   recordOf,
-  runOnce,
-  specOfOnce,
+  runOneOff,
+  specOfOneOff,
   type OneOff,
 } from '../../../actors/workload/app-process.ts';
 import type { WorkloadPorts } from '../../../actors/workload/ports/instance.ts';
@@ -60,7 +60,7 @@ export async function release(
   const one: OneOff = { app, digest, version, restart, node: agent, kind: 'release', command };
   const instance = nameOneOff(ports, one);
   const deadline = AbortSignal.any([AbortSignal.timeout(RELEASE_TIMEOUT_MS), revoked]);
-  const { exitCode, signal } = await runOnce(ports, one, instance, deadline);
+  const { exitCode, signal } = await runOneOff(ports, one, instance, deadline);
   revoked.throwIfAborted();
   if (exitCode === 0) {
     const lines = await ports.logs.tail(app, instance, RELEASE_LINES_MAX + 1);
@@ -96,7 +96,9 @@ export async function* execInApp(
   const instance = nameOneOff(ports, one);
   const record = recordOf(ports, one, instance);
   try {
-    const spec = await inspect(app, 'execPrograms', [await specOfOnce(ports, one, record, signal)]);
+    const spec = await inspect(app, 'execPrograms', [
+      await specOfOneOff(ports, one, record, signal),
+    ]);
     const env = { ...spec.env, ...(terminal !== undefined && { TERM: terminal }) };
     const { file, args, ...of } = await ports.processes.commandLine({
       ...spec,
@@ -107,6 +109,6 @@ export async function* execInApp(
     if (!signal.aborted) await once(signal, 'abort');
   } finally {
     await ports.processes.endAll(record.token);
-    await discardOnce(ports, instance);
+    await discardOneOff(ports, instance);
   }
 }

@@ -10,7 +10,7 @@ import { StringDecoder } from 'node:string_decoder';
 import { pause, withTimeout } from '../../../machines/kernel/clock.ts';
 import { CodedError, codeOf } from '../../../machines/kernel/coded-error.ts';
 import { isName } from '../../../machines/kernel/ids.ts';
-import { REMOVED_MACHINE } from '../../../machines/workload/plan.ts';
+import { REMOVED_SERVER } from '../../../machines/workload/plan.ts';
 import { missingData } from '../../workload/data/errors.ts';
 import { dataHomeOf } from '../../workload/data/names.ts';
 import type { MeshParts } from '../compose.ts';
@@ -61,7 +61,7 @@ export async function dataElsewhere(
 ): Promise<string | undefined> {
   const home = await dataHomeOf(fabric, app);
   if (home === undefined || home.machine === server) return undefined;
-  if (home.machine === REMOVED_MACHINE) throw missingData(app, 'its server was removed');
+  if (home.machine === REMOVED_SERVER) throw missingData(app, 'its server was removed');
   if (servers?.isUnreachable(home.machine) !== true) return home.machine;
   throw unreachableData(app, home.machine);
 }
@@ -88,7 +88,7 @@ export class ServerJobs {
   /** Copies this server's history of the job to etcd, or deletes the copies. Never rejects. */
   async share(app: string, isForgotten = false): Promise<void> {
     const { clock, jobRuns, ports } = this.#mesh;
-    if (this.#servers.controlPlane.isAway) return;
+    if (this.#servers.controlPlane.lacksQuorum) return;
     const runs = this.#runs;
     const work = isForgotten ? runs.forget(app) : runs.store(app, () => jobRuns.history(app));
     const warn = (error: unknown): void => ports.warn(`storing the runs of ${app} in etcd`, error);
@@ -102,7 +102,7 @@ export class ServerJobs {
     const warn = (error: unknown): void => ports.warn(`reading the runs of ${app} in etcd`, error);
     const [{ responses }, stored] = await Promise.all([
       broadcast<OwnRuns>(this.#mesh, `/runs/${app}`),
-      servers.controlPlane.isAway
+      servers.controlPlane.lacksQuorum
         ? undefined
         : withTimeout(clock, SHARE_MS, this.#runs.read(app).catch(warn)),
     ]);
@@ -171,8 +171,8 @@ export class ServerJobs {
     const { fabric, server } = this.#mesh;
     const home = await dataHomeOf(fabric, app);
     if (home !== undefined) return home.machine === server && home.next === null;
-    const drained = await fabric.drainedMachines();
-    const alive = (await fabric.nodes()).map((agent) => agent.machine).toSorted();
+    const drained = await fabric.drainedServers();
+    const alive = (await fabric.agents()).map((agent) => agent.machine).toSorted();
     const isEligible = (one: string): boolean =>
       !drained.includes(one) && !this.#servers.hasFullDisk(one);
     return (alive.find(isEligible) ?? alive[0] ?? server) === server;

@@ -4,7 +4,7 @@
  */
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
-import { REMOVED_MACHINE } from '../../../machines/workload/plan.ts';
+import { REMOVED_SERVER } from '../../../machines/workload/plan.ts';
 import { missingData } from '../../workload/data/errors.ts';
 import { dataHomeOf } from '../../workload/data/names.ts';
 import { createListenerCheck } from '../../workload/process/listener-check.ts';
@@ -162,14 +162,14 @@ export const serverControl = (parts: MeshParts): ServerControl => ({
     const home = await dataHomeOf(parts.fabric, app);
     if (home === undefined)
       throw fabricError('MESH_ERR_FABRIC_UNKNOWN_APP', `${app} has no persistent volume.`);
-    if (home.machine === REMOVED_MACHINE) throw missingData(app, 'its server was removed');
+    if (home.machine === REMOVED_SERVER) throw missingData(app, 'its server was removed');
     const next = home.machine === name ? null : name;
     if (next !== null) await refuseDrained(parts, next, home.app);
     await parts.fabric.putDataHome(home, { ...home, next, ...(origin && { origin }) });
   },
   drainMachine: async (name, isDrained) => {
     serversOf(parts).check(name);
-    await parts.fabric.drainMachine(name, isDrained);
+    await parts.fabric.drainServer(name, isDrained);
   },
   renameMachine: (name, to) => serversOf(parts).rename(name, to),
   setVoter: (name, isVoter) => serversOf(parts).setVoter(name, isVoter),
@@ -191,14 +191,14 @@ export const serverControl = (parts: MeshParts): ServerControl => ({
   machineConfiguration: (name) => serversOf(parts).configurationOf(name),
   removeMachine: async (name) => {
     await serversOf(parts).remove(name);
-    await parts.fabric.removeMachine(name);
+    await parts.fabric.removeServer(name);
   },
 });
 
 async function serverViews({ servers, fabric }: MeshParts): Promise<readonly MachineView[]> {
   if (servers === undefined) return [];
-  const drained = await fabric.drainedMachines();
-  const agents = await fabric.nodes();
+  const drained = await fabric.drainedServers();
+  const agents = await fabric.agents();
   const homes = await fabric.dataHomes();
   return servers.view().map((one) => ({
     ...one,
@@ -215,7 +215,8 @@ async function serverViews({ servers, fabric }: MeshParts): Promise<readonly Mac
 /** Removes a server that has left from the fabric, so that no instances are placed on it. */
 export async function leaveFabric({ servers, fabric, server }: MeshParts): Promise<void> {
   // Without contact, this server was removed by the others, which have already updated the fabric.
-  if (servers?.hasLeft === true && !servers.controlPlane.isAway) await fabric.removeMachine(server);
+  if (servers?.hasLeft === true && !servers.controlPlane.lacksQuorum)
+    await fabric.removeServer(server);
 }
 
 function serversOf({ servers, paths }: MeshParts): Servers {

@@ -33,7 +33,7 @@ function ownLogs(
   const files = isAccess
     ? createLogFiles({ folder: paths.home, clock, charsMax: ACCESS_LINE_CHARS_MAX })
     : createLogFiles({ folder: paths.logs, clock });
-  return files.looks(isAccess ? 'access' : app, {
+  return files.followBatches(isAccess ? 'access' : app, {
     lines: Math.min(lines, TAIL_LINES_MAX),
     sinceMs,
     signal: isFollowing ? signal : undefined,

@@ -75,10 +75,10 @@ export async function refuseFullDisks(
   { app, max }: { readonly app: string; readonly max: number },
 ): Promise<void> {
   if (servers === undefined || max === 0) return;
-  const full = (await fabric.nodes()).filter(({ machine: server }) => servers.hasFullDisk(server));
+  const full = (await fabric.agents()).filter(({ machine: server }) => servers.hasFullDisk(server));
   if (full.length === 0) return;
   const slots = await fabric.assignments(app);
-  const drained = await fabric.drainedMachines();
+  const drained = await fabric.drainedServers();
   const home = await dataHomeOf(fabric, app);
   const needed = full.find(({ node: agent, machine: server }) =>
     home === undefined
@@ -101,7 +101,7 @@ export async function refuseFullDisks(
  * failure itself.
  */
 export async function revertOnFullDisks({ fabric, servers, server }: MeshParts): Promise<void> {
-  const full = (await fabric.nodes()).filter((one) => servers?.hasFullDisk(one.machine));
+  const full = (await fabric.agents()).filter((one) => servers?.hasFullDisk(one.machine));
   if (full.length === 0 || servers?.hasFullDisk(server) === true) return;
   await attemptAll(await fabric.apps(), async (app) => {
     const [newest] = await fabric.history(app);

@@ -8,7 +8,7 @@ export async function refuseDrained(
   server: string,
   volume: string,
 ): Promise<void> {
-  if (!(await fabric.drainedMachines()).includes(server)) return;
+  if (!(await fabric.drainedServers()).includes(server)) return;
   throw serverError(
     'MESH_ERR_MACHINE_DATA',
     `Cannot store the data of ${volume} on ${server}: that server is drained.`,
@@ -18,9 +18,9 @@ export async function refuseDrained(
 
 /** The server for a new volume: this one, or a reachable one that is not drained if this one is. */
 export async function serverForVolume({ fabric, server, servers }: MeshParts): Promise<string> {
-  const drained = await fabric.drainedMachines();
+  const drained = await fabric.drainedServers();
   if (!drained.includes(server)) return server;
-  const open = (await fabric.nodes()).find(
+  const open = (await fabric.agents()).find(
     (agent) => !drained.includes(agent.machine) && servers?.isUnreachable(agent.machine) !== true,
   );
   return open?.machine ?? server;

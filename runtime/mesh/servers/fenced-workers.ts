@@ -8,8 +8,8 @@ import type { WorkloadPorts } from '../../../actors/workload/ports/instance.ts';
 import type { Repo } from '../../../actors/workload/ports/spore.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
 import type { Assignment } from '../../../machines/workload/plan.ts';
-import { manifestFor } from '../../../machines/workload/ties.ts';
-import type { LeaseStatus } from '../../system/etcd/standing.ts';
+import { manifestFor } from '../../../machines/workload/related-apps.ts';
+import type { LeaseStatus } from '../../system/etcd/lease-status.ts';
 import { dataHomeOf } from '../../workload/data/names.ts';
 import { feedWatchdog } from './watchdog.ts';
 

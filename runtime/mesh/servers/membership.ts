@@ -9,8 +9,8 @@ import { pause } from '../../../machines/kernel/clock.ts';
 import { isName } from '../../../machines/kernel/ids.ts';
 import { systemClock } from '../../system/clock.system.ts';
 import type { EtcdClient } from '../../system/etcd/etcd-client.ts';
-import type { EtcdControlPlane } from '../../workload/fabric/agreement.etcd.ts';
-import type { Neighbours } from '../../workload/fabric/neighbours.ts';
+import type { EtcdControlPlane } from '../../workload/fabric/control-plane.etcd.ts';
+import type { LiveServers } from '../../workload/fabric/live-servers.ts';
 import {
   SERVER_CERTIFICATE_MS,
   certifyServer,
@@ -76,7 +76,7 @@ export class Membership {
 
   /** The servers by name, in the order in which they joined. */
   get servers(): ReadonlyMap<string, ServerRecord> {
-    const found = [...this.#parts.controlPlane.neighbours.records]
+    const found = [...this.#parts.controlPlane.liveServers.records]
       .filter(([key]) => key.startsWith('machines/'))
       .map(([key, value]) => [key.slice(9), JSON.parse(value) as ServerRecord] as const);
     // Two servers that joined simultaneously may have the same number.
@@ -111,7 +111,7 @@ export class Membership {
 
   /** The addresses of the etcd members, by name. */
   get voters(): ReadonlyMap<string, string> {
-    const found = [...this.#parts.controlPlane.neighbours.records].filter(([key]) =>
+    const found = [...this.#parts.controlPlane.liveServers.records].filter(([key]) =>
       key.startsWith('voters/'),
     );
     return new Map(found.map(([key, value]) => [key.slice(7), value]));
@@ -129,7 +129,7 @@ export class Membership {
     const { identity, etcd, controlPlane } = this.#parts;
     const { name, address } = identity.settings;
     // Until etcd has been read, it only appears to be empty.
-    if (!controlPlane.standing.isGood) return;
+    if (!controlPlane.lease.isGood) return;
     const isFirst = this.servers.size === 0 && identity.authority !== undefined;
     if (
       this.isRemoved ||
@@ -212,7 +212,7 @@ export class Membership {
         `${occupant} already has the address ${address}.`,
         `If that server is permanently gone, run \`mesh node rm ${occupant}\` first.`,
       );
-    const owner = this.#parts.controlPlane.machineOf(name);
+    const owner = this.#parts.controlPlane.serverOf(name);
     if (owner !== name)
       throw refuse(`${owner} has an agent named ${name}.`, 'Choose another name with --name.');
     const failure = await isReachable(address);
@@ -330,7 +330,7 @@ export class Membership {
   }
 
   get #alive(): readonly string[] {
-    return this.#parts.controlPlane.neighbours.alive.map(({ machine: server }) => server);
+    return this.#parts.controlPlane.liveServers.alive.map(({ server }) => server);
   }
 
   /** True if this server should be an etcd member but has lost its data. */
@@ -439,7 +439,7 @@ export class Membership {
   /** True if this server has left the mesh or was removed from it. */
   get isRemoved(): boolean {
     const { identity, controlPlane } = this.#parts;
-    if (this.#wasRemoved || isRemoved(controlPlane.neighbours, keyHashOf(identity.certificate)))
+    if (this.#wasRemoved || isRemoved(controlPlane.liveServers, keyHashOf(identity.certificate)))
       return true;
     const { servers } = this;
     return !this.#isMember && servers.size > 0 && this.ownName === undefined;
@@ -450,7 +450,7 @@ export class Membership {
     const { controlPlane } = this.#parts;
     const record = this.servers.get(name);
     if (record === undefined) throw unknownServer(name);
-    if (controlPlane.neighbours.alive.some(({ machine: server }) => server === name))
+    if (controlPlane.liveServers.alive.some(({ server }) => server === name))
       throw serverError('MESH_ERR_MACHINE_UNKNOWN', `${name} is still running.`, {
         hint: `Run \`mesh leave\` on ${name}. Only a server that is gone can be removed from another server.`,
       });
@@ -532,7 +532,7 @@ export class Membership {
     await this.register();
     const own = this.servers.get(identity.settings.name);
     if (own !== undefined && own.address !== identity.settings.address) return this.#move(own);
-    await process.revoke(revokedIn(controlPlane.neighbours, this.servers));
+    await process.revoke(revokedIn(controlPlane.liveServers, this.servers));
     const voters = [...this.voters.values()];
     if (voters.length === 0) return;
     this.#members.use(voters);
@@ -598,7 +598,7 @@ function removalOf(name: string, keyHash: string) {
   return { key: PREFIX + keyHash, value: JSON.stringify(removed), seconds };
 }
 
-const isRemoved = ({ records }: Pick<Neighbours, 'records'>, keyHash: string): boolean =>
+const isRemoved = ({ records }: Pick<LiveServers, 'records'>, keyHash: string): boolean =>
   records.has(PREFIX + keyHash);
 
 /**
@@ -606,13 +606,11 @@ const isRemoved = ({ records }: Pick<Neighbours, 'records'>, keyHash: string): b
  * they still need etcd.
  */
 function revokedIn(
-  { records, alive }: Pick<Neighbours, 'records' | 'alive'>,
+  { records, alive }: Pick<LiveServers, 'records' | 'alive'>,
   servers: ReadonlyMap<string, unknown>,
 ): readonly RemovedServer[] {
   return [...records]
     .filter(([key]) => key.startsWith(PREFIX))
     .map(([, value]) => JSON.parse(value) as RemovedServer)
-    .filter(
-      ({ name }) => servers.has(name) || alive.every(({ machine: server }) => server !== name),
-    );
+    .filter(({ name }) => servers.has(name) || alive.every(({ server }) => server !== name));
 }

@@ -2,7 +2,7 @@ import { rm } from 'node:fs/promises';
 import { isDeepStrictEqual } from 'node:util';
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import type { HomePaths } from '../../system/home.ts';
-import { lonelyState, renameNodes } from '../../workload/fabric/own-nodes.ts';
+import { readSingleServerState, renameAgents } from '../../workload/fabric/own-agents.ts';
 import { createProcesses } from '../../workload/process/processes.execa.ts';
 import { createSecrets } from '../../workload/secrets.fs.ts';
 import { createTrustStore } from '../../workload/spore/trust.fs.ts';
@@ -67,7 +67,7 @@ export async function openServers(given: OpenServersOptions): Promise<Servers | 
   const identity = before === undefined ? await foundOrJoin(given) : await resume(before, given);
   if (identity === undefined) return undefined;
   const { name: server, nodes: agents } = identity.settings;
-  renameNodes(paths.fabric, clock, { machine: server, nodes: agents });
+  renameAgents(paths.fabric, clock, { server, agents });
   const servers = new Servers({
     clock,
     identity,
@@ -211,7 +211,7 @@ async function foundOrJoin(given: OpenServersOptions): Promise<ServerIdentity | 
       hint: "Set --address to this server's local address.",
     });
   }
-  const { nodes: agents, apps } = lonelyState(paths.fabric, clock);
+  const { agents, apps } = readSingleServerState(paths.fabric, clock);
   const server = newServer(given, given.nodes ?? Math.max(1, agents.length));
   const store = given.wanted.etcd && (await openExternalEtcd(given.wanted.etcd));
   if (store === undefined && !(invitation !== undefined && readInvitation(invitation).hasStore))

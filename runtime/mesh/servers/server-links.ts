@@ -26,12 +26,12 @@ import { StalledLinks, isResponding } from './stalled-links.ts';
 /** The ALPN protocol of a tunnel to one instance. */
 export const TUNNEL_PROTOCOL = 'mesh-tunnel/1';
 /**
- * Like `TUNNEL_PROTOCOL`, but `NOBODY_LISTENS` tells the caller that the instance received nothing.
+ * Like `TUNNEL_PROTOCOL`, but `NO_LISTENER` tells the caller that the instance received nothing.
  */
 export const REPORTING_TUNNEL_PROTOCOL = 'mesh-tunnel/2';
 /**
  * Like `TUNNEL_PROTOCOL`, but the server sends one byte once it has reached the instance. This
- * suits protocols whose first byte could be `NOBODY_LISTENS`.
+ * suits protocols whose first byte could be `NO_LISTENER`.
  */
 export const CONFIRMED_TUNNEL_PROTOCOL = 'mesh-tunnel/3';
 const PROBE_INTERVAL_MS = 1_000;

@@ -13,7 +13,7 @@ import { connect, type Server, type Socket } from 'node:net';
 import { createServer, type Server as TlsServer, type TLSSocket } from 'node:tls';
 import { pause } from '../../../machines/kernel/clock.ts';
 import { CodedError } from '../../../machines/kernel/coded-error.ts';
-import { NOBODY_LISTENS } from '../../edge/upstream-tls.ts';
+import { NO_LISTENER } from '../../edge/upstream-tls.ts';
 import { systemClock } from '../../system/clock.system.ts';
 import { requestUrl } from '../../system/untrusted-input.ts';
 import { viaAppSocket } from '../../system/socket/app-socket.ts';
@@ -337,7 +337,7 @@ function rejectTunnel(socket: TLSSocket): void {
     socket.destroy();
     return;
   }
-  socket.unpipe().resume().end(Buffer.of(NOBODY_LISTENS));
+  socket.unpipe().resume().end(Buffer.of(NO_LISTENER));
   socket.setTimeout(HANDSHAKE_TIMEOUT_MS, () => socket.destroy());
 }
 

@@ -21,14 +21,14 @@ import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
 import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
 import type { Endpoint, Plan, PlanRequest } from '../../../machines/workload/plan.ts';
-import { manifestFor } from '../../../machines/workload/ties.ts';
+import { manifestFor } from '../../../machines/workload/related-apps.ts';
 import type { AddressTls } from '../../coordinator/client/address-tls.ts';
 import type { RoutingTable } from '../../edge/routing-table.ts';
 import type { HomePaths } from '../../system/home.ts';
-import { MACHINE_HOSTS, writeHosts } from '../../workload/hosts-file.fs.ts';
+import { SYSTEM_HOSTS, writeHosts } from '../../workload/hosts-file.fs.ts';
 import { createListenerCheck } from '../../workload/process/listener-check.ts';
 import { listeningPorts } from '../../workload/process/tcp-listeners.ts';
-import { KeptPorts, serviceVariable } from '../../workload/services.fs.ts';
+import { StoredPorts, serviceVariable } from '../../workload/services.fs.ts';
 import { GivenAddresses } from './given-addresses.ts';
 import { dropServiceSockets, listenAsService } from './service-sockets.ts';
 import { Relays, type RelayOptions } from './tcp-proxy.ts';
@@ -89,7 +89,7 @@ export const instanceIn = (name: string): string => name.split('+')[0] ?? name;
 
 export class Services implements PortPicker, Routes {
   readonly #options: ServicesOptions;
-  readonly #ports: KeptPorts;
+  readonly #ports: StoredPorts;
   readonly #given: GivenAddresses;
   readonly #relays: Relays;
   readonly #listeners = new Map<string, Server>();
@@ -116,7 +116,7 @@ export class Services implements PortPicker, Routes {
     this.#options = options;
     this.#hasPredecessor = options.predecessorDrained !== undefined;
     void options.predecessorDrained?.then(() => (this.#hasPredecessor = false));
-    this.#ports = new KeptPorts(options.paths.services, options.picker);
+    this.#ports = new StoredPorts(options.paths.services, options.picker);
     this.#given = new GivenAddresses(options.paths.instances);
     this.#relays = new Relays({
       ...options,
@@ -151,9 +151,9 @@ export class Services implements PortPicker, Routes {
     const { fabric, servers } = this.#options;
     this.#adopt = adopt;
     const settle = (): void => void this.#reconcile();
-    watchFile(MACHINE_HOSTS, { persistent: false }, settle);
+    watchFile(SYSTEM_HOSTS, { persistent: false }, settle);
     this.#cleanups.push(
-      () => unwatchFile(MACHINE_HOSTS, settle),
+      () => unwatchFile(SYSTEM_HOSTS, settle),
       fabric.watchPlans((plans) => {
         this.#plans = new Map(plans.map((plan) => [plan.app, plan]));
         const digests = new Set<string>(plans.map(({ digest }) => digest));

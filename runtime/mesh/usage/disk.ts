@@ -8,10 +8,10 @@ import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { withTimeout } from '../../../machines/kernel/clock.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
-import { dataNameOf } from '../../../machines/workload/ties.ts';
+import { dataNameOf } from '../../../machines/workload/related-apps.ts';
 import type { AppDisk, VersionDisk } from '../../inspector/ui/views.types.ts';
 import { instanceFolder } from '../../system/home.ts';
-import { rightsOn, toolIn } from '../../workload/data/app-rights.ts';
+import { permissionsOn, toolIn } from '../../workload/data/app-permissions.ts';
 import { partsOf } from '../../workload/logs/log-rotation.ts';
 import { unpackedIn, unpackedName } from '../../workload/spore/unpacked.fs.ts';
 import type { MeshParts } from '../compose.ts';
@@ -142,7 +142,11 @@ export class Disk {
   async #appBytesOf(folder: string, owned: string): Promise<number> {
     try {
       if (!existsSync(folder)) return 0;
-      const tool = await toolIn(rightsOn(this.#parts.paths, owned), folder, ['du', '-sk', '.']);
+      const tool = await toolIn(permissionsOn(this.#parts.paths, owned), folder, [
+        'du',
+        '-sk',
+        '.',
+      ]);
       return (Number.parseInt(await du(tool, this.#ending.signal), 10) || 0) * 1_024;
     } catch (error) {
       // An instance may be removed at any time.

@@ -198,7 +198,7 @@ export class Measurements {
     const views = servers?.view() ?? [];
     const addressOf = (of: string) => views.find((one) => one.name === of)?.address ?? null;
     const others = views.filter((one) => one.name !== name);
-    const known = others.length === 0 ? [] : await fabric.nodes();
+    const known = others.length === 0 ? [] : await fabric.agents();
     const measured: Measured[] = [own];
     const states = await Promise.all(
       others.map(async (other): Promise<ServerState> => {

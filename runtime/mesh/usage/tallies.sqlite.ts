@@ -64,7 +64,7 @@ export class Tallies {
       migrations: MIGRATIONS,
       shared: { timeoutMs: BUSY_TIMEOUT_MS },
       isShrinkable: true,
-      setAside: { clock, onCorrupt },
+      quarantine: { clock, onCorrupt },
       error: (_, message, options) =>
         databaseError('MESH_ERR_DATABASE_UNAVAILABLE', message, options),
     });

@@ -20,7 +20,7 @@ import type {
 const FLOWS_PER_KIND_MAX = 100;
 /** A longer flow, such as that of a crash-looping app, keeps its first and its latest steps. */
 const FLOW_STEPS_MAX = 300;
-const FIRST_STEPS_KEPT = 200;
+const FIRST_STEPS_RETAINED = 200;
 const TEXT_CHARS_MAX = 160;
 
 /** The tree whose actors take part in a flow, or the `supervision` of its `TreeReference`. */
@@ -109,7 +109,7 @@ export class FlowRecord {
     if (isInAction) queueMicrotask(() => updateStates(states, statesOf(source, actors)));
     const text = detail === undefined ? {} : { detail: detail.slice(0, TEXT_CHARS_MAX) };
     const step = { seq: ++this.#stepCount, atMs, ...arrow, ...text, states };
-    if (this.#steps.push(step) > FLOW_STEPS_MAX) this.#steps.splice(FIRST_STEPS_KEPT, 1);
+    if (this.#steps.push(step) > FLOW_STEPS_MAX) this.#steps.splice(FIRST_STEPS_RETAINED, 1);
     this.#sources.add(source);
     this.#changed();
   }

@@ -50,7 +50,7 @@ export function openJournal(options: SqliteJournalOptions): Journal {
     applicationId: APPLICATION_ID,
     migrations: [SCHEMA],
     bytesMax,
-    setAside: { clock, onCorrupt },
+    quarantine: { clock, onCorrupt },
     error: (fault, message, more) => {
       // Corruption found while the file is in use only fails the current call. The next open
       // quarantines the file.
@@ -132,7 +132,7 @@ const writeRow = ({ path, record, ids, isForgotten }: JournalWrite): Row =>
     ? rowOf(path, 'forget')
     : rowOf(path, 'write', record, ids.length > 0 ? JSON.stringify(ids) : null);
 
-const isWhole = ({ path, kind, record, ids, crc }: Row): boolean =>
+const isIntact = ({ path, kind, record, ids, crc }: Row): boolean =>
   rowOf(path, kind, record, ids).crc === crc;
 
 class SqliteJournal implements Journal {
@@ -152,7 +152,7 @@ class SqliteJournal implements Journal {
     for (const found of db.statement('SELECT * FROM journal ORDER BY seq').iterate()) {
       const row = found as unknown as Row;
       this.#seq = Number(found['seq']);
-      this.#index.add(this.#seq, row, isWhole(row));
+      this.#index.add(this.#seq, row, isIntact(row));
     }
   }
 

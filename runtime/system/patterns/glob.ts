@@ -71,7 +71,7 @@ export function covers(glob: Glob, path: string): boolean {
 export function pathsMatching(glob: Glob, folder: string): string[] {
   const found = glob.flatMap((segments) => {
     let paths = new Set([segments[0] === '' ? '/' : '.']);
-    const place = (path: string): string => (path.startsWith('/') ? path : join(folder, path));
+    const fullPathOf = (path: string): string => (path.startsWith('/') ? path : join(folder, path));
     for (const [index, segment] of segments.entries()) {
       const isLast = index === segments.length - 1;
       const next = new Set(segment === '**' ? paths : []);
@@ -79,10 +79,10 @@ export function pathsMatching(glob: Glob, folder: string): string[] {
       for (const path of segment === '**' ? next : paths) {
         if (typeof segment === 'string' && segment !== '**') {
           const child = posix.join(path, segment);
-          if (exists(place(child), !isLast || segment === '')) next.add(child);
+          if (exists(fullPathOf(child), !isLast || segment === '')) next.add(child);
           continue;
         }
-        for (const entry of entriesIn(place(path)))
+        for (const entry of entriesIn(fullPathOf(path)))
           if (
             (isLast || entry.isDirectory()) &&
             (segment === '**' ? !entry.name.startsWith('.') : segment(entry.name))

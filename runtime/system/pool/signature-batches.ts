@@ -175,7 +175,7 @@ function batchJob(slices: readonly Slice[]): Job {
     queuedAtMs: Math.min(...slices.map(({ call }) => call.queuedAtMs)),
     lane: 'verify',
     isRepeatable: true,
-    order: () => {
+    toMessage: () => {
       const payload = packChecks(slices.flatMap(checksOf));
       return { module: MODULE, payload, transfer: [payload] };
     },

@@ -10,7 +10,7 @@ import { TaskCounts, type TaskOutcome } from './task-counts.ts';
 import type { Lane, WorkerThreads } from './worker-threads.piscina.ts';
 
 /** The message that one attempt of a job sends to a worker. */
-interface JobOrder {
+interface JobMessage {
   readonly module: URL;
   readonly payload: unknown;
   /** Buffers in `payload` that are transferred instead of copied. */
@@ -29,7 +29,7 @@ export interface Job {
   /** Whether the job may be retried after its worker dies. */
   readonly isRepeatable: boolean;
   /** Called for each attempt. */
-  readonly order: () => JobOrder;
+  readonly toMessage: () => JobMessage;
   readonly onProgress?: (done: number, total: number) => void;
   readonly signal?: AbortSignal;
   readonly resolve: (result: unknown) => void;
@@ -71,7 +71,7 @@ interface TaskQueueOptions {
 export class TaskQueue {
   readonly #options: TaskQueueOptions;
   readonly #waiting: Entry[] = [];
-  readonly #begun = new Set<Entry>();
+  readonly #started = new Set<Entry>();
   #attached: Attachment | undefined;
   #isFull = false;
   readonly counts = new TaskCounts();
@@ -87,7 +87,7 @@ export class TaskQueue {
   }
 
   get running(): number {
-    return this.#begun.size;
+    return this.#started.size;
   }
 
   get isAttached(): boolean {
@@ -118,8 +118,8 @@ export class TaskQueue {
       job.reject(cancelled(job));
       return;
     }
-    const isBegunAtOnce = this.room(job.lane) > 0 && this.#waiting.length === 0;
-    if (!isBegunAtOnce && this.#waiting.length >= this.#options.waitingMax) {
+    const startsAtOnce = this.room(job.lane) > 0 && this.#waiting.length === 0;
+    if (!startsAtOnce && this.#waiting.length >= this.#options.waitingMax) {
       this.#refuse(job);
       return;
     }
@@ -133,9 +133,9 @@ export class TaskQueue {
     else this.#enqueue(job, 0, 'back');
   }
 
-  /** Rejects all queued jobs, and also the running ones if `begun` is set. */
-  rejectAll(makeError: (name: string) => CodedError, begun = false): void {
-    const entries = [...this.#waiting.splice(0), ...(begun ? this.#begun : [])];
+  /** Rejects all queued jobs, and also the running ones if `includesRunning` is set. */
+  rejectAll(makeError: (name: string) => CodedError, includesRunning = false): void {
+    const entries = [...this.#waiting.splice(0), ...(includesRunning ? this.#started : [])];
     for (const entry of entries) {
       entry.ending.abort();
       this.#settle(entry, 'failed', () => entry.job.reject(makeError(entry.job.name)));
@@ -213,10 +213,10 @@ export class TaskQueue {
     if (entry.attempts === 0)
       this.counts.countBegin(kind, this.#options.clock.monotonicNow() - queuedAtMs);
     attached.running[lane]++;
-    this.#begun.add(entry);
+    this.#started.add(entry);
     void this.#attempt(entry, attached, lane).finally(() => {
       attached.running[lane]--;
-      this.#begun.delete(entry);
+      this.#started.delete(entry);
       this.#pump();
     });
   }
@@ -225,10 +225,10 @@ export class TaskQueue {
     const { job } = entry;
     const progress = this.#listen(entry);
     try {
-      const { module, payload, transfer } = job.order();
+      const { module, payload, transfer } = job.toMessage();
       const value = await threads.run({
         lane,
-        order: { module: module.href, payload, ...(progress ? { progress: progress.far } : {}) },
+        request: { module: module.href, payload, ...(progress ? { progress: progress.far } : {}) },
         transfer: progress ? [...transfer, progress.far] : transfer,
         ...(lane === 'bulk' ? { signal: entry.ending.signal } : {}),
       });

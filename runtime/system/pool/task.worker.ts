@@ -16,7 +16,7 @@ export type Run<Payload, Result> = (
 ) => Result | Promise<Result>;
 
 /** A task as it is sent to a worker. */
-export interface WorkerOrder {
+export interface WorkerRequest {
   /** URL of the worker module. */
   readonly module: string;
   readonly payload: unknown;
@@ -24,7 +24,7 @@ export interface WorkerOrder {
   readonly progress?: MessagePort;
 }
 
-export type WorkerAnswer =
+export type WorkerReply =
   | { readonly ok: true; readonly value: unknown }
   | { readonly ok: false; readonly error: ErrorJson };
 
@@ -33,16 +33,16 @@ const PROGRESS_INTERVAL_MS = 50;
 
 const loaded = new Map<string, Run<unknown, unknown>>();
 
-export default async function runOrder(order: WorkerOrder): Promise<unknown> {
+export default async function runRequest(request: WorkerRequest): Promise<unknown> {
   try {
-    const run = loaded.get(order.module) ?? (await load(order.module));
-    const outcome = await run(order.payload, progressTo(order.progress));
+    const run = loaded.get(request.module) ?? (await load(request.module));
+    const outcome = await run(request.payload, progressTo(request.progress));
 
-    return { ok: true, value: outcome } satisfies WorkerAnswer;
+    return { ok: true, value: outcome } satisfies WorkerReply;
   } catch (thrown) {
-    return { ok: false, error: errorOf(thrown, order.module) } satisfies WorkerAnswer;
+    return { ok: false, error: errorOf(thrown, request.module) } satisfies WorkerReply;
   } finally {
-    order.progress?.close();
+    request.progress?.close();
   }
 }
 

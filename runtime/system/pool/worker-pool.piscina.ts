@@ -135,7 +135,7 @@ class Pool implements WorkerPool {
         queuedAtMs: this.#clock.monotonicNow(),
         lane: 'bulk',
         isRepeatable: task.idempotent && transfer.length === 0,
-        order: () => ({ module: task.module, payload, transfer }),
+        toMessage: () => ({ module: task.module, payload, transfer }),
         resolve: (value) => resolve(value as Result),
         reject,
         ...(signal ? { signal } : {}),
@@ -188,7 +188,7 @@ class Pool implements WorkerPool {
     const payload = packChecks([]);
     const module = workerModule('./verify-signatures', import.meta.url).href;
     try {
-      await threads.run({ lane: 'bulk', order: { module, payload }, transfer: [], signal });
+      await threads.run({ lane: 'bulk', request: { module, payload }, transfer: [], signal });
     } catch (thrown) {
       if (this.#current === threads) void this.#end();
       throw this.#break === undefined ? thrown : CodedError.fromJSON(this.#break);

@@ -12,7 +12,7 @@ import { Piscina } from 'piscina';
 import { CodedError } from '../../../machines/kernel/coded-error.ts';
 import { poolError } from '../../../machines/pool/errors.ts';
 import type { WorkerPoolFact } from '../../../machines/pool/worker-pool.machine.ts';
-import type { WorkerAnswer, WorkerOrder } from './task.worker.ts';
+import type { WorkerReply, WorkerRequest } from './task.worker.ts';
 import { workerModule } from './worker-module.ts';
 
 export type Lane = 'verify' | 'bulk';
@@ -33,9 +33,9 @@ export interface ThreadLimits {
   readonly entry?: URL;
 }
 
-interface ThreadOrder {
+interface ThreadRequest {
   readonly lane: Lane;
-  readonly order: WorkerOrder;
+  readonly request: WorkerRequest;
   readonly transfer: readonly (ArrayBuffer | MessagePort)[];
   /** Cancels the task by terminating its worker. Only for `bulk`. */
   readonly signal?: AbortSignal;
@@ -50,7 +50,7 @@ export interface WorkerThreads {
    * Runs a task. Rejects with MESH_ERR_POOL_WORKER_DIED, MESH_ERR_POOL_CANCELLED,
    * MESH_ERR_POOL_TASK_FAILED or the task's own coded error.
    */
-  run(order: ThreadOrder): Promise<unknown>;
+  run(request: ThreadRequest): Promise<unknown>;
   /**
    * Terminates all threads, which rejects their running tasks. Resolves when they have exited.
    * Idempotent.
@@ -84,7 +84,7 @@ export function createWorkerThreads(
     get alive() {
       return lanes.verify.alive + lanes.bulk.alive;
     },
-    run: (order) => lanes[order.lane].run(order),
+    run: (request) => lanes[request.lane].run(request),
     end: () =>
       (ended ??= Promise.all([lanes.verify.end(), lanes.bulk.end()]).then(() => undefined)),
   };
@@ -92,7 +92,7 @@ export function createWorkerThreads(
 
 class ThreadLane {
   readonly capacity: number;
-  readonly #piscina: Piscina<WorkerOrder, WorkerAnswer>;
+  readonly #piscina: Piscina<WorkerRequest, WorkerReply>;
   readonly #report: (fact: WorkerPoolFact) => void;
   /** Threads that have become ready and have not exited. */
   readonly #live = new Set<Worker>();
@@ -142,17 +142,17 @@ class ThreadLane {
     return new Set([...this.#live, ...this.#piscina.threads]).size;
   }
 
-  async run({ order, transfer, signal }: ThreadOrder): Promise<unknown> {
+  async run({ request, transfer, signal }: ThreadRequest): Promise<unknown> {
     this.#given++;
     try {
-      const answer = await this.#piscina.run(order, {
+      const reply = await this.#piscina.run(request, {
         transferList: [...transfer],
         ...(signal === undefined ? {} : { signal }),
       });
-      if (answer.ok) return answer.value;
-      throw CodedError.fromJSON(answer.error);
+      if (reply.ok) return reply.value;
+      throw CodedError.fromJSON(reply.error);
     } catch (thrown) {
-      throw thrown instanceof CodedError ? thrown : failureOf(thrown, order);
+      throw thrown instanceof CodedError ? thrown : failureOf(thrown, request);
     } finally {
       this.#given--;
     }
@@ -221,7 +221,7 @@ function messageOf(thrown: unknown): string {
 }
 
 /** Converts a Piscina rejection to a pool error. */
-function failureOf(thrown: unknown, { module }: WorkerOrder): CodedError {
+function failureOf(thrown: unknown, { module }: WorkerRequest): CodedError {
   const { name } = thrown as Error;
   const words = messageOf(thrown);
   const task = module.slice(module.lastIndexOf('/') + 1);

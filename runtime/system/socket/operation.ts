@@ -44,7 +44,7 @@ export interface SocketApi<Api> {
 }
 
 /** The maximum size of a response or stream line. A tree of 10,000 actors takes about 2 MiB. */
-export const ANSWER_BYTES_MAX = 64 * 1024 * 1024;
+export const RESPONSE_BYTES_MAX = 64 * 1024 * 1024;
 
 export type Arguments = Readonly<Record<string, unknown>>;
 

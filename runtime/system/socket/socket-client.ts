@@ -1,7 +1,7 @@
 import type { ClientRequest, IncomingMessage } from 'node:http';
 import { CodedError, codeOf } from '../../../machines/kernel/coded-error.ts';
 import { controlError } from './errors.ts';
-import { ANSWER_BYTES_MAX, requestOf, type Operation, type SocketApi } from './operation.ts';
+import { RESPONSE_BYTES_MAX, requestOf, type Operation, type SocketApi } from './operation.ts';
 import { openSocketPath } from './socket-path.ts';
 
 /**
@@ -37,18 +37,18 @@ export function connectSocket<Api>(socket: string, { program, operations }: Sock
     name,
     (...given: unknown[]) => {
       const call: Call = { program, socket, name, operation, given };
-      return operation.timeoutMs === null ? stream(call) : ask(call, operation.timeoutMs);
+      return operation.timeoutMs === null ? stream(call) : invoke(call, operation.timeoutMs);
     },
   ]);
   return Object.fromEntries(methods) as Api;
 }
 
-async function ask(call: Call, timeoutMs: number): Promise<unknown> {
+async function invoke(call: Call, timeoutMs: number): Promise<unknown> {
   const deadline = AbortSignal.timeout(timeoutMs + MARGIN_MS);
   try {
     const response = await send(call, deadline);
     if (response.statusCode !== 200) throw await errorIn(response, call);
-    return parse(await textOf(response, call), call) ?? undefined;
+    return parse(await readBody(response, call), call) ?? undefined;
   } catch (cause) {
     if (!deadline.aborted) throw cause;
     const { program, socket, name } = call;
@@ -70,7 +70,7 @@ async function* stream(call: Call): AsyncGenerator {
     for await (const chunk of response as AsyncIterable<string>) {
       const lines = (rest + chunk).split('\n');
       rest = lines.pop() ?? '';
-      if (rest.length > ANSWER_BYTES_MAX)
+      if (rest.length > RESPONSE_BYTES_MAX)
         throw badResponse(call, 'a line that exceeds the size limit');
       for (const line of lines) {
         const value = parse(line, call);
@@ -123,19 +123,19 @@ function send(call: Call, signal: AbortSignal | undefined): Promise<IncomingMess
 }
 
 async function errorIn(response: IncomingMessage, call: Call): Promise<CodedError> {
-  const body = parse(await textOf(response, call), call);
+  const body = parse(await readBody(response, call), call);
   if (typeof body === 'object' && body !== null && 'error' in body)
     return CodedError.fromJSON(body.error);
   return badResponse(call, `status ${String(response.statusCode)} without an error`);
 }
 
-async function textOf(response: IncomingMessage, call: Call): Promise<string> {
+async function readBody(response: IncomingMessage, call: Call): Promise<string> {
   const chunks: Buffer[] = [];
   let bytes = 0;
   try {
     for await (const chunk of response as AsyncIterable<Buffer>) {
       bytes += chunk.length;
-      if (bytes > ANSWER_BYTES_MAX) throw badResponse(call, 'larger than the size limit');
+      if (bytes > RESPONSE_BYTES_MAX) throw badResponse(call, 'larger than the size limit');
       chunks.push(chunk);
     }
   } catch (cause) {

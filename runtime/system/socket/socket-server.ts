@@ -51,9 +51,9 @@ export async function serveSocket<Api extends object>(
   const ended = new AbortController();
   const served: Served<Api> = { ...options, api, ended: ended.signal };
   const server = createServer({ requestTimeout: REQUEST_TIMEOUT_MS }, (request, response) => {
-    answer(served, request, response).catch((error: unknown) => {
+    respond(served, request, response).catch((error: unknown) => {
       if (codeOf(error)?.startsWith('MESH_ERR_') !== true) options.onDefect(error);
-      answerError(served, response, error);
+      respondWithError(served, response, error);
     });
   });
   server.maxConnections = CONNECTIONS_MAX;
@@ -70,7 +70,7 @@ export async function serveSocket<Api extends object>(
   return { close: () => close(server, reached, ended) };
 }
 
-async function answer<Api extends object>(
+async function respond<Api extends object>(
   served: Served<Api>,
   request: IncomingMessage,
   response: ServerResponse,
@@ -83,11 +83,11 @@ async function answer<Api extends object>(
   const call = (...more: unknown[]): unknown =>
     (api[name] as (...all: unknown[]) => unknown).call(api, ...given, ...more);
   if (operation.timeoutMs === null) {
-    await answerStream(response, ended, (signal) => call(signal) as AsyncIterable<unknown>);
+    await respondWithStream(response, ended, (signal) => call(signal) as AsyncIterable<unknown>);
     return;
   }
   const work = call() as Promise<unknown>;
-  const value = await inTime(
+  const value = await withinDeadline(
     work,
     operation.timeoutMs,
     `The ${program} did not finish ${String(name)}`,
@@ -143,11 +143,15 @@ function check(
   throw refused(found.join('; '), { issues });
 }
 
-async function inTime(work: Promise<unknown>, timeoutMs: number, what: string): Promise<unknown> {
+async function withinDeadline(
+  work: Promise<unknown>,
+  timeoutMs: number,
+  what: string,
+): Promise<unknown> {
   const done = await withTimeout(
     systemClock,
     timeoutMs,
-    work.then((answer) => ({ answer })),
+    work.then((result) => ({ answer: result })),
   );
   if (done !== undefined) return done.answer;
   throw controlError('MESH_ERR_CONTROL_TIMED_OUT', `${what} within ${String(timeoutMs)} ms.`);
@@ -178,7 +182,7 @@ async function readBody(request: IncomingMessage, bytesMax: number): Promise<unk
 /**
  * Writes one line per value until the source finishes, the reader disconnects or the server closes.
  */
-async function answerStream(
+async function respondWithStream(
   response: ServerResponse,
   ended: AbortSignal,
   open: (signal: AbortSignal) => AsyncIterable<unknown>,
@@ -211,7 +215,7 @@ async function answerStream(
 }
 
 /** Sends an error response. In the middle of a stream, the error becomes the last line. */
-function answerError<Api>(
+function respondWithError<Api>(
   { program }: Served<Api>,
   response: ServerResponse,
   error: unknown,

@@ -51,7 +51,7 @@ export interface DatabaseOptions {
    * If the file is corrupt on opening, renames it and calls `onCorrupt`. Unless that throws, a new
    * file is created. Default: the file is left in place, and opening fails.
    */
-  readonly setAside?: { readonly clock: Clock; readonly onCorrupt: (error: CodedError) => void };
+  readonly quarantine?: { readonly clock: Clock; readonly onCorrupt: (error: CodedError) => void };
   readonly error: (fault: DatabaseFault, message: string, options: CodedErrorOptions) => CodedError;
 }
 
@@ -170,16 +170,18 @@ export class Database {
   }
 
   #openOrReplace(): void {
-    const { path, setAside, error } = this.#options;
+    const { path, quarantine, error } = this.#options;
     try {
       this.#open();
     } catch (cause) {
-      if (setAside === undefined || !isCorruption(cause)) throw cause;
-      const keptAt = `${path}.corrupt-${setAside.clock.now()}`;
+      if (quarantine === undefined || !isCorruption(cause)) throw cause;
+      const quarantinePath = `${path}.corrupt-${quarantine.clock.now()}`;
       for (const suffix of ['', '-wal', '-shm'])
-        if (existsSync(path + suffix)) renameSync(path + suffix, keptAt + suffix);
-      const message = `The database ${path} is damaged. It was renamed to ${keptAt}.`;
-      setAside.onCorrupt(error('corrupt', message, { cause, details: { path, keptAt } }));
+        if (existsSync(path + suffix)) renameSync(path + suffix, quarantinePath + suffix);
+      const message = `The database ${path} is damaged. It was renamed to ${quarantinePath}.`;
+      quarantine.onCorrupt(
+        error('corrupt', message, { cause, details: { path, keptAt: quarantinePath } }),
+      );
       this.#open();
     }
   }

@@ -17,7 +17,7 @@ export interface FileLock {
 const PAUSE_MS = { first: 2, longest: 50 };
 
 /** Keeps the handles of held locks alive, because garbage collection would release them. */
-const held = new Set<DatabaseSync>();
+const openLocks = new Set<DatabaseSync>();
 
 /**
  * Locks the file at `path`, creating it with mode 0600. Returns undefined if the lock is already
@@ -34,10 +34,10 @@ export function tryLock(path: string, blockMs = 0): FileLock | undefined {
     if (sqliteCodeOf(error) === SQLITE.busy) return undefined;
     throw error;
   }
-  held.add(database);
+  openLocks.add(database);
   return {
     release: () => {
-      if (held.delete(database)) database.close();
+      if (openLocks.delete(database)) database.close();
     },
   };
 }

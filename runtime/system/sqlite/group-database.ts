@@ -130,13 +130,13 @@ export class GroupDatabase extends Database {
   /** A SQLite error fails the whole group. Any other error fails only this job. */
   #runJob(job: Job): void {
     this.exec('SAVEPOINT job');
-    const told = this.#afterCommit.length;
+    const callbackCount = this.#afterCommit.length;
     try {
       job.outcome = { value: job.work() };
     } catch (error) {
       if (!this.isTransaction || sqliteCodeOf(error) !== undefined) throw error;
       this.exec('ROLLBACK TO job');
-      this.#afterCommit.length = told;
+      this.#afterCommit.length = callbackCount;
       job.outcome = { error };
     }
     this.exec('RELEASE job');

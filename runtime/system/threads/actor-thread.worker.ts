@@ -23,7 +23,7 @@ import { nodeAttribution } from '../attribution.node.ts';
 import { systemClock } from '../clock.system.ts';
 import {
   BEATS,
-  BEGUN,
+  STARTED_EVENTS,
   packError,
   packReason,
   type ThreadData,
@@ -229,16 +229,16 @@ function stop(at: Cell): void {
  * Counts an event before it is handled, so that one that crashes or blocks the actor is not
  * redelivered.
  */
-function countBegun(at: unknown, event: EventObject): void {
+function countStarted(at: unknown, event: EventObject): void {
   if (at !== cell) return;
   if (show) show.event = event.type;
   if (event !== next) return;
-  Atomics.add(counters, BEGUN, 1);
+  Atomics.add(counters, STARTED_EVENTS, 1);
   next = expected.shift();
 }
 
 host.inspection = {
-  delivered: countBegun,
+  delivered: countStarted,
   emitted: () => undefined,
   started: () => undefined,
   stopped: () => undefined,

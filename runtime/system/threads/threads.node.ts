@@ -13,7 +13,7 @@ import { supervisorError } from '../../../supervisor/errors.ts';
 import type { ThreadFact, ThreadLink, ThreadOrder, Threads } from '../../../supervisor/index.ts';
 import {
   BEATS,
-  BEGUN,
+  STARTED_EVENTS,
   unpackError,
   unpackReason,
   type ThreadData,
@@ -145,7 +145,7 @@ class NodeThread implements ThreadLink {
   }
 
   get begun(): number {
-    return Atomics.load(this.#counters, BEGUN);
+    return Atomics.load(this.#counters, STARTED_EVENTS);
   }
 
   begin(): void {

@@ -22,7 +22,7 @@ export interface ShownByThread {
 /** The data passed to a new thread. */
 export interface ThreadData {
   readonly order: ThreadOrder;
-  /** Two shared counters that the thread writes and that outlive it. See `BEATS` and `BEGUN`. */
+  /** Two shared counters that the thread writes and that outlive it. See `BEATS` and `STARTED_EVENTS`. */
   readonly counters: Int32Array;
   /** The heartbeat interval in milliseconds, or 0 to disable heartbeats. */
   readonly beatMs: number;
@@ -34,7 +34,7 @@ export interface ThreadData {
  */
 export const BEATS = 0;
 /** The index of the counter of events that the actor has started to handle. */
-export const BEGUN = 1;
+export const STARTED_EVENTS = 1;
 
 export type ToThread =
   | { readonly type: 'mail'; readonly events: readonly EventObject[] }

@@ -11,7 +11,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { removeAppFiles } from '../remove-app-files.ts';
-import { confine, type AppRights } from './app-rights.ts';
+import { confine, type AppPermissions } from './app-permissions.ts';
 import type { Copy, CopyStart } from './copy.worker.ts';
 import { dataError } from './errors.ts';
 
@@ -19,9 +19,9 @@ import { dataError } from './errors.ts';
 const COPY_TIMEOUT_MS = 6 * 3_600_000;
 const STDERR_CHARS_MAX = 500;
 
-export interface CopyPlaces {
+export interface CopyOptions {
   readonly from: string;
-  readonly rights: AppRights;
+  readonly permissions: AppPermissions;
   /**
    * A new path for the work in progress, on the same file system as the destination. On a server
    * that cannot mount, the app's user must be able to enter its parent directory.
@@ -42,15 +42,15 @@ export interface Copier extends AsyncDisposable {
   moveTo(to: string): Promise<void>;
 }
 
-interface Answer {
+interface CopierResponse {
   readonly result: never;
   readonly error?: { readonly message: string; readonly code?: string };
 }
 
 /** Disposing of the copier removes the staging directory. */
-export async function openCopier(places: CopyPlaces, signal?: AbortSignal): Promise<Copier> {
-  const { from, rights, staging, packed } = places;
-  const { user, isImage = false } = rights;
+export async function openCopier(options: CopyOptions, signal?: AbortSignal): Promise<Copier> {
+  const { from, permissions, staging, packed } = options;
+  const { user, isImage = false } = permissions;
   await using stack = new AsyncDisposableStack();
   await mkdir(staging, { recursive: true, mode: 0o700 });
   stack.defer(() => removeAppFiles(staging));
@@ -60,7 +60,7 @@ export async function openCopier(places: CopyPlaces, signal?: AbortSignal): Prom
   const worker = fileURLToPath(new URL('./copy.worker.ts', import.meta.url));
   const programs = [process.execPath, realpathSync(worker)];
   const folders = { from, work, ...(packed !== undefined && { packed }) };
-  const { wrapper, seen } = await confine(rights, folders, programs);
+  const { wrapper, seen } = await confine(permissions, folders, programs);
   // Without mounts, only the secret name of `work` keeps the app out.
   if (seen.work === realpathSync(work) && user !== null) await chmod(staging, 0o711);
   const [file = '', ...args] = [...wrapper, ...programs];
@@ -85,7 +85,7 @@ export async function openCopier(places: CopyPlaces, signal?: AbortSignal): Prom
   // The missing answer reports a process that has exited.
   child.stdin.on('error', () => undefined);
   const send = (message: unknown): void => void child.stdin.write(`${JSON.stringify(message)}\n`);
-  const answers = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
+  const responses = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
   send({ user: user && (isImage ? 0 : user), isImage, ...seen } satisfies CopyStart);
   const kept = stack.move();
   return {
@@ -93,11 +93,11 @@ export async function openCopier(places: CopyPlaces, signal?: AbortSignal): Prom
     async call(...request) {
       signal?.throwIfAborted();
       send(request);
-      const line = await answers.next();
+      const line = await responses.next();
       if (line.done) await closed;
       signal?.throwIfAborted();
       if (line.done) throw copyFailed(from, stderr.trim() || 'the copying process was terminated');
-      const { result, error } = JSON.parse(line.value) as Answer;
+      const { result, error } = JSON.parse(line.value) as CopierResponse;
       if (error === undefined) return result;
       throw copyFailed(from, error.message.replace(`'${seen.from}/`, `'${from}/`), error.code);
     },

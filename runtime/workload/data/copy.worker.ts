@@ -75,7 +75,7 @@ const ownersText = (listing: Listing): string =>
 const codeOf = (error: unknown): string | undefined => (error as NodeJS.ErrnoException).code;
 
 export class Copy {
-  readonly #places: CopyStart;
+  readonly #options: CopyStart;
   #from: string;
   readonly #to: string;
   #listing: Listing = new Map();
@@ -83,10 +83,10 @@ export class Copy {
   /** Paths to copy again regardless of their timestamps. */
   #stale = new Set<string>();
 
-  constructor(places: CopyStart) {
-    this.#places = places;
-    this.#from = places.from;
-    this.#to = join(places.work, 'copy');
+  constructor(options: CopyStart) {
+    this.#options = options;
+    this.#from = options.from;
+    this.#to = join(options.work, 'copy');
   }
 
   /** Restricts the copy to a subdirectory. Returns false if that is not a directory with files. */
@@ -117,31 +117,31 @@ export class Copy {
   async update(phase: Phase, inodes: readonly string[]): Promise<string[]> {
     const now = this.#scanned;
     const mapped = new Set(inodes.map(BigInt));
-    const due = new Set([...changes(this.#listing, now), ...this.#stale]);
+    const pending = new Set([...changes(this.#listing, now), ...this.#stale]);
     // Remove children first, and before creating any symlink, so that no path is resolved through a
     // symlink.
     for (const path of [...this.#listing.keys()].toReversed())
-      if (due.has(path)) await fs.rm(at(this.#to, path), { recursive: true, force: true });
+      if (pending.has(path)) await fs.rm(at(this.#to, path), { recursive: true, force: true });
     this.#listing = now;
     this.#stale = new Set();
     const databases = new Set<string>();
     const isOfDatabase = (path: string): boolean =>
       databases.has(path.replace(SQLITE_COMPANION, ''));
     for (const [path, stat] of now) {
-      if (!due.has(path) && !mapped.has(stat.ino)) continue;
+      if (!pending.has(path) && !mapped.has(stat.ino)) continue;
       const [from, to] = [at(this.#from, path), at(this.#to, path)];
       // A paused process may hold a lock on its database, so use SQLite only while the writers are
       // running. Without WAL, a reader's lock makes writes fail, so copy those databases as files.
       if (phase === 'running' && stat.isFile() && (await isDatabase(from, 'wal')))
         databases.add(path);
-      const isSkipped = !due.has(path) || (isOfDatabase(path) && !databases.has(path));
+      const isSkipped = !pending.has(path) || (isOfDatabase(path) && !databases.has(path));
       const isCopied = isSkipped || (await copyEntry(from, to, stat, databases.has(path)));
       if (!isCopied) databases.delete(path);
       if (!isCopied || isOfDatabase(path) || (stat.isFile() && mapped.has(stat.ino)))
         this.#stale.add(path);
     }
     // An existing list has not been applied yet, and is copied like any other file.
-    if (this.#places.isImage && !now.has(OWNERS))
+    if (this.#options.isImage && !now.has(OWNERS))
       await fs.writeFile(join(this.#to, OWNERS), ownersText(now));
     const changed = changes(now, list(this.#from));
     return phase === 'paused'
@@ -180,7 +180,7 @@ export class Copy {
   /** Merges each SQLite database with its journal into a single file. */
   async mergeJournals(): Promise<void> {
     // Outside the copy, where the app chooses the names.
-    const merged = at(this.#places.work, 'merged');
+    const merged = at(this.#options.work, 'merged');
     const companions = [...this.#listing.keys()].filter((path) => SQLITE_COMPANION.test(path));
     for (const [path, own] of Map.groupBy(companions, (one) => one.replace(SQLITE_COMPANION, ''))) {
       const stat = this.#listing.get(path);
@@ -195,7 +195,7 @@ export class Copy {
 
   /** Returns those of `paths` that are SQLite databases and differ from the packaged files. */
   async writtenDatabases(paths: readonly string[]): Promise<string[]> {
-    const { packed } = this.#places;
+    const { packed } = this.#options;
     const found = [];
     for (const path of paths) {
       const file = join(this.#from, path);
@@ -216,7 +216,7 @@ export class Copy {
 }
 
 /** ELOOP means that a symlink has replaced the file. */
-function ignoreGone(error: unknown): undefined {
+function ignoreMissing(error: unknown): undefined {
   if (['ENOENT', 'ENOTDIR', 'ELOOP'].includes(codeOf(error) ?? '')) return undefined;
   throw error;
 }
@@ -233,7 +233,7 @@ function list(folder: string): Listing {
       try {
         if (stat?.isDirectory()) visit(path);
       } catch (error) {
-        ignoreGone(error);
+        ignoreMissing(error);
       }
     }
   };
@@ -260,7 +260,7 @@ async function copyEntry(
     await fs.lutimes(to, stat.atime, stat.mtime);
     return true;
   } catch (error) {
-    if (codeOf(error) !== 'ERR_SQLITE_ERROR') ignoreGone(error);
+    if (codeOf(error) !== 'ERR_SQLITE_ERROR') ignoreMissing(error);
     await fs.rm(to, { force: true });
     return false;
   }
@@ -316,7 +316,7 @@ async function copySparse(file: fs.FileHandle, to: Buffer): Promise<void> {
 }
 
 async function isDatabase(path: string | Buffer, mode?: 'wal'): Promise<boolean> {
-  await using file = await openFile(path).catch(ignoreGone);
+  await using file = await openFile(path).catch(ignoreMissing);
   const head = Buffer.alloc(SQLITE_WRITE_VERSION + 1);
   if ((await file?.stat())?.isFile()) await file?.read(head, 0, head.length, 0);
   if (mode === 'wal' && head[SQLITE_WRITE_VERSION] !== 2) return false;
@@ -324,7 +324,7 @@ async function isDatabase(path: string | Buffer, mode?: 'wal'): Promise<boolean>
 }
 
 async function isSame(...paths: readonly [string, string]): Promise<boolean> {
-  const [one, other] = await Promise.all(paths.map((path) => fs.lstat(path).catch(ignoreGone)));
+  const [one, other] = await Promise.all(paths.map((path) => fs.lstat(path).catch(ignoreMissing)));
   if (!other?.isFile() || one?.size !== other.size) return false;
   const digests = paths.map(async (path) => {
     const hash = createHash('sha256');
@@ -368,19 +368,20 @@ async function serve(): Promise<void> {
   cp?.input.end();
 }
 
-const reply = (answer: object): void => void process.stdout.write(`${JSON.stringify(answer)}\n`);
+const reply = (response: object): void =>
+  void process.stdout.write(`${JSON.stringify(response)}\n`);
 
-async function start(places: CopyStart): Promise<Copy> {
+async function start(options: CopyStart): Promise<Copy> {
   cp = startCp();
   // After switching users without an exec, the process cannot be traced by the app (prctl(2),
   // PR_SET_DUMPABLE).
-  if (places.user !== null) {
+  if (options.user !== null) {
     process.setgroups?.([]);
-    process.setgid?.(places.user);
-    process.setuid?.(places.user);
+    process.setgid?.(options.user);
+    process.setuid?.(options.user);
   }
-  await fs.mkdir(join(places.work, 'copy'), { mode: 0o700 });
-  return new Copy(places);
+  await fs.mkdir(join(options.work, 'copy'), { mode: 0o700 });
+  return new Copy(options);
 }
 
 if (import.meta.main) void serve();

@@ -4,7 +4,7 @@ import { chmod, chown, mkdir } from 'node:fs/promises';
 import { promisify } from 'node:util';
 import { homeIdOf } from '../../system/home.ts';
 import { appUser } from '../process/app-user.ts';
-import { toolIn } from './app-rights.ts';
+import { toolIn } from './app-permissions.ts';
 
 /** Enough for millions of files on a slow disk. */
 const TOOL_TIMEOUT_MS = 3_600_000;
@@ -47,13 +47,13 @@ export async function adoptData(home: string, name: string, folder: string): Pro
   await normalizeModes(folder);
   await run('find', folder, ...SPECIAL, '-delete');
   const user = appUser(homeIdOf(home), name);
-  if (user !== null) await giveTree(folder, user);
+  if (user !== null) await chownTree(folder, user);
 }
 
 /**
  * chown(1) never follows a symlink, even one that appears while it runs. It changes `folder` last,
  * so the owner of `folder` shows whether it has finished.
  */
-export async function giveTree(folder: string, user: number): Promise<void> {
+export async function chownTree(folder: string, user: number): Promise<void> {
   await run('chown', '-hR', `+${user}:+${user}`, '--', folder);
 }

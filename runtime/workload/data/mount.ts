@@ -10,7 +10,7 @@ import { ensureDataFolder, isDataOutside } from '../data-folder.fs.ts';
 import { appUser } from '../process/app-user.ts';
 import { isIn } from '../process/program.ts';
 import { findSandbox } from '../process/sandbox.ts';
-import { giveTree } from './incoming.ts';
+import { chownTree } from './incoming.ts';
 import { checkData, dataRecord, recordData } from './records.ts';
 
 type Paths = Pick<HomePaths, 'home' | 'data' | 'instances'>;
@@ -38,11 +38,11 @@ export async function recordEarlierData(paths: Paths, expected: readonly string[
   const found = existsSync(paths.data) ? (await readdir(paths.data)).filter(isName) : [];
   await attemptAll([...found, ...expected], async (app) => {
     if (dataRecord(paths, app) !== undefined) return;
-    const isThere = existsSync(join(paths.data, app));
+    const exists = existsSync(join(paths.data, app));
     await recordData(
       paths,
       app,
-      isThere ? await localPath(paths, app, appUser(homeIdOf(paths.home), app)) : undefined,
+      exists ? await localPath(paths, app, appUser(homeIdOf(paths.home), app)) : undefined,
     );
   });
 }
@@ -59,7 +59,7 @@ export async function ensureData(
   await mkdir(join(data, app), { recursive: true, mode: 0o700 });
   await recordData(paths, app);
   const from = await realpath(join(data, app));
-  if (user !== null && (await lstat(from)).uid !== user) await giveTree(from, user);
+  if (user !== null && (await lstat(from)).uid !== user) await chownTree(from, user);
   if (!(await canMountFor(user))) {
     // Mounts are unavailable, as in a container. Make the parent directories traversable; their
     // other entries are protected by their own modes.
@@ -71,15 +71,16 @@ export async function ensureData(
   const { path: earlier } = dataRecord(paths, app) ?? {};
   // After a restore, the recorded path belongs to another mesh. It can only be recreated under the
   // directory that holds the instance directories.
-  const isKept = earlier !== undefined && (earlier === local || isIn(dirname(instances), earlier));
-  const places = new Set([...(isKept ? [earlier] : []), DATA_PATH, local]);
+  const keepsEarlierPath =
+    earlier !== undefined && (earlier === local || isIn(dirname(instances), earlier));
+  const mountPaths = new Set([...(keepsEarlierPath ? [earlier] : []), DATA_PATH, local]);
   if ((await findSandbox()).bwrap === null)
-    for (const place of places)
-      await mkdir(place, { recursive: true, mode: 0o711 }).catch((error: unknown) => {
-        if (place === local) throw error;
+    for (const mountPath of mountPaths)
+      await mkdir(mountPath, { recursive: true, mode: 0o711 }).catch((error: unknown) => {
+        if (mountPath === local) throw error;
         // A container's root file system may be read-only.
-        places.delete(place);
+        mountPaths.delete(mountPath);
       });
-  const [to = local, ...aliases] = places;
+  const [to = local, ...aliases] = mountPaths;
   return { from, to, aliases };
 }

@@ -4,7 +4,7 @@
  */
 import type { Fabric } from '../../../actors/workload/ports/fabric.ts';
 import type { DataHome } from '../../../machines/workload/plan.ts';
-import { dataNameOf } from '../../../machines/workload/ties.ts';
+import { dataNameOf } from '../../../machines/workload/related-apps.ts';
 
 /** Returns the name of an app's volume. A name that is not an app is returned unchanged. */
 export const dataNameIn = async (fabric: Fabric, app: string): Promise<string> =>

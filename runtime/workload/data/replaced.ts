@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { writeFileAtomic } from '../../system/durable.ts';
 import { removeAppFiles } from '../remove-app-files.ts';
 
-export const REPLACED_KEPT_DAYS = 7;
+export const REPLACED_RETENTION_DAYS = 7;
 
 export interface ReplacedData {
   /** The `id` of the import that replaced the data. */
@@ -21,7 +21,9 @@ export interface ReplacedData {
 
 /** `data` is the directory that contains the volumes. */
 export async function recordReplaced(data: string, id: string, app: string, nowMs: number) {
-  const [at, expires] = [nowMs, nowMs + REPLACED_KEPT_DAYS * 86_400_000].map((ms) => new Date(ms));
+  const [at, expires] = [nowMs, nowMs + REPLACED_RETENTION_DAYS * 86_400_000].map(
+    (ms) => new Date(ms),
+  );
   await writeFileAtomic(join(data, `.replaced-${id}`), JSON.stringify({ app, at, expires }));
 }
 
@@ -39,10 +41,10 @@ export function listReplaced(data: string): readonly ReplacedData[] {
 
 export async function removeReplaced(data: string, id: string): Promise<void> {
   // Under this name, half-deleted data cannot be swapped back in, and the next start removes it.
-  const [folder, doomed] = [join(data, `.import-${id}`), join(data, `.copy-${id}`)];
-  if (existsSync(folder)) renameSync(folder, doomed);
+  const [folder, trash] = [join(data, `.import-${id}`), join(data, `.copy-${id}`)];
+  if (existsSync(folder)) renameSync(folder, trash);
   rmSync(join(data, `.replaced-${id}`), { force: true });
-  await removeAppFiles(doomed);
+  await removeAppFiles(trash);
 }
 
 /**
@@ -57,12 +59,12 @@ export function swapData(data: string, app: string, id: string): void {
 }
 
 /** Undoes a swap that was killed after its first rename, and finishes one that got further. */
-export function settleSwaps(data: string): void {
+export function recoverSwaps(data: string): void {
   for (const name of existsSync(data) ? readdirSync(data) : []) {
     const id = /^\.import-([0-9a-f]{16})-last$/.exec(name)?.[1];
     if (id === undefined) continue;
     const app = listReplaced(data).find((one) => one.id === id)?.app;
-    const place = join(data, app ?? `.import-${id}`);
-    if (!existsSync(place)) renameSync(join(data, name), place);
+    const target = join(data, app ?? `.import-${id}`);
+    if (!existsSync(target)) renameSync(join(data, name), target);
   }
 }

@@ -10,8 +10,8 @@ import { constants, lstatSync, readFileSync, readdirSync, statSync } from 'node:
 import { statfs } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
-import { orGone, readStat } from '../process/proc.ts';
-import { openCopier, type Copier, type CopyPlaces } from './copier.ts';
+import { nullIfGone, readStat } from '../process/proc.ts';
+import { openCopier, type Copier, type CopyOptions } from './copier.ts';
 import type { Phase } from './copy.worker.ts';
 import { dataError } from './errors.ts';
 
@@ -27,7 +27,7 @@ const REWRITE_MS = 3_000;
 /** Disk space that a snapshot leaves free for apps on the same disk. */
 const SPARE_BYTES = 64 * 1024 ** 2;
 
-export interface SnapshotOptions extends Partial<Omit<CopyPlaces, 'from'>> {
+export interface SnapshotOptions extends Partial<Omit<CopyOptions, 'from'>> {
   /** Returns the pids that may currently write to the directory. Default: none. */
   readonly writers?: () => Promise<readonly number[]>;
   readonly onPause?: (isPaused: boolean) => void;
@@ -43,8 +43,8 @@ export async function snapshot(
   to: string,
   options: SnapshotOptions = {},
 ): Promise<number> {
-  const { rights = { user: null, hidden: [] }, staging = `${to}.part`, signal } = options;
-  await using copier = await openCopier({ from, rights, staging }, signal);
+  const { permissions = { user: null, hidden: [] }, staging = `${to}.part`, signal } = options;
+  await using copier = await openCopier({ from, permissions, staging }, signal);
   await checkRoom(await copier.call('bytes'), staging);
   const pausedMs = await copyConsistently(copier, from, options);
   await copier.moveTo(to);
@@ -71,7 +71,7 @@ async function copyConsistently(
     await update('catching up');
     const beganMs = performance.now();
     const late = AbortSignal.timeout(PAUSE_MS_MAX);
-    const ending = AbortSignal.any(signal ? [late, signal] : [late]);
+    const stopSignal = AbortSignal.any(signal ? [late, signal] : [late]);
     late.addEventListener('abort', copier.kill);
     onPause?.(true);
     try {
@@ -80,7 +80,7 @@ async function copyConsistently(
           ? null
           : update('paused');
       let done = null;
-      while (done === null) done = await whilePaused(writers, ending, work);
+      while (done === null) done = await whilePaused(writers, stopSignal, work);
       changed = done;
     } catch (cause) {
       if (!late.aborted) throw cause;
@@ -119,7 +119,9 @@ async function checkRoom(bytes: number, to: string): Promise<void> {
 
 /** Finds memory-mapped files, which can change without a new timestamp (mmap(2)). */
 function mappedInodes(pids: readonly number[]): readonly string[] {
-  const maps = pids.map((pid) => orGone(() => readFileSync(`/proc/${pid}/maps`, 'latin1')) ?? '');
+  const maps = pids.map(
+    (pid) => nullIfGone(() => readFileSync(`/proc/${pid}/maps`, 'latin1')) ?? '',
+  );
   const shared = maps.join('').matchAll(/^\S+ .w.s \S+ \S+ (\d+)/gm);
   return [...new Set(shared.map(([, inode = '']) => inode))];
 }
@@ -129,11 +131,11 @@ function mappedInodes(pids: readonly number[]): readonly string[] {
  * but they are old.
  */
 const isRewriting = (pid: number): boolean =>
-  (orGone(() => readdirSync(`/proc/${pid}/fd`)) ?? []).some((fd) => {
+  (nullIfGone(() => readdirSync(`/proc/${pid}/fd`)) ?? []).some((fd) => {
     const link = `/proc/${pid}/fd/${fd}`;
-    const file = orGone(() => statSync(link));
+    const file = nullIfGone(() => statSync(link));
     if (!file?.isFile() || file.size > 0 || Date.now() - file.ctimeMs > REWRITE_MS) return false;
-    return ((orGone(() => lstatSync(link).mode) ?? 0) & constants.S_IWUSR) !== 0;
+    return ((nullIfGone(() => lstatSync(link).mode) ?? 0) & constants.S_IWUSR) !== 0;
   });
 
 /**
@@ -181,8 +183,10 @@ async function whilePaused<Result>(
  * stopped child never stops, but cannot write either.
  */
 const isStopped = (pid: number): boolean =>
-  (orGone(() => readdirSync(`/proc/${pid}/task`)) ?? []).every(
+  (nullIfGone(() => readdirSync(`/proc/${pid}/task`)) ?? []).every(
     (thread) =>
       /[TtZX]/.test(readStat(Number(thread))?.state ?? 'X') ||
-      /fork|kernel_clone/.test(orGone(() => readFileSync(`/proc/${thread}/wchan`, 'latin1')) ?? ''),
+      /fork|kernel_clone/.test(
+        nullIfGone(() => readFileSync(`/proc/${thread}/wchan`, 'latin1')) ?? '',
+      ),
   );

@@ -12,7 +12,7 @@ import type {
   ConfigurationChange,
   Endpoint,
   HostClaim,
-  NodeCapacity,
+  AgentCapacity,
   Origin,
   Permission,
   PlanRequest,
@@ -104,7 +104,7 @@ const configurationSchema: z.ZodType<Configuration> = z.strictObject({
 });
 
 /** Truncates at a code point boundary, because half a surrogate pair cannot be encoded as UTF-8. */
-const cutTo = (characters: number) =>
+const truncateTo = (characters: number) =>
   z.string().transform((value) =>
     Array.from(value.slice(0, 2 * characters))
       .slice(0, characters)
@@ -113,10 +113,10 @@ const cutTo = (characters: number) =>
 
 /** Commit messages can be any length, so fields are truncated to what is displayed. */
 const originSchema: z.ZodType<Origin> = z.object({
-  by: cutTo(100).exactOptional(),
-  onBehalfOf: cutTo(100).exactOptional(),
-  commit: cutTo(64).exactOptional(),
-  subject: cutTo(200).exactOptional(),
+  by: truncateTo(100).exactOptional(),
+  onBehalfOf: truncateTo(100).exactOptional(),
+  commit: truncateTo(64).exactOptional(),
+  subject: truncateTo(200).exactOptional(),
   isChanged: z.boolean().exactOptional(),
   project: nameSchema.exactOptional(),
 });
@@ -164,7 +164,7 @@ export const planRequestSchema: z.ZodType<PlanRequest> = processSchema
   })
   .refine((request) => request.min <= request.max, 'min must not be above max');
 
-const cutLine = (line: string): string => line.slice(0, LOG_LINE_CHARACTERS_MAX);
+const truncateLine = (line: string): string => line.slice(0, LOG_LINE_CHARACTERS_MAX);
 
 const reasonSchema: z.ZodType<Reason> = z.strictObject({
   code: text,
@@ -173,14 +173,14 @@ const reasonSchema: z.ZodType<Reason> = z.strictObject({
   instance: text.exactOptional(),
   exitCode: z.int().nullable().exactOptional(),
   signal: text.nullable().exactOptional(),
-  lastProbe: z.string().transform(cutLine).nullable().exactOptional(),
+  lastProbe: z.string().transform(truncateLine).nullable().exactOptional(),
   logTail: z
     .array(z.string())
-    .transform((lines) => lines.slice(-LOG_LINES_MAX).map(cutLine))
+    .transform((lines) => lines.slice(-LOG_LINES_MAX).map(truncateLine))
     .exactOptional(),
 });
 
-export const endingSchema = z.strictObject({
+export const deploymentEndSchema = z.strictObject({
   app: nameSchema,
   generation: generationSchema,
   outcome: z.enum(['succeeded', 'reverted']),
@@ -218,7 +218,7 @@ export const slotReportSchema: z.ZodType<SlotReport> = z.strictObject({
   updatedAtMs: timeSchema,
 });
 
-export const nodeSchema: z.ZodType<NodeCapacity> = z.strictObject({
+export const agentSchema: z.ZodType<AgentCapacity> = z.strictObject({
   node: nameSchema,
   cpuMilli: amount,
   memoryMb: amount,

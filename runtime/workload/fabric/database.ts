@@ -34,7 +34,7 @@ export class Database extends SqliteDatabase {
       applicationId: APPLICATION_ID,
       migrations: MIGRATIONS,
       shared: { timeoutMs: BUSY_TIMEOUT_MS },
-      setAside: { clock, onCorrupt },
+      quarantine: { clock, onCorrupt },
       error: (fault, message, options) => {
         const hint = fault === 'foreign' && { hint: 'Use a different state directory.' };
         return fabricError(CODES[fault], message, { ...options, ...hint });

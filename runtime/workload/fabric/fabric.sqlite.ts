@@ -4,7 +4,7 @@
  *
  * A disk sync blocks the main thread for milliseconds, so only the desired state and deployment
  * outcomes are synced (`#decide`), along with all earlier writes. With multiple servers, decisions
- * go through `agreement` and this file is a replica.
+ * go through `controlPlane` and this file is a replica.
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { AppView, Fabric, Unsubscribe } from '../../../actors/workload/ports/fabric.ts';
@@ -18,16 +18,16 @@ import {
   type PlacementInput,
 } from '../../../machines/workload/placement.ts';
 import {
-  REMOVED_MACHINE,
+  REMOVED_SERVER,
   HEARTBEAT_MS,
   LEASE_MS,
-  ONLY_MACHINE,
+  ONLY_SERVER,
   type Change,
   type Configuration,
   type ConfigurationChange,
   type DataHome,
   type HostClaim,
-  type NodeRecord,
+  type AgentRecord,
   type Nutrients,
   type Origin,
   type Outcome,
@@ -39,8 +39,8 @@ import {
   type SlotReport,
   type Strategy,
 } from '../../../machines/workload/plan.ts';
-import { dataNameOf, followed } from '../../../machines/workload/ties.ts';
-import type { EtcdControlPlane } from './agreement.etcd.ts';
+import { dataNameOf, withParentChanges } from '../../../machines/workload/related-apps.ts';
+import type { EtcdControlPlane } from './control-plane.etcd.ts';
 import * as schema from './arguments.schema.ts';
 import { checked } from './arguments.schema.ts';
 import { Database } from './database.ts';
@@ -57,9 +57,9 @@ export interface FabricOptions {
   readonly path: string;
   readonly clock: Clock;
   /** The server whose agents register here. Default: the name used by a single-server mesh. */
-  readonly machine?: string;
+  readonly server?: string;
   /** The link to other servers. Default: none. */
-  readonly agreement?: EtcdControlPlane;
+  readonly controlPlane?: EtcdControlPlane;
   /**
    * Receives errors thrown by watch listeners or while polling for other processes' commits.
    * Default: emits a process warning.
@@ -99,22 +99,22 @@ class SqliteFabric implements Fabric {
   readonly #db: Database;
   readonly #clock: Clock;
   readonly #watches: Watches;
-  readonly #machine: string;
+  readonly #server: string;
   readonly #leases: Leases;
-  readonly #agreement: EtcdControlPlane | undefined;
+  readonly #controlPlane: EtcdControlPlane | undefined;
   #isClosed = false;
 
   constructor(options: FabricOptions) {
-    const { path, clock, machine = ONLY_MACHINE, agreement, onListenerError = warn } = options;
+    const { path, clock, server = ONLY_SERVER, controlPlane, onListenerError = warn } = options;
     const db = (this.#db = new Database(path, clock));
     this.#clock = clock;
-    this.#machine = machine;
+    this.#server = server;
     this.#leases = new Leases(clock);
     const foreignCommits = (): number => db.foreignCommits();
     this.#watches = new Watches({ clock, foreignCommits, onListenerError });
     db.onAppChanged(TABLES_OF_VIEW, (app) => this.#watches.noteChanged(app));
-    this.#agreement = agreement;
-    agreement?.start(db, (what) => this.#watches.refresh(what === 'all' ? TOPICS : ['apps']));
+    this.#controlPlane = controlPlane;
+    controlPlane?.start(db, (what) => this.#watches.refresh(what === 'all' ? TOPICS : ['apps']));
   }
 
   setBudget: Fabric['setBudget'] = async (budget) => {
@@ -178,7 +178,7 @@ class SqliteFabric implements Fabric {
   };
 
   watchLeading: Fabric['watchLeading'] = (listener) =>
-    this.#watch('plans', 'leading', () => this.#agreement?.isLeading ?? true, listener);
+    this.#watch('plans', 'leading', () => this.#controlPlane?.isLeading ?? true, listener);
 
   watchPlans: Fabric['watchPlans'] = (listener) =>
     this.#watch('plans', '', (db) => rows.planRows(db).map(rows.asPlan), listener);
@@ -187,8 +187,8 @@ class SqliteFabric implements Fabric {
     this.#ofApp(app, (db, name) => rows.deploymentRows(db, name).map(rows.asDeployment));
 
   endDeployment: Fabric['endDeployment'] = async (app, generation, outcome, reason) => {
-    const ending = { app, generation, outcome, reason };
-    const valid = checked('Ending a deployment', schema.endingSchema, ending);
+    const result = { app, generation, outcome, reason };
+    const valid = checked('Ending a deployment', schema.deploymentEndSchema, result);
     const nowMs = this.#clock.now();
     const ended = await this.#decide(PLACING, (db) => end(db, valid, nowMs));
     return ended && rows.asDeployment(ended);
@@ -203,9 +203,9 @@ class SqliteFabric implements Fabric {
     });
   };
 
-  watchAssignments: Fabric['watchAssignments'] = (node, listener) => {
-    const name = checked('Watching an agent', schema.nameSchema, node);
-    return this.#watch('assignments', name, (db) => rows.assignmentsOfNode(db, name), listener);
+  watchAssignments: Fabric['watchAssignments'] = (agent, listener) => {
+    const name = checked('Watching an agent', schema.nameSchema, agent);
+    return this.#watch('assignments', name, (db) => rows.assignmentsOfAgent(db, name), listener);
   };
 
   assignments: Fabric['assignments'] = async (app) => this.#ofApp(app, rows.assignmentsOfApp);
@@ -225,22 +225,22 @@ class SqliteFabric implements Fabric {
     return this.#watch('apps', name, (db) => viewOf(db, name), listener);
   };
 
-  registerNode: Fabric['registerNode'] = async (node) => {
-    const valid = checked('Registering an agent', schema.nodeSchema, node);
+  registerAgent: Fabric['registerAgent'] = async (agent) => {
+    const valid = checked('Registering an agent', schema.agentSchema, agent);
     this.#leases.renew(valid.node);
-    this.#report(['apps'], (db) => rows.forgetGhosts(db, valid.node));
+    this.#report(['apps'], (db) => rows.forgetStaleReports(db, valid.node));
     await this.#decideLive(PLACING, (db) => {
-      rows.putNode(db, { ...valid, machine: this.#machine });
-      rows.findNode(db, valid.node);
+      rows.putAgent(db, { ...valid, machine: this.#server });
+      rows.unmarkAgentLost(db, valid.node);
       rebalance(db);
     });
   };
 
-  removeNode: Fabric['removeNode'] = async (node) => {
-    const name = checked('Removing an agent', schema.nameSchema, node);
+  removeAgent: Fabric['removeAgent'] = async (agent) => {
+    const name = checked('Removing an agent', schema.nameSchema, agent);
     this.#leases.forget(name);
     await this.#decideLive(TOPICS, (db) => {
-      if (rows.forgetNode(db, name) > 0) rebalance(db);
+      if (rows.forgetAgent(db, name) > 0) rebalance(db);
     });
     this.#forgetReports([name]);
   };
@@ -249,18 +249,19 @@ class SqliteFabric implements Fabric {
    * Deletes the reports of removed local agents. The replica keeps them, because other servers may
    * have wrongly considered the agent lost.
    */
-  #forgetReports(nodes: readonly string[]): void {
-    if (this.#agreement === undefined || nodes.length === 0) return;
+  #forgetReports(agents: readonly string[]): void {
+    if (this.#controlPlane === undefined || agents.length === 0) return;
     this.#report(TOPICS, (db) => {
-      for (const node of nodes) if (rows.nodeRow(db, node) === undefined) rows.forgetNode(db, node);
+      for (const agent of agents)
+        if (rows.agentRow(db, agent) === undefined) rows.forgetAgent(db, agent);
     });
   }
 
-  nodes: Fabric['nodes'] = async () => this.#read(rows.nodeRows);
+  agents: Fabric['agents'] = async () => this.#read(rows.agentRows);
 
-  renew: Fabric['renew'] = async (node) => {
-    const name = checked('Renewing a lease', schema.nameSchema, node);
-    if (this.#read((db) => rows.nodeRow(db, name)) === undefined)
+  renew: Fabric['renew'] = async (agent) => {
+    const name = checked('Renewing a lease', schema.nameSchema, agent);
+    if (this.#read((db) => rows.agentRow(db, name)) === undefined)
       throw fabricError(
         'MESH_ERR_FABRIC_UNKNOWN_NODE',
         `Cannot renew the lease of agent ${name}: it is not registered.`,
@@ -269,53 +270,56 @@ class SqliteFabric implements Fabric {
   };
 
   sweep: Fabric['sweep'] = async () => {
-    const all = this.#read(rows.nodeRows);
-    const own = all.filter(({ machine }) => machine === this.#machine).map(({ node }) => node);
+    const all = this.#read(rows.agentRows);
+    const own = all
+      .filter(({ machine: server }) => server === this.#server)
+      .map(({ node: agent }) => agent);
     const ended = this.#leases.ended(own);
-    const machines = this.#agreement?.lostMachines() ?? [];
-    const lost = all.filter(({ machine }) => machines.includes(machine));
-    const isDraining = this.#agreement?.isLeading === true && this.#read(rows.isDraining);
+    const servers = this.#controlPlane?.lostServers() ?? [];
+    const lost = all.filter(({ machine: server }) => servers.includes(server));
+    const isDraining = this.#controlPlane?.isLeading === true && this.#read(rows.isDraining);
     if (ended.length + lost.length === 0 && !isDraining) return [];
     await this.#decideLive(TOPICS, (db) => {
-      for (const node of ended) rows.forgetNode(db, node);
-      for (const node of lost) rows.loseNode(db, node);
+      for (const agent of ended) rows.forgetAgent(db, agent);
+      for (const agent of lost) rows.markAgentLost(db, agent);
       rebalance(db);
     });
-    for (const node of ended) this.#leases.forget(node);
+    for (const agent of ended) this.#leases.forget(agent);
     this.#forgetReports(ended);
-    return [...ended, ...lost.map(({ node }) => node)];
+    return [...ended, ...lost.map(({ node: agent }) => agent)];
   };
 
-  removeMachine: Fabric['removeMachine'] = async (machine) => {
-    const name = checked('Removing a server', schema.nameSchema, machine);
+  removeServer: Fabric['removeServer'] = async (server) => {
+    const name = checked('Removing a server', schema.nameSchema, server);
     const nowMs = this.#clock.now();
     await this.#decideLive(TOPICS, (db) => {
-      for (const one of rows.nodeRows(db)) if (one.machine === name) rows.forgetNode(db, one.node);
-      rows.forgetMachine(db, name);
+      for (const one of rows.agentRows(db))
+        if (one.machine === name) rows.forgetAgent(db, one.node);
+      rows.forgetServer(db, name);
       revertWithoutData(db, nowMs);
       rebalance(db);
     });
   };
 
-  drainMachine: Fabric['drainMachine'] = async (machine, isDrained) => {
-    const name = checked('Draining a server', schema.nameSchema, machine);
+  drainServer: Fabric['drainServer'] = async (server, isDrained) => {
+    const name = checked('Draining a server', schema.nameSchema, server);
     await this.#decideLive(TOPICS, (db) => {
       rows.putDrained(db, name, isDrained);
       rebalance(db);
     });
   };
 
-  drainedMachines: Fabric['drainedMachines'] = async () => this.#read(rows.drainedMachines);
+  drainedServers: Fabric['drainedServers'] = async () => this.#read(rows.drainedServers);
 
   watchDrained: Fabric['watchDrained'] = (listener) =>
-    this.#watch('plans', 'drained', rows.drainedMachines, listener);
+    this.#watch('plans', 'drained', rows.drainedServers, listener);
 
   dataHomes: Fabric['dataHomes'] = async () => this.#read(rows.dataHomes);
 
   putDataHome: Fabric['putDataHome'] = async (from, to) => {
     const nowMs = this.#clock.now();
     await this.#decide(TOPICS, (db) => {
-      const now = rows.dataHome(db, from.app) ?? { ...from, machine: REMOVED_MACHINE };
+      const now = rows.dataHome(db, from.app) ?? { ...from, machine: REMOVED_SERVER };
       if (now.machine !== from.machine || now.next !== from.next) return;
       if (to === null) db.run('DELETE FROM homes WHERE app = :app', { app: from.app });
       else rows.putDataHome(db, to);
@@ -382,7 +386,7 @@ class SqliteFabric implements Fabric {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#watches.clear();
-    await this.#agreement?.close();
+    await this.#controlPlane?.close();
     this.#db.close();
   };
 
@@ -407,7 +411,7 @@ class SqliteFabric implements Fabric {
   /** Writes desired state, which survives a power loss. */
   async #decide<Result>(topics: readonly Topic[], work: (db: Database) => Result): Promise<Result> {
     const db = this.#open();
-    if (this.#agreement) return this.#agreement.decide(work);
+    if (this.#controlPlane) return this.#controlPlane.decide(work);
     const result = db.write(() => work(db));
     this.#watches.refresh(topics);
     return result;
@@ -418,7 +422,7 @@ class SqliteFabric implements Fabric {
     topics: readonly Topic[],
     work: (db: Database) => Result,
   ): Promise<Result> {
-    return this.#agreement ? this.#decide(topics, work) : this.#report(topics, work);
+    return this.#controlPlane ? this.#decide(topics, work) : this.#report(topics, work);
   }
 
   /** Writes this server's observed state, even if other servers are unreachable. */
@@ -426,7 +430,7 @@ class SqliteFabric implements Fabric {
     const db = this.#open();
     const result = db.writeUnsynced(() => work(db));
     this.#watches.refresh(topics);
-    this.#agreement?.reported();
+    this.#controlPlane?.reported();
     return result;
   }
 
@@ -456,24 +460,24 @@ class Leases {
     this.#beganAtMs = this.#checkedAtMs = clock.monotonicNow();
   }
 
-  renew(node: string): void {
-    this.#renewedAtMs.set(node, this.#clock.monotonicNow());
+  renew(agent: string): void {
+    this.#renewedAtMs.set(agent, this.#clock.monotonicNow());
   }
 
-  forget(node: string): void {
-    this.#renewedAtMs.delete(node);
+  forget(agent: string): void {
+    this.#renewedAtMs.delete(agent);
   }
 
   /**
    * Returns the agents whose lease has expired. If this process stalled since the last call, it
    * missed renewals, so all leases restart.
    */
-  ended(nodes: readonly string[]): string[] {
+  ended(agents: readonly string[]): string[] {
     const nowMs = this.#clock.monotonicNow();
     if (nowMs - this.#checkedAtMs > HEARTBEAT_MS) this.#beganAtMs = nowMs;
     this.#checkedAtMs = nowMs;
-    return nodes.filter((node) => {
-      const renewedAtMs = this.#renewedAtMs.get(node) ?? this.#beganAtMs;
+    return agents.filter((agent) => {
+      const renewedAtMs = this.#renewedAtMs.get(agent) ?? this.#beganAtMs;
       return nowMs - Math.max(renewedAtMs, this.#beganAtMs) > LEASE_MS;
     });
   }
@@ -493,7 +497,7 @@ const NO_SETTINGS: Configuration = { env: {}, secrets: {} };
 const processRows = (db: Database, app: string): PlanRow[] =>
   rows.planRows(db).filter(({ ties }) => ties?.partOf === app);
 
-const settingsNow = (db: Database, app: string): Configuration | undefined =>
+const currentSettings = (db: Database, app: string): Configuration | undefined =>
   rows.configurationRow(db, app, rows.planRow(db, app)?.restart ?? 0);
 
 /** Returns a request that republishes the plan unchanged. */
@@ -530,15 +534,15 @@ function publishApp(db: Database, request: PlanRequest, nowMs: number): PlanRow 
   const { processes, ...own } = request;
   const app = (request.ties ?? rows.planRow(db, request.app)?.ties)?.partOf ?? request.app;
   const together = deployedTogether(db, app);
-  const isUnderWay = together.length > 1 && together.some(isPending);
-  if (isUnderWay) reopen(db, together);
+  const isInProgress = together.length > 1 && together.some(isPending);
+  if (isInProgress) reopen(db, together);
   else if (processes === undefined) return publish(db, own, nowMs);
-  const before = settingsNow(db, app) ?? NO_SETTINGS;
+  const before = currentSettings(db, app) ?? NO_SETTINGS;
   const last = rows.planRow(db, app);
-  const whole = app === request.app || last === undefined ? own : requestOf(last);
-  const plan = publish(db, whole, nowMs);
-  const after = settingsNow(db, app) ?? NO_SETTINGS;
-  const { digest, version, nutrients, restart = false, dataOn, origin } = whole;
+  const parentRequest = app === request.app || last === undefined ? own : requestOf(last);
+  const plan = publish(db, parentRequest, nowMs);
+  const after = currentSettings(db, app) ?? NO_SETTINGS;
+  const { digest, version, nutrients, restart = false, dataOn, origin } = parentRequest;
   const shared = { digest, version, nutrients, restart, ...(origin && { origin }) };
   const ties = { partOf: app, ...(dataOn !== undefined && { dataName: dataNameOf(plan) }) };
   const others =
@@ -551,11 +555,11 @@ function publishApp(db: Database, request: PlanRequest, nowMs: number): PlanRow 
   for (const { app: name, min, max, strategy } of others.filter((one) => one.app !== request.app)) {
     if (budget) rows.putBudget(db, { ...budget, app: name });
     const known = rows.planRow(db, name);
-    const now = settingsNow(db, name) ?? NO_SETTINGS;
+    const now = currentSettings(db, name) ?? NO_SETTINGS;
     // A process left over from an earlier version has missed changes, so it takes the app's
     // settings.
     const configuration =
-      known?.digest === last?.digest && known ? followed(now, before, after) : after;
+      known?.digest === last?.digest && known ? withParentChanges(now, before, after) : after;
     const wanted = { ...shared, app: name, min, max, strategy };
     const isNew = !isDeepStrictEqual(configuration, now);
     // Ties change only with the package, and a new package comes with a list of processes.
@@ -567,7 +571,13 @@ function publishApp(db: Database, request: PlanRequest, nowMs: number): PlanRow 
 }
 
 function publish(db: Database, request: PlanRequest, nowMs: number, link?: Change): PlanRow {
-  const { restart: isAsked = false, dataOn, ties: wantedTies, takesHosts, ...rest } = request;
+  const {
+    restart: isRestartRequested = false,
+    dataOn,
+    ties: wantedTies,
+    takesHosts,
+    ...rest
+  } = request;
   const { configuration, budget, hosts: claimed, origin, rollbackTo, ...wanted } = rest;
   if (budget) rows.putBudget(db, { app: request.app, ...budget });
   const last = rows.planRow(db, request.app);
@@ -577,12 +587,12 @@ function publish(db: Database, request: PlanRequest, nowMs: number, link?: Chang
   // this deployment takes from another app.
   const isKept = wantedHosts === null || rows.lastSucceeded(db, request.app) !== undefined;
   const isFree = (claim: HostClaim): boolean =>
-    !rows.planRows(db).some(({ app, hosts }) => app !== request.app && hasPlace(hosts, claim));
+    !rows.planRows(db).some(({ app, hosts }) => app !== request.app && hasClaim(hosts, claim));
   const hosts = (isKept ? last?.hosts : wantedHosts?.filter(isFree)) ?? [];
   const ties = wantedTies ?? last?.ties ?? {};
   const tied = Object.keys(ties).length > 0 && { ties };
   const isRestart =
-    isAsked || configuration !== undefined || !isDeepStrictEqual(ties, last?.ties ?? {});
+    isRestartRequested || configuration !== undefined || !isDeepStrictEqual(ties, last?.ties ?? {});
   const issued = (last?.restartsIssued ?? 0) + (isRestart ? 1 : 0);
   const plan: PlanRow = {
     ...wanted,
@@ -595,7 +605,7 @@ function publish(db: Database, request: PlanRequest, nowMs: number, link?: Chang
     ...(hosts.length > 0 && { hosts }),
     ...tied,
   };
-  if (dataOn !== undefined) settleData(db, plan, dataOn);
+  if (dataOn !== undefined) pinData(db, plan, dataOn);
   const room = readCapacity(db);
   const placement = room.place(plan, true);
   if (placement.verdict === 'short') throw refusal(plan, placement);
@@ -614,22 +624,22 @@ function publish(db: Database, request: PlanRequest, nowMs: number, link?: Chang
     hosts: wantedHosts,
     before,
     after: settings,
-    isRestart: isAsked,
-    rollback: rollbackTo === undefined ? undefined : settingsThen(db, plan.app, rollbackTo),
+    isRestart: isRestartRequested,
+    rollback: rollbackTo === undefined ? undefined : earlierSettings(db, plan.app, rollbackTo),
   });
   if (link) changes.push(link);
   if (isRestart && (settings ?? tied))
     rows.putConfiguration(db, plan.app, plan.restart, { ...(settings ?? NO_SETTINGS), ...tied });
   rows.putPlan(db, plan);
-  const about = { hosts: wantedHosts, origin: originOf(db, plan, origin), changes };
-  rows.putDeployment(db, pendingFor(plan, about, nowMs));
+  const details = { hosts: wantedHosts, origin: originOf(db, plan, origin), changes };
+  rows.putDeployment(db, pendingFor(plan, details, nowMs));
   settleSlots(db, room, plan, placement.slots);
   rows.permitAll(db, plan.app, FIRST_PERMISSION[plan.strategy]);
   rebalance(db);
   return plan;
 }
 
-function settingsThen(db: Database, app: string, generation: number) {
+function earlierSettings(db: Database, app: string, generation: number) {
   const then = rows.deploymentRows(db, app).find((row) => row.generation === generation);
   const settings = then && rows.configurationRow(db, app, then.restart);
   return { generation, ...(settings && { settings }) };
@@ -651,24 +661,24 @@ function originOf(db: Database, { app, digest }: PlanRow, given?: Origin): Origi
  * Pins an app's data to one server on its first deployment. Later, throws if that server is
  * unreachable or the data is moving.
  */
-function settleData(db: Database, plan: PlanRow, here: string): void {
-  const nodes = rows.nodeRows(db);
+function pinData(db: Database, plan: PlanRow, localServer: string): void {
+  const agents = rows.agentRows(db);
   const home = rows.dataHome(db, dataNameOf(plan));
   if (home === undefined) {
     const [slot] = readCapacity(db).slotsOf(plan.app);
-    const drained = rows.drainedMachines(db);
-    const running = nodes.find(({ node }) => node === slot?.node)?.machine;
-    const machine = [running ?? here, here].find((one) => !drained.includes(one));
-    if (machine === undefined)
+    const drained = rows.drainedServers(db);
+    const running = agents.find(({ node: agent }) => agent === slot?.node)?.machine;
+    const server = [running ?? localServer, localServer].find((one) => !drained.includes(one));
+    if (server === undefined)
       throw fabricError(
         'MESH_ERR_FABRIC_CAPACITY_EXCEEDED',
-        `Publishing ${plan.app} was refused: its volume would be created on ${here}, which is drained.`,
-        { hint: `Deploy on another server, or run: mesh node drain ${here} --off` },
+        `Publishing ${plan.app} was refused: its volume would be created on ${localServer}, which is drained.`,
+        { hint: `Deploy on another server, or run: mesh node drain ${localServer} --off` },
       );
-    rows.putDataHome(db, { app: dataNameOf(plan), machine, next: null });
+    rows.putDataHome(db, { app: dataNameOf(plan), machine: server, next: null });
     return;
   }
-  const isAlive = nodes.some(({ machine }) => machine === home.machine);
+  const isAlive = agents.some(({ machine: server }) => server === home.machine);
   if (home.next === null && isAlive) return;
   throw fabricError(
     'MESH_ERR_FABRIC_CAPACITY_EXCEEDED',
@@ -688,10 +698,10 @@ function refuseTakenHosts(
   takes = false,
 ): void {
   if (hosts.length === 0) return;
-  for (const { app: other, hosts: theirs = [] } of rows.planRows(db)) {
+  for (const { app: other, hosts: otherHosts = [] } of rows.planRows(db)) {
     if (other === app) continue;
     const wanted = rows.pendingDeployment(db, other)?.hosts ?? [];
-    for (const { host, path } of takes ? wanted : [...theirs, ...wanted])
+    for (const { host, path } of takes ? wanted : [...otherHosts, ...wanted])
       if (hosts.some((one) => one.host === host && one.path === path))
         throw fabricError(
           'MESH_ERR_FABRIC_HOST_TAKEN',
@@ -701,16 +711,16 @@ function refuseTakenHosts(
   }
 }
 
-const hasPlace = (claims: readonly HostClaim[] | undefined, { host, path }: HostClaim): boolean =>
+const hasClaim = (claims: readonly HostClaim[] | undefined, { host, path }: HostClaim): boolean =>
   claims?.some((one) => one.host === host && one.path === path) === true;
 
 /** Transfers hosts atomically, so that each host always has an app. */
-function giveHosts(db: Database, plan: PlanRow, hosts: readonly HostClaim[]): void {
-  const kept = (claims: readonly HostClaim[]) => claims.filter((one) => !hasPlace(hosts, one));
+function transferHosts(db: Database, plan: PlanRow, hosts: readonly HostClaim[]): void {
+  const kept = (claims: readonly HostClaim[]) => claims.filter((one) => !hasClaim(hosts, one));
   for (const other of rows.planRows(db)) {
-    const { app, hosts: theirs = [] } = other;
-    if (app === plan.app || kept(theirs).length === theirs.length) continue;
-    rows.putPlan(db, { ...other, hosts: kept(theirs) });
+    const { app, hosts: otherHosts = [] } = other;
+    if (app === plan.app || kept(otherHosts).length === otherHosts.length) continue;
+    rows.putPlan(db, { ...other, hosts: kept(otherHosts) });
     // Otherwise the other app would get the hosts back when one of its processes is deployed.
     const [newest] = rows.deploymentRows(db, app);
     if (newest?.hosts) rows.putDeployment(db, { ...newest, hosts: kept(newest.hosts) });
@@ -736,7 +746,7 @@ function refusal(plan: PlanRow, { limit, slots }: Placement): Error {
 
 const pendingFor = (
   plan: PlanRow,
-  about: Pick<DeploymentRow, 'hosts' | 'origin' | 'changes'>,
+  details: Pick<DeploymentRow, 'hosts' | 'origin' | 'changes'>,
   nowMs: number,
 ): DeploymentRow => ({
   app: plan.app,
@@ -748,7 +758,7 @@ const pendingFor = (
   max: plan.max,
   strategy: plan.strategy,
   nutrients: plan.nutrients,
-  ...about,
+  ...details,
   outcome: 'pending',
   reason: null,
   startedAtMs: nowMs,
@@ -798,21 +808,21 @@ function record(
   { origin, changes }: { readonly origin: Origin | undefined; readonly changes: readonly Change[] },
   nowMs: number,
 ): void {
-  const about = { hosts: null, origin: originOf(db, plan, origin), changes };
-  rows.putDeployment(db, { ...pendingFor(plan, about, nowMs), outcome, endedAtMs: nowMs });
+  const details = { hosts: null, origin: originOf(db, plan, origin), changes };
+  rows.putDeployment(db, { ...pendingFor(plan, details, nowMs), outcome, endedAtMs: nowMs });
 }
 
 /** Records a data move in the history, unless the app is stopped or being deployed. */
 function recordMove(
   db: Database,
-  { app, machine }: DataHome,
+  { app, machine: server }: DataHome,
   origin: Origin | undefined,
   nowMs: number,
 ): void {
   const last = rows.planRow(db, app);
   if (last?.intent !== 'run' || rows.pendingDeployment(db, app) !== undefined) return;
   const plan = putSuccessor(db, { ...last, revertOf: null }, last.generation, nowMs);
-  record(db, plan, 'succeeded', { origin, changes: [{ kind: 'move', machine }] }, nowMs);
+  record(db, plan, 'succeeded', { origin, changes: [{ kind: 'move', machine: server }] }, nowMs);
 }
 
 function changed(app: string, before: Configuration, change: ConfigurationChange): Configuration {
@@ -849,7 +859,7 @@ function configure(
     keepSettings(
       db,
       one.app,
-      followed(settingsNow(db, one.app) ?? NO_SETTINGS, before, configuration),
+      withParentChanges(currentSettings(db, one.app) ?? NO_SETTINGS, before, configuration),
     );
   if (last?.intent !== 'run') return keepSettings(db, app, configuration);
   const { origin } = change;
@@ -874,7 +884,7 @@ function keepSettings(db: Database, app: string, configuration: Configuration): 
 
 function end(
   db: Database,
-  ending: {
+  result: {
     readonly app: string;
     readonly generation: number;
     readonly outcome: 'succeeded' | 'reverted';
@@ -882,19 +892,19 @@ function end(
   },
   nowMs: number,
 ): DeploymentRow | null {
-  const { app, generation, outcome, reason } = ending;
+  const { app, generation, outcome, reason } = result;
   const plan = rows.planRow(db, app);
   // A pending deployment always belongs to the newest plan.
   if (plan?.generation !== generation || !rows.pendingDeployment(db, app)) return null;
-  const whole = plan.ties?.partOf ?? app;
-  const together = deployedTogether(db, whole);
+  const parentRequest = plan.ties?.partOf ?? app;
+  const together = deployedTogether(db, parentRequest);
   const others = together.some((one) => one.app === app)
     ? together.filter((one) => one.app !== app)
     : undefined;
   if (outcome === 'succeeded') {
     rows.permitAll(db, app, 'serve');
     const ended = endPending(db, app, 'succeeded', nowMs, reason);
-    if (others?.some(isPending) === false) finish(db, whole, nowMs);
+    if (others?.some(isPending) === false) finish(db, parentRequest, nowMs);
     rebalance(db);
     return ended;
   }
@@ -912,7 +922,7 @@ function end(
  */
 function revertWithoutData(db: Database, nowMs: number): void {
   for (const plan of rows.planRows(db)) {
-    if (rows.dataHome(db, dataNameOf(plan))?.machine !== REMOVED_MACHINE) continue;
+    if (rows.dataHome(db, dataNameOf(plan))?.machine !== REMOVED_SERVER) continue;
     const { app, generation } = plan;
     const message = `The data of ${app} is missing: its server was removed.`;
     const reason = { code: 'MESH_ERR_DATA_MISSING', message };
@@ -927,7 +937,7 @@ function revertWithoutData(db: Database, nowMs: number): void {
 function finish(db: Database, app: string, nowMs: number): void {
   const [plan, [newest]] = [rows.planRow(db, app), rows.deploymentRows(db, app)];
   if (plan === undefined || newest?.outcome !== 'succeeded') return;
-  if (newest.hosts) giveHosts(db, plan, newest.hosts);
+  if (newest.hosts) transferHosts(db, plan, newest.hosts);
   for (const one of processRows(db, app))
     if (one.digest !== plan.digest) stop(db, { app: one.app }, nowMs);
 }
@@ -1009,25 +1019,25 @@ type Room = ReturnType<typeof readCapacity>;
 
 /** Reads each agent's capacity and usage once, and keeps them up to date during placement. */
 function readCapacity(db: Database) {
-  const nodes = rows.nodeRows(db);
-  const names = new Set(nodes.map(({ node }) => node));
-  const lost = new Set(rows.lostNodes(db));
-  const access = readAccess(db, nodes);
+  const agents = rows.agentRows(db);
+  const names = new Set(agents.map(({ node: agent }) => agent));
+  const lost = new Set(rows.lostAgents(db));
+  const access = readAccess(db, agents);
   const limits = rows.budgets(db);
   const plans = rows.planRows(db);
-  const nutrientsOf = new Map(plans.map((plan) => [plan.app, plan.nutrients]));
+  const resourcesOf = new Map(plans.map((plan) => [plan.app, plan.nutrients]));
   const slots = Map.groupBy(
-    rows.slotRows(db).map(({ app, node, ordinal }): Slot => ({ app, node, ordinal })),
+    rows.slotRows(db).map(({ app, node: agent, ordinal }): Slot => ({ app, node: agent, ordinal })),
     ({ app }) => app,
   );
   const taken = new Map<string, Nutrients>();
   let total = 0;
   const slotsOf = (app: string): readonly Slot[] => slots.get(app) ?? [];
   const account = (app: string, sign: 1 | -1): void => {
-    const each = nutrientsOf.get(app) ?? NOTHING;
-    for (const { node } of slotsOf(app)) {
-      const sum = taken.get(node) ?? NOTHING;
-      taken.set(node, {
+    const each = resourcesOf.get(app) ?? NOTHING;
+    for (const { node: agent } of slotsOf(app)) {
+      const sum = taken.get(agent) ?? NOTHING;
+      taken.set(agent, {
         cpuMilli: sum.cpuMilli + sign * each.cpuMilli,
         memoryMb: sum.memoryMb + sign * each.memoryMb,
       });
@@ -1047,34 +1057,35 @@ function readCapacity(db: Database) {
       account(app, 1);
     },
     /** True if the slot's agent is alive and not drained. */
-    mayStay: (plan: PlanRow, { node }: Slot) => names.has(node) && access.isOpen(plan, node),
+    mayStay: (plan: PlanRow, { node: agent }: Slot) =>
+      names.has(agent) && access.isOpen(plan, agent),
     /** Places the plan's instances. `isNew` means that all of them are being replaced. */
     place: (plan: PlanRow, isNew = false): Placement => {
       account(plan.app, -1);
-      const withUse = nodes.map((node) => {
-        const used = taken.get(node.node) ?? NOTHING;
-        return { ...node, usedCpuMilli: used.cpuMilli, usedMemoryMb: used.memoryMb };
+      const withUse = agents.map((agent) => {
+        const used = taken.get(agent.node) ?? NOTHING;
+        return { ...agent, usedCpuMilli: used.cpuMilli, usedMemoryMb: used.memoryMb };
       });
       account(plan.app, 1);
       const budget = limits.get(plan.app) ?? null;
-      const isHeld = ({ node }: Slot): boolean =>
-        plan.intent === 'run' && plan.strategy === 'stop_first' && lost.has(node);
-      const isOpen = ({ node }: Pick<Slot, 'node'>): boolean => access.isOpen(plan, node);
+      const isPinned = ({ node: agent }: Slot): boolean =>
+        plan.intent === 'run' && plan.strategy === 'stop_first' && lost.has(agent);
+      const isOpen = ({ node: agent }: Pick<Slot, 'node'>): boolean => access.isOpen(plan, agent);
       const current = slotsOf(plan.app);
-      const held = current.filter(isHeld).slice(0, plan.max);
-      const placement = placeBeside(held, {
+      const pinned = current.filter(isPinned).slice(0, plan.max);
+      const placement = placeAroundPinned(pinned, {
         plan,
         budget,
-        nodes: withUse.filter(isOpen),
+        agents: withUse.filter(isOpen),
         isNew: isNew && plan.strategy === 'blue_green',
-        current: current.filter((slot) => !isHeld(slot) && isOpen(slot)),
+        current: current.filter((slot) => !isPinned(slot) && isOpen(slot)),
       });
       return access.whileLeaving(plan, placement, current);
     },
     /** True if the app has fewer than `min` slots on live agents. */
     isShort: (plan: PlanRow) =>
       plan.intent === 'run' &&
-      slotsOf(plan.app).filter(({ node }) => names.has(node)).length < plan.min,
+      slotsOf(plan.app).filter(({ node: agent }) => names.has(agent)).length < plan.min,
   };
 }
 
@@ -1082,17 +1093,17 @@ function readCapacity(db: Database) {
  * Determines which agents an app may use: those on the server with its data, or else any that are
  * not drained.
  */
-function readAccess(db: Database, nodes: readonly NodeRecord[]) {
-  const machineOf = new Map(nodes.map(({ node, machine }) => [node, machine]));
-  const drained = new Set(rows.drainedMachines(db));
+function readAccess(db: Database, agents: readonly AgentRecord[]) {
+  const serverOf = new Map(agents.map(({ node: agent, machine: server }) => [agent, server]));
+  const drained = new Set(rows.drainedServers(db));
   const homes = new Map(rows.dataHomes(db).map((home) => [home.app, home]));
-  const isDrained = ({ node }: Slot): boolean => drained.has(machineOf.get(node) ?? '');
+  const isDrained = ({ node: agent }: Slot): boolean => drained.has(serverOf.get(agent) ?? '');
   return {
-    isOpen: (plan: PlanRow, node: string): boolean => {
-      const machine = machineOf.get(node) ?? '';
+    isOpen: (plan: PlanRow, agent: string): boolean => {
+      const server = serverOf.get(agent) ?? '';
       const home = homes.get(dataNameOf(plan));
-      if (home === undefined) return !drained.has(machine);
-      return home.next === null && home.machine === machine;
+      if (home === undefined) return !drained.has(server);
+      return home.next === null && home.machine === server;
     },
     /** Adjusts `placement` for instances that are still leaving drained servers. */
     whileLeaving: (plan: PlanRow, placement: Placement, current: readonly Slot[]): Placement => {
@@ -1112,8 +1123,8 @@ function keepUntilReplaced(
   leaving: readonly Slot[],
   reports: readonly SlotReport[],
 ): Placement {
-  const isServing = ({ node, ordinal }: Slot): boolean =>
-    reports.some((one) => one.node === node && one.ordinal === ordinal && one.state === 'serving');
+  const isServing = ({ node: agent, ordinal }: Slot): boolean =>
+    reports.some((one) => one.node === agent && one.ordinal === ordinal && one.state === 'serving');
   const isReplaced = placement.verdict === 'placed' && placement.slots.every(isServing);
   return isReplaced ? placement : { ...placement, slots: [...placement.slots, ...leaving] };
 }
@@ -1127,8 +1138,8 @@ function deferUntilStopped(
   current: readonly Slot[],
   isLeaving: boolean,
 ): Placement {
-  const isCurrent = ({ node, ordinal }: Slot): boolean =>
-    current.some((one) => one.node === node && one.ordinal === ordinal);
+  const isCurrent = ({ node: agent, ordinal }: Slot): boolean =>
+    current.some((one) => one.node === agent && one.ordinal === ordinal);
   return isLeaving ? { ...placement, slots: placement.slots.filter(isCurrent) } : placement;
 }
 
@@ -1136,12 +1147,12 @@ function deferUntilStopped(
  * An instance on an unreachable server may still be running, so it counts toward the total. The
  * rest are placed normally.
  */
-function placeBeside(held: readonly Slot[], input: PlacementInput): Placement {
-  if (held.length === 0) return place(input);
+function placeAroundPinned(pinned: readonly Slot[], input: PlacementInput): Placement {
+  if (pinned.length === 0) return place(input);
   const { plan, budget } = input;
   const allowed = budget === null || budget.maxInstances === 0 ? Infinity : budget.maxInstances;
-  const max = Math.max(0, Math.min(plan.max, allowed) - held.length);
-  const min = Math.min(max, Math.max(0, plan.min - held.length));
+  const max = Math.max(0, Math.min(plan.max, allowed) - pinned.length);
+  const min = Math.min(max, Math.max(0, plan.min - pinned.length));
   const placement = place({ ...input, plan: { ...plan, min, max } });
-  return { ...placement, slots: [...held, ...placement.slots] };
+  return { ...placement, slots: [...pinned, ...placement.slots] };
 }

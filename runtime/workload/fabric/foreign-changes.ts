@@ -7,7 +7,7 @@ const BATCH = 100;
 export interface ForeignChangesParts {
   readonly etcd: EtcdClient;
   readonly prefix: string;
-  readonly machine: string;
+  readonly server: string;
   readonly onForeign?: (key: string) => void;
 }
 
@@ -57,7 +57,7 @@ export class ForeignChanges {
   /** Restores the decided state. `replica` holds that state as of revision `fence`. */
   async undo(fence: number, replica: Replica): Promise<void> {
     if (!this.#isIncomplete) return;
-    const { etcd, machine } = this.#parts;
+    const { etcd, server } = this.#parts;
     const found = this.decidedIn((await etcd.read(this.#from)).records);
     // Another server has made a newer decision, which must be applied first.
     if (found.fence > 0 && found.fence !== fence) return;
@@ -72,7 +72,7 @@ export class ForeignChanges {
     const write = changes.map(([name, value]) => ({ key: this.#from + name, value }));
     await etcd.transact({
       unchanged: { [key]: found.fence || (etcd.foreign.get(key) ?? 0) },
-      write: [...write, { key, value: machine }],
+      write: [...write, { key, value: server }],
     });
   }
 }

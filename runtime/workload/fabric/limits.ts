@@ -1,6 +1,6 @@
 /** Each limit is far above what one server runs, yet low enough to be harmless when reached. */
 export const APPS_MAX = 1_000;
-export const NODES_MAX = 1_000;
+export const AGENTS_MAX = 1_000;
 export const SLOTS_PER_APP_MAX = 1_000;
 /** The total across all apps. */
 export const SLOTS_MAX = 10_000;

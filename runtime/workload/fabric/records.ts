@@ -3,7 +3,7 @@ import { BY_RENEWAL } from '../../../machines/workload/certificate-rules.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import type { InstanceRecord, InstanceRole } from '../../../machines/workload/instance-record.ts';
 import {
-  REMOVED_MACHINE,
+  REMOVED_SERVER,
   type Assignment,
   type Budget,
   type Change,
@@ -12,7 +12,7 @@ import {
   type Deployment,
   type Endpoint,
   type HostClaim,
-  type NodeRecord,
+  type AgentRecord,
   type Nutrients,
   type Origin,
   type Permission,
@@ -27,7 +27,7 @@ import {
   ENDPOINTS_MAX,
   HISTORY_PER_APP_MAX,
   INSTANCES_MAX,
-  NODES_MAX,
+  AGENTS_MAX,
 } from './limits.ts';
 
 // Budgets, plans and deployments.
@@ -221,56 +221,56 @@ const ASSIGNMENTS = `
   SELECT slots.app, node, ordinal, generation, digest, restart, version, strategy, permission
   FROM slots JOIN plans ON plans.app = slots.app`;
 
-export function nodeRows(db: Database): NodeRecord[] {
-  return db.all<NodeRecord>('SELECT * FROM nodes ORDER BY node');
+export function agentRows(db: Database): AgentRecord[] {
+  return db.all<AgentRecord>('SELECT * FROM nodes ORDER BY node');
 }
 
-export function nodeRow(db: Database, node: string): NodeRecord | undefined {
-  return db.get<NodeRecord>('SELECT * FROM nodes WHERE node = :node', { node });
+export function agentRow(db: Database, agent: string): AgentRecord | undefined {
+  return db.get<AgentRecord>('SELECT * FROM nodes WHERE node = :node', { node: agent });
 }
 
-export function putNode(db: Database, node: NodeRecord): void {
-  refuseTooMany(db, 'node', node.node);
-  db.put('nodes', node);
+export function putAgent(db: Database, agent: AgentRecord): void {
+  refuseTooMany(db, 'node', agent.node);
+  db.put('nodes', agent);
 }
 
 /** Marks an agent as lost. Its instances may still be running. */
-export function loseNode(db: Database, { node, machine }: NodeRecord): void {
+export function markAgentLost(db: Database, { node: agent, machine: server }: AgentRecord): void {
   db.run('INSERT OR REPLACE INTO lostNodes (node, machine) VALUES (:node, :machine)', {
-    node,
-    machine,
+    node: agent,
+    machine: server,
   });
-  forgetNode(db, node);
+  forgetAgent(db, agent);
 }
 
-export function lostNodes(db: Database): string[] {
-  return db.all<{ node: string }>('SELECT node FROM lostNodes').map(({ node }) => node);
+export function lostAgents(db: Database): string[] {
+  return db.all<{ node: string }>('SELECT node FROM lostNodes').map(({ node: agent }) => agent);
 }
 
 /** Clears the lost mark of an agent that has returned or is permanently gone. */
-export function findNode(db: Database, node: string): void {
-  db.run('DELETE FROM lostNodes WHERE node = :node', { node });
+export function unmarkAgentLost(db: Database, agent: string): void {
+  db.run('DELETE FROM lostNodes WHERE node = :node', { node: agent });
 }
 
 /** Deletes an agent with its slot reports and endpoints, because it will not report again. */
-export function forgetNode(db: Database, node: string): number {
-  db.run('DELETE FROM slotReports WHERE node = :node', { node });
-  db.run('DELETE FROM endpoints WHERE node = :node', { node });
-  return db.run('DELETE FROM nodes WHERE node = :node', { node });
+export function forgetAgent(db: Database, agent: string): number {
+  db.run('DELETE FROM slotReports WHERE node = :node', { node: agent });
+  db.run('DELETE FROM endpoints WHERE node = :node', { node: agent });
+  return db.run('DELETE FROM nodes WHERE node = :node', { node: agent });
 }
 
 /**
  * Deletes stale reports. An agent killed while a slot was draining can no longer report that the
  * slot stopped.
  */
-export function forgetGhosts(db: Database, node: string): void {
+export function forgetStaleReports(db: Database, agent: string): void {
   db.run(
     `DELETE FROM slotReports AS report WHERE node = :node
        AND NOT EXISTS (SELECT 1 FROM slots WHERE slots.app = report.app
          AND slots.node = report.node AND slots.ordinal = report.ordinal)
        AND NOT EXISTS (SELECT 1 FROM instances WHERE instances.app = report.app
          AND instances.node = report.node AND instances.ordinal = report.ordinal)`,
-    { node },
+    { node: agent },
   );
 }
 
@@ -282,8 +282,8 @@ export function assignmentsOfApp(db: Database, app: string): Assignment[] {
   return db.all(`${ASSIGNMENTS} WHERE slots.app = :app ORDER BY node, ordinal`, { app });
 }
 
-export function assignmentsOfNode(db: Database, node: string): Assignment[] {
-  return db.all(`${ASSIGNMENTS} WHERE node = :node ORDER BY slots.app, ordinal`, { node });
+export function assignmentsOfAgent(db: Database, agent: string): Assignment[] {
+  return db.all(`${ASSIGNMENTS} WHERE node = :node ORDER BY slots.app, ordinal`, { node: agent });
 }
 
 export function addSlots(db: Database, slots: readonly Slot[], permission: Permission): void {
@@ -324,20 +324,20 @@ export function putReport(db: Database, report: SlotReport, newest: number): voi
   const hasSlot = db.get(`SELECT 1 AS found FROM slots WHERE ${OF_SLOT}`, key) !== undefined;
   if (!hasSlot && report.state === 'stopped')
     db.run(`DELETE FROM slotReports WHERE ${OF_SLOT}`, key);
-  else if (hasSlot || nodeRow(db, report.node)) db.put('slotReports', report);
+  else if (hasSlot || agentRow(db, report.node)) db.put('slotReports', report);
 }
 
 // Drained servers and the location of app data.
 
-export const drainedMachines = (db: Database): string[] =>
-  db.all<{ machine: string }>('SELECT machine FROM drained').map(({ machine }) => machine);
+export const drainedServers = (db: Database): string[] =>
+  db.all<{ machine: string }>('SELECT machine FROM drained').map(({ machine: server }) => server);
 
-export function putDrained(db: Database, machine: string, isDrained: boolean): void {
+export function putDrained(db: Database, server: string, isDrained: boolean): void {
   db.run(
     isDrained
       ? 'INSERT OR IGNORE INTO drained (machine) VALUES (:machine)'
       : 'DELETE FROM drained WHERE machine = :machine',
-    { machine },
+    { machine: server },
   );
 }
 
@@ -362,19 +362,19 @@ export function putDataHome(db: Database, { origin, ...home }: DataHome): void {
 }
 
 /** Forgets a removed server and marks the data stored on it as lost. */
-export function forgetMachine(db: Database, machine: string): void {
-  db.run('DELETE FROM lostNodes WHERE machine = :machine', { machine });
-  db.run('DELETE FROM drained WHERE machine = :machine', { machine });
+export function forgetServer(db: Database, server: string): void {
+  db.run('DELETE FROM lostNodes WHERE machine = :machine', { machine: server });
+  db.run('DELETE FROM drained WHERE machine = :machine', { machine: server });
   db.run('UPDATE homes SET machine = :removed, next = NULL WHERE machine = :machine', {
-    machine,
-    removed: REMOVED_MACHINE,
+    machine: server,
+    removed: REMOVED_SERVER,
   });
-  db.run('UPDATE homes SET next = NULL WHERE next = :machine', { machine });
+  db.run('UPDATE homes SET next = NULL WHERE next = :machine', { machine: server });
 }
 
 /** True if any instances could leave a drained server now or soon. */
 export function isDraining(db: Database): boolean {
-  if (drainedMachines(db).length === 0) return false;
+  if (drainedServers(db).length === 0) return false;
   const sql = `SELECT 1 AS found FROM slots JOIN nodes ON nodes.node = slots.node
       JOIN drained ON drained.machine = nodes.machine WHERE app IN (
         SELECT app FROM (${PLANS}) WHERE coalesce(ties ->> 'dataName', app) NOT IN (SELECT app FROM homes))
@@ -387,13 +387,16 @@ export function isDraining(db: Database): boolean {
 
 export function instanceRows(
   db: Database,
-  { app = null, node = null }: { readonly app?: string | null; readonly node?: string | null },
+  {
+    app = null,
+    node: agent = null,
+  }: { readonly app?: string | null; readonly node?: string | null },
 ): InstanceRecord[] {
   return db
     .all<InstanceRecord>(
       `SELECT * FROM instances WHERE (:app IS NULL OR app = :app)
          AND (:node IS NULL OR node = :node) ORDER BY createdAtMs, instance`,
-      { app, node },
+      { app, node: agent },
     )
     .map((row) => decoded(row, 'process'));
 }
@@ -445,7 +448,7 @@ export function removeEndpoint(db: Database, instance: string): void {
 /** For each kind of record, the SQL fragment that counts it and the limit. */
 const BOUNDS = {
   app: ['(SELECT app FROM plans UNION SELECT app FROM budgets) WHERE app', APPS_MAX],
-  node: ['nodes WHERE node', NODES_MAX],
+  node: ['nodes WHERE node', AGENTS_MAX],
   instance: ['instances WHERE instance', INSTANCES_MAX],
   endpoint: ['endpoints WHERE instance', ENDPOINTS_MAX],
 } as const;

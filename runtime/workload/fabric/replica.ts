@@ -54,15 +54,15 @@ class Undone extends Error {
 
 export class Replica {
   readonly #db: Database;
-  readonly #nodes: readonly string[];
+  readonly #agents: readonly string[];
   readonly #columns = new Map<string, readonly string[]>();
   /** Columns added by a newer release. They are written back when this server changes the row. */
   readonly #unknown = new Map<string, Row>();
 
   /** `nodes` lists the agents on this server. */
-  constructor(db: Database, nodes: readonly string[] = []) {
+  constructor(db: Database, agents: readonly string[] = []) {
     this.#db = db;
-    this.#nodes = nodes;
+    this.#agents = agents;
     db.run('CREATE TEMP TABLE changed (key TEXT PRIMARY KEY)');
     for (const table of Object.keys(KEYS)) {
       const names = db.all<{ name: string }>(`SELECT name FROM pragma_table_info('${table}')`);
@@ -109,39 +109,40 @@ export class Replica {
     return all;
   }
 
-  machineOf(node: string): string | undefined {
+  serverOf(agent: string): string | undefined {
     const sql = `SELECT machine FROM nodes WHERE node = :node
       UNION ALL SELECT machine FROM lostNodes WHERE node = :node`;
-    return this.#db.get<{ machine: string }>(sql, { node })?.machine;
+    return this.#db.get<{ machine: string }>(sql, { node: agent })?.machine;
   }
 
   /** Maps each agent to its server. */
-  machinesOfNodes(): ReadonlyMap<string, string> {
+  serversByAgent(): ReadonlyMap<string, string> {
     const all = this.#db.all<{ node: string; machine: string }>('SELECT node, machine FROM nodes');
-    return new Map(all.map(({ node, machine }) => [node, machine]));
+    return new Map(all.map(({ node: agent, machine: server }) => [agent, server]));
   }
 
   /** Returns the servers that have agents. */
-  machines(): readonly string[] {
+  servers(): readonly string[] {
     return this.#db
       .all<{ machine: string }>('SELECT DISTINCT machine FROM nodes')
-      .map(({ machine }) => machine);
+      .map(({ machine: server }) => server);
   }
 
   /** Returns the reports of these agents. */
-  reported(nodes: readonly string[]): Map<string, string> {
+  reported(agents: readonly string[]): Map<string, string> {
     const all = new Map<string, string>();
-    for (const node of nodes)
-      for (const table of REPORTED) this.#addRows(all, table, 'WHERE node = :node', { node });
+    for (const agent of agents)
+      for (const table of REPORTED)
+        this.#addRows(all, table, 'WHERE node = :node', { node: agent });
     return all;
   }
 
   /** Returns the reports of all other agents. */
-  reportedElsewhere(nodes: readonly string[]): Map<string, string> {
+  reportedElsewhere(agents: readonly string[]): Map<string, string> {
     const all = new Map<string, string>();
     for (const table of REPORTED)
       this.#addRows(all, table, 'WHERE node NOT IN (SELECT value FROM json_each(:nodes))', {
-        nodes: JSON.stringify(nodes),
+        nodes: JSON.stringify(agents),
       });
     return all;
   }
@@ -200,7 +201,7 @@ export class Replica {
     if (table !== 'plans' && table !== 'nodes') return;
     // Keep the slot reports of a local agent that other servers considered lost. It restores its
     // endpoints, but only reports a slot when the slot changes.
-    const isOwn = table === 'nodes' && this.#nodes.includes(String(given['node']));
+    const isOwn = table === 'nodes' && this.#agents.includes(String(given['node']));
     for (const reports of isOwn ? ['endpoints'] : REPORTED)
       this.#db.run(`DELETE FROM ${reports} WHERE ${where}`, given);
   }
@@ -220,14 +221,14 @@ export class Replica {
     const known = this.#columns.get(table) ?? [];
     // Rows written by an older release have fewer columns, and rows from a newer one have more.
     const names = known.filter((name) => name in row);
-    const { given: ours = [], more = [] } = Object.groupBy(Object.entries(row), ([name]) =>
+    const { given: knownColumns = [], more = [] } = Object.groupBy(Object.entries(row), ([name]) =>
       known.includes(name) ? 'given' : 'more',
     );
     if (more.length > 0) this.#unknown.set(key, Object.fromEntries(more));
     this.#db.run(
       `INSERT OR REPLACE INTO ${table} (${names.join(', ')})
          VALUES (${names.map((name) => `:${name}`).join(', ')})`,
-      Object.fromEntries(ours),
+      Object.fromEntries(knownColumns),
     );
   }
 }

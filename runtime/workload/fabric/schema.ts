@@ -13,7 +13,7 @@
  * 8. The origin and changes of a deployment.
  */
 
-import { ONLY_MACHINE } from '../../../machines/workload/plan.ts';
+import { ONLY_SERVER } from '../../../machines/workload/plan.ts';
 
 /** The SQLite application ID: "MESH" in ASCII. */
 export const APPLICATION_ID = 0x4d455348;
@@ -86,7 +86,7 @@ const STEP_2 = 'ALTER TABLE plans ADD COLUMN hosts TEXT;';
 
 const STEP_3 = `
 ALTER TABLE nodes DROP COLUMN expiresAtMs;
-ALTER TABLE nodes ADD COLUMN machine TEXT NOT NULL DEFAULT '${ONLY_MACHINE}';
+ALTER TABLE nodes ADD COLUMN machine TEXT NOT NULL DEFAULT '${ONLY_SERVER}';
 ALTER TABLE endpoints DROP COLUMN expiresAtMs;
 `;
 

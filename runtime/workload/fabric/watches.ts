@@ -71,8 +71,8 @@ export class Watches {
         `Cannot watch ${topic} of ${key || 'all'}: the limit of ${WATCHES_MAX} watches is reached.`,
       );
     if (this.#watches.size === 0) this.#startPolling();
-    const told = listener as Watch['listener'];
-    const watch: Watch = { topic, key, read, listener: told, last: '', isCurrent: false };
+    const callback = listener as Watch['listener'];
+    const watch: Watch = { topic, key, read, listener: callback, last: '', isCurrent: false };
     this.#watches.add(watch);
     const unread = new Set<Topic>();
     const state = this.#read(watch, unread);

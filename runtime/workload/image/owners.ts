@@ -6,10 +6,10 @@ import { randomBytes } from 'node:crypto';
 import { lstatSync } from 'node:fs';
 import { join } from 'node:path';
 import type { HomePaths } from '../../system/home.ts';
-import { rightsOn } from '../data/app-rights.ts';
+import { permissionsOn } from '../data/app-permissions.ts';
 import { openCopier } from '../data/copier.ts';
 import { OWNERS } from '../data/copy.worker.ts';
-import { inTurn } from '../spore/unpacked.fs.ts';
+import { serialized } from '../spore/unpacked.fs.ts';
 import { isImageData } from './users.ts';
 
 type Paths = Pick<HomePaths, 'home' | 'instances' | 'data'>;
@@ -23,7 +23,11 @@ const hasList = (from: string): boolean =>
 
 const copierOf = (paths: Paths, from: string, signal?: AbortSignal) =>
   openCopier(
-    { from, rights: { ...rightsOn(paths, from), isImage: true }, staging: stagingIn(paths) },
+    {
+      from,
+      permissions: { ...permissionsOn(paths, from), isImage: true },
+      staging: stagingIn(paths),
+    },
     signal,
   );
 
@@ -46,7 +50,7 @@ export async function withOwners(
 ): Promise<void> {
   const from = join(paths.data, app);
   if (!isImageData(from)) return send();
-  return inTurn(from, async () => {
+  return serialized(from, async () => {
     if (!hasList(from)) {
       await using copier = await copierOf(paths, from);
       await copier.call('saveOwners');

@@ -12,7 +12,7 @@ import type { HomePaths } from '../../system/home.ts';
 import { ensureData } from '../data/mount.ts';
 import { inspect } from '../inspection/inspect.ts';
 import { removeAppFiles } from '../remove-app-files.ts';
-import { inTurn, unpackedName } from '../spore/unpacked.fs.ts';
+import { serialized, unpackedName } from '../spore/unpacked.fs.ts';
 import { createDumps } from './dumps.ts';
 import { resolveLinks } from './links.ts';
 import { restoreOwners, stagingIn } from './owners.ts';
@@ -109,7 +109,9 @@ export async function prepareImage(
     await chmod(folder, 0o751);
   }
   const volumes = manifest.data
-    ? await inTurn(join(paths.data, app), () => prepareVolumes(paths, app, { seeds, user }, signal))
+    ? await serialized(join(paths.data, app), () =>
+        prepareVolumes(paths, app, { seeds, user }, signal),
+      )
     : [];
   const [command = '', ...args] = [...image.entrypoint, ...manifest.runtime.args];
   return {

@@ -20,7 +20,7 @@ import { writeFailure } from '../../system/durable.ts';
 import { inspect } from '../inspection/inspect.ts';
 import { removeAppFiles } from '../remove-app-files.ts';
 import { isLeftover } from '../spore/repo-temp.fs.ts';
-import { inTurn, partialIn } from '../spore/unpacked.fs.ts';
+import { serialized, partialIn } from '../spore/unpacked.fs.ts';
 import { IMAGE_USERS, asImageRoot, imageRoot } from './users.ts';
 
 const TOOL_TIMEOUT_MS = 1_800_000;
@@ -67,8 +67,8 @@ async function unpackInto(
   limits: typeof IMAGE_LIMITS,
   signal: AbortSignal,
 ) {
-  const ending = new AbortController();
-  const either = AbortSignal.any([signal, ending.signal]);
+  const controller = new AbortController();
+  const either = AbortSignal.any([signal, controller.signal]);
   const measure = async (): Promise<void> => {
     // du fails if a later layer deletes a file meanwhile, but it still prints the sum.
     const du = '{ du -sk .; du -s --inodes .; } 2>/dev/null; :';
@@ -84,16 +84,19 @@ async function unpackInto(
   const unpacking = imageTool(files, line, either).catch((cause: unknown) => {
     signal.throwIfAborted();
     const { stderr = '' } = cause as { readonly stderr?: string };
-    const said = stderr.trim().split('\n').at(-1)?.replace(/^\W+/, '') || 'umoci failed';
-    const file = /chown .*?\/rootfs(\/.*|): invalid argument/.exec(said)?.[1];
+    const message = stderr.trim().split('\n').at(-1)?.replace(/^\W+/, '') || 'umoci failed';
+    const file = /chown .*?\/rootfs(\/.*|): invalid argument/.exec(message)?.[1];
     if (file !== undefined)
       throw imageError(
         'MESH_ERR_IMAGE_USER',
         `The owner or group of ${plainText(file || '/')} in the image is above the limit of ${IMAGE_USERS - 1}.`,
         { hint: 'Rebuild the image with lower IDs: use tar --no-same-owner, or COPY --chown.' },
       );
-    if (!said.includes('no space left')) throw damagedImage(said);
-    throw writeFailure('Unpacking the image', Object.assign(new Error(said), { code: 'ENOSPC' }));
+    if (!message.includes('no space left')) throw damagedImage(message);
+    throw writeFailure(
+      'Unpacking the image',
+      Object.assign(new Error(message), { code: 'ENOSPC' }),
+    );
   });
   try {
     await Promise.race([
@@ -105,7 +108,7 @@ async function unpackInto(
     // After a power loss, the rename must not have overtaken the contents.
     await imageTool(partial, ['sync', '-f', '.'], signal);
   } finally {
-    ending.abort();
+    controller.abort();
   }
 }
 
@@ -120,7 +123,7 @@ export const unpackImage = (
   signal: AbortSignal,
   limits = IMAGE_LIMITS,
 ): Promise<void> =>
-  inTurn(folder, async () => {
+  serialized(folder, async () => {
     if (existsSync(folder)) return;
     let packedBytes = 0;
     for (const path of await inspect(app, 'blobs', [files])) {
@@ -154,17 +157,17 @@ export async function removeUnusedImages(
 ): Promise<void> {
   const images = imagesIn(instances);
   await attemptAll(existsSync(images) ? await readdir(images) : [], async (name) => {
-    const isOurs = app === undefined || name.slice(name.indexOf('-') + 1) === app;
-    if (!(isLeftover(name) ?? (isOurs && !named.has(name)))) return;
-    const doomed = partialIn(images);
-    await inTurn(join(images, name), async () => {
+    const isOwn = app === undefined || name.slice(name.indexOf('-') + 1) === app;
+    if (!(isLeftover(name) ?? (isOwn && !named.has(name)))) return;
+    const trash = partialIn(images);
+    await serialized(join(images, name), async () => {
       for (const instance of await readdir(instances)) {
         const used = await readlink(join(instances, instance, LOWER)).catch(() => '');
         if (basename(dirname(used)) === name) return;
       }
       // A half-removed image must not look complete.
-      if (existsSync(join(images, name))) await rename(join(images, name), doomed);
+      if (existsSync(join(images, name))) await rename(join(images, name), trash);
     });
-    await removeAppFiles(doomed);
+    await removeAppFiles(trash);
   });
 }

@@ -93,13 +93,13 @@ export function processConfig(
       hint: `Set it with: mesh secret set ${env['MESH_APP']} ${name}`,
     });
   };
-  const held = user.uid === 0 ? CAPABILITIES : [];
+  const capabilities = user.uid === 0 ? CAPABILITIES : [];
   return {
     user,
     cwd,
     args: [command, ...args.map((word) => word.replaceAll(SECRET_PLACEHOLDER, valueOf))],
     env: Object.entries({ ...env, MESH_TOKEN: token }).map((pair) => pair.join('=')),
-    capabilities: { bounding: CAPABILITIES, effective: held, permitted: held },
+    capabilities: { bounding: CAPABILITIES, effective: capabilities, permitted: capabilities },
   };
 }
 

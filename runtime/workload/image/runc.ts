@@ -82,11 +82,11 @@ function runSteps(spec: ProcessSpec, image: InstanceImage, bundle: string): stri
     ...['hosts', 'resolv.conf'].map((name) => ({ from: join(bundle, name), to: `/etc/${name}` })),
     ...image.files,
   ];
-  const inPlace = (paths: readonly string[] = []) =>
+  const atSamePaths = (paths: readonly string[] = []) =>
     paths.map((path) => ({ from: path, to: path }));
   const mounts = {
-    writable: [...volumes, ...(image.dumps ?? []), ...inPlace(spec.confinement?.writable)],
-    readable: [...readable, ...inPlace(spec.confinement?.readable)],
+    writable: [...volumes, ...(image.dumps ?? []), ...atSamePaths(spec.confinement?.writable)],
+    readable: [...readable, ...atSamePaths(spec.confinement?.readable)],
     credentials: credentialsOf(dirname(bundle), image),
   };
   save(join(bundle, CONFIG), containerConfig(spec, image, mounts));
@@ -107,14 +107,14 @@ function execSteps(
   // Only the running instance's secret files and certificate are mounted.
   // An earlier release may have stored those secret files in another place.
   const secrets = [dirname(image.secrets), ...secretFolders(spec.env['MESH_HOME_ID'] ?? '')].map(
-    (place) => join(place, instance),
+    (parent) => join(parent, instance),
   );
-  const places = [
+  const folders = [
     [image.secrets, secrets.find((one) => fs.existsSync(one)) ?? secrets[0]],
     [dirname(bundle), join(bundle, '../..', instance)],
   ] as const;
   const moved = Object.entries(spec.env).map(([name, value]) => {
-    const [own = '', running = ''] = places.find(([one]) => value.startsWith(`${one}/`)) ?? [];
+    const [own = '', running = ''] = folders.find(([one]) => value.startsWith(`${one}/`)) ?? [];
     return [name, running + value.slice(own.length)];
   });
   const config = processConfig({ ...spec, env: Object.fromEntries(moved) }, image);

@@ -6,7 +6,7 @@
 import type { WorkerPool } from '../../../actors/pool/ports.ts';
 import { serializeByKey } from '../../../machines/kernel/serialize.ts';
 import { workerModule } from '../../system/pool/worker-module.ts';
-import type { Inspections, Order } from './inspect.worker.ts';
+import type { Inspections, InspectionRequest } from './inspect.worker.ts';
 
 /** An inspection normally takes a few milliseconds. */
 const BUDGET_MS = 10_000;
@@ -15,7 +15,7 @@ const DEADLINE_MS = 60_000;
 /** Each app uses one at most, so a slow app delays only itself. Idle threads exit. */
 const THREADS = 4;
 
-const inTurn = serializeByKey();
+const serialized = serializeByKey();
 /** Separate from the mesh's pool, whose threads may all be busy with large packages. */
 let pool: WorkerPool | undefined;
 
@@ -29,11 +29,11 @@ export const inspect = <Name extends keyof Inspections>(
   args: Parameters<Inspections[Name]>,
   budgetMs = BUDGET_MS,
 ): Promise<ReturnType<Inspections[Name]>> =>
-  inTurn(app, async () => {
+  serialized(app, async () => {
     const { createWorkerPool } = await import('../../system/pool/worker-pool.piscina.ts');
     pool ??= createWorkerPool({ threads: THREADS });
     const module = workerModule('./inspect', import.meta.url);
-    return pool.run<Order, ReturnType<Inspections[Name]>>(
+    return pool.run<InspectionRequest, ReturnType<Inspections[Name]>>(
       { name: 'inspect', module, idempotent: false },
       { app, name, args, budgetMs },
       { signal: AbortSignal.timeout(DEADLINE_MS) },

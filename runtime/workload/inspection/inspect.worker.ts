@@ -18,17 +18,17 @@ export type Inspections = {
   [Name in keyof typeof LOADERS]: Awaited<ReturnType<(typeof LOADERS)[Name]>>;
 };
 
-export interface Order {
+export interface InspectionRequest {
   readonly app: string;
   readonly name: keyof Inspections;
   readonly args: readonly unknown[];
   readonly budgetMs: number;
 }
 
-export async function run({ app, name, args, budgetMs }: Order): Promise<unknown> {
-  const look = await LOADERS[name]();
+export async function run({ app, name, args, budgetMs }: InspectionRequest): Promise<unknown> {
+  const inspection = await LOADERS[name]();
   try {
-    return runInNewContext('look(...args)', { look, args }, { timeout: budgetMs });
+    return runInNewContext('look(...args)', { look: inspection, args }, { timeout: budgetMs });
   } catch (error) {
     if (codeOf(error) !== 'ERR_SCRIPT_EXECUTION_TIMEOUT') throw error;
     throw sporeError(

@@ -39,7 +39,7 @@ export class AccessFiles {
   readonly #waiting = new Map<string, Waiting>();
   #waitingLength = 0;
   #timer: TimerId = undefined;
-  readonly #inTurn = serialize();
+  readonly #serialized = serialize();
   #hasFailed = false;
   /** Called with each batch of an app's lines, even if the write fails. */
   onLines: ((app: string, lines: string) => void) | undefined;
@@ -61,7 +61,7 @@ export class AccessFiles {
 
   /** Resolves once all earlier lines have been written or dropped. */
   flush(): Promise<void> {
-    return this.#inTurn(() => this.#flush());
+    return this.#serialized(() => this.#flush());
   }
 
   /** Removes the log of an app. */
@@ -129,12 +129,12 @@ async function rotate(path: string): Promise<void> {
   const [oldest = '', ...others] = partsOf(path);
   let free = oldest;
   for (const part of others) {
-    await renameIfThere(part, free);
+    await renameIfExists(part, free);
     free = part;
   }
 }
 
-async function renameIfThere(from: string, to: string): Promise<void> {
+async function renameIfExists(from: string, to: string): Promise<void> {
   try {
     await rename(from, to);
   } catch (error) {

@@ -66,9 +66,9 @@ export interface TimedLine {
  */
 export function withTimes(lines: readonly SeenLine[], changedMs: number): TimedLine[] {
   const known = lines.map(({ line, seenMs }, index) => {
-    const saidMs = lineTimeMs(line);
-    if (saidMs !== undefined && Math.abs(saidMs - (seenMs ?? saidMs)) <= TOLERANCE_MS)
-      return saidMs;
+    const loggedMs = lineTimeMs(line);
+    if (loggedMs !== undefined && Math.abs(loggedMs - (seenMs ?? loggedMs)) <= TOLERANCE_MS)
+      return loggedMs;
     return index > 0 && seenMs === lines[index - 1]?.seenMs ? undefined : seenMs;
   });
   let atMs = known.find((time) => time !== undefined) ?? changedMs;

@@ -12,12 +12,12 @@ import { processError } from '../../../machines/workload/process-errors.ts';
 import { followLogs, type LogLine } from './log-follow.ts';
 import { rotateLog } from './log-rotation.ts';
 import { tailLog } from './log-tail.ts';
-import { createLogMoments } from './log-times.ts';
+import { createLogCheckpoints } from './log-times.ts';
 
 /** A log is rotated when it reaches this size. */
 export const LOG_BYTES_MAX = 10 * 1024 * 1024;
 /** The number of logs of exited instances that `prune` keeps per app. */
-export const LOGS_KEPT = 20;
+export const LOGS_RETAINED = 20;
 
 const INSTANCE = /^[A-Za-z0-9][A-Za-z0-9._-]{0,199}$/;
 const LOG_PART = /^(.+)\.log(?:\.\d|(?:\.times)?(?:\.tmp)?)$/;
@@ -31,7 +31,7 @@ export interface LogFilesOnDisk extends LogFiles {
    */
   follow(app: string, options: LogSelection): AsyncIterable<LogLine>;
   /** Like `follow`, but yields one batch per poll, which may be empty. */
-  looks(app: string, options: LogSelection): AsyncIterableIterator<readonly LogLine[]>;
+  followBatches(app: string, options: LogSelection): AsyncIterableIterator<readonly LogLine[]>;
 }
 
 interface LogSelection {
@@ -50,7 +50,7 @@ interface LogFilesOptions {
 }
 
 /**
- * Keeps one log per recorded instance, plus at most LOGS_KEPT logs of exited instances per app.
+ * Keeps one log per recorded instance, plus at most LOGS_RETAINED logs of exited instances per app.
  * Each log uses about LOG_BYTES_MAX × (LOG_COPIES + 1), however fast it is written. File system
  * errors reject with MESH_ERR_LOGS_FAILED.
  */
@@ -65,7 +65,7 @@ export function createLogFiles(options: LogFilesOptions): LogFilesOnDisk {
     assert(INSTANCE.test(instance), `"${instance}" is not a valid instance name.`);
     return join(folderOf(app), `${instance}.log`);
   };
-  async function* looks(
+  async function* followBatches(
     app: string,
     { signal, lines = 0, sinceMs = 0 }: LogSelection,
   ): AsyncGenerator<readonly LogLine[]> {
@@ -77,7 +77,7 @@ export function createLogFiles(options: LogFilesOptions): LogFilesOnDisk {
     }
   }
   return {
-    looks,
+    followBatches,
     prepare: (app, instance) =>
       attempt(`Creating the log folder of ${app}`, async () => {
         const path = pathOf(app, instance);
@@ -98,7 +98,7 @@ export function createLogFiles(options: LogFilesOptions): LogFilesOnDisk {
       return limitLog(path, { bytesMax, clock }, rotate, onError);
     },
     async *follow(app, selection) {
-      for await (const lines of looks(app, selection))
+      for await (const lines of followBatches(app, selection))
         for (const line of lines) {
           if (selection.signal?.aborted === true) return;
           yield line;
@@ -143,7 +143,7 @@ async function pruneLogs(folder: string, keep: ReadonlySet<string>): Promise<voi
     // The file may have been removed in the meantime.
     atMs: statSync(join(folder, first), { throwIfNoEntry: false })?.mtimeMs ?? 0,
   }));
-  for (const { instance } of dated.toSorted((a, b) => b.atMs - a.atMs).slice(LOGS_KEPT))
+  for (const { instance } of dated.toSorted((a, b) => b.atMs - a.atMs).slice(LOGS_RETAINED))
     for (const name of files.get(instance) ?? []) await rm(join(folder, name), { force: true });
 }
 
@@ -167,18 +167,18 @@ function limitLog(
   rotate: () => Promise<boolean>,
   onError: (error: unknown) => void,
 ): Unsubscribe {
-  const moments = createLogMoments(path);
+  const checkpoints = createLogCheckpoints(path);
   let size = 0;
   let hasFailed = false;
   let isOver = false;
   let timer: TimerId = null;
-  const look = async (): Promise<void> => {
+  const poll = async (): Promise<void> => {
     const before = size;
     try {
       const found = statSync(path, { throwIfNoEntry: false });
       size = found?.size ?? 0;
-      if (found !== undefined) moments.note(found);
-      if (size >= bytesMax && (await rotate())) moments.rotated();
+      if (found !== undefined) checkpoints.note(found);
+      if (size >= bytesMax && (await rotate())) checkpoints.rotated();
       hasFailed = false;
     } catch (error) {
       if (!hasFailed) onError(error);
@@ -188,7 +188,7 @@ function limitLog(
     const isBusy = !hasFailed && Math.abs(size - before) >= bytesMax / 8;
     timer = clock.setTimeout(run, isBusy ? BUSY_POLL_MS : POLL_MS);
   };
-  const run = (): void => void look();
+  const run = (): void => void poll();
   run();
   return () => {
     if (isOver) return;

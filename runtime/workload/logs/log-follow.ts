@@ -7,7 +7,7 @@ import { LineSplitter } from './log-lines.ts';
 import { LOG_COPIES, NOTE_BYTES_MAX, shiftOf } from './log-rotation.ts';
 import { withTimes, type TimedLine } from './line-time.ts';
 import { readTail, type Tail } from './log-tail.ts';
-import { readMoments } from './log-times.ts';
+import { readCheckpoints } from './log-times.ts';
 
 /** How often the folder is polled. */
 const FOLLOW_POLL_MS = 100;
@@ -68,7 +68,7 @@ export async function* followLogs(
       const instance = name.slice(0, -SUFFIX.length);
       const log = followed.get(name);
       const lines = await locked(path, async () => {
-        if (log !== undefined) return seenNow(await readOn(path, log), clock.now());
+        if (log !== undefined) return seenNow(await readNewLines(path, log), clock.now());
         const start = await startOf(path, isFirst ? options.lines : null, options);
         followed.set(name, start.log);
         return start.lines;
@@ -107,7 +107,7 @@ async function startOf(
   // A follower gets an unfinished line once it is complete. Most of it may already be in a rotated
   // copy.
   log.offset = Math.max(0, tail.size - tail.unfinished);
-  const seen = await seenWhen(path, tail);
+  const seen = await timedLinesOf(path, tail);
   return { log, lines: tail.unfinished > 0 && signal !== undefined ? seen.slice(0, -1) : seen };
 }
 
@@ -118,13 +118,13 @@ const seenNow = (lines: readonly string[], seenMs: number): TimedLine[] =>
   );
 
 /** Lines written since the last size check get the file's modification time. */
-async function seenWhen(path: string, { lines, ends, copied }: Tail): Promise<TimedLine[]> {
-  const moments = readMoments(path, copied);
+async function timedLinesOf(path: string, { lines, ends, copied }: Tail): Promise<TimedLine[]> {
+  const checkpoints = readCheckpoints(path, copied);
   const changedMs = (await factsOf(path))?.mtimeMs ?? 0;
   let next = 0;
   const seen = lines.map((line, index) => {
-    while ((moments[next]?.offset ?? Infinity) < (ends[index] ?? 0)) next++;
-    return { line, seenMs: moments[next]?.atMs ?? (next > 0 ? changedMs : undefined) };
+    while ((checkpoints[next]?.offset ?? Infinity) < (ends[index] ?? 0)) next++;
+    return { line, seenMs: checkpoints[next]?.atMs ?? (next > 0 ? changedMs : undefined) };
   });
   return withTimes(seen, changedMs);
 }
@@ -147,7 +147,7 @@ async function nameOf(path: string): Promise<string> {
   return facts === null ? NO_COPY : `${facts.ino}/${facts.birthtimeMs}`;
 }
 
-async function readOn(path: string, log: Followed): Promise<string[]> {
+async function readNewLines(path: string, log: Followed): Promise<string[]> {
   const copy = await copyOf(path, log);
   if (copy !== null) {
     // A copy keeps the log's offsets, moved by `shift`, so reading resumes where it stopped.
@@ -158,10 +158,10 @@ async function readOn(path: string, log: Followed): Promise<string[]> {
     if (chunk.length > 0) return take(log, chunk);
     log.copy = copy.name;
     log.offset = 0;
-    return readOn(path, log);
+    return readNewLines(path, log);
   }
   if (((await factsOf(path))?.size ?? 0) < log.offset) {
-    if ((await copyOf(path, log)) !== null) return readOn(path, log);
+    if ((await copyOf(path, log)) !== null) return readNewLines(path, log);
     // Something else truncated the log, so its content is gone.
     log.offset = 0;
   }

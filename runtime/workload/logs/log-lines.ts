@@ -23,7 +23,7 @@ export function lineText(bytes: Uint8Array, charsMax = LINE_CHARS_MAX): string {
 /** Collects chunks into lines; holds back the unfinished last one. */
 export class LineSplitter {
   readonly #charsMax: number;
-  #kept: Buffer = Buffer.alloc(0);
+  #unfinished: Buffer = Buffer.alloc(0);
 
   constructor(charsMax = LINE_CHARS_MAX) {
     this.#charsMax = charsMax;
@@ -34,15 +34,15 @@ export class LineSplitter {
     let from = 0;
     for (let at = chunk.indexOf(NEWLINE); at >= 0; at = chunk.indexOf(NEWLINE, from)) {
       lines.push(lineText(this.#with(chunk.subarray(from, at)), this.#charsMax));
-      this.#kept = Buffer.alloc(0);
+      this.#unfinished = Buffer.alloc(0);
       from = at + 1;
     }
-    this.#kept = this.#with(chunk.subarray(from));
+    this.#unfinished = this.#with(chunk.subarray(from));
     return lines;
   }
 
   #with(part: Buffer): Buffer {
-    const room = lineBytes(this.#charsMax) - this.#kept.length;
-    return Buffer.concat([this.#kept, part.subarray(0, Math.max(0, room))]);
+    const room = lineBytes(this.#charsMax) - this.#unfinished.length;
+    return Buffer.concat([this.#unfinished, part.subarray(0, Math.max(0, room))]);
   }
 }

@@ -45,8 +45,9 @@ export async function rotateLog(path: string, bytesMax: number): Promise<boolean
     await rm(`${path}.${LOG_COPIES}`, { force: true });
     await using copy = await open(copyPath, 'w', 0o600);
     const margin = bytesMax / 4;
-    const shift = size > bytesMax + margin ? await leaveOut(source, copy, size - bytesMax) : 0;
-    const copied = await copyMost(source, copy, shift, size);
+    const shift =
+      size > bytesMax + margin ? await writeOmissionNote(source, copy, size - bytesMax) : 0;
+    const copied = await copyInitialContent(source, copy, shift, size);
     finish(path, copyPath, { ...copied, end: size + margin });
     return true;
   } catch (error) {
@@ -75,7 +76,11 @@ export function shiftOf(head: Buffer): number {
 }
 
 /** Starts the copy with a note that replaces the first `bytes`, rounded up to the end of a line. */
-async function leaveOut(source: FileHandle, copy: FileHandle, bytes: number): Promise<number> {
+async function writeOmissionNote(
+  source: FileHandle,
+  copy: FileHandle,
+  bytes: number,
+): Promise<number> {
   const window = Buffer.alloc(LINE_WINDOW_BYTES);
   const { bytesRead } = await source.read(window, 0, window.length, bytes);
   const skipped = bytes + window.subarray(0, bytesRead).indexOf('\n') + 1;
@@ -95,7 +100,12 @@ interface Copying {
 }
 
 /** Copies the content that existed at the start. The final, synchronous step copies the rest. */
-async function copyMost(source: FileHandle, copy: FileHandle, shift: number, size: number) {
+async function copyInitialContent(
+  source: FileHandle,
+  copy: FileHandle,
+  shift: number,
+  size: number,
+) {
   const chunk = Buffer.alloc(CHUNK_BYTES);
   let offset = shift + (await copy.stat()).size;
   while (offset < size) {
@@ -111,7 +121,7 @@ function finish(path: string, copyPath: string, copying: Copying): void {
   const [oldest = '', ...others] = partsOf(path).slice(0, LOG_COPIES);
   let free = oldest;
   for (const name of others) {
-    moveIfThere(name, free);
+    moveIfExists(name, free);
     free = name;
   }
   renameSync(copyPath, free);
@@ -130,7 +140,7 @@ function copyRest({ source, copy, shift, offset: start, end }: Copying): number 
   return offset;
 }
 
-function moveIfThere(from: string, to: string): void {
+function moveIfExists(from: string, to: string): void {
   try {
     renameSync(from, to);
   } catch (error) {

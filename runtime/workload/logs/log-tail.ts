@@ -62,7 +62,7 @@ async function openLog(path: string): Promise<LogReader> {
   const parts: Part[] = [];
   let from = 0;
   for (const name of partsOf(path)) {
-    const handle = await openIfThere(name);
+    const handle = await openIfExists(name);
     if (handle === null) continue;
     const { size } = await handle.stat();
     parts.push({ handle, isLive: name === path, from, size });
@@ -71,7 +71,7 @@ async function openLog(path: string): Promise<LogReader> {
   return new LogReader(parts);
 }
 
-async function openIfThere(path: string): Promise<FileHandle | null> {
+async function openIfExists(path: string): Promise<FileHandle | null> {
   try {
     return await open(path, 'r');
   } catch (error) {

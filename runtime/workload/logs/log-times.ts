@@ -25,14 +25,14 @@ const BYTES_MAX = 512 * 1024;
 /** The minimum time between entries, because a fast-growing log is polled more often. */
 const PAUSE_MS = 200;
 
-export interface LogMoments {
+export interface LogCheckpoints {
   /** Records the log's current size and modification time. */
   note(found: Pick<Stats, 'size' | 'mtimeMs'>): void;
   /** Records that the log was just rotated and is now empty. */
   rotated(): void;
 }
 
-export function createLogMoments(path: string): LogMoments {
+export function createLogCheckpoints(path: string): LogCheckpoints {
   const times = path + SUFFIX;
   let last = { size: 0, mtimeMs: 0 };
   const add = (line: string): void => {
@@ -75,7 +75,7 @@ function headOf(path: string): Buffer {
   }
 }
 
-interface Moment {
+interface Checkpoint {
   readonly offset: number;
   readonly atMs: number;
 }
@@ -84,7 +84,7 @@ interface Moment {
  * Returns the entries oldest first, with offsets counted from the oldest copy. The live file begins
  * at `start`. Returns none for a log that predates time recording.
  */
-export function readMoments(path: string, start: number): readonly Moment[] {
+export function readCheckpoints(path: string, start: number): readonly Checkpoint[] {
   let text: string;
   try {
     text = readFileSync(path + SUFFIX, 'latin1');
@@ -92,7 +92,7 @@ export function readMoments(path: string, start: number): readonly Moment[] {
     if (codeOf(error) === 'ENOENT') return [];
     throw error;
   }
-  const moments: Moment[] = [];
+  const checkpoints: Checkpoint[] = [];
   let [from, shift, before] = [start, 0, Infinity];
   for (const line of text.split('\n').toReversed()) {
     const [atMs = 0, length = 0, leftOut = 0] = line.split(' ').map(Number);
@@ -100,9 +100,9 @@ export function readMoments(path: string, start: number): readonly Moment[] {
     // Skip entries from before the log was externally truncated.
     else if (length > shift && from + length - shift < before) {
       before = from + length - shift;
-      moments.push({ offset: before, atMs });
+      checkpoints.push({ offset: before, atMs });
     }
     if (from < 0) break;
   }
-  return moments.toReversed();
+  return checkpoints.toReversed();
 }

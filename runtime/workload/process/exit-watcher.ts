@@ -10,7 +10,7 @@ import type { Clock, TimerId } from '../../../machines/kernel/clock.ts';
 import type { ProcessExit, ProcessIdentity } from '../../../machines/workload/instance-record.ts';
 import {
   isRunning,
-  orGone,
+  nullIfGone,
   parseStat,
   readBootId,
   readStat,
@@ -54,7 +54,7 @@ export class ExitWatcher {
   readonly #clock: Clock;
   readonly #children = new Map<string, ChildProcess>();
   /** The sandboxes that kill their remaining processes when their program exits. */
-  readonly #tied = new WeakSet<ChildProcess>();
+  readonly #dieWithParent = new WeakSet<ChildProcess>();
   readonly #watched = new Map<string, Watched>();
   readonly #ended = new Map<string, Ended>();
   readonly #buffer = Buffer.alloc(STAT_BYTES_MAX);
@@ -67,7 +67,7 @@ export class ExitWatcher {
   /** Tracks a child process through its exit event. */
   own(identity: ProcessIdentity, child: ChildProcess, diesWithParent = false): void {
     const key = keyOf(identity);
-    if (diesWithParent && child.pid !== identity.pid) this.#tied.add(child);
+    if (diesWithParent && child.pid !== identity.pid) this.#dieWithParent.add(child);
     this.#children.set(key, child);
     // The child may outlive the runtime, so it keeps the event loop alive only while it is being
     // watched.
@@ -86,7 +86,7 @@ export class ExitWatcher {
    */
   suspendSandbox(identity: ProcessIdentity): (() => void) | undefined {
     const child = this.#children.get(keyOf(identity));
-    if (child === undefined || !this.#tied.has(child)) return undefined;
+    if (child === undefined || !this.#dieWithParent.has(child)) return undefined;
     child.kill('SIGSTOP');
     return () => void child.kill('SIGCONT');
   }
@@ -124,7 +124,7 @@ export class ExitWatcher {
       child.ref();
       return;
     }
-    entry.fd = orGone(() => pin(entry.identity));
+    entry.fd = nullIfGone(() => pin(entry.identity));
     if (this.#timer === null) this.#arm();
     if (hasEnded(entry, this.#buffer)) this.#conclude(key, UNSEEN_EXIT);
   }
@@ -192,7 +192,7 @@ function isOutOfDescriptors(error: unknown): boolean {
 
 function hasEnded({ identity, fd }: Watched, buffer: Buffer): boolean {
   if (identity.bootId !== readBootId()) return true;
-  const stat = fd === null ? statOf(identity) : orGone(() => readPinned(fd, buffer));
+  const stat = fd === null ? statOf(identity) : nullIfGone(() => readPinned(fd, buffer));
   if (stat === 'unknown') return false;
   return stat === null || stat.startTicks !== identity.startTicks || !isRunning(stat);
 }

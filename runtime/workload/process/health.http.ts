@@ -132,7 +132,7 @@ class Attempt {
   #expire(): void {
     // "Connection refused" is more informative than a timeout.
     if (this.#isRefused) this.#conclude(REFUSED_RESULT);
-    else this.#conclude(tooLate(this.#status, this.#probe.timeoutMs));
+    else this.#conclude(timeoutResult(this.#status, this.#probe.timeoutMs));
   }
 
   #conclude(result: ProbeResult): void {
@@ -181,7 +181,7 @@ class Attempt {
 
   #send(socket: Socket): void {
     const { port, socket: unix, path, headers } = this.#probe;
-    if (path === null) return this.#leave(socket);
+    if (path === null) return this.#closeGracefully(socket);
     const request = httpRequest({
       ...(unix === undefined ? { host: '127.0.0.1', port } : { host: 'localhost' }),
       path,
@@ -192,12 +192,12 @@ class Attempt {
     });
     request.on('error', (error) => this.#conclude(failed(connectionMessageOf(error))));
     request.on('upgrade', () => this.#conclude(failed('HTTP 101', 101)));
-    request.on('response', (response) => this.#answered(response));
+    request.on('response', (response) => this.#onResponse(response));
     request.end();
   }
 
   /** Closes the connection gracefully, because many servers crash on a connection reset. */
-  #leave(socket: Socket): void {
+  #closeGracefully(socket: Socket): void {
     this.#socket = new Socket();
     socket.resume().end();
     socket.setTimeout(this.#probe.timeoutMs, () => socket.destroy());
@@ -223,7 +223,7 @@ class Attempt {
     this.#retry = this.#clock.setTimeout(() => (this.#socket = this.#connect()), turns * pauseMs);
   }
 
-  #answered(response: IncomingMessage): void {
+  #onResponse(response: IncomingMessage): void {
     const { statusCode = 0 } = response;
     this.#status = statusCode;
     if (!isHealthy(this.#probe.path, statusCode))
@@ -238,7 +238,7 @@ class Attempt {
   }
 }
 
-function tooLate(status: number | null, timeoutMs: number): ProbeResult {
+function timeoutResult(status: number | null, timeoutMs: number): ProbeResult {
   return status === null
     ? failed(`no response within ${timeoutMs} ms`)
     : failed(`HTTP ${status}, but the body was not complete within ${timeoutMs} ms`, status);

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { whyNoImages, type Obstacle } from '../image/support.ts';
 import { appUserRange } from './app-user.ts';
-import { orGone } from './proc.ts';
+import { nullIfGone } from './proc.ts';
 import { programOnPath } from './program.ts';
 import { findSandbox } from './sandbox.ts';
 
@@ -17,11 +17,11 @@ export interface Isolation {
   readonly programs: Readonly<Record<'setpriv' | 'prlimit' | 'pasta', string | null>>;
 }
 
-export async function isolationHere(): Promise<Isolation> {
-  const { missing, advice } = await findSandbox();
+export async function detectIsolation(): Promise<Isolation> {
+  const { missing, hint } = await findSandbox();
   return {
     hasOwnUsers: process.platform === 'linux' && process.getuid?.() === 0 && !!appUserRange(),
-    noSandbox: missing === null ? null : { reason: missing, advice: advice ?? '' },
+    noSandbox: missing === null ? null : { reason: missing, advice: hint ?? '' },
     noImages: await whyNoImages(),
     programs: {
       setpriv: programOnPath('setpriv'),
@@ -33,7 +33,7 @@ export async function isolationHere(): Promise<Isolation> {
 
 /** Counts the nested pid namespaces of a process. Returns null if the process is gone. */
 function depthOf(pid: number): number | null {
-  const status = orGone(() => readFileSync(`/proc/${pid}/status`, 'latin1'));
+  const status = nullIfGone(() => readFileSync(`/proc/${pid}/status`, 'latin1'));
   return (
     /^NSpid:(.*)$/m
       .exec(status ?? '')?.[1]

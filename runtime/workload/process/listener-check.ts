@@ -7,7 +7,7 @@ import type { Address } from '../../../actors/workload/ports/process.ts';
 import type { ProcessIdentity } from '../../../machines/workload/instance-record.ts';
 import { processesOf } from './own-ports.ts';
 import { confirm } from './process-group.ts';
-import { isRunning, orGone, readStat, type ProcStat } from './proc.ts';
+import { isRunning, nullIfGone, readStat, type ProcStat } from './proc.ts';
 import { loopbackListeners } from './tcp-listeners.ts';
 
 export interface ListenerCheckOptions {
@@ -15,7 +15,7 @@ export interface ListenerCheckOptions {
   readonly processOf: (app: string, instance: string) => Promise<ProcessIdentity | undefined>;
 }
 
-interface Asked {
+interface ListenerQuery {
   readonly app: string;
   readonly instance: string;
   readonly host?: string;
@@ -40,7 +40,7 @@ const PROOFS_MAX = 4_096;
  */
 export function createListenerCheck({ processOf }: ListenerCheckOptions) {
   const proofs = new Map<string, Proof>();
-  const prove = async ({ app, instance, host, port }: Asked): Promise<boolean> => {
+  const prove = async ({ app, instance, host, port }: ListenerQuery): Promise<boolean> => {
     proofs.delete(instance);
     const identity = await processOf(app, instance);
     if (identity === undefined || confirm(identity) === null) return false;
@@ -50,10 +50,10 @@ export function createListenerCheck({ processOf }: ListenerCheckOptions) {
     proofs.set(instance, found);
     return true;
   };
-  return (asked: Asked): boolean | Promise<boolean> => {
-    const proof = proofs.get(asked.instance);
-    if (proof !== undefined && holds(proof)) return true;
-    return prove(asked);
+  return (query: ListenerQuery): boolean | Promise<boolean> => {
+    const proof = proofs.get(query.instance);
+    if (proof !== undefined && isStillValid(proof)) return true;
+    return prove(query);
   };
 }
 
@@ -64,27 +64,27 @@ async function findProof(identity: ProcessIdentity, address: Address): Promise<P
   const ofLeader = findHolder(identity.pid, socketsAt(address.port));
   if (ofLeader !== null) return ofLeader;
   const { own, net, inside } = await processesOf(identity);
-  const way = inside(address);
-  if (way === null) return null;
-  const sockets = socketsAt(way.port, net);
+  const forward = inside(address);
+  if (forward === null) return null;
+  const sockets = socketsAt(forward.port, net);
   for (const pid of own) {
     const found = findHolder(pid, sockets);
-    if (found !== null) return { ...found, by: way.by };
+    if (found !== null) return { ...found, by: forward.by };
   }
   return null;
 }
 
-function holds({ path, socket, by }: Proof): boolean {
-  if (orGone(() => readlinkSync(path)) !== socket) return false;
+function isStillValid({ path, socket, by }: Proof): boolean {
+  if (nullIfGone(() => readlinkSync(path)) !== socket) return false;
   const forwarder = by && readStat(by.pid);
   return by === undefined || (forwarder?.startTicks === by.startTicks && isRunning(forwarder));
 }
 
 function findHolder(pid: number, sockets: readonly string[]): Proof | null {
   const folder = `/proc/${pid}/fd`;
-  for (const fd of orGone(() => readdirSync(folder)) ?? []) {
+  for (const fd of nullIfGone(() => readdirSync(folder)) ?? []) {
     const path = `${folder}/${fd}`;
-    const socket = orGone(() => readlinkSync(path));
+    const socket = nullIfGone(() => readlinkSync(path));
     if (socket !== null && sockets.includes(socket)) return { path, socket };
   }
   return null;

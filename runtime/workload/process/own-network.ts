@@ -18,7 +18,7 @@ import { inwardRoutes, outwardRoutes } from '../image/routes.ts';
 import { systemProgram } from '../image/support.ts';
 import { SUB_IDS } from '../image/users.ts';
 import { inheritedFds } from './inherited-fds.ts';
-import { orGone, parentOf } from './proc.ts';
+import { nullIfGone, parentOf } from './proc.ts';
 import { canMark } from './process-mark.ts';
 import { programOnPath } from './program.ts';
 
@@ -54,7 +54,7 @@ export interface Forwards {
 
 const isRoot = (): boolean => process.getuid?.() === 0;
 const namespaceOf = (pid: number | 'self'): string | null =>
-  orGone(() => readlinkSync(`/proc/${pid}/ns/net`));
+  nullIfGone(() => readlinkSync(`/proc/${pid}/ns/net`));
 
 /** Whether the process is in a different network namespace from this process. */
 export const hasOwnNetwork = (pid: number): boolean =>
@@ -65,7 +65,7 @@ export const hasOwnNetwork = (pid: number): boolean =>
  * started by the mesh.
  */
 export function forwardsOf(pid: number): readonly Forward[] | null {
-  const line = orGone(() => readFileSync(`/proc/${pid}/cmdline`, 'latin1')) ?? '';
+  const line = nullIfGone(() => readFileSync(`/proc/${pid}/cmdline`, 'latin1')) ?? '';
   if (!line.includes(`\0--no-netns-quit\0-I\0${INTERFACE}`)) return null;
   return [...line.matchAll(/\0-t\0(127\.0\.0\.1|::1)\/(\d+):(\d+)/g)].map(([, host, port, to]) => ({
     host: host === '::1' ? host : '127.0.0.1',
@@ -105,13 +105,13 @@ function startTool(
  * Resolves to null on success, or else to the last lines of the tool's stderr. A tool that reports
  * only `harmless` errors has succeeded.
  */
-async function faultOf(tool: ChildProcess, harmless?: RegExp): Promise<string | null> {
+async function failureOf(tool: ChildProcess, harmless?: RegExp): Promise<string | null> {
   tool.stdout?.resume();
-  const [said, [code]] = await Promise.all([
+  const [stderr, [code]] = await Promise.all([
     tool.stderr === null ? '' : text(tool.stderr),
     once(tool, 'exit') as Promise<[number | null]>,
   ]);
-  const lines = said.split('\n').filter((line) => !/^$|syslog|^Command failed -/.test(line));
+  const lines = stderr.split('\n').filter((line) => !/^$|syslog|^Command failed -/.test(line));
   const faults = lines.filter((line) => !harmless?.test(line));
   if (code === 0 || (code !== null && lines.length > 0 && faults.length === 0)) return null;
   if (tool.killed) return 'it did not finish in time';
@@ -127,10 +127,10 @@ let known: { readonly version: string; readonly options: readonly string[] } | u
  */
 async function loopbackOptions(): Promise<readonly string[]> {
   const path = programOnPath('pasta') ?? '';
-  const version = `${path} ${orGone(() => statSync(path).ctimeMs)}`;
+  const version = `${path} ${nullIfGone(() => statSync(path).ctimeMs)}`;
   if (known?.version === version) return known.options;
   const tool = startTool(['pasta', TO_LOOPBACK, '--version'], 'ignore');
-  const options = (await faultOf(tool)) === null ? [TO_LOOPBACK] : [];
+  const options = (await failureOf(tool)) === null ? [TO_LOOPBACK] : [];
   if (tool.signalCode === null) known = { version, options };
   return options;
 }
@@ -147,19 +147,19 @@ async function addRoutes(pid: number, lines: readonly string[], family: string[]
   const tool = startTool([...enterOf(pid), ...ip], 'pipe');
   tool.stdin?.on('error', () => undefined).end(`${lines.join('\n')}\n`);
   // A port may be forwarded a second time.
-  const fault = await faultOf(tool, /File exists/);
-  if (fault !== null) throw failure(`ip reported: ${fault}`);
+  const reason = await failureOf(tool, /File exists/);
+  if (reason !== null) throw failure(`ip reported: ${reason}`);
 }
 
 /**
- * Starts pasta for the network namespace of `pid`, trying each set of arguments in `ways` until one
+ * Starts pasta for the network namespace of `pid`, trying each set of arguments in `variants` until one
  * works, and returns the name of its network device. pasta is ready once it forks.
  */
 async function connect(
   pid: number,
   mark: string,
   { inward, outward }: Forwards,
-  ways: readonly (readonly string[])[],
+  variants: readonly (readonly string[])[],
 ): Promise<string> {
   const device = `${INTERFACE}${randomBytes(4).toString('hex')}`;
   const line = [
@@ -180,18 +180,18 @@ async function connect(
   const [namespace, user] = [open('net'), isRoot() ? ('pipe' as const) : open('user')];
   // Any of the attempts may be the one that shows the real cause.
   const faults = new Set<string>();
-  for (const way of ways) {
-    const fault = await faultOf(startTool([...line, ...way], namespace, user));
-    if (fault === null) return device;
-    faults.add(fault);
+  for (const variant of variants) {
+    const reason = await failureOf(startTool([...line, ...variant], namespace, user));
+    if (reason === null) return device;
+    faults.add(reason);
   }
   throw failure(`pasta reported: ${[...faults].join('; ')}`);
 }
 
 /** pasta expects an interface with a default route, which a server may not have. */
-const withOrWithoutRoute = (way: readonly string[]): string[][] => [
-  [...way],
-  [...way, '-i', 'lo', ...MAC],
+const withOrWithoutRoute = (variant: readonly string[]): string[][] => [
+  [...variant],
+  [...variant, '-i', 'lo', ...MAC],
 ];
 
 /**
@@ -207,7 +207,7 @@ export async function forward(pid: number, mark: string, forwards: Forwards): Pr
   for (const { host, to } of isStartedByRunc(pid) ? forwards.inward : [])
     await addRoutes(outermost, inwardRoutes(host, [to]), [host === '::1' ? '-6' : '-4']);
   // Without a route, pasta disables IPv6 unless it is given an interface that has an IPv6 address.
-  const ways = Object.entries(networkInterfaces())
+  const variants = Object.entries(networkInterfaces())
     .filter(([, all = []]) => all.some(({ family }) => family === 'IPv6'))
     .map(([name]) => ['-i', name, '-a', 'fd00::2', '-g', 'fe80::1', ...MAC]);
   const isIpv6 = forwards.inward.some(({ host }) => host === '::1');
@@ -215,7 +215,7 @@ export async function forward(pid: number, mark: string, forwards: Forwards): Pr
     outermost,
     mark,
     forwards,
-    isIpv6 ? ways.slice(0, 4) : withOrWithoutRoute(ADDRESSES),
+    isIpv6 ? variants.slice(0, 4) : withOrWithoutRoute(ADDRESSES),
   );
 }
 
@@ -234,7 +234,7 @@ const HOLD =
  */
 function resolverSettings(): string | null {
   const [settings = '', upstream = ''] = ['/etc/resolv.conf', UPSTREAM_SERVERS].map(
-    (path) => orGone(() => readFileSync(path, 'utf8')) ?? '',
+    (path) => nullIfGone(() => readFileSync(path, 'utf8')) ?? '',
   );
   const isStub = /^nameserver\s+(\S+)/m.exec(settings)?.[1] === '127.0.0.53';
   const reachable = upstream.replaceAll(/^nameserver\s+(?:127\.|::1$|fe80:).*$/gm, '');
@@ -283,20 +283,20 @@ export async function openNetwork(
     'pipe',
     HOLD_TIMEOUT_MS,
   );
-  using held = new DisposableStack();
-  held.defer(() => void holder.stdin?.destroy());
+  using cleanup = new DisposableStack();
+  cleanup.defer(() => void holder.stdin?.destroy());
   const isReady = new Promise<null>(
     (resolve) => void holder.stdout?.once('data', () => resolve(null)),
   );
-  const fault = await Promise.race([isReady, faultOf(holder)]);
+  const reason = await Promise.race([isReady, failureOf(holder)]);
   const { pid } = holder;
-  if (fault !== null || pid === undefined) throw failure(fault ?? 'unshare did not start');
+  if (reason !== null || pid === undefined) throw failure(reason ?? 'unshare did not start');
   const names = settings?.includes(NAME_SERVER) ? ['--dns-forward', NAME_SERVER] : [];
-  const ways = withOrWithoutRoute(['--config-net', ...ADDRESSES, ...names]);
-  const device = await connect(pid, mark, forwards, ways);
+  const variants = withOrWithoutRoute(['--config-net', ...ADDRESSES, ...names]);
+  const device = await connect(pid, mark, forwards, variants);
   if (isForImage) {
     const ports = forwards.inward.map(({ to }) => to);
-    const hasIpv6 = orGone(() => readFileSync(`/proc/${pid}/net/if_inet6`))?.includes(' lo');
+    const hasIpv6 = nullIfGone(() => readFileSync(`/proc/${pid}/net/if_inet6`))?.includes(' lo');
     await addRoutes(pid, [
       ...outwardRoutes(device, hasIpv6 === true),
       ...inwardRoutes('127.0.0.1', ports),
@@ -306,10 +306,10 @@ export async function openNetwork(
   if (forwards.nat !== undefined) {
     const iptables = startTool([...enterOf(pid), natProgram()], 'pipe');
     iptables.stdin?.on('error', () => undefined).end(forwards.nat);
-    const said = await faultOf(iptables);
-    if (said !== null) throw failure(`iptables reported: ${said}`);
+    const stderr = await failureOf(iptables);
+    if (stderr !== null) throw failure(`iptables reported: ${stderr}`);
   }
-  const kept = held.move();
+  const resources = cleanup.move();
   const enter = enterOf(pid);
   return {
     // Entering a mount namespace resets the working directory to its root.
@@ -320,6 +320,6 @@ export async function openNetwork(
             [...enter, '--mount', '--'],
             [tool('env'), `--chdir=${cwd}`, '--'],
           ],
-    [Symbol.dispose]: () => kept.dispose(),
+    [Symbol.dispose]: () => resources.dispose(),
   };
 }

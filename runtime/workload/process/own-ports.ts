@@ -11,7 +11,7 @@ import { systemRandom } from '../../system/random.system.ts';
 import { isStartedByRunc } from '../image/first-process.ts';
 import { joinGroupOf } from './control-groups.ts';
 import { forward, forwardsOf, hasOwnNetwork, openNetwork, type Forward } from './own-network.ts';
-import { orGone, readBootId, type ProcStat } from './proc.ts';
+import { nullIfGone, readBootId, type ProcStat } from './proc.ts';
 import { membersOf, signalMember } from './process-group.ts';
 import { markText } from './process-mark.ts';
 import { addressesOf, isOnIpv6Loopback, listeningPorts, loopbackPorts } from './tcp-listeners.ts';
@@ -93,8 +93,8 @@ export async function whyNoOwnNetwork(): Promise<string | null> {
   const token = systemRandom.hex(16);
   try {
     using _ = await openNetwork(markText('', token), { inward: [], outward: [] }, null);
-    const nobody = { pid: -1, startTicks: 0, bootId: readBootId(), token };
-    for (const member of await membersOf(nobody, null)) signalMember(member, 'SIGKILL');
+    const noLeader = { pid: -1, startTicks: 0, bootId: readBootId(), token };
+    for (const member of await membersOf(noLeader, null)) signalMember(member, 'SIGKILL');
     return null;
   } catch (error) {
     return (error as Error).message.replace(/^.*? failed: /, '');
@@ -111,7 +111,7 @@ export interface OwnPortsOptions {
 export function createOwnPorts({ homeId, picker, folderOf }: OwnPortsOptions): OwnPorts {
   const fileOf = (instance: string): string => join(folderOf(instance), 'own-port');
   const of = (instance: string): number | null =>
-    Number(orGone(() => readFileSync(fileOf(instance), 'latin1'))) || null;
+    Number(nullIfGone(() => readFileSync(fileOf(instance), 'latin1'))) || null;
   let works = false;
 
   /**

@@ -75,7 +75,7 @@ const nextTurn = (): Promise<void> => new Promise((resolve) => void setImmediate
 /**
  * A process found by a scan. Its mark and environment are read lazily and cached for all callers.
  */
-class Seen {
+class ScannedProcess {
   readonly stat: ProcStat;
   #mark: ProcessMark | null | undefined;
   #owner: { readonly token: string | undefined; readonly homeId: string | undefined } | undefined;
@@ -103,28 +103,28 @@ class Seen {
   }
 }
 
-const inTurn = serialize();
+const serialized = serialize();
 /** The pending scan, until it starts. */
-let nextLook: Promise<readonly Seen[]> | undefined;
+let nextScan: Promise<readonly ScannedProcess[]> | undefined;
 
 /**
  * Scans all processes except this one. The scan starts after the call, and all callers that arrive
  * before it starts share it. Otherwise instances that start or exit together would each read all of
  * /proc.
  */
-function lookAtAll(): Promise<readonly Seen[]> {
-  nextLook ??= inTurn(async () => {
+function scanProcesses(): Promise<readonly ScannedProcess[]> {
+  nextScan ??= serialized(async () => {
     await nextTurn();
-    nextLook = undefined;
-    const seen: Seen[] = [];
+    nextScan = undefined;
+    const seen: ScannedProcess[] = [];
     for (const [at, pid] of listPids().entries()) {
       const stat = pid === process.pid ? null : readStat(pid);
-      if (stat !== null && isRunning(stat)) seen.push(new Seen(stat));
+      if (stat !== null && isRunning(stat)) seen.push(new ScannedProcess(stat));
       if (at % SCAN_BATCH === SCAN_BATCH - 1) await nextTurn();
     }
     return seen;
   });
-  return nextLook;
+  return nextScan;
 }
 
 /**
@@ -140,7 +140,7 @@ export async function membersOf(
   const escaped: ProcStat[] = [];
   const mark = tokenMark(leader.token);
   let isProven = false;
-  for (const seen of await lookAtAll()) {
+  for (const seen of await scanProcesses()) {
     const { stat } = seen;
     // Only the network helpers are older than the leader. Skipping older processes avoids reading
     // most environments.
@@ -155,8 +155,8 @@ export async function membersOf(
   }
   const holder = readStat(leader.pid);
   const isReused = holder !== null && holder.startTicks !== leader.startTicks;
-  const isHeld = holder !== null && !isReused;
-  return !isReused && (isHeld || isProven) ? [...inSession, ...escaped] : escaped;
+  const isPidInUse = holder !== null && !isReused;
+  return !isReused && (isPidInUse || isProven) ? [...inSession, ...escaped] : escaped;
 }
 
 export interface ReapOptions {
@@ -215,16 +215,16 @@ export async function findStrays(
   const bootId = readBootId();
   const home = homeMark(homeId);
   const knownMarks = new Set([...known].map(tokenMark));
-  for (const { stat, owner, mark } of await lookAtAll()) {
+  for (const { stat, owner, mark } of await scanProcesses()) {
     const { pid, startTicks } = stat;
     const { token } = owner;
-    const isOurs = owner.homeId === homeId && token !== undefined;
+    const isOwn = owner.homeId === homeId && token !== undefined;
     const isUnknown = mark?.home === home && !knownMarks.has(mark.token);
     // A process that cleared its environment has no token to report. A sandbox exits with its
     // program, so it only counts as a stray if it has not started the program yet.
     const isIdle = (): boolean => !isSandbox(pid) || (childrenOf(pid) ?? []).length === 0;
-    if ((isOurs ? !known.has(token) : isUnknown) && isIdle())
-      strays.push({ pid, startTicks, bootId, token: isOurs ? token : '' });
+    if ((isOwn ? !known.has(token) : isUnknown) && isIdle())
+      strays.push({ pid, startTicks, bootId, token: isOwn ? token : '' });
   }
   return strays;
 }

@@ -37,7 +37,7 @@ import { GracefulStops } from './graceful-stops.ts';
 import { inheritedFds } from './inherited-fds.ts';
 import { openNetwork, type OpenNetwork } from './own-network.ts';
 import { limitForwarders, portsToForward, processesOf } from './own-ports.ts';
-import { isRunning, orGone, readBootId, readStat, requireProc } from './proc.ts';
+import { isRunning, nullIfGone, readBootId, readStat, requireProc } from './proc.ts';
 import {
   confirm,
   findStrays,
@@ -52,7 +52,7 @@ import { findSandbox, sandboxSteps, sandboxedPid, toolInside } from './sandbox.t
 import { createStartQueue } from './start-queue.ts';
 import { dropOwned, loopbackListeners, portsOf } from './tcp-listeners.ts';
 import { usageOf } from './usage.ts';
-import { howToShow, pathOfMesh } from './visible-programs.ts';
+import { visibilityHint, pathOfMesh } from './visible-programs.ts';
 
 /** How long `reap` tries before it rejects. */
 const REAP_TIMEOUT_MS = 5_000;
@@ -60,8 +60,8 @@ const REAP_TIMEOUT_MS = 5_000;
 /** The same grace period that an instance gets after SIGTERM. */
 const END_TIMEOUT_MS = 10_000;
 const END_POLL_MS = 20;
-const LEAVE_LOOKS = 10;
-const LEAVE_PAUSE_MS = 5;
+const GROUP_REMOVE_ATTEMPTS = 10;
+const GROUP_REMOVE_PAUSE_MS = 5;
 
 interface ProcessesOptions {
   readonly clock: Clock;
@@ -101,23 +101,27 @@ export function createProcesses(options: ProcessesOptions): Processes {
     const others = await reapGroup(identity, { clock, timeoutMs, endedAtTicks });
     // A killed process takes a moment to leave its cgroup. A cgroup that remains is removed the
     // next time the runtime starts.
-    for (let left = LEAVE_LOOKS; left > 0 && groups?.remove(identity.token) === false; left--)
-      await pause(clock, LEAVE_PAUSE_MS);
+    for (
+      let left = GROUP_REMOVE_ATTEMPTS;
+      left > 0 && groups?.remove(identity.token) === false;
+      left--
+    )
+      await pause(clock, GROUP_REMOVE_PAUSE_MS);
     return Math.max(killed, others);
   };
   return {
     starts: createStartQueue(clock),
     commandLine: (spec) => commandLineOf(spec, { prlimit, groups }),
     async endAll(token) {
-      const nobody = { pid: -1, startTicks: 0, bootId: readBootId(), token };
+      const noLeader = { pid: -1, startTicks: 0, bootId: readBootId(), token };
       const deadline = clock.monotonicNow() + END_TIMEOUT_MS;
-      for (let isTold = false; clock.monotonicNow() < deadline; isTold = true) {
-        const members = await membersOf(nobody, null);
+      for (let isSignalled = false; clock.monotonicNow() < deadline; isSignalled = true) {
+        const members = await membersOf(noLeader, null);
         if (members.length === 0) break;
-        if (!isTold) for (const member of members) signalMember(member, 'SIGTERM');
+        if (!isSignalled) for (const member of members) signalMember(member, 'SIGTERM');
         await pause(clock, END_POLL_MS);
       }
-      await reap(nobody);
+      await reap(noLeader);
     },
     spawn: (spec, signal) =>
       launch(spec, {
@@ -161,17 +165,18 @@ async function ownerOf(
   if (confirm(identity) !== null) dropOwned(identity.pid, first);
   if (first.size === 0) return 'own';
   const { own, net, inside } = await processesOf(identity, exits.endedAtTicks(identity));
-  const way = inside(address);
-  if (way === null) return 'foreign';
-  const inodes = way.by === undefined ? first : new Set(loopbackListeners(way.port, host, net));
+  const forward = inside(address);
+  if (forward === null) return 'foreign';
+  const inodes =
+    forward.by === undefined ? first : new Set(loopbackListeners(forward.port, host, net));
   if (inodes.size === 0) return 'none';
   // Nothing else listens in a container's network, and its users' sockets may be hidden.
-  if (way.by !== undefined && isStartedByRunc(identity.pid)) return 'own';
+  if (forward.by !== undefined && isStartedByRunc(identity.pid)) return 'own';
   for (const pid of own) dropOwned(pid, inodes);
   if (inodes.size === 0) return 'own';
   // Many programs listen briefly to test whether their port is free. The owner of such a socket can
   // no longer be determined.
-  return loopbackListeners(way.port, host, net).some((inode) => inodes.has(inode))
+  return loopbackListeners(forward.port, host, net).some((inode) => inodes.has(inode))
     ? 'foreign'
     : 'none';
 }
@@ -252,8 +257,8 @@ async function launch(spec: ProcessSpec, options: LaunchOptions): Promise<Proces
     await limitForwarders(identity);
     return identity;
   } catch (error) {
-    const nobody = { pid: -1, startTicks: 0, bootId: readBootId(), token: spec.token };
-    for (const member of await membersOf(nobody, null)) signalMember(member, 'SIGKILL');
+    const noLeader = { pid: -1, startTicks: 0, bootId: readBootId(), token: spec.token };
+    for (const member of await membersOf(noLeader, null)) signalMember(member, 'SIGKILL');
     throw error;
   }
 }
@@ -276,7 +281,7 @@ async function launchIn(
 ): Promise<ProcessIdentity> {
   const command = await commandLineOf(spec, options, network);
   for (const folder of command.invisible)
-    note(spec, options, `${folder} is on PATH, but apps cannot see it. ${howToShow(folder)}`);
+    note(spec, options, `${folder} is on PATH, but apps cannot see it. ${visibilityHint(folder)}`);
   // Import lazily, so that a mesh without apps does not load execa's hundred modules.
   const { execa } = await import('execa');
   for (let attempt = 0; ; attempt++) {
@@ -473,7 +478,7 @@ async function executed(
 }
 
 const argumentsOf = (pid: number | null): string =>
-  orGone(() => readFileSync(`/proc/${pid}/cmdline`, 'latin1')) ?? '';
+  nullIfGone(() => readFileSync(`/proc/${pid}/cmdline`, 'latin1')) ?? '';
 
 /** Returns 'hidden' for an unreadable executable, which cannot be one of the wrapper tools. */
 function programOf(pid: number): BigIntStats | 'hidden' | null {
@@ -481,7 +486,7 @@ function programOf(pid: number): BigIntStats | 'hidden' | null {
     return statSync(`/proc/${pid}/exe`, { bigint: true });
   } catch (error) {
     if (codeOf(error) === 'EACCES') return 'hidden';
-    return orGone(() => {
+    return nullIfGone(() => {
       throw error;
     });
   }
@@ -489,7 +494,7 @@ function programOf(pid: number): BigIntStats | 'hidden' | null {
 
 // Memory limits: kills instances that exceed their limit when the kernel does not enforce it.
 
-const LOOK_EVERY_MS = 1_000;
+const POLL_MS = 1_000;
 const MIB = 1024 * 1024;
 
 interface Watched {
@@ -511,8 +516,7 @@ class MemoryWatch {
   watch(identity: ProcessIdentity, megabytes: number): Unsubscribe {
     const entry: Watched = { identity, bytesMax: megabytes * MIB, isOver: false };
     this.#watched.add(entry);
-    if (this.#timer === null)
-      this.#timer = this.#clock.setTimeout(() => this.#poll(), LOOK_EVERY_MS);
+    if (this.#timer === null) this.#timer = this.#clock.setTimeout(() => this.#poll(), POLL_MS);
     return () => void this.#watched.delete(entry);
   }
 
@@ -532,7 +536,7 @@ class MemoryWatch {
       entry.isOver = true;
       signalGroup(entry.identity, 'SIGKILL');
     }
-    this.#timer = this.#clock.setTimeout(() => this.#poll(), LOOK_EVERY_MS);
+    this.#timer = this.#clock.setTimeout(() => this.#poll(), POLL_MS);
   }
 }
 
@@ -550,7 +554,7 @@ const PREPARE =
 /**
  * The start of the script that restores the environment. It runs with only the app's privileges.
  */
-const GIVE_BACK = 'unset PWD PATH; export ';
+const RESTORE_ENV = 'unset PWD PATH; export ';
 
 interface Tools {
   /** The path of prlimit, which sets the instance's process mark, or null if it is unavailable. */
@@ -573,7 +577,7 @@ interface LaunchCommand extends CommandLine {
 
 /** Whether the command line belongs to a wrapper shell that has not yet executed the program. */
 const isPreparing = (commandLine: string): boolean =>
-  commandLine.includes(PREPARE) || commandLine.includes(GIVE_BACK);
+  commandLine.includes(PREPARE) || commandLine.includes(RESTORE_ENV);
 
 /** See process-errors.ts for the errors. */
 export async function commandLineOf(
@@ -604,7 +608,7 @@ export async function commandLineOf(
   if (refused?.program !== undefined)
     throw processError(
       'MESH_ERR_PROCESS_NOT_EXECUTABLE',
-      `Starting ${instance} failed: ${spec.command} is in ${refused.program}, which apps cannot see. ${howToShow(refused.program)}`,
+      `Starting ${instance} failed: ${spec.command} is in ${refused.program}, which apps cannot see. ${visibilityHint(refused.program)}`,
       { details: { instance, command: spec.command } },
     );
   const steps: (readonly [string, ...string[]])[] = [[file, ...spec.args]];
@@ -679,7 +683,7 @@ function hide(given: Readonly<Record<string, string>>): {
       MESH_TOKEN,
       ...Object.fromEntries(values),
     },
-    back: `${GIVE_BACK}${exports.join(' ')}; unset ${hidden.join(' ')}; exec "$@"`,
+    back: `${RESTORE_ENV}${exports.join(' ')}; unset ${hidden.join(' ')}; exec "$@"`,
   };
 }
 
@@ -705,7 +709,7 @@ function preparing(
     // Slave propagation makes disks that are mounted later visible too.
     [programOnPath('unshare') ?? 'unshare', '--mount', '--propagation', 'slave', '--'],
     prepare,
-    ...more.map((places) => [shell(), '-c', PREPARE, '', ...places] as const),
+    ...more.map((mountArgs) => [shell(), '-c', PREPARE, '', ...mountArgs] as const),
   ];
 }
 

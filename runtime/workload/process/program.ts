@@ -167,6 +167,6 @@ function hasForeignFormats(): boolean {
 
 /** Whether `path` is `folder` or is inside it. */
 export const isIn = (folder: string, path: string): boolean => {
-  const way = relative(folder, path);
-  return way === '' || (!way.startsWith('..') && !isAbsolute(way));
+  const relativePath = relative(folder, path);
+  return relativePath === '' || (!relativePath.startsWith('..') && !isAbsolute(relativePath));
 };

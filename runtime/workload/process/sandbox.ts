@@ -17,7 +17,7 @@ import { DATA_PATH, type Confinement } from '../../../machines/workload/confinem
 import { SERVICE_RUNTIME } from '../../system/home.ts';
 import { isLauncher } from '../image/first-process.ts';
 import { TEMPORARY, appUser, closedFolder, userFlags } from './app-user.ts';
-import { orGone } from './proc.ts';
+import { nullIfGone } from './proc.ts';
 import { PATH_DEFAULT, isIn, programOnPath } from './program.ts';
 import { visiblePrograms, type VisiblePrograms } from './visible-programs.ts';
 
@@ -51,7 +51,7 @@ export interface Sandbox {
   /** A human-readable reason why bubblewrap is unavailable. */
   readonly missing: string | null;
   /** How to make bubblewrap work. */
-  readonly advice: string | null;
+  readonly hint: string | null;
   /** Whether bubblewrap supports `--perms`, which was added in 0.5. */
   readonly hasPerms: boolean;
   /** Whether a process can get its own mount namespace without bubblewrap. */
@@ -70,46 +70,48 @@ export interface Sandbox {
 export function findSandbox(): Promise<Sandbox> {
   const bwrap = programOnPath('bwrap');
   const path = process.env['PATH'] ?? '';
-  const profiles = orGone(() => readFileSync('/sys/kernel/security/apparmor/profiles', 'latin1'));
+  const profiles = nullIfGone(() =>
+    readFileSync('/sys/kernel/security/apparmor/profiles', 'latin1'),
+  );
   const state = `${bwrap !== null} ${profiles?.includes('unpriv_bwrap (enforce)')}`;
   const known = tried.get(path);
   // If bubblewrap is removed, apps must fail to start rather than silently lose their sandbox.
   if (known !== undefined && (known.state === state || bwrap === null)) return known.sandbox;
-  const sandbox = tryOut(bwrap);
+  const sandbox = probeSandbox(bwrap);
   tried.set(path, { state, sandbox });
   return sandbox;
 }
 
-async function tryOut(bwrap: string | null): Promise<Sandbox> {
+async function probeSandbox(bwrap: string | null): Promise<Sandbox> {
   const unshare = process.getuid?.() === 0 ? programOnPath('unshare') : null;
   const mounting = unshare !== null && succeeds(unshare, ['--mount', 'true']);
-  const way = { hasPerms: true, switchesUserFirst: false };
+  const variant = { hasPerms: true, switchesUserFirst: false };
   const attempt = async () =>
-    bwrap === null ? 'bubblewrap is not installed' : faultOf({ bwrap, ...way });
+    bwrap === null ? 'bubblewrap is not installed' : failureOf({ bwrap, ...variant });
   let missing = await attempt();
-  way.hasPerms = missing?.includes('--perms') !== true;
-  if (!way.hasPerms) missing = await attempt();
-  way.switchesUserFirst = missing?.includes('setpriv: ') === true;
-  if (way.switchesUserFirst) missing = await attempt();
-  const advice = missing === null ? null : adviceFor(bwrap);
+  variant.hasPerms = missing?.includes('--perms') !== true;
+  if (!variant.hasPerms) missing = await attempt();
+  variant.switchesUserFirst = missing?.includes('setpriv: ') === true;
+  if (variant.switchesUserFirst) missing = await attempt();
+  const hint = missing === null ? null : hintFor(bwrap);
   return {
     bwrap: missing === null ? bwrap : null,
     missing,
-    advice,
-    ...way,
+    hint,
+    ...variant,
     canMount: await mounting,
   };
 }
 
 /** Returns null if the kernel has no such setting. */
 const kernelSetting = (name: string): string | null =>
-  orGone(() => readFileSync(`/proc/sys/${name.replace('.', '/')}`, 'latin1').trim());
+  nullIfGone(() => readFileSync(`/proc/sys/${name.replace('.', '/')}`, 'latin1').trim());
 
 /**
  * Suggests a fix when bubblewrap is missing or fails. Without root it needs a user namespace, which
  * distributions restrict in three different ways.
  */
-export function adviceFor(
+export function hintFor(
   bwrap: string | null,
   { isRoot = process.getuid?.() === 0, setting = kernelSetting } = {},
 ): string {
@@ -149,16 +151,16 @@ const TRIAL: Confinement = {
   data: { from: '/etc', to: DATA_PATH },
 };
 
-type Way = Pick<Sandbox, 'hasPerms' | 'switchesUserFirst'> & { readonly bwrap: string };
+type SandboxVariant = Pick<Sandbox, 'hasPerms' | 'switchesUserFirst'> & { readonly bwrap: string };
 
-async function faultOf(way: Way): Promise<string | null> {
+async function failureOf(variant: SandboxVariant): Promise<string | null> {
   if (programOnPath('setsid') === null) return 'setsid is not installed';
   if (childrenOf(process.pid) === null) return 'the kernel does not list child processes in /proc';
   try {
     const file = toolInside('true');
     const user = programOnPath('setpriv') === null ? null : appUser('', '@trial');
     const options = { cwd: '/', programs: visiblePrograms(file, '', TRIAL), diesWithParent: true };
-    const [tool = '', ...args] = sandboxSteps(way, { ...TRIAL, user }, options).flat();
+    const [tool = '', ...args] = sandboxSteps(variant, { ...TRIAL, user }, options).flat();
     // Like an app, the trial runs as another user and without the mesh's environment.
     const env = { PATH: process.env['PATH'] ?? '' };
     await execute(tool, [...args, file], { env, timeout: TRIAL_TIMEOUT_MS });
@@ -210,7 +212,7 @@ interface SandboxOptions {
 
 /** Returns the commands that precede the program. They create its sandbox and switch to its user. */
 export function sandboxSteps(
-  { bwrap, hasPerms, switchesUserFirst }: Way,
+  { bwrap, hasPerms, switchesUserFirst }: SandboxVariant,
   confinement: Confinement,
   options: SandboxOptions,
 ): (readonly [string, ...string[]])[] {
@@ -244,7 +246,7 @@ function sandboxArgs(
   confinement: Confinement,
   {
     cwd,
-    programs: { file, closed, needed, isAlone },
+    programs: { file, closed, needed, needsOwnMount },
     diesWithParent,
     hasPerms,
     source = (path) => path,
@@ -258,7 +260,7 @@ function sandboxArgs(
       ![...TEMPORARY, ...closed].some((one) => one !== folder && isIn(one, folder)),
   );
   const empty = [...covered, ...TEMPORARY, SHARED_MEMORY];
-  const read = [...readable, ...(isAlone ? [file] : [])].filter(existsSync);
+  const read = [...readable, ...(needsOwnMount ? [file] : [])].filter(existsSync);
   const dataPaths = data ? [data.to, ...(data.aliases ?? [])] : [];
   // If bubblewrap created these implicitly, only root could access them.
   const parents = new Set(
@@ -293,10 +295,10 @@ function sandboxArgs(
 /** Returns null if the process is gone or the kernel does not list children. */
 export function childrenOf(pid: number): number[] | null {
   const of = (task: number | string): string | null =>
-    orGone(() => readFileSync(`/proc/${pid}/task/${task}/children`, 'latin1'));
+    nullIfGone(() => readFileSync(`/proc/${pid}/task/${task}/children`, 'latin1'));
   // runc starts its child from any of its threads.
   const text = isLauncher(pid)
-    ? orGone(() => readdirSync(`/proc/${pid}/task`).map(of).join(' '))
+    ? nullIfGone(() => readdirSync(`/proc/${pid}/task`).map(of).join(' '))
     : of(pid);
   return text === null ? null : text.split(' ').filter(Boolean).map(Number);
 }
@@ -312,11 +314,13 @@ export function sandboxedPid(pid: number): number | null {
  * Whether the process is one of bubblewrap's or runc's own, which exit with the sandboxed program.
  */
 export function isSandbox(pid: number): boolean {
-  const name = orGone(() => readFileSync(`/proc/${pid}/comm`, 'latin1').trim()) ?? '';
+  const name = nullIfGone(() => readFileSync(`/proc/${pid}/comm`, 'latin1').trim()) ?? '';
   if (name !== 'bwrap' && !(['runc', 'unshare', 'nsenter'].includes(name) && isLauncher(pid)))
     return false;
   const program = programOnPath(name);
   if (program === null) return false;
-  const [one, other] = [program, `/proc/${pid}/exe`].map((path) => orGone(() => statSync(path)));
+  const [one, other] = [program, `/proc/${pid}/exe`].map((path) =>
+    nullIfGone(() => statSync(path)),
+  );
   return one?.ino === other?.ino && one?.dev === other?.dev;
 }

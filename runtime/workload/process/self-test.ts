@@ -13,13 +13,13 @@ import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import type { Confinement } from '../../../machines/workload/confinement.ts';
 import { systemClock } from '../../system/clock.system.ts';
 import type { HomePaths } from '../../system/home.ts';
-import { hiddenFromApps } from '../data/app-rights.ts';
+import { hiddenFromApps } from '../data/app-permissions.ts';
 import { LOWER } from '../image/rootfs.ts';
 import { whyNoImagesIn, type Obstacle } from '../image/support.ts';
 import { imageRoot } from '../image/users.ts';
 import { removeAppFiles } from '../remove-app-files.ts';
 import { appUser } from './app-user.ts';
-import { orGone } from './proc.ts';
+import { nullIfGone } from './proc.ts';
 import { createProcesses } from './processes.execa.ts';
 import { PATH_DEFAULT } from './program.ts';
 
@@ -44,17 +44,20 @@ const denials = (): Promise<readonly string[]> =>
     () => [],
   );
 
-async function explain(said: string, sinceMs: number): Promise<Obstacle> {
+async function explain(output: string, sinceMs: number): Promise<Obstacle> {
   const isNew = (line: string) => Number.parseFloat(line.slice('audit('.length)) * 1_000 >= sinceMs;
   const [, profile] = /profile="(.*?)"/.exec((await denials()).findLast(isNew) ?? '') ?? [];
-  const isEnabled = orGone(() =>
+  const isEnabled = nullIfGone(() =>
     fs.readFileSync('/sys/module/apparmor/parameters/enabled', 'utf8'),
   );
   const denied = 'To see what AppArmor denies, run: sudo journalctl -g DENIED';
   if (profile !== undefined)
-    return { why: `the AppArmor profile ${profile} denied an operation (${said})`, hint: denied };
-  const mayBeDenied = isEnabled?.startsWith('Y') && /permission denied|not permitted/i.test(said);
-  return { why: said, hint: mayBeDenied ? denied : 'Fix that error, and run `mesh doctor` again.' };
+    return { why: `the AppArmor profile ${profile} denied an operation (${output})`, hint: denied };
+  const mayBeDenied = isEnabled?.startsWith('Y') && /permission denied|not permitted/i.test(output);
+  return {
+    why: output,
+    hint: mayBeDenied ? denied : 'Fix that error, and run `mesh doctor` again.',
+  };
 }
 
 type Confine = (folder: string, secrets: string, paths: HomePaths) => Confinement;
@@ -91,13 +94,13 @@ async function attempt(processes: Processes, paths: HomePaths, host: string, con
   const instance = `doctor.${token.slice(0, 8)}`;
   const [folder, secrets] = [join(paths.instances, instance), join(paths.secretFiles, instance)];
   const logPath = join(folder, 'log');
-  await using made = new AsyncDisposableStack();
+  await using cleanup = new AsyncDisposableStack();
   for (const path of [folder, secrets]) {
     const isFirst = !fs.existsSync(dirname(path));
     fs.mkdirSync(path, { recursive: true, mode: 0o711 });
     // A mesh that starts meanwhile may be using the parent.
-    if (isFirst) made.defer(() => fs.promises.rmdir(dirname(path)).catch(() => undefined));
-    made.defer(() => removeAppFiles(path));
+    if (isFirst) cleanup.defer(() => fs.promises.rmdir(dirname(path)).catch(() => undefined));
+    cleanup.defer(() => removeAppFiles(path));
   }
   const obstacle = confine === asImage ? await whyNoImagesIn(paths.instances) : null;
   if (obstacle !== null) return obstacle;
@@ -116,11 +119,11 @@ async function attempt(processes: Processes, paths: HomePaths, host: string, con
       onRuntimeDeath: 'keep',
       confinement: confine(cwd, secrets, paths),
     });
-    await new Promise((resolve) => made.defer(processes.watchExit(identity, resolve)));
+    await new Promise((resolve) => cleanup.defer(processes.watchExit(identity, resolve)));
   };
-  made.defer(() => processes.endAll(token));
+  cleanup.defer(() => processes.endAll(token));
   const failure = await withTimeout(systemClock, PROGRAM_TIMEOUT_MS, run()).catch(withCause);
-  const lines = (orGone(() => fs.readFileSync(logPath, 'utf8')) ?? '').trim().split('\n');
+  const lines = (nullIfGone(() => fs.readFileSync(logPath, 'utf8')) ?? '').trim().split('\n');
   if (lines.includes('finished')) return { resolves: lines.includes('resolved') };
   if (!fs.existsSync(folder)) return null;
   return explain(lines[0] || (failure ?? 'the test program did not finish'), sinceMs);

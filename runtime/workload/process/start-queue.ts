@@ -9,17 +9,17 @@ import type { StartQueue } from '../../../actors/workload/ports/process.ts';
 import type { Clock, TimerId } from '../../../machines/kernel/clock.ts';
 import { QUEUE_MS_MAX } from '../../../machines/workload/instance-rules.ts';
 
-const PLACES_PER_CORE = 4;
-const PLACES_MIN = 8;
+const STARTS_PER_CORE = 4;
+const STARTS_MIN = 8;
 /**
  * How long an instance keeps its place when the CPUs are idle, when they are busy, and when the
  * mesh's event loop is saturated. In the last case the starting instances are waiting for the mesh,
  * so admitting more would make them all miss their deadlines.
  */
-export const PLACE_MS = { idle: 300, busy: 10_000, behind: 60_000 } as const;
+export const START_TURN_MS = { idle: 300, busy: 10_000, behind: 60_000 } as const;
 /** The event loop utilization above which the mesh counts as saturated. */
-const BEHIND_SHARE = 0.9;
-const LOOK_EVERY_MS = 100;
+const SATURATED_SHARE = 0.9;
+const POLL_MS = 100;
 
 /** Whether the runnable threads, excluding this one, occupy every core (proc_loadavg(5)). */
 function areCoresBusy(): boolean {
@@ -36,38 +36,38 @@ function createLagWatch(): () => boolean {
   return () => {
     const { utilization } = performance.eventLoopUtilization(before);
     before = performance.eventLoopUtilization();
-    return utilization > BEHIND_SHARE;
+    return utilization > SATURATED_SHARE;
   };
 }
 
 export function createStartQueue(
   clock: Clock,
   {
-    places = Math.max(PLACES_MIN, PLACES_PER_CORE * availableParallelism()),
+    places: startsMax = Math.max(STARTS_MIN, STARTS_PER_CORE * availableParallelism()),
     isBusy = areCoresBusy,
-    isBehind = createLagWatch(),
+    isBehind: isSaturated = createLagWatch(),
   } = {},
 ): StartQueue {
   /** When each starting instance was admitted, oldest first. */
   const starting = new Map<string, number>();
-  const waiting = new Map<string, { readonly sinceMs: number; readonly go: () => void }>();
+  const waiting = new Map<string, { readonly sinceMs: number; readonly proceed: () => void }>();
   let timer: TimerId = null;
 
   const admit = (): void => {
     const nowMs = clock.monotonicNow();
-    for (const [instance, { sinceMs, go }] of waiting) {
-      if (starting.size >= places && nowMs - sinceMs < QUEUE_MS_MAX) break;
+    for (const [instance, { sinceMs, proceed }] of waiting) {
+      if (starting.size >= startsMax && nowMs - sinceMs < QUEUE_MS_MAX) break;
       waiting.delete(instance);
       starting.set(instance, nowMs);
-      go();
+      proceed();
     }
-    if (waiting.size > 0) timer ??= clock.setTimeout(look, LOOK_EVERY_MS);
+    if (waiting.size > 0) timer ??= clock.setTimeout(poll, POLL_MS);
   };
 
-  const look = (): void => {
+  const poll = (): void => {
     timer = null;
-    const state = isBehind() ? 'behind' : seemsBusy() ? 'busy' : 'idle';
-    const beforeMs = clock.monotonicNow() - PLACE_MS[state];
+    const state = isSaturated() ? 'behind' : seemsBusy() ? 'busy' : 'idle';
+    const beforeMs = clock.monotonicNow() - START_TURN_MS[state];
     for (const [instance, sinceMs] of starting) if (sinceMs <= beforeMs) starting.delete(instance);
     admit();
   };
@@ -82,7 +82,7 @@ export function createStartQueue(
   };
 
   const leave = (instance: string): void => {
-    waiting.get(instance)?.go();
+    waiting.get(instance)?.proceed();
     waiting.delete(instance);
     starting.delete(instance);
     admit();
@@ -94,8 +94,8 @@ export function createStartQueue(
       signal.throwIfAborted();
       const abort = (): void => leave(instance);
       signal.addEventListener('abort', abort, { once: true });
-      await new Promise<void>((go) => {
-        waiting.set(instance, { sinceMs: clock.monotonicNow(), go });
+      await new Promise<void>((proceed) => {
+        waiting.set(instance, { sinceMs: clock.monotonicNow(), proceed });
         admit();
       });
       signal.removeEventListener('abort', abort);

@@ -6,7 +6,7 @@ import { existsSync, realpathSync } from 'node:fs';
 import { basename, dirname, isAbsolute, join } from 'node:path';
 import type { Confinement } from '../../../machines/workload/confinement.ts';
 import { TEMPORARY, closedFolder } from './app-user.ts';
-import { orGone } from './proc.ts';
+import { nullIfGone } from './proc.ts';
 import { PATH_DEFAULT, isIn } from './program.ts';
 
 export interface VisiblePrograms {
@@ -17,7 +17,7 @@ export interface VisiblePrograms {
   /** Their ancestors that the app's user cannot enter. */
   readonly closed: readonly string[];
   /** Whether the program itself must be mounted, because its directory cannot be. */
-  readonly isAlone: boolean;
+  readonly needsOwnMount: boolean;
   /** The program's directory and the directories on its PATH, if they stay invisible. */
   readonly refused: { readonly program?: string | undefined; readonly path: readonly string[] };
 }
@@ -26,10 +26,10 @@ const isInAny = (folders: readonly string[], path: string): boolean =>
   folders.some((folder) => isIn(folder, path));
 const isFolder = (path: string): boolean => isAbsolute(path) && existsSync(`${path}/.`);
 const withRealPaths = (paths: readonly string[]): string[] => [
-  ...new Set(paths.flatMap((path) => [path, orGone(() => realpathSync(path)) ?? path])),
+  ...new Set(paths.flatMap((path) => [path, nullIfGone(() => realpathSync(path)) ?? path])),
 ];
 
-type Sight = Omit<Confinement, 'temp' | 'passwd'>;
+type VisiblePaths = Omit<Confinement, 'temp' | 'passwd'>;
 
 /** The directories in which the administrator has installed programs for the mesh. */
 export const pathOfMesh = (node = process.execPath, path = process.env['PATH'] ?? ''): string =>
@@ -39,7 +39,7 @@ export const pathOfMesh = (node = process.execPath, path = process.env['PATH'] ?
 export function visiblePrograms(
   file: string,
   path: string,
-  confinement: Sight,
+  confinement: VisiblePaths,
   ofMesh = pathOfMesh(),
 ): VisiblePrograms {
   const programs = programsFor(file, path, confinement, ofMesh);
@@ -51,7 +51,7 @@ export function visiblePrograms(
 function programsFor(
   file: string,
   path: string,
-  confinement: Sight,
+  confinement: VisiblePaths,
   ofMesh: string,
 ): VisiblePrograms {
   const { user, hidden, readable, writable, data, visible = [], programs = [] } = confinement;
@@ -92,7 +92,7 @@ function programsFor(
     file,
     needed,
     closed: [...new Set(needed.flatMap((folder) => closedOf(folder) ?? []))],
-    isAlone: program !== undefined && isInstalled,
+    needsOwnMount: program !== undefined && isInstalled,
     refused: {
       program: isInstalled ? undefined : program,
       path: onPath.filter((folder) => isRefused(folder) && !searched.includes(folder)),
@@ -105,7 +105,7 @@ export const visibleDirFor = (folder: string): string =>
   basename(folder) === 'bin' ? dirname(folder) : folder;
 
 /** Tells an app's deployer how to get access to a refused directory. */
-export const howToShow = (folder: string): string =>
+export const visibilityHint = (folder: string): string =>
   `Ask the administrator to add ${visibleDirFor(folder)} to ` +
   'visible_dirs in mesh.toml and to restart the mesh, or install the program for all users.';
 

@@ -90,9 +90,9 @@ export function emptySubmodules(folder: string, checkout: Checkout | undefined):
     .filter((path) => path.startsWith(prefix) && !path.split('/').includes('..'))
     .map((path) => path.slice(prefix.length))
     .filter((path) => {
-      const place = join(folder, path);
-      const isFolder = statSync(place, { throwIfNoEntry: false })?.isDirectory() === true;
-      return isFolder && readdirSync(place).every((name) => name === '.git');
+      const fullPath = join(folder, path);
+      const isFolder = statSync(fullPath, { throwIfNoEntry: false })?.isDirectory() === true;
+      return isFolder && readdirSync(fullPath).every((name) => name === '.git');
     });
 }
 

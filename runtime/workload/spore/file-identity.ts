@@ -109,31 +109,31 @@ export interface ListedFile {
  * was listed.
  */
 export function contentOf(
-  place: string,
+  fullPath: string,
   { path, mode, bytes, mtimeMs }: ListedFile,
   input: Buffer,
 ): Buffer {
   try {
     if (mode === MODES.link) {
-      const target = readlinkSync(place, { encoding: 'buffer' });
+      const target = readlinkSync(fullPath, { encoding: 'buffer' });
       if (target.length !== bytes || !isInnerTarget(path, target.toString('utf8')))
-        throw changedError(place);
+        throw changedError(fullPath);
       return target;
     }
     const { O_RDONLY, O_NOFOLLOW, O_NONBLOCK } = constants;
-    const fd = openSync(place, O_RDONLY | O_NOFOLLOW | O_NONBLOCK);
+    const fd = openSync(fullPath, O_RDONLY | O_NOFOLLOW | O_NONBLOCK);
     try {
       const isWhole = readFully(fd, input.subarray(0, bytes), 0);
       const stat = fstatSync(fd);
       const isSame = stat.isFile() && stat.size === bytes && stat.mtimeMs === mtimeMs;
-      if (!isWhole || !isSame) throw changedError(place);
+      if (!isWhole || !isSame) throw changedError(fullPath);
       return input.subarray(0, bytes);
     } finally {
       closeSync(fd);
     }
   } catch (cause) {
     if (codeOf(cause) === 'MESH_ERR_SPORE_INPUT_CHANGED') throw cause;
-    const message = `Packing ${place}: it cannot be read.`;
+    const message = `Packing ${fullPath}: it cannot be read.`;
     throw sporeError('MESH_ERR_SPORE_UNREADABLE', message, { cause });
   }
 }

@@ -14,33 +14,33 @@ interface FileKind {
   /** A description with its article, such as `a script`. */
   readonly what: string;
   /** Advice on what to do instead. NAME is a placeholder for the file name. */
-  readonly advice?: string;
+  readonly hint?: string;
 }
 
 const PACK = '`mesh build` packs it';
 const UNPACK = 'unpack it, then pack the program with `mesh build`';
 
 const KEYS: readonly (readonly [label: string, FileKind])[] = [
-  ['OPENSSH PRIVATE KEY', { what: 'an SSH private key', advice: 'keep it secret' }],
-  ['PRIVATE KEY', { what: 'a private key', advice: '`mesh build --key NAME` signs with it' }],
-  ['PUBLIC KEY', { what: 'a public key', advice: '`mesh trust add NAME` trusts it' }],
-  ['CERTIFICATE', { what: 'a certificate', advice: '`mesh cert show NAME` shows it' }],
+  ['OPENSSH PRIVATE KEY', { what: 'an SSH private key', hint: 'keep it secret' }],
+  ['PRIVATE KEY', { what: 'a private key', hint: '`mesh build --key NAME` signs with it' }],
+  ['PUBLIC KEY', { what: 'a public key', hint: '`mesh trust add NAME` trusts it' }],
+  ['CERTIFICATE', { what: 'a certificate', hint: '`mesh cert show NAME` shows it' }],
 ];
 
 /** Signatures at the start of a file or at an offset, in latin1. The first match wins. */
 const SIGNATURES: readonly (readonly [signature: string, FileKind, offset?: number])[] = [
-  ['#!', { what: 'a script', advice: PACK }],
-  ['\u007FELF', { what: 'an executable', advice: PACK }],
-  ['MZ', { what: 'a program for Windows', advice: 'build it for Linux' }],
-  ['\u00CF\u00FA\u00ED\u00FE', { what: 'a program for macOS', advice: 'build it for Linux' }],
-  ['\u00CA\u00FE\u00BA\u00BE', { what: 'a compiled Java class', advice: 'pack the whole jar' }],
-  ['\0asm', { what: 'a WebAssembly module', advice: PACK }],
-  ['\u001F\u008B', { what: 'a gzip archive', advice: UNPACK }],
-  ['BZh', { what: 'a bzip2 archive', advice: UNPACK }],
-  ['\u00FD7zXZ', { what: 'an xz archive', advice: UNPACK }],
-  ['\u0028\u00B5\u002F\u00FD', { what: 'a zstd archive', advice: UNPACK }],
-  ['7z\u00BC\u00AF', { what: 'a 7z archive', advice: UNPACK }],
-  ['ustar', { what: 'a tar archive', advice: UNPACK }, 257],
+  ['#!', { what: 'a script', hint: PACK }],
+  ['\u007FELF', { what: 'an executable', hint: PACK }],
+  ['MZ', { what: 'a program for Windows', hint: 'build it for Linux' }],
+  ['\u00CF\u00FA\u00ED\u00FE', { what: 'a program for macOS', hint: 'build it for Linux' }],
+  ['\u00CA\u00FE\u00BA\u00BE', { what: 'a compiled Java class', hint: 'pack the whole jar' }],
+  ['\0asm', { what: 'a WebAssembly module', hint: PACK }],
+  ['\u001F\u008B', { what: 'a gzip archive', hint: UNPACK }],
+  ['BZh', { what: 'a bzip2 archive', hint: UNPACK }],
+  ['\u00FD7zXZ', { what: 'an xz archive', hint: UNPACK }],
+  ['\u0028\u00B5\u002F\u00FD', { what: 'a zstd archive', hint: UNPACK }],
+  ['7z\u00BC\u00AF', { what: 'a 7z archive', hint: UNPACK }],
+  ['ustar', { what: 'a tar archive', hint: UNPACK }, 257],
   ['SQLite format 3\0', { what: 'an SQLite database' }],
   ['%PDF-', { what: 'a PDF document' }],
   ['\u0089PNG', { what: 'a picture' }],
@@ -71,8 +71,8 @@ function kindOf(path: string, start: Buffer): FileKind | undefined {
 function zipKind(text: string): FileKind | undefined {
   const entry = text.startsWith(ZIP) ? text.slice(FIRST_NAME) : '';
   if (entry.startsWith(MANIFEST_NAME) && isContentNext(text)) return undefined;
-  if (entry.startsWith('META-INF/')) return { what: 'a Java archive (jar)', advice: PACK };
-  return { what: 'a zip archive', advice: UNPACK };
+  if (entry.startsWith('META-INF/')) return { what: 'a Java archive (jar)', hint: PACK };
+  return { what: 'a zip archive', hint: UNPACK };
 }
 
 /** True if the second entry's name matches a spore's, as far as `text` reaches. */
@@ -94,15 +94,15 @@ function textKind(path: string, start: Buffer, text: string): FileKind {
     !text.includes('\0') &&
     [0, 1, 2, 3].some((cut) => isUtf8(start.subarray(0, start.length - cut)));
   if (!isText) return { what: 'a file of an unknown kind' };
-  if (SCRIPTS.has(extname(path).toLowerCase())) return { what: 'a script', advice: PACK };
+  if (SCRIPTS.has(extname(path).toLowerCase())) return { what: 'a script', hint: PACK };
   if (!/^\s*[[{]/.test(text)) return { what: 'a text file' };
   return text.includes('"runtime"') && text.includes('"version"')
-    ? { what: 'a manifest', advice: '`mesh build -m NAME BINARY` packs a program with it' }
+    ? { what: 'a manifest', hint: '`mesh build -m NAME BINARY` packs a program with it' }
     : { what: 'a JSON file' };
 }
 
 /** Describes a file with its article, such as "a script" or "a spore". */
-export const whatIs = (path: string, start: Buffer): string =>
+export const describeFile = (path: string, start: Buffer): string =>
   kindOf(path, start)?.what ?? 'a spore';
 
 /**
@@ -113,6 +113,6 @@ export function notASpore(path: string, start: Buffer): string | undefined {
   const kind = kindOf(path, start);
   if (kind === undefined) return undefined;
   const name = basename(path);
-  const { what, advice = '`mesh build` creates a spore' } = kind;
-  return `${name} is ${what}; ${advice.replace('NAME', () => shellWord(name))}.`;
+  const { what, hint = '`mesh build` creates a spore' } = kind;
+  return `${name} is ${what}; ${hint.replace('NAME', () => shellWord(name))}.`;
 }

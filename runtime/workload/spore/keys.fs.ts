@@ -20,7 +20,7 @@ import { isName } from '../../../machines/kernel/ids.ts';
 import { sporeError, type SporeErrorCode } from '../../../machines/workload/spore-errors.ts';
 import { createFileAtomic } from '../../system/durable.ts';
 import { savedText, trimmedLines } from '../../system/saved-text.ts';
-import { whatIs } from './file-kind.ts';
+import { describeFile } from './file-kind.ts';
 import { keyId, type KeyFile } from './signing.ts';
 
 /** A public key from a file. */
@@ -186,7 +186,7 @@ function decode(path: string, label: string, prefix: Buffer, text: string): Uint
     der.subarray(0, prefix.length).equals(prefix);
   if (isRight) return Uint8Array.from(der.subarray(prefix.length));
   const bytes = Buffer.from(text, text.includes('\0') ? 'latin1' : 'utf8');
-  const what = faultOf(text, label, base64) ?? whatIs(path, bytes);
+  const what = keyProblem(text, label, base64) ?? describeFile(path, bytes);
   throw sporeError(
     'MESH_ERR_KEY_MALFORMED',
     `${path} is ${what}; expected one Ed25519 ${label.toLowerCase()} in PEM.`,
@@ -194,7 +194,7 @@ function decode(path: string, label: string, prefix: Buffer, text: string): Uint
 }
 
 /** Describes what is wrong with text that resembles a key. */
-function faultOf(text: string, label: string, base64: string | undefined): string | undefined {
+function keyProblem(text: string, label: string, base64: string | undefined): string | undefined {
   if (text.split('-----BEGIN ').length > 2) return 'a file with several blocks';
   if (text.includes('BEGIN ENCRYPTED')) return 'a key with a passphrase';
   if (/^ssh-\w+ /m.test(text)) return 'an SSH public key';

@@ -193,7 +193,7 @@ export const hashedLine = (
 const PATH_BYTES_MAX = 1024;
 
 /** Returns the reason that a relative path is invalid, or undefined if it is valid. */
-export function faultOfPath(path: string): string | undefined {
+export function pathProblem(path: string): string | undefined {
   if (path === '' || Buffer.byteLength(path) > PATH_BYTES_MAX)
     return `its path must be 1 to ${PATH_BYTES_MAX} bytes long`;
   if (!path.isWellFormed() || /[\p{Control}\\]/u.test(path))

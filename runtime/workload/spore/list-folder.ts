@@ -13,7 +13,7 @@ import {
 } from './checkout.ts';
 import type { ListedFile } from './file-identity.ts';
 import { IgnoreRules, verdictOf } from './ignore-rules.ts';
-import { MODES, faultOfPath, isInnerTarget } from './layout.ts';
+import { MODES, pathProblem, isInnerTarget } from './layout.ts';
 
 /** Up to this size, compression and worker threads cost more than they save. */
 export const SMALL_FOLDER = { files: 100, bytes: 256 * 1024 };
@@ -83,13 +83,13 @@ export interface Listing {
  */
 type Kind = 'sources' | 'built' | 'packages' | 'ignored';
 
-interface Place {
+interface IgnoreScope {
   readonly kind: Kind;
   readonly git: readonly IgnoreRules[];
   readonly own: readonly IgnoreRules[];
 }
 
-const PLAIN: Place = { kind: 'sources', git: [], own: [] };
+const PLAIN: IgnoreScope = { kind: 'sources', git: [], own: [] };
 
 /**
  * Lists the files under `folder`, excluding those matched by `.meshignore` (in `.gitignore` syntax)
@@ -97,7 +97,7 @@ const PLAIN: Place = { kind: 'sources', git: [], own: [] };
  * cannot be packed, MESH_ERR_SPORE_TOO_LARGE for too many files, and MESH_ERR_FILE_ENCODING for an
  * unreadable ignore file.
  */
-export function lookAtFolder(folder: string, options: ListOptions = {}): Listing {
+export function scanFolder(folder: string, options: ListOptions = {}): Listing {
   const { only = '', needed = [], committed, onMany } = options;
   const checkout = committed ? checkoutOf(folder, committed) : checkoutAround(folder);
   const { prefix = '', ignoresCase = false } = checkout ?? {};
@@ -113,7 +113,7 @@ export function lookAtFolder(folder: string, options: ListOptions = {}): Listing
   const isWanted = (path: string): boolean => only === '' || `${path}/`.startsWith(`${only}/`);
 
   /** Returns undefined if the path is excluded. */
-  function kindOf(path: string, isFolder: boolean, { kind, git }: Place): Kind | undefined {
+  function kindOf(path: string, isFolder: boolean, { kind, git }: IgnoreScope): Kind | undefined {
     if (kind === 'packages') return kind;
     const name = basename(path);
     const isInTarget = kind === 'ignored' && path.split('/').includes(TARGET_FOLDER);
@@ -133,13 +133,13 @@ export function lookAtFolder(folder: string, options: ListOptions = {}): Listing
     return !isWanted(path) || checkout?.tracked().has(path) === true ? 'ignored' : undefined;
   }
 
-  function walk(below: string, around: Place): void {
+  function walk(below: string, around: IgnoreScope): void {
     const entries = readdirSync(join(folder, below), { withFileTypes: true });
     const withRules = (all: readonly IgnoreRules[], name: string, isCaseless: boolean) =>
       around.kind !== 'packages' && entries.some((one) => one.name === name && !one.isDirectory())
         ? [...all, ...rulesIn(join(folder, below, name), prefix + below, isCaseless)]
         : all;
-    const place = {
+    const scope = {
       kind: around.kind,
       git: obeysGit ? withRules(around.git, '.gitignore', ignoresCase) : [],
       own: withRules(around.own, '.meshignore', false),
@@ -153,21 +153,21 @@ export function lookAtFolder(folder: string, options: ListOptions = {}): Listing
         continue;
       }
       const isOut =
-        isWanted(path) && path !== only && verdictOf(place.own, prefix + path, isFolder);
-      const kind = isOut === true ? undefined : kindOf(path, isFolder, place);
+        isWanted(path) && path !== only && verdictOf(scope.own, prefix + path, isFolder);
+      const kind = isOut === true ? undefined : kindOf(path, isFolder, scope);
       if (kind === undefined)
         found[isOut === true ? 'byMeshignore' : 'byGitignore'].push(isFolder ? `${path}/` : path);
-      else if (entry.name.includes('\uFFFD') && !isThere(join(folder, path)))
+      else if (entry.name.includes('\uFFFD') && !exists(join(folder, path)))
         throw notUtf8(join(folder, path));
-      else if (isFolder || !isWanted(path) || path === only) enter(path, { ...place, kind });
+      else if (isFolder || !isWanted(path) || path === only) enter(path, { ...scope, kind });
       else take(path, kind);
     }
   }
 
-  function enter(path: string, place: Place): void {
+  function enter(path: string, scope: IgnoreScope): void {
     const [count, empty] = [files.length, found.emptyFolders.length];
-    walk(`${path}/`, path === only ? { ...place, kind: 'built' } : place);
-    if (files.length === count && place.kind !== 'ignored')
+    walk(`${path}/`, path === only ? { ...scope, kind: 'built' } : scope);
+    if (files.length === count && scope.kind !== 'ignored')
       found.emptyFolders.splice(empty, Infinity, `${path}/`);
   }
 
@@ -175,12 +175,17 @@ export function lookAtFolder(folder: string, options: ListOptions = {}): Listing
     const file = fileAt(folder, path);
     if (files.push(file) === SMALL_FOLDER.files + 1) onMany?.();
     if (files.length > FILES_MAX)
-      throw tooMuch(folder, `more than ${FILES_MAX.toLocaleString('en')} files`, files, () => 1);
+      throw sizeLimitError(
+        folder,
+        `more than ${FILES_MAX.toLocaleString('en')} files`,
+        files,
+        () => 1,
+      );
     if (kind !== 'packages' && file.mode !== MODES.link && isLfsPointer(folder, file))
       found.lfsPointers.push(path);
   }
 
-  walk('', obeysGit && checkout ? placeIn(checkout) : PLAIN);
+  walk('', obeysGit && checkout ? ignoreScopeOf(checkout) : PLAIN);
   const submodules = emptySubmodules(folder, checkout).filter((path) =>
     found.emptyFolders.some((empty) => `${path}/`.startsWith(empty)),
   );
@@ -188,15 +193,15 @@ export function lookAtFolder(folder: string, options: ListOptions = {}): Listing
   return { ...found, files: inByteOrder(files), emptyFolders, submodules };
 }
 
-/** Returns only the files found by `lookAtFolder`. */
+/** Returns only the files found by `scanFolder`. */
 export const listFolder = (folder: string, options?: ListOptions): readonly ListedFile[] =>
-  lookAtFolder(folder, options).files;
+  scanFolder(folder, options).files;
 
 /**
  * Git's patterns do not apply to a folder that is entirely ignored and untracked, such as `dist`: a
  * user who specifies it wants its files.
  */
-function placeIn({ top, prefix, ignoresCase, excludes, tracked }: Checkout): Place {
+function ignoreScopeOf({ top, prefix, ignoresCase, excludes, tracked }: Checkout): IgnoreScope {
   const git = excludes.flatMap((file) => rulesIn(file, '', ignoresCase));
   let below = '';
   let isIgnored = false;
@@ -231,20 +236,20 @@ function inByteOrder(files: readonly ListedFile[]): ListedFile[] {
   return files.toSorted((a, b) => (a.path < b.path ? -1 : 1));
 }
 
-const isThere = (place: string): boolean =>
-  lstatSync(place, { throwIfNoEntry: false }) !== undefined;
+const exists = (fullPath: string): boolean =>
+  lstatSync(fullPath, { throwIfNoEntry: false }) !== undefined;
 
-const notUtf8 = (place: string): CodedError =>
+const notUtf8 = (fullPath: string): CodedError =>
   sporeError(
     'MESH_ERR_SPORE_UNREADABLE',
-    `Packing ${place}: its name is not UTF-8. It may use a legacy encoding such as Latin-1.`,
+    `Packing ${fullPath}: its name is not UTF-8. It may use a legacy encoding such as Latin-1.`,
     {
-      hint: `Rename it, or exclude it with this line in .gitignore or .meshignore: ${basename(place).replaceAll(/\uFFFD+/g, '*')}`,
+      hint: `Rename it, or exclude it with this line in .gitignore or .meshignore: ${basename(fullPath).replaceAll(/\uFFFD+/g, '*')}`,
     },
   );
 
 /** Builds a size limit error that names the largest top-level entry, which the app may not need. */
-export function tooMuch(
+export function sizeLimitError(
   folder: string,
   what: string,
   files: readonly ListedFile[],
@@ -267,23 +272,23 @@ export function tooMuch(
 
 /** Lists a single file. Throws MESH_ERR_SPORE_UNREADABLE if it cannot be packed. */
 export function fileAt(folder: string, path: string): ListedFile {
-  const place = `${folder}/${path}`;
-  const stat = lstatSync(place);
-  const fault = faultOfPath(path);
-  if (fault !== undefined) throw unreadable(place, fault);
+  const fullPath = `${folder}/${path}`;
+  const stat = lstatSync(fullPath);
+  const problem = pathProblem(path);
+  if (problem !== undefined) throw unreadable(fullPath, problem);
   if (stat.isFile()) {
     const mode = (stat.mode & 0o111) === 0 ? MODES.file : MODES.program;
     return { path, mode, bytes: stat.size, mtimeMs: stat.mtimeMs };
   }
-  if (!stat.isSymbolicLink()) throw unreadable(place, 'it is a device or a pipe');
-  const target = readlinkSync(place, { encoding: 'buffer' });
+  if (!stat.isSymbolicLink()) throw unreadable(fullPath, 'it is a device or a pipe');
+  const target = readlinkSync(fullPath, { encoding: 'buffer' });
   if (isInnerTarget(path, target.toString('utf8')))
     return { path, mode: MODES.link, bytes: target.length, mtimeMs: stat.mtimeMs };
-  throw unreadable(place, 'it is a link that points outside the folder');
+  throw unreadable(fullPath, 'it is a link that points outside the folder');
 }
 
-const unreadable = (place: string, what: string, cause?: unknown): CodedError =>
-  sporeError('MESH_ERR_SPORE_UNREADABLE', `Packing ${place}: ${what}.`, {
+const unreadable = (fullPath: string, what: string, cause?: unknown): CodedError =>
+  sporeError('MESH_ERR_SPORE_UNREADABLE', `Packing ${fullPath}: ${what}.`, {
     cause,
     hint: 'Exclude it in .meshignore, or replace it.',
   });

@@ -30,7 +30,7 @@ import {
   localHeader,
   localLength,
 } from './layout.ts';
-import { SMALL_FOLDER, tooMuch } from './list-folder.ts';
+import { SMALL_FOLDER, sizeLimitError } from './list-folder.ts';
 import { signed, sizeOf } from './signed-manifest.ts';
 import type { KeyFile } from './signing.ts';
 import type { SmallPayload, SmallSpore } from './small-pack.worker.ts';
@@ -115,7 +115,7 @@ export async function packFolder(
   const { folder, files } = options;
   const bytes = sizeOf(files);
   if (bytes > FOLDER_BYTES_MAX)
-    throw tooMuch(
+    throw sizeLimitError(
       folder,
       `more than ${FOLDER_BYTES_MAX / 1024 ** 3} GiB in files`,
       files,
@@ -222,10 +222,10 @@ function packOnThreads(
 
   /** The header precedes the data but contains its size and CRC-32, so it is written last. */
   function* largeSteps(file: ListedFile): Generator<Step> {
-    const [name, place] = isProgram
+    const [name, fullPath] = isProgram
       ? [BINARY_NAME, file.path]
       : [APP_PREFIX + file.path, join(folder, file.path)];
-    const input = { place, file, identity: identify(place, isProgram).identity };
+    const input = { place: fullPath, file, identity: identify(fullPath, isProgram).identity };
     const digest = start({ ...digestTask, idempotent: !into }, { task: 'digest', ...input, into });
     const crcs: number[] = [];
     let packedBytes = 0;
@@ -244,9 +244,9 @@ function packOnThreads(
       const { sha256, crc, segmentCrcs, stamps } = await digest;
       if (
         crcs.join() !== segmentCrcs.join() ||
-        identify(place, isProgram).identity !== input.identity
+        identify(fullPath, isProgram).identity !== input.identity
       )
-        throw changedError(place);
+        throw changedError(fullPath);
       const offset = position - packedBytes - localLength(name);
       const entry = { ...file, name, crc, packedBytes, isDeflated: true, offset };
       await writeAll(out, bytesOf(localHeader(entry)), offset);
@@ -307,8 +307,8 @@ function* batchesOf(files: readonly ListedFile[]): Generator<readonly ListedFile
 function movedHeaders(directory: Uint8Array, by: number): Buffer {
   const headers = Buffer.from(directory);
   for (let at = 0; at < headers.length;) {
-    const place = at + CENTRAL.offset;
-    headers.writeUInt32LE(headers.readUInt32LE(place) + by, place);
+    const fullPath = at + CENTRAL.offset;
+    headers.writeUInt32LE(headers.readUInt32LE(fullPath) + by, fullPath);
     at += CENTRAL.bytes + headers.readUInt16LE(at + CENTRAL.name);
   }
   return headers;

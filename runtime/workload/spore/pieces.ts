@@ -121,9 +121,9 @@ function changeOffsets({ from, bytes }: Tail, change: 'clear' | 'restore'): bool
   let offset = 0;
   for (let at = 0; at < bytes.length;) {
     if (at + CENTRAL.bytes > bytes.length || offset > from) return false;
-    const place = at + CENTRAL.offset;
-    if (bytes.readUInt32LE(place) !== (change === 'clear' ? offset : 0)) return false;
-    bytes.writeUInt32LE(change === 'clear' ? 0 : offset, place);
+    const fieldAt = at + CENTRAL.offset;
+    if (bytes.readUInt32LE(fieldAt) !== (change === 'clear' ? offset : 0)) return false;
+    bytes.writeUInt32LE(change === 'clear' ? 0 : offset, fieldAt);
     const nameBytes = bytes.readUInt16LE(at + CENTRAL.name);
     offset += LOCAL_BYTES + nameBytes + bytes.readUInt32LE(at + CENTRAL.packed);
     at += CENTRAL.bytes + nameBytes;
@@ -200,7 +200,7 @@ const digestOf = (bytes: Uint8Array): Buffer =>
   hash('sha256', bytes, 'buffer').subarray(0, PIECE_DIGEST_BYTES);
 
 /** The fields read from an unverified manifest. */
-export interface ManifestGlance {
+export interface UnverifiedManifest {
   readonly name?: unknown;
   readonly image?: unknown;
   readonly integrity?: { readonly binary_size?: unknown; readonly files?: unknown };
@@ -211,13 +211,13 @@ export interface ManifestGlance {
  * Reads a package's app name and PATH without verifying it. Returns undefined if the package is
  * damaged.
  */
-export function glanceAt(path: string): ManifestGlance | undefined {
+export function readUnverifiedManifest(path: string): UnverifiedManifest | undefined {
   try {
     const start = readStart(path, MANIFEST_OFFSET);
     const length = start.readUInt32LE(LOCAL_CRC_OFFSET + 8);
     if (length > MANIFEST_BYTES_MAX) return undefined;
     const manifest = readStart(path, MANIFEST_OFFSET + length).subarray(MANIFEST_OFFSET);
-    return JSON.parse(manifest.toString('utf8')) as ManifestGlance;
+    return JSON.parse(manifest.toString('utf8')) as UnverifiedManifest;
   } catch {
     // The package is damaged or was removed. Its pieces come from another package or are sent.
     return undefined;

@@ -30,7 +30,7 @@ import {
   MODES,
   centralHeader,
   endBytes,
-  faultOfPath,
+  pathProblem,
   hashedLine,
   isInnerTarget,
   localHeader,
@@ -174,25 +174,26 @@ export function openContainer(file: SporeFile, bytesMax: number, isKnown = false
   if (file.bytes < END_READ_BYTES)
     throw refusal(file, `${file.bytes} bytes are too few for a spore`);
   const last = file.peek(file.bytes - END_READ_BYTES, END_READ_BYTES);
-  const said = readEnd(last);
-  const end = endBytes(said.entries, said.bytes, said.offset);
+  const declared = readEnd(last);
+  const end = endBytes(declared.entries, declared.bytes, declared.offset);
   if (!last.subarray(-end.length).equals(end))
     throw refusal(file, 'its end record is misplaced, so bytes are missing or were added');
-  if (said.offset + said.bytes + end.length !== file.bytes)
+  if (declared.offset + declared.bytes + end.length !== file.bytes)
     throw refusal(file, 'it has extra or missing bytes before, between or after its entries');
-  if (said.entries > FILES_MAX + 1)
-    throw tooLarge('the files of a spore', said.entries, FILES_MAX + 1);
-  if (said.bytes > DIRECTORY_BYTES_MAX)
-    throw tooLarge('the directory of a spore', said.bytes, DIRECTORY_BYTES_MAX);
-  const tail = file.tail(said.offset);
-  if (!tail.subarray(said.bytes).equals(end)) throw refusal(file, 'its end record has changed');
-  const directory = tail.subarray(0, isKnown ? MANIFEST_HEADER_BYTES : said.bytes);
+  if (declared.entries > FILES_MAX + 1)
+    throw tooLarge('the files of a spore', declared.entries, FILES_MAX + 1);
+  if (declared.bytes > DIRECTORY_BYTES_MAX)
+    throw tooLarge('the directory of a spore', declared.bytes, DIRECTORY_BYTES_MAX);
+  const tail = file.tail(declared.offset);
+  if (!tail.subarray(declared.bytes).equals(end)) throw refusal(file, 'its end record has changed');
+  const directory = tail.subarray(0, isKnown ? MANIFEST_HEADER_BYTES : declared.bytes);
 
   const [first, ...entries] = entriesIn(file, directory, 0);
   if (first?.name !== MANIFEST_NAME || first.mode !== MODES.file || first.isDeflated)
     throw refusal(file, `it does not begin with ${MANIFEST_NAME} as a stored file`);
   const final = entries.at(-1);
-  const isWhole = final && endOf(final) === said.offset && entries.length + 1 === said.entries;
+  const isWhole =
+    final && endOf(final) === declared.offset && entries.length + 1 === declared.entries;
   if (!isKnown && !isWhole)
     throw refusal(file, 'it has extra or missing bytes between its entries');
   const program = entries.length === 1 && final?.name === BINARY_NAME ? final : undefined;
@@ -245,17 +246,17 @@ function entriesIn(file: SporeFile, directory: Buffer, offset: number): Entry[] 
   return entries;
 }
 
-function checkHeader(file: SporeFile, bytes: Buffer, due: Header): void {
+function checkHeader(file: SporeFile, bytes: Buffer, expected: Header): void {
   let at = 0;
-  for (const [field, width, value] of due.fields) {
+  for (const [field, width, value] of expected.fields) {
     const found = bytes.readUIntLE(at, width);
     at += width;
     if (found === value) continue;
     const difference = `${field} is 0x${found.toString(16)}, expected 0x${value.toString(16)}`;
-    throw refusal(file, `a header of ${titleOf(due)}: ${difference}`);
+    throw refusal(file, `a header of ${titleOf(expected)}: ${difference}`);
   }
-  if (!bytes.subarray(at).equals(Buffer.from(due.name)))
-    throw refusal(file, `a header of ${titleOf(due)} has a different name`);
+  if (!bytes.subarray(at).equals(Buffer.from(expected.name)))
+    throw refusal(file, `a header of ${titleOf(expected)} has a different name`);
 }
 
 /**
@@ -265,10 +266,10 @@ function checkHeader(file: SporeFile, bytes: Buffer, due: Header): void {
 function checkPaths(file: SporeFile, entries: readonly Entry[]): void {
   const leaves = new Set<string>();
   let last = Buffer.alloc(0);
-  const faultOf = ({ name }: Entry): string | undefined => {
+  const problemOf = ({ name }: Entry): string | undefined => {
     if (!name.startsWith(APP_PREFIX)) return `it is not under ${APP_PREFIX}`;
-    const fault = faultOfPath(name.slice(APP_PREFIX.length));
-    if (fault !== undefined) return fault;
+    const problem = pathProblem(name.slice(APP_PREFIX.length));
+    if (problem !== undefined) return problem;
     const bytes = Buffer.from(name);
     if (Buffer.compare(last, bytes) >= 0) return 'it is out of order or duplicated';
     last = bytes;
@@ -278,8 +279,8 @@ function checkPaths(file: SporeFile, entries: readonly Entry[]): void {
     return undefined;
   };
   for (const entry of entries) {
-    const fault = faultOf(entry);
-    if (fault !== undefined) throw refusal(file, `${titleOf(entry)}: ${fault}`);
+    const problem = problemOf(entry);
+    if (problem !== undefined) throw refusal(file, `${titleOf(entry)}: ${problem}`);
   }
 }
 

@@ -74,17 +74,17 @@ export class RepoFolder {
    * synchronously.
    */
   async remove(digest: string, minAgeMs: number): Promise<boolean> {
-    const [path, aside] = [this.#pathOf(digest), join(this.#dir, tempName())];
+    const [path, trash] = [this.#pathOf(digest), join(this.#dir, tempName())];
     if (!existsSync(path)) return true;
     if (this.stays(digest, minAgeMs)) return false;
-    renameSync(path, aside);
-    if (this.stays(digest, minAgeMs, aside)) {
-      renameSync(aside, path);
+    renameSync(path, trash);
+    if (this.stays(digest, minAgeMs, trash)) {
+      renameSync(trash, path);
       return false;
     }
     this.unwant(digest);
     this.#onRemoved?.(digest);
-    await rm(aside);
+    await rm(trash);
     return true;
   }
 

@@ -16,7 +16,7 @@ import { syncFolder, writeFailure } from '../../system/durable.ts';
 import type { PackedSpore } from './pack.ts';
 import { RepoFolder } from './repo-folder.fs.ts';
 import { removeLeftovers, tempName } from './repo-temp.fs.ts';
-import { judgeKnown, sizeLimits, takeSpore, unpackParts } from './verify.ts';
+import { verifyKnown, sizeLimits, takeSpore, unpackParts } from './verify.ts';
 
 export interface RepoOptions {
   /**
@@ -95,8 +95,8 @@ class FsRepo implements Repo {
     const temp = join(this.#dir, tempName());
     return guarded(`Storing ${file} in ${this.#dir}`, async () => {
       try {
-        const questions = { ...this.#verifyPayload(file), ...(await this.#trusted()) };
-        const payload = { ...questions, copyTo: temp, isUnpacked: unpackTo !== undefined };
+        const request = { ...this.#verifyPayload(file), ...(await this.#trusted()) };
+        const payload = { ...request, copyTo: temp, isUnpacked: unpackTo !== undefined };
         const { digest, manifest, parts = [] } = await takeSpore(this.#pool, payload, options);
         if (unpackTo !== undefined && parts.length > 0)
           await unpackParts(this.#pool, {
@@ -137,8 +137,8 @@ class FsRepo implements Repo {
     const known = this.#manifests.get(digest);
     if (known) return known;
     // Trust was checked when the spore was stored, and is checked again when it runs.
-    const questions = { ...this.#verifyPayload(path), expectedDigest: digest };
-    const manifest = await judgeKnown(this.#pool, questions);
+    const request = { ...this.#verifyPayload(path), expectedDigest: digest };
+    const manifest = await verifyKnown(this.#pool, request);
     remember(this.#manifests, digest, manifest);
     return manifest;
   }

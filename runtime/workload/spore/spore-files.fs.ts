@@ -28,12 +28,12 @@ import {
   type SporeManifest,
 } from '../../../machines/workload/manifest.schema.ts';
 import type { Ties } from '../../../machines/workload/plan.ts';
-import { manifestFor } from '../../../machines/workload/ties.ts';
+import { manifestFor } from '../../../machines/workload/related-apps.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
 import { instanceFolder, type HomePaths } from '../../system/home.ts';
 import { controlError } from '../../system/socket/errors.ts';
 import { moveDataOutside } from '../data-folder.fs.ts';
-import { hiddenFromApps } from '../data/app-rights.ts';
+import { hiddenFromApps } from '../data/app-permissions.ts';
 import { ensureData } from '../data/mount.ts';
 import { hostsFor } from '../hosts-file.fs.ts';
 import { prepareImage } from '../image/prepare.ts';
@@ -146,7 +146,7 @@ async function ensureUnpacked({ instances, home }: SporeFilesOptions['paths']): 
   }
 }
 
-type Placed = {
+type InstalledFiles = {
   readonly cwd: string;
   readonly names: Readonly<Record<string, string>>;
   readonly manifest: SporeManifest;
@@ -173,21 +173,21 @@ async function grantAccess(folder: string, user: number): Promise<void> {
  * Extracts or unpacks the spore, and returns the working directory, placeholder values and
  * manifest.
  */
-async function placeFiles(
+async function installFiles(
   { paths: { instances }, repo, trust, pool, rootApps }: SporeFilesOptions,
   { digest, app }: Version,
   { destDir, user, signal }: { destDir: string; user: number | null; signal: AbortSignal },
-): Promise<Placed> {
+): Promise<InstalledFiles> {
   const path = await repo.path(digest);
   const policy = {
     readOnlyFs: (await findSandbox()).bwrap !== null,
     // If the runtime is not root, the app cannot be root either, so the request is harmless.
     root: user === null || rootApps?.includes(app) === true,
   };
-  const asked = { trust, app, expectedDigest: digest, signal, policy };
+  const verifyOptions = { trust, app, expectedDigest: digest, signal, policy };
   const verified = await repo.manifest(digest);
   if (verified.integrity.files === undefined) {
-    const { binaryPath, manifest } = await extractSpore(pool, path, { ...asked, destDir });
+    const { binaryPath, manifest } = await extractSpore(pool, path, { ...verifyOptions, destDir });
     if (user !== null) await grantAccess(binaryPath, user);
     const names = { [BINARY_PLACEHOLDER]: binaryPath };
     return { cwd: homeOf(destDir), names, manifest, files: binaryPath, own: null };
@@ -197,7 +197,7 @@ async function placeFiles(
   await mkdir(destDir, { recursive: true, mode: 0o700 });
   // Create the link first, so that the files are not pruned as unused.
   await symlink(files, join(destDir, APP_FOLDER));
-  const manifest = await unpackSpore(pool, path, { ...asked, destDir: unpacked, verified });
+  const manifest = await unpackSpore(pool, path, { ...verifyOptions, destDir: unpacked, verified });
   if (user !== null) {
     await chmod(dirname(unpacked), 0o711);
     await grantAccess(unpacked, user);
@@ -253,7 +253,7 @@ function confinementOf(
     socket,
     ...of
   }: Pick<Confinement, 'user' | 'data' | 'hosts' | 'visible'> &
-    Pick<Placed, 'files' | 'own'> & {
+    Pick<InstalledFiles, 'files' | 'own'> & {
       readonly instance: string;
       readonly socket: string | null;
     },
@@ -300,9 +300,9 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
       const version = { digest, app: ties.partOf ?? app };
       const { dataName = version.app, image } = manifestFor(app, await repo.manifest(digest), ties);
       const ofApp = image ? imageRoot() : appUser(homeId, dataName);
-      const placed = await placeFiles(options, version, { destDir, user: ofApp, signal });
-      const { cwd, names, files, own } = placed;
-      const manifest = manifestFor(app, placed.manifest, ties);
+      const installed = await installFiles(options, version, { destDir, user: ofApp, signal });
+      const { cwd, names, files, own } = installed;
+      const manifest = manifestFor(app, installed.manifest, ties);
       if (image) {
         const { portOf = () => Promise.resolve(0) } = options;
         const wanted = {
@@ -326,13 +326,16 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
       const data = manifest.data === true ? await ensureData(paths, dataName, user) : null;
       const socket = usesSocket(manifest) ? sockets.prepare(instance, user) : null;
       const hosts = await hostsFor(instances, user);
-      const places = {
+      const placeholders = {
         ...names,
         ...(data && { [DATA_PLACEHOLDER]: data.to }),
         ...(socket && { [SOCKET_PLACEHOLDER]: socket }),
       };
       const named = (text: string): string =>
-        Object.entries(places).reduce((all, [name, value]) => all.replaceAll(name, value), text);
+        Object.entries(placeholders).reduce(
+          (all, [name, value]) => all.replaceAll(name, value),
+          text,
+        );
       const { command, args } = manifest.runtime;
       const PATH =
         manifest.integrity.files && (await inspect(app, 'pathWithNode', [files, manifest.runtime]));

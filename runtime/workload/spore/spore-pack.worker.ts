@@ -122,7 +122,11 @@ function deflate(bytes: Buffer): Buffer {
   return deflateRawSync(bytes, { level: LEVEL, windowBits, memLevel, chunkSize });
 }
 
-export function digestFile(fd: number, { place, file, into }: DigestPayload, progress: Progress) {
+export function digestFile(
+  fd: number,
+  { place: fullPath, file, into }: DigestPayload,
+  progress: Progress,
+) {
   const buffer = Buffer.allocUnsafeSlow(BLOCK_BYTES);
   const sha256 = createHash('sha256');
   const segmentCrcs: number[] = [];
@@ -130,7 +134,7 @@ export function digestFile(fd: number, { place, file, into }: DigestPayload, pro
   const read = (copyFd?: number): void => {
     for (let at = 0; at < file.bytes; at += BLOCK_BYTES) {
       const block = buffer.subarray(0, file.bytes - at);
-      if (!readFully(fd, block, at)) throw changedError(place);
+      if (!readFully(fd, block, at)) throw changedError(fullPath);
       sha256.update(block);
       crc = crc32(block, crc);
       segmentCrcs.push(crc32(block, at % SEGMENT_BYTES === 0 ? 0 : segmentCrcs.pop()));
@@ -149,12 +153,12 @@ export function digestFile(fd: number, { place, file, into }: DigestPayload, pro
  * a byte boundary, so consecutive segments form one deflate stream.
  */
 export function deflateSegment(fd: number, payload: DeflatePayload) {
-  const { place, file, offset } = payload;
+  const { place: fullPath, file, offset } = payload;
   const length = Math.min(SEGMENT_BYTES, file.bytes - offset);
   const isLast = offset + length === file.bytes;
   const window = Math.min(offset, WINDOW_BYTES);
   const input = Buffer.allocUnsafeSlow(window + length);
-  if (!readFully(fd, input, offset - window)) throw changedError(place);
+  if (!readFully(fd, input, offset - window)) throw changedError(fullPath);
   const out = Buffer.from(payload.out);
   let deflatedBytes = 0;
   for (let start = window; start < input.length; start += BLOCK_BYTES) {

@@ -26,7 +26,7 @@ import { sporeError } from '../../../machines/workload/spore-errors.ts';
 import {
   SPORE_CHECKS,
   isTrustedBy,
-  policyObjections,
+  policyViolations,
   type SporeCheckName,
   type SporePolicy,
   type TrustEntry,
@@ -120,10 +120,10 @@ async function verify(
     const what = container.isFolder ? 'the folder' : 'the binary';
     const count = container.isFolder ? container.entries.length : undefined;
     if (bytes !== container.bytes || files !== count) {
-      const [has, due] =
+      const [actual, expected] =
         files === count ? ['', ''] : [` in ${count ?? 1} files`, ` in ${files ?? 1}`];
       return digestError(
-        `${what} has ${container.bytes} bytes${has}, but the signed manifest says ${bytes}${due}`,
+        `${what} has ${container.bytes} bytes${actual}, but the signed manifest says ${bytes}${expected}`,
       );
     }
     if (payload.isStrict && Object.values(verdicts).some(Boolean)) return undefined;
@@ -175,14 +175,14 @@ function checkManifest(manifest: SporeManifest, payload: VerifyPayload): Verdict
   const title = `spore ${manifest.name} ${manifest.version}`;
   const isTrusted = trusted === undefined || isTrustedBy(trusted, publicKey.toString('hex'), app);
   const untrusted = `The key ${keyId(publicKey)} of ${title} is not trusted for ${app}.`;
-  const objections = policyObjections(manifest, policy);
-  const forbidden = `The policy does not allow ${title}: ${objections.join('; ')}.`;
+  const violations = policyViolations(manifest, policy);
+  const forbidden = `The policy does not allow ${title}: ${violations.join('; ')}.`;
   return {
     signature: verifyEd25519(publicKey, signedBytes(manifest), signature)
       ? null
       : sporeError('MESH_ERR_SPORE_SIGNATURE', `The signature of ${title} is not valid.`),
     trust: isTrusted ? null : sporeError('MESH_ERR_SPORE_UNTRUSTED', untrusted),
-    policy: objections.length === 0 ? null : sporeError('MESH_ERR_SPORE_POLICY', forbidden),
+    policy: violations.length === 0 ? null : sporeError('MESH_ERR_SPORE_POLICY', forbidden),
   };
 }
 
@@ -238,8 +238,8 @@ function makePrivateFolder(folder: string): boolean {
     return true;
   }
   const stat = lstatSync(folder);
-  const isOurs = stat.uid === (process.getuid?.() ?? stat.uid);
-  if (!stat.isDirectory() || !isOurs || (stat.mode & 0o077) !== 0)
+  const isOwn = stat.uid === (process.getuid?.() ?? stat.uid);
+  if (!stat.isDirectory() || !isOwn || (stat.mode & 0o077) !== 0)
     throw writeError(folder, 'it is not a private folder owned by this user');
   return false;
 }

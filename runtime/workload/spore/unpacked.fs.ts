@@ -77,15 +77,15 @@ export class NewFiles {
   }
 
   open({ path, mode }: NewFile): number {
-    const place = `${this.#into}/${path}`;
-    const folder = place.slice(0, place.lastIndexOf('/'));
+    const fullPath = `${this.#into}/${path}`;
+    const folder = fullPath.slice(0, fullPath.lastIndexOf('/'));
     if (!this.#folders.has(folder)) {
       mkdirSync(folder, { recursive: true, mode: 0o755 });
       this.#folders.add(folder);
     }
     const { O_CREAT, O_EXCL, O_NOFOLLOW, O_WRONLY } = constants;
     const flags = O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW;
-    return openSync(place, flags, mode === MODES.program ? 0o555 : 0o444);
+    return openSync(fullPath, flags, mode === MODES.program ? 0o555 : 0o444);
   }
 
   close(fd: number, path: string): void {
@@ -147,9 +147,9 @@ function stampOf(folder: string, made?: readonly string[]): string {
     if (made) chmodSync(`${folder}${path}`, 0o555);
     stamps.push(stampOfOne(folder, path));
     for (const entry of readdirSync(`${folder}${path}`, { withFileTypes: true })) {
-      const place = `${path}/${entry.name}`;
-      if (entry.isDirectory()) add(place);
-      else if (!made || !entry.isFile()) stamps.push(stampOfOne(folder, place));
+      const fullPath = `${path}/${entry.name}`;
+      if (entry.isDirectory()) add(fullPath);
+      else if (!made || !entry.isFile()) stamps.push(stampOfOne(folder, fullPath));
     }
   };
   add('');
@@ -197,7 +197,7 @@ export function copyFiles({
     mkdirSync(copied, { mode: 0o755 });
     const hasPackages = path.endsWith('/node_modules');
     for (const entry of readdirSync(source, { withFileTypes: true })) {
-      const [file, place] = [`${source}/${entry.name}`, `${copied}/${entry.name}`];
+      const [file, fullPath] = [`${source}/${entry.name}`, `${copied}/${entry.name}`];
       const isFolder = entry.isDirectory();
       if (isFolder && (hasPackages ? CACHES.test(entry.name) : !PACKAGES.has(entry.name))) {
         copy(`${path}/${entry.name}`);
@@ -205,14 +205,14 @@ export function copyFiles({
       }
       const { size, mode } = lstatSync(file);
       // A symlinked package must resolve to the same files for the app as for other packages.
-      if (entry.isSymbolicLink() && !hasPackages) symlinkSync(readlinkSync(file), place);
+      if (entry.isSymbolicLink() && !hasPackages) symlinkSync(readlinkSync(file), fullPath);
       else if (isFolder || hasPackages || size > Math.min(COPIED_MAX, left))
-        symlinkSync(file, place);
+        symlinkSync(file, fullPath);
       else {
-        writeFileSync(place, readFileSync(file), { mode: mode | 0o200 });
+        writeFileSync(fullPath, readFileSync(file), { mode: mode | 0o200 });
         left -= size;
       }
-      if (user !== null) lchownSync(place, user, user);
+      if (user !== null) lchownSync(fullPath, user, user);
     }
     if (user !== null) lchownSync(copied, user, user);
   };
@@ -262,7 +262,7 @@ export async function removeAbandoned(instances: string, home: string): Promise<
 }
 
 /** Runs one task at a time for each folder. */
-export const inTurn = serializeByKey();
+export const serialized = serializeByKey();
 
 /**
  * Removes unpacked folders, for one app or all apps, that no instance uses and that are not in
@@ -278,9 +278,9 @@ export async function removeUnused(
   await attemptAll(await namesIn(unpacked), async (found) => {
     // A modified folder was moved aside with a suffix, and may still be in use.
     const [name = ''] = found.split('.');
-    const isOurs = app === undefined || name === unpackedName(name.slice(0, DIGEST_DIGITS), app);
-    if (isLeftover(found) ?? (isOurs && !named.has(name)))
-      await inTurn(join(unpacked, name), async () => {
+    const isOwn = app === undefined || name === unpackedName(name.slice(0, DIGEST_DIGITS), app);
+    if (isLeftover(found) ?? (isOwn && !named.has(name)))
+      await serialized(join(unpacked, name), async () => {
         if (!(await usedBy(instances)).has(name)) await removeTree(join(unpacked, found));
       });
   });

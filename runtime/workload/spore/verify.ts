@@ -12,7 +12,7 @@ import { sporeError, type SporeErrorCode } from '../../../machines/workload/spor
 import { FOLDER_BYTES_MAX } from '../../../machines/workload/spore-limits.ts';
 import {
   isTrustedBy,
-  policyObjections,
+  policyViolations,
   type SporePolicy,
 } from '../../../machines/workload/spore-rules.ts';
 import { writeFailure } from '../../system/durable.ts';
@@ -22,7 +22,7 @@ import { BINARY_NAME, PARTIAL_NAME } from './layout.ts';
 import type { FolderPart } from './reader.ts';
 import type { VerifyPayload, VerifyResult } from './spore-verify.worker.ts';
 import {
-  inTurn,
+  serialized,
   joinFacts,
   moveInPlace,
   partialIn,
@@ -42,11 +42,17 @@ const takeTask: typeof verifyTask = { ...verifyTask, name: 'spore-take', idempot
 
 const manifestTask: typeof verifyTask = { ...verifyTask, name: 'manifest-verify', isSmall: true };
 
-const about = { module: workerModule('./folder-unpack', import.meta.url), idempotent: false };
-const checkTask: WorkerTask<FolderPayload, boolean> = { ...about, name: 'folder-check' };
-const partTask: WorkerTask<FolderPayload, FileFacts> = { ...about, name: 'folder-unpack' };
-export const finishTask: WorkerTask<FolderPayload, void> = { ...about, name: 'folder-finish' };
-export const copyTask: WorkerTask<FolderPayload, void> = { ...about, name: 'folder-copy' };
+const unpackModule = {
+  module: workerModule('./folder-unpack', import.meta.url),
+  idempotent: false,
+};
+const checkTask: WorkerTask<FolderPayload, boolean> = { ...unpackModule, name: 'folder-check' };
+const partTask: WorkerTask<FolderPayload, FileFacts> = { ...unpackModule, name: 'folder-unpack' };
+export const finishTask: WorkerTask<FolderPayload, void> = {
+  ...unpackModule,
+  name: 'folder-finish',
+};
+export const copyTask: WorkerTask<FolderPayload, void> = { ...unpackModule, name: 'folder-copy' };
 
 interface VerifyOptions {
   readonly trust: TrustStore;
@@ -86,14 +92,14 @@ export async function verifySpore(
   path: string,
   options: VerifyOptions,
 ): Promise<SporeReport> {
-  const questions = await verifyPayloadOf(path, options);
-  return pool.run(verifyTask, { ...questions, isStrict: false }, taskOptions(options));
+  const request = await verifyPayloadOf(path, options);
+  return pool.run(verifyTask, { ...request, isStrict: false }, taskOptions(options));
 }
 
 /** Inflates nothing unless signature, trust and policy allow it. Rejects with the code of the first failed check. */
-export async function takeSpore(pool: WorkerPool, questions: VerifyRequest, options: TaskOptions) {
-  const result = await pool.run(takeTask, { ...questions, isStrict: true }, taskOptions(options));
-  return { ...result, manifest: passed(questions.path, result) };
+export async function takeSpore(pool: WorkerPool, request: VerifyRequest, options: TaskOptions) {
+  const result = await pool.run(takeTask, { ...request, isStrict: true }, taskOptions(options));
+  return { ...result, manifest: passed(request.path, result) };
 }
 
 /**
@@ -102,9 +108,9 @@ export async function takeSpore(pool: WorkerPool, questions: VerifyRequest, opti
  * _NO_SPACE.
  */
 export async function extractSpore(pool: WorkerPool, path: string, options: ExtractOptions) {
-  const questions = { ...(await verifyPayloadOf(path, options)), extractTo: options.destDir };
+  const request = { ...(await verifyPayloadOf(path, options)), extractTo: options.destDir };
   try {
-    const { manifest } = await takeSpore(pool, questions, options);
+    const { manifest } = await takeSpore(pool, request, options);
     return { binaryPath: join(options.destDir, BINARY_NAME), manifest };
   } catch (error) {
     // A worker that was terminated mid-task could not clean up.
@@ -119,16 +125,16 @@ export async function extractSpore(pool: WorkerPool, path: string, options: Extr
  * once.
  */
 export const unpackSpore = (pool: WorkerPool, path: string, options: UnpackOptions) =>
-  inTurn(options.destDir, async (): Promise<SporeManifest> => {
+  serialized(options.destDir, async (): Promise<SporeManifest> => {
     const { destDir, verified } = options;
-    const questions = await verifyPayloadOf(path, options);
+    const request = await verifyPayloadOf(path, options);
     if (await pool.run(checkTask, { task: 'check', folder: destDir }, taskOptions(options)))
-      return verified && isAllowed(verified, questions)
+      return verified && isAllowed(verified, request)
         ? verified
-        : judgeKnown(pool, questions, options);
+        : verifyKnown(pool, request, options);
     const { manifest, parts = [] } = await takeSpore(
       pool,
-      { ...questions, isUnpacked: true },
+      { ...request, isUnpacked: true },
       options,
     );
     const partial = partialIn(dirname(destDir));
@@ -152,7 +158,7 @@ function isAllowed(
   { trusted = [], app = manifest.name, policy }: VerifyRequest,
 ): boolean {
   const key = Buffer.from(manifest.integrity.public_key, 'base64').toString('hex');
-  return isTrustedBy(trusted, key, app) && policyObjections(manifest, policy).length === 0;
+  return isTrustedBy(trusted, key, app) && policyViolations(manifest, policy).length === 0;
 }
 
 interface Unpacking {
@@ -196,17 +202,17 @@ export async function unpackParts(
 }
 
 /** Checks only the manifest of a spore whose content was verified before and is unchanged. Throws the first failed check. */
-export async function judgeKnown(
+export async function verifyKnown(
   pool: WorkerPool,
-  questions: VerifyRequest,
+  request: VerifyRequest,
   options: TaskOptions = {},
 ): Promise<SporeManifest> {
   const report = await pool.run(
     manifestTask,
-    { ...questions, isStrict: true, isKnown: true },
+    { ...request, isStrict: true, isKnown: true },
     taskOptions(options),
   );
-  return passed(questions.path, report);
+  return passed(request.path, report);
 }
 
 /**

@@ -2,7 +2,7 @@
 import { existsSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import type { CodedError } from '../../../machines/kernel/coded-error.ts';
-import { pastedIn } from '../../../machines/kernel/pasted.ts';
+import { pasteHintFor } from '../../../machines/kernel/pasted.ts';
 import { shellWord } from '../../../machines/kernel/shell-word.ts';
 import type { SporeManifestSource } from '../../../machines/workload/manifest.schema.ts';
 import { sporeError } from '../../../machines/workload/spore-errors.ts';
@@ -62,13 +62,13 @@ export function readJson(path: string): object {
     if (typeof value === 'object' && value !== null) return value;
   } catch (cause) {
     // Use only the position, because the rest of the message may quote the file.
-    const [place = ''] = / \(line \d+ column \d+\)/.exec(String(cause)) ?? [];
+    const [position = ''] = / \(line \d+ column \d+\)/.exec(String(cause)) ?? [];
     const lines = text.split('\n');
-    const at = Number(/\d+/.exec(place)?.[0]);
+    const at = Number(/\d+/.exec(position)?.[0]);
     // Not all JSON errors include a position.
-    const traces = (at ? [lines[at - 1] ?? ''] : lines).map((line) => pastedIn(line, 1));
+    const traces = (at ? [lines[at - 1] ?? ''] : lines).map((line) => pasteHintFor(line, 1));
     const first = traces.findIndex(Boolean);
-    const where = place || (first === -1 ? '' : ` (line ${first + 1})`);
+    const where = position || (first === -1 ? '' : ` (line ${first + 1})`);
     const found = text.trim() === '' ? 'empty' : `not valid JSON${where}${traces[first] ?? ''}`;
     throw sporeError('MESH_ERR_SPORE_JSON', `Reading ${path}: it is ${found}.`, { cause });
   }

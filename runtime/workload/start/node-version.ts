@@ -52,20 +52,20 @@ export function chooseNode(
   usual: string,
 ): NodeChoice {
   const read = packageReader();
-  const about = read(folder);
-  const wanted = enginesOf(about) ?? enginesOf(read(root));
+  const packageJson = read(folder);
+  const wanted = enginesOf(packageJson) ?? enginesOf(read(root));
   const preferences = [
     words.some((word, at) => words[at - 1] === 'node' && /\.[cm]?ts$/.test(word))
       ? [RUNS_TYPESCRIPT]
       : [],
-    dependencyRanges(about, [folder, root], words, read),
+    dependencyRanges(packageJson, [folder, root], words, read),
     [folder, root].flatMap(pinnedIn).slice(0, 1),
   ].filter((ranges) => ranges.length > 0);
   const folders = [...PATH_DEFAULT.split(':'), ...foldersOfUser()];
   // Any other Node comes from the app's files. Its author must not be able to run code with this
   // process's privileges, so it is not even run with --version.
-  const isOfMachine = usual === process.execPath || folders.includes(dirname(usual));
-  if ((wanted === undefined && preferences.length === 0) || !isOfMachine) return { file: usual };
+  const isSystemWide = usual === process.execPath || folders.includes(dirname(usual));
+  if ((wanted === undefined && preferences.length === 0) || !isSystemWide) return { file: usual };
   const files = new Set([usual, process.execPath, ...folders.map((one) => join(one, 'node'))]);
   const isAll = (version: string | undefined, ranges: readonly string[]): boolean =>
     version !== undefined && ranges.every((range) => satisfies(version, range));
@@ -124,16 +124,16 @@ const enginesOf = ({ engines }: Package): string | undefined =>
  * command uses.
  */
 function dependencyRanges(
-  about: Package,
-  places: readonly string[],
+  packageJson: Package,
+  folders: readonly string[],
   words: readonly string[],
   read: typeof packageIn,
 ): string[] {
-  const tools = words.filter((word) => Object.hasOwn(about.devDependencies ?? {}, word));
-  return [...Object.keys(about.dependencies ?? {}), ...tools]
+  const tools = words.filter((word) => Object.hasOwn(packageJson.devDependencies ?? {}, word));
+  return [...Object.keys(packageJson.dependencies ?? {}), ...tools]
     .slice(0, DEPENDENCIES_MAX)
     .flatMap((name) => {
-      const installed = places.map((one) => join(one, 'node_modules', name)).find(existsSync);
+      const installed = folders.map((one) => join(one, 'node_modules', name)).find(existsSync);
       return installed === undefined ? [] : (enginesOf(read(installed)) ?? []);
     });
 }

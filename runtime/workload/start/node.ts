@@ -78,8 +78,8 @@ function byLine(folder: string, line: string): Found {
 }
 
 function builtServer(folder: string): Found | undefined {
-  for (const [pattern, beside, env] of SERVERS) {
-    const [file] = has(folder, beside) ? matches(folder, pattern) : [];
+  for (const [pattern, companion, env] of SERVERS) {
+    const [file] = has(folder, companion) ? matches(folder, pattern) : [];
     if (file !== undefined) return byFile(folder, file, { HOST: '127.0.0.1', ...env });
   }
   if (!has(folder, '.next/BUILD_ID')) return undefined;
@@ -92,20 +92,20 @@ const isExported = (folder: string): boolean =>
 
 export function fromPackage(folder: string): Found | undefined {
   if (!has(folder, 'package.json')) return undefined;
-  const about: Package = readJson(join(folder, 'package.json'));
-  const start = scriptOf(about, 'start');
+  const packageJson: Package = readJson(join(folder, 'package.json'));
+  const start = scriptOf(packageJson, 'start');
   if (start === undefined) {
-    const main = mainOf(folder, about);
+    const main = mainOf(folder, packageJson);
     const found = main === undefined ? builtServer(folder) : byFile(folder, main);
     return found && main !== undefined ? { ...found, from: `package.json: ${found.from}` } : found;
   }
   // Include prestart, as `npm start` does.
-  const line = [scriptOf(about, 'prestart'), start].filter(Boolean).join(' && ');
-  const plain = withScriptsOf(about, line, /npm|yarn|pnpm|bun/);
-  if (DEVELOPMENT.test(plain)) return inPlaceOf(folder, line);
+  const line = [scriptOf(packageJson, 'prestart'), start].filter(Boolean).join(' && ');
+  const plain = withScriptsOf(packageJson, line, /npm|yarn|pnpm|bun/);
+  if (DEVELOPMENT.test(plain)) return insteadOfDevServer(folder, line);
   const exported = plain.startsWith('next start') && isExported(folder) && builtSite(folder);
   if (exported) return exported;
-  checkBuilt(folder, plain, buildOf(folder, about));
+  checkBuilt(folder, plain, buildOf(folder, packageJson));
   return byLine(folder, line.replace(PROCESS_MANAGER, 'node '));
 }
 
@@ -145,39 +145,40 @@ const isForOthers = (folder: string, file: string): boolean =>
   (isLibrary(folder, file) || !OF_NODE.test(textIn(folder, file)));
 
 /** Finds the entry file of a package without a `start` script. */
-function mainOf(folder: string, about: Package): string | undefined {
+function mainOf(folder: string, packageJson: Package): string | undefined {
   // Resolve `main` as Node does. `npm init` sets it to index.js whether or not that is the program.
-  const named = typeof about.main === 'string' ? about.main : 'server.js';
+  const named = typeof packageJson.main === 'string' ? packageJson.main : 'server.js';
   const main = [named, `${named}.js`, `${named}/index.js`, 'server.js', 'index.js']
     .filter((name) => isFile(folder, name))
     .find((name) => name === 'server.js' || !isForOthers(folder, name));
-  const bins = typeof about.bin === 'string' ? { '': about.bin } : (about.bin ?? {});
+  const bins =
+    typeof packageJson.bin === 'string' ? { '': packageJson.bin } : (packageJson.bin ?? {});
   const bin =
     only(Object.values(bins)) ??
-    bins[String(about.name).replace(/^@.*\//, '')] ??
+    bins[String(packageJson.name).replace(/^@.*\//, '')] ??
     only(Object.entries(bins).filter(([name]) => name.includes('serve')))?.[1];
   if (!isFile(folder, bin) || /^#!.*sh\b/.test(textIn(folder, bin))) return main;
   if (main === undefined) {
     const other = builtServer(folder) ?? fromScript(folder) ?? builtSite(folder);
-    return (other && about.exports === undefined) || scriptOf(about, 'start:prod')
+    return (other && packageJson.exports === undefined) || scriptOf(packageJson, 'start:prod')
       ? undefined
       : bin;
   }
-  return isLibrary(folder, main) || about.exports !== undefined ? bin : main;
+  return isLibrary(folder, main) || packageJson.exports !== undefined ? bin : main;
 }
 
 /** Runs the build output instead of the development server that `line` starts. */
-function inPlaceOf(folder: string, line: string): Found | undefined {
+function insteadOfDevServer(folder: string, line: string): Found | undefined {
   // In these projects, the development server only serves assets for another program.
   if (has(folder, 'manage.py', 'app.py', 'artisan', 'index.php')) return undefined;
-  const said = `The start script runs a development server (${line})`;
+  const message = `The start script runs a development server (${line})`;
   const built = builtServer(folder) ?? builtSite(folder);
   if (built !== undefined)
-    return { ...built, notes: [`${said}, so the build output is run instead.`] };
+    return { ...built, notes: [`${message}, so the build output is run instead.`] };
   const found = byLine(folder, line);
   const { NODE_ENV: _production, ...env } = found.runtime.env ?? {};
   const notes = [
-    `${said}. To run a production build instead: ${inFolder(folder, nodeBuildOf(folder))}`,
+    `${message}. To run a production build instead: ${inFolder(folder, nodeBuildOf(folder))}`,
   ];
   return { ...found, runtime: { ...found.runtime, env }, notes };
 }
@@ -195,8 +196,8 @@ function checkBuilt(folder: string, line: string, build: string | undefined): vo
   throw notBuilt(folder, made, build);
 }
 
-const buildOf = (folder: string, about: Package): string | undefined =>
-  scriptOf(about, 'build') && nodeBuildOf(folder);
+const buildOf = (folder: string, packageJson: Package): string | undefined =>
+  scriptOf(packageJson, 'build') && nodeBuildOf(folder);
 
 /** Next to an index.html, scripts other than `server.js` are assumed to be for browsers. */
 export function fromScript(folder: string): Found | undefined {
@@ -226,25 +227,26 @@ const WATCHING = /^(?:nodemon|(node|tsx|bun)(?: run)?(?: (?:--watch|--hot|watch)
  * if it is not built.
  */
 export function fromSources(folder: string): Found | undefined {
-  const about = packageIn(folder);
-  const production = scriptOf(about, 'start:prod') ?? scriptOf(about, 'start:production');
+  const packageJson = packageIn(folder);
+  const production =
+    scriptOf(packageJson, 'start:prod') ?? scriptOf(packageJson, 'start:production');
   if (production !== undefined) {
-    checkBuilt(folder, production, buildOf(folder, about));
+    checkBuilt(folder, production, buildOf(folder, packageJson));
     return byLine(folder, production);
   }
   const [built] = has(folder, 'package.json')
     ? matches(folder, `{dist,build}/${ANY_SCRIPT}.{js,mjs,cjs}`)
     : [];
-  if (built !== undefined && about.exports === undefined) return byFile(folder, built);
-  const [, program = 'node', watched] = WATCHING.exec(scriptOf(about, 'dev') ?? '') ?? [];
+  if (built !== undefined && packageJson.exports === undefined) return byFile(folder, built);
+  const [, program = 'node', watched] = WATCHING.exec(scriptOf(packageJson, 'dev') ?? '') ?? [];
   if (isFile(folder, watched)) return byLine(folder, `${program} ${watched}`);
   if (has(folder, '.svelte-kit/output'))
     throw cannotStart(folder, 'it was built with a SvelteKit adapter other than Node', {
       hint: `Build it for Node: ${inFolder(folder, `npx sv add sveltekit-adapter=adapter:node && ${nodeBuildOf(folder)}`)}`,
     });
-  if (scriptOf(about, 'build') !== undefined) return undefined;
+  if (scriptOf(packageJson, 'build') !== undefined) return undefined;
   const below = has(folder, 'package.json') ? [`src/${ANY_SCRIPT}.{js,mjs,ts}`] : [];
-  const main = [about.module, ...matches(folder, `${ANY_SCRIPT}.ts`, ...below)].find((name) =>
+  const main = [packageJson.module, ...matches(folder, `${ANY_SCRIPT}.ts`, ...below)].find((name) =>
     isFile(folder, name),
   );
   if (main === undefined) return undefined;

@@ -139,7 +139,7 @@ function argsOf(folder: string, main: string): string[] {
   }
   const module = main.replace(/(?:\/__init__)?\.py$/, '').replaceAll('/', '.');
   if (main.endsWith('/__main__.py')) return ['-m', module.replaceAll(/^src\.|\.__main__$/g, '')];
-  const [, app, framework] = APP.exec(code) ?? madeElsewhere(folder, code);
+  const [, app, framework] = APP.exec(code) ?? findIndirectApp(folder, code);
   const serves = String.raw`(?:\b(?:${app ?? 'app'}|uvicorn|server)|\))\.run\(|\.run\(\s*${app ?? 'app'}\b`;
   const servesItself = new RegExp(String.raw`${serves}|serve_forever|(?<!def )\bserve\(`).test(
     code.replace(ONLY_SERVES, ''),
@@ -156,7 +156,7 @@ function argsOf(folder: string, main: string): string[] {
  * Finds an app created by a factory or another module, and returns it in the shape of an `APP`
  * match. Flask calls a factory itself.
  */
-function madeElsewhere(folder: string, code: string): readonly (string | undefined)[] {
+function findIndirectApp(folder: string, code: string): readonly (string | undefined)[] {
   const [, app] =
     /^(\w+) *(?::.*)?= *(?:\w+\.)?(?:create|make|get)_app\w*\(/m.exec(code) ??
     /^from [\w.]+ import (?:\w+, *)*(app|application)\b(?! as)/m.exec(code) ??

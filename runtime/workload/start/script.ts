@@ -5,7 +5,7 @@
 import { isUtf8 } from 'node:buffer';
 import { statSync } from 'node:fs';
 import { basename, isAbsolute, join } from 'node:path';
-import { pastedIn } from '../../../machines/kernel/pasted.ts';
+import { pasteHintFor } from '../../../machines/kernel/pasted.ts';
 import { FOLDER_PLACEHOLDER as DIR } from '../../../machines/workload/manifest.schema.ts';
 import { sporeError } from '../../../machines/workload/spore-errors.ts';
 import { readStart } from '../spore/file-identity.ts';
@@ -77,7 +77,7 @@ export function runnable(folder: string, words: readonly string[], note: Note): 
   const text =
     isShell && !head.includes('\0') ? head : head.slice(0, head.indexOf('\n') + 1 || Infinity);
   const faults = FAULTS.filter(({ found }) => found.test(text));
-  if (isShell) for (const doubt of warningsFor(text)) note(`${basename(path)}: ${doubt}.`);
+  if (isShell) for (const warning of warningsFor(text)) note(`${basename(path)}: ${warning}.`);
   const isRunnable = isByShell || (first.startsWith('#!') && isExecutable(path));
   if (faults.length === 0 && isRunnable) return words;
   if (faults.length === 0 || !isShell) return [...interpreter, script, ...args];
@@ -125,12 +125,14 @@ function warningsFor(bytes: string): string[] {
   const lines = bytes.replace(BOM, '').split(/\r\n|[\r\n]/);
   const saved = lines.map((line) => Buffer.from(/^\s*#/.test(line) ? '' : line, 'latin1'));
   const old = saved.findIndex((line) => !isUtf8(line)) + 1;
-  const traces = saved.map((line) => pastedIn(String(line).replaceAll(QUOTED_OR_COMMENT, ''), 1));
+  const traces = saved.map((line) =>
+    pasteHintFor(String(line).replaceAll(QUOTED_OR_COMMENT, ''), 1),
+  );
   const pasted = traces.findIndex((trace) => trace !== '') + 1;
   return [
     old > 0 && `line ${old} is not UTF-8, and may use a legacy encoding such as Windows-1252`,
     pasted > 0 && `the shell may misread line ${pasted}${traces[pasted - 1]}`,
-  ].filter((doubt) => doubt !== false);
+  ].filter((warning) => warning !== false);
 }
 
 /** Returns the shebang's interpreter by name only, so that it is looked up on PATH. */

@@ -44,13 +44,13 @@ const SOURCE = /^---\n|%PUBLIC_URL%|<%= BASE_URL|<script[^<>]+src=["'][^"':]*\.(
 /** Matches a page that is a source file if the project has a build step. */
 const MAYBE_SOURCE = /<script[^<>]+src=["'][./]*src\//;
 
-function firstSite(folder: string, places: readonly string[]): string | undefined {
-  const [page] = matches(folder, ...places.map((place) => `${place}/index.{html,htm}`));
+function firstSite(folder: string, candidates: readonly string[]): string | undefined {
+  const [page] = matches(folder, ...candidates.map((candidate) => `${candidate}/index.{html,htm}`));
   return page === undefined ? undefined : dirname(page);
 }
 
-function served(place: string): Found {
-  const only = place === '.' ? '' : place;
+function served(candidate: string): Found {
+  const only = candidate === '.' ? '' : candidate;
   const args = [SITE_PLACEHOLDER, only === '' ? DIR : `${DIR}/${only}`];
   return {
     from: `static files in ${only || 'the folder'}`,
@@ -62,8 +62,12 @@ function served(place: string): Found {
 export function builtSite(folder: string): Found | undefined {
   const own = generatorOf(folder)?.[1];
   const ofAngular = has(folder, 'angular.json') ? BUILT_BY_ANGULAR : [];
-  const place = firstSite(folder, [...(own === undefined ? [] : [own]), ...BUILT, ...ofAngular]);
-  return place === undefined ? undefined : served(place);
+  const candidate = firstSite(folder, [
+    ...(own === undefined ? [] : [own]),
+    ...BUILT,
+    ...ofAngular,
+  ]);
+  return candidate === undefined ? undefined : served(candidate);
 }
 
 /** Returns the command that builds the site, or undefined if there is none. */
@@ -78,16 +82,19 @@ export function siteBuildOf(folder: string): string | undefined {
 /** Throws MESH_ERR_SPORE_UNREADABLE if the index page is the source of a site that is not built. */
 export function fromSite(folder: string): Found | undefined {
   const build = siteBuildOf(folder);
-  const place = firstSite(folder, AS_WRITTEN);
+  const candidate = firstSite(folder, AS_WRITTEN);
   const built =
-    build !== undefined || !['.', 'public'].includes(place ?? '') ? builtSite(folder) : undefined;
-  if (built !== undefined || place === undefined) return built;
-  const page = textIn(folder, `${place}/index.html`);
+    build !== undefined || !['.', 'public'].includes(candidate ?? '')
+      ? builtSite(folder)
+      : undefined;
+  if (built !== undefined || candidate === undefined) return built;
+  const page = textIn(folder, `${candidate}/index.html`);
   const isBundled = /\b(?:vite|parcel) build\b/.test(scriptOf(packageIn(folder), 'build') ?? '');
-  const isSource = build !== undefined && (MAYBE_SOURCE.test(page) || (isBundled && place === '.'));
+  const isSource =
+    build !== undefined && (MAYBE_SOURCE.test(page) || (isBundled && candidate === '.'));
   if (isSource || SOURCE.test(page))
     throw notBuilt(folder, 'its site', build ?? nodeBuildOf(folder));
   // The page may load files from node_modules.
-  if (place === '.') checkInstalled(folder, 'node');
-  return served(place);
+  if (candidate === '.') checkInstalled(folder, 'node');
+  return served(candidate);
 }

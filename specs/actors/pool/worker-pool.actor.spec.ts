@@ -28,7 +28,7 @@ const broken: WorkerPoolFact = {
 function createThreads() {
   const { pool, threads } = createSupervisedWorkerPool({ threads: 1 });
   const watchers = new Set<(fact: WorkerPoolFact) => void>();
-  const told: WorkerPoolThreads = {
+  const observed: WorkerPoolThreads = {
     ...threads,
     watch: (report) => {
       watchers.add(report);
@@ -42,7 +42,7 @@ function createThreads() {
   const notify = (fact: WorkerPoolFact): void => {
     for (const report of watchers) report(fact);
   };
-  return { pool, threads: told, notify, watchers };
+  return { pool, threads: observed, notify, watchers };
 }
 
 modelWalk(workerPoolMachine, {

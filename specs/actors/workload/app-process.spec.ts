@@ -62,7 +62,7 @@ const endProcess = (ports, identity) => endProcesses(ports, [identity]);
 /** Started in a played machine; how long its end took, and what was noticed. */
 async function ended(end: typeof endProcess | typeof killProcess, mode: string) {
   await using world = await createFakeWorld();
-  const { clock, processes, machine } = world;
+  const { clock, processes, machine: server } = world;
   const warnings: string[] = [];
   const warn = (about: string): void => void warnings.push(about);
   const identity = await processes.spawn(world.spec(mode));
@@ -73,7 +73,7 @@ async function ended(end: typeof endProcess | typeof killProcess, mode: string) 
   });
   while (tookMs === undefined) await clock.advance(1);
   await done;
-  return { tookMs, warnings, left: machine.running.length };
+  return { tookMs, warnings, left: server.running.length };
 }
 
 describe('endProcesses', () => {

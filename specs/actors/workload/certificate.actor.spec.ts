@@ -1,13 +1,13 @@
 import { describe, expect, it } from 'vitest';
 import { createActor } from 'xstate';
 import {
-  LOOK_MS_MAX,
+  POLL_MS_MAX,
   createCertificateLogic,
   type CertificateChange,
 } from '../../../actors/workload/certificate.actor.ts';
 import type { Certificates } from '../../../actors/workload/ports/certificates.ts';
 import { certificateMachine } from '../../../machines/workload/certificate.machine.ts';
-import type { HeldCertificate } from '../../../machines/workload/certificate-rules.ts';
+import type { CertificateInfo } from '../../../machines/workload/certificate-rules.ts';
 import {
   INSTALLED,
   SUBJECT,
@@ -39,7 +39,7 @@ function world() {
   const change: CertificateChange[] = [];
   const warnings: string[] = [];
   const domain = /^spiffe:\/\/([^/]+)/.exec(INSTALLED.spiffeId)?.[1];
-  const state = { isUp: true, found: null as HeldCertificate | null, issued: 0, domain };
+  const state = { isUp: true, found: null as CertificateInfo | null, issued: 0, domain };
   const certificates: Certificates = {
     read: () => Promise.resolve(state.found),
     obtain: () => {
@@ -139,7 +139,7 @@ describe('createCertificateLogic', () => {
     await clock.advance(1);
     expect(state.issued).toBe(0);
     expect(change).toEqual([{ type: 'held', certificate: state.found }]);
-    await clock.advance(100_001 + LOOK_MS_MAX);
+    await clock.advance(100_001 + POLL_MS_MAX);
     expect(state.issued).toBe(1);
     actor.stop();
   });

@@ -23,17 +23,17 @@ const plan = { app: SLOT.app } as Plan;
 modelWalk(edgeMachine, {
   models: [edgeModel],
   bind: (gates) => {
-    let tellPlans: ((plans: readonly Plan[]) => void) | undefined;
-    let tellEndpoints: ((endpoints: readonly Endpoint[]) => void) | undefined;
+    let emitPlans: ((plans: readonly Plan[]) => void) | undefined;
+    let emitEndpoints: ((endpoints: readonly Endpoint[]) => void) | undefined;
     let isFull = false;
     const fabric: Partial<Fabric> = {
       watchPlans: (listener) => {
-        tellPlans = listener;
+        emitPlans = listener;
         listener([]);
         return () => undefined;
       },
       watchEndpoints: (listener) => {
-        tellEndpoints = listener;
+        emitEndpoints = listener;
         listener([]);
         return () => undefined;
       },
@@ -57,12 +57,12 @@ modelWalk(edgeMachine, {
       }),
       facts: {
         'routes.published': () => {
-          tellEndpoints?.([endpoint]);
-          tellPlans?.([plan]);
+          emitEndpoints?.([endpoint]);
+          emitPlans?.([plan]);
         },
         'routes.failed': () => {
           isFull = true;
-          tellPlans?.([{ ...plan, generation: 2 }]);
+          emitPlans?.([{ ...plan, generation: 2 }]);
         },
       },
     };

@@ -157,10 +157,10 @@ const FAILED_MS = (failuresMax + 1) * intervalMs;
 
 /** Instances whose probes answer as `answers` says, by port; others are healthy. */
 async function served(count: number) {
-  const answers = new Map<number, ProbeResult>();
+  const results = new Map<number, ProbeResult>();
   const preferred = new Map<string, boolean>();
   const world = await playedWorkload(['node-1'], {
-    health: { probe: async ({ port }) => answers.get(port) ?? OK },
+    health: { probe: async ({ port }) => results.get(port) ?? OK },
     requests: {
       drain: async () => ({ cancelled: 0 }),
       setAvailable: (instance, isAvailable) => void preferred.set(instance, isAvailable),
@@ -172,12 +172,12 @@ async function served(count: number) {
   expect(first).toHaveLength(count);
   return {
     world,
-    answers,
+    answers: results,
     preferred,
     /** How many of the first instances still run. */
     left: () => world.machine.running.filter(({ identity }) => first.includes(identity.pid)).length,
-    answerAll: (answer: ProbeResult) => {
-      for (const { spec } of world.machine.running) answers.set(Number(spec.env['PORT']), answer);
+    answerAll: (result: ProbeResult) => {
+      for (const { spec } of world.machine.running) results.set(Number(spec.env['PORT']), result);
     },
     [Symbol.asyncDispose]: () => world[Symbol.asyncDispose](),
   };
@@ -296,7 +296,7 @@ describe('an instance that gets no requests', () => {
       requests: {
         drain: async () => ({ cancelled: 0 }),
         setAvailable: (_, isAvailable) => void (seen.isAvailable = isAvailable),
-        begun: () => seen.requests,
+        requestCount: () => seen.requests,
       },
     });
     await world.ports.fabric.publishPlan(planRequest({ max: 1 }));

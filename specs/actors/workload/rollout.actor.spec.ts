@@ -123,7 +123,7 @@ describe('a rollout whose server is removed', () => {
     'never succeeds without an instance: %s',
     async (strategy) => {
       await using world = await start({ strategy });
-      await world.fabric.removeMachine('local');
+      await world.fabric.removeServer('local');
       expect(await world.after(1_000)).toMatchObject({ outcome: 'pending' });
       expect(await world.after(PHASE_TIMEOUT_MS)).toMatchObject({
         outcome: 'failed',
@@ -134,7 +134,7 @@ describe('a rollout whose server is removed', () => {
 
   it('ends at once if the volume was on that server', async () => {
     await using world = await start({ dataOn: 'local' });
-    await world.fabric.removeMachine('local');
+    await world.fabric.removeServer('local');
     expect((await world.after(0)).reason).toMatchObject({ code: 'MESH_ERR_DATA_MISSING' });
   });
 
@@ -143,7 +143,7 @@ describe('a rollout whose server is removed', () => {
     const { fabric } = world;
     await fabric.reportSlot(slotReport({ state: 'candidate_ready' }));
     await world.after(0);
-    await fabric.removeMachine('local');
+    await fabric.removeServer('local');
     await join(world, 'node-2');
     await fabric.reportSlot(slotReport({ node: 'node-2', state: 'candidate_ready' }));
     await world.after(0);

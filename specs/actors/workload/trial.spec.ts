@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { followTrial, untilRelieved, withTrial } from '../../../actors/workload/trial.ts';
+import { followTrial, untilSuccessorTakesOver, withTrial } from '../../../actors/workload/trial.ts';
 import { DEFAULT_SETTINGS } from '../../../machines/workload/instance-rules.ts';
 import { DIGEST_A, instanceRecord } from '../../../runtime/charts/models/workload-samples.ts';
 import { createActorFiles } from '../../../runtime/workload/actor-files.fs.ts';
@@ -96,7 +96,7 @@ describe('followTrial', () => {
   });
 });
 
-describe('untilRelieved', () => {
+describe('untilSuccessorTakesOver', () => {
   it.each([
     ['all processes have succeeded', (f) => f.endDeployment(WORKER.app, 2, 'succeeded', null)],
     ['its successor is gone', (fabric) => fabric.forgetInstance('hello-1')],
@@ -106,11 +106,11 @@ describe('untilRelieved', () => {
     await start('hello-1', slot);
     const endpoint = { app: 'hello', node: 'node-2', instance: 'hello-1', generation: 2 };
     await fabric.promote({ ...endpoint, url: 'http://127.0.0.1:9' }, 'hello-old');
-    await untilRelieved(ports, slot, 'hello-old');
+    await untilSuccessorTakesOver(ports, slot, 'hello-old');
 
     await announce('hello');
     let isRelieved = false;
-    void untilRelieved(ports, slot, 'hello-old').then(() => (isRelieved = true));
+    void untilSuccessorTakesOver(ports, slot, 'hello-old').then(() => (isRelieved = true));
     await fabric.endDeployment('hello', 2, 'succeeded', null);
     await review();
     await review();

@@ -56,7 +56,7 @@ async function startWorld(configuration = {}) {
         hasPort80: options.hasPort80 ?? true,
         clock,
         random: systemRandom,
-        onTrouble: (host, error) => troubles.push(`${host}: ${String(error)}`),
+        onError: (host, error) => troubles.push(`${host}: ${String(error)}`),
       });
       orders.start();
       started.defer(() => orders.stop());

@@ -117,7 +117,7 @@ describe('shareCertificates', { ...needs('pebble', 'openssl'), tags: ['slow'] },
       Array(2).fill(world.accountOf('a')),
     );
     expect(world.said.join()).not.toContain('PRIVATE KEY');
-    expect(c.certificates.httpAnswers.size).toBe(0);
+    expect(c.certificates.httpChallenges.size).toBe(0);
     const first = serialOf(a);
     world.lose('a', a);
     world.goAhead(0.7 * (a.certificates.lifeOf('shop.test') ?? 0));

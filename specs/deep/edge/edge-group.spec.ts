@@ -8,7 +8,7 @@ import {
 import { systemClock } from '../../../runtime/system/clock.system.ts';
 import {
   listPids,
-  orGone,
+  nullIfGone,
   parentOf,
   readBootId,
   readStat,
@@ -26,8 +26,9 @@ const hastyClock: Clock = {
 };
 
 const isOther = (pid: number): boolean =>
-  orGone(() => parentOf(pid)) === process.pid &&
-  orGone(() => readFileSync(`/proc/${pid}/cmdline`, 'latin1'))?.includes('edge-process') === true;
+  nullIfGone(() => parentOf(pid)) === process.pid &&
+  nullIfGone(() => readFileSync(`/proc/${pid}/cmdline`, 'latin1'))?.includes('edge-process') ===
+    true;
 
 /** An edge of two processes. The first accepts nothing more once `leaveToOther` has resolved. */
 async function startGroup(

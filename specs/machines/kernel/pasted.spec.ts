@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { parseStrictJson } from '../../../machines/workload/strict-json.ts';
 
-describe('pastedIn', () => {
+describe('pasteHintFor', () => {
   it.each([
     ['```json\n{}\n```', 'code fence'],
     ['{\n"a":\u00A01}', 'no-break space'],

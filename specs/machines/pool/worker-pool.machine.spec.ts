@@ -66,7 +66,7 @@ machineSuite(workerPoolMachine, {
 /** The machine with effects that never report, and what the world needs to play them. */
 function createWorld() {
   const clock = new VirtualClock();
-  const told: EventObject[] = [];
+  const emitted: EventObject[] = [];
   const actor = createActor(
     workerPoolMachine.provide({
       actors: {
@@ -77,11 +77,11 @@ function createWorld() {
     }),
     { input: {}, clock },
   );
-  actor.on('*', (fact) => told.push(fact));
+  actor.on('*', (fact) => emitted.push(fact));
   actor.subscribe({ error: () => {} });
   actor.start();
   const started = { type: 'xstate.done.actor.0.worker-pool.starting', output: undefined };
-  return { actor, clock, told, serve: () => actor.send(started as never) };
+  return { actor, clock, told: emitted, serve: () => actor.send(started as never) };
 }
 
 describe('worker-pool', () => {
@@ -97,7 +97,7 @@ describe('worker-pool', () => {
   });
 
   it('is degraded from the third death on, until a calm spell', async () => {
-    const { actor, clock, serve, told } = createWorld();
+    const { actor, clock, serve, told: emitted } = createWorld();
     serve();
     for (let death = 1; death < DEATHS_DEGRADED; death++) actor.send(died);
     expect(actor.getSnapshot().value).toEqual({ serving: 'running' });
@@ -107,7 +107,7 @@ describe('worker-pool', () => {
     expect(actor.getSnapshot().value).toEqual({ serving: 'degraded' });
     await clock.advance(1);
     expect(actor.getSnapshot().value).toEqual({ serving: 'running' });
-    expect(told).toEqual([died, died, died]);
+    expect(emitted).toEqual([died, died, died]);
   });
 
   it('forgets single deaths that lie a calm spell apart', async () => {

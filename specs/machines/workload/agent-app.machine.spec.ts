@@ -3,7 +3,7 @@ import {
   agentAppMachine,
   CRASH_LOOP_FAILURES,
   forgetActive,
-  rememberedOf,
+  restoredStateOf,
   retire,
   stableAfterMs,
   isCrashLooping,
@@ -282,7 +282,7 @@ describe('agent-app, after a restart,', () => {
   const input = { slot: SLOT, desired: assignment() };
   const crashed = (fields = {}, waitMs = null) => {
     const past = { ...contextAfter(agentAppMachine, input), failures: 3, restarts: 2, ...fields };
-    return rememberedOf({ ...past, retiring: ['stale'] }, waitMs);
+    return restoredStateOf({ ...past, retiring: ['stale'] }, waitMs);
   };
 
   it('keeps the newest serving instance, and stops all others', () => {

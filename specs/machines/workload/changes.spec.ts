@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import {
-  byText,
+  formatRequester,
   changesOf,
-  changesText,
-  commitText,
+  formatChanges,
+  formatCommit,
   goodDeployments,
 } from '../../../machines/workload/changes.ts';
 import { DIGEST_A, DIGEST_B } from '../../../runtime/charts/models/workload-samples.ts';
@@ -14,7 +14,7 @@ const shop = { host: 'shop.example.com', path: '/' };
 const none = { env: {}, secrets: {} };
 
 const textFor = (over) =>
-  changesText(
+  formatChanges(
     changesOf({
       last,
       plan,
@@ -27,7 +27,7 @@ const textFor = (over) =>
     }),
   );
 
-describe('changesOf and changesText', () => {
+describe('changesOf and formatChanges', () => {
   it.each([
     ['the first version', { last: undefined }, 'first version'],
     ['another digest', {}, 'new version'],
@@ -69,15 +69,15 @@ describe('changesOf and changesText', () => {
       rollback,
     });
     expect(changes).toEqual([{ kind: 'rollback', generation: 3, kept: ['A', 'D'] }]);
-    expect(changesText(changes)).toBe('back to 3');
+    expect(formatChanges(changes)).toBe('back to 3');
   });
 
   it('say nothing of deployments of earlier releases', () => {
-    expect(changesText(undefined)).toBeUndefined();
+    expect(formatChanges(undefined)).toBeUndefined();
   });
 });
 
-describe('byText and commitText', () => {
+describe('formatRequester and formatCommit', () => {
   it.each([
     [{ by: 'alice' }, 'alice', undefined],
     [{ by: 'ci', onBehalfOf: 'mona@github' }, 'ci for mona@github', undefined],
@@ -85,7 +85,7 @@ describe('byText and commitText', () => {
     [{ commit: '0123456789', isChanged: true }, undefined, '0123456+'],
     [undefined, undefined, undefined],
   ])('read %j', (origin, by, commit) => {
-    expect([byText(origin), commitText(origin)]).toEqual([by, commit]);
+    expect([formatRequester(origin), formatCommit(origin)]).toEqual([by, commit]);
   });
 });
 

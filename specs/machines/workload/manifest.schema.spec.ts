@@ -4,7 +4,7 @@ import {
   parseManifestSource,
   parseSporeManifest,
 } from '../../../machines/workload/manifest.schema.ts';
-import { limitsOf } from '../../../machines/workload/nutrients.schema.ts';
+import { limitsOf } from '../../../machines/workload/resource-limits.schema.ts';
 import { itChecksFields, recordOf } from '../../support/field-cases.ts';
 import { BINARY, keyOf, manifestFor } from '../../support/spore-kit.ts';
 import { isAccepted, thrownBy } from '../../support/thrown-code.ts';

@@ -3,11 +3,11 @@ import { describe, expect, it } from 'vitest';
 import {
   place,
   type PlacementInput,
-  type PlacementNode,
+  type PlacementAgent,
 } from '../../../machines/workload/placement.ts';
 import type { Slot } from '../../../machines/workload/plan.ts';
 
-const node = (name: string, over: Partial<PlacementNode> = {}): PlacementNode => ({
+const agent = (name: string, over: Partial<PlacementAgent> = {}): PlacementAgent => ({
   node: name,
   cpuMilli: 0,
   memoryMb: 0,
@@ -25,7 +25,7 @@ const input = (over: Partial<PlacementInput> = {}): PlacementInput => ({
     intent: 'run',
   },
   budget: null,
-  nodes: ['node-1', 'node-2', 'node-3'].map((name) => node(name)),
+  agents: ['node-1', 'node-2', 'node-3'].map((name) => agent(name)),
   current: [],
   ...over,
 });
@@ -43,7 +43,7 @@ const budget = (over: object) => ({
   ...over,
 });
 
-const byNode = (slots: readonly Slot[]): Record<string, number[]> =>
+const byAgent = (slots: readonly Slot[]): Record<string, number[]> =>
   Object.fromEntries(
     [...Map.groupBy(slots, (slot) => slot.node)]
       .sort()
@@ -53,13 +53,13 @@ const byNode = (slots: readonly Slot[]): Record<string, number[]> =>
 describe('place', () => {
   it('puts one slot on each node between min and max', () => {
     const { slots, ...rest } = place(input());
-    expect(byNode(slots)).toEqual({ 'node-1': [0], 'node-2': [0], 'node-3': [0] });
+    expect(byAgent(slots)).toEqual({ 'node-1': [0], 'node-2': [0], 'node-3': [0] });
     expect(rest).toEqual({ verdict: 'placed', wanted: 3, limit: null });
   });
 
   it('puts several on a node where min asks for more than there are nodes', () => {
-    const { slots } = place(withPlan({ min: 4, max: 4 }, { nodes: [node('a'), node('b')] }));
-    expect(byNode(slots)).toEqual({ a: [0, 1], b: [0, 1] });
+    const { slots } = place(withPlan({ min: 4, max: 4 }, { agents: [agent('a'), agent('b')] }));
+    expect(byAgent(slots)).toEqual({ a: [0, 1], b: [0, 1] });
   });
 
   it('wants none of a stopped app', () => {
@@ -84,10 +84,10 @@ describe('place', () => {
 
   it.each([
     ['nodes', []],
-    ['cpuMilli', [node('a', { cpuMilli: 1_000, usedCpuMilli: 850 })]],
-    ['memoryMb', [node('a', { memoryMb: 100, cpuMilli: 500 })]],
-  ] as const)('names %s as what the nodes lack', (field, nodes) => {
-    const placement = place(withPlan({ min: 2 }, { nodes }));
+    ['cpuMilli', [agent('a', { cpuMilli: 1_000, usedCpuMilli: 850 })]],
+    ['memoryMb', [agent('a', { memoryMb: 100, cpuMilli: 500 })]],
+  ] as const)('names %s as what the nodes lack', (field, agents) => {
+    const placement = place(withPlan({ min: 2 }, { agents }));
     expect(placement.verdict).toBe('short');
     expect(placement.limit).toEqual({
       source: 'capacity',
@@ -109,8 +109,8 @@ describe('place', () => {
       node: name,
       ordinal: 0,
     }));
-    const nodes = [node('node-1'), node('node-2')];
-    const { slots } = place(withPlan({ min: 3, max: 3 }, { nodes, current }));
+    const agents = [agent('node-1'), agent('node-2')];
+    const { slots } = place(withPlan({ min: 3, max: 3 }, { agents, current }));
     expect(slots).toHaveLength(3);
     expect(slots).toEqual(expect.arrayContaining(current.slice(0, 2)));
   });
@@ -122,8 +122,8 @@ describe('place', () => {
       ['node-2', 1],
       ['node-2', 2],
       ['node-3', 0],
-    ].map(([node, ordinal]) => ({ app: 'hello', node, ordinal }));
-    expect(byNode(place(input({ current })).slots)).toEqual({
+    ].map(([agent, ordinal]) => ({ app: 'hello', node: agent, ordinal }));
+    expect(byAgent(place(input({ current })).slots)).toEqual({
       'node-1': [0],
       'node-2': [0],
       'node-3': [0],
@@ -151,9 +151,9 @@ describe('place', () => {
   });
 });
 
-const nodeNames = ['a', 'b', 'c', 'd', 'e'];
+const agentNames = ['a', 'b', 'c', 'd', 'e'];
 const amount = fc.oneof(fc.constant(0), fc.integer({ min: 1, max: 1_000 }));
-const anyNodes = fc.subarray(nodeNames).chain((names) =>
+const anyAgents = fc.subarray(agentNames).chain((names) =>
   fc.tuple(
     ...names.map((name) =>
       fc
@@ -163,14 +163,14 @@ const anyNodes = fc.subarray(nodeNames).chain((names) =>
           usedCpuMilli: fc.integer({ min: 0, max: 1_200 }),
           usedMemoryMb: fc.integer({ min: 0, max: 1_200 }),
         })
-        .map((rest) => node(name, rest)),
+        .map((rest) => agent(name, rest)),
     ),
   ),
 );
 const anyCurrent = fc
   .array(fc.integer({ min: 0, max: 4 }), { minLength: 6, maxLength: 6 })
   .map((counts) =>
-    [...nodeNames, 'gone'].flatMap((name, index) =>
+    [...agentNames, 'gone'].flatMap((name, index) =>
       Array.from({ length: counts[index] ?? 0 }, (_, ordinal) => ({
         app: 'hello',
         node: name,
@@ -200,11 +200,11 @@ const anyInput: fc.Arbitrary<PlacementInput> = fc.record({
       .record({ maxInstances: fc.integer({ min: 0, max: 12 }), cpuMilli: amount, memoryMb: amount })
       .map((limits) => budget(limits)),
   ),
-  nodes: anyNodes,
+  agents: anyAgents,
   current: anyCurrent,
 });
 
-const roomOf = (one: PlacementNode, { nutrients }: PlacementInput['plan']): number => {
+const roomOf = (one: PlacementAgent, { nutrients }: PlacementInput['plan']): number => {
   const left = (capacity: number, used: number, each: number): number =>
     capacity === 0 || each === 0 ? Infinity : Math.max(0, Math.floor((capacity - used) / each));
   return Math.min(
@@ -214,13 +214,13 @@ const roomOf = (one: PlacementNode, { nutrients }: PlacementInput['plan']): numb
 };
 
 describe('place, for any input', () => {
-  const holds = (check: (given: PlacementInput) => void) => {
+  const assertProperty = (check: (given: PlacementInput) => void) => {
     fc.assert(fc.property(anyInput, check), { numRuns: 1_000 });
   };
 
   it('stays within max, the budget and the room of each node', () => {
-    holds((given) => {
-      const { plan, nodes } = given;
+    assertProperty((given) => {
+      const { plan, agents } = given;
       const { slots } = place(given);
       const limits = given.budget ?? budget({});
       expect(slots.length).toBeLessThanOrEqual(plan.max);
@@ -231,28 +231,28 @@ describe('place, for any input', () => {
       expect(slots.length * plan.nutrients.memoryMb).toBeLessThanOrEqual(
         limits.memoryMb || Infinity,
       );
-      for (const [name, own] of Object.entries(byNode(slots))) {
-        const host = nodes.find((one) => one.node === name);
+      for (const [name, own] of Object.entries(byAgent(slots))) {
+        const host = agents.find((one) => one.node === name);
         expect(own.length).toBeLessThanOrEqual(host ? roomOf(host, plan) : 0);
       }
     });
   });
 
   it('reaches min or says which fact is in the way, and reaches the wanted number if it can', () => {
-    holds((given) => {
+    assertProperty((given) => {
       const { verdict, slots, wanted, limit } = place(given);
       expect(verdict).toBe(slots.length < given.plan.min ? 'short' : 'placed');
-      expect(wanted).toBe(Math.min(given.plan.max, Math.max(given.plan.min, given.nodes.length)));
+      expect(wanted).toBe(Math.min(given.plan.max, Math.max(given.plan.min, given.agents.length)));
       expect(limit === null).toBe(slots.length === wanted);
       expect(limit?.fits ?? slots.length).toBe(slots.length);
     });
   });
 
   it('moves no slot that could stay', () => {
-    holds((given) => {
+    assertProperty((given) => {
       const { slots } = place(given);
-      const before = byNode(given.current);
-      const keepable = given.nodes
+      const before = byAgent(given.current);
+      const keepable = given.agents
         .map((one) => Math.min(before[one.node]?.length ?? 0, roomOf(one, given.plan)))
         .reduce((sum, count) => sum + count, 0);
       const keys = new Set(given.current.map((slot) => `${slot.node} ${slot.ordinal}`));
@@ -262,16 +262,16 @@ describe('place, for any input', () => {
   });
 
   it('numbers the slots of a node densely from 0', () => {
-    holds((given) => {
-      for (const ordinals of Object.values(byNode(place(given).slots)))
+    assertProperty((given) => {
+      for (const ordinals of Object.values(byAgent(place(given).slots)))
         expect(ordinals).toEqual(ordinals.map((_, index) => index));
     });
   });
 
   it('is as even as the room allows where nothing runs yet', () => {
-    holds((given) => {
-      const counts = byNode(place({ ...given, current: [] }).slots);
-      const own = given.nodes.map((one) => ({
+    assertProperty((given) => {
+      const counts = byAgent(place({ ...given, current: [] }).slots);
+      const own = given.agents.map((one) => ({
         count: counts[one.node]?.length ?? 0,
         isFull: (counts[one.node]?.length ?? 0) >= roomOf(one, given.plan),
       }));
@@ -281,15 +281,15 @@ describe('place, for any input', () => {
   });
 
   it('depends on nothing but its input, and on no order in it', () => {
-    holds((given) => {
-      const turned = { ...given, nodes: given.nodes.toReversed(), current: [...given.current] };
+    assertProperty((given) => {
+      const turned = { ...given, agents: given.agents.toReversed(), current: [...given.current] };
       turned.current.reverse();
-      expect(byNode(place(turned).slots)).toEqual(byNode(place(given).slots));
+      expect(byAgent(place(turned).slots)).toEqual(byAgent(place(given).slots));
     });
   });
 
   it('leaves its own result alone', () => {
-    holds((given) => {
+    assertProperty((given) => {
       const { slots } = place(given);
       expect(place({ ...given, current: slots }).slots).toEqual(slots);
     });
@@ -297,25 +297,29 @@ describe('place, for any input', () => {
 });
 
 describe('place, where one machine has three nodes', () => {
-  const nodes = ['alpha', 'alpha-2', 'alpha-3', 'beta', 'gamma'].map((name) =>
-    node(name, { machine: name.split('-')[0] }),
+  const agents = ['alpha', 'alpha-2', 'alpha-3', 'beta', 'gamma'].map((name) =>
+    agent(name, { machine: name.split('-')[0] }),
   );
-  const machinesOf = (slots: readonly Slot[]) => slots.map(({ node }) => node.split('-')[0]);
+  const serversOf = (slots: readonly Slot[]) => slots.map(({ node: agent }) => agent.split('-')[0]);
 
   it('puts no two instances on one machine while another has none', () => {
     fc.assert(
       fc.property(fc.string(), fc.integer({ min: 2, max: 3 }), (app, count) => {
-        const { slots } = place(withPlan({ app, min: count, max: count }, { nodes }));
-        expect(new Set(machinesOf(slots)).size).toBe(count);
+        const { slots } = place(withPlan({ app, min: count, max: count }, { agents }));
+        expect(new Set(serversOf(slots)).size).toBe(count);
       }),
     );
   });
 
   it('spreads an app that runs on that machine alone with its next deployment', () => {
-    const current = ['alpha', 'alpha-2'].map((node) => ({ app: 'hello', node, ordinal: 0 }));
-    const given = withPlan({ min: 2, max: 2 }, { nodes, current });
-    expect(machinesOf(place(given).slots)).toEqual(['alpha', 'alpha']);
+    const current = ['alpha', 'alpha-2'].map((agent) => ({
+      app: 'hello',
+      node: agent,
+      ordinal: 0,
+    }));
+    const given = withPlan({ min: 2, max: 2 }, { agents, current });
+    expect(serversOf(place(given).slots)).toEqual(['alpha', 'alpha']);
     const { slots } = place({ ...given, isNew: true });
-    expect(new Set(machinesOf(place({ ...given, current: slots }).slots)).size).toBe(2);
+    expect(new Set(serversOf(place({ ...given, current: slots }).slots)).size).toBe(2);
   });
 });

@@ -52,7 +52,7 @@ const allAre = (s, ...states: string[]) =>
 const failedSlot = (s) =>
   slotsOf(s).find(({ state }) => ['failed', 'backing_off', 'crash_looping'].includes(state));
 const badSlot = (s) => failedSlot(s) ?? slotsOf(s).find(({ reason }) => reason);
-const heldSlots = (s) => s.after.assignments.filter(({ permission }) => permission === 'hold');
+const pausedSlots = (s) => s.after.assignments.filter(({ permission }) => permission === 'hold');
 const downSlots = (s) =>
   slotsOf(s).filter(({ permission, state }) => permission !== 'hold' && state !== 'serving');
 const ends = (s, outcome: string) =>
@@ -127,10 +127,11 @@ const INVARIANTS: Record<string, Invariants> = {
   stop_first: {
     'takes down one slot at a time, in order, while all earlier ones serve': when(
       (s) => s.did('permitSlots'),
-      (s) => downSlots(s).length === 0 && has(s.last('permitSlots'), { slots: [heldSlots(s)[0]] }),
+      (s) =>
+        downSlots(s).length === 0 && has(s.last('permitSlots'), { slots: [pausedSlots(s)[0]] }),
     ),
     'does not delay the next slot': when(
-      (s) => s.is('replacing') && heldSlots(s).length > 0,
+      (s) => s.is('replacing') && pausedSlots(s).length > 0,
       (s) => downSlots(s).length > 0,
     ),
   },

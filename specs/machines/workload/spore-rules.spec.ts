@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import {
   isTrustedBy,
-  policyObjections,
+  policyViolations,
   type SporePolicy,
 } from '../../../machines/workload/spore-rules.ts';
 import { BINARY, SOURCE, keyOf, manifestFor, trusting } from '../../support/spore-kit.ts';
@@ -22,7 +22,7 @@ describe('isTrustedBy', () => {
   });
 });
 
-describe('policyObjections', () => {
+describe('policyViolations', () => {
   const asking = (change: object) => manifestFor(BINARY, key, { ...SOURCE, ...change });
   const node = { command: 'node', args: ['{binary}'] };
 
@@ -50,6 +50,6 @@ describe('policyObjections', () => {
     ['root, without leave', { security: { root: true } }, {}, 1],
     ['root, with it', { security: { root: true } }, { root: true }, 0],
   ])('judges %s', (_, change, policy, objections) => {
-    expect(policyObjections(asking(change), policy)).toHaveLength(objections);
+    expect(policyViolations(asking(change), policy)).toHaveLength(objections);
   });
 });

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { parseProject } from '../../../runtime/deploy/apps-file.ts';
 import { formatExcluded } from '../../../runtime/deploy/excluded-files.ts';
 import { publishProject } from '../../../runtime/deploy/sources.ts';
-import { lookAtFolder } from '../../../runtime/workload/spore/list-folder.ts';
+import { scanFolder } from '../../../runtime/workload/spore/list-folder.ts';
 import { put, scratch } from '../../support/scratch.ts';
 
 const empty = (paths) => Object.fromEntries(paths.map((path) => [path, '']));
@@ -20,11 +20,11 @@ describe('formatExcluded', () => {
       ...empty(many(5, (at) => [`p${at}/a.py`, `p${at}/__pycache__/a.pyc`]).flat()),
     });
     mkdirSync(folder.file('dist/uploads'));
-    const text = formatExcluded(lookAtFolder(folder.path));
+    const text = formatExcluded(scanFolder(folder.path));
     const folders = ['node_modules/.cache/', 'dist/uploads/'];
     for (const name of [...single, ...folders, 'src/*.o (6)', '**/__pycache__/ (5)'])
       expect(text).toContain(name);
-    expect(formatExcluded(lookAtFolder(folder.path, { only: 'dist' }), 'dist')).toContain(
+    expect(formatExcluded(scanFolder(folder.path, { only: 'dist' }), 'dist')).toContain(
       'outside dist/',
     );
   });

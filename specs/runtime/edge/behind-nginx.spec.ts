@@ -56,9 +56,9 @@ describe('the edge behind nginx', () => {
         const ask = () =>
           new RawClient(front, '127.0.0.2').send(getAt('shop.example.com')).closed();
         await until(async () => (await ask()) !== '', 'nginx');
-        const answer = await ask();
-        expect(answer).toContain('"Host","shop.example.com"');
-        expect(answer).toContain('"X-Forwarded-For","127.0.0.2","X-Forwarded-Proto","http"');
+        const reply = await ask();
+        expect(reply).toContain('"Host","shop.example.com"');
+        expect(reply).toContain('"X-Forwarded-For","127.0.0.2","X-Forwarded-Proto","http"');
         const host = 'HTTP/1.1\r\nHost: shop.example.com\r\n';
         const upload = `POST / ${host}Connection: close\r\nContent-Length: 2000000\r\n\r\n`;
         const stored = await new RawClient(front).send(upload + 'x'.repeat(2e6)).closed();

@@ -22,7 +22,7 @@ describe('SpoolRoom', () => {
 describe('StreamBuffers', () => {
   it.each([true, false])('keeps lending if buffers are returned (reusable: %s)', (isFree) => {
     const buffers = new StreamBuffers();
-    for (let round = 0; round < 100; round++) buffers.give(buffers.take(), isFree);
+    for (let round = 0; round < 100; round++) buffers.release(buffers.take(), isFree);
     expect(buffers.take()).not.toBeNull();
   });
 });

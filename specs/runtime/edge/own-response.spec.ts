@@ -19,10 +19,10 @@ async function startWithApps() {
 describe('the list of apps', () => {
   it('is a page with links for browsers', async () => {
     await using world = await startWithApps();
-    const answer = await world.client().send(ask('127.0.0.1:8080', PAGE)).receives('</html>');
-    expect(statusesOf(answer)).toEqual([200]);
-    expect(answer).toContain('Content-Type: text/html');
-    expect([...answer.matchAll(/href="([^"]*)"/g)].map(([, url]) => url)).toEqual([
+    const reply = await world.client().send(ask('127.0.0.1:8080', PAGE)).receives('</html>');
+    expect(statusesOf(reply)).toEqual([200]);
+    expect(reply).toContain('Content-Type: text/html');
+    expect([...reply.matchAll(/href="([^"]*)"/g)].map(([, url]) => url)).toEqual([
       'http://blog.localhost:8080/',
       'http://shop.localhost:8080/',
     ]);
@@ -30,11 +30,11 @@ describe('the list of apps', () => {
 
   it('is JSON for programs, with names and addresses only', async () => {
     await using world = await startWithApps();
-    const answer = await world
+    const reply = await world
       .client()
       .send(ask('localhost:81', '', 'GET', '/?x'))
       .receives(']');
-    expect(JSON.parse(answer.slice(answer.indexOf('\r\n\r\n')))).toEqual([
+    expect(JSON.parse(reply.slice(reply.indexOf('\r\n\r\n')))).toEqual([
       { app: 'blog', url: 'http://blog.localhost:81/' },
       { app: 'shop', url: 'http://shop.localhost:81/' },
       { app: 'worker', url: null },
@@ -47,9 +47,9 @@ describe('the list of apps', () => {
       .client()
       .send(ask('[::1]', PAGE, 'HEAD'))
       .send(ask('[::1]', PAGE));
-    const answer = await client.receives('</html>');
-    expect(statusesOf(answer)).toEqual([200, 200]);
-    expect(answer.match(/mesh run APP FOLDER/g)).toHaveLength(1);
+    const reply = await client.receives('</html>');
+    expect(statusesOf(reply)).toEqual([200, 200]);
+    expect(reply.match(/mesh run APP FOLDER/g)).toHaveLength(1);
   });
 
   it.each([
@@ -60,9 +60,9 @@ describe('the list of apps', () => {
     ['an unknown app', ask('127.0.0.1', '', 'GET', '/nobody')],
   ])('is not given to %s', async (_, request) => {
     await using world = await startWithApps();
-    const answer = await world.client().send(request).receives('MESH_ERR_EDGE_APP_UNKNOWN');
-    expect(statusesOf(answer)).toEqual([404]);
-    expect(answer).not.toContain('blog');
+    const reply = await world.client().send(request).receives('MESH_ERR_EDGE_APP_UNKNOWN');
+    expect(statusesOf(reply)).toEqual([404]);
+    expect(reply).not.toContain('blog');
   });
 
   it('is not given at an address that other machines can reach', async () => {

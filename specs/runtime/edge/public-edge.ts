@@ -8,7 +8,7 @@ import { certifiedKey, type CertifiedKey } from '../../../runtime/edge/tls/certi
 import { theAuthority, type Issued } from './edge-certificates.ts';
 import { RawClient, startEdgeFor } from './edge-world.ts';
 
-const tellsPath: RequestListener = (request, response) => {
+const echoPath: RequestListener = (request, response) => {
   response.end(`${String(request.headers['x-forwarded-proto'])} ${request.url ?? ''}`);
 };
 
@@ -21,7 +21,7 @@ let own: readonly [CertifiedKey, CertifiedKey] | undefined;
 /** An edge whose app has claimed `a.test`, with an address for others than this machine. */
 export async function startPublic(
   options: Partial<EdgeOptions> = {},
-  listener: RequestListener = tellsPath,
+  listener: RequestListener = echoPath,
   settings: AppSettings = {},
 ) {
   const authority = theAuthority();

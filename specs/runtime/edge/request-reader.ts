@@ -58,7 +58,7 @@ export function readRequests(pieces: readonly Buffer[]): Reading {
       if (body.done && last && (last.upgrade || !last.keepAlive)) return end(null, true, true);
     }
   }
-  return end(null, body.done && !parser.isUnderWay, false);
+  return end(null, body.done && !parser.isInProgress, false);
 }
 
 /** Cuts bytes at random places; about every `mean` bytes. */

@@ -18,11 +18,11 @@ describe('the access log', () => {
       request.resume().on('end', () => response.writeHead(201).end('hello'));
     });
     const fields = 'User-Agent: a "b"\\\r\nReferer: http://x.test/?token=abc\r\nCookie: c=d\r\n';
-    const answer = await world.ask(
+    const reply = await world.ask(
       `POST /app/x?password=p&q=1 HTTP/1.1\r\nHost: a.test:80\r\n${fields}Content-Length: 3\r\n` +
         'Connection: close\r\n\r\nabc',
     );
-    const id = /X-Request-Id: (.*)\r/.exec(answer)?.[1];
+    const id = /X-Request-Id: (.*)\r/.exec(reply)?.[1];
     expect(world.accesses[0]?.app).toBe('app');
     expect(await entries(world)).toEqual([
       {
@@ -66,14 +66,14 @@ describe('the access log', () => {
       socket.once('data', () => socket.end('HTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n'));
     });
     world.routes.publish('app', [target]);
-    const answer = await world.ask(get('/app/'));
+    const reply = await world.ask(get('/app/'));
     const [entry] = await entries(world);
     expect(entry).toMatchObject({
       level: 'error',
       app: 'app',
       instance: 'app-1',
       status: 502,
-      size: answer.length - answer.indexOf('\r\n\r\n') - 4,
+      size: reply.length - reply.indexOf('\r\n\r\n') - 4,
       error: {
         code: 'MESH_ERR_EDGE_RESPONSE_MALFORMED',
         message: expect.stringContaining('Content-Length') as string,

@@ -23,9 +23,9 @@ describe('an instance that listens on a Unix socket', () => {
     await until(() => world.edge.counters().connections === clients.length);
     // In one turn, so that nobody accepts meanwhile.
     for (const client of clients) client.send(REQUEST);
-    const answers = await Promise.all(clients.map((client) => client.closed()));
-    expect(answers.flatMap(statusesOf)).toEqual(answers.map(() => 200));
-    expect(answers[0]).toContain('/x of a.test');
+    const replies = await Promise.all(clients.map((client) => client.closed()));
+    expect(replies.flatMap(statusesOf)).toEqual(replies.map(() => 200));
+    expect(replies[0]).toContain('/x of a.test');
     server.close();
   });
 

@@ -3,7 +3,7 @@ import { connect, type Socket } from 'node:net';
 import { describe, expect, it } from 'vitest';
 import type { EdgeLimits } from '../../../runtime/edge/limits.ts';
 import type { AppSettings } from '../../../runtime/edge/routing-table.ts';
-import { NOBODY_LISTENS } from '../../../runtime/edge/upstream-tls.ts';
+import { NO_LISTENER } from '../../../runtime/edge/upstream-tls.ts';
 import { until } from '../../support/until.ts';
 import { codeIn, getAt, startEdge, statusesOf, type EdgeWorld } from './edge-world.ts';
 
@@ -31,11 +31,11 @@ describe('requests to an app without an instance', () => {
     async (streamsRequests) => {
       await using world = await withoutInstance({ ...EXPECTED, streamsRequests });
       const bodies = ['', 'one', 'two', 'x'.repeat(3_000_000)];
-      const answers = bodies.map((body) => world.ask(post(body)));
+      const replies = bodies.map((body) => world.ask(post(body)));
       await waiting(world, bodies.length);
       world.routes.publish('app', [(await world.http(echo)).target]);
-      for (const [at, answer] of answers.entries())
-        expect((await answer).endsWith(`\r\n\r\ngot ${bodies[at]}`)).toBe(true);
+      for (const [at, reply] of replies.entries())
+        expect((await reply).endsWith(`\r\n\r\ngot ${bodies[at]}`)).toBe(true);
     },
   );
 
@@ -44,10 +44,10 @@ describe('requests to an app without an instance', () => {
     const upstream = await world.http(echo);
     await upstream.close();
     world.routes.publish('app', [upstream.target]);
-    const answers = Promise.all([world.ask(GET), world.ask(post('order'))]);
+    const replies = Promise.all([world.ask(GET), world.ask(post('order'))]);
     await waiting(world, 2);
     upstream.server.listen(upstream.target.port, '127.0.0.1');
-    expect((await answers).flatMap(statusesOf)).toEqual([200, 200]);
+    expect((await replies).flatMap(statusesOf)).toEqual([200, 200]);
     expect(upstream.received().match(/order/g)).toHaveLength(1);
   });
 
@@ -59,12 +59,12 @@ describe('requests to an app without an instance', () => {
       },
     };
     await using world = await startEdge({}, { tunnels });
-    const gone = await world.net((socket) => socket.end(Buffer.of(NOBODY_LISTENS)));
+    const gone = await world.net((socket) => socket.end(Buffer.of(NO_LISTENER)));
     world.routes.publish('app', [{ ...gone.target, machine: 'two' }], EXPECTED);
-    const answer = world.ask(post('order'));
+    const reply = world.ask(post('order'));
     await waiting(world, 1);
     world.routes.publish('app', [{ ...(await world.http(echo)).target, machine: 'two' }]);
-    expect(await answer).toMatch(/got order$/);
+    expect(await reply).toMatch(/got order$/);
   });
 
   it('get a 503 after their time, and later ones do not wait until the app is deployed again', async () => {
@@ -83,10 +83,10 @@ describe('requests to an app without an instance', () => {
     ['removed', null],
   ] as const)('get a 503 when the app is %s', async (_, targets) => {
     await using world = await withoutInstance();
-    const answer = world.ask(GET);
+    const reply = world.ask(GET);
     await waiting(world, 1);
     world.routes.publish('app', targets, { waitMs: 0 });
-    expect(statusesOf(await answer)).toEqual([503]);
+    expect(statusesOf(await reply)).toEqual([503]);
   });
 
   it.each([
@@ -119,11 +119,11 @@ describe('a GET that ends its instance', () => {
     await using world = await withoutInstance();
     const [first, last] = [await doomed(world), await world.http(echo)];
     world.routes.publish('app', [last.target, first.target]);
-    const answer = world.ask(GET);
+    const reply = world.ask(GET);
     await waiting(world, 1);
     const next = await doomed(world);
     world.routes.publish('app', [last.target, next.target]);
-    expect(codeIn(await answer)).toBe('MESH_ERR_EDGE_UPSTREAM_CLOSED');
+    expect(codeIn(await reply)).toBe('MESH_ERR_EDGE_UPSTREAM_CLOSED');
     expect(next.received()).toContain('GET');
     expect(last.received()).toBe('');
   });
@@ -132,22 +132,22 @@ describe('a GET that ends its instance', () => {
     await using world = await withoutInstance();
     const { target } = await doomed(world);
     world.routes.publish('app', [target]);
-    const answer = world.ask(GET);
+    const reply = world.ask(GET);
     await waiting(world, 1);
     world.routes.setAvailable(target.instance, false, true);
-    expect(codeIn(await answer)).toBe('MESH_ERR_EDGE_UPSTREAM_CLOSED');
+    expect(codeIn(await reply)).toBe('MESH_ERR_EDGE_UPSTREAM_CLOSED');
   });
 
   it('costs the requests beside it nothing', async () => {
     await using world = await withoutInstance();
     const { target } = await doomed(world, 3);
     world.routes.publish('app', [target]);
-    const answers = Promise.all([world.ask(GET), world.ask(GET), world.ask(GET)]);
+    const replies = Promise.all([world.ask(GET), world.ask(GET), world.ask(GET)]);
     await waiting(world, 3);
     world.routes.setAvailable(target.instance, false, true);
     const next = await world.http(echo);
     world.routes.publish('app', [next.target]);
-    expect((await answers).flatMap(statusesOf)).toEqual([200, 200, 200]);
+    expect((await replies).flatMap(statusesOf)).toEqual([200, 200, 200]);
   });
 
   it('is told from an instance that lives and closes one connection', async () => {

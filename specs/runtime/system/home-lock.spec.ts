@@ -9,7 +9,7 @@ import { errorWithDetails } from '../../support/thrown-code.ts';
 import { nextOutput } from '../../support/until.ts';
 
 const MODULE = new URL('../../../runtime/system/home-lock.ts', import.meta.url).href;
-/** Says `held` or the code of the refusal, then stays. */
+/** Says `winner` or the code of the refusal, then stays. */
 const HOLDER = `
   const { lockHome } = await import(process.argv[1]);
   try { lockHome(process.argv[2]); console.log('held'); setInterval(() => {}, 1000); }
@@ -20,23 +20,23 @@ async function holder(home: string) {
   const child = spawn(process.execPath, ['--input-type=module', '-e', HOLDER, MODULE, home], {
     stdio: ['ignore', 'pipe', 'inherit'],
   });
-  const [said] = (await nextOutput(child.stdout)) as [Buffer];
+  const [output] = (await nextOutput(child.stdout)) as [Buffer];
   const ended = once(child, 'exit');
-  return { child, said: said.toString().trim(), ended };
+  return { child, said: output.toString().trim(), ended };
 }
 
 describe('lockHome', () => {
   it('lets one of several starters in, and names it to the others', async () => {
     using dir = scratch();
     const starters = await Promise.all(Array.from({ length: 4 }, () => holder(dir.path)));
-    const said = starters.map((starter) => starter.said).sort();
-    expect(said).toEqual([
+    const output = starters.map((starter) => starter.said).sort();
+    expect(output).toEqual([
       ...Array.from({ length: 3 }, () => 'MESH_ERR_CONTROL_ALREADY_RUNNING'),
       'held',
     ]);
-    const held = starters.find((starter) => starter.said === 'held');
+    const winner = starters.find((starter) => starter.said === 'held');
     expect(() => lockHome(dir.path)).toThrow(
-      errorWithDetails('MESH_ERR_CONTROL_ALREADY_RUNNING', { pid: held?.child.pid }),
+      errorWithDetails('MESH_ERR_CONTROL_ALREADY_RUNNING', { pid: winner?.child.pid }),
     );
     for (const { child } of starters) child.kill('SIGKILL');
     await Promise.all(starters.map((starter) => starter.ended));
@@ -44,8 +44,8 @@ describe('lockHome', () => {
 
   it('is free again as soon as its holder was killed', async () => {
     using dir = scratch();
-    const { child, said, ended } = await holder(dir.path);
-    expect(said).toBe('held');
+    const { child, said: output, ended } = await holder(dir.path);
+    expect(output).toBe('held');
     child.kill('SIGKILL');
     await ended;
     lockHome(dir.path).release();

@@ -8,9 +8,9 @@ const MODULE = new URL('../../../runtime/system/idle-memory.ts', import.meta.url
 const programWith = (upkeep) => `
   import { getHeapStatistics } from 'node:v8';
   import { runInNewContext } from 'node:vm';
-  import { giveBackMemoryWhenIdle } from '${MODULE}';
+  import { releaseMemoryWhenIdle } from '${MODULE}';
   const size = () => getHeapStatistics().total_physical_size;
-  giveBackMemoryWhenIdle(() => ${upkeep});
+  releaseMemoryWhenIdle(() => ${upkeep});
   globalThis.burst = Array.from({ length: 2_000_000 }, (_, at) => ({ at }));
   const grown = size();
   globalThis.burst = undefined;
@@ -22,12 +22,12 @@ const programWith = (upkeep) => `
   }, 200);
 `;
 
-describe('giveBackMemoryWhenIdle', () => {
+describe('releaseMemoryWhenIdle', () => {
   it('does nothing on a Node that cannot measure the CPU time of a thread', async () => {
     const program = `
-      import { giveBackMemoryWhenIdle } from '${MODULE}';
+      import { releaseMemoryWhenIdle } from '${MODULE}';
       delete process.threadCpuUsage;
-      giveBackMemoryWhenIdle();
+      releaseMemoryWhenIdle();
     `;
     const args = ['--input-type=module', '-e', program];
     await expect(promisify(execFile)(process.execPath, args)).resolves.toMatchObject({

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
-import { initAdvice } from '../../../runtime/system/init-process.ts';
+import { initHint } from '../../../runtime/system/init-process.ts';
 
-describe('initAdvice', () => {
+describe('initHint', () => {
   it('names an init process to the first process of a container, and nothing to others', () => {
-    expect(initAdvice(1)).toMatch(/docker run --init/);
-    expect(initAdvice(2)).toBeNull();
+    expect(initHint(1)).toMatch(/docker run --init/);
+    expect(initHint(2)).toBeNull();
   });
 });

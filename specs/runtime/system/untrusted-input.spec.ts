@@ -36,9 +36,9 @@ describe('a request target that is not a URL', () => {
     // The port is fixed, so each run has its own loopback address.
     const host = `127.${180 + (process.pid >> 16)}.${(process.pid >> 8) & 255}.${process.pid & 255}`;
     const secrets = folder.file('secrets');
-    const machine = { home: folder.path, name: 'alpha', secrets, agentsOf: (name) => [name] };
+    const identity = { home: folder.path, name: 'alpha', secrets, agentsOf: (name) => [name] };
     const server = new ServerListener({
-      identity: await foundMesh(machine, host),
+      identity: await foundMesh(identity, host),
       routes: {},
       open: [],
     });

@@ -17,7 +17,7 @@ describe('an app that an earlier release deployed', () => {
     const path = dir.file('fabric.sqlite');
     const fabric = createFabric({ path, clock: systemClock });
     await using _ = { [Symbol.asyncDispose]: () => fabric.close() };
-    await fabric.registerNode({ node: 'node-1', cpuMilli: 0, memoryMb: 0 });
+    await fabric.registerAgent({ node: 'node-1', cpuMilli: 0, memoryMb: 0 });
     const deploy = async (digest) => {
       const nutrients = { cpuMilli: 0, memoryMb: 0 };
       const plan = { app: 'shop', digest, version: '1.0.0', min: 1, max: 1, nutrients };

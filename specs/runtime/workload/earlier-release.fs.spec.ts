@@ -26,7 +26,7 @@ async function state() {
   const paths = homePaths(dir.path);
   const fabric = createFabric({ path: paths.fabric, clock: systemClock });
   onTestFinished(async () => (await fabric.close(), dir[Symbol.dispose]()));
-  await fabric.registerNode({ node: 'node-1', cpuMilli: 0, memoryMb: 0 });
+  await fabric.registerAgent({ node: 'node-1', cpuMilli: 0, memoryMb: 0 });
   const secrets = createSecrets(paths.secrets);
   const warnings = [];
   const earlier = earlierRelease(dir.path, (about) => warnings.push(about));

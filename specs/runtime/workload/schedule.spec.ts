@@ -1,5 +1,5 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { faultOf, nextRunMs } from '../../../runtime/workload/schedule.ts';
+import { scheduleProblem, nextRunMs } from '../../../runtime/workload/schedule.ts';
 
 const at = (text: string): number => Date.parse(text);
 
@@ -42,10 +42,10 @@ describe('faultOf', () => {
     ['0 0 30 2 *', 'UTC', 'never matches'],
     ['0 0 * * *', 'Mars/Base', 'time zone'],
   ])('refuses %s in %s', (schedule, timeZone, message) => {
-    expect(faultOf({ schedule, timeZone })).toContain(message);
+    expect(scheduleProblem({ schedule, timeZone })).toContain(message);
   });
 
   it('takes a good one', () => {
-    expect(faultOf({ schedule: '0 0 * * *' })).toBeUndefined();
+    expect(scheduleProblem({ schedule: '0 0 * * *' })).toBeUndefined();
   });
 });

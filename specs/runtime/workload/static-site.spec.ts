@@ -22,9 +22,12 @@ async function site(files: Record<string, string>, ...flags: string[]) {
   const ask = async (path: string, more = {}) => {
     const headers = { accept: 'text/html', ...more };
     const request = get({ host: '127.0.0.1', port, path, headers, agent: false });
-    const [answer] = (await once(request, 'response')) as [IncomingMessage];
-    const body = await text(answer);
-    return { ...answer.headers, short: `${answer.statusCode} ${answer.headers.location ?? body}` };
+    const [response] = (await once(request, 'response')) as [IncomingMessage];
+    const body = await text(response);
+    return {
+      ...response.headers,
+      short: `${response.statusCode} ${response.headers.location ?? body}`,
+    };
   };
   await eventually(async () => void (await ask('/')));
   return {
@@ -62,8 +65,8 @@ describe('the server of static files', () => {
       '/%00': '404 Not found',
       '/%': '400',
     };
-    for (const [path, answer] of Object.entries(wanted))
-      expect(await pages.short(path), path).toBe(answer);
+    for (const [path, response] of Object.entries(wanted))
+      expect(await pages.short(path), path).toBe(response);
     expect(await pages.short('/docs', { 'x-forwarded-prefix': '/site' })).toBe('301 /site/docs/');
     expect((await pages.ask('/old.htm'))['content-type']).toBe('text/html; charset=utf-8');
   });
@@ -84,8 +87,8 @@ describe('the server of static files', () => {
       '/a.png': '404 Not found',
       '/.env': '404 Not found',
     };
-    for (const [path, answer] of Object.entries(wanted))
-      expect(await pages.short(path), path).toBe(answer);
+    for (const [path, response] of Object.entries(wanted))
+      expect(await pages.short(path), path).toBe(response);
   });
 
   it.each([
@@ -95,9 +98,9 @@ describe('the server of static files', () => {
     ['200 app', { 'index.html': 'home', '200.html': 'app' }],
     ['404 gone', { 'index.html': SHELL, '404.html': 'gone' }],
     ['404 Not found', { 'index.html': 'home' }],
-  ])('answers an unknown path with %s', async (answer, files) => {
+  ])('answers an unknown path with %s', async (response, files) => {
     using pages = await site(files as Record<string, string>);
-    expect(await pages.short('/users/jo.doe')).toBe(answer);
+    expect(await pages.short('/users/jo.doe')).toBe(response);
     expect(await pages.short('/gone.js')).toMatch(/^404/);
   });
 

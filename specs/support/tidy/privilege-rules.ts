@@ -49,7 +49,7 @@ const USES_APP_FOLDERS: Readonly<Record<string, string>> = {
   'mesh/data/restore.ts': TOP_ONLY,
   'workload/inspection/exec-programs.ts': 'writes to a new directory before the app runs in it',
   'mesh/usage/disk.ts': "runs du as the app's user",
-  'system/home-place.ts': TOP_ONLY,
+  'system/home-record.ts': TOP_ONLY,
   'workload/actor-files.fs.ts': 'lets the app write to one file, but not to its directory',
   'workload/data-folder.fs.ts': TOP_ONLY,
   'workload/data/mount.ts': TOP_ONLY,
@@ -68,7 +68,7 @@ const USES_APP_FOLDERS: Readonly<Record<string, string>> = {
 const APP_FOLDER = /(?:^|\.)(?:paths\.data|data\.from|confinement\.(?:temp|writable))$/;
 const OPENERS = new Set(['openJournal', 'Database', 'DatabaseSync']);
 const MECHANISMS =
-  'Use withJournalFile or actAsOwner in a command, and workload/data/app-rights.ts in the mesh.';
+  'Use withJournalFile or actAsOwner in a command, and workload/data/app-permissions.ts in the mesh.';
 
 const opensDatabase = perFile(isInRuntime(OPENS_DATABASES), (file, report) => {
   if (!/openJournal|Database/.test(file.text)) return;

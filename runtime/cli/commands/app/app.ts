@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Deployment } from '../../../../machines/workload/plan.ts';
-import { processApp } from '../../../../machines/workload/ties.ts';
+import { processApp } from '../../../../machines/workload/related-apps.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
 import { APP_INSTANCES_MAX } from '../../../mesh/control/operations.ts';
 import { homePaths } from '../../../system/home.ts';

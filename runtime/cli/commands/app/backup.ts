@@ -18,7 +18,7 @@ import {
 } from '../../../mesh/data/restore.ts';
 import { ensureHome, homePaths } from '../../../system/home.ts';
 import { savedText } from '../../../system/saved-text.ts';
-import { isLiving } from '../../../system/socket/living.ts';
+import { isListening } from '../../../system/socket/is-listening.ts';
 import { dataError } from '../../../workload/data/errors.ts';
 import { createSecrets } from '../../../workload/secrets.fs.ts';
 import type { Invocation, Run } from '../../command.ts';
@@ -114,7 +114,7 @@ async function accessFor(invocation: Invocation): Promise<TargetAccess> {
   const { home } = invocation;
   const access = (await readTargetAccess(invocation)) ?? storedAccess(home);
   if (access !== undefined) return access;
-  const status = (await isLiving(homePaths(home).socket))
+  const status = (await isListening(homePaths(home).socket))
     ? await connectControl(home).backupStatus()
     : undefined;
   throw status === undefined

@@ -10,7 +10,7 @@ import { mayView } from '../../../mesh/access/permissions.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
 import { systemClock } from '../../../system/clock.system.ts';
 import { homePaths } from '../../../system/home.ts';
-import { isLiving } from '../../../system/socket/living.ts';
+import { isListening } from '../../../system/socket/is-listening.ts';
 import { createLogFiles, type LogFilesOnDisk } from '../../../workload/logs/log-files.fs.ts';
 import type { LogLine } from '../../../workload/logs/log-follow.ts';
 import { TAIL_LINES_MAX } from '../../../workload/logs/log-tail.ts';
@@ -77,7 +77,7 @@ async function onlyApp(home: string): Promise<string> {
   const { logs, machine: server, socket } = homePaths(home);
   // With multiple servers, the local logs cover only the apps that ran on this one.
   const all =
-    existsSync(server) && (await isLiving(socket))
+    existsSync(server) && (await isListening(socket))
       ? (await connectControl(home).apps()).map(({ app }) => app)
       : await readdir(logs).catch(() => []);
   const apps = all.filter((app) => user === undefined || mayView(user, app));

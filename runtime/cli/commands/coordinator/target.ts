@@ -8,7 +8,7 @@ import { addressIn, type Address } from '../../../deploy/coordinator/connection.
 import type { OnProgress } from '../../../deploy/deploy-context.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
 import { homePaths } from '../../../system/home.ts';
-import { isLiving } from '../../../system/socket/living.ts';
+import { isListening } from '../../../system/socket/is-listening.ts';
 import type { Invocation } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { text } from '../../option-values.ts';
@@ -61,7 +61,7 @@ export function parseAddress(option: string, input: string): Address {
 export async function builtInAddress(given: Given): Promise<Address | undefined> {
   const { options, home } = given;
   if ((options['folder'] ?? options['address']) !== undefined) return undefined;
-  if (!(await isLiving(homePaths(home).socket))) return undefined;
+  if (!(await isListening(homePaths(home).socket))) return undefined;
   const view = await connectControl(home).coordinator();
   return (view?.name === BUILT_IN_NAME && view.address) || undefined;
 }

@@ -9,12 +9,12 @@ import type { TreeNode } from '../../../../supervisor/index.ts';
 import { DEFAULT_LIMITS, connectionBounds, openFilesMax } from '../../../edge/limits.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
 import { homePaths } from '../../../system/home.ts';
-import { initAdvice } from '../../../system/init-process.ts';
+import { initHint } from '../../../system/init-process.ts';
 import type { MeshInfo } from '../../../workload/mesh-status.ts';
 import { findControlGroups } from '../../../workload/process/control-groups.ts';
 import {
   isUnsandboxed,
-  isolationHere,
+  detectIsolation,
   type Isolation,
 } from '../../../workload/process/isolation.ts';
 import { selfTest, type Outcome, type SelfTest } from '../../../workload/process/self-test.ts';
@@ -72,7 +72,7 @@ const LOG_HINT =
 export async function checkAll(settings: Settings): Promise<readonly Finding[]> {
   const mesh = await runningMesh(settings.home);
   // A running mesh may have a different user and PATH than this command.
-  const isolation = mesh.info?.isolation ?? (await isolationHere());
+  const isolation = mesh.info?.isolation ?? (await detectIsolation());
   const host = process.env['MESH_DOCTOR_HOST'] || HOST_DEFAULT;
   const untested: Finding[] = [];
   const tested = await selfTestOf(settings.home, mesh.info, host).catch((error: unknown) => {
@@ -376,7 +376,7 @@ async function checkAppActors(home: string): Promise<readonly Finding[]> {
 }
 
 function checkInit(pid: number): Finding {
-  const hint = initAdvice(pid);
+  const hint = initHint(pid);
   if (hint === null) return ok('init', 'another process reaps orphaned processes');
   return warning('init', 'the mesh is process 1 of its container', hint);
 }

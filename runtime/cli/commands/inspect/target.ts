@@ -9,7 +9,7 @@ import {
 } from '../../../mesh/control/standalone.ts';
 import { homePaths } from '../../../system/home.ts';
 import { controlError } from '../../../system/socket/errors.ts';
-import { isLiving } from '../../../system/socket/living.ts';
+import { isListening } from '../../../system/socket/is-listening.ts';
 import type { Invocation } from '../../command.ts';
 import { text } from '../../option-values.ts';
 
@@ -23,7 +23,7 @@ export async function connectToTree({ home, options, out }: Invocation): Promise
   // Only the mesh's client applies the access rules, which deny inspection to users of `mesh access`.
   if (restrictedUser() !== undefined) return connectControl(home);
   const services = await runningServices(home);
-  const hasMesh = services.length > 0 && (await isLiving(homePaths(home).socket));
+  const hasMesh = services.length > 0 && (await isListening(homePaths(home).socket));
   const running = hasMesh ? [MESH, ...services] : services;
   const given = text(options['of']);
   const name = given ?? running[0] ?? MESH;

@@ -6,7 +6,7 @@ import { tryAddress } from '../../../edge/listen-address.ts';
 import { checkCertificateFiles } from '../../../edge/tls/certificate-files.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
 import { homePaths } from '../../../system/home.ts';
-import { isLiving } from '../../../system/socket/living.ts';
+import { isListening } from '../../../system/socket/is-listening.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { SYSTEM_CONFIG, SYSTEM_HOME, findHome, type Settings } from '../../config.ts';
 import { cliError } from '../../errors.ts';
@@ -144,7 +144,7 @@ export const install: Run = async (given) => {
   }
   const folder = unitFolder(service.isSystem);
   const first = await firstStart(invocation, service);
-  if (await isLiving(homePaths(home).socket)) {
+  if (await isListening(homePaths(home).socket)) {
     const outcome = await renewUnits(folder, units, home, first);
     // The settings or the program may have changed.
     if (outcome === 'written') return upgrade(invocation);

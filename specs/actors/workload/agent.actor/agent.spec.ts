@@ -1,6 +1,6 @@
 import { createAgentLogic } from '../../../../actors/workload/agent.actor.ts';
 import { createInstanceLogic } from '../../../../actors/workload/instance.actor.ts';
-import { nodePath } from '../../../../actors/workload/paths.ts';
+import { agentSupervisorPath } from '../../../../actors/workload/paths.ts';
 import type { Fabric } from '../../../../actors/workload/ports/fabric.ts';
 import type { WorkloadPorts } from '../../../../actors/workload/ports/instance.ts';
 import type { Supervision } from '../../../../actors/workload/ports/supervision.ts';
@@ -17,7 +17,7 @@ function treeOf(watchers: Map<string, Down>): Partial<Supervision> {
   return {
     send: () => true,
     watch: (path, listener) => {
-      if (path !== nodePath(SERVED.node)) watchers.set(path, listener);
+      if (path !== agentSupervisorPath(SERVED.node)) watchers.set(path, listener);
       return () => undefined;
     },
     startChild: (path) => Promise.resolve({ ok: true, path, incarnation: 1 }),
@@ -32,7 +32,7 @@ modelWalk(agentMachine, {
     const watchers = new Map<string, Down>();
     let assign: ((all: readonly Assignment[]) => void) | undefined;
     const fabric: Partial<Fabric> = {
-      registerNode: () => gates.wait('joinMesh'),
+      registerAgent: () => gates.wait('joinMesh'),
       // One instance is there from before, so that there is a pair until it is gone.
       instances: async () => (walker.snapshot().value === 'joining' ? [SERVED] : []),
       renew: () => gates.wait('renew'),

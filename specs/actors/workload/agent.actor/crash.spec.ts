@@ -4,9 +4,15 @@ import { AGENT_DOWN_MS_MAX, retireAgents } from '../../../../runtime/mesh/apps/r
 import { planRequest } from '../../../support/fabric-world.ts';
 import { playedWorkload, type PlayedWorkload } from '../../../support/workload-tree.ts';
 
-const NODE = 'mesh/agents/node-1';
-const AGENT = `${NODE}/@agent`;
-const PATHS = ['mesh/agents', NODE, `${NODE}/@instances`, AGENT, `${NODE}/hello`];
+const AGENT_SUPERVISOR = 'mesh/agents/node-1';
+const AGENT = `${AGENT_SUPERVISOR}/@agent`;
+const PATHS = [
+  'mesh/agents',
+  AGENT_SUPERVISOR,
+  `${AGENT_SUPERVISOR}/@instances`,
+  AGENT,
+  `${AGENT_SUPERVISOR}/hello`,
+];
 
 async function deployed(over = {}): Promise<PlayedWorkload> {
   const world = await playedWorkload(['node-1'], over);
@@ -16,8 +22,8 @@ async function deployed(over = {}): Promise<PlayedWorkload> {
   return world;
 }
 
-const pidsOf = ({ machine }: PlayedWorkload): number[] =>
-  machine.running.map(({ identity }) => identity.pid);
+const pidsOf = ({ machine: server }: PlayedWorkload): number[] =>
+  server.running.map(({ identity }) => identity.pid);
 
 /** Returns a function that lets `ms` pass and then says whether `retireAgents` has returned. */
 function retiring({ tree, clock }: PlayedWorkload) {
@@ -52,7 +58,7 @@ describe('a crash in the subtree of a node', () => {
       fabric.watchAssignments = watchAssignments;
       throw new Error('The agent crashes once.');
     };
-    await world.tree.kill(NODE);
+    await world.tree.kill(AGENT_SUPERVISOR);
     await world.clock.advance(2_000);
     expect(pidsOf(world)).toEqual(before);
   });
@@ -76,7 +82,7 @@ describe('retireAgents', () => {
 
   it('gives up on an agent that cannot start again', async () => {
     await using world = await deployed();
-    world.ports.fabric.registerNode = () => Promise.reject(new Error('The agent cannot join.'));
+    world.ports.fabric.registerAgent = () => Promise.reject(new Error('The agent cannot join.'));
     await world.tree.kill(AGENT);
     expect(await retiring(world)(AGENT_DOWN_MS_MAX + 1)).toBe(true);
   });

@@ -5,7 +5,7 @@ import { planRequest } from '../../../support/fabric-world.ts';
 import { VirtualClock } from '../../../support/virtual-clock.ts';
 import { playedWorkload, type PlayedWorkload } from '../../../support/workload-tree.ts';
 
-const NODES = ['node-1'];
+const AGENTS = ['node-1'];
 /** From the plan to its success, with a warm-up and the time that it is watched. */
 const DEPLOY_MS = 1_000 + DEFAULT_SETTINGS.stableMs;
 
@@ -35,7 +35,7 @@ const serving = async ({ ports }: PlayedWorkload): Promise<string[]> =>
 
 describe('createHeartbeats', () => {
   it('brings back the endpoint of an instance that serves', async () => {
-    await using world = await playedWorkload(NODES);
+    await using world = await playedWorkload(AGENTS);
     const instance = await deployed(world);
     const before = await world.ports.fabric.endpoints('hello');
     await world.ports.fabric.switchEndpoints([], [instance]);
@@ -46,7 +46,7 @@ describe('createHeartbeats', () => {
 
   it('brings back none of an instance that drains', async () => {
     const drain = () => new Promise<never>(() => {});
-    await using world = await playedWorkload(NODES, {
+    await using world = await playedWorkload(AGENTS, {
       requests: { drain, setAvailable: () => undefined },
     });
     await deployed(world);
@@ -59,7 +59,7 @@ describe('createHeartbeats', () => {
   });
 
   it('come at once when an agent is back from a crash', async () => {
-    await using world = await playedWorkload(NODES);
+    await using world = await playedWorkload(AGENTS);
     const instance = await deployed(world);
     await world.ports.fabric.switchEndpoints([], [instance]);
     const failure = { type: 'heartbeat.failed', message: 'as told' };
@@ -72,7 +72,7 @@ describe('createHeartbeats', () => {
 describe('a lease that ends', () => {
   it('takes nothing along when the machine slept for longer than it', async () => {
     const clock = new SleepyClock();
-    await using world = await playedWorkload(NODES, {}, clock);
+    await using world = await playedWorkload(AGENTS, {}, clock);
     const instance = await deployed(world);
     // Once within the grace after a start, once well after it.
     for (const awakeMs of [1_000, 4 * LEASE_MS]) {
@@ -87,12 +87,12 @@ describe('a lease that ends', () => {
   });
 
   it('makes its node join again, and its slots are served again', async () => {
-    await using world = await playedWorkload(NODES);
+    await using world = await playedWorkload(AGENTS);
     const instance = await deployed(world);
-    await world.ports.fabric.removeNode('node-1');
+    await world.ports.fabric.removeAgent('node-1');
     expect(await serving(world)).toEqual([]);
     await world.clock.advance(2 * LEASE_MS);
-    expect(await world.ports.fabric.nodes()).toMatchObject([{ node: 'node-1' }]);
+    expect(await world.ports.fabric.agents()).toMatchObject([{ node: 'node-1' }]);
     const [next] = await serving(world);
     expect(next).toMatch(/^hello-/);
     expect(next).not.toBe(instance);
@@ -100,13 +100,13 @@ describe('a lease that ends', () => {
   });
 
   it('takes reports along, which come again when the node has joined', async () => {
-    await using world = await playedWorkload(NODES);
+    await using world = await playedWorkload(AGENTS);
     const instance = await deployed(world);
     const { fabric } = world.ports;
     // The agent hears nothing of it before its slot is back, as on a machine that was cut off.
     world.tree.send('mesh/agents/node-1/@agent', { type: 'heartbeat.failed', message: 'as told' });
     await world.clock.advance(1);
-    await fabric.removeNode('node-1');
+    await fabric.removeAgent('node-1');
     expect(await fabric.slotReports('hello')).toEqual([]);
     await world.clock.advance(HEARTBEAT_MS);
     expect(await serving(world)).toEqual([instance]);
@@ -115,21 +115,21 @@ describe('a lease that ends', () => {
 
   it('is ended for a node that is gone, and another one takes its slots', async () => {
     await using world = await playedWorkload(['node-1', 'node-2']);
-    await world.ports.fabric.registerNode({ node: 'gone', cpuMilli: 0, memoryMb: 0 });
+    await world.ports.fabric.registerAgent({ node: 'gone', cpuMilli: 0, memoryMb: 0 });
     await world.ports.fabric.publishPlan(planRequest({ min: 3 }));
     await world.clock.advance(DEPLOY_MS);
-    const nodesOf = async (): Promise<string[]> =>
-      (await world.ports.fabric.assignments('hello')).map(({ node }) => node);
-    expect(await nodesOf()).toContain('gone');
+    const agentsOf = async (): Promise<string[]> =>
+      (await world.ports.fabric.assignments('hello')).map(({ node: agent }) => agent);
+    expect(await agentsOf()).toContain('gone');
     await world.clock.advance(2 * LEASE_MS);
-    expect(await nodesOf()).not.toContain('gone');
-    expect(await nodesOf()).toHaveLength(3);
+    expect(await agentsOf()).not.toContain('gone');
+    expect(await agentsOf()).toHaveLength(3);
   });
 });
 
 describe('the end of an instance', () => {
   it('leaves logs of recorded instances, and lets the others be pruned', async () => {
-    await using world = await playedWorkload(NODES);
+    await using world = await playedWorkload(AGENTS);
     const instance = await deployed(world);
     const [running] = world.machine.running;
     world.machine.end(running?.identity.pid ?? 0);

@@ -74,13 +74,13 @@ describe('an instance with a port of its own, where the next cannot have a netwo
     await using world = await playedWorkload(['node-1'], { ownPorts });
     const { fabric, processes } = world.ports;
     const { spawn } = processes;
-    const beside: number[] = [];
-    processes.spawn = (spec) => (beside.push(world.machine.running.length), spawn(spec));
+    const concurrent: number[] = [];
+    processes.spawn = (spec) => (concurrent.push(world.machine.running.length), spawn(spec));
     for (const version of [{}, { digest: DIGEST_B }]) {
       await fabric.publishPlan(planRequest({ max: 1, ...version }));
       await world.clock.advance(1_000 + stableMs);
       expect((await fabric.history('hello'))[0]?.outcome).toBe('succeeded');
     }
-    expect(beside).toEqual([0, 0]);
+    expect(concurrent).toEqual([0, 0]);
   });
 });

@@ -10,17 +10,17 @@ import { planRequest } from '../../../support/fabric-world.ts';
 import { VirtualClock } from '../../../support/virtual-clock.ts';
 import { playedWorkload, workloadTree } from '../../../support/workload-tree.ts';
 
-const NODES = ['node-1', 'node-2', 'node-3'];
+const AGENTS = ['node-1', 'node-2', 'node-3'];
 const DEPLOY_MS = 20_000;
 
-/** A fabric whose every call is refused while `isAway` is set; watches know the last state. */
+/** A fabric whose every call is refused while `lacksQuorum` is set; watches know the last state. */
 function outageOf(fabric: Fabric) {
-  const outage = { isAway: false, fabric };
+  const outage = { lacksQuorum: false, fabric };
   outage.fabric = new Proxy(fabric, {
     get: (target, name: keyof Fabric) => {
       const method = target[name] as (...given: unknown[]) => unknown;
       return (...given: unknown[]): unknown => {
-        if (!outage.isAway || name === 'close' || name.startsWith('watch'))
+        if (!outage.lacksQuorum || name === 'close' || name.startsWith('watch'))
           return method.apply(target, given);
         const error = fabricError('MESH_ERR_FABRIC_UNAVAILABLE', `${name} got no answer.`);
         return Promise.reject(error);
@@ -31,7 +31,7 @@ function outageOf(fabric: Fabric) {
 }
 
 const where = async (fabric: Fabric): Promise<string[]> =>
-  (await fabric.endpoints('hello')).map(({ node, instance }) => `${node} ${instance}`);
+  (await fabric.endpoints('hello')).map(({ node: agent, instance }) => `${agent} ${instance}`);
 
 describe('an outage of the store', () => {
   it.each([12_000, 57_000, 600_000])(
@@ -39,14 +39,14 @@ describe('an outage of the store', () => {
     async (outageMs) => {
       const clock = new VirtualClock();
       const outage = outageOf(createFabric({ path: ':memory:', clock }));
-      await using world = await playedWorkload(NODES, { fabric: outage.fabric }, clock);
+      await using world = await playedWorkload(AGENTS, { fabric: outage.fabric }, clock);
       await outage.fabric.publishPlan(planRequest({ min: 3 }));
       await clock.advance(DEPLOY_MS);
       const before = await where(outage.fabric);
       expect(before).toHaveLength(3);
-      outage.isAway = true;
+      outage.lacksQuorum = true;
       await clock.advance(outageMs);
-      outage.isAway = false;
+      outage.lacksQuorum = false;
       await clock.advance(60_000);
       expect(await where(outage.fabric)).toEqual(before);
       expect(world.machine.running).toHaveLength(3);
@@ -57,12 +57,12 @@ describe('an outage of the store', () => {
   it('lets a plan after it be carried out', async () => {
     const clock = new VirtualClock();
     const outage = outageOf(createFabric({ path: ':memory:', clock }));
-    await using world = await playedWorkload(NODES, { fabric: outage.fabric }, clock);
-    outage.isAway = true;
+    await using world = await playedWorkload(AGENTS, { fabric: outage.fabric }, clock);
+    outage.lacksQuorum = true;
     // It is started anew while nothing can be read.
     world.tree.send('mesh/agents/node-1/@agent', { type: 'heartbeat.failed' });
     await clock.advance(60_000);
-    outage.isAway = false;
+    outage.lacksQuorum = false;
     await clock.advance(60_000);
     await outage.fabric.publishPlan(planRequest({ min: 3 }));
     await clock.advance(DEPLOY_MS);
@@ -73,7 +73,7 @@ describe('an outage of the store', () => {
   it('at a start leaves no living instance unattended', async () => {
     const clock = new VirtualClock();
     const fabric = createFabric({ path: ':memory:', clock });
-    await using world = await playedWorkload(NODES, { fabric }, clock);
+    await using world = await playedWorkload(AGENTS, { fabric }, clock);
     await fabric.publishPlan(planRequest({ min: 3 }));
     await clock.advance(DEPLOY_MS);
     const before = await where(fabric);
@@ -83,14 +83,14 @@ describe('an outage of the store', () => {
     let refused = 0;
     const joinRefused = new Proxy(fabric, {
       get: (target, name: keyof Fabric) =>
-        name === 'registerNode'
+        name === 'registerAgent'
           ? () => {
               refused++;
               return Promise.reject(fabricError('MESH_ERR_FABRIC_UNAVAILABLE', 'No answer.'));
             }
           : target[name],
     });
-    const next = workloadTree({ ...world.ports, fabric: joinRefused }, NODES);
+    const next = workloadTree({ ...world.ports, fabric: joinRefused }, AGENTS);
     const started = next.start();
     await clock.advance(1_000);
     await started;

@@ -111,12 +111,12 @@ describe('a slow client', () => {
   });
 
   it('gets its own bytes, while many share the same memory', async () => {
-    let answered = 0;
+    let responded = 0;
     await using world = await startEdgeFor(
       (incoming, response) => {
         void incoming
           .toArray()
-          .then((pieces) => response.end(Buffer.concat(pieces), () => answered++));
+          .then((pieces) => response.end(Buffer.concat(pieces), () => responded++));
       },
       { responseTimeoutMs: 3_600_000 },
     );
@@ -128,7 +128,7 @@ describe('a slow client', () => {
       client.socket.pause().write(body);
       return { client, body, chunks };
     });
-    await until(() => answered === clients.length, 'all responses');
+    await until(() => responded === clients.length, 'all responses');
     for (const { client } of clients) client.socket.resume();
     for (const { client, body, chunks } of clients) {
       await client.closed();
@@ -187,8 +187,8 @@ describe('what an instance leaves in a connection', () => {
     server.on('connection', () => connections++);
     for (let count = 0; count < uploads; count++) {
       const body = 'x'.repeat(2_000 * (count % 2) + 10);
-      const answer = await fetch(`http://127.0.0.1:${world.port}/app/`, { method: 'POST', body });
-      expect(await answer.text()).toBe('POST');
+      const reply = await fetch(`http://127.0.0.1:${world.port}/app/`, { method: 'POST', body });
+      expect(await reply.text()).toBe('POST');
     }
     return connections;
   };

@@ -115,11 +115,11 @@ describe('an ambiguous or malformed request', () => {
   it('is refused with its code, ends its connection, and nothing of it reaches an instance', async () => {
     await using world = await startRawEdge((socket) => socket.end('HTTP/1.1 200 OK\r\n\r\n'));
     for (const [name, bytes, code] of CORPUS) {
-      const answer = await world.ask(bytes + HIDDEN);
-      expect(codeIn(answer), name).toBe(code);
-      expect(statusesOf(answer), name).toHaveLength(1);
-      expect(answer, name).toContain('\r\nConnection: close\r\n');
-      expect(answer, name).toMatch(/\r\nX-Mycelium-Edge: \d{4}-\d\d-\d\dT[\d:.]+Z\r\n/);
+      const reply = await world.ask(bytes + HIDDEN);
+      expect(codeIn(reply), name).toBe(code);
+      expect(statusesOf(reply), name).toHaveLength(1);
+      expect(reply, name).toContain('\r\nConnection: close\r\n');
+      expect(reply, name).toMatch(/\r\nX-Mycelium-Edge: \d{4}-\d\d-\d\dT[\d:.]+Z\r\n/);
     }
     expect(world.upstream.received()).toBe('');
   });
@@ -138,9 +138,9 @@ describe('an ambiguous or malformed request', () => {
           setImmediate(resolve);
         });
       }
-      const answer = await client.closed();
-      expect(codeIn(answer), name).toBe(code);
-      expect(statusesOf(answer).at(0), name).toBe(204);
+      const reply = await client.closed();
+      expect(codeIn(reply), name).toBe(code);
+      expect(statusesOf(reply).at(0), name).toBe(204);
     }
     const requests = world.upstream.received().split('\r\n\r\n').slice(0, -1);
     expect(requests).toHaveLength(bad.length);

@@ -30,11 +30,11 @@ describe('sessions by cookie', () => {
     ] as const;
     const targets = instances.map(({ target }) => target);
     world.routes.publish('app', targets, { sessions: 'cookie' });
-    const answer = await world.ask(get('/app/'));
+    const reply = await world.ask(get('/app/'));
     const cookie = /Set-Cookie: (mesh-app=\w+); Path=\/app; HttpOnly; SameSite=Lax\r\n/.exec(
-      answer,
+      reply,
     )?.[1];
-    const name = /(first|second)$/.exec(answer)?.[1] ?? '';
+    const name = /(first|second)$/.exec(reply)?.[1] ?? '';
     const fields = `Cookie: a=b; ${cookie}\r\n`;
     const later = await world.ask(get('/app/', fields, false).repeat(4) + get('/app/', fields));
     expect(later.split(name)).toHaveLength(6);
@@ -51,9 +51,9 @@ describe('sessions by cookie', () => {
 
 describe('compression', () => {
   const text = 'The same words again and again. '.repeat(5_000);
-  const bodyOf = (answer: string): Buffer => {
+  const bodyOf = (reply: string): Buffer => {
     const pieces: Buffer[] = [];
-    let rest = answer.slice(answer.indexOf('\r\n\r\n') + 4);
+    let rest = reply.slice(reply.indexOf('\r\n\r\n') + 4);
     for (;;) {
       const end = rest.indexOf('\r\n');
       const size = parseInt(rest.slice(0, end), 16);
@@ -75,12 +75,12 @@ describe('compression', () => {
       response.end(text);
     });
     for (const path of ['/app/sized', '/app/chunked']) {
-      const answer = await world.ask(get(path, `Accept-Encoding: ${accepted}\r\n`));
-      expect(answer).toContain(`Content-Encoding: ${encoding}\r\nVary: Accept-Encoding\r\n`);
-      expect(answer).toContain('ETag: W/"a-mesh"\r\n');
-      expect(answer).not.toContain('Content-Length');
-      expect(answer.length).toBeLessThan(10_000);
-      expect(decode(bodyOf(answer)).toString()).toBe(text);
+      const reply = await world.ask(get(path, `Accept-Encoding: ${accepted}\r\n`));
+      expect(reply).toContain(`Content-Encoding: ${encoding}\r\nVary: Accept-Encoding\r\n`);
+      expect(reply).toContain('ETag: W/"a-mesh"\r\n');
+      expect(reply).not.toContain('Content-Length');
+      expect(reply.length).toBeLessThan(10_000);
+      expect(decode(bodyOf(reply)).toString()).toBe(text);
     }
   });
 
@@ -112,9 +112,9 @@ describe('compression', () => {
     await using world = await startEdgeFor((__, response) => {
       response.writeHead(200, { 'Content-Type': 'text/plain', ...headers }).end(text);
     });
-    const answer = await world.ask(get('/app/', `Accept-Encoding: gzip\r\n${fields}`));
-    expect(answer).not.toContain('gzip');
-    expect(answer).toContain(text.slice(0, 100));
+    const reply = await world.ask(get('/app/', `Accept-Encoding: gzip\r\n${fields}`));
+    expect(reply).not.toContain('gzip');
+    expect(reply).toContain(text.slice(0, 100));
   });
 
   it('sends each piece of a page as it comes, and goes on with the connection', async () => {
@@ -135,10 +135,8 @@ describe('compression', () => {
     await using world = await startEdgeFor((_, response) => {
       response.writeHead(200, { 'Content-Type': 'text/plain', 'Content-Length': 5_000 }).end();
     });
-    const answer = await world.ask(
-      get('/app/', 'Accept-Encoding: gzip\r\n').replace('GET', 'HEAD'),
-    );
-    expect(answer).toContain('Content-Encoding: gzip');
-    expect(answer).not.toMatch(/Content-Length|chunked/);
+    const reply = await world.ask(get('/app/', 'Accept-Encoding: gzip\r\n').replace('GET', 'HEAD'));
+    expect(reply).toContain('Content-Encoding: gzip');
+    expect(reply).not.toMatch(/Content-Length|chunked/);
   });
 });

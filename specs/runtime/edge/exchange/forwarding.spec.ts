@@ -33,31 +33,31 @@ describe('forwarding of requests', () => {
     ['/app/"|<>\\^`{}', '/"|<>\\^`{}'],
   ])('asks the instance for the rest of %s', async (target, expected) => {
     await using world = await startEdgeFor(mirror);
-    const answer = await world.ask(`GET ${target} HTTP/1.1\r\nHost: a.test:80\r\n${CLOSE}`);
-    expect(mirrored(answer).url).toBe(expected);
+    const reply = await world.ask(`GET ${target} HTTP/1.1\r\nHost: a.test:80\r\n${CLOSE}`);
+    expect(mirrored(reply).url).toBe(expected);
   });
 
   it.each(['/', '/other/x', '/ap', '/appp/', '//app/x', '/App/x', '/%61pp/x', '/app\\x', '/?app'])(
     'knows no app for %s',
     async (target) => {
       await using world = await startEdgeFor(mirror);
-      const answer = await world.ask(`GET ${target} HTTP/1.1\r\nHost: a\r\n${CLOSE}`);
-      expect(statusesOf(answer)).toEqual([404]);
-      expect(codeIn(answer)).toBe('MESH_ERR_EDGE_APP_UNKNOWN');
+      const reply = await world.ask(`GET ${target} HTTP/1.1\r\nHost: a\r\n${CLOSE}`);
+      expect(statusesOf(reply)).toEqual([404]);
+      expect(codeIn(reply)).toBe('MESH_ERR_EDGE_APP_UNKNOWN');
       expect(world.upstream.received()).toBe('');
     },
   );
 
   it('takes the host of a URL for that of the request', async () => {
     await using world = await startEdgeFor(mirror);
-    const answer = await world.ask(`GET http://b.test:81/app/ HTTP/1.1\r\nHost: a\r\n${CLOSE}`);
-    expect(mirrored(answer).rawHeaders.slice(0, 2)).toEqual(['Host', 'b.test:81']);
-    expect(mirrored(answer).rawHeaders.slice(-4, -2)).toEqual(['X-Forwarded-Host', 'b.test:81']);
+    const reply = await world.ask(`GET http://b.test:81/app/ HTTP/1.1\r\nHost: a\r\n${CLOSE}`);
+    expect(mirrored(reply).rawHeaders.slice(0, 2)).toEqual(['Host', 'b.test:81']);
+    expect(mirrored(reply).rawHeaders.slice(-4, -2)).toEqual(['X-Forwarded-Host', 'b.test:81']);
   });
 
   it('drops hop-by-hop fields, also those that Connection names, and writes its own', async () => {
     await using world = await startEdgeFor(mirror);
-    const answer = await world.ask(
+    const reply = await world.ask(
       'POST /app/x HTTP/1.1\r\nHost: a.test\r\nX-Keep:   kept \t\r\nX-Hop: 1\r\nx-hop: 2\r\n' +
         'X-Request-Id: theirs\r\nConnection: close, X-Hop , keep-alive\r\nKeep-Alive: timeout=9\r\nTE: trailers\r\n' +
         'Trailer: X-T\r\nProxy-Connection: keep-alive\r\nProxy-Authorization: basic x\r\n' +
@@ -65,8 +65,8 @@ describe('forwarding of requests', () => {
         'X-Forwarded-Host: evil\r\nX-Forwarded-Proto: https\r\nX-Mycelium-Edge: never\r\n' +
         'Via: 1.0 before\r\nCookie: a=b\r\nCookie: c=d\r\nContent-Length: 003\r\n\r\nabc',
     );
-    const id = /\r\nX-Request-Id: ([\da-f]{32})\r\n/.exec(answer)?.[1] ?? 'none';
-    expect(mirrored(answer)).toEqual({
+    const id = /\r\nX-Request-Id: ([\da-f]{32})\r\n/.exec(reply)?.[1] ?? 'none';
+    expect(mirrored(reply)).toEqual({
       method: 'POST',
       url: '/x',
       rawHeaders: (
@@ -84,20 +84,20 @@ describe('forwarding of requests', () => {
 
   it('does not let Connection take away what frames the message', async () => {
     await using world = await startEdgeFor(mirror);
-    const answer = await world.ask(
+    const reply = await world.ask(
       'POST /app/ HTTP/1.1\r\nHost: a\r\nConnection: close, content-length, host\r\n' +
         'Content-Length: 3\r\n\r\nabc',
     );
-    expect(mirrored(answer).body).toBe('abc');
+    expect(mirrored(reply).body).toBe('abc');
   });
 
   it('forwards chunks without their extensions and trailers', async () => {
     await using world = await startEdgeFor(mirror, {}, { streamsRequests: true });
-    const answer = await world.ask(
+    const reply = await world.ask(
       'POST /app/ HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\nConnection: close\r\n\r\n' +
         '3;a=b;c="d;e"\r\nabc\r\n2\r\nde\r\n0;z\r\nContent-Length: 99\r\nX-T: t\r\n\r\n',
     );
-    expect(mirrored(answer)).toMatchObject({ body: 'abcde', rawTrailers: [] });
+    expect(mirrored(reply)).toMatchObject({ body: 'abcde', rawTrailers: [] });
     expect(world.upstream.received()).toMatch(/\r\n\r\n3\r\nabc\r\n2\r\nde\r\n0\r\n\r\n/);
   });
 
@@ -106,10 +106,10 @@ describe('forwarding of requests', () => {
       response.write('one ');
       response.end('two');
     });
-    const answer = await world.ask('GET /app/x HTTP/1.0\r\nExpect: 100-continue\r\n\r\n');
-    expect(answer).toMatch(/\r\nConnection: close\r\n/);
-    expect(answer).not.toMatch(/transfer-encoding/i);
-    expect(answer.endsWith('\r\n\r\none two')).toBe(true);
+    const reply = await world.ask('GET /app/x HTTP/1.0\r\nExpect: 100-continue\r\n\r\n');
+    expect(reply).toMatch(/\r\nConnection: close\r\n/);
+    expect(reply).not.toMatch(/transfer-encoding/i);
+    expect(reply.endsWith('\r\n\r\none two')).toBe(true);
     expect(world.upstream.received()).toContain(`Host: 127.0.0.1:${world.upstream.target.port}`);
     expect(world.upstream.received()).toContain('Via: 1.0 mycelium');
     expect(world.upstream.received()).not.toContain('Expect');
@@ -131,24 +131,24 @@ describe('forwarding of requests', () => {
     });
     const lines = Array.from({ length: 50 }, (_, index) => `GET /app/${index} HTTP/1.1\r\nHost: a`);
     const text = `${lines.join('\r\n\r\n')}\r\nConnection: close\r\n\r\nGET /app/never`;
-    const answer = await world.ask(text);
-    const order = [...answer.matchAll(/<\/(\d+)>/g)].map(([, number]) => Number(number));
+    const reply = await world.ask(text);
+    const order = [...reply.matchAll(/<\/(\d+)>/g)].map(([, number]) => Number(number));
     expect(order).toEqual(Array.from({ length: 50 }, (_, index) => index));
-    expect(answer.match(/Connection: close/g)).toHaveLength(1);
+    expect(reply.match(/Connection: close/g)).toHaveLength(1);
   });
 
   it('goes on with a connection after its own answers', async () => {
     await using world = await startEdgeFor((_, response) => response.end('ok'));
     world.routes.publish('empty', []);
-    const answer = await world.ask(
+    const reply = await world.ask(
       'GET /no/ HTTP/1.1\r\nHost: a\r\n\r\nHEAD /no/ HTTP/1.1\r\nHost: a\r\n\r\n' +
         'POST /empty/ HTTP/1.1\r\nHost: a\r\nContent-Length: 3\r\n\r\nabc' +
         `GET /app/ HTTP/1.1\r\nHost: a\r\n${CLOSE}`,
     );
-    expect(statusesOf(answer)).toEqual([404, 404, 503, 200]);
-    expect(answer.match(/Retry-After: 1\r\n/g)).toHaveLength(1);
-    expect(answer).toContain('MESH_ERR_EDGE_NO_TARGET');
-    expect(answer.match(/"code"/g)).toHaveLength(2);
+    expect(statusesOf(reply)).toEqual([404, 404, 503, 200]);
+    expect(reply.match(/Retry-After: 1\r\n/g)).toHaveLength(1);
+    expect(reply).toContain('MESH_ERR_EDGE_NO_TARGET');
+    expect(reply.match(/"code"/g)).toHaveLength(2);
   });
 
   it('rounds over the targets', async () => {
@@ -160,10 +160,10 @@ describe('forwarding of requests', () => {
     const targets = [];
     for (const name of ['a', 'b', 'c']) targets.push((await world.http(named(name))).target);
     world.routes.publish('app', targets);
-    const answer = await world.ask(
+    const reply = await world.ask(
       `${'GET /app/ HTTP/1.1\r\nHost: a\r\n\r\n'.repeat(8)}GET /app/ HTTP/1.1\r\nHost: a\r\n${CLOSE}`,
     );
-    const order = [...answer.matchAll(/<(\w)>/g)].map(([, name]) => name).join('');
+    const order = [...reply.matchAll(/<(\w)>/g)].map(([, name]) => name).join('');
     expect('abcabcabcabc').toContain(order);
   });
 
@@ -187,7 +187,7 @@ describe('forwarding of requests', () => {
 
   it('serves a keep-alive agent of Node', async () => {
     await using world = await startEdgeFor(mirror);
-    const answers = await Promise.all(
+    const replies = await Promise.all(
       Array.from({ length: 20 }, async (_, index) => {
         const body = 'x'.repeat(index * 1000);
         const url = `http://127.0.0.1:${world.port}/app/${index}`;
@@ -195,6 +195,6 @@ describe('forwarding of requests', () => {
         return (await response.json()).body === body;
       }),
     );
-    expect(answers.every(Boolean)).toBe(true);
+    expect(replies.every(Boolean)).toBe(true);
   });
 });

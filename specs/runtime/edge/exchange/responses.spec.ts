@@ -6,7 +6,7 @@ const GET = 'GET /app/ HTTP/1.1\r\nHost: a\r\n\r\n';
 const LAST = 'GET /app/last HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n';
 
 /** Asks an instance that answers each request with these bytes. */
-async function answered(response: string, request: string): Promise<string> {
+async function relay(response: string, request: string): Promise<string> {
   await using world = await startRawEdge((socket) =>
     socket.on('data', (chunk: Buffer) => {
       const asked = chunk.toString('latin1').split('\r\n\r\n').length - 1;
@@ -18,15 +18,15 @@ async function answered(response: string, request: string): Promise<string> {
 
 describe('a response of an instance', () => {
   it('is passed with its fields renewed', async () => {
-    const answer = await answered(
+    const reply = await relay(
       'HTTP/1.1 299 Most fine\r\nX-A:  b\t \r\nX-Hop: 1\r\nConnection: x-hop\r\nVia: 1.1 inner\r\n' +
         'Keep-Alive: timeout=5\r\nProxy-Authenticate: basic\r\nX-Mycelium-Edge: forged\r\n' +
         'Set-Cookie: a=b\r\nSet-Cookie: c=d\r\nDate: then\r\nContent-Length: 2\r\n\r\nok',
       LAST,
     );
-    const stamp = /X-Mycelium-Edge: \d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z/.exec(answer)?.[0] ?? '';
-    const id = /X-Request-Id: [\da-f]{32}/.exec(answer)?.[0] ?? '';
-    expect(answer).toBe(
+    const stamp = /X-Mycelium-Edge: \d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z/.exec(reply)?.[0] ?? '';
+    const id = /X-Request-Id: [\da-f]{32}/.exec(reply)?.[0] ?? '';
+    expect(reply).toBe(
       'HTTP/1.1 299 Most fine\r\nX-A: b\r\nVia: 1.1 inner\r\nSet-Cookie: a=b\r\n' +
         'Set-Cookie: c=d\r\nDate: then\r\nContent-Length: 2\r\nConnection: close\r\n' +
         `${id}\r\nVia: 1.1 mycelium\r\n${stamp}\r\n\r\nok`,
@@ -35,28 +35,28 @@ describe('a response of an instance', () => {
   });
 
   it('gets a Date if it has none', async () => {
-    const answer = await answered('HTTP/1.1 200\r\nContent-Length: 0\r\n\r\n', LAST);
-    expect(answer).toMatch(/\r\nDate: \w{3}, \d\d \w{3} \d{4} \d\d:\d\d:\d\d GMT\r\n/);
+    const reply = await relay('HTTP/1.1 200\r\nContent-Length: 0\r\n\r\n', LAST);
+    expect(reply).toMatch(/\r\nDate: \w{3}, \d\d \w{3} \d{4} \d\d:\d\d:\d\d GMT\r\n/);
   });
 
   it.each([
     ['204', 'HTTP/1.1 204 No Content\r\nContent-Length: 0\r\n\r\n', false],
     ['304', 'HTTP/1.1 304 Not Modified\r\nContent-Length: 7\r\n\r\n', true],
   ])('without a body ends at its head: %s', async (status, response, hasLength) => {
-    const answer = await answered(response, GET + LAST);
-    expect(statusesOf(answer)).toEqual([Number(status), Number(status)]);
-    expect(answer.includes('Content-Length')).toBe(hasLength);
+    const reply = await relay(response, GET + LAST);
+    expect(statusesOf(reply)).toEqual([Number(status), Number(status)]);
+    expect(reply.includes('Content-Length')).toBe(hasLength);
   });
 
   it('to HEAD ends at its head, whatever it announces', async () => {
     const head = GET.replace('GET', 'HEAD');
-    const sized = await answered(
+    const sized = await relay(
       'HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n',
       head + head + LAST.replace('GET', 'HEAD'),
     );
     expect(statusesOf(sized)).toEqual([200, 200, 200]);
     expect(sized.match(/Content-Length: 9\r\n/g)).toHaveLength(3);
-    const chunked = await answered(
+    const chunked = await relay(
       'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n',
       head + LAST.replace('GET', 'HEAD'),
     );
@@ -64,33 +64,33 @@ describe('a response of an instance', () => {
   });
 
   it('may be preceded by interim ones', async () => {
-    const answer = await answered(
+    const reply = await relay(
       'HTTP/1.1 103 Early Hints\r\nLink: </x>\r\n\r\nHTTP/1.1 102 Processing\r\n\r\n' +
         'HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok',
       LAST,
     );
-    expect(statusesOf(answer)).toEqual([103, 102, 200]);
-    expect(answer).toContain('103 Early Hints\r\nLink: </x>\r\n\r\n');
+    expect(statusesOf(reply)).toEqual([103, 102, 200]);
+    expect(reply).toContain('103 Early Hints\r\nLink: </x>\r\n\r\n');
   });
 
   it('loses chunk extensions and trailers on the way', async () => {
-    const answer = await answered(
+    const reply = await relay(
       'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nTrailer: X-T\r\n\r\n' +
         '2;x=y\r\nok\r\n0\r\nX-T: t\r\n\r\n',
       GET + LAST,
     );
-    expect(answer.match(/\r\n\r\n2\r\nok\r\n0\r\n\r\n/g)).toHaveLength(2);
-    expect(answer).not.toContain('X-T');
+    expect(reply.match(/\r\n\r\n2\r\nok\r\n0\r\n\r\n/g)).toHaveLength(2);
+    expect(reply).not.toContain('X-T');
   });
 
   it('without a length ends with its connection, and so does the client’s', async () => {
     await using world = await startRawEdge((socket) =>
       socket.once('data', () => socket.end('HTTP/1.1 200 OK\r\nX-A: b\r\n\r\nall of it')),
     );
-    const answer = await world.ask(GET + GET);
-    expect(statusesOf(answer)).toEqual([200]);
-    expect(answer).toContain('\r\nConnection: close\r\n');
-    expect(answer.endsWith('\r\n\r\nall of it')).toBe(true);
+    const reply = await world.ask(GET + GET);
+    expect(statusesOf(reply)).toEqual([200]);
+    expect(reply).toContain('\r\nConnection: close\r\n');
+    expect(reply.endsWith('\r\n\r\nall of it')).toBe(true);
   });
 
   it.each([
@@ -107,9 +107,9 @@ describe('a response of an instance', () => {
     ['a list of equal lengths', 'HTTP/1.1 200 OK\r\nX: a\r\nContent-Length: 2, 2\r\n\r\nok'],
     ['a wide status line', 'HTTP/1.1  200  OK\r\nX: a\r\nContent-Length: 2\r\n\r\nok'],
   ])('with %s is put right', async (_, response) => {
-    const answer = await answered(response, GET + LAST);
-    expect(answer.match(/HTTP\/1\.1 200 OK\r\nX: a\r\nContent-Length: 2\r\n/g)).toHaveLength(2);
-    expect(answer.match(/\r\n\r\nok/g)).toHaveLength(2);
+    const reply = await relay(response, GET + LAST);
+    expect(reply.match(/HTTP\/1\.1 200 OK\r\nX: a\r\nContent-Length: 2\r\n/g)).toHaveLength(2);
+    expect(reply.match(/\r\n\r\nok/g)).toHaveLength(2);
   });
 
   it('is put right wherever it is cut', async () => {
@@ -137,10 +137,10 @@ describe('a response of an instance', () => {
       'HTTP/1.0 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n',
     ],
   ])('with %s is read by its chunks', async (_, response) => {
-    const answer = await answered(response, GET + LAST);
-    expect(answer.match(/Transfer-Encoding: chunked\r\n/g)).toHaveLength(2);
-    expect(answer).not.toContain('Content-Length');
-    expect(answer.match(/\r\n\r\n2\r\nok\r\n0\r\n\r\n/g)).toHaveLength(2);
+    const reply = await relay(response, GET + LAST);
+    expect(reply.match(/Transfer-Encoding: chunked\r\n/g)).toHaveLength(2);
+    expect(reply).not.toContain('Content-Length');
+    expect(reply.match(/\r\n\r\n2\r\nok\r\n0\r\n\r\n/g)).toHaveLength(2);
   });
 
   it.each([
@@ -148,14 +148,14 @@ describe('a response of an instance', () => {
     ['a chunked 204', 'HTTP/1.1 204 No Content\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n'],
     ['a chunked 304', 'HTTP/1.1 304 No\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n'],
   ])('with %s ends at its head', async (_, response) => {
-    const answer = await answered(response, GET + LAST);
-    expect(statusesOf(answer)).toHaveLength(2);
-    expect(answer).not.toMatch(/ok|Transfer-Encoding|Content-Length/);
+    const reply = await relay(response, GET + LAST);
+    expect(statusesOf(reply)).toHaveLength(2);
+    expect(reply).not.toMatch(/ok|Transfer-Encoding|Content-Length/);
   });
 
   it('with a status of nobody is passed as it is', async () => {
-    const answer = await answered('HTTP/1.1 999 Denied\r\nContent-Length: 0\r\n\r\n', LAST);
-    expect(statusesOf(answer)).toEqual([999]);
+    const reply = await relay('HTTP/1.1 999 Denied\r\nContent-Length: 0\r\n\r\n', LAST);
+    expect(statusesOf(reply)).toEqual([999]);
   });
 
   it.each([
@@ -171,19 +171,19 @@ describe('a response of an instance', () => {
     ['endless interim ones', 'HTTP/1.1 100 Continue\r\n\r\n'.repeat(99)],
     ['a huge head', `HTTP/1.1 200 OK\r\nX: ${'a'.repeat(300_000)}\r\n\r\n`],
   ])('with %s becomes a 502, and nothing of it is passed', async (_, response) => {
-    const answer = await answered(response, LAST);
-    expect(statusesOf(answer).at(-1)).toBe(502);
-    expect(codeIn(answer)).toBe('MESH_ERR_EDGE_RESPONSE_MALFORMED');
-    expect(statusesOf(answer).filter((status) => status >= 200)).toEqual([502]);
+    const reply = await relay(response, LAST);
+    expect(statusesOf(reply).at(-1)).toBe(502);
+    expect(codeIn(reply)).toBe('MESH_ERR_EDGE_RESPONSE_MALFORMED');
+    expect(statusesOf(reply).filter((status) => status >= 200)).toEqual([502]);
   });
 
   it('never reaches another request when more came than was announced', async () => {
-    const answer = await answered(
+    const reply = await relay(
       'HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nokHTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nevil',
       GET + GET + LAST,
     );
-    expect(statusesOf(answer)).toEqual([200, 200, 200]);
-    expect(answer).not.toContain('evil');
+    expect(statusesOf(reply)).toEqual([200, 200, 200]);
+    expect(reply).not.toContain('evil');
   });
 
   it('that was not asked for closes the connection that brought it', async () => {

@@ -36,8 +36,8 @@ describe('a second try', () => {
     const [bad, good] = [await world.net(die), await world.net(serve)];
     world.routes.publish('app', [good.target, bad.target]);
     await world.ask(ask('PUT', 'Content-Length: 5\r\n', 'first'));
-    const answer = await world.ask(ask('PUT', 'Content-Length: 6\r\n', 'second'));
-    expect(statusesOf(answer)).toEqual([200]);
+    const reply = await world.ask(ask('PUT', 'Content-Length: 6\r\n', 'second'));
+    expect(statusesOf(reply)).toEqual([200]);
     expect(good.received()).toMatch(/first$|second$/);
     expect(good.received().match(/PUT/g)).toHaveLength(2);
   });
@@ -47,9 +47,9 @@ describe('a second try', () => {
     const bad = await world.net(die);
     const good = await world.net(serve);
     world.routes.publish('app', [good.target, bad.target]);
-    const answers = [await world.ask(ask('POST')), await world.ask(ask('POST'))];
-    expect(new Set(answers.flatMap(statusesOf))).toEqual(new Set([200, 502]));
-    expect(answers.map(codeIn)).toContain('MESH_ERR_EDGE_UPSTREAM_CLOSED');
+    const replies = [await world.ask(ask('POST')), await world.ask(ask('POST'))];
+    expect(new Set(replies.flatMap(statusesOf))).toEqual(new Set([200, 502]));
+    expect(replies.map(codeIn)).toContain('MESH_ERR_EDGE_UPSTREAM_CLOSED');
     expect(good.received().match(/POST/g)).toHaveLength(1);
   });
 
@@ -71,8 +71,8 @@ describe('a second try', () => {
     );
     const good = await world.net(serve);
     world.routes.publish('app', [good.target, halfDead.target]);
-    const answers = [await world.ask(ask('GET')), await world.ask(ask('GET'))];
-    expect(new Set(answers.flatMap(statusesOf))).toEqual(new Set([200, 502]));
+    const replies = [await world.ask(ask('GET')), await world.ask(ask('GET'))];
+    expect(new Set(replies.flatMap(statusesOf))).toEqual(new Set([200, 502]));
   });
 
   it('is made only once', async () => {
@@ -82,8 +82,8 @@ describe('a second try', () => {
       'app',
       upstreams.map(({ target }) => target),
     );
-    const answer = await world.ask(ask('GET'));
-    expect(codeIn(answer)).toBe('MESH_ERR_EDGE_UPSTREAM_CLOSED');
+    const reply = await world.ask(ask('GET'));
+    expect(codeIn(reply)).toBe('MESH_ERR_EDGE_UPSTREAM_CLOSED');
     expect(upstreams.filter((upstream) => upstream.received() !== '')).toHaveLength(2);
   });
 
@@ -102,9 +102,9 @@ describe('a second try', () => {
   it('is not made when nobody listens anywhere', async () => {
     await using world = await startEdge();
     world.routes.publish('app', [await deadTarget(world)]);
-    const answer = await world.ask(ask('GET'));
-    expect(statusesOf(answer)).toEqual([502]);
-    expect(codeIn(answer)).toBe('MESH_ERR_EDGE_UPSTREAM_UNREACHABLE');
+    const reply = await world.ask(ask('GET'));
+    expect(statusesOf(reply)).toEqual([502]);
+    expect(codeIn(reply)).toBe('MESH_ERR_EDGE_UPSTREAM_UNREACHABLE');
   });
 
   it('goes to the same instance over a new connection when an idle one had been closed', async () => {

@@ -106,16 +106,16 @@ describe('streaming', () => {
   });
 
   it('passes each server-sent event when it is sent', async () => {
-    const say: ((text: string) => void)[] = [];
+    const senders: ((text: string) => void)[] = [];
     await using world = await startEdgeFor((_, response) => {
       response.setHeader('Content-Type', 'text/event-stream');
       response.flushHeaders();
-      say.push((text) => response.write(text));
+      senders.push((text) => response.write(text));
     });
     const client = world.client().send(GET);
     await client.receives('text/event-stream');
     for (const event of ['data: one\n\n', 'data: two\n\n', 'data: three\n\n']) {
-      say[0]?.(event);
+      senders[0]?.(event);
       await client.receives(event);
     }
   });
@@ -184,8 +184,8 @@ describe('streaming', () => {
     await using world = await startEdgeFor(refuse, {}, STREAMS);
     const client = world.client();
     client.send('POST /app/ HTTP/1.1\r\nHost: a\r\nContent-Length: 1000\r\n\r\nstart');
-    const answer = await client.closed();
-    expect(answer).toMatch(/^HTTP\/1\.1 413 [^]*\r\nConnection: close\r\n[^]*too much$/);
+    const reply = await client.closed();
+    expect(reply).toMatch(/^HTTP\/1\.1 413 [^]*\r\nConnection: close\r\n[^]*too much$/);
   });
 
   it('passes the answer of an instance that has closed without reading the request', async () => {
@@ -216,7 +216,7 @@ describe('an instance that is being replaced', () => {
       else response.writeHead(200, { 'Content-Type': url.slice(1) });
       response.flushHeaders();
     };
-    await using alone = await startEdgeFor(serve, { closeGraceMs: 10 }, { waitMs: 30_000 });
+    await using single = await startEdgeFor(serve, { closeGraceMs: 10 }, { waitMs: 30_000 });
     await using paired = await startEdgeFor(serve, {}, { waitMs: 30_000 });
     await using patient = await startEdgeFor(
       serve,
@@ -230,18 +230,18 @@ describe('an instance that is being replaced', () => {
     };
     const kept = [
       await open(paired, 'text/event-stream'),
-      await open(alone, 'text/csv'),
+      await open(single, 'text/csv'),
       await open(patient, 'text/event-stream'),
     ];
     const streams = [
-      await open(alone, 'text/event-stream'),
-      await open(alone, 'multipart/x-mixed-replace'),
-      await open(alone, 'ws', 'Connection: Upgrade\r\nUpgrade: websocket\r\n'),
+      await open(single, 'text/event-stream'),
+      await open(single, 'multipart/x-mixed-replace'),
+      await open(single, 'ws', 'Connection: Upgrade\r\nUpgrade: websocket\r\n'),
     ];
     paired.routes.publish('app', [(await paired.http(serve)).target]);
     // These are the settings of the next version.
     patient.routes.publish('app', [], { waitMs: 30_000 });
-    alone.routes.publish('app', []);
+    single.routes.publish('app', []);
     for (const client of streams) await client.closed();
     expect(kept.map(({ isClosed }) => isClosed)).toEqual([false, false, false]);
   });

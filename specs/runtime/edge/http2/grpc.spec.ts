@@ -36,7 +36,7 @@ const ECHO = {
 } satisfies ServiceDefinition;
 
 const ECHO_SERVICE: UntypedServiceImplementation = {
-  unary: (call: { request: Buffer }, done: (error: null, answer: Buffer) => void) =>
+  unary: (call: { request: Buffer }, done: (error: null, reply: Buffer) => void) =>
     done(null, call.request),
   fails: (_: unknown, done: (error: object) => void) =>
     done({ code: status.NOT_FOUND, details: 'no such thing' }),
@@ -79,9 +79,9 @@ async function start() {
     server,
     call: (path: string, message: Buffer) =>
       new Promise<Buffer>((resolve, reject) => {
-        client.makeUnaryRequest(path, same, same, message, (error, answer) => {
+        client.makeUnaryRequest(path, same, same, message, (error, reply) => {
           if (error) reject(error);
-          else resolve(answer as Buffer);
+          else resolve(reply as Buffer);
         });
       }),
     async [Symbol.asyncDispose]() {

@@ -11,7 +11,7 @@ import type { ConnectionOptions } from 'node:tls';
 import { startPublic } from '../public-edge.ts';
 import { FrameClient } from './frames.ts';
 
-export interface Answer {
+export interface Reply {
   readonly headers: IncomingHttpHeaders & IncomingHttpStatusHeader;
   readonly body: string;
   /** With which the stream ended; 0: it was whole. */
@@ -43,20 +43,20 @@ export async function ask(
   session: ClientHttp2Session,
   headers: OutgoingHttpHeaders,
   body?: string,
-): Promise<Answer> {
+): Promise<Reply> {
   const stream = session.request(headers, { endStream: body === undefined });
   if (body !== undefined) stream.end(body);
   let received = '';
-  let answer: Answer['headers'] = {};
+  let reply: Reply['headers'] = {};
   stream
-    .on('response', (given) => (answer = given))
+    .on('response', (given) => (reply = given))
     .on('data', (chunk: Buffer) => (received += chunk.toString()))
     .on('error', () => {});
   await new Promise((resolve) => void stream.on('close', resolve));
-  return { headers: answer, body: received, code: stream.rstCode };
+  return { headers: reply, body: received, code: stream.rstCode };
 }
 
-export const tellsRequest: RequestListener = (incoming, response) => {
+export const echoRequest: RequestListener = (incoming, response) => {
   let body = '';
   incoming.on('data', (chunk: Buffer) => (body += chunk.toString()));
   incoming.on('end', () => {

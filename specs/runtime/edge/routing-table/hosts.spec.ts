@@ -16,15 +16,15 @@ const HOSTS: AppSettings = {
   ],
 };
 
-const locationIn = (answer: string) => /^HTTP\/1.1 308 [^]*?Location: (\S+)/.exec(answer)?.[1];
+const locationIn = (reply: string) => /^HTTP\/1.1 308 [^]*?Location: (\S+)/.exec(reply)?.[1];
 
 describe('an app at a path', () => {
   it('sees the whole of it if it says so, and still nothing above it', async () => {
     await using world = await startEdgeFor(mirror, {}, { ...HOSTS, keepPath: true });
     for (const path of ['/api/x?y', '/api']) {
-      const answer = await world.ask(getAt('all.example', path));
-      expect(answer).toContain(`{"url":"${path}",`);
-      expect(answer).not.toContain('X-Forwarded-Prefix');
+      const reply = await world.ask(getAt('all.example', path));
+      expect(reply).toContain(`{"url":"${path}",`);
+      expect(reply).not.toContain('X-Forwarded-Prefix');
     }
     expect(statusesOf(await world.ask(getAt('all.example', '/api/../admin')))).toEqual([400]);
     expect(await world.ask(getAt('localhost', '/app/api/x'))).toContain('{"url":"/api/x",');
@@ -53,8 +53,8 @@ describe('another name of an app', () => {
     [{ ...at('*.a.example', 'a.example'), redirectToFirstHost: true }, 'a.example', undefined],
   ])('with %j leads from %s to %s', async (settings, host, location) => {
     await using world = await startEdgeFor(mirror, {}, settings);
-    const answer = await world.ask(getAt(host, '/x?y'));
-    expect([statusesOf(answer), locationIn(answer)]).toEqual([[location ? 308 : 200], location]);
+    const reply = await world.ask(getAt(host, '/x?y'));
+    expect([statusesOf(reply), locationIn(reply)]).toEqual([[location ? 308 : 200], location]);
   });
 });
 
@@ -84,9 +84,9 @@ describe('the host of a request', () => {
     ['all.example', '/app/x', 404, 'MESH_ERR_EDGE_APP_UNKNOWN'],
   ])('is refused at %s%s', async (host, path, status, code) => {
     await using world = await startEdgeFor(mirror, {}, HOSTS);
-    const answer = await world.ask(getAt(host, path));
-    expect(statusesOf(answer)).toEqual([status]);
-    expect(codeIn(answer)).toBe(code);
+    const reply = await world.ask(getAt(host, path));
+    expect(statusesOf(reply)).toEqual([status]);
+    expect(codeIn(reply)).toBe(code);
   });
 
   it('of a request without an app is told what is missing', async () => {
@@ -139,10 +139,10 @@ describe('a path that begins with an app', () => {
     ['/app?q=1', '/app/?q=1'],
   ])('leads from %s to %s', async (path, expected) => {
     await using world = await startEdgeFor(mirror);
-    const answer = await world.ask(getAt('localhost', path));
-    expect(statusesOf(answer)).toEqual([308]);
-    expect(answer).toMatch(/\r\nX-Request-Id: [\da-f]{32}\r\n/);
-    expect(answer).toContain(`\r\nLocation: ${expected}\r\n`);
+    const reply = await world.ask(getAt('localhost', path));
+    expect(statusesOf(reply)).toEqual([308]);
+    expect(reply).toMatch(/\r\nX-Request-Id: [\da-f]{32}\r\n/);
+    expect(reply).toContain(`\r\nLocation: ${expected}\r\n`);
   });
 
   it('leads browsers to the host of the app', async () => {
@@ -163,11 +163,11 @@ describe('a path that begins with an app', () => {
       'Sec-Fetch-Mode: navigate',
       'Upgrade-Insecure-Requests: 1',
     );
-    const answer = await world
+    const reply = await world
       .client()
       .send(plain)
       .receives(/\r\n\r\n/);
-    expect(answer).toContain('\r\nLocation: http://shop.example/x\r\n');
+    expect(reply).toContain('\r\nLocation: http://shop.example/x\r\n');
   });
 
   it('serves a browser behind a proxy that hides its host', async () => {
@@ -190,7 +190,7 @@ describe('a path that begins with an app', () => {
 });
 
 describe('what an instance is told of the client', () => {
-  const SAID =
+  const FORWARDED =
     'X-Forwarded-For: 6.6.6.6, 203.0.113.9, 10.0.0.7\r\nX-Forwarded-Proto: https\r\n' +
     'X-Forwarded-Host: shop.test\r\nX-Forwarded-Prefix: /front\r\nX-Forwarded-User: ann\r\n' +
     'X-Real-IP: 6.6.6.6\r\nTrue-Client-IP: 6.6.6.6\r\nX_Forwarded_For: 6.6.6.6\r\nX-ProxyUser-Ip: 6.6.6.6\r\n';
@@ -204,42 +204,44 @@ describe('what an instance is told of the client', () => {
   };
 
   it('comes from nobody but the edge', async () => {
-    const answer = await asked([], SAID);
-    expect(answer).toContain('"X-Forwarded-For","127.0.0.1","X-Forwarded-Proto","http"');
-    expect(answer).not.toMatch(/6\.6\.6\.6|ann|front|shop\.test/);
+    const reply = await asked([], FORWARDED);
+    expect(reply).toContain('"X-Forwarded-For","127.0.0.1","X-Forwarded-Proto","http"');
+    expect(reply).not.toMatch(/6\.6\.6\.6|ann|front|shop\.test/);
   });
 
   it('comes from a trusted proxy, without what that one was told', async () => {
-    const answer = await asked([...LOOPBACK, '10.0.0.0/8'], SAID);
-    expect(answer).toContain(
+    const reply = await asked([...LOOPBACK, '10.0.0.0/8'], FORWARDED);
+    expect(reply).toContain(
       '"X-Forwarded-For","203.0.113.9","X-Forwarded-Proto","https",' +
         '"X-Forwarded-Host","shop.test","X-Forwarded-Prefix","/front/app","x-forwarded-user","ann"',
     );
-    expect(answer).not.toContain('6.6.6.6');
+    expect(reply).not.toContain('6.6.6.6');
   });
 
   it('counts for what browsers shall send to the app', async () => {
-    const said = 'X-Forwarded-Prefix: /front\r\n';
-    const answer = await asked(LOOPBACK, said);
-    expect(answer).toContain('; Path=/front/app;');
-    expect(answer).toContain('Service-Worker-Allowed: /front/app/\r\n');
-    const untrusted = await asked([], said);
+    const prefixLine = 'X-Forwarded-Prefix: /front\r\n';
+    const reply = await asked(LOOPBACK, prefixLine);
+    expect(reply).toContain('; Path=/front/app;');
+    expect(reply).toContain('Service-Worker-Allowed: /front/app/\r\n');
+    const untrusted = await asked([], prefixLine);
     expect(untrusted).toContain('; Path=/app;');
     expect(untrusted).not.toContain('Service-Worker-Allowed');
   });
 
   it('counts where a path is led to the one with a slash', async () => {
-    const said = 'X-Forwarded-Prefix: /front\r\n';
-    expect(await asked(LOOPBACK, said, '/app?q')).toContain('\r\nLocation: /front/app/?q\r\n');
-    expect(await asked([], said, '/app?q')).toContain('\r\nLocation: /app/?q\r\n');
+    const prefixLine = 'X-Forwarded-Prefix: /front\r\n';
+    expect(await asked(LOOPBACK, prefixLine, '/app?q')).toContain(
+      '\r\nLocation: /front/app/?q\r\n',
+    );
+    expect(await asked([], prefixLine, '/app?q')).toContain('\r\nLocation: /app/?q\r\n');
   });
 
   it('may come as Forwarded, and goes on as both', async () => {
-    const said = 'Forwarded: for=6.6.6.6, for="[2001:db8::1]:99";proto=http\r\n';
-    const answer = await asked(LOOPBACK, `${said}Forwarded: for=127.0.0.9;proto=https\r\n`);
-    expect(JSON.stringify(answer)).toContain('[2001:db8::1]');
-    expect(answer).toContain('"X-Forwarded-For","2001:db8::1"');
-    expect(answer).toMatch(/"Forwarded","for=.*2001:db8::1/);
+    const prefixLine = 'Forwarded: for=6.6.6.6, for="[2001:db8::1]:99";proto=http\r\n';
+    const reply = await asked(LOOPBACK, `${prefixLine}Forwarded: for=127.0.0.9;proto=https\r\n`);
+    expect(JSON.stringify(reply)).toContain('[2001:db8::1]');
+    expect(reply).toContain('"X-Forwarded-For","2001:db8::1"');
+    expect(reply).toMatch(/"Forwarded","for=.*2001:db8::1/);
   });
 });
 
@@ -277,8 +279,8 @@ describe('readProxyHeader', () => {
     const options = { trustedProxies: addressList(LOOPBACK), proxyProtocol: true };
     await using world = await startEdgeFor(mirror, {}, {}, options);
     const asked = getAt('localhost', '/app/', 'X-Forwarded-For: 6.6.6.6\r\n');
-    const answer = await world.ask(`PROXY TCP4 203.0.113.9 10.0.0.1 5 80\r\n${asked}`);
-    expect(answer).toContain('"X-Forwarded-For","203.0.113.9"');
+    const reply = await world.ask(`PROXY TCP4 203.0.113.9 10.0.0.1 5 80\r\n${asked}`);
+    expect(reply).toContain('"X-Forwarded-For","203.0.113.9"');
     expect(codeIn(await world.ask(asked))).toBe('MESH_ERR_EDGE_HEAD_MALFORMED');
   });
 });

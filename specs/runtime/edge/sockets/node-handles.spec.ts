@@ -15,10 +15,10 @@ describe('the edge on a Node', { tags: ['slow'] }, () => {
     ['that warns of its handles', '', /^served$/],
     ['that gives none', 'delete process.binding', /has no binding\.TCP\..*node:net.*\nserved$/],
     ['that has other ones', WITHOUT_METHODS, /has no TCP\.onread\..*\nserved$/],
-  ])('%s serves, and tells only what it lacks', async (_, change, said) => {
+  ])('%s serves, and tells only what it lacks', async (_, change, expected) => {
     const flags = ['--pending-deprecation', '--input-type=module', '--eval'];
     const { stdout, stderr } = await execa(process.execPath, [...flags, change + SERVES]);
-    expect(stdout).toMatch(said);
+    expect(stdout).toMatch(expected);
     expect(stderr).toBe('');
   });
 });

@@ -20,7 +20,7 @@ import { RawClient, codeIn, getAt, statusesOf } from '../edge-world.ts';
 import { checked, startPublic } from '../public-edge.ts';
 import { errorWith } from '../../../support/thrown-code.ts';
 
-async function answered(socket: TLSSocket, request: string): Promise<string> {
+async function responseTo(socket: TLSSocket, request: string): Promise<string> {
   let received = '';
   socket.on('data', (chunk: Buffer) => {
     received += chunk.toString('latin1');
@@ -35,9 +35,9 @@ describe('a public address of the edge', needs('openssl'), () => {
     await using world = await startPublic({ hstsSeconds: 60 });
     const socket = await world.secure('a.test');
     expect(socket.getProtocol()).toBe('TLSv1.3');
-    const answer = await answered(socket, getAt('a.test'));
-    expect(answer).toMatch(/\r\n\r\nhttps \/x$/);
-    expect(answer).toContain('Strict-Transport-Security: max-age=60\r\n');
+    const reply = await responseTo(socket, getAt('a.test'));
+    expect(reply).toMatch(/\r\n\r\nhttps \/x$/);
+    expect(reply).toContain('Strict-Transport-Security: max-age=60\r\n');
     const other = await world.secure('z.b.test');
     expect(other.getPeerCertificate().subjectaltname).toBe('DNS:*.b.test');
     other.destroy();
@@ -80,7 +80,7 @@ describe('a public address of the edge', needs('openssl'), () => {
     const head =
       'POST / HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\nContent-Length: 16384\r\n\r\n';
     const socket = await world.secure('a.test');
-    expect(await answered(socket, head + 'x'.repeat(16_384))).toMatch(/^HTTP\/1.1 200 [^]*x{9}/);
+    expect(await responseTo(socket, head + 'x'.repeat(16_384))).toMatch(/^HTTP\/1.1 200 [^]*x{9}/);
     expect(world.upstream.received()).toMatch(/^POST /);
   });
 
@@ -88,9 +88,9 @@ describe('a public address of the edge', needs('openssl'), () => {
     await using world = await startPublic({
       listen: [{ host: '127.0.0.1', port: 0 }],
     });
-    const answer = await world.ask(getAt('a.test:80', '/x?y=1'));
-    expect(statusesOf(answer)).toEqual([308]);
-    expect(answer).toMatch(/\r\nLocation: https:\/\/a\.test(:\d+)?\/x\?y=1\r\n/);
+    const reply = await world.ask(getAt('a.test:80', '/x?y=1'));
+    expect(statusesOf(reply)).toEqual([308]);
+    expect(reply).toMatch(/\r\nLocation: https:\/\/a\.test(:\d+)?\/x\?y=1\r\n/);
   });
 
   it('serves nobody who only says that he asks for this machine', async () => {
@@ -123,7 +123,7 @@ describe('a public address of the edge', needs('openssl'), () => {
 
   it('answers the challenges of an ACME server before anything else', async () => {
     await using world = await startPublic();
-    world.certificates.httpAnswers.set('token', 'token.thumbprint');
+    world.certificates.httpChallenges.set('token', 'token.thumbprint');
     const path = '/.well-known/acme-challenge/token';
     expect(await world.ask(getAt('new.example', path))).toMatch(
       /^HTTP\/1.1 200 [^]*\r\n\r\ntoken\.thumbprint$/,
@@ -134,7 +134,7 @@ describe('a public address of the edge', needs('openssl'), () => {
   it('answers TLS-ALPN-01 also when the hello comes in two packets', async () => {
     await using world = await startPublic();
     const { cert, key } = world.issue('DNS:new.example');
-    world.certificates.alpnAnswers.set('new.example', createSecureContext({ cert, key }));
+    world.certificates.alpnChallenges.set('new.example', createSecureContext({ cert, key }));
     const { socket: raw } = new RawClient(world.port);
     let isFirst = true;
     const halves = new Duplex({
@@ -163,7 +163,7 @@ describe('a public address of the edge', needs('openssl'), () => {
     });
     const plain = new RawClient(world.port).send('PROXY TCP4 203.0.113.9 10.0.0.1 5 443\r\n');
     const socket = await world.secure('a.test', { socket: plain.socket });
-    expect(await answered(socket, getAt('a.test'))).toMatch(/https \/x$/);
+    expect(await responseTo(socket, getAt('a.test'))).toMatch(/https \/x$/);
   });
 
   it('closes a connection that does not begin, or begins with nonsense', async () => {
@@ -243,14 +243,14 @@ describe('a certificate', needs('openssl'), () => {
       writeFileSync(file.key, key);
       return file;
     });
-    const told: string[] = [];
+    const warnings: string[] = [];
     const https = openHttps({
       certificateFiles: files,
       folder: folder.path,
       hasPort80: false,
       clock: { ...systemClock, now: () => Date.now() + 6 * 86_400_000 },
       random: systemRandom,
-      warn: (_, error) => void told.push(String(error)),
+      warn: (_, error) => void warnings.push(String(error)),
     });
     const causes = [
       'certificate 2 of 2 in the file is damaged',
@@ -258,7 +258,7 @@ describe('a certificate', needs('openssl'), () => {
       'ENOENT',
       'expired on',
     ];
-    expect(told).toEqual(causes.map((cause) => expect.stringContaining(cause)));
+    expect(warnings).toEqual(causes.map((cause) => expect.stringContaining(cause)));
     expect(https?.certificates.covers('old.test')).toBe(true);
     expect(https?.certificateOf('old.test').problem).toMatch(/has expired/);
     expect(https?.certificateOf('cut.test').problem).toMatch(/cut\.pem.*damaged/);

@@ -162,7 +162,7 @@ describe('HeadParser', () => {
     const states: boolean[] = [];
     for (const byte of 'GET / HTTP/1.1\r\n\r\n') {
       parser.push(Buffer.from(byte), 0, 1);
-      states.push(parser.isUnderWay);
+      states.push(parser.isInProgress);
     }
     expect(states).toEqual([...Array.from({ length: 17 }, () => true), false]);
   });

@@ -19,7 +19,8 @@ describe('AppUsage', () => {
       cpuPercent: null,
       memoryBytes: 61 * MB,
     });
-    for (let count = 0; count < 100; count++) counters.answered(count < 90 ? 200 : 502, count / 10);
+    for (let count = 0; count < 100; count++)
+      counters.recordResponse(count < 90 ? 200 : 502, count / 10);
     expect(sampleAt(2_000, 600).get('shop')).toEqual({
       requestsPerSecond: 50,
       failuresPerSecond: 5,

@@ -91,7 +91,7 @@ function twoServers() {
     states,
     records,
     identity: { certificate: { validTo: '2999-01-01' } },
-    controlPlane: { isAway: false, neighbours: { records, alive: [] } },
+    controlPlane: { lacksQuorum: false, liveServers: { records, alive: [] } },
     view: () =>
       [...states].map(([name, state]) => ({
         name,

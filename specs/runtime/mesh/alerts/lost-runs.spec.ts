@@ -25,7 +25,7 @@ it.each([
 ])('judges the runs: %s', async (history, expected) => {
   const servers = {
     store: { etcd: etcdKey(), prefix: '/mesh' },
-    controlPlane: { isAway: false },
+    controlPlane: { lacksQuorum: false },
     isUnreachable: (name) => name === 'b',
     view: () => [{ state: 'alive' }, { state: 'silent' }],
   };

@@ -125,7 +125,7 @@ describe('Observer', () => {
     const unreachable = new Set<string>();
     const servers = {
       store: { etcd: etcdKey(), prefix: '/mesh' },
-      controlPlane: { isAway: false },
+      controlPlane: { lacksQuorum: false },
       identity: { certificate: {} },
       isUnreachable: (name) => unreachable.has(name),
       view: () => [...unreachable].map((name) => ({ name, state: 'silent' })),
@@ -148,9 +148,9 @@ describe('Observer', () => {
     expect(await lost()).toMatchObject(alert);
     await record('gamma', '2026-01-02T03:00:00Z');
     expect(await lost(key)).toMatchObject(alert);
-    servers.controlPlane.isAway = true;
+    servers.controlPlane.lacksQuorum = true;
     expect((await at.check([key])).unsure).toContain(key);
-    servers.controlPlane.isAway = false;
+    servers.controlPlane.lacksQuorum = false;
     await record('gamma', '2026-01-02T03:00:00Z', { endedAt: '2026-01-02T03:01:00Z', exitCode: 0 });
     expect(await lost(key)).toEqual([]);
     expect((await at.check([key])).ends.get(key)).toBe('nightly ran successfully');
@@ -246,7 +246,7 @@ describe('Observer', () => {
       at.parts.pageHost = 'mesh.test';
       at.parts.https = {
         certificateOf: () => ({ validUntil: null, problem: 'no such name', nextTryAt: 'soon' }),
-        orders: { alikeAt: () => alike },
+        orders: { serversSharing: () => alike },
       };
       expect((await at.check([], { ...HERE, sender })).problems).toMatchObject([{ isShared }]);
     },

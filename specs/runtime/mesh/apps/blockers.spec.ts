@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { REMOVED_MACHINE } from '../../../../machines/workload/plan.ts';
+import { REMOVED_SERVER } from '../../../../machines/workload/plan.ts';
 import { blockerOf } from '../../../../runtime/mesh/apps/blockers.ts';
 import { placeVolume, volumeWorld } from '../../../support/volume-world.ts';
 
@@ -14,10 +14,10 @@ it.each([
   [['b', 'c'], {}, PLANNED],
   [['b', 'c'], { unreachable: ['b'] }, fixedBy('mesh node rm b')],
   [['b', 'c'], { unreachable: ['c'] }, fixedBy('mesh data move hello b')],
-  [[REMOVED_MACHINE], {}, fixedBy('mesh data')],
+  [[REMOVED_SERVER], {}, fixedBy('mesh data')],
 ])('explains the wait for a volume on %j with %j', async (place, servers, blocker) => {
   await using mesh = await volumeWorld({ ...servers, plan: { max: 0 } });
-  await placeVolume(mesh.fabric, 'hello-2', REMOVED_MACHINE);
+  await placeVolume(mesh.fabric, 'hello-2', REMOVED_SERVER);
   await placeVolume(mesh.fabric, 'hello', ...place);
   const plan = await mesh.fabric.plan('hello');
   expect(await blockerOf(mesh, plan)).toEqual(blocker);

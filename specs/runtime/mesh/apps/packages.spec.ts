@@ -14,7 +14,7 @@ async function world() {
   const folder = dir.file('repo');
   mkdirSync(folder);
   const fabric = createFabric({ path: dir.file('fabric.sqlite'), clock: systemClock });
-  await fabric.registerNode({ node: 'node-1', cpuMilli: 0, memoryMb: 0 });
+  await fabric.registerAgent({ node: 'node-1', cpuMilli: 0, memoryMb: 0 });
   const [read, warnings, logged] = [[], [], []];
   const packages = new Packages({
     folder,

@@ -44,7 +44,7 @@ async function threeServers() {
         identity,
         members,
         store: { etcd, prefix: '/mesh' },
-        controlPlane: { neighbours: liveServers },
+        controlPlane: { liveServers },
         isUnreachable: (name) => unreachable.has(name),
       },
     );

@@ -57,7 +57,7 @@ it.each([
   await using world = await jobsWorld({ names: ['a', 'b'] });
   world.fabric.nodes = async () => [{ machine: 'b' }, { machine: 'a' }];
   world.full.add(full);
-  if (drained) await world.fabric.drainMachine(drained, true);
+  if (drained) await world.fabric.drainServer(drained, true);
   if (volume) await placeVolume(world.fabric, 'hello', ...volume);
   if (chosen) await world.nextMinute();
   else await world.toNextMinute().then(() => world.clock.advance(2_000));

@@ -1,7 +1,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { fenceWorkers } from '../../../../runtime/mesh/servers/fenced-workers.ts';
-import { LeaseStatus } from '../../../../runtime/system/etcd/standing.ts';
+import { LeaseStatus } from '../../../../runtime/system/etcd/lease-status.ts';
 import { inMemory, planRequest } from '../../../support/fabric-world.ts';
 import { scratch } from '../../../support/scratch.ts';
 import { until } from '../../../support/until.ts';
@@ -17,7 +17,7 @@ const APPS = {
 it('takes from a machine without a majority the workers that others would start', async () => {
   await using world = inMemory();
   const { fabric } = world;
-  await fabric.registerNode({ node: 'a', cpuMilli: 0, memoryMb: 0 });
+  await fabric.registerAgent({ node: 'a', cpuMilli: 0, memoryMb: 0 });
   const manifests = new Map();
   for (const [app, [manifest, plan]] of Object.entries(APPS)) {
     const digest = String(manifests.size).repeat(64);
@@ -48,7 +48,7 @@ it(
     await using world = inMemory();
     using folder = scratch();
     const { fabric } = world;
-    await fabric.registerNode({ node: 'a', cpuMilli: 0, memoryMb: 0 });
+    await fabric.registerAgent({ node: 'a', cpuMilli: 0, memoryMb: 0 });
     const { app } = await fabric.publishPlan(planRequest({ min: 1, max: 1 }));
     const instances = async () => [
       { app, node: 'a', digest: 'old', restart: 0, process: { pid: 4711 } },

@@ -77,9 +77,9 @@ describe('sumOf', () => {
 describe('trafficSince', () => {
   it('gives what is new, and all of counters that have begun anew', () => {
     const counters = new AppCounters();
-    counters.answered(200, 1);
+    counters.recordResponse(200, 1);
     const first = counters.snapshot();
-    for (const status of [404, 503]) counters.answered(status, 700);
+    for (const status of [404, 503]) counters.recordResponse(status, 700);
     const added = periodOf(0, sumOf([trafficSince(first, counters.snapshot())]));
     expect(added).toMatchObject({ requests: 2, clientErrors: 1, errors: 1, p95Ms: 975 });
     expect(trafficSince(counters.snapshot(), first)).toMatchObject({ requests: 1, errors: 0 });

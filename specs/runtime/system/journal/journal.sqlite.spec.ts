@@ -34,9 +34,9 @@ describe('openJournal', () => {
     using folder = scratch();
     const path = folder.file('j.sqlite');
     writeFileSync(path, 'This is no database, and long enough to be taken for one.'.repeat(100));
-    const told: unknown[] = [];
-    const journal = openJournal({ path, clock, onCorrupt: (error) => told.push(error.code) });
-    expect(told).toEqual(['MESH_ERR_JOURNAL_CORRUPT']);
+    const reported: unknown[] = [];
+    const journal = openJournal({ path, clock, onCorrupt: (error) => reported.push(error.code) });
+    expect(reported).toEqual(['MESH_ERR_JOURNAL_CORRUPT']);
     expect(readdirSync(folder.path)).toContain(`j.sqlite.corrupt-${clock.now()}`);
     journal.commit([{ path: 'a', record: '{}', ids: [] }]);
     journal.close();

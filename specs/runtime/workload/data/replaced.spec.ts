@@ -4,7 +4,7 @@ import { removeData } from '../../../../runtime/workload/data/records.ts';
 import {
   listReplaced,
   recordReplaced,
-  settleSwaps,
+  recoverSwaps,
 } from '../../../../runtime/workload/data/replaced.ts';
 import { put, scratch } from '../../../support/scratch.ts';
 
@@ -21,7 +21,7 @@ it.each([
     using data = scratch();
     for (const [name, text] of Object.entries(found)) put(data.file(name), { rows: text });
     await recordReplaced(data.path, ID, 'db', 0);
-    settleSwaps(data.path);
+    recoverSwaps(data.path);
     const names = readdirSync(data.path).filter((name) => name !== `.replaced-${ID}`);
     const rowsOf = (name) => [name, readFileSync(data.file(`${name}/rows`), 'utf8')];
     expect(Object.fromEntries(names.map(rowsOf))).toEqual(settled);

@@ -8,7 +8,7 @@ import {
   APPS_MAX,
   ENDPOINTS_MAX,
   INSTANCES_MAX,
-  NODES_MAX,
+  AGENTS_MAX,
   WATCHES_MAX,
 } from '../../../../runtime/workload/fabric/limits.ts';
 import { APPLICATION_ID, MIGRATIONS } from '../../../../runtime/workload/fabric/schema.ts';
@@ -74,8 +74,8 @@ describe('createFabric', () => {
     const keptAt = `${path}.corrupt-${clock.now()}`;
     expect(error).toMatchObject({ code: 'MESH_ERR_FABRIC_CORRUPT', details: { keptAt } });
     expect(readFileSync(keptAt)).toEqual(bytes);
-    await using anew = inMemory({ path });
-    expect(await anew.fabric.apps()).toEqual([]);
+    await using fresh = inMemory({ path });
+    expect(await fresh.fabric.apps()).toEqual([]);
   });
 
   it.each([
@@ -250,7 +250,7 @@ describe('the bounds of the fabric', () => {
 
   it('hold for nodes', async () => {
     await using world = filled(
-      `${numbers(NODES_MAX)} INSERT INTO nodes SELECT 'node-' || i, 0, 0, 'local' FROM n`,
+      `${numbers(AGENTS_MAX)} INSERT INTO nodes SELECT 'node-' || i, 0, 0, 'local' FROM n`,
     );
     await join(world, 'node-1');
     await expect(join(world, 'late')).rejects.toMatchObject(FULL);

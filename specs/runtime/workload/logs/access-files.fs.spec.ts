@@ -61,16 +61,16 @@ describe('AccessFiles', () => {
     await write('first');
     const { signal } = new AbortController();
     const logs = createLogFiles({ folder: folder.path, clock: systemClock });
-    const looks = logs.looks('access', { lines: 9, signal });
-    const look = async (): Promise<string[]> =>
-      ((await looks.next()).value ?? []).map(({ line }: { readonly line: string }) => line);
-    expect(await look()).toEqual(['first']);
+    const batches = logs.followBatches('access', { lines: 9, signal });
+    const nextBatch = async (): Promise<string[]> =>
+      ((await batches.next()).value ?? []).map(({ line }: { readonly line: string }) => line);
+    expect(await nextBatch()).toEqual(['first']);
     await write(`second ${'.'.repeat(900)}`);
     await write(`third ${'.'.repeat(90)}`);
     expect(readdirSync(folder.file('access'))).toEqual(['shop.log.1']);
-    expect((await look()).map((line) => line.split(' ')[0])).toEqual(['second', 'third']);
+    expect((await nextBatch()).map((line) => line.split(' ')[0])).toEqual(['second', 'third']);
     await write('fourth');
-    expect(await look()).toEqual(['fourth']);
+    expect(await nextBatch()).toEqual(['fourth']);
   });
 
   it(

@@ -16,7 +16,8 @@ async function world() {
   const files = createLogFiles({ folder: folder.path, clock: systemClock });
   const log = new AppLog(
     async function* (signal) {
-      for await (const lines of files.looks('shop', { signal, lines: 200 })) yield { lines };
+      for await (const lines of files.followBatches('shop', { signal, lines: 200 }))
+        yield { lines };
     },
     (error) => errors.push(error),
   );
@@ -28,8 +29,8 @@ async function world() {
       appendFileSync(join(folder.path, 'shop', `${instance}.log`), text),
     /** Once the last of them is there. */
     texts: async (last: string) => {
-      const isThere = async (): Promise<boolean> => (await log.lines()).at(-1)?.text === last;
-      await until(isThere, `"${last}" is read`);
+      const isLogged = async (): Promise<boolean> => (await log.lines()).at(-1)?.text === last;
+      await until(isLogged, `"${last}" is read`);
       return (await log.lines()).map(({ instance, text }) => `${instance}: ${text}`);
     },
     [Symbol.dispose]: () => log.close(),

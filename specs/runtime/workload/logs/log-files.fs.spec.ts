@@ -14,7 +14,7 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import { systemClock } from '../../../../runtime/system/clock.system.ts';
 import {
   createLogFiles,
-  LOGS_KEPT,
+  LOGS_RETAINED,
   type LogFilesOnDisk,
 } from '../../../../runtime/workload/logs/log-files.fs.ts';
 import { errorWith } from '../../../support/thrown-code.ts';
@@ -320,7 +320,7 @@ describe('LogFiles', () => {
 
   describe('prune', () => {
     it('removes the oldest logs of ended instances with their copies', async () => {
-      for (let index = 0; index < LOGS_KEPT + 3; index++) {
+      for (let index = 0; index < LOGS_RETAINED + 3; index++) {
         const path = await logs.prepare(APP, `shop-${index}`);
         for (const name of [path, `${path}.1`]) {
           writeFileSync(name, 'x\n');
@@ -329,7 +329,7 @@ describe('LogFiles', () => {
       }
       await logs.prune(APP, new Set(['shop-0']));
       const left = new Set(readdirSync(folder.file('logs/shop')));
-      expect(left.size).toBe(2 * (LOGS_KEPT + 1));
+      expect(left.size).toBe(2 * (LOGS_RETAINED + 1));
       expect(left).not.toContain('shop-1.log');
       expect(left).not.toContain('shop-2.log.1');
       for (const name of ['shop-0.log', 'shop-3.log', 'shop-3.log.1']) expect(left).toContain(name);

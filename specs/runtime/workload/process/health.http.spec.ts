@@ -11,7 +11,7 @@ const health = createHealthProbe({ clock: systemClock });
 const NEVER = new AbortController().signal;
 
 /** Answers each connection as told, byte by byte, and keeps what it was asked. */
-async function answering(answer: (socket: Socket) => void) {
+async function responding(respond: (socket: Socket) => void) {
   const requests: string[] = [];
   const sockets = new Set<Socket>();
   const server = createServer((socket) => {
@@ -19,7 +19,7 @@ async function answering(answer: (socket: Socket) => void) {
     socket.on('error', () => socket.destroy());
     socket.once('data', (data) => {
       requests.push(data.toString('latin1'));
-      answer(socket);
+      respond(socket);
     });
   });
   server.listen(0, '127.0.0.1');
@@ -37,10 +37,10 @@ async function answering(answer: (socket: Socket) => void) {
 }
 
 async function probeOf(
-  answer: (socket: Socket) => void,
+  respond: (socket: Socket) => void,
   { timeoutMs = 2_000, path = '/health' } = {},
 ) {
-  using server = await answering(answer);
+  using server = await responding(respond);
   return await health.probe({ port: server.port, path, timeoutMs }, NEVER);
 }
 
@@ -48,7 +48,7 @@ const PASSED = { ok: true, status: 200 };
 
 describe('HealthProbe', () => {
   it('asks for the path on a connection of its own', async () => {
-    using server = await answering((socket) => socket.end('HTTP/1.1 200 OK\r\n\r\n'));
+    using server = await responding((socket) => socket.end('HTTP/1.1 200 OK\r\n\r\n'));
     await health.probe({ port: server.port, path: '/ready?deep=1', timeoutMs: 2_000 }, NEVER);
     expect(server.requests).toHaveLength(1);
     expect(server.requests[0]).toMatch(/^GET \/ready\?deep=1 HTTP\/1\.1\r\n/);
@@ -59,8 +59,8 @@ describe('HealthProbe', () => {
     ['a body of known length', 'HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok'],
     ['chunks', 'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n'],
     ['an early hint before', 'HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 200 OK\r\n\r\n'],
-  ])('takes 200 with %s', async (_, answer) => {
-    expect(await probeOf((socket) => socket.end(answer))).toEqual(PASSED);
+  ])('takes 200 with %s', async (_, respond) => {
+    expect(await probeOf((socket) => socket.end(respond))).toEqual(PASSED);
   });
 
   it('takes any 2xx, and any answer below 500 of the root', async () => {
@@ -107,21 +107,21 @@ describe('HealthProbe', () => {
       'no valid response (HPE_HEADER_OVERFLOW)',
     ],
     ['', null, 'connection reset before a response'],
-  ])('fails for %j', async (answer, status, message) => {
-    expect(await probeOf((socket) => socket.end(answer))).toEqual({ ok: false, status, message });
+  ])('fails for %j', async (respond, status, message) => {
+    expect(await probeOf((socket) => socket.end(respond))).toEqual({ ok: false, status, message });
   });
 
   it.each([
     ['', null, 'no response within 30 ms'],
     ['HTTP/1.1 200 OK\r\n', null, 'no response within 30 ms'],
     ['HTTP/1.1 200 OK\r\n\r\nx', 200, 'HTTP 200, but the body was not complete within 30 ms'],
-  ])('fails in time when %j is all that comes', async (answer, status, message) => {
-    const result = await probeOf((socket) => socket.write(answer), { timeoutMs: 30 });
+  ])('fails in time when %j is all that comes', async (respond, status, message) => {
+    const result = await probeOf((socket) => socket.write(respond), { timeoutMs: 30 });
     expect(result).toEqual({ ok: false, status, message });
   });
 
   it('says that nobody listens when all its wait was for that', async () => {
-    using server = await answering(() => {});
+    using server = await responding(() => {});
     const { port } = server;
     server[Symbol.dispose]();
     for (const timeoutMs of [15, 200]) {
@@ -134,7 +134,7 @@ describe('HealthProbe', () => {
 
   it('ends at once when it is aborted', async () => {
     const abort = new AbortController();
-    using server = await answering(() => abort.abort(new Error('enough')));
+    using server = await responding(() => abort.abort(new Error('enough')));
     const request = { port: server.port, path: '/', timeoutMs: 60_000 };
     await expect(health.probe(request, abort.signal)).rejects.toThrow('enough');
   });

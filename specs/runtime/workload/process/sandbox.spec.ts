@@ -3,7 +3,7 @@ import { chmodSync, chownSync, mkdirSync, readFileSync, writeFileSync } from 'no
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { programOnPath } from '../../../../runtime/workload/process/program.ts';
 import {
-  adviceFor,
+  hintFor,
   findSandbox,
   sandboxSteps,
 } from '../../../../runtime/workload/process/sandbox.ts';
@@ -103,14 +103,14 @@ describe('findSandbox', needs('bwrap'), () => {
   });
 });
 
-describe('adviceFor', () => {
+describe('hintFor', () => {
   it.each([
     ['kernel.apparmor_restrict_unprivileged_userns', '1', 'apparmor_parser -r'],
     ['user.max_user_namespaces', '0', 'user.max_user_namespaces=15000'],
     ['kernel.unprivileged_userns_clone', '0', 'kernel.unprivileged_userns_clone=1'],
     ['kernel.apparmor_restrict_unprivileged_userns', '0', 'run the mesh as root'],
-  ])('knows %s = %s', (name, value, advice) => {
+  ])('knows %s = %s', (name, value, hint) => {
     const setting = (asked: string) => (asked === name ? value : null);
-    expect(adviceFor('/bin/sh', { isRoot: false, setting })).toContain(advice);
+    expect(hintFor('/bin/sh', { isRoot: false, setting })).toContain(hint);
   });
 });

@@ -1,5 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import { PLACE_MS, createStartQueue } from '../../../../runtime/workload/process/start-queue.ts';
+import {
+  START_TURN_MS,
+  createStartQueue,
+} from '../../../../runtime/workload/process/start-queue.ts';
 import { VirtualClock } from '../../../support/virtual-clock.ts';
 
 /** Five that want to start, and two places. */
@@ -23,7 +26,7 @@ function queued(isBusy: boolean, isBehind = false) {
 describe('createStartQueue', () => {
   it('lets the next one start when one is up', async () => {
     const { clock, queue, started } = queued(true);
-    await clock.advance(PLACE_MS.busy / 2);
+    await clock.advance(START_TURN_MS.busy / 2);
     expect(started).toEqual(['a', 'b']);
     queue.leave('b');
     await clock.advance(0);
@@ -31,8 +34,8 @@ describe('createStartQueue', () => {
   });
 
   it.each([
-    ['soon where processors are idle', false, PLACE_MS.idle],
-    ['in the end where they are not', true, PLACE_MS.busy],
+    ['soon where processors are idle', false, START_TURN_MS.idle],
+    ['in the end where they are not', true, START_TURN_MS.busy],
   ])('goes on without those that take long: %s', async (_, isBusy, ms) => {
     const { clock, started } = queued(isBusy);
     await clock.advance(ms);
@@ -41,9 +44,9 @@ describe('createStartQueue', () => {
 
   it('lets no more start while the mesh itself is behind, but not for ever', async () => {
     const { clock, started } = queued(false, true);
-    await clock.advance(PLACE_MS.behind / 2);
+    await clock.advance(START_TURN_MS.behind / 2);
     expect(started).toEqual(['a', 'b']);
-    await clock.advance(PLACE_MS.behind / 2);
+    await clock.advance(START_TURN_MS.behind / 2);
     expect(started).toEqual(['a', 'b', 'c', 'd']);
   });
 

@@ -1,6 +1,6 @@
 import { gzipSync } from 'node:zlib';
 import { describe, expect, it } from 'vitest';
-import { notASpore, whatIs } from '../../../../runtime/workload/spore/file-kind.ts';
+import { notASpore, describeFile } from '../../../../runtime/workload/spore/file-kind.ts';
 
 /** The start of a zip archive whose first entry has that name and four stored bytes. */
 function zip(name: string, rest = ''): Buffer {
@@ -55,13 +55,13 @@ describe('notASpore', () => {
 
   it('leaves a spore that was damaged to the check of its container', () => {
     const damaged = zip('manifest.json', `${'x'.repeat(30)}binary`);
-    expect([notASpore('a.spore', damaged), whatIs('a.spore', damaged)]).toEqual([
+    expect([notASpore('a.spore', damaged), describeFile('a.spore', damaged)]).toEqual([
       undefined,
       'a spore',
     ]);
   });
 
   it('takes a text that is cut within a letter for text', () => {
-    expect(whatIs('notes', Buffer.from('naïve').subarray(0, 3))).toBe('a text file');
+    expect(describeFile('notes', Buffer.from('naïve').subarray(0, 3))).toBe('a text file');
   });
 });

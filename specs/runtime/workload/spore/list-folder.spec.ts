@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import { listFolder, lookAtFolder } from '../../../../runtime/workload/spore/list-folder.ts';
+import { listFolder, scanFolder } from '../../../../runtime/workload/spore/list-folder.ts';
 import { needs } from '../../../support/needs.ts';
 import { SAVED_WAYS } from '../../../support/saved-ways.ts';
 import { put } from '../../../support/scratch.ts';
@@ -56,7 +56,7 @@ function randomTree(seed: number): Record<string, string> {
   return tree;
 }
 
-describe('lookAtFolder', () => {
+describe('scanFolder', () => {
   it(
     'has the files that `git ls-files` has, in random trees',
     { ...needs('git'), tags: ['slow'] },
@@ -73,7 +73,7 @@ describe('lookAtFolder', () => {
           const ofGit = git(below, 'ls-files', '-zco', '--exclude-standard')
             .split('\0')
             .slice(0, -1);
-          const { files, byGitignore } = lookAtFolder(folder.file(below));
+          const { files, byGitignore } = scanFolder(folder.file(below));
           expect(files.map(({ path }) => path).toSorted(), below).toEqual(ofGit.toSorted());
           ignored += byGitignore.length;
         }
@@ -135,7 +135,7 @@ describe('lookAtFolder', () => {
     });
     for (const path of ['theme', 'uploads/small'])
       mkdirSync(folder.file(path), { recursive: true });
-    expect(lookAtFolder(folder.path)).toMatchObject({
+    expect(scanFolder(folder.path)).toMatchObject({
       byGitignore: ['cache/', 'logs/a.log'],
       byMeshignore: ['web/draft'],
       emptyFolders: ['logs/', 'uploads/'],

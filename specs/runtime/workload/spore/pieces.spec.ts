@@ -12,7 +12,7 @@ import { packFolder } from '../../../../runtime/workload/spore/pack.ts';
 import {
   PIECE_MAX,
   SentFile,
-  glanceAt,
+  readUnverifiedManifest,
   groupsOf,
   restoreOffsets,
   type Group,
@@ -127,12 +127,12 @@ describe('pieces', () => {
   it('are looked for in packages of the same name', async () => {
     mkdirSync(folder.file('app'));
     writeFileSync(folder.file('app/a'), 'a');
-    expect(glanceAt(await pack('one'))?.name).toBe(SOURCE.name);
+    expect(readUnverifiedManifest(await pack('one'))?.name).toBe(SOURCE.name);
     writeFileSync(
       folder.file('text'),
       'PK, but no package at all, for more than forty-three bytes.',
     );
-    expect(glanceAt(folder.file('text'))).toBeUndefined();
-    expect(glanceAt(folder.file('nothing'))).toBeUndefined();
+    expect(readUnverifiedManifest(folder.file('text'))).toBeUndefined();
+    expect(readUnverifiedManifest(folder.file('nothing'))).toBeUndefined();
   });
 });

@@ -11,7 +11,7 @@ const SOURCE = fileURLToPath(
 /** The one of the system is often older, and is what `"command": "node"` finds. */
 const NODES = [process.execPath, '/usr/bin/node'].filter((path) => existsSync(path));
 
-const LOOK = `
+const INSPECT = `
 const look = async (find) => { try { return (await find()).said; } catch (error) { return error.code; } };
 (async () => {
   const found = [];
@@ -31,12 +31,12 @@ describe.each(NODES)('signed-modules.cjs in %s', (node) => {
       writeFileSync(folder.file(path), text);
       return folder.file(path);
     };
-    const say = (what: string): string => `exports.said = ${JSON.stringify(what)};`;
-    write('node_modules/unsigned/index.js', say('unsigned'));
-    write('instances/app/node_modules/own/index.js', say('own'));
+    const moduleExporting = (what: string): string => `exports.said = ${JSON.stringify(what)};`;
+    write('node_modules/unsigned/index.js', moduleExporting('unsigned'));
+    write('instances/app/node_modules/own/index.js', moduleExporting('own'));
     write('instances/app/package.json', '{ "name": "me", "exports": "./me.js" }');
-    write('instances/app/me.js', say('me'));
-    const program = write('instances/app/lib/program.js', LOOK);
+    write('instances/app/me.js', moduleExporting('me'));
+    const program = write('instances/app/lib/program.js', INSPECT);
     const boundary = folder.file('instances/signed-modules.cjs');
     copyFileSync(SOURCE, boundary);
     const env = { NODE_OPTIONS: `--require=${JSON.stringify(boundary)}` };

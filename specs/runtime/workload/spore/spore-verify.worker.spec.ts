@@ -16,7 +16,7 @@ import {
   manifestFor,
   trusting,
   zipOf,
-  type Questions,
+  type VerifyFields,
 } from '../../../support/spore-kit.ts';
 import { mutate, mutation } from '../../../support/spore-mutations.ts';
 
@@ -26,9 +26,9 @@ const trusted = [trusting(key)];
 const ALL_OK = { format: 'ok', digest: 'ok', signature: 'ok', trust: 'ok', policy: 'ok' };
 const OTHER_DIGEST = 'a'.repeat(64) as Digest;
 
-async function check(given: unknown, questions: Questions = { trusted }, binary = BINARY) {
+async function check(given: unknown, request: VerifyFields = { trusted }, binary = BINARY) {
   using folder = scratch();
-  return codesOf(await examine(folder.file('a'), zipOf(draftOf(given, binary)), questions));
+  return codesOf(await examine(folder.file('a'), zipOf(draftOf(given, binary)), request));
 }
 
 describe('the five checks', () => {
@@ -39,7 +39,7 @@ describe('the five checks', () => {
     expect(report.checks.map(({ name }) => name)).toEqual(Object.keys(ALL_OK));
   });
 
-  it.each<[string, unknown, Questions, object]>([
+  it.each<[string, unknown, VerifyFields, object]>([
     ['nothing wrong', manifest, { trusted }, {}],
     ['its digest', manifest, { trusted, expectedDigest: OTHER_DIGEST }, { digest: 'DIGEST' }],
     ['a key that nobody trusts', manifest, { trusted: [] }, { trust: 'UNTRUSTED' }],
@@ -82,12 +82,12 @@ describe('the five checks', () => {
       { trusted },
       { policy: 'POLICY' },
     ],
-  ])('judges %s', async (_, given, questions, failures) => {
+  ])('judges %s', async (_, given, request, failures) => {
     const codes = Object.entries(failures).map(([name, reason]) => [
       name,
       `MESH_ERR_SPORE_${reason}`,
     ]);
-    expect(await check(given, questions)).toEqual({ ...ALL_OK, ...Object.fromEntries(codes) });
+    expect(await check(given, request)).toEqual({ ...ALL_OK, ...Object.fromEntries(codes) });
   });
 
   it('refuses another binary of the same size under a signed manifest', async () => {

@@ -162,11 +162,11 @@ describe('withFileLock', () => {
   });
 
   it('gives up when the lock is not free in time', async () => {
-    const held = await withFileLock(file, 0, async () => {
+    const locked = await withFileLock(file, 0, async () => {
       const second = await withFileLock(file, 30, () => Promise.resolve('second'));
       return second ?? 'busy';
     });
-    expect(held).toEqual({ result: 'busy' });
+    expect(locked).toEqual({ result: 'busy' });
     expect(await withFileLock(file, 0, () => Promise.resolve('free'))).toEqual({ result: 'free' });
   });
 

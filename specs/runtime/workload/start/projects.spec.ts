@@ -349,10 +349,10 @@ describe('a script without its x bit', () => {
   });
 
   it.each(['UTF-8', 'UTF-8 with a mark', 'CRLF', 'CR'])('runs, saved as %s', (way) => {
-    const alone = found({ 'start.sh': SAVED_WAYS[way]?.(SCRIPT) ?? '' });
-    expect(run(alone)).toBe('up \n');
-    expect(alone.notes?.length).toBe(way === 'UTF-8' ? undefined : 1);
-    expect(run(findStartOfFile(folder.file('start.sh'), 'shop') ?? alone)).toBe('up \n');
+    const scriptOnly = found({ 'start.sh': SAVED_WAYS[way]?.(SCRIPT) ?? '' });
+    expect(run(scriptOnly)).toBe('up \n');
+    expect(scriptOnly.notes?.length).toBe(way === 'UTF-8' ? undefined : 1);
+    expect(run(findStartOfFile(folder.file('start.sh'), 'shop') ?? scriptOnly)).toBe('up \n');
     for (const line of ['./start.sh 1', 'sh start.sh 1', 'true && A=b ./start.sh 1'])
       expect(run(found({ Procfile: `web: ${line}` }))).toBe('up 1\n');
     const own = { runtime: { command: '{dir}/start.sh', args: ['2'] } };

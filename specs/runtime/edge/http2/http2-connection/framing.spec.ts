@@ -144,19 +144,19 @@ describe('frames that RFC 9113 does not allow', () => {
 
 describe('a client that was told to ask no more', () => {
   it('may have sent a body before it knew, which harms no other request', async () => {
-    let answer: (() => void) | undefined;
+    let reply: (() => void) | undefined;
     await using world = await startEdgeFor((_, response) => {
-      answer = () => void response.end('done');
+      reply = () => void response.end('done');
     });
     const client = open(world);
     client.send(get(1));
-    await until(() => answer !== undefined, 'a request under way');
+    await until(() => reply !== undefined, 'a request under way');
     const closed = world.edge.close(10_000);
     await client.receives(FRAME.goaway);
     client.send(head(END_HEADERS, 3), data(0, 3), reset(3), head(END_HEADERS, 5), data(1, 5));
     client.send(frame(FRAME.ping, 0, 0, Buffer.alloc(8)));
     await client.receives(FRAME.ping);
-    answer?.();
+    reply?.();
     expect((await client.receives(FRAME.data, 1)).payload.toString()).toBe('done');
     expect(await closed).toEqual({ cancelled: 0 });
   });

@@ -8,13 +8,13 @@ import { needs } from '../../../../support/needs.ts';
 import { until } from '../../../../support/until.ts';
 import { RawClient, codeIn } from '../../edge-world.ts';
 import { FRAME, FrameClient, frame, request } from '../frames.ts';
-import { ask, start, tellsRequest } from '../http2-world.ts';
+import { ask, start, echoRequest } from '../http2-world.ts';
 
 describe('HTTP/2 at a public address', needs('openssl'), () => {
   it('passes a request as any other, and its response', async () => {
     const lines: string[] = [];
     const accessLog = { write: (_: string | null, line: string) => void lines.push(line) };
-    await using world = await start({ accessLog, hstsSeconds: 60 }, tellsRequest);
+    await using world = await start({ accessLog, hstsSeconds: 60 }, echoRequest);
     const session = await world.session();
     const asked = { ':path': '/x?y=1', ':method': 'POST', cookie: ['c=1', 'd=2'], te: 'trailers' };
     const { headers, body, code } = await ask(session, asked, 'a body');
@@ -51,7 +51,7 @@ describe('HTTP/2 at a public address', needs('openssl'), () => {
   it('refuses what it refuses in HTTP/1.1', async () => {
     await using world = await start(
       { limits: { bodyBytesMax: 10, headBytesMax: 2_000 } },
-      tellsRequest,
+      echoRequest,
     );
     const session = await world.session();
     const codes = [
@@ -124,9 +124,9 @@ describe('HTTP/2 at a public address', needs('openssl'), () => {
       },
       { endStream: false },
     );
-    const [answer] = (await once(stream, 'response')) as [IncomingHttpStatusHeader];
-    expect(answer).toMatchObject({ ':status': 200, 'sec-websocket-protocol': 'p' });
-    expect(answer).not.toHaveProperty('sec-websocket-accept');
+    const [reply] = (await once(stream, 'response')) as [IncomingHttpStatusHeader];
+    expect(reply).toMatchObject({ ':status': 200, 'sec-websocket-protocol': 'p' });
+    expect(reply).not.toHaveProperty('sec-websocket-accept');
     const message = Buffer.from([0x81, 0x82, 0, 0, 0, 0, 0x68, 0x69]);
     stream.write(message);
     expect(((await once(stream, 'data')) as [Buffer])[0]).toEqual(message);
@@ -159,18 +159,18 @@ describe('HTTP/2 at a public address', needs('openssl'), () => {
   });
 
   it('ends requests under way before it closes, and takes no more', async () => {
-    let answer: (() => void) | undefined;
+    let reply: (() => void) | undefined;
     await using world = await start({}, (_, response) => {
-      answer = () => void response.end('done');
+      reply = () => void response.end('done');
     });
     const session = await world.session();
-    const answered = ask(session, { ':path': '/' });
-    await until(() => answer !== undefined, 'a request under way');
+    const responded = ask(session, { ':path': '/' });
+    await until(() => reply !== undefined, 'a request under way');
     const goaway = once(session, 'goaway');
     const closed = world.edge.close(10_000);
     expect((await goaway)[0]).toBe(0);
-    answer?.();
-    expect(await answered).toMatchObject({ body: 'done', code: 0 });
+    reply?.();
+    expect(await responded).toMatchObject({ body: 'done', code: 0 });
     expect(await closed).toEqual({ cancelled: 0 });
   });
 
@@ -188,7 +188,7 @@ describe('HTTP/2 at a public address', needs('openssl'), () => {
   });
 
   it('is spoken without TLS on this machine, by who begins with it', async () => {
-    await using world = await start({}, tellsRequest);
+    await using world = await start({}, echoRequest);
     const session = connect(`http://127.0.0.1:${world.localPort}`);
     const asked = { ':path': '/app/x', ':method': 'POST' };
     const { body } = await ask(session, asked, 'a body');
@@ -206,8 +206,8 @@ describe('HTTP/2 at a public address', needs('openssl'), () => {
       'GET /app/x HTTP/1.1\r\nHost: localhost\r\n\r\n',
     );
     await client.receives('http /x');
-    const answer = await client.send('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n').closed();
-    expect(codeIn(answer)).toBe('MESH_ERR_EDGE_VERSION');
+    const reply = await client.send('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n').closed();
+    expect(codeIn(reply)).toBe('MESH_ERR_EDGE_VERSION');
   });
 
   it('ends a connection on which nobody asks, or that takes nothing', async () => {

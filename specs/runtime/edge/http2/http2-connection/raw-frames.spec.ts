@@ -16,7 +16,7 @@ import {
   request,
   type FrameClient,
 } from '../frames.ts';
-import { ask, start, tellsRequest } from '../http2-world.ts';
+import { ask, start, echoRequest } from '../http2-world.ts';
 
 const PROTOCOL_ERROR = 1;
 
@@ -44,7 +44,7 @@ describe('a request that RFC 9113 does not allow', needs('openssl'), () => {
   });
 
   it('ends where its body is longer or shorter than it said', async () => {
-    await using world = await start({}, tellsRequest, { streamsRequests: true });
+    await using world = await start({}, echoRequest, { streamsRequests: true });
     const post = (length: string): Buffer[] => [
       frame(FRAME.headers, END_HEADERS, 1, fields(request('/', [['content-length', length]]))),
       frame(FRAME.data, END_STREAM, 1, Buffer.from('1234567')),
@@ -72,7 +72,7 @@ describe('an upload by HTTP/2', needs('openssl'), () => {
       .reduce((sum, { payload }) => sum + payload.readUInt32BE(), 256 * 1024);
 
   it('may come further ahead the longer it is taken as it comes', async () => {
-    await using world = await start({}, tellsRequest);
+    await using world = await start({}, echoRequest);
     const client = await world.frames();
     client.send(post);
     let sent = 0;
@@ -119,7 +119,7 @@ describe('an upload by HTTP/2', needs('openssl'), () => {
 describe('a flood of frames', needs('openssl'), () => {
   const entries = fields(request('/'));
   const open = frame(FRAME.headers, END_HEADERS, 1, entries);
-  const begun = frame(FRAME.headers, END_STREAM, 1, entries);
+  const started = frame(FRAME.headers, END_STREAM, 1, entries);
   const reset = (id: number): Buffer[] => [
     frame(FRAME.headers, END_HEADERS + END_STREAM, id, entries),
     frame(FRAME.reset, 0, id, Buffer.from([0, 0, 0, 8])),
@@ -132,7 +132,7 @@ describe('a flood of frames', needs('openssl'), () => {
     'empty data': [[open], () => [frame(FRAME.data, 0, 1)]],
     'data behind the end': [[...reset(1)], () => [frame(FRAME.data, 0, 1, Buffer.from('x'))]],
     windows: [[], () => [frame(FRAME.windowUpdate, 0, 0, Buffer.from([0, 0, 0, 1]))]],
-    continuations: [[begun], () => [frame(FRAME.continuation, 0, 1, fields([['x', 'y']]))]],
+    continuations: [[started], () => [frame(FRAME.continuation, 0, 1, fields([['x', 'y']]))]],
   };
 
   it('ends the connection that it came by, and no other', async () => {
@@ -148,8 +148,8 @@ describe('a flood of frames', needs('openssl'), () => {
         await new Promise((resolve) => void setImmediate(resolve));
       }
       await client.closed();
-      const answer = await ask(session, { ':path': '/x' });
-      expect([about, answer]).toMatchObject([about, { body: 'https /x', code: 0 }]);
+      const reply = await ask(session, { ':path': '/x' });
+      expect([about, reply]).toMatchObject([about, { body: 'https /x', code: 0 }]);
     }
   });
 

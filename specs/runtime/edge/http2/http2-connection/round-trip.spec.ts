@@ -33,12 +33,12 @@ describe('an HTTP/2 connection to a client of another make', () => {
         ...(pick([true, false]) && { 'x-chunked': '1' }),
         ...(pick([true, false]) && { 'content-length': body.length }),
       });
-      const answered = new Promise<IncomingHttpHeaders>(
+      const responded = new Promise<IncomingHttpHeaders>(
         (resolve) => void stream.on('response', resolve),
       );
       stream.end(body);
       const received = await buffer(stream);
-      expect((await answered)['x-echo'] === echo && received.equals(body)).toBe(true);
+      expect((await responded)['x-echo'] === echo && received.equals(body)).toBe(true);
     };
     for (const initialWindowSize of [1_000, 65_535, 10_000_000]) {
       const session = connect(`http://127.0.0.1:${world.port}`, {

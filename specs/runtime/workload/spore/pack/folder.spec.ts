@@ -24,7 +24,7 @@ import type { Digest } from '../../../../../machines/kernel/ids.ts';
 import { createWorkerPool } from '../../../../../runtime/system/pool/worker-pool.piscina.ts';
 import {
   endBytes,
-  faultOfPath,
+  pathProblem,
   isInnerTarget,
   readEnd,
 } from '../../../../../runtime/workload/spore/layout.ts';
@@ -143,19 +143,19 @@ describe('a spore of a folder', () => {
     const partial = partialIn(folder.path);
     mkdirSync(partial);
     const { path, digest } = await pack(folder.file('a.spore'), partial);
-    const [there, anew] = [folder.file('there'), folder.file('anew')];
-    moveInPlace(partial, there);
+    const [existing, fresh] = [folder.file('there'), folder.file('anew')];
+    moveInPlace(partial, existing);
     const published = folder.file('published');
     mkdirSync(published);
     const repo = await createRepo(folder.file('repo'), pool, { trust });
     expect(await repo.put(path, { unpackTo: published })).toBe(digest);
-    const inodes = () => [there, published].map((it) => statSync(join(it, 'app/server.js')).ino);
+    const inodes = () => [existing, published].map((it) => statSync(join(it, 'app/server.js')).ino);
     const before = inodes();
-    for (const destDir of [there, published, anew])
+    for (const destDir of [existing, published, fresh])
       await unpackSpore(pool, path, { trust, expectedDigest: digest, destDir });
     expect(inodes()).toEqual(before);
-    expect(treeOf(there)).toEqual(treeOf(anew));
-    expect(treeOf(published)).toEqual(treeOf(anew));
+    expect(treeOf(existing)).toEqual(treeOf(fresh));
+    expect(treeOf(published)).toEqual(treeOf(fresh));
     await removeTree(folder.path);
   });
 
@@ -170,8 +170,8 @@ describe('a spore of a folder', () => {
     };
     await unpackSpore(pool, path, options);
     expect(await unpackSpore(pool, path, options)).toBe(manifest);
-    const nobody = createTrustStore(folder.file('nobody.json'));
-    await expect(unpackSpore(pool, path, { ...options, trust: nobody })).rejects.toMatchObject({
+    const emptyTrust = createTrustStore(folder.file('nobody.json'));
+    await expect(unpackSpore(pool, path, { ...options, trust: emptyTrust })).rejects.toMatchObject({
       code: 'MESH_ERR_SPORE_UNTRUSTED',
     });
     const root = { ...manifest, security: { ...manifest.security, root: true } };
@@ -378,7 +378,7 @@ describe('the paths of a folder', () => {
     'a\nb',
     `a${'b'.repeat(1024)}`,
   ])('are not %j', (path) => {
-    expect(faultOfPath(path)).toBeDefined();
+    expect(pathProblem(path)).toBeDefined();
   });
 
   it.each([

@@ -3,10 +3,10 @@ import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { openSocketPath } from './socket-path.ts';
 
 /** How long to wait for the socket to accept a connection. */
-const LIVING_TIMEOUT_MS = 1_000;
+const CONNECT_TIMEOUT_MS = 1_000;
 
 /** Whether a process is listening on the socket. */
-export async function isLiving(path: string): Promise<boolean> {
+export async function isListening(path: string): Promise<boolean> {
   try {
     const reached = openSocketPath(path);
     return await accepts(reached.path).finally(reached.close);
@@ -19,7 +19,7 @@ export async function isLiving(path: string): Promise<boolean> {
 function accepts(path: string): Promise<boolean> {
   const { promise, resolve } = Promise.withResolvers<boolean>();
   const socket = connect(path);
-  socket.setTimeout(LIVING_TIMEOUT_MS, () => {
+  socket.setTimeout(CONNECT_TIMEOUT_MS, () => {
     // If this process was blocked, the timer fires before the result of `connect` is delivered, so wait for that first.
     setImmediate(() => {
       // A hung mesh with a full backlog still counts as running.

@@ -27,10 +27,10 @@ import {
   type EtcdPut,
   type EtcdRecord,
 } from '../../system/etcd/etcd-client.ts';
-import { LeaseStatus } from '../../system/etcd/standing.ts';
+import { LeaseStatus } from '../../system/etcd/lease-status.ts';
 import type { Database } from './database.ts';
 import { ForeignChanges } from './foreign-changes.ts';
-import { Neighbours, isAboutMachines } from './neighbours.ts';
+import { LiveServers, affectsMembership } from './live-servers.ts';
 import { Replica, differenceOf, newestOf, type RowChange } from './replica.ts';
 import { ReportPublisher } from './report-publisher.ts';
 
@@ -56,15 +56,15 @@ const isSlotReport = ({ key }: EtcdChange): boolean => {
   return kind === 'reported' && table === 'slotReports';
 };
 
-export interface EtcdAgreementOptions {
+export interface EtcdControlPlaneOptions {
   readonly etcd: EtcdClient;
   /** The prefix of all keys, without a trailing slash. */
   readonly prefix: string;
-  readonly machine: string;
+  readonly server: string;
   /** The agents on this server. */
-  readonly nodes: readonly string[];
+  readonly agents: readonly string[];
   /** The information that this server publishes about itself. */
-  readonly about: string;
+  readonly info: string;
   /** Called once when contact with etcd is lost, and once when it is restored. */
   readonly onContact: (error?: unknown) => void;
   /** Called once for each key that was written or deleted from outside the mesh. */
@@ -73,11 +73,11 @@ export interface EtcdAgreementOptions {
 
 /** The multi-server control plane. `contact` resolves after the first full read. */
 export class EtcdControlPlane {
-  readonly #options: EtcdAgreementOptions;
+  readonly #options: EtcdControlPlaneOptions;
   readonly #etcd: EtcdClient;
   readonly #closing = new AbortController();
-  readonly neighbours: Neighbours;
-  readonly standing = new LeaseStatus();
+  readonly liveServers: LiveServers;
+  readonly lease = new LeaseStatus();
   readonly #reports: ReportPublisher;
   readonly #contact = Promise.withResolvers<void>();
   #replica!: Replica;
@@ -85,7 +85,7 @@ export class EtcdControlPlane {
    * The agent-to-server map saved on close, because connections are still forwarded while another
    * runtime takes over.
    */
-  #lastNodes: ReadonlyMap<string, string> | undefined;
+  #lastAgents: ReadonlyMap<string, string> | undefined;
   #onChange: (what: 'reports' | 'all') => void = () => {};
   #gathered: EtcdChange[] = [];
   #gathering: NodeJS.Timeout | undefined;
@@ -96,26 +96,26 @@ export class EtcdControlPlane {
   #fence: number | undefined;
   /** The revision of this server's own last desired-state write. */
   #last = 0;
-  #lease: string | undefined;
+  #leaseId: string | undefined;
   #isDisconnected = false;
   /** True if a decision could not be stored locally, for example because the disk is full. */
-  #isBehind = false;
+  #isStale = false;
   readonly #foreign: ForeignChanges;
-  readonly #inTurn = serialize();
+  readonly #serialized = serialize();
   #watch = new AbortController();
   #loops: readonly Promise<void>[] = [];
 
-  constructor(options: EtcdAgreementOptions) {
+  constructor(options: EtcdControlPlaneOptions) {
     this.#options = options;
     this.#etcd = options.etcd;
-    this.neighbours = new Neighbours(options.machine);
+    this.liveServers = new LiveServers(options.server);
     this.#foreign = new ForeignChanges(options);
     this.#reports = new ReportPublisher({
       etcd: options.etcd,
-      prefix: `${options.prefix}/reported/${options.machine}/`,
-      fence: `/mesh/fences${options.prefix}/${options.machine}`,
-      reported: () => this.#replica.reported(options.nodes),
-      lease: () => (this.#closing.signal.aborted ? undefined : this.#lease),
+      prefix: `${options.prefix}/reported/${options.server}/`,
+      fence: `/mesh/fences${options.prefix}/${options.server}`,
+      reported: () => this.#replica.reported(options.agents),
+      lease: () => (this.#closing.signal.aborted ? undefined : this.#leaseId),
       // A full etcd still renews leases, so this is not a loss of contact. The client tracks the
       // condition.
       onFailure: (error) => (isFull(error) ? undefined : this.#lostContact(error)),
@@ -124,9 +124,9 @@ export class EtcdControlPlane {
 
   /** Starts replicating. `onChange` is called after each change made by another server. */
   start(db: Database, onChange: (what: 'reports' | 'all') => void): void {
-    this.#replica = new Replica(db, this.#options.nodes);
+    this.#replica = new Replica(db, this.#options.agents);
     this.#onChange = onChange;
-    this.#loops = [this.#follow(), this.#stayAlive()];
+    this.#loops = [this.#follow(), this.#sendHeartbeats()];
   }
 
   /** Resolves once everything has been read for the first time. */
@@ -135,16 +135,18 @@ export class EtcdControlPlane {
   }
 
   /** Returns the server that an agent runs on. A server's first agent has the server's name. */
-  machineOf(node: string): string {
-    return (this.#lastNodes ? this.#lastNodes.get(node) : this.#replica.machineOf(node)) ?? node;
+  serverOf(agent: string): string {
+    return (
+      (this.#lastAgents ? this.#lastAgents.get(agent) : this.#replica.serverOf(agent)) ?? agent
+    );
   }
 
   /** True if this server runs deployments and replaces lost servers. */
   get isLeading(): boolean {
-    return this.neighbours.isLeading;
+    return this.liveServers.isLeading;
   }
 
-  get isAway(): boolean {
+  get lacksQuorum(): boolean {
     return this.#isDisconnected;
   }
 
@@ -153,12 +155,12 @@ export class EtcdControlPlane {
    * and its errors propagate. Rejects with MESH_ERR_FABRIC_UNAVAILABLE if there is no quorum.
    */
   decide<Result>(work: (db: Database) => Result): Promise<Result> {
-    return this.#inTurn(() => this.#decide(work));
+    return this.#serialized(() => this.#decide(work));
   }
 
   async #decide<Result>(work: (db: Database) => Result): Promise<Result> {
-    const { prefix, machine } = this.#options;
-    const last = `${prefix}/wanted/last/${machine}`;
+    const { prefix, server } = this.#options;
+    const last = `${prefix}/wanted/last/${server}`;
     const fence = `${prefix}/wanted/fence`;
     const beganMs = performance.now();
     let deadlineMs = beganMs + DECISION_TIMEOUT_MS;
@@ -192,23 +194,23 @@ export class EtcdControlPlane {
         key: `${prefix}/wanted/${key}`,
         value,
       }));
-      if (write.length > 0) write.push({ key: fence, value: machine }, { key: last, value: id });
+      if (write.length > 0) write.push({ key: fence, value: server }, { key: last, value: id });
       try {
-        const answer = await this.#etcd.transact({
+        const response = await this.#etcd.transact({
           unchanged: { [fence]: this.#fence, [last]: this.#last },
           write,
           otherwiseRead: `${prefix}/wanted/`,
         });
-        if (answer.isDone) {
+        if (response.isDone) {
           if (write.length > 0) {
-            this.#last = answer.revision;
-            this.#take(answer.revision, changes);
+            this.#last = response.revision;
+            this.#take(response.revision, changes);
           }
           if (outcome === undefined) throw new Refused(refusal);
           return outcome.result;
         }
-        this.#replaceWanted(answer.found);
-        const done = answer.found.find(({ key }) => key === last)?.value ?? '';
+        this.#replaceWanted(response.found);
+        const done = response.found.find(({ key }) => key === last)?.value ?? '';
         if (tried.has(done)) return tried.get(done) as Result;
         failure = 'other writers kept winning';
         failures = 0;
@@ -238,9 +240,9 @@ export class EtcdControlPlane {
   }
 
   #replaceWanted(found: readonly EtcdRecord[]): void {
-    const { prefix, machine } = this.#options;
+    const { prefix, server } = this.#options;
     const from = `${prefix}/wanted/`;
-    const last = `${from}last/${machine}`;
+    const last = `${from}last/${server}`;
     const { foreign } = this.#etcd;
     this.#last = found.find(({ key }) => key === last)?.revision ?? foreign.get(last) ?? 0;
     const { fence, rows } = this.#foreign.decidedIn(found);
@@ -256,7 +258,7 @@ export class EtcdControlPlane {
     if (this.#fence !== undefined) void this.#reports.publish();
   }
 
-  async #stayAlive(): Promise<void> {
+  async #sendHeartbeats(): Promise<void> {
     while (!this.#closing.signal.aborted) {
       try {
         await this.#heartbeat();
@@ -268,51 +270,51 @@ export class EtcdControlPlane {
   }
 
   async #heartbeat(): Promise<void> {
-    const { prefix, machine, about } = this.#options;
-    const askedMs = performance.now();
-    if (this.#lease === undefined || !(await this.#etcd.keepAlive(this.#lease))) {
-      this.#lease = undefined;
+    const { prefix, server, info } = this.#options;
+    const requestedMs = performance.now();
+    if (this.#leaseId === undefined || !(await this.#etcd.keepAlive(this.#leaseId))) {
+      this.#leaseId = undefined;
       const lease = await this.#etcd.grant(LEASE_SECONDS);
-      const here = { key: `${prefix}/here/${machine}`, value: about, lease };
-      await this.#etcd.transact({ unchanged: {}, write: [here] });
-      this.#lease = lease;
+      const presence = { key: `${prefix}/here/${server}`, value: info, lease };
+      await this.#etcd.transact({ unchanged: {}, write: [presence] });
+      this.#leaseId = lease;
       this.#reports.forget();
     }
     // Catch up first, because other servers may have reassigned this server's slots.
-    if (!this.standing.isGood) await this.decide(() => {});
-    this.standing.renew(askedMs + LEASE_SECONDS * 1_000);
+    if (!this.lease.isGood) await this.decide(() => {});
+    this.lease.renew(requestedMs + LEASE_SECONDS * 1_000);
     if (this.#isDisconnected) {
       this.#isDisconnected = false;
       this.#options.onContact();
     }
     this.reported();
     if (this.#fence !== undefined) await this.#foreign.undo(this.#fence, this.#replica);
-    await this.#lead();
+    await this.#claimLeadership();
   }
 
   /**
    * Leadership only avoids duplicate work and is not a lock. Decisions by two leaders are still
    * serialized by `wanted/fence`.
    */
-  async #lead(): Promise<void> {
-    const { prefix, machine } = this.#options;
-    if (this.#fence === undefined || this.#lease === undefined) return;
+  async #claimLeadership(): Promise<void> {
+    const { prefix, server } = this.#options;
+    if (this.#fence === undefined || this.#leaseId === undefined) return;
     const key = `${prefix}/leader`;
-    if (this.#isBehind) {
-      const [own] = (await this.#etcd.read(key)).records.filter(({ value }) => value === machine);
+    if (this.#isStale) {
+      const [own] = (await this.#etcd.read(key)).records.filter(({ value }) => value === server);
       const write = [{ key, value: null }];
       if (own) await this.#etcd.transact({ unchanged: { [key]: own.revision }, write });
       return;
     }
-    if (this.neighbours.records.has('leader')) return;
-    const write = [{ key, value: machine, lease: this.#lease }];
+    if (this.liveServers.records.has('leader')) return;
+    const write = [{ key, value: server, lease: this.#leaseId }];
     await this.#etcd.transact({ unchanged: { [key]: 0 }, write }).catch((error: unknown) => {
       if (!isFull(error)) throw error;
     });
   }
 
-  lostMachines(): readonly string[] {
-    return this.#isDisconnected ? [] : this.neighbours.lost();
+  lostServers(): readonly string[] {
+    return this.#isDisconnected ? [] : this.liveServers.lost();
   }
 
   /** Reads the full state and then watches for changes, reconnecting until closed. */
@@ -332,14 +334,14 @@ export class EtcdControlPlane {
           this.#gather(changes);
       } catch (error) {
         // A watch that closes is restarted. Network failures are detected by the other calls.
-        if (!(error instanceof EtcdError) && !both.aborted) this.#fellBehind(error);
+        if (!(error instanceof EtcdError) && !both.aborted) this.#markStale(error);
       }
       await this.#pause(RECONNECT_MS);
     }
   }
 
   async #begin(records: readonly EtcdRecord[]): Promise<void> {
-    const { prefix, machine, nodes } = this.#options;
+    const { prefix, server, agents } = this.#options;
     const fence = `${prefix}/wanted/fence`;
     this.#foreign.report(this.#etcd.foreign.keys());
     const isNew = !records.some(({ key }) => key === fence);
@@ -359,29 +361,29 @@ export class EtcdControlPlane {
           unchanged: { [fence]: 0 },
           write: write.slice(at, at + BATCH),
         });
-      const answer = await this.#etcd.transact({
+      const response = await this.#etcd.transact({
         unchanged: { [fence]: 0 },
-        write: [{ key: fence, value: machine }],
+        write: [{ key: fence, value: server }],
         otherwiseRead: `${prefix}/wanted/`,
       });
-      if (!answer.isDone) this.#replaceWanted(answer.found);
-      else if (own.size > 0) this.#fence = answer.revision;
-      else this.#replaceWanted([...found, { key: fence, value: '', revision: answer.revision }]);
+      if (!response.isDone) this.#replaceWanted(response.found);
+      else if (own.size > 0) this.#fence = response.revision;
+      else this.#replaceWanted([...found, { key: fence, value: '', revision: response.revision }]);
     } else this.#replaceWanted(records.filter(({ key }) => key.startsWith(`${prefix}/wanted/`)));
     this.#takeGathered();
     const reports = new Map<string, string>();
-    const { records: others } = this.neighbours;
+    const { records: others } = this.liveServers;
     others.clear();
     for (const { key, value } of records) {
       const name = key.slice(prefix.length + 1);
       const [kind, owner = '', table, ...rest] = name.split('/');
       if (kind === 'reported') {
-        if (owner !== machine && rest.length > 0) reports.set([table, ...rest].join('/'), value);
+        if (owner !== server && rest.length > 0) reports.set([table, ...rest].join('/'), value);
       } else if (kind !== 'wanted') others.set(name, value);
     }
-    this.#replica.apply(differenceOf(this.#replica.reportedElsewhere(nodes), reports));
-    this.neighbours.update(this.#replica.machines());
-    this.#isBehind = false;
+    this.#replica.apply(differenceOf(this.#replica.reportedElsewhere(agents), reports));
+    this.liveServers.update(this.#replica.servers());
+    this.#isStale = false;
     this.#onChange('all');
     this.#contact.resolve();
   }
@@ -395,7 +397,7 @@ export class EtcdControlPlane {
       try {
         this.#apply(this.#takeGathered(), isUrgent);
       } catch (error) {
-        this.#fellBehind(error);
+        this.#markStale(error);
       }
     };
     this.#gathered.push(...changes);
@@ -410,7 +412,7 @@ export class EtcdControlPlane {
   }
 
   #apply(changes: readonly EtcdChange[], isUrgent: boolean): void {
-    const { prefix, machine } = this.#options;
+    const { prefix, server } = this.#options;
     const rows: RowChange[] = [];
     this.#foreign.report(this.#etcd.foreign.keys());
     const decisions = new Set(
@@ -428,23 +430,23 @@ export class EtcdControlPlane {
         else if (owner === 'fence') fence = Math.max(fence, revision);
         else if (owner !== 'last') rows.push({ key: [owner, ...rest].join('/'), value });
       } else if (kind === 'reported') {
-        if (owner !== machine && rest.length > 1) rows.push({ key: rest.join('/'), value });
-        else if (owner === machine && value === null) this.#reports.lose(rest.join('/'));
+        if (owner !== server && rest.length > 1) rows.push({ key: rest.join('/'), value });
+        else if (owner === server && value === null) this.#reports.lose(rest.join('/'));
       } else if (value === null) {
-        this.neighbours.records.delete(name);
+        this.liveServers.records.delete(name);
         // This server is alive even though someone deleted its key, so register again.
-        if (name === `here/${machine}`) this.#lease = undefined;
-      } else this.neighbours.records.set(name, value);
+        if (name === `here/${server}`) this.#leaseId = undefined;
+      } else this.liveServers.records.set(name, value);
     }
     this.#replica.apply(newestOf(rows));
     if (rows.some(({ value }) => value === null)) this.reported();
     this.#fence = fence;
     if (!isUrgent) return this.#onChange('reports');
-    if (changes.some(({ key }) => isAboutMachines(key.slice(prefix.length + 1))))
-      this.neighbours.update(this.#replica.machines());
+    if (changes.some(({ key }) => affectsMembership(key.slice(prefix.length + 1))))
+      this.liveServers.update(this.#replica.servers());
     this.#onChange('all');
-    if (!this.neighbours.records.has('leader'))
-      this.#lead().catch((error: unknown) => this.#lostContact(error));
+    if (!this.liveServers.records.has('leader'))
+      this.#claimLeadership().catch((error: unknown) => this.#lostContact(error));
   }
 
   async #pause(ms: number): Promise<void> {
@@ -453,8 +455,8 @@ export class EtcdControlPlane {
   }
 
   /** Marks the replica as stale, so that this server gives up leadership. */
-  #fellBehind(error: unknown): void {
-    this.#isBehind = true;
+  #markStale(error: unknown): void {
+    this.#isStale = true;
     this.#lostContact(error);
   }
 
@@ -464,27 +466,27 @@ export class EtcdControlPlane {
     this.#watch.abort();
     if (this.#isDisconnected) return;
     this.#isDisconnected = true;
-    this.neighbours.loseContact();
+    this.liveServers.loseContact();
     this.#options.onContact(error);
   }
 
   /** Publishes the latest reports and closes. The lease is kept for the next process. */
   async close(): Promise<void> {
     if (this.#closing.signal.aborted) return;
-    this.standing.close();
+    this.lease.close();
     if (!this.#isDisconnected) await withTimeout(systemClock, 1_000, this.#reports.publish());
     this.#closing.abort(
       fabricError('MESH_ERR_FABRIC_UNAVAILABLE', 'The control plane was closed.'),
     );
     this.#takeGathered();
     this.#contact.resolve();
-    await Promise.allSettled([...this.#loops, this.#inTurn.idle()]);
+    await Promise.allSettled([...this.#loops, this.#serialized.idle()]);
     try {
-      this.#lastNodes = this.#replica.machinesOfNodes();
+      this.#lastAgents = this.#replica.serversByAgent();
     } catch {
-      // The file is unreadable but must still be closed. `machineOf` falls back to the agent's
+      // The file is unreadable but must still be closed. `serverOf` falls back to the agent's
       // name.
-      this.#lastNodes = new Map();
+      this.#lastAgents = new Map();
     }
   }
 }
@@ -493,14 +495,14 @@ const isFull = (error: unknown): boolean => error instanceof EtcdError && error.
 
 /** Converts an etcd failure to MESH_ERR_FABRIC_UNAVAILABLE. */
 export function unavailable(cause: unknown, within = ''): Error {
-  const said = errorMessage(cause);
+  const causeMessage = errorMessage(cause);
   const [found, hint] = isFull(cause)
     ? ['etcd is full', 'Free up space in etcd: see `mesh explain MESH_ERR_MACHINE_STORE`.']
     : [
         `No quorum of etcd members responded${within}`,
         'Run `mesh node ls` to see which servers are reachable.',
       ];
-  const message = `${found}: ${said}. Running apps are not affected.`;
+  const message = `${found}: ${causeMessage}. Running apps are not affected.`;
   return fabricError('MESH_ERR_FABRIC_UNAVAILABLE', message, { cause, hint });
 }
 

@@ -11,7 +11,7 @@ import { TEMPORARY } from '../process/app-user.ts';
 import { isIn } from '../process/program.ts';
 import { findSandbox, runtimeFolders } from '../process/sandbox.ts';
 
-export interface AppRights {
+export interface AppPermissions {
   /** The app's UID, also used as its GID. Null means the runtime's user. */
   readonly user: number | null;
   /** The directories that the app's sandbox hides. */
@@ -31,10 +31,10 @@ export function ownerOf(folder: string): number | null {
   return lstatSync(`${folder}/.`, { throwIfNoEntry: false })?.uid || null;
 }
 
-export const rightsOn = (
+export const permissionsOn = (
   paths: Parameters<typeof hiddenFromApps>[0],
   folder: string,
-): AppRights => ({
+): AppPermissions => ({
   user: ownerOf(folder),
   hidden: hiddenFromApps(paths),
   isImage: isImageData(folder),
@@ -64,18 +64,21 @@ interface Confined<Folders> {
  * must switch to the app's user itself.
  */
 export async function confine<Folders extends Readonly<Record<string, string>>>(
-  rights: AppRights,
+  permissions: AppPermissions,
   folders: Folders,
   programs: readonly string[] = [],
 ): Promise<Confined<Folders>> {
-  const { wrapper, seen } = await mountsFor(rights, folders, programs);
-  const users = rights.isImage ? withImageUsers() : [];
+  const { wrapper, seen } = await mountsFor(permissions, folders, programs);
+  const users = permissions.isImage ? withImageUsers() : [];
   // Root must mount before it gives up its privileges. Other users cannot map IDs in a sandbox.
-  return { wrapper: rights.user === null ? [...users, ...wrapper] : [...wrapper, ...users], seen };
+  return {
+    wrapper: permissions.user === null ? [...users, ...wrapper] : [...wrapper, ...users],
+    seen,
+  };
 }
 
 async function mountsFor<Folders extends Readonly<Record<string, string>>>(
-  { user, hidden }: AppRights,
+  { user, hidden }: AppPermissions,
   folders: Folders,
   programs: readonly string[],
 ): Promise<Confined<Folders>> {
@@ -83,14 +86,14 @@ async function mountsFor<Folders extends Readonly<Record<string, string>>>(
   // The tool switches to the app's user itself, which such a sandbox would not allow.
   const bwrap = sandbox.switchesUserFirst && user !== null ? null : sandbox.bwrap;
   const isMounted = bwrap !== null || (canMount && user !== null);
-  const places = Object.entries<string>(folders).map(([name, folder]) => {
+  const mounts = Object.entries<string>(folders).map(([name, folder]) => {
     const from = realpathSync(folder);
     return { name, from, to: isMounted ? `/dev/${name}` : from };
   });
-  const seen = Object.fromEntries(places.map(({ name, to }) => [name, to])) as Folders;
+  const seen = Object.fromEntries(mounts.map(({ name, to }) => [name, to])) as Folders;
   if (!isMounted) return { wrapper: [], seen };
   if (bwrap === null) {
-    const pairs = places.flatMap(({ from, to }) => [from, to]);
+    const pairs = mounts.flatMap(({ from, to }) => [from, to]);
     return { wrapper: ['unshare', '--mount', 'sh', '-c', MOUNT, 'sh', ...pairs, '--'], seen };
   }
   const covered = [...hidden, ...TEMPORARY, ...runtimeFolders()]
@@ -101,7 +104,7 @@ async function mountsFor<Folders extends Readonly<Record<string, string>>>(
     [bwrap, ...READ_ONLY, ...NO_DEVICES, '--new-session'],
     ...covered.map((folder) => ['--tmpfs', folder]),
     ...shown.map((file) => ['--ro-bind', file, file]),
-    ...places.map(({ from, to }) => ['--bind', from, to]),
+    ...mounts.map(({ from, to }) => ['--bind', from, to]),
   ].flat();
   return { wrapper, seen };
 }
@@ -110,9 +113,9 @@ async function mountsFor<Folders extends Readonly<Record<string, string>>>(
  * Returns the arguments for `execa` or `execFile` that run a system tool in `folder` with the app's
  * rights. The tool must refer to the directory as `.`.
  */
-export async function toolIn(rights: AppRights, folder: string, line: readonly string[]) {
-  const { user, isImage = false } = rights;
-  const sandbox = user === null ? await mountsFor(rights, { folder }, []) : null;
+export async function toolIn(permissions: AppPermissions, folder: string, line: readonly string[]) {
+  const { user, isImage = false } = permissions;
+  const sandbox = user === null ? await mountsFor(permissions, { folder }, []) : null;
   const [file = '', ...args] = [
     ...(isImage ? asImageRoot() : []),
     ...(sandbox?.wrapper.length ? [...sandbox.wrapper, '--chdir', sandbox.seen.folder] : []),

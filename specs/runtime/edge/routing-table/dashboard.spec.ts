@@ -24,9 +24,9 @@ describe('the page of the mesh', () => {
     ['eu.a.test', '/x'],
   ])('is not at %s%s', async (host, path) => {
     await using world = await startEdgeFor(mirror, {}, PAGE);
-    const answer = await world.ask(getAt(host, path));
-    expect(statusesOf(answer)[0]).toBeGreaterThanOrEqual(400);
-    expect(answer).not.toContain('page http');
+    const reply = await world.ask(getAt(host, path));
+    expect(statusesOf(reply)[0]).toBeGreaterThanOrEqual(400);
+    expect(reply).not.toContain('page http');
   });
 
   it('has its host alone, whatever an app claims', async () => {
@@ -49,8 +49,8 @@ describe('the page of the mesh at a public address', needs('openssl'), () => {
     await using world = await startPublic({}, mirror, PAGE);
     const socket = await world.secure(HOST);
     socket.write(getAt(HOST));
-    const [answer] = await once(socket, 'data');
-    expect(String(answer)).toContain('page https /x');
+    const [reply] = await once(socket, 'data');
+    expect(String(reply)).toContain('page https /x');
     socket.destroy();
     const plain = await world.ask(getAt(HOST));
     expect(plain).toMatch(/\r\nLocation: https:\/\/a\.test:\d+\/x\r\n/);
@@ -64,16 +64,16 @@ describe('the page of the mesh at a public address', needs('openssl'), () => {
     const trustedProxies = addressList(LOOPBACK);
     await using world = await startPublic({ trustedProxies }, mirror, PAGE);
     const client = new RawClient(world.localPort);
-    const answer = await client.send(getAt(HOST, '/x', fields)).closed();
-    expect(statusesOf(answer)).toEqual([status]);
-    if (status === 403) expect(codeIn(answer)).toBe('MESH_ERR_EDGE_HTTPS_ONLY');
+    const reply = await client.send(getAt(HOST, '/x', fields)).closed();
+    expect(statusesOf(reply)).toEqual([status]);
+    if (status === 403) expect(codeIn(reply)).toBe('MESH_ERR_EDGE_HTTPS_ONLY');
   });
 
   it('is not served before there is a certificate for its host', async () => {
     const hosts = [{ host: 'new.test', path: '/' }];
     await using world = await startPublic({}, mirror, { ...PAGE, hosts });
-    const answer = await world.ask(getAt('new.test'));
-    expect(codeIn(answer)).toBe('MESH_ERR_EDGE_HTTPS_ONLY');
-    expect(answer).not.toContain('page http');
+    const reply = await world.ask(getAt('new.test'));
+    expect(codeIn(reply)).toBe('MESH_ERR_EDGE_HTTPS_ONLY');
+    expect(reply).not.toContain('page http');
   });
 });

@@ -7,7 +7,7 @@ import {
   failureOf,
   type CertificateFailure,
   type CertificateSubject,
-  type HeldCertificate,
+  type CertificateInfo,
 } from '../../machines/workload/certificate-rules.ts';
 import type { InstanceRecord } from '../../machines/workload/instance-record.ts';
 import type { LaunchSettings } from '../../machines/workload/instance-rules.ts';
@@ -31,7 +31,7 @@ export const OPTIONAL_WAIT_MS = 3_000;
  */
 const BUILT_IN_WAIT_MS = 28_000;
 
-type KeeperPorts = Pick<WorkloadPorts, 'tree' | 'clock' | 'random' | 'warn' | 'certificates'>;
+type ManagerPorts = Pick<WorkloadPorts, 'tree' | 'clock' | 'random' | 'warn' | 'certificates'>;
 type Environment = Readonly<Record<string, string>>;
 
 /** Certificate operations for instance actors. */
@@ -64,7 +64,7 @@ const subjectOf = ({ app, node, instance, digest }: InstanceRecord): Certificate
 export const certifiedAppOf = (spiffeId: string): string =>
   /^spiffe:\/\/[^/]+\/workload\/([^/]+)$/.exec(spiffeId)?.[1] ?? '';
 
-function checkName({ app, instance }: InstanceRecord, { spiffeId }: HeldCertificate): void {
+function checkName({ app, instance }: InstanceRecord, { spiffeId }: CertificateInfo): void {
   if (certifiedAppOf(spiffeId) === app) return;
   throw certificateError(
     'MESH_ERR_CERTIFICATE_NAME',
@@ -83,7 +83,7 @@ function downgradeReason(record: InstanceRecord, cause: unknown): Error {
 }
 
 /** Launches that are waiting for an instance's first certificate. */
-class Waiting {
+class CertificateWaiters {
   readonly #ends = new Map<string, (change: CertificateChange) => void>();
 
   notify(subject: CertificateSubject, change: CertificateChange): void {
@@ -100,11 +100,11 @@ class Waiting {
     { clock, certificates }: Pick<WorkloadPorts, 'clock' | 'certificates'>,
     isRequired: boolean,
     signal: AbortSignal,
-  ): Promise<HeldCertificate> {
+  ): Promise<CertificateInfo> {
     const isBuiltIn = certificates?.isBuiltIn === true;
     const usualMs = isRequired ? REQUIRED_WAIT_MS : OPTIONAL_WAIT_MS;
     const timeoutMs = isBuiltIn ? BUILT_IN_WAIT_MS : usualMs;
-    const { promise, resolve, reject } = Promise.withResolvers<HeldCertificate>();
+    const { promise, resolve, reject } = Promise.withResolvers<CertificateInfo>();
     let last: Error = certificateError(
       'MESH_ERR_CERTIFICATE_TIMEOUT',
       `Instance ${instance} was not started: no Coordinator issued a certificate within ${timeoutMs} ms.`,
@@ -129,9 +129,11 @@ class Waiting {
   }
 }
 
-export function createInstanceCertificates(ports: KeeperPorts): InstanceCertificates {
+export function createInstanceCertificates(ports: ManagerPorts): InstanceCertificates {
   const { certificates } = ports;
-  return certificates === undefined ? withoutCoordinator : createKeeper(ports, certificates);
+  return certificates === undefined
+    ? withoutCoordinator
+    : createCertificateManager(ports, certificates);
 }
 
 const withoutCoordinator: InstanceCertificates = {
@@ -149,9 +151,12 @@ const withoutCoordinator: InstanceCertificates = {
   release: () => Promise.resolve(),
 };
 
-function createKeeper(ports: KeeperPorts, certificates: Certificates): InstanceCertificates {
+function createCertificateManager(
+  ports: ManagerPorts,
+  certificates: Certificates,
+): InstanceCertificates {
   const { tree, clock, random, warn } = ports;
-  const waiting = new Waiting();
+  const waiting = new CertificateWaiters();
   const onChange = (subject: CertificateSubject, change: CertificateChange): void =>
     waiting.notify(subject, change);
   const logic = createCertificateLogic({ certificates, clock, warn, onChange });
@@ -176,11 +181,11 @@ function createKeeper(ports: KeeperPorts, certificates: Certificates): InstanceC
     if (actors.has(record.instance)) return;
     const input = { subject: subjectOf(record), jitter: random.fraction() };
     const spec = certificateChildSpec(record.instance, logic, input);
-    const kept = keepChild(tree, certificatesPath(record.node), spec, (error) =>
+    const child = keepChild(tree, certificatesPath(record.node), spec, (error) =>
       warn(`renewing the certificate of ${record.instance}`, error),
     );
-    actors.set(record.instance, kept);
-    const started = await kept.started;
+    actors.set(record.instance, child);
+    const started = await child.started;
     if (started.ok || started.reason === 'already_started') return;
     throw certificateError(
       'MESH_ERR_CERTIFICATE_FAILED',
@@ -188,10 +193,10 @@ function createKeeper(ports: KeeperPorts, certificates: Certificates): InstanceC
     );
   };
   const release: InstanceCertificates['release'] = async (record) => {
-    const kept = actors.get(record.instance);
+    const child = actors.get(record.instance);
     holders.delete(record.instance);
     actors.delete(record.instance);
-    await kept?.remove();
+    await child?.remove();
     // Wait for pending writes, or a key could be left behind in a directory that is being removed.
     await certificates.settled(subjectOf(record));
   };
@@ -201,8 +206,8 @@ function createKeeper(ports: KeeperPorts, certificates: Certificates): InstanceC
     signal: AbortSignal,
   ): Promise<Environment> => {
     const isRequired = settings.identity === 'required' || replacesHolder(record);
-    const held = waiting.first(record.instance, ports, isRequired, signal);
-    const [certificate] = await Promise.all([held, start(record)]);
+    const firstCertificate = waiting.first(record.instance, ports, isRequired, signal);
+    const [certificate] = await Promise.all([firstCertificate, start(record)]);
     if (settings.tls === 'mesh') checkName(record, certificate);
     holders.set(record.instance, record);
     return certificates.environment(subjectOf(record));

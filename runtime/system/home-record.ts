@@ -29,7 +29,7 @@ import { release } from './version.ts';
 
 const VERSION = 1;
 
-interface Written {
+interface HomeRecord {
   readonly version: number;
   readonly path: string;
   readonly release: string;
@@ -37,9 +37,9 @@ interface Written {
 
 const fileIn = (home: string): string => join(home, 'home.json');
 
-function readPlace(home: string): Written | undefined {
+function readHomeRecord(home: string): HomeRecord | undefined {
   try {
-    return JSON.parse(readFileSync(fileIn(home), 'utf8')) as Written;
+    return JSON.parse(readFileSync(fileIn(home), 'utf8')) as HomeRecord;
   } catch (error) {
     // The file is missing (an older release) or truncated. Assume that the directory has not moved.
     if (codeOf(error) === 'ENOENT' || error instanceof SyntaxError) return undefined;
@@ -51,26 +51,26 @@ function readPlace(home: string): Written | undefined {
  * Returns the path that this directory was copied or moved from, or undefined if it is still in
  * place.
  */
-export function formerPlace({ home }: Pick<HomePaths, 'home'>): string | undefined {
-  const written = readPlace(home);
-  return written === undefined || written.path === realpathSync(home) ? undefined : written.path;
+export function formerPath({ home }: Pick<HomePaths, 'home'>): string | undefined {
+  const record = readHomeRecord(home);
+  return record === undefined || record.path === realpathSync(home) ? undefined : record.path;
 }
 
 /** The release that last used this directory, or undefined if none has recorded itself. */
-export const lastRelease = (home: string): string | undefined => readPlace(home)?.release;
+export const lastRelease = (home: string): string | undefined => readHomeRecord(home)?.release;
 
 /** Records the current path and release in `home.json`. */
-export function takePlace({ home }: Pick<HomePaths, 'home'>): void {
-  const written = {
+export function writeHomeRecord({ home }: Pick<HomePaths, 'home'>): void {
+  const record = {
     kind: 'MeshHome',
     version: VERSION,
     path: realpathSync(home),
     release: release(),
   };
-  const before = readPlace(home);
-  if (before?.path === written.path && before.release === written.release) return;
+  const before = readHomeRecord(home);
+  if (before?.path === record.path && before.release === record.release) return;
   const next = `${fileIn(home)}.tmp`;
-  writeFileSync(next, `${JSON.stringify(written)}\n`, { mode: 0o600 });
+  writeFileSync(next, `${JSON.stringify(record)}\n`, { mode: 0o600 });
   renameSync(next, fileIn(home));
 }
 
@@ -80,17 +80,17 @@ export function takePlace({ home }: Pick<HomePaths, 'home'>): void {
  * its own data directory.
  */
 export function checkHome(paths: Pick<HomePaths, 'home' | 'data' | 'machine'>): void {
-  const written = readPlace(paths.home);
-  if (written && written.version > VERSION)
+  const record = readHomeRecord(paths.home);
+  if (record && record.version > VERSION)
     throw controlError(
       'MESH_ERR_CONTROL_HOME_UNUSABLE',
-      `${paths.home} was written by a newer release, ${written.release}.`,
+      `${paths.home} was written by a newer release, ${record.release}.`,
       {
         hint: 'Run that release or a newer one, or restore a backup from before the upgrade.',
       },
     );
-  const former = formerPlace(paths);
-  if (former === undefined || readPlace(former)?.path !== former) return;
+  const former = formerPath(paths);
+  if (former === undefined || readHomeRecord(former)?.path !== former) return;
   if (existsSync(paths.machine) && isRunning(former))
     throw controlError(
       'MESH_ERR_CONTROL_COPY',

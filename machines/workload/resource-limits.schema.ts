@@ -1,4 +1,4 @@
-/** The `nutrients` section of a manifest: an instance's resource reservations and limits. */
+/** The `builtLimitsSchema` section of a manifest: an instance's resource reservations and limits. */
 import { z } from 'zod';
 import type { ResourceLimits } from './confinement.ts';
 
@@ -38,7 +38,7 @@ function withReserved({
 }
 
 /** The source form. */
-export const writtenNutrients = z
+export const sourceLimitsSchema = z
   .strictObject({
     cpu_milli: cpuMilli.exactOptional(),
     memory_mb: memoryMb.exactOptional(),
@@ -48,7 +48,7 @@ export const writtenNutrients = z
   .transform(withReserved);
 
 /** The built form. */
-export const nutrients = z.strictObject({
+export const builtLimitsSchema = z.strictObject({
   cpu_milli: cpuMilli,
   memory_mb: memoryMb,
   processes,
@@ -61,7 +61,7 @@ export const limitsOf = ({
   memory_mb: memory,
   processes: count,
   limited = [],
-}: z.output<typeof nutrients>): ResourceLimits => ({
+}: z.output<typeof builtLimitsSchema>): ResourceLimits => ({
   ...((cpu !== RESERVED.cpuMilli || limited.includes('cpu_milli')) && { cpuMilli: cpu }),
   ...((memory !== RESERVED.memoryMb || limited.includes('memory_mb')) && { memoryMb: memory }),
   ...(count !== undefined && { processes: count }),

@@ -1,6 +1,6 @@
 /** The fabric deploys an app and its processes together, and keeps those that share data on one machine. */
 import { describe, expect, it } from 'vitest';
-import { followed, manifestFor } from '../../../machines/workload/ties.ts';
+import { withParentChanges, manifestFor } from '../../../machines/workload/related-apps.ts';
 import { inMemory, join } from '../../support/fabric-world.ts';
 import { DIGEST_A, DIGEST_B } from '../../../runtime/charts/models/workload-samples.ts';
 
@@ -138,7 +138,7 @@ describe('followed', () => {
     const before = { env: { GONE: '1', SAME: '1', HIDDEN: '1' }, secrets: {} };
     const after = { env: { SAME: '1', BOTH: 'app' }, secrets: { HIDDEN: 'sealed' } };
     const own = { env: { ...before.env, SAME: 'own', BOTH: 'own', OWN: '1' }, secrets: {} };
-    expect(followed(own, before, after)).toEqual({
+    expect(withParentChanges(own, before, after)).toEqual({
       env: { SAME: 'own', BOTH: 'app', OWN: '1' },
       secrets: { HIDDEN: 'sealed' },
     });

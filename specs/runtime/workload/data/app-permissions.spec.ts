@@ -5,9 +5,9 @@ import { dirname } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { fromArchive } from '../../../../runtime/deploy/app-data.ts';
-import { ownerOf } from '../../../../runtime/workload/data/app-rights.ts';
+import { ownerOf } from '../../../../runtime/workload/data/app-permissions.ts';
 import { openCopier } from '../../../../runtime/workload/data/copier.ts';
-import { adoptData, giveTree } from '../../../../runtime/workload/data/incoming.ts';
+import { adoptData, chownTree } from '../../../../runtime/workload/data/incoming.ts';
 import { snapshot } from '../../../../runtime/workload/data/snapshot.ts';
 import { appUser } from '../../../../runtime/workload/process/app-user.ts';
 import { removeAppFiles } from '../../../../runtime/workload/remove-app-files.ts';
@@ -42,9 +42,9 @@ function volume(brokenTools) {
   database(dir.file('state/own.db'), 'of the mesh').close();
   const places = async () => {
     const [from, user] = [dir.file('data'), appUser('spec', 'shop')];
-    if (user !== null) await giveTree(from, user);
-    const rights = { user: ownerOf(from), hidden: [dir.file('state')] };
-    return { from, rights, staging: dir.file('staging') };
+    if (user !== null) await chownTree(from, user);
+    const permissions = { user: ownerOf(from), hidden: [dir.file('state')] };
+    return { from, permissions, staging: dir.file('staging') };
   };
   return { ...dir, places };
 }
@@ -58,10 +58,10 @@ describe.each([
     using dir = volume(brokenTools);
     using _open = database(dir.file('data/a.db'), 'of the app');
     fs.symlinkSync(dir.file('state/own.db'), dir.file('data/a.db.mesh-merged'));
-    let looks = 0;
+    let polls = 0;
     // A change during the first pass leads to a pause, after which the journals are merged.
     const writers = async () => {
-      if (looks++ === 0) fs.writeFileSync(dir.file('data/log'), '');
+      if (polls++ === 0) fs.writeFileSync(dir.file('data/log'), '');
       return [];
     };
     await snapshot(dir.file('data'), dir.file('copy'), { ...(await dir.places()), writers });
@@ -173,7 +173,7 @@ describe('removeAppFiles', () => {
     using dir = scratch();
     put(dir.file('app'), { passwd: '', 'home/cache/module/file': 'large'.repeat(2 ** 18) });
     const user = appUser('spec', 'shop');
-    if (user !== null) await giveTree(dir.file(own), user);
+    if (user !== null) await chownTree(dir.file(own), user);
     fs.chmodSync(dir.file('app/home/cache/module'), 0o500);
     for (const folder of ['app/home/cache', own]) fs.chmodSync(dir.file(folder), 0);
     const users = recordUsers(dir);
@@ -258,7 +258,7 @@ describe('removeAppFiles', () => {
     put(dir.file('app'), { 'old/inner/file': '', 'foreign/file': '' });
     const user = appUser('spec', 'shop');
     for (const name of ['app', 'app/old/inner']) fs.chownSync(dir.file(name), user, user);
-    await giveTree(dir.file('app/foreign'), 12_345);
+    await chownTree(dir.file('app/foreign'), 12_345);
     await expect(removeAppFiles(dir.file('app'))).rejects.toThrow(
       errorWith('MESH_ERR_DATA_REMOVE', 'foreign'),
     );
@@ -266,7 +266,7 @@ describe('removeAppFiles', () => {
       'foreign',
       'foreign/file',
     ]);
-    await giveTree(dir.file('app'), 0);
+    await chownTree(dir.file('app'), 0);
     await removeAppFiles(dir.file('app'));
     expect(fs.existsSync(dir.file('app'))).toBe(false);
   });

@@ -4,51 +4,51 @@ const LOST_AFTER_MS = 5_000;
  * After connecting or reconnecting, a server waits this long before declaring others lost, because
  * they may reconnect later.
  */
-const NEWCOMER_MS = 15_000;
+const RECONNECT_GRACE_MS = 15_000;
 
 /** A live server and the information it publishes about itself. */
-export interface Neighbour {
-  readonly machine: string;
-  readonly about: string;
+export interface LiveServer {
+  readonly server: string;
+  readonly info: string;
 }
 
 /** True if a change to this key can mean that a server joined or left. */
-export const isAboutMachines = (key: string): boolean =>
+export const affectsMembership = (key: string): boolean =>
   !/^(reported\/|wanted\/(?!nodes\/))/.test(key);
 
 /** Tracks the servers of a mesh, using this server's monotonic clock. */
-export class Neighbours {
+export class LiveServers {
   /** The keys that are neither plans nor reports, such as `here/beta` and `leader`. */
   readonly records = new Map<string, string>();
-  readonly #machine: string;
+  readonly #server: string;
   readonly #missingSinceMs = new Map<string, number>();
   /** Undefined while there is no contact. */
   #followsSinceMs: number | undefined;
 
-  constructor(machine: string) {
-    this.#machine = machine;
+  constructor(server: string) {
+    this.#server = server;
   }
 
-  get alive(): readonly Neighbour[] {
+  get alive(): readonly LiveServer[] {
     return [...this.records]
       .filter(([key]) => key.startsWith('here/'))
-      .map(([key, about]) => ({ machine: key.slice('here/'.length), about }));
+      .map(([key, info]) => ({ server: key.slice('here/'.length), info }));
   }
 
   get isLeading(): boolean {
-    return this.#followsSinceMs !== undefined && this.records.get('leader') === this.#machine;
+    return this.#followsSinceMs !== undefined && this.records.get('leader') === this.#server;
   }
 
   /** Call after `records` has changed. `known` lists the servers that have agents. */
   update(known: readonly string[]): void {
     const nowMs = performance.now();
     this.#followsSinceMs ??= nowMs;
-    const here = new Set(this.alive.map(({ machine }) => machine));
-    for (const machine of known)
-      if (here.has(machine)) this.#missingSinceMs.delete(machine);
-      else if (!this.#missingSinceMs.has(machine)) this.#missingSinceMs.set(machine, nowMs);
-    for (const machine of this.#missingSinceMs.keys())
-      if (!known.includes(machine)) this.#missingSinceMs.delete(machine);
+    const present = new Set(this.alive.map(({ server }) => server));
+    for (const server of known)
+      if (present.has(server)) this.#missingSinceMs.delete(server);
+      else if (!this.#missingSinceMs.has(server)) this.#missingSinceMs.set(server, nowMs);
+    for (const server of this.#missingSinceMs.keys())
+      if (!known.includes(server)) this.#missingSinceMs.delete(server);
   }
 
   /** Forgets which servers were missing, because they may have been up the whole time. */
@@ -62,11 +62,11 @@ export class Neighbours {
    */
   lost(): readonly string[] {
     const nowMs = performance.now();
-    if (!this.isLeading || nowMs - (this.#followsSinceMs ?? nowMs) < NEWCOMER_MS) return [];
+    if (!this.isLeading || nowMs - (this.#followsSinceMs ?? nowMs) < RECONNECT_GRACE_MS) return [];
     // If most servers disappear at once, assume a network failure.
     if (this.#missingSinceMs.size > this.alive.length) return [];
     return [...this.#missingSinceMs]
       .filter(([, sinceMs]) => nowMs - sinceMs > LOST_AFTER_MS)
-      .map(([machine]) => machine);
+      .map(([server]) => server);
   }
 }

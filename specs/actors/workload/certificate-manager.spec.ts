@@ -4,11 +4,11 @@ import {
   REQUIRED_WAIT_MS,
   certifiedAppOf,
   createInstanceCertificates,
-} from '../../../actors/workload/certificate-keeper.ts';
+} from '../../../actors/workload/certificate-manager.ts';
 import { certificatePath } from '../../../actors/workload/paths.ts';
 import type { Certificates } from '../../../actors/workload/ports/certificates.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
-import type { HeldCertificate } from '../../../machines/workload/certificate-rules.ts';
+import type { CertificateInfo } from '../../../machines/workload/certificate-rules.ts';
 import {
   DEFAULT_SETTINGS,
   type LaunchSettings,
@@ -32,7 +32,7 @@ const OPTIONAL: LaunchSettings = { ...DEFAULT_SETTINGS, identity: 'optional' };
 const going = new AbortController().signal;
 
 /** Of an hour, from whatever the time is. */
-const held = (nowMs: number): HeldCertificate => ({
+const certificateAt = (nowMs: number): CertificateInfo => ({
   ...INSTALLED,
   issuedAtMs: nowMs,
   notAfterMs: nowMs + INSTALLED.notAfterMs,
@@ -54,7 +54,7 @@ async function world(
   const tree = createTree(spec, { clock, random });
   fill(tree);
   await tree.start();
-  const keeper = createInstanceCertificates({
+  const manager = createInstanceCertificates({
     tree: supervision,
     clock,
     random,
@@ -78,7 +78,7 @@ async function world(
   return {
     clock,
     tree,
-    keeper,
+    keeper: manager,
     warnings,
     outcome,
     finishWriting: writing.resolve,
@@ -90,7 +90,7 @@ async function world(
 
 describe('createInstanceCertificates', () => {
   it('tells a process where its files are, once they are there', async () => {
-    await using at = await world((nowMs) => Promise.resolve(held(nowMs)));
+    await using at = await world((nowMs) => Promise.resolve(certificateAt(nowMs)));
     expect(await at.outcome(at.keeper.certify(RECORD, REQUIRED, going))).toEqual(FILES);
     expect(at.tree.snapshotOf(PATH)).toMatchObject({ value: { held: 'fresh' } });
     await at.keeper.release(RECORD);
@@ -99,7 +99,7 @@ describe('createInstanceCertificates', () => {
   });
 
   it('lets go of an instance only when nothing is written for it any more', async () => {
-    await using at = await world((nowMs) => Promise.resolve(held(nowMs)), true);
+    await using at = await world((nowMs) => Promise.resolve(certificateAt(nowMs)), true);
     await at.outcome(at.keeper.certify(RECORD, REQUIRED, going));
     let isReleased = false;
     const released = at.keeper.release(RECORD).then(() => (isReleased = true));
@@ -118,10 +118,10 @@ describe('createInstanceCertificates', () => {
   });
 
   it('does not let a version without one replace a version that has one', async () => {
-    let answer = (nowMs) => Promise.resolve(held(nowMs));
-    await using at = await world((nowMs) => answer(nowMs));
+    let respond = (nowMs) => Promise.resolve(certificateAt(nowMs));
+    await using at = await world((nowMs) => respond(nowMs));
     await at.outcome(at.keeper.certify(RECORD, OPTIONAL, going));
-    answer = () => Promise.reject(REFUSED);
+    respond = () => Promise.reject(REFUSED);
     const again = { ...RECORD, instance: 'hello-2', generation: RECORD.generation + 1 };
     const next = { ...again, digest: 'ee'.repeat(32) };
     const certify = (record) => at.outcome(at.keeper.certify(record, OPTIONAL, going));
@@ -155,14 +155,14 @@ describe('createInstanceCertificates', () => {
     await using down = await world(() => Promise.reject(UNAVAILABLE));
     // At the first failure: an outage must not slow down every start.
     expect(await down.outcome(down.keeper.certify(RECORD, OPTIONAL, going))).toEqual({});
-    await using silent = await world(() => new Promise(() => undefined));
-    const certified = silent.keeper.certify(RECORD, OPTIONAL, going);
-    expect(await silent.outcome(certified, OPTIONAL_WAIT_MS)).toEqual({});
+    await using unresponsive = await world(() => new Promise(() => undefined));
+    const certified = unresponsive.keeper.certify(RECORD, OPTIONAL, going);
+    expect(await unresponsive.outcome(certified, OPTIONAL_WAIT_MS)).toEqual({});
   });
 
   it('refuses a name that the edge would never believe', async () => {
     const spiffeId = 'spiffe://mesh.local/workload/other';
-    await using at = await world((nowMs) => Promise.resolve({ ...held(nowMs), spiffeId }));
+    await using at = await world((nowMs) => Promise.resolve({ ...certificateAt(nowMs), spiffeId }));
     const settings: LaunchSettings = { ...REQUIRED, tls: 'mesh' };
     expect(await at.outcome(at.keeper.certify(RECORD, settings, going))).toBe(
       'MESH_ERR_CERTIFICATE_NAME',
@@ -179,7 +179,7 @@ describe('createInstanceCertificates', () => {
   });
 
   it('goes on for an adopted instance, once', async () => {
-    await using at = await world((nowMs) => Promise.resolve(held(nowMs)));
+    await using at = await world((nowMs) => Promise.resolve(certificateAt(nowMs)));
     await at.outcome(at.keeper.keep(RECORD));
     await at.outcome(at.keeper.keep(RECORD));
     expect(at.tree.snapshotOf(PATH)).toMatchObject({ value: { held: 'fresh' } });

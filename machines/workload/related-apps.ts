@@ -21,10 +21,9 @@ export function manifestFor(app: string, manifest: SporeManifest, ties: Ties = {
   return { ...manifest, data: true, dataName, ...(keep.length > 0 && { keep: [...keep] }) };
 }
 
-const OF_SERVER = 'port ports serve edge slo stopSignal processes release backup schedule'.split(
-  ' ',
-);
-const OF_PROBES = ['command', 'readyPath', 'headers', 'port'];
+const WEB_ONLY_FIELDS =
+  'port ports serve edge slo stopSignal processes release backup schedule'.split(' ');
+const WEB_ONLY_HEALTH_FIELDS = ['command', 'readyPath', 'headers', 'port'];
 
 const without = <Fields extends object>(fields: Fields, names: readonly string[]): Fields =>
   Object.fromEntries(Object.entries(fields).filter(([name]) => !names.includes(name))) as Fields;
@@ -34,18 +33,18 @@ const processOf = (
   runtime: SporeManifest['runtime'],
   dataName: string | undefined,
 ): SporeManifest => ({
-  ...without(manifest, OF_SERVER),
+  ...without(manifest, WEB_ONLY_FIELDS),
   ...(dataName !== undefined && { dataName }),
   type: 'worker',
   runtime,
-  health: without(manifest.health, OF_PROBES),
+  health: without(manifest.health, WEB_ONLY_HEALTH_FIELDS),
 });
 
 /**
  * Applies a parent app's configuration change to one of its processes. The process keeps its own
  * values, except for names that the parent changed.
  */
-export function followed(
+export function withParentChanges(
   own: Configuration,
   before: Configuration,
   after: Configuration,
