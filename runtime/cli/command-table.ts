@@ -4,6 +4,7 @@
 import type { CommandSpec, OptionSpec } from './command.ts';
 import { ACCESS_COMMANDS } from './commands/access/table.ts';
 import { APP_COMMANDS } from './commands/app/table.ts';
+import { CLUSTER_COMMANDS } from './commands/cluster/table.ts';
 import { COORDINATOR_COMMANDS } from './commands/coordinator/table.ts';
 import { DB_COMMANDS } from './commands/db/table.ts';
 import { GIT_COMMANDS } from './commands/git/table.ts';
@@ -99,6 +100,7 @@ export const COMMANDS: readonly CommandSpec[] = [
   ...PROJECT_COMMANDS,
   ...COORDINATOR_COMMANDS,
   ...INSPECT_COMMANDS,
+  ...CLUSTER_COMMANDS,
   ...ACCESS_COMMANDS,
   ...MACHINE_COMMANDS,
   ...GOSSIP_COMMANDS,

@@ -1,4 +1,4 @@
-import { COMMANDS, TOPICS, topicOf } from './command-table.ts';
+import { TOPICS } from './command-table.ts';
 import { synonymsOf } from './aliases.ts';
 
 /** The commands that a new user needs first. */
@@ -12,15 +12,9 @@ const FIRST_COMMANDS: readonly (readonly [command: string, does: string])[] = [
 
 /** The output of `mesh` without arguments: all command names on one screen of 80 by 24. */
 export function overview(): string {
-  const names = new Set(
-    COMMANDS.filter(({ isHidden }) => isHidden !== true).map(({ name }) => name.split(' ')[0]),
-  );
-  const topics = Object.keys(TOPICS).map(
-    (topic) =>
-      `  ${topic.padEnd(12)}${[...names]
-        .filter((name = '') => topicOf(name) === topic)
-        .map((name = '') => [name, ...synonymsOf(name)].join('|'))
-        .join(', ')}`,
+  const withSynonyms = (name: string): string => [name, ...synonymsOf(name)].join('|');
+  const topics = Object.entries(TOPICS).map(
+    ([topic, names]) => `  ${topic.padEnd(12)}${names.map(withSynonyms).join(', ')}`,
   );
   return `${['An actor runtime for XState that also deploys apps. Start with these commands:', '', ...FIRST_COMMANDS.map(([command, summary]) => `  ${command.padEnd(24)}${summary}`), '', 'All commands:', '', ...topics, '', 'Help for one command: mesh help COMMAND. For all commands: mesh --help.', 'On a remote server, over SSH: mesh --host USER@SERVER COMMAND.'].join('\n')}\n`;
 }

@@ -120,6 +120,11 @@ export const UP_OPTIONS: readonly OptionSpec[] = [
   },
 ];
 
+/** Extracts `edge-threads` from `--edge-threads <count>`. */
+export const flagOf = (flags: string): string => /--([\w-]+)/.exec(flags)?.[1] ?? '';
+export const keyOf = (flag: string): string =>
+  flag.replace(/-(\w)/g, (_, letter: string) => letter.toUpperCase());
+
 /** The `mesh up` options that apply to a server. Setup writes them to the server configuration. */
 const SETTING_NAMES = [
   'listen',
@@ -137,7 +142,7 @@ const SETTING_NAMES = [
 ];
 
 export const SETTING_OPTIONS: readonly OptionSpec[] = SETTING_NAMES.flatMap((name) =>
-  UP_OPTIONS.filter(({ flags }) => new RegExp(`--${name}\\b(?!-)`).test(flags)),
+  UP_OPTIONS.filter(({ flags }) => flagOf(flags) === name),
 );
 
 /**

@@ -371,8 +371,8 @@ async function withUnpacked(
 }
 
 async function serverName(home: string): Promise<string> {
-  const { ServerIdentity: MachineIdentity } = await import('../mesh/servers/server-identity.ts');
-  return MachineIdentity.read(home)?.settings.name ?? KEY_NAME;
+  const { ServerIdentity } = await import('../mesh/servers/server-identity.ts');
+  return ServerIdentity.read(home)?.settings.name ?? KEY_NAME;
 }
 
 async function ownKey({ home, machine: server, keys, trust }: HomePaths): Promise<KeyFile> {

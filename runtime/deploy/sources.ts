@@ -47,12 +47,9 @@ export async function publishProject(
   runningOf?: (app: string) => Promise<RunningImage | undefined>,
 ): Promise<Project> {
   const project = await withSecrets(written, file);
-  const sources = [...project].map(([app, entry]) => ({
-    said: entry,
-    ...sourceOf(file, app, project),
-  }));
+  const sources = [...project].map(([app, entry]) => ({ entry, ...sourceOf(file, app, project) }));
   const published = new Map<string, ProjectApp>();
-  for (const { said: entry, ...one } of sources) {
+  for (const { entry, ...one } of sources) {
     const image = one.image && { ...one.image, running: await runningOf?.(one.app) };
     const known = isDigest(entry.source)
       ? entry.source

@@ -27,8 +27,8 @@ export async function targetOf(argv: readonly string[]): Promise<Target | undefi
   const end = argv.indexOf('--');
   const words = end === -1 ? argv : argv.slice(0, end);
   // An explicit state directory implies a local command.
-  const isHere = words.some((word) => /^--home(=|$)/.test(word));
-  if (isHere || argv.length === 0) return undefined;
+  const hasHomeOption = words.some((word) => /^--home(=|$)/.test(word));
+  if (hasHomeOption || argv.length === 0) return undefined;
   const named = process.env['MESH_HOST'];
   if (named !== undefined)
     return named === ''

@@ -120,7 +120,7 @@ async function deploy(host: string, line: CommandLine): Promise<ExitCode> {
 async function apply(host: string, line: CommandLine): Promise<ExitCode> {
   const { APPS_FILE, parseProject, serializeProject, readText } =
     await import('../../deploy/apps-file.ts');
-  const { renameApps: renamed } = await import('../../deploy/project-names.ts');
+  const { renameApps } = await import('../../deploy/project-names.ts');
   const { publishProject, withSecrets } = await import('../../deploy/sources.ts');
   const { publishRemote } = await import('./publish.ts');
   const { originOf } = await import('../../deploy/origin.ts');
@@ -135,7 +135,7 @@ async function apply(host: string, line: CommandLine): Promise<ExitCode> {
     if (status !== EXIT.ok)
       return (flushStderr(), process.stdout.write(output), status as ExitCode);
     const names = JSON.parse(output.slice(output.lastIndexOf('{'))) as Record<string, string>;
-    written = renamed(written, new Map(Object.entries(names)));
+    written = renameApps(written, new Map(Object.entries(names)));
   }
   const runningOf = async (app: string) => {
     const { RemoteFiles } = await import('./files.ts');

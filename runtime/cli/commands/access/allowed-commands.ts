@@ -13,6 +13,7 @@ import { cliError } from '../../errors.ts';
 import { appOfRepository } from '../../../deploy/git/repository.ts';
 import type { GitRequest } from '../git/hook.ts';
 import { ALIASES, withoutSynonym } from '../../aliases.ts';
+import { flagOf } from '../../serving-options.ts';
 
 interface AllowedCommand {
   /** The permission required for the app in the first operand. Null if the command takes no app. */
@@ -167,8 +168,6 @@ function findCommand(words: readonly string[], { commands }: Cli) {
   );
 }
 
-const optionName = (flags: string): string => /--([\w-]+)/.exec(flags)?.[1] ?? '';
-
 function parseOptions(args: readonly string[], known: readonly OptionSpec[]) {
   const options: Record<string, ParseArgsOptionDescriptor> = {
     help: { type: 'boolean', short: 'h' },
@@ -176,7 +175,7 @@ function parseOptions(args: readonly string[], known: readonly OptionSpec[]) {
   for (const { flags } of known) {
     const short = /^-(\w)/.exec(flags)?.[1];
     const type = /[<[]/.test(flags) ? 'string' : 'boolean';
-    options[optionName(flags)] = { type, multiple: true, ...(short !== undefined && { short }) };
+    options[flagOf(flags)] = { type, multiple: true, ...(short !== undefined && { short }) };
   }
   try {
     return parseArgs({ args: [...args], options, allowPositionals: true, tokens: true });

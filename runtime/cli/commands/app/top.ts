@@ -41,14 +41,11 @@ interface UsageRow extends Pick<InstanceView, 'app' | 'node' | 'instance' | 'pid
 export const run: Run = async ({ home, out }) => {
   const control = connectControl(home);
   const sample = async (): Promise<Sample> => {
-    const [rows, { answers: responses, silent: unreachable }] = await Promise.all([
-      control.ps(),
-      control.instanceUsage(),
-    ]);
-    const usage = responses.flatMap(({ answer: { atMs, instances } }) =>
+    const [rows, report] = await Promise.all([control.ps(), control.instanceUsage()]);
+    const usage = report.answers.flatMap(({ answer: { atMs, instances } }) =>
       Object.entries(instances).map(([name, used]) => [name, { ...used, atMs }] as const),
     );
-    return { rows, usage: new Map(usage), unreachable };
+    return { rows, usage: new Map(usage), unreachable: report.silent };
   };
   const isLive = process.stdout.isTTY && !out.json;
   const signals = onSignals();

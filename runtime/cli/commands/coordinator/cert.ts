@@ -34,11 +34,8 @@ const formatMinute = (time: string): string => `${time.slice(0, 16).replace('T',
 
 /** Returns the certificates issued on all servers, newest first. */
 async function listIssued({ home, out }: Invocation) {
-  const {
-    certificates,
-    silent: unreachable,
-    notReloading = [],
-  } = await connectControl(home).issuedCertificates();
+  const issued = await connectControl(home).issuedCertificates();
+  const { certificates, silent: unreachable, notReloading = [] } = issued;
   if (unreachable.length > 0)
     out.note(
       `Cannot reach ${unreachable.join(', ')}, so the certificates issued there are not included.`,

@@ -1,6 +1,5 @@
 /** The commands that inspect actors and their saved states. */
 import type { CommandSpec, OptionSpec } from '../../command.ts';
-import { CLUSTER_COMMANDS } from '../cluster/table.ts';
 
 const OF_OPTION: OptionSpec = {
   flags: '--of <service>',
@@ -88,5 +87,4 @@ export const INSPECT_COMMANDS: readonly CommandSpec[] = [
     examples: ['mesh journal restore shop.sqlite shop/order-17'],
     load: async () => (await import('./journal.ts')).restore,
   },
-  ...CLUSTER_COMMANDS,
 ];

@@ -8,20 +8,16 @@ import { connectToTree } from './target.ts';
 /** Prints the supervision tree of each server, or of a standalone Coordinator, peer or relay. */
 export const run: Run = async (invocation) => {
   const { out } = invocation;
-  const { answers: responses, silent: unreachable } = await (
-    await connectToTree(invocation)
-  ).trees();
+  const control = await connectToTree(invocation);
+  const { answers: responses, silent: unreachable } = await control.trees();
   noteUnreachable(out, unreachable);
   const draw = (root: TreeNode): string => drawTree(root, Date.now()).join('\n');
-  const trees = responses.map(({ machine: server, answer: response }) => ({
-    machine: server,
-    tree: response,
-  }));
+  const trees = responses.map((one) => ({ machine: one.machine, tree: one.answer }));
   const [only] = trees;
   if (only && trees.length + unreachable.length === 1) out.data(only.tree, draw);
   else
     out.data(trees, (trees) =>
-      trees.map(({ machine: server, tree }) => `${server}:\n${draw(tree)}`).join('\n\n'),
+      trees.map((one) => `${one.machine}:\n${draw(one.tree)}`).join('\n\n'),
     );
 };
 

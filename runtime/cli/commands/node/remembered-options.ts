@@ -10,15 +10,10 @@ import { writeFileAtomic } from '../../../system/durable.ts';
 import { homePaths } from '../../../system/home.ts';
 import type { Invocation } from '../../command.ts';
 import { loadSettings } from '../../config.ts';
-import { UP_OPTIONS } from '../../serving-options.ts';
+import { flagOf, keyOf, UP_OPTIONS } from '../../serving-options.ts';
 import { MULTI_SERVER_OPTIONS } from './table.ts';
 
 type Options = Readonly<Record<string, string | true>>;
-
-/** Extracts `edge-threads` from `--edge-threads <count>`. */
-export const flagOf = (flags: string): string => /--([\w-]+)/.exec(flags)?.[1] ?? '';
-export const keyOf = (flag: string): string =>
-  flag.replace(/-(\w)/g, (_, letter: string) => letter.toUpperCase());
 
 /** The multi-server options are excluded: they are stored with the server's identity. */
 const FLAGS = [

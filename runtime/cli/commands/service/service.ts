@@ -31,9 +31,9 @@ import {
   unitFolder,
   type ServiceSettings,
 } from '../../service/units.ts';
-import { UP_OPTIONS, checkListen } from '../../serving-options.ts';
+import { flagOf, keyOf, UP_OPTIONS, checkListen } from '../../serving-options.ts';
 import { invitationOf } from '../node/invitation.ts';
-import { flagOf, keyOf, withRemembered } from '../node/remembered-options.ts';
+import { withRemembered } from '../node/remembered-options.ts';
 import { run as upgrade } from './upgrade.ts';
 
 /**

@@ -19,7 +19,7 @@ import { quoted } from '../../output/format.ts';
 import type { Output } from '../../output/output.ts';
 import { createByteProgress } from '../../output/progress.ts';
 import { fetchPinned, writeRelease, type Platform } from '../../release/archive.ts';
-import { SETTING_OPTIONS } from '../../serving-options.ts';
+import { flagOf, keyOf, SETTING_OPTIONS } from '../../serving-options.ts';
 import { FACTS_SCRIPT, parseFacts, type ServerFacts } from './facts.ts';
 import { applyScript, planSetup, type Sent, type SetupPlan, type SetupOptions } from './plan.ts';
 import { checkFlags, type SettingValue } from './settings.ts';
@@ -99,8 +99,8 @@ async function checkTools(host: string, tools: readonly Tool[]): Promise<void> {
 function setupOptionsOf({ options }: Invocation, host: string): SetupOptions {
   const values: Record<string, SettingValue> = {};
   for (const { flags, isList } of SETTING_OPTIONS) {
-    const [, name = ''] = /--([\w-]+)/.exec(flags) ?? [];
-    const value = options[name.replace(/-(\w)/g, (_, letter: string) => letter.toUpperCase())];
+    const name = flagOf(flags);
+    const value = options[keyOf(name)];
     if (typeof value !== 'string') continue;
     const key = name === 'email' ? 'acme_email' : name.replaceAll('-', '_');
     values[key] =

@@ -62,7 +62,7 @@ const STEPS = [
       green = await publish('2.0.0');
       expectFlow('publish', 'succeeded', ['Pack', 'Sign', 'Put']);
     },
-    look: 'Open the link above if you have not yet. Flows shows how each version was built and published.',
+    tip: 'Open the link above if you have not yet. Flows shows how each version was built and published.',
   },
   {
     title: 'Deploy on three agents',
@@ -75,7 +75,7 @@ const STEPS = [
       for (const { node: agent, url } of await mesh.endpoints('hello'))
         ok(`${agent} serves at ${url}`);
     },
-    look: 'In Flows, follow PublishPlan down to RegisterEndpoint. Click an arrow to see the\nstatechart at that step, and then click Follow to keep up with the tour.',
+    tip: 'In Flows, follow PublishPlan down to RegisterEndpoint. Click an arrow to see the\nstatechart at that step, and then click Follow to keep up with the tour.',
   },
   {
     title: 'Round robin',
@@ -87,7 +87,7 @@ const STEPS = [
       expect('the agents of the next three requests', agents.slice(3), agents.slice(0, 3));
       ok(`Six requests went to ${agents.join(', ')}`);
     },
-    look: () =>
+    tip: () =>
       `In Flows, click Sample requests. Then run this a few times in another terminal:\ncurl ${mesh.edgeUrl}/hello/`,
   },
   {
@@ -103,7 +103,7 @@ const STEPS = [
       expectFlow('deployment', 'succeeded', ['RegisterEndpoint', 'Drain', 'SIGTERM']);
       ok(countsText(counts));
     },
-    look: 'In Flows, each agent registers its green instance before it drains and stops the blue one.\nChoose one agent above the diagram to see only its steps.',
+    tip: 'In Flows, each agent registers its green instance before it drains and stops the blue one.\nChoose one agent above the diagram to see only its steps.',
   },
   {
     title: 'Kill a process',
@@ -118,7 +118,7 @@ const STEPS = [
       expect('the recorded cause of the exit', exit?.detail, 'SIGKILL');
       ok(`Killed process ${pid} on node-1; process ${await pidOn('node-1')} replaced it`);
     },
-    look: 'In Flows, the diagram now ends with a red ProcessExit and a new start.',
+    tip: 'In Flows, the diagram now ends with a red ProcessExit and a new start.',
   },
   {
     title: 'Crash an agent',
@@ -136,7 +136,7 @@ const STEPS = [
       ok(`The supervisor restarted ${path}, which adopted process ${pid}`);
       ok(countsText(counts));
     },
-    look: 'Choose Actors and select node-2 to see the restart and its reason. Then return to Flows.',
+    tip: 'Choose Actors and select node-2 to see the restart and its reason. Then return to Flows.',
   },
   {
     title: 'NewMeshCert, granted',
@@ -162,7 +162,7 @@ const STEPS = [
       expectFlow('certificate', 'succeeded', ['NewMeshCertRequest', 'NewMeshCertResponse']);
       ok(`hello 2.0.0 got a certificate for ${certificate.spiffeId}`);
     },
-    look: 'In Flows, an attested TLS (aTLS) handshake comes first, and then NewMeshCertRequest.',
+    tip: 'In Flows, an attested TLS (aTLS) handshake comes first, and then NewMeshCertRequest.',
   },
   {
     title: 'NewMeshCert, refused',
@@ -173,7 +173,7 @@ const STEPS = [
       expectFlow('certificate', 'refused', ['NewMeshCertRequest', 'Refused']);
       ok(`hello 1.0.0 was refused with ${code}`);
     },
-    look: 'In Flows, the same handshake now ends with Refused.',
+    tip: 'In Flows, the same handshake now ends with Refused.',
   },
   {
     title: 'Recover a Coordinator',
@@ -194,7 +194,7 @@ const STEPS = [
       expectFlow('recovery', 'succeeded', ['ResetState', 'RecoverRequest', 'RecoverResponse']);
       ok('The second Coordinator called Recover, and now has the same root certificate');
     },
-    look: 'In Flows, the seed arrives in RecoverResponse. The stateguard verifies its history\nwith that seed before it swaps its state.',
+    tip: 'In Flows, the seed arrives in RecoverResponse. The stateguard verifies its history\nwith that seed before it swaps its state.',
   },
   {
     title: 'Catch up after being offline',
@@ -240,7 +240,7 @@ const STEPS = [
       expectFlow('sync', 'succeeded', handshake);
       ok("Alice returned, got the post and Carol's key from Bob, and verified the signature");
     },
-    look: 'In Flows, find the four messages: MessageRequest, MeshAvailable, MeshRequest and\nMeshDelivery. Each one passes through the relay.',
+    tip: 'In Flows, find the four messages: MessageRequest, MeshAvailable, MeshRequest and\nMeshDelivery. Each one passes through the relay.',
   },
   {
     title: 'Hit the rate limit',
@@ -254,7 +254,7 @@ const STEPS = [
       expectFlow('sync', 'refused', ['Rate limit']);
       ok(`Alice may query Bob again at ${new Date(nextAt).toLocaleTimeString()}`);
     },
-    look: 'In Flows, the sync stops at Rate limit. Nothing was sent to the relay.',
+    tip: 'In Flows, the sync stops at Rate limit. Nothing was sent to the relay.',
   },
   {
     title: 'Generate tests',
@@ -277,7 +277,7 @@ const STEPS = [
         ok(`${name.padEnd(12)} passed, ${taken} of ${total} transitions tested`);
       }
     },
-    look: 'Choose Actors, then Machines. Select a machine and click Coverage to see what was tested.',
+    tip: 'Choose Actors, then Machines. Select a machine and click Coverage to see what was tested.',
   },
 ];
 
@@ -437,14 +437,14 @@ try {
   if (!keyboard && !flags.check)
     print('\nThe input is not a terminal, so the tour does not pause.');
 
-  for (const [index, { title, about, run, look }] of STEPS.entries()) {
+  for (const [index, { title, about, run, tip }] of STEPS.entries()) {
     await waitForEnter(`for step ${index + 1}: ${title}`);
     signal.throwIfAborted();
     current = `Step ${index + 1} (${title})`;
     earlierFlows = new Set(listFlows().map(({ id }) => id));
     print(`\n${styleText('bold', `${index + 1}/${STEPS.length} ${title}`)}\n  ${about}`);
     await run();
-    const hint = typeof look === 'function' ? look() : look;
+    const hint = typeof tip === 'function' ? tip() : tip;
     if (keyboard) print(styleText('cyan', `  → ${hint.replaceAll('\n', '\n    ')}`));
   }
 
