@@ -95,7 +95,7 @@ describe('the text of a user', () => {
   it.each(TEXTS)('stays text in authorized_keys, or is refused for its line end: %j', (home) => {
     const read = () => parseKeyLines(formatKeyLine(['mesh'], { home, name: 'alice', key: KEY }));
     if (/[\r\n]/.test(home)) expect(read).toThrow(errorWith('MESH_ERR_ACCESS_FILE', 'line'));
-    else expect(read().map(({ ours }) => ours)).toEqual([{ home, name: 'alice' }]);
+    else expect(read().map(({ managed }) => managed)).toEqual([{ home, name: 'alice' }]);
   });
 
   it.each(TEXTS)('steers no terminal: %j', (text) => {

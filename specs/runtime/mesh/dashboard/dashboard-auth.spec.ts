@@ -147,7 +147,7 @@ describe('DashboardAuth', () => {
     ]) {
       const { cookie } = await logIn({ name, isOperator });
       const visitor = auth.userOf({ host: HOST, cookie });
-      visitor.keep({ close: (code) => codes[name].push(code), once: () => undefined });
+      visitor.trackSocket({ close: (code) => codes[name].push(code), once: () => undefined });
     }
     auth.closeRevoked();
     expect(codes).toEqual({ alice: [], root: [] });
