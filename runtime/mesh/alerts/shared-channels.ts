@@ -3,12 +3,10 @@
  * channel list. The list is stored in the etcd key `notices`, and each server keeps a copy.
  * Addresses are encrypted with the key that all servers share.
  */
-import { readFileSync } from 'node:fs';
 import { z } from 'zod';
-import { fabricError } from '../../../machines/workload/fabric-errors.ts';
-import { EtcdClient, EtcdError } from '../../system/etcd/etcd-client.ts';
 import type { MeshParts } from '../compose.ts';
 import type { RemovedServer } from '../servers/ca.ts';
+import { retryEtcd } from '../servers/servers.ts';
 import { channelsSchema } from './alert-file.ts';
 import type { Channel } from './channels.ts';
 import type { Members } from './removed-servers.ts';
@@ -19,8 +17,6 @@ const KEY = 'notices';
  * back through the watch.
  */
 const sharedSchema = z.object({ version: z.number(), receivers: channelsSchema });
-/** Attempts at a conflicting write. Concurrent changes to the list are rare. */
-const TRIES = 5;
 const RESPONSE_MS = 2_000;
 /**
  * After quorum is lost, no server sends mesh-wide alerts for this long. Contact often returns
@@ -134,40 +130,17 @@ export class SharedChannels {
     own: readonly Channel[],
     work: (before: readonly Channel[]) => readonly Channel[],
   ): Promise<readonly Channel[]> {
-    const { servers, paths } = this.#parts;
+    const { servers } = this.#parts;
     if (servers === undefined) return work(own);
-    const { settings, store, tls } = servers.identity;
-    const etcd = new EtcdClient({
-      urls: servers.identity.etcdUrls(),
-      tls: () => store ?? tls,
-      key: readFileSync(paths.secrets),
-    });
-    const key = `/mesh/${settings.mesh}/${KEY}`;
-    let failure: unknown = 'every attempt conflicted with another write';
-    for (let tries = 0; tries < TRIES; tries++)
-      try {
-        const record = (await etcd.read(key)).records.find((one) => one.key === key);
-        const found = record && sharedSchema.parse(JSON.parse(record.value));
-        const next = {
-          version: (found?.version ?? 0) + 1,
-          receivers: work(found?.receivers ?? own),
-        };
-        const { isDone } = await etcd.transact({
-          unchanged: { [key]: record?.revision ?? etcd.foreign.get(key) ?? 0 },
-          write: [{ key, value: JSON.stringify(next) }],
-        });
-        if (!isDone) continue;
-        this.#version = next.version;
-        return next.receivers;
-      } catch (error) {
-        if (!(error instanceof EtcdError)) throw error;
-        failure = error.message;
-        break;
-      }
-    throw fabricError(
-      'MESH_ERR_FABRIC_UNAVAILABLE',
-      `Could not write to a quorum of etcd members: ${String(failure)}. Nothing was changed.`,
-      { hint: 'Run `mesh node ls` to see which servers are reachable.' },
+    const { etcd, prefix } = servers.store;
+    const stored = await retryEtcd(() =>
+      etcd.update<unknown>(`${prefix}/${KEY}`, (value) => {
+        const { version = 0, receivers = own } = sharedSchema.optional().parse(value) ?? {};
+        return { version: version + 1, receivers: work(receivers) };
+      }),
     );
+    const { version, receivers: channels } = sharedSchema.parse(stored);
+    this.#version = version;
+    return channels;
   }
 }
