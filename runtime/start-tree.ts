@@ -102,17 +102,13 @@ export async function startTree<const Spec extends TreeSpec>(
     logger,
   });
   const tree = await (stopOnSignals ? stopAtSignals(starting) : starting);
-  if (inspectorOptions) await serveInspector(tree, inspectorOptions, logger);
+  if (inspectorOptions) await inspectTree(tree, inspectorOptions, logger);
   // `TreeOf` only narrows the types. At run time the tree accepts any path.
   return tree as TreeOf<Spec>;
 }
 
 /** Starts the inspector, and stops the tree if that fails. */
-async function serveInspector(
-  tree: Tree,
-  options: InspectorOptions,
-  logger: Logger,
-): Promise<void> {
+async function inspectTree(tree: Tree, options: InspectorOptions, logger: Logger): Promise<void> {
   try {
     const { joinInspector } = await import('./inspector/inspector.ts');
     const inspector = await joinInspector(tree, options, {

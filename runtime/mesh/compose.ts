@@ -216,6 +216,7 @@ async function createPorts(
   stack: AsyncDisposableStack,
 ) {
   const { clock = systemClock, random = systemRandom, rootApps = [], visibleDirs = [] } = options;
+  const { allowedHosts = [], coordinator: link, logger, builtInCoordinator = false } = options;
   const warn = warnOf(options);
   const { pool, threads } = createSupervisedWorkerPool({ clock });
   stack.defer(() => pool.close());
@@ -224,11 +225,7 @@ async function createPorts(
   const repo = servers?.share(ownRepo) ?? ownRepo;
   const manifests = storedManifests(paths.repo, repo);
   const isUnreachable = servers?.links.isUnreachable ?? (() => false);
-  const routes = new RoutingTable({
-    allowedHosts: options.allowedHosts ?? [],
-    clock,
-    isUnreachable,
-  });
+  const routes = new RoutingTable({ allowedHosts, clock, isUnreachable });
   const fabric = createFabric({
     path: paths.fabric,
     clock,
@@ -240,8 +237,6 @@ async function createPorts(
   });
   stack.defer(() => fabric.close());
   checkDashboardHost(options, fabric, servers);
-  const link = options.coordinator;
-  const { logger, builtInCoordinator = false } = options;
   const server = servers?.identity.settings.name;
   if (server !== undefined)
     stack.defer(fabric.watchDrained((drained) => routes.setDrained(drained.includes(server))));
@@ -331,11 +326,7 @@ async function createPorts(
  * another server may have assigned that host, so this only warns and the dashboard takes precedence
  * here: the mesh must still start.
  */
-function checkDashboardHost(
-  options: MeshOptions,
-  fabric: Fabric,
-  servers: Servers | undefined,
-): void {
+function checkDashboardHost(options: MeshOptions, fabric: Fabric, servers?: Servers): void {
   const host = options.edge?.pageHost;
   const app = host === undefined ? undefined : appAt(fabric, host);
   if (host === undefined || app === undefined) return;
@@ -433,7 +424,7 @@ export async function composeMesh(
     identities,
     manifests,
   } = await createPorts(options, paths, supervision, coordinator, servers, stack);
-  const { routes, services } = adapters;
+  const { routes, services, earlier } = adapters;
   // Publish before the edge listens, so that no request is told that the host is unknown.
   if (options.edge?.pageHost !== undefined) publishDashboard(routes, options.edge.pageHost);
   const { fabric, clock, random } = ports;
@@ -448,12 +439,7 @@ export async function composeMesh(
   );
   const edgeParts = { ports, routes, services, identities, manifests, paths, servers, https };
   const { edgeLogic, ...edgeOfMesh } = composeEdge(
-    {
-      ...edgeParts,
-      earlier: adapters.earlier,
-      settings: options.edge ?? {},
-      onRoutes: flows.onRoutes,
-    },
+    { ...edgeParts, earlier, settings: options.edge ?? {}, onRoutes: flows.onRoutes },
     options.port ?? EDGE_PORT_DEFAULT,
     stack,
   );
@@ -464,10 +450,10 @@ export async function composeMesh(
     coordinator: (coordinator ?? identities?.builtIn)?.spec,
     listener: edgeChildSpec(edgeLogic),
     ...(identities && { edgeCertificate: identities.edge }),
-    agents: agents.map((agent) => ({
-      name: agent,
-      agent: agentChildSpec(createAgentLogic(ofAgents, agent, instanceLogic), {
-        node: agent,
+    agents: agents.map((name) => ({
+      name,
+      agent: agentChildSpec(createAgentLogic(ofAgents, name, instanceLogic), {
+        node: name,
         ...capacity,
       }),
     })),

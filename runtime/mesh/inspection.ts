@@ -24,11 +24,7 @@ export function openInspection(
   { allowSend = false, allowedHosts = [], logger }: MeshOptions,
   source: MeshSource,
   stack: AsyncDisposableStack,
-): {
-  readonly control: InspectionControl;
-  readonly dashboard: Dashboard;
-  readonly open: OpenInspector;
-} {
+): Readonly<{ control: InspectionControl; dashboard: Dashboard; open: OpenInspector }> {
   const title = parts.servers && { title: `mesh on ${parts.server}` };
   const onAudit = (path: string, text: string): void =>
     logger?.({ level: 'warn', message: `audit: ${path}: ${text}` });

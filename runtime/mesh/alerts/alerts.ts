@@ -11,7 +11,7 @@ import { withTimeout } from '../../../machines/kernel/clock.ts';
 import { serialize } from '../../../machines/kernel/serialize.ts';
 import type { MeshParts } from '../compose.ts';
 import {
-  NEW_RETRY_STATE,
+  NO_ATTEMPTS,
   delivered,
   mayTry,
   undelivered,
@@ -234,10 +234,10 @@ export class Alerts implements NoticeControl {
         );
       if (this.#sending.has(name)) continue;
       if (alerts.length === 0) this.#reached.delete(name);
-      const retry = retries[name] ?? NEW_RETRY_STATE;
+      const retry = retries[name] ?? NO_ATTEMPTS;
       // Another server has delivered the alerts in the meantime, so clear the failure.
       if (alerts.length === 0 && retry.problem !== null)
-        this.#setRetryState(name, { ...NEW_RETRY_STATE, sentMs: retry.sentMs });
+        this.#setRetryState(name, { ...NO_ATTEMPTS, sentMs: retry.sentMs });
       if (!mayTry(retry, nowMs, hasOutage(alerts))) continue;
       const isBatchDue = alerts.some(
         ({ incident: { sinceMs, endedMs } }) => Math.abs(nowMs - (endedMs ?? sinceMs)) >= BATCH_MS,
@@ -276,7 +276,7 @@ export class Alerts implements NoticeControl {
     // delivery.
     if (!this.#state.channels.includes(channel)) return;
     if (failure !== undefined && this.#closing.signal.aborted) return;
-    const before = this.#state.retries[name] ?? NEW_RETRY_STATE;
+    const before = this.#state.retries[name] ?? NO_ATTEMPTS;
     if (failure === undefined) {
       if (before.problem !== null)
         warn(`alerts to ${name} (${address})`, 'Delivery has recovered.');
@@ -366,8 +366,7 @@ export class Alerts implements NoticeControl {
       receivers: own.receivers.map((one) => {
         const { problem, failingSince } = (one.problem === null && problemOf(one.name)) || one;
         const last = others.flatMap(
-          ([, { receivers: channels }]) =>
-            channels.find(({ name }) => name === one.name)?.lastSentAt ?? [],
+          ([, view]) => view.receivers.find(({ name }) => name === one.name)?.lastSentAt ?? [],
         );
         const lastSentAt = [...last, ...(one.lastSentAt ? [one.lastSentAt] : [])].toSorted().at(-1);
         return { ...one, problem, failingSince, lastSentAt: lastSentAt ?? null };
@@ -402,8 +401,7 @@ export class Alerts implements NoticeControl {
 
   #viewOf(channel: Channel): ReceiverView {
     const { name, kind, address, apps = null, only = null } = channel;
-    const { problem, failingSinceMs, nextMs, sentMs } =
-      this.#state.retries[name] ?? NEW_RETRY_STATE;
+    const { problem, failingSinceMs, nextMs, sentMs } = this.#state.retries[name] ?? NO_ATTEMPTS;
     const nowMs = this.#parts.clock.now();
     const timeOf = (ms: number | null | undefined): string | null =>
       ms ? new Date(ms).toISOString() : null;
@@ -478,7 +476,7 @@ export class Alerts implements NoticeControl {
         incidents: notified,
         retries: {
           ...retries,
-          [name]: isUntested ? NEW_RETRY_STATE : delivered(NEW_RETRY_STATE, clock.now()),
+          [name]: isUntested ? NO_ATTEMPTS : delivered(NO_ATTEMPTS, clock.now()),
         },
       };
       await this.#saveOrUndo(`${name} could not be added`, before);
@@ -508,7 +506,7 @@ export class Alerts implements NoticeControl {
     const channel = this.#find(name);
     const alerts = await this.#sendTest(channel);
     // A successful test clears the backoff, and repeated tests must not delay real alerts.
-    const retry = delivered(this.#state.retries[name] ?? NEW_RETRY_STATE, clock.now());
+    const retry = delivered(this.#state.retries[name] ?? NO_ATTEMPTS, clock.now());
     this.#setRetryState(name, { ...retry, nextMs: clock.now() });
     this.#setIncidents(markNotified(this.#state.incidents, alerts, [name], this.#parts.server));
     await this.#save();
@@ -561,10 +559,7 @@ const isSameDestination = (one: Target | undefined, other: Target): boolean =>
   ('url' in one ? 'url' in other && one.url === other.url : 'to' in other && one.to === other.to);
 
 /** Turns a failing channel into an incident, which is reported through the other channels. */
-function deliveryProblemOf(
-  { name, address }: Channel,
-  retry: RetryState | undefined,
-): Problem | undefined {
+function deliveryProblemOf({ name, address }: Channel, retry?: RetryState): Problem | undefined {
   if (retry === undefined || retry.problem === null) return undefined;
   return {
     key: deliveryKey(name),

@@ -13,7 +13,7 @@ export interface RetryState {
   readonly sentMs: readonly number[];
 }
 
-export const NEW_RETRY_STATE: RetryState = {
+export const NO_ATTEMPTS: RetryState = {
   failures: 0,
   problem: null,
   failingSinceMs: null,
@@ -53,7 +53,7 @@ const last = <Item>(list: readonly Item[], at: number): Item | undefined =>
 export const delivered = ({ sentMs }: RetryState, nowMs: number): RetryState => {
   const recent = [...sentMs.filter((ms) => ms > nowMs - HOUR_MS && ms <= nowMs), nowMs];
   const nextMs = recent.length >= MESSAGES_PER_HOUR ? nowMs + SUMMARY_MS : nowMs;
-  return { ...NEW_RETRY_STATE, sentMs: recent.slice(-MESSAGES_PER_HOUR), nextMs };
+  return { ...NO_ATTEMPTS, sentMs: recent.slice(-MESSAGES_PER_HOUR), nextMs };
 };
 
 /**

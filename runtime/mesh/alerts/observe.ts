@@ -21,7 +21,7 @@ import type {
 import type { Https } from '../../edge/tls/https.ts';
 import { exitsOf, phraseOf } from '../../inspector/views/workloads-view.ts';
 import type { ActorsProblem } from '../actors/actors-control.ts';
-import { isAgentReachable } from '../apps/mesh-view.ts';
+import { isReachable } from '../apps/mesh-view.ts';
 import { blockerOf } from '../apps/blockers.ts';
 import { certificateRows, certificateWarnings } from '../certificates/certificate-view.ts';
 import type { MeshParts } from '../compose.ts';
@@ -77,6 +77,9 @@ interface Findings {
   readonly ends: Map<string, string | null>;
 }
 
+/** The keys of the open incidents. */
+type OpenKeys = ReadonlySet<string>;
+
 /** Cached between polls, so that an app's history is read only once per deployment. */
 interface KnownApp {
   readonly generation: number;
@@ -114,12 +117,8 @@ export class Observer {
     this.#unwatch();
   }
 
-  /** Runs all checks. `open` holds the keys of the open incidents. */
-  async check(
-    open: ReadonlySet<string>,
-    contact: Contact,
-    withDeployed = false,
-  ): Promise<Observation> {
+  /** Runs all checks. */
+  async check(open: OpenKeys, contact: Contact, withDeployed = false): Promise<Observation> {
     const found: Findings = { problems: [], unsure: new Set(), ends: new Map() };
     const sources = {
       crash: () => this.#checkApps(found, open),
@@ -151,7 +150,7 @@ export class Observer {
     }
   }
 
-  async #checkApps(found: Findings, open: ReadonlySet<string>): Promise<void> {
+  async #checkApps(found: Findings, open: OpenKeys): Promise<void> {
     const plans = this.#plans;
     const names = new Set(plans.map(({ app }) => app));
     for (const app of this.#apps.keys()) if (!names.has(app)) this.#apps.delete(app);
@@ -169,7 +168,7 @@ export class Observer {
     }
   }
 
-  async #checkApp(found: Findings, plan: Plan, open: ReadonlySet<string>): Promise<void> {
+  async #checkApp(found: Findings, plan: Plan, open: OpenKeys): Promise<void> {
     const { fabric } = this.#parts;
     const { app, generation } = plan;
     for (const { kind, text, command } of this.#actors.get(app) ?? []) {
@@ -182,9 +181,7 @@ export class Observer {
     const newest = isCurrent ? known.newest : (await fabric.history(app))[0];
     this.#apps.set(app, { generation, newest });
     await this.#checkDeployment(found, plan, newest);
-    const reports = (await fabric.slotReports(app)).filter((one) =>
-      isAgentReachable(this.#parts, one),
-    );
+    const reports = (await fabric.slotReports(app)).filter((one) => isReachable(this.#parts, one));
     if (await this.#checkStranded(found, plan, reports)) return;
     // A deployment in progress reports its own outcome.
     if (newest?.outcome === 'pending') found.unsure.add(`crash ${app}`).add(`down ${app}`);
@@ -269,7 +266,7 @@ export class Observer {
     { problems, unsure, ends }: Findings,
     { app, intent, max }: Plan,
     reports: readonly SlotReport[],
-    open: ReadonlySet<string>,
+    open: OpenKeys,
   ): Promise<void> {
     const looping = reports.find(({ state }) => state === 'crash_looping');
     const [crash, down] = [`crash ${app}`, `down ${app}`];
@@ -370,10 +367,7 @@ export class Observer {
     }
   }
 
-  async #checkLostRuns(
-    { problems, unsure, ends }: Findings,
-    open: ReadonlySet<string>,
-  ): Promise<void> {
+  async #checkLostRuns({ problems, unsure, ends }: Findings, open: OpenKeys): Promise<void> {
     let isUnknown = false;
     for (const { app, intent, max } of this.#plans) {
       const key = lostRunKey(app);
@@ -496,10 +490,7 @@ export class Observer {
     });
   }
 
-  async #checkDisks(
-    { problems, unsure, ends }: Findings,
-    open: ReadonlySet<string>,
-  ): Promise<void> {
+  async #checkDisks({ problems, unsure, ends }: Findings, open: OpenKeys): Promise<void> {
     const { home, data, instances, logs } = this.#parts.paths;
     const seen = new Set<string>();
     for (const folder of [home, data, instances, logs]) {

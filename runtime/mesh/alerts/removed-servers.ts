@@ -23,8 +23,7 @@ export const latestReports = (
   Object.fromEntries(
     members.names.flatMap((name) => {
       const open = (views.get(name)?.troubles ?? before[name] ?? []).filter(
-        ({ machine: server, since }) =>
-          server !== null && !wasRemoved(members, name, Date.parse(since)),
+        (one) => one.machine !== null && !wasRemoved(members, name, Date.parse(one.since)),
       );
       return open.length === 0 ? [] : [[name, open]];
     }),

@@ -61,12 +61,8 @@ export class SharedChannels {
       this.#noQuorumSinceMs = undefined;
       const unreachable = others.filter(({ state }) => state === 'silent').map(({ name }) => name);
       const reachable = [server, ...liveServers.alive.map((one) => one.server)];
-      return {
-        hasQuorum: true,
-        unreachable,
-        reachable,
-        sender: liveServers.records.get('leader') ?? null,
-      };
+      const sender = liveServers.records.get('leader') ?? null;
+      return { hasQuorum: true, unreachable, reachable, sender };
     }
     const results = await Promise.all(others.map(({ name }) => this.#isReachable(name)));
     const unreachable = others.filter((_, at) => results[at] === false).map(({ name }) => name);

@@ -79,10 +79,8 @@ export function postOf({ kind, url }: WebhookTarget, message: Message): Post {
       const { server, title, lines: plain, isTest, items } = message;
       const isChat = CHAT_PATH.test(new URL(url).pathname);
       const text = (isChat ? plain.map(escapeSlack).map(defuseMarkdown) : plain).join('\n');
-      return {
-        url,
-        body: { version: 1, test: isTest, machine: server, title, text, notices: items },
-      };
+      const body = { version: 1, test: isTest, machine: server, title, text, notices: items };
+      return { url, body };
     }
   }
 }

@@ -92,11 +92,11 @@ async function planOf({ fabric }: MeshParts, app: string): Promise<Plan> {
   return plan;
 }
 
-type PublishRequest = Omit<PlanRequest, 'version' | 'nutrients'>;
-type ProcessCounts = RunRequest['processes'] | null;
+type Draft = Omit<PlanRequest, 'version' | 'nutrients'>;
+type Counts = RunRequest['processes'] | null;
 
 interface Candidate extends NextVersion {
-  readonly request: PublishRequest;
+  readonly request: Draft;
   readonly settings: Configuration | null;
 }
 
@@ -120,14 +120,10 @@ const PREFLIGHT_CHECKS: Record<string, (mesh: MeshParts, next: Candidate) => unk
  * Publishes a plan for a stored spore, taking the version and resource limits from its manifest.
  * `counts` sets the instance count of each process type; null leaves the processes untouched.
  */
-const publish = (mesh: MeshParts, request: PublishRequest, counts?: ProcessCounts): Promise<Plan> =>
+const publish = (mesh: MeshParts, request: Draft, counts?: Counts): Promise<Plan> =>
   mesh.packages.whileStarting(request.digest, () => checkAndPublish(mesh, request, counts));
 
-async function checkAndPublish(
-  mesh: MeshParts,
-  request: PublishRequest,
-  counts: ProcessCounts,
-): Promise<Plan> {
+async function checkAndPublish(mesh: MeshParts, request: Draft, counts: Counts): Promise<Plan> {
   const { fabric, repo, ports } = mesh;
   const packed = await repo.manifest(request.digest);
   const ties = await tiesFor(mesh, request, packed);

@@ -52,9 +52,7 @@ export async function instanceRows(
   const query = new URLSearchParams({ ...(app && { app }), ...(withJobs && { jobs: '' }) });
   const path = `/instances?${query.toString()}`;
   const [rows, { responses }] = await Promise.all([own, broadcast<InstanceView[]>(mesh, path)]);
-  return [rows, ...responses.values()]
-    .flat()
-    .toSorted((a, b) => sortKey(a).localeCompare(sortKey(b)));
+  return [rows, ...responses.values()].flat().toSorted(compareRows);
 }
 
 export async function ownInstanceRows(
@@ -83,9 +81,7 @@ export async function ownInstanceRows(
     identity: identityOf(mesh, record),
   }));
   const runs = withJobs ? mesh.jobRuns.rows(filter.app) : [];
-  return [...(await Promise.all(rows)), ...runs].toSorted((a, b) =>
-    sortKey(a).localeCompare(sortKey(b)),
-  );
+  return [...(await Promise.all(rows)), ...runs].toSorted(compareRows);
 }
 
 /**
@@ -114,6 +110,8 @@ function identityOf(mesh: MeshParts, record: InstanceRecord): InstanceView['iden
 
 const sortKey = ({ app, node: agent, role, instance }: InstanceView): string =>
   `${app} ${agent.padStart(80)} ${role} ${instance}`;
+
+const compareRows = (a: InstanceView, b: InstanceView) => sortKey(a).localeCompare(sortKey(b));
 
 interface Verdict {
   readonly state: AppState;
@@ -186,12 +184,9 @@ async function stateOfApp(mesh: MeshParts, view: AppView): Promise<Verdict> {
   const verdict = verdictOf(view);
   const { plan } = view;
   const isWanted = plan.intent === 'run' || verdict.state === 'failed';
-  const volumeBlocker = isWanted ? await volumeBlockerOf(mesh, plan.app) : undefined;
-  if (volumeBlocker !== undefined)
-    return {
-      state: plan.intent === 'run' ? 'degraded' : 'failed',
-      why: formatBlocker(volumeBlocker),
-    };
+  const volume = isWanted ? await volumeBlockerOf(mesh, plan.app) : undefined;
+  if (volume !== undefined)
+    return { state: plan.intent === 'run' ? 'degraded' : 'failed', why: formatBlocker(volume) };
   const isShort = verdict.state === 'deploying' || verdict.state === 'degraded';
   const blocker = isShort ? await blockerOf(mesh, plan) : undefined;
   if (blocker) return { ...verdict, why: `${verdict.why} ${formatBlocker(blocker)}` };
@@ -243,11 +238,8 @@ export async function appStatuses(mesh: MeshParts): Promise<readonly AppStatus[]
 }
 
 /** Whether the agent's server is reachable. Reports from an unreachable server are stale. */
-export function isAgentReachable(
-  { servers }: MeshParts,
-  { node: agent }: { readonly node: string },
-): boolean {
-  const server = servers?.serverOf(agent);
+export function isReachable({ servers }: MeshParts, row: { readonly node: string }): boolean {
+  const server = servers?.serverOf(row.node);
   return server === undefined || servers?.isUnreachable(server) !== true;
 }
 
@@ -257,7 +249,7 @@ export async function appStatus(
   instances?: readonly InstanceView[],
 ): Promise<AppStatus> {
   const all = viewOf(mesh, app);
-  const view = { ...all, reports: all.reports.filter((one) => isAgentReachable(mesh, one)) };
+  const view = { ...all, reports: all.reports.filter((one) => isReachable(mesh, one)) };
   return {
     app,
     ...(await stateOfApp(mesh, view).catch(failedWith)),
@@ -266,7 +258,7 @@ export async function appStatus(
     ...(await imageFlag(mesh, view.plan.digest)),
     budget: await mesh.fabric.budget(app),
     slots: view.reports,
-    endpoints: (await mesh.fabric.endpoints(app)).filter((one) => isAgentReachable(mesh, one)),
+    endpoints: (await mesh.fabric.endpoints(app)).filter((one) => isReachable(mesh, one)),
     instances: instances ?? (await instanceRows(mesh, { app })),
     deployments: view.deployments,
     ...(mesh.https && { certificates: certificatesOf(mesh.https, view.plan) }),

@@ -70,9 +70,7 @@ export async function refuseDowngrade(mesh: MeshParts, next: Version): Promise<v
   const { app, digest } = next;
   const { certificates } = mesh.ports;
   if (certificates?.rehearse === undefined || mesh.identities?.builtIn !== undefined) return;
-  const certified = (await instanceRows(mesh, { app })).filter(
-    ({ identity }) => identity?.spiffeId,
-  );
+  const certified = (await instanceRows(mesh, { app })).filter((row) => row.identity?.spiffeId);
   if (!certified.some((row) => row.digest !== digest || next.restart === true)) return;
   try {
     await certificates.rehearse({ app, digest }, AbortSignal.timeout(OBTAIN_TIMEOUT_MS));

@@ -69,13 +69,13 @@ export class CertificateReloader {
       for (const instance of known.keys()) if (!names.has(instance)) known.delete(instance);
     for (const record of records) {
       const { instance, role } = record;
-      const current = this.#certificateAt(certificatePath(record.node, instance));
-      if (current?.isRenewed !== true || role !== 'active' || this.#busy.has(instance)) continue;
+      const cert = this.#certificateAt(certificatePath(record.node, instance));
+      if (cert?.isRenewed !== true || role !== 'active' || this.#busy.has(instance)) continue;
       // A signal would kill an instance that is still starting.
       if (!this.#isUp(record)) continue;
       const known = this.#renewals.get(instance);
-      if (known?.serialNumber === current.serialNumber && known.isTaken) continue;
-      const work = this.#runIfDue(identities, record, current)
+      if (known?.serialNumber === cert.serialNumber && known.isTaken) continue;
+      const work = this.#runIfDue(identities, record, cert)
         .catch((error: unknown) => ports.warn(`reloading the certificate of ${instance}`, error))
         .finally(() => this.#busy.delete(instance));
       this.#busy.set(instance, work);
@@ -89,11 +89,11 @@ export class CertificateReloader {
    */
   #certificateAt(path: string): CertificateInfo | undefined {
     const { clock, tree } = this.#parts;
-    const { current, step } = currentCertificateOf(this.#parts, path) ?? {};
-    const isDue = step === 'fresh' && current !== undefined && clock.now() >= renewAtMs(current);
+    const { cert, step } = currentCertificateOf(this.#parts, path) ?? {};
+    const isDue = step === 'fresh' && cert !== undefined && clock.now() >= renewAtMs(cert);
     if (isDue) tree.send(path, { type: 'renew' });
     if (isDue || step === 'renewing') this.#pauseMs = RENEWING_MS;
-    return current;
+    return cert;
   }
 
   #isUp({ node: agent, instance }: InstanceRecord): boolean {
@@ -103,19 +103,15 @@ export class CertificateReloader {
     return seen?.value?.running?.up !== undefined;
   }
 
-  async #runIfDue(
-    { tls, served }: MeshIdentities,
-    record: InstanceRecord,
-    current: CertificateInfo,
-  ) {
+  async #runIfDue({ tls, served }: MeshIdentities, record: InstanceRecord, cert: CertificateInfo) {
     const { instance, port } = record;
     const { clock } = this.#parts;
     const known = this.#renewals.get(instance);
     const renewal =
-      known?.serialNumber === current.serialNumber ? known : await this.#notify(record, current);
+      known?.serialNumber === cert.serialNumber ? known : await this.#notify(record, cert);
     if (renewal.isTaken) return;
     const presented = renewal.speaksTls && port !== null ? await tls.inspect(port) : undefined;
-    if (presented?.serialNumber === current.serialNumber) {
+    if (presented?.serialNumber === cert.serialNumber) {
       served.delete(instance);
       renewal.isTaken = true;
       return;

@@ -67,11 +67,11 @@ export const certificateOf = (
 export function currentCertificateOf(
   { tree }: Viewed,
   path: string,
-): { readonly current: CertificateInfo; readonly step: string } | undefined {
+): { readonly cert: CertificateInfo; readonly step: string } | undefined {
   const snapshot = tree.snapshotOf(path) as unknown as CertificateSnapshot | undefined;
   const step = typeof snapshot?.value === 'object' ? snapshot.value.held : undefined;
-  const current = snapshot?.context.certificate;
-  return current && step !== undefined ? { current, step } : undefined;
+  const cert = snapshot?.context.certificate;
+  return cert && step !== undefined ? { cert, step } : undefined;
 }
 
 /**

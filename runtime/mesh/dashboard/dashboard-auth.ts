@@ -60,10 +60,7 @@ export class DashboardAuth implements Authenticator {
   readonly #logins: Logins;
   readonly #passkeys: Passkeys;
   /** The open WebSockets, each with its owner and their permissions at connection time. */
-  readonly #sockets = new Map<
-    WebSocket,
-    { readonly owner: Owner & Id; readonly permissions: string }
-  >();
+  readonly #sockets = new Map<WebSocket, { owner: Owner & Id; permissions: string }>();
 
   /** `host` is the dashboard's host name, in lower case and without a port. */
   constructor(host: string, logins: Logins) {
@@ -90,7 +87,7 @@ export class DashboardAuth implements Authenticator {
     const owner = this.#ownerOf(headers);
     const user = owner && this.#logins.userOf(owner);
     if (owner === undefined || user === undefined) return undefined;
-    const keep = (socket: WebSocket): void => {
+    const trackSocket = (socket: WebSocket): void => {
       this.#sockets.set(socket, { owner, permissions: JSON.stringify(user) });
       socket.once('close', () => this.#sockets.delete(socket));
     };
@@ -104,7 +101,7 @@ export class DashboardAuth implements Authenticator {
         canSend: false,
         mayView: all,
         mayChange: all,
-        trackSocket: keep,
+        trackSocket,
       };
     }
     return {
@@ -115,7 +112,7 @@ export class DashboardAuth implements Authenticator {
       canSend: false,
       mayView: (app) => mayView(user, app),
       mayChange: (app) => mayChange(user, app),
-      trackSocket: keep,
+      trackSocket,
     };
   }
 

@@ -63,7 +63,7 @@ const noHost = (): Promise<never> =>
   );
 
 /** Wraps an error from the thread, usually about the logins file, as MESH_ERR_INSPECT_FAILED. */
-async function fromThread<Answer>(call: Promise<Answer>): Promise<Answer> {
+async function fromThread<Result>(call: Promise<Result>): Promise<Result> {
   try {
     return await call;
   } catch (cause) {

@@ -153,15 +153,13 @@ export class Backups {
   async run(request: BackupRequest): Promise<BackupResult> {
     const server = request.target === undefined ? (await this.status())?.machine : null;
     if (!server) return this.runHere(request);
-    const unreachable = this.shared
+    const owner = this.shared
       ?.elsewhere()
       .find((one) => one.machine === server && one.isUnreachable);
-    if (unreachable !== undefined) return this.runHere(request, unreachable);
+    if (owner !== undefined) return this.runHere(request, owner);
     const call = { body: request, signal: this.#closing.signal };
-    return {
-      ...(await callServer<BackupResult>(this.#mesh, server, '/backup', call)),
-      machine: server,
-    };
+    const result = await callServer<BackupResult>(this.#mesh, server, '/backup', call);
+    return { ...result, machine: server };
   }
 
   /** `other` holds the settings of a server for which this one stands in. */

@@ -121,9 +121,7 @@ export async function rescueDatabases(
   const { fabric, servers, server: here, ports } = mesh;
   const agents = new Set((await fabric.assignments(app)).map(({ node: agent }) => agent));
   const used = new Set(
-    (await fabric.agents())
-      .filter(({ node: agent }) => agents.has(agent))
-      .map(({ machine: server }) => server),
+    (await fabric.agents()).filter((one) => agents.has(one.node)).map((one) => one.machine),
   );
   const requests = [...used].map(async (server) => {
     try {

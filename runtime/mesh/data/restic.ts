@@ -26,12 +26,7 @@ const ALLOWED_VARIABLES = /^(?:RESTIC_PASSWORD|(?:AWS|B2|AZURE|GOOGLE|OS|RESTIC_
 const TAG = 'mycelium-mesh';
 /** Incomplete backups have their own tag, so that they never displace a complete one, and earlier releases ignore them. */
 const PARTIAL_TAG = 'mycelium-mesh-partial';
-const RETENTION_FLAGS = [
-  '--keep-last=10',
-  '--keep-daily=7',
-  '--keep-weekly=4',
-  '--keep-monthly=12',
-];
+const RETENTION = ['--keep-last=10', '--keep-daily=7', '--keep-weekly=4', '--keep-monthly=12'];
 const UNREADABLE = /Load\(<(?:data|index).*retrying.*(?:EOF|no such file)/;
 
 const VANISHED = /A backup in .* is damaged|Load\(<(?:data|index).*(?:not exist|no such file)/;
@@ -215,9 +210,7 @@ export class Restic {
       '--quiet',
       '--prune',
       '--group-by=',
-      ...(isPartial
-        ? [`--tag=${PARTIAL_TAG}`, '--keep-last=3']
-        : [`--tag=${TAG}`, ...RETENTION_FLAGS]),
+      ...(isPartial ? [`--tag=${PARTIAL_TAG}`, '--keep-last=3'] : [`--tag=${TAG}`, ...RETENTION]),
     ]);
   }
 

@@ -59,15 +59,15 @@ const rethrowTruncated =
  * Calls a route created by `longRoute`. Rejects with the error that the route threw on the other
  * server.
  */
-export async function callServer<Answer>(
+export async function callServer<Result>(
   mesh: Parts,
   server: string,
   path: string,
   call: ServerCall,
-): Promise<Answer> {
+): Promise<Result> {
   const response = await open(mesh, server, path, { method: 'POST', ...call });
   const { answer: result, error } = (await json(response).catch(rethrowTruncated(server))) as {
-    answer: Answer;
+    answer: Result;
     error?: { message: string };
   };
   if (error === undefined) return result;
@@ -78,13 +78,11 @@ export async function callServer<Answer>(
 export const longRoute =
   (work: (body: never, caller: string, signal: AbortSignal) => unknown): ServerRoute =>
   async ({ body, server = '', response }) => {
-    const disconnected = new AbortController();
-    response.once('close', () => disconnected.abort()).flushHeaders();
+    const closed = new AbortController();
+    response.once('close', () => closed.abort()).flushHeaders();
     const timer = setInterval(() => response.write(' '), KEEP_ALIVE_MS);
     try {
-      response.end(
-        JSON.stringify({ answer: await work(body as never, server, disconnected.signal) }),
-      );
+      response.end(JSON.stringify({ answer: await work(body as never, server, closed.signal) }));
     } catch (cause) {
       const error =
         cause instanceof CodedError ? cause : dataError('MESH_ERR_DATA_COPY', String(cause));

@@ -91,7 +91,7 @@ function serveChallenge(sharing: Sharing, certificates: Certificates, challenge:
 }
 
 function peersOf({ servers, https, secrets, clock, signal }: Sharing): OrderPeers {
-  const call = <Answer>(server: string, body: SharingRequest): Promise<Answer> =>
+  const call = <Result>(server: string, body: SharingRequest): Promise<Result> =>
     servers.links.json(server, `/${ROUTE}`, {
       method: 'POST',
       body,
@@ -102,10 +102,10 @@ function peersOf({ servers, https, secrets, clock, signal }: Sharing): OrderPeer
    * Queries all other servers, even those that etcd reports as down, because etcd itself may be
    * unavailable. Servers that fail are omitted.
    */
-  const callAll = async <Answer>(request: SharingRequest): Promise<[string, Answer][]> => {
+  const callAll = async <Result>(request: SharingRequest): Promise<[string, Result][]> => {
     const others = servers.view().filter(({ isHere }) => !isHere);
     const results = await Promise.allSettled(
-      others.map(async ({ name }): Promise<[string, Answer]> => [name, await call(name, request)]),
+      others.map(async ({ name }): Promise<[string, Result]> => [name, await call(name, request)]),
     );
     return results.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []));
   };

@@ -73,7 +73,7 @@ class EdgeGroup implements Edge {
   readonly #options: EdgeGroupOptions;
   readonly #members = new Set<Member>();
   /** The accumulated counters of processes that have exited. */
-  #exitedCounters = NO_COUNTERS;
+  #exited = NO_COUNTERS;
   #timer: TimerId = undefined;
   #isStarted = false;
   readonly #closing = new AbortController();
@@ -87,10 +87,7 @@ class EdgeGroup implements Edge {
       setDrained: (isDrained) => this.#notify((calls) => calls.setDrained(isDrained)),
       spent: (...client) => this.#notify((calls) => calls.spent(...client)),
       drain: async (instance, deadlineMs) => {
-        const drained = await this.#callAll(
-          (calls) => calls.drain(instance, deadlineMs),
-          deadlineMs,
-        );
+        const drained = await this.#callAll((one) => one.drain(instance, deadlineMs), deadlineMs);
         return { cancelled: cancelledOf(drained) };
       },
     };
@@ -144,11 +141,7 @@ class EdgeGroup implements Edge {
   /** The counters of the other processes are up to a second old. */
   counters(): EdgeCounters {
     const others = [...this.#members].map(({ counters }) => counters ?? NO_COUNTERS);
-    return sumCounters(this.#apps(), [
-      this.#options.edge.counters(),
-      this.#exitedCounters,
-      ...others,
-    ]);
+    return sumCounters(this.#apps(), [this.#options.edge.counters(), this.#exited, ...others]);
   }
 
   readonly #apps = (): string[] => [...this.#options.routes.routes()].map(({ app }) => app);
@@ -233,7 +226,7 @@ class EdgeGroup implements Edge {
       connections: 0,
       apps: Object.fromEntries(apps.map(([app, counted]) => [app, { ...counted, inFlight: 0 }])),
     };
-    this.#exitedCounters = sumCounters(this.#apps(), [this.#exitedCounters, last]);
+    this.#exited = sumCounters(this.#apps(), [this.#exited, last]);
   }
 
   #notify(call: (calls: Remote<EdgeProcess>) => Promise<unknown>): void {
@@ -244,19 +237,19 @@ class EdgeGroup implements Edge {
     void this.#callOne(member, call);
   }
 
-  #callAll<Answer>(
-    call: (calls: Remote<EdgeProcess>) => Promise<Answer>,
+  #callAll<Result>(
+    call: (calls: Remote<EdgeProcess>) => Promise<Result>,
     extraMs: number,
-  ): Promise<readonly (Answer | undefined)[]> {
+  ): Promise<readonly (Result | undefined)[]> {
     return Promise.all([...this.#members].map((one) => this.#callOne(one, call, extraMs)));
   }
 
   /** Resolves to undefined if the process exits, or is killed, before it responds. */
-  async #callOne<Answer>(
+  async #callOne<Result>(
     { child, calls, isListening }: Member,
-    call: (calls: Remote<EdgeProcess>) => Promise<Answer>,
+    call: (calls: Remote<EdgeProcess>) => Promise<Result>,
     extraMs = 0,
-  ): Promise<Answer | undefined> {
+  ): Promise<Result | undefined> {
     const { clock, warn } = this.#options;
     const deadlineMs = extraMs + (isListening ? RESPONSE_MS : START_MS);
     const timer = clock.setTimeout(() => void child.kill('SIGKILL'), deadlineMs);

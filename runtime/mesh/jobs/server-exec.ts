@@ -107,12 +107,9 @@ export async function execFor(
   socket: Socket,
   exec: (request: ExecRequest, signal: AbortSignal) => AsyncIterable<CommandLine>,
 ): Promise<void> {
-  const disconnected = new AbortController();
-  socket.setKeepAlive(true, KEEP_ALIVE_MS).once('close', () => disconnected.abort());
-  const input = createInterface({ input: socket, signal: disconnected.signal }).on(
-    'error',
-    () => {},
-  );
+  const closed = new AbortController();
+  socket.setKeepAlive(true, KEEP_ALIVE_MS).once('close', () => closed.abort());
+  const input = createInterface({ input: socket, signal: closed.signal }).on('error', () => {});
   const lines = input[Symbol.asyncIterator]();
   const next = async <Value>(): Promise<Value> =>
     JSON.parse((await lines.next()).value ?? 'null') as Value;
@@ -120,14 +117,14 @@ export async function execFor(
   const copy = async (output: Readable, fd: 1 | 2): Promise<void> => {
     for await (const chunk of output as AsyncIterable<Buffer>)
       if (!send({ fd, bytes: chunk.toString('base64') }))
-        await once(socket, 'drain', { signal: disconnected.signal });
+        await once(socket, 'drain', { signal: closed.signal });
   };
   try {
     const request = await next<ExecRequest>();
     const { size } = await next<Exclude<ToCommand, string | null>>();
     let ended: Promise<[number | null, NodeJS.Signals | null]> | undefined;
     let copied: Promise<unknown> | undefined;
-    for await (const line of exec(request, disconnected.signal)) {
+    for await (const line of exec(request, closed.signal)) {
       // Coerce to numbers, because the size comes from another server and is inserted into a shell
       // command.
       const [rows, columns] = size?.map(Number) ?? [];
@@ -143,7 +140,7 @@ export async function execFor(
       };
       feed().catch(() => socket.destroy());
       copied = Promise.allSettled([copy(child.stdout, 1), copy(child.stderr, 2)]);
-      ended = once(child, 'exit', { signal: disconnected.signal }) as typeof ended;
+      ended = once(child, 'exit', { signal: closed.signal }) as typeof ended;
       await ended;
       // Leaving the loop kills any leftover child processes, which may be holding the output open.
       break;

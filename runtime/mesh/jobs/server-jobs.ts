@@ -140,18 +140,16 @@ export class ServerJobs {
     const { clock, server, ports } = this.#mesh;
     const { claims } = this.#servers;
     const before = claims.last(app);
-    const claimed = { ...(before && { before }) };
+    const won = { ...(before && { before }) };
     let failure: unknown;
     do {
       const last = claims.last(app);
-      if (covers(last, dueMs)) return last?.instance === instance ? claimed : undefined;
+      if (covers(last, dueMs)) return last?.instance === instance ? won : undefined;
       if (await this.#hasTurn(app))
         try {
-          return (await claims.take(app, { dueMs, machine: server, instance }))
-            ? claimed
-            : undefined;
+          return (await claims.take(app, { dueMs, machine: server, instance })) ? won : undefined;
         } catch (error) {
-          if (runsWithoutQuorum) return claimed;
+          if (runsWithoutQuorum) return won;
           failure = error;
         }
       // Older releases run jobs without claiming them.
@@ -210,13 +208,13 @@ export class ServerJobs {
 
   async #runFor({ url, response }: ServerRequest): Promise<undefined> {
     const app = appIn(url);
-    const disconnected = new AbortController();
-    response.once('close', () => disconnected.abort());
+    const closed = new AbortController();
+    response.once('close', () => closed.abort());
     const send = async (step: object | null): Promise<void> => {
       if (!response.write(`${step === null ? '' : JSON.stringify(step)}\n`))
-        await once(response, 'drain', { signal: disconnected.signal });
+        await once(response, 'drain', { signal: closed.signal });
     };
-    const steps = this.#runHere(app, disconnected.signal);
+    const steps = this.#runHere(app, closed.signal);
     const nextStep = () =>
       steps.next().then(
         ({ value }) => value as ExecStep,

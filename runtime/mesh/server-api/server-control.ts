@@ -123,77 +123,58 @@ export async function sendElsewhere(parts: MeshParts, request: SendRequest): Pro
   return true;
 }
 
-type ServerControl = Pick<
-  MeshControl,
-  | 'logs'
-  | 'trees'
-  | 'certificates'
-  | 'instanceUsage'
-  | 'machines'
-  | 'silentMachines'
-  | 'moveData'
-  | 'invite'
-  | 'shareAccess'
-  | 'machineConfiguration'
-  | 'removeMachine'
-  | 'drainMachine'
-  | 'setVoter'
-  | 'leave'
-> & { renameMachine(name: string, to: string): Promise<void> };
-
-export const serverControl = (parts: MeshParts): ServerControl => ({
-  logs: (request, signal) => meshLogs(parts, request, signal),
-  certificates: async () => {
-    const { answers } = await queryAll(parts, 'certificates');
-    const [own, others] = [true, false].map((isOwn) =>
-      answers
-        .filter(({ machine: server }) => (server === parts.server) === isOwn)
-        .flatMap(({ answer }) => answer),
-    );
-    // Include only this server's edge certificate.
-    return [...(own ?? []), ...(others ?? []).filter(({ instance }) => instance !== null)];
-  },
-  trees: () => queryAll(parts, 'tree'),
-  instanceUsage: () => queryAll(parts, 'usage'),
-  machines: () => serverViews(parts),
-  silentMachines: async () => (await queryAll(parts, 'alive')).silent,
-  moveData: async (app, name, origin) => {
-    serversOf(parts).check(name);
-    const home = await dataHomeOf(parts.fabric, app);
-    if (home === undefined)
-      throw fabricError('MESH_ERR_FABRIC_UNKNOWN_APP', `${app} has no persistent volume.`);
-    if (home.machine === REMOVED_SERVER) throw missingData(app, 'its server was removed');
-    const next = home.machine === name ? null : name;
-    if (next !== null) await refuseDrained(parts, next, home.app);
-    await parts.fabric.putDataHome(home, { ...home, next, ...(origin && { origin }) });
-  },
-  drainMachine: async (name, isDrained) => {
-    serversOf(parts).check(name);
-    await parts.fabric.drainServer(name, isDrained);
-  },
-  renameMachine: (name, to) => serversOf(parts).rename(name, to),
-  setVoter: (name, isVoter) => serversOf(parts).setVoter(name, isVoter),
-  leave: async () => {
-    const servers = serversOf(parts);
-    const homes = await parts.fabric.dataHomes();
-    const apps = homes
-      .filter(({ machine: server }) => server === parts.server)
-      .map(({ app }) => app);
-    if (apps.length > 0)
-      throw serverError(
-        'MESH_ERR_MACHINE_DATA',
-        `This server stores the data of ${apps.join(', ')}.`,
+export const serverControl = (parts: MeshParts) =>
+  ({
+    logs: (request, signal) => meshLogs(parts, request, signal),
+    certificates: async () => {
+      const { answers } = await queryAll(parts, 'certificates');
+      const [own, others] = [true, false].map((isOwn) =>
+        answers
+          .filter(({ machine: server }) => (server === parts.server) === isOwn)
+          .flatMap(({ answer }) => answer),
       );
-    await servers.leave();
-  },
-  shareAccess: async () => parts.servers?.shareAccess(),
-  invite: async () => ({ invitation: await serversOf(parts).invite() }),
-  machineConfiguration: (name) => serversOf(parts).configurationOf(name),
-  removeMachine: async (name) => {
-    await serversOf(parts).remove(name);
-    await parts.fabric.removeServer(name);
-  },
-});
+      // Include only this server's edge certificate.
+      return [...(own ?? []), ...(others ?? []).filter(({ instance }) => instance !== null)];
+    },
+    trees: () => queryAll(parts, 'tree'),
+    instanceUsage: () => queryAll(parts, 'usage'),
+    machines: () => serverViews(parts),
+    silentMachines: async () => (await queryAll(parts, 'alive')).silent,
+    moveData: async (app, name, origin) => {
+      serversOf(parts).check(name);
+      const home = await dataHomeOf(parts.fabric, app);
+      if (home === undefined)
+        throw fabricError('MESH_ERR_FABRIC_UNKNOWN_APP', `${app} has no persistent volume.`);
+      if (home.machine === REMOVED_SERVER) throw missingData(app, 'its server was removed');
+      const next = home.machine === name ? null : name;
+      if (next !== null) await refuseDrained(parts, next, home.app);
+      await parts.fabric.putDataHome(home, { ...home, next, ...(origin && { origin }) });
+    },
+    drainMachine: async (name, isDrained) => {
+      serversOf(parts).check(name);
+      await parts.fabric.drainServer(name, isDrained);
+    },
+    renameMachine: (name, to) => serversOf(parts).rename(name, to),
+    setVoter: (name, isVoter) => serversOf(parts).setVoter(name, isVoter),
+    leave: async () => {
+      const servers = serversOf(parts);
+      const homes = await parts.fabric.dataHomes();
+      const apps = homes.filter((home) => home.machine === parts.server).map(({ app }) => app);
+      if (apps.length > 0)
+        throw serverError(
+          'MESH_ERR_MACHINE_DATA',
+          `This server stores the data of ${apps.join(', ')}.`,
+        );
+      await servers.leave();
+    },
+    shareAccess: async () => parts.servers?.shareAccess(),
+    invite: async () => ({ invitation: await serversOf(parts).invite() }),
+    machineConfiguration: (name) => serversOf(parts).configurationOf(name),
+    removeMachine: async (name) => {
+      await serversOf(parts).remove(name);
+      await parts.fabric.removeServer(name);
+    },
+  }) satisfies Partial<MeshControl>;
 
 async function serverViews({ servers, fabric }: MeshParts): Promise<readonly MachineView[]> {
   if (servers === undefined) return [];
@@ -203,12 +184,8 @@ async function serverViews({ servers, fabric }: MeshParts): Promise<readonly Mac
   return servers.view().map((one) => ({
     ...one,
     state: one.state === 'alive' && drained.includes(one.name) ? 'drained' : one.state,
-    nodes: agents
-      .filter(({ machine: server }) => server === one.name)
-      .map(({ node: agent }) => agent),
-    data: homes
-      .filter(({ machine: server }) => server === one.name)
-      .map(({ app, next }) => ({ app, next })),
+    nodes: agents.filter((agent) => agent.machine === one.name).map((agent) => agent.node),
+    data: homes.filter((home) => home.machine === one.name).map(({ app, next }) => ({ app, next })),
   }));
 }
 

@@ -21,14 +21,10 @@ const RETRY_MS = 1_000;
 /** The maximum number of log lines per step. A step is one line on the control socket. */
 const STEP_LINES_MAX = 1_000;
 
-type LogBatches = AsyncIterableIterator<readonly LogLine[]>;
+type Batches = AsyncIterableIterator<readonly LogLine[]>;
 
 /** Reads this server's logs. */
-function ownLogs(
-  { paths, clock }: MeshParts,
-  request: LogRequest,
-  signal: AbortSignal,
-): LogBatches {
+function ownLogs({ paths, clock }: MeshParts, request: LogRequest, signal: AbortSignal): Batches {
   const { app = '', isAccess = false, lines, sinceMs, isFollowing = false } = request;
   const files = isAccess
     ? createLogFiles({ folder: paths.home, clock, charsMax: ACCESS_LINE_CHARS_MAX })
@@ -99,7 +95,7 @@ async function* logsOf(
 interface Source {
   readonly name: string;
   /** Undefined while the stream is not open. */
-  batches: LogBatches | undefined;
+  batches?: Batches | undefined;
   /** The request to resume with if the connection breaks. */
   rest: LogRequest;
   isUnreachable: boolean;
@@ -168,12 +164,7 @@ class MeshLogs {
     const names = servers?.view().map(({ name }) => name) ?? [server];
     return names.map((name) => {
       const known = this.#sources.get(name);
-      const source = known ?? {
-        name,
-        batches: undefined,
-        rest: this.#request,
-        isUnreachable: false,
-      };
+      const source = known ?? { name, rest: this.#request, isUnreachable: false };
       this.#sources.set(name, source);
       return source;
     });
@@ -201,7 +192,7 @@ class MeshLogs {
     }
   }
 
-  #open(name: string, request: LogRequest): LogBatches {
+  #open(name: string, request: LogRequest): Batches {
     const { servers, server } = this.#parts;
     const { signal } = this.#end;
     return servers === undefined || name === server

@@ -1,9 +1,9 @@
 import type { MeshParts } from '../compose.ts';
 import type { ServerCall } from './server-links.ts';
 
-interface Responses<Answer> {
+interface Responses<Result> {
   /** The responses by server name, in the order in which the servers joined. */
-  readonly responses: ReadonlyMap<string, Answer>;
+  readonly responses: ReadonlyMap<string, Result>;
   /** The other servers, which did not respond or were not queried. */
   readonly unreachable: readonly string[];
 }
@@ -17,19 +17,19 @@ interface BroadcastOptions extends ServerCall {
 export const RESPONSE_MS = 2_000;
 
 /** Queries the other servers in parallel. One that fails or times out does not affect the rest. */
-export async function broadcast<Answer>(
+export async function broadcast<Result>(
   { servers, server: here, ports }: Pick<MeshParts, 'servers' | 'server' | 'ports'>,
   path: string,
   { queriesAll = false, timeoutMs = RESPONSE_MS, ...call }: BroadcastOptions = {},
-): Promise<Responses<Answer>> {
+): Promise<Responses<Result>> {
   if (servers === undefined) return { responses: new Map(), unreachable: [] };
   const alive = servers.others();
   const known = servers.view().flatMap(({ name }) => (name === here ? [] : [name]));
   const names = [...new Set([...known, ...alive])];
   const signal = AbortSignal.timeout(timeoutMs);
-  const query = async (name: string): Promise<readonly (readonly [string, Answer])[]> => {
+  const query = async (name: string): Promise<readonly (readonly [string, Result])[]> => {
     try {
-      return [[name, await servers.links.json<Answer>(name, path, { timeoutMs, signal, ...call })]];
+      return [[name, await servers.links.json<Result>(name, path, { timeoutMs, signal, ...call })]];
     } catch (error) {
       ports.warn(`${path.slice(1)} of ${name}`, error);
       return [];

@@ -22,12 +22,8 @@ export interface FindServersOptions {
  */
 export async function findServers(given: FindServersOptions): Promise<Servers | undefined> {
   const { paths, warn, nodes: agents, machine: options = {}, clock = systemClock } = given;
-  const isSingleServer = [
-    options.address,
-    options.advertise,
-    options.invitation,
-    options.isLast,
-  ].every((one) => one === undefined);
+  const { address, advertise, invitation, isLast } = options;
+  const isSingleServer = [address, advertise, invitation, isLast].every((one) => one === undefined);
   if (isSingleServer && !existsSync(paths.machine)) return undefined;
   const { openServers } = await import('./open-servers.ts');
   return openServers({ paths, clock, wanted: options, nodes: agents, warn });
@@ -36,14 +32,7 @@ export async function findServers(given: FindServersOptions): Promise<Servers | 
 /** Deletes what a server shared with the mesh that it has left, so that it next starts as a single server. */
 export async function forgetMesh(servers: Servers | undefined, paths: HomePaths): Promise<void> {
   if (servers?.hasLeft !== true) return;
-  const { fabric, secrets, home, machine: identityFolder } = paths;
-  for (const path of [
-    fabric,
-    `${fabric}-wal`,
-    `${fabric}-shm`,
-    secrets,
-    rootsFile(home),
-    identityFolder,
-  ])
+  const { fabric, secrets, home, machine: own } = paths;
+  for (const path of [fabric, `${fabric}-wal`, `${fabric}-shm`, secrets, rootsFile(home), own])
     await rm(path, { recursive: true, force: true });
 }

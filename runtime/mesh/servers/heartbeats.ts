@@ -9,10 +9,10 @@ import { PADDING } from './stalled-links.ts';
 
 const RESPONSE_MS = 3_000;
 /** Two consecutive heartbeats. */
-const UNREACHABLE_AFTER_MS = 6_000;
+const RECENT_MS = 6_000;
 /** The number of servers polled per round. The rest are learned about second-hand. */
 const POLLED_MAX = 8;
-/** This many heartbeats take longer than `UNREACHABLE_AFTER_MS`, so a dead server is not a broken link. */
+/** This many heartbeats take longer than `RECENT_MS`, so a dead server is not a broken link. */
 const BROKEN_HEARTBEATS = 4;
 
 /**
@@ -105,9 +105,7 @@ export class Heartbeats {
 
   /** Whether any server has seen this one in the last few seconds. */
   wasSeenRecently(server: string): boolean {
-    return (
-      performance.now() - (this.#known.get(server)?.lastSeenMs ?? -Infinity) < UNREACHABLE_AFTER_MS
-    );
+    return performance.now() - (this.#known.get(server)?.lastSeenMs ?? -Infinity) < RECENT_MS;
   }
 
   /** Whether the last heartbeat failed and no other server has seen this one recently. */

@@ -123,26 +123,20 @@ export async function foundMesh(
   store?: GivenStore,
 ): Promise<ServerIdentity> {
   await checkAddress(own);
-  const addresses = addressesOf(own, server.advertise);
+  const host = addressesOf(own, server.advertise);
   const name = nameOf(server.name);
   const mesh = `mesh-${randomBytes(8).toString('hex')}`;
   const nowMs = Date.now();
   const authority = createServerAuthority(mesh, nowMs);
   const key = createServerKey();
   const publicKey = createPublicKey(createPrivateKey(key));
-  const settings = {
-    mesh,
-    name,
-    ...addresses,
-    nodes: server.agentsOf(name),
-    voters: [addresses.address],
-  };
+  const settings = { mesh, name, ...host, nodes: server.agentsOf(name), voters: [host.address] };
   return ServerIdentity.create(server.home, settings, {
     ca: authority.certificate,
     authorityKey: authority.key,
     key,
     store,
-    certificate: certifyServer(authority, { mesh, name, ...addresses, publicKey }, nowMs),
+    certificate: certifyServer(authority, { mesh, name, ...host, publicKey }, nowMs),
   });
 }
 
@@ -185,21 +179,21 @@ async function joinThrough(
   // listener.
   const probe = createServer((caller) => caller.destroy());
   try {
-    const addresses = addressesOf(own, server.advertise);
+    const host = addressesOf(own, server.advertise);
     await listenAt(probe, own);
     const { id, secret } = invitation;
     const joined = await requestJoin(socket, {
       id,
       secret,
       name,
-      address: addresses.address,
+      address: host.address,
       publicKey,
     });
     if (joined.ca !== ca) throw refusal('the response names a different certificate authority');
     const { mesh, voters, certificate, secrets, store } = joined;
     const sealing = Buffer.from(secrets, 'base64');
     await writeFileAtomic(server.secrets, sealing, { mode: 0o600 });
-    const settings = { mesh, name, ...addresses, nodes: server.agentsOf(name), voters };
+    const settings = { mesh, name, ...host, nodes: server.agentsOf(name), voters };
     return await ServerIdentity.create(server.home, settings, { ca, key, certificate, store });
   } finally {
     socket.destroy();
@@ -296,7 +290,7 @@ async function requestJoin(socket: TLSSocket, request: JoinRequest): Promise<Joi
 }
 
 /** Probes a server's port. Resolves to undefined if it is reachable, or to the reason why not. */
-export async function isReachable(host: string): Promise<string | undefined> {
+export async function whyUnreachable(host: string): Promise<string | undefined> {
   const { connect: connectTcp } = await import('node:net');
   if (isIP(host) === 0) return `"${host}" is not an IP address`;
   return new Promise((resolve) => {

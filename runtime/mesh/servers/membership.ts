@@ -2,13 +2,14 @@
  * Mesh membership, stored in etcd: `join/ID` is an invitation, `machines/NAME` a server,
  * `voters/NAME` an etcd member, and `removed/KEY` a server whose certificates are revoked.
  */
-import { X509Certificate, createPublicKey, timingSafeEqual } from 'node:crypto';
+import { X509Certificate, createPublicKey } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { pause } from '../../../machines/kernel/clock.ts';
 import { isName } from '../../../machines/kernel/ids.ts';
 import { systemClock } from '../../system/clock.system.ts';
 import type { EtcdClient } from '../../system/etcd/etcd-client.ts';
+import { isSameSecret } from '../../system/untrusted-input.ts';
 import type { EtcdControlPlane } from '../../workload/fabric/control-plane.etcd.ts';
 import type { LiveServers } from '../../workload/fabric/live-servers.ts';
 import {
@@ -22,7 +23,7 @@ import { serverError, startOrRemoveHint } from './errors.ts';
 import { EtcdMembers } from './etcd-members.ts';
 import type { EtcdProcess } from './etcd-process.ts';
 import { INVITATION_SECONDS, NO_JOINS, createInvitation, secretHash } from './invitation.ts';
-import { isReachable, type JoinResponse, type JoinRequest } from './join-mesh.ts';
+import { whyUnreachable, type JoinResponse, type JoinRequest } from './join-mesh.ts';
 import type { ServerIdentity, ServerRecord } from './server-identity.ts';
 import type { ServerLinks } from './server-links.ts';
 import { configurationKey } from './shared-configuration.ts';
@@ -199,7 +200,7 @@ export class Membership {
       throw refuse('The name or address of the joining server is malformed.');
     const key = createPublicKey(publicKey);
     const invitation = (await etcd.read(this.#key(`join/${id}`))).records[0];
-    if (!isSame(invitation?.value, secretHash(secret)))
+    if (!isSameSecret(invitation?.value, secretHash(secret)))
       throw refuse('The invitation was already used or is more than an hour old.');
     if (this.servers.has(name))
       throw refuse(
@@ -215,7 +216,7 @@ export class Membership {
     const owner = this.#parts.controlPlane.serverOf(name);
     if (owner !== name)
       throw refuse(`${owner} has an agent named ${name}.`, 'Choose another name with --name.');
-    const failure = await isReachable(address);
+    const failure = await whyUnreachable(address);
     if (failure !== undefined)
       throw refuse(
         `${identity.settings.name} cannot connect to ${name} at ${address}:7400: ${failure}.`,
@@ -480,14 +481,11 @@ export class Membership {
   /** Throws MESH_ERR_MACHINE_VOTERS if an unreachable server is needed once `name` has left. */
   #refuseLosingQuorum(name: string): void {
     if (!this.voters.has(name)) return;
-    const isUnreachable = (one: string): boolean => !this.#alive.includes(one);
+    const isDown = (one: string): boolean => !this.#alive.includes(one);
     const wanted = votersOf(new Map([...this.servers].filter(([one]) => one !== name)));
     const others = [...this.voters.keys()].filter((one) => one !== name);
-    const unreachable =
-      this.#parts.identity.store === undefined ? others.filter(isUnreachable) : [];
-    const needed =
-      wanted.find(isUnreachable) ??
-      (2 * unreachable.length >= others.length ? unreachable[0] : undefined);
+    const down = this.#parts.identity.store === undefined ? others.filter(isDown) : [];
+    const needed = wanted.find(isDown) ?? (2 * down.length >= others.length ? down[0] : undefined);
     if (needed === undefined) return;
     throw serverError(
       'MESH_ERR_MACHINE_VOTERS',
@@ -548,9 +546,7 @@ export class Membership {
       if (one === address) continue;
       const response = links.json<VotersResponse>(one, '/voters');
       // Try the next server. The lost contact has already been reported.
-      const { voters: reported, wasRemoved = false } = await response.catch(
-        (): VotersResponse => NO_VOTERS,
-      );
+      const { voters: reported, wasRemoved = false } = await response.catch(() => NO_VOTERS);
       if (wasRemoved) this.#wasRemoved = true;
       if (reported.length === 0) continue;
       // The other server may not know this server's new address yet.
@@ -564,11 +560,6 @@ export class Membership {
 
 export const unknownServer = (name: string): Error =>
   serverError('MESH_ERR_MACHINE_UNKNOWN', `This mesh has no server named ${name}.`);
-
-const isSame = (known: string | undefined, given: string): boolean =>
-  known !== undefined &&
-  known.length === given.length &&
-  timingSafeEqual(Buffer.from(known), Buffer.from(given));
 
 /**
  * Chooses the etcd members: promoted servers first, then the others in join order, and demoted ones

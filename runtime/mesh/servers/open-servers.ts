@@ -48,7 +48,7 @@ export interface MachineOptions {
   readonly configuration?: ServerConfiguration;
 }
 
-export interface OpenServersOptions {
+export interface OpenOptions {
   readonly paths: HomePaths;
   readonly clock: Clock;
   readonly wanted: MachineOptions;
@@ -61,7 +61,7 @@ export interface OpenServersOptions {
  * Returns undefined for a single-server mesh. Rejects with MESH_ERR_MACHINE_JOIN,
  * MESH_ERR_MACHINE_ADDRESS or MESH_ERR_MACHINE_STORE.
  */
-export async function openServers(given: OpenServersOptions): Promise<Servers | undefined> {
+export async function openServers(given: OpenOptions): Promise<Servers | undefined> {
   const { paths, clock, warn } = given;
   const before = ServerIdentity.read(paths.home);
   const identity = before === undefined ? await foundOrJoin(given) : await resume(before, given);
@@ -83,10 +83,7 @@ export async function openServers(given: OpenServersOptions): Promise<Servers | 
 }
 
 /** Applies whatever has changed since the last start of a server that already belongs to a mesh. */
-async function resume(
-  identity: ServerIdentity,
-  given: OpenServersOptions,
-): Promise<ServerIdentity> {
+async function resume(identity: ServerIdentity, given: OpenOptions): Promise<ServerIdentity> {
   const { paths, clock, wanted, warn } = given;
   assertSameMesh(identity, wanted);
   const process = new EtcdProcess({ identity, processes: createProcesses({ clock }), clock, warn });
@@ -114,7 +111,7 @@ async function resume(
 }
 
 /** A removed server that presents an invitation joins as a new server. */
-async function rejoin(identity: ServerIdentity, process: EtcdProcess, given: OpenServersOptions) {
+async function rejoin(identity: ServerIdentity, process: EtcdProcess, given: OpenOptions) {
   const { paths, wanted, warn } = given;
   if (wanted.invitation === undefined) return undefined;
   const links = new ServerLinks(identity, () => undefined);
@@ -146,14 +143,7 @@ async function changeAddress(
   process: EtcdProcess,
   wanted: MachineOptions,
 ): Promise<void> {
-  const {
-    name,
-    address: before,
-    listen,
-    voters,
-    machines: servers = [],
-    members = {},
-  } = identity.settings;
+  const { name, address: before, listen, voters, members = {} } = identity.settings;
   const own = wanted.address ?? identity.listen;
   await checkAddress(
     own,
@@ -166,16 +156,11 @@ async function changeAddress(
   // All known servers may have moved too, so also try the invitation's addresses.
   const invited = wanted.invitation ? readInvitation(wanted.invitation).addresses : [];
   if (address === before && own === identity.listen) return;
-  const [occupant = name] =
-    Object.entries(members).find(([, one]) => one.address === address) ?? [];
-  if (occupant !== name)
-    throw serverError(
-      'MESH_ERR_MACHINE_ADDRESS',
-      `${occupant} already has the address ${address}.`,
-      {
-        hint: `Start ${occupant} at its new address first, or remove it with \`mesh node rm ${occupant}\`.`,
-      },
-    );
+  const [owner = name] = Object.entries(members).find(([, one]) => one.address === address) ?? [];
+  if (owner !== name)
+    throw serverError('MESH_ERR_MACHINE_ADDRESS', `${owner} already has the address ${address}.`, {
+      hint: `Start ${owner} at its new address first, or remove it with \`mesh node rm ${owner}\`.`,
+    });
   const [original] = await Promise.allSettled([
     new ServerLinks(identity, () => before).json(name, '/voters'),
   ]);
@@ -188,11 +173,11 @@ async function changeAddress(
     address,
     listen: addresses.listen,
     voters: voters.map((one) => (one === before ? address : one)),
-    machines: [...new Set([...invited, ...servers])],
+    machines: [...new Set([...invited, ...(identity.settings.machines ?? [])])],
   });
 }
 
-const newServer = ({ paths, wanted }: OpenServersOptions, agents: number) => ({
+const newServer = ({ paths, wanted }: OpenOptions, agents: number) => ({
   home: paths.home,
   secrets: paths.secrets,
   name: wanted.name,
@@ -200,7 +185,7 @@ const newServer = ({ paths, wanted }: OpenServersOptions, agents: number) => ({
   agentsOf: (name: string) => agentNamesOf(name, agents),
 });
 
-async function foundOrJoin(given: OpenServersOptions): Promise<ServerIdentity | undefined> {
+async function foundOrJoin(given: OpenOptions): Promise<ServerIdentity | undefined> {
   const { paths, clock, wanted } = given;
   const { address, invitation } = wanted;
   if (wanted.isLast === true)

@@ -197,10 +197,10 @@ export class ServerLinks {
     );
   }
 
-  async json<Answer>(server: string, path: string, call?: ServerCall): Promise<Answer> {
+  async json<Result>(server: string, path: string, call?: ServerCall): Promise<Result> {
     const chunks: Buffer[] = [];
     for await (const chunk of await this.call(server, path, call)) chunks.push(chunk as Buffer);
-    return JSON.parse(Buffer.concat(chunks).toString()) as Answer;
+    return JSON.parse(Buffer.concat(chunks).toString()) as Result;
   }
 
   /** Opens a tunnel to an instance on another server. It is usable after `secureConnect`. */

@@ -1,5 +1,6 @@
 /** Describes the problems of a mesh's servers in sentences for the operator. */
 import type { DataHome } from '../../../machines/workload/plan.ts';
+import { formatDuration } from '../alerts/message.ts';
 import type { BrokenLink, StoreTrouble } from './heartbeats.ts';
 
 /** A server of the mesh, as shown by `mesh node ls`. */
@@ -50,7 +51,7 @@ export interface MachineView {
   readonly problems: readonly string[];
 }
 
-type ServerStatus = Omit<MachineView, 'nodes' | 'data' | 'problems'>;
+type Status = Omit<MachineView, 'nodes' | 'data' | 'problems'>;
 
 const MIB = 1024 * 1024;
 const FULL_BYTES = 8 * MIB;
@@ -62,17 +63,6 @@ const CLOCK_OFF_MS = 5_000;
 export const isDiskFull = (freeBytes: number | null): boolean =>
   freeBytes !== null && freeBytes < FULL_BYTES;
 
-const UNITS = [
-  ['days', 86_400_000],
-  ['hours', 3_600_000],
-  ['minutes', 60_000],
-] as const;
-
-function spanOf(ms: number): string {
-  const [unit, unitMs] = UNITS.find(([, one]) => ms >= 2 * one) ?? ['seconds', 1_000];
-  return `${Math.round(ms / unitMs)} ${unit}`;
-}
-
 const ETCD_PROBLEMS: Readonly<Record<StoreTrouble, (name: string) => string>> = {
   lost: (name) =>
     `${name} has lost its etcd data. It will recover the data as soon as a quorum of the other members is reachable.`,
@@ -82,7 +72,7 @@ const ETCD_PROBLEMS: Readonly<Record<StoreTrouble, (name: string) => string>> = 
 };
 
 /** The clock offset that most servers share. In a tie, this server's clock wins. */
-function commonOffsetOf(all: readonly ServerStatus[]): number {
+function commonOffsetOf(all: readonly Status[]): number {
   const offsets = all.flatMap(({ state, clockOffsetMs }) =>
     state === 'silent' || clockOffsetMs === null ? [] : [clockOffsetMs],
   );
@@ -94,7 +84,7 @@ function commonOffsetOf(all: readonly ServerStatus[]): number {
 /**
  * Lists the problems of one server among `all`. An unreachable server reports no other problems.
  */
-export function problemsOf(one: ServerStatus, all: readonly ServerStatus[]): readonly string[] {
+export function problemsOf(one: Status, all: readonly Status[]): readonly string[] {
   const { name, freeBytes, storeTrouble, clockOffsetMs, heardAt, heardBy, hasMajority } = one;
   if (one.state === 'silent' && !one.isHeard)
     return [
@@ -117,16 +107,13 @@ export function problemsOf(one: ServerStatus, all: readonly ServerStatus[]): rea
   const offMs = clockOffsetMs === null ? 0 : clockOffsetMs - commonOffsetOf(all);
   if (Math.abs(offMs) > CLOCK_OFF_MS)
     problems.push(
-      `The clock of ${name} is ${spanOf(Math.abs(offMs))} ${offMs > 0 ? 'ahead of' : 'behind'} the other servers. Correct it, or jobs will run at the wrong time.`,
+      `The clock of ${name} is ${formatDuration(Math.abs(offMs))} ${offMs > 0 ? 'ahead of' : 'behind'} the other servers. Correct it, or jobs will run at the wrong time.`,
     );
   return problems;
 }
 
 /** The broken links of a server, unless one end is down, which explains the link. */
-export const brokenLinksOf = (
-  one: ServerStatus,
-  all: readonly ServerStatus[],
-): readonly BrokenLink[] =>
+export const brokenLinksOf = (one: Status, all: readonly Status[]): readonly BrokenLink[] =>
   one.brokenLinks.filter(
     ({ to }) => one.isHeard && all.some(({ name, isHeard }) => name === to && isHeard),
   );
@@ -138,10 +125,7 @@ export const formatBrokenLink = (from: string, { to, via }: BrokenLink): string 
       : `The traffic is relayed through ${via}`
   }. Check the network, its MTU and the firewall between them (TCP ports 7400 to 7402).`;
 
-function isolationOf(
-  { name, hasMajority, hasStore }: ServerStatus,
-  all: readonly ServerStatus[],
-): string[] {
+function isolationOf({ name, hasMajority, hasStore }: Status, all: readonly Status[]): string[] {
   if (hasMajority !== false) return [];
   const reachable = all.filter(({ isHere, isHeard }) => !isHere && isHeard).map((one) => one.name);
   const found =

@@ -501,9 +501,7 @@ export class Services implements PortPicker, Routes {
     const port = this.#ports.get(name) ?? (await this.#ports.assignFirst(name));
     this.#ports.markUsed(name);
     const isElsewhere = async (): Promise<boolean> =>
-      (await fabric.assignments(app)).every(
-        ({ node: agent }) => servers?.serverOf(agent) !== undefined,
-      );
+      (await fabric.assignments(app)).every((one) => servers?.serverOf(one.node) !== undefined);
     const isOnOtherPort = this.#endpointsOf(app).some(({ url }) => !url.endsWith(`:${port}`));
     const isWanted =
       mode !== 'direct' ||

@@ -36,16 +36,16 @@ export async function serveAdmin(
 ): Promise<AdminServer> {
   const server = createServer({ requestTimeout: RESPONSE_TIMEOUT_MS }, (request, response) => {
     if (!isAllowedHost(request.headers.host, allowedHosts)) {
-      respond(response, 403, 'This Host header is not allowed. See allowed_hosts.\n');
+      send(response, 403, 'This Host header is not allowed. See allowed_hosts.\n');
       return;
     }
     const path = requestUrl(request)?.pathname;
     if (path === undefined) {
-      respond(response, 400, 'The request target is not a valid URL.\n');
+      send(response, 400, 'The request target is not a valid URL.\n');
       return;
     }
     handle(source, path, response).catch((error: unknown) => {
-      if (!response.headersSent) respond(response, 500, `${String(error)}\n`);
+      if (!response.headersSent) send(response, 500, `${String(error)}\n`);
     });
   });
   server.maxConnections = CONNECTIONS_MAX;
@@ -68,22 +68,17 @@ export async function serveAdmin(
 }
 
 async function handle(source: AdminSource, path: string, response: ServerResponse): Promise<void> {
-  if (path === '/livez') respond(response, 200, 'ok\n');
+  if (path === '/livez') send(response, 200, 'ok\n');
   else if (path === '/readyz') {
     const why = await source.notReady();
-    if (why === null) respond(response, 200, 'ok\n');
-    else respond(response, 503, `${why}\n`);
+    if (why === null) send(response, 200, 'ok\n');
+    else send(response, 503, `${why}\n`);
   } else if (path === '/metrics')
-    respond(response, 200, await source.metrics(), 'text/plain; version=0.0.4; charset=utf-8');
-  else respond(response, 404, 'Not found. The available paths are /metrics, /livez and /readyz.\n');
+    send(response, 200, await source.metrics(), 'text/plain; version=0.0.4; charset=utf-8');
+  else send(response, 404, 'Not found. The available paths are /metrics, /livez and /readyz.\n');
 }
 
-function respond(
-  response: ServerResponse,
-  status: number,
-  body: string,
-  type = 'text/plain',
-): void {
+function send(response: ServerResponse, status: number, body: string, type = 'text/plain'): void {
   response.writeHead(status, { 'content-type': type, 'cache-control': 'no-store' });
   response.end(body);
 }

@@ -9,7 +9,7 @@ import { VERSION } from '../../system/version.ts';
 import type { CertificateView, InstanceView } from '../../workload/mesh-status.ts';
 import { certificateRows } from '../certificates/certificate-view.ts';
 import type { MeshParts } from '../compose.ts';
-import { instanceRows, isAgentReachable } from '../apps/mesh-view.ts';
+import { instanceRows, isReachable } from '../apps/mesh-view.ts';
 import type { NoticesView } from '../alerts/alert-control.ts';
 
 /** The data that metrics are read from on every scrape. */
@@ -103,10 +103,7 @@ async function servingOf(parts: MeshParts): Promise<ReadonlyMap<string, number>>
   for (const app of await fabric.apps()) {
     const plan = await fabric.plan(app);
     if (plan?.intent !== 'run' || plan.max === 0) continue;
-    serving.set(
-      app,
-      (await fabric.endpoints(app)).filter((one) => isAgentReachable(parts, one)).length,
-    );
+    serving.set(app, (await fabric.endpoints(app)).filter((one) => isReachable(parts, one)).length);
   }
   return serving;
 }

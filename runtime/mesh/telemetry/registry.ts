@@ -289,13 +289,12 @@ const certificateMetrics = (certificates: () => Promise<readonly CertificateView
     registers: [],
     async collect() {
       this.reset();
-      for (const [app, seconds] of earliestExpiries(await certificates()))
-        this.set({ app }, seconds);
+      for (const [app, seconds] of firstExpiries(await certificates())) this.set({ app }, seconds);
     },
   }),
 ];
 
-function earliestExpiries(views: readonly CertificateView[]): ReadonlyMap<string, number> {
+function firstExpiries(views: readonly CertificateView[]): ReadonlyMap<string, number> {
   const first = new Map<string, number>();
   for (const { app, notAfter } of views) {
     if (notAfter === null) continue;

@@ -64,15 +64,13 @@ export class Disk {
       broadcast<readonly AppDisk[] | null>(this.#parts, '/disk', { method: 'POST', body: {} }),
     ]);
     const responses = [[this.#parts.server, own] as const, ...others.responses];
+    const measuring = responses.flatMap(([name, apps]) => (apps ? [] : [name]));
     const rows = responses.flatMap(([, apps]) => apps ?? []);
     return {
       apps: [...Map.groupBy(rows, ({ app }) => app)].map(([app, all]) =>
         sumAcrossServers(app, all),
       ),
-      missing: [
-        ...others.unreachable,
-        ...responses.flatMap(([name, apps]) => (apps ? [] : [name])),
-      ],
+      missing: [...others.unreachable, ...measuring],
     };
   }
 

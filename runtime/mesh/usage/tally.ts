@@ -29,7 +29,7 @@ export interface Tally extends Counts {
   readonly visitors: readonly number[];
 }
 
-export const EMPTY_TALLY: Tally = { ...NO_COUNTS, latency: [], visitors: [] };
+export const EMPTY: Tally = { ...NO_COUNTS, latency: [], visitors: [] };
 
 const COUNTS = Object.keys(NO_COUNTS) as readonly (keyof Counts)[];
 const NO_REQUESTS = new AppCounters().snapshot();
@@ -73,7 +73,7 @@ export function sumOf(tallies: readonly Addend[]): Tally {
 }
 
 /** Combines the tallies of two servers for the same period. */
-export const combineServers = (a: Tally, b: Tally): Tally => ({
+export const combine = (a: Tally, b: Tally): Tally => ({
   ...sumOf([a, b]),
   measuredMs: Math.max(a.measuredMs, b.measuredMs),
 });

@@ -12,15 +12,7 @@ import type { MeshParts } from '../compose.ts';
 import { unknownApp } from '../apps/mesh-view.ts';
 import { broadcast } from '../servers/broadcast.ts';
 import { FINE_MS, HOUR_MS, Tallies, tallyStartOf } from './tallies.sqlite.ts';
-import {
-  EMPTY_TALLY,
-  trafficSince,
-  combineServers,
-  periodOf,
-  sumOf,
-  visitsIn,
-  type Tally,
-} from './tally.ts';
+import { EMPTY, trafficSince, combine, periodOf, sumOf, visitsIn, type Tally } from './tally.ts';
 import type { TrafficRequest } from './usage-control.ts';
 
 /** A longer gap between samples means that the server was suspended. */
@@ -84,10 +76,7 @@ export class TrafficHistory {
       broadcast<readonly Tally[]>(this.#parts, '/tallies', { method: 'POST', body: request }),
     ]);
     const tallies = own.map((tally, at) =>
-      [...responses.values()].reduce(
-        (sum, other) => combineServers(sum, other[at] ?? EMPTY_TALLY),
-        tally,
-      ),
+      [...responses.values()].reduce((sum, other) => combine(sum, other[at] ?? EMPTY), tally),
     );
     const toMs = clock.now();
     const fromMs = tallyStartOf(startsMs[0] ?? toMs, toMs);

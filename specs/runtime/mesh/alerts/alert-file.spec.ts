@@ -1,6 +1,6 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import { NEW_RETRY_STATE } from '../../../../runtime/mesh/alerts/delivery-retry.ts';
+import { NO_ATTEMPTS } from '../../../../runtime/mesh/alerts/delivery-retry.ts';
 import {
   EMPTY_ALERT_STATE,
   readAlertState,
@@ -34,7 +34,7 @@ describe('readAlertState', () => {
         { name: 'ops', kind: 'json', address: 'a', sealed: 'b', only: ['disk'], addedMs: 1 },
       ],
       incidents: applyObservation([], found, 0),
-      retries: { ops: NEW_RETRY_STATE },
+      retries: { ops: NO_ATTEMPTS },
     };
     await writeAlertState(paths, state);
     expect(readAlertState(paths, never)).toEqual(state);

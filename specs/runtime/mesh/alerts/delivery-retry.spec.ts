@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import {
   MESSAGES_PER_HOUR,
-  NEW_RETRY_STATE,
+  NO_ATTEMPTS,
   SUMMARY_MS,
   delivered,
   mayTry,
@@ -14,7 +14,7 @@ const busy = { problem: 'it is busy', isRefused: false };
 
 /** Pauses between tries that all fail, in seconds. */
 function pauses(failure: Parameters<typeof undelivered>[1], tries: number): number[] {
-  let retry: RetryState = NEW_RETRY_STATE;
+  let retry: RetryState = NO_ATTEMPTS;
   let nowMs = 0;
   return Array.from({ length: tries }, () => {
     retry = undelivered(retry, failure, nowMs, 0);
@@ -36,7 +36,7 @@ describe('undelivered', () => {
   });
 
   it('knows since when it goes on, until a message arrives', () => {
-    const first = undelivered(NEW_RETRY_STATE, busy, 5, 0);
+    const first = undelivered(NO_ATTEMPTS, busy, 5, 0);
     const second = undelivered(first, { ...busy, problem: 'it is gone' }, 10_005, 0);
     expect(second).toMatchObject({ failures: 2, problem: 'it is gone', failingSinceMs: 5 });
     expect(delivered(second, 20_000)).toMatchObject({ problem: null, failingSinceMs: null });
@@ -45,7 +45,7 @@ describe('undelivered', () => {
 
 describe('delivered', () => {
   it('lets some messages follow each other, then one in ten minutes', () => {
-    let retry: RetryState = NEW_RETRY_STATE;
+    let retry: RetryState = NO_ATTEMPTS;
     const sent: number[] = [];
     // Something happens in each second of two hours.
     for (let nowMs = 0; nowMs < 2 * HOUR_MS; nowMs += 1_000)
@@ -64,7 +64,7 @@ describe('delivered', () => {
 
 describe('mayTry', () => {
   it('does not wait for years where the clock was wrong', () => {
-    const retry = undelivered(NEW_RETRY_STATE, busy, 1e13, 0);
+    const retry = undelivered(NO_ATTEMPTS, busy, 1e13, 0);
     expect(mayTry(retry, 1e12)).toBe(true);
     expect(mayTry(retry, 1e13)).toBe(false);
   });

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { AppCounters } from '../../../../runtime/edge/telemetry.ts';
 import {
   trafficSince,
-  combineServers,
+  combine,
   periodOf,
   sumOf,
   visitsIn,
@@ -67,7 +67,7 @@ describe('sumOf', () => {
   it('takes the mean of two times, and the sum of two machines', () => {
     const one = sumOf([{ measuredMs: 10_000, cpuMs: 5_000, memoryByteSeconds: 1_000 }]);
     expect(periodOf(0, sumOf([one, one]))).toMatchObject({ cpuPercent: 50, memoryBytes: 100 });
-    expect(periodOf(0, combineServers(one, one))).toMatchObject({
+    expect(periodOf(0, combine(one, one))).toMatchObject({
       cpuPercent: 100,
       memoryBytes: 200,
     });
