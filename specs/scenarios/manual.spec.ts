@@ -22,6 +22,7 @@ const PAGES = [
   'docs/monitoring.md',
   'docs/inspector.md',
   'docs/coordinator.md',
+  'docs/coordinator-operations.md',
   'docs/gossip.md',
 ];
 const COMMAND = `${root}runtime/cli/main.ts`;
