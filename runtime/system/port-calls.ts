@@ -1,4 +1,5 @@
 /** Adapts `callsOver` to a message port between two threads. */
+import type { EventEmitter } from 'node:events';
 import type { MessagePort } from 'node:worker_threads';
 import { callsOver, type Remote } from './process-calls.ts';
 
@@ -9,11 +10,13 @@ type Methods<Api> = { readonly [Name in keyof Api]: (...args: never[]) => unknow
  * it can call.
  */
 export function callsOverPort<Other extends Methods<Other>, Own extends Methods<Own>>(
-  port: MessagePort,
+  port: Pick<MessagePort, 'postMessage'> & EventEmitter,
   own: Own,
 ): Remote<Other> {
   let connected = true;
-  port.once('close', () => (connected = false));
+  // A `Worker` reports its end as `exit`.
+  const end = 'terminate' in port ? 'exit' : 'close';
+  port.once(end, () => (connected = false));
   return callsOver<Other, Own>(
     {
       get connected() {
@@ -24,7 +27,7 @@ export function callsOverPort<Other extends Methods<Other>, Own extends Methods<
         return true;
       },
       on: (event, listener) => port.on(event, listener),
-      once: (_, listener) => port.once('close', listener),
+      once: (_, listener) => port.once(end, listener),
     },
     own,
   );
