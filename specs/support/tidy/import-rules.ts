@@ -223,6 +223,9 @@ const importTable: Rule = {
 /** Where classes hold each other: a supervisor and its children. */
 const TYPES_MAY_CIRCLE = /^(supervisor|specs)\//;
 
+/** Where a dynamic import counts too: a command's handler must not import what loads it. */
+const DYNAMIC_COUNTS = /^runtime\/(cli|deploy)\//;
+
 /** One circle per file at most: the first found, from the file that comes first by path. */
 function checkCircles(house: House): Violation[] {
   const graph = new Map(
@@ -233,7 +236,9 @@ function checkCircles(house: House): Violation[] {
           [
             file.path,
             importsOf(file).filter(
-              (one) => !one.isDynamic && !(one.isTypeOnly && TYPES_MAY_CIRCLE.test(file.path)),
+              (one) =>
+                (!one.isDynamic || DYNAMIC_COUNTS.test(file.path)) &&
+                !(one.isTypeOnly && TYPES_MAY_CIRCLE.test(file.path)),
             ),
           ] as const,
       ),
@@ -268,6 +273,13 @@ const noCircles: Rule = {
         'machines/a/d.ts': "\nimport { b } from './b.ts';\n",
       },
       at: 'machines/a/d.ts:2',
+    },
+    {
+      files: {
+        'runtime/cli/a.ts': "const b = () => import('./b.ts');\n",
+        'runtime/cli/b.ts': "import { a } from './a.ts';\n",
+      },
+      at: 'runtime/cli/b.ts:1',
     },
   ],
   clean: {
