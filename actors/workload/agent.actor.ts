@@ -1,6 +1,6 @@
 /**
- * The actors of a node. The agent watches its assignments and keeps one agent/app pair per slot,
- * and each pair starts and stops instances.
+ * The agent and its actors. The agent watches its assignments and keeps one agent/app pair per
+ * slot, and each pair starts and stops instances.
  */
 import { fromCallback, fromPromise } from 'xstate';
 import { pause } from '../../machines/kernel/clock.ts';
@@ -74,8 +74,8 @@ const contextOf = (tree: Supervision, slot: Slot): AgentAppContext | undefined =
 type PairManager = ReturnType<typeof createPairManager>;
 
 /**
- * Keeps one pair per slot of a node. The pairs are children of the node's supervisor and stop with
- * it, so a keeper serves only one incarnation of that supervisor and is then closed.
+ * Keeps one pair per slot of an agent. The pairs are children of the agent's supervisor and stop
+ * with it, so a manager serves only one incarnation of that supervisor and is then closed.
  */
 function createPairManager(ports: WorkloadPorts, agent: string, instance: InstanceLogic) {
   const { tree } = ports;
@@ -129,7 +129,7 @@ function createPairManager(ports: WorkloadPorts, agent: string, instance: Instan
     if (isClosed) return;
     const known = pairs.get(pairId(slot));
     if (known) {
-      // Every change to one app resends all of the node's assignments, so skip unchanged ones.
+      // Every change to one app resends all of the agent's assignments, so skip unchanged ones.
       if (desired !== null && JSON.stringify(known.desired) === JSON.stringify(desired)) return;
       known.desired = desired;
       tree.send(pairPath(slot), { type: 'assign', desired });
@@ -161,7 +161,7 @@ function createPairManager(ports: WorkloadPorts, agent: string, instance: Instan
       found = [];
     },
     /**
-     * Resends all slot reports. The fabric drops a lost node's reports, and pairs only report
+     * Resends all slot reports. The fabric drops a lost agent's reports, and pairs only report
      * changes.
      */
     reportAgain(): void {
@@ -170,7 +170,7 @@ function createPairManager(ports: WorkloadPorts, agent: string, instance: Instan
         if (context !== undefined) reportSlot(ports, reportOf(context));
       }
     },
-    /** Finds the slots whose instances were started by an earlier runtime or an earlier keeper. */
+    /** Finds the slots whose instances were started by an earlier runtime or an earlier manager. */
     async resume(): Promise<void> {
       const records = await ports.fabric.instances({ node: agent });
       found = records.map(({ app, ordinal }) => ({ app, node: agent, ordinal }));
@@ -190,8 +190,8 @@ export function createAgentLogic(ports: WorkloadPorts, agent: string, instance: 
   const actors: Bindings = {
     crash,
     joinMesh: fromPromise(async ({ input, signal }) => {
-      // Keep managing running instances even if the fabric is unavailable. The node registers later
-      // through its heartbeats.
+      // Keep managing running instances even if the fabric is unavailable. The agent registers
+      // later through its heartbeats.
       await ports.fabric.registerAgent(input).catch((error: unknown) => {
         if (!isUnavailable(error)) throw error;
         ports.warn(`joining as ${agent}`, error);
@@ -216,7 +216,7 @@ export function createAgentLogic(ports: WorkloadPorts, agent: string, instance: 
   });
 }
 
-/** Ready once the node is registered. */
+/** Ready once the agent is registered. */
 export const agentChildSpec = (logic: ReturnType<typeof createAgentLogic>, input: AgentInput) =>
   childSpec({
     id: AGENT_ID,
@@ -380,7 +380,7 @@ async function switchTraffic(
 type InstanceManagers = Map<string, ReturnType<typeof createInstanceManager>>;
 
 /**
- * One logic is shared by all pairs of a node, because every machine has its own state nodes and
+ * One logic is shared by all pairs of an agent, because every machine has its own state nodes and
  * precomputed transitions.
  */
 export function createAgentAppLogic(
@@ -439,7 +439,7 @@ export const agentAppChildSpec = (
     backoff: { minMs: 20, maxMs: 5_000, factor: 2, jitter: 0.2, resetAfterMs: 30_000 },
   });
 
-// Heartbeats, which keep the node's lease and its endpoints alive.
+// Heartbeats, which keep the agent's lease and its endpoints alive.
 
 type Served = Pick<
   InstanceRecord,
@@ -479,7 +479,7 @@ function isServing(tree: Supervision, record: InstanceRecord): boolean {
   );
 }
 
-/** Restores the endpoints of running instances, which were removed if the node's lease expired. */
+/** Restores the endpoints of running instances, which were removed if the agent's lease expired. */
 async function restoreEndpoints(
   ports: WorkloadPorts,
   active: readonly InstanceRecord[],
@@ -507,7 +507,7 @@ async function sendHeartbeat(ports: WorkloadPorts, agent: string): Promise<void>
 
 /**
  * Sends the first heartbeat immediately, because a restarted agent's lease may be about to expire.
- * Keeps retrying while the store is unavailable. If the node is no longer registered, the agent
+ * Keeps retrying while the store is unavailable. If the agent is no longer registered, the agent
  * crashes and rejoins.
  */
 const createHeartbeats = (ports: WorkloadPorts) =>

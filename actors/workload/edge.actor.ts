@@ -29,7 +29,7 @@ export interface EdgeActorPorts {
   readonly settingsOf: (plan: Plan) => Promise<SettingsFor>;
   /** Reports an app whose manifest is unreadable, or that exceeds a routing table limit. */
   readonly warn?: Warn;
-  /** Returns a node's server, or undefined for this server. Default: all nodes are local. */
+  /** Returns an agent's server, or undefined for this server. Default: all agents are local. */
   readonly serverOf?: (agent: string) => string | undefined;
 }
 

@@ -100,7 +100,7 @@ async function findTaken(
   const listenErrors = lines.filter((line) => CANNOT_LISTEN.test(line));
   // Servers that ignore bind errors simply exit with code 0. So do those that the mesh has stopped.
   const hasQuit = failure?.code === 'MESH_ERR_INSTANCE_EXITED' && exit?.exitCode === 0;
-  // An answer to the health check may come from the program that holds a fixed port.
+  // A response to the health check may come from the program that holds a fixed port.
   const hasResponded = lastProbe?.startsWith('HTTP ') && settings.port === undefined;
   if (listenErrors.length === 0 && (!hasQuit || hasResponded || settings.mayExit)) return null;
   const { port: fixed } = settings;

@@ -10,7 +10,7 @@ export const JOBS = `${ROOT}/${BACKGROUND_ID}/${JOBS_ID}`;
 export const EDGE = `${ROOT}/edge`;
 
 export const agentSupervisorPath = (agent: string): string => `${AGENTS}/${agent}`;
-/** Ids of a node's own children start with `@`, which no app name can. */
+/** Ids of an agent's own children start with `@`, which no app name can. */
 export const AGENT_ID = '@agent';
 export const INSTANCES_ID = '@instances';
 /** Returns the path of an agent in `mesh.tree`, for example for `mesh.tree.kill(agentPath('node-1'))`. */

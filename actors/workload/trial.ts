@@ -25,8 +25,8 @@ interface Revisions {
 }
 
 /**
- * The standing of `app`, followed by that of the apps from the same Procfile. Their deployments can
- * be reverted until all of them have succeeded.
+ * The revisions of `app`, followed by those of the apps from the same Procfile. Their deployments
+ * can be reverted until all of them have succeeded.
  */
 async function revisionsOf(fabric: Fabric, app: string): Promise<Revisions[]> {
   const parentApp = (await fabric.plan(app))?.ties?.partOf ?? app;

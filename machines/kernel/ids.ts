@@ -6,7 +6,7 @@ const NAME = /^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/;
 
 export const isDigest = (text: string): text is Digest => DIGEST.test(text);
 
-/** The name of an app, a spore or a node: one DNS label (RFC 1123 §2.1), lower case. */
+/** The name of an app, a spore or an agent: one DNS label (RFC 1123 §2.1), lower case. */
 export const isName = (text: string): boolean => NAME.test(text);
 
 /** A digest prefix that is long enough to be unique within a mesh. */

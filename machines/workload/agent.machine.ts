@@ -1,8 +1,8 @@
 /**
- * The agent of one node. Joins the mesh and keeps one agent/app pair for each slot that the fabric
- * assigns to it. `retire` stops everything on the node; `mesh.stop` detaches and leaves it running.
- * The node stays registered until its lease expires, so it gets its slots back if it returns in
- * time. Bound by `actors/workload/agent.actor.ts`.
+ * An agent joins the mesh and keeps one agent/app pair for each slot that the fabric assigns to it.
+ * `retire` stops all its instances; `mesh.stop` detaches and leaves them running. The agent stays
+ * registered until its lease expires, so it gets its slots back if it returns in time. Bound by
+ * `actors/workload/agent.actor.ts`.
  */
 import { assign, setup } from 'xstate';
 import type { ErrorCause } from '../kernel/coded-error.ts';

@@ -1,13 +1,13 @@
 /**
  * Pure, deterministic placement of one app's instances: how many slots there are, and on which
- * nodes. It ignores permissions and what runs in a slot.
+ * agents. It ignores permissions and what runs in a slot.
  */
 import type { Budget, Nutrients, Plan, Slot } from './plan.ts';
 
-/** A live node and the resources that other apps use on it. A capacity of 0 means no limit. */
+/** A live agent and the resources that other apps use on it. A capacity of 0 means no limit. */
 export interface PlacementAgent {
   readonly node: string;
-  /** The node's server. Nodes on one server fail together. Default: all nodes share one server. */
+  /** The agent's server. Agents on one server fail together. Default: one server for all. */
   readonly machine?: string;
   readonly cpuMilli: number;
   readonly memoryMb: number;
@@ -20,7 +20,7 @@ export interface PlacementInput {
   /** Null = no limit. */
   readonly budget: Budget | null;
   readonly agents: readonly PlacementAgent[];
-  /** The app's current slots, including those on lost nodes. */
+  /** The app's current slots, including those on lost agents. */
   readonly current: readonly Slot[];
   /** All instances are about to be replaced. Default false. */
   readonly isNew?: boolean;
@@ -29,7 +29,7 @@ export interface PlacementInput {
 /** The constraint that keeps the number of instances below the desired number. */
 interface PlacementLimit {
   readonly source: 'budget' | 'capacity';
-  /** `agents` means that there are no nodes. */
+  /** `nodes` means that there are no agents. */
   readonly field: 'maxInstances' | 'cpuMilli' | 'memoryMb' | 'nodes';
   /** How many instances the constraint allows. */
   readonly fits: number;
@@ -48,16 +48,16 @@ export interface Placement {
 }
 
 /**
- * Aims for one instance per live node, between `min` and `max`, within the budget and node
+ * Aims for one instance per live agent, between `min` and `max`, within the budget and agent
  * capacity.
  *
- * A slot stays where it is while its node is alive and has room, even if the spread is uneven,
- * because moving it would reduce serving capacity. New slots go to the emptiest node of the
+ * A slot stays where it is while its agent is alive and has room, even if the spread is uneven,
+ * because moving it would reduce serving capacity. New slots go to the emptiest agent of the
  * emptiest server, and surplus slots are removed from the fullest. Ties are broken by rendezvous
- * hashing, which spreads apps over nodes without coordination. Each node's ordinals stay dense from
- * 0.
+ * hashing, which spreads apps over agents without coordination. Each agent's ordinals stay dense
+ * from 0.
  *
- * With `isNew`, an unevenly spread app gets extra slots on underused nodes. They replace other
+ * With `isNew`, an unevenly spread app gets extra slots on underused agents. They replace other
  * slots at the next placement.
  */
 export function place(input: PlacementInput): Placement {
@@ -105,7 +105,7 @@ function sharesOf({ plan, agents, current }: PlacementInput): Share[] {
 
 /**
  * Returns a comparator that is positive if `one` is fuller than `other`, comparing servers first
- * and then nodes.
+ * and then agents.
  */
 function excessIn(shares: readonly Share[]): (one: Share, other: Share) => number {
   const counts = new Map<Share['server'], number>();
@@ -114,7 +114,7 @@ function excessIn(shares: readonly Share[]): (one: Share, other: Share) => numbe
   return (one, other) => onServerOf(one) - onServerOf(other) || one.count - other.count;
 }
 
-/** The emptiest node that has room. The first one wins a tie. */
+/** The emptiest agent that has room. The first one wins a tie. */
 function emptiestOf(shares: readonly Share[]): Share | undefined {
   const excess = excessIn(shares);
   let best: Share | undefined;
@@ -123,7 +123,7 @@ function emptiestOf(shares: readonly Share[]): Share | undefined {
   return best;
 }
 
-/** The fullest node that has a slot. The last one wins a tie. */
+/** The fullest agent that has a slot. The last one wins a tie. */
 function fullestOf(shares: readonly Share[]): Share | undefined {
   const excess = excessIn(shares);
   let best: Share | undefined;
@@ -143,7 +143,7 @@ function adjustTo(target: number, shares: readonly Share[]): void {
 }
 
 /**
- * Adds up to `free` slots to servers or nodes that have at least two fewer than others, as happens
+ * Adds up to `free` slots to servers or agents that have at least two fewer than others, as happens
  * after an outage.
  */
 function evenOut(free: number, shares: readonly Share[]): void {

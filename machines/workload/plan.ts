@@ -1,10 +1,10 @@
 /**
- * The control plane's records: desired state (budgets, plans), placement (nodes, slots) and
+ * The control plane's records: desired state (budgets, plans), placement (agents, slots) and
  * progress (slot reports, deployments). All are plain JSON. Times are wall-clock milliseconds.
  */
 import type { Digest } from '../kernel/ids.ts';
 
-/** An app's total resource allowance in steady state, across all nodes. 0 means no limit. */
+/** An app's total resource allowance in steady state, across all agents. 0 means no limit. */
 export interface Budget {
   readonly app: string;
   readonly maxInstances: number;
@@ -131,11 +131,11 @@ export interface PlanRequest {
   /** The `version` from the spore's manifest, for display. */
   readonly version: string;
   /**
-   * The minimum number of instances. The plan is rejected if they exceed the budget or node
+   * The minimum number of instances. The plan is rejected if they exceed the budget or agent
    * capacity.
    */
   readonly min: number;
-  /** The maximum number of instances. Between `min` and `max`, each node gets one. */
+  /** The maximum number of instances. Between `min` and `max`, each agent gets one. */
   readonly max: number;
   readonly strategy: Strategy;
   readonly nutrients: Nutrients;
@@ -246,15 +246,15 @@ export interface Deployment {
  */
 export type Permission = 'hold' | 'launch' | 'serve';
 
-/** A place on a node for one instance of an app (two during a switch). */
+/** A place on an agent for one instance of an app (two during a switch). */
 export interface Slot {
   readonly app: string;
   readonly node: string;
-  /** From 0, per app and node. */
+  /** From 0, per app and agent. */
   readonly ordinal: number;
 }
 
-/** The desired state of one slot, as assigned to a node's agent. */
+/** The desired state of one slot, as assigned to an agent. */
 export interface Assignment extends Slot, Revision {
   readonly generation: number;
   readonly version: string;
@@ -283,7 +283,7 @@ export interface SlotReport extends Slot {
   readonly updatedAtMs: number;
 }
 
-/** How long a node stays registered without a heartbeat. Two heartbeats may be lost. */
+/** How long an agent stays registered without a heartbeat. Two heartbeats may be lost. */
 export const LEASE_MS = 15_000;
 export const HEARTBEAT_MS = 5_000;
 
@@ -307,20 +307,20 @@ export interface DataHome {
   readonly origin?: Origin;
 }
 
-/** The resources that a node offers to instances. 0 means no limit. */
+/** The resources that an agent offers to instances. 0 means no limit. */
 export interface AgentCapacity {
   readonly node: string;
   readonly cpuMilli: number;
   readonly memoryMb: number;
 }
 
-/** A node's agent, as the fabric knows it. */
+/** An agent, as the fabric knows it. */
 export interface AgentRecord extends AgentCapacity {
-  /** The node's server. Other servers do not remove the node while that server is alive. */
+  /** The agent's server. Other servers do not remove the agent while that server is alive. */
   readonly machine: string;
 }
 
-/** The address of an instance. It is removed with its instance or node. */
+/** The address of an instance. It is removed with its instance or agent. */
 export interface Endpoint {
   readonly app: string;
   /**

@@ -1,4 +1,4 @@
-/** The `builtLimitsSchema` section of a manifest: an instance's resource reservations and limits. */
+/** The `nutrients` section of a manifest: an instance's resource reservations and limits. */
 import { z } from 'zod';
 import type { ResourceLimits } from './confinement.ts';
 

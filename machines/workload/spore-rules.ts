@@ -32,7 +32,7 @@ export function isTrustedBy(
 }
 
 /**
- * The limits that a node sets and the security features it can enforce. An absent limit means no
+ * The limits that a server sets and the security features it can enforce. An absent limit means no
  * limit.
  */
 export interface SporePolicy {

@@ -17,7 +17,7 @@ export interface ClientSocket extends Sending {
   destroySoon(): unknown;
   resetAndDestroy(): unknown;
   /**
-   * Forwards the trailers of `upstream`, the upstream socket. Present only if the client can
+   * Forwards the trailers of the `upstream` socket. Present only if the client can
    * receive trailers.
    */
   passTrailersOf?(upstream: object): void;

@@ -53,7 +53,7 @@ const OUTCOMES: Readonly<Record<Exclude<Outcome, 'pending'>, FlowOutcome>> = {
 const SLOT_FAILURES: ReadonlySet<SlotState> = new Set(['backing_off', 'crash_looping', 'failed']);
 
 type Arrow = Omit<StepReport, 'from' | 'to' | 'actors'>;
-/** `agent` and `service` are the lanes of the slot's own node. */
+/** `agent` and `service` are the lanes of the slot's own agent. */
 type Lane = 'agent' | 'service' | 'repo' | 'fabric' | 'edge';
 
 /** A command whose plan the fabric is about to commit. */

@@ -37,7 +37,7 @@ export interface AppView {
  *
  * Once its promise resolves, every write survives a process crash and is safe between processes.
  * Budgets, plans and deployments also survive a power loss. State that is meaningless after a
- * reboot (nodes, permissions, reports, endpoints, instances) may lose its latest writes, but is
+ * reboot (agents, permissions, reports, endpoints, instances) may lose its latest writes, but is
  * never half-written. Every method rejects with MESH_ERR_FABRIC_UNAVAILABLE if the store is
  * unusable, and with MESH_ERR_FABRIC_INVALID for a malformed argument.
  *
@@ -73,7 +73,7 @@ export interface Fabric {
   plan(app: string): Promise<Plan | null>;
   /** The configuration for a restart count. Default: that of the current or next instances. */
   configuration(app: string, restart?: number): Promise<Configuration | null>;
-  /** The ties of instances with that restart count. */
+  /** How the app is related to other apps, for instances with that restart count. */
   ties(app: string, restart: number): Promise<Ties>;
   /**
    * Updates the configuration of an app and its processes. A running app gets a new plan and a
@@ -111,12 +111,12 @@ export interface Fabric {
     slots: readonly Slot[],
     permission: Permission,
   ): Promise<void>;
-  /** Watches all slots of a node. Slots of a stopped app disappear from the list. */
+  /** Watches all slots of an agent. Slots of a stopped app disappear from the list. */
   watchAssignments(agent: string, listener: (all: readonly Assignment[]) => void): Unsubscribe;
   assignments(app: string): Promise<readonly Assignment[]>;
   /**
    * Idempotent upsert. A report is ignored if its generation is older than the last report's or
-   * newer than the plan's, if its app is unknown, or if both its slot and its node are unknown. It
+   * newer than the plan's, if its app is unknown, or if both its slot and its agent are unknown. It
    * is deleted once its slot is gone and was reported `stopped`.
    */
   reportSlot(report: SlotReport): Promise<void>;
@@ -125,21 +125,21 @@ export interface Fabric {
   watchApp(app: string, listener: (view: AppView | null) => void): Unsubscribe;
 
   /**
-   * Registers or updates a node of this server and starts its LEASE_MS lease. Also places slots for
-   * plans that lacked capacity. A new slot gets the initial permission of its pending deployment,
-   * or `serve` if there is none.
+   * Registers or updates an agent of this server and starts its LEASE_MS lease. Also places slots
+   * for plans that lacked capacity. A new slot gets the initial permission of its pending
+   * deployment, or `serve` if there is none.
    */
   registerAgent(agent: AgentCapacity): Promise<void>;
-  /** Removes a node and its endpoints, and places its slots elsewhere. */
+  /** Removes an agent and its endpoints, and places its slots elsewhere. */
   removeAgent(agent: string): Promise<void>;
   agents(): Promise<readonly AgentRecord[]>;
   /**
-   * The heartbeat, which renews a node's lease. Rejects with MESH_ERR_FABRIC_UNKNOWN_NODE if the
+   * The heartbeat, which renews an agent's lease. Rejects with MESH_ERR_FABRIC_UNKNOWN_NODE if the
    * lease had expired; the caller must then register again and restore its endpoints.
    */
   renew(agent: string): Promise<void>;
   /**
-   * Removes a server's nodes permanently. Even singletons are placed elsewhere, but apps with a
+   * Removes a server's agents permanently. Even singletons are placed elsewhere, but apps with a
    * volume on that server are not placed anywhere.
    */
   removeServer(server: string): Promise<void>;
@@ -154,13 +154,13 @@ export interface Fabric {
   dataHomes(): Promise<readonly DataHome[]>;
   /**
    * A compare-and-swap of a volume's location: ignored unless it is currently `from`. While `next`
-   * is set, the app has no instances; otherwise they run on `server`. Null deletes the record. An
+   * is set, the app has no instances; otherwise they run on `machine`. Null deletes the record. An
    * app without a record counts as being on REMOVED_SERVER.
    */
   putDataHome(from: DataHome, to: DataHome | null): Promise<void>;
   /**
-   * Removes the nodes whose lease has expired, and resolves to their names. Slots of `stop_first`
-   * apps stay on another server's nodes, because that server may still be running them. Leases use
+   * Removes the agents whose lease has expired, and resolves to their names. Slots of `stop_first`
+   * apps stay on another server's agents, because that server may still be running them. Leases use
    * the store's monotonic clock, and all restart if this was not called for longer than a heartbeat
    * interval.
    */

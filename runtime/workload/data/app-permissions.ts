@@ -1,5 +1,5 @@
 /**
- * Runs the mesh's own tools on files that an app controls, with no more rights than the app has.
+ * Runs the mesh's own tools on files that an app controls, with only the app's own permissions.
  * An app can replace any of its files with a symlink at any time, so no check of a path is
  * sufficient.
  */
@@ -111,7 +111,7 @@ async function mountsFor<Folders extends Readonly<Record<string, string>>>(
 
 /**
  * Returns the arguments for `execa` or `execFile` that run a system tool in `folder` with the app's
- * rights. The tool must refer to the directory as `.`.
+ * permissions. The tool must refer to the directory as `.`.
  */
 export async function toolIn(permissions: AppPermissions, folder: string, line: readonly string[]) {
   const { user, isImage = false } = permissions;

@@ -1,6 +1,6 @@
 /**
- * Starts `copy.worker.ts` with an app's rights. The copy is built where the app cannot reach it, so
- * the mesh can safely read the finished copy with its own rights.
+ * Starts `copy.worker.ts` with an app's permissions. The copy is built where the app cannot reach
+ * it, so the mesh can safely read the finished copy with its own permissions.
  */
 import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
@@ -82,7 +82,7 @@ export async function openCopier(options: CopyOptions, signal?: AbortSignal): Pr
   signal?.addEventListener('abort', kill);
   let stderr = '';
   child.stderr.on('data', (text) => (stderr = `${stderr}${text}`.slice(0, STDERR_CHARS_MAX)));
-  // The missing answer reports a process that has exited.
+  // The missing response reports a process that has exited.
   child.stdin.on('error', () => undefined);
   const send = (message: unknown): void => void child.stdin.write(`${JSON.stringify(message)}\n`);
   const responses = createInterface({ input: child.stdout })[Symbol.asyncIterator]();

@@ -1,6 +1,6 @@
 /**
- * The process that reads an app's files for `copier.ts`, with the app's rights. It imports only
- * Node's own modules, because its sandbox may hide the rest of the mesh.
+ * The process that reads an app's files for `copier.ts`, with the app's permissions. It imports
+ * only Node's own modules, because its sandbox may hide the rest of the mesh.
  */
 import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
@@ -291,7 +291,7 @@ cp --sparse=always --reflink=auto "/proc/$PPID/fd/$from" "/proc/$PPID/fd/$to" 2>
 
 function startCp() {
   const shell = spawn('/bin/sh', ['-c', CP]);
-  // The missing answer reports a shell that has exited.
+  // The missing response reports a shell that has exited.
   for (const emitter of [shell, shell.stdin]) emitter.on('error', () => undefined);
   return { input: shell.stdin, codes: createInterface(shell.stdout)[Symbol.asyncIterator]() };
 }
@@ -351,7 +351,7 @@ export async function copyDatabase(
   await backup(database, to, { rate: 0x7fff_ffff });
 }
 
-/** Answers each line of input with one line of JSON. */
+/** Responds to each line of input with one line of JSON. */
 async function serve(): Promise<void> {
   let copy: Copy | undefined;
   for await (const line of createInterface({ input: process.stdin }))

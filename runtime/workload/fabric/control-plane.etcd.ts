@@ -3,9 +3,9 @@
  *
  *     wanted/…              desired state: budgets, plans, deployments, agents and slots;
  *                           every write is a compare-and-swap on `wanted/fence`
- *     wanted/last/MACHINE   the server's last write, to find out if an unanswered one was applied
- *     reported/MACHINE/…    the server's endpoints and slot reports; expire with its lease
- *     here/MACHINE          the server is alive, and how to reach it; expires with its lease
+ *     wanted/last/SERVER    the server's last write, to find out if an unanswered one was applied
+ *     reported/SERVER/…     the server's endpoints and slot reports; expire with its lease
+ *     here/SERVER           the server is alive, and how to reach it; expires with its lease
  *     jobs/APP              the latest scheduled run of a cron job that a server has claimed
  *     leader                the server that starts rollouts and replaces lost servers; expires
  *                           with its lease
@@ -50,7 +50,7 @@ const BATCH = 100;
  */
 const GATHER_MS = 20;
 
-/** Matches a server's slot reports: `/mesh/ID/reported/MACHINE/slotReports/…`. */
+/** Matches a server's slot reports: `/mesh/ID/reported/SERVER/slotReports/…`. */
 const isSlotReport = ({ key }: EtcdChange): boolean => {
   const [, , , kind, , table = ''] = key.split('/');
   return kind === 'reported' && table === 'slotReports';

@@ -214,7 +214,7 @@ export function forgetApp(db: Database, app: string): void {
     db.run(`DELETE FROM ${table} WHERE app = :app`, { app });
 }
 
-// Nodes, slots and slot reports.
+// Agents, slots and slot reports.
 
 const OF_SLOT = 'app = :app AND node = :node AND ordinal = :ordinal';
 const ASSIGNMENTS = `

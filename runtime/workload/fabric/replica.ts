@@ -59,7 +59,7 @@ export class Replica {
   /** Columns added by a newer release. They are written back when this server changes the row. */
   readonly #unknown = new Map<string, Row>();
 
-  /** `nodes` lists the agents on this server. */
+  /** `agents` lists the agents on this server. */
   constructor(db: Database, agents: readonly string[] = []) {
     this.#db = db;
     this.#agents = agents;

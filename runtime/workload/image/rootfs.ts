@@ -35,7 +35,7 @@ export const LOWER = 'lower';
 /** Instance names never contain `@`. */
 export const imagesIn = (instances: string): string => join(instances, '@images');
 
-/** Runs a tool with rights over the files of images, and resolves to its output. */
+/** Runs a tool with access to the files of images, and resolves to its output. */
 export async function imageTool(
   cwd: string,
   line: readonly string[],

@@ -35,7 +35,7 @@ echo "$0" >/proc/$$/uid_map && echo "$0" >/proc/$$/gid_map || kill -9 $$) &
 exec unshare --user --keep-caps sh -c 'until read -r _ </proc/self/gid_map; do :; done; exec "$@"' sh "$@"`;
 
 /**
- * Returns the command that runs a program with rights over the files of images. Under root, the
+ * Returns the command that runs a program with access to the files of images. Under root, the
  * program must still switch to user 0, or it remains the owner of root's files.
  */
 export const withImageUsers = (): string[] =>

@@ -13,14 +13,14 @@ import { playedWorkload, workloadTree } from '../../../support/workload-tree.ts'
 const AGENTS = ['node-1', 'node-2', 'node-3'];
 const DEPLOY_MS = 20_000;
 
-/** A fabric whose every call is refused while `lacksQuorum` is set; watches know the last state. */
+/** A fabric whose every call is refused while `isDown` is set; watches know the last state. */
 function outageOf(fabric: Fabric) {
-  const outage = { lacksQuorum: false, fabric };
+  const outage = { isDown: false, fabric };
   outage.fabric = new Proxy(fabric, {
     get: (target, name: keyof Fabric) => {
       const method = target[name] as (...given: unknown[]) => unknown;
       return (...given: unknown[]): unknown => {
-        if (!outage.lacksQuorum || name === 'close' || name.startsWith('watch'))
+        if (!outage.isDown || name === 'close' || name.startsWith('watch'))
           return method.apply(target, given);
         const error = fabricError('MESH_ERR_FABRIC_UNAVAILABLE', `${name} got no answer.`);
         return Promise.reject(error);
@@ -44,9 +44,9 @@ describe('an outage of the store', () => {
       await clock.advance(DEPLOY_MS);
       const before = await where(outage.fabric);
       expect(before).toHaveLength(3);
-      outage.lacksQuorum = true;
+      outage.isDown = true;
       await clock.advance(outageMs);
-      outage.lacksQuorum = false;
+      outage.isDown = false;
       await clock.advance(60_000);
       expect(await where(outage.fabric)).toEqual(before);
       expect(world.machine.running).toHaveLength(3);
@@ -58,11 +58,11 @@ describe('an outage of the store', () => {
     const clock = new VirtualClock();
     const outage = outageOf(createFabric({ path: ':memory:', clock }));
     await using world = await playedWorkload(AGENTS, { fabric: outage.fabric }, clock);
-    outage.lacksQuorum = true;
+    outage.isDown = true;
     // It is started anew while nothing can be read.
     world.tree.send('mesh/agents/node-1/@agent', { type: 'heartbeat.failed' });
     await clock.advance(60_000);
-    outage.lacksQuorum = false;
+    outage.isDown = false;
     await clock.advance(60_000);
     await outage.fabric.publishPlan(planRequest({ min: 3 }));
     await clock.advance(DEPLOY_MS);

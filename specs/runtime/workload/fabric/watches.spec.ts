@@ -12,22 +12,22 @@ it('calls a listener as soon as the store can be read, and reports why it was la
     onListenerError: (error) => void reported.push(error),
   });
   const failure = new Error('The disk does not answer.');
-  const store = { lacksQuorum: true, state: 1 };
+  const store = { isDown: true, state: 1 };
   const read = (): number => {
-    if (store.lacksQuorum) throw failure;
+    if (store.isDown) throw failure;
     return store.state;
   };
   const seen: number[] = [];
   watches.add('plans', '', read, (state) => void seen.push(state));
   expect([seen, reported]).toEqual([[], [failure]]);
-  store.lacksQuorum = false;
+  store.isDown = false;
   await clock.advance(POLL_INTERVAL_MS);
   expect(seen).toEqual([1]);
   store.state = 2;
-  store.lacksQuorum = true;
+  store.isDown = true;
   // The write has been done: whoever did it is not told that it failed.
   watches.refresh(['plans']);
-  store.lacksQuorum = false;
+  store.isDown = false;
   await clock.advance(POLL_INTERVAL_MS);
   expect(seen).toEqual([1, 2]);
   watches.clear();
