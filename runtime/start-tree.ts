@@ -1,5 +1,5 @@
 import type { CodedError } from '../machines/kernel/coded-error.ts';
-import { checkedRoot } from '../supervisor/check-spec.ts';
+import { checkedTree } from '../supervisor/create-tree.ts';
 import type {
   CheckedSpec,
   Journal,
@@ -77,7 +77,7 @@ export async function startTree<const Spec extends TreeSpec>(
   }: StartTreeOptions = {},
 ): Promise<TreeOf<Spec>> {
   // An invalid spec must not create or change the journal file.
-  const root = checkedRoot(spec);
+  const root = checkedTree(spec);
   const deferred = heldStart(root);
   if (deferred) return deferred;
   const logger = given ? withFallback(given, spec.id) : () => {};

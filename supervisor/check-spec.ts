@@ -1,5 +1,6 @@
 /** Validates supervisor and child specs before anything is started. */
 import {
+  HISTORY_MAX,
   hasKeyed,
   isSupervisorSpec,
   restartOf,
@@ -9,10 +10,8 @@ import {
   type TreeSpec,
 } from './child-spec.ts';
 import { invalidSpec as invalid, supervisorError } from './errors.ts';
-import { HISTORY_MAX, type ResumeOptions } from './durable/resume-options.ts';
+import type { ResumeOptions } from './durable/resume-options.ts';
 import { assertClonable, isThreadLogic, type ThreadPlace } from './threads/thread-logic.ts';
-import { checkRenamed } from './durable/releases/renamed.ts';
-import { isMachine } from './xstate/shape.ts';
 
 const STRATEGIES = ['one_for_one', 'one_for_all', 'rest_for_one', 'simple_one_for_one'];
 const RESTARTS = ['permanent', 'transient', 'temporary'];
@@ -161,9 +160,7 @@ function checkMailbox(path: string, { mailbox, ready }: ChildSpec): void {
 }
 
 function checkResume(path: string, { resume, placement, logic }: ChildSpec): void {
-  if (resume === undefined || resume === 'fresh') return;
-  if (isMachine(logic)) checkRenamed(path, logic);
-  if (resume === 'snapshot') return;
+  if (resume === undefined || resume === 'fresh' || resume === 'snapshot') return;
   const found: unknown = resume;
   const isOptions = typeof found === 'object' && found !== null && resume.from === 'snapshot';
   if (!isOptions) throw invalid(path, 'resume', found, 'fresh, snapshot, or an options object');

@@ -244,6 +244,8 @@ export const PERIOD_MS_DEFAULT = 5000;
 export const SHUTDOWN_MS_DEFAULT = 5000;
 /** OTP waits forever for a child to start, but here every wait has a deadline. */
 export const START_TIMEOUT_MS_DEFAULT = 30_000;
+/** The maximum of `resume.history`. */
+export const HISTORY_MAX = 1000;
 
 export const BACKOFF_DEFAULT: Backoff = {
   minMs: 50,

@@ -90,7 +90,8 @@ export { lineOf } from './reports.ts';
 export type { LastError, SupervisorReport, SupervisorReportType } from './reports.ts';
 export type { SupervisorSnapshot, SupervisorStatus } from './supervisor.ts';
 export { supervisorMachine, type SupervisorEvent } from './supervisor.machine.ts';
-export { createTree, dynamicPath, treeSpec } from './tree.ts';
+export { createTree } from './create-tree.ts';
+export { dynamicPath, treeSpec } from './tree.ts';
 export type { SupervisorHandle, Tree } from './tree.types.ts';
 export type {
   CheckedSpec,

@@ -1,17 +1,12 @@
 import type { AnyActor, AnyActorRef, EventObject, Snapshot } from 'xstate';
 import { safeLogger } from './callbacks.ts';
 import type { Child } from './child.ts';
-import { checkNotKeyed, checkedRoot } from './check-spec.ts';
 import type { AnyChildSpec, SupervisorSpec, TemplateChild, TreeSpec } from './child-spec.ts';
 import { Cell } from './delivery/cell.ts';
 import { Asks, type AskOptions } from './delivery/asks.ts';
 import { DeadLetters, type DeadLetterReason } from './delivery/dead-letters.ts';
 import { MailWarnings } from './delivery/warnings.ts';
 import { describeTree, type TreeNode } from './describe.ts';
-import { eventRefused, type DurableReceipt, type SendDurably } from './durable/acknowledgements.ts';
-import { askOnce, replyOnce } from './durable/outcomes.ts';
-import type { Journal } from './durable/journal.ts';
-import { Persistence, obstacleOf } from './durable/persistence.ts';
 import { supervisorError } from './errors.ts';
 import { codedCause, exitReasonJson, type ExitReason } from './exit-reason.ts';
 import { assertEvent, sendToChild } from './delivery/mailbox.ts';
@@ -19,9 +14,9 @@ import { Watchers, type DownEvent, type WatchEvent } from './watchers.ts';
 import { actorsOf, cellsOf } from './inspection/actors-of.ts';
 import { Inspection } from './inspection/inspection.ts';
 import type { InspectOptions, TreeInspection } from './inspection/inspection.types.ts';
-import { KeyedPolicy } from './keyed/policy.ts';
 import { metricText } from './metric-text.ts';
-import type { TreeOptions } from './ports.ts';
+import type { Policy } from './policy.ts';
+import type { Logger, TreeOptions } from './ports.ts';
 import { Reports, type SupervisorReport } from './reports.ts';
 import { RunQueue, microtask } from './delivery/run-queue.ts';
 import { heldStart } from './start-hook.ts';
@@ -32,16 +27,12 @@ import type { SupervisorHandle, Tree } from './tree.types.ts';
 import { UnknownFields } from './unknown-fields.ts';
 import { NOT_YET } from './threads/thread-actor.ts';
 import { Refs } from './xstate/tree-actor.ts';
-import { ActorHost } from './xstate/adapter.ts';
+import { ActorHost, type Plans } from './xstate/adapter.ts';
 
-/**
- * Creates a supervision tree. Nothing runs until you call `start`. Throws
- * `MESH_ERR_SUPERVISOR_SPEC_INVALID` for an invalid spec.
- */
-export function createTree(spec: TreeSpec, options: TreeOptions): Tree {
-  const root = checkedRoot(spec);
-  checkNotKeyed(root, root.id);
-  return new RootedTree(root, options);
+/** The optional features of a tree. `create-tree.ts` supplies them. */
+export interface Features {
+  readonly policy?: Policy;
+  readonly loadPlans?: (logger: Logger | undefined) => Plans | undefined;
 }
 
 /**
@@ -63,8 +54,8 @@ export const treeSpec = <const Spec extends TreeSpec>(spec: Spec & CheckedSpec<S
  */
 export const dynamicPath = (path: string): DynamicPath => path as DynamicPath;
 
-/** The implementation of `Tree`. `keyed/keyed-tree.ts` extends it. */
-export class RootedTree implements Tree {
+/** The implementation of `Tree`, except for what `durable/durable-tree.ts` adds. */
+export abstract class RootedTree implements Tree {
   readonly path: string;
   readonly deadLetters = new DeadLetters();
   ended: Promise<ExitReason>;
@@ -77,14 +68,14 @@ export class RootedTree implements Tree {
   #hasEnded = false;
   #stopListening: (() => void) | undefined;
 
-  constructor(spec: SupervisorSpec, options: TreeOptions) {
+  constructor(spec: SupervisorSpec, options: TreeOptions, features: Features) {
     this.path = spec.id;
     this.#options = options;
-    this.#scope = this.#createScope(options);
+    this.#scope = this.#createScope(options, features);
     this.ended = this.#end.promise;
     const owner = {
-      ready: () => this.#ready(),
-      ended: (reason: ExitReason) => this.#ended(reason),
+      ready: () => this.rootReady(),
+      ended: (reason: ExitReason) => this.rootEnded(reason),
     };
     this.#root = new Supervisor(this.#scope, spec, spec.id, 1, owner, new Map());
     this.#scope.unknownFields.inSpec(spec, '');
@@ -94,8 +85,8 @@ export class RootedTree implements Tree {
     return this.#scope;
   }
 
-  #createScope(options: TreeOptions): TreeScope {
-    const { clock, random, defer, attribute, journal, threads, inspect, onReport } = options;
+  #createScope(options: TreeOptions, { policy, loadPlans }: Features): TreeScope {
+    const { clock, random, defer, attribute, threads, inspect, onReport } = options;
     let hasLoggerFailed = false;
     const logger =
       options.logger &&
@@ -121,7 +112,7 @@ export class RootedTree implements Tree {
       hasEnded: () => this.#hasEnded,
       bind: (fn) => attribute?.bind(fn) ?? fn,
       childAt: (path) => {
-        const found = this.#find(path);
+        const found = this.find(path);
         return found instanceof Supervisor ? undefined : found;
       },
     });
@@ -129,13 +120,9 @@ export class RootedTree implements Tree {
       clock,
       queue,
       logger,
-      hasPlans: options.plans ?? true,
+      plans: (options.plans ?? true) ? loadPlans?.(logger) : undefined,
       listener: {
-        undeliverable: (path, event, reason) => {
-          // Whoever awaits the commit of this event receives the crash, and decides what to do.
-          if (reason !== 'unhandled' || !persistence?.acknowledgements.get(event))
-            letter(path, event, reason);
-        },
+        undeliverable: (...args) => this.undeliverable(...args),
         misdirected: (...args) => warnings.misdirected(...args),
         emitted: (cell, event) => refs.emitted(cell, event),
         stray,
@@ -144,10 +131,7 @@ export class RootedTree implements Tree {
       root: this.path,
     });
     if (inspect) (host.system as AnyActor['system']).inspect(inspect);
-    const persistence: Persistence | undefined =
-      journal && this.createLedger(options, journal, host, reports);
     this.deadLetters.onLetter = (lost) => {
-      persistence?.acknowledgements.refuse(lost.event, lost.reason);
       if (options.warnsOfDeadLetters && !this.#root.isEnding) warnings.lost(lost);
     };
     return {
@@ -161,8 +145,7 @@ export class RootedTree implements Tree {
       inspection: this.#createInspection(options, host, stray),
       deadLetters: this.deadLetters,
       asks: new Asks(this.path, clock),
-      policy: new KeyedPolicy(),
-      persistence,
+      policy,
       threads,
       logger,
       unknownFields: new UnknownFields(logger),
@@ -192,33 +175,6 @@ export class RootedTree implements Tree {
     return inspection;
   }
 
-  protected createLedger(
-    { clock, defer, tracer }: TreeOptions,
-    journal: Journal,
-    host: ActorHost,
-    reports: Reports,
-    onOverdue?: (path: string) => void,
-  ): Persistence {
-    const say = (type: 'stray_error' | 'quarantine', path: string, error: unknown): void => {
-      const incarnation = this.#find(path)?.incarnation ?? 0;
-      const cause = codedCause(path, error).toJSON();
-      reports.emit({ type, atMs: clock.now(), path, incarnation, cause });
-    };
-    return new Persistence({
-      journal,
-      clock,
-      tracer,
-      defer: defer ?? microtask,
-      host: {
-        fail: (cell, error) => host.fail(cell, error),
-        run: (cell, effect) => host.release(cell, effect),
-        stray: (path, error) => say('stray_error', path, error),
-        setAside: (path, error) => say('quarantine', path, error),
-        onOverdue,
-      },
-    });
-  }
-
   start(): Promise<void> {
     if (this.#hasEnded) return Promise.reject(startAborted(this.path, 'has already stopped'));
     const held = heldStart(this.#root.spec);
@@ -233,7 +189,7 @@ export class RootedTree implements Tree {
       queue.jobScope = queue.capture();
       const detach = (): void => void (queue.jobScope = undefined);
       this.#started.promise.then(detach, detach);
-      queue.post({ run: () => (this.#begin(), 1) });
+      queue.post({ run: () => (this.startRoot(this.#root), 1) });
     }
     return this.#started.promise;
   }
@@ -245,31 +201,16 @@ export class RootedTree implements Tree {
     await this.#scope.threads?.settled();
   }
 
-  #begin(): void {
-    try {
-      this.#scope.persistence?.open(this.#root, (...args) => this.sendDurably(...args));
-    } catch (cause) {
-      const message = `Supervisor ${this.path} did not start: its journal could not be read.`;
-      this.#ended({
-        type: 'error',
-        cause: supervisorError('MESH_ERR_SUPERVISOR_START_FAILED', message, {
-          cause,
-          details: { path: this.path },
-        }),
-      });
-      return;
-    }
-    this.#root.start();
+  protected startRoot(root: Supervisor): void {
+    root.start();
   }
 
-  #ready(): void {
-    this.#scope.persistence?.outbox?.deliverAll();
+  protected rootReady(): void {
     this.#scope.watchers.emit({ type: 'up', path: this.path, incarnation: 1 });
     this.#started.resolve();
   }
 
-  #ended(reason: ExitReason): void {
-    this.#scope.persistence?.close();
+  protected rootEnded(reason: ExitReason): void {
     this.#hasEnded = true;
     this.#stopListening?.();
     this.#scope.watchers.emit({
@@ -299,33 +240,10 @@ export class RootedTree implements Tree {
 
   async ask(path: string, event: EventObject, options: AskOptions = {}): Promise<EventObject> {
     assertEvent(path, event);
-    const { id } = options;
-    if (id !== undefined)
-      return askOnce(this.#scope, path, event, { ...options, id }, (asked) =>
-        this.sendDurably(path, asked, { id }),
-      );
     return this.#scope.asks.ask(path, event, options, (asked) => this.mail(path, asked, undefined));
   }
 
-  sendDurably(
-    path: string,
-    event: EventObject,
-    options: SendDurably = {},
-  ): Promise<DurableReceipt> {
-    try {
-      assertEvent(path, event);
-    } catch (error) {
-      return Promise.reject(error);
-    }
-    if (options.client !== undefined)
-      return Promise.reject(eventRefused(path, 'client_needs_a_keyed_actor_in_postgres'));
-    const found = this.#find(path);
-    if (found instanceof Supervisor) return Promise.reject(eventRefused(path, 'supervisor'));
-    return (
-      this.#scope.persistence?.sendDurably(found, path, event, options) ??
-      Promise.reject(eventRefused(path, obstacleOf(found) ?? 'no_journal'))
-    );
-  }
+  abstract sendDurably(...args: Parameters<Tree['sendDurably']>): ReturnType<Tree['sendDurably']>;
 
   protected mail(
     path: string,
@@ -333,18 +251,25 @@ export class RootedTree implements Tree {
     source: AnyActorRef | undefined,
     caller?: Cell,
   ): boolean {
-    const found = this.#find(path);
+    const found = this.find(path);
     if (found && !(found instanceof Supervisor)) return sendToChild(found, event, source, caller);
-    const { asks } = this.#scope;
-    if (replyOnce(this.#scope, path, event) || asks.answer(path, event)) return true;
-    const absent = asks.isAddress(path) ? 'late_answer' : 'not_found';
+    if (this.deliverReply(path, event)) return true;
+    const absent = this.#scope.asks.isAddress(path) ? 'late_answer' : 'not_found';
     const reason = found ? 'supervisor' : absent;
     this.deadLetters.add({ path, event, reason, atMs: this.#scope.clock.now() });
     return false;
   }
 
+  protected deliverReply(address: string, reply: EventObject): boolean {
+    return this.#scope.asks.answer(address, reply);
+  }
+
+  protected undeliverable(path: string, event: EventObject, reason: DeadLetterReason): void {
+    this.#scope.letter(path, event, reason);
+  }
+
   snapshotOf(path: string): Snapshot<unknown> | undefined {
-    const snapshot = this.#find(path)?.snapshot;
+    const snapshot = this.find(path)?.snapshot;
     return snapshot === NOT_YET ? undefined : snapshot;
   }
 
@@ -371,7 +296,7 @@ export class RootedTree implements Tree {
 
   monitor(path: string, listener: (event: DownEvent) => void): () => void {
     const { queue, watchers } = this.#scope;
-    const found = this.#find(path);
+    const found = this.find(path);
     const isAlive = found instanceof Supervisor ? found.status !== 'stopped' : found?.isAlive;
     return watchers.monitor(path, isAlive === true, queue, listener);
   }
@@ -428,7 +353,7 @@ export class RootedTree implements Tree {
   kill(path: string): Promise<boolean> {
     return new Promise((resolve) => {
       const run = (): number => {
-        const found = this.#find(path);
+        const found = this.find(path);
         const isAlive = !(found instanceof Supervisor) && found?.isAlive && !found.cell?.exit;
         if (isAlive) found.kill();
         resolve(isAlive === true);
@@ -461,12 +386,12 @@ export class RootedTree implements Tree {
   }
 
   protected supervisorAt(path: string): Supervisor | undefined {
-    const found = this.#find(path);
+    const found = this.find(path);
     return found instanceof Supervisor ? found : found?.nested;
   }
 
   /** Walks the path segment by segment. IDs never contain a slash. */
-  #find(path: string): Child | Supervisor | undefined {
+  protected find(path: string): Child | Supervisor | undefined {
     if (path === this.path) return this.#root;
     if (path[this.path.length] !== '/' || !path.startsWith(this.path)) return undefined;
     let supervisor: Supervisor | undefined = this.#root;

@@ -5,8 +5,8 @@
 import { safeLogger } from '../../supervisor/callbacks.ts';
 import { checkedRoot } from '../../supervisor/check-spec.ts';
 import { hasKeyed } from '../../supervisor/child-spec.ts';
+import { DurableTree } from '../../supervisor/durable/durable-tree.ts';
 import type { Defer, Tree, TreeSpec } from '../../supervisor/index.ts';
-import { RootedTree } from '../../supervisor/tree.ts';
 import { UnknownFields } from '../../supervisor/unknown-fields.ts';
 import { systemClock } from '../system/clock.system.ts';
 import {
@@ -73,7 +73,7 @@ export async function startTree(spec: TreeSpec, given: StartTreeOptions = {}): P
   new UnknownFields(logger).inOptions(options, START_FIELDS);
   const defaults = { clock: systemClock, random, defer, warnsOfDeadLetters: true };
   const observer = isObserver(inspect) && { inspect };
-  const tree = new RootedTree(root, { ...defaults, ...options, ...observer, logger, plans: false });
+  const tree = new DurableTree(root, { ...defaults, ...options, ...observer, logger }, {});
   await tree.start();
   warnIfDurable(root, logger);
   return tree;

@@ -1,7 +1,8 @@
 import { checkSupervisorSpec } from '../../supervisor/check-spec.ts';
 import { hasKeyed } from '../../supervisor/child-spec.ts';
+import { FEATURES } from '../../supervisor/create-tree.ts';
+import { DurableTree } from '../../supervisor/durable/durable-tree.ts';
 import type { SupervisorSpec, Tree, TreeOptions } from '../../supervisor/index.ts';
-import { RootedTree } from '../../supervisor/tree.ts';
 import { nodeAttribution } from './attribution.node.ts';
 import { systemClock } from './clock.system.ts';
 import type { PostgresJournal } from './keyed-store/postgres-journal.ts';
@@ -31,7 +32,7 @@ export async function startSystemTree(
   };
   checkSupervisorSpec(spec);
   const started = async (tree: Tree): Promise<Tree> => (await tree.start(), tree);
-  if (!postgres && !hasKeyed(spec)) return started(new RootedTree(spec, all));
+  if (!postgres && !hasKeyed(spec)) return started(new DurableTree(spec, all, FEATURES));
   // Keyed actors are woken for many callers, so none of them may inherit the context of the one that started the tree.
   return nodeAttribution.detached.runInAsyncScope(async () => {
     const { openKeyedTree } = await import('./keyed-store/keyed-tree.ts');

@@ -84,7 +84,6 @@ export const onMisfitOf = ({ onMisfit, beginAnew, remember }: ResumeOptions): 'h
 export const isLenient = ({ onMisfit, remember }: Partial<ResumeOptions>): boolean =>
   onMisfit === undefined && remember === false;
 
-export const HISTORY_MAX = 1000;
 /** The default number of consecutive crashes right after resuming before a snapshot is given up. */
 export const RESUME_FAILURES_MAX_DEFAULT = 3;
 /** If an incarnation lives this long, a crash is not blamed on its snapshot. */

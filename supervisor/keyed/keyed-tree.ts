@@ -5,7 +5,6 @@
 import type { AnyActor, AnyActorRef, EventObject, Snapshot } from 'xstate';
 import type { TimerId } from '../../machines/kernel/clock.ts';
 import { codeOf, type CodedError } from '../../machines/kernel/coded-error.ts';
-import { checkSupervisorSpec } from '../check-spec.ts';
 import {
   isSupervisorSpec,
   resumeOf,
@@ -13,6 +12,7 @@ import {
   type SupervisorSpec,
   type TemplateChild,
 } from '../child-spec.ts';
+import { FEATURES, checkedTree } from '../create-tree.ts';
 import { Asks, type Asked, type AskOptions } from '../delivery/asks.ts';
 import { assertEvent } from '../delivery/mailbox.ts';
 import { microtask } from '../delivery/run-queue.ts';
@@ -23,11 +23,11 @@ import {
   SEND_TIMEOUT_MS_DEFAULT,
   type SendDurably,
 } from '../durable/acknowledgements.ts';
+import { DurableTree } from '../durable/durable-tree.ts';
 import { traceIn, withTrace } from '../durable/stored-trace.ts';
 import { invalidSpec } from '../errors.ts';
 import type { ChangedChild, ChangedFlags } from '../operations.ts';
 import type { Tracer, TreeOptions } from '../ports.ts';
-import { RootedTree } from '../tree.ts';
 import type { Tree } from '../tree.types.ts';
 import { pathOfRef } from '../durable/xstate-durable.ts';
 import type { Cluster } from './keyed.types.ts';
@@ -44,6 +44,7 @@ import { Outcomes, type Post } from './outcomes.ts';
 import { parseEvent } from './messages.ts';
 import type { OwnerHost } from './owner.ts';
 import { findActors, overviewOf } from './records.ts';
+import { KeyedPolicy } from './policy.ts';
 import { Replies } from './replies.ts';
 import {
   REPLY_SLOT,
@@ -91,7 +92,7 @@ export async function createKeyedTree(
   options: TreeOptions,
   membership: Membership,
 ): Promise<Tree> {
-  checkSupervisorSpec(spec);
+  checkedTree(spec);
   const found = kindsOf(spec);
   if (membership.leaseMs < Infinity) checkAllDurableKeyed(spec, spec.id);
   const store = await membership.open();
@@ -138,7 +139,7 @@ function checkAllDurableKeyed(spec: AnyChildSpec, path: string): void {
     for (const child of spec.children ?? []) checkAllDurableKeyed(child, `${path}/${child.id}`);
 }
 
-class KeyedTree extends RootedTree {
+class KeyedTree extends DurableTree {
   readonly cluster: Cluster;
   readonly #cluster: ClusterScope;
   readonly #member: Member;
@@ -161,7 +162,7 @@ class KeyedTree extends RootedTree {
     admission: Admission,
     { store, kinds, inbox }: Pick<ClusterScope, 'store' | 'kinds' | 'inbox'>,
   ) {
-    super(spec, options);
+    super(spec, options, { ...FEATURES, policy: new KeyedPolicy() });
     const { path, scope } = this;
     const { clock, logger, reports } = scope;
     // Any request may be forwarded to another process, so each reply address includes the
@@ -189,8 +190,7 @@ class KeyedTree extends RootedTree {
         const mayRun = membership.owns && this.#gate.mayRun(kind);
         return mayRun && supervisor?.status === 'running' ? supervisor : undefined;
       },
-      createPersistence: (journal, onOverdue) =>
-        this.createLedger(options, journal, scope.host, reports, onOverdue),
+      createPersistence: (journal, onOverdue) => this.createLedger(options, journal, onOverdue),
       slotAt: (to) => this.#slotAt(to),
       committed: (changes) => {
         const { actors, messages, deleted, expired } = changes;

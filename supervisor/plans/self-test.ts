@@ -4,6 +4,8 @@
  * skip, and a sample machine must behave the same with and without plans.
  */
 import { createActor, createMachine, type AnyActorRef, type AnyStateMachine } from 'xstate';
+import type { Logger } from '../ports.ts';
+import type { Plans } from '../xstate/adapter.ts';
 import {
   XSTATE_VERSION,
   assign,
@@ -15,8 +17,8 @@ import {
   stopChild,
 } from '../xstate/five.ts';
 import { ParentPort, internals } from '../xstate/shape.ts';
-import { createLeanActor } from './lean-actor.ts';
-import { planned } from './planned-machine.ts';
+import { createLeanActor, isLean } from './lean-actor.ts';
+import { hasPlans, planned, sharedStartOf } from './planned-machine.ts';
 
 const KNOWN_FIELDS = {
   machine:
@@ -40,11 +42,24 @@ export const XSTATE_PROVED = '5.33.4';
 
 let tested: { readonly obstacle: string | undefined } | undefined;
 
+const PLANS: Plans = { planned, hasPlans, sharedStartOf, createLeanActor, isLean };
+
+/** Returns the plans if they work with the installed XState, and otherwise logs why not. */
+export function loadPlans(logger: Logger | undefined): Plans | undefined {
+  const obstacle = obstacleToPlans();
+  if (obstacle === undefined) return PLANS;
+  const message =
+    `Precomputed steps are off, because XState ${XSTATE_VERSION} ${obstacle}. Machines still work, ` +
+    "at XState's normal speed. Update this package, or set `plans: false` to silence this warning.";
+  logger?.({ level: 'warn', message });
+  return undefined;
+}
+
 /**
  * Returns the reason why plans cannot be used, worded to follow "XState VERSION". The test runs
  * once per process.
  */
-export function obstacleToPlans(): string | undefined {
+function obstacleToPlans(): string | undefined {
   if (XSTATE_VERSION === XSTATE_PROVED) return undefined;
   try {
     tested ??= { obstacle: compare() };

@@ -30,12 +30,10 @@ import { supervisorError } from '../errors.ts';
 import { SLICE_EVENTS_MAX, type RunQueue, type SenderContext } from '../delivery/run-queue.ts';
 import type { Inspection } from '../inspection/inspection.ts';
 import { isThreadEvent } from '../threads/thread-actor.ts';
-import { createLeanActor, isLean } from '../plans/lean-actor.ts';
-import { hasPlans, planned, sharedStartOf } from '../plans/planned-machine.ts';
-import { obstacleToPlans } from '../plans/self-test.ts';
+import type { createLeanActor } from '../plans/lean-actor.ts';
 import type { AsyncScope, Logger } from '../ports.ts';
 import { limitMicrosteps } from './microstep-limit.ts';
-import { XSTATE_VERSION, assertXstateHas, fromTransition } from './five.ts';
+import { assertXstateHas, fromTransition } from './five.ts';
 import {
   CELL,
   ParentPort,
@@ -81,13 +79,21 @@ type HostInspection = Pick<
   'started' | 'stopped' | 'delivered' | 'emitted' | 'stepped' | 'changed' | 'timed'
 >;
 
+/** A faster way to run machines, with the same behaviour. See `plans/`. */
+export interface Plans {
+  planned(logic: AnyActorLogic): AnyActorLogic;
+  hasPlans(logic: AnyActorLogic): boolean;
+  sharedStartOf(logic: AnyActorLogic): Snapshot<unknown> | undefined;
+  readonly createLeanActor: typeof createLeanActor;
+  isLean(actor: object): boolean;
+}
+
 interface HostOptions {
   readonly clock: Clock;
   readonly queue: RunQueue;
   readonly listener: HostListener;
   readonly logger: Logger | undefined;
-  /** Whether machines use plans. */
-  readonly hasPlans: boolean;
+  readonly plans: Plans | undefined;
   /** The ID of the tree's root, which is the first segment of every path. */
   readonly root: string;
 }
@@ -116,7 +122,7 @@ export class ActorHost implements CellHost {
   readonly #clock: Clock;
   readonly #queue: RunQueue;
   readonly #listener: HostListener;
-  readonly #hasPlans: boolean;
+  readonly #plans: Plans | undefined;
   #inspection: HostInspection | undefined;
   /** Whether `inspect` has been called on the XState system. */
   #hasObservers = false;
@@ -147,15 +153,7 @@ export class ActorHost implements CellHost {
     );
     assertXstateHas(root, '_stop _send _error _process _initState start system');
     assertXstateHas(root.system, '_relay _register _unregister _set _sendInspectionEvent _bookId');
-    const obstacle = options.hasPlans ? obstacleToPlans() : undefined;
-    this.#hasPlans = options.hasPlans && obstacle === undefined;
-    if (obstacle !== undefined)
-      logger?.({
-        level: 'warn',
-        message:
-          `Precomputed steps are off, because XState ${XSTATE_VERSION} ${obstacle}. Machines still work, ` +
-          "at XState's normal speed. Update this package, or set `plans: false` to silence this warning.",
-      });
+    this.#plans = options.plans;
     this.system = root.system;
     this.#adopt(root.system as unknown as SystemInternals, `${rootId}/`, logger);
   }
@@ -183,7 +181,7 @@ export class ActorHost implements CellHost {
     // XState keeps a list of all actors and never reads it.
     system._register = (sessionId) => sessionId;
     system._unregister = (actor) => {
-      if (!isLean(actor)) unregister(actor);
+      if (!this.#plans?.isLean(actor)) unregister(actor);
       this.#unregistered(actor);
     };
     system._isInspected = false;
@@ -223,10 +221,12 @@ export class ActorHost implements CellHost {
     owner.cell = cell;
     this.#unknownId = undefined;
     const { systemId, makeInput, snapshot } = options;
-    const known = this.#hasPlans && systemId === undefined ? planned(logic) : logic;
+    const plans = this.#plans;
+    const known = plans && systemId === undefined ? plans.planned(logic) : logic;
     // Most machines just wait for their first event, so they run no code yet that could throw
     // later.
-    if (!makeInput && !snapshot && sharedStartOf(known)) this.#begin(cell, parent, known, options);
+    if (!makeInput && !snapshot && plans?.sharedStartOf(known))
+      this.#begin(cell, parent, known, options);
     else this.#queue.runAs(cell, this.#begin.bind(this), cell, parent, known, options);
     return cell;
   }
@@ -237,8 +237,8 @@ export class ActorHost implements CellHost {
       const input = makeInput ? makeInput() : options.input;
       this.#pending = cell;
       const given = { id, systemId, parent, input, snapshot };
-      const actor = hasPlans(logic)
-        ? createLeanActor(logic, given)
+      const actor = this.#plans?.hasPlans(logic)
+        ? this.#plans.createLeanActor(logic, given)
         : createActor(logic, given as never);
       options.beforeStart?.(actor);
       actor.start?.();
@@ -578,13 +578,13 @@ export class ActorHost implements CellHost {
 
   /** Runs at the beginning of an actor's constructor, before any of its logic. */
   #constructed(actor: ActorInternals): void {
-    if (this.#hasPlans) actor.logic = planned(actor.logic);
+    if (this.#plans) actor.logic = this.#plans.planned(actor.logic);
     const pending = this.#pending;
     if (actor._parent instanceof ParentPort && pending) {
       this.#pending = undefined;
       pending.actor = actor as unknown as AnyActorRef;
       actor[CELL] = pending;
-      if (!isLean(actor)) {
+      if (!this.#plans?.isLean(actor)) {
         const system = createOwnSystem(actor.system);
         Object.assign(actor, { system });
         Object.assign(actor._actorScope as object, { system });

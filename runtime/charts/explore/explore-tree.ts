@@ -1,5 +1,5 @@
 /** Searches the interleavings of a tree's actors breadth first, so a counterexample is a shortest one. */
-import { checkedRoot } from '../../../supervisor/check-spec.ts';
+import { checkedTree } from '../../../supervisor/create-tree.ts';
 import type { TreeSpec } from '../../../supervisor/index.ts';
 import { chartError } from '../errors.ts';
 import { settle } from '../testing/virtual-clock.ts';
@@ -44,7 +44,7 @@ export async function exploreTree<World = Record<string, never>>(
   spec: TreeSpec,
   options: ExploreOptions<World> = {},
 ): Promise<Exploration> {
-  const root = checkedRoot(spec);
+  const root = checkedTree(spec);
   checkLimits(options);
   const unmodelled = new Set<string>();
   const actors = new TreeActors(root, unmodelled);

@@ -6,7 +6,7 @@ import type {
   PromiseActorLogic,
 } from 'xstate';
 import { fromCallback, fromPromise } from '../../../supervisor/xstate/five.ts';
-import { checkedRoot } from '../../../supervisor/check-spec.ts';
+import { checkedTree } from '../../../supervisor/create-tree.ts';
 import { hasKeyed, type AnyChildSpec } from '../../../supervisor/child-spec.ts';
 import {
   createTree,
@@ -64,7 +64,7 @@ export async function startTestTree<const Spec extends TreeSpec>(
   const reports: SupervisorReport[] = [];
   const run = options.journal ? (++journalRuns).toString(16) : '';
   const random = { fraction: () => 0.5, hex: (bytes: number) => run.padStart(2 * bytes, '0') };
-  const root = checkedRoot(spec);
+  const root = checkedTree(spec);
   // A child that is added later may be durable too.
   const needsJournal = !options.journal && (isDurable(root) || !hasKeyed(root));
   const own = needsJournal && { journal: openJournal({ path: ':memory:', clock }) };

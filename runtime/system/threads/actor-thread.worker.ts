@@ -15,7 +15,7 @@ import { stateText } from '../../../supervisor/describe.ts';
 import { supervisorError } from '../../../supervisor/errors.ts';
 import type { ExitReason, Logger, ThreadSnapshot } from '../../../supervisor/index.ts';
 import { assertClonable } from '../../../supervisor/threads/thread-logic.ts';
-import { obstacleToPlans } from '../../../supervisor/plans/self-test.ts';
+import { loadPlans } from '../../../supervisor/plans/self-test.ts';
 import { ActorHost } from '../../../supervisor/xstate/adapter.ts';
 import { ParentPort, declares, isMachine } from '../../../supervisor/xstate/shape.ts';
 import { chartOf, transitionIdOf, type Chart } from '../../charts/chart.ts';
@@ -44,7 +44,7 @@ const host = new ActorHost({
   clock: systemClock,
   queue,
   // The tree has already logged the warning.
-  hasPlans: obstacleToPlans() === undefined,
+  plans: loadPlans(undefined),
   logger,
   root: path.split('/', 1)[0] ?? path,
   listener: {

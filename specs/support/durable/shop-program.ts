@@ -7,7 +7,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { fromPromise, waitFor } from 'xstate';
 import { systemClock } from '../../../runtime/system/clock.system.ts';
 import { openJournal } from '../../../runtime/system/journal/journal.sqlite.ts';
-import { createTree } from '../../../supervisor/tree.ts';
+import { createTree } from '../../../supervisor/create-tree.ts';
 import { SEAT_CENTS, orderMachine, stockMachine } from '../../examples/ticket-shop/machines.ts';
 import { seeded } from '../seeded.ts';
 

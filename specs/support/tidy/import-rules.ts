@@ -334,4 +334,43 @@ const inspectedOnly: Rule = {
   },
 };
 
-export const IMPORT_RULES: readonly Rule[] = [importTable, noCircles, inspectedOnly];
+/** All of `supervisor/` that is not an optional feature, the barrel or the composition file. */
+const PLAIN_SUPERVISION = /^supervisor\/(delivery\/|xstate\/|(?!index\.ts|create-tree\.ts)[^/]+$)/;
+const OPTIONAL_FEATURE = /^supervisor\/(durable\/|keyed\/|plans\/|index\.ts|create-tree\.ts)/;
+
+const plainSupervision: Rule = {
+  name: 'plain supervision imports only types from durable/, keyed/ and plans/',
+  reason: 'A newcomer must be able to read how supervision works without those folders.',
+  check: perFile(
+    ({ path, isTypeScript }) => isTypeScript && PLAIN_SUPERVISION.test(path),
+    (file, report) => {
+      for (const { specifier, isTypeOnly, line } of importsOf(file))
+        if (!isTypeOnly && OPTIONAL_FEATURE.test(resolveImport(file.path, specifier) ?? ''))
+          report(
+            line,
+            'Use import type, or call this code through a hook of supervisor/policy.ts.',
+          );
+    },
+  ),
+  planted: [
+    ['supervisor/a.ts', './durable/b.ts'],
+    ['supervisor/a.ts', './create-tree.ts'],
+    ['supervisor/delivery/a.ts', '../keyed/b.ts'],
+    ['supervisor/xstate/a.ts', '../plans/b.ts'],
+  ].map(([path = '', from]) => ({
+    files: { [path]: `import { b } from '${from}';\n` },
+    at: `${path}:1`,
+  })),
+  clean: {
+    'supervisor/a.ts': "import type { B } from './durable/b.ts';\n",
+    'supervisor/create-tree.ts': "import { b } from './durable/b.ts';\n",
+    'supervisor/keyed/a.ts': "import { b } from '../durable/b.ts';\n",
+  },
+};
+
+export const IMPORT_RULES: readonly Rule[] = [
+  importTable,
+  noCircles,
+  inspectedOnly,
+  plainSupervision,
+];
