@@ -194,7 +194,7 @@ export class DashboardAuth implements Authenticator {
   ): Promise<{ owner: Owner; session: Secret } | undefined> {
     const site = this.#siteOf(context.req.header());
     const owner = await verified(() => this.#passkeys.ownerOf(passkey, site));
-    return owner && { owner, session: await this.#logins.begin(owner) };
+    return owner && { owner, session: await this.#logins.startSession(owner) };
   }
 
   #ownerOf({ cookie = '' }: AuthHeaders): (Owner & Id) | undefined {

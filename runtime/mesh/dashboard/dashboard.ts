@@ -85,7 +85,7 @@ class ServedDashboard implements Dashboard {
   /** The user list as last sent to the thread. */
   #users = '';
   /** Whether the last attempt to read the user list failed. */
-  #isListBad = false;
+  #isListUnreadable = false;
 
   constructor(
     parts: MeshParts,
@@ -232,11 +232,11 @@ class ServedDashboard implements Dashboard {
   async #readUsers(): Promise<readonly User[] | null> {
     try {
       const users = await readUsers(this.#parts.paths.home);
-      this.#isListBad = false;
+      this.#isListUnreadable = false;
       return users;
     } catch (error) {
-      if (!this.#isListBad) this.#parts.ports.warn(`the dashboard at ${this.#host}`, error);
-      this.#isListBad = true;
+      if (!this.#isListUnreadable) this.#parts.ports.warn(`the dashboard at ${this.#host}`, error);
+      this.#isListUnreadable = true;
       return null;
     }
   }

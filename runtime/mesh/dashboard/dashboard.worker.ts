@@ -22,7 +22,7 @@ export interface DashboardThreadOptions extends ServerOptions {
   readonly port: MessagePort;
 }
 
-/** The calls from the runtime to the thread. */
+/** The calls from the runtime to the thread. The runtime may be older, so names must not change. */
 export interface DashboardThread {
   /** Null means that the user list is unknown. */
   setPeople(users: readonly User[] | null): Promise<void>;

@@ -148,7 +148,7 @@ export class Logins {
     if (this.userOf(found) === undefined) return undefined;
     const owner = ownerOf(found);
     try {
-      return { owner, session: await this.begin(owner) };
+      return { owner, session: await this.startSession(owner) };
     } catch (error) {
       // Restore the link, so that it can be used once the disk is writable again.
       this.#state = { ...this.#state, links: [...this.#state.links, found] };
@@ -156,7 +156,7 @@ export class Logins {
     }
   }
 
-  async begin(owner: Owner): Promise<Secret> {
+  async startSession(owner: Owner): Promise<Secret> {
     const [session, entry] = this.#issue(owner, SESSION_MS);
     await this.#change(({ sessions, ...rest }) => ({
       ...rest,

@@ -45,7 +45,7 @@ export async function startServerApi(
       (await recordsOf(app)).find((one) => one.instance === instanceIn(name))?.process ?? undefined,
   });
   await servers.serve({
-    ends: new Map([
+    tunnelHandlers: new Map([
       [EXEC, (socket) => void execFor(socket, (...args) => execInApp(parts, ...args))],
     ]),
     onRound: () => revertOnFullDisks(parts),

@@ -91,7 +91,7 @@ export interface ServerListenerOptions {
    * Tunnels that terminate in this process, by the name used instead of an instance name. Default:
    * none.
    */
-  readonly ends?: ReadonlyMap<string, (socket: Socket) => void>;
+  readonly tunnelHandlers?: ReadonlyMap<string, (socket: Socket) => void>;
   /** Relays a tunnel to another server. Default: such tunnels are closed. */
   readonly relay?: (tunnel: Socket, server: string) => void;
 }
@@ -249,12 +249,12 @@ export class ServerListener {
   }
 
   async #tunnel(socket: TLSSocket, wanted: string, first: Buffer): Promise<void> {
-    const { ends, relay } = this.#options;
+    const { tunnelHandlers, relay } = this.#options;
     if (relay && wanted.startsWith(RELAY_TO)) return relay(socket, wanted.slice(RELAY_TO.length));
-    const end = ends?.get(wanted);
-    if (end !== undefined) {
+    const handler = tunnelHandlers?.get(wanted);
+    if (handler !== undefined) {
       socket.unshift(first);
-      return end(socket);
+      return handler(socket);
     }
     const found = await this.#options.find(wanted).catch(() => {
       // A failed lookup is treated as a missing instance, which the caller sees.

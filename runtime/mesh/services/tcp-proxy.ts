@@ -34,7 +34,7 @@ interface Relay {
   readonly client: Socket;
   instance?: string;
   /** Whether the client sent the most recent bytes. */
-  isAsking: boolean;
+  awaitsReply: boolean;
   lastMs: number;
   joinedMs: number;
   /** How often the client has started to send. A reply from the server ends a turn. */
@@ -44,12 +44,12 @@ interface Relay {
 
 /** Whether the traffic so far suggests that the client is not waiting for anything. */
 function isIdle(
-  { client, isAsking, lastMs, joinedMs, turns, isTls }: Relay,
+  { client, awaitsReply, lastMs, joinedMs, turns, isTls }: Relay,
   nowMs: number,
 ): boolean {
   if (turns === 0 && nowMs - joinedMs < FIRST_REQUEST_MS) return false;
   if (isTls && turns <= TLS_SETUP_TURNS) return false;
-  return !isAsking && client.writableLength === 0 && nowMs - lastMs >= QUIET_MS;
+  return !awaitsReply && client.writableLength === 0 && nowMs - lastMs >= QUIET_MS;
 }
 
 export class Relays {
@@ -67,7 +67,14 @@ export class Relays {
    */
   async pass(client: Socket, app: string): Promise<void> {
     const { clock, endpointsOf } = this.#options;
-    const relay: Relay = { client, isAsking: true, lastMs: 0, joinedMs: 0, turns: 0, isTls: false };
+    const relay: Relay = {
+      client,
+      awaitsReply: true,
+      lastMs: 0,
+      joinedMs: 0,
+      turns: 0,
+      isTls: false,
+    };
     const deadlineMs = clock.monotonicNow() + WAIT_MS;
     this.#all.add(relay);
     client.once('close', () => this.#all.delete(relay));
@@ -127,7 +134,7 @@ export class Relays {
   #join(relay: Relay, upstream: Socket): void {
     const { client } = relay;
     if (client.destroyed) return void upstream.destroy();
-    relay.isAsking = false;
+    relay.awaitsReply = false;
     relay.lastMs = relay.joinedMs = this.#options.clock.monotonicNow();
     client.once('data', (first: Buffer) => (relay.isTls = first[0] === TLS_HANDSHAKE));
     for (const [from, to] of [
@@ -136,8 +143,8 @@ export class Relays {
     ] as const) {
       from.pipe(to);
       from.on('data', () => {
-        if (from === client && !relay.isAsking) relay.turns++;
-        relay.isAsking = from === client;
+        if (from === client && !relay.awaitsReply) relay.turns++;
+        relay.awaitsReply = from === client;
         relay.lastMs = this.#options.clock.monotonicNow();
       });
       // After a clean close, buffered data is still delivered.

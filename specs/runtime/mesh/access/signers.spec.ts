@@ -57,7 +57,7 @@ describe("a user's signing keys", () => {
     await trustSigner(home, 'alice', KEYS[0], 'site');
     const logins = await Logins.open(folder.file('logins.json'));
     const owner = { name: 'alice', isOperator: false, since: alice.since };
-    const { secret } = await logins.begin(owner);
+    const { secret } = await logins.startSession(owner);
     await logins.putPasskey({ ...owner, id: 'phone' });
     writeFileSync(folder.file('new.pub'), keys.map(sshKey).join('\n'));
 

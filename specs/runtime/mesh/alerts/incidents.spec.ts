@@ -42,7 +42,7 @@ describe('applyObservation', () => {
       const apps = ['a', 'b', 'c', 'd'];
       const channels = ['x', 'y', 'z'].map((name) => ({ name, addedMs: 0, isUp: true }));
       const isOn = new Map(apps.map((app) => [app, false]));
-      const away = new Map(apps.map((app) => [app, Infinity]));
+      const absent = new Map(apps.map((app) => [app, Infinity]));
       /** How often each has begun anew, by its own count. */
       const begun = new Map(apps.map((app) => [app, 0]));
       const received: string[] = [];
@@ -54,11 +54,11 @@ describe('applyObservation', () => {
         for (const app of apps) {
           if (random() < 0.1 || isOver) isOn.set(app, !isOver && random() < 0.5);
           if (isOn.get(app) !== true) {
-            away.set(app, (away.get(app) ?? 0) + 1);
+            absent.set(app, (absent.get(app) ?? 0) + 1);
             continue;
           }
-          if ((away.get(app) ?? 0) > CALM_POLLS) begun.set(app, (begun.get(app) ?? 0) + 1);
-          away.set(app, 0);
+          if ((absent.get(app) ?? 0) > CALM_POLLS) begun.set(app, (begun.get(app) ?? 0) + 1);
+          absent.set(app, 0);
         }
         const problems = apps.filter((app) => isOn.get(app)).map((app) => crashOf(app));
         incidents = withoutFinished(

@@ -63,8 +63,8 @@ describe('DashboardAuth', () => {
   it("limits one user's links and sessions, so that they cannot push out the others'", async () => {
     const link = await logins.invite(ALICE);
     const root = { name: 'root', isOperator: true };
-    const [own, other] = [await logins.begin(ALICE), await logins.begin(root)];
-    await Promise.all(Array.from({ length: 50 }, () => logins.begin(ALICE)));
+    const [own, other] = [await logins.startSession(ALICE), await logins.startSession(root)];
+    await Promise.all(Array.from({ length: 50 }, () => logins.startSession(ALICE)));
     await Promise.all(Array.from({ length: 20 }, () => logins.invite(ALICE)));
     expect([logins.ownerOf(own.secret), await logins.redeem(link.secret)]).toEqual([
       undefined,

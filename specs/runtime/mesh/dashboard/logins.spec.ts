@@ -68,7 +68,7 @@ describe('Logins', () => {
 
   it('keeps no secret, in a file that is private', async () => {
     const link = await logins.invite(ALICE);
-    const session = await logins.begin(ROOT);
+    const session = await logins.startSession(ROOT);
     const text = readFileSync(file, 'utf8');
     expect(text).not.toContain(link.secret);
     expect(text).not.toContain(session.secret);
@@ -80,8 +80,8 @@ describe('Logins', () => {
     ['was let in anew under his name', [{ ...user, since: '2026-02-02T00:00:00.000Z' }]],
   ])('ends all that leads in for somebody who %s', async (_, users) => {
     const link = await logins.invite(ALICE);
-    const session = await logins.begin(ALICE);
-    const other = await logins.begin(ROOT);
+    const session = await logins.startSession(ALICE);
+    const other = await logins.startSession(ROOT);
     await logins.putPasskey(passkey('his'));
     await logins.setUsers(users);
     expect(logins.ownerOf(session.secret)).toBeUndefined();
@@ -94,7 +94,7 @@ describe('Logins', () => {
   });
 
   it('lets in no people while it is not known who has access, and forgets nothing', async () => {
-    const session = await logins.begin(ALICE);
+    const session = await logins.startSession(ALICE);
     await logins.setUsers(null);
     expect(logins.ownerOf(session.secret)).toBeUndefined();
     await logins.setUsers([user]);
@@ -102,7 +102,7 @@ describe('Logins', () => {
   });
 
   it('forgets one who logs out everywhere, and nobody of the same name', async () => {
-    const [own, others] = [await logins.begin(ALICE), await logins.begin(ROOT)];
+    const [own, others] = [await logins.startSession(ALICE), await logins.startSession(ROOT)];
     await logins.putPasskey(passkey('his'));
     await logins.putPasskey(passkey('other', ROOT));
     expect(await logins.forget(ALICE)).toBe(2);

@@ -55,7 +55,7 @@ it.each([
   [{ volume: ['a', 'b'] }, undefined],
 ])('with %j, runs a scheduled job on %s', async ({ drained, full, volume }, chosen) => {
   await using world = await jobsWorld({ names: ['a', 'b'] });
-  world.fabric.nodes = async () => [{ machine: 'b' }, { machine: 'a' }];
+  world.fabric.agents = async () => [{ machine: 'b' }, { machine: 'a' }];
   world.full.add(full);
   if (drained) await world.fabric.drainServer(drained, true);
   if (volume) await placeVolume(world.fabric, 'hello', ...volume);

@@ -8,19 +8,15 @@ describe('DashboardAuth', () => {
     using folder = scratch();
     const logins = await Logins.open(folder.file('logins.json'));
     const auth = new DashboardAuth('mesh.example.com', logins);
-    const { secret } = await logins.begin({ name: 'alice', isOperator: false });
+    const { secret } = await logins.startSession({ name: 'alice', isOperator: false });
     for (const [may, apps, permissions] of [
       ['deploy', ['site', 'shop'], [true, true, true]],
       ['look', ['site', 'shop'], [false, false, true]],
       ['deploy', ['site'], [true, false, false]],
     ]) {
       await logins.setUsers([{ name: 'alice', apps, may }]);
-      const {
-        canChange,
-        mayChange,
-        mayView: mayLook,
-      } = auth.userOf({ cookie: `__Host-mesh=${secret}` });
-      expect([canChange, mayChange('shop'), mayLook('shop')]).toEqual(permissions);
+      const { canChange, mayChange, mayView } = auth.userOf({ cookie: `__Host-mesh=${secret}` });
+      expect([canChange, mayChange('shop'), mayView('shop')]).toEqual(permissions);
     }
   });
 });

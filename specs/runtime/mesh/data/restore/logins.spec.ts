@@ -24,7 +24,11 @@ describe('restoreMesh', { ...needs('restic'), tags: ['slow'] }, () => {
       transports: [],
       createdAtMs: 0,
     };
-    await Promise.all([logins.begin(owner), logins.invite(owner), logins.putPasskey(passkey)]);
+    await Promise.all([
+      logins.startSession(owner),
+      logins.invite(owner),
+      logins.putPasskey(passkey),
+    ]);
     const access = { target: world.file('vault'), variables: { RESTIC_PASSWORD: 'four words' } };
     await mesh.backup(access);
 
