@@ -53,13 +53,13 @@ export class Backlog {
   }
 
   /** Returns the messages that do not fit into their mailboxes, and counts the others as queued. */
-  overflowOf<Letter extends Bounded>(batch: readonly Letter[]): Promise<Letter[]> {
+  overflowOf<Message extends Bounded>(batch: readonly Message[]): Promise<Message[]> {
     const overflow = this.#busy.then(() => this.#overflowOf(batch));
     this.#busy = Promise.allSettled([overflow]);
     return overflow;
   }
 
-  async #overflowOf<Letter extends Bounded>(batch: readonly Letter[]): Promise<Letter[]> {
+  async #overflowOf<Message extends Bounded>(batch: readonly Message[]): Promise<Message[]> {
     const isOld = this.isBehind || this.#scope.clock.monotonicNow() - this.#countedMs >= FRESH_MS;
     if (isOld) await this.#advance();
     const near = batch.filter(
@@ -67,7 +67,8 @@ export class Backlog {
     );
     let isFresh = isOld;
     for (const [path, messages] of Map.groupBy(near, (message) => message.path)) {
-      const isFull = () => this.#waiting(path) + messages.length > (messages[0] as Letter).capacity;
+      const isFull = () =>
+        this.#waiting(path) + messages.length > (messages[0] as Message).capacity;
       if (isFull()) for (; !isFresh || this.isBehind; isFresh = true) await this.#advance();
       while (isFull() && (await this.#hasLeftOldestRange(path)));
     }

@@ -90,11 +90,11 @@ export class CrashIsolation<Actor extends Target> {
     if (this.#inherited.size > 0) this.#inherited.clear();
   }
 
-  /** Judges an actor that was just loaded. One that `waits` must not start until `admit` returns it. */
-  classify(actor: Actor): 'runs' | 'waits' | 'guilty' {
+  /** Classifies an actor that was just loaded. One that `waits` must not start until `admit` returns it. */
+  classify(actor: Actor): 'runs' | 'waits' | 'crashes' {
     const { clock, store, watchExit } = this.#scope;
     const level = this.#attempts.get(actor.path)?.attempts ?? 0;
-    if (level >= ATTEMPTS_MAX) return 'guilty';
+    if (level >= ATTEMPTS_MAX) return 'crashes';
     const isInherited =
       this.#inherited.has(actor.slot) && clock.monotonicNow() < this.#inheritedUntilMs;
     if (level === 0 && !isInherited) return 'runs';
@@ -146,11 +146,11 @@ export class CrashIsolation<Actor extends Target> {
 
     const groupsLeft = Math.floor(Math.max(0, deadlineMs - nowMs) / trialMs) + 1;
     const size = Math.max(this.#widths[level] ?? 1, Math.ceil(waiting.length / groupsLeft));
-    // The last groups are as small as the deadline allows, to single out the guilty actor.
+    // The last groups are as small as the deadline allows, to single out the actor that crashes.
     if (level < LAST_LEVEL) this.#widths[level] = 2 * size;
     const group = waiting.slice(0, size);
     const attempts = level < LAST_LEVEL || (group.length === 1 && !isBusy) ? level + 1 : LAST_LEVEL;
-    // A suspect on its last trial no longer runs alone, so a death would not prove its guilt.
+    // A suspect on its last trial no longer runs alone, so a death could not be attributed to it.
     for (const [actor, trial] of this.#running)
       if (trial.level === LAST_LEVEL) this.#store(actor, { attempts: LAST_LEVEL });
     for (const actor of group) {

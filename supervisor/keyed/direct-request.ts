@@ -4,7 +4,7 @@
  *
  * The owner cannot know whether another process has just stored a message for the same actor. It
  * therefore applies the request provisionally, in a commit of its own that the store refuses if such
- * a message exists. The owner then discards the step, and the outbox stores the request as usual.
+ * a message exists. The owner then discards the step, and the send queue stores the request as usual.
  */
 import type { Loop } from './loop.ts';
 import {

@@ -84,7 +84,7 @@ export class Owner {
   readonly #actors = new Map<string, LoadedActor>();
   /**
    * Crashed actors, and when their backoff expires. Their messages stay in the store. Suspects wait
-   * here too, until probation admits them.
+   * here too, until crash isolation admits them.
    */
   readonly #backingOff = new Map<LoadedActor, number>();
   /** Actors that were suspended in this turn and are still in memory. */
@@ -545,7 +545,7 @@ export class Owner {
     }
     const status = this.#isolation.classify(actor);
     if (status === 'waits') this.#backingOff.set(actor, Infinity);
-    else if (status === 'guilty') {
+    else if (status === 'crashes') {
       this.#suspendUnstarted(actor, killsProcess(path));
       this.#suspended.add(actor);
     }

@@ -53,14 +53,14 @@ export class RecordWriter {
     this.#reportLarge = throttled(scope, recordLarge);
   }
 
-  /** The journal for the keyed supervisors' ledger. An event's ID is the `seq` of its message. */
+  /** The journal for the owner's `Persistence`. An event's ID is the `seq` of its message. */
   journal(): Journal {
     return {
       load: (path) => {
         const record = this.#host.actorAt(path)?.record;
         return record === undefined ? undefined : { record, ids: [], isSound: true };
       },
-      // oxlint-disable-next-line typescript/no-misused-promises -- The ledger awaits it; the public type stays `void`.
+      // oxlint-disable-next-line typescript/no-misused-promises -- `Persistence` awaits it; the public type stays `void`.
       commit: (writes) => {
         for (const write of writes) this.write(write);
         return this.#scope.commits.settled;

@@ -1,7 +1,7 @@
 /**
  * Checks the sleeping actors of one kind after a release. It fits one sample record per release and
  * state, wakes the groups whose timers or invocations are added or moved, and reports those that
- * will be suspended. Each slot remembers its survey, so its records are read once per release.
+ * will be suspended. Each slot remembers its scan, so its records are read once per release.
  */
 import { CodedError } from '../../machines/kernel/coded-error.ts';
 import { fitRecord } from '../durable/releases/fit-record.ts';
@@ -27,7 +27,7 @@ type Verdict = 'sleeps' | 'wakes' | CodedError;
 /** One scan of all the kind's rows, for a subset of its slots. */
 interface Pass {
   readonly slots: Set<number>;
-  /** Slots with an incompatible record. They are surveyed and reported again at the next start. */
+  /** Slots with an incompatible record. They are scanned and reported again at the next start. */
   readonly unfit: Set<number>;
   readonly verdicts: Map<string, Verdict>;
   /** The number of affected actors for each sample's error. */
@@ -40,7 +40,7 @@ export class ReleaseScan {
   readonly #kind: Kind;
   /** The version and the fingerprint of this process's machine. */
   readonly #release: string;
-  /** What a surveyed slot remembers: the release, and whether idle actors expire. */
+  /** What a scanned slot remembers: the release, and whether idle actors expire. */
   readonly #mark: string;
   #owned = new Set<number>();
   #pending = new Set<number>();
@@ -67,7 +67,7 @@ export class ReleaseScan {
   }
 
   /**
-   * Surveys only one page of rows, to avoid delaying messages. Resolves when the result is
+   * Scans only one page of rows, to avoid delaying messages. Resolves when the result is
    * committed.
    */
   async step(isAwake: (path: string) => boolean): Promise<void> {

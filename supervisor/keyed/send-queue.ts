@@ -35,7 +35,7 @@ export interface OutgoingMessage extends PostedMessage {
   reject(error: CodedError): void;
 }
 
-/** How the outbox hands a request to this process's owner, and returns its reply. */
+/** How the send queue hands a request to this process's owner, and returns its reply. */
 export interface DirectPath {
   offer(request: DirectRequest): void;
   deliver(reply: Message): void;

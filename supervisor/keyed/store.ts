@@ -101,7 +101,7 @@ export interface ClusterStore extends OperationsStore {
    * first page.
    */
   paths(supervisor: string, after: string): Promise<readonly string[]>;
-  /** Returns the release that last surveyed each slot. See `release-scan.ts`. */
+  /** Returns the release that last scanned each slot. See `release-scan.ts`. */
   releaseScans(): Promise<readonly { readonly slot: number; readonly release: string }[]>;
   /** Returns the release that last began to run each keyed supervisor. It skips corrupt rows. */
   releases(): Promise<readonly StoredRelease[]>;
@@ -148,6 +148,7 @@ export interface Condition {
 /** A condition reads at most this many messages. It does not hold if there are that many. */
 export const CONDITION_ROWS_MAX = 100;
 
+/** Processes of different releases exchange these values. `answer` announces a reply. */
 export type Hint = 'mail' | 'answer' | 'layout' | 'command';
 export const ALL_INBOXES = 0;
 
@@ -285,7 +286,7 @@ export interface PostedMessage extends Message {
 }
 
 export interface StoredOutcome {
-  /** The position of the ID in the question. */
+  /** The position of the ID in the list that was passed to `outcomes`. */
   readonly index: number;
   readonly state: 'queued' | 'applied' | 'unknown';
   /** The `outcomeAt` of the message that was stored with this ID. */
@@ -386,7 +387,7 @@ export interface Changes {
   readonly parked: number[];
   /** The paths of sleeping actors that become due immediately. None of them is in `actors`. */
   readonly woken: string[];
-  /** The release that surveyed each slot. */
+  /** The release that scanned each slot. */
   readonly releaseScans: Map<number, string>;
   /** Entries of the state index. An entry keeps its `sinceMs` if its state is unchanged. */
   readonly states: Map<string, StateEntry>;

@@ -3,7 +3,7 @@
  * sends, asks and reads, but owns no slot, so a release that is reverted has written no state.
  *
  * Meanwhile an earlier release runs the actors. It would ignore an event type that it lacks, and an
- * earlier library saves no outcomes. Such an event is therefore held back in this process until the
+ * earlier library saves no outcomes. Such an event is therefore queued in this process until the
  * actor's slot has moved, and so are all later events for that actor.
  */
 import type { Asks } from '../delivery/asks.ts';
@@ -28,7 +28,7 @@ const APPEAR_MS = 3000;
 const RETURN_MS = 10_000;
 /** Actors that nobody asks wait this long. By default, an unhealthy release is reverted sooner. */
 const UNOWNED_MS_MAX = 60_000;
-/** A trial takes seconds, so these limits are a tenth of the outbox's. */
+/** A trial takes seconds, so these limits are a tenth of the send queue's. */
 const QUEUED_MAX = 10_000;
 const QUEUED_CHARS_MAX = 16 * 1024 * 1024;
 /** The `firstSlot` of a keyed supervisor that a trial has not added to the store yet. */

@@ -34,7 +34,7 @@ const deadOf = async (tree) => (await tree.cluster.overview()).deadLetters.newes
 const coded = (code) => expect.objectContaining({ code });
 
 describe('a keyed actor', () => {
-  it('starts with its first mail, and gets all of it in the order of sending', async () => {
+  it('starts with its first message, and receives all messages in the order they were sent', async () => {
     await using tree = await startTestTree(shopOf());
     expect(await tree.read(ORDER)).toBeUndefined();
     tree.send(ORDER, add(1));
@@ -43,7 +43,7 @@ describe('a keyed actor', () => {
     expect(await itemsOf(tree, ORDER)).toEqual([1, new Date(2), 3n]);
   });
 
-  it('sleeps when idle, is read without waking, and wakes by mail', async () => {
+  it('sleeps when idle, is read without waking, and wakes for a message', async () => {
     await using tree = await startTestTree(shopOf());
     tree.send(ORDER, add(1));
     await tree.advance(59_999);
@@ -85,7 +85,7 @@ describe('a keyed actor', () => {
     }
   });
 
-  it('counts an id once for seven days', async () => {
+  it('ignores a repeated event id for seven days', async () => {
     await using tree = await startTestTree(shopOf());
     const pay = async () => (await tree.sendDurably(ORDER, add(1), { id: 'a\0' })).isDuplicate;
     expect(await Promise.all([pay(), pay()])).toEqual([false, true]);
@@ -100,7 +100,7 @@ describe('a keyed actor', () => {
     }
   });
 
-  it('stays finished for keepFinishedMs, and its mail becomes dead letters', async () => {
+  it('stays finished for keepFinishedMs, and its messages become dead letters', async () => {
     await using tree = await startTestTree(shopOf({ keyed: { keepFinishedMs: DAY } }));
     for (const event of [add(1), { type: 'close' }, add(2)]) tree.send(ORDER, event);
     await tree.advance(HOUR);
@@ -115,7 +115,7 @@ describe('a keyed actor', () => {
     expect(tree.snapshotOf(ORDER).value).toBe('open');
   });
 
-  it('begins anew with the mail after its end if it is permanent', async () => {
+  it('restarts from scratch for a message that follows its final state, if it is permanent', async () => {
     await using tree = await startTestTree(shopOf({ child: { restart: 'permanent' } }));
     for (const event of [add(1), { type: 'close' }, add(2)]) tree.send(ORDER, event);
     expect(await itemsOf(tree, ORDER)).toEqual([2]);
@@ -137,7 +137,7 @@ describe('a keyed actor', () => {
     );
   });
 
-  it('backs off alone while it keeps crashing, and keeps its state and its mail', async () => {
+  it('backs off alone while it keeps crashing, and keeps its state and its messages', async () => {
     let runs = 0;
     const work = async () => {
       if (++runs <= 12) throw new Error('no bank');
@@ -152,7 +152,7 @@ describe('a keyed actor', () => {
     expect(await tree.read(ORDER)).toMatchObject({ value: 'worked', context: { items: [1, 2] } });
   });
 
-  it('gives up the mail of a key with which it never starts', async () => {
+  it('turns its messages into dead letters if it never starts', async () => {
     const input = () => {
       throw new Error('no such key');
     };
@@ -175,7 +175,7 @@ describe('a keyed actor', () => {
     expect(await itemsOf(tree, ORDER)).toEqual([1, 2]);
   });
 
-  it('exchanges mail with keyed, durable and plain actors', async () => {
+  it('exchanges messages with keyed, durable and plain actors', async () => {
     using journal = journalInMemory();
     const others = [
       { ...shopOf().children[0], id: 'stock' },
@@ -204,7 +204,7 @@ describe('a keyed actor', () => {
     expect([await itemsOf(tree, 'shop/stock/1'), awakeIn(tree)]).toEqual([[1], []]);
   });
 
-  it('shows its commits to a ref, also over its sleep', async () => {
+  it('shows its commits to a ref, also after it has slept', async () => {
     await using tree = await startTestTree(shopOf());
     const order = tree.actor(ORDER);
     expect([order.getSnapshot().value, tree.snapshotOf(ORDER)]).toEqual(['open', undefined]);
@@ -248,7 +248,7 @@ describe('a keyed actor', () => {
     expect(await tree.read(ORDER)).toMatchObject({ value: 'reminded', context: { items: [1] } });
   });
 
-  it('waits while the disk is full, and says so', async () => {
+  it('waits while the disk is full, and reports the error', async () => {
     using journal = journalInMemory();
     await using tree = await startTestTree(shopOf(), { journal });
     await itemsOf(tree, ORDER);
@@ -261,7 +261,7 @@ describe('a keyed actor', () => {
     expect(await itemsOf(tree, ORDER)).toHaveLength(1);
   });
 
-  it('takes no mail if it finishes as it starts, permanent or not', async () => {
+  it('accepts no messages if it finishes as it starts, permanent or not', async () => {
     const logic = createMachine({ initial: 'over', states: { over: { type: 'final' } } });
     await using tree = await startTestTree(shopOf({ logic, child: { restart: 'permanent' } }));
     tree.send(ORDER, add(1));
@@ -299,7 +299,7 @@ describe('a keyed actor', () => {
     },
   );
 
-  it('can be answered through the `self` that it has put into an event', async () => {
+  it('can receive a reply through the `self` that it has put into an event', async () => {
     const logic = createMachine({
       on: {
         order: {
@@ -413,7 +413,7 @@ describe('the limits of keyed actors', () => {
     await tree.advance(HOUR);
   });
 
-  it('report a large record, and make a dead letter of a large letter of an actor', async () => {
+  it('report a large record, and turn an oversized message from an actor into a dead letter', async () => {
     await using tree = await startTestTree(shopOf());
     for (const chars of [2 ** 20, 2 ** 16]) tree.send(ORDER, { type: 'tell', to: ORDER, chars });
     await tree.settle();
@@ -424,12 +424,12 @@ describe('the limits of keyed actors', () => {
     expect(await deadOf(tree)).toHaveLength(1);
   });
 
-  it.each(['', 'a/b', 'a\0', '\ud800', 'x'.repeat(201)])('know no key %j', async (key) => {
+  it.each(['', 'a/b', 'a\0', '\ud800', 'x'.repeat(201)])('reject the key %j', async (key) => {
     await using tree = await startTestTree(shopOf());
     expect(tree.send(`shop/order/${key}`, add(1))).toBe(false);
   });
 
-  it('refuse mail beyond the capacity of a mailbox, until it has room', async () => {
+  it('refuse messages beyond the capacity of a mailbox, until it has room', async () => {
     await using tree = await startTestTree(shopOf({ child: { mailbox: { capacity: 2 } } }));
     for (const item of [1, 2]) tree.send(ORDER, add(item));
     await expect(tree.sendDurably(ORDER, add(3))).rejects.toEqual(
@@ -449,7 +449,7 @@ describe('the limits of keyed actors', () => {
     expect(most).toBe(3);
   });
 
-  it('let mail wait while none of maxChildren can sleep', async () => {
+  it('leave messages queued while maxChildren actors are awake and none can sleep', async () => {
     const { promise, resolve } = Promise.withResolvers();
     const logic = orderOf({ work: () => promise });
     await using tree = await startTestTree(shopOf({ logic, maxChildren: 1 }));
@@ -462,7 +462,7 @@ describe('the limits of keyed actors', () => {
     expect(await other).toEqual([]);
   });
 
-  it('refuse what needs the actor in this process', async () => {
+  it('refuse calls that need the actor to be in this process', async () => {
     await using tree = await startTestTree(shopOf());
     const unsupported = coded('MESH_ERR_CLUSTER_UNSUPPORTED');
     expect(() => tree.on(ORDER, '*', () => {})).toThrow(unsupported);

@@ -42,7 +42,7 @@ describe('processes that share keyed actors', () => {
     await expectAnswers(world, b, [1]);
   });
 
-  it('begin the promises of a dead one again after its lease, without mail', async () => {
+  it('restart the promises of a dead process after its lease expires, without a new message', async () => {
     await using world = clusterWorld();
     const runs = [];
     const logic = orderOf({ work: (key) => new Promise(() => runs.push(key)) });
@@ -56,7 +56,7 @@ describe('processes that share keyed actors', () => {
     expect(troublesOf(b.reports)).toEqual(['MESH_ERR_CLUSTER_LEASE_LOST']);
   });
 
-  it('report a commit that is refused as stale, and then handle its mail once', async () => {
+  it('report a commit that is refused as stale, and then handle its messages once', async () => {
     let refusals = 1;
     const plant = (store) => ({
       ...store,
@@ -70,14 +70,14 @@ describe('processes that share keyed actors', () => {
     await expectAnswers(world, a, [1]);
   });
 
-  it('take over at once from a dead one of the same name', async () => {
+  it('take over at once from a dead process with the same name', async () => {
     await using world = clusterWorld();
     const [a] = await twoIn(world);
     a.kill();
     await expectAnswers(world, await world.start('a', shop), [1]);
   });
 
-  it('let a living one of the same name stand by, and take over again', async () => {
+  it('keep a live process with the same name on standby, and let it take over again', async () => {
     await using world = clusterWorld();
     const [old] = await twoIn(world);
     const [ofA, ofB] = await slotsOf(world);
@@ -90,7 +90,7 @@ describe('processes that share keyed actors', () => {
     expect(await slotsOf(world)).toEqual([ofB, ofA]);
   });
 
-  it('evict nobody over an outage of the database, and keep mail in order', async () => {
+  it('evict no process during a database outage, and keep messages in order', async () => {
     await using world = clusterWorld();
     const [a, b] = await twoIn(world);
     a.cut(5 * LEASE_MS);
@@ -106,19 +106,23 @@ describe('processes that share keyed actors', () => {
     await expectAnswers(world, b, [1, 2]);
   });
 
-  it('bound their outbox, and stop though the database is away', { tags: ['slow'] }, async () => {
-    await using world = clusterWorld();
-    const { tree, cut } = await world.start('a', shop);
-    cut(Infinity);
-    const event = add('x'.repeat(1_000_000));
-    let taken = 0;
-    while (tree.send(ORDER, event)) taken++;
-    await expect(tree.sendDurably(ORDER, event)).rejects.toMatchObject({
-      code: 'MESH_ERR_CLUSTER_OUTBOX_FULL',
-    });
-    await Promise.all([tree.stop(), world.run(5100)]);
-    expect([tree.deadLetters.count, world.clock.pending]).toEqual([taken + 1, 0]);
-  });
+  it(
+    'limit their send queue, and stop while the database is unreachable',
+    { tags: ['slow'] },
+    async () => {
+      await using world = clusterWorld();
+      const { tree, cut } = await world.start('a', shop);
+      cut(Infinity);
+      const event = add('x'.repeat(1_000_000));
+      let taken = 0;
+      while (tree.send(ORDER, event)) taken++;
+      await expect(tree.sendDurably(ORDER, event)).rejects.toMatchObject({
+        code: 'MESH_ERR_CLUSTER_OUTBOX_FULL',
+      });
+      await Promise.all([tree.stop(), world.run(5100)]);
+      expect([tree.deadLetters.count, world.clock.pending]).toEqual([taken + 1, 0]);
+    },
+  );
 
   it('give slots back to the old version only where the new one has not written', async () => {
     await using world = clusterWorld();

@@ -38,7 +38,7 @@ it.each([
   expect(errors).toMatchObject([refused, refused]);
 });
 
-it('tells a caller in another process that the actor was deleted, and forgets its outcomes', async () => {
+it('reports to a caller in another process that the actor was deleted, and forgets its outcomes', async () => {
   await using world = clusterWorld();
   const owner = await world.start('a', () => shopOf());
   const { tree } = await world.start('b', () => shopOf(), { owns: false });

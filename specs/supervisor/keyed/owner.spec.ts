@@ -97,7 +97,7 @@ describe('messages and timers of a keyed actor', () => {
 });
 
 describe('a release that does not fit', () => {
-  it('holds its actors with their mail, lets the others run, and a rollback frees them', async () => {
+  it('suspends its actors with their messages, lets the others run, and resumes them after a rollback', async () => {
     await using world = clusterWorld();
     const held = ordersOf(30);
     await prepare(world, shopOf(), held, add(1));

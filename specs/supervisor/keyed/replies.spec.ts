@@ -4,7 +4,7 @@ import { LEASE_MS, clusterWorld } from '../../support/cluster/world.ts';
 
 const ORDER = 'shop/order/42';
 
-it('answers concurrent requests to an own actor after three statements, and deletes the replies later', async () => {
+it('replies to concurrent requests for an actor in the same process after three statements, and deletes the replies later', async () => {
   const calls = [];
   const logged = ([name, call]) => [name, (...args) => (calls.push(name), call(...args))];
   const plant = (store) => Object.fromEntries(Object.entries(store).map(logged));

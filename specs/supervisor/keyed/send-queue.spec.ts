@@ -4,7 +4,7 @@ import { outcomeOf } from '../../support/durable-world.ts';
 import { VirtualClock, settle } from '../../support/virtual-clock.ts';
 
 const LARGEST = 'x'.repeat(MESSAGE_CHARS_MAX);
-/** The outbox holds 128 MiB. */
+/** The send queue holds 128 MiB. */
 const FITTING = 128;
 
 /** Its store discards every event, as if the receiver had handled it at once. */
@@ -30,7 +30,7 @@ function outboxWorld() {
   };
 }
 
-describe('Outbox', () => {
+describe('SendQueue', () => {
   it.each([
     ['stored', Infinity, 'resolved'],
     ['refused by a full mailbox', 0, 'MESH_ERR_CLUSTER_MAILBOX_FULL'],

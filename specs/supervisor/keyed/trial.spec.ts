@@ -128,7 +128,7 @@ it('does not wait for the lease of a predecessor that exits without leaving', as
   ]);
 });
 
-it('holds a new event type back, with the later events for its actor, until the slot has moved', async () => {
+it('queues a new event type, with the later events for its actor, until the slot has moved', async () => {
   await using world = clusterWorld();
   const old = await world.start('a', () => shopOf());
   await world.run(200);
@@ -146,7 +146,7 @@ it('holds a new event type back, with the later events for its actor, until the 
   expect(await settled(world, itemsOf(next.tree, ORDER), 2000)).toEqual([1, 'gift', 2]);
 });
 
-it('drops a held event when its call times out, and holds at most 10,000', async () => {
+it('drops a queued event when its call times out, and queues at most 10,000', async () => {
   await using world = clusterWorld();
   await world.start('a', () => shopOf());
   await world.run(200);

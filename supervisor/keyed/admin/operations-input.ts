@@ -5,7 +5,7 @@ import type { ActorFilter } from '../keyed.types.ts';
 import { clusterError } from '../errors.ts';
 import { BATCH_MAX } from '../store.ts';
 
-type Rule = readonly [wanted: string, holds: (value: unknown) => boolean];
+type Rule = readonly [wanted: string, isValid: (value: unknown) => boolean];
 
 const optional = ([wanted, isValid]: Rule): Rule => [
   wanted,

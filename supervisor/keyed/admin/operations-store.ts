@@ -31,7 +31,7 @@ export interface OperationsStore {
 
   /** Queues commands and returns their `seq`. Unlike the other calls, it is not safe to repeat. */
   submit(targets: readonly Target[], command: string): Promise<readonly number[]>;
-  /** Returns the oldest unanswered commands in these slots, at most BATCH_MAX and about PAGE_BYTES_MAX. */
+  /** Returns the oldest pending commands in these slots, at most BATCH_MAX and about PAGE_BYTES_MAX. */
   commands(slots: Uint8Array): Promise<readonly StoredCommand[]>;
   /** Returns the results of those commands that have one. */
   results(seqs: readonly number[]): Promise<readonly string[]>;

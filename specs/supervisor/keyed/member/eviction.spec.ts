@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { shopOf, troublesOf } from '../../../support/cluster/shop.ts';
 import { LEASE_MS, clusterWorld } from '../../../support/cluster/world.ts';
 
-it('evicts nobody after an outage that began between a heartbeat and the eviction', async () => {
+it('evicts no process after an outage that began between a heartbeat and the eviction', async () => {
   let afterBeat;
   await using world = clusterWorld({
     plant: (store) => ({
