@@ -1,16 +1,19 @@
 /** Adapts `callsOver` to a message port between two threads. */
-import type { EventEmitter } from 'node:events';
 import type { MessagePort } from 'node:worker_threads';
 import { callsOver, type Remote } from './process-calls.ts';
 
 type Methods<Api> = { readonly [Name in keyof Api]: (...args: never[]) => unknown };
+
+/** A `MessagePort` or a `Worker`. */
+type Port = Pick<MessagePort, 'postMessage'> &
+  Record<'on' | 'once', (event: string, listener: (message: unknown) => void) => unknown>;
 
 /**
  * Returns the other thread's methods, which reject once it has exited. `own` holds the methods that
  * it can call.
  */
 export function callsOverPort<Other extends Methods<Other>, Own extends Methods<Own>>(
-  port: Pick<MessagePort, 'postMessage'> & EventEmitter,
+  port: Port,
   own: Own,
 ): Remote<Other> {
   let connected = true;
