@@ -1,5 +1,5 @@
 /** A Coordinator's files, its node key and the facts in its evidence. */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { COORDINATOR_IDENTITY } from '../../machines/coordinator/identities.ts';
@@ -50,7 +50,7 @@ const PROGRAM = new URL(import.meta.resolve('mycelium-mesh/package.json'));
 /** The facts about a Coordinator that its node key signs. */
 export const coordinatorFacts = (name: string): ProcessFacts => ({
   spore: COORDINATOR_IDENTITY,
-  binary: createHash('sha256').update(readFileSync(PROGRAM)).digest('hex'),
+  binary: hash('sha256', readFileSync(PROGRAM)),
   instance: name,
 });
 

@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { COORDINATOR_IDENTITY, EDGE_IDENTITY } from '../../machines/coordinator/identities.ts';
 import {
   isUsableSan,
@@ -55,7 +55,7 @@ export function manifestOf(template: ManifestTemplate): MeshManifest {
       ...(agents.length > 0 && { [EDGE_IDENTITY]: edge }),
       ...Object.fromEntries(spores),
     }),
-    workloadOwnerKeyDigests: [createHash('sha256').update(template.workloadOwner).digest('hex')],
+    workloadOwnerKeyDigests: [hash('sha256', template.workloadOwner)],
     seedShareOwnerKeys: seedShareOwner ? [Buffer.from(seedShareOwner).toString('base64')] : [],
     referenceValues: {
       process: { nodeKeys: unique([...coordinatorKeys, ...nodeKeys]) },

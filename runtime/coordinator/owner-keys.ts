@@ -6,7 +6,7 @@ import {
   createPrivateKey,
   createPublicKey,
   generateKeyPair,
-  createHash,
+  hash,
   sign,
   verify,
   type KeyObject,
@@ -133,7 +133,7 @@ const messageOf = ({ manifest, previous }: SignedSet): Buffer =>
   Buffer.concat([
     DOMAIN,
     previous.length === 0 ? Buffer.alloc(DIGEST_BYTES) : previous,
-    createHash('sha256').update(manifest).digest(),
+    hash('sha256', manifest, 'buffer'),
   ]);
 
 /** Ed25519 does its own hashing. The owner keys that `init` creates are P-384. */

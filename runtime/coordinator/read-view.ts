@@ -1,5 +1,5 @@
 /** Builds a Coordinator's view from its components. */
-import { X509Certificate, createHash } from 'node:crypto';
+import { X509Certificate, hash } from 'node:crypto';
 import type { CoordinatorState } from '../../actors/coordinator/state-cell.ts';
 import { FRONT_ID, RECOVERY_ID, STATEGUARD_ID } from '../../actors/coordinator/paths.ts';
 import type { CoordinatorPorts } from '../../actors/coordinator/ports/services.ts';
@@ -206,7 +206,7 @@ function certificateOf(der: Uint8Array): AuthorityCertificate {
   const spki = publicKey.export({ type: 'spki', format: 'der' });
   return {
     subject,
-    fingerprint: createHash('sha256').update(spki).digest('hex'),
+    fingerprint: hash('sha256', spki),
     notBefore: validFromDate.toISOString(),
     notAfter: validToDate.toISOString(),
   };

@@ -1,5 +1,4 @@
 /** Serves the inspector for trees or a recording on loopback. */
-import { randomBytes } from 'node:crypto';
 import { Worker } from 'node:worker_threads';
 import { CodedError, codeOf } from '../../machines/kernel/coded-error.ts';
 import type { Tree } from '../../supervisor/index.ts';
@@ -9,6 +8,7 @@ import type { Inspector, InspectorOptions } from './inspector.types.ts';
 import { pageDir } from './page-dir.ts';
 import { rootOf } from './recorder/trees.ts';
 import type { LocalServerOptions, ToMain, ToServer } from './server/link.types.ts';
+import { newToken } from './server/sessions.ts';
 import { Session, type InspectorSources, type Member } from './session.ts';
 
 /** The server thread's heap limit in MiB. Exceeding it terminates only that thread. */
@@ -174,8 +174,6 @@ export async function startReplay(
     },
   };
 }
-
-const newToken = (): string => randomBytes(24).toString('base64url');
 
 function inviteTo(worker: Worker, port: number, tree = ''): string {
   const token = newToken();

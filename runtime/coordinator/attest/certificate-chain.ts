@@ -1,7 +1,7 @@
 /**
  * Verifies a hardware vendor's certificate chain against roots pinned by the SHA-256 of their DER.
  */
-import { X509Certificate, createHash } from 'node:crypto';
+import { X509Certificate, hash } from 'node:crypto';
 import { attestError, type AttestErrorCode } from '../../../machines/coordinator/attest-errors.ts';
 
 /** Leaf, intermediate and root. Both vendors use exactly three certificates. */
@@ -9,7 +9,7 @@ export type CertificateChain = readonly [X509Certificate, X509Certificate, X509C
 
 /** SHA-256 of a certificate's DER, lower-case hex. */
 export const fingerprintOf = (certificate: X509Certificate): string =>
-  createHash('sha256').update(certificate.raw).digest('hex');
+  hash('sha256', certificate.raw);
 
 /** Returns the subject's common name, or an empty string unless there is exactly one. */
 export function commonNameOf({ subject }: X509Certificate): string {

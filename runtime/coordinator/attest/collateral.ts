@@ -8,7 +8,7 @@
  *     amd-vcek-ID.der           the certificate of one chip at one firmware
  *     tdx-CA-FMSPC.json         collateral of one kind of Intel platform (`collateral.schema.ts`)
  */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { mkdirSync } from 'node:fs';
 import { readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -76,7 +76,7 @@ export function createCollateral(options: CollateralOptions): Collateral {
     },
     amdChipKey: (product, chipId, tcb) => {
       const query = tcbQuery(tcb, product);
-      const id = createHash('sha256').update(`${product}/${chipId}?${query}`).digest('hex');
+      const id = hash('sha256', `${product}/${chipId}?${query}`);
       const hardwareId = product === 'Turin' ? chipId.slice(0, 16) : chipId;
       const url = `${amd}/vcek/v1/${product}/${hardwareId}?${query}`;
       return cache.read(

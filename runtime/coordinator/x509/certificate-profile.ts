@@ -3,7 +3,7 @@
  * verifies signatures. Anything that `certificate-authority.ts` would not write is rejected, even
  * if RFC 5280 allows it.
  */
-import { X509Certificate, createHash } from 'node:crypto';
+import { X509Certificate, hash } from 'node:crypto';
 import { coordinatorError } from '../../../machines/coordinator/errors.ts';
 import {
   OIDS,
@@ -80,7 +80,7 @@ const verifiedIssuers = new WeakMap<X509Certificate, X509Certificate>();
  */
 export function readCertificate(der: Uint8Array, kind: CertificateKind): X509Certificate {
   if (kind === 'leaf') return parseCertificate(der, kind);
-  const key = `${kind} ${createHash('sha256').update(der).digest('base64')}`;
+  const key = `${kind} ${hash('sha256', der, 'base64')}`;
   const certificate = authorities.get(key) ?? parseCertificate(der, kind);
   if (authorities.size >= AUTHORITIES_CACHED_MAX) authorities.clear();
   authorities.set(key, certificate);

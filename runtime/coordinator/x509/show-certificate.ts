@@ -1,5 +1,5 @@
 /** Describes certificates from any issuer as plain data. */
-import { X509Certificate, createHash } from 'node:crypto';
+import { X509Certificate, hash } from 'node:crypto';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { readCertificate, type CertificateKind } from './certificate-profile.ts';
 
@@ -76,7 +76,7 @@ function shown(
     key: keyText(publicKey.asymmetricKeyType, publicKey.asymmetricKeyDetails),
     isAuthority: certificate.ca,
     kind: kindOf(raw),
-    fingerprint: createHash('sha256').update(raw).digest('hex'),
+    fingerprint: hash('sha256', raw),
     isSignedByNext: issuer === undefined ? null : certificate.verify(issuer.publicKey),
   };
 }

@@ -19,6 +19,7 @@ import { signingKeySchema } from '../../../machines/gossip/envelope.ts';
 import { RELAY_ERRORS, relayError } from '../../../machines/gossip/relay-errors.ts';
 import type { Clock, TimerId } from '../../../machines/kernel/clock.ts';
 import { CodedError, causeOf } from '../../../machines/kernel/coded-error.ts';
+import { jsonIn } from '../../../machines/kernel/json.ts';
 import type { Random } from '../../../machines/kernel/random.ts';
 import { DATABASE_ERRORS } from '../../system/sqlite/errors.ts';
 import { encodeEnvelope, type PeerKey } from '../envelope-crypto.ts';
@@ -338,7 +339,7 @@ class Client implements ClosableRelayClient {
   }
 
   #resultOf(line: Buffer): PostResult {
-    const parsed = postedSchema.safeParse(jsonOf(line));
+    const parsed = postedSchema.safeParse(jsonIn(line.toString()));
     if (!parsed.success) throw this.#invalid('one of its results is malformed');
     const posted = parsed.data;
     if (posted.result !== 'refused') return { type: posted.result };
@@ -347,14 +348,14 @@ class Client implements ClosableRelayClient {
   }
 
   #itemOf(line: Buffer): InboxItem {
-    const parsed = itemSchema.safeParse(jsonOf(line));
+    const parsed = itemSchema.safeParse(jsonIn(line.toString()));
     if (!parsed.success) throw this.#invalid('one of its messages is malformed');
     const { lease, envelope, sender_key: senderKey } = parsed.data;
     return { lease, envelope, ...(senderKey === undefined ? {} : { senderKey }) };
   }
 
   #refusalOf({ status, body }: HttpResponse): CodedError {
-    const parsed = refusalSchema.safeParse(jsonOf(body));
+    const parsed = refusalSchema.safeParse(jsonIn(body.toString()));
     if (!parsed.success && status === TOO_LARGE)
       return relayError(
         'MESH_ERR_RELAY_TOO_LARGE',
@@ -411,11 +412,3 @@ function batchesOf(encoded: readonly Uint8Array[]): Uint8Array[][] {
 }
 
 /** Returns undefined for invalid JSON, which no schema accepts. */
-function jsonOf(bytes: Buffer): unknown {
-  try {
-    return JSON.parse(bytes.toString());
-  } catch {
-    // The caller reports a malformed response.
-    return undefined;
-  }
-}

@@ -14,7 +14,6 @@
  * row, so nothing is missed or duplicated. A message is sent again, verified, if its author's key
  * arrives later.
  */
-import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import type { Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -31,7 +30,7 @@ import { relayInUse } from '../../gossip/message-view.ts';
 import { inspectError } from '../errors.ts';
 import { feedPageDir } from '../page-dir.ts';
 import { sessionAuth, type Authenticator } from '../server/authenticator.ts';
-import { Sessions } from '../server/sessions.ts';
+import { newToken, Sessions } from '../server/sessions.ts';
 import { WebSocketRouter } from '../server/websocket-router.ts';
 import { refuse, type Env } from '../server/replies.ts';
 import { protect, withUi } from '../server/app.ts';
@@ -92,7 +91,7 @@ export async function serveFeed(
   return {
     port,
     invite: () => {
-      const token = randomBytes(24).toString('base64url');
+      const token = newToken();
       sessions.invite(token);
       return `http://127.0.0.1:${String(port)}/?token=${token}`;
     },

@@ -20,6 +20,8 @@ export type AccessHeaders = Pick<
   'authorization' | 'host' | 'origin' | 'sec-websocket-protocol'
 >;
 
+export const newToken = (): string => randomBytes(24).toString('base64url');
+
 /** A secret that works once. */
 export class OneTimeToken {
   #token: string | undefined;

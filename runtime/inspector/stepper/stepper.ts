@@ -1,5 +1,4 @@
 /** Serves the page that steps through a machine, on loopback. `ui/stepper/wire.types.ts` defines its routes. */
-import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import type { Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -19,7 +18,7 @@ import { pageDir } from '../page-dir.ts';
 import { refuse, type Env } from '../server/replies.ts';
 import { protect, withUi } from '../server/app.ts';
 import { sessionAuth } from '../server/authenticator.ts';
-import { Sessions } from '../server/sessions.ts';
+import { newToken, Sessions } from '../server/sessions.ts';
 import type { Walk } from '../ui/stepper/wire.types.ts';
 import { MachineFile } from './machine-file.ts';
 import { replaySteps } from './replay-steps.ts';
@@ -54,8 +53,6 @@ function sourceOf(given: AnyStateMachine | string | URL): Source {
   const replay = async (walk: Walk) => replaySteps(machines, walk);
   return { version: () => version, replay, close: async () => {} };
 }
-
-const newToken = (): string => randomBytes(24).toString('base64url');
 
 /** See `inspectMachine` in `runtime/actors.ts`. */
 export async function inspectMachine(
