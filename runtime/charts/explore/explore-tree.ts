@@ -30,7 +30,7 @@ const printProgress = ({ states, depth }: ExploreProgress): void =>
 /**
  * Checks invariants in every state that the machines of a tree can reach together. It varies the
  * order of messages and timers, the outcomes of promises, crashes and repeated events. The machines
- * run on the real runtime, but their promises and custom actions are replaced by stand-ins.
+ * run on the real runtime, but their promises and custom actions are replaced by stubs.
  *
  * @example
  * const { violation, mermaid } = await exploreTree(shop, {

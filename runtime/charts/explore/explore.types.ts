@@ -37,10 +37,10 @@ export type SendFromOutside = (
 ) => void;
 
 /**
- * A synchronous stand-in for a promise or an action. It may change `world`, and must not depend on
+ * A synchronous stub for a promise or an action. It may change `world`, and must not depend on
  * anything but its arguments. `input` is the promise's input or the action's parameters.
  */
-// oxlint-disable-next-line typescript/no-explicit-any -- The stand-in declares its own input type.
+// oxlint-disable-next-line typescript/no-explicit-any -- The stub declares its own input type.
 export type StandIn<World> = (world: World, input: any, send: SendFromOutside) => unknown;
 
 /** Conditions by name. A condition fails if it returns false or throws. */

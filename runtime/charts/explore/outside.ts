@@ -1,4 +1,4 @@
-/** Runs the user's stand-ins for the world outside the tree, and caches their results. */
+/** Runs the user's stubs for the world outside the tree, and caches their results. */
 import { fromPlainJson, toPlainJson } from '../../../supervisor/durable/plain-json.ts';
 import { chartError } from '../errors.ts';
 import type { ExploreOptions, OutsideEvent, SendFromOutside, StandIn } from './explore.types.ts';
@@ -80,7 +80,7 @@ export class Outside<World> {
     }
     const reaction = {
       world: this.#worldOf(world),
-      result: jsonOf(`The result of the stand-in for ${name}`, result),
+      result: jsonOf(`The result of the stub for ${name}`, result),
       sent: events.map((one) => this.#arrivalOf(one)),
     };
     known.set(key, reaction);

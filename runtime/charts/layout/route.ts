@@ -1,5 +1,5 @@
 /**
- * Routes arrows at right angles, by an A* search on a grid. An arrow takes the direct way if its label
+ * Routes arrows at right angles, by an A* search on a grid. An arrow takes the direct route if its label
  * fits beside the others there, and otherwise passes the place reserved for the label.
  * Obstacles are expensive and not forbidden, so there is always a route.
  */
@@ -44,14 +44,14 @@ const gapTo = (from: number, size: number, value: number): number =>
 const distance = (box: Box, { x, y }: Point): number =>
   gapTo(box.x, box.width, x) + gapTo(box.y, box.height, y);
 
-/** `nodes` are the cells and directions of the way, and `points` its corners. */
+/** `nodes` are the cells and directions of the route, and `points` its corners. */
 interface Route {
   readonly cost: number;
   readonly nodes: readonly number[];
   readonly points: readonly Point[];
 }
 
-/** Moves a point to the side of `box` that a way in this direction crosses there. */
+/** Moves a point to the side of `box` that a route in this direction crosses there. */
 function onFrame(box: Box, point: Point, direction: number): Point {
   const [axis, size] = direction % 2 === 0 ? (['x', 'width'] as const) : (['y', 'height'] as const);
   return { ...point, [axis]: box[axis] + (point[axis] > centreOf(box)[axis] ? box[size] : 0) };
@@ -70,7 +70,7 @@ class Grid {
   readonly #owners: Int16Array;
   /** For each cell and axis: the extra cost of entering it. */
   readonly #costs: Uint16Array;
-  /** For each cell and direction: the cost of the best way so far, and that way's previous step. */
+  /** For each cell and direction: the cost of the best route so far, and that route's previous step. */
   readonly #best: Int32Array;
   readonly #before: Int32Array;
 
@@ -115,7 +115,7 @@ class Grid {
       this.#occupy(head, 1);
       const tail = this.#search(reserved, from, centreOf(reserved), isInward);
       this.#occupy(head, -1);
-      // The two halves do not pay for the way through the label.
+      // The two halves do not pay for the route through the label.
       if (labelBox && direct.cost < head.cost + tail.cost + COST.bend)
         label = { ...reserved, ...labelBox };
       else if (from === '' && !hasFrame) routes = [head];
@@ -128,7 +128,7 @@ class Grid {
     return { to, transitions, points, label: { x, y, width, height, lines } };
   }
 
-  /** Finds a free place for a label on a way, preferably on a straight part not far from the source. */
+  /** Finds a free place for a label on a route, preferably on a straight part not far from the source. */
   #placeOn({ nodes, points }: Route, { width, height }: Box): Box | undefined {
     const wanted = Math.min(nodes.length / 2, 24);
     const candidates = nodes.map((node, index) => {
@@ -144,7 +144,7 @@ class Grid {
       .find(({ box }) => box.x > 0 && this.#cellsIn(box, 5).every(isFree))?.box;
   }
 
-  /** Returns the cheapest way to the frame of the state `id`: from a label near `anchor`, or else from a state's frame. */
+  /** Returns the cheapest route to the frame of the state `id`: from a label near `anchor`, or else from a state's frame. */
   #search(start: Box, id: string, anchor?: Point, isFromInside = false): Route {
     const goal = this.stateOf(id);
     const ids = this.#states.map(({ state }) => state.id);

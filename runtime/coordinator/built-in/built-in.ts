@@ -34,7 +34,7 @@ const START_AFTER_MS = 5_000;
  */
 const APPS_MAX = 256;
 const SIGNERS_MAX = 4;
-/** How long the standing is cached, because every certificate checks whether it is outdated. */
+/** How long the trust state is cached, because every certificate checks whether it is outdated. */
 const TRUST_CACHE_MS = 5_000;
 /** How long startup waits for the other servers, and for packages that may come from them. */
 const SHARE_WAIT_MS = 1_000;

@@ -48,7 +48,7 @@ export interface AppAddress {
 
 /** The certificate that the mesh presents on behalf of an app. */
 interface AppCertificate {
-  readonly held: CertificateInfo;
+  readonly info: CertificateInfo;
   readonly context: SecureContext;
   /** This server does not listen. Connections are handed to it. */
   readonly server: Server;
@@ -123,8 +123,8 @@ export class AddressTls {
         'MESH_ERR_CERTIFICATE_NO_CALLER',
         `${app} accepts only mutual TLS, and the caller is not an app in this mesh.`,
       );
-    const { held: installed, context } = await this.#certificateFor(caller);
-    const due = spiffeIdOfApp(installed.spiffeId, app);
+    const { info, context } = await this.#certificateFor(caller);
+    const due = spiffeIdOfApp(info.spiffeId, app);
     const upstream = connectTls({
       host: '127.0.0.1',
       port,
@@ -168,9 +168,9 @@ export class AddressTls {
     const check = async (): Promise<AppCertificate> => {
       // The earlier caller already received this error.
       const last = await known?.loading.catch(() => undefined);
-      if (last === undefined || nowMs + CHECK_MS >= last.held.notAfterMs) return this.#obtain(app);
-      const isDue = nowMs >= renewAtMs(last.held) || nowMs < last.held.issuedAtMs;
-      if (!isDue && !(await certificates.isOutdated(last.held))) return last;
+      if (last === undefined || nowMs + CHECK_MS >= last.info.notAfterMs) return this.#obtain(app);
+      const isDue = nowMs >= renewAtMs(last.info) || nowMs < last.info.issuedAtMs;
+      if (!isDue && !(await certificates.isOutdated(last.info))) return last;
       return this.#obtain(app).catch((error: unknown) => {
         warn(`renewing the certificate for the address of ${app}`, error);
         return last;
@@ -189,11 +189,10 @@ export class AddressTls {
     const { digest = '' } =
       (await fabric.plan(app)) ?? commands.running.find((one) => one.app === app) ?? {};
     const signal = AbortSignal.timeout(OBTAIN_TIMEOUT_MS);
-    const {
-      held: installed,
-      issued,
-      key,
-    } = await certificates.borrow({ app, digest, use: 'address' }, signal);
+    const { info, issued, key } = await certificates.borrow(
+      { app, digest, use: 'address' },
+      signal,
+    );
     const pem = identityPem(issued, key);
     const own = { key: pem.key, cert: pem.certificates, ca: pem.authorities };
     const server = createServer({
@@ -207,7 +206,7 @@ export class AddressTls {
       if (port === undefined) secure.destroy();
       else join(secure, connectTcp({ host: '127.0.0.1', port, noDelay: true }));
     });
-    return { held: installed, server, context: createSecureContext(own) };
+    return { info, server, context: createSecureContext(own) };
   }
 
   /** A plain-text caller most likely uses HTTP, so it gets the reason as an HTTP response. */

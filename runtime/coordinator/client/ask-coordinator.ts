@@ -178,7 +178,7 @@ async function newMeshCert(
 }
 
 /**
- * How long the standing is cached, because all certificates of a mesh check it at about the same
+ * How long the trust state is cached, because all certificates of a mesh check it at about the same
  * time.
  */
 const TRUST_CACHE_MS = 10_000;

@@ -103,13 +103,13 @@ export class CommandCertificates implements NonNullable<Certificates['commands']
       // attempt is slow.
       const last = await known;
       if (last === undefined) return this.#obtain(command);
-      const isOutdated = await certificates.isOutdated(last.held);
+      const isOutdated = await certificates.isOutdated(last.info);
       const nowMs = clock.now();
-      const isDue = nowMs >= renewAtMs(last.held) || nowMs < last.held.issuedAtMs;
+      const isDue = nowMs >= renewAtMs(last.info) || nowMs < last.info.issuedAtMs;
       if (!isDue && !isOutdated) return last;
       // Changed roots may mean a revocation, so replace the key too.
       const next = this.#obtain(command, isOutdated ? undefined : last.key);
-      if (nowMs + OUTDATED_MS >= last.held.notAfterMs) return next;
+      if (nowMs + OUTDATED_MS >= last.info.notAfterMs) return next;
       return next.catch((error: unknown) => {
         warn(`renewing the certificate for commands of ${command.app}`, error);
         return last;

@@ -108,11 +108,11 @@ async function plannedIn(fabric: Fabric, repo: MeshIdentitiesOptions['repo']) {
 /** Records an issued certificate in the log and in the list of certificates. */
 const issuedRecorder =
   ({ paths, machine: server = ONLY_SERVER, logger, warn }: MeshIdentitiesOptions) =>
-  async (subject: CertificateSubject, installed: CertificateInfo): Promise<void> => {
-    const { serialNumber, spiffeId, roots: [root = ''] = [] } = installed;
+  async (subject: CertificateSubject, info: CertificateInfo): Promise<void> => {
+    const { serialNumber, spiffeId, roots: [root = ''] = [] } = info;
     const { app, instance } = subject.kind === 'edge' ? { app: null, instance: 'edge' } : subject;
-    const issuedAt = new Date(installed.issuedAtMs).toISOString();
-    const notAfter = new Date(installed.notAfterMs).toISOString();
+    const issuedAt = new Date(info.issuedAtMs).toISOString();
+    const notAfter = new Date(info.notAfterMs).toISOString();
     const holder = app === null ? 'the edge' : `${app}, instance ${instance}`;
     const message = `certificate ${serialNumber} issued to ${holder} on ${server}, until ${notAfter}`;
     logger?.({ level: app === null ? 'debug' : 'info', message });

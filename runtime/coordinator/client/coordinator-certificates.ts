@@ -39,7 +39,7 @@ export interface CertificatesOptions {
   /** Called whenever the edge gets a new certificate. */
   readonly onEdge: (pem: IdentityPem, spiffeId: string) => void;
   /** Called for each certificate that is installed. Never rejects. */
-  readonly onIssued: (subject: CertificateSubject, installed: CertificateInfo) => Promise<void>;
+  readonly onIssued: (subject: CertificateSubject, info: CertificateInfo) => Promise<void>;
 }
 
 /**
@@ -54,7 +54,7 @@ const EDGE_FOLDER = 'edge';
 
 /** An app's certificate that is not tied to an instance. */
 export interface Borrowed {
-  readonly held: CertificateInfo;
+  readonly info: CertificateInfo;
   readonly issued: IssuedIdentity;
   readonly key: KeyObject;
 }
@@ -98,8 +98,8 @@ export function createCertificates(options: CertificatesOptions): MeshCertificat
   return {
     read: async (subject) => {
       const found = await readIdentity(folderOf(subject), clock.now());
-      if (found !== null && subject.kind === 'edge') onEdge(found.pem, found.held.spiffeId);
-      return found?.held ?? null;
+      if (found !== null && subject.kind === 'edge') onEdge(found.pem, found.info.spiffeId);
+      return found?.info ?? null;
     },
     obtain: (subject, signal) => pendingWrites.add(folderOf(subject), obtain(subject, signal)),
     rehearse: async (version, signal) => {
@@ -123,9 +123,9 @@ export function createCertificates(options: CertificatesOptions): MeshCertificat
       } as const;
       const key = given ?? (await newKey());
       const issued = await certifier.ask(await factsOf(subject), key, signal);
-      const installed = checkIssued(issued, key, clock.now());
-      await onIssued(subject, installed);
-      return { held: installed, issued, key };
+      const info = checkIssued(issued, key, clock.now());
+      await onIssued(subject, info);
+      return { info, issued, key };
     },
     isOutdated: async ({ spiffeId, roots }) => {
       const now = await certifier.trust();
@@ -150,11 +150,11 @@ export function createCertificates(options: CertificatesOptions): MeshCertificat
       () => certifier.ask(facts, own.key, signal, [actor]),
       signal,
     );
-    const installed = { ...checkIssued(issued, own.key, clock.now()), isRenewed: !own.isNew };
+    const info = { ...checkIssued(issued, own.key, clock.now()), isRenewed: !own.isNew };
     const pem = await writeIdentity(folder, issued, own, signal);
-    if (subject.kind === 'edge') onEdge(pem, installed.spiffeId);
-    await onIssued(subject, installed);
-    return installed;
+    if (subject.kind === 'edge') onEdge(pem, info.spiffeId);
+    await onIssued(subject, info);
+    return info;
   }
 }
 

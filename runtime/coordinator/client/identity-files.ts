@@ -93,7 +93,7 @@ async function readPem(folder: string): Promise<IdentityPem | undefined> {
 export async function readIdentity(
   folder: string,
   nowMs: number,
-): Promise<{ readonly held: CertificateInfo; readonly pem: IdentityPem } | null> {
+): Promise<{ readonly info: CertificateInfo; readonly pem: IdentityPem } | null> {
   const pem = await readPem(folder);
   if (pem === undefined) return null;
   try {
@@ -110,8 +110,8 @@ export async function readIdentity(
     const { spiffeId, serialNumber, notAfterMs } = verified;
     const isRenewed = mtimeMs - (await stat(join(folder, FILES.key))).mtimeMs > RENEWAL_MS_MIN;
     const own = { spiffeId, serialNumber, notAfterMs, issuedAtMs: Math.floor(issuedAtMs) };
-    const installed = { ...own, ...issuersOf({ chain, root, otherRoots }), isRenewed };
-    return { held: installed, pem };
+    const info = { ...own, ...issuersOf({ chain, root, otherRoots }), isRenewed };
+    return { info, pem };
   } catch {
     // An invalid or expired certificate is simply replaced.
     return null;

@@ -118,10 +118,7 @@ class EtcdHistory implements History {
     const { records } = await this.#attempt(() => this.#etcd.read(from));
     return records
       .toSorted((a, b) => b.revision - a.revision)
-      .map((record) => ({
-        id: record.key.slice(from.length) as Digest,
-        bytes: decode(record),
-      }));
+      .map((record) => ({ id: record.key.slice(from.length) as Digest, bytes: decode(record) }));
   }
 
   dropDelivery(id: Digest): Promise<void> {

@@ -27,12 +27,12 @@ export const createDisk = (): HistoryDisk => ({
 });
 
 /**
- * Opens a handle on a history. With `hears: false` it misses all change events, as can happen on a
+ * Opens a handle on a history. With `notifies: false` it misses all change events, as can happen on a
  * network.
  */
 export function createMemoryHistory(
   disk: HistoryDisk = createDisk(),
-  { hears: notifies = true }: { readonly hears?: boolean } = {},
+  { notifies = true }: { readonly notifies?: boolean } = {},
 ): History {
   const watchers = new Watchers();
   if (notifies) disk.handles.add(watchers);

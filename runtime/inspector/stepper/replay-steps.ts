@@ -122,7 +122,7 @@ export function replaySteps(machines: ReadonlyMap<string, AnyStateMachine>, walk
       if (result) taken.push(one);
       return result;
     };
-    // `transition` computes the initial snapshot of its logic each time, so it gets a stand-in for the machine.
+    // `transition` computes the initial snapshot of its logic each time, so it gets a stub for the machine.
     const logic = {
       getInitialSnapshot: () => ({ status: 'active' }),
       transition: (_: unknown, event: AnyEventObject, scope: AnyActorScope): unknown =>

@@ -53,11 +53,7 @@ export function sequenceOf(rows: readonly LogRow[], paths: readonly string[]): S
   const laneOf = (path: string): number => Math.max(0, lanes.indexOf(path));
   return {
     lanes,
-    messages: ends.map(({ row, from, to }) => ({
-      row,
-      from: laneOf(from),
-      to: laneOf(to),
-    })),
+    messages: ends.map(({ row, from, to }) => ({ row, from: laneOf(from), to: laneOf(to) })),
   };
 }
 

@@ -77,7 +77,7 @@ const started = ({ reports }: Member, child: string): number =>
 describe('the actors of a Coordinator, supervised,', () => {
   it('watch again after five seconds when the watch fails', async () => {
     await using world = new CoordinatorWorld();
-    const history = createMemoryHistory(world.disk, { hears: false });
+    const history = createMemoryHistory(world.disk, { notifies: false });
     const listeners: ((event: HistoryEvent) => void)[] = [];
     const watched: History = {
       ...history,

@@ -296,7 +296,7 @@ describe('setManifest, when the answer of the history is lost,', () => {
 
   it('takes up the attempt that was done, whose keys are nowhere else, when repeated', async () => {
     await using world = new CoordinatorWorld();
-    const deaf = createMemoryHistory(world.disk, { hears: false });
+    const deaf = createMemoryHistory(world.disk, { notifies: false });
     const member = await world.add({ history: deaf });
     const { transition } = await world.until(member.set());
     const request = setRequest({ previous: transition });

@@ -106,7 +106,7 @@ describe('Coordinators that hear late, or not at all,', () => {
   it('find a lost event by asking, within five seconds', async () => {
     await using world = new CoordinatorWorld();
     const first = await world.add();
-    const deaf = await world.add({ history: createMemoryHistory(world.disk, { hears: false }) });
+    const deaf = await world.add({ history: createMemoryHistory(world.disk, { notifies: false }) });
     const { transition } = await world.until(first.set());
     await world.advance(25_000);
     expect(deaf.status).toBe('ready');
@@ -148,7 +148,9 @@ describe('three Coordinators, one of which lags,', () => {
   it('bring it from generation 1 to 3 in one recovery', async () => {
     await using world = new CoordinatorWorld();
     const [a, b] = [await world.add(), await world.add()];
-    const lagging = await world.add({ history: createMemoryHistory(world.disk, { hears: false }) });
+    const lagging = await world.add({
+      history: createMemoryHistory(world.disk, { notifies: false }),
+    });
     let { transition } = await world.until(a.set());
     await world.advance(20_000);
     ({ transition } = await world.until(a.set({ previous: transition })));

@@ -164,11 +164,7 @@ function addressOf(): Readonly<Record<string, string>> {
 export async function setRule(who: string, rule: KnownPeer['rule']): Promise<void> {
   try {
     const headers = { 'Content-Type': 'application/json' };
-    await fetchJson('/api/rule', {
-      method: 'POST',
-      headers,
-      body: JSON.stringify({ who, rule }),
-    });
+    await fetchJson('/api/rule', { method: 'POST', headers, body: JSON.stringify({ who, rule }) });
     await loadPeer();
     const rows = await fetchJson<FeedMessage[]>('/api/messages');
     messages.value = new Map();

@@ -47,7 +47,7 @@ function builtIn(home: string, more = {}) {
   const ask = async (app: string, instance?: string) => {
     const key = await newKey();
     const issued = await coordinator.ask(factsOf(app, instance), key, going);
-    return { ...issued, held: checkIssued(issued, key, clock.now()) };
+    return { ...issued, info: checkIssued(issued, key, clock.now()) };
   };
   /** Whether who was given `by` accepts that chain. */
   const accepts = (by, chain): boolean =>
@@ -99,8 +99,8 @@ describe('BuiltInCoordinator', { tags: ['slow'] }, () => {
     await using at = builtIn(home.path);
     const apps = ['shop', 'edge', 'localhost', '2048'];
     const issued = await Promise.all(apps.map((app) => at.ask(app)));
-    for (const [index, { chain, held: installed }] of issued.entries()) {
-      expect(installed.spiffeId).toBe(`spiffe://mesh.local/workload/${apps[index]}`);
+    for (const [index, { chain, info }] of issued.entries()) {
+      expect(info.spiffeId).toBe(`spiffe://mesh.local/workload/${apps[index]}`);
       expect(new X509Certificate(chain[0]).checkHost(`${apps[index]}.localhost`)).toBeDefined();
     }
     const { address, connections } = await at.coordinator.view();
@@ -147,7 +147,7 @@ describe('BuiltInCoordinator', { tags: ['slow'] }, () => {
       at.time.aheadMs = share * OVERLAP_MS_MIN;
       const { roots } = await at.coordinator.trust();
       const next = await at.ask('shop', 'shop-2');
-      expect(next.held.roots).toEqual(roots.map(({ serialNumber }) => serialNumber));
+      expect(next.info.roots).toEqual(roots.map(({ serialNumber }) => serialNumber));
       expect([at.accepts(last, next.chain), at.accepts(next, last.chain)]).toEqual([true, true]);
       last = next;
     }

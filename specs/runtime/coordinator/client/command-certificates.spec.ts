@@ -22,12 +22,12 @@ function world() {
     borrow: async ({ app, key = newKey() }) => {
       state.asked++;
       if (state.refusal) throw certificateError(state.refusal, 'No.');
-      const installed = {
+      const info = {
         issuedAtMs: clock.now(),
         notAfterMs: clock.now() + LIFE_MS,
         roots: [state.root],
       };
-      return { ...authority.issue(`workload/${app}`, key), held: installed };
+      return { ...authority.issue(`workload/${app}`, key), info };
     },
   };
   const warn = (what) => state.warnings.push(what);

@@ -58,7 +58,7 @@ describe('writeIdentity', () => {
     expect(readFileSync(at.file('key.pem'), 'utf8')).toBe(before);
     expect(readFileSync(at.file('cert.pem'), 'utf8')).not.toBe(at.pem.certificates);
     const found = await readIdentity(at.folder, Date.now());
-    expect(found?.held.serialNumber).toMatch(/^[0-9a-f]{32}$/);
+    expect(found?.info.serialNumber).toMatch(/^[0-9a-f]{32}$/);
   });
 
   it('shows whoever reads at any moment a certificate that fits its key', async () => {
@@ -101,12 +101,10 @@ describe('writeIdentity', () => {
 describe('readIdentity', () => {
   it('gives what is there, and from when it counts', async () => {
     using at = await written();
-    const { held: installed } = (await readIdentity(at.folder, Date.now())) ?? {};
-    expect(installed).toMatchObject({ spiffeId: at.spiffeId });
-    expect(Math.abs((installed?.issuedAtMs ?? 0) - Date.now())).toBeLessThan(30_000);
-    expect((installed?.notAfterMs ?? 0) - (installed?.issuedAtMs ?? 0)).toBeGreaterThan(
-      HOUR_MS - 30_000,
-    );
+    const { info } = (await readIdentity(at.folder, Date.now())) ?? {};
+    expect(info).toMatchObject({ spiffeId: at.spiffeId });
+    expect(Math.abs((info?.issuedAtMs ?? 0) - Date.now())).toBeLessThan(30_000);
+    expect((info?.notAfterMs ?? 0) - (info?.issuedAtMs ?? 0)).toBeGreaterThan(HOUR_MS - 30_000);
   });
 
   it.each<[string, (at: Awaited<ReturnType<typeof written>>) => void]>([
