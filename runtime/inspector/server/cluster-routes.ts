@@ -37,7 +37,10 @@ export function addClusterRoutes(
 ): void {
   const ask = (context: Context<Env>, request: ClusterRequest): Promise<Reply> => {
     const [name, by] = [context.req.query('app'), context.get('user').name];
-    return askTree(context, name ? { what: 'appActors', app: name, request, by } : request);
+    return askTree(
+      context,
+      name ? { what: 'appActors', app: name, question: request, by } : request,
+    );
   };
   app.get('/api/cluster', (context) => {
     const { find = '', supervisor, state, suspended, after } = context.req.query();

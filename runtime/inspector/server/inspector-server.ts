@@ -14,7 +14,7 @@ import { createApp } from './app.ts';
 import { type Authenticator } from './authenticator.ts';
 import { RemoteInspectors } from './remote-inspectors.ts';
 import type { Head, InspectorRequest, ServerOptions, ToMain, ToServer } from './link.types.ts';
-import { Questions } from './replies.ts';
+import { PendingRequests } from './replies.ts';
 import { Recordings, ReplayViewer } from './recordings.ts';
 import { Rows } from './rows.ts';
 import { Viewers } from './viewers.ts';
@@ -35,11 +35,11 @@ const notify = (message: ToMain): void => parentPort?.postMessage(message, []);
 export async function serveInspector(options: InspectorServerOptions): Promise<void> {
   const { authenticator, listen, onInvite } = options;
   const rows = new Rows();
-  const questions = new Questions((id, request) => notify({ type: 'question', id, request }));
+  const pending = new PendingRequests((id, question) => notify({ type: 'question', id, question }));
   const viewers = new Viewers({ ...options, rows, notify });
   const recordings = new Recordings();
   const stately = new StatelyRoute();
-  const ask = (request: InspectorRequest) => questions.ask(request);
+  const ask = (request: InspectorRequest) => pending.ask(request);
   const remotes = new RemoteInspectors(ask);
   const app = createApp({ ...options, rows, recordings, remotes, ask });
   const router = new WebSocketRouter({
@@ -74,7 +74,7 @@ export async function serveInspector(options: InspectorServerOptions): Promise<v
         viewers.sendToViewer(message.viewer, message.message);
         return;
       case 'answer':
-        questions.answer(
+        pending.settle(
           message.id,
           'error' in message
             ? { type: 'error', error: message.error }

@@ -1,4 +1,7 @@
-/** The messages between the main thread and the web server's thread. */
+/**
+ * The messages between the main thread and the web server's thread. After a package upgrade, a
+ * running older release starts the new thread, so types and keys must not change.
+ */
 import type { ErrorJson } from '../../../machines/kernel/coded-error.ts';
 import type { ClusterPage, KeyedCommand, ViewName } from '../ui/views.types.ts';
 import type { Json, ServerMessage } from '../ui/wire.types.ts';
@@ -59,7 +62,7 @@ export type InspectorRequest =
   | {
       readonly what: 'appActors';
       readonly app: string;
-      readonly request: ClusterRequest;
+      readonly question: ClusterRequest;
       readonly by?: string | undefined;
     }
   | AppChange
@@ -92,7 +95,7 @@ export type ToMain =
   /** A Stately receiver connected or disconnected. */
   | { readonly type: 'receiving'; readonly receiver: number; readonly isOn: boolean }
   | { readonly type: 'following'; readonly views: readonly ViewName[] }
-  | { readonly type: 'question'; readonly id: number; readonly request: InspectorRequest }
+  | { readonly type: 'question'; readonly id: number; readonly question: InspectorRequest }
   | {
       readonly type: 'send';
       readonly viewer: number;

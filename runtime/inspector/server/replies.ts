@@ -21,8 +21,8 @@ export type Reply =
 
 const BUSY: Reply = { type: 'busy' };
 
-/** Tracks the pending requests to the main thread. */
-export class Questions {
+/** Requests to the main thread. `callsOver` does not fit: older releases send other messages. */
+export class PendingRequests {
   readonly #notify: (id: number, request: InspectorRequest) => void;
   readonly #waiting = new Map<number, (reply: Reply) => void>();
   #next = 1;
@@ -46,12 +46,12 @@ export class Questions {
     }
   }
 
-  answer(id: number, reply: Reply): void {
+  settle(id: number, reply: Reply): void {
     this.#waiting.get(id)?.(reply);
   }
 }
 
-/** `visitor` is the authenticated caller of a route under `/api/`. */
+/** `user` is the authenticated caller of a route under `/api/`. */
 export type Env = { Bindings: HttpBindings; Variables: { user: AuthenticatedUser } };
 export type InspectCode = keyof typeof INSPECT_ERRORS;
 
@@ -87,7 +87,7 @@ export const refuse = (context: Context<Env>, code: InspectCode, message: string
   refused(context, inspectError(code, message).toJSON());
 
 /**
- * Responds with the main thread's reply or an error. `show` removes what the visitor may not see.
+ * Responds with the main thread's reply or an error. `show` removes what the user may not see.
  */
 export async function respondWith(
   context: Context<Env>,

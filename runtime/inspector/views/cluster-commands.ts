@@ -73,7 +73,7 @@ export async function runCommand(
 /** Passes a request of an app's Actors tab to the mesh, and the outcome of a command to `audit`. */
 export async function askAppActors(
   mesh: MeshSource | undefined,
-  { app, request, by }: Extract<InspectorRequest, { what: 'appActors' }>,
+  { app, question: request, by }: Extract<InspectorRequest, { what: 'appActors' }>,
   audit: (path: string, text: string) => void,
 ): Promise<unknown> {
   const reply = mesh?.actors?.(app, request);

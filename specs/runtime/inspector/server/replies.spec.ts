@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { createApp } from '../../../../runtime/inspector/server/app.ts';
 import { sessionAuth } from '../../../../runtime/inspector/server/authenticator.ts';
-import { Questions } from '../../../../runtime/inspector/server/replies.ts';
+import { PendingRequests } from '../../../../runtime/inspector/server/replies.ts';
 import { Recordings } from '../../../../runtime/inspector/server/recordings.ts';
 import { Rows } from '../../../../runtime/inspector/server/rows.ts';
 import { Sessions } from '../../../../runtime/inspector/server/sessions.ts';
@@ -9,20 +9,20 @@ import { actorRow } from '../ui/actor-row.ts';
 
 const busy = { type: 'busy' } as const;
 
-describe('Questions', () => {
+describe('PendingRequests', () => {
   it('gives each answer to the one who asked', async () => {
     const asked: number[] = [];
-    const questions = new Questions((id) => asked.push(id));
-    const replies = [questions.ask({ what: 'tree' }), questions.ask({ what: 'machines' })];
-    for (const id of asked.toReversed()) questions.answer(id, { type: 'body', body: id });
+    const pending = new PendingRequests((id) => asked.push(id));
+    const replies = [pending.ask({ what: 'tree' }), pending.ask({ what: 'machines' })];
+    for (const id of asked.toReversed()) pending.settle(id, { type: 'body', body: id });
     expect(await Promise.all(replies)).toEqual(asked.map((body) => ({ type: 'body', body })));
-    questions.answer(99, { type: 'body', body: 'nobody asked' });
+    pending.settle(99, { type: 'body', body: 'nobody asked' });
   });
 
   it('is busy when too many wait', async () => {
-    const questions = new Questions(() => undefined);
-    for (let count = 0; count < 64; count++) void questions.ask({ what: 'tree' });
-    expect(await questions.ask({ what: 'tree' })).toEqual(busy);
+    const pending = new PendingRequests(() => undefined);
+    for (let count = 0; count < 64; count++) void pending.ask({ what: 'tree' });
+    expect(await pending.ask({ what: 'tree' })).toEqual(busy);
   });
 });
 
