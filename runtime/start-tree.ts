@@ -11,7 +11,7 @@ import type {
   TreeSpec,
 } from '../supervisor/index.ts';
 import { UnknownFields } from '../supervisor/unknown-fields.ts';
-import { heldStart } from '../supervisor/start-hook.ts';
+import { interceptStart } from '../supervisor/start-hook.ts';
 import { inspectError } from './inspector/errors.ts';
 import type { InspectorOptions } from './inspector/inspector.types.ts';
 import { START_FIELDS, isObserver, warnIfDurable, type StartTreeOptions } from './start-options.ts';
@@ -78,7 +78,7 @@ export async function startTree<const Spec extends TreeSpec>(
 ): Promise<TreeOf<Spec>> {
   // An invalid spec must not create or change the journal file.
   const root = checkedTree(spec);
-  const deferred = heldStart(root);
+  const deferred = interceptStart(root);
   if (deferred) return deferred;
   const logger = given ? withFallback(given, spec.id) : () => {};
   const own = isObserver(inspect) ? { inspect } : {};

@@ -281,11 +281,11 @@ export function checkPlacement(
     throw invalid(path, 'placement', placement, "'thread' if logic is threadLogic(…)");
   if (systemId !== undefined)
     throw invalid(path, 'systemId', systemId, 'omitted for a child that runs in a thread');
-  checkPlace(path, logic.thread);
+  checkThreadModule(path, logic.thread);
   if (typeof input !== 'function') assertClonable('The input for', path, input);
 }
 
-function checkPlace(path: string, place: ThreadPlace): void {
+function checkThreadModule(path: string, place: ThreadPlace): void {
   if (!/^[a-z][a-z0-9+.-]+:/.test(place.module))
     throw invalid(path, 'logic.module', place.module, 'a URL: new URL(path, import.meta.url)');
   if (typeof place.export !== 'string' || place.export === '')

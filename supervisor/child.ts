@@ -21,18 +21,18 @@ import type { Cell, CellOwner } from './delivery/cell.ts';
 import { OLD_RESUME_COMMAND, OLD_STOP_COMMAND, STOP_COMMAND } from './delivery/commands.ts';
 import type { Fifo } from './delivery/fifo.ts';
 import {
-  collectMail,
-  deliverHeld,
-  discardHeld,
+  collectUnread,
+  deliverQueued,
+  discardQueued,
   sendToChild,
   mailboxOf,
   type Mailbox,
 } from './delivery/mailbox.ts';
 import type { DurableActor } from './durable/durable-actor.ts';
-import type { Member } from './durable/child-registry.ts';
+import type { RegistryEntry } from './durable/child-registry.ts';
 import { supervisorError } from './errors.ts';
 import { exitReasonJson, isAbnormal, type ExitReason } from './exit-reason.ts';
-import { NOT_YET, ThreadActor } from './threads/thread-actor.ts';
+import { NO_SNAPSHOT_YET, ThreadActor } from './threads/thread-actor.ts';
 import { isThreadLogic } from './threads/thread-logic.ts';
 import type { Supervisor } from './supervisor.ts';
 import type { SpawnOptions } from './xstate/adapter.ts';
@@ -85,7 +85,7 @@ const restartsOf = ({ restarts }: Child) => ({ restarts });
 export class Child implements CellOwner {
   readonly id: string;
   readonly supervisor: Supervisor;
-  /** Change this only through `become`, which updates the supervisor's counts. */
+  /** Change this only through `setSpec`, which updates the supervisor's counts. */
   spec: AnyChildSpec;
   /** The child's position in the start order. */
   readonly order: number;
@@ -101,7 +101,7 @@ export class Child implements CellOwner {
   /** The last snapshot before a crash. Cleared when the child runs again. */
   crashed: Snapshot<unknown> | undefined = undefined;
   /** The proxy that forwards events, if the current incarnation runs in a thread. */
-  placed: ThreadActor | undefined = undefined;
+  threadProxy: ThreadActor | undefined = undefined;
   /** The current incarnation of a supervisor. */
   nested: Supervisor | undefined = undefined;
   incarnation: number;
@@ -114,7 +114,7 @@ export class Child implements CellOwner {
   /** The wall-clock time of the last status change. */
   sinceMs = 0;
   /** The reason for an exit that the supervisor has not handled yet. */
-  undecided: ExitReason | undefined = undefined;
+  pendingExit: ExitReason | undefined = undefined;
   /**
    * The child's only timer: its start timeout (with the readiness subscription), stop timeout or
    * backoff.
@@ -122,7 +122,7 @@ export class Child implements CellOwner {
   #wait: { readonly timer: TimerId; readonly readiness: Subscription | undefined } | undefined =
     undefined;
   /** Events queued for the next incarnation. */
-  held: Fifo<EventObject> | undefined = undefined;
+  queued: Fifo<EventObject> | undefined = undefined;
   /** Limits and counts the child's events, if its spec configures a mailbox. */
   readonly mailbox: Mailbox | undefined;
   /** Operations waiting for the outcome of a start or stop. */
@@ -131,13 +131,13 @@ export class Child implements CellOwner {
    * Whether the last start was a restart, as opposed to an operation or the supervisor's own start.
    */
   isRestart = false;
-  /** `durable` and `member` belong to the policy. A plain child has neither. */
+  /** `durable` and `registryEntry` belong to the policy. A plain child has neither. */
   durable: DurableActor | undefined = undefined;
-  member: Member | undefined = undefined;
+  registryEntry: RegistryEntry | undefined = undefined;
   /** Whether `startChild` added the child, in this run or an earlier one. */
   isAdded = false;
   /** Whether the child has been permanently removed from its supervisor. */
-  isGone = false;
+  isRemoved = false;
 
   /** For a supervisor, its children's incarnation counts when it last exited. */
   past: PastChildren | undefined;
@@ -181,7 +181,7 @@ export class Child implements CellOwner {
 
   /** The reason why the policy keeps the child from running, if it does. */
   get suspension(): CodedError | undefined {
-    return this.member?.setAside;
+    return this.registryEntry?.suspension;
   }
 
   get actor(): AnyActorRef | undefined {
@@ -194,14 +194,14 @@ export class Child implements CellOwner {
   }
 
   /** Sets the status and updates the supervisor's counts. */
-  enter(status: ChildStatus, sinceMs = this.supervisor.scope.clock.now()): void {
+  setStatus(status: ChildStatus, sinceMs = this.supervisor.scope.clock.now()): void {
     this.#count(-1);
     this.status = status;
     this.sinceMs = sinceMs;
     this.#count(1);
   }
 
-  become(spec: AnyChildSpec): void {
+  setSpec(spec: AnyChildSpec): void {
     this.#count(-1);
     this.spec = spec;
     this.#count(1);
@@ -222,20 +222,20 @@ export class Child implements CellOwner {
     const { supervisor, spec } = this;
     const { inspection, policy } = supervisor.scope;
     this.incarnation++;
-    this.undecided = undefined;
-    this.enter('starting');
+    this.pendingExit = undefined;
+    this.setStatus('starting');
     if (!inspection.isEmpty)
       inspection.started(this, this.isRestart ? 'actor.restarted' : 'actor.started');
     const resumed = policy?.launch(this);
     if (isSupervisorSpec(spec)) {
-      this.nested = supervisor.nest(this, spec);
+      this.nested = supervisor.createNested(this, spec);
       this.nested.start();
       return;
     }
     const cell = resumed ?? this.spawn(spec, FRESH);
-    if (!this.mailbox?.isStash) deliverHeld(this);
+    if (!this.mailbox?.isStash) deliverQueued(this);
     if (cell.exit?.type === 'error') return;
-    if (spec.ready || this.placed) this.#awaitReady(cell, spec);
+    if (spec.ready || this.threadProxy) this.#awaitReady(cell, spec);
     else this.markReady(this.sinceMs);
   }
 
@@ -250,9 +250,9 @@ export class Child implements CellOwner {
   spawn(spec: ChildSpec, origin: Origin): Cell {
     const { scope, port } = this.supervisor;
     const { logic, systemId, input } = spec;
-    this.placed = isThreadLogic(logic) ? new ThreadActor(this, logic.thread) : undefined;
+    this.threadProxy = isThreadLogic(logic) ? new ThreadActor(this, logic.thread) : undefined;
     const snapshot = origin.snapshot ?? (origin.input ? undefined : copyOf(spec.snapshot));
-    return scope.host.spawn(this, this.incarnation, port, this.placed?.logic ?? logic, {
+    return scope.host.spawn(this, this.incarnation, port, this.threadProxy?.logic ?? logic, {
       id: this.id,
       systemId,
       input,
@@ -276,7 +276,7 @@ export class Child implements CellOwner {
     const fail = (error: unknown): void => queue.post({ run: () => (host.fail(cell, error), 1) });
     const isReady = (snapshot: Snapshot<unknown>): boolean => {
       try {
-        return snapshot !== NOT_YET && catchingRejection(ready?.(snapshot), fail) !== false;
+        return snapshot !== NO_SNAPSHOT_YET && catchingRejection(ready?.(snapshot), fail) !== false;
       } catch (error) {
         fail(error);
         return false;
@@ -297,7 +297,7 @@ export class Child implements CellOwner {
       // The error arrives as the cell's exit. Without this handler, XState would throw it globally.
       error: () => {},
     });
-    this.arm(
+    this.setTimer(
       startTimeoutMs,
       () => host.fail(cell, startTimedOut(this.path, startTimeoutMs)),
       readiness,
@@ -307,25 +307,25 @@ export class Child implements CellOwner {
   markReady(sinceMs?: number): void {
     const { supervisor, incarnation } = this;
     const { clock, reports, watchers, policy } = supervisor.scope;
-    this.#disarm();
-    this.enter('running', sinceMs);
+    this.#clearTimer();
+    this.setStatus('running', sinceMs);
     this.crashed = undefined;
     this.aborted = undefined;
     if (this.failures) this.failures.readyAtMs = clock.monotonicNow();
-    if (this.isRestart) reports.tell(this, 'restart', restartsOf);
-    else reports.tell(this, 'start', nothing);
+    if (this.isRestart) reports.report(this, 'restart', restartsOf);
+    else reports.report(this, 'start', nothing);
     if (!watchers.isEmpty) watchers.emit({ type: 'up', path: this.path, incarnation });
     policy?.childChanged(this, 'ready');
-    if (this.held) deliverHeld(this);
-    this.settle(READY);
+    if (this.queued) deliverQueued(this);
+    this.notifyWaiters(READY);
     supervisor.advance();
   }
 
   /** Leaves the child stopped after a failed start, and notifies the operation that started it. */
   abortStart(cause: unknown): void {
-    this.enter('stopped');
-    discardHeld(this);
-    this.settle({ type: 'failed', cause });
+    this.setStatus('stopped');
+    discardQueued(this);
+    this.notifyWaiters({ type: 'failed', cause });
   }
 
   receive(event: EventObject, source: AnyActorRef | undefined): void {
@@ -347,23 +347,23 @@ export class Child implements CellOwner {
   stop(): void {
     if (!this.isAlive || this.status === 'stopping') return;
     const { supervisor, cell, nested, spec, shutdown } = this;
-    this.#disarm();
-    this.enter('stopping');
+    this.#clearTimer();
+    this.setStatus('stopping');
     // The child has just exited, and the notification is still in the queue.
     if (cell?.exit) return;
     const command =
-      isSupervisorSpec(spec) || this.placed ? STOP_COMMAND : stopCommandOf(spec.logic);
+      isSupervisorSpec(spec) || this.threadProxy ? STOP_COMMAND : stopCommandOf(spec.logic);
     const stopsLater = cell && supervisor.scope.policy?.stopsLater(this, cell);
     if (shutdown === 'brutal_kill') this.kill();
     else if (cell && !(stopsLater ?? (command && this.#maySend(command)))) {
       // The child has no shutdown work, so stop it immediately.
       const cause = supervisor.scope.host.stop(cell);
-      supervisor.childEnded(
+      supervisor.childExited(
         this,
         cause === undefined ? { type: 'shutdown' } : { type: 'error', cause },
       );
     } else {
-      if (typeof shutdown === 'number') this.arm(shutdown, () => this.kill());
+      if (typeof shutdown === 'number') this.setTimer(shutdown, () => this.kill());
       if (nested) nested.shutdown({ type: 'shutdown' });
       else if (cell && command && !stopsLater) this.command(cell, command);
     }
@@ -375,41 +375,41 @@ export class Child implements CellOwner {
    * timers cancelled, its signal aborted and its name released. Its later callbacks are ignored.
    */
   kill(): void {
-    if (this.nested) this.nested.abandon();
-    else if (this.cell) this.cutOff(this.cell);
-    this.supervisor.childEnded(this, { type: 'killed' });
+    if (this.nested) this.nested.kill();
+    else if (this.cell) this.stopActor(this.cell);
+    this.supervisor.childExited(this, { type: 'killed' });
   }
 
-  cutOff(cell: Cell): void {
+  stopActor(cell: Cell): void {
     const { scope } = this.supervisor;
     const error = scope.host.stop(cell);
-    if (error !== undefined) scope.stray(this.path, this.incarnation, error);
+    if (error !== undefined) scope.reportStrayError(this.path, this.incarnation, error);
   }
 
   /**
    * Handles an actor that threw or finished. XState reports that to the actor's parent, where
    * `adapter.ts` intercepts it and calls this method from the run queue.
    */
-  cellEnded(cell: Cell, reason: ExitReason): void {
+  cellExited(cell: Cell, reason: ExitReason): void {
     if (this.cell !== cell) return;
     const { supervisor } = this;
     if (reason.type === 'normal' && supervisor.scope.policy?.defersExit(this, cell, reason)) return;
-    supervisor.childEnded(this, reason);
+    supervisor.childExited(this, reason);
   }
 
   /** Cleans up after an incarnation that has exited. */
   detach(reason: ExitReason): void {
     const { asks, watchers, inspection, policy } = this.supervisor.scope;
-    this.#disarm();
+    this.#clearTimer();
     policy?.exited(this, reason);
-    collectMail(this);
+    collectUnread(this);
     if (asks.pending > 0) asks.ended(this.path);
     this.finished = reason.type === 'normal' ? this.snapshot : undefined;
     this.aborted = this.finished ? undefined : lastSnapshot(this.snapshot, reason);
     if (isAbnormal(reason) && this.status === 'running' && this.cell)
       this.crashed = beforeCrash(this.snapshot);
     this.cell = undefined;
-    this.placed = undefined;
+    this.threadProxy = undefined;
     this.nested = undefined;
     if (!inspection.isEmpty) inspection.stopped(this, exitReasonJson(this.path, reason));
     if (watchers.isEmpty || !watchers.has(this.path)) return;
@@ -419,35 +419,35 @@ export class Child implements CellOwner {
 
   /** Marks the child as stopped and cancels any pending restart. */
   cancelRestart(): void {
-    this.#disarm();
-    this.undecided = undefined;
-    if (this.status !== 'stopped') this.enter('stopped');
+    this.#clearTimer();
+    this.pendingExit = undefined;
+    if (this.status !== 'stopped') this.setStatus('stopped');
   }
 
-  settle(outcome: ChildOutcome): void {
+  notifyWaiters(outcome: ChildOutcome): void {
     const { waiters } = this;
     if (!waiters) return;
     this.waiters = undefined;
     for (const waiter of waiters) waiter(outcome);
   }
 
-  /** Sets the child's only timer. `act` runs from the run queue. */
-  arm(delayMs: number, act: () => void, readiness?: Subscription): void {
+  /** Sets the child's only timer. `onDue` runs from the run queue. */
+  setTimer(delayMs: number, onDue: () => void, readiness?: Subscription): void {
     const { clock, queue } = this.supervisor.scope;
     const run = (): number => {
       if (this.#wait !== wait) return 0;
       this.#wait = undefined;
       readiness?.unsubscribe();
-      act();
+      onDue();
       return 1;
     };
-    this.#disarm();
+    this.#clearTimer();
     const wait = { timer: clock.setTimeout(() => queue.post({ run }), delayMs), readiness };
     this.#wait = wait;
   }
 
   /** Cancels the timer and the readiness subscription. */
-  #disarm(): void {
+  #clearTimer(): void {
     const wait = this.#wait;
     if (!wait) return;
     this.#wait = undefined;

@@ -58,7 +58,7 @@ export const describeTree = (root: Supervisor): TreeNode => ({
 });
 
 const childrenOf = (supervisor: Supervisor): readonly TreeNode[] =>
-  [...supervisor.table.values()].map(describeChild);
+  [...supervisor.children.values()].map(describeChild);
 
 function describeChild(child: Child): TreeNode {
   const { nested, path } = child;
@@ -73,7 +73,7 @@ function describeChild(child: Child): TreeNode {
     restarts: child.restarts,
     sinceMs: child.sinceMs,
     children: nested ? childrenOf(nested) : [],
-    ...(child.mailbox ? { mailbox: child.mailbox.info(waitingMail(child)) } : {}),
+    ...(child.mailbox ? { mailbox: child.mailbox.info(queuedCount(child)) } : {}),
     ...(lastError ? { lastError } : {}),
     ...suspensionOf(child),
   };
@@ -84,7 +84,8 @@ export function suspensionOf({ suspension }: Child): Pick<TreeNode, 'suspended' 
   return suspended ? { suspended, setAside: suspended } : {};
 }
 
-const waitingMail = ({ cell, held }: Child): number => (cell?.size ?? 0) + (held?.size ?? 0);
+const queuedCount = ({ cell, queued: held }: Child): number =>
+  (cell?.size ?? 0) + (held?.size ?? 0);
 
 function stateOf(child: Child): string | undefined {
   const { snapshot } = child;

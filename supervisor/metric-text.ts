@@ -4,7 +4,7 @@ export type Sample = readonly [value: number, labels?: Record<string, string>, s
 
 const escaped = (text: string): string => text.replaceAll(/["\\]/g, '\\$&').replaceAll('\n', '\\n');
 
-export function metricText(
+export function formatMetric(
   name: string,
   type: 'counter' | 'gauge' | 'histogram',
   help: string,

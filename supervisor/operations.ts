@@ -132,9 +132,9 @@ export type ChangeResult =
 const refused = <Reason extends string>(reason: Reason): Refused<Reason> => ({ ok: false, reason });
 
 /** Runs an operation once its supervisor is idle. */
-const whenFree = <Result>(
+const whenIdle = <Result>(
   supervisor: Supervisor | undefined,
-  operation: (supervisor: Supervisor, answer: (result: Result) => void) => void,
+  operation: (supervisor: Supervisor, reply: (result: Result) => void) => void,
 ): Promise<Result | typeof NOT_FOUND> =>
   new Promise((resolve, reject) => {
     if (!supervisor) resolve(NOT_FOUND);
@@ -155,60 +155,60 @@ export const startChild = (
   supervisor: Supervisor | undefined,
   given: AnyChildSpec | TemplateChild,
 ) =>
-  new Promise<StartChildResult>((answer) => {
+  new Promise<StartChildResult>((reply) => {
     if (!supervisor) {
-      answer(NOT_FOUND);
+      reply(NOT_FOUND);
       return;
     }
-    const { table } = supervisor;
+    const { children: table } = supervisor;
     const spec = checkedSpec(supervisor, given);
     const { id } = given;
     supervisor.request(() => {
-      if (id !== undefined && supervisor.scope.policy?.claim(supervisor, id, spec, answer)) return;
+      if (id !== undefined && supervisor.scope.policy?.claim(supervisor, id, spec, reply)) return;
       const present = id === undefined ? undefined : table.get(id);
-      if (present) answer(refused(present.isAlive ? 'already_started' : 'already_present'));
+      if (present) reply(refused(present.isAlive ? 'already_started' : 'already_present'));
       else if (table.size >= (supervisor.spec.maxChildren ?? Infinity))
-        answer(refused('max_children'));
+        reply(refused('max_children'));
       else {
         const child = supervisor.add(spec, id ?? supervisor.nextTemplateId(spec.id));
         child.isAdded = true;
-        begin(child, answer, true);
+        startAndReply(child, reply, true);
       }
-    }, answer);
+    }, reply);
   });
 
 /**
  * Stops a child and resolves when it has exited. Its spec is kept unless the child is temporary.
  */
 export const terminateChild = (at: Supervisor | undefined, id: string) =>
-  whenFree<TerminateChildResult>(at, (supervisor, answer) => {
-    const child = supervisor.table.get(id);
-    if (!child) answer(NOT_FOUND);
+  whenIdle<TerminateChildResult>(at, (supervisor, reply) => {
+    const child = supervisor.children.get(id);
+    if (!child) reply(NOT_FOUND);
     else if (child.isAlive) {
-      (child.waiters ??= []).push(() => answer({ ok: true }));
+      (child.waiters ??= []).push(() => reply({ ok: true }));
       child.stop();
     } else {
       supervisor.retire(child);
-      answer({ ok: true });
+      reply({ ok: true });
     }
   });
 
 /** Starts a child that was terminated or has exited, and resolves when it is ready. */
 export const restartChild = (at: Supervisor | undefined, id: string) =>
-  whenFree<RestartChildResult>(at, ({ table }, answer) => {
+  whenIdle<RestartChildResult>(at, ({ children: table }, reply) => {
     const child = table.get(id);
-    if (child?.status === 'stopped') begin(child, answer, false);
-    else answer(notStopped(child));
+    if (child?.status === 'stopped') startAndReply(child, reply, false);
+    else reply(notStopped(child));
   });
 
 /** Removes a child that is not running. */
 export const deleteChild = (at: Supervisor | undefined, id: string) =>
-  whenFree<DeleteChildResult>(at, (supervisor, answer) => {
-    const child = supervisor.table.get(id);
+  whenIdle<DeleteChildResult>(at, (supervisor, reply) => {
+    const child = supervisor.children.get(id);
     if (child?.status === 'stopped') {
       supervisor.remove(child, 'deleted');
-      answer({ ok: true });
-    } else answer(notStopped(child));
+      reply({ ok: true });
+    } else reply(notStopped(child));
   });
 
 const notStopped = (child: Child | undefined) =>
@@ -220,8 +220,8 @@ const notStopped = (child: Child | undefined) =>
  * the flags conflict with the children.
  */
 export const changeFlags = (at: Supervisor | undefined, flags: ChangedFlags) =>
-  whenFree<ChangeResult>(at, (supervisor, answer) => {
-    const { path, spec, table, isSimple } = supervisor;
+  whenIdle<ChangeResult>(at, (supervisor, reply) => {
+    const { path, spec, children: table, isSimple } = supervisor;
     const changed: SupervisorSpec = { ...spec, ...flags };
     if ((changed.strategy === 'simple_one_for_one') !== isSimple)
       throw invalidSpec(
@@ -231,11 +231,11 @@ export const changeFlags = (at: Supervisor | undefined, flags: ChangedFlags) =>
         'changed neither to nor from simple_one_for_one',
       );
     const children = isSimple ? spec.children : [...table.values()].map((child) => child.spec);
-    const above = path.slice(0, Math.max(0, path.lastIndexOf('/')));
-    checkSupervisorSpec({ ...changed, children: children ?? [] }, above);
-    supervisor.scope.unknownFields.inSpec({ ...changed, children: [] }, above);
-    supervisor.become(changed);
-    answer({ ok: true });
+    const parentPath = path.slice(0, Math.max(0, path.lastIndexOf('/')));
+    checkSupervisorSpec({ ...changed, children: children ?? [] }, parentPath);
+    supervisor.scope.unknownFields.inSpec({ ...changed, children: [] }, parentPath);
+    supervisor.setSpec(changed);
+    reply({ ok: true });
   });
 
 /**
@@ -244,28 +244,28 @@ export const changeFlags = (at: Supervisor | undefined, flags: ChangedFlags) =>
  * unchanged.
  */
 export const changeChild = (at: Supervisor | undefined, id: string, fields: ChangedChild) =>
-  whenFree<ChangeResult>(at, (supervisor, answer) => {
+  whenIdle<ChangeResult>(at, (supervisor, reply) => {
     const template = supervisor.isSimple ? supervisor.spec.children?.[0] : undefined;
-    const child = supervisor.table.get(id);
+    const child = supervisor.children.get(id);
     if (template?.id === id) {
-      supervisor.become({
+      supervisor.setSpec({
         ...supervisor.spec,
         children: [changedSpec(supervisor, template, fields)],
       });
-      answer(fields.logic ? { ok: true, logic: 'next_start' } : { ok: true });
+      reply(fields.logic ? { ok: true, logic: 'next_start' } : { ok: true });
     } else if (child) {
       // Under `simple_one_for_one`, the spec may be the template, which has a different ID.
-      child.become(changedSpec(supervisor, { ...child.spec, id }, fields));
+      child.setSpec(changedSpec(supervisor, { ...child.spec, id }, fields));
       // The start fails if the saved state is incompatible with the new logic.
       const runs =
         fields.logic &&
         supervisor.scope.policy?.reload(child) &&
         child.cell?.exit?.type !== 'error';
-      answer(fields.logic ? { ok: true, logic: runs ? 'now' : 'next_start' } : { ok: true });
-    } else answer(NOT_FOUND);
+      reply(fields.logic ? { ok: true, logic: runs ? 'now' : 'next_start' } : { ok: true });
+    } else reply(NOT_FOUND);
   });
 
-const OF_SUPERVISORS = ['restart', 'shutdown', 'significant'];
+const SUPERVISOR_FIELDS = ['restart', 'shutdown', 'significant'];
 
 function changedSpec(
   supervisor: Supervisor,
@@ -273,7 +273,7 @@ function changedSpec(
   fields: ChangedChild,
 ): AnyChildSpec {
   const { path, spec: flags } = supervisor;
-  const foreign = Object.keys(fields).find((field) => !OF_SUPERVISORS.includes(field));
+  const foreign = Object.keys(fields).find((field) => !SUPERVISOR_FIELDS.includes(field));
   if (isSupervisorSpec(spec) && foreign !== undefined)
     throw invalidSpec(`${path}/${spec.id}`, foreign, 'a change', 'left unchanged for a supervisor');
   const changed = { ...spec, ...fields } as AnyChildSpec;
@@ -285,7 +285,7 @@ function changedSpec(
 
 /** Lists all children in start order. */
 export const whichChildren = (supervisor: Supervisor | undefined): ChildInfo[] =>
-  [...(supervisor?.table.values() ?? [])].map((child) => ({
+  [...(supervisor?.children.values() ?? [])].map((child) => ({
     id: child.id,
     path: child.path,
     type: child.isSupervisor ? 'supervisor' : 'worker',
@@ -306,7 +306,7 @@ export function supervisorInfo(supervisor: Supervisor | undefined): SupervisorIn
 
 /** Returns the counts, which the supervisor maintains incrementally. */
 export function countChildren(supervisor: Supervisor | undefined): ChildCounts {
-  const specs = supervisor?.table.size ?? 0;
+  const specs = supervisor?.children.size ?? 0;
   const { active = 0, supervisors = 0 } = supervisor?.counts ?? {};
   return { specs, active, supervisors, workers: specs - supervisors };
 }
@@ -315,7 +315,7 @@ export type StartResult = ChildStarted | Refused<'start_error'>;
 export type ReplyToStart = (result: StartResult) => void;
 
 /** Starts the child unless it is already starting, and replies once it is ready or has failed. */
-export function begin(child: Child, reply: ReplyToStart, isNew: boolean): void {
+export function startAndReply(child: Child, reply: ReplyToStart, isNew: boolean): void {
   const waiter = (outcome: ChildOutcome): void => {
     const { path, incarnation } = child;
     if (outcome.type === 'ready') finishStart(child, { ok: true, path, incarnation }, isNew, reply);

@@ -29,7 +29,7 @@ export interface Policy {
   startFailed(child: Child, reason: ExitReason, cause: unknown): boolean;
   /** Replaces the stop command. With true, the policy stops the child. With false, it stops now. */
   stopsLater(child: Child, cell: Cell): boolean | undefined;
-  /** Called when an actor finishes. Returns true if the policy will call `childEnded` later. */
+  /** Called when an actor finishes. Returns true if the policy will call `childExited` later. */
   defersExit(child: Child, cell: Cell, reason: ExitReason): boolean;
   exited(child: Child, reason: ExitReason): void;
   /** Whether the child restarts regardless of its restart type. */

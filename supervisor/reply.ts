@@ -26,14 +26,14 @@ export const reply = <Args extends ReplyArgs>(answer: (args: Args) => AnswerTo<A
     if (replyTo === undefined) return;
     (args.system as Directory).get(replyTo)?.send(answer(args));
   });
-  ANSWERS.set(action, answer);
+  REPLY_BUILDERS.set(action, answer);
   return action;
 };
 
 /**
  * The reply function of each `reply` action, so that a journal can commit the reply with the state.
  */
-export const ANSWERS = new WeakMap<object, (args: never) => EventObject>();
+export const REPLY_BUILDERS = new WeakMap<object, (args: never) => EventObject>();
 
 /** Keeps a function from taking its variable's name, which statecharts would display. */
 const anonymous = <Action>(action: Action): Action => action;

@@ -164,7 +164,7 @@ export class Reports extends Listeners<SupervisorReport> {
     this.#clock = clock;
   }
 
-  keepError(path: string, thrown: unknown): void {
+  recordError(path: string, thrown: unknown): void {
     const error = { atMs: this.#clock.now(), ...causeOf(thrown) };
     // Formatting a stack costs as much as a restart, so it is done only for crashes that are logged.
     if (this.#logger && this.#hasRoom())
@@ -180,7 +180,7 @@ export class Reports extends Listeners<SupervisorReport> {
   }
 
   /** Emits a report, but builds it only if a listener or the logger needs it. */
-  tell<Subject extends Omit<ChildReport, 'atMs'>, Type extends SupervisorReportType>(
+  report<Subject extends Omit<ChildReport, 'atMs'>, Type extends SupervisorReportType>(
     subject: Subject,
     type: Type,
     build: (subject: Subject) => BodyOf<Extract<SupervisorReport, { readonly type: Type }>>,
@@ -250,44 +250,45 @@ const levelOf = (type: SupervisorReportType): LogLine['level'] => LEVELS[type] ?
 /** Converts a report to a log entry, with the report itself in `details`. */
 export const lineOf = (report: SupervisorReport): LogLine => ({
   level: levelOf(report.type),
-  message: textOf(report),
+  message: formatReport(report),
   details: report,
 });
 
-function textOf(report: SupervisorReport): string {
+function formatReport(report: SupervisorReport): string {
   const { path } = report;
   switch (report.type) {
     case 'crash':
-      return `${path} crashed and will ${report.willRestart ? '' : 'not '}be restarted: ${endText(path, report.reason)}`;
+      return `${path} crashed and will ${report.willRestart ? '' : 'not '}be restarted: ${formatExit(path, report.reason)}`;
     case 'start_error':
-      return `${path} did not start: ${causeText(path, report.cause)}`;
+      return `${path} did not start: ${formatCause(path, report.cause)}`;
     case 'shutdown_error':
-      return `${path} did not stop cleanly: ${endText(path, report.reason)}`;
+      return `${path} did not stop cleanly: ${formatExit(path, report.reason)}`;
     case 'escalation':
-      return `${path} has exited: ${causeText(path, report.cause)}`;
+      return `${path} has exited: ${formatCause(path, report.cause)}`;
     case 'set_aside':
-      return causeText(path, report.cause);
+      return formatCause(path, report.cause);
     case 'quarantine':
-      return `${path} is starting from scratch: ${causeText(path, report.cause)}`;
+      return `${path} is starting from scratch: ${formatCause(path, report.cause)}`;
     case 'cluster_error':
-      return causeText(path, report.cause);
+      return formatCause(path, report.cause);
     case 'stray_error':
-      return `${path} caused an error that did not crash any actor: ${causeText(path, report.cause)}`;
+      return `${path} caused an error that did not crash any actor: ${formatCause(path, report.cause)}`;
     default:
       return `${path}: ${report.type}`;
   }
 }
 
-const endText = (path: string, { type, cause }: ExitReasonJson): string =>
-  cause ? causeText(path, cause) : `${type}.`;
+const formatExit = (path: string, { type, cause }: ExitReasonJson): string =>
+  cause ? formatCause(path, cause) : `${type}.`;
 
 /** Formats an error: its message, its root cause if that adds anything, the hint and the code. */
-function causeText(path: string, { code, message, hint, cause }: ErrorJson): string {
+function formatCause(path: string, { code, message, hint, cause }: ErrorJson): string {
   let first = cause;
   while (first && 'cause' in first && first.cause) first = first.cause;
   const more = first && !message.includes(first.message) ? `Cause: ${first.message}` : '';
   const sentences = [message.replace(`${path} crashed with `, ''), more, hint];
-  return `${sentences.filter(Boolean).map(ended).join(' ')} (${code})`;
+  return `${sentences.filter(Boolean).map(punctuated).join(' ')} (${code})`;
 }
 
-const ended = (sentence: string): string => (/[.!?]$/.test(sentence) ? sentence : `${sentence}.`);
+const punctuated = (sentence: string): string =>
+  /[.!?]$/.test(sentence) ? sentence : `${sentence}.`;

@@ -7,5 +7,5 @@ export const START_HOOK = Symbol.for('mycelium.startHook');
 /** Returns a promise to use in place of the start, or undefined if the tree may start. */
 export type StartHook = (spec: unknown) => Promise<never> | undefined;
 
-export const heldStart: StartHook = (spec) =>
+export const interceptStart: StartHook = (spec) =>
   (globalThis as { [START_HOOK]?: StartHook })[START_HOOK]?.(spec);

@@ -2,7 +2,7 @@
  * One supervisor: its children, and the decisions it makes when one of them exits (OTP's
  * `supervisor`).
  *
- * The code for a restart reads from top to bottom: `childEnded` records the exit, `#decide` applies
+ * The code for a restart reads from top to bottom: `childExited` records the exit, `#decide` applies
  * the restart type, `#restart` the backoff and strategy, `#admit` the intensity limit, and
  * `Child.launch` starts the child.
  *
@@ -27,7 +27,7 @@ import {
 import type { Asks } from './delivery/asks.ts';
 import type { DeadLetterReason, DeadLetters } from './delivery/dead-letters.ts';
 import { Fifo } from './delivery/fifo.ts';
-import { discardHeld } from './delivery/mailbox.ts';
+import { discardQueued } from './delivery/mailbox.ts';
 import type { RunQueue } from './delivery/run-queue.ts';
 import type { Persistence } from './durable/persistence.ts';
 import { supervisorError } from './errors.ts';
@@ -62,11 +62,11 @@ export interface TreeScope {
   readonly unknownFields: UnknownFields;
   readonly legacyStopAndResume: boolean;
   /** Sends an event to a path. `source` is the sender, if that is an actor in this tree. */
-  mail(path: string, event: EventObject, source: AnyActorRef | undefined): boolean;
+  sendToPath(path: string, event: EventObject, source: AnyActorRef | undefined): boolean;
   /** Records a dead letter. */
-  letter(path: string, event: EventObject, reason: DeadLetterReason): void;
+  addDeadLetter(path: string, event: EventObject, reason: DeadLetterReason): void;
   /** Reports an error that does not crash any actor. */
-  stray(path: string, incarnation: number, error: unknown): void;
+  reportStrayError(path: string, incarnation: number, error: unknown): void;
 }
 
 /**
@@ -103,9 +103,9 @@ export const NOT_FOUND = { ok: false, reason: 'not_found' } as const;
 
 /** A queued operation. */
 interface Request {
-  whenFree: () => void;
+  whenIdle: () => void;
   /** Called instead if the supervisor exits first. */
-  readonly whenGone: (answer: typeof NOT_FOUND) => void;
+  readonly whenStopped: (result: typeof NOT_FOUND) => void;
 }
 
 /** Children being started or stopped in order. Each is visited once, so the cost is linear. */
@@ -113,7 +113,7 @@ interface Sequence {
   readonly action: 'start' | 'stop';
   readonly children: readonly Child[];
   readonly done: () => void;
-  begun: number;
+  issued: number;
   finished: number;
   /** Whether the sequence is advancing now, or is queued to advance. */
   isBusy: boolean;
@@ -132,7 +132,7 @@ export class Supervisor {
   /** The parent ref that the children see. */
   readonly port: ParentPort;
   /** The children by ID, in start order. */
-  readonly table = new Map<string, Child>();
+  readonly children = new Map<string, Child>();
   /**
    * The numbers of live children, of supervisors, and of significant children that are running or
    * will restart.
@@ -143,15 +143,15 @@ export class Supervisor {
   readonly #owner: SupervisorOwner;
   readonly #past: PastChildren;
   #order = 0;
-  #numbered = 0;
+  #lastNumber = 0;
   #window: RestartWindow;
   /**
    * The start, stop or group restart in progress. Decisions and operations wait until it completes.
    */
   #sequence: Sequence | undefined;
-  #undecided = new Fifo<Child>();
+  #pendingExits = new Fifo<Child>();
   readonly #requests = new Fifo<Request>();
-  #isServing = false;
+  #isScheduled = false;
   /** The child that triggered the group restart, and the group's backoff timer. */
   #groupFrom: Child | undefined;
   #groupTimer: TimerId;
@@ -212,7 +212,7 @@ export class Supervisor {
   }
 
   get snapshot(): SupervisorSnapshot {
-    const { status, path, strategy, table, counts } = this;
+    const { status, path, strategy, children: table, counts } = this;
     return {
       status: status === 'stopped' ? 'stopped' : 'active',
       output: undefined,
@@ -223,65 +223,65 @@ export class Supervisor {
   }
 
   start(): void {
-    this.#enter('starting');
+    this.#setStatus('starting');
     const specs = this.isSimple ? [] : (this.spec.children ?? []);
     const children = specs.map((spec) => this.add(spec));
     const restored = this.scope.policy?.restore(this) ?? [];
-    this.#inOrder('start', children.concat(restored), () => {
-      this.#enter('running');
+    this.#runSequence('start', children.concat(restored), () => {
+      this.#setStatus('running');
       this.#owner.ready();
-      this.#becomeFree();
+      this.#runPending();
     });
   }
 
   /** Applies new flags. Restarts that were already counted still count. */
-  become(spec: SupervisorSpec): void {
+  setSpec(spec: SupervisorSpec): void {
     this.spec = spec;
     this.#window = this.#window.resized(this.intensity, this.periodMs);
     this.scope.policy?.flagsChanged(this);
   }
 
-  #enter(status: SupervisorStatus): void {
+  #setStatus(status: SupervisorStatus): void {
     this.status = status;
     this.sinceMs = this.scope.clock.now();
   }
 
   /** Handles the exit of an incarnation, for any reason. */
-  childEnded(child: Child, found: ExitReason): void {
-    const was = child.status;
+  childExited(child: Child, found: ExitReason): void {
+    const previous = child.status;
     // Reaching a final state after the stop command is a normal shutdown.
     const reason: ExitReason =
-      was === 'stopping' && found.type === 'normal' ? { type: 'shutdown' } : found;
+      previous === 'stopping' && found.type === 'normal' ? { type: 'shutdown' } : found;
     child.detach(reason);
-    if (was === 'stopping') this.#stopped(child, reason);
-    else if (was === 'starting') this.#startFailed(child, reason);
-    else this.#exited(child, reason);
+    if (previous === 'stopping') this.#handleStop(child, reason);
+    else if (previous === 'starting') this.#handleStartFailure(child, reason);
+    else this.#handleExit(child, reason);
     this.advance();
   }
 
-  #stopped(child: Child, reason: ExitReason): void {
-    const comesBack = this.#isInGroup(child) && child.restart !== 'temporary';
-    child.enter(comesBack ? 'restarting' : 'stopped');
-    const isMeant =
+  #handleStop(child: Child, reason: ExitReason): void {
+    const willRestart = this.#isInGroup(child) && child.restart !== 'temporary';
+    child.setStatus(willRestart ? 'restarting' : 'stopped');
+    const isExpected =
       reason.type === 'killed' ? child.shutdown === 'brutal_kill' : !isAbnormal(reason);
-    this.scope.reports.tell(child, isMeant ? 'shutdown' : 'shutdown_error', () => ({
+    this.scope.reports.report(child, isExpected ? 'shutdown' : 'shutdown_error', () => ({
       reason: exitReasonJson(child.path, reason),
     }));
-    if (!comesBack) this.retire(child);
-    child.settle({ type: 'ended' });
+    if (!willRestart) this.retire(child);
+    child.notifyWaiters({ type: 'ended' });
   }
 
-  #startFailed(child: Child, reason: ExitReason): void {
+  #handleStartFailure(child: Child, reason: ExitReason): void {
     const { path } = child;
     const { reports, policy } = this.scope;
     const cause =
       reason.type === 'error' ? reason.cause : (causeOf(reason) ?? endedBeforeReady(path, reason));
-    reports.keepError(path, cause);
+    reports.recordError(path, cause);
     if (policy?.startFailed(child, reason, cause)) return;
     this.reportStartError(child, cause);
     if (this.isEnding || child.waiters) child.abortStart(cause);
     else if (this.status === 'starting') {
-      child.enter('stopped');
+      child.setStatus('stopped');
       this.shutdown({ type: 'error', cause: startFailed(this.path, path, cause) });
     } else {
       this.#sequence = undefined;
@@ -290,22 +290,22 @@ export class Supervisor {
   }
 
   reportStartError(child: Child, cause: unknown): void {
-    this.scope.reports.tell(child, 'start_error', () => ({
+    this.scope.reports.report(child, 'start_error', () => ({
       cause: codedCause(child.path, cause).toJSON(),
       ...stackOf(cause),
     }));
   }
 
-  #exited(child: Child, reason: ExitReason): void {
+  #handleExit(child: Child, reason: ExitReason): void {
     const { reports } = this.scope;
     const willRestart = !this.isEnding && this.#needsRestart(child, reason);
-    if (reason.type === 'error') reports.keepError(child.path, reason.cause);
-    reports.tell(child, isAbnormal(reason) ? 'crash' : 'exit', () => ({
+    if (reason.type === 'error') reports.recordError(child.path, reason.cause);
+    reports.report(child, isAbnormal(reason) ? 'crash' : 'exit', () => ({
       reason: exitReasonJson(child.path, reason),
       willRestart,
       ...stackOf(causeOf(reason)),
     }));
-    child.enter(willRestart ? 'restarting' : 'stopped');
+    child.setStatus(willRestart ? 'restarting' : 'stopped');
     if (!this.isEnding) this.decideLater(child, reason);
   }
 
@@ -314,35 +314,35 @@ export class Supervisor {
   }
 
   decideLater(child: Child, reason: ExitReason): void {
-    child.undecided = reason;
-    this.#undecided.push(child);
-    if (!this.#sequence) this.#becomeFree();
+    child.pendingExit = reason;
+    this.#pendingExits.push(child);
+    if (!this.#sequence) this.#runPending();
   }
 
   /**
    * Runs when no sequence is in progress. Handles exited children first and then queued operations,
    * each in order.
    */
-  #becomeFree(): void {
+  #runPending(): void {
     this.#sequence = undefined;
     while (!this.#sequence && !this.isEnding && this.#hasWork) {
-      const child = this.#undecided.shift();
+      const child = this.#pendingExits.shift();
       if (child) this.#decide(child);
-      else this.#requests.shift()?.whenFree();
+      else this.#requests.shift()?.whenIdle();
       if (!this.#hasWork || !this.scope.queue.isLate) continue;
-      this.#serveLater();
+      this.#scheduleRequests();
       return;
     }
   }
 
   get #hasWork(): boolean {
-    return !this.#undecided.isEmpty || !this.#requests.isEmpty;
+    return !this.#pendingExits.isEmpty || !this.#requests.isEmpty;
   }
 
   #decide(child: Child): void {
-    const reason = child.undecided;
-    if (!reason || child.isGone) return;
-    child.undecided = undefined;
+    const reason = child.pendingExit;
+    if (!reason || child.isRemoved) return;
+    child.pendingExit = undefined;
     if (this.#needsRestart(child, reason)) {
       this.#restart(child, reason);
       return;
@@ -352,14 +352,14 @@ export class Supervisor {
     const { autoShutdown = 'never' } = this.spec;
     if (!child.spec.significant || autoShutdown === 'never') return;
     if (autoShutdown === 'all_significant' && this.#hasSignificantLeft) return;
-    this.scope.reports.tell(this, 'auto_shutdown', () => ({ child: child.path }));
+    this.scope.reports.report(this, 'auto_shutdown', () => ({ child: child.path }));
     this.shutdown({ type: 'shutdown' });
   }
 
   get #hasSignificantLeft(): boolean {
     return (
       this.counts.significant > 0 ||
-      [...this.table.values()].some((child) => child.spec.significant && child.suspension)
+      [...this.children.values()].some((child) => child.spec.significant && child.suspension)
     );
   }
 
@@ -367,15 +367,15 @@ export class Supervisor {
   #restart(child: Child, reason: ExitReason): void {
     const delayMinMs = this.scope.policy?.beforeRestart(child, reason) ?? 0;
     if (delayMinMs === Infinity) return;
-    child.enter('restarting');
+    child.setStatus('restarting');
     const delayMs = Math.max(this.#backoffMs(child), delayMinMs);
     if (delayMs > 0)
-      this.scope.reports.tell(child, 'backoff', () => ({
+      this.scope.reports.report(child, 'backoff', () => ({
         delayMs,
         attempt: child.failures?.count ?? 0,
       }));
     if (this.isGroup) this.#restartGroup(child, reason, delayMs);
-    else if (delayMs > 0) child.arm(delayMs, () => this.#restartOne(child, reason));
+    else if (delayMs > 0) child.setTimer(delayMs, () => this.#restartOne(child, reason));
     else this.#restartOne(child, reason);
   }
 
@@ -400,7 +400,7 @@ export class Supervisor {
     const isAdmitted = scope.policy?.admitRestart(child, reason);
     if (isAdmitted !== undefined) return isAdmitted;
     if (this.#window.admit(scope.clock.monotonicNow())) return true;
-    scope.reports.tell(this, 'intensity', () => ({ intensity, periodMs, child: child.path }));
+    scope.reports.report(this, 'intensity', () => ({ intensity, periodMs, child: child.path }));
     this.shutdown({ type: 'shutdown', cause: intensityReached(child, reason) });
     return false;
   }
@@ -413,15 +413,15 @@ export class Supervisor {
   #restartGroup(child: Child, reason: ExitReason, delayMs: number): void {
     // A group that is waiting for its backoff will restart this child too.
     if (this.#groupTimer !== undefined && this.#isInGroup(child)) return;
-    this.#dissolveGroup();
+    this.#cancelGroupRestart();
     if (delayMs <= 0 && !this.#admit(child, reason)) return;
     this.#groupFrom = child;
-    this.#enter('restarting');
+    this.#setStatus('restarting');
     const alive: Child[] = [];
-    for (const member of this.#group)
-      if (member.isAlive) alive.push(member);
-      else if (member.restart !== 'temporary') member.enter('restarting');
-    this.#inOrder('stop', alive.toReversed(), () => {
+    for (const sibling of this.#group)
+      if (sibling.isAlive) alive.push(sibling);
+      else if (sibling.restart !== 'temporary') sibling.setStatus('restarting');
+    this.#runSequence('stop', alive.toReversed(), () => {
       if (delayMs > 0) this.#startGroupLater(child, reason, delayMs);
       else this.#startGroup(child);
     });
@@ -437,22 +437,22 @@ export class Supervisor {
     };
     const timer = clock.setTimeout(() => queue.post({ run }), delayMs);
     this.#groupTimer = timer;
-    this.#becomeFree();
+    this.#runPending();
   }
 
   #startGroup(child: Child): void {
-    const members = this.#group.filter((member) => member.status === 'restarting');
-    if (!child.isGone) child.restarts++;
-    for (const member of members) member.isRestart = true;
-    this.#inOrder('start', members, () => {
-      this.#dissolveGroup();
-      this.#enter('running');
-      this.#becomeFree();
+    const siblings = this.#group.filter((sibling) => sibling.status === 'restarting');
+    if (!child.isRemoved) child.restarts++;
+    for (const sibling of siblings) sibling.isRestart = true;
+    this.#runSequence('start', siblings, () => {
+      this.#cancelGroupRestart();
+      this.#setStatus('running');
+      this.#runPending();
     });
   }
 
   get #group(): Child[] {
-    return [...this.table.values()].filter((child) => this.#isInGroup(child));
+    return [...this.children.values()].filter((child) => this.#isInGroup(child));
   }
 
   #isInGroup({ order }: Child): boolean {
@@ -461,7 +461,7 @@ export class Supervisor {
   }
 
   /** Cancels the group restart without changing its members. */
-  #dissolveGroup(): void {
+  #cancelGroupRestart(): void {
     this.#groupFrom = undefined;
     if (this.#groupTimer !== undefined) this.scope.clock.clearTimeout(this.#groupTimer);
     this.#groupTimer = undefined;
@@ -473,11 +473,11 @@ export class Supervisor {
    */
   shutdown(reason: ExitReason): void {
     if (this.isEnding) return;
-    this.#inOrder('stop', this.#quit(), () => {
+    this.#runSequence('stop', this.#beginShutdown(), () => {
       this.#clear();
       const cause = causeOf(reason);
       if (cause !== undefined)
-        this.scope.reports.tell(this, 'escalation', () => ({
+        this.scope.reports.report(this, 'escalation', () => ({
           to: this.asChild?.supervisor.path,
           cause: codedCause(this.path, cause).toJSON(),
         }));
@@ -486,43 +486,43 @@ export class Supervisor {
   }
 
   /** Kills all children and exits immediately, without a graceful shutdown. */
-  abandon(): void {
+  kill(): void {
     if (this.status === 'stopped') return;
-    for (const child of this.#quit()) {
+    for (const child of this.#beginShutdown()) {
       if (!child.isAlive) continue;
-      child.enter('stopping');
+      child.setStatus('stopping');
       child.kill();
     }
     this.#clear();
   }
 
   /** Cancels all running and queued work. Returns the live children in reverse order. */
-  #quit(): Child[] {
-    this.#enter('stopping');
+  #beginShutdown(): Child[] {
+    this.#setStatus('stopping');
     this.#sequence = undefined;
-    this.#dissolveGroup();
+    this.#cancelGroupRestart();
     const alive: Child[] = [];
-    for (const child of this.table.values())
+    for (const child of this.children.values())
       if (child.isAlive) alive.push(child);
       else child.cancelRestart();
-    this.#undecided = new Fifo();
-    while (!this.#requests.isEmpty) this.#requests.shift()?.whenGone(NOT_FOUND);
+    this.#pendingExits = new Fifo();
+    while (!this.#requests.isEmpty) this.#requests.shift()?.whenStopped(NOT_FOUND);
     return alive.toReversed();
   }
 
   #clear(): void {
     this.#sequence = undefined;
-    this.#enter('stopped');
-    for (const child of this.table.values()) this.#forget(child);
+    this.#setStatus('stopped');
+    for (const child of this.children.values()) this.#forget(child);
     // Clear in one call, because a Map that shrinks entry by entry is copied repeatedly.
-    this.table.clear();
+    this.children.clear();
   }
 
   /**
    * Starts or stops children one after another. The children of a pool are handled concurrently.
    */
-  #inOrder(action: Sequence['action'], children: readonly Child[], done: () => void): void {
-    this.#sequence = { action, children, done, begun: 0, finished: 0, isBusy: false };
+  #runSequence(action: Sequence['action'], children: readonly Child[], done: () => void): void {
+    this.#sequence = { action, children, done, issued: 0, finished: 0, isBusy: false };
     this.advance();
   }
 
@@ -554,10 +554,10 @@ export class Supervisor {
 
   /** Advances by one child. Returns false if the sequence must wait or is complete. */
   #step(sequence: Sequence): boolean {
-    const { action, children, begun, finished } = sequence;
-    const next = this.isSimple || begun === finished ? children[begun] : undefined;
+    const { action, children, issued, finished } = sequence;
+    const next = this.isSimple || issued === finished ? children[issued] : undefined;
     if (next) {
-      sequence.begun++;
+      sequence.issued++;
       if (action === 'stop') next.stop();
       else this.startOne(next);
       return true;
@@ -574,36 +574,36 @@ export class Supervisor {
   }
 
   startOne(child: Child): void {
-    if (child.isAlive || child.isGone) return;
+    if (child.isAlive || child.isRemoved) return;
     if (this.scope.policy?.hasFinished(child)) {
-      child.enter('stopped');
+      child.setStatus('stopped');
       this.decideLater(child, { type: 'normal' });
     } else child.launch();
   }
 
-  /** Runs `whenFree` when no sequence is under way, or `whenGone` if this supervisor ends first. */
-  request(whenFree: Request['whenFree'], whenGone: Request['whenGone']): void {
-    if (this.isEnding) whenGone(NOT_FOUND);
+  /** Runs `whenIdle` when no sequence is under way, or `whenStopped` if this supervisor ends first. */
+  request(whenIdle: Request['whenIdle'], whenStopped: Request['whenStopped']): void {
+    if (this.isEnding) whenStopped(NOT_FOUND);
     else {
-      const request: Request = { whenFree, whenGone };
+      const request: Request = { whenIdle, whenStopped };
       this.#requests.push(request);
-      this.#serveLater();
+      this.#scheduleRequests();
       // A queued request still runs in its caller's asynchronous context.
       const scope = this.#requests.isEmpty ? undefined : this.scope.queue.capture();
-      if (scope) request.whenFree = () => scope.runInAsyncScope(whenFree);
+      if (scope) request.whenIdle = () => scope.runInAsyncScope(whenIdle);
     }
   }
 
-  #serveLater(): void {
-    if (this.#isServing) return;
-    this.#isServing = true;
+  #scheduleRequests(): void {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
     this.scope.queue.runOrPost(this);
   }
 
   /** Called by the run queue. */
   run(): number {
-    this.#isServing = false;
-    if (!this.#sequence) this.#becomeFree();
+    this.#isScheduled = false;
+    if (!this.#sequence) this.#runPending();
     return 1;
   }
 
@@ -614,7 +614,7 @@ export class Supervisor {
     const past = this.#past.size > 0 ? this.#past.get(id) : undefined;
     const own = isSupervisorSpec(spec) && spec.id !== id ? { ...spec, id } : spec;
     const child = new Child(this, own, id, this.#order++, past);
-    this.table.set(id, child);
+    this.children.set(id, child);
     if (child.isSupervisor) this.counts.supervisors++;
     return child;
   }
@@ -623,19 +623,19 @@ export class Supervisor {
   nextTemplateId(templateId: string): string {
     let id: string;
     do {
-      this.#numbered = Math.max(this.#numbered, this.#order) + 1;
-      id = `${templateId}-${this.#numbered}`;
-    } while (this.table.has(id) || this.scope.policy?.isReserved(this, id));
+      this.#lastNumber = Math.max(this.#lastNumber, this.#order) + 1;
+      id = `${templateId}-${this.#lastNumber}`;
+    } while (this.children.has(id) || this.scope.policy?.isReserved(this, id));
     return id;
   }
 
   /** Creates the next incarnation of a child supervisor. */
-  nest(child: Child, spec: SupervisorSpec): Supervisor {
+  createNested(child: Child, spec: SupervisorSpec): Supervisor {
     const owner: SupervisorOwner = {
       child,
       ready: () => child.markReady(),
       ended: (reason) => {
-        if (child.nested === nested) this.childEnded(child, reason);
+        if (child.nested === nested) this.childExited(child, reason);
       },
     };
     const past = (child.past ??= new Map());
@@ -650,24 +650,24 @@ export class Supervisor {
     child.cancelRestart();
     if (child.restart === 'temporary' || this.isSimple) this.remove(child);
     else {
-      discardHeld(child);
+      discardQueued(child);
       this.scope.policy?.childChanged(child, 'stopped');
     }
   }
 
   /** Removes a stopped child. */
   remove(child: Child, how: Removal = 'removed'): void {
-    if (child.isGone) return;
+    if (child.isRemoved) return;
     this.#forget(child);
-    this.table.delete(child.id);
+    this.children.delete(child.id);
     this.scope.policy?.childChanged(child, how);
   }
 
   #forget(child: Child): void {
     const { id, order, incarnation, past } = child;
     child.cancelRestart();
-    discardHeld(child);
-    child.isGone = true;
+    discardQueued(child);
+    child.isRemoved = true;
     this.scope.refs.removed(child);
     if (child.isSupervisor) this.counts.supervisors--;
     // The root never restarts.

@@ -5,7 +5,7 @@ import type { AnyChildSpec, SupervisorSpec, TemplateChild, TreeSpec } from './ch
 import { Cell } from './delivery/cell.ts';
 import { Asks, type AskOptions } from './delivery/asks.ts';
 import { DeadLetters, type DeadLetterReason } from './delivery/dead-letters.ts';
-import { MailWarnings } from './delivery/warnings.ts';
+import { DeliveryWarnings } from './delivery/warnings.ts';
 import { describeTree, type TreeNode } from './describe.ts';
 import { supervisorError } from './errors.ts';
 import { codedCause, exitReasonJson, type ExitReason } from './exit-reason.ts';
@@ -14,18 +14,18 @@ import { Watchers, type DownEvent, type WatchEvent } from './watchers.ts';
 import { actorsOf, cellsOf } from './inspection/actors-of.ts';
 import { Inspection } from './inspection/inspection.ts';
 import type { InspectOptions, TreeInspection } from './inspection/inspection.types.ts';
-import { metricText } from './metric-text.ts';
+import { formatMetric } from './metric-text.ts';
 import type { Policy } from './policy.ts';
 import type { Logger, TreeOptions } from './ports.ts';
 import { Reports, type SupervisorReport } from './reports.ts';
 import { RunQueue, microtask } from './delivery/run-queue.ts';
-import { heldStart } from './start-hook.ts';
+import { interceptStart } from './start-hook.ts';
 import { Supervisor, type TreeScope } from './supervisor.ts';
 import * as operations from './operations.ts';
 import type { CheckedSpec, DynamicPath } from './typed-tree.types.ts';
 import type { SupervisorHandle, Tree } from './tree.types.ts';
 import { UnknownFields } from './unknown-fields.ts';
-import { NOT_YET } from './threads/thread-actor.ts';
+import { NO_SNAPSHOT_YET } from './threads/thread-actor.ts';
 import { Refs } from './xstate/tree-actor.ts';
 import { ActorHost, type Plans } from './xstate/adapter.ts';
 
@@ -94,18 +94,18 @@ export abstract class RootedTree implements Tree {
         // Report it only once, because the report is logged too.
         if (hasLoggerFailed) return;
         hasLoggerFailed = true;
-        stray(this.path, 1, error);
+        reportStrayError(this.path, 1, error);
       });
     const queue = new RunQueue(defer, clock, attribute);
-    const letter = (path: string, event: EventObject, reason: DeadLetterReason): void =>
+    const addDeadLetter = (path: string, event: EventObject, reason: DeadLetterReason): void =>
       this.deadLetters.add({ path, event, reason, atMs: clock.now() });
     const reports = new Reports(logger, clock);
     if (onReport) reports.add(onReport);
-    const stray = (path: string, incarnation: number, error: unknown): void => {
+    const reportStrayError = (path: string, incarnation: number, error: unknown): void => {
       const cause = codedCause(path, error).toJSON();
       reports.emit({ type: 'stray_error', atMs: clock.now(), path, incarnation, cause });
     };
-    const warnings = new MailWarnings(logger, clock, () => this.#root.table.values());
+    const warnings = new DeliveryWarnings(logger, clock, () => this.#root.children.values());
     const refs: Refs = new Refs({
       tree: this,
       root: () => this.#root,
@@ -125,13 +125,13 @@ export abstract class RootedTree implements Tree {
         undeliverable: (...args) => this.undeliverable(...args),
         misdirected: (...args) => warnings.misdirected(...args),
         emitted: (cell, event) => refs.emitted(cell, event),
-        stray,
-        mail: (...args) => this.mail(...args),
+        reportStrayError,
+        sendToPath: (...args) => this.sendToPath(...args),
       },
       root: this.path,
     });
     if (inspect) (host.system as AnyActor['system']).inspect(inspect);
-    this.deadLetters.onLetter = (lost) => {
+    this.deadLetters.onDeadLetter = (lost) => {
       if (options.warnsOfDeadLetters && !this.#root.isEnding) warnings.lost(lost);
     };
     return {
@@ -142,7 +142,7 @@ export abstract class RootedTree implements Tree {
       reports,
       refs,
       watchers: new Watchers(logger),
-      inspection: this.#createInspection(options, host, stray),
+      inspection: this.#createInspection(options, host, reportStrayError),
       deadLetters: this.deadLetters,
       asks: new Asks(this.path, clock),
       policy,
@@ -150,16 +150,16 @@ export abstract class RootedTree implements Tree {
       logger,
       unknownFields: new UnknownFields(logger),
       legacyStopAndResume: options.legacyStopAndResume ?? false,
-      mail: (...args) => this.mail(...args),
-      letter,
-      stray,
+      sendToPath: (...args) => this.sendToPath(...args),
+      addDeadLetter,
+      reportStrayError,
     };
   }
 
   #createInspection(
     { clock, defer }: TreeOptions,
     host: ActorHost,
-    stray: TreeScope['stray'],
+    reportStrayError: TreeScope['reportStrayError'],
   ): Inspection {
     const inspection: Inspection = new Inspection({
       clock,
@@ -168,17 +168,17 @@ export abstract class RootedTree implements Tree {
       switched: (isOn, hasSkipped) => {
         host.inspection = isOn ? inspection : undefined;
         host.skipping = hasSkipped ? inspection : undefined;
-        this.deadLetters.onInspect = isOn ? (letter) => inspection.lost(letter) : undefined;
+        this.deadLetters.onInspect = isOn ? (deadLetter) => inspection.lost(deadLetter) : undefined;
       },
-      failed: (cause) => stray(this.path, 1, observerFailed(this.path, cause)),
+      failed: (cause) => reportStrayError(this.path, 1, observerFailed(this.path, cause)),
     });
     return inspection;
   }
 
   start(): Promise<void> {
     if (this.#hasEnded) return Promise.reject(startAborted(this.path, 'has already stopped'));
-    const held = heldStart(this.#root.spec);
-    if (held) return held;
+    const intercepted = interceptStart(this.#root.spec);
+    if (intercepted) return intercepted;
     if (!this.#isStarted) {
       this.#isStarted = true;
       const { host, queue } = this.#scope;
@@ -229,7 +229,7 @@ export abstract class RootedTree implements Tree {
   send(path: string, event: EventObject): boolean {
     assertEvent(path, event);
     const caller = this.#scope.host.inspection && this.#caller();
-    return this.mail(path, event, undefined, caller);
+    return this.sendToPath(path, event, undefined, caller);
   }
 
   /** The actor of this tree in whose asynchronous context the current code runs. */
@@ -240,12 +240,14 @@ export abstract class RootedTree implements Tree {
 
   async ask(path: string, event: EventObject, options: AskOptions = {}): Promise<EventObject> {
     assertEvent(path, event);
-    return this.#scope.asks.ask(path, event, options, (asked) => this.mail(path, asked, undefined));
+    return this.#scope.asks.ask(path, event, options, (asked) =>
+      this.sendToPath(path, asked, undefined),
+    );
   }
 
   abstract sendDurably(...args: Parameters<Tree['sendDurably']>): ReturnType<Tree['sendDurably']>;
 
-  protected mail(
+  protected sendToPath(
     path: string,
     event: EventObject,
     source: AnyActorRef | undefined,
@@ -261,16 +263,16 @@ export abstract class RootedTree implements Tree {
   }
 
   protected deliverReply(address: string, reply: EventObject): boolean {
-    return this.#scope.asks.answer(address, reply);
+    return this.#scope.asks.resolve(address, reply);
   }
 
   protected undeliverable(path: string, event: EventObject, reason: DeadLetterReason): void {
-    this.#scope.letter(path, event, reason);
+    this.#scope.addDeadLetter(path, event, reason);
   }
 
   snapshotOf(path: string): Snapshot<unknown> | undefined {
     const snapshot = this.find(path)?.snapshot;
-    return snapshot === NOT_YET ? undefined : snapshot;
+    return snapshot === NO_SNAPSHOT_YET ? undefined : snapshot;
   }
 
   async read(path: string): Promise<Snapshot<unknown> | undefined> {
@@ -311,7 +313,9 @@ export abstract class RootedTree implements Tree {
 
   async metrics(): Promise<string> {
     const help = 'Events that this process could not deliver.';
-    return metricText('mesh_tree_dead_letters_total', 'counter', help, [[this.deadLetters.count]]);
+    return formatMetric('mesh_tree_dead_letters_total', 'counter', help, [
+      [this.deadLetters.count],
+    ]);
   }
 
   describe(): TreeNode {
@@ -398,7 +402,7 @@ export abstract class RootedTree implements Tree {
     let from = this.path.length + 1;
     while (supervisor) {
       const to = path.indexOf('/', from);
-      const child: Child | undefined = supervisor.table.get(
+      const child: Child | undefined = supervisor.children.get(
         to < 0 ? path.slice(from) : path.slice(from, to),
       );
       if (to < 0 || !child) return child;

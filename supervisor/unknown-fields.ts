@@ -141,8 +141,8 @@ export class UnknownFields {
     if (this.#warned.has(name) || this.#warned.size >= WARNINGS_MAX) return;
     this.#warned.add(name);
     const near = nearest(field, Object.keys(known));
-    const advice = near === undefined ? '' : ` Did you mean \`${at}${near}\`?`;
-    const message = `\`${name}\` is not a known ${what}, and is ignored.${advice}`;
+    const hint = near === undefined ? '' : ` Did you mean \`${at}${near}\`?`;
+    const message = `\`${name}\` is not a known ${what}, and is ignored.${hint}`;
     this.#logger?.({ level: 'warn', message });
   }
 }

@@ -49,13 +49,13 @@ export interface AskOptions {
   readonly id?: string | undefined;
 }
 
-interface Ask {
+interface PendingRequest {
   readonly path: string;
   readonly type: string;
   readonly promise: PromiseWithResolvers<EventObject>;
   readonly timer: TimerId;
   /** Whether the request is queued for the next incarnation instead of being held by an actor. */
-  isHeld: boolean;
+  isQueued: boolean;
 }
 
 /** The pending requests of one tree. */
@@ -66,7 +66,7 @@ export class Asks {
    */
   readonly #run: string;
   readonly #clock: Clock;
-  readonly #pending = new Map<string, Ask>();
+  readonly #pending = new Map<string, PendingRequest>();
   readonly #byPath = new Map<string, Set<string>>();
   #number = 0;
 
@@ -111,7 +111,7 @@ export class Asks {
       () => this.fail(replyTo, 'TIMED_OUT', `there was no reply within ${timeoutMs} ms`),
       timeoutMs,
     );
-    this.#pending.set(replyTo, { path, type: event.type, promise, timer, isHeld: false });
+    this.#pending.set(replyTo, { path, type: event.type, promise, timer, isQueued: false });
     this.#index(path).add(replyTo);
     try {
       if (!send({ ...event, replyTo } as Asked<EventObject>))
@@ -123,16 +123,16 @@ export class Asks {
   }
 
   /** Delivers a reply. Returns false if no request is waiting for it. */
-  answer(replyTo: string, event: EventObject): boolean {
+  resolve(replyTo: string, event: EventObject): boolean {
     const ask = this.#forget(replyTo);
     ask?.promise.resolve(event);
     return ask !== undefined;
   }
 
   /** Delivers a reply to each request to `path` whose address ends with `suffix`. */
-  answerAll(path: string, suffix: string, event: EventObject): void {
+  resolveAll(path: string, suffix: string, event: EventObject): void {
     for (const replyTo of this.#byPath.get(path) ?? [])
-      if (replyTo.endsWith(suffix)) this.answer(replyTo, event);
+      if (replyTo.endsWith(suffix)) this.resolve(replyTo, event);
   }
 
   reject(replyTo: string, error: unknown): void {
@@ -154,21 +154,21 @@ export class Asks {
   }
 
   /** Records whether the event is queued for the next incarnation. */
-  held(event: EventObject, isHeld: boolean): void {
+  markQueued(event: EventObject, isQueued: boolean): void {
     const ask = this.#pending.size > 0 && this.#pending.get(replyToOf(event));
-    if (ask) ask.isHeld = isHeld;
+    if (ask) ask.isQueued = isQueued;
   }
 
   /** Fails the requests that an exited incarnation of `path` had started to handle. */
   ended(path: string): void {
     if (this.#pending.size === 0) return;
     for (const replyTo of this.#byPath.get(path) ?? [])
-      if (this.#pending.get(replyTo)?.isHeld === false)
+      if (this.#pending.get(replyTo)?.isQueued === false)
         this.fail(replyTo, 'UNANSWERED', 'the actor exited before it replied');
   }
 
   /** Rejects the request with this address, if it is still pending. */
-  fail(replyTo: string, reason: FailedBy, found: string): void {
+  fail(replyTo: string, reason: FailureReason, found: string): void {
     const ask = this.#forget(replyTo);
     ask?.promise.reject(failed(reason, ask.path, ask.type, found));
   }
@@ -179,7 +179,7 @@ export class Asks {
     return asked;
   }
 
-  #forget(replyTo: string): Ask | undefined {
+  #forget(replyTo: string): PendingRequest | undefined {
     const ask = this.#pending.get(replyTo);
     if (!ask) return undefined;
     this.#pending.delete(replyTo);
@@ -197,9 +197,9 @@ const CODES = {
   UNANSWERED: 'MESH_ERR_SUPERVISOR_ASK_UNANSWERED',
   TIMED_OUT: 'MESH_ERR_SUPERVISOR_ASK_TIMED_OUT',
 } as const;
-type FailedBy = keyof typeof CODES;
+type FailureReason = keyof typeof CODES;
 
-const failed = (by: FailedBy, path: string, type: string, found: string): Error =>
+const failed = (by: FailureReason, path: string, type: string, found: string): Error =>
   supervisorError(CODES[by], `The request ${type} to ${path} failed: ${found}.`, {
     details: { path, type },
   });

@@ -9,7 +9,7 @@ import type { AsyncScope } from '../ports.ts';
 import type { Lane, LaneScope, SenderContext } from './run-queue.ts';
 
 /** A queued event. */
-export interface Letter {
+export interface QueuedEvent {
   readonly source: AnyActorRef | undefined;
   /** The actor that called `tree.send`. It is set only during inspection, and does not affect delivery. */
   readonly caller: Cell | undefined;
@@ -17,7 +17,7 @@ export interface Letter {
   /** The ID of the actor's own timer, if a timer sent the event. */
   readonly timer: string | undefined;
   readonly context: SenderContext | undefined;
-  next: Letter | undefined;
+  next: QueuedEvent | undefined;
 }
 
 /** A delayed event. */
@@ -39,9 +39,9 @@ export interface CellOwner {
    */
   cell?: Cell | undefined;
   /** Set while the cell's actor is a proxy for an actor in a thread. */
-  readonly placed?: object | undefined;
+  readonly threadProxy?: object | undefined;
   /** Called when the cell exits on its own. Runs from the run queue, never on the actor's stack. */
-  cellEnded(cell: Cell, reason: ExitReason): void;
+  cellExited(cell: Cell, reason: ExitReason): void;
   /** Set if the cell's mailbox is bounded. Events from other actors then go through `receive`. */
   readonly mailbox?: object | undefined;
   receive?(event: EventObject, source: AnyActorRef | undefined): void;
@@ -57,7 +57,7 @@ export interface CellHost {
   /** Passes an emitted event to its listeners. */
   emitted(cell: Cell, event: EventObject): void;
   /** Sends an event to a path in this host's tree. */
-  mail(path: string, event: EventObject): void;
+  sendToPath(path: string, event: EventObject): void;
 }
 
 /**
@@ -76,11 +76,15 @@ export interface CellDurability {
   /** Called when the actor is failing, while its timers and child actors still exist. */
   crashing(cell: Cell): void;
   /** Called just before the actor is stopped. */
-  leave(): void;
+  markStopping(): void;
   /** Returns true if a due timer must wait for older stored messages. It then calls `post` later. */
   deferTimer(timer: Timer, post: (event: EventObject) => void): boolean;
   /** Fires a deferred timer. Returns false if the event did not come from `deferTimer`. */
-  runTimer(cell: Cell, event: EventObject, deliver: (cell: Cell, letter: Letter) => void): boolean;
+  runTimer(
+    cell: Cell,
+    event: EventObject,
+    deliver: (cell: Cell, entry: QueuedEvent) => void,
+  ): boolean;
   /** Called when something changes outside a turn. */
   changed(): void;
   readonly deadlines: {
@@ -102,10 +106,10 @@ export class Cell implements Lane {
   readonly host: CellHost;
   /**
    * The supervised child. An actor that a machine spawned or invoked has that machine's cell as
-   * `keeper` instead.
+   * `parent` instead.
    */
   readonly owner: CellOwner | undefined;
-  readonly keeper: Cell | undefined;
+  readonly parent: Cell | undefined;
   readonly incarnation: number;
   /** Set as soon as the actor exists. */
   actor: AnyActorRef | undefined;
@@ -119,42 +123,42 @@ export class Cell implements Lane {
   scope: LaneScope | undefined;
   /** The number of queued events. */
   size = 0;
-  #head: Letter | undefined;
-  #tail: Letter | undefined;
+  #head: QueuedEvent | undefined;
+  #tail: QueuedEvent | undefined;
   #isQueued = false;
   /** The number of queued events that came from timers. Almost always 0. */
-  #timed = 0;
+  #timerEvents = 0;
 
   constructor(
     host: CellHost,
     owner: CellOwner | undefined,
-    keeper: Cell | undefined,
+    parent: Cell | undefined,
     incarnation: number,
   ) {
     this.host = host;
     this.owner = owner;
-    this.keeper = keeper;
+    this.parent = parent;
     this.incarnation = incarnation;
     this.actor = undefined;
     this.exit = undefined;
     this.owned = undefined;
     this.timers = undefined;
-    this.durability = keeper?.durability;
+    this.durability = parent?.durability;
     this.scope = undefined;
   }
 
   /** The path in the tree. A spawned or invoked actor's path extends its machine's. */
   get path(): string {
     if (this.owner) return this.owner.path;
-    return `${this.keeper?.path ?? ''}/${this.actor?.id ?? ''}`;
+    return `${this.parent?.path ?? ''}/${this.actor?.id ?? ''}`;
   }
 
   /** The cell of the supervised child that this cell belongs to. */
   get top(): Cell {
-    return this.keeper ? this.keeper.top : this;
+    return this.parent ? this.parent.top : this;
   }
 
-  get hasMail(): boolean {
+  get hasEvents(): boolean {
     // After an exit, queued events wait for the supervisor, which may be waiting for a commit.
     this.#isQueued = this.#head !== undefined && this.exit === undefined;
     return this.#isQueued;
@@ -165,7 +169,7 @@ export class Cell implements Lane {
   }
 
   post(source: AnyActorRef | undefined, event: EventObject, timer?: string, caller?: Cell): void {
-    const letter: Letter = {
+    const entry: QueuedEvent = {
       source,
       caller,
       event,
@@ -173,50 +177,50 @@ export class Cell implements Lane {
       context: this.host.senderContext(),
       next: undefined,
     };
-    if (timer !== undefined) this.#timed++;
+    if (timer !== undefined) this.#timerEvents++;
     this.size++;
-    if (this.#tail) this.#tail.next = letter;
-    else this.#head = letter;
-    this.#tail = letter;
+    if (this.#tail) this.#tail.next = entry;
+    else this.#head = entry;
+    this.#tail = entry;
     if (this.#isQueued) return;
     this.#isQueued = true;
     this.host.schedule(this);
   }
 
   /** Removes and returns the oldest event. */
-  take(): Letter | undefined {
-    const letter = this.#head;
-    if (!letter) return undefined;
-    if (letter.timer !== undefined) this.#timed--;
+  take(): QueuedEvent | undefined {
+    const entry = this.#head;
+    if (!entry) return undefined;
+    if (entry.timer !== undefined) this.#timerEvents--;
     this.size--;
-    this.#head = letter.next;
+    this.#head = entry.next;
     if (!this.#head) this.#tail = undefined;
-    return letter;
+    return entry;
   }
 
-  /** Removes and returns the oldest event that matches `mayGo`. */
-  remove(mayGo: (letter: Letter) => boolean): Letter | undefined {
-    let before: Letter | undefined;
-    for (let letter = this.#head; letter; before = letter, letter = letter.next) {
-      if (!mayGo(letter)) continue;
+  /** Removes and returns the oldest event that matches `matches`. */
+  remove(matches: (entry: QueuedEvent) => boolean): QueuedEvent | undefined {
+    let before: QueuedEvent | undefined;
+    for (let entry = this.#head; entry; before = entry, entry = entry.next) {
+      if (!matches(entry)) continue;
       if (!before) return this.take();
-      if (letter.timer !== undefined) this.#timed--;
+      if (entry.timer !== undefined) this.#timerEvents--;
       this.size--;
-      before.next = letter.next;
-      if (this.#tail === letter) this.#tail = before;
-      return letter;
+      before.next = entry.next;
+      if (this.#tail === entry) this.#tail = before;
+      return entry;
     }
     return undefined;
   }
 
   /** Removes the unread event of a timer that the actor cancelled after it fired. */
-  withdraw(timer: string): void {
-    if (this.#timed > 0) this.remove((letter) => letter.timer === timer);
+  removeTimerEvent(timer: string): void {
+    if (this.#timerEvents > 0) this.remove((entry) => entry.timer === timer);
   }
 
   /** Iterates over the queued events, oldest first. */
-  *unread(): Generator<Letter> {
-    for (let letter = this.#head; letter; letter = letter.next) yield letter;
+  *unread(): Generator<QueuedEvent> {
+    for (let entry = this.#head; entry; entry = entry.next) yield entry;
   }
 
   turn(quantum: number): number {

@@ -52,7 +52,7 @@ export class DeadLetters implements DeadLettersView {
   readonly #kept: DeadLetter[] = [];
   readonly #losses: DeadLetter[] = [];
   /** Called for each dead letter. */
-  onLetter: ((letter: DeadLetter) => void) | undefined = undefined;
+  onDeadLetter: ((letter: DeadLetter) => void) | undefined = undefined;
   /** Also called for each dead letter, but set only while the tree is being inspected. */
   onInspect: ((letter: DeadLetter) => void) | undefined = undefined;
 
@@ -65,7 +65,7 @@ export class DeadLetters implements DeadLettersView {
     if (isLoss && this.#losses.push(letter) > DEAD_LETTERS_KEPT_MAX) this.#losses.shift();
     this.#kept[this.#count % DEAD_LETTERS_KEPT_MAX] = letter;
     this.#count++;
-    this.onLetter?.(letter);
+    this.onDeadLetter?.(letter);
     this.onInspect?.(letter);
   }
 

@@ -14,13 +14,13 @@ import {
 import { isInternal, isStopCommand } from './commands.ts';
 import { supervisorError } from '../errors.ts';
 import { assertClonable } from '../threads/thread-logic.ts';
-import type { Cell, Letter } from './cell.ts';
+import type { Cell, QueuedEvent } from './cell.ts';
 import type { DeadLetterReason } from './dead-letters.ts';
 import { Fifo } from './fifo.ts';
 import { isOwn } from '../xstate/shape.ts';
 
 /** The number of events queued for a restarting child, unless its mailbox sets a capacity. */
-export const MAIL_HELD_MAX = 1000;
+export const RESTART_QUEUE_MAX = 1000;
 
 /** Statistics for a child's mailbox. */
 export interface MailboxInfo {
@@ -100,44 +100,44 @@ export function sendToChild(
   if (!isSupervisorSpec(spec) && spec.placement === 'thread')
     assertClonable('An event for', child.path, event);
   if (cell && !cell.exit) {
-    if (mailbox?.isStash && child.status === 'starting') return keep(child, event);
+    if (mailbox?.isStash && child.status === 'starting') return enqueue(child, event);
     if (mailbox && !hasRoom(child, mailbox, cell, event)) return false;
     cell.post(source, event, undefined, caller);
     return true;
   }
-  if (cell || child.status === 'restarting') return hold(child, event);
+  if (cell || child.status === 'restarting') return applyRestartPolicy(child, event);
   return refuse(child, event, 'not_running');
 }
 
 /**
  * Collects the unread events of an exited incarnation. Events that it sent to itself are discarded.
  */
-export function collectMail(child: Child): void {
-  const { cell, placed } = child;
+export function collectUnread(child: Child): void {
+  const { cell, threadProxy: placed } = child;
   if (!cell) return;
-  for (const event of placed?.takeUnhandled() ?? []) hold(child, event);
-  for (let letter = cell.take(); letter; letter = cell.take())
+  for (const event of placed?.takeUnhandled() ?? []) applyRestartPolicy(child, event);
+  for (let entry = cell.take(); entry; entry = cell.take())
     if (
-      isForeign(child, letter) &&
-      !child.supervisor.scope.policy?.unhandled(child, letter.event, 'unread')
+      isForeign(child, entry) &&
+      !child.supervisor.scope.policy?.unhandled(child, entry.event, 'unread')
     )
-      hold(child, letter.event);
+      applyRestartPolicy(child, entry.event);
 }
 
 /** Turns the queued events of a child that will not be started into dead letters. */
-export function discardHeld(child: Child): void {
-  const { held } = child;
-  child.held = undefined;
+export function discardQueued(child: Child): void {
+  const { queued: held } = child;
+  child.queued = undefined;
   for (let event = held?.shift(); event; event = held?.shift()) refuse(child, event, 'unhandled');
 }
 
 /** Delivers the queued events to a new incarnation. */
-export function deliverHeld(child: Child): void {
-  const { held, cell } = child;
+export function deliverQueued(child: Child): void {
+  const { queued: held, cell } = child;
   const { asks } = child.supervisor.scope;
-  child.held = undefined;
+  child.queued = undefined;
   for (let event = held?.shift(); event; event = held?.shift()) {
-    asks.held(event, false);
+    asks.markQueued(event, false);
     cell?.post(undefined, event);
   }
 }
@@ -146,7 +146,7 @@ export function deliverHeld(child: Child): void {
  * Whether an event came from outside, and not from the supervisor, the actor itself or its
  * children.
  */
-const isForeign = ({ cell }: Child, { source, event }: Letter): boolean =>
+const isForeign = ({ cell }: Child, { source, event }: QueuedEvent): boolean =>
   !isStopCommand(event) && !isInternal(event.type) && !isOwn(source, cell?.actor);
 
 const onRestartOf = ({ mailbox, spec }: Child): MailboxOnRestart => {
@@ -155,29 +155,29 @@ const onRestartOf = ({ mailbox, spec }: Child): MailboxOnRestart => {
 };
 
 /** Applies the restart policy to an event for the next incarnation. */
-function hold(child: Child, event: EventObject): boolean {
+function applyRestartPolicy(child: Child, event: EventObject): boolean {
   const policy = onRestartOf(child);
   if (policy === 'dead_letter') return refuse(child, event, 'unhandled');
-  return policy === 'drop' ? drop(child, event) : keep(child, event);
+  return policy === 'drop' ? drop(child, event) : enqueue(child, event);
 }
 
-function keep(child: Child, event: EventObject): boolean {
+function enqueue(child: Child, event: EventObject): boolean {
   const { mailbox } = child;
-  const held = (child.held ??= new Fifo());
-  const capacity = mailbox && mailbox.capacity < Infinity ? mailbox.capacity : MAIL_HELD_MAX;
+  const held = (child.queued ??= new Fifo());
+  const capacity = mailbox && mailbox.capacity < Infinity ? mailbox.capacity : RESTART_QUEUE_MAX;
   if (held.size >= capacity) {
     if (!mailbox) return refuse(child, event, 'mailbox_full');
     if (!isAdmitted(child, event, mailbox, () => held.shift())) return false;
   }
   held.push(event);
-  child.supervisor.scope.asks.held(event, true);
+  child.supervisor.scope.asks.markQueued(event, true);
   return true;
 }
 
 function hasRoom(child: Child, mailbox: Mailbox, cell: Cell, event: EventObject): boolean {
-  const inThread = child.placed?.backlog ?? 0;
+  const inThread = child.threadProxy?.backlog ?? 0;
   if (cell.size + inThread < mailbox.capacity) return true;
-  const dropOldest = () => cell.remove((letter) => isForeign(child, letter))?.event;
+  const dropOldest = () => cell.remove((entry) => isForeign(child, entry))?.event;
   return isAdmitted(child, event, mailbox, dropOldest);
 }
 

@@ -31,7 +31,7 @@ export interface LaneScope {
 export interface Lane {
   /** Handles up to `quantum` events that share a context, and returns how many it handled. */
   turn(quantum: number): number;
-  readonly hasMail: boolean;
+  readonly hasEvents: boolean;
   /** The context of the oldest event. */
   readonly nextContext?: SenderContext | undefined;
   /** The scope of the last turn, kept for reuse until the slice ends. */
@@ -49,7 +49,7 @@ export const SLICE_EVENTS_MAX = 1024;
  */
 export const SLICE_MS = 10;
 /** The maximum number of fast events between clock reads. One read costs as much as 0.04 events. */
-export const LOOK_EVERY_MAX = 16;
+export const CLOCK_READ_EVERY_MAX = 16;
 /** Only one in this many synchronous jobs is timed, as a sample for the rest. */
 const MEASURE_EVERY = 8;
 /** Events count as slow if more than this many milliseconds pass between two clock reads. */
@@ -108,7 +108,7 @@ export class RunQueue {
     if (!this.#clock) return this.#isOver;
     const nowMs = this.#clock.monotonicNow();
     const isQuick = nowMs - this.#clockReadMs < QUICK_MS;
-    this.#clockReadEvery = isQuick ? Math.min(this.#clockReadEvery * 2, LOOK_EVERY_MAX) : 1;
+    this.#clockReadEvery = isQuick ? Math.min(this.#clockReadEvery * 2, CLOCK_READ_EVERY_MAX) : 1;
     this.#eventsToClockRead = this.#clockReadEvery;
     this.#clockReadMs = nowMs;
     return (this.#isOver = nowMs >= this.#deadlineMs);
@@ -198,7 +198,7 @@ export class RunQueue {
    * Calls `run` and defers the events that it sends, because more work from the same turn may
    * follow.
    */
-  alone(run: () => void): void {
+  withoutFlush(run: () => void): void {
     const wasRunning = this.#isRunning;
     this.#isRunning = true;
     try {
@@ -309,7 +309,7 @@ export class RunQueue {
           ? turn.scope.runInAsyncScope(lane.turn, lane, QUANTUM)
           : this.#turnInNewScope(lane);
     } finally {
-      if (lane.hasMail) this.#lanes.push(lane);
+      if (lane.hasEvents) this.#lanes.push(lane);
     }
   }
 

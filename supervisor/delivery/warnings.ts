@@ -27,7 +27,7 @@ const MISTAKES: Partial<Record<DeadLetterReason, string>> = {
   supervisor: 'a supervisor does not accept events',
 };
 
-export class MailWarnings {
+export class DeliveryWarnings {
   readonly #logger: Logger | undefined;
   readonly #clock: Clock;
   readonly #topChildren: () => Iterable<Child>;
@@ -45,8 +45,8 @@ export class MailWarnings {
     if (why === undefined) return;
     this.#warn(path, (name) => {
       const near = reason === 'not_found' ? this.#nearestPath(name) : undefined;
-      const advice = near === undefined ? '' : ` Did you mean ${near}?`;
-      return `The event ${event.type} for ${name} was not delivered: ${why}.${advice}`;
+      const hint = near === undefined ? '' : ` Did you mean ${near}?`;
+      return `The event ${event.type} for ${name} was not delivered: ${why}.${hint}`;
     });
   }
 
@@ -59,7 +59,7 @@ export class MailWarnings {
     );
   }
 
-  #warn(about: string, textOf: (name: string) => string): void {
+  #warn(about: string, format: (name: string) => string): void {
     const nowMs = this.#clock.monotonicNow();
     if (nowMs - this.#sinceMs >= PERIOD_MS) {
       this.#sinceMs = nowMs;
@@ -68,7 +68,7 @@ export class MailWarnings {
     const name = about.slice(0, NAME_CHARS_MAX);
     if (this.#warned.size >= WARNINGS_MAX || this.#warned.has(name)) return;
     this.#warned.add(name);
-    this.#logger?.({ level: 'warn', message: textOf(name) });
+    this.#logger?.({ level: 'warn', message: format(name) });
   }
 
   /**
@@ -82,7 +82,7 @@ export class MailWarnings {
     for (const children of levels)
       for (const { id, path, spec, nested } of children) {
         if (paths.push(path) > COMPARED_MAX) break;
-        if (nested) levels.push(nested.table.values());
+        if (nested) levels.push(nested.children.values());
         if (!byId.has(id)) byId.set(id, path);
         if ('systemId' in spec && spec.systemId !== undefined) byId.set(spec.systemId, path);
       }

@@ -55,7 +55,7 @@ export function isUntilApplied(path: string, { until = 'stored', client }: SendD
 }
 
 /** An event in flight, tracked by object identity. */
-export interface Awaited {
+export interface AwaitedEvent {
   readonly path: string;
   readonly id: string | undefined;
   /** A monotonic time. */
@@ -66,14 +66,14 @@ export interface Awaited {
    * For a message from a durable actor: the journal note that the commit deletes, and a function
    * that returns it to the outbox.
    */
-  readonly letter?: { readonly note: string; again(): void };
+  readonly storedMessage?: { readonly note: string; requeue(): void };
   /** Called just before the step, with whether a transition will take the event. */
   onStep?: (isHandled: boolean) => void;
   resolve(receipt: DurableReceipt): void;
   reject(error: unknown): void;
 }
 
-type Refuse = (awaited: Awaited, reason: string) => void;
+type Refuse = (awaited: AwaitedEvent, reason: string) => void;
 
 /** The maximum number of events per tree that may be waiting for a commit. */
 export const AWAITED_MAX = 1_000_000;
@@ -84,9 +84,9 @@ export const AWAITED_MAX = 1_000_000;
  */
 export class Acknowledgements {
   readonly #clock: Clock;
-  readonly #awaited = new Map<EventObject, Awaited>();
+  readonly #awaited = new Map<EventObject, AwaitedEvent>();
   /** Timed-out events that have an ID and are still in a mailbox, by path and ID. */
-  readonly #late = new Map<string, Awaited>();
+  readonly #late = new Map<string, AwaitedEvent>();
   readonly #refuse: Refuse;
   #timer: TimerId;
   #isArmed = false;
@@ -100,17 +100,17 @@ export class Acknowledgements {
     return this.#awaited.size;
   }
 
-  add(event: EventObject, awaited: Awaited): void {
+  add(event: EventObject, awaited: AwaitedEvent): void {
     this.#awaited.set(event, awaited);
-    if (!this.#isArmed && !awaited.letter) this.#arm();
+    if (!this.#isArmed && !awaited.storedMessage) this.#arm();
   }
 
-  get(event: EventObject): Awaited | undefined {
+  get(event: EventObject): AwaitedEvent | undefined {
     return this.#awaited.size === 0 ? undefined : this.#awaited.get(event);
   }
 
   /** Stops tracking the event and returns its waiter. */
-  take(event: EventObject): Awaited | undefined {
+  take(event: EventObject): AwaitedEvent | undefined {
     const awaited = this.get(event);
     if (awaited) this.#awaited.delete(event);
     if (awaited?.isLate && this.#late.get(keyOf(awaited)) === awaited)
@@ -132,9 +132,9 @@ export class Acknowledgements {
    * Handles an event that an incarnation left unread. Returns true if the outbox owns it and will
    * redeliver it.
    */
-  takeBack(event: EventObject): boolean {
-    if (!this.get(event)?.letter) return false;
-    this.take(event)?.letter?.again();
+  requeue(event: EventObject): boolean {
+    if (!this.get(event)?.storedMessage) return false;
+    this.take(event)?.storedMessage?.requeue();
     return true;
   }
 
@@ -155,7 +155,7 @@ export class Acknowledgements {
     const nowMs = this.#clock.monotonicNow();
     let isAwaited = false;
     for (const awaited of this.#awaited.values()) {
-      if (awaited.isLate || awaited.letter) continue;
+      if (awaited.isLate || awaited.storedMessage) continue;
       if (awaited.deadlineMs > nowMs) {
         isAwaited = true;
         continue;
@@ -168,7 +168,7 @@ export class Acknowledgements {
   }
 }
 
-const keyOf = ({ path, id }: Awaited): string => `${path}//${id}`;
+const keyOf = ({ path, id }: AwaitedEvent): string => `${path}//${id}`;
 
 /** The error for an event that could not be stored. */
 export const eventRefused = (path: string, reason: string): CodedError =>

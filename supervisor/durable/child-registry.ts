@@ -19,9 +19,9 @@ import type { Persistence } from './persistence.ts';
 import { plainJsonOf } from './plain-json.ts';
 
 /** How long a removed child's event IDs are kept. HTTP clients and webhooks retry for days. */
-export const ENDED_KEPT_MS = 7 * 24 * 3_600_000;
+export const ENDED_RETENTION_MS = 7 * 24 * 3_600_000;
 /** The maximum number of expired `ended` notes deleted each time a new one is written. */
-const EXPIRED_AT_ONCE = 64;
+const EXPIRED_BATCH_MAX = 64;
 /** The spec fields that are plain data. The others are code, and come from a template. */
 const DATA_FIELDS = [
   'input',
@@ -64,7 +64,7 @@ const isEndedNote = (note: Partial<EndedNote>): note is EndedNote =>
   typeof note.atMs === 'number' && Array.isArray(note.ids);
 
 /** A durable child, or an added supervisor with a durable descendant. */
-export interface Member {
+export interface RegistryEntry {
   /** For an added child, its spec in memory and its note in the journal. */
   spec?: AnyChildSpec;
   note?: ChildNote | undefined;
@@ -73,14 +73,14 @@ export interface Member {
   isFinished?: boolean;
   /** The child's start could not be committed and is being rolled back. */
   hasFailed?: boolean;
-  /** The child's own restart count. `setAside` is the reason why it is suspended. */
+  /** The child's own restart count. `suspension` is the reason why it is suspended. */
   window?: RestartWindow | undefined;
-  setAside?: CodedError | undefined;
+  suspension?: CodedError | undefined;
 }
 
-interface Returning {
+interface RestoredChild {
   readonly id: string;
-  readonly member: Member;
+  readonly entry: RegistryEntry;
   readonly spec: AnyChildSpec;
 }
 
@@ -98,61 +98,61 @@ export class ChildRegistry {
   readonly finishedUnclaimed = new Set<string>();
   readonly #persistence: Persistence;
   /** Keyed by supervisor path and then by ID, in start order. */
-  readonly #members = new Map<string, Map<string, Member>>();
+  readonly #entries = new Map<string, Map<string, RegistryEntry>>();
   /** Paths with an `ended` note, oldest first. */
   readonly #ended: Set<string>;
   /** Restored children that have not been added yet, in start order. */
-  readonly #returning = new WeakMap<Supervisor, Fifo<Returning>>();
+  readonly #waiting = new WeakMap<Supervisor, Fifo<RestoredChild>>();
   #nextExpiryMs = 0;
 
   /** A record without a note belongs to a static child, or was written by an older release. */
   constructor(persistence: Persistence, recorded: readonly string[]) {
     this.#persistence = persistence;
     for (const path of persistence.notes('child'))
-      this.#memberAt(path).note = persistence.readNote('child', path, isChildNote);
-    for (const path of recorded) this.#memberAt(path);
+      this.#entryAt(path).note = persistence.readNote('child', path, isChildNote);
+    for (const path of recorded) this.#entryAt(path);
     this.#ended = new Set(persistence.notes('ended'));
     this.#expire();
   }
 
-  #memberAt(path: string): Member {
+  #entryAt(path: string): RegistryEntry {
     const at = path.lastIndexOf('/');
-    const [above, id] = [path.slice(0, at), path.slice(at + 1)];
-    let members = this.#members.get(above);
-    if (!members) this.#members.set(above, (members = new Map()));
-    let member = members.get(id);
-    if (!member) members.set(id, (member = {}));
-    return member;
+    const [parentPath, id] = [path.slice(0, at), path.slice(at + 1)];
+    let entries = this.#entries.get(parentPath);
+    if (!entries) this.#entries.set(parentPath, (entries = new Map()));
+    let entry = entries.get(id);
+    if (!entry) entries.set(id, (entry = {}));
+    return entry;
   }
 
-  /** Whether the supervisor at `above` has a durable child with this ID, running or not. */
-  has(above: string, id: string): boolean {
-    const member = this.#members.get(above)?.get(id);
-    return member !== undefined && member.note?.status !== 'failed';
+  /** Whether the supervisor at `parentPath` has a durable child with this ID, running or not. */
+  has(parentPath: string, id: string): boolean {
+    const entry = this.#entries.get(parentPath)?.get(id);
+    return entry !== undefined && entry.note?.status !== 'failed';
   }
 
   /**
    * Restores the added children of a starting supervisor, and returns those that were running. A
    * record without a note waits for `startChild`, as it did in the release that wrote it.
    */
-  recall(supervisor: Supervisor): Child[] {
-    const returning = new Fifo<Returning>();
+  restore(supervisor: Supervisor): Child[] {
+    const waiting = new Fifo<RestoredChild>();
     const unknown: string[] = [];
-    for (const [id, member] of this.#members.get(supervisor.path) ?? []) {
-      const { note } = member;
-      if (!note || note.status === 'failed' || supervisor.table.has(id)) continue;
-      const spec = member.spec ?? this.#specOf(supervisor, id, note);
-      if (spec) returning.push({ id, member, spec });
+    for (const [id, entry] of this.#entries.get(supervisor.path) ?? []) {
+      const { note } = entry;
+      if (!note || note.status === 'failed' || supervisor.children.has(id)) continue;
+      const spec = entry.spec ?? this.#specOf(supervisor, id, note);
+      if (spec) waiting.push({ id, entry, spec });
       else if (!note.status) unknown.push(id);
     }
-    this.#returning.set(supervisor, returning);
-    const children = this.admit(supervisor);
-    if (!returning.isEmpty)
+    this.#waiting.set(supervisor, waiting);
+    const children = this.addRestored(supervisor);
+    if (!waiting.isEmpty)
       supervisor.scope.logger?.({
         level: 'warn',
         message:
           `${supervisor.path} has more durable children in the journal than \`maxChildren\` allows. ` +
-          `${returning.size} of them will start as others exit.`,
+          `${waiting.size} of them will start as others exit.`,
       });
     if (unknown.length > 0)
       supervisor.scope.logger?.({
@@ -166,21 +166,21 @@ export class ChildRegistry {
   }
 
   /** Adds as many restored children as `maxChildren` allows. Returns those that were running. */
-  admit(supervisor: Supervisor): Child[] {
+  addRestored(supervisor: Supervisor): Child[] {
     const children: Child[] = [];
-    const returning = this.#returning.get(supervisor);
-    while (supervisor.table.size < (supervisor.spec.maxChildren ?? Infinity)) {
-      const next = returning?.shift();
+    const waiting = this.#waiting.get(supervisor);
+    while (supervisor.children.size < (supervisor.spec.maxChildren ?? Infinity)) {
+      const next = waiting?.shift();
       if (!next) break;
-      const { id, member, spec } = next;
+      const { id, entry, spec } = next;
       const child = supervisor.add(spec, id);
       child.isAdded = true;
-      child.member = Object.assign(member, {
+      child.registryEntry = Object.assign(entry, {
         spec: child.spec,
         isUnclaimed: true,
         window: undefined,
       });
-      if (member.note?.status !== 'stopped') children.push(child);
+      if (entry.note?.status !== 'stopped') children.push(child);
     }
     return children;
   }
@@ -214,58 +214,61 @@ export class ChildRegistry {
    */
   starting(child: Child): void {
     const { spec } = child;
-    if (isSupervisorSpec(spec) ? !child.member : !resumeOf(spec)) return;
-    const member = (child.member ??= this.#memberAt(child.path));
+    if (isSupervisorSpec(spec) ? !child.registryEntry : !resumeOf(spec)) return;
+    const entry = (child.registryEntry ??= this.#entryAt(child.path));
     this.finishedUnclaimed.delete(child.path);
-    member.isFinished = false;
-    member.hasFailed = false;
-    member.setAside = undefined;
-    if (!child.isRestart) member.window = undefined;
+    entry.isFinished = false;
+    entry.hasFailed = false;
+    entry.suspension = undefined;
+    if (!child.isRestart) entry.window = undefined;
     if (!child.isSupervisor && !isRemembered(spec)) return;
     for (let at: Child | undefined = child; at; at = at.supervisor.asChild)
       if (at.isAdded) this.#note(at, undefined);
   }
 
   #note(child: Child, status: ChildNote['status']): void {
-    const member = (child.member ??= this.#memberAt(child.path));
-    const known = member.spec === child.spec ? member.note : undefined;
+    const entry = (child.registryEntry ??= this.#entryAt(child.path));
+    const known = entry.spec === child.spec ? entry.note : undefined;
     if (known && known.status === status) return;
-    member.spec = child.spec;
-    member.note = { ...(known ?? noteOf(child)), status };
-    this.#persistence.writeNote('child', child.path, member.note);
+    entry.spec = child.spec;
+    entry.note = { ...(known ?? noteOf(child)), status };
+    this.#persistence.writeNote('child', child.path, entry.note);
   }
 
   /** Records that a durable child has reached its final state, in this run or an earlier one. */
   finished(child: Child): void {
-    const member = (child.member ??= this.#memberAt(child.path));
-    member.isFinished = true;
-    if (member.isUnclaimed && child.durable) this.finishedUnclaimed.add(child.path);
+    const entry = (child.registryEntry ??= this.#entryAt(child.path));
+    entry.isFinished = true;
+    if (entry.isUnclaimed && child.durable) this.finishedUnclaimed.add(child.path);
   }
 
   /** Records that the child stays in its supervisor but does not run until `restartChild`. */
   stopped(child: Child): void {
-    if (child.isAdded && child.member?.note) this.#note(child, 'stopped');
+    if (child.isAdded && child.registryEntry?.note) this.#note(child, 'stopped');
   }
 
   /** Records that the child's first start failed. Its data is kept for the next `startChild`. */
   failed(child: Child): void {
-    if (!child.member?.note) return;
+    if (!child.registryEntry?.note) return;
     if (this.#persistence.isAbsent(child.path)) this.removed(child, []);
     else this.#note(child, 'failed');
   }
 
   /** Records that the child was removed. `ids` are the event IDs that it had applied. */
-  removed({ id, path, spec, member, supervisor }: Child, ids: readonly string[]): void {
-    const members = this.#members.get(supervisor.path);
-    members?.delete(id);
-    if (members?.size === 0) this.#members.delete(supervisor.path);
-    if (!member?.isFinished) this.finishedUnclaimed.delete(path);
-    if (member?.note) this.#persistence.writeNote('child', path, undefined);
+  removed(
+    { id, path, spec, registryEntry: entry, supervisor }: Child,
+    ids: readonly string[],
+  ): void {
+    const entries = this.#entries.get(supervisor.path);
+    entries?.delete(id);
+    if (entries?.size === 0) this.#entries.delete(supervisor.path);
+    if (!entry?.isFinished) this.finishedUnclaimed.delete(path);
+    if (entry?.note) this.#persistence.writeNote('child', path, undefined);
     if (ids.length === 0 || !isRemembered(spec)) return;
     const note: EndedNote = {
       atMs: this.#persistence.clock.now(),
       ids,
-      isFinished: member?.isFinished ?? false,
+      isFinished: entry?.isFinished ?? false,
     };
     this.#persistence.writeNote('ended', path, note);
     this.#ended.delete(path);
@@ -281,16 +284,18 @@ export class ChildRegistry {
   endOf(path: string): EndedNote | undefined {
     if (!this.#ended.has(path)) return undefined;
     const note = this.#persistence.readNote('ended', path, isEndedNote);
-    return note && note.atMs + ENDED_KEPT_MS > this.#persistence.clock.now() ? note : undefined;
+    return note && note.atMs + ENDED_RETENTION_MS > this.#persistence.clock.now()
+      ? note
+      : undefined;
   }
 
   /** Deletes expired notes. It uses no timer, which would keep an idle program alive. */
   #expire(): void {
     if (this.#persistence.clock.now() < this.#nextExpiryMs) return;
-    for (const path of this.#ended.values().take(EXPIRED_AT_ONCE)) {
+    for (const path of this.#ended.values().take(EXPIRED_BATCH_MAX)) {
       const note = this.endOf(path);
       if (note) {
-        this.#nextExpiryMs = note.atMs + ENDED_KEPT_MS;
+        this.#nextExpiryMs = note.atMs + ENDED_RETENTION_MS;
         return;
       }
       this.#ended.delete(path);

@@ -5,7 +5,7 @@
 import type { EventObject, Snapshot } from 'xstate';
 import type { Cell } from '../delivery/cell.ts';
 import type { DurableActor } from './durable-actor.ts';
-import { ANSWERS } from '../reply.ts';
+import { REPLY_BUILDERS } from '../reply.ts';
 import {
   NOT_STARTED,
   STOPPED,
@@ -27,31 +27,31 @@ export const startsWork = ({ logic }: ActorInternals): boolean =>
   logic.start !== undefined && !isMachine(logic);
 
 /** Intercepts the effects of a new actor. */
-export function holdEffects(durability: DurableActor, cell: Cell, actor: ActorInternals): void {
+export function deferEffects(durability: DurableActor, cell: Cell, actor: ActorInternals): void {
   const scope = actor._actorScope as ScopeInternals;
   const { actionExecutor, emit } = scope;
-  const hold = (effect: () => void): void => {
+  const defer = (effect: () => void): void => {
     const context = cell.host.capture();
-    durability.hold(cell, context ? () => context.runInAsyncScope(effect) : effect);
+    durability.defer(cell, context ? () => context.runInAsyncScope(effect) : effect);
   };
-  const holdAction = (action: CustomAction): void => {
+  const deferAction = (action: CustomAction): void => {
     // With nothing to execute, XState only reports the action to its observers.
     if (actor.system._isInspected) actionExecutor({ ...action, exec: undefined });
-    if (!isAnswerMailed(durability, cell, action)) hold(() => perform(action));
+    if (!commitsReply(durability, cell, action)) defer(() => perform(action));
   };
-  scope.emit = (event) => hold(() => emit(event));
+  scope.emit = (event) => defer(() => emit(event));
   scope.actionExecutor = (action) => {
     if (action.type.startsWith('xstate.') || !action.exec) actionExecutor(action);
     // A child's initial actions wait for its start, which may never come. The supervised actor
     // always starts, and its initial actions run before its invocations.
     else if (actor._processingStatus === NOT_STARTED && !cell.owner)
-      scope.defer(holdAction.bind(undefined, action));
-    else holdAction(action);
+      scope.defer(deferAction.bind(undefined, action));
+    else deferAction(action);
   };
-  if (!cell.owner && startsWork(actor)) holdStart(cell, actor, hold);
+  if (!cell.owner && startsWork(actor)) deferStart(cell, actor, defer);
 }
 
-function holdStart(cell: Cell, actor: ActorInternals, hold: (effect: () => void) => void): void {
+function deferStart(cell: Cell, actor: ActorInternals, defer: (effect: () => void) => void): void {
   const start = actor.start.bind(actor);
   const send = actor._send.bind(actor);
   let early: EventObject[] | undefined;
@@ -60,7 +60,7 @@ function holdStart(cell: Cell, actor: ActorInternals, hold: (effect: () => void)
     send(event);
   };
   actor.start = () => {
-    hold(() => {
+    defer(() => {
       const events = early;
       early = undefined;
       if (actor._processingStatus !== STOPPED) start();
@@ -89,13 +89,13 @@ function startAndStop(actor: ActorInternals, events: readonly EventObject[]): vo
 /**
  * A reply to another process is committed as a message, together with the state that produced it.
  */
-function isAnswerMailed(actor: DurableActor, cell: Cell, { exec, info }: CustomAction): boolean {
-  const answer = exec && ANSWERS.get(exec);
-  if (!answer) return false;
+function commitsReply(actor: DurableActor, cell: Cell, { exec, info }: CustomAction): boolean {
+  const buildReply = exec && REPLY_BUILDERS.get(exec);
+  if (!buildReply) return false;
   const { replyTo } = (info as { event: { replyTo?: string } }).event;
   return (
     replyTo !== undefined &&
-    actor.commitsMailTo(replyTo) &&
-    actor.mail(cell, replyTo, answer(info as never))
+    actor.commitsMessagesTo(replyTo) &&
+    actor.commitMessage(cell, replyTo, buildReply(info as never))
   );
 }

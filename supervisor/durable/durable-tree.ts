@@ -13,21 +13,21 @@ import { RootedTree, type Features } from '../tree.ts';
 import { eventRefused, type DurableReceipt, type SendDurably } from './acknowledgements.ts';
 import type { Journal } from './journal.ts';
 import { askOnce, replyOnce } from './outcomes.ts';
-import { Persistence, obstacleOf } from './persistence.ts';
+import { Persistence, refusalReasonOf } from './persistence.ts';
 
 export class DurableTree extends RootedTree {
   constructor(spec: SupervisorSpec, options: TreeOptions, features: Features) {
     super(spec, options, features);
-    const persistence = options.journal && this.createLedger(options, options.journal);
+    const persistence = options.journal && this.createPersistence(options, options.journal);
     this.scope.persistence = persistence;
-    const { onLetter } = this.deadLetters;
-    this.deadLetters.onLetter = (lost) => {
+    const { onDeadLetter } = this.deadLetters;
+    this.deadLetters.onDeadLetter = (lost) => {
       persistence?.acknowledgements.refuse(lost.event, lost.reason);
-      onLetter?.(lost);
+      onDeadLetter?.(lost);
     };
   }
 
-  protected createLedger(
+  protected createPersistence(
     { clock, defer, tracer }: TreeOptions,
     journal: Journal,
     onOverdue?: (path: string) => void,
@@ -45,9 +45,9 @@ export class DurableTree extends RootedTree {
       defer: defer ?? microtask,
       host: {
         fail: (cell, error) => host.fail(cell, error),
-        run: (cell, effect) => host.release(cell, effect),
-        stray: (path, error) => report('stray_error', path, error),
-        setAside: (path, error) => report('quarantine', path, error),
+        run: (cell, effect) => host.runEffect(cell, effect),
+        reportStrayError: (path, error) => report('stray_error', path, error),
+        reportQuarantine: (path, error) => report('quarantine', path, error),
         onOverdue,
       },
     });
@@ -116,7 +116,7 @@ export class DurableTree extends RootedTree {
     if (found instanceof Supervisor) return Promise.reject(eventRefused(path, 'supervisor'));
     return (
       this.scope.persistence?.sendDurably(found, path, event, options) ??
-      Promise.reject(eventRefused(path, obstacleOf(found) ?? 'no_journal'))
+      Promise.reject(eventRefused(path, refusalReasonOf(found) ?? 'no_journal'))
     );
   }
 }

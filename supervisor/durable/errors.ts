@@ -103,5 +103,5 @@ export const isJournalDown = (reason: ExitReason): boolean =>
   reason.type === 'error' && codeOf(reason.cause) === 'MESH_ERR_JOURNAL_UNAVAILABLE';
 
 /** Whether the actor failed to start because its saved state is incompatible with its machine. */
-export const isHeld = (reason: ExitReason): boolean =>
+export const isStateIncompatible = (reason: ExitReason): boolean =>
   reason.type === 'error' && codeOf(reason.cause) === 'MESH_ERR_JOURNAL_SNAPSHOT_HELD';

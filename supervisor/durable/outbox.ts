@@ -14,7 +14,7 @@ import type { DeadLetterReason } from '../delivery/dead-letters.ts';
 import { sendToChild } from '../delivery/mailbox.ts';
 import type { Supervisor } from '../supervisor.ts';
 import { pathOfRef } from './xstate-durable.ts';
-import type { HeldEffect } from './durable-actor.ts';
+import type { DeferredEffect } from './durable-actor.ts';
 import { RECORD_CHARS_MAX } from './journal.ts';
 import type { Persistence } from './persistence.ts';
 import { plainJsonOf } from './plain-json.ts';
@@ -40,7 +40,7 @@ export type SendKeyed = (
   options: { id: string },
 ) => Promise<unknown>;
 
-interface MailNote {
+interface MessageNote {
   readonly to: string;
   readonly event: EventObject;
   /** The wall-clock send time. Older releases did not write it. */
@@ -54,7 +54,7 @@ interface MailNote {
   readonly refs?: Readonly<Record<string, string>>;
 }
 
-interface Letter {
+interface StoredMessage {
   readonly id: string;
   readonly to: string;
   /** Undefined while the message waits, so that a backlog needs little memory. */
@@ -72,14 +72,14 @@ interface Letter {
  * `later`: a durable child that does not exist right now. `nobody`: a durable pool has no such
  * member.
  */
-type Receiver = Child | 'keyed' | 'later' | 'nobody' | undefined;
+type Recipient = Child | 'keyed' | 'later' | 'nobody' | undefined;
 
 export class Outbox {
   readonly #persistence: Persistence;
   readonly #root: Supervisor;
   readonly #sendKeyed: SendKeyed;
   /** Committed but unapplied messages, by recipient, oldest first. */
-  readonly #waiting = new Map<string, Set<Letter>>();
+  readonly #waiting = new Map<string, Set<StoredMessage>>();
   /** The recipients whose backlog continues once they have handled the loaded part. */
   readonly #paused = new Set<string>();
   readonly #warned = new Set<string>();
@@ -96,7 +96,7 @@ export class Outbox {
     this.#sendKeyed = sendKeyed;
     for (const id of persistence.notes('mail')) {
       this.#number = Math.max(this.#number, Number.parseInt(id) || 0);
-      const note = persistence.readNote('mail', id, isMailNote);
+      const note = persistence.readNote('mail', id, isMessageNote);
       if (!note) continue;
       const { to, atMs = 0, trace } = note;
       const chars = persistence.charsOfNote('mail', id);
@@ -105,8 +105,8 @@ export class Outbox {
   }
 
   /** Returns undefined for a message that is damaged. Throws the same errors as `Journal.load`. */
-  #load({ id }: Letter): EventObject | undefined {
-    const note = this.#persistence.readNote('mail', id, isMailNote);
+  #load({ id }: StoredMessage): EventObject | undefined {
+    const note = this.#persistence.readNote('mail', id, isMessageNote);
     if (!note) return undefined;
     const system = this.#root.scope.host.system as AnyActor['system'];
     for (const [field, path] of Object.entries(note.refs ?? {}))
@@ -118,8 +118,8 @@ export class Outbox {
    * Returns the write for the sender's commit and the effect to run afterwards. Returns undefined
    * if the event must be sent as a plain effect.
    */
-  letter(cell: Cell, to: string, event: EventObject, trace?: string): HeldEffect | undefined {
-    if (!this.#receiverAt(to)) return undefined;
+  prepare(cell: Cell, to: string, event: EventObject, trace?: string): DeferredEffect | undefined {
+    if (!this.#recipientAt(to)) return undefined;
     const atMs = this.#persistence.clock.now();
     const stamp = trace === undefined ? { atMs } : { atMs, trace };
     const record =
@@ -149,55 +149,56 @@ export class Outbox {
     });
   }
 
-  #committed(letter: Letter): void {
-    const receiver = this.#receiverAt(letter.to);
-    const { size } = this.#waitingFor(letter.to).add(letter);
-    const isUnbounded = typeof receiver === 'object' && receiver.cell && !receiver.mailbox;
-    if (size > WAITING_MAX && !isUnbounded) this.#giveUp(letter, 'mailbox_full');
-    else if (!this.#paused.has(letter.to) && this.#isOpen(receiver)) this.#send(letter, receiver);
-    else letter.event = undefined;
+  #committed(message: StoredMessage): void {
+    const recipient = this.#recipientAt(message.to);
+    const { size } = this.#waitingFor(message.to).add(message);
+    const isUnbounded = typeof recipient === 'object' && recipient.cell && !recipient.mailbox;
+    if (size > WAITING_MAX && !isUnbounded) this.#toDeadLetter(message, 'mailbox_full');
+    else if (!this.#paused.has(message.to) && this.#isOpen(recipient))
+      this.#send(message, recipient);
+    else message.event = undefined;
   }
 
-  #waitingFor(path: string): Set<Letter> {
-    let letters = this.#waiting.get(path);
-    if (!letters) this.#waiting.set(path, (letters = new Set()));
-    return letters;
+  #waitingFor(path: string): Set<StoredMessage> {
+    let messages = this.#waiting.get(path);
+    if (!messages) this.#waiting.set(path, (messages = new Set()));
+    return messages;
   }
 
   /** Sends the waiting messages once the child at `path` has started or has exited permanently. */
   deliver(path: string): void {
-    const letters = this.#waiting.get(path);
-    if (!letters) return;
-    const receiver = this.#receiverAt(path);
-    const wasBehind = this.#paused.delete(path);
-    if (!this.#isOpen(receiver)) return;
+    const messages = this.#waiting.get(path);
+    if (!messages) return;
+    const recipient = this.#recipientAt(path);
+    const hadBacklog = this.#paused.delete(path);
+    if (!this.#isOpen(recipient)) return;
     let chars = 0;
-    for (const letter of letters) {
-      if (!letter.isSent && (chars >= LOADED_CHARS_MAX || !this.#sendStored(letter, receiver))) {
+    for (const message of messages) {
+      if (!message.isSent && (chars >= LOADED_CHARS_MAX || !this.#sendStored(message, recipient))) {
         this.#paused.add(path);
         return;
       }
-      if (letter.isSent) chars += letter.chars;
+      if (message.isSent) chars += message.chars;
     }
-    if (wasBehind && typeof receiver === 'object') receiver.durable?.finishCatchingUp();
+    if (hadBacklog && typeof recipient === 'object') recipient.durable?.finishCatchingUp();
   }
 
   /** Whether a part of the child's backlog is still in the journal. */
-  isBehind(path: string): boolean {
+  hasBacklog(path: string): boolean {
     return this.#paused.has(path);
   }
 
   /** Returns false if the journal is unavailable. */
-  #sendStored(letter: Letter, receiver: Receiver): boolean {
+  #sendStored(message: StoredMessage, recipient: Recipient): boolean {
     try {
-      letter.event ??= this.#load(letter);
+      message.event ??= this.#load(message);
     } catch (error) {
-      this.#persistence.host.stray(letter.to, error);
+      this.#persistence.host.reportStrayError(message.to, error);
       this.#retryLater();
       return false;
     }
-    if (letter.event) this.#send(letter, receiver);
-    else this.#remove(letter);
+    if (message.event) this.#send(message, recipient);
+    else this.#remove(message);
     return true;
   }
 
@@ -209,13 +210,13 @@ export class Outbox {
   }
 
   /** Whether a message can be sent to the receiver now, or else be given up. */
-  #isOpen(receiver: Receiver): boolean {
+  #isOpen(recipient: Recipient): boolean {
     const root = this.#root;
-    if (receiver === 'keyed')
+    if (recipient === 'keyed')
       return root.status !== 'starting' && !root.isEnding && this.#retry === undefined;
-    if (typeof receiver !== 'object') return receiver !== 'later';
-    const { cell, status, mailbox, member } = receiver;
-    if (member?.isFinished) return true;
+    if (typeof recipient !== 'object') return recipient !== 'later';
+    const { cell, status, mailbox, registryEntry: entry } = recipient;
+    if (entry?.isFinished) return true;
     if (!cell || cell.exit || status === 'stopping') return false;
     return status !== 'starting' || !mailbox?.isStash;
   }
@@ -224,69 +225,69 @@ export class Outbox {
     for (const path of this.#waiting.keys()) this.deliver(path);
   }
 
-  #send(letter: Letter, receiver: Receiver): void {
+  #send(message: StoredMessage, recipient: Recipient): void {
     const { tracer } = this.#persistence;
-    if (tracer) tracer.within(letter.trace, () => this.#route(letter, receiver));
-    else this.#route(letter, receiver);
+    if (tracer) tracer.within(message.trace, () => this.#route(message, recipient));
+    else this.#route(message, recipient);
   }
 
-  #route(letter: Letter, receiver: Receiver): void {
-    if (receiver === 'later' || !this.#isOpen(receiver)) return;
-    if (receiver === 'keyed') void this.#sendToKeyed(letter);
-    else if (receiver === 'nobody' || !receiver) this.#giveUp(letter, 'not_found');
-    else if (receiver.member?.isFinished) this.#giveUp(letter, 'not_running');
-    else this.#sendToChild(letter, receiver);
+  #route(message: StoredMessage, recipient: Recipient): void {
+    if (recipient === 'later' || !this.#isOpen(recipient)) return;
+    if (recipient === 'keyed') void this.#sendToKeyed(message);
+    else if (recipient === 'nobody' || !recipient) this.#toDeadLetter(message, 'not_found');
+    else if (recipient.registryEntry?.isFinished) this.#toDeadLetter(message, 'not_running');
+    else this.#sendToChild(message, recipient);
   }
 
-  #sendToChild(letter: Letter, child: Child): void {
+  #sendToChild(message: StoredMessage, child: Child): void {
     const { cell, mailbox } = child;
-    child.durable?.fireOverdue(letter.atMs);
+    child.durable?.fireOverdue(message.atMs);
     // Copy the event, because it is tracked by object identity.
-    const event = { ...(letter.event as EventObject) };
-    const again = (): void => void (letter.isSent = false);
-    letter.isSent = true;
+    const event = { ...(message.event as EventObject) };
+    const requeue = (): void => void (message.isSent = false);
+    message.isSent = true;
     this.#persistence.acknowledgements.add(event, {
-      path: letter.to,
+      path: message.to,
       id: undefined,
       deadlineMs: Infinity,
-      letter: { note: this.#persistence.notePath('mail', letter.id), again },
-      resolve: () => this.#remove(letter),
+      storedMessage: { note: this.#persistence.notePath('mail', message.id), requeue },
+      resolve: () => this.#remove(message),
       reject: (error) => {
         const reason = refusalOf(error);
-        if (reason === 'dropped') this.#delete(letter);
-        else if (reason) again();
-        else this.#giveUp(letter, 'unhandled');
+        if (reason === 'dropped') this.#delete(message);
+        else if (reason) requeue();
+        else this.#toDeadLetter(message, 'unhandled');
       },
     });
     // A full mailbox may drop the message if its spec says so. It cannot refuse it, because the
     // sender has already committed.
-    if (mailbox && mailbox.overflow !== 'refuse') sendToChild(child, event, letter.source);
-    else cell?.post(letter.source, event);
+    if (mailbox && mailbox.overflow !== 'refuse') sendToChild(child, event, message.source);
+    else cell?.post(message.source, event);
   }
 
-  async #sendToKeyed(letter: Letter): Promise<void> {
+  async #sendToKeyed(message: StoredMessage): Promise<void> {
     const root = this.#root;
-    letter.isSent = true;
+    message.isSent = true;
     try {
-      await this.#sendKeyed(letter.to, letter.event as EventObject, { id: `mail-${letter.id}` });
-      this.#delete(letter);
+      await this.#sendKeyed(message.to, message.event as EventObject, { id: `mail-${message.id}` });
+      this.#delete(message);
     } catch (error) {
-      letter.isSent = false;
+      message.isSent = false;
       if (root.isEnding) return;
       if (error instanceof CodedError && (error.retryable || refusalOf(error) === 'too_many'))
         this.#retryLater();
       else {
-        this.#persistence.host.stray(letter.to, error);
-        this.#giveUp(letter, 'unhandled');
+        this.#persistence.host.reportStrayError(message.to, error);
+        this.#toDeadLetter(message, 'unhandled');
       }
     }
   }
 
-  #giveUp(letter: Letter, reason: DeadLetterReason): void {
+  #toDeadLetter(message: StoredMessage, reason: DeadLetterReason): void {
     const { scope } = this.#root;
-    const { to: path } = letter;
-    const event = letter.event as EventObject;
-    this.#delete(letter);
+    const { to: path } = message;
+    const event = message.event as EventObject;
+    this.#delete(message);
     scope.asks.lost(event);
     // A receiver that has finished or does not exist is not waiting for the message.
     const isLoss = reason === 'unhandled' || reason === 'mailbox_full';
@@ -304,43 +305,43 @@ export class Outbox {
     });
   }
 
-  #delete(letter: Letter): void {
-    this.#remove(letter);
-    this.#persistence.writeNote('mail', letter.id, undefined);
+  #delete(message: StoredMessage): void {
+    this.#remove(message);
+    this.#persistence.writeNote('mail', message.id, undefined);
   }
 
-  #remove(letter: Letter): void {
-    const letters = this.#waiting.get(letter.to);
-    letters?.delete(letter);
-    if (letters?.size === 0) this.#waiting.delete(letter.to);
-    if (!this.#paused.has(letter.to) || letters?.values().next().value?.isSent) return;
-    this.#root.scope.queue.post({ run: () => (this.deliver(letter.to), 1) });
+  #remove(message: StoredMessage): void {
+    const messages = this.#waiting.get(message.to);
+    messages?.delete(message);
+    if (messages?.size === 0) this.#waiting.delete(message.to);
+    if (!this.#paused.has(message.to) || messages?.values().next().value?.isSent) return;
+    this.#root.scope.queue.post({ run: () => (this.deliver(message.to), 1) });
   }
 
   /**
    * Resolves the path through running supervisors, and through the specs of those that are not
    * running.
    */
-  #receiverAt(path: string): Receiver {
+  #recipientAt(path: string): Recipient {
     let supervisor: Supervisor | undefined = this.#root;
     let spec: AnyChildSpec | undefined = supervisor.spec;
     let child: Child | undefined;
-    let above = supervisor.path;
+    let parentPath = supervisor.path;
     let isMissing = false;
-    if (!path.startsWith(`${above}/`)) return undefined;
-    for (const id of path.slice(above.length + 1).split('/')) {
+    if (!path.startsWith(`${parentPath}/`)) return undefined;
+    for (const id of path.slice(parentPath.length + 1).split('/')) {
       if (!spec || !isSupervisorSpec(spec)) return undefined;
       if (spec.keyed) return 'keyed';
-      child = supervisor?.table.get(id);
+      child = supervisor?.children.get(id);
       if (child) spec = child.spec;
-      else if (!isMissing && this.#persistence.registry?.has(above, id)) return 'later';
+      else if (!isMissing && this.#persistence.registry?.has(parentPath, id)) return 'later';
       else if (spec.strategy === 'simple_one_for_one') {
         spec = spec.children?.[0];
         isMissing = true;
       } else if (supervisor && !supervisor.isEnding) return undefined;
       else spec = spec.children?.find((one) => one.id === id);
       supervisor = child?.nested;
-      above = `${above}/${id}`;
+      parentPath = `${parentPath}/${id}`;
     }
     if (!spec || isSupervisorSpec(spec) || !resumeOf(spec) || spec.placement === 'thread')
       return undefined;
@@ -352,8 +353,8 @@ export class Outbox {
   }
 }
 
-function isMailNote(note: object): note is MailNote {
-  const { to, event, refs = {} } = note as Partial<MailNote>;
+function isMessageNote(note: object): note is MessageNote {
+  const { to, event, refs = {} } = note as Partial<MessageNote>;
   return (
     typeof to === 'string' &&
     typeof event?.type === 'string' &&
@@ -366,7 +367,7 @@ const refusalOf = (error: unknown): unknown =>
     ? (error as CodedError).details?.['reason']
     : undefined;
 
-function withRefsAsPaths(sender: Cell, to: string, event: EventObject): MailNote {
+function withRefsAsPaths(sender: Cell, to: string, event: EventObject): MessageNote {
   const rest: EventObject & Record<string, unknown> = { ...event };
   const refs: Record<string, string> = {};
   for (const field in rest) {

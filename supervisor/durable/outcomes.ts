@@ -63,7 +63,7 @@ export function askOnce(
       await new Promise((resolve) => persistence.afterCommit(resolve));
     if (persistence?.outcomeOf(path, id) === undefined && !(await send(asked)).isDuplicate) return;
     const outcome = persistence?.outcomeOf(path, id);
-    if (outcome && outcome !== true) asks.answer(address, outcome);
+    if (outcome && outcome !== true) asks.resolve(address, outcome);
     else if (outcome !== undefined)
       asks.fail(address, 'UNANSWERED', 'its id belongs to an event whose reply was not kept');
   };
@@ -84,7 +84,7 @@ export function askOnce(
 export function replyOnce(scope: TreeScope, address: string, reply: EventObject): boolean {
   const asked = askedAt(address);
   if (!asked || !scope.asks.isAddress(address)) return false;
-  scope.persistence?.keep(...asked, reply);
-  scope.asks.answerAll(asked[0], suffixOf(...asked), reply);
+  scope.persistence?.saveOutcome(...asked, reply);
+  scope.asks.resolveAll(asked[0], suffixOf(...asked), reply);
   return true;
 }

@@ -4,11 +4,11 @@
  * of its parent's queued messages, whatever their stored times.
  */
 import type { EventObject } from 'xstate';
-import type { Cell, Letter } from '../delivery/cell.ts';
+import type { Cell, QueuedEvent } from '../delivery/cell.ts';
 import { SLICE_EVENTS_MAX } from '../delivery/run-queue.ts';
 import { STOPPED, cellOf, internals, isOwn } from '../xstate/shape.ts';
 
-export type Deliver = (cell: Cell, letter: Letter) => void;
+export type Deliver = (cell: Cell, entry: QueuedEvent) => void;
 
 /**
  * Holds a timer's place in the durable actor's mailbox. Its type marks it as internal, so it is
@@ -38,10 +38,10 @@ function settle(top: Cell, deliver: Deliver): void {
 
 function deliverOne(cell: Cell, deliver: Deliver): boolean {
   if (cell.exit || internals(cell.actor)._processingStatus === STOPPED) return false;
-  const letter = cell.remove(({ source }) => isOwn(source, cell.top.actor));
-  if (letter) deliver(cell, letter);
+  const entry = cell.remove(({ source }) => isOwn(source, cell.top.actor));
+  if (entry) deliver(cell, entry);
   return (
-    letter !== undefined ||
+    entry !== undefined ||
     (cell.owned?.values().some((one) => deliverOne(cellOf(cell.host, internals(one)), deliver)) ??
       false)
   );

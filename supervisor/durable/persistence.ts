@@ -17,12 +17,12 @@ import {
   SEND_TIMEOUT_MS_DEFAULT,
   eventRefused,
   isUntilApplied,
-  type Awaited,
+  type AwaitedEvent,
   type DurableReceipt,
   type SendDurably,
 } from './acknowledgements.ts';
-import { DurableActor, addWrites, forgetting, type Batch } from './durable-actor.ts';
-import { held, refused, type Resumable } from './releases/fit-record.ts';
+import { DurableActor, addWrites, deletionOf, type Batch } from './durable-actor.ts';
+import { suspendedError, refused, type Resumable } from './releases/fit-record.ts';
 import { EVENT_IDS_MAX, type Journal, type JournalEntry, type JournalWrite } from './journal.ts';
 import { Outbox, type SendKeyed } from './outbox.ts';
 import { isOutcomeEntry, outcomeIn, type Outcome } from './outcomes.ts';
@@ -38,15 +38,15 @@ import {
 import { RESUME_FAILURES_MAX_DEFAULT, onMisfitOf, type ResumeOptions } from './resume-options.ts';
 
 /** The parts of the tree that a ledger uses. */
-export interface LedgerHost {
+export interface PersistenceHost {
   /** Fails the actor with an error that occurred outside its turn. */
   fail(cell: Cell, error: unknown): void;
   /** Runs a deferred effect as if it were part of the actor's turn. */
   run(cell: Cell, effect: () => void): void;
   /** Reports an error that does not crash any actor. */
-  stray(path: string, error: unknown): void;
+  reportStrayError(path: string, error: unknown): void;
   /** Reports that a record was quarantined. */
-  setAside(path: string, error: CodedError): void;
+  reportQuarantine(path: string, error: CodedError): void;
   /**
    * If set, the host fires all timers itself with `fireOverdue`, because older messages may still
    * be in its store.
@@ -54,12 +54,12 @@ export interface LedgerHost {
   onOverdue?: ((path: string) => void) | undefined;
 }
 
-export interface LedgerOptions {
+export interface PersistenceOptions {
   readonly journal: Journal;
   readonly clock: Clock;
   readonly defer: Defer;
   readonly tracer?: Tracer | undefined;
-  readonly host: LedgerHost;
+  readonly host: PersistenceHost;
 }
 
 /**
@@ -71,7 +71,7 @@ type NoteKind = 'child' | 'ended' | 'mail';
 /** Commits all changes from one event loop turn together, at the end of that turn. */
 export class Persistence {
   readonly clock: Clock;
-  readonly host: LedgerHost;
+  readonly host: PersistenceHost;
   readonly tracer: Tracer | undefined;
   readonly acknowledgements: Acknowledgements;
   /** `open` sets `registry` and `outbox` if the journal can list its paths. */
@@ -98,7 +98,7 @@ export class Persistence {
   #isScheduled = false;
   #isClosed = false;
 
-  constructor({ journal, clock, defer, host, tracer }: LedgerOptions) {
+  constructor({ journal, clock, defer, host, tracer }: PersistenceOptions) {
     this.tracer = tracer;
     this.#journal = journal;
     this.clock = clock;
@@ -151,7 +151,7 @@ export class Persistence {
       isSound ? 'the stored data is invalid' : 'its checksum does not match',
     );
     this.#journal.quarantine(path, error.code, this.clock.now());
-    this.host.stray(path, error);
+    this.host.reportStrayError(path, error);
     return undefined;
   }
 
@@ -162,7 +162,7 @@ export class Persistence {
   /** Writes a note with the next commit. Undefined deletes the note. */
   writeNote(kind: NoteKind, name: string, note: object | undefined): void {
     const path = this.notePath(kind, name);
-    this.#stage(note ? { path, record: toPlainJson(path, note), ids: [] } : forgetting(path));
+    this.#stage(note ? { path, record: toPlainJson(path, note), ids: [] } : deletionOf(path));
   }
 
   #stage(write: JournalWrite): void {
@@ -189,7 +189,7 @@ export class Persistence {
     try {
       return work();
     } catch (error) {
-      this.host.stray(path, codedCause(path, error));
+      this.host.reportStrayError(path, codedCause(path, error));
       return undefined;
     }
   }
@@ -250,18 +250,18 @@ export class Persistence {
     actor.ids = new Set(ids.slice(-EVENT_IDS_MAX));
     if (!entry) return undefined;
     if (!entry.isSound)
-      return this.setAside(actor, damaged(actor.path, 'its checksum does not match'));
+      return this.quarantine(actor, damaged(actor.path, 'its checksum does not match'));
     if (entry.record === null) return undefined;
     const record = readRecord(actor.path, entry.record, actor.tag);
     if (record instanceof CodedError)
       return record.code === 'MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED'
-        ? this.setAside(actor, record)
+        ? this.quarantine(actor, record)
         : this.misfit(actor, record);
     if (isFinal(record)) return undefined;
     const failuresMax = actor.options.failuresMax ?? RESUME_FAILURES_MAX_DEFAULT;
     const failures = record.failures ?? 0;
     if (failures >= failuresMax)
-      return this.setAside(
+      return this.quarantine(
         actor,
         refused(actor.path, `it crashed ${failures} times right after resuming`),
       );
@@ -269,10 +269,10 @@ export class Persistence {
   }
 
   /** Quarantines the record, which leaves the actor without one. */
-  setAside(actor: DurableActor, error: CodedError): undefined {
+  quarantine(actor: DurableActor, error: CodedError): undefined {
     this.#journal.quarantine(actor.path, error.code, this.clock.now());
     actor.ids.clear();
-    this.host.setAside(actor.path, error);
+    this.host.reportQuarantine(actor.path, error);
   }
 
   /**
@@ -280,15 +280,15 @@ export class Persistence {
    * actor is configured to start fresh.
    */
   misfit(actor: DurableActor, error: CodedError): undefined {
-    if (onMisfitOf(actor.options) === 'hold') throw held(actor.path, error);
-    return this.setAside(actor, error);
+    if (onMisfitOf(actor.options) === 'hold') throw suspendedError(actor.path, error);
+    return this.quarantine(actor, error);
   }
 
   /**
    * Marks the actor as changed. An urgent change joins the next group commit regardless of
    * `durability`.
    */
-  touch(actor: DurableActor, isUrgent: boolean): void {
+  markChanged(actor: DurableActor, isUrgent: boolean): void {
     const { durability } = actor.options;
     if (isUrgent || durability === undefined || durability === 'every-transition') {
       this.#changed.add(actor);
@@ -298,10 +298,10 @@ export class Persistence {
     if (this.#changed.has(actor)) return;
     let lazy = this.#lazy.get(actor);
     if (!lazy) {
-      const timer = this.clock.setTimeout(() => this.touch(actor, true), durability.everyMs);
+      const timer = this.clock.setTimeout(() => this.markChanged(actor, true), durability.everyMs);
       this.#lazy.set(actor, (lazy = { timer, events: 0 }));
     }
-    if (++lazy.events >= durability.everyEvents) this.touch(actor, true);
+    if (++lazy.events >= durability.everyEvents) this.markChanged(actor, true);
   }
 
   #schedule(): void {
@@ -346,7 +346,7 @@ export class Persistence {
       for (const [actor, batch] of batches) actor.abandon(batch, error);
       for (const write of staged)
         if (!this.#staged.has(write.path)) this.#staged.set(write.path, write);
-      if (batches.length === 0) this.host.stray(this.#root, error);
+      if (batches.length === 0) this.host.reportStrayError(this.#root, error);
       for (const waiter of waiters) waiter(error);
     };
     const release = (): void => {
@@ -386,7 +386,7 @@ export class Persistence {
     try {
       this.host.run(cell, run);
     } catch (error) {
-      if (cell.exit) this.host.stray(cell.path, error);
+      if (cell.exit) this.host.reportStrayError(cell.path, error);
       else this.host.fail(cell, error);
     }
   }
@@ -421,15 +421,15 @@ export class Persistence {
     let outcome: Outcome | undefined;
     const { isDuplicate } = await this.#send(child, path, event, options, (isHandled) => {
       outcome = isHandled;
-      if (id !== undefined) this.keep(path, id, isHandled);
+      if (id !== undefined) this.saveOutcome(path, id, isHandled);
     });
     if (isDuplicate) outcome = this.outcomeOf(path, id as string);
     return { isDuplicate, isHandled: typeof outcome === 'boolean' ? outcome : undefined };
   }
 
   /** Saves the outcome of an event, if its actor is still in this tree. */
-  keep(path: string, id: string, outcome: Outcome): void {
-    this.#actors.get(path)?.keep(id, outcome);
+  saveOutcome(path: string, id: string, outcome: Outcome): void {
+    this.#actors.get(path)?.saveOutcome(id, outcome);
   }
 
   /** The result may not be committed yet. */
@@ -442,7 +442,7 @@ export class Persistence {
     path: string,
     event: EventObject,
     { id, timeoutMs = SEND_TIMEOUT_MS_DEFAULT }: SendDurably,
-    onStep?: Awaited['onStep'],
+    onStep?: AwaitedEvent['onStep'],
   ): Promise<DurableReceipt> {
     const { acknowledgements, clock } = this;
     const { promise, resolve, reject } = Promise.withResolvers<DurableReceipt>();
@@ -450,16 +450,16 @@ export class Persistence {
     if (typeof id !== 'string' && id !== undefined && !isJson(id))
       return Promise.reject(eventRefused(path, 'id_is_not_a_string'));
     if (isOutcomeEntry(id)) return Promise.reject(eventRefused(path, 'id_is_reserved'));
-    const obstacle = acknowledgements.size >= AWAITED_MAX ? 'too_many' : obstacleOf(child);
+    const refusal = acknowledgements.size >= AWAITED_MAX ? 'too_many' : refusalReasonOf(child);
     // Copy the event, because it is tracked by object identity.
-    const letter = { ...event };
+    const copy = { ...event };
     const deadlineMs = clock.monotonicNow() + timeoutMs;
-    const awaited: Awaited = { path, id, deadlineMs, resolve, reject };
+    const awaited: AwaitedEvent = { path, id, deadlineMs, resolve, reject };
     if (onStep) awaited.onStep = onStep;
-    if (obstacle !== undefined || !child) this.#refuseEvent(awaited, obstacle ?? 'not_found');
+    if (refusal !== undefined || !child) this.#refuseEvent(awaited, refusal ?? 'not_found');
     else {
-      acknowledgements.add(letter, awaited);
-      if (!sendToChild(child, letter, undefined)) acknowledgements.refuse(letter, 'not_running');
+      acknowledgements.add(copy, awaited);
+      if (!sendToChild(child, copy, undefined)) acknowledgements.refuse(copy, 'not_running');
     }
     return promise;
   }
@@ -468,7 +468,7 @@ export class Persistence {
    * Settles an undeliverable event: as a duplicate if its ID was already applied, and otherwise as
    * refused.
    */
-  #refuseEvent(awaited: Awaited, reason: string): void {
+  #refuseEvent(awaited: AwaitedEvent, reason: string): void {
     const { path, id } = awaited;
     const actor = this.#actors.get(path);
     try {
@@ -496,20 +496,20 @@ export class Persistence {
     this.#settle(child);
   }
 
-  /** Called when a child is removed permanently. Deletes its record unless `isKept` is set. */
-  removed(child: Child, isKept: boolean): void {
+  /** Called when a child is removed permanently. Deletes its record unless `keepsRecord` is set. */
+  removed(child: Child, keepsRecord: boolean): void {
     const { registry } = this;
-    const { path, durable, member } = child;
+    const { path, durable, registryEntry: member } = child;
     if (!registry) {
-      if (!isKept) this.forget(path);
+      if (!keepsRecord) this.forget(path);
       return;
     }
-    this.#dismiss(path);
-    if (isKept || member?.hasFailed) registry.failed(child);
+    this.#unload(path);
+    if (keepsRecord || member?.hasFailed) registry.failed(child);
     else
       this.#reporting(path, () => {
         const ids = durable ? [...durable.ids] : this.#idsOf(path).slice(-EVENT_IDS_MAX);
-        this.#stage(forgetting(path));
+        this.#stage(deletionOf(path));
         registry.removed(child, ids);
       });
     this.#settle(child);
@@ -517,12 +517,12 @@ export class Persistence {
 
   /** Deletes an actor and its record immediately. Used with a journal that has no notes. */
   forget(path: string): void {
-    this.#dismiss(path);
+    this.#unload(path);
     this.#reporting(path, () => this.#journal.forget(path));
   }
 
   /** Drops an actor after committing its last step, which may have messages and receipts. */
-  #dismiss(path: string): void {
+  #unload(path: string): void {
     const actor = this.#actors.get(path);
     if (actor && this.#lazy.has(actor)) this.#changed.add(actor);
     if (actor && this.#changed.has(actor)) this.flush();
@@ -533,7 +533,7 @@ export class Persistence {
    * Flushes so that an operation is on disk before it returns. Children that finish on their own
    * share a commit.
    */
-  #settle({ path, member, isSupervisor }: Child): void {
+  #settle({ path, registryEntry: member, isSupervisor }: Child): void {
     if (isSupervisor) this.outbox?.deliverAll();
     else this.outbox?.deliver(path);
     if (this.#staged.size > 0 && !member?.isFinished) this.flush();
@@ -545,7 +545,7 @@ export class Persistence {
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    for (const actor of this.#lazy.keys()) this.touch(actor, true);
+    for (const actor of this.#lazy.keys()) this.markChanged(actor, true);
     this.flush();
     this.outbox?.close();
     this.acknowledgements.close();
@@ -553,12 +553,12 @@ export class Persistence {
 }
 
 /** Returns the reason why `sendDurably` cannot reach the child, if there is one. */
-export function obstacleOf(child: Child | undefined): string | undefined {
+export function refusalReasonOf(child: Child | undefined): string | undefined {
   if (!child) return 'not_found';
   const { spec } = child;
   if (isSupervisorSpec(spec)) return 'supervisor';
   if (spec.placement === 'thread') return 'in_thread';
-  if (child.member?.setAside) return 'set_aside';
+  if (child.registryEntry?.suspension) return 'set_aside';
   return resumeOf(spec) ? undefined : 'not_durable';
 }
 

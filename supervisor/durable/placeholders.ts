@@ -17,21 +17,21 @@ const ESCAPE = 'mesh$$:';
  * Where a value is stored. A key is escaped only where it would be misread, so that older releases
  * can read everything else.
  */
-export type Place = 'context' | 'event' | 'other';
+export type Position = 'context' | 'event' | 'other';
 
 type Fields = Readonly<Record<string, unknown>>;
 
 /** `replace` is offered each object, and returns its replacement or undefined. */
 export interface Replacer {
-  replace(value: object, place: Place): unknown;
+  replace(value: object, position: Position): unknown;
 }
 
 const NOTHING: Replacer = { replace: () => undefined };
 
 /** Returns the value with placeholders and escaped keys. Only the parts that change are copied. */
-export function escaped<Value>(value: Value, place: Place, replacer = NOTHING): Value {
+export function escaped<Value>(value: Value, position: Position, replacer = NOTHING): Value {
   try {
-    return rewritten(value, place, replacer, escapedKey, true) as Value;
+    return rewritten(value, position, replacer, escapedKey, true) as Value;
   } catch (error) {
     // The stack overflowed in a cycle, which the serializer reports with its location.
     if (error instanceof RangeError) return value;
@@ -43,14 +43,18 @@ export function escaped<Value>(value: Value, place: Place, replacer = NOTHING): 
 export const unescaped = <Value>(value: Value, replacer = NOTHING): Value =>
   rewritten(value, 'other', replacer, unescapedKey, true) as Value;
 
-function escapedKey(key: string, object: Fields, place: Place, isTop: boolean): string {
+function escapedKey(key: string, object: Fields, position: Position, isTop: boolean): string {
   const isReserved = key.includes('$$')
     ? key === PLACEHOLDER ||
       key === XSTATE_MARK ||
       key.startsWith(ESCAPE) ||
-      (key === PATH_MARK && place === 'event')
+      (key === PATH_MARK && position === 'event')
     : // XState takes any object in a context for an actor if it has these three fields.
-      key === 'sessionId' && place === 'context' && !isTop && 'send' in object && 'ref' in object;
+      key === 'sessionId' &&
+      position === 'context' &&
+      !isTop &&
+      'send' in object &&
+      'ref' in object;
   return isReserved ? ESCAPE + key : key;
 }
 
@@ -59,18 +63,18 @@ const unescapedKey = (key: string): string =>
 
 function rewritten(
   value: unknown,
-  place: Place,
+  position: Position,
   replacer: Replacer,
   keyOf: typeof escapedKey,
   isTop = false,
 ): unknown {
   if (typeof value !== 'object' || value === null) return value;
-  if (Array.isArray(value)) return rewrittenArray(value, place, replacer, keyOf);
-  const replacement = replacer.replace(value, place);
+  if (Array.isArray(value)) return rewrittenArray(value, position, replacer, keyOf);
+  const replacement = replacer.replace(value, position);
   if (replacement !== undefined) return replacement;
   const prototype: unknown = Object.getPrototypeOf(value);
   if (prototype === Object.prototype || prototype === null)
-    return rewrittenObject(value as Fields, place, replacer, keyOf, isTop);
+    return rewrittenObject(value as Fields, position, replacer, keyOf, isTop);
   if (prototype !== Map.prototype && prototype !== Set.prototype) return value;
   const items = [...(value as Set<never>)];
   const changed = rewrittenArray(items, 'other', replacer, keyOf) as never[];
@@ -80,13 +84,13 @@ function rewritten(
 
 function rewrittenArray(
   array: readonly unknown[],
-  place: Place,
+  position: Position,
   replacer: Replacer,
   keyOf: typeof escapedKey,
 ): readonly unknown[] {
   let copy: unknown[] | undefined;
   for (let index = 0; index < array.length; index++) {
-    const item = rewritten(array[index], place, replacer, keyOf);
+    const item = rewritten(array[index], position, replacer, keyOf);
     if (!Object.is(item, array[index])) (copy ??= [...array])[index] = item;
   }
   return copy ?? array;
@@ -94,7 +98,7 @@ function rewrittenArray(
 
 function rewrittenObject(
   object: Fields,
-  place: Place,
+  position: Position,
   replacer: Replacer,
   keyOf: typeof escapedKey,
   isTop: boolean,
@@ -103,9 +107,9 @@ function rewrittenObject(
   let index = 0;
   for (const key in object) {
     // This runs for every field of every record. No reserved key is shorter than `ESCAPE`.
-    const name = key.length < ESCAPE.length ? key : keyOf(key, object, place, isTop);
+    const name = key.length < ESCAPE.length ? key : keyOf(key, object, position, isTop);
     const given = object[key];
-    const field = typeof given === 'object' ? rewritten(given, place, replacer, keyOf) : given;
+    const field = typeof given === 'object' ? rewritten(given, position, replacer, keyOf) : given;
     if (name !== key || !Object.is(field, given))
       (entries ??= Object.entries(object))[index] = [name, field];
     index++;

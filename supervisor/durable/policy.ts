@@ -6,15 +6,15 @@ import type { EventObject } from 'xstate';
 import { FRESH, type Child } from '../child.ts';
 import { isSupervisorSpec, resumeOf, type AnyChildSpec, type ChildSpec } from '../child-spec.ts';
 import type { Cell } from '../delivery/cell.ts';
-import { deliverHeld } from '../delivery/mailbox.ts';
+import { deliverQueued } from '../delivery/mailbox.ts';
 import { causeOf, type ExitReason } from '../exit-reason.ts';
-import { begin, finishStart, terminateChild } from '../operations.ts';
+import { startAndReply, finishStart, terminateChild } from '../operations.ts';
 import type { ReplyToStart, StartResult } from '../operations.ts';
 import type { ChildChange, Policy } from '../policy.ts';
 import { RestartWindow, tooManyRestarts, type Supervisor } from '../supervisor.ts';
 import { isRemembered } from './child-registry.ts';
-import { hasFinished, startDurable } from './continuation.ts';
-import { isHeld, isJournalDown } from './errors.ts';
+import { hasFinished, startDurable } from './resume.ts';
+import { isStateIncompatible, isJournalDown } from './errors.ts';
 import { checkRenamedIn } from './releases/renamed.ts';
 import { suspend } from './suspension.ts';
 
@@ -28,10 +28,10 @@ export class DurablePolicy implements Policy {
   restore(supervisor: Supervisor): readonly Child[] {
     const { persistence } = supervisor.scope;
     if (!persistence) return [];
-    const restored = persistence.registry?.recall(supervisor) ?? [];
+    const restored = persistence.registry?.restore(supervisor) ?? [];
     // Restore the result of each child that finished in an earlier run.
-    for (const child of supervisor.table.values())
-      if (child.member?.note?.status) hasFinished(child);
+    for (const child of supervisor.children.values())
+      if (child.registryEntry?.note?.status) hasFinished(child);
     return restored;
   }
 
@@ -44,29 +44,29 @@ export class DurablePolicy implements Policy {
     const { persistence } = child.supervisor.scope;
     if (!persistence) return undefined;
     persistence.registry?.starting(child);
-    const { spec, member } = child;
-    if (isSupervisorSpec(spec) || !(member || resumeOf(spec))) return undefined;
+    const { spec, registryEntry: entry } = child;
+    if (isSupervisorSpec(spec) || !(entry || resumeOf(spec))) return undefined;
     const cell = startDurable(child, spec, persistence) ?? child.spawn(spec, FRESH);
     // Stored messages are older than queued events, and overdue timers fire after both.
-    if (member) persistence.outbox?.deliver(child.path);
-    if (!child.mailbox?.isStash) deliverHeld(child);
-    if (!persistence.outbox?.isBehind(child.path)) child.durable?.finishCatchingUp();
+    if (entry) persistence.outbox?.deliver(child.path);
+    if (!child.mailbox?.isStash) deliverQueued(child);
+    if (!persistence.outbox?.hasBacklog(child.path)) child.durable?.finishCatchingUp();
     return cell;
   }
 
   startFailed(child: Child, reason: ExitReason, cause: unknown): boolean {
-    const { supervisor, member } = child;
+    const { supervisor, registryEntry: entry } = child;
     if (supervisor.isEnding) return false;
     // A child that is not remembered is left to the code that started it.
-    if (isHeld(reason) && (!child.isAdded || member?.note)) {
+    if (isStateIncompatible(reason) && (!child.isAdded || entry?.note)) {
       suspend(child, cause, 'its saved state is incompatible with its machine');
-      child.settle({ type: 'failed', cause });
+      child.notifyWaiters({ type: 'failed', cause });
       return true;
     }
-    if (child.waiters || !member?.isUnclaimed || supervisor.status === 'restarting') return false;
+    if (child.waiters || !entry?.isUnclaimed || supervisor.status === 'restarting') return false;
     // A restored child must not prevent its supervisor from starting.
     supervisor.reportStartError(child, cause);
-    child.enter('restarting');
+    child.setStatus('restarting');
     if (child.restart === 'temporary') suspend(child, cause, 'it failed to restart');
     else supervisor.decideLater(child, { type: 'error', cause });
     return true;
@@ -79,11 +79,11 @@ export class DurablePolicy implements Policy {
   /** An actor is finished only once that is on disk. If the commit fails, the exit is a crash. */
   defersExit(child: Child, cell: Cell, reason: ExitReason): boolean {
     const { durable, supervisor } = child;
-    if (!child.member || !durable?.holdsEffects) return false;
+    if (!child.registryEntry || !durable?.defersEffects) return false;
     const run = (): number => {
       const cause = durable.failure;
       if (child.cell === cell)
-        supervisor.childEnded(child, cause ? { type: 'error', cause } : reason);
+        supervisor.childExited(child, cause ? { type: 'error', cause } : reason);
       return 1;
     };
     supervisor.scope.persistence?.afterCommit(() => supervisor.scope.queue.post({ run }));
@@ -116,45 +116,45 @@ export class DurablePolicy implements Policy {
   /** A restart that the journal caused is not counted. */
   admitRestart(child: Child, reason: ExitReason): boolean | undefined {
     if (isJournalDown(reason)) return true;
-    const { member, supervisor } = child;
-    if (!member || !countsOwnRestarts(child)) return undefined;
-    member.window ??= new RestartWindow(supervisor.intensity, supervisor.periodMs);
-    if (member.window.admit(supervisor.scope.clock.monotonicNow())) return true;
+    const { registryEntry: entry, supervisor } = child;
+    if (!entry || !countsOwnRestarts(child)) return undefined;
+    entry.window ??= new RestartWindow(supervisor.intensity, supervisor.periodMs);
+    if (entry.window.admit(supervisor.scope.clock.monotonicNow())) return true;
     suspend(child, causeOf(reason), `it ${tooManyRestarts(supervisor)}`);
     return false;
   }
 
   childChanged(child: Child, change: ChildChange): void {
-    const { member, supervisor } = child;
+    const { registryEntry: entry, supervisor } = child;
     const { persistence } = supervisor.scope;
     if (!persistence) return;
     if (change === 'ready') {
       if (child.mailbox?.isStash) persistence.outbox?.deliver(child.path);
     } else if (change === 'finished') {
-      if (member) persistence.registry?.finished(child);
+      if (entry) persistence.registry?.finished(child);
     } else if (supervisor.isEnding) {
       // A child that stops with its supervisor may be restored with it.
     } else if (change === 'stopped') {
-      if (member) persistence.stopped(child);
+      if (entry) persistence.stopped(child);
     } else {
       // A later child with this ID is a new one, and does not inherit the applied event IDs.
-      if (member && change === 'deleted') member.isFinished = false;
-      if (child.durable ?? member) persistence.removed(child, change === 'not_started');
+      if (entry && change === 'deleted') entry.isFinished = false;
+      if (child.durable ?? entry) persistence.removed(child, change === 'not_started');
       fillVacancies(supervisor);
     }
   }
 
   flagsChanged(supervisor: Supervisor): void {
-    const { intensity, periodMs, table } = supervisor;
+    const { intensity, periodMs, children: table } = supervisor;
     fillVacancies(supervisor);
-    for (const { member } of table.values())
-      if (member?.window) member.window = member.window.resized(intensity, periodMs);
+    for (const { registryEntry: entry } of table.values())
+      if (entry?.window) entry.window = entry.window.resized(intensity, periodMs);
   }
 
   unhandled({ supervisor }: Child, event: EventObject, why: 'unread' | 'dropped'): boolean {
     const acknowledgements = supervisor.scope.persistence?.acknowledgements;
     if (why === 'dropped') acknowledgements?.refuse(event, why);
-    return why === 'unread' && acknowledgements?.takeBack(event) === true;
+    return why === 'unread' && acknowledgements?.requeue(event) === true;
   }
 
   check(spec: AnyChildSpec, parent: string): void {
@@ -169,35 +169,35 @@ export class DurablePolicy implements Policy {
   claim(supervisor: Supervisor, id: string, spec: AnyChildSpec, reply: ReplyToStart): boolean {
     const registry = supervisor.scope.persistence?.registry;
     if (!registry) return false;
-    const [child, path] = [supervisor.table.get(id), `${supervisor.path}/${id}`];
+    const [child, path] = [supervisor.children.get(id), `${supervisor.path}/${id}`];
     if (registry.finishedUnclaimed.delete(path)) {
-      if (child?.member) child.member.isUnclaimed = false;
+      if (child?.registryEntry) child.registryEntry.isUnclaimed = false;
       reply({ ok: true, path, incarnation: child?.incarnation ?? 1 });
       return true;
     }
-    if (!child?.member?.isUnclaimed || child.status === 'stopping') return false;
+    if (!child?.registryEntry?.isUnclaimed || child.status === 'stopping') return false;
     if (child.isSupervisor !== isSupervisorSpec(spec)) return false;
     const hasNewLogic = (child.spec as ChildSpec).logic !== (spec as ChildSpec).logic;
-    child.member.isUnclaimed = false;
+    child.registryEntry.isUnclaimed = false;
     // If no input is given, a pool member keeps its previous input.
-    if (spec !== supervisor.spec.children?.[0]) child.become(spec);
+    if (spec !== supervisor.spec.children?.[0]) child.setSpec(spec);
     if (hasNewLogic) this.reload(child);
     if (child.status === 'running') reply({ ok: true, path, incarnation: child.incarnation });
-    else begin(child, reply, false);
+    else startAndReply(child, reply, false);
     return true;
   }
 
   /** An added child has started only once the journal has recorded it. */
   confirmStart(child: Child, result: StartResult, isNew: boolean, reply: ReplyToStart): boolean {
-    const { member, supervisor } = child;
-    if (result.ok && member?.note)
+    const { registryEntry: entry, supervisor } = child;
+    if (result.ok && entry?.note)
       supervisor.scope.persistence?.afterCommit((error) => {
         if (error && isNew) void rollBackStart(child, error, reply);
         else reply(result);
       });
-    else if (!result.ok && child.isAdded && member?.setAside) {
+    else if (!result.ok && child.isAdded && entry?.suspension) {
       // Keep a suspended child, so that its messages wait and the next `startChild` tries again.
-      member.isUnclaimed = true;
+      entry.isUnclaimed = true;
       reply(result);
     } else return false;
     return true;
@@ -206,10 +206,11 @@ export class DurablePolicy implements Policy {
   /** The actor keeps its state, deadlines and queued events. */
   reload(child: Child): boolean {
     const { cell, durable } = child;
-    if (child.status !== 'running' || !cell || cell.exit || !durable || child.placed) return false;
-    child.cutOff(cell);
+    if (child.status !== 'running' || !cell || cell.exit || !durable || child.threadProxy)
+      return false;
+    child.stopActor(cell);
     child.detach({ type: 'shutdown' });
-    child.supervisor.scope.persistence?.touch(durable, true);
+    child.supervisor.scope.persistence?.markChanged(durable, true);
     child.isRestart = true;
     child.launch();
     return true;
@@ -217,20 +218,20 @@ export class DurablePolicy implements Policy {
 }
 
 /** A durable child has its own restart count, unless its siblings or supervisor depend on it. */
-const countsOwnRestarts = ({ member, spec, supervisor }: Child): boolean =>
-  member !== undefined && isRemembered(spec) && !supervisor.isGroup && !spec.significant;
+const countsOwnRestarts = ({ registryEntry: entry, spec, supervisor }: Child): boolean =>
+  entry !== undefined && isRemembered(spec) && !supervisor.isGroup && !spec.significant;
 
 /** Starts the restored children that `maxChildren` had no room for. */
 function fillVacancies(supervisor: Supervisor): void {
-  for (const child of supervisor.scope.persistence?.registry?.admit(supervisor) ?? []) {
-    child.enter('restarting');
-    child.arm(0, () => supervisor.startOne(child));
+  for (const child of supervisor.scope.persistence?.registry?.addRestored(supervisor) ?? []) {
+    child.setStatus('restarting');
+    child.setTimer(0, () => supervisor.startOne(child));
   }
 }
 
 /** Rolls back a start that could not be committed. */
 async function rollBackStart(child: Child, cause: unknown, reply: ReplyToStart): Promise<void> {
-  if (child.member) child.member.hasFailed = true;
+  if (child.registryEntry) child.registryEntry.hasFailed = true;
   await terminateChild(child.supervisor, child.id);
   finishStart(child, { ok: false, reason: 'start_error', cause }, true, reply);
 }

@@ -26,7 +26,7 @@ export interface SavedDeadline {
 }
 
 /** An unhandled event between the actor and its descendants. */
-export interface SavedLetter {
+export interface SavedEvent {
   readonly to: readonly string[];
   readonly event: { readonly type: string };
 }
@@ -44,7 +44,7 @@ export interface DurableRecord {
   /** The delayed transitions and invocations of the active states. */
   readonly waits?: readonly string[] | undefined;
   readonly deadlines?: readonly SavedDeadline[] | undefined;
-  readonly mail?: readonly SavedLetter[] | undefined;
+  readonly mail?: readonly SavedEvent[] | undefined;
   /** The number of consecutive crashes right after resuming from this record. */
   readonly failures?: number | undefined;
   /** The latest steps, oldest first, if `resume.history` is set. */
@@ -108,10 +108,10 @@ const NUMBERS = /^\d+(\.\d+)*$/;
 export function isNewer(found: string | undefined, own: string | undefined): boolean {
   if (found === undefined || found === own) return false;
   if (own === undefined || !NUMBERS.test(found) || !NUMBERS.test(own)) return true;
-  const mine = own.split('.').map(Number);
-  const theirs = found.split('.').map(Number);
-  for (let at = 0; at < Math.max(mine.length, theirs.length); at++) {
-    const difference = (theirs[at] ?? 0) - (mine[at] ?? 0);
+  const ownParts = own.split('.').map(Number);
+  const foundParts = found.split('.').map(Number);
+  for (let at = 0; at < Math.max(ownParts.length, foundParts.length); at++) {
+    const difference = (foundParts[at] ?? 0) - (ownParts[at] ?? 0);
     if (difference !== 0) return difference > 0;
   }
   return false;

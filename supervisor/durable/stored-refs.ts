@@ -4,7 +4,7 @@
  */
 import { createActor, type AnyStateMachine, type Snapshot } from 'xstate';
 import type { CellHost } from '../delivery/cell.ts';
-import { PLACEHOLDER, escaped, unescaped, type Place, type Replacer } from './placeholders.ts';
+import { PLACEHOLDER, escaped, unescaped, type Position, type Replacer } from './placeholders.ts';
 import { fromCallback } from '../xstate/five.ts';
 import { CELL, PathRef, internals, isOwn, type ActorInternals } from '../xstate/shape.ts';
 
@@ -119,17 +119,17 @@ export class Storing implements Replacer {
     return result;
   }
 
-  replace(value: object, place: Place): unknown {
+  replace(value: object, position: Position): unknown {
     if (isMachineSnapshot(value)) return this.#snapshot(value);
     if (!('sessionId' in value) || Object.getPrototypeOf(value) === Object.prototype)
       return undefined;
     const root = this.#root;
     const { id } = internals(value);
-    if (place === 'context' && childrenOf(this.#holder)[id] === value) return value;
+    if (position === 'context' && childrenOf(this.#holder)[id] === value) return value;
     const { host } = root[CELL] ?? {};
     const path = host && pathOfRef(value, host);
     // An event has its own placeholder for a path.
-    if (place === 'event' && path !== undefined) return value;
+    if (position === 'event' && path !== undefined) return value;
     const address = addressOf(value, root);
     if (address)
       return actorPlaceholder(actorAt(root, address) === internals(value) ? address : null, id);

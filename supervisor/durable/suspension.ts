@@ -2,10 +2,10 @@
 import { CodedError } from '../../machines/kernel/coded-error.ts';
 import type { Child } from '../child.ts';
 import type { Backoff } from '../child-spec.ts';
-import { discardHeld } from '../delivery/mailbox.ts';
+import { discardQueued } from '../delivery/mailbox.ts';
 import { supervisorError } from '../errors.ts';
 import { backoffDelayMs } from '../supervisor.ts';
-import { isHeld } from './errors.ts';
+import { isStateIncompatible } from './errors.ts';
 
 /** The retry backoff for a static child, for which user code is unlikely to call `restartChild`. */
 const RETRY: Backoff = { minMs: 1000, maxMs: 60_000, factor: 2, jitter: 0.2, resetAfterMs: 60_000 };
@@ -17,23 +17,24 @@ const retries = new WeakMap<Child, { readonly count: number; readonly atMs: numb
  * supervisor's next start.
  */
 export function suspend(child: Child, cause: unknown, why: string): void {
-  const { path, member, isAdded, durable } = child;
+  const { path, registryEntry: entry, isAdded, durable } = child;
   const { persistence, reports } = child.supervisor.scope;
   const retryAfterMs = isAdded ? undefined : retryDelayMs(child);
   const message = `${path} was suspended: ${why}.`;
   const error = supervisorError('MESH_ERR_SUPERVISOR_CHILD_SET_ASIDE', message, {
     cause,
     details: { path, retryAfterMs },
-    ...(cause instanceof CodedError && isHeld({ type: 'error', cause }) && { hint: cause.hint }),
+    ...(cause instanceof CodedError &&
+      isStateIncompatible({ type: 'error', cause }) && { hint: cause.hint }),
   });
-  if (member) member.setAside = error;
+  if (entry) entry.suspension = error;
   child.cancelRestart();
-  discardHeld(child);
+  discardQueued(child);
   // Otherwise a few retries or program restarts would make the child start from scratch.
   if (isAdded || durable?.options.failuresMax === undefined) persistence?.forgetFailures(path);
-  if (retryAfterMs !== undefined) child.arm(retryAfterMs, () => retry(child));
+  if (retryAfterMs !== undefined) child.setTimer(retryAfterMs, () => retry(child));
   const suspended = error.toJSON();
-  reports.tell(child, 'set_aside', () => ({ suspended, cause: suspended }));
+  reports.report(child, 'set_aside', () => ({ suspended, cause: suspended }));
 }
 
 function retryDelayMs(child: Child): number {
@@ -48,6 +49,6 @@ function retryDelayMs(child: Child): number {
 
 /** Earlier restarts still count, so another crash soon afterwards suspends the child again. */
 function retry(child: Child): void {
-  if (child.supervisor.isBusy) child.arm(RETRY.minMs, () => retry(child));
+  if (child.supervisor.isBusy) child.setTimer(RETRY.minMs, () => retry(child));
   else if (child.status === 'stopped') child.relaunch();
 }

@@ -17,7 +17,7 @@ import { isInternal } from '../delivery/commands.ts';
 import type { Deadlines } from './deadlines.ts';
 import { escaped, unescaped } from './placeholders.ts';
 import { pathsToRefs, refsToPaths, unserialisable } from './plain-json.ts';
-import type { DurableRecord, MachineTag, SavedDeadline, SavedLetter } from './record.ts';
+import type { DurableRecord, MachineTag, SavedDeadline, SavedEvent } from './record.ts';
 import { isThreadLogic } from '../threads/thread-logic.ts';
 import { codedCause } from '../exit-reason.ts';
 import { startsWork } from './deferred-effects.ts';
@@ -57,8 +57,8 @@ export function tagOf(logic: unknown, version: string | undefined): MachineTag {
  * Whether a turn of this actor changes the saved state. A promise's result counts only when its
  * machine receives it. Until then, a resumed actor runs the promise again.
  */
-export const hasState = ({ actor, keeper }: Cell): boolean =>
-  !keeper || isMachine(internals(actor).logic) || 'context' in snapshotOf(actor);
+export const hasState = ({ actor, parent }: Cell): boolean =>
+  !parent || isMachine(internals(actor).logic) || 'context' in snapshotOf(actor);
 
 const snapshotOf = (actor: unknown): object => internals(actor)._snapshot;
 
@@ -100,8 +100,8 @@ export function stateOf(
   const snapshot = persistedOf(root, path);
   const actorIds = new Set<string>();
   collectIds(snapshot, actorIds, path);
-  const mail = unreadMail(root, path);
-  if (unhandled) mail.unshift({ to: [], event: storedLetter(unhandled, root, root, path) });
+  const unread = unreadEvents(root, path);
+  if (unhandled) unread.unshift({ to: [], event: storedEvent(unhandled, root, root, path) });
   const saved: SavedDeadline[] = [];
   for (const [at, { id, event, target, dueAtMs, delayMs }] of deadlines.all()) {
     const of = addressOf(internals(at.actor), root);
@@ -124,7 +124,7 @@ export function stateOf(
     release,
     waits: waits.length > 0 ? waits : undefined,
     deadlines: saved.length > 0 ? saved : undefined,
-    mail: mail.length > 0 ? mail : undefined,
+    mail: unread.length > 0 ? unread : undefined,
     actorIds,
   };
 }
@@ -190,11 +190,11 @@ function collectIds(snapshot: unknown, ids: Set<string>, path: string): void {
  * Collects the unread events between the actor and its descendants. A promise's internal result is
  * omitted, because the promise runs again.
  */
-function unreadMail(root: ActorInternals, path: string): SavedLetter[] {
-  const mail: SavedLetter[] = [];
+function unreadEvents(root: ActorInternals, path: string): SavedEvent[] {
+  const unread: SavedEvent[] = [];
   const collect = (actor: ActorInternals, to: readonly string[]): void => {
     for (const { source, event } of actor[CELL]?.unread() ?? [])
-      if (isOwn(source, root)) mail.push({ to, event: storedLetter(event, root, actor, path) });
+      if (isOwn(source, root)) unread.push({ to, event: storedEvent(event, root, actor, path) });
     const children = childrenOf(actor);
     for (const id in children) {
       const child = internals(children[id]);
@@ -202,10 +202,10 @@ function unreadMail(root: ActorInternals, path: string): SavedLetter[] {
     }
   };
   if (isMachine(root.logic)) collect(root, []);
-  return mail;
+  return unread;
 }
 
-const storedLetter = (event: EventObject, root: ActorInternals, to: ActorInternals, path: string) =>
+const storedEvent = (event: EventObject, root: ActorInternals, to: ActorInternals, path: string) =>
   escaped(writtenError(event, path), 'other', new Storing(root, to));
 
 interface ErrorEvent extends EventObject {
@@ -237,7 +237,7 @@ export const waitMsOf = (
 ): number => Math.max(0, Math.min(leftMs, dueAtMs - nowMs));
 
 /** Hides from the machine of a durable actor that its children may have been restored. */
-export function continueAsBefore(child: ActorInternals): void {
+export function hideRestoration(child: ActorInternals): void {
   const { options, system, _parent: parent } = child;
   if (options.id === undefined && internals(parent)._snapshot) {
     // Each process generates the same IDs, so a restored sibling may have this one.
@@ -262,10 +262,10 @@ export function continueAsBefore(child: ActorInternals): void {
  * Restores a record's timers and unread events. An overdue timer keeps its due time. Setting the
  * wall clock back never makes a wait longer than it was.
  */
-export function restoreFamily(
+export function restoreTimersAndEvents(
   host: CellHost & { readonly system: unknown },
   cell: Cell,
-  { deadlines = [], mail = [] }: DurableRecord,
+  { deadlines = [], mail: unread = [] }: DurableRecord,
   nowMs: number,
 ): void {
   const root = internals(cell.actor);
@@ -284,7 +284,7 @@ export function restoreFamily(
     system.scheduler.schedule(source, target, event, waitMs, id);
     if (tracked) tracked.restoredAtMs = undefined;
   }
-  for (const { to, event } of mail) {
+  for (const { to, event } of unread) {
     const target = actorAt(root, to);
     if (target)
       cellOf(host, target).post(

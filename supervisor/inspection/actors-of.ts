@@ -11,7 +11,7 @@ export function cellsOf(supervisor: Supervisor, into: Cell[] = []): Cell[] {
     into.push(cell);
     for (const own of cell.owned ?? []) collect(cellOf(cell.host, internals(own)));
   };
-  for (const { nested, cell } of supervisor.table.values())
+  for (const { nested, cell } of supervisor.children.values())
     if (nested) cellsOf(nested, into);
     else if (cell) collect(cell);
   return into;

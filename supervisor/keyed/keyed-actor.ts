@@ -231,11 +231,11 @@ export class KeyedActor extends PathRef {
   subscribe(to: Observer<Snapshot<unknown>> | Next, _?: unknown, complete?: () => void) {
     const observer = typeof to === 'function' ? { next: to, complete } : to;
     return this.#snapshots.subscribe(this.id, {
-      next: this.#refs.asFromHere((snapshot) => {
+      next: this.#refs.guardListener((snapshot) => {
         this.#last = snapshot;
         return observer.next?.(snapshot);
       }),
-      complete: this.#refs.asFromHere(() => observer.complete?.()),
+      complete: this.#refs.guardListener(() => observer.complete?.()),
     });
   }
 

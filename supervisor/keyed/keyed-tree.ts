@@ -190,7 +190,8 @@ class KeyedTree extends DurableTree {
         const mayRun = membership.owns && this.#gate.mayRun(kind);
         return mayRun && supervisor?.status === 'running' ? supervisor : undefined;
       },
-      createPersistence: (journal, onOverdue) => this.createLedger(options, journal, onOverdue),
+      createPersistence: (journal, onOverdue) =>
+        this.createPersistence(options, journal, onOverdue),
       slotAt: (to) => this.#slotAt(to),
       committed: (changes) => {
         const { actors, messages, deleted, expired } = changes;
@@ -329,11 +330,11 @@ class KeyedTree extends DurableTree {
     if (kind) return slotOf(kind, path);
     if (this.#inboxAt(path) !== undefined) return REPLY_SLOT;
     const at = path.lastIndexOf('/');
-    const child = this.supervisorAt(path.slice(0, at))?.table.get(path.slice(at + 1));
-    return child?.durable && !child.placed ? LOCAL_SLOT : undefined;
+    const child = this.supervisorAt(path.slice(0, at))?.children.get(path.slice(at + 1));
+    return child?.durable && !child.threadProxy ? LOCAL_SLOT : undefined;
   }
 
-  protected override mail(
+  protected override sendToPath(
     path: string,
     event: EventObject,
     source: AnyActorRef | undefined,
@@ -344,10 +345,14 @@ class KeyedTree extends DurableTree {
     const requester = kind ? undefined : this.#inboxAt(path);
     // The reply to an `ask` with an ID goes through the store, which saves it.
     if (!kind && (requester === undefined || (requester === inbox && !hasOutcome(path))))
-      return super.mail(path, event, source, caller);
+      return super.sendToPath(path, event, source, caller);
     const reject = (error: CodedError | undefined): void => {
       this.scope.asks.lost(event);
-      this.scope.letter(path, event, error?.code.endsWith('_FULL') ? 'mailbox_full' : 'ended');
+      this.scope.addDeadLetter(
+        path,
+        event,
+        error?.code.endsWith('_FULL') ? 'mailbox_full' : 'ended',
+      );
     };
     if (this.#hasEnded) {
       reject(undefined);

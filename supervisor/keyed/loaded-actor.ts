@@ -124,7 +124,7 @@ export class LoadedActor {
     const delayMs = isImmediate ? 0 : backoffDelayMs(backoff, this.failures, random);
     const attempt = ++this.failures;
     this.#failure = failure;
-    if (delayMs > 0) reports.tell(child, 'backoff', () => ({ delayMs, attempt }));
+    if (delayMs > 0) reports.report(child, 'backoff', () => ({ delayMs, attempt }));
     return nowMs + delayMs;
   }
 
@@ -135,14 +135,14 @@ export class LoadedActor {
   stop(): void {
     const { child, path } = this;
     if (!child?.cell) return;
-    const { host, queue, stray } = this.#tree;
+    const { host, queue, reportStrayError: stray } = this.#tree;
     const { cell } = child;
-    queue.alone(() => {
-      child.enter('stopping');
-      child.durable?.leave();
+    queue.withoutFlush(() => {
+      child.setStatus('stopping');
+      child.durable?.markStopping();
       const error = cell.exit ? undefined : host.stop(cell);
       if (error !== undefined) stray(path, child.incarnation, error);
-      child.supervisor.childEnded(child, { type: 'shutdown' });
+      child.supervisor.childExited(child, { type: 'shutdown' });
     });
   }
 }

@@ -160,7 +160,7 @@ export class Outcomes {
     const isAsk = address.endsWith(REPLY_SUFFIX);
     const isSameKind = firstAddress?.endsWith(isAsk ? REPLY_SUFFIX : RECEIPT_SUFFIX);
     if (outcome !== null && isSameKind)
-      asks.answer(address, parseEvent({ event: outcome }, this.#tree) ?? { type: '?' });
+      asks.resolve(address, parseEvent({ event: outcome }, this.#tree) ?? { type: '?' });
     else if (reason !== null)
       refuse(
         asks,
@@ -168,7 +168,7 @@ export class Outcomes {
         reason === FINISHED ? 'finished' : reason === DELETED ? 'deleted' : 'dead_letter',
       );
     else if (state !== 'applied') return;
-    else if (!isAsk) asks.answer(address, { type: 'mesh.receipt', rev } as EventObject);
+    else if (!isAsk) asks.resolve(address, { type: 'mesh.receipt', rev } as EventObject);
     // An actor may reply to an `ask` in a later step.
     else if (!isSameKind)
       asks.fail(

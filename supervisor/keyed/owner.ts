@@ -9,7 +9,7 @@ import { codeOf, type CodedError, type ErrorJson } from '../../machines/kernel/c
 import type { Child } from '../child.ts';
 import { Asks } from '../delivery/asks.ts';
 import { sendToChild } from '../delivery/mailbox.ts';
-import type { Awaited } from '../durable/acknowledgements.ts';
+import type { AwaitedEvent } from '../durable/acknowledgements.ts';
 import type { Journal } from '../durable/journal.ts';
 import type { Persistence } from '../durable/persistence.ts';
 import { damaged } from '../durable/record.ts';
@@ -541,7 +541,7 @@ export class Owner {
     this.#actors.set(path, actor);
     if (damage) {
       this.#writer.quarantine(path, row.record ?? '', damage.code);
-      this.#persistence.host.setAside(path, damage);
+      this.#persistence.host.reportQuarantine(path, damage);
     }
     const status = this.#isolation.classify(actor);
     if (status === 'waits') this.#backingOff.set(actor, Infinity);
@@ -585,7 +585,7 @@ export class Owner {
     };
     this.#writer.suspend(actor, code, reason);
     this.#suspended.add(actor);
-    this.#host.tree.reports.tell(child, 'set_aside', () => ({ suspended: cause, cause }));
+    this.#host.tree.reports.report(child, 'set_aside', () => ({ suspended: cause, cause }));
   }
 
   /**
@@ -635,7 +635,7 @@ export class Owner {
       }
       open++;
       const id = String(seq);
-      const awaited: Awaited = { path, id, deadlineMs: Infinity, resolve, reject };
+      const awaited: AwaitedEvent = { path, id, deadlineMs: Infinity, resolve, reject };
       const to = receiptAddressOf(message);
       if (to) awaited.onStep = (isHandled) => void receipts.set(id, { to, isHandled });
       this.#persistence.acknowledgements.add(event, awaited);

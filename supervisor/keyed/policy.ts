@@ -1,14 +1,14 @@
 /** How supervision differs for keyed actors: their owner restarts, suspends and stops them. */
 import type { Child } from '../child.ts';
 import type { Cell } from '../delivery/cell.ts';
-import { isHeld } from '../durable/errors.ts';
+import { isStateIncompatible } from '../durable/errors.ts';
 import { DurablePolicy } from '../durable/policy.ts';
 import { hasRunningPromise } from '../durable/xstate-durable.ts';
 import type { ExitReason } from '../exit-reason.ts';
 
 export class KeyedPolicy extends DurablePolicy {
   override startFailed(child: Child, reason: ExitReason, cause: unknown): boolean {
-    if (!child.supervisor.spec.keyed || !isHeld(reason))
+    if (!child.supervisor.spec.keyed || !isStateIncompatible(reason))
       return super.startFailed(child, reason, cause);
     child.abortStart(cause);
     return true;

@@ -151,7 +151,7 @@ export class RecordWriter {
     const changes = this.#consume([seq], event.length);
     changes.dead.push({ path, event, reason: storedReason(reason) });
     const parsed: Asked<EventObject> = parseEvent(message, this.#scope.tree) ?? { type: '?' };
-    this.#scope.tree.letter(path, parsed, 'unhandled');
+    this.#scope.tree.addDeadLetter(path, parsed, 'unhandled');
     const to = receiptAddressOf(message) ?? parsed.replyTo;
     if (typeof to !== 'string') return;
     const address = to + REFUSAL_SUFFIX;

@@ -27,7 +27,7 @@ const REFUSALS = {
 export function refuse(asks: Asks, address: string, reason: keyof typeof REFUSALS): void {
   const [by, found] = REFUSALS[reason];
   if (!address.endsWith(RECEIPT_SUFFIX)) asks.fail(address, by, found);
-  else asks.answer(address, { type: 'mesh.refused', reason } as EventObject);
+  else asks.resolve(address, { type: 'mesh.refused', reason } as EventObject);
 }
 
 export class Replies {
@@ -86,7 +86,7 @@ export class Replies {
     for (const message of messages) {
       if (!message.path.startsWith(this.#prefix)) continue;
       // Refusals and late replies are rare, and are read from the store.
-      if (this.#tree.asks.answer(message.path, this.#parseEvent(message))) {
+      if (this.#tree.asks.resolve(message.path, this.#parseEvent(message))) {
         this.#delivered.add(message.path);
         paths.push(message.path);
       } else this.wake();
@@ -128,8 +128,8 @@ export class Replies {
     if (path.endsWith(REFUSAL_SUFFIX))
       refuse(asks, path.slice(0, -REFUSAL_SUFFIX.length), isFinished ? 'finished' : 'dead_letter');
     // A late outcome is not lost, because a retry reads it.
-    else if (!asks.answer(path, event) && !hasOutcome(path))
-      this.#tree.letter(path, event, 'late_answer');
+    else if (!asks.resolve(path, event) && !hasOutcome(path))
+      this.#tree.addDeadLetter(path, event, 'late_answer');
   }
 
   #parseEvent(message: Pick<Message, 'event'>): EventObject {

@@ -68,13 +68,13 @@ export function operationOf(
     return { kind: 'assign', type, implementation, params, keys, invoked };
   }
   const isChildren = type === 'xstate.spawnChild' || type === 'xstate.stopChild';
-  const isSend = type === 'xstate.sendTo' && sendsAtOnce(builtin);
+  const isSend = type === 'xstate.sendTo' && sendsImmediately(builtin);
   const kind = isSend ? 'send' : isChildren ? 'children' : 'builtin';
   return { kind, type, implementation, params, keys: undefined, invoked };
 }
 
 /** A string event is left to XState, which throws an error for it. */
-const sendsAtOnce = ({ delay, event }: BuiltinAction): boolean =>
+const sendsImmediately = ({ delay, event }: BuiltinAction): boolean =>
   delay === undefined && typeof event !== 'string';
 
 /** XState's lifecycle events follow special rules, but delayed transitions do not. */

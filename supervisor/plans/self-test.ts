@@ -40,16 +40,16 @@ const KNOWN_FIELDS = {
  */
 export const XSTATE_PROVED = '5.33.4';
 
-let tested: { readonly obstacle: string | undefined } | undefined;
+let tested: { readonly incompatibility: string | undefined } | undefined;
 
 const PLANS: Plans = { planned, hasPlans, sharedStartOf, createLeanActor, isLean };
 
 /** Returns the plans if they work with the installed XState, and otherwise logs why not. */
 export function loadPlans(logger: Logger | undefined): Plans | undefined {
-  const obstacle = obstacleToPlans();
-  if (obstacle === undefined) return PLANS;
+  const incompatibility = findIncompatibility();
+  if (incompatibility === undefined) return PLANS;
   const message =
-    `Precomputed steps are off, because XState ${XSTATE_VERSION} ${obstacle}. Machines still work, ` +
+    `Precomputed steps are off, because XState ${XSTATE_VERSION} ${incompatibility}. Machines still work, ` +
     "at XState's normal speed. Update this package, or set `plans: false` to silence this warning.";
   logger?.({ level: 'warn', message });
   return undefined;
@@ -59,14 +59,14 @@ export function loadPlans(logger: Logger | undefined): Plans | undefined {
  * Returns the reason why plans cannot be used, worded to follow "XState VERSION". The test runs
  * once per process.
  */
-function obstacleToPlans(): string | undefined {
+function findIncompatibility(): string | undefined {
   if (XSTATE_VERSION === XSTATE_PROVED) return undefined;
   try {
-    tested ??= { obstacle: compare() };
+    tested ??= { incompatibility: compare() };
   } catch (error) {
-    tested = { obstacle: `fails the self-test with ${String(error)}` };
+    tested = { incompatibility: `fails the self-test with ${String(error)}` };
   }
-  return tested.obstacle;
+  return tested.incompatibility;
 }
 
 export function compare(): string | undefined {

@@ -52,10 +52,10 @@ export class ThreadActor {
    * The events passed to the thread, starting with the first that its actor has not begun to
    * handle.
    */
-  readonly #given = new Fifo<EventObject>();
-  #givenCount = 0;
-  #begunCount = 0;
-  #outbox: EventObject[] = [];
+  readonly #posted = new Fifo<EventObject>();
+  #postedCount = 0;
+  #startedCount = 0;
+  #batch: EventObject[] = [];
 
   constructor(child: Child, place: ThreadPlace) {
     this.#child = child;
@@ -64,11 +64,11 @@ export class ThreadActor {
     this.logic = {
       getInitialSnapshot: (_scope, input) => {
         this.#input = input;
-        return NOT_YET;
+        return NO_SNAPSHOT_YET;
       },
       restoreSnapshot: (snapshot) => {
         this.#snapshot = snapshot;
-        return NOT_YET;
+        return NO_SNAPSHOT_YET;
       },
       getPersistedSnapshot: (mirror) => (mirror as Mirror)[PERSISTED] ?? mirror,
       start: (_snapshot, { self }) => this.#open(self),
@@ -79,14 +79,15 @@ export class ThreadActor {
   /** The number of events passed to the thread that it has not begun to handle. */
   get backlog(): number {
     this.#trim();
-    return this.#givenCount - this.#begunCount;
+    return this.#postedCount - this.#startedCount;
   }
 
   /** Removes and returns the events that the thread never began to handle, oldest first. */
   takeUnhandled(): EventObject[] {
     this.#trim();
     const unhandled: EventObject[] = [];
-    for (let event = this.#given.shift(); event; event = this.#given.shift()) unhandled.push(event);
+    for (let event = this.#posted.shift(); event; event = this.#posted.shift())
+      unhandled.push(event);
     return unhandled;
   }
 
@@ -121,13 +122,13 @@ export class ThreadActor {
     const cell = this.#cellOf(self);
     switch (fact.type) {
       case 'mail.sent':
-        scope.mail(fact.path, fact.event, self);
+        scope.sendToPath(fact.path, fact.event, self);
         return;
       case 'mail.lost':
-        scope.letter(fact.path, fact.event, fact.reason ?? 'ended');
+        scope.addDeadLetter(fact.path, fact.event, fact.reason ?? 'ended');
         return;
       case 'error.stray':
-        scope.stray(fact.path, this.#incarnation, fact.error);
+        scope.reportStrayError(fact.path, this.#incarnation, fact.error);
         return;
       case 'line.logged':
         scope.logger?.(fact.line);
@@ -168,27 +169,27 @@ export class ThreadActor {
 
   #pass(event: EventObject): void {
     if (this.backlog >= THREAD_BACKLOG_MAX) {
-      this.#child.supervisor.scope.letter(this.#child.path, event, 'mailbox_full');
+      this.#child.supervisor.scope.addDeadLetter(this.#child.path, event, 'mailbox_full');
       return;
     }
-    this.#given.push(event);
-    this.#givenCount++;
-    this.#outbox.push(event);
-    if (this.#outbox.length > 1) return;
+    this.#posted.push(event);
+    this.#postedCount++;
+    this.#batch.push(event);
+    if (this.#batch.length > 1) return;
     this.#child.supervisor.scope.queue.post({ run: () => (this.#flush(), 1) });
   }
 
   #flush(): void {
-    const events = this.#outbox;
+    const events = this.#batch;
     if (events.length === 0) return;
-    this.#outbox = [];
+    this.#batch = [];
     this.#link?.post(events);
   }
 
   /** Drops the events that the thread has begun to handle. */
   #trim(): void {
     const begun = this.#link?.begun ?? 0;
-    for (; this.#begunCount < begun; this.#begunCount++) this.#given.shift();
+    for (; this.#startedCount < begun; this.#startedCount++) this.#posted.shift();
   }
 }
 
@@ -196,7 +197,7 @@ const PERSISTED = Symbol('persisted');
 const SHOWN = Symbol('shown');
 
 /** The snapshot methods that work without the machine. */
-const asked = {
+const SNAPSHOT_METHODS = {
   matches(this: { readonly value: StateValue }, partial: StateValue): boolean {
     return matchesState(partial, this.value);
   },
@@ -213,7 +214,7 @@ type Mirror = Snapshot<unknown> & {
 };
 
 /** The placeholder until the thread sends its first snapshot. */
-export const NOT_YET: Snapshot<unknown> = Object.freeze({
+export const NO_SNAPSHOT_YET: Snapshot<unknown> = Object.freeze({
   status: 'active',
   output: undefined,
   error: undefined,
@@ -224,8 +225,8 @@ function mirrorOf(
   { persisted, tags, shown }: ThreadSnapshot,
   before: Snapshot<unknown>,
 ): Snapshot<unknown> {
-  const copy = { ...NOT_YET, ...persisted };
-  const mirror = tags ? { ...asked, ...copy, tags: new Set(tags) } : copy;
+  const copy = { ...NO_SNAPSHOT_YET, ...persisted };
+  const mirror = tags ? { ...SNAPSHOT_METHODS, ...copy, tags: new Set(tags) } : copy;
   // Non-enumerable, so that printing or comparing a snapshot does not show its data twice.
   Object.defineProperty(mirror, PERSISTED, { value: persisted });
   return Object.defineProperty(mirror, SHOWN, { value: { ...shownByThread(before), ...shown } });

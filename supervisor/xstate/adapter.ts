@@ -11,8 +11,8 @@
  * - A step that never settles fails.
  *
  * A restart begins here. XState notifies an actor's parent of its exit through `system._relay`,
- * which is `#relay`. `#signal` and `#ended` then post a job that calls the supervised child's
- * `cellEnded`.
+ * which is `#relay`. `#signal` and `#exited` then post a job that calls the supervised child's
+ * `cellExited`.
  */
 import {
   createActor,
@@ -24,7 +24,13 @@ import {
 import type { Clock } from '../../machines/kernel/clock.ts';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { guarded, listenerFailed } from '../callbacks.ts';
-import { Cell, type CellHost, type CellOwner, type Letter, type Timer } from '../delivery/cell.ts';
+import {
+  Cell,
+  type CellHost,
+  type CellOwner,
+  type QueuedEvent,
+  type Timer,
+} from '../delivery/cell.ts';
 import { isCommand, isInternal } from '../delivery/commands.ts';
 import { supervisorError } from '../errors.ts';
 import { SLICE_EVENTS_MAX, type RunQueue, type SenderContext } from '../delivery/run-queue.ts';
@@ -62,7 +68,7 @@ interface HostListener {
     reason: 'ended' | 'supervisor' | 'unhandled',
   ): void;
   /** Sends an event to a path. */
-  mail(path: string, event: EventObject, source: AnyActorRef | undefined): void;
+  sendToPath(path: string, event: EventObject, source: AnyActorRef | undefined): void;
   /**
    * Reports that an actor's lookup of `id` failed, and that it sent an event to itself in the same
    * step.
@@ -70,7 +76,7 @@ interface HostListener {
   misdirected(path: string, event: EventObject, id: string): void;
   emitted?(cell: Cell, event: EventObject): void;
   /** Reports an error from an actor that has exited, or from its cleanup. */
-  stray(path: string, incarnation: number, error: unknown): void;
+  reportStrayError(path: string, incarnation: number, error: unknown): void;
 }
 
 /** The inspection hooks that the host calls while the tree has observers. */
@@ -201,7 +207,7 @@ export class ActorHost implements CellHost {
     system.scheduler = {
       schedule: (...timer) => this.#setTimer(...timer),
       cancel: (source, id) => this.#cancelTimer(source[CELL], id),
-      cancelAll: (source) => this.#ending(source),
+      cancelAll: (source) => this.#exiting(source),
     };
   }
 
@@ -244,13 +250,13 @@ export class ActorHost implements CellHost {
       actor.start?.();
     } catch (error) {
       this.#pending = undefined;
-      this.#ended(cell, { type: 'error', cause: error });
+      this.#exited(cell, { type: 'error', cause: error });
     }
   }
 
   /** Stops the actor and its descendants immediately. Returns any error from its cleanup. */
   stop(cell: Cell): unknown {
-    cell.durability?.leave();
+    cell.durability?.markStopping();
     cell.exit ??= { type: 'shutdown' };
     if (!cell.actor) return undefined;
     const actor = internals(cell.actor);
@@ -265,11 +271,11 @@ export class ActorHost implements CellHost {
   fail(cell: Cell, error: unknown): void {
     const actor = cell.actor && internals(cell.actor);
     if (actor?._processingStatus !== RUNNING) {
-      this.#listener.stray(cell.path, cell.incarnation, error);
+      this.#listener.reportStrayError(cell.path, cell.incarnation, error);
       return;
     }
     actor._snapshot = { ...actor._snapshot, status: 'error', error } as Snapshot<unknown>;
-    this.#queue.alone(() => actor._error(error));
+    this.#queue.withoutFlush(() => actor._error(error));
   }
 
   /**
@@ -299,8 +305,8 @@ export class ActorHost implements CellHost {
     this.#listener.emitted?.(cell, event);
   }
 
-  mail(path: string, event: EventObject): void {
-    this.#listener.mail(path, event, undefined);
+  sendToPath(path: string, event: EventObject): void {
+    this.#listener.sendToPath(path, event, undefined);
   }
 
   turn(cell: Cell, quantum: number): number {
@@ -308,12 +314,12 @@ export class ActorHost implements CellHost {
     const context = cell.nextContext;
     let spent = 0;
     while (spent < quantum && actor._processingStatus !== STOPPED && cell.nextContext === context) {
-      const letter = cell.take();
-      if (!letter) return spent;
+      const entry = cell.take();
+      if (!entry) return spent;
       spent++;
       this.#unknownId = undefined;
-      if (!cell.durability?.runTimer(cell, letter.event, this.#deliverLetter))
-        this.#deliver(cell, actor, letter.source, letter.event, letter.caller);
+      if (!cell.durability?.runTimer(cell, entry.event, this.#deliverEntry))
+        this.#deliver(cell, actor, entry.source, entry.event, entry.caller);
       if (this.#queue.isLate) break;
     }
     // A supervised child's events wait for its supervisor's decision. A spawned or invoked actor
@@ -322,12 +328,12 @@ export class ActorHost implements CellHost {
     return spent;
   }
 
-  readonly #deliverLetter = (cell: Cell, { source, event }: Letter): void =>
+  readonly #deliverEntry = (cell: Cell, { source, event }: QueuedEvent): void =>
     this.#deliver(cell, internals(cell.actor), source, event);
 
   #discard(cell: Cell): void {
-    for (let letter = cell.take(); letter; letter = cell.take())
-      this.#undeliverable(internals(cell.actor), letter.source, letter.event);
+    for (let entry = cell.take(); entry; entry = cell.take())
+      this.#undeliverable(internals(cell.actor), entry.source, entry.event);
   }
 
   #deliver(
@@ -337,18 +343,18 @@ export class ActorHost implements CellHost {
     event: EventObject,
     caller?: Cell,
   ): void {
-    if (this.#isInspected) this.#inspectMail(actor, source, event, caller);
-    // This is the hot path. A closure here or in `#give` would cost an allocation for every event.
-    const isSystems = isInternal(event.type) ? isLifecycle(event) : isCommand(event);
-    if (isSystems && isMachine(actor.logic))
-      withoutWildcards(actor.logic, this.#give.bind(this, cell, actor, source, event));
+    if (this.#isInspected) this.#inspectEvent(actor, source, event, caller);
+    // This is the hot path. A closure here or in `#handle` would cost an allocation for every event.
+    const isSystemEvent = isInternal(event.type) ? isLifecycle(event) : isCommand(event);
+    if (isSystemEvent && isMachine(actor.logic))
+      withoutWildcards(actor.logic, this.#handle.bind(this, cell, actor, source, event));
     // The actor would stop without an exit, and its supervisor would never learn of it.
     else if (event.type === STOP_SIGNAL.type && cell.owner)
       this.fail(cell, stoppedItself(cell.path));
-    else this.#give(cell, actor, source, event);
+    else this.#handle(cell, actor, source, event);
   }
 
-  #give(cell: Cell, actor: ActorInternals, source: unknown, event: EventObject): void {
+  #handle(cell: Cell, actor: ActorInternals, source: unknown, event: EventObject): void {
     const { durability } = cell;
     if (durability === undefined) actor._send(event);
     else {
@@ -400,7 +406,7 @@ export class ActorHost implements CellHost {
   ): void {
     if (!(CELL in target) && target instanceof PathRef) {
       if (target.isOf(this))
-        this.#listener.mail(target.id, event, source as AnyActorRef | undefined);
+        this.#listener.sendToPath(target.id, event, source as AnyActorRef | undefined);
       else target.send(event);
       return;
     }
@@ -423,9 +429,9 @@ export class ActorHost implements CellHost {
   #drain(cell: Cell, actor: ActorInternals): void {
     if (cell.durability) return;
     for (let left = SLICE_EVENTS_MAX; left > 0 && actor._processingStatus === RUNNING; left--) {
-      const letter = cell.take();
-      if (!letter) return;
-      this.#deliver(cell, actor, letter.source, letter.event);
+      const entry = cell.take();
+      if (!entry) return;
+      this.#deliver(cell, actor, entry.source, entry.event);
     }
   }
 
@@ -443,14 +449,14 @@ export class ActorHost implements CellHost {
       return;
     }
     const { error, output } = event as EventObject & { error?: unknown; output?: unknown };
-    if (event.type.startsWith('xstate.error.')) this.#ended(cell, { type: 'error', cause: error });
-    else this.#ended(cell, { type: 'normal', output });
+    if (event.type.startsWith('xstate.error.')) this.#exited(cell, { type: 'error', cause: error });
+    else this.#exited(cell, { type: 'normal', output });
   }
 
-  #ended(cell: Cell, exit: NonNullable<Cell['exit']>): void {
+  #exited(cell: Cell, exit: NonNullable<Cell['exit']>): void {
     if (cell.exit) return;
     cell.exit = exit;
-    this.#queue.post({ run: () => (cell.owner?.cellEnded(cell, exit), 1) });
+    this.#queue.post({ run: () => (cell.owner?.cellExited(cell, exit), 1) });
   }
 
   /** A timer without an ID gets a number, and is cancelled only when its actor exits. */
@@ -520,16 +526,16 @@ export class ActorHost implements CellHost {
       this.#clock.clearTimeout(cell.timers.get(id)?.handle);
       cell.timers.delete(id);
       this.inspection?.timed(cell, 'timer.cancelled', id, undefined);
-    } else cell?.withdraw(id);
+    } else cell?.removeTimerEvent(id);
     cell?.durability?.deadlines.clear(cell, id);
   }
 
   /** Called when an actor starts to exit, because XState's first step is to cancel its timers. */
-  #ending(actor: ActorInternals): void {
+  #exiting(actor: ActorInternals): void {
     const cell = actor[CELL];
     if (cell && actor._snapshot.status === 'error') this.#crashing(cell, actor);
     if (this.skipping && (cell?.owner || isMachine(actor.logic))) {
-      const isCause = actor._snapshot.status === 'error' && !cell?.owner?.placed;
+      const isCause = actor._snapshot.status === 'error' && !cell?.owner?.threadProxy;
       const event = isCause ? actor.mailbox._current?.value : undefined;
       this.skipping.catchUp(cellOf(this, actor), true, event);
     }
@@ -555,12 +561,12 @@ export class ActorHost implements CellHost {
     } else if (this.inspection && seen.type === '@xstate.snapshot') {
       const cell = cellOf(this, seen.actorRef);
       // A thread's proxy changes only on messages from the thread.
-      if (!cell.owner?.placed || isThreadEvent(seen.event))
+      if (!cell.owner?.threadProxy || isThreadEvent(seen.event))
         this.inspection.changed(cell, seen.event, seen.snapshot as Snapshot<unknown>);
     }
   }
 
-  #inspectMail(actor: ActorInternals, source: unknown, event: EventObject, caller?: Cell): void {
+  #inspectEvent(actor: ActorInternals, source: unknown, event: EventObject, caller?: Cell): void {
     if (this.#hasObservers) {
       const sourceRef = source as ActorInternals | undefined;
       actor.system._sendInspectionEvent({
@@ -588,17 +594,17 @@ export class ActorHost implements CellHost {
         const system = createOwnSystem(actor.system);
         Object.assign(actor, { system });
         Object.assign(actor._actorScope as object, { system });
-        showEmitted(actor);
+        forwardEmitted(actor);
       }
       pending.durability?.adopt(pending);
     } else if (actor._parent && !(actor._parent instanceof ParentPort))
-      this.#own(actor, cellOf(this, actor._parent));
+      this.#track(actor, cellOf(this, actor._parent));
   }
 
   /** Tracks an actor that a machine spawned or invoked. */
-  #own(actor: ActorInternals, keeper: Cell): void {
-    showEmitted(actor);
-    (keeper.owned ??= new Set()).add(actor as unknown as AnyActorRef);
+  #track(actor: ActorInternals, parent: Cell): void {
+    forwardEmitted(actor);
+    (parent.owned ??= new Set()).add(actor as unknown as AnyActorRef);
     const start = actor.start.bind(actor);
     actor.start = () => {
       const cell = cellOf(this, actor);
@@ -606,7 +612,7 @@ export class ActorHost implements CellHost {
       if (cell.size > 0) this.#queue.runAs(cell, () => this.#drain(cell, actor));
       return started;
     };
-    keeper.durability?.adopt(cellOf(this, actor));
+    parent.durability?.adopt(cellOf(this, actor));
     this.inspection?.started(cellOf(this, actor), 'actor.started', srcOf(actor));
   }
 
@@ -614,9 +620,9 @@ export class ActorHost implements CellHost {
    * Runs a deferred effect as if in its actor's turn. The context is detached, because one commit
    * serves many callers.
    */
-  release(cell: Cell, effect: () => void): void {
+  runEffect(cell: Cell, effect: () => void): void {
     const queue = this.#queue;
-    queue.alone(() => queue.detached(() => queue.runAs(cell, effect)));
+    queue.withoutFlush(() => queue.detached(() => queue.runAs(cell, effect)));
   }
 
   /** Runs whenever an actor exits for any reason, and again if its machine stops it later. */
@@ -634,7 +640,7 @@ export class ActorHost implements CellHost {
     if (isFirst && status === 'error' && this.#inStop !== actor) {
       const error = cleanUp(actor);
       const { path, incarnation } = cellOf(this, actor);
-      if (error !== undefined) this.#listener.stray(path, incarnation, error);
+      if (error !== undefined) this.#listener.reportStrayError(path, incarnation, error);
     }
     this.#inStop = undefined;
     if (!cell?.owned) return;
@@ -659,7 +665,7 @@ const isLifecycle = (event: EventObject): boolean =>
   event.type.startsWith('xstate.error.actor.') || event.type.startsWith('xstate.done.actor.');
 
 /** Forwards an actor's emitted events to its host. A lean actor does this itself. */
-function showEmitted(actor: ActorInternals): void {
+function forwardEmitted(actor: ActorInternals): void {
   const scope = actor._actorScope as { emit: (event: EventObject) => void };
   const { emit } = scope;
   scope.emit = (event) => {

@@ -159,7 +159,7 @@ export class PathRef {
   }
 
   send(event: EventObject): void {
-    this.#host.mail(this.id, event);
+    this.#host.sendToPath(this.id, event);
   }
 
   /** Called when an actor outside any tree sends an event. */
@@ -264,8 +264,8 @@ export function cellOf(host: CellHost, actor: ActorInternals): Cell {
   let cell = actor[CELL];
   if (!cell) {
     const parent = actor._parent;
-    const keeper = parent && !(parent instanceof ParentPort) ? cellOf(host, parent) : undefined;
-    cell = new Cell(keeper?.host ?? host, undefined, keeper, keeper?.incarnation ?? 0);
+    const parentCell = parent && !(parent instanceof ParentPort) ? cellOf(host, parent) : undefined;
+    cell = new Cell(parentCell?.host ?? host, undefined, parentCell, parentCell?.incarnation ?? 0);
     cell.actor = actor as unknown as AnyActorRef;
     actor[CELL] = cell;
   }

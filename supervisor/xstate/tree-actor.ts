@@ -39,7 +39,7 @@ export const RESULT_MS = 10_000;
 /**
  * State shared by all refs for one path: the last snapshot of the child that was removed from it.
  */
-interface Place {
+interface PathState {
   last: Snapshot<unknown> | undefined;
 }
 
@@ -68,9 +68,9 @@ export class Refs {
   readonly lastListeners = new WeakMap<object, EmitListener[]>();
   readonly #listeners = new Map<string, Set<EmitListener>>();
   /** An entry lives as long as any ref for its path. */
-  readonly #places = new Map<string, WeakRef<Place>>();
+  readonly #states = new Map<string, WeakRef<PathState>>();
   readonly #collected = new FinalizationRegistry<string>((path) => {
-    if (!this.#places.get(path)?.deref()) this.#places.delete(path);
+    if (!this.#states.get(path)?.deref()) this.#states.delete(path);
   });
   readonly #results = new Map<string, Result>();
   #oldest: Result | undefined;
@@ -82,28 +82,28 @@ export class Refs {
 
   /** The child does not have to exist. */
   create(path: string): AnyActor {
-    let place = this.#places.get(path)?.deref();
-    if (!place) {
-      place = { last: this.#results.get(path)?.last };
-      this.#places.set(path, new WeakRef(place));
-      this.#collected.register(place, path);
+    let state = this.#states.get(path)?.deref();
+    if (!state) {
+      state = { last: this.#results.get(path)?.last };
+      this.#states.set(path, new WeakRef(state));
+      this.#collected.register(state, path);
     }
-    return new TreeActor(path, place, this) as unknown as AnyActor;
+    return new TreeActor(path, state, this) as unknown as AnyActor;
   }
 
   /** Called when a supervisor removes a child. */
   removed(child: Child): void {
     const last = child.finished ?? child.aborted;
     const hasResult = last && (last === child.finished || last.status === 'error');
-    if (!hasResult && this.#places.size + this.#results.size === 0) return;
+    if (!hasResult && this.#states.size + this.#results.size === 0) return;
     const { path } = child;
-    const place = this.#places.get(path)?.deref();
-    if (place) place.last = last;
-    if (hasResult) this.#keep({ path, last, atMs: child.supervisor.scope.clock.monotonicNow() });
+    const state = this.#states.get(path)?.deref();
+    if (state) state.last = last;
+    if (hasResult) this.#retain({ path, last, atMs: child.supervisor.scope.clock.monotonicNow() });
     else this.#results.delete(path);
   }
 
-  #keep(result: Result): void {
+  #retain(result: Result): void {
     const newer = this.#newer;
     this.#results.set(result.path, result);
     newer.push(result);
@@ -119,14 +119,15 @@ export class Refs {
   }
 
   /** Whether nothing is running at the path and no supervisor will start anything there. */
-  isOver(path: string): boolean {
+  hasExitedPermanently(path: string): boolean {
     const { port } = this;
     if (port.hasEnded()) return true;
     const child = port.childAt(path);
     if (!path.includes('/') || (child && child.status !== 'stopped')) return false;
-    const above = parentOf(path);
-    const supervisor = above === port.tree.path ? port.root() : port.childAt(above)?.nested;
-    if (!supervisor) return this.isOver(above);
+    const parentPath = parentOf(path);
+    const supervisor =
+      parentPath === port.tree.path ? port.root() : port.childAt(parentPath)?.nested;
+    if (!supervisor) return this.hasExitedPermanently(parentPath);
     return supervisor.status !== 'starting' && !supervisor.isEnding;
   }
 
@@ -134,7 +135,7 @@ export class Refs {
    * Wraps a listener so that its errors are logged, and are not attributed to the actor. Without a
    * logger, they are thrown globally as in XState, so that they are not lost.
    */
-  asFromHere<Args extends unknown[]>(
+  guardListener<Args extends unknown[]>(
     listener: (...args: Args) => unknown,
   ): (...args: Args) => void {
     const { logger } = this.port.root().scope;
@@ -146,14 +147,14 @@ export class Refs {
     const selected = Actor.prototype.select.call(ref as never, selector, equality);
     const subscribe = (to: Observer<unknown> | ((value: unknown) => void)): Subscription =>
       selected.subscribe(
-        this.asFromHere((value) => (typeof to === 'function' ? to(value) : to.next?.(value))),
+        this.guardListener((value) => (typeof to === 'function' ? to(value) : to.next?.(value))),
       );
     return { ...selected, subscribe };
   }
 
   /** Filters events by type. `*` matches all types. */
   listenerFor(type: string, listener: EmitListener): EmitListener {
-    const notify = this.asFromHere(listener);
+    const notify = this.guardListener(listener);
     return (event) => {
       if (type === '*' || type === event.type) notify(event);
     };
@@ -186,17 +187,17 @@ const parentOf = (path: string): string => path.slice(0, Math.max(0, path.lastIn
 class TreeActor extends PathRef {
   readonly #refs: Refs;
   readonly #port: RefsPort;
-  readonly #place: Place;
+  readonly #state: PathState;
   #last = ABSENT;
   /** Subscribers that have not received a snapshot yet. Tracked until `start` is called. */
   #early: Set<Next> | undefined = new Set();
   readonly ref = this;
 
-  constructor(path: string, place: Place, refs: Refs) {
+  constructor(path: string, state: PathState, refs: Refs) {
     super(path, refs.port.root().scope.host);
     this.#refs = refs;
     this.#port = refs.port;
-    this.#place = place;
+    this.#state = state;
     this.send = this.send.bind(this);
   }
 
@@ -242,9 +243,9 @@ class TreeActor extends PathRef {
   /** Behaves like `terminateChild`: the supervisor stops the child and does not restart it. */
   stop(): this {
     const { tree } = this.#port;
-    const above = parentOf(this.id);
-    if (above === '') void tree.stop();
-    else void tree.terminateChild(above, this.id.slice(above.length + 1));
+    const parentPath = parentOf(this.id);
+    if (parentPath === '') void tree.stop();
+    else void tree.terminateChild(parentPath, this.id.slice(parentPath.length + 1));
     const { queue } = this.#port.root().scope;
     // An actor that stops itself from an action handles no further events.
     queue.yieldTurn();
@@ -271,8 +272,8 @@ class TreeActor extends PathRef {
   /** The last snapshot of a child that has exited and will not be restarted. */
   get #final(): Snapshot<unknown> | undefined {
     const child = this.#port.childAt(this.id);
-    const last = child ? (child.finished ?? child.aborted ?? this.#last) : this.#place.last;
-    return last && this.#refs.isOver(this.id) ? last : undefined;
+    const last = child ? (child.finished ?? child.aborted ?? this.#last) : this.#state.last;
+    return last && this.#refs.hasExitedPermanently(this.id) ? last : undefined;
   }
 
   getPersistedSnapshot(): Snapshot<unknown> {
@@ -316,7 +317,7 @@ class TreeActor extends PathRef {
    */
   subscribe(to: Observer<Snapshot<unknown>> | Next, error?: OnError, complete?: () => void) {
     const observer = typeof to === 'function' ? { next: to, error, complete } : to;
-    const notify = this.#refs.asFromHere<[Snapshot<unknown>]>((now) => observer.next?.(now));
+    const notify = this.#refs.guardListener<[Snapshot<unknown>]>((now) => observer.next?.(now));
     const next: Next = (snapshot) => {
       this.#early?.delete(notify);
       notify((this.#last = snapshot));
@@ -338,7 +339,7 @@ class TreeActor extends PathRef {
       unwatch();
       subscription?.unsubscribe();
     };
-    const end = this.#refs.asFromHere(() => {
+    const end = this.#refs.guardListener(() => {
       unsubscribe();
       const last = this.getSnapshot();
       return last.status === 'error' ? observer.error?.(last.error) : observer.complete?.();

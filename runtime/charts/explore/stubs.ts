@@ -1,6 +1,6 @@
 /** Copies a machine so that its promises and custom actions report to the search instead of running. */
 import type { AnyActorLogic, AnyActorRef, AnyStateMachine } from 'xstate';
-import { ANSWERS } from '../../../supervisor/reply.ts';
+import { REPLY_BUILDERS } from '../../../supervisor/reply.ts';
 import { nodesOf } from '../../../supervisor/durable/releases/chart.ts';
 import { fromCallback, fromPromise } from '../../../supervisor/xstate/five.ts';
 import { isMachine } from '../../../supervisor/xstate/shape.ts';
@@ -28,7 +28,9 @@ const addressOf = ({ id, _parent }: AnyActorRef): string =>
 /** Built-in actions and `reply` only change state or send events, so they can run. */
 const isCustom = (action: unknown): boolean =>
   typeof action === 'function' &&
-  ('resolve' in action ? 'type' in action && action.type === 'xstate.log' : !ANSWERS.has(action));
+  ('resolve' in action
+    ? 'type' in action && action.type === 'xstate.log'
+    : !REPLY_BUILDERS.has(action));
 
 const mapValues = <From, To>(
   object: Readonly<Record<string, From>>,

@@ -11,7 +11,7 @@ import {
   type AnyStateMachine,
   type EventObject,
 } from 'xstate';
-import { ANSWERS } from '../../../supervisor/reply.ts';
+import { REPLY_BUILDERS } from '../../../supervisor/reply.ts';
 import { inertScope } from './model-coverage.ts';
 import type { Step } from './model-paths.ts';
 import { pinned, type Moment } from './pinned.ts';
@@ -218,7 +218,7 @@ function messageOf({
     const { to } = params as { to: AnyActorRef | string };
     return { ...(params as Params), recipient: typeof to === 'string' ? to : to.id };
   }
-  const reply = exec && ANSWERS.get(exec);
+  const reply = exec && REPLY_BUILDERS.get(exec);
   const { replyTo } = info.event as { replyTo?: string };
   return reply && replyTo !== undefined
     ? { recipient: replyTo, event: reply(info as never) }

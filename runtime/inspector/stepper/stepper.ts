@@ -8,7 +8,7 @@ import { Hono } from 'hono';
 import type { AnyStateMachine } from 'xstate';
 import { z } from 'zod';
 import { jsonIn } from '../../../machines/kernel/json.ts';
-import { heldStart } from '../../../supervisor/start-hook.ts';
+import { interceptStart } from '../../../supervisor/start-hook.ts';
 import { chartError } from '../../charts/errors.ts';
 import { closeServer } from '../../system/close-server.ts';
 import { inspectError } from '../errors.ts';
@@ -60,7 +60,7 @@ export async function inspectMachine(
   { port: wanted = 0, allowedHosts = [] }: Pick<InspectorOptions, 'port' | 'allowedHosts'> = {},
 ): Promise<MachineInspector> {
   // A file may open itself.
-  await heldStart({ id: 'machine', logic: given });
+  await interceptStart({ id: 'machine', logic: given });
   const [source, sessions, app] = [sourceOf(given), new Sessions(), new Hono<Env>()];
   protect(app, sessionAuth({ sessions, allowedHosts }));
   app.get('/api/stepper', (context) => context.json({ version: source.version() }));

@@ -10,7 +10,7 @@ import { RESUME_COMMAND, STOP_COMMAND } from '../../../supervisor/delivery/comma
 import { Fifo } from '../../../supervisor/delivery/fifo.ts';
 import { RunQueue } from '../../../supervisor/delivery/run-queue.ts';
 import type { Cell, CellOwner } from '../../../supervisor/delivery/cell.ts';
-import { MailWarnings } from '../../../supervisor/delivery/warnings.ts';
+import { DeliveryWarnings } from '../../../supervisor/delivery/warnings.ts';
 import { stateText } from '../../../supervisor/describe.ts';
 import { supervisorError } from '../../../supervisor/errors.ts';
 import type { ExitReason, Logger, ThreadSnapshot } from '../../../supervisor/index.ts';
@@ -39,7 +39,7 @@ const { path, incarnation } = order;
 const defer = (slice: () => void): void => void setImmediate(slice);
 const queue = new RunQueue(defer, undefined, nodeAttribution);
 const logger: Logger = (line) => notify({ type: 'line.logged', line });
-const warnings = new MailWarnings(logger, systemClock, () => []);
+const warnings = new DeliveryWarnings(logger, systemClock, () => []);
 const host = new ActorHost({
   clock: systemClock,
   queue,
@@ -55,12 +55,12 @@ const host = new ActorHost({
         event,
         reason: reason === 'unhandled' ? reason : 'ended',
       }),
-    mail: (to, event) => {
+    sendToPath: (to, event) => {
       assertClonable('An event for', to, event);
       notify({ type: 'mail.sent', path: to, event });
     },
     misdirected: (...args) => warnings.misdirected(...args),
-    stray: (of, _incarnation, error) =>
+    reportStrayError: (of, _incarnation, error) =>
       notify({ type: 'error.stray', path: of, error: packError(error) }),
   },
 });
@@ -132,7 +132,7 @@ function snapshotOf({ actor }: Cell): ThreadSnapshot {
 
 const owner: CellOwner = {
   path,
-  cellEnded: (at, reason) => {
+  cellExited: (at, reason) => {
     // Discard unread events. The main thread derives them from the BEGUN counter.
     while (at.take());
     ended(reason);
@@ -175,7 +175,8 @@ async function fitted(logic: AnyActorLogic): Promise<unknown> {
   const { snapshot, onMisfit } = order;
   if (onMisfit === undefined || !isMachine(logic)) return snapshot;
   // Most threads are not durable, and start faster without these modules.
-  const { fitSnapshot, held } = await import('../../../supervisor/durable/releases/fit-record.ts');
+  const { fitSnapshot, suspendedError: held } =
+    await import('../../../supervisor/durable/releases/fit-record.ts');
   const { checkRenamed } = await import('../../../supervisor/durable/releases/renamed.ts');
   try {
     checkRenamed(path, logic);

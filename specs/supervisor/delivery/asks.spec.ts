@@ -201,7 +201,7 @@ describe('Asks', () => {
       answers.push(
         asks.ask(`root/${at % 7}`, { type: 'x' }, {}, (event) => {
           const { replyTo } = event as Asked<{ type: string }>;
-          return at % 2 === 0 && asks.answer(replyTo ?? '', { type: 'y' });
+          return at % 2 === 0 && asks.resolve(replyTo ?? '', { type: 'y' });
         }),
       );
     const settled = await Promise.allSettled(answers);

@@ -1,7 +1,7 @@
 import { assign, createMachine, fromCallback, sendTo, setup } from 'xstate';
 import { describe, expect, it } from 'vitest';
 import { DEAD_LETTERS_KEPT_MAX, DeadLetters } from '../../../supervisor/delivery/dead-letters.ts';
-import { MAIL_HELD_MAX } from '../../../supervisor/delivery/mailbox.ts';
+import { RESTART_QUEUE_MAX } from '../../../supervisor/delivery/mailbox.ts';
 import { SupervisedWorld, child, deafMachine, isUp, typesOf } from '../../support/supervised.ts';
 import { settle } from '../../support/virtual-clock.ts';
 
@@ -100,11 +100,12 @@ describe('mailbox', () => {
   it('keep holds no more than its bound', async () => {
     await using world = await SupervisedWorld.up([child('a', { backoff })]);
     await world.crash('a');
-    for (let sent = 0; sent < MAIL_HELD_MAX; sent++) world.tree.send('root/a', { type: 'count' });
+    for (let sent = 0; sent < RESTART_QUEUE_MAX; sent++)
+      world.tree.send('root/a', { type: 'count' });
     expect(world.tree.send('root/a', { type: 'count' })).toBe(false);
     expect(letters(world)).toEqual(['mailbox_full root/a count']);
     await world.clock.advance(1000);
-    expect(countOf(world)).toBe(MAIL_HELD_MAX);
+    expect(countOf(world)).toBe(RESTART_QUEUE_MAX);
   });
 
   it('keep survives the restart of a group', async () => {

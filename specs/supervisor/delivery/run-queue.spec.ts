@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import { Fifo } from '../../../supervisor/delivery/fifo.ts';
 import {
-  LOOK_EVERY_MAX,
+  CLOCK_READ_EVERY_MAX,
   QUANTUM,
   RunQueue,
   SLICE_EVENTS_MAX,
@@ -31,7 +31,7 @@ function workingClock(): Clock & { work(ms: number): void; readonly looks: numbe
 function laneOf(mail: number, turns: string[], name: string): Lane {
   let left = mail;
   return {
-    get hasMail() {
+    get hasEvents() {
       return left > 0;
     },
     turn: (quantum) => {
@@ -97,7 +97,7 @@ describe('RunQueue', () => {
       await settle();
       return clock.looks;
     };
-    expect(await looks(0.003)).toBeLessThan(1000 / LOOK_EVERY_MAX + 10);
+    expect(await looks(0.003)).toBeLessThan(1000 / CLOCK_READ_EVERY_MAX + 10);
     expect(await looks(2)).toBeGreaterThan(1000);
   });
 

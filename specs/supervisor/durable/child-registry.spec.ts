@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { createMachine } from 'xstate';
-import { ENDED_KEPT_MS } from '../../../supervisor/durable/child-registry.ts';
+import { ENDED_RETENTION_MS } from '../../../supervisor/durable/child-registry.ts';
 import {
   afterCrash,
   contextOf,
@@ -354,7 +354,7 @@ describe('an event that is sent again', () => {
   it('is known for seven days after the end of its actor, which then leaves nothing', async () => {
     const { journal, world, tree } = await opened();
     await world.notify('pool/x', 'finish');
-    await world.clock.advance(ENDED_KEPT_MS - 1);
+    await world.clock.advance(ENDED_RETENTION_MS - 1);
     expect(await retry(world)).toEqual(DUPLICATE);
     await world.clock.advance(1);
     await tree.sendDurably('root/pool/y', { type: 'finish' }, { id: 'end' });

@@ -74,11 +74,11 @@ export function isFinished({ nodes, isDone }: ReturnType<typeof configurationOf>
     node.type === 'parallel'
       ? activeIn(node).every(isComplete)
       : activeIn(node)[0]?.type === 'final';
-  const leadsOn = ({ id, transitions }: StateNode): boolean =>
+  const hasDoneTransition = ({ id, transitions }: StateNode): boolean =>
     (transitions.get(`xstate.done.state.${id}`) ?? []).some(
       ({ guard, target }) => !guard && target?.some((one) => !nodes.includes(one)),
     );
-  return isDone || nodes.some((node) => isComplete(node) && leadsOn(node));
+  return isDone || nodes.some((node) => isComplete(node) && hasDoneTransition(node));
 }
 
 export const waitsIn = (node: StateNode): Wait[] => [

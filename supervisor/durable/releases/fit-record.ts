@@ -123,7 +123,7 @@ export const refused = (path: string, found: string, cause?: unknown): CodedErro
  * The start error for a suspended actor, whose record is left unchanged. `misfit` becomes the
  * cause.
  */
-export const held = (path: string, misfit: CodedError): CodedError =>
+export const suspendedError = (path: string, misfit: CodedError): CodedError =>
   journalError(
     'MESH_ERR_JOURNAL_SNAPSHOT_HELD',
     `${path} is suspended, and its saved state is kept. ${misfit.message}`,

@@ -6,7 +6,7 @@
  */
 import type { AnyStateMachine, StateValue } from 'xstate';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
-import type { DurableRecord, SavedDeadline, SavedLetter } from '../record.ts';
+import type { DurableRecord, SavedDeadline, SavedEvent } from '../record.ts';
 import {
   INLINE,
   TIMER_PREFIX,
@@ -102,13 +102,13 @@ interface Result extends FitOptions {
   readonly waits: Set<string>;
   /** The new form of each surviving deadline. */
   readonly deadlines: Map<SavedDeadline, SavedDeadline>;
-  readonly mail: SavedLetter[];
+  readonly mail: SavedEvent[];
   /** The new address of each surviving actor, keyed by its old address. */
   readonly addresses: Map<string, readonly string[]>;
 }
 
 /** One machine within a record. */
-interface Place {
+interface FitTarget {
   readonly machine: AnyStateMachine;
   /** `before` is the stored snapshot, and `saved` is the result of `migrate`. */
   readonly before: SavedMachine;
@@ -147,8 +147,8 @@ export function fit(
     addresses,
   };
   const [before, saved] = [stored.snapshot, migrated] as [SavedMachine, SavedMachine];
-  const place = { machine, before, saved, from: [], to: [], input };
-  const snapshot = new MachineFit(result, place).run();
+  const target = { machine, before, saved, from: [], to: [], input };
+  const snapshot = new MachineFit(result, target).run();
   // Keep the stored order, which breaks ties between timers that are due at the same time.
   const deadlines = (stored.deadlines ?? []).flatMap((old) => {
     const deadline = result.deadlines.get(old);
@@ -156,15 +156,19 @@ export function fit(
     const to = typeof deadline.to === 'string' ? deadline.to : addresses.get(deadline.to.join('/'));
     return to === undefined ? [] : [{ ...deadline, to }];
   });
-  const { changes, mail } = result;
+  const { changes, mail: unread } = result;
   const waits = [...result.waits];
   const release = releaseOf(machine) as string;
-  return { record: { ...stored, snapshot, release, waits, deadlines, mail }, changes, addresses };
+  return {
+    record: { ...stored, snapshot, release, waits, deadlines, mail: unread },
+    changes,
+    addresses,
+  };
 }
 
 class MachineFit {
   readonly #result: Result;
-  readonly #place: Place;
+  readonly #target: FitTarget;
   readonly #machine: AnyStateMachine;
   readonly #renamed: Renamed;
   /** Keyed by old ID. */
@@ -176,22 +180,22 @@ class MachineFit {
   /** The old IDs of the children that the context refers to. */
   readonly #referenced = new Set<string>();
   readonly #deadlines: readonly SavedDeadline[];
-  readonly #mail: readonly SavedLetter[];
+  readonly #unread: readonly SavedEvent[];
 
-  constructor(result: Result, place: Place) {
+  constructor(result: Result, target: FitTarget) {
     this.#result = result;
-    this.#place = place;
-    this.#machine = place.machine;
-    this.#renamed = renamedOf(place.machine) ?? {};
-    this.#children = new Map(Object.entries(place.saved.children ?? {}));
+    this.#target = target;
+    this.#machine = target.machine;
+    this.#renamed = renamedOf(target.machine) ?? {};
+    this.#children = new Map(Object.entries(target.saved.children ?? {}));
     this.#ids = new Map(Object.entries(this.#renamed.ids ?? {}));
-    const { deadlines = [], mail = [] } = result.stored;
-    this.#deadlines = deadlines.filter(({ of }) => of.join('/') === place.from.join('/'));
-    this.#mail = mail.filter(({ to }) => to.join('/') === place.from.join('/'));
+    const { deadlines = [], mail: unread = [] } = result.stored;
+    this.#deadlines = deadlines.filter(({ of }) => of.join('/') === target.from.join('/'));
+    this.#unread = unread.filter(({ to }) => to.join('/') === target.from.join('/'));
   }
 
   run(): SavedMachine {
-    const { before, saved, to } = this.#place;
+    const { before, saved, to } = this.#target;
     if (saved.value === undefined || (before.context && !saved.context))
       this.#refuse('its snapshot has no `value` or no `context`');
     const isActive = saved.status === 'active';
@@ -206,7 +210,7 @@ class MachineFit {
     const context = { ...this.#defaults(), ...(kept as object) };
     for (const wait of fresh) this.#begin(wait, context);
     this.#moveDeadlines();
-    this.#moveMail();
+    this.#moveUnread();
     const eventless = isActive && nodes.find(({ always }) => always?.length);
     if (eventless && !this.#result.isUpgrade) {
       const shown = withRefs(context, () => NO_ACTOR);
@@ -221,7 +225,7 @@ class MachineFit {
   }
 
   /** Refuses the record, unless the fit is lenient. */
-  #doubt(reason: string): void {
+  #refuseUnlessLenient(reason: string): void {
     if (!this.#result.isLenient) this.#refuse(reason);
   }
 
@@ -254,7 +258,7 @@ class MachineFit {
   }
 
   #leaves(): StateNode[] {
-    return leavesOf(this.#place.saved.value).map((path) => {
+    return leavesOf(this.#target.saved.value).map((path) => {
       const node = this.#nodeAt(path);
       return node && node.type !== 'history' ? node : this.#refuse(`state ${path} does not exist`);
     });
@@ -265,18 +269,19 @@ class MachineFit {
     const { value, nodes } = configuration;
     const lost = leaves.find((leaf) => !nodes.includes(leaf));
     const activeIn = (node: StateNode) => nodes.filter(({ parent }) => parent === node);
-    const torn = lost?.parent ?? nodes.find((one) => one.type === 'compound' && activeIn(one)[1]);
-    if (torn) {
-      this.#doubt(`${torn.id} would be in two states at once`);
+    const conflicting =
+      lost?.parent ?? nodes.find((one) => one.type === 'compound' && activeIn(one)[1]);
+    if (conflicting) {
+      this.#refuseUnlessLenient(`${conflicting.id} would be in two states at once`);
       return this.#states(isActive, leaves.slice(0, -1));
     }
     if (isActive && isFinished(configuration))
-      this.#doubt(`state ${leavesOf(value).join(', ')} has become final`);
+      this.#refuseUnlessLenient(`state ${leavesOf(value).join(', ')} has become final`);
     return { value, nodes };
   }
 
   #history(): History {
-    const saved = Object.entries(this.#place.saved.historyValue ?? {}).map(([id, kept]) => ({
+    const saved = Object.entries(this.#target.saved.historyValue ?? {}).map(([id, kept]) => ({
       id,
       node: this.#nodeWithId(id),
       kept: kept.map((one) => ({ id: one.id, node: this.#nodeWithId(one.id) })),
@@ -287,28 +292,32 @@ class MachineFit {
         for (const one of kept)
           if (one.node && isBelow(one.node, node.parent))
             (history[node.id] ??= []).push({ id: one.node.id });
-          else this.#doubt(`history ${id} remembers state ${one.id}, which does not exist there`);
+          else
+            this.#refuseUnlessLenient(
+              `history ${id} remembers state ${one.id}, which does not exist there`,
+            );
         continue;
       }
-      const rival = nodesOf(this.#machine).find(
+      const lookalike = nodesOf(this.#machine).find(
         (one) =>
           one.type === 'history' &&
           !saved.some((other) => other.node === one) &&
           kept.every((state) => !state.node || isBelow(state.node, one.parent)),
       );
-      if (rival) this.#doubt(`history ${id} is gone, and ${rival.id} may be the same one`);
+      if (lookalike)
+        this.#refuseUnlessLenient(`history ${id} is gone, and ${lookalike.id} may be the same one`);
     }
     return history;
   }
 
   /** A child that `migrate` moved to another id is treated like a declared rename. */
   #followMigratedChildren(): void {
-    const before = this.#place.before.children ?? {};
-    const gone = Object.keys(before).filter((id) => !this.#children.has(id));
+    const before = this.#target.before.children ?? {};
+    const removed = Object.keys(before).filter((id) => !this.#children.has(id));
     const added = [...this.#children].filter(([id]) => !Object.hasOwn(before, id));
     for (const [id, child] of added) {
-      const isOnly = gone.length === 1 && added.length === 1;
-      const [old, other] = gone.filter((one) => isOnly || before[one]?.src === child.src);
+      const isOnly = removed.length === 1 && added.length === 1;
+      const [old, other] = removed.filter((one) => isOnly || before[one]?.src === child.src);
       if (old === undefined || other !== undefined || this.#children.has(old)) continue;
       this.#children.delete(id);
       this.#children.set(old, child);
@@ -316,13 +325,13 @@ class MachineFit {
     }
     // If `migrate` removed an invocation's running child, the invocation restarts instead of
     // counting as completed.
-    for (const id of gone)
+    for (const id of removed)
       if (!this.#children.has(id) && before[id]?.snapshot.status === 'active')
         this.#ids.set(id, null);
   }
 
   #oldWaits(): OldWait[] {
-    const { before, from } = this.#place;
+    const { before, from } = this.#target;
     const { release, waits = [] } = this.#result.stored;
     const children = Object.keys(before.children ?? {});
     const prefix = from.map((id) => `${id}/`).join('');
@@ -356,7 +365,7 @@ class MachineFit {
         isLive:
           before.children?.[id]?.snapshot.status === 'active' ||
           this.#deadlines.some((deadline) => deadline.id === id) ||
-          this.#mail.some(({ event }) => CHILD_EVENT.exec(event.type)?.[2] === id),
+          this.#unread.some(({ event }) => CHILD_EVENT.exec(event.type)?.[2] === id),
       };
     });
   }
@@ -458,7 +467,9 @@ class MachineFit {
       const wait = [...fresh].find((one) => one.id === this.#idOf(id));
       if (!wait || all.some((one) => one.id === id)) continue;
       if (listsWaits && this.#srcOf(child) !== wait.invocation?.src)
-        this.#doubt(`the new ${describe(wait)} has the id of a spawned actor ${child.src}`);
+        this.#refuseUnlessLenient(
+          `the new ${describe(wait)} has the id of a spawned actor ${child.src}`,
+        );
       this.#pairs.set(id, { wait });
       fresh.delete(wait);
     }
@@ -466,12 +477,12 @@ class MachineFit {
       if (isLeft(one, nodes)) continue;
       // If the old actor still has its name, an invocation of another actor is not a rename.
       const isKept = Object.hasOwn(this.#machine.implementations.actors, one.src ?? '');
-      const rival = [...fresh].find(
+      const lookalike = [...fresh].find(
         (wait) => mayBeSame(one, wait) && (!isKept || wait.invocation?.src === one.src),
       );
-      if (rival)
-        this.#doubt(
-          `${describe(one, one.src)} is gone and ${describe(rival, rival.invocation?.src)} is new, ` +
+      if (lookalike)
+        this.#refuseUnlessLenient(
+          `${describe(one, one.src)} is gone and ${describe(lookalike, lookalike.invocation?.src)} is new, ` +
             'and `meta.renamed` does not say whether they are the same',
         );
     }
@@ -488,7 +499,7 @@ class MachineFit {
   }
 
   #addressOf({ id }: Wait): string {
-    return [...this.#place.to, id].join('/');
+    return [...this.#target.to, id].join('/');
   }
 
   /** Checks that `beginNewWaits` can start the wait without the event that entered its state. */
@@ -502,7 +513,7 @@ class MachineFit {
       evaluate(invocation ? invocation.input : delays[localName(id, node.id)], context);
       this.#note('begins', what);
     } catch (error) {
-      this.#doubt(`the new ${what} cannot begin: ${errorMessage(error)}`);
+      this.#refuseUnlessLenient(`the new ${what} cannot begin: ${errorMessage(error)}`);
       this.#result.waits.add(this.#addressOf(wait));
     }
   }
@@ -511,11 +522,11 @@ class MachineFit {
   #defaults(): object {
     const { isUpgrade, stored } = this.#result;
     // Every fingerprint covers the context fields of the top machine.
-    if (isUpgrade && stored.release !== undefined && this.#place.to.length === 0) return {};
+    if (isUpgrade && stored.release !== undefined && this.#target.to.length === 0) return {};
     const { context } = this.#machine.config as { readonly context?: unknown };
     // A child's input is not stored, but an empty input still yields the fields that do not depend
     // on it.
-    const inputs = [this.#place.input, ...(this.#place.to.length > 0 ? [() => ({})] : [])];
+    const inputs = [this.#target.input, ...(this.#target.to.length > 0 ? [() => ({})] : [])];
     for (const input of inputs)
       try {
         // Do not spawn actors just to read the defaults.
@@ -533,7 +544,7 @@ class MachineFit {
   }
 
   #moveDeadlines(): void {
-    const { to } = this.#place;
+    const { to } = this.#target;
     for (const deadline of this.#deadlines) {
       const { id = '', dueAtMs, leftMs } = deadline;
       const { old, wait } = this.#pairs.get(id) ?? {};
@@ -556,8 +567,8 @@ class MachineFit {
     }
   }
 
-  #moveMail(): void {
-    for (const { event } of this.#mail) {
+  #moveUnread(): void {
+    for (const { event } of this.#unread) {
       const [, head = '', old = event.type] = CHILD_EVENT.exec(event.type) ?? [];
       const id = head !== '' || old.startsWith(TIMER_PREFIX) ? this.#idOf(old) : old;
       if (id === null) continue;
@@ -566,12 +577,12 @@ class MachineFit {
         type: head + id,
         ...('actorId' in event && head && { actorId: id }),
       };
-      this.#result.mail.push({ to: this.#place.to, event: moved });
+      this.#result.mail.push({ to: this.#target.to, event: moved });
     }
   }
 
   #fitChildren(context: object): Record<string, SavedChild> {
-    const { from, to } = this.#place;
+    const { from, to } = this.#target;
     const { addresses, waits, isLenient } = this.#result;
     const children: Record<string, SavedChild> = {};
     addresses.set(from.join('/'), to);
@@ -596,7 +607,7 @@ class MachineFit {
   }
 
   #fitChild(old: string, id: string, child: SavedChild, context: object): SavedChild {
-    const { before, from, to } = this.#place;
+    const { before, from, to } = this.#target;
     const { old: wait, wait: { invocation } = {} } = this.#pairs.get(old) ?? {};
     const named = this.#srcOf(child);
     const takesOver = wait && (INLINE.test(named) || !logicOf(this.#machine, named));

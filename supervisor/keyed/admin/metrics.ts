@@ -1,5 +1,5 @@
 /** The Prometheus metrics of keyed actors. Keys are never labels, because their number is unbounded. */
-import { metricText, type Sample } from '../../metric-text.ts';
+import { formatMetric, type Sample } from '../../metric-text.ts';
 import type { Cluster } from '../keyed.types.ts';
 import { once, type ClusterScope } from '../loop.ts';
 import { stateCounts } from './state-counts.ts';
@@ -45,7 +45,7 @@ export class ClusterMetrics {
       gauge('message_age_seconds', 'The age of the oldest queued message.', [[oldestMs / 1000]]),
       gauge('timer_lag_seconds', 'The delay of the most overdue timer.', await this.#timerLags()),
       gauge('dead_letters', 'Dead letters in the journal.', [[deadLetters.count]]),
-      metricText(
+      formatMetric(
         'mesh_keyed_dead_letters_dropped_total',
         'counter',
         'Dead letters that this process has deleted.',
@@ -75,7 +75,7 @@ export class ClusterMetrics {
       const le = boundMs === Infinity ? '+Inf' : String(boundMs / 1000);
       return [commits, { le }, '_bucket'];
     });
-    return metricText('mesh_keyed_commit_seconds', 'histogram', 'Commit time in this process.', [
+    return formatMetric('mesh_keyed_commit_seconds', 'histogram', 'Commit time in this process.', [
       ...buckets,
       [this.#commitsMs / 1000, {}, '_sum'],
       [this.#buckets.at(-1)?.commits ?? 0, {}, '_count'],
@@ -84,4 +84,4 @@ export class ClusterMetrics {
 }
 
 const gauge = (name: string, help: string, samples: readonly Sample[]): string =>
-  metricText(`mesh_keyed_${name}`, 'gauge', help, samples);
+  formatMetric(`mesh_keyed_${name}`, 'gauge', help, samples);

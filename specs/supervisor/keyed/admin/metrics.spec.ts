@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { startTestTree } from '../../../../runtime/charts/testing/index.ts';
 import { stateCounts, forgetCounts } from '../../../../supervisor/keyed/admin/state-counts.ts';
-import { metricText } from '../../../../supervisor/metric-text.ts';
+import { formatMetric } from '../../../../supervisor/metric-text.ts';
 import { add, shopOf } from '../../../support/cluster/shop.ts';
 
 const samplesOf = async (tree) =>
@@ -43,7 +43,7 @@ it('reports states, suspensions, the backlog, timer lag, commits and dead letter
 });
 
 it('escapes label values', () => {
-  expect(metricText('a', 'gauge', 'A.', [[1, { state: '"\\\n' }]])).toContain(
+  expect(formatMetric('a', 'gauge', 'A.', [[1, { state: '"\\\n' }]])).toContain(
     String.raw`a{state="\"\\\n"} 1`,
   );
 });

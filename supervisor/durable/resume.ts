@@ -4,7 +4,7 @@ import { catchingRejection } from '../callbacks.ts';
 import type { Cell } from '../delivery/cell.ts';
 import type { Child } from '../child.ts';
 import { isSupervisorSpec, resumeOf, type ChildSpec } from '../child-spec.ts';
-import { finishedFrom, restoreFamily, tagOf, waitMsOf } from './xstate-durable.ts';
+import { finishedFrom, restoreTimersAndEvents, tagOf, waitMsOf } from './xstate-durable.ts';
 import type { Fitted } from './releases/fit.ts';
 import { beginNewWaits } from './releases/release.ts';
 import { resumeCommandOf } from '../xstate/shape.ts';
@@ -56,7 +56,7 @@ export function hasFinished(child: Child): boolean {
   const { persistence } = supervisor.scope;
   if (!persistence || isSupervisorSpec(spec) || restart === 'permanent') return false;
   const options = resumeOf(spec);
-  if (!options || (options.beginAnew && !child.member?.isUnclaimed)) return false;
+  if (!options || (options.beginAnew && !child.registryEntry?.isUnclaimed)) return false;
   const last = persistence.finalOf(path, tagOf(spec.logic, options.version));
   if (last?.snapshot) child.finished ??= resultOf(path, spec, last.snapshot);
   if (last) persistence.registry?.finished(child);
@@ -89,7 +89,7 @@ function resume(
   try {
     // No actor exists yet that a rejection could crash.
     const early = (): unknown =>
-      catchingRejection(input(), (error) => persistence.host.stray(path, error));
+      catchingRejection(input(), (error) => persistence.host.reportStrayError(path, error));
     fitted = fitRecord(path, stored, { logic: spec.logic, resume: options, input: early });
   } catch (error) {
     return persistence.misfit(actor, error as CodedError);
@@ -107,7 +107,7 @@ function resume(
   });
   if (!beginAnew && cell.exit?.type !== 'error')
     try {
-      restoreFamily(host, cell, record, clock.now());
+      restoreTimersAndEvents(host, cell, record, clock.now());
       beginNewWaits(cell.actor, record);
     } catch (error) {
       host.fail(cell, error);
