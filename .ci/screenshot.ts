@@ -1,20 +1,32 @@
 // Takes the screenshots for the documentation from a real mesh in a real Chromium: `npm run
 // screenshot`. The run takes 15 minutes so that the graphs have data. The mesh uses a temporary
-// state directory. With `--only-flows`, the script takes just flows.webp, in a few seconds.
+// state directory. With `--only-flows`, the script takes just flows.webp, in a few seconds. With
+// `--only-library`, it takes just coverage.webp and chat.webp, which need no mesh.
 import { spawn, type ChildProcessByStdio } from 'node:child_process';
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { once } from 'node:events';
+import {
+  mkdirSync,
+  mkdtempDisposableSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { Agent, get } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { parseArgs } from 'node:util';
 import { execa } from 'execa';
-import type { Page } from 'playwright-core';
+import type { Browser, Page } from 'playwright-core';
+import { startTree } from '../runtime/index.ts';
+import { checkoutMachine } from '../specs/examples/checkout/checkout.machine.ts';
 import { launchBrowser, openPage } from '../specs/support/browser.ts';
+import { blocksOf } from '../specs/support/docs/markdown.ts';
 import { ROOT } from './manifest.ts';
 
 const { values: flags, positionals } = parseArgs({
-  options: { 'only-flows': { type: 'boolean' } },
+  options: { 'only-flows': { type: 'boolean' }, 'only-library': { type: 'boolean' } },
   allowPositionals: true,
 });
 const out = positionals[0] ?? join(ROOT, 'runtime', 'inspector');
@@ -23,6 +35,12 @@ const READY_MS = 60_000;
 const SETTLED_MS = 1_500;
 const QUALITY = 85;
 const SIZE = { width: 1440, height: 900 };
+/** These pictures are narrow, so that their text stays legible at the width of a README. */
+const COVERAGE_SIZE = { width: 900, height: 500 };
+const CHAT_SIZE = { width: 250, height: 180 };
+const CHART_SIZE = { width: 660, height: 404 };
+const SHEET_SIZE = { width: 992, height: 464 };
+const CHAT_PACKAGES = 'hono @hono/node-server zod esbuild react react-dom @xstate/react';
 const TRAFFIC_MS = 12 * 60_000;
 /** The final part of the traffic period, during which one app crashes. */
 const TROUBLE_MS = 3 * 60_000;
@@ -188,24 +206,109 @@ async function take(page: Page, name: string): Promise<void> {
   process.stderr.write(`${join(out, name)}\n`);
 }
 
-const command = [MESH, 'dev', '--ephemeral', '--port', '0', '--allow-send'];
-const running = spawn(process.execPath, command, { stdio: ['ignore', 'ignore', 'pipe'] });
-const browser = await launchBrowser();
-try {
-  const { url, edge, home } = await upAt(running);
-  const { page } = await openPage(url, browser, { viewport: SIZE });
-  await page.getByRole('link', { name: 'hello', exact: true }).waitFor();
-  await composeFlows(page);
-  await take(page, 'flows.webp');
-  if (!flags['only-flows']) {
-    await page.getByRole('link', { name: 'Apps' }).click();
-    await composeApps(page, home, edge);
-    await take(page, 'apps.webp');
-    await page.getByRole('link', { name: 'Actors' }).click();
-    await composeActor(page, home);
-    await take(page, 'screenshot.webp');
-  }
-} finally {
-  await browser.close();
-  running.kill('SIGINT');
+/** Gives the statechart the whole window. */
+async function enlargeChart(page: Page): Promise<void> {
+  await page.locator('svg.chart').waitFor();
+  await page.keyboard.press('f');
+  await page.evaluate('document.activeElement.blur()');
+  await page.mouse.move(0, 0);
+  await page.waitForTimeout(SETTLED_MS);
 }
+
+/** Shows which transitions of the manual's checkout machine the generated tests took. */
+async function takeCoverage(browser: Browser, home: string): Promise<void> {
+  const machine = join(ROOT, 'specs/examples/checkout/checkout.machine.ts');
+  await mesh(home, 'machine', 'test', machine, '--guess', '--coverage');
+  process.env['MESH_HOME'] = home;
+  const tree = await startTree(
+    { id: 'shop', children: [{ id: 'checkout', logic: checkoutMachine }] },
+    { inspect: true },
+  );
+  const { page } = await openPage(tree.inspector.url, browser, { viewport: COVERAGE_SIZE });
+  await page.getByRole('link', { name: 'Machines' }).click();
+  await page.getByRole('button', { name: 'Coverage' }).click();
+  await page.getByText('checkout', { exact: true }).first().click();
+  await enlargeChart(page);
+  await take(page, 'coverage.webp');
+  await tree.stop();
+}
+
+/** Builds the chat of docs/live-actors.md on this clone's sources, with the inspector turned on. */
+async function buildChat(cwd: string): Promise<void> {
+  for (const { path, text } of blocksOf(readFileSync(join(ROOT, 'docs/live-actors.md'), 'utf8'))) {
+    const source = text
+      .replace('mycelium-actors/client', join(ROOT, 'runtime/live/client.ts'))
+      .replace('mycelium-actors', join(ROOT, 'runtime/index.ts'))
+      .replace('stopOnSignals: true', '$&, inspect: true')
+      .replace('`Listening on ${port}`', 'port, tree.inspector.url');
+    if (path !== undefined) writeFileSync(join(cwd, path), source);
+  }
+  writeFileSync(join(cwd, 'package.json'), '{ "type": "module" }');
+  const run = execa({ cwd });
+  await run`npm install --ignore-scripts ${join(ROOT, 'node_modules/xstate')} ${CHAT_PACKAGES.split(' ')}`;
+  await run`npx esbuild page.jsx --bundle --jsx=automatic --outfile=public/page.js`;
+  writeFileSync(
+    join(cwd, 'public/index.html'),
+    '<!doctype html><script defer src="page.js"></script>',
+  );
+}
+
+/** Shows two users' pages next to the room's statechart, while a refund waits for approval. */
+async function takeChat(browser: Browser, cwd: string): Promise<void> {
+  await buildChat(cwd);
+  const env = { ...process.env, PORT: '0' };
+  using server = spawn(process.execPath, ['server.js'], {
+    cwd,
+    env,
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
+  const [line] = await once(server.stdout, 'data', { signal: AbortSignal.timeout(READY_MS) });
+  const [port, url = ''] = String(line).trim().split(' ');
+  const open = async (at: string, viewport = CHAT_SIZE) =>
+    (await openPage(at, browser, { viewport })).page;
+  const ann = await open(`http://127.0.0.1:${port}/?user=ann`);
+  const manager = await open(`http://127.0.0.1:${port}/?user=manager`);
+  const inspector = await open(url, SIZE);
+  await ann.fill('input', 'I want a refund');
+  await ann.press('input', 'Enter');
+  await manager.getByText('Approve $20').waitFor();
+  await inspector.getByRole('treeitem').filter({ hasText: 'lobby' }).first().click();
+  await inspector.setViewportSize(CHART_SIZE);
+  await enlargeChart(inspector);
+  const figure = async (page: Page, caption: string) =>
+    `<fieldset><legend>${caption}</legend><img src="data:image/png;base64,${(await page.screenshot()).toString('base64')}"></fieldset>`;
+  const sheet = await open('about:blank', SHEET_SIZE);
+  await sheet.setContent(`<body style="display: flex; font: 16px sans-serif">
+    <div>${await figure(ann, 'Ann')}${await figure(manager, 'The manager')}</div>${await figure(inspector, 'The inspector')}`);
+  await take(sheet, 'chat.webp');
+}
+
+async function takeMesh(browser: Browser): Promise<void> {
+  const command = [MESH, 'dev', '--ephemeral', '--port', '0', '--allow-send'];
+  const running = spawn(process.execPath, command, { stdio: ['ignore', 'ignore', 'pipe'] });
+  try {
+    const { url, edge, home } = await upAt(running);
+    const { page } = await openPage(url, browser, { viewport: SIZE });
+    await page.getByRole('link', { name: 'hello', exact: true }).waitFor();
+    await composeFlows(page);
+    await take(page, 'flows.webp');
+    if (!flags['only-flows']) {
+      await page.getByRole('link', { name: 'Apps' }).click();
+      await composeApps(page, home, edge);
+      await take(page, 'apps.webp');
+      await page.getByRole('link', { name: 'Actors' }).click();
+      await composeActor(page, home);
+      await take(page, 'screenshot.webp');
+    }
+  } finally {
+    running.kill('SIGINT');
+  }
+}
+
+await using browser = await launchBrowser();
+if (!flags['only-flows']) {
+  using folder = mkdtempDisposableSync(join(tmpdir(), 'screenshot-'));
+  await takeCoverage(browser, folder.path);
+  await takeChat(browser, folder.path);
+}
+if (!flags['only-library']) await takeMesh(browser);

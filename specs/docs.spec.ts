@@ -214,6 +214,23 @@ it('names a spec of `npm test` for each guarantee', () => {
   expect(unshown).toEqual([]);
 });
 
+it('quotes the tutorial on live actors in the README', () => {
+  const excerpt = blocksOf(read('README.md')).find(({ path }) => path === 'server.js');
+  const lines = excerpt.text.split('\n').map((line) => line.replace(/;$| \/\/.*/, '').trim());
+  expect(lines.filter((line) => !read('docs/live-actors.md').includes(line))).toEqual([]);
+});
+
+it.each(['docs/protocols.md', 'README.md'])('%s runs only specs that exist', (page) => {
+  const specs = files.filter(({ path }) => path.endsWith('.spec.ts'));
+  const commands = [...read(page).matchAll(/`npx vitest run ([^`]+?)(?: -t (\w+))?`/g)];
+  expect(commands.length).toBeGreaterThan(0);
+  for (const [command, filters, title = ''] of commands)
+    for (const filter of filters.split(' ')) {
+      const found = specs.filter(({ path, text }) => path.includes(filter) && text.includes(title));
+      expect(found.length, command).toBe(1);
+    }
+});
+
 it.each(['docs/benchmarks.md', 'README.md'])('%s quotes the measured figures', (path) => {
   const measured = read('specs/benches/figures.tsv')
     .split('\n')
