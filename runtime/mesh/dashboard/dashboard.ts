@@ -24,7 +24,7 @@ import type { Owner } from './logins.ts';
 import type { PageControl, PageLinkRequest } from './dashboard-control.ts';
 import { publishDashboard } from './dashboard-host.ts';
 import type { DashboardThread, DashboardThreadOptions } from './dashboard.worker.ts';
-import { callsOverPort } from '../../system/port-calls.ts';
+import { callsOverPort } from './port-calls.ts';
 
 /** The thread's heap limit in MiB. Exceeding it terminates only the thread. */
 const HEAP_MB_MAX = 1_024;

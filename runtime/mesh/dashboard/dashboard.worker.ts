@@ -9,7 +9,7 @@ import { serveInspector } from '../../inspector/server/inspector-server.ts';
 import type { ServerOptions, ToMain } from '../../inspector/server/link.types.ts';
 import type { User } from '../access/permissions.ts';
 import { Logins, type Owner, type Secret } from './logins.ts';
-import { callsOverPort } from '../../system/port-calls.ts';
+import { callsOverPort } from './port-calls.ts';
 import { DashboardAuth } from './dashboard-auth.ts';
 
 export interface DashboardThreadOptions extends ServerOptions {

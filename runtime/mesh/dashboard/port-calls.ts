@@ -1,25 +1,19 @@
 /** Adapts `callsOver` to a message port between two threads. */
 import type { MessagePort } from 'node:worker_threads';
-import { callsOver, type Remote } from './process-calls.ts';
+import { callsOver, type Remote } from '../../system/process-calls.ts';
 
 type Methods<Api> = { readonly [Name in keyof Api]: (...args: never[]) => unknown };
-
-/** A `MessagePort` or a `Worker`. */
-type Port = Pick<MessagePort, 'postMessage'> &
-  Record<'on' | 'once', (event: string, listener: (message: unknown) => void) => unknown>;
 
 /**
  * Returns the other thread's methods, which reject once it has exited. `own` holds the methods that
  * it can call.
  */
 export function callsOverPort<Other extends Methods<Other>, Own extends Methods<Own>>(
-  port: Port,
+  port: MessagePort,
   own: Own,
 ): Remote<Other> {
   let connected = true;
-  // A `Worker` reports its end as `exit`.
-  const end = 'terminate' in port ? 'exit' : 'close';
-  port.once(end, () => (connected = false));
+  port.once('close', () => (connected = false));
   return callsOver<Other, Own>(
     {
       get connected() {
@@ -30,7 +24,7 @@ export function callsOverPort<Other extends Methods<Other>, Own extends Methods<
         return true;
       },
       on: (event, listener) => port.on(event, listener),
-      once: (_, listener) => port.once(end, listener),
+      once: (_, listener) => port.once('close', listener),
     },
     own,
   );
