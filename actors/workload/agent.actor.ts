@@ -33,14 +33,7 @@ import {
 import { childSpec, type ChildSpec } from '../../supervisor/index.ts';
 import { instanceChildSpec, type createInstanceLogic } from './instance.actor.ts';
 import { holdsPort, inUrl } from './own-port.ts';
-import {
-  AGENT_ID,
-  instancePath,
-  instancesPath,
-  agentSupervisorPath,
-  pairId,
-  pairPath,
-} from './paths.ts';
+import { AGENT_ID, instancePath, instancesPath, agentTreePath, pairId, pairPath } from './paths.ts';
 import { isUnavailable } from './ports/fabric.ts';
 import type { WorkloadPorts } from './ports/instance.ts';
 import type { Supervision } from './ports/supervision.ts';
@@ -89,7 +82,7 @@ function createPairManager(ports: WorkloadPorts, agent: string, instance: Instan
    */
   let found: readonly Slot[] = [];
   let isClosed = false;
-  const unwatchSupervisor = tree.watch(agentSupervisorPath(agent), ({ type }) => {
+  const unwatchSupervisor = tree.watch(agentTreePath(agent), ({ type }) => {
     if (type === 'up') return;
     isClosed = true;
     unwatchSupervisor();
@@ -105,7 +98,7 @@ function createPairManager(ports: WorkloadPorts, agent: string, instance: Instan
   };
 
   const forget = async (pair: Pair): Promise<void> => {
-    await tree.deleteChild(agentSupervisorPath(agent), pairId(pair.slot));
+    await tree.deleteChild(agentTreePath(agent), pairId(pair.slot));
     remove(pair);
     // The slot was assigned again while it was stopping.
     if (pair.desired) keep(pair.slot, pair.desired);
@@ -117,7 +110,7 @@ function createPairManager(ports: WorkloadPorts, agent: string, instance: Instan
     await Promise.resolve();
     if (isClosed) return;
     const spec = agentAppChildSpec(logic, pair.slot, () => pair.desired);
-    const started = await tree.startChild(agentSupervisorPath(agent), spec);
+    const started = await tree.startChild(agentTreePath(agent), spec);
     if (isClosed) return;
     if (!started.ok && started.reason !== 'already_started')
       throw new Error(`The pair ${spec.id} could not be started: ${started.reason}.`);

@@ -67,7 +67,7 @@ export async function processSpecOf(
     .prepare(record.app, record.instance)
     .catch((error: unknown) => withoutLog(ports, record, error));
   const inImage = files.confinement?.image?.ports;
-  const extraPorts = Object.entries((await ports.ports.further?.(record)) ?? {}).map(
+  const extraPorts = Object.entries((await ports.ports.extraPorts?.(record)) ?? {}).map(
     ([name, outer]) => [name, Number(inImage?.[name] ?? outer), outer] as const,
   );
   const withPort = (text: string): string =>

@@ -18,7 +18,7 @@ import { instanceMachine } from '../../machines/workload/instance.machine.ts';
 import type { Reason } from '../../machines/workload/plan.ts';
 import { childSpec, type ChildSpec } from '../../supervisor/index.ts';
 import { endProcesses, killProcess, processSpecOf } from './app-process.ts';
-import { createInstanceCertificates, type InstanceCertificates } from './certificate-manager.ts';
+import { createInstanceCertificates, type InstanceCertificates } from './instance-certificates.ts';
 import { createHealthWatch, createStartWatch } from './health-watch.ts';
 import {
   servesHttpAtPort,

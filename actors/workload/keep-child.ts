@@ -5,7 +5,7 @@
 import type { ChildSpec, StartChildResult } from '../../supervisor/index.ts';
 import type { Supervision } from './ports/supervision.ts';
 
-export interface KeptChild {
+export interface ManagedChild {
   /** The result of the first start. The child is kept even if that start failed. */
   readonly started: Promise<StartChildResult>;
   /** Stops and deletes the child for good. Idempotent. */
@@ -21,7 +21,7 @@ export function keepChild(
   path: string,
   spec: ChildSpec,
   onError: (error: unknown) => void,
-): KeptChild {
+): ManagedChild {
   const unwatch = tree.watch(path, ({ type }) => {
     if (type !== 'up') return;
     tree.startChild(path, spec).then((started) => {

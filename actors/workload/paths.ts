@@ -9,12 +9,12 @@ export const JOBS_ID = 'jobs';
 export const JOBS = `${ROOT}/${BACKGROUND_ID}/${JOBS_ID}`;
 export const EDGE = `${ROOT}/edge`;
 
-export const agentSupervisorPath = (agent: string): string => `${AGENTS}/${agent}`;
+export const agentTreePath = (agent: string): string => `${AGENTS}/${agent}`;
 /** Ids of an agent's own children start with `@`, which no app name can. */
 export const AGENT_ID = '@agent';
 export const INSTANCES_ID = '@instances';
 /** Returns the path of an agent in `mesh.tree`, for example for `mesh.tree.kill(agentPath('node-1'))`. */
-export const agentPath = (node: string): string => `${agentSupervisorPath(node)}/${AGENT_ID}`;
+export const agentPath = (node: string): string => `${agentTreePath(node)}/${AGENT_ID}`;
 
 /**
  * The first slot uses the app's name. App names have no dots, so the IDs of other slots cannot
@@ -22,16 +22,15 @@ export const agentPath = (node: string): string => `${agentSupervisorPath(node)}
  */
 export const pairId = ({ app, ordinal }: Pick<Slot, 'app' | 'ordinal'>): string =>
   ordinal === 0 ? app : `${app}.${ordinal}`;
-export const pairPath = (slot: Slot): string => `${agentSupervisorPath(slot.node)}/${pairId(slot)}`;
+export const pairPath = (slot: Slot): string => `${agentTreePath(slot.node)}/${pairId(slot)}`;
 
-export const instancesPath = (agent: string): string =>
-  `${agentSupervisorPath(agent)}/${INSTANCES_ID}`;
+export const instancesPath = (agent: string): string => `${agentTreePath(agent)}/${INSTANCES_ID}`;
 export const instancePath = (agent: string, instance: string): string =>
   `${instancesPath(agent)}/${instance}`;
 
 export const CERTIFICATES_ID = '@certificates';
 export const certificatesPath = (agent: string): string =>
-  `${agentSupervisorPath(agent)}/${CERTIFICATES_ID}`;
+  `${agentTreePath(agent)}/${CERTIFICATES_ID}`;
 export const certificatePath = (agent: string, instance: string): string =>
   `${certificatesPath(agent)}/${instance}`;
 /** The proxy's certificate actor, under the edge supervisor. */

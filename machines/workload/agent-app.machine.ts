@@ -250,7 +250,7 @@ function backoffMs({
   return Math.min(maxMs, BACKOFF_MIN_MS * 2 ** doublings) * (1 + jitter / 2);
 }
 
-const live = (record: InstanceRecord): SlotInstance => ({
+const slotInstanceOf = (record: InstanceRecord): SlotInstance => ({
   instance: record.instance,
   generation: record.generation,
   version: record.version,
@@ -271,7 +271,7 @@ export const retire = (
  * After a runtime restart, keeps the newest active instance and retires all others. A singleton
  * that is still starting is kept too, because it may be initializing or migrating its data.
  */
-function foundOf(
+function recoveredFrom(
   found: readonly InstanceRecord[],
   { desired, lastServed }: AgentAppContext,
 ): Pick<AgentAppContext, 'active' | 'candidate' | 'lastServed' | 'retiring'> {
@@ -284,7 +284,7 @@ function foundOf(
   const [kept] = found
     .filter((one) => one.process !== null && (one.role === 'active' || isStarting(one)))
     .toSorted((a, b) => b.generation - a.generation || b.createdAtMs - a.createdAtMs);
-  const active = kept === undefined ? null : live(kept);
+  const active = kept === undefined ? null : slotInstanceOf(kept);
   const retiring = found.filter((one) => one !== kept).map(({ instance }) => instance);
   return {
     active,
@@ -464,10 +464,10 @@ export const agentAppMachine = setup({
       ...(desired && newGeneration(context, desired)),
     })),
     assignFound: assign(({ context }, { found }: { found: readonly InstanceRecord[] }) =>
-      foundOf(found, context),
+      recoveredFrom(found, context),
     ),
     assignCandidate: assign((_, { record }: { record: InstanceRecord }) => ({
-      candidate: live(record),
+      candidate: slotInstanceOf(record),
     })),
     promoteCandidate: assign(({ context }) => ({
       active: context.candidate,

@@ -104,7 +104,7 @@ export function goodDeployments(history: readonly Deployment[]): Deployment[] {
 }
 
 /** `alice`, or `ci for alice`; undefined if unknown. */
-export const formatRequester = ({ by, onBehalfOf }: Origin = {}): string | undefined =>
+export const formatDeployer = ({ by, onBehalfOf }: Origin = {}): string | undefined =>
   by !== undefined && onBehalfOf !== undefined && onBehalfOf !== by
     ? `${by} for ${onBehalfOf}`
     : (by ?? onBehalfOf);

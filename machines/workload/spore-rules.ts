@@ -80,12 +80,8 @@ function hasProfile({ lsmProfiles = [] }: SporePolicy, profile: string): boolean
   return profile === '' || lsmProfiles === 'any' || lsmProfiles.includes(profile);
 }
 
-function overLimit(
-  field: string,
-  requested: number,
-  limit: number | undefined,
-): string | undefined {
-  return limit === undefined || requested <= limit
+function overLimit(field: string, value: number, limit: number | undefined): string | undefined {
+  return limit === undefined || value <= limit
     ? undefined
-    : `${field} is ${requested}, above the limit of ${limit}`;
+    : `${field} is ${value}, above the limit of ${limit}`;
 }

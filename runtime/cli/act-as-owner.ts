@@ -7,7 +7,7 @@ import { spawnSync } from 'node:child_process';
 import * as fs from 'node:fs';
 import { dirname, isAbsolute } from 'node:path';
 import { isAppUser } from '../workload/process/app-user.ts';
-import { nullIfGone } from '../workload/process/proc.ts';
+import { orNull } from '../workload/process/proc.ts';
 import { programOnPath } from '../workload/process/program.ts';
 
 /** Opens a name without opening or following the file behind it (open(2)). */
@@ -44,7 +44,7 @@ function controllerOf(path: string, opened: DisposableStack): ControlledPath | n
   let owner: fs.Stats | undefined;
   for (let links = 0; names.length > 0; names.shift()) {
     const entry = `/proc/self/fd/${fd}/${names[0]}`;
-    const next = Buffer.byteLength(names[0] ?? '') > NAME_MAX ? null : nullIfGone(() => pin(entry));
+    const next = Buffer.byteLength(names[0] ?? '') > NAME_MAX ? null : orNull(() => pin(entry));
     if (next === null) break;
     const stat = fs.fstatSync(next);
     const isOwnedByApp = owner !== undefined && isAppUser(owner.uid);

@@ -24,7 +24,7 @@ import { specialFileIn, unpackInto } from '../workload/data/incoming.ts';
 import { checkData } from '../workload/data/records.ts';
 import { REPLACED_RETENTION_DAYS } from '../workload/data/replaced.ts';
 import { snapshot } from '../workload/data/snapshot.ts';
-import { nullIfGone, readEnvironment } from '../workload/process/proc.ts';
+import { orNull, readEnvironment } from '../workload/process/proc.ts';
 import { findStrays } from '../workload/process/process-group.ts';
 import { removeAppFiles } from '../workload/remove-app-files.ts';
 import { readStart } from '../workload/spore/file-identity.ts';
@@ -146,10 +146,10 @@ export const fromArchive =
 
 async function unpack(file: string, folder: string): Promise<string | undefined> {
   const attempt = `Reading ${file}`;
-  const stat = nullIfGone(() => statSync(file));
+  const stat = orNull(() => statSync(file));
   if (!stat?.isDirectory()) {
     // A pipe cannot be read twice.
-    const start = stat?.isFile() ? nullIfGone(() => readStart(file, 262)) : null;
+    const start = stat?.isFile() ? orNull(() => readStart(file, 262)) : null;
     const flags = start?.toString('latin1').endsWith('ustar') ? LISTING : ['-z', ...LISTING];
     return runTar(attempt, await unpackInto(folder, ...flags), { inputFile: file, stdout: 'pipe' });
   }

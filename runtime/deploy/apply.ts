@@ -80,7 +80,7 @@ export function applyProject(
     );
     const statuses = await control.apps();
     const before = await readState(control, context, statuses, project, previewed);
-    const { services, machine: server } = homePaths(context.home);
+    const { services, server } = homePaths(context.home);
     const own = addressTimes(services);
     const assignedAtMs = existsSync(server) ? addressTimesOfMesh(own, statuses, before) : own;
     const earlier = earlierRelease(context.home, (subject, error) =>

@@ -51,7 +51,7 @@ export async function expandDigest(
  * spores it has needed.
  */
 async function deployedElsewhere(home: string): Promise<readonly string[]> {
-  const { machine: server, socket } = homePaths(home);
+  const { server, socket } = homePaths(home);
   if (!existsSync(server) || !(await isListening(socket))) return [];
   const apps = await connectControl(home).apps();
   return apps.flatMap(({ deployments }) => deployments.map(({ digest }) => digest));

@@ -70,10 +70,14 @@ export async function previewSource(
 ): Promise<{ readonly digest: Digest; readonly manifest: SporeManifest }> {
   const { pool, signal } = context;
   const real = homePaths(context.home);
-  const { home, machine, repo: folder } = homePaths(await mkdtemp(join(tmpdir(), 'mesh-plan-')));
+  const {
+    home,
+    server: machine,
+    repo: folder,
+  } = homePaths(await mkdtemp(join(tmpdir(), 'mesh-plan-')));
   try {
     // Packing is different in a multi-server mesh.
-    if (existsSync(real.machine)) await symlink(real.machine, machine);
+    if (existsSync(real.server)) await symlink(real.server, machine);
     const packed =
       (source.start ?? source.image) && (await publishSource({ ...context, home }, source));
     const repo = await createRepo(folder, pool, { trust: createTrustStore(real.trust) });

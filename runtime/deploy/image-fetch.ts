@@ -16,7 +16,7 @@ import { IMAGE_LAYOUT } from '../../machines/workload/image.schema.ts';
 import { FOLDER_BYTES_MAX } from '../../machines/workload/spore-limits.ts';
 import { guarded } from '../../supervisor/callbacks.ts';
 import { writeFailure } from '../system/durable.ts';
-import { nullIfGone } from '../workload/process/proc.ts';
+import { orNull } from '../workload/process/proc.ts';
 import { note, type ProgressOptions } from './deploy-context.ts';
 import { assertUnpackable } from './image-size.ts';
 import { cacheLayers, seedLayers } from './layer-cache.ts';
@@ -159,8 +159,8 @@ const tooLarge = (source: string): Error =>
   );
 
 const bytesIn = (folder: string): number =>
-  (nullIfGone(() => readdirSync(folder, { recursive: true, encoding: 'utf8' })) ?? [])
-    .map((name) => nullIfGone(() => statSync(join(folder, name)))?.size ?? 0)
+  (orNull(() => readdirSync(folder, { recursive: true, encoding: 'utf8' })) ?? [])
+    .map((name) => orNull(() => statSync(join(folder, name)))?.size ?? 0)
     .reduce((sum, size) => sum + size, 0);
 
 /** Returns the name that skopeo reads, and for a registry also the name without its tag. */

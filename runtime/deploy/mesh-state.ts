@@ -54,7 +54,7 @@ export async function readState(
         if (digest !== wanted) continue;
         if (codeOf(error) !== 'MESH_ERR_REPO_UNKNOWN') throw error;
         // In a multi-server mesh, another server may have the package.
-        if (!existsSync(paths.machine))
+        if (!existsSync(paths.server))
           throw projectError(`Looking for the source of ${app}`, [
             `this mesh has no package ${digest}`,
           ]);

@@ -222,7 +222,7 @@ export async function publishSource(
   options: SourceOptions,
 ): Promise<Digest> {
   const paths = ensureHome(context.home);
-  const isSingleServer = !existsSync(paths.machine);
+  const isSingleServer = !existsSync(paths.server);
   const findPrograms = isSingleServer ? withPrograms : withLikelyPrograms;
   return withUnpacked(paths, isSingleServer && options.app, (unpackTo) => {
     const key = ownKey(paths);
@@ -252,7 +252,7 @@ export async function publishFile(
 ): Promise<Digest> {
   const paths = ensureHome(home);
   const trust = createTrustStore(paths.trust);
-  return withUnpacked(paths, !existsSync(paths.machine) && app, async (unpackTo) => {
+  return withUnpacked(paths, !existsSync(paths.server) && app, async (unpackTo) => {
     const repo = await createRepo(paths.repo, pool, { trust });
     return repo.put(file, {
       onProgress: (doneBytes, totalBytes) =>
@@ -290,7 +290,7 @@ export async function publishReceived(
   const { file, digest, app, ownPath, trustSigner } = upload;
   const paths = ensureHome(context.home);
   const trust = createTrustStore(paths.trust);
-  const findPrograms = existsSync(paths.machine) ? withLikelyPrograms : withPrograms;
+  const findPrograms = existsSync(paths.server) ? withLikelyPrograms : withPrograms;
   const folderOf = (name: string): string =>
     join(unpackedIn(paths.instances), unpackedName(digest, name), APP_FOLDER);
   const repo = await createRepo(paths.repo, context.pool, trustSigner ? {} : { trust });
@@ -375,7 +375,7 @@ async function serverName(home: string): Promise<string> {
   return ServerIdentity.read(home)?.settings.name ?? KEY_NAME;
 }
 
-async function ownKey({ home, machine: server, keys, trust }: HomePaths): Promise<KeyFile> {
+async function ownKey({ home, server, keys, trust }: HomePaths): Promise<KeyFile> {
   const key = await ensureKey(KEY_NAME, keys);
   // Each server has its own key, which all servers trust.
   const name = existsSync(server) ? await serverName(home) : KEY_NAME;

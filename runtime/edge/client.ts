@@ -1,11 +1,11 @@
 import type { Origin } from './origin.ts';
-import type { BodyReader, Sending } from './wire/body.ts';
+import type { BodyReader, WritableSocket } from './wire/body.ts';
 
 /**
  * The interface that the edge needs from a client connection, which is a socket or an HTTP/2
  * stream.
  */
-export interface ClientSocket extends Sending {
+export interface ClientSocket extends WritableSocket {
   readonly destroyed: boolean;
   on(event: 'data', listener: (chunk: Buffer) => void): this;
   on(event: 'close' | 'drain' | 'end' | 'error', listener: () => void): this;

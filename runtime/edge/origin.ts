@@ -4,7 +4,7 @@
  */
 import { randomBytes } from 'node:crypto';
 import { BlockList, isIP } from 'node:net';
-import { inOnePiece, isHost } from './wire/fields.ts';
+import { flatten, isHost } from './wire/fields.ts';
 import type { RequestHead } from './wire/request-head.ts';
 
 /** The prefix of IPv4-mapped addresses on a dual-stack socket. */
@@ -143,7 +143,7 @@ export class Origin {
     const { fields, host } = head;
     const last = this.#cachedLines;
     if (last?.fields === fields && last.host === host && last.prefix === prefix) return last.text;
-    const text = inOnePiece(this.#write(head, prefix));
+    const text = flatten(this.#write(head, prefix));
     this.#cachedLines = { fields, host, prefix, text };
     return text;
   }

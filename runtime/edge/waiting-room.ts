@@ -90,11 +90,11 @@ export class WaitingRoom {
   /** Called when the app's instances have changed. */
   instancesChanged(): void {
     this.#isRefused = false;
-    this.callNext();
+    this.releaseNext();
   }
 
   /** Releases the oldest request that is not a suspect. */
-  callNext(): void {
+  releaseNext(): void {
     if (!this.#isRefused)
       this.#release(this.#waiters.find((one) => !one.isSuspect && one.canProceed()));
   }

@@ -2,7 +2,7 @@
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { WorkerPool } from '../../actors/pool/ports.ts';
-import { keepChild, type KeptChild } from '../../actors/workload/keep-child.ts';
+import { keepChild, type ManagedChild } from '../../actors/workload/keep-child.ts';
 import { BACKGROUND_ID, ROOT } from '../../actors/workload/paths.ts';
 import type { Fabric } from '../../actors/workload/ports/fabric.ts';
 import type { WorkloadPorts } from '../../actors/workload/ports/instance.ts';
@@ -63,7 +63,7 @@ export class MeshPeer {
   readonly #options: MeshPeerOptions;
   readonly #paths: PeerPaths;
   #relay: Relay | undefined;
-  #announcer: KeptChild | undefined;
+  #announcer: ManagedChild | undefined;
   /** Serializes starts and stops. */
   readonly #change = serialize();
 

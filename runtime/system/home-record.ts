@@ -79,7 +79,7 @@ export function writeHomeRecord({ home }: Pick<HomePaths, 'home'>): void {
  * copy that would write to the original's data or use its server identity. A copy without data gets
  * its own data directory.
  */
-export function checkHome(paths: Pick<HomePaths, 'home' | 'data' | 'machine'>): void {
+export function checkHome(paths: Pick<HomePaths, 'home' | 'data' | 'server'>): void {
   const record = readHomeRecord(paths.home);
   if (record && record.version > VERSION)
     throw controlError(
@@ -91,7 +91,7 @@ export function checkHome(paths: Pick<HomePaths, 'home' | 'data' | 'machine'>): 
     );
   const former = formerPath(paths);
   if (former === undefined || readHomeRecord(former)?.path !== former) return;
-  if (existsSync(paths.machine) && isRunning(former))
+  if (existsSync(paths.server) && isRunning(former))
     throw controlError(
       'MESH_ERR_CONTROL_COPY',
       `${paths.home} is a copy of ${former}, which is running as part of a multi-server mesh.`,

@@ -48,7 +48,7 @@ export interface HomePaths {
   /** Custom error pages supplied by the operator. */
   readonly pages: string;
   /** This server's information about the other servers. Absent on a single server. */
-  readonly machine: string;
+  readonly server: string;
   /** The keys that `mesh dev` generated. */
   readonly keys: string;
   /** The results of each cron job's recent runs. */
@@ -97,7 +97,7 @@ export function homePaths(home: string): HomePaths {
     data: join(root, 'data'),
     access: join(root, 'access'),
     pages: join(root, 'pages'),
-    machine: join(root, 'machine'),
+    server: join(root, 'machine'),
     keys: join(root, 'keys'),
     jobs: join(root, 'jobs'),
     services: join(root, 'services'),

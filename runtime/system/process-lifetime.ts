@@ -54,18 +54,18 @@ export async function stopAtSignals(starting: Promise<Tree>): Promise<Tree> {
 
 function onSignal(signal: NodeJS.Signals): void {
   if (signalledAtMs === undefined) void stopAll(signal);
-  else if (performance.now() - signalledAtMs > ECHO_MS) endBy(signal);
+  else if (performance.now() - signalledAtMs > ECHO_MS) reraise(signal);
 }
 
 async function stopAll(signal: NodeJS.Signals): Promise<void> {
   signalledAtMs = performance.now();
   // A failed start is reported to the caller that started the tree.
   await Promise.allSettled([...trees].map(async (tree) => (await tree).stop()));
-  setTimeout(endBy, EXIT_MS, signal).unref();
+  setTimeout(reraise, EXIT_MS, signal).unref();
 }
 
 /** Re-raises the signal so that it has its default effect, unless the program handles it. */
-function endBy(signal: NodeJS.Signals): void {
+function reraise(signal: NodeJS.Signals): void {
   signalledAtMs = undefined;
   const isHandled = process.listeners(signal).some((listener) => listener !== onSignal);
   if (!isHandled || trees.size === 0) unlisten();

@@ -5,7 +5,7 @@
 import { readFileSync, readdirSync } from 'node:fs';
 import { execaNode } from 'execa';
 import pg from 'pg';
-import { nullIfGone } from '../../runtime/workload/process/proc.ts';
+import { orNull } from '../../runtime/workload/process/proc.ts';
 import { startPostgres } from '../support/postgres.ts';
 import { scratch } from '../support/scratch.ts';
 import { until } from '../support/until.ts';
@@ -25,9 +25,7 @@ function serverSeconds(postmaster) {
       ? cpuSecondsOf(pid)
       : 0;
   const pids = readdirSync('/proc').filter((name) => /^\d+$/.test(name));
-  return (
-    cpuSecondsOf(postmaster, true) + sum(pids.map((pid) => nullIfGone(() => ofChild(pid)) ?? 0))
-  );
+  return cpuSecondsOf(postmaster, true) + sum(pids.map((pid) => orNull(() => ofChild(pid)) ?? 0));
 }
 
 export const bench: Bench = async () => {

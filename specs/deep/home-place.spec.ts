@@ -74,8 +74,8 @@ it('a copy does not write into the data of its original', () => {
 it('a copy does not speak for a machine that runs', () => {
   using folder = scratch();
   const { copy, paths } = copied(folder);
-  mkdirSync(copy.machine);
-  writeFileSync(join(copy.machine, 'machine.json'), '{}');
+  mkdirSync(copy.server);
+  writeFileSync(join(copy.server, 'machine.json'), '{}');
   const running = tryLock(paths.lock);
   expect(() => checkHome(copy)).toThrow(errorWith('MESH_ERR_CONTROL_COPY', 'multi-server'));
   running.release();

@@ -148,7 +148,7 @@ export interface PortPicker {
    * Assigns the manifest's additional `ports`, by name, to an instance that is about to start.
    * Default: none.
    */
-  further?(record: InstanceRecord): Promise<Record<string, number>>;
+  extraPorts?(record: InstanceRecord): Promise<Record<string, number>>;
 }
 
 export type ProbeResult =

@@ -32,7 +32,7 @@ export interface TrustStore {
    */
   add(
     publicKey: Uint8Array,
-    about: { readonly name: string; readonly app?: string },
+    label: { readonly name: string; readonly app?: string },
   ): Promise<TrustEntry>;
   /** Lists entries in the order they were added. Rejects with MESH_ERR_TRUST_MALFORMED or _IO. */
   list(): Promise<readonly TrustEntry[]>;

@@ -24,7 +24,7 @@ export async function withServerWarnings<Answer>(
   { home, out }: Invocation,
   query: Promise<Answer>,
 ): Promise<Answer> {
-  const isSingleServer = !existsSync(homePaths(home).machine);
+  const isSingleServer = !existsSync(homePaths(home).server);
   const unreachable = isSingleServer ? [] : connectControl(home).silentMachines();
   const [result, servers] = await Promise.all([query, unreachable]);
   if (!isSingleServer)

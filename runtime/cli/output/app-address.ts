@@ -29,7 +29,7 @@ export async function noteAddress(
   for (const line of addressLines(info, status)) out.note(line);
   const host = publicHost(status.plan);
   // Skip the DNS check in a multi-server mesh, where a name may point to any of the servers.
-  if (host !== undefined && info.httpPort !== undefined && !existsSync(homePaths(home).machine)) {
+  if (host !== undefined && info.httpPort !== undefined && !existsSync(homePaths(home).server)) {
     const warning = await dnsWarning(host);
     if (warning !== undefined) out.note(warning);
   }

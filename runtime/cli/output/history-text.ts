@@ -1,9 +1,5 @@
 /** Formats an app's deployment history as a table. */
-import {
-  formatRequester,
-  formatChanges,
-  formatCommit,
-} from '../../../machines/workload/changes.ts';
+import { formatDeployer, formatChanges, formatCommit } from '../../../machines/workload/changes.ts';
 import { type Deployment } from '../../../machines/workload/plan.ts';
 import { age } from './format.ts';
 import { table } from './table.ts';
@@ -43,7 +39,7 @@ export function formatHistory(history: readonly Deployment[], nowMs: number): st
     String(row.generation),
     truncate(row.version, VERSION_MAX),
     formatChange(row),
-    truncate(formatRequester(row.origin) ?? '-', BY_MAX),
+    truncate(formatDeployer(row.origin) ?? '-', BY_MAX),
     row.outcome,
     age(row.startedAtMs, nowMs),
   ]);
@@ -68,7 +64,7 @@ export function formatServing(deployments: readonly Deployment[], nowMs: number)
   const shown = new Set([succeeded.find(changesCode), succeeded[0]]);
   return [...shown].flatMap((one) => {
     if (one?.changes === undefined) return [];
-    const by = formatRequester(one.origin);
+    const by = formatDeployer(one.origin);
     const when = `${by === undefined ? '' : `, by ${truncate(by, BY_MAX)}`}, ${age(one.startedAtMs, nowMs)} ago`;
     return [truncate(formatChange(one), WIDTH_MAX - when.length) + when];
   });

@@ -64,7 +64,7 @@ export const run: Run = async (invocation) => {
         throw error;
       });
     // On multiple servers, the app may run on another CPU.
-    const arch = existsSync(ensureHome(home.value).machine) ? {} : { arch: process.arch };
+    const arch = existsSync(ensureHome(home.value).server) ? {} : { arch: process.arch };
     const image =
       limits && app ? await runningImage(connectControl(home.value), home.value, app) : undefined;
     const running = limits && app && runningManifest(connectControl(home.value), home.value, app);
@@ -172,7 +172,7 @@ class ReceivedFiles {
     if (offer.bytes > sizeLimits({}).sporeBytesMax)
       throw pushTooLarge(`The package (${byteCount(offer.bytes)})`, byteCount(FOLDER_BYTES_MAX));
     try {
-      const isStored = new RepoFolder(this.#paths.repo).want(digest);
+      const isStored = new RepoFolder(this.#paths.repo).protect(digest);
       if (!isStored && !(await this.#receive(offer, temp))) return { state: 'damaged' };
       const file = isStored ? stored : temp;
       const user = restrictedUser();

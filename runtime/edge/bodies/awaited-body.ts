@@ -1,6 +1,6 @@
 import type { Client } from '../client.ts';
 import type { EdgeContext } from '../edge-context.ts';
-import type { Sending, SpanSink } from '../wire/body.ts';
+import type { WritableSocket, SpanSink } from '../wire/body.ts';
 import { SpooledBody } from './spool.ts';
 
 /** A body up to this size is sent in one write with its head. */
@@ -67,7 +67,7 @@ export class AwaitedBody {
     return Buffer.concat(pieces);
   }
 
-  sendTo(socket: Sending): void {
+  sendTo(socket: WritableSocket): void {
     this.#spooled.sendTo(socket, this.#isFramed);
   }
 

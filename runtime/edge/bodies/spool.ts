@@ -8,7 +8,7 @@ import { Socket } from 'node:net';
 import { join } from 'node:path';
 import type { EdgeLimits } from '../limits.ts';
 import { BareSocket } from '../sockets/bare-socket.ts';
-import type { Sending, SpanSink } from '../wire/body.ts';
+import type { WritableSocket, SpanSink } from '../wire/body.ts';
 
 /** The share of free disk space that spools may use. */
 const FREE_SHARE = 0.25;
@@ -330,16 +330,16 @@ interface SpooledBodyEvents {
 /**
  * Only a real socket knows when its buffers are free. HTTP/2 streams pass them on to other queues.
  */
-const hasTakenAll = (socket: Sending | null): boolean =>
+const hasTakenAll = (socket: WritableSocket | null): boolean =>
   (socket instanceof BareSocket || socket instanceof Socket) && socket.writableLength === 0;
 
 /** A spool that is drained into a socket at the socket's speed. */
 export class SpooledBody {
   readonly spool: Spool;
   readonly #events: SpooledBodyEvents;
-  #socket: Sending | null = null;
+  #socket: WritableSocket | null = null;
   /** The most recent socket, kept even after everything was sent. Earlier sockets are closed. */
-  #lastSocket: Sending | null = null;
+  #lastSocket: WritableSocket | null = null;
   #isFramed = false;
 
   constructor(room: SpoolRoom, events: SpooledBodyEvents) {
@@ -355,7 +355,7 @@ export class SpooledBody {
    * Sends the body from the beginning, again if this is a retry. `isFramed` adds chunked encoding
    * (RFC 9112 §7.1).
    */
-  sendTo(socket: Sending, isFramed = false): void {
+  sendTo(socket: WritableSocket, isFramed = false): void {
     this.#socket = socket;
     this.#lastSocket = socket;
     this.#isFramed = isFramed;

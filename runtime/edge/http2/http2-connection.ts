@@ -104,7 +104,7 @@ export class Http2Connection implements StreamOwner {
   #idleUntilMs: number;
   /** The time at which the last request began. */
   #lastRequestAtMs = 0;
-  readonly #floods: Floods;
+  readonly #floods: FloodGuard;
 
   constructor(context: EdgeContext, opened: Opened, isPublic: boolean) {
     const socket = nodeSocket(opened.socket);
@@ -115,7 +115,7 @@ export class Http2Connection implements StreamOwner {
     this.#isPublic = isPublic;
     this.#isLast = context.isClosing;
     this.#idleUntilMs = nowMs + context.firstRequestMs;
-    this.#floods = new Floods(context.clock, socket);
+    this.#floods = new FloodGuard(context.clock, socket);
     const { headBytesMax, fieldsMax } = routes.headLimits;
     const listBytesMax = headBytesMax + fieldsMax * FIELD_OVERHEAD_BYTES;
     this.#parser = new HeadParser('request', routes.headLimits);
@@ -434,7 +434,7 @@ const BYTES_PER_CONTROL_FRAME = 64;
  * Rate-limits frames that cost the edge more than the client. Each method returns a connection
  * error code, or `ERROR.none`.
  */
-class Floods {
+class FloodGuard {
   readonly #clock: Clock;
   readonly #socket: Socket;
   readonly #resets = { count: 0, atMs: 0 };

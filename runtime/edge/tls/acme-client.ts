@@ -24,7 +24,7 @@ export interface AcmeSettings {
   readonly binding?: { readonly keyId: string; readonly keyFile: string };
 }
 
-interface CertificateRequest {
+interface OrderRequest {
   readonly host: string;
   /** Whether HTTP-01 is preferred to TLS-ALPN-01. */
   readonly byHttp: boolean;
@@ -63,7 +63,7 @@ const BUSY_MS_MAX = 7 * 86_400_000;
 /** Matches the message, because acme-client keeps only the text of a problem document. */
 const NO_ACCOUNT = /\baccount\b.*(?:not found|does not exist)/i;
 
-export class CertificateAuthority {
+export class AcmeClient {
   readonly #settings: AcmeSettings;
   readonly #accountFile: string;
   #client: Promise<Client> | null = null;
@@ -90,7 +90,7 @@ export class CertificateAuthority {
   }
 
   /** Orders a certificate. Returns PEM: a new key, followed by the certificate and its chain. */
-  async obtain(wanted: CertificateRequest, isAgain = false): Promise<string> {
+  async obtain(wanted: OrderRequest, isAgain = false): Promise<string> {
     const { directoryUrl, binding } = this.#settings;
     // Fetch the directory first, because acme-client's error for an unreachable CA is unhelpful.
     const { meta } = (await fetchJson<Directory>(directoryUrl)).body;
@@ -133,10 +133,7 @@ export class CertificateAuthority {
     return { id, startMs, endMs, retryAfterMs: retryAfterIn(headers) };
   }
 
-  async #order(
-    client: Client,
-    { host, byHttp, publishChallenge }: CertificateRequest,
-  ): Promise<string> {
+  async #order(client: Client, { host, byHttp, publishChallenge }: OrderRequest): Promise<string> {
     const { crypto } = await import('acme-client');
     const privateKey = await crypto.createPrivateEcdsaKey();
     const [key, csr] = await crypto.createCsr({ altNames: [host] }, privateKey);

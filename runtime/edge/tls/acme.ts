@@ -7,12 +7,7 @@ import { join } from 'node:path';
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import type { Random } from '../../../machines/kernel/random.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
-import {
-  CertificateAuthority,
-  BusyError,
-  type AcmeSettings,
-  type RenewalWindow,
-} from './acme-client.ts';
+import { AcmeClient, BusyError, type AcmeSettings, type RenewalWindow } from './acme-client.ts';
 import type { Certificates, Challenge } from './certificates.ts';
 import { certifiedKey, type CertifiedKey } from './certified-key.ts';
 
@@ -144,7 +139,7 @@ export class AcmeOrders {
   /** Null if this is the only server. */
   peers: OrderPeers | null = null;
   readonly #options: AcmeOptions;
-  readonly #authority: CertificateAuthority;
+  readonly #authority: AcmeClient;
   readonly #orders = new Map<string, Order>();
   readonly #loaded = new Map<string, LoadedCertificate>();
   /** The latest reports of the other servers that use the same CA, and when they were received. */
@@ -159,7 +154,7 @@ export class AcmeOrders {
 
   constructor(options: AcmeOptions) {
     this.#options = options;
-    this.#authority = new CertificateAuthority(options, options.folder);
+    this.#authority = new AcmeClient(options, options.folder);
   }
 
   /** Starts serving the stored certificates of the claimed hosts. Does not contact the CA. */
@@ -182,7 +177,7 @@ export class AcmeOrders {
   }
 
   certificateOf(host: string): HostCertificate {
-    const endMs = this.#options.certificates.endOf(host);
+    const endMs = this.#options.certificates.expiryOf(host);
     const { problem: failed, nextMs } = this.#lastTry(host);
     const problem = failed ?? (endMs === undefined ? this.#copyErrors.get(host) : null) ?? null;
     const wildcard = 'a wildcard host needs a certificate file: see `[[certificates]]`';
@@ -262,7 +257,7 @@ export class AcmeOrders {
   #isDue(host: string, nowMs: number): boolean {
     if (typeof this.#orders.get(host)?.obtained === 'string') return true;
     return (
-      (this.#loaded.get(host)?.renewMs ?? this.#options.certificates.endOf(host) ?? 0) <= nowMs
+      (this.#loaded.get(host)?.renewMs ?? this.#options.certificates.expiryOf(host) ?? 0) <= nowMs
     );
   }
 
@@ -310,7 +305,7 @@ export class AcmeOrders {
     const wereDue = this.#wereDue;
     this.#wereDue = this.#wanted().filter((host) => this.#isDue(host, clock.now()));
     for (const host of this.#wanted()) {
-      const from = this.#newerAt(host);
+      const from = this.#serverWithNewest(host);
       if (from !== undefined) await this.#copyFromPeer(host, () => peers.fetch(from, host));
       // Wait for a second comparison, because the other servers may learn of the host slightly
       // later.
@@ -321,7 +316,7 @@ export class AcmeOrders {
   }
 
   /** Returns the server with the newest certificate, if that is newer than the local one. */
-  #newerAt(host: string): string | undefined {
+  #serverWithNewest(host: string): string | undefined {
     const loaded = this.#loaded.get(host);
     const ownMs = loaded?.isCurrent === true ? loaded.notBeforeMs : 0;
     return this.#peerReportsFor(host)

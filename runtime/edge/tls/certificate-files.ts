@@ -51,7 +51,7 @@ export function useCertificateFiles(options: CertificateFilesOptions): Certifica
       if (stamp === seen.get(file)) continue;
       seen.set(file, stamp);
       try {
-        const usage = shown.has(file) ? {} : { onOutOfTime: onError };
+        const usage = shown.has(file) ? {} : { onNotValidNow: onError };
         certificates.use(file.cert, load(file, { ...usage, nowMs: clock.now() }));
         shown.add(file);
         problems.delete(file);
@@ -71,7 +71,7 @@ export function useCertificateFiles(options: CertificateFilesOptions): Certifica
  * period check. Throws MESH_ERR_EDGE_CERTIFICATE.
  */
 export function checkCertificateFiles(files: readonly CertificateFile[] = [], isRestart = false) {
-  const usage = isRestart ? { onOutOfTime: () => undefined } : {};
+  const usage = isRestart ? { onNotValidNow: () => undefined } : {};
   for (const file of files) load(file, { ...usage, nowMs: systemClock.now() });
 }
 

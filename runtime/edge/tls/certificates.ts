@@ -118,12 +118,12 @@ export class Certificates {
   }
 
   /** Returns when the host's certificate expires, in milliseconds since the epoch. */
-  endOf(host: string): number | undefined {
+  expiryOf(host: string): number | undefined {
     return this.#find(host)?.notAfterMs;
   }
 
   /** Returns the total lifetime of the host's certificate, in milliseconds. */
-  lifeOf(host: string): number | undefined {
+  lifetimeOf(host: string): number | undefined {
     const loaded = this.#find(host);
     return loaded && loaded.notAfterMs - loaded.notBeforeMs;
   }

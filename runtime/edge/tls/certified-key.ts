@@ -31,7 +31,7 @@ export interface Usage {
   /**
    * If set, this is called instead of throwing when the certificate is expired or not yet valid.
    */
-  readonly onOutOfTime?: (error: unknown) => void;
+  readonly onNotValidNow?: (error: unknown) => void;
 }
 
 /**
@@ -41,7 +41,7 @@ export interface Usage {
 export function certifiedKey(
   cert: string,
   key: string,
-  { where, nowMs, onOutOfTime }: Usage,
+  { where, nowMs, onNotValidNow }: Usage,
 ): CertifiedKey {
   const refused: Refuse = (found, cause) =>
     edgeError('MESH_ERR_EDGE_CERTIFICATE', `Cannot use the certificate ${where}: ${found}.`, {
@@ -66,8 +66,8 @@ export function certifiedKey(
         ? `it expired on ${dayOf(notAfterMs)}`
         : `it is not valid until ${dayOf(notBeforeMs)}`,
     );
-    if (onOutOfTime === undefined) throw error;
-    onOutOfTime(error);
+    if (onNotValidNow === undefined) throw error;
+    onNotValidNow(error);
   }
   const missing = missingIssuer(chain);
   if (missing !== null)

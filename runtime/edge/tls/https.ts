@@ -77,7 +77,7 @@ export function openHttps(options: HttpsOptions): Https | undefined {
     reloadFiles: files.length > 0 ? fromFiles.reload : undefined,
     certificateOf(host) {
       if (orders) return orders.certificateOf(host);
-      const endMs = certificates.endOf(host);
+      const endMs = certificates.expiryOf(host);
       const validUntil = endMs === undefined ? null : new Date(endMs).toISOString();
       const missing = ['no file in `[[certificates]]` covers this host', ...fromFiles.problems()];
       const hasEnded = endMs !== undefined && endMs <= rest.clock.now();

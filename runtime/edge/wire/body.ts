@@ -177,7 +177,7 @@ export class BodyReader {
 }
 
 /** The part of `net.Socket` that is needed to write with backpressure. */
-export interface Sending {
+export interface WritableSocket {
   readonly writableHighWaterMark: number;
   readonly writableLength: number;
   readonly writableNeedDrain: boolean;
@@ -247,7 +247,7 @@ export class WriteBatch implements SpanSink {
    * Writes the contents. Returns `false` if the caller should wait for `drain`. With `isStable`, a
    * long span is written without copying, and `true` means that its buffer is free again.
    */
-  flush(socket: Sending, isStable = false): boolean {
+  flush(socket: WritableSocket, isStable = false): boolean {
     if (this.#bytes === 0 && this.#text === '') return !socket.writableNeedDrain;
     const [span] = this.#spans;
     // Only a write of at least this length is guaranteed to be followed by `drain`.

@@ -1,9 +1,5 @@
 import { instancePath } from '../../../actors/workload/paths.ts';
-import {
-  formatRequester,
-  formatChanges,
-  formatCommit,
-} from '../../../machines/workload/changes.ts';
+import { formatDeployer, formatChanges, formatCommit } from '../../../machines/workload/changes.ts';
 import type { Deployment, SlotReport } from '../../../machines/workload/plan.ts';
 import { appAddress } from '../../workload/app-address.ts';
 import type { InstanceEvent } from '../../workload/instance-events.ts';
@@ -185,7 +181,7 @@ function deploymentLine({ reason, ...row }: Deployment): DeploymentLine {
     },
     startedAtMs,
     endedAtMs,
-    by: formatRequester(origin) ?? null,
+    by: formatDeployer(origin) ?? null,
     commit: formatCommit(origin) ?? null,
     changes: formatChanges(changes) ?? null,
     isStop: changes?.some(({ kind }) => kind === 'stop') === true,

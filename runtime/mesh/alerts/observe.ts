@@ -10,7 +10,7 @@ import { shellWord } from '../../../machines/kernel/shell-word.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { SECRET, withoutPasswords } from '../../../machines/kernel/secrets.ts';
 import { BY_RENEWAL } from '../../../machines/workload/certificate-rules.ts';
-import { formatRequester, formatCommit } from '../../../machines/workload/changes.ts';
+import { formatDeployer, formatCommit } from '../../../machines/workload/changes.ts';
 import type {
   Deployment,
   Origin,
@@ -478,7 +478,7 @@ export class Observer {
       return;
     }
     const leftMs = Date.parse(validUntil) - this.#parts.clock.now();
-    const lifeMs = https.certificates.lifeOf(host) ?? Infinity;
+    const lifeMs = https.certificates.lifetimeOf(host) ?? Infinity;
     const isSoon = leftMs < Math.min(CERTIFICATE_LEFT_MS, lifeMs * CERTIFICATE_LEFT);
     if (problem === null && !isSoon)
       return void ends.set(key, `${host} has a certificate valid until ${validUntil.slice(0, 10)}`);
@@ -623,7 +623,7 @@ async function freeSpaceAt(folder: string): Promise<FreeSpace | undefined> {
 
 /** Formats an origin, for example ` By alice: 3f2a1bc Fix the cart.` */
 function formatOrigin(origin: Origin | undefined): string {
-  const [by, commit] = [formatRequester(origin), formatCommit(origin)];
+  const [by, commit] = [formatDeployer(origin), formatCommit(origin)];
   if (by === undefined && commit === undefined) return '';
   return by === undefined
     ? ` Commit: ${commit}.`

@@ -88,7 +88,7 @@ export class Packages {
     this.#starting.push(digest);
     try {
       const result = await work();
-      void this.#inTurn(async () => this.#repo.unwant(digest));
+      void this.#inTurn(async () => this.#repo.unprotect(digest));
       return result;
     } finally {
       this.#starting.splice(this.#starting.indexOf(digest), 1);
@@ -201,7 +201,7 @@ export class Packages {
 
   /** Removes a package if it is unused. Resolves to false if it must be checked again later. */
   async #remove(digest: string, minAgeMs: number): Promise<boolean> {
-    if (this.#plans === undefined || this.#repo.stays(digest, minAgeMs)) return false;
+    if (this.#plans === undefined || this.#repo.isRetained(digest, minAgeMs)) return false;
     const seen = await this.#readHistories();
     if (this.#isReferenced(digest)) return true;
     const records = await this.#parts.fabric.instances();

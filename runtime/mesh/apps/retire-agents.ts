@@ -1,5 +1,5 @@
 /** Gracefully stops the instances of all agents before the mesh shuts down. */
-import { AGENT_ID, agentPath, agentSupervisorPath } from '../../../actors/workload/paths.ts';
+import { AGENT_ID, agentPath, agentTreePath } from '../../../actors/workload/paths.ts';
 import { withTimeout, type TimerId } from '../../../machines/kernel/clock.ts';
 import type { MeshParts } from '../compose.ts';
 
@@ -44,7 +44,7 @@ export async function retireAgents({ agents, tree, clock }: Parts): Promise<void
         isUp = type === 'up';
       }),
     );
-    const child = tree.whichChildren(agentSupervisorPath(agent)).find(({ id }) => id === AGENT_ID);
+    const child = tree.whichChildren(agentTreePath(agent)).find(({ id }) => id === AGENT_ID);
     isUp = child?.status === 'running';
     follow(isUp ? 'up' : child?.status === 'stopped' ? 'retired' : 'down');
   }

@@ -1,5 +1,5 @@
 /** Stops apps before the services that they depend on, when the mesh shuts down. */
-import { AGENT_ID, agentSupervisorPath, pairPath } from '../../../actors/workload/paths.ts';
+import { AGENT_ID, agentTreePath, pairPath } from '../../../actors/workload/paths.ts';
 import { pause } from '../../../machines/kernel/clock.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
 import { DEFAULT_SETTINGS } from '../../../machines/workload/instance-rules.ts';
@@ -58,7 +58,7 @@ export async function stopDependents(mesh: MeshParts): Promise<void> {
   const isStopping = (record: InstanceRecord): boolean =>
     tree.snapshotOf(pairPath(record)) !== undefined &&
     tree
-      .whichChildren(agentSupervisorPath(record.node))
+      .whichChildren(agentTreePath(record.node))
       .some(({ id, status }) => id === AGENT_ID && status === 'running');
   try {
     for (const wave of stopWaves(await appsOf(mesh)).slice(0, -1)) {

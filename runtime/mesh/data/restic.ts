@@ -8,7 +8,7 @@ import { pause } from '../../../machines/kernel/clock.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { systemClock } from '../../system/clock.system.ts';
 import { dataError } from '../../workload/data/errors.ts';
-import { nullIfGone } from '../../workload/process/proc.ts';
+import { orNull } from '../../workload/process/proc.ts';
 import { TRANSFER_TIMEOUT_MS } from './data-control.ts';
 
 /** Without a timeout, restic retries an unreachable target for many minutes. */
@@ -69,7 +69,7 @@ export const formatTarget = (target: string): string =>
 async function stalls(pid: number, stallMs: number, ended: AbortSignal, onWritten?: OnWritten) {
   for (let mark = 0, idleMs = 0; idleMs < stallMs; idleMs += WATCH_MS) {
     await pause(systemClock, WATCH_MS, ended);
-    const counters = nullIfGone(() => readFileSync(`/proc/${pid}/io`, 'latin1')) ?? '';
+    const counters = orNull(() => readFileSync(`/proc/${pid}/io`, 'latin1')) ?? '';
     const [, read, written] = /rchar: (\d+)\nwchar: (\d+)/.exec(counters) ?? [];
     if (ended.aborted || written === undefined) return false;
     onWritten?.(Number(written));

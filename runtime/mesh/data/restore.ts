@@ -101,7 +101,7 @@ export async function assertEmpty(paths: HomePaths): Promise<void> {
       `The mesh in ${paths.home} is not empty: it has ${[...apps].join(', ')}.`,
       "Restore a single app's data with --app APP, or restore everything into another state directory (--home).",
     );
-  if (existsSync(paths.machine))
+  if (existsSync(paths.server))
     throw refused(
       `${paths.home} belongs to a multi-server mesh.`,
       'Restore into an empty state directory, start it with `mesh up --address ADDRESS`, and then join the other servers.',

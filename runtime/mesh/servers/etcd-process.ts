@@ -13,7 +13,7 @@ import type { EtcdExit, EtcdHealth, EtcdLaunch } from '../../../machines/servers
 import type { ProcessIdentity } from '../../../machines/workload/instance-record.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
 import { programOnPath } from '../../workload/process/program.ts';
-import { nullIfGone } from '../../workload/process/proc.ts';
+import { orNull } from '../../workload/process/proc.ts';
 import { portHolder } from '../../workload/process/tcp-listeners.ts';
 import { revokeServers, type RemovedServer } from './ca.ts';
 import { serverError } from './errors.ts';
@@ -227,8 +227,7 @@ export class EtcdProcess implements EtcdPort {
       return () => undefined;
     }
     return this.#parts.processes.watchExit(latest.process, ({ exitCode, signal }) => {
-      const output =
-        nullIfGone(() => readFileSync(this.#log).toString('utf8', latest.logFrom)) ?? '';
+      const output = orNull(() => readFileSync(this.#log).toString('utf8', latest.logFrom)) ?? '';
       listener({
         message: `etcd exited with ${exitCode ?? signal ?? 'an unknown status'}; see ${this.#log}`,
         isDamaged: signal !== 'SIGKILL' && DAMAGED.test(output) && !NOT_THE_DATA.test(output),
@@ -314,9 +313,9 @@ export class EtcdProcess implements EtcdPort {
   #killUnrecorded(): void {
     const owner = portHolder(this.#identity.listen, ETCD_PEER_PORT);
     if (owner === null) return;
-    const line = nullIfGone(() => readFileSync(`/proc/${owner.pid}/cmdline`, 'utf8')) ?? '';
+    const line = orNull(() => readFileSync(`/proc/${owner.pid}/cmdline`, 'utf8')) ?? '';
     if (line.split('\0').includes(`--data-dir=${this.#data}`))
-      nullIfGone(() => process.kill(owner.pid, 'SIGKILL'));
+      orNull(() => process.kill(owner.pid, 'SIGKILL'));
   }
 
   /** etcd appends to its log, so the file can be emptied while it runs. */

@@ -24,7 +24,7 @@ export async function findServers(given: FindServersOptions): Promise<Servers | 
   const { paths, warn, nodes: agents, machine: options = {}, clock = systemClock } = given;
   const { address, advertise, invitation, isLast } = options;
   const isSingleServer = [address, advertise, invitation, isLast].every((one) => one === undefined);
-  if (isSingleServer && !existsSync(paths.machine)) return undefined;
+  if (isSingleServer && !existsSync(paths.server)) return undefined;
   const { openServers } = await import('./open-servers.ts');
   return openServers({ paths, clock, wanted: options, nodes: agents, warn });
 }
@@ -32,7 +32,7 @@ export async function findServers(given: FindServersOptions): Promise<Servers | 
 /** Deletes what a server shared with the mesh that it has left, so that it next starts as a single server. */
 export async function forgetMesh(servers: Servers | undefined, paths: HomePaths): Promise<void> {
   if (servers?.hasLeft !== true) return;
-  const { fabric, secrets, home, machine: own } = paths;
+  const { fabric, secrets, home, server: own } = paths;
   for (const path of [fabric, `${fabric}-wal`, `${fabric}-shm`, secrets, rootsFile(home), own])
     await rm(path, { recursive: true, force: true });
 }

@@ -4,7 +4,7 @@
  */
 import { appendFileSync, readFileSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { nullIfGone } from '../../workload/process/proc.ts';
+import { orNull } from '../../workload/process/proc.ts';
 
 const FILE = 'addresses';
 
@@ -22,19 +22,17 @@ export class GivenAddresses {
     if (instance === '') return;
     this.#known.delete(instance);
     const path = join(this.#instances, instance, FILE);
-    nullIfGone(() => appendFileSync(path, `${names.join('\n')}\n`, { mode: 0o600 }));
+    orNull(() => appendFileSync(path, `${names.join('\n')}\n`, { mode: 0o600 }));
   }
 
   /** Selects the names that an instance has. One without a list may have any of them. */
   among(names: readonly string[]): ReadonlySet<string> {
     if (names.length === 0) return new Set();
     const read = (instance: string) =>
-      nullIfGone(
+      orNull(
         () => new Set(readFileSync(join(this.#instances, instance, FILE), 'utf8').split('\n')),
       );
-    const instances = (
-      nullIfGone(() => readdirSync(this.#instances, { withFileTypes: true })) ?? []
-    )
+    const instances = (orNull(() => readdirSync(this.#instances, { withFileTypes: true })) ?? [])
       .filter((entry) => entry.isDirectory() && !entry.name.startsWith('@'))
       .map(({ name }) => [name, this.#known.get(name) ?? read(name)] as const);
     this.#known = new Map(instances);

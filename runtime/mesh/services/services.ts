@@ -247,7 +247,7 @@ export class Services implements PortPicker, Routes {
     });
   }
 
-  async further({
+  async extraPorts({
     app,
     instance,
     digest,

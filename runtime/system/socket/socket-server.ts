@@ -87,7 +87,7 @@ async function respond<Api extends object>(
     return;
   }
   const work = call() as Promise<unknown>;
-  const value = await withinDeadline(
+  const value = await withDeadline(
     work,
     operation.timeoutMs,
     `The ${program} did not finish ${String(name)}`,
@@ -143,7 +143,7 @@ function check(
   throw refused(found.join('; '), { issues });
 }
 
-async function withinDeadline(
+async function withDeadline(
   work: Promise<unknown>,
   timeoutMs: number,
   what: string,

@@ -175,12 +175,12 @@ export class Database {
       this.#open();
     } catch (cause) {
       if (quarantine === undefined || !isCorruption(cause)) throw cause;
-      const quarantinePath = `${path}.corrupt-${quarantine.clock.now()}`;
+      const movedTo = `${path}.corrupt-${quarantine.clock.now()}`;
       for (const suffix of ['', '-wal', '-shm'])
-        if (existsSync(path + suffix)) renameSync(path + suffix, quarantinePath + suffix);
-      const message = `The database ${path} is damaged. It was renamed to ${quarantinePath}.`;
+        if (existsSync(path + suffix)) renameSync(path + suffix, movedTo + suffix);
+      const message = `The database ${path} is damaged. It was renamed to ${movedTo}.`;
       quarantine.onCorrupt(
-        error('corrupt', message, { cause, details: { path, keptAt: quarantinePath } }),
+        error('corrupt', message, { cause, details: { path, keptAt: movedTo } }),
       );
       this.#open();
     }

@@ -1,5 +1,5 @@
 import type * as Sqlite from 'node:sqlite';
-import { oldNode } from '../node-version.ts';
+import { oldNodeError } from '../node-version.ts';
 
 /**
  * Loads `node:sqlite` on first use. An import would fail on Node 20 before any code could explain why, and would print a
@@ -7,6 +7,6 @@ import { oldNode } from '../node-version.ts';
  */
 export function sqlite(): typeof Sqlite {
   const loaded = process.getBuiltinModule('node:sqlite') as typeof Sqlite | undefined;
-  if (!loaded) throw oldNode();
+  if (!loaded) throw oldNodeError();
   return loaded;
 }

@@ -10,7 +10,7 @@ import { constants, lstatSync, readFileSync, readdirSync, statSync } from 'node:
 import { statfs } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
-import { nullIfGone, readStat } from '../process/proc.ts';
+import { orNull, readStat } from '../process/proc.ts';
 import { openCopier, type Copier, type CopyOptions } from './copier.ts';
 import type { Phase } from './copy.worker.ts';
 import { dataError } from './errors.ts';
@@ -119,9 +119,7 @@ async function checkRoom(bytes: number, to: string): Promise<void> {
 
 /** Finds memory-mapped files, which can change without a new timestamp (mmap(2)). */
 function mappedInodes(pids: readonly number[]): readonly string[] {
-  const maps = pids.map(
-    (pid) => nullIfGone(() => readFileSync(`/proc/${pid}/maps`, 'latin1')) ?? '',
-  );
+  const maps = pids.map((pid) => orNull(() => readFileSync(`/proc/${pid}/maps`, 'latin1')) ?? '');
   const shared = maps.join('').matchAll(/^\S+ .w.s \S+ \S+ (\d+)/gm);
   return [...new Set(shared.map(([, inode = '']) => inode))];
 }
@@ -131,11 +129,11 @@ function mappedInodes(pids: readonly number[]): readonly string[] {
  * but they are old.
  */
 const isRewriting = (pid: number): boolean =>
-  (nullIfGone(() => readdirSync(`/proc/${pid}/fd`)) ?? []).some((fd) => {
+  (orNull(() => readdirSync(`/proc/${pid}/fd`)) ?? []).some((fd) => {
     const link = `/proc/${pid}/fd/${fd}`;
-    const file = nullIfGone(() => statSync(link));
+    const file = orNull(() => statSync(link));
     if (!file?.isFile() || file.size > 0 || Date.now() - file.ctimeMs > REWRITE_MS) return false;
-    return ((nullIfGone(() => lstatSync(link).mode) ?? 0) & constants.S_IWUSR) !== 0;
+    return ((orNull(() => lstatSync(link).mode) ?? 0) & constants.S_IWUSR) !== 0;
   });
 
 /**
@@ -183,10 +181,8 @@ async function whilePaused<Result>(
  * stopped child never stops, but cannot write either.
  */
 const isStopped = (pid: number): boolean =>
-  (nullIfGone(() => readdirSync(`/proc/${pid}/task`)) ?? []).every(
+  (orNull(() => readdirSync(`/proc/${pid}/task`)) ?? []).every(
     (thread) =>
       /[TtZX]/.test(readStat(Number(thread))?.state ?? 'X') ||
-      /fork|kernel_clone/.test(
-        nullIfGone(() => readFileSync(`/proc/${thread}/wchan`, 'latin1')) ?? '',
-      ),
+      /fork|kernel_clone/.test(orNull(() => readFileSync(`/proc/${thread}/wchan`, 'latin1')) ?? ''),
   );

@@ -209,7 +209,7 @@ export class EtcdControlPlane {
           if (outcome === undefined) throw new Refused(refusal);
           return outcome.result;
         }
-        this.#replaceWanted(response.found);
+        this.#replaceDesiredState(response.found);
         const done = response.found.find(({ key }) => key === last)?.value ?? '';
         if (tried.has(done)) return tried.get(done) as Result;
         failure = 'other writers kept winning';
@@ -239,7 +239,7 @@ export class EtcdControlPlane {
     this.#onChange('all');
   }
 
-  #replaceWanted(found: readonly EtcdRecord[]): void {
+  #replaceDesiredState(found: readonly EtcdRecord[]): void {
     const { prefix, server } = this.#options;
     const from = `${prefix}/wanted/`;
     const last = `${from}last/${server}`;
@@ -247,7 +247,7 @@ export class EtcdControlPlane {
     this.#last = found.find(({ key }) => key === last)?.revision ?? foreign.get(last) ?? 0;
     const { fence, rows } = this.#foreign.decidedIn(found);
     if ((this.#fence ?? -1) >= fence) return;
-    const changes = differenceOf(this.#replica.wanted(), rows);
+    const changes = differenceOf(this.#replica.desiredState(), rows);
     this.#replica.apply(changes.filter(({ key }) => !foreign.has(from + key)));
     this.#fence = fence;
     this.#onChange('all');
@@ -351,7 +351,7 @@ export class EtcdControlPlane {
       const from = `${prefix}/wanted/`;
       const found = records.filter(({ key }) => key.startsWith(from));
       const before = new Map(found.map(({ key, value }) => [key.slice(from.length), value]));
-      const own = this.#replica.wanted();
+      const own = this.#replica.desiredState();
       // A server with no state is joining a mesh whose fence was deleted, so it must not erase
       // anything.
       const changes = own.size === 0 ? [] : differenceOf(before, own);
@@ -366,10 +366,15 @@ export class EtcdControlPlane {
         write: [{ key: fence, value: server }],
         otherwiseRead: `${prefix}/wanted/`,
       });
-      if (!response.isDone) this.#replaceWanted(response.found);
+      if (!response.isDone) this.#replaceDesiredState(response.found);
       else if (own.size > 0) this.#fence = response.revision;
-      else this.#replaceWanted([...found, { key: fence, value: '', revision: response.revision }]);
-    } else this.#replaceWanted(records.filter(({ key }) => key.startsWith(`${prefix}/wanted/`)));
+      else
+        this.#replaceDesiredState([
+          ...found,
+          { key: fence, value: '', revision: response.revision },
+        ]);
+    } else
+      this.#replaceDesiredState(records.filter(({ key }) => key.startsWith(`${prefix}/wanted/`)));
     this.#takeGathered();
     const reports = new Map<string, string>();
     const { records: others } = this.liveServers;

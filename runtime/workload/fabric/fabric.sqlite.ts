@@ -571,13 +571,7 @@ function publishApp(db: Database, request: PlanRequest, nowMs: number): PlanRow 
 }
 
 function publish(db: Database, request: PlanRequest, nowMs: number, link?: Change): PlanRow {
-  const {
-    restart: isRestartRequested = false,
-    dataOn,
-    ties: wantedTies,
-    takesHosts,
-    ...rest
-  } = request;
+  const { restart: restarts = false, dataOn, ties: wantedTies, takesHosts, ...rest } = request;
   const { configuration, budget, hosts: claimed, origin, rollbackTo, ...wanted } = rest;
   if (budget) rows.putBudget(db, { app: request.app, ...budget });
   const last = rows.planRow(db, request.app);
@@ -592,7 +586,7 @@ function publish(db: Database, request: PlanRequest, nowMs: number, link?: Chang
   const ties = wantedTies ?? last?.ties ?? {};
   const tied = Object.keys(ties).length > 0 && { ties };
   const isRestart =
-    isRestartRequested || configuration !== undefined || !isDeepStrictEqual(ties, last?.ties ?? {});
+    restarts || configuration !== undefined || !isDeepStrictEqual(ties, last?.ties ?? {});
   const issued = (last?.restartsIssued ?? 0) + (isRestart ? 1 : 0);
   const plan: PlanRow = {
     ...wanted,
@@ -624,7 +618,7 @@ function publish(db: Database, request: PlanRequest, nowMs: number, link?: Chang
     hosts: wantedHosts,
     before,
     after: settings,
-    isRestart: isRestartRequested,
+    isRestart: restarts,
     rollback: rollbackTo === undefined ? undefined : earlierSettings(db, plan.app, rollbackTo),
   });
   if (link) changes.push(link);

@@ -61,7 +61,7 @@ export class ForeignChanges {
     const found = this.decidedIn((await etcd.read(this.#from)).records);
     // Another server has made a newer decision, which must be applied first.
     if (found.fence > 0 && found.fence !== fence) return;
-    const wanted = replica.wanted();
+    const wanted = replica.desiredState();
     const changes = [
       ...[...wanted].filter(([key]) => !found.rows.has(key)),
       ...found.undecided.filter((key) => !wanted.has(key)).map((key) => [key, null] as const),

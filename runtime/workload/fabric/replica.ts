@@ -29,7 +29,7 @@ const KEYS = {
 type Table = keyof typeof KEYS;
 
 /** All slots of an app are stored as one value, so a plan for a thousand agents changes one key. */
-const WANTED = [
+const DESIRED = [
   'budgets',
   'plans',
   'configurations',
@@ -71,7 +71,7 @@ export class Replica {
         names.map(({ name }) => name),
       );
     }
-    for (const table of [...WANTED, 'slots'] as const)
+    for (const table of [...DESIRED, 'slots'] as const)
       for (const event of ['INSERT', 'UPDATE', 'DELETE'] as const)
         db.run(`CREATE TEMP TRIGGER note${event}${table} AFTER ${event} ON main.${table} BEGIN
           INSERT OR IGNORE INTO changed VALUES (${keySql(table, event === 'DELETE' ? 'OLD.' : 'NEW.')}); END`);
@@ -101,9 +101,9 @@ export class Replica {
   }
 
   /** Returns the whole desired state. */
-  wanted(): Map<string, string> {
+  desiredState(): Map<string, string> {
     const all = new Map<string, string>();
-    for (const table of WANTED) this.#addRows(all, table, '', {});
+    for (const table of DESIRED) this.#addRows(all, table, '', {});
     for (const { app } of this.#db.all<{ app: string }>('SELECT DISTINCT app FROM slots'))
       all.set(`slots/${app}`, this.#slotsOf(app) ?? '[]');
     return all;

@@ -1,10 +1,10 @@
 /** Recognizes the processes of a container, and stops its first process. */
 import { readFileSync } from 'node:fs';
 import { constants } from 'node:os';
-import { nullIfGone, parentOf } from '../process/proc.ts';
+import { orNull, parentOf } from '../process/proc.ts';
 
 const read = (pid: number, file: string): string =>
-  nullIfGone(() => readFileSync(`/proc/${pid}/${file}`, 'latin1')) ?? '';
+  orNull(() => readFileSync(`/proc/${pid}/${file}`, 'latin1')) ?? '';
 
 const isRunc = (pid: number): boolean =>
   /^runc\0--root\0[^\0]*\/container\/state\0/.test(read(pid, 'cmdline'));

@@ -6,7 +6,7 @@ import { promisify } from 'node:util';
 import { shellWord } from '../../../machines/kernel/shell-word.ts';
 import { imageError } from '../../../machines/workload/image-errors.ts';
 import { closedFolder } from '../process/app-user.ts';
-import { nullIfGone } from '../process/proc.ts';
+import { orNull } from '../process/proc.ts';
 import { programOnPath } from '../process/program.ts';
 import { asImageRoot, hasSubIds, imageRoot } from './users.ts';
 
@@ -49,7 +49,7 @@ function missingPart(): Obstacle | null {
       why: "the mesh's user has no range of 65536 IDs in /etc/subuid and /etc/subgid",
       hint: 'Add an unused range, for example: sudo usermod --add-subuids 100000-165535 --add-subgids 100000-165535 "$USER"',
     };
-  if (nullIfGone(() => accessSync('/dev/net/tun', constants.R_OK | constants.W_OK)) === null)
+  if (orNull(() => accessSync('/dev/net/tun', constants.R_OK | constants.W_OK)) === null)
     return {
       why: '/dev/net/tun is missing or not accessible',
       hint: 'Run: sudo modprobe tun && sudo chmod 666 /dev/net/tun. In a container, pass that device in.',
@@ -86,7 +86,7 @@ export async function whyNoImagesIn(instances: string): Promise<Obstacle | null>
     why: `the users of an image cannot enter ${closed}`,
     hint: `Run \`chmod o+x ${shellWord(closed)}\`, or set MESH_APPS_DIR to a directory elsewhere.`,
   };
-  const isOverlay = nullIfGone(() => statfsSync(instances).type) === OVERLAYFS && {
+  const isOverlay = orNull(() => statfsSync(instances).type) === OVERLAYFS && {
     why: `${instances} is on overlayfs`,
     hint: 'Set MESH_APPS_DIR to a directory on another file system, such as a volume of the container.',
   };

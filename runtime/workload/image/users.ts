@@ -5,7 +5,7 @@
 import { lstatSync, readFileSync, readdirSync } from 'node:fs';
 import { userInfo } from 'node:os';
 import { volumesAmong } from '../../../machines/workload/image.schema.ts';
-import { nullIfGone } from '../process/proc.ts';
+import { orNull } from '../process/proc.ts';
 
 export const IMAGE_USERS = 65_536;
 
@@ -17,9 +17,9 @@ export const SUB_IDS = ['--map-root-user', '--map-auto'];
 
 /** Whether /etc/subuid and /etc/subgid give this user enough IDs. */
 export function hasSubIds(): boolean {
-  const names = [String(process.getuid?.()), nullIfGone(() => userInfo().username)];
+  const names = [String(process.getuid?.()), orNull(() => userInfo().username)];
   return ['/etc/subuid', '/etc/subgid'].every((file) =>
-    (nullIfGone(() => readFileSync(file, 'utf8')) ?? '').split('\n').some((line) => {
+    (orNull(() => readFileSync(file, 'utf8')) ?? '').split('\n').some((line) => {
       const [name = '', , count] = line.split(':');
       return names.includes(name) && Number(count) >= IMAGE_USERS - 1;
     }),
@@ -52,5 +52,5 @@ export const asImageRoot = (): string[] => [
 /** Whether a directory holds the volumes of an image. */
 export const isImageData = (folder: string): boolean =>
   imageRoot() === null
-    ? volumesAmong(nullIfGone(() => readdirSync(folder)) ?? []).length > 0 && hasSubIds()
+    ? volumesAmong(orNull(() => readdirSync(folder)) ?? []).length > 0 && hasSubIds()
     : lstatSync(`${folder}/.`, { throwIfNoEntry: false })?.uid === imageRoot();

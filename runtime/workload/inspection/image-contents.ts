@@ -14,7 +14,7 @@ import {
   type ImageManifest,
 } from '../../../machines/workload/image.schema.ts';
 import { IMAGE_USERS } from '../image/users.ts';
-import { nullIfGone } from '../process/proc.ts';
+import { orNull } from '../process/proc.ts';
 import { isIn } from '../process/program.ts';
 
 const TEXT_BYTES_MAX = 4 * 1024 ** 2;
@@ -24,7 +24,7 @@ const VARIABLES_MAX = 10_000;
 
 /** Returns null for anything but a regular file of a plausible size. */
 function textIn(path: string): string | null {
-  const stat = nullIfGone(() => lstatSync(path));
+  const stat = orNull(() => lstatSync(path));
   return stat?.isFile() && stat.size <= TEXT_BYTES_MAX ? readFileSync(path, 'utf8') : null;
 }
 
@@ -67,7 +67,7 @@ export function readLayout(files: string) {
 export const blobsOf = (files: string): string[] =>
   [...new Set(readLayout(files).blobs)].map((blob) => {
     const path = join(files, IMAGE_LAYOUT.folder, blob);
-    if (nullIfGone(() => lstatSync(path))?.isFile()) return path;
+    if (orNull(() => lstatSync(path))?.isFile()) return path;
     throw damagedImage(`${blob} is missing`);
   });
 
@@ -98,7 +98,7 @@ export function findIn(rootfs: string, path: string): string | null {
 /** Resolves USER or USER:GROUP as Docker does. Throws MESH_ERR_IMAGE_USER. */
 export function userIn(rootfs: string, written: string): ImageUser & { readonly home: string } {
   const rowsOf = (path: string): string[][] =>
-    (nullIfGone(() => textIn(findIn(rootfs, path) ?? '')) ?? '')
+    (orNull(() => textIn(findIn(rootfs, path) ?? '')) ?? '')
       .split('\n')
       .map((one) => one.split(':'));
   const find = (rows: string[][], name: string) =>
@@ -134,7 +134,7 @@ function filesIn(files: string, image: ImageManifest): InstanceImage['files'] {
 export function contentsOf(files: string, rootfs: string, image: ImageManifest) {
   const { env, cwd } = readLayout(files);
   const seedOf = (path: string): string | null => {
-    const found = nullIfGone(() => findIn(rootfs, path));
+    const found = orNull(() => findIn(rootfs, path));
     return found !== null && lstatSync(found).isDirectory() ? found : null;
   };
   const seeds = new Map(image.volumes.map((path) => [path, seedOf(path)]));
@@ -149,7 +149,7 @@ export function assertProgram({ command, env }: ProcessSpec, image: InstanceImag
     .some(
       (path) =>
         [...image.volumes, ...image.files].some(({ to }) => to === path || isIn(to, path)) ||
-        nullIfGone(() => findIn(image.rootfs, path) !== null) !== false,
+        orNull(() => findIn(image.rootfs, path) !== null) !== false,
     );
   if (!exists)
     throw imageError('MESH_ERR_IMAGE_PROGRAM', `The image has no program ${plainText(command)}.`);

@@ -45,9 +45,8 @@ export async function rotateLog(path: string, bytesMax: number): Promise<boolean
     await rm(`${path}.${LOG_COPIES}`, { force: true });
     await using copy = await open(copyPath, 'w', 0o600);
     const margin = bytesMax / 4;
-    const shift =
-      size > bytesMax + margin ? await writeOmissionNote(source, copy, size - bytesMax) : 0;
-    const copied = await copyInitialContent(source, copy, shift, size);
+    const shift = size > bytesMax + margin ? await writeGapNote(source, copy, size - bytesMax) : 0;
+    const copied = await copyBulk(source, copy, shift, size);
     finish(path, copyPath, { ...copied, end: size + margin });
     return true;
   } catch (error) {
@@ -76,11 +75,7 @@ export function shiftOf(head: Buffer): number {
 }
 
 /** Starts the copy with a note that replaces the first `bytes`, rounded up to the end of a line. */
-async function writeOmissionNote(
-  source: FileHandle,
-  copy: FileHandle,
-  bytes: number,
-): Promise<number> {
+async function writeGapNote(source: FileHandle, copy: FileHandle, bytes: number): Promise<number> {
   const window = Buffer.alloc(LINE_WINDOW_BYTES);
   const { bytesRead } = await source.read(window, 0, window.length, bytes);
   const skipped = bytes + window.subarray(0, bytesRead).indexOf('\n') + 1;
@@ -100,12 +95,7 @@ interface Copying {
 }
 
 /** Copies the content that existed at the start. The final, synchronous step copies the rest. */
-async function copyInitialContent(
-  source: FileHandle,
-  copy: FileHandle,
-  shift: number,
-  size: number,
-) {
+async function copyBulk(source: FileHandle, copy: FileHandle, shift: number, size: number) {
   const chunk = Buffer.alloc(CHUNK_BYTES);
   let offset = shift + (await copy.stat()).size;
   while (offset < size) {

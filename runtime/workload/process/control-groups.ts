@@ -17,7 +17,7 @@ import {
 import { basename, dirname, join } from 'node:path';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { ResourceLimits } from '../../../machines/workload/confinement.ts';
-import { nullIfGone, parentOf } from './proc.ts';
+import { orNull, parentOf } from './proc.ts';
 import { isSandbox } from './sandbox.ts';
 
 export type Controller = 'cpu' | 'memory' | 'pids';
@@ -88,7 +88,7 @@ export function joinGroupOf(leader: number, pids: readonly number[]): void {
   const [mount, group] = [mountPoint(), groupOf(leader)];
   if (mount === undefined || basename(dirname(group)) !== NAME) return;
   for (const pid of pids)
-    nullIfGone(() => writeFileSync(join(mount, group, 'cgroup.procs'), String(pid)));
+    orNull(() => writeFileSync(join(mount, group, 'cgroup.procs'), String(pid)));
 }
 
 /**
@@ -149,7 +149,7 @@ function enable(folder: string): void {
 }
 
 const linesOf = (path: string): string[] =>
-  (nullIfGone(() => readFileSync(path, 'latin1')) ?? '').split('\n').filter(Boolean);
+  (orNull(() => readFileSync(path, 'latin1')) ?? '').split('\n').filter(Boolean);
 
 /** Manages the groups under `base`, whose controllers must already be enabled for its children. */
 export function groupsIn(base: string): ControlGroups {
@@ -215,7 +215,7 @@ function removeEmpty(folder: string): boolean {
 function removeOld(base: string): void {
   for (const entry of readdirSync(base, { withFileTypes: true })) {
     const folder = join(base, entry.name);
-    const stat = entry.isDirectory() ? nullIfGone(() => statSync(folder)) : null;
+    const stat = entry.isDirectory() ? orNull(() => statSync(folder)) : null;
     if (stat !== null && Date.now() - stat.ctimeMs > OLD_MS) removeEmpty(folder);
   }
 }

@@ -10,7 +10,7 @@ import type { Clock, TimerId } from '../../../machines/kernel/clock.ts';
 import type { ProcessExit, ProcessIdentity } from '../../../machines/workload/instance-record.ts';
 import {
   isRunning,
-  nullIfGone,
+  orNull,
   parseStat,
   readBootId,
   readStat,
@@ -124,7 +124,7 @@ export class ExitWatcher {
       child.ref();
       return;
     }
-    entry.fd = nullIfGone(() => pin(entry.identity));
+    entry.fd = orNull(() => pin(entry.identity));
     if (this.#timer === null) this.#arm();
     if (hasEnded(entry, this.#buffer)) this.#conclude(key, UNSEEN_EXIT);
   }
@@ -192,7 +192,7 @@ function isOutOfDescriptors(error: unknown): boolean {
 
 function hasEnded({ identity, fd }: Watched, buffer: Buffer): boolean {
   if (identity.bootId !== readBootId()) return true;
-  const stat = fd === null ? statOf(identity) : nullIfGone(() => readPinned(fd, buffer));
+  const stat = fd === null ? statOf(identity) : orNull(() => readPinned(fd, buffer));
   if (stat === 'unknown') return false;
   return stat === null || stat.startTicks !== identity.startTicks || !isRunning(stat);
 }

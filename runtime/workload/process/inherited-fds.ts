@@ -4,7 +4,7 @@
  * that Node opens are not affected, because they have O_CLOEXEC.
  */
 import { readFileSync, readdirSync } from 'node:fs';
-import { nullIfGone } from './proc.ts';
+import { orNull } from './proc.ts';
 
 const O_CLOEXEC = 0o2000000;
 const FIRST_AFTER_STDIO = 3;
@@ -20,7 +20,7 @@ export function inheritedFds(): readonly number[] {
 }
 
 function isPassedOn(fd: number): boolean {
-  const text = nullIfGone(() => readFileSync(`/proc/self/fdinfo/${fd}`, 'latin1')) ?? '';
+  const text = orNull(() => readFileSync(`/proc/self/fdinfo/${fd}`, 'latin1')) ?? '';
   const flags = /^flags:\s+([0-7]+)$/m.exec(text)?.[1];
   return flags !== undefined && (Number.parseInt(flags, 8) & O_CLOEXEC) === 0;
 }

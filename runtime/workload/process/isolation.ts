@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { whyNoImages, type Obstacle } from '../image/support.ts';
 import { appUserRange } from './app-user.ts';
-import { nullIfGone } from './proc.ts';
+import { orNull } from './proc.ts';
 import { programOnPath } from './program.ts';
 import { findSandbox } from './sandbox.ts';
 
@@ -33,7 +33,7 @@ export async function detectIsolation(): Promise<Isolation> {
 
 /** Counts the nested pid namespaces of a process. Returns null if the process is gone. */
 function depthOf(pid: number): number | null {
-  const status = nullIfGone(() => readFileSync(`/proc/${pid}/status`, 'latin1'));
+  const status = orNull(() => readFileSync(`/proc/${pid}/status`, 'latin1'));
   return (
     /^NSpid:(.*)$/m
       .exec(status ?? '')?.[1]

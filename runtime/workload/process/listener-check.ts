@@ -7,7 +7,7 @@ import type { Address } from '../../../actors/workload/ports/process.ts';
 import type { ProcessIdentity } from '../../../machines/workload/instance-record.ts';
 import { processesOf } from './own-ports.ts';
 import { confirm } from './process-group.ts';
-import { isRunning, nullIfGone, readStat, type ProcStat } from './proc.ts';
+import { isRunning, orNull, readStat, type ProcStat } from './proc.ts';
 import { loopbackListeners } from './tcp-listeners.ts';
 
 export interface ListenerCheckOptions {
@@ -75,16 +75,16 @@ async function findProof(identity: ProcessIdentity, address: Address): Promise<P
 }
 
 function isStillValid({ path, socket, by }: Proof): boolean {
-  if (nullIfGone(() => readlinkSync(path)) !== socket) return false;
+  if (orNull(() => readlinkSync(path)) !== socket) return false;
   const forwarder = by && readStat(by.pid);
   return by === undefined || (forwarder?.startTicks === by.startTicks && isRunning(forwarder));
 }
 
 function findHolder(pid: number, sockets: readonly string[]): Proof | null {
   const folder = `/proc/${pid}/fd`;
-  for (const fd of nullIfGone(() => readdirSync(folder)) ?? []) {
+  for (const fd of orNull(() => readdirSync(folder)) ?? []) {
     const path = `${folder}/${fd}`;
-    const socket = nullIfGone(() => readlinkSync(path));
+    const socket = orNull(() => readlinkSync(path));
     if (socket !== null && sockets.includes(socket)) return { path, socket };
   }
   return null;

@@ -18,7 +18,7 @@ import { inwardRoutes, outwardRoutes } from '../image/routes.ts';
 import { systemProgram } from '../image/support.ts';
 import { SUB_IDS } from '../image/users.ts';
 import { inheritedFds } from './inherited-fds.ts';
-import { nullIfGone, parentOf } from './proc.ts';
+import { orNull, parentOf } from './proc.ts';
 import { canMark } from './process-mark.ts';
 import { programOnPath } from './program.ts';
 
@@ -54,7 +54,7 @@ export interface Forwards {
 
 const isRoot = (): boolean => process.getuid?.() === 0;
 const namespaceOf = (pid: number | 'self'): string | null =>
-  nullIfGone(() => readlinkSync(`/proc/${pid}/ns/net`));
+  orNull(() => readlinkSync(`/proc/${pid}/ns/net`));
 
 /** Whether the process is in a different network namespace from this process. */
 export const hasOwnNetwork = (pid: number): boolean =>
@@ -65,7 +65,7 @@ export const hasOwnNetwork = (pid: number): boolean =>
  * started by the mesh.
  */
 export function forwardsOf(pid: number): readonly Forward[] | null {
-  const line = nullIfGone(() => readFileSync(`/proc/${pid}/cmdline`, 'latin1')) ?? '';
+  const line = orNull(() => readFileSync(`/proc/${pid}/cmdline`, 'latin1')) ?? '';
   if (!line.includes(`\0--no-netns-quit\0-I\0${INTERFACE}`)) return null;
   return [...line.matchAll(/\0-t\0(127\.0\.0\.1|::1)\/(\d+):(\d+)/g)].map(([, host, port, to]) => ({
     host: host === '::1' ? host : '127.0.0.1',
@@ -127,7 +127,7 @@ let known: { readonly version: string; readonly options: readonly string[] } | u
  */
 async function loopbackOptions(): Promise<readonly string[]> {
   const path = programOnPath('pasta') ?? '';
-  const version = `${path} ${nullIfGone(() => statSync(path).ctimeMs)}`;
+  const version = `${path} ${orNull(() => statSync(path).ctimeMs)}`;
   if (known?.version === version) return known.options;
   const tool = startTool(['pasta', TO_LOOPBACK, '--version'], 'ignore');
   const options = (await failureOf(tool)) === null ? [TO_LOOPBACK] : [];
@@ -234,7 +234,7 @@ const HOLD =
  */
 function resolverSettings(): string | null {
   const [settings = '', upstream = ''] = ['/etc/resolv.conf', UPSTREAM_SERVERS].map(
-    (path) => nullIfGone(() => readFileSync(path, 'utf8')) ?? '',
+    (path) => orNull(() => readFileSync(path, 'utf8')) ?? '',
   );
   const isStub = /^nameserver\s+(\S+)/m.exec(settings)?.[1] === '127.0.0.53';
   const reachable = upstream.replaceAll(/^nameserver\s+(?:127\.|::1$|fe80:).*$/gm, '');
@@ -296,7 +296,7 @@ export async function openNetwork(
   const device = await connect(pid, mark, forwards, variants);
   if (isForImage) {
     const ports = forwards.inward.map(({ to }) => to);
-    const hasIpv6 = nullIfGone(() => readFileSync(`/proc/${pid}/net/if_inet6`))?.includes(' lo');
+    const hasIpv6 = orNull(() => readFileSync(`/proc/${pid}/net/if_inet6`))?.includes(' lo');
     await addRoutes(pid, [
       ...outwardRoutes(device, hasIpv6 === true),
       ...inwardRoutes('127.0.0.1', ports),

@@ -11,7 +11,7 @@ import { systemRandom } from '../../system/random.system.ts';
 import { isStartedByRunc } from '../image/first-process.ts';
 import { joinGroupOf } from './control-groups.ts';
 import { forward, forwardsOf, hasOwnNetwork, openNetwork, type Forward } from './own-network.ts';
-import { nullIfGone, readBootId, type ProcStat } from './proc.ts';
+import { orNull, readBootId, type ProcStat } from './proc.ts';
 import { membersOf, signalMember } from './process-group.ts';
 import { markText } from './process-mark.ts';
 import { addressesOf, isOnIpv6Loopback, listeningPorts, loopbackPorts } from './tcp-listeners.ts';
@@ -111,7 +111,7 @@ export interface OwnPortsOptions {
 export function createOwnPorts({ homeId, picker, folderOf }: OwnPortsOptions): OwnPorts {
   const fileOf = (instance: string): string => join(folderOf(instance), 'own-port');
   const of = (instance: string): number | null =>
-    Number(nullIfGone(() => readFileSync(fileOf(instance), 'latin1'))) || null;
+    Number(orNull(() => readFileSync(fileOf(instance), 'latin1'))) || null;
   let works = false;
 
   /**

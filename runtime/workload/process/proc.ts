@@ -24,7 +24,7 @@ const TICKS_PER_SECOND = 100;
 const UNREADABLE: ReadonlySet<string | undefined> = new Set(['ENOENT', 'ESRCH', 'EACCES', 'EPERM']);
 
 /** Returns the result of `read`, or null if the process is gone or inaccessible. */
-export function nullIfGone<T>(read: () => T): T | null {
+export function orNull<T>(read: () => T): T | null {
   try {
     return read();
   } catch (error) {
@@ -52,7 +52,7 @@ export function parseStat(text: string): ProcStat | null {
 
 /** Returns the parent pid, or 0 if the process is gone or inaccessible. */
 export function parentOf(pid: number): number {
-  const text = nullIfGone(() => readFileSync(`/proc/${pid}/stat`, 'utf8')) ?? '';
+  const text = orNull(() => readFileSync(`/proc/${pid}/stat`, 'utf8')) ?? '';
   return Number(text.slice(text.lastIndexOf(')') + 2).split(' ')[1] ?? 0);
 }
 
@@ -61,7 +61,7 @@ export function parentOf(pid: number): number {
  * process on the server.
  */
 export function readStat(pid: number): ProcStat | null {
-  const text = nullIfGone(() => readFileSync(`/proc/${pid}/stat`, 'utf8'));
+  const text = orNull(() => readFileSync(`/proc/${pid}/stat`, 'utf8'));
   return text === null ? null : parseStat(text);
 }
 
@@ -83,7 +83,7 @@ export function listPids(): number[] {
  * Returns the environment that a process was started with, or null if it is gone or inaccessible.
  */
 export function readEnvironment(pid: number): ReadonlyMap<string, string> | null {
-  const text = nullIfGone(() => readFileSync(`/proc/${pid}/environ`, 'utf8'));
+  const text = orNull(() => readFileSync(`/proc/${pid}/environ`, 'utf8'));
   if (text === null) return null;
   const variables = new Map<string, string>();
   for (const entry of text.split('\0')) {
@@ -109,7 +109,7 @@ export function uptimeTicks(): number {
 
 /** Throws MESH_ERR_PROCESS_PLATFORM_UNSUPPORTED if /proc is unavailable. */
 export function requireProc(platform: NodeJS.Platform = process.platform): void {
-  const found = platform === 'linux' ? nullIfGone(() => readFileSync('/proc/self/stat')) : null;
+  const found = platform === 'linux' ? orNull(() => readFileSync('/proc/self/stat')) : null;
   if (found !== null) return;
   throw processError(
     'MESH_ERR_PROCESS_PLATFORM_UNSUPPORTED',

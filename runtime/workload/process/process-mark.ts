@@ -7,7 +7,7 @@
  * bits of the instance's token.
  */
 import { readFileSync } from 'node:fs';
-import { nullIfGone } from './proc.ts';
+import { orNull } from './proc.ts';
 
 const MARK = 1n << 61n;
 const TOKEN_BITS = 36n;
@@ -32,7 +32,7 @@ export const markText = (homeId: string, token: string): string =>
 
 /** Returns null if the process has no mark or is gone. */
 export function readMark(pid: number): ProcessMark | null {
-  const text = nullIfGone(() => readFileSync(`/proc/${pid}/limits`, 'utf8')) ?? '';
+  const text = orNull(() => readFileSync(`/proc/${pid}/limits`, 'utf8')) ?? '';
   const limit = LINE.exec(text)?.[1] ?? '';
   const value = /^\d+$/.test(limit) ? BigInt(limit) : 0n;
   if (value >> 61n !== 1n) return null;

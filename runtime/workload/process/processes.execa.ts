@@ -37,7 +37,7 @@ import { GracefulStops } from './graceful-stops.ts';
 import { inheritedFds } from './inherited-fds.ts';
 import { openNetwork, type OpenNetwork } from './own-network.ts';
 import { limitForwarders, portsToForward, processesOf } from './own-ports.ts';
-import { isRunning, nullIfGone, readBootId, readStat, requireProc } from './proc.ts';
+import { isRunning, orNull, readBootId, readStat, requireProc } from './proc.ts';
 import {
   confirm,
   findStrays,
@@ -60,8 +60,8 @@ const REAP_TIMEOUT_MS = 5_000;
 /** The same grace period that an instance gets after SIGTERM. */
 const END_TIMEOUT_MS = 10_000;
 const END_POLL_MS = 20;
-const GROUP_REMOVE_ATTEMPTS = 10;
-const GROUP_REMOVE_PAUSE_MS = 5;
+const REMOVE_TRIES = 10;
+const REMOVE_PAUSE_MS = 5;
 
 interface ProcessesOptions {
   readonly clock: Clock;
@@ -101,12 +101,8 @@ export function createProcesses(options: ProcessesOptions): Processes {
     const others = await reapGroup(identity, { clock, timeoutMs, endedAtTicks });
     // A killed process takes a moment to leave its cgroup. A cgroup that remains is removed the
     // next time the runtime starts.
-    for (
-      let left = GROUP_REMOVE_ATTEMPTS;
-      left > 0 && groups?.remove(identity.token) === false;
-      left--
-    )
-      await pause(clock, GROUP_REMOVE_PAUSE_MS);
+    for (let left = REMOVE_TRIES; left > 0 && groups?.remove(identity.token) === false; left--)
+      await pause(clock, REMOVE_PAUSE_MS);
     return Math.max(killed, others);
   };
   return {
@@ -478,7 +474,7 @@ async function executed(
 }
 
 const argumentsOf = (pid: number | null): string =>
-  nullIfGone(() => readFileSync(`/proc/${pid}/cmdline`, 'latin1')) ?? '';
+  orNull(() => readFileSync(`/proc/${pid}/cmdline`, 'latin1')) ?? '';
 
 /** Returns 'hidden' for an unreadable executable, which cannot be one of the wrapper tools. */
 function programOf(pid: number): BigIntStats | 'hidden' | null {
@@ -486,7 +482,7 @@ function programOf(pid: number): BigIntStats | 'hidden' | null {
     return statSync(`/proc/${pid}/exe`, { bigint: true });
   } catch (error) {
     if (codeOf(error) === 'EACCES') return 'hidden';
-    return nullIfGone(() => {
+    return orNull(() => {
       throw error;
     });
   }

@@ -17,7 +17,7 @@ import { DATA_PATH, type Confinement } from '../../../machines/workload/confinem
 import { SERVICE_RUNTIME } from '../../system/home.ts';
 import { isLauncher } from '../image/first-process.ts';
 import { TEMPORARY, appUser, closedFolder, userFlags } from './app-user.ts';
-import { nullIfGone } from './proc.ts';
+import { orNull } from './proc.ts';
 import { PATH_DEFAULT, isIn, programOnPath } from './program.ts';
 import { visiblePrograms, type VisiblePrograms } from './visible-programs.ts';
 
@@ -70,9 +70,7 @@ export interface Sandbox {
 export function findSandbox(): Promise<Sandbox> {
   const bwrap = programOnPath('bwrap');
   const path = process.env['PATH'] ?? '';
-  const profiles = nullIfGone(() =>
-    readFileSync('/sys/kernel/security/apparmor/profiles', 'latin1'),
-  );
+  const profiles = orNull(() => readFileSync('/sys/kernel/security/apparmor/profiles', 'latin1'));
   const state = `${bwrap !== null} ${profiles?.includes('unpriv_bwrap (enforce)')}`;
   const known = tried.get(path);
   // If bubblewrap is removed, apps must fail to start rather than silently lose their sandbox.
@@ -105,7 +103,7 @@ async function probeSandbox(bwrap: string | null): Promise<Sandbox> {
 
 /** Returns null if the kernel has no such setting. */
 const kernelSetting = (name: string): string | null =>
-  nullIfGone(() => readFileSync(`/proc/sys/${name.replace('.', '/')}`, 'latin1').trim());
+  orNull(() => readFileSync(`/proc/sys/${name.replace('.', '/')}`, 'latin1').trim());
 
 /**
  * Suggests a fix when bubblewrap is missing or fails. Without root it needs a user namespace, which
@@ -295,10 +293,10 @@ function sandboxArgs(
 /** Returns null if the process is gone or the kernel does not list children. */
 export function childrenOf(pid: number): number[] | null {
   const of = (task: number | string): string | null =>
-    nullIfGone(() => readFileSync(`/proc/${pid}/task/${task}/children`, 'latin1'));
+    orNull(() => readFileSync(`/proc/${pid}/task/${task}/children`, 'latin1'));
   // runc starts its child from any of its threads.
   const text = isLauncher(pid)
-    ? nullIfGone(() => readdirSync(`/proc/${pid}/task`).map(of).join(' '))
+    ? orNull(() => readdirSync(`/proc/${pid}/task`).map(of).join(' '))
     : of(pid);
   return text === null ? null : text.split(' ').filter(Boolean).map(Number);
 }
@@ -314,13 +312,11 @@ export function sandboxedPid(pid: number): number | null {
  * Whether the process is one of bubblewrap's or runc's own, which exit with the sandboxed program.
  */
 export function isSandbox(pid: number): boolean {
-  const name = nullIfGone(() => readFileSync(`/proc/${pid}/comm`, 'latin1').trim()) ?? '';
+  const name = orNull(() => readFileSync(`/proc/${pid}/comm`, 'latin1').trim()) ?? '';
   if (name !== 'bwrap' && !(['runc', 'unshare', 'nsenter'].includes(name) && isLauncher(pid)))
     return false;
   const program = programOnPath(name);
   if (program === null) return false;
-  const [one, other] = [program, `/proc/${pid}/exe`].map((path) =>
-    nullIfGone(() => statSync(path)),
-  );
+  const [one, other] = [program, `/proc/${pid}/exe`].map((path) => orNull(() => statSync(path)));
   return one?.ino === other?.ino && one?.dev === other?.dev;
 }

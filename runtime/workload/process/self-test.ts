@@ -19,7 +19,7 @@ import { whyNoImagesIn, type Obstacle } from '../image/support.ts';
 import { imageRoot } from '../image/users.ts';
 import { removeAppFiles } from '../remove-app-files.ts';
 import { appUser } from './app-user.ts';
-import { nullIfGone } from './proc.ts';
+import { orNull } from './proc.ts';
 import { createProcesses } from './processes.execa.ts';
 import { PATH_DEFAULT } from './program.ts';
 
@@ -47,7 +47,7 @@ const denials = (): Promise<readonly string[]> =>
 async function explain(output: string, sinceMs: number): Promise<Obstacle> {
   const isNew = (line: string) => Number.parseFloat(line.slice('audit('.length)) * 1_000 >= sinceMs;
   const [, profile] = /profile="(.*?)"/.exec((await denials()).findLast(isNew) ?? '') ?? [];
-  const isEnabled = nullIfGone(() =>
+  const isEnabled = orNull(() =>
     fs.readFileSync('/sys/module/apparmor/parameters/enabled', 'utf8'),
   );
   const denied = 'To see what AppArmor denies, run: sudo journalctl -g DENIED';
@@ -123,7 +123,7 @@ async function attempt(processes: Processes, paths: HomePaths, host: string, con
   };
   cleanup.defer(() => processes.endAll(token));
   const failure = await withTimeout(systemClock, PROGRAM_TIMEOUT_MS, run()).catch(withCause);
-  const lines = (nullIfGone(() => fs.readFileSync(logPath, 'utf8')) ?? '').trim().split('\n');
+  const lines = (orNull(() => fs.readFileSync(logPath, 'utf8')) ?? '').trim().split('\n');
   if (lines.includes('finished')) return { resolves: lines.includes('resolved') };
   if (!fs.existsSync(folder)) return null;
   return explain(lines[0] || (failure ?? 'the test program did not finish'), sinceMs);

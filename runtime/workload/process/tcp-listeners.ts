@@ -6,7 +6,7 @@ import { closeSync, openSync, readdirSync, readFileSync, readlinkSync, readSync 
 import { isIPv4 } from 'node:net';
 import { basename } from 'node:path';
 import type { Address } from '../../../actors/workload/ports/process.ts';
-import { listPids, nullIfGone } from './proc.ts';
+import { listPids, orNull } from './proc.ts';
 
 const LISTEN = '0A';
 const CHUNK_BYTES = 16 * 1024;
@@ -48,7 +48,7 @@ interface Listener {
  * has this count ready, whereas scanning its hash table for the next socket takes milliseconds.
  */
 function socketsOf(table: Table, net: string): number {
-  const text = nullIfGone(() => readFileSync(`${net}/${table.counts}`, 'latin1')) ?? '';
+  const text = orNull(() => readFileSync(`${net}/${table.counts}`, 'latin1')) ?? '';
   return Number(new RegExp(`^${table.protocol}: inuse (\\d+)`, 'm').exec(text)?.[1] ?? Infinity);
 }
 
@@ -61,7 +61,7 @@ function socketsOf(table: Table, net: string): number {
 function readListeners(table: Table, net: string, count = socketsOf(table, net)): Listener[] {
   const lineCount = count + 1;
   if (lineCount === 1) return [];
-  const fd = nullIfGone(() => openSync(`${net}/${table.name}`, 'r'));
+  const fd = orNull(() => openSync(`${net}/${table.name}`, 'r'));
   if (fd === null) return [];
   const found: Listener[] = [];
   try {
@@ -162,7 +162,7 @@ export function ownListeners(): readonly {
 }[] {
   const byLink = new Map(exactListeners().map((one) => [`socket:[${one.inode}]`, one]));
   return readdirSync('/proc/self/fd').flatMap((fd) => {
-    const found = byLink.get(nullIfGone(() => readlinkSync(`/proc/self/fd/${fd}`)) ?? '');
+    const found = byLink.get(orNull(() => readlinkSync(`/proc/self/fd/${fd}`)) ?? '');
     return found === undefined
       ? []
       : [{ fd: Number(fd), host: hostOf(found.address), port: found.port }];
@@ -205,7 +205,7 @@ export function portHolder(
   for (const pid of listPids()) {
     const left = new Set(inodes);
     dropOwned(pid, left);
-    const program = left.size < inodes.length && nullIfGone(() => readlinkSync(`/proc/${pid}/exe`));
+    const program = left.size < inodes.length && orNull(() => readlinkSync(`/proc/${pid}/exe`));
     if (typeof program === 'string') return { pid, program: basename(program) };
   }
   return null;
@@ -236,8 +236,8 @@ export function addressesOf(pids: readonly number[], net?: string): Address[] {
 /** Removes from `inodes` those that process `pid` holds open. */
 export function dropOwned(pid: number, inodes: Set<string>): void {
   const folder = `/proc/${pid}/fd`;
-  for (const fd of nullIfGone(() => readdirSync(folder)) ?? []) {
-    const target = nullIfGone(() => readlinkSync(`${folder}/${fd}`)) ?? '';
+  for (const fd of orNull(() => readdirSync(folder)) ?? []) {
+    const target = orNull(() => readlinkSync(`${folder}/${fd}`)) ?? '';
     if (target.startsWith('socket:[')) inodes.delete(target.slice(8, -1));
   }
 }

@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs';
-import { listPids, nullIfGone } from './proc.ts';
+import { listPids, orNull } from './proc.ts';
 
 /** The resource usage of one process group. */
 export interface GroupUsage {
@@ -39,13 +39,13 @@ export function usageOf(groups: ReadonlySet<number>): ReadonlyMap<number, Measur
   for (const pid of listPids()) {
     const before = known.groups.get(pid);
     if (before !== undefined && !groups.has(before) && !groups.has(pid)) continue;
-    const stat = nullIfGone(() => readFileSync(`/proc/${String(pid)}/stat`, 'utf8'));
+    const stat = orNull(() => readFileSync(`/proc/${String(pid)}/stat`, 'utf8'));
     // proc(5): after the name in parentheses come state, ppid, pgrp; utime and stime are fields 14 and 15.
     const fields = stat?.slice(stat.lastIndexOf(')') + 2).split(' ') ?? [];
     const group = Number(fields[2]);
     known.groups.set(pid, group);
     if (!groups.has(group)) continue;
-    const status = nullIfGone(() => readFileSync(`/proc/${String(pid)}/status`, 'utf8')) ?? '';
+    const status = orNull(() => readFileSync(`/proc/${String(pid)}/status`, 'utf8')) ?? '';
     const bytesOf = (name: string): number =>
       Number(new RegExp(`^${name}:\\s+(\\d+)`, 'm').exec(status)?.[1] ?? 0) * 1_024;
     const { cpuMs, memoryBytes, ownBytes } = found.get(group) ?? NOTHING;

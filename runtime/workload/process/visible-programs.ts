@@ -6,7 +6,7 @@ import { existsSync, realpathSync } from 'node:fs';
 import { basename, dirname, isAbsolute, join } from 'node:path';
 import type { Confinement } from '../../../machines/workload/confinement.ts';
 import { TEMPORARY, closedFolder } from './app-user.ts';
-import { nullIfGone } from './proc.ts';
+import { orNull } from './proc.ts';
 import { PATH_DEFAULT, isIn } from './program.ts';
 
 export interface VisiblePrograms {
@@ -26,7 +26,7 @@ const isInAny = (folders: readonly string[], path: string): boolean =>
   folders.some((folder) => isIn(folder, path));
 const isFolder = (path: string): boolean => isAbsolute(path) && existsSync(`${path}/.`);
 const withRealPaths = (paths: readonly string[]): string[] => [
-  ...new Set(paths.flatMap((path) => [path, nullIfGone(() => realpathSync(path)) ?? path])),
+  ...new Set(paths.flatMap((path) => [path, orNull(() => realpathSync(path)) ?? path])),
 ];
 
 type VisiblePaths = Omit<Confinement, 'temp' | 'passwd'>;

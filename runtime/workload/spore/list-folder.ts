@@ -175,12 +175,7 @@ export function scanFolder(folder: string, options: ListOptions = {}): Listing {
     const file = fileAt(folder, path);
     if (files.push(file) === SMALL_FOLDER.files + 1) onMany?.();
     if (files.length > FILES_MAX)
-      throw sizeLimitError(
-        folder,
-        `more than ${FILES_MAX.toLocaleString('en')} files`,
-        files,
-        () => 1,
-      );
+      throw overLimit(folder, `more than ${FILES_MAX.toLocaleString('en')} files`, files, () => 1);
     if (kind !== 'packages' && file.mode !== MODES.link && isLfsPointer(folder, file))
       found.lfsPointers.push(path);
   }
@@ -249,7 +244,7 @@ const notUtf8 = (fullPath: string): CodedError =>
   );
 
 /** Builds a size limit error that names the largest top-level entry, which the app may not need. */
-export function sizeLimitError(
+export function overLimit(
   folder: string,
   what: string,
   files: readonly ListedFile[],

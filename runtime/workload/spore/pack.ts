@@ -30,7 +30,7 @@ import {
   localHeader,
   localLength,
 } from './layout.ts';
-import { SMALL_FOLDER, sizeLimitError } from './list-folder.ts';
+import { SMALL_FOLDER, overLimit } from './list-folder.ts';
 import { signed, sizeOf } from './signed-manifest.ts';
 import type { KeyFile } from './signing.ts';
 import type { SmallPayload, SmallSpore } from './small-pack.worker.ts';
@@ -115,7 +115,7 @@ export async function packFolder(
   const { folder, files } = options;
   const bytes = sizeOf(files);
   if (bytes > FOLDER_BYTES_MAX)
-    throw sizeLimitError(
+    throw overLimit(
       folder,
       `more than ${FOLDER_BYTES_MAX / 1024 ** 3} GiB in files`,
       files,
@@ -225,7 +225,7 @@ function packOnThreads(
     const [name, fullPath] = isProgram
       ? [BINARY_NAME, file.path]
       : [APP_PREFIX + file.path, join(folder, file.path)];
-    const input = { place: fullPath, file, identity: identify(fullPath, isProgram).identity };
+    const input = { fullPath, file, identity: identify(fullPath, isProgram).identity };
     const digest = start({ ...digestTask, idempotent: !into }, { task: 'digest', ...input, into });
     const crcs: number[] = [];
     let packedBytes = 0;

@@ -14,7 +14,7 @@ const SUFFIX = '.spore';
  * The time allowed from storing a package to deploying it. A project deploys its apps one at a
  * time.
  */
-const WANTED_MS = 3_600_000;
+const PROTECTED_MS = 3_600_000;
 
 const isYounger = (path: string, ageMs: number): boolean =>
   ageMs > 0 && (statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0) > Date.now() - ageMs;
@@ -45,14 +45,14 @@ export class RepoFolder {
   }
 
   /** Returns whether the package is stored, and if so protects it for the upcoming deployment. */
-  want(digest: string): boolean {
+  protect(digest: string): boolean {
     if (!existsSync(this.#pathOf(digest))) return false;
     writeFileSync(this.#markOf(digest), '', { mode: 0o600 });
     return existsSync(this.#pathOf(digest));
   }
 
   /** Removes the protection, once a plan refers to the package. */
-  unwant(digest: string): void {
+  unprotect(digest: string): void {
     rmSync(this.#markOf(digest), { force: true });
   }
 
@@ -63,9 +63,9 @@ export class RepoFolder {
   }
 
   /** True if the package is protected or was stored less than `minAgeMs` ago. */
-  stays(digest: string, minAgeMs: number, file = this.#pathOf(digest)): boolean {
+  isRetained(digest: string, minAgeMs: number, file = this.#pathOf(digest)): boolean {
     return (
-      isYounger(file, minAgeMs) || isYounger(this.#markOf(digest), Math.max(minAgeMs, WANTED_MS))
+      isYounger(file, minAgeMs) || isYounger(this.#markOf(digest), Math.max(minAgeMs, PROTECTED_MS))
     );
   }
 
@@ -76,13 +76,13 @@ export class RepoFolder {
   async remove(digest: string, minAgeMs: number): Promise<boolean> {
     const [path, trash] = [this.#pathOf(digest), join(this.#dir, tempName())];
     if (!existsSync(path)) return true;
-    if (this.stays(digest, minAgeMs)) return false;
+    if (this.isRetained(digest, minAgeMs)) return false;
     renameSync(path, trash);
-    if (this.stays(digest, minAgeMs, trash)) {
+    if (this.isRetained(digest, minAgeMs, trash)) {
       renameSync(trash, path);
       return false;
     }
-    this.unwant(digest);
+    this.unprotect(digest);
     this.#onRemoved?.(digest);
     await rm(trash);
     return true;

@@ -68,7 +68,7 @@ export async function storePacked(
       const { digest } = await pack(temp);
       const path = join(dir, `${digest}${SUFFIX}`);
       // Keep an existing identical file, so that a mesh that has verified it need not do so again.
-      if (!new RepoFolder(dir).want(digest)) await rename(temp, path);
+      if (!new RepoFolder(dir).protect(digest)) await rename(temp, path);
       await syncFolder(dir);
       return digest;
     } finally {
@@ -106,7 +106,7 @@ class FsRepo implements Repo {
             partial: unpackTo,
             ...options,
           });
-        new RepoFolder(this.#dir).want(digest);
+        new RepoFolder(this.#dir).protect(digest);
         await rename(temp, this.#pathOf(digest));
         await syncFolder(this.#dir);
         remember(this.#checked, digest, await identityOf(this.#pathOf(digest)));
@@ -162,7 +162,7 @@ class FsRepo implements Repo {
       await rm(path).catch((cause: unknown) => {
         throw codeOf(cause) === 'ENOENT' ? unknown(digest, this.#dir) : cause;
       });
-      new RepoFolder(this.#dir).unwant(digest);
+      new RepoFolder(this.#dir).unprotect(digest);
       await syncFolder(this.#dir);
     });
     this.#checked.delete(digest);

@@ -49,13 +49,13 @@ export interface FilesPayload {
 
 export interface DigestPayload {
   readonly task: 'digest';
-  readonly place: string;
+  readonly fullPath: string;
   readonly identity: FileIdentity;
   readonly file: ListedFile;
   readonly into: string | undefined;
 }
 
-export interface DeflatePayload extends Pick<DigestPayload, 'place' | 'identity' | 'file'> {
+export interface DeflatePayload extends Pick<DigestPayload, 'fullPath' | 'identity' | 'file'> {
   readonly task: 'deflate';
   /** The offset of the segment. */
   readonly offset: number;
@@ -67,10 +67,10 @@ export interface DeflatePayload extends Pick<DigestPayload, 'place' | 'identity'
  */
 export function run(payload: FilesPayload | DigestPayload | DeflatePayload, progress: Progress) {
   if (payload.task === 'files') return packFiles(payload);
-  const { fd, identity, bytes } = openRegular(payload.place, { followLink: true });
+  const { fd, identity, bytes } = openRegular(payload.fullPath, { followLink: true });
   try {
     if (identity !== payload.identity || bytes !== payload.file.bytes)
-      throw changedError(payload.place);
+      throw changedError(payload.fullPath);
     return payload.task === 'digest'
       ? digestFile(fd, payload, progress)
       : deflateSegment(fd, payload);
@@ -124,7 +124,7 @@ function deflate(bytes: Buffer): Buffer {
 
 export function digestFile(
   fd: number,
-  { place: fullPath, file, into }: DigestPayload,
+  { fullPath, file, into }: DigestPayload,
   progress: Progress,
 ) {
   const buffer = Buffer.allocUnsafeSlow(BLOCK_BYTES);
@@ -153,7 +153,7 @@ export function digestFile(
  * a byte boundary, so consecutive segments form one deflate stream.
  */
 export function deflateSegment(fd: number, payload: DeflatePayload) {
-  const { place: fullPath, file, offset } = payload;
+  const { fullPath, file, offset } = payload;
   const length = Math.min(SEGMENT_BYTES, file.bytes - offset);
   const isLast = offset + length === file.bytes;
   const window = Math.min(offset, WINDOW_BYTES);

@@ -42,17 +42,17 @@ const takeTask: typeof verifyTask = { ...verifyTask, name: 'spore-take', idempot
 
 const manifestTask: typeof verifyTask = { ...verifyTask, name: 'manifest-verify', isSmall: true };
 
-const unpackModule = {
+const unpacker = {
   module: workerModule('./folder-unpack', import.meta.url),
   idempotent: false,
 };
-const checkTask: WorkerTask<FolderPayload, boolean> = { ...unpackModule, name: 'folder-check' };
-const partTask: WorkerTask<FolderPayload, FileFacts> = { ...unpackModule, name: 'folder-unpack' };
+const checkTask: WorkerTask<FolderPayload, boolean> = { ...unpacker, name: 'folder-check' };
+const partTask: WorkerTask<FolderPayload, FileFacts> = { ...unpacker, name: 'folder-unpack' };
 export const finishTask: WorkerTask<FolderPayload, void> = {
-  ...unpackModule,
+  ...unpacker,
   name: 'folder-finish',
 };
-export const copyTask: WorkerTask<FolderPayload, void> = { ...unpackModule, name: 'folder-copy' };
+export const copyTask: WorkerTask<FolderPayload, void> = { ...unpacker, name: 'folder-copy' };
 
 interface VerifyOptions {
   readonly trust: TrustStore;

@@ -44,13 +44,13 @@ const SOURCE = /^---\n|%PUBLIC_URL%|<%= BASE_URL|<script[^<>]+src=["'][^"':]*\.(
 /** Matches a page that is a source file if the project has a build step. */
 const MAYBE_SOURCE = /<script[^<>]+src=["'][./]*src\//;
 
-function firstSite(folder: string, candidates: readonly string[]): string | undefined {
-  const [page] = matches(folder, ...candidates.map((candidate) => `${candidate}/index.{html,htm}`));
+function firstSite(folder: string, roots: readonly string[]): string | undefined {
+  const [page] = matches(folder, ...roots.map((root) => `${root}/index.{html,htm}`));
   return page === undefined ? undefined : dirname(page);
 }
 
-function served(candidate: string): Found {
-  const only = candidate === '.' ? '' : candidate;
+function served(root: string): Found {
+  const only = root === '.' ? '' : root;
   const args = [SITE_PLACEHOLDER, only === '' ? DIR : `${DIR}/${only}`];
   return {
     from: `static files in ${only || 'the folder'}`,
@@ -62,12 +62,8 @@ function served(candidate: string): Found {
 export function builtSite(folder: string): Found | undefined {
   const own = generatorOf(folder)?.[1];
   const ofAngular = has(folder, 'angular.json') ? BUILT_BY_ANGULAR : [];
-  const candidate = firstSite(folder, [
-    ...(own === undefined ? [] : [own]),
-    ...BUILT,
-    ...ofAngular,
-  ]);
-  return candidate === undefined ? undefined : served(candidate);
+  const root = firstSite(folder, [...(own === undefined ? [] : [own]), ...BUILT, ...ofAngular]);
+  return root === undefined ? undefined : served(root);
 }
 
 /** Returns the command that builds the site, or undefined if there is none. */
@@ -82,19 +78,16 @@ export function siteBuildOf(folder: string): string | undefined {
 /** Throws MESH_ERR_SPORE_UNREADABLE if the index page is the source of a site that is not built. */
 export function fromSite(folder: string): Found | undefined {
   const build = siteBuildOf(folder);
-  const candidate = firstSite(folder, AS_WRITTEN);
+  const root = firstSite(folder, AS_WRITTEN);
   const built =
-    build !== undefined || !['.', 'public'].includes(candidate ?? '')
-      ? builtSite(folder)
-      : undefined;
-  if (built !== undefined || candidate === undefined) return built;
-  const page = textIn(folder, `${candidate}/index.html`);
+    build !== undefined || !['.', 'public'].includes(root ?? '') ? builtSite(folder) : undefined;
+  if (built !== undefined || root === undefined) return built;
+  const page = textIn(folder, `${root}/index.html`);
   const isBundled = /\b(?:vite|parcel) build\b/.test(scriptOf(packageIn(folder), 'build') ?? '');
-  const isSource =
-    build !== undefined && (MAYBE_SOURCE.test(page) || (isBundled && candidate === '.'));
+  const isSource = build !== undefined && (MAYBE_SOURCE.test(page) || (isBundled && root === '.'));
   if (isSource || SOURCE.test(page))
     throw notBuilt(folder, 'its site', build ?? nodeBuildOf(folder));
   // The page may load files from node_modules.
-  if (candidate === '.') checkInstalled(folder, 'node');
-  return served(candidate);
+  if (root === '.') checkInstalled(folder, 'node');
+  return served(root);
 }

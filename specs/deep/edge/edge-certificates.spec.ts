@@ -120,7 +120,7 @@ describe('shareCertificates', { ...needs('pebble', 'openssl'), tags: ['slow'] },
     expect(c.certificates.httpChallenges.size).toBe(0);
     const first = serialOf(a);
     world.lose('a', a);
-    world.goAhead(0.7 * (a.certificates.lifeOf('shop.test') ?? 0));
+    world.goAhead(0.7 * (a.certificates.lifetimeOf('shop.test') ?? 0));
     await world.agree([b, c], first);
     expect(world.troubles).toEqual([]);
   });

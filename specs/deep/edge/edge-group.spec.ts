@@ -8,7 +8,7 @@ import {
 import { systemClock } from '../../../runtime/system/clock.system.ts';
 import {
   listPids,
-  nullIfGone,
+  orNull,
   parentOf,
   readBootId,
   readStat,
@@ -26,9 +26,8 @@ const hastyClock: Clock = {
 };
 
 const isOther = (pid: number): boolean =>
-  nullIfGone(() => parentOf(pid)) === process.pid &&
-  nullIfGone(() => readFileSync(`/proc/${pid}/cmdline`, 'latin1'))?.includes('edge-process') ===
-    true;
+  orNull(() => parentOf(pid)) === process.pid &&
+  orNull(() => readFileSync(`/proc/${pid}/cmdline`, 'latin1'))?.includes('edge-process') === true;
 
 /** An edge of two processes. The first accepts nothing more once `leaveToOther` has resolved. */
 async function startGroup(

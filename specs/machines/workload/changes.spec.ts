@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import {
-  formatRequester,
+  formatDeployer,
   changesOf,
   formatChanges,
   formatCommit,
@@ -77,7 +77,7 @@ describe('changesOf and formatChanges', () => {
   });
 });
 
-describe('formatRequester and formatCommit', () => {
+describe('formatDeployer and formatCommit', () => {
   it.each([
     [{ by: 'alice' }, 'alice', undefined],
     [{ by: 'ci', onBehalfOf: 'mona@github' }, 'ci for mona@github', undefined],
@@ -85,7 +85,7 @@ describe('formatRequester and formatCommit', () => {
     [{ commit: '0123456789', isChanged: true }, undefined, '0123456+'],
     [undefined, undefined, undefined],
   ])('read %j', (origin, by, commit) => {
-    expect([formatRequester(origin), formatCommit(origin)]).toEqual([by, commit]);
+    expect([formatDeployer(origin), formatCommit(origin)]).toEqual([by, commit]);
   });
 });
 

@@ -20,7 +20,7 @@ import {
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { execa } from 'execa';
-import { nullIfGone } from '../../../runtime/workload/process/proc.ts';
+import { orNull } from '../../../runtime/workload/process/proc.ts';
 import { RELEASE } from '../bundled.ts';
 import { until } from '../until.ts';
 
@@ -196,7 +196,7 @@ exec systemd-nspawn --quiet --register=no --keep-unit --console=pipe --directory
 function systemdBelow(pid: number | undefined): string | undefined {
   const lastChild = (parent: string): string =>
     readFileSync(`/proc/${parent}/task/${parent}/children`, 'utf8').trim().split(' ').at(-1) ?? '';
-  return nullIfGone(() => {
+  return orNull(() => {
     const found = lastChild(lastChild(String(pid)));
     return readFileSync(`/proc/${found}/comm`, 'utf8') === 'systemd\n' ? found : undefined;
   });

@@ -11,7 +11,7 @@ import { fileURLToPath } from 'node:url';
 import { execa } from 'execa';
 import { MESH_MAIN } from '../bundled.ts';
 import type { MachineView } from '../../../runtime/mesh/servers/servers.ts';
-import { nullIfGone } from '../../../runtime/workload/process/proc.ts';
+import { orNull } from '../../../runtime/workload/process/proc.ts';
 import { namespacePrefix } from '../run-folder.ts';
 import { scratch } from '../scratch.ts';
 import { shiftedClock } from '../shifted-clock.ts';
@@ -214,7 +214,7 @@ function killOrGone(pid: number): void {
 
 /** What it was started with; nothing when it has ended meanwhile. */
 const commandOf = (pid: string): string =>
-  nullIfGone(() => readFileSync(`/proc/${pid}/cmdline`, 'latin1')) ?? '';
+  orNull(() => readFileSync(`/proc/${pid}/cmdline`, 'latin1')) ?? '';
 
 /** Makes one mesh of them, named as given; each is started with `options`. */
 export async function joinMachines(

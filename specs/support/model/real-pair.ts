@@ -2,7 +2,7 @@
 import type { AnyMachineSnapshot, EventObject } from 'xstate';
 import { agentAppChildSpec, createAgentAppLogic } from '../../../actors/workload/agent.actor.ts';
 import { createInstanceLogic } from '../../../actors/workload/instance.actor.ts';
-import { INSTANCES_ID, agentSupervisorPath, pairPath } from '../../../actors/workload/paths.ts';
+import { INSTANCES_ID, agentTreePath, pairPath } from '../../../actors/workload/paths.ts';
 import type { WorkloadPorts } from '../../../actors/workload/ports/instance.ts';
 import {
   goalOf,
@@ -168,7 +168,7 @@ class RealPair implements AsyncDisposable {
     );
     const spec = agentAppChildSpec(logic, SLOT, () => assignment());
     // It is looked at as it ended; a restart would begin anew.
-    await tree.startChild(agentSupervisorPath(SLOT.node), { ...spec, restart: 'temporary' });
+    await tree.startChild(agentTreePath(SLOT.node), { ...spec, restart: 'temporary' });
   }
 
   /** Ids are those of the model: one for each digest. */

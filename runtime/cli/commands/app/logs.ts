@@ -54,7 +54,7 @@ export const run: Run = async (invocation) => {
   const names = await logNames(own.folder, own.group);
   if (app !== undefined && names.length === 0) await connectControl(home).status(app);
   const sinceMs = since && Date.now() - since;
-  const source = existsSync(homePaths(home).machine)
+  const source = existsSync(homePaths(home).server)
     ? { ...own, files: logsOfAllServers(invocation, { app, isAccess, isFollowing }, own.files) }
     : own;
   if (isFollowing) return followLines(invocation, source, { lines, sinceMs });
@@ -74,7 +74,7 @@ export const run: Run = async (invocation) => {
  */
 async function onlyApp(home: string): Promise<string> {
   const user = restrictedUser();
-  const { logs, machine: server, socket } = homePaths(home);
+  const { logs, server, socket } = homePaths(home);
   // With multiple servers, the local logs cover only the apps that ran on this one.
   const all =
     existsSync(server) && (await isListening(socket))

@@ -23,7 +23,7 @@ const FLAGS = [
   ),
 ];
 
-const fileOf = (home: string): string => join(homePaths(home).machine, 'options.json');
+const fileOf = (home: string): string => join(homePaths(home).server, 'options.json');
 const singleFileOf = (home: string): string => join(home, 'options.json');
 
 /**
@@ -32,7 +32,7 @@ const singleFileOf = (home: string): string => join(home, 'options.json');
 export function withRemembered(invocation: Invocation, home = invocation.home): Invocation {
   const { address, join: invitation, forgetOptions } = invocation.options;
   // The start that founded the mesh may have failed before it saved its options.
-  const isMember = (address ?? invitation) !== undefined || existsSync(homePaths(home).machine);
+  const isMember = (address ?? invitation) !== undefined || existsSync(homePaths(home).server);
   const file = [fileOf(home), singleFileOf(home)].find(existsSync);
   const usesSaved = isMember && file !== undefined && forgetOptions !== true;
   const before = usesSaved ? (JSON.parse(readFileSync(file, 'utf8')) as Options) : {};
@@ -77,7 +77,7 @@ export const optionsOf = ({ options }: Invocation): Options =>
 /** Saves the options for the next start. A service that is a member has them in its unit instead. */
 export async function remember(invocation: Invocation, isService = false): Promise<void> {
   const { home } = invocation;
-  const isMember = existsSync(homePaths(home).machine);
+  const isMember = existsSync(homePaths(home).server);
   const file = isMember ? fileOf(home) : singleFileOf(home);
   const text = JSON.stringify(optionsOf(invocation));
   const isWanted = isMember ? !isService : text !== '{}';

@@ -1,6 +1,6 @@
 import { createAgentLogic } from '../../../../actors/workload/agent.actor.ts';
 import { createInstanceLogic } from '../../../../actors/workload/instance.actor.ts';
-import { agentSupervisorPath } from '../../../../actors/workload/paths.ts';
+import { agentTreePath } from '../../../../actors/workload/paths.ts';
 import type { Fabric } from '../../../../actors/workload/ports/fabric.ts';
 import type { WorkloadPorts } from '../../../../actors/workload/ports/instance.ts';
 import type { Supervision } from '../../../../actors/workload/ports/supervision.ts';
@@ -17,7 +17,7 @@ function treeOf(watchers: Map<string, Down>): Partial<Supervision> {
   return {
     send: () => true,
     watch: (path, listener) => {
-      if (path !== agentSupervisorPath(SERVED.node)) watchers.set(path, listener);
+      if (path !== agentTreePath(SERVED.node)) watchers.set(path, listener);
       return () => undefined;
     },
     startChild: (path) => Promise.resolve({ ok: true, path, incarnation: 1 }),

@@ -224,7 +224,7 @@ describe('Observer', () => {
     at.parts.pageHost = 'mesh.test';
     at.parts.https = {
       certificateOf: (host: string) => known[host],
-      certificates: { lifeOf: () => 90 * day },
+      certificates: { lifetimeOf: () => 90 * day },
     };
     expect((await at.check()).texts).toEqual([
       'The certificate of mesh.test has expired and was not renewed: no such name',

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import {
   isRunning,
   listPids,
-  nullIfGone,
+  orNull,
   parseStat,
   readEnvironment,
   readStat,
@@ -79,13 +79,13 @@ describe('isRunning', () => {
   });
 });
 
-describe('nullIfGone', () => {
+describe('orNull', () => {
   it('passes on what is not about the process', () => {
     const error = Object.assign(new Error('too many'), { code: 'EMFILE' });
     const read = (): never => {
       throw error;
     };
-    expect(() => nullIfGone(read)).toThrow(error);
+    expect(() => orNull(read)).toThrow(error);
   });
 });
 

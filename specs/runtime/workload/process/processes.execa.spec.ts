@@ -26,7 +26,7 @@ import type {
 import { systemClock } from '../../../../runtime/system/clock.system.ts';
 import {
   isRunning,
-  nullIfGone,
+  orNull,
   readEnvironment,
   readStat,
 } from '../../../../runtime/workload/process/proc.ts';
@@ -85,7 +85,7 @@ describe('Processes by execa', () => {
       const targets = (): string[] =>
         readdirSync(`/proc/${pid}/fd`)
           // What its loader opens may be closed again between the two looks.
-          .map((fd) => nullIfGone(() => readlinkSync(`/proc/${pid}/fd/${fd}`)))
+          .map((fd) => orNull(() => readlinkSync(`/proc/${pid}/fd/${fd}`)))
           .filter((to) => to !== null);
       await until(
         () => !targets().some((to) => /^\/(?:etc|lib|usr)/.test(to)),

@@ -16,7 +16,7 @@ import {
   createCertificateLogic,
   type CertificateChange,
 } from './certificate.actor.ts';
-import { keepChild, type KeptChild } from './keep-child.ts';
+import { keepChild, type ManagedChild } from './keep-child.ts';
 import { certificatesPath } from './paths.ts';
 import type { Certificates } from './ports/certificates.ts';
 import type { WorkloadPorts } from './ports/instance.ts';
@@ -131,9 +131,7 @@ class CertificateWaiters {
 
 export function createInstanceCertificates(ports: ManagerPorts): InstanceCertificates {
   const { certificates } = ports;
-  return certificates === undefined
-    ? withoutCoordinator
-    : createCertificateManager(ports, certificates);
+  return certificates === undefined ? withoutCoordinator : createManager(ports, certificates);
 }
 
 const withoutCoordinator: InstanceCertificates = {
@@ -151,10 +149,7 @@ const withoutCoordinator: InstanceCertificates = {
   release: () => Promise.resolve(),
 };
 
-function createCertificateManager(
-  ports: ManagerPorts,
-  certificates: Certificates,
-): InstanceCertificates {
+function createManager(ports: ManagerPorts, certificates: Certificates): InstanceCertificates {
   const { tree, clock, random, warn } = ports;
   const waiting = new CertificateWaiters();
   const onChange = (subject: CertificateSubject, change: CertificateChange): void =>
@@ -175,7 +170,7 @@ function createCertificateManager(
    * Keyed by instance. Like the process, a certificate actor survives crashes of the instance
    * actor.
    */
-  const actors = new Map<string, KeptChild>();
+  const actors = new Map<string, ManagedChild>();
 
   const start = async (record: InstanceRecord): Promise<void> => {
     if (actors.has(record.instance)) return;

@@ -4,7 +4,7 @@ import {
   REQUIRED_WAIT_MS,
   certifiedAppOf,
   createInstanceCertificates,
-} from '../../../actors/workload/certificate-manager.ts';
+} from '../../../actors/workload/instance-certificates.ts';
 import { certificatePath } from '../../../actors/workload/paths.ts';
 import type { Certificates } from '../../../actors/workload/ports/certificates.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
