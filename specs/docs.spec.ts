@@ -87,7 +87,7 @@ describe.each(documents)('$path', ({ path, text }) => {
     expect(faultsOf(text)).toEqual([]);
   });
 
-  it('has links that lead somewhere', () => {
+  it('has no broken links', () => {
     expect(brokenLinksOf(path, text)).toEqual([]);
   });
 
@@ -149,12 +149,12 @@ describe('the reference', () => {
     expect(rows.filter((row) => !manifest.includes(row))).toEqual([]);
   });
 
-  it('has every command as the table of commands has it', async () => {
+  it('matches the command table for every command', async () => {
     const page = commandsPage(read('docs/commands.md'));
     await expect(page).toMatchFileSnapshot(join(root, 'docs/commands.md'));
   });
 
-  it('names no command that is not there', () => {
+  it('mentions no command that does not exist', () => {
     const named = documents.flatMap(({ text }) =>
       [...text.matchAll(/`mesh (?!needs Node)([a-z]+)/g)].map(([, name = '']) => name),
     );
@@ -167,7 +167,7 @@ describe('the reference', () => {
     expect(named.filter((name) => !words.has(name))).toEqual([]);
   });
 
-  it('lists every setting of the mesh, and none that is not there', () => {
+  it('lists exactly the settings that the mesh has', () => {
     const page = read('docs/configuration.md').split('\n## Server configuration')[1] ?? '';
     let error = '';
     try {
@@ -196,7 +196,7 @@ describe.each([
   const lines = text.split('\n');
   const provenBy = (line: string) => [...line.matchAll(/\]\((?:\.\.\/)*(specs\/\S+) "([^"]+)"\)/g)];
 
-  it('names a spec by its title wherever it says that something is stopped', () => {
+  it('cites an existing spec title for every mitigation', () => {
     const rows = lines.filter((line) => /^\| (?!What |Attack |-)/.test(line));
     expect(rows.length).toBeGreaterThan(10);
     expect(rows.filter((row) => provenBy(row).length === 0)).toEqual([]);
@@ -255,11 +255,11 @@ describe('the checks of documents', () => {
     ['a script of no file', '```js\na();\n```'],
     ['output before a command', '```console\nhello\n```'],
     ['an excuse without words', '```sh norun=""\nls\n```'],
-  ])('find %s', (_, markdown) => {
+  ])('detect %s', (_, markdown) => {
     expect(faultsOf(`\n${markdown}\n`)).toHaveLength(1);
   });
 
-  it('find a link to nowhere and to an absent heading', () => {
+  it('detect a link to a missing file or heading', () => {
     const markdown = '# A b\n[x](absent.md) [y](#a-b) [z](#c) [w](specs/docs.spec.ts)\n';
     expect(brokenLinksOf('README.md', markdown)).toEqual(['line 2: absent.md', 'line 2: #c']);
   });
@@ -299,13 +299,13 @@ describe('runDocument', () => {
     expect(await run(markdown)).toEqual([expect.stringContaining(fault)]);
   });
 
-  it('takes tables whose columns are wider elsewhere', async () => {
+  it('accepts tables whose column widths differ', async () => {
     expect(
       await run('```console\n$ printf "PID     PORT\\n12345   1\\n"\nPID  PORT\n…  1\n```'),
     ).toEqual([]);
   });
 
-  it('stops at the first fault and obeys norun', async () => {
+  it('stops at the first failure, and skips norun blocks', async () => {
     const markdown =
       '```sh norun="needs a network"\nfalse\n```\n```sh\nfalse\n```\n```sh\nfalse\n```';
     expect(await run(markdown)).toHaveLength(1);

@@ -6,7 +6,7 @@ const OTHER = 'cobc is missing (apt-get install gnucobol)';
 const specs = { passed: 5, failed: 0, failures: [], skipped: { [ETCD]: 2, [OTHER]: 1 } };
 
 describe('summarize', () => {
-  it('passes with skipped specs, and ends with their reasons', () => {
+  it('passes with skipped specs, and lists the reasons last', () => {
     expect(summarize([specs], false)).toEqual({
       isOk: true,
       lines: ['5 passed, 0 failed, 3 skipped', `Skipped 2: ${ETCD}`, `Skipped 1: ${OTHER}`],

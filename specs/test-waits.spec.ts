@@ -26,7 +26,7 @@ describe('a wait for the output of a process', () => {
     await expect(nextOutput(spawn('true').stdout)).rejects.toThrow('closed its output');
   });
 
-  it('sees the last words of a process, and then fails with its exit code', async () => {
+  it('sees the last output of a process, and then fails with its exit code', async () => {
     const child = spawn('sh', ['-c', 'echo bye; exit 3']);
     let printed = '';
     child.stdout.on('data', (piece) => (printed += piece));

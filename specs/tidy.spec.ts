@@ -33,13 +33,13 @@ describe.each(RULES)('tidy: $name', (rule) => {
     expect(placesOf(rule, files)).toEqual([at]);
   });
 
-  it('leaves a house in order alone', () => {
+  it('reports nothing for a compliant project', () => {
     expect(placesOf(rule, rule.clean)).toEqual([]);
   });
 });
 
 describe('loadHouse', () => {
-  it('sees sources of all five folders and none of installed packages', () => {
+  it('loads the sources of all five folders, and no installed packages', () => {
     const folders = new Set(house.files.map(({ path }) => path.replace(/\/.*$/, '/')));
     const missing = ['machines/', 'supervisor/', 'actors/', 'runtime/', 'specs/'].filter(
       (folder) => !folders.has(folder),

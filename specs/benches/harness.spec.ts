@@ -21,7 +21,7 @@ function contender(who: string, figures: readonly number[], log: string[]): Meas
 }
 
 describe('runBench', () => {
-  it('turns the order, drops the warm-up round, and compares medians', async () => {
+  it('alternates the order of contenders, drops the warm-up round, and compares medians', async () => {
     const log: string[] = [];
     const result = await runBench('demo', () => ({
       rows: [
@@ -78,7 +78,7 @@ describe('median', () => {
 });
 
 describe('cpuSecondsOf', () => {
-  it('grows with the work of this process, and apart from that with its children', async () => {
+  it('counts the CPU time of this process and of its children separately', async () => {
     const own = cpuSecondsOf(process.pid);
     const children = cpuSecondsOf(process.pid, true) - own;
     const spin = 'const end = performance.now() + 200; while (performance.now() < end);';
@@ -90,14 +90,14 @@ describe('cpuSecondsOf', () => {
 });
 
 describe('programOnPath', () => {
-  it('finds what is executable and nothing else', () => {
+  it('finds only executable files', () => {
     expect(programOnPath('sh')).toMatch(/\/sh$/);
     expect(programOnPath('no-such-program')).toBeUndefined();
   });
 });
 
 describe('npm run bench', () => {
-  it('names the benches there are when asked for another', async () => {
+  it('lists the available benchmarks when given an unknown name', async () => {
     const main = new URL('./main.ts', import.meta.url).pathname;
     const failed = promisify(execFile)(process.execPath, [main, 'nonsense']);
     await expect(failed).rejects.toMatchObject({

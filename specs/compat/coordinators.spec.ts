@@ -18,7 +18,7 @@ async function opened(folder, name) {
 }
 
 describe('a Coordinator of 69e8fdd', () => {
-  it('does not go back behind the generation that it has served', async () => {
+  it('refuses a generation older than the last one it served', async () => {
     using folder = scratch();
     const paths = await opened(folder, 'coordinator-rolled-back');
     const store = createMinimumGenerationFile(paths.minimum);
@@ -27,7 +27,7 @@ describe('a Coordinator of 69e8fdd', () => {
     expect((await store.read())?.generation).toBe(3);
   });
 
-  it('keeps its history, though that was in files', async () => {
+  it('keeps the history that it stored in files', async () => {
     using folder = scratch();
     const paths = await opened(folder, 'coordinator-fs');
     expect(readCoordinatorConfig(paths.folder).history.store).toBe('sqlite');

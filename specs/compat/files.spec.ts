@@ -18,7 +18,7 @@ function unpacked(folder, name) {
   return folder.file(name);
 }
 
-it('reads peer.sqlite of format 5, with what has arrived and what waits for a receipt', async () => {
+it('reads peer.sqlite of format 5, with delivered messages and those that await a receipt', async () => {
   using folder = scratch();
   const store = await openPeerStore({ path: unpacked(folder, 'peer.sqlite'), clock });
   const ids = (await store.feedTail(10)).map(({ envelope }) => envelope.header.message_id);

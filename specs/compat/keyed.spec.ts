@@ -27,7 +27,7 @@ function openCopy(folder, fixture) {
   return journal;
 }
 
-it('repeats the outcomes in a file of format 4, and those of an actor that is not keyed', async () => {
+it('returns the stored outcomes of keyed and unkeyed actors from a file of format 4', async () => {
   using folder = scratch();
   const others = [{ id: 'one', logic: orderOf(), resume: 'snapshot' }];
   const journal = openCopy(folder, 'keyed-4');
@@ -40,7 +40,7 @@ it('repeats the outcomes in a file of format 4, and those of an actor that is no
   }
 });
 
-it('keeps an actor from a file of format 3 paused, with its history, dead letter and mail', async () => {
+it('keeps an actor from a file of format 3 paused, with its history, dead letter and messages', async () => {
   using folder = scratch();
   await using tree = await startTestTree(shopOf(), { journal: openCopy(folder, 'keyed-3') });
   const { cluster } = tree;
@@ -56,13 +56,13 @@ it('keeps an actor from a file of format 3 paused, with its history, dead letter
   expect(await itemsOf(tree, 'shop/order/42')).toEqual([1, 2, 3]);
 });
 
-it('frees a held actor from a file of format 2, with its parked mail in order', async () => {
+it('resumes a held actor from a file of format 2, with its parked messages in order', async () => {
   using folder = scratch();
   await using tree = await startTestTree(shopOf(), { journal: openCopy(folder, 'keyed-2') });
   expect(await itemsOf(tree, 'shop/order/42')).toEqual([1, 2, 3]);
 });
 
-it('continues keyed actors from a file of format 1, with ids, mail and timers', async () => {
+it('restores keyed actors from a file of format 1, with ids, messages and timers', async () => {
   using folder = scratch();
   const journal = openCopy(folder, '51a473f9');
   await using tree = await startTestTree(shopOf(), { journal });

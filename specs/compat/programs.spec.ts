@@ -16,7 +16,7 @@ describe.each(RELEASES)('an example of %s', (release) => {
     expect(filesIn(frozen(release, 'programs'), '*.ts')).toEqual(Object.keys(says).toSorted());
   });
 
-  it.each(Object.keys(says))('%s prints what it printed', async (name) => {
+  it.each(Object.keys(says))('%s prints its recorded output', async (name) => {
     using project = projectOf(ROOT, 'programs', RELEASES.slice(0, RELEASES.indexOf(release) + 1));
     const output = await runProgram(ROOT, project.file(name));
     expect(matchesOutput(says[name], output), output).toBe(true);
@@ -25,7 +25,7 @@ describe.each(RELEASES)('an example of %s', (release) => {
 
 const programs = RELEASES.flatMap((release) => filesIn(frozen(release, 'values'), '*.mjs'));
 
-it.each(programs)('%s gets the values that it got from each release', async (name) => {
+it.each(programs)('%s gets the same values as with each earlier release', async (name) => {
   using project = projectOf(ROOT, 'values', RELEASES);
   const path = `values/${name.replace('.mjs', '.jsonl')}`;
   const today = parseResults(await runProgram(ROOT, project.file(name)));

@@ -62,7 +62,7 @@ it.each([
     'type A_ERRORS: const A_ERRORS: { readonly MESH_ERR_A: {}; }',
     'type A_ERRORS: const A_ERRORS: { readonly MESH_ERR_A: {}; readonly MESH_ERR_B: {}; }',
   ],
-])('lets a list grow, and not shrink: %s', (short, long) => {
+])('the API comparison accepts a longer list and rejects a shorter one: %s', (short, long) => {
   expect([listsMore([long], short), listsMore([short], long), listsMore([], short)]).toEqual([
     true,
     false,
@@ -105,12 +105,15 @@ it.each([
     ['type A: { b: B; readonly d?: D; } | C'],
     ['type A: { b: B; readonly d: D; } | C'],
   ],
-])('finds a line in other words, and not in less: %s', (line, same, other) => {
-  expect([saysOtherwise(new Set(same), line), saysOtherwise(new Set(other), line)]).toEqual([
-    true,
-    false,
-  ]);
-});
+])(
+  'the API comparison accepts an equivalent declaration and rejects a narrower one: %s',
+  (line, same, other) => {
+    expect([saysOtherwise(new Set(same), line), saysOtherwise(new Set(other), line)]).toEqual([
+      true,
+      false,
+    ]);
+  },
+);
 
 /**
  * Types that changed on purpose in 0.4.0, each with the start of its line and the rest as it must be now. They accept
@@ -159,7 +162,7 @@ const RETYPED = [
 const isRetyped = (today, line) =>
   RETYPED.some(([start, rest]) => line.startsWith(start) && today.has(start + rest));
 
-it('has all that earlier releases had', async () => {
+it('the public API includes everything that earlier releases had', async () => {
   const today = new Set([...(await publicLines(root))].map(withoutHints));
   const gone = readdirSync(import.meta.dirname)
     .map((release) => join(release, 'public.txt'))

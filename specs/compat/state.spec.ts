@@ -23,7 +23,7 @@ describe.each(releases)('the state of %s', (release) => {
   const open = () => opened(`${release}/state.tar.gz`);
 
   it(
-    'has its apps, their history, the keys that are trusted, and packages',
+    'opens with its apps, their history, trusted keys and packages',
     needs('faketime'),
     async () => {
       await using state = await open();
@@ -48,7 +48,7 @@ describe.each(releases)('the state of %s', (release) => {
     },
   );
 
-  it('has its Coordinator, with its manifest, by a seed share', needs('faketime'), async () => {
+  it('recovers its Coordinator and manifest with a seed share', needs('faketime'), async () => {
     await using state = await open();
     const file = state.place('home/coordinator/coordinator.json');
     writeFileSync(
@@ -67,47 +67,51 @@ describe.each(releases)('the state of %s', (release) => {
     });
   });
 
-  it('has the messages of peers, and mail that waits at a relay', needs('faketime'), async () => {
-    await using state = await open();
-    for (const name of ['alice', 'bob']) {
-      const texts = (rows) => rows.map(({ kind, text }) => `${kind} ${text}`).toSorted();
-      const found = texts(await state.ask('--home', state.place(name), 'msg', 'ls'));
-      expect(found).toEqual(expect.arrayContaining(texts(state.kept(`${name}.ls.json`))));
-    }
-    const relay = await state.start(
-      /(http:\S+)/,
-      '--home',
-      state.place('post'),
-      'relay',
-      'start',
-      '--port',
-      '0',
-    );
-    await state
-      .run('--home', state.place('carol'), 'sync', '--relay', relay, '--timeout', '15')
-      .catch(() => undefined); // Nobody else answers.
-    const mail = await state.ask('--home', state.place('carol'), 'msg', 'ls');
-    expect(mail.map(({ text }) => text)).toContain('call me, carol');
-    // Whoever wrote in a group, or was written to, is a member of it.
-    await state.start(
-      /runs in the mesh/,
-      '--home',
-      state.place('alice'),
-      'peer',
-      'start',
-      '--relay',
-      relay,
-    );
-    const membersOf = async () => {
-      const [ops] = await state.ask('--home', state.place('alice'), 'group', 'ls');
-      return ops.members.map(({ name }) => name);
-    };
-    await until(
-      async () => (await membersOf()).length > 0,
-      () => 'the group has members',
-    );
-    expect(await membersOf()).toEqual(['bob']);
-  });
+  it(
+    'opens with the messages of peers, and those queued at a relay',
+    needs('faketime'),
+    async () => {
+      await using state = await open();
+      for (const name of ['alice', 'bob']) {
+        const texts = (rows) => rows.map(({ kind, text }) => `${kind} ${text}`).toSorted();
+        const found = texts(await state.ask('--home', state.place(name), 'msg', 'ls'));
+        expect(found).toEqual(expect.arrayContaining(texts(state.kept(`${name}.ls.json`))));
+      }
+      const relay = await state.start(
+        /(http:\S+)/,
+        '--home',
+        state.place('post'),
+        'relay',
+        'start',
+        '--port',
+        '0',
+      );
+      await state
+        .run('--home', state.place('carol'), 'sync', '--relay', relay, '--timeout', '15')
+        .catch(() => undefined); // Nobody else answers.
+      const mail = await state.ask('--home', state.place('carol'), 'msg', 'ls');
+      expect(mail.map(({ text }) => text)).toContain('call me, carol');
+      // Whoever wrote in a group, or was written to, is a member of it.
+      await state.start(
+        /runs in the mesh/,
+        '--home',
+        state.place('alice'),
+        'peer',
+        'start',
+        '--relay',
+        relay,
+      );
+      const membersOf = async () => {
+        const [ops] = await state.ask('--home', state.place('alice'), 'group', 'ls');
+        return ops.members.map(({ name }) => name);
+      };
+      await until(
+        async () => (await membersOf()).length > 0,
+        () => 'the group has members',
+      );
+      expect(await membersOf()).toEqual(['bob']);
+    },
+  );
 
   it('has durable actors, with ids of events that were applied', needs('faketime'), async () => {
     await using state = await open();

@@ -87,7 +87,7 @@ describe('createValidator', () => {
     ...(hasVectors && { tdxCollateral: tdxSampleCollateral() }),
   });
 
-  it('answers any bytes of any type with a code', async () => {
+  it('returns an error code for arbitrary bytes of any evidence type', async () => {
     const sound = snpEvidence(snpReport(amd), amd.chain);
     const quote = hasVectors ? vector('dcap-qvl/tdx_quote').toString('base64') : 'AAAA';
     const seeds: Evidence[] = [

@@ -7,7 +7,7 @@ import { needs } from '../support/needs.ts';
 import { scratch } from '../support/scratch.ts';
 import { until } from '../support/until.ts';
 
-it('removes the lock of a removed host, and of no other host', needs('restic'), async () => {
+it('removes the backup lock of a removed host, and of no other host', needs('restic'), async () => {
   using folder = scratch();
   const variables = { RESTIC_PASSWORD: 'words' };
   const restic = new Restic(folder.path, variables);

@@ -32,7 +32,7 @@ import { eventually, until } from '../support/until.ts';
 const variables = { RESTIC_PASSWORD: 'four words of mine' };
 
 describe('a partial backup', needs('restic'), () => {
-  it('has the other apps if one backup command fails or one app is deployed meanwhile', async () => {
+  it('includes the other apps if one backup command fails or one app is being deployed', async () => {
     await using world = await meshWorld();
     const mesh = await world.start({ nodes: 1 });
     const waits =
@@ -141,7 +141,7 @@ ${programOnPath('restic')} "$@"`;
 });
 
 describe('Backups', needs('restic', 'mount'), () => {
-  it('fails on a full target, tells of it, and succeeds by its schedule when there is room', async () => {
+  it('fails on a full target, reports it, and succeeds on schedule once there is space', async () => {
     using dir = scratch();
     using disk = tmpfs(dir, 'size=256k');
     const home = dir.file('home');

@@ -76,8 +76,8 @@ async function heard(url: string, protocols: string[] = []) {
   };
 }
 
-describe('what a manifest gives a process', () => {
-  it('is in no log, snapshot, recording, answer or error of the mesh', async () => {
+describe("a secret in an app's manifest", () => {
+  it('appears in no log, snapshot, recording, response or error of the mesh', async () => {
     await using world = await meshWorld();
     const log: string[] = [];
     const destination = { write: (line: string) => void log.push(line), failure: () => null };

@@ -13,7 +13,7 @@ const need = needs('etcd');
 for (const size of [1, 3])
   if ('skip' in need)
     describe(`fabric on ${size} etcd`, () => {
-      it('does what any fabric does', need, () => {});
+      it('satisfies the fabric contract', need, () => {});
     });
   else {
     const cluster = await startEtcd(size);

@@ -74,8 +74,8 @@ function disturbanceOf(cluster: EtcdCluster, random: Random): () => Promise<void
   };
 }
 
-describe('machines that share a control plane', needs('etcd'), () => {
-  it('keep one history within all limits, whatever they decide and whoever fails', async () => {
+describe('servers that share a control plane', needs('etcd'), () => {
+  it('keep one consistent history within all limits under random operations and failures', async () => {
     const random = seededRandom(RUN_SEED);
     const note = `seed ${RUN_SEED}`;
     await using cluster = await startEtcd(MACHINES.length);

@@ -64,8 +64,8 @@ const served = async ({ fabric }: Machine): Promise<string[]> =>
 const names = ['alpha', 'beta', 'gamma'];
 const prefixOf = (): string => `/mesh/${randomUUID()}`;
 
-describe('machines that share a control plane', needs('etcd'), () => {
-  it('know the machine of a node after their end, as connections are still passed on', async () => {
+describe('servers that share a control plane', needs('etcd'), () => {
+  it("still resolve an agent's server after closing, because connections are still forwarded", async () => {
     await using cluster = await startEtcd(1);
     const prefix = prefixOf();
     await using alpha = await machineOf(cluster, prefix, 'alpha');
@@ -76,7 +76,7 @@ describe('machines that share a control plane', needs('etcd'), () => {
     expect(alpha.agreement.serverOf('beta-2')).toBe('beta');
   });
 
-  it('see the same plans, and the endpoints of each other', async () => {
+  it("see the same plans and each other's endpoints", async () => {
     await using cluster = await startEtcd(1);
     const prefix = prefixOf();
     await using alpha = await machineOf(cluster, prefix, 'alpha');
@@ -98,7 +98,7 @@ describe('machines that share a control plane', needs('etcd'), () => {
     await eventually(async () => expect(await served(beta)).toEqual(['hello-b']));
   });
 
-  it('give each plan a generation of its own, also while a member dies', async () => {
+  it('give each plan a unique generation, even while an etcd member dies', async () => {
     await using cluster = await startEtcd(3);
     const prefix = prefixOf();
     const machines = await Promise.all(names.map((name) => machineOf(cluster, prefix, name)));
@@ -148,7 +148,7 @@ describe('machines that share a control plane', needs('etcd'), () => {
     }
   });
 
-  it('go on without etcd, and tell the others afterwards', async () => {
+  it('keep running without etcd, and publish their changes afterwards', async () => {
     await using cluster = await startEtcd(1);
     const prefix = prefixOf();
     await using alpha = await machineOf(cluster, prefix, 'alpha');
@@ -174,7 +174,7 @@ describe('machines that share a control plane', needs('etcd'), () => {
     expect(alpha.contacts.slice(-2)).toEqual(['lost', 'back']);
   });
 
-  it('replace one that is gone, but for what must not run twice', async () => {
+  it('replace the instances of a lost server, except singletons', async () => {
     await using cluster = await startEtcd(1);
     const prefix = prefixOf();
     await using alpha = await machineOf(cluster, prefix, 'alpha');
@@ -210,7 +210,7 @@ describe('machines that share a control plane', needs('etcd'), () => {
     expect(await singletons()).not.toContain('gamma');
   });
 
-  it('move what a drained machine runs: first others serve, but for what must not run twice', async () => {
+  it('move instances off a drained server, starting replacements first except for singletons', async () => {
     await using cluster = await startEtcd(1);
     const prefix = prefixOf();
     await using alpha = await machineOf(cluster, prefix, 'alpha');
@@ -255,7 +255,7 @@ describe('machines that share a control plane', needs('etcd'), () => {
     expect(await nodesOf('shop')).toEqual(['beta']);
   });
 
-  it('keep what a newer version has added to a row, and leave out tables that they do not know', async () => {
+  it('preserve fields that a newer version added to a row, and ignore unknown tables', async () => {
     await using cluster = await startEtcd(1);
     const prefix = prefixOf();
     await using alpha = await machineOf(cluster, prefix, 'alpha');
@@ -275,7 +275,7 @@ describe('machines that share a control plane', needs('etcd'), () => {
     expect((await etcd.read(`${prefix}/wanted/flavours/`)).records).toHaveLength(1);
   });
 
-  it('go on with what they have decided, whatever somebody else does to their store', async () => {
+  it('keep their own decisions when an outsider tampers with etcd', async () => {
     await using cluster = await startEtcd(1);
     const prefix = prefixOf();
     const key = randomBytes(32);

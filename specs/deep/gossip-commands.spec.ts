@@ -62,8 +62,8 @@ async function bobIsShown(at: ReturnType<typeof shell>): Promise<void> {
   expect(status.stdout).toMatch(/\nholds +2 messages, 0 not verified\nknows +1 peer, \d keys?\n/);
 }
 
-describe('news of a mesh', () => {
-  it('stay on the machine until one line has made somebody a contact, and reach her after a restart', async () => {
+describe('announcements of a mesh', () => {
+  it('stay on the server until a contact is added, and reach that contact after a restart', async () => {
     await using at = shell();
     at.write(
       'shop/server.js',
@@ -115,7 +115,7 @@ describe('news of a mesh', () => {
 });
 
 describe('messages from the shell', () => {
-  it('go from one folder to another, through a relay, and are followed there', async () => {
+  it('travel between two state directories through a relay, and can be followed there', async () => {
     await using at = shell();
     const relay = await at.start<{ url: string }>('relay', 'start', '--home', 'relay');
     const { url } = relay.first;
@@ -182,7 +182,7 @@ describe('messages from the shell', () => {
     expect(relay.child.exitCode).toBe(0);
   });
 
-  it('say of a peer that does not answer that it did not', async () => {
+  it('report a peer that does not respond', async () => {
     await using at = shell();
     const relay = await at.start<{ url: string }>('relay', 'start', '--home', 'relay');
     const { publicKey } = await at.data<{ publicKey: string }>('peer', 'id', '--home', 'away');
@@ -195,8 +195,8 @@ describe('messages from the shell', () => {
   });
 });
 
-describe('a node that announces', () => {
-  it('tells an operator who was away what it deployed, reverted, and what looped', async () => {
+describe('a mesh that sends announcements', () => {
+  it('reports deployments, reverts and crash loops to an operator who was offline', async () => {
     await using world = await meshWorld();
     const mesh = await world.start({ nodes: 1, peer: { announce: true } });
     const { publicKey = '', relays } = (await mesh.peer?.info()) ?? {};

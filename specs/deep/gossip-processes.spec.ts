@@ -24,7 +24,7 @@ const hasAll = (peer: PeerProcess, count: number) => async (): Promise<boolean> 
   (await peer.control.info()).counts['messages'] === count;
 
 describe('peers as processes', () => {
-  it('reach one that was away, also with messages of a stranger who is gone', async () => {
+  it('catch up a peer that was offline, including messages of an unknown author who has left', async () => {
     await using mesh = await peerProcesses(CALM);
     const alice = await mesh.peer('alice');
     await postAll(alice, texts(0, 30));
@@ -41,7 +41,7 @@ describe('peers as processes', () => {
     expect((await carol.control.info()).counts['quarantined']).toBe(0);
   });
 
-  it('give 1,200 messages page by page, and to two askers at once', async () => {
+  it('deliver 1,200 messages in pages, and to two requesters at once', async () => {
     await using mesh = await peerProcesses(CALM);
     const [alice, bob, carol] = await Promise.all([
       mesh.peer('alice'),
@@ -61,7 +61,7 @@ describe('peers as processes', () => {
     expect(row?.misbehaved).toBe(0);
   });
 
-  it('forget a message on both sides when its time has come', async () => {
+  it('delete an expired message on both sides', async () => {
     await using mesh = await peerProcesses(CALM);
     const [alice, bob, carol] = await Promise.all(
       ['alice', 'bob', 'carol'].map((name) => mesh.peer(name)),
@@ -81,7 +81,7 @@ describe('peers as processes', () => {
     expect(await bob.texts()).toEqual(['long']);
   });
 
-  it('refill one that lost its database, with its own words too', async () => {
+  it('restore the messages of a peer that lost its database, including its own', async () => {
     await using mesh = await peerProcesses(CALM);
     const alice = await mesh.peer('alice');
     const bob = await mesh.peer('bob', [alice]);
@@ -99,7 +99,7 @@ describe('peers as processes', () => {
     expect((await bob.texts()).toSorted()).toEqual(texts(0, 40).toSorted());
   });
 
-  it('agree in the end, whoever of relay, asker and asked is killed meanwhile', async () => {
+  it('converge even if the relay, the requester or the responder is killed', async () => {
     await using mesh = await peerProcesses(HASTE);
     const alice = await mesh.peer('alice');
     const bob = await mesh.peer('bob', [], { reconciles: false });
@@ -134,7 +134,7 @@ describe('peers as processes', () => {
 });
 
 describe('peers with two relays', () => {
-  it('go on by the other one when either is killed, and hear everything once', async () => {
+  it('fail over when either relay is killed, and receive every message once', async () => {
     await using mesh = await peerProcesses(CALM, 2);
     // They name the relays in another order, so each posts to another one.
     const alice = await mesh.peer('alice');
@@ -174,8 +174,8 @@ describe('peers with two relays', () => {
   });
 });
 
-describe('a peer that lies', () => {
-  it('gets nothing in but what is its own to say, and everything is counted', async () => {
+describe('a dishonest peer', () => {
+  it('gets only its own messages accepted, and every rejection is counted', async () => {
     await using mesh = await peerProcesses(CALM);
     const [victim, honest] = await Promise.all([mesh.peer('victim'), mesh.peer('honest')]);
     const { peerId } = await victim.control.info();

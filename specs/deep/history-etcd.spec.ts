@@ -10,7 +10,7 @@ const need = needs('etcd');
 
 if ('skip' in need)
   describe('history in etcd', () => {
-    it('does what any history does', need, () => {});
+    it('satisfies the history contract', need, () => {});
   });
 else {
   const cluster = await startEtcd(1);

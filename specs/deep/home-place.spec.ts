@@ -22,7 +22,7 @@ const isLiving = (pid) => {
   }
 };
 
-it('a copy starts processes of its own, and leaves those of the original alone', async () => {
+it("a copied state directory starts its own processes, and leaves the original's running", async () => {
   await using world = await meshWorld();
   const original = await world.start({ nodes: 1 });
   await deploy(original, await world.spore({ version: '1.0.0' }), { min: 1, max: 1 });
@@ -37,7 +37,7 @@ it('a copy starts processes of its own, and leaves those of the original alone',
   expect(isLiving(pid)).toBe(true);
 });
 
-it('a folder that was moved ends what runs by its old name, and serves again', async () => {
+it('a moved state directory stops the processes started under its old path, and serves again', async () => {
   await using world = await meshWorld();
   const before = await world.start({ nodes: 1 });
   await deploy(before, await world.spore({ version: '1.0.0' }), { min: 1, max: 1 });
@@ -63,7 +63,7 @@ function copied(folder) {
   return { paths, copy };
 }
 
-it('a copy does not write into the data of its original', () => {
+it("a copied state directory does not write to the original's data", () => {
   using folder = scratch();
   const { copy, paths } = copied(folder);
   expect(formerPath(copy)).toBe(paths.home);
@@ -71,7 +71,7 @@ it('a copy does not write into the data of its original', () => {
   expect(codeThrownBy(() => checkHome(paths))).toBe('nothing');
 });
 
-it('a copy does not speak for a machine that runs', () => {
+it('a copied state directory cannot take the identity of a running server', () => {
   using folder = scratch();
   const { copy, paths } = copied(folder);
   mkdirSync(copy.server);
@@ -81,7 +81,7 @@ it('a copy does not speak for a machine that runs', () => {
   running.release();
 });
 
-it('a release says that a later one wrote the folder', () => {
+it('a release reports a state directory that a newer release wrote', () => {
   using folder = scratch();
   const paths = homePaths(folder.path);
   writeFileSync(folder.file('home.json'), '{"version":2,"path":"/","release":"9.0.0"}');

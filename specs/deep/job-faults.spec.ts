@@ -25,7 +25,7 @@ async function deployJobs(world, mesh, apps) {
 }
 
 describe('a mesh with jobs', () => {
-  it('lists a run, keeps it through crashes, and replaces or removes nothing under it', async () => {
+  it('lists a job run, keeps it through crashes, and replaces or removes nothing that it uses', async () => {
     await using world = await meshWorld();
     const mesh = await world.start({ nodes: 1 });
     await deployJobs(world, mesh, ['mails']);
@@ -91,7 +91,7 @@ describe('a mesh with jobs', () => {
     );
   });
 
-  it('saves the other apps if the data of one is missing', needs('restic'), async () => {
+  it("backs up the other apps if one app's data is missing", needs('restic'), async () => {
     await using world = await meshWorld();
     const mesh = await world.start({ nodes: 1 });
     await deployJobs(world, mesh, ['bad', 'good']);

@@ -40,7 +40,7 @@ async function readerWorld(owner: number, user = owner) {
 }
 
 describe('JournalReaders', needs('root', 'bwrap'), () => {
-  it("has only the app's rights, and survives what the app puts in its volume", async () => {
+  it("has only the app's permissions, and survives hostile files in the app's volume", async () => {
     const { volume, ask } = await readerWorld(0x7000_0001);
     fs.copyFileSync(join(volume, 'shop.sqlite'), join(volume, 'of-root'));
     fs.chownSync(join(volume, 'of-root'), 0, 0);
@@ -67,7 +67,7 @@ describe('JournalReaders', needs('root', 'bwrap'), () => {
     await expect(ask({})).rejects.toMatchObject(coded('MESH_ERR_CLI_INPUT', /user 1000 may not/));
   });
 
-  it('ends a reader whose database does not answer, and limits their number', async () => {
+  it('stops a reader whose database does not respond, and limits the number of readers', async () => {
     const { ask } = await readerWorld(0x7000_0001);
     await using silent = createServer((socket) => socket.resume().on('error', () => {}));
     await once(silent.listen(0, '127.0.0.1'), 'listening');

@@ -6,7 +6,7 @@ import { commands, expectReference, trees } from '../support/trees/random-trees.
 const RUNS = 3000;
 
 describe('random trees', () => {
-  it('do and report what the reference does, thousands of them', async () => {
+  it('behave and report like the reference supervisor in thousands of cases', async () => {
     const compared = { commands: 0, reports: 0 };
     try {
       await fc.assert(

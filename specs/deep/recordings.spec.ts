@@ -46,7 +46,7 @@ const firstLine = async (child: ChildProcess): Promise<string> => {
 };
 
 describe('mesh inspect record, mesh inspect open and mesh send', () => {
-  it('write down what happens, for nobody else to read, and show it later', async () => {
+  it('record events to a file that only its owner can read, and replay it', async () => {
     await using at = await up('--allow-send');
     const recording = at.start('inspect', 'record', '-o', 'seen.jsonl');
     recording.stderr?.resume();
@@ -82,7 +82,7 @@ describe('mesh inspect record, mesh inspect open and mesh send', () => {
     expect(await ended(opened, 'SIGINT')).toBe(130);
   });
 
-  it('keep what was written of a mesh that is killed', async () => {
+  it('keep the partial recording of a mesh that is killed', async () => {
     await using at = await up();
     const recording = at.start('inspect', 'record', '-o', 'last.jsonl');
     recording.stderr?.resume();

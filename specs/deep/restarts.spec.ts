@@ -10,7 +10,7 @@ import { until } from '../support/until.ts';
 const POLL_MS = 50;
 
 describe('a runtime that is stopped for longer than a lease', () => {
-  it('goes on with the same instances, and serves all the while', async () => {
+  it('continues with the same instances, and serves throughout', async () => {
     await using world = await meshWorld();
     const digest = await world.spore({ version: '1.0.0' });
     await using mesh = await startMeshProcess(world.home);
@@ -30,8 +30,8 @@ describe('a runtime that is stopped for longer than a lease', () => {
   });
 });
 
-describe('a mesh that starts with fewer nodes', () => {
-  it('ends the instances of the others, and places their slots on those it has', async () => {
+describe('a mesh that restarts with fewer agents', () => {
+  it('stops the instances of the removed agents, and places their slots on the remaining ones', async () => {
     await using world = await meshWorld();
     const digest = await world.spore({ version: '1.0.0' });
     const first = await world.start({ nodes: 3 });

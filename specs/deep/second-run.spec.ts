@@ -34,7 +34,7 @@ describe('generateKey with `reuse`', () => {
 });
 
 describe('invitePeer with `reuse`', () => {
-  it('lets the contact join again, and adds nobody else', async () => {
+  it('lets the same contact join again, and adds no other contact', async () => {
     using folder = scratch();
     await using relay = await api.startRelay({ path: folder.file('relay.sqlite') });
     const start = (name) => api.startPeer({ home: folder.file(name), relay: relay.url });

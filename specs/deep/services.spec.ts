@@ -69,7 +69,7 @@ async function servicesWorld(options = {}) {
 }
 
 describe('MESH_SERVICE_NAME', { tags: ['slow'] }, () => {
-  it('leads to each kind of app, also after a new version and a restart of the mesh', async () => {
+  it('points to each kind of app, even after a new version and a restart of the mesh', async () => {
     await using world = await servicesWorld({ directServices: ['db'] });
     const tcpAt = async () => ({ type: 'tcp', port: await freePort() });
     await world.run('my-web');
@@ -110,7 +110,7 @@ describe('MESH_SERVICE_NAME', { tags: ['slow'] }, () => {
     );
   });
 
-  it('stays with a TCP service between two of its instances', async () => {
+  it('stays reserved for a TCP service while its instance is replaced', async () => {
     await using world = await servicesWorld();
     await world.run('db', { type: 'tcp' });
     const { MESH_SERVICE_DB: address } = await world.found();
@@ -124,7 +124,7 @@ describe('MESH_SERVICE_NAME', { tags: ['slow'] }, () => {
     expect(await tcp(address)).toBe('db 2.0.0');
   });
 
-  it('stays with a removed app until the instances that have it are gone', async () => {
+  it('stays reserved for a removed app until the instances that use it have exited', async () => {
     await using world = await servicesWorld();
     await world.run('older');
     await world.run('db', { type: 'tcp' });
@@ -147,7 +147,7 @@ describe('MESH_SERVICE_NAME', { tags: ['slow'] }, () => {
     expect(await isHeld()).toBe(false);
   });
 
-  it('leads to no other process that listens on the port of an instance', async () => {
+  it("never points to another process that listens on an instance's port", async () => {
     await using world = await servicesWorld();
     await world.run('db-leaving', { type: 'tcp', health: { stableMs: 20, intervalMs: 60_000 } });
     const { MESH_SERVICE_DB_LEAVING: address } = await world.found();
@@ -174,7 +174,7 @@ describe('MESH_SERVICE_NAME', { tags: ['slow'] }, () => {
     expect((await world.mesh().status('db')).instances).toMatchObject([{ port }]);
   });
 
-  it('is another one where a stranger has taken its port', async () => {
+  it('changes if another process has taken its port', async () => {
     await using world = await servicesWorld();
     const { MESH_SERVICE_SHOP: before } = await world.found();
     await using stranger = createServer();
@@ -222,7 +222,7 @@ describe('a mesh that finds a leftover job', { tags: ['slow'] }, () => {
   });
 });
 
-describe('a further port', { tags: ['slow'] }, () => {
+describe('an additional port', { tags: ['slow'] }, () => {
   it('has a host, a name and an address of its own', async () => {
     await using world = await servicesWorld();
     const ports = { ports: { admin: 'auto' } };
@@ -249,7 +249,7 @@ describe('a further port', { tags: ['slow'] }, () => {
 });
 
 describe('NAME.localhost', { tags: ['slow'] }, () => {
-  it('resolves in an app that started before that one', needs('bwrap'), async () => {
+  it('resolves in an app that started before the named app', needs('bwrap'), async () => {
     await using world = await servicesWorld();
     await world.run('shop');
     await world.run('later');

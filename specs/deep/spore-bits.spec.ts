@@ -18,7 +18,7 @@ const digestOf = (bytes: Buffer): Digest =>
   createHash('sha256').update(bytes).digest('hex') as Digest;
 
 describe('every bit of a spore', () => {
-  it('counts: with any one flipped it is another spore, or none', async () => {
+  it('is significant: flipping any one yields a different spore or an invalid one', async () => {
     using folder = scratch();
     const whole = zipOf(draftOf(manifestFor(BINARY, key)));
     const acceptedAnew: number[] = [];

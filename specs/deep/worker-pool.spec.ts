@@ -39,7 +39,7 @@ describe('WorkerPool.hashFile', () => {
     expect(await world.pool.hashFile(folder.file('file'))).toEqual({ digest, bytes: size });
   });
 
-  it('refuses what is missing, a folder, and a FIFO that nobody writes to', async () => {
+  it('refuses a missing file, a folder, and a FIFO without a writer', async () => {
     await using world = createWorld({ threads: 1 });
     await mkdir(folder.file('folder'));
     execFileSync('mkfifo', [folder.file('fifo')]);
@@ -56,7 +56,7 @@ describe('WorkerPool.hashFile', () => {
 });
 
 describe('WorkerPool.verifySignatures', () => {
-  it('gives one verdict per check, in order, whoever shares the batch', async () => {
+  it('returns one result per check, in order, even if callers share a batch', async () => {
     await using world = createWorld();
     const calls = [1, 15, 16, 64, 65, 300].map((count) => ({ count, bad: [0, count - 1] }));
     const verdicts = await Promise.all(
@@ -68,7 +68,7 @@ describe('WorkerPool.verifySignatures', () => {
       );
   });
 
-  it('calls malformed keys and signatures invalid, and takes empty messages and calls', async () => {
+  it('treats malformed keys and signatures as invalid, and accepts empty messages and calls', async () => {
     await using world = createWorld();
     const [good] = checksOf(1);
     if (!good) throw new Error('One check was made.');
@@ -84,7 +84,7 @@ describe('WorkerPool.verifySignatures', () => {
 });
 
 describe('WorkerPool.run', () => {
-  it('hands back the result, and a coded error with its code and details', async () => {
+  it('returns the result, or a coded error with its code and details', async () => {
     await using world = createWorld({ threads: 1 });
     const value = { text: 'ä', list: [1, new Uint8Array([2])] };
     expect(await world.pool.run(ONCE, { do: 'echo', value })).toEqual(value);
@@ -94,7 +94,7 @@ describe('WorkerPool.run', () => {
     });
   });
 
-  it('fails with MESH_ERR_POOL_TASK_FAILED on errors without a code and what is not clonable', async () => {
+  it('fails with MESH_ERR_POOL_TASK_FAILED for uncoded errors and values that cannot be cloned', async () => {
     await using world = createWorld({ threads: 1 });
     const failed = { code: 'MESH_ERR_POOL_TASK_FAILED' };
     await expect(world.pool.run(ONCE, { do: 'failPlain' })).rejects.toMatchObject({
@@ -133,7 +133,7 @@ describe('WorkerPool.run', () => {
     expect(seen).toEqual(seen.toSorted((a, b) => a - b));
   });
 
-  it('fails with what the progress listener throws, and ends the work', async () => {
+  it("fails with the progress listener's error, and stops the task", async () => {
     await using world = createWorld({ threads: 1 });
     const onProgress = (): void => {
       throw new Error('Listener broke.');
@@ -156,7 +156,7 @@ describe('cancelling', () => {
     );
   });
 
-  it('really ends work under way, and a fresh worker takes the next task', async () => {
+  it('stops a running task, and a new worker takes the next task', async () => {
     await using world = createWorld({ threads: 1 });
     const cells = createCells();
     const stop = new AbortController();
@@ -171,7 +171,7 @@ describe('cancelling', () => {
     expect(world.facts).toEqual([]);
   });
 
-  it('takes waiting work out of the queue', async () => {
+  it('removes a waiting task from the queue', async () => {
     await using world = createWorld({ threads: 1 });
     const cells = createCells();
     const first = world.pool.run(ONCE, { do: 'spin', cells });
@@ -185,7 +185,7 @@ describe('cancelling', () => {
     await first;
   });
 
-  it('drops signatures that wait, and leaves other callers of the batch alone', async () => {
+  it('drops queued signatures without affecting other callers in the batch', async () => {
     await using world = createWorld();
     const stop = new AbortController();
     const dropped = world.pool.verifySignatures(checksOf(3), { signal: stop.signal });
@@ -196,8 +196,8 @@ describe('cancelling', () => {
   });
 });
 
-describe('the counts of tasks', () => {
-  it('have the outcomes and the queue time of each kind', async () => {
+describe('task statistics', () => {
+  it('include the outcomes and the queue time of each kind of task', async () => {
     const clock = new VirtualClock();
     await using world = createWorld({ threads: 1, clock });
     const [cells, stop] = [createCells(), new AbortController()];
@@ -239,7 +239,7 @@ describe('a small task', () => {
 describe('a full queue', () => {
   const busy = { code: 'MESH_ERR_POOL_BUSY', retryable: true };
 
-  it('refuses the next task, and tells when it fills and when it drains', async () => {
+  it('refuses the next task, and reports when it fills and when it drains', async () => {
     await using world = createWorld({ threads: 1, waitingTasksMax: 2 });
     const cells = createCells();
     const echo = (value: number) => world.pool.run(ONCE, { do: 'echo', value });
@@ -274,7 +274,7 @@ async function runScript(expression: string): Promise<string> {
 }
 
 describe('closing a pool', () => {
-  it('waits for accepted work, leaves no thread, and refuses what comes after', async () => {
+  it('waits for accepted tasks, leaves no thread, and refuses later tasks', async () => {
     const pool = createWorkerPool({ threads: 1 });
     const cells = createCells();
     const work = [
@@ -292,7 +292,7 @@ describe('closing a pool', () => {
     expect(pool.close()).toBe(pool.close());
   });
 
-  it('gives up on work at its deadline, and ends it', async () => {
+  it('stops unfinished tasks at the deadline', async () => {
     const pool = createWorkerPool({ threads: 1, closeTimeoutMs: 30 });
     const [first, second] = [createCells(), createCells()];
     const work = [
@@ -315,7 +315,7 @@ describe('closing a pool', () => {
 });
 
 describe('threads', () => {
-  it('come with the first work and go when idle', async () => {
+  it('start with the first task and exit when idle', async () => {
     const pool = createWorkerPool({ idleTimeoutMs: 20 });
     expect(pool.stats().workers).toBe(0);
     await pool.run(ONCE, { do: 'echo', value: 1 });
@@ -339,7 +339,7 @@ describe('threads', () => {
 });
 
 describe('signature batches', () => {
-  it('go out after 1 ms, or at once from 16 checks on', async () => {
+  it('are sent after 1 ms, or immediately at 16 checks', async () => {
     const clock = new VirtualClock();
     const pool = createWorkerPool({ clock });
     const few = pool.verifySignatures(checksOf(15));
@@ -370,7 +370,7 @@ describe('signature batches', () => {
 });
 
 describe('a pool without threads', () => {
-  it('keeps work for its outage time, then rejects it with MESH_ERR_POOL_UNAVAILABLE', async () => {
+  it('queues tasks for its outage time, then rejects them with MESH_ERR_POOL_UNAVAILABLE', async () => {
     const clock = new VirtualClock();
     const { pool } = createSupervisedWorkerPool({ clock, outageMs: 1000, waitingTasksMax: 2 });
     const gone = { code: 'MESH_ERR_POOL_UNAVAILABLE', retryable: true };
@@ -388,7 +388,7 @@ describe('a pool without threads', () => {
     await pool.close();
   });
 
-  it('bounds the signatures that wait, and takes one large call when none do', async () => {
+  it('limits the queued signatures, but accepts one large call if the queue is empty', async () => {
     const { pool } = createSupervisedWorkerPool({
       clock: new VirtualClock(),
       waitingChecksMax: 10,
@@ -405,7 +405,7 @@ const died = { code: 'MESH_ERR_POOL_WORKER_DIED', retryable: true };
 const never = new AbortController().signal;
 
 describe('a worker that dies under its task', () => {
-  it('is replaced, and repeatable work is tried once more', async () => {
+  it('is replaced, and a repeatable task is retried once', async () => {
     await using world = createWorld({ threads: 1 });
     const log = folder.file('runs');
     expect(await world.pool.run(REPEATABLE, { do: 'exit', log, deaths: 1 })).toBe(2);
@@ -417,7 +417,7 @@ describe('a worker that dies under its task', () => {
     { name: 'exits', task: { do: 'exit', deaths: 9 } },
     { name: 'runs out of memory', task: { do: 'exhaustMemory' } },
     { name: 'throws out of band', task: { do: 'throwLater' } },
-  ] as const)('that $name twice fails the work, and the pool serves on', async ({ task }) => {
+  ] as const)('fails the task if it $name twice, and the pool keeps working', async ({ task }) => {
     await using world = createWorld({ threads: 1, heapMibMax: 32 });
     const work = world.pool.run(REPEATABLE, { ...task, log: folder.file('runs') });
     await expect(work).rejects.toMatchObject(died);
@@ -426,7 +426,7 @@ describe('a worker that dies under its task', () => {
     expect(await world.pool.run(ONCE, { do: 'echo', value: 1 })).toBe(1);
   });
 
-  it('fails work that may not be repeated, and work whose buffers have moved, at once', async () => {
+  it('immediately fails a task that is not repeatable or whose buffers were transferred', async () => {
     await using world = createWorld({ threads: 1 });
     const task = (name: string) => ({ do: 'exit', log: folder.file(name), deaths: 9 }) as const;
     await expect(world.pool.run(ONCE, task('once'))).rejects.toMatchObject(died);
@@ -437,7 +437,7 @@ describe('a worker that dies under its task', () => {
     expect([runsIn('once'), runsIn('moved')]).toEqual([1, 1]);
   });
 
-  it('takes no task along that shared the worker: each is tried again alone', async () => {
+  it('does not fail the tasks that shared the worker: each is retried alone', async () => {
     const threads = createWorkerThreads({ threads: 1 }, () => {});
     const nothing = (): void => {};
     const queue = new TaskQueue({
@@ -471,8 +471,8 @@ describe('a worker that dies under its task', () => {
   });
 });
 
-describe('threads that end or break', () => {
-  it('fail over what may be repeated, keep what waits, and fail the rest', async () => {
+describe('threads that exit or break', () => {
+  it('retry repeatable tasks, keep queued tasks, and fail the rest', async () => {
     const { pool, threads } = createSupervisedWorkerPool({ threads: 2 });
     await threads.start(never);
     const [repeatable, once] = [createCells(), createCells()];
@@ -491,7 +491,7 @@ describe('threads that end or break', () => {
     await pool.close();
   });
 
-  it('tell that they are broken when no worker can start, and strand nothing', async () => {
+  it('report that they are broken when no worker can start, and leave no task pending', async () => {
     const entry = new URL('./no-such-module.ts', import.meta.url);
     const facts: WorkerPoolFact[] = [];
     const onFact = (fact: WorkerPoolFact): void => void facts.push(fact);

@@ -4,7 +4,7 @@ import { pageWorld } from '../support/inspector/page-world.ts';
 import { needs } from '../support/needs.ts';
 
 describe('the inspector in Chromium', needs('chromium'), () => {
-  it('shows the chosen actor, and lights its states and the transition it took', async () => {
+  it('shows the selected actor, and highlights its states and its last transition', async () => {
     await using browser = await launchBrowser();
     await using at = await pageWorld(browser);
     await at.select('door');

@@ -8,7 +8,7 @@ import { meshWorld } from '../support/mesh/world.ts';
 import { until } from '../support/until.ts';
 
 describe('a runtime that is killed', () => {
-  it('adopts the living instances at its next start, and loses none', async () => {
+  it('adopts the running instances at its next start, and loses none', async () => {
     await using world = await meshWorld();
     const digest = await world.spore({ version: '1.0.0' });
     const homeId = await (async () => {

@@ -17,7 +17,7 @@ const SERVER = `console.log('ready'); require('http').createServer((_, to) => to
 const run = execa({ reject: false, stdin: 'ignore' });
 
 describe('mesh access over SSH', needsSshd, () => {
-  it('lets each key do what it may with its app, and nothing else', async () => {
+  it('lets each key run only what its role allows on its app', async () => {
     await using world = await meshWorld();
     const running = await world.start();
     const control = await serveControl(running, { home: world.home });

@@ -28,7 +28,7 @@ const get = (port: number, ca: string): Promise<number> =>
   });
 
 describe('mesh up --listen --email', needs('pebble', 'openssl'), () => {
-  it('serves an app by HTTPS, also after kill -9 in the middle of an order', async () => {
+  it('serves an app over HTTPS, even after kill -9 during a certificate order', async () => {
     await using world = await meshWorld();
     using folder = scratch();
     // Asks for the answer to a challenge come here at first, and get none.

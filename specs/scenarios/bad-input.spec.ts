@@ -311,8 +311,8 @@ async function refusalOf(commands: CommandHost, line: string): Promise<Row | str
     : `${line}: no hint in ${stdout}`;
 }
 
-describe('mesh COMMAND with input that it cannot use', () => {
-  it('says why by code, what to do, and ends with the code of that kind', async () => {
+describe('mesh COMMAND with invalid input', () => {
+  it('prints an error code and a hint, and exits with the matching exit code', async () => {
     using dir = scratch();
     await writeFiles(dir);
     const running = await startMesh({ home: dir.file('.mesh'), port: 0, nodes: 1 });
@@ -328,7 +328,7 @@ describe('mesh COMMAND with input that it cannot use', () => {
     }
   });
 
-  it('is shown for every command', () => {
+  it('has a test case for every command', () => {
     const shown = ROWS.map(([line]) => line);
     const missing = COMMANDS.filter(
       ({ name, isHidden }) =>

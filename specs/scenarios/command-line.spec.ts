@@ -47,7 +47,7 @@ describe('mesh COMMAND -', () => {
 });
 
 describe('mesh COMMAND --json with a closed stdin', () => {
-  it('gives the rows of ps with exactly the fields that scripts use', async () => {
+  it('prints the rows of ps with exactly the fields that scripts use', async () => {
     await using at = await world();
     const { exitCode, stdout, stderr } = await at.mesh('ps', '--json');
     expect([exitCode, stderr]).toEqual([0, '']);
@@ -60,14 +60,14 @@ describe('mesh COMMAND --json with a closed stdin', () => {
   it.each([
     ['status', (fake: FakeMesh) => fake.status('hello')],
     ['history', (fake: FakeMesh) => fake.history('hello')],
-  ] as const)('gives %s as the mesh does', async (command, expected) => {
+  ] as const)('prints %s as the mesh returns it', async (command, expected) => {
     await using at = await world();
     const { exitCode, stdout } = await at.mesh(command, 'hello', '--json');
     expect(exitCode).toBe(0);
     expect(json(stdout)).toEqual(await expected(at.fake));
   });
 
-  it('gives the tree', async () => {
+  it('prints the tree', async () => {
     await using at = await world();
     const { stdout } = await at.mesh('tree', '--json');
     expect(json(stdout)).toEqual(await at.fake.describe());
@@ -78,21 +78,21 @@ describe('mesh COMMAND --json with a closed stdin', () => {
     [['restart', 'hello']],
     [['rollback', 'hello']],
     [['run', 'hello', DIGEST_2, '--min', '1', '--max', '2']],
-  ])('ends %j with the deployment', async (args) => {
+  ])('prints the deployment at the end of %j', async (args) => {
     await using at = await world();
     const { exitCode, stdout } = await at.mesh(...args, '--json');
     expect(exitCode).toBe(0);
     expect(json(stdout)).toMatchObject({ app: 'hello', generation: 2, outcome: 'succeeded' });
   });
 
-  it('gives a line for each step of a followed run', async () => {
+  it('prints a line for each step of a followed run', async () => {
     await using at = await world();
     const { stdout } = await at.mesh('run', 'hello', DIGEST_2, '--json', '--follow');
     const steps = stdout.trim().split('\n').map(json);
     expect(steps).toMatchObject([{ serving: 0 }, { serving: 1 }, { serving: 2 }]);
   });
 
-  it('stops and removes', async () => {
+  it('stops and removes an app', async () => {
     await using at = await world();
     expect(json((await at.mesh('stop', 'hello', '--json')).stdout)).toMatchObject({
       intent: 'stop',
@@ -103,7 +103,7 @@ describe('mesh COMMAND --json with a closed stdin', () => {
     });
   });
 
-  it('checks the place, explains, completes, lists trust', async () => {
+  it('prints JSON for doctor, explain, completion and trust ls', async () => {
     await using at = await world();
     const doctor = await at.mesh('doctor', '--json', '--port', '0');
     expect((json(doctor.stdout) as { check: string }[]).map(({ check }) => check)).toContain(
@@ -118,7 +118,7 @@ describe('mesh COMMAND --json with a closed stdin', () => {
     expect(json((await at.mesh('logs', 'hello', '--json')).stdout)).toEqual([]);
   });
 
-  it('gives the error of every command in JSON', async () => {
+  it('prints the error of every command as JSON', async () => {
     using dir = scratch();
     await using commands = startCommandHost(dir.path);
     for (const { name } of COMMANDS) {
@@ -135,7 +135,7 @@ describe('mesh COMMAND --json with a closed stdin', () => {
 });
 
 describe('mesh', () => {
-  it('keeps data apart from all else', async () => {
+  it('prints data on stdout and progress on stderr', async () => {
     await using at = await world();
     const { stdout, stderr } = await at.mesh('run', 'hello', DIGEST_2);
     expect(stdout).toBe('hello generation 2 succeeded: 1.0.0 222222222222\n');
@@ -148,7 +148,7 @@ describe('mesh', () => {
     ]);
   });
 
-  it('lists all apps where status is given none', async () => {
+  it('lists all apps if status is given no app', async () => {
     await using at = await world();
     await at.mesh('run', 'another', DIGEST_2);
     const { stdout } = await at.mesh('status');
@@ -162,7 +162,7 @@ describe('mesh', () => {
     expect((json(rows) as { app: string }[]).map(({ app }) => app)).toEqual(['another', 'hello']);
   });
 
-  it('names the apps that still run by a key that is removed, and stops them when asked', async () => {
+  it('lists the running apps that were signed with a removed key, and stops them on request', async () => {
     const fake = createFakeMesh();
     await using at = await world(fake);
     await at.mesh('keygen', 'me');
@@ -176,7 +176,7 @@ describe('mesh', () => {
     expect(fake.calls).toContainEqual({ method: 'stop', argument: 'hello' });
   });
 
-  it('says nothing but data and errors under --progress quiet', async () => {
+  it('prints only data and errors with --progress quiet', async () => {
     await using at = await world();
     const { stderr } = await at.mesh('run', 'hello', DIGEST_2, '--progress', 'quiet');
     expect(stderr).toBe('');
@@ -190,7 +190,7 @@ describe('mesh', () => {
     expect(Math.max(...rows.map(({ length }) => length))).toBeLessThanOrEqual(80);
   });
 
-  it('measures the instances of all machines once where no terminal is', async () => {
+  it('measures the instances of all servers once if there is no terminal', async () => {
     const fake = createFakeMesh();
     const [row] = await fake.ps();
     const rows = [
@@ -226,7 +226,7 @@ describe('mesh', () => {
     expect((await at.mesh('top')).stdout).toMatch(/^INSTANCE +NODE +PID +CPU +MEMORY\n/);
   });
 
-  it('merges logs by their times', async () => {
+  it('merges logs by timestamp', async () => {
     await using at = await world();
     const ago = (minutes: number) => new Date(Date.now() - minutes * 60_000).toISOString();
     mkdirSync(at.dir.file('.mesh/logs/hello'), { recursive: true });
@@ -243,7 +243,7 @@ describe('mesh', () => {
     expect(all).toMatchObject([{ instance: 'hello-2' }, { instance: 'hello-1' }, { line: 'now' }]);
   });
 
-  it('says the next command where there is nothing to list', async () => {
+  it('suggests the next command if there is nothing to list', async () => {
     await using at = await world(createFakeMesh({ empty: true }));
     const { exitCode, stdout, stderr } = await at.mesh('ps');
     expect([exitCode, stdout]).toEqual([0, '']);
@@ -251,7 +251,7 @@ describe('mesh', () => {
     expect((await at.mesh('ps', '--json')).stdout).toBe('[]\n');
   });
 
-  it('shows what a deployment that was reverted left behind', async () => {
+  it('shows what a reverted deployment left behind', async () => {
     await using at = await world();
     at.fake.next = {
       outcome: 'reverted',
@@ -303,7 +303,7 @@ describe('mesh', () => {
     expect(json(stdout)).toMatchObject({ error: { code } });
   });
 
-  it('follows no longer than it is told', async () => {
+  it('stops following a deployment after --timeout', async () => {
     await using at = await world();
     at.fake.beforeEnd = () => new Promise(() => undefined);
     const args = ['run', 'hello', DIGEST_2, '--timeout', '1', '--json'];
@@ -312,14 +312,14 @@ describe('mesh', () => {
     expect(json(stdout)).toMatchObject({ error: { code: 'MESH_ERR_CLI_TIMED_OUT' } });
   });
 
-  it('does not wait when it is detached', async () => {
+  it('does not wait with --detach', async () => {
     await using at = await world();
     const { exitCode, stdout } = await at.mesh('run', 'hello', DIGEST_2, '--detach');
     expect([exitCode, stdout]).toEqual([0, '2\n']);
     expect(at.fake.calls.map(({ method }) => method)).toEqual(['run']);
   });
 
-  it('ends well for a reader that leaves early', async () => {
+  it('exits cleanly if its reader closes the pipe early', async () => {
     await using at = await world();
     const script = 'set -o pipefail; "$0" "$1" ps | head -1; echo "$?"';
     const bash = execa({ cwd: at.dir.path, stripFinalNewline: false });
@@ -328,7 +328,7 @@ describe('mesh', () => {
     expect(stderr).toBe('');
   });
 
-  it('has colours for a terminal alone, and none under NO_COLOR', async () => {
+  it('uses colours only on a terminal, and never with NO_COLOR', async () => {
     await using at = await world();
     const escape = '\u001B[';
     expect((await at.mesh('tree')).stdout).not.toContain(escape);
@@ -339,14 +339,14 @@ describe('mesh', () => {
     expect(without.stdout).not.toContain(escape);
   });
 
-  it('starts without streams to write to', async () => {
+  it('starts without output streams', async () => {
     using dir = scratch();
     const args = ['-c', '"$0" "$1" trust ls <&- >&- 2>&-', process.execPath, MESH_MAIN];
     const { status } = spawnSync('bash', args, { cwd: dir.path });
     expect(status).toBe(0);
   });
 
-  it('takes settings from flags before variables before the project file', async () => {
+  it('prefers flags to environment variables, and variables to the project file', async () => {
     using dir = scratch();
     writeFileSync(dir.file('mesh.toml'), 'home = "from-file"\n');
     const homeOf = async (args: string[], env: Record<string, string>) => {

@@ -18,7 +18,7 @@ const isQuiet = async (mesh: Mesh, count: number): Promise<boolean> => {
 };
 
 describe('a deployment', () => {
-  it('places one instance per node between min and max, and more where min asks for it', async () => {
+  it('places one instance per agent between min and max, and more if min requires it', async () => {
     await using world = await meshWorld();
     const mesh = await world.start();
     const digest = await world.spore({ version: '1.0.0' });
@@ -40,7 +40,7 @@ describe('a deployment', () => {
     expect((await load.stop()).failures).toEqual([]);
   });
 
-  it('goes back with rollback, starts anew with restart, and remembers all of it', async () => {
+  it('supports rollback and restart, and records both in its history', async () => {
     await using world = await meshWorld();
     const mesh = await world.start();
     await deploy(mesh, await world.spore({ version: '1.0.0' }));
@@ -112,7 +112,7 @@ describe('a deployment', () => {
     expect(await versionsOf(mesh)).toEqual(['2.0.0', '2.0.0', '2.0.0']);
   });
 
-  it('stops, runs again, and is forgotten', async () => {
+  it('can be stopped, run again, and removed', async () => {
     await using world = await meshWorld();
     const mesh = await world.start();
     const digest = await world.spore({ version: '1.0.0' });
@@ -131,7 +131,7 @@ describe('a deployment', () => {
     expect(asked).toBe('MESH_ERR_FABRIC_UNKNOWN_APP');
   });
 
-  it('is refused where the budget cannot hold min, and limited by it below max', async () => {
+  it('is refused if min exceeds the budget, and is capped by the budget below max', async () => {
     await using world = await meshWorld();
     const mesh = await world.start();
     const digest = await world.spore({ version: '1.0.0' });
@@ -144,7 +144,7 @@ describe('a deployment', () => {
     expect(await activeOf(mesh)).toHaveLength(2);
   });
 
-  it('refuses an older spore where only newer ones are asked for', async () => {
+  it('refuses an older spore if only newer ones are allowed', async () => {
     await using at = await meshWorld();
     const [first, second] = [
       await at.spore({ version: '1.9.0' }),
@@ -161,7 +161,7 @@ describe('a deployment', () => {
     expect(await ended(await run(second))).toBe('succeeded');
   });
 
-  it('is refused where the spore has another name, unless that is allowed', async () => {
+  it('is refused if the spore has a different name, unless that is allowed', async () => {
     await using world = await meshWorld();
     const mesh = await world.start();
     const digest = await world.spore({ version: '1.0.0' });
@@ -206,7 +206,7 @@ describe('a deployment', () => {
     expect((await mesh.ps()).map(({ pid }) => pid).toSorted()).toEqual(before);
   });
 
-  it('shows a crash loop as such, and ends it with the next good version', async () => {
+  it('reports a crash loop, which the next good version ends', async () => {
     await using world = await meshWorld();
     const mesh = await world.start({ nodes: 1 });
     const dying = await world.spore({ version: '1.0.0', mode: 'exit_after:1000:4' });
@@ -224,7 +224,7 @@ describe('a deployment', () => {
   });
 });
 
-it('takes back code alone, or settings too, and knows what they were', async () => {
+it('rolls back only the code, or the settings too, and records the earlier settings', async () => {
   await using world = await meshWorld();
   const mesh = await world.start({ nodes: 1 });
   const [one, two] = [

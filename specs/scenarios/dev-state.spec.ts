@@ -8,7 +8,7 @@ import { bannerOf } from '../support/mesh/dev-banner.ts';
 import { scratch } from '../support/scratch.ts';
 
 describe('mesh dev', () => {
-  it('starts again on its state without doing anything twice', async () => {
+  it('restarts from its state without repeating any step', async () => {
     using folder = scratch();
     const options = { cwd: folder.path };
     const first = startMeshCommand(['dev', '--port', '0', '--nodes', '2'], options);

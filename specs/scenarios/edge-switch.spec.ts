@@ -140,7 +140,7 @@ describe('fifty switches under constant load', needs('openssl'), () => {
     });
   });
 
-  it('fail no request either when old instances are killed without a drain, if it may be repeated', async () => {
+  it('fail no retryable request when old instances are killed without a drain', async () => {
     await using world = await startEdge();
     const start = (name: string): Promise<Upstream> =>
       world.http((_, response) => void response.end(name));
@@ -175,7 +175,7 @@ describe('fifty switches under constant load', needs('openssl'), () => {
 });
 
 describe('a thousand slow clients', () => {
-  it('cost bounded memory, starve nobody, and are gone after the head timeout', async () => {
+  it('use bounded memory, starve no other client, and are closed after the header timeout', async () => {
     const clock = new VirtualClock(0);
     const ok: RequestListener = (_, response) => void response.end('ok');
     await using world = await startEdgeFor(ok, { headTimeoutMs: 4_000 }, {}, { clock });

@@ -52,7 +52,7 @@ describe('a fabric between processes', () => {
     expect(outcomes).toEqual(['pending', ...Array.from({ length: 99 }, () => 'superseded')]);
   });
 
-  it('is made once when several processes open it at once', async () => {
+  it('is created once when several processes open it concurrently', async () => {
     using folder = scratch();
     const path = folder.file('fabric.sqlite');
     const names = ['a', 'b', 'c', 'd'];
@@ -66,7 +66,7 @@ describe('a fabric between processes', () => {
 });
 
 describe('a fabric whose process is killed', () => {
-  it('keeps every acknowledged plan, and no half of another', async () => {
+  it('keeps every acknowledged plan, and no partial plan', async () => {
     using folder = scratch();
     const path = folder.file('fabric.sqlite');
     {
@@ -92,7 +92,7 @@ describe('a fabric whose process is killed', () => {
     expect(last).toBeGreaterThan(KILLS);
   });
 
-  it('keeps every acknowledged instance, and switches endpoints whole', async () => {
+  it('keeps every acknowledged instance, and switches endpoints atomically', async () => {
     using folder = scratch();
     const path = folder.file('fabric.sqlite');
     for (let kill = 1; kill <= KILLS; kill++) {

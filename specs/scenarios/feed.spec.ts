@@ -17,7 +17,7 @@ describe('the feed in Chromium', needs('chromium'), () => {
     return () => browser.close();
   });
 
-  it('shows what is there, and messages as they arrive, newest first', async () => {
+  it('shows existing and arriving messages, newest first', async () => {
     await using at = await feedWorld();
     await at.source.post({ text: 'before' });
     await using open = await openPage(at.feed.invite(), browser);
@@ -31,7 +31,7 @@ describe('the feed in Chromium', needs('chromium'), () => {
     expect(open.errors).toEqual([]);
   });
 
-  it('posts as the peer, by keyboard too, and shows what a stranger writes as text', async () => {
+  it("posts as the peer, also by keyboard, and renders a stranger's message as plain text", async () => {
     await using at = await feedWorld();
     await using open = await openPage(at.feed.invite(), browser);
     const { page } = open;
@@ -53,7 +53,7 @@ describe('the feed in Chromium', needs('chromium'), () => {
     expect(open.errors).toEqual([]);
   });
 
-  it('searches all messages, also those that it has not loaded, and goes on with new ones', async () => {
+  it('searches all messages, including unloaded ones, and keeps matching new ones', async () => {
     await using at = await feedWorld();
     await at.source.post({ text: 'the Door is open' });
     await Promise.all(
@@ -75,7 +75,7 @@ describe('the feed in Chromium', needs('chromium'), () => {
     expect(open.errors).toEqual([]);
   });
 
-  it('marks what is not verified, until its author is known', async () => {
+  it('marks a message as unverified until its author is known', async () => {
     await using at = await feedWorld();
     await using open = await openPage(at.feed.invite(), browser);
     const { page } = open;
@@ -86,7 +86,7 @@ describe('the feed in Chromium', needs('chromium'), () => {
     expect(await shown(page)).toEqual(['who am I?']);
   });
 
-  it('sends to one peer or to a group, which may come while the page is open', async () => {
+  it('sends to one peer or to a group, even one joined while the page is open', async () => {
     await using at = await feedWorld();
     await at.meet(await at.hear('I am Ann'));
     await at.source.addPeer({ publicKey: at.strangerKey, name: 'ann' });
@@ -110,7 +110,7 @@ describe('the feed in Chromium', needs('chromium'), () => {
     expect(open.errors).toEqual([]);
   });
 
-  it('answers a message where it was said', async () => {
+  it('replies to a message in its original conversation', async () => {
     await using at = await feedWorld();
     await at.meet(await at.hear('who is there?'));
     await using open = await openPage(at.feed.invite(), browser);
@@ -123,7 +123,7 @@ describe('the feed in Chromium', needs('chromium'), () => {
     await page.getByLabel('Post to everyone').waitFor();
   });
 
-  it('marks what is new since somebody looked last', async () => {
+  it('marks messages that arrived since the last visit', async () => {
     await using at = await feedWorld();
     await at.meet(await at.hear('new to you'));
     const mark = (page: Page) =>
@@ -136,7 +136,7 @@ describe('the feed in Chromium', needs('chromium'), () => {
     expect(await mark(second.page).count()).toBe(0);
   });
 
-  it('mutes and blocks an author, and takes that back', async () => {
+  it('mutes and blocks an author, and undoes both', async () => {
     await using at = await feedWorld();
     await at.source.post({ text: 'hello' });
     await at.meet(await at.hear('buy now'));
@@ -163,7 +163,7 @@ describe('the feed in Chromium', needs('chromium'), () => {
     expect(open.errors).toEqual([]);
   });
 
-  it('misses nothing while its stream is broken', async () => {
+  it('misses no message while its stream is disconnected', async () => {
     await using at = await feedWorld();
     await at.source.post({ text: 'one' });
     const context = await browser.newContext();
@@ -186,7 +186,7 @@ describe('the feed in Chromium', needs('chromium'), () => {
     await context.close();
   });
 
-  it('can be used by everybody: axe finds nothing, in light and in dark', async () => {
+  it('has no accessibility violations in axe, in light and dark mode', async () => {
     await using at = await feedWorld();
     await at.source.post({ text: 'hello' });
     await at.hear('a stranger');

@@ -118,7 +118,7 @@ describe('git push', needs('git', 'sshd'), () => {
     expect(await (await fetch(`${at.control.edgeUrl}/other/`)).text()).toBe('one and\ntwo');
   });
 
-  it('deploys the main branch, and refuses what does not start', async () => {
+  it('deploys the main branch, and refuses a version that does not start', async () => {
     await using at = await pushWorld();
     const first = await at.commit('Open the "shop" 💥', 'one');
     const pushed = await at.git('push', 'mesh', 'main');
@@ -172,7 +172,7 @@ describe('git push', needs('git', 'sshd'), () => {
     expect(failed.text).toContain('exited with code 3');
   });
 
-  it('says which files a push does not bring', async () => {
+  it('lists the files that a push does not include', async () => {
     await using at = await pushWorld();
     const pointer = 'version https://git-lfs.github.com/spec/v1\noid sha256:0\nsize 1\n';
     at.write('logo.psd', pointer.padEnd(120, '\n'));
@@ -191,7 +191,7 @@ describe('git push', needs('git', 'sshd'), () => {
     expect(text).toContain('Cannot start the pushed code');
   });
 
-  it('lets one of two pushes wait, and refuses it when the branch has moved', async () => {
+  it('queues one of two concurrent pushes, and refuses it if the branch has moved', async () => {
     await using at = await pushWorld();
     await at.commit('First', 'first');
     await at.git('push', 'mesh', 'main');
@@ -210,7 +210,7 @@ describe('git push', needs('git', 'sshd'), () => {
     expect(await at.control.history('shop')).toHaveLength(2);
   });
 
-  it('ends the push and the build of a user who is removed', async () => {
+  it('aborts the push and the build of a user who is removed', async () => {
     await using at = await pushWorld();
     await at.create('--build', 'echo building; while :; do sleep 1; done');
     await at.mesh('access', 'add', at.sshd.keyOf('alice'), '--name', 'alice', '--app', 'shop');
@@ -227,7 +227,7 @@ describe('git push', needs('git', 'sshd'), () => {
     expect(await at.control.history('shop')).toHaveLength(1);
   });
 
-  it('lets a person push to the repositories of his apps alone, also a branch `master`', async () => {
+  it('lets users push only to the repositories of their apps, including a branch `master`', async () => {
     await using at = await pushWorld();
     await at.mesh('git', 'rm', 'shop');
     const alice = at.sshd.keyOf('alice');

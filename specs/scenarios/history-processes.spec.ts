@@ -47,7 +47,7 @@ async function chainOf(history: History): Promise<string[]> {
 }
 
 describe('a history in SQLite, between processes', () => {
-  it(`gives each of ${WRITERS} racing writers its wins, and loses none`, async () => {
+  it(`loses no successful write of ${WRITERS} racing writers`, async () => {
     using folder = scratch();
     const path = folder.file('history');
     const names = Array.from({ length: WRITERS }, (_, index) => `w${index}`);

@@ -7,8 +7,8 @@ import { faultsOf } from '../support/inspector/page-world.ts';
 import { needs } from '../support/needs.ts';
 import { startPostgres } from '../support/postgres.ts';
 
-describe('the page of a cluster', needs('chromium', 'postgres'), () => {
-  it('shows waiting mail, processes, dead letters, and an actor that it finds by key', async () => {
+describe("the inspector's view of a cluster", needs('chromium', 'postgres'), () => {
+  it('shows queued messages, processes and dead letters, and finds an actor by key', async () => {
     await using postgres = await startPostgres();
     await using trees = new AsyncDisposableStack();
     const join = async (name, owns) => {

@@ -13,7 +13,7 @@ const STUCK = 100;
 const VOUCHER = '<img src=x onerror=alert(1)>';
 
 describe('operating keyed actors in the inspector', needs('chromium'), () => {
-  it('gets stuck orders going again, and loses or repeats nothing', async () => {
+  it('recovers stuck orders, and loses or repeats nothing', async () => {
     using journal = journalInMemory();
     await using trees = new AsyncDisposableStack();
     const charged = [];

@@ -35,7 +35,7 @@ const focused = (page: Page): Promise<string> =>
       (one.getAttribute('aria-label') ?? one.innerText ?? '').trim().split('\\n')[0])(document)`,
   );
 
-describe("the inspector's pages in Chromium", needs('chromium'), () => {
+describe('the dashboard and the inspector in Chromium', needs('chromium'), () => {
   let browser: Browser;
   const world = (options?: PageWorldOptions) => pageWorld(browser, options);
 
@@ -44,7 +44,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     return () => browser.close();
   });
 
-  it('counts on the chart of a machine who stands where, and leads to them', async () => {
+  it('counts the actors in each state of a statechart, and links to them', async () => {
     await using at = await world();
     at.tree.send('house/window', { type: 'open' });
     await at.open('Machines');
@@ -56,7 +56,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     expect(at.page.url()).toMatch(/#\/actors\?filter=machine%3Adoor$/);
   });
 
-  it('draws of 300 apps those in sight, and says when the mesh is gone', async () => {
+  it('renders only the visible rows of 300 apps, and reports a lost connection to the mesh', async () => {
     const mesh = sampleMesh();
     const [hello] = await mesh.apps();
     const apps = Array.from({ length: 300 }, (_, nth) => ({ ...hello, app: `app-${100 + nth}` }));
@@ -95,7 +95,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     );
   });
 
-  it('says what is wrong with machines, and shows the actors of another one', async () => {
+  it('shows the problems of servers, and the actors of another server', async () => {
     await using beta = await inspectorWorld({}, { mesh: sampleMesh() });
     beta.tree.send('house/door', { type: 'open' });
     const machines = ['alpha', 'beta'].map((name) => ({ name, nodes: [] }));
@@ -114,7 +114,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     await at.page.getByText('The disk of beta is full.').waitFor();
   });
 
-  it('paints what specs took of a machine, and says what they never took', async () => {
+  it("shows a machine's test coverage, and lists the uncovered transitions", async () => {
     using folder = scratch();
     await using at = await world({ sources: { coverageDir: folder.path } });
     await at.open('Machines');
@@ -137,7 +137,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     await at.page.getByRole('cell', { name: '33 %' }).waitFor();
   });
 
-  it('opens on the apps of a mesh, on a phone, too', async () => {
+  it('opens on the list of apps, also on a phone', async () => {
     await using at = await world({ sources: { mesh: sampleMesh() } });
     const viewport = { width: 390, height: 844 };
     await using phone = await openPage(at.inspector.invite(), browser, { viewport });
@@ -169,7 +169,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     expect(phone.errors).toEqual([]);
   });
 
-  it('says of a failing app what happens, how often, and what helps', async () => {
+  it('shows how and how often an app fails, with a hint', async () => {
     const mesh = failingMesh();
     await using at = await world({ allowSend: true, sources: { mesh } });
     await at.open('Apps');
@@ -190,7 +190,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     expect(await faultsOf(at.page)).toEqual([]);
   });
 
-  it('says above the apps what is wrong beside them, and what to type', async () => {
+  it('shows other problems above the apps, with the command to run', async () => {
     const text = 'The disk of alpha is full: 12 MB are left.';
     const troubles = async () => [{ app: null, text, command: 'mesh node ls' }];
     await using at = await world({ sources: { mesh: { ...sampleMesh(), problems: troubles } } });
@@ -225,7 +225,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     expect(await faultsOf(at.page)).toEqual([]);
   });
 
-  it('rolls back where that is allowed, says what comes of it, and how it went', async () => {
+  it('rolls back if allowed, previews the effect, and reports the result', async () => {
     const mesh = sampleMesh();
     await mesh.fake.run({ app: 'hello', digest: '2'.repeat(64), min: 2, max: 2 });
     await using at = await world({ allowSend: true, sources: { mesh } });
@@ -245,7 +245,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     await at.page.locator('.log .audit', { hasText: 'rolled back to generation 1' }).waitFor();
   });
 
-  it('shows the machines, those that do not answer first', async () => {
+  it('lists the servers, unreachable ones first', async () => {
     await using at = await world({ sources: { mesh: sampleMesh() } });
     await at.open('Servers');
     await at.page.getByText('1 of 2 reachable').waitFor();
@@ -257,7 +257,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     expect(await faultsOf(at.page)).toEqual([]);
   });
 
-  it('shows the mesh: its Coordinator, its certificates and how long they last', async () => {
+  it("shows the mesh's Coordinator, its certificates and their expiry", async () => {
     await using at = await world({ sources: { mesh: sampleMesh() } });
     await at.open('Servers');
     await at.page.getByText('Access, Coordinator').click();
@@ -277,7 +277,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     expect(await picture.getAttribute('aria-label')).toContain('Coordinator: recovering');
   });
 
-  it('says who may speak to whom, and whom the manifest lets in', async () => {
+  it('shows which connections are allowed, and which identities the manifest allows', async () => {
     await using at = await world({ sources: { mesh: guardedMesh() } });
     await at.open('Servers');
     await at.page.getByText('Access, Coordinator').click();
@@ -298,7 +298,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     expect(at.errors).toEqual([]);
   });
 
-  it('shows public and private messages as they arrive, and marks what was unverified', async () => {
+  it('shows public and private messages as they arrive, and marks unverified ones', async () => {
     const mesh = sampleMesh();
     await using at = await world({ sources: { mesh } });
     await at.open('Messages');
@@ -312,7 +312,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     expect(await feed.locator('.unverified').count()).toBe(1);
   });
 
-  it('has no tabs of a mesh for a plain tree, and says at their addresses what brings them', async () => {
+  it('hides the mesh tabs for a plain tree, and explains at their URLs how to get them', async () => {
     await using at = await world();
     expect(await at.page.locator('nav a').allInnerTexts()).toEqual([
       'Actors',
@@ -326,7 +326,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     }
   });
 
-  it('invites to speak where nobody has said anything yet', async () => {
+  it('invites a first message when the feed is empty', async () => {
     const mesh = { ...sampleMesh(), messages: async () => [], peers: async () => [] };
     await using at = await world({ sources: { mesh } });
     await at.open('Messages');
@@ -335,7 +335,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     await at.page.getByText('no sync yet').waitFor();
   });
 
-  it('filters the whole log in the words of the tree, and gives it as JSONL', async () => {
+  it("filters the whole event log with the tree's filter syntax, and exports it as JSONL", async () => {
     await using at = await world();
     at.tree.send('house/door', { type: 'open' });
     at.tree.send('house/door', { type: 'slam' });
@@ -353,7 +353,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     expect(rows.map((row) => (JSON.parse(row) as { text: string }).text)).toEqual(['open', 'slam']);
   });
 
-  it('shows a recording as if it were live, at every moment of it, and goes back', async () => {
+  it('replays a recording at any point in time, and returns to the live view', async () => {
     using folder = scratch();
     await using at = await world();
     const file = join(folder.path, 'house.jsonl');
@@ -377,7 +377,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     expect(at.errors).toEqual([]);
   });
 
-  it('refuses what is no recording, and stays where it is', async () => {
+  it('refuses an invalid recording, and keeps the current view', async () => {
     using folder = scratch();
     await using at = await world({ hash: '#/events' });
     const file = join(folder.path, 'notes.jsonl');
@@ -387,7 +387,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     expect(await at.page.locator('.pulse.live').count()).toBe(1);
   });
 
-  it('gives the shown chart as a picture that stands alone, as Mermaid and as data', async () => {
+  it('exports the current statechart as a standalone image, as Mermaid and as data', async () => {
     await using at = await world();
     await at.select('door');
     at.tree.send('house/door', { type: 'open' });
@@ -410,7 +410,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     expect(JSON.parse((await take('JSON')).text)).toEqual(chart);
   });
 
-  it('keeps light or dark as it was chosen, against the system', async () => {
+  it('keeps the chosen light or dark theme over the system preference', async () => {
     await using at = await world();
     await at.page.emulateMedia({ colorScheme: 'dark' });
     await at.page.locator('html[data-theme=dark]').waitFor();
@@ -420,24 +420,27 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     expect(await at.page.locator('html').getAttribute('data-theme')).toBe('light');
   });
 
-  it.each(['light', 'dark'] as const)('has no fault that axe finds, in %s mode', async (theme) => {
-    await using at = await world({ allowSend: true, sources: { mesh: sampleMesh() } });
-    await at.page.emulateMedia({ colorScheme: theme });
-    await at.select('door');
-    at.tree.send('house/door', { type: 'open' });
-    await at.page.locator('.edge.taken').waitFor();
-    expect(await faultsOf(at.page)).toEqual([]);
-    await at.page.getByRole('button', { name: 'close', exact: true }).click();
-    expect(await faultsOf(at.page)).toEqual([]);
-    await at.page.keyboard.press('Escape');
-    for (const name of PAGES) {
-      await at.open(name);
-      await at.page.locator('table, .posts, .list, .flow-list').first().waitFor();
-      expect(await faultsOf(at.page), name).toEqual([]);
-    }
-  });
+  it.each(['light', 'dark'] as const)(
+    'has no accessibility violations in axe, in %s mode',
+    async (theme) => {
+      await using at = await world({ allowSend: true, sources: { mesh: sampleMesh() } });
+      await at.page.emulateMedia({ colorScheme: theme });
+      await at.select('door');
+      at.tree.send('house/door', { type: 'open' });
+      await at.page.locator('.edge.taken').waitFor();
+      expect(await faultsOf(at.page)).toEqual([]);
+      await at.page.getByRole('button', { name: 'close', exact: true }).click();
+      expect(await faultsOf(at.page)).toEqual([]);
+      await at.page.keyboard.press('Escape');
+      for (const name of PAGES) {
+        await at.open(name);
+        await at.page.locator('table, .posts, .list, .flow-list').first().waitFor();
+        expect(await faultsOf(at.page), name).toEqual([]);
+      }
+    },
+  );
 
-  it('takes the focus through the page in the order in which it is read', async () => {
+  it('moves the keyboard focus in reading order', async () => {
     await using at = await world({ hash: '#/actors/house/door', sources: { mesh: sampleMesh() } });
     await at.page.locator('svg.chart').waitFor();
     const seen: string[] = [];

@@ -13,7 +13,7 @@ const INSTANCES = 8;
 const NODES = Array.from({ length: INSTANCES }, (_, index) => `node-${index + 1}`);
 
 describe('instances that are killed', () => {
-  it('are all respawned, with no orphan, no duplicate, and the endpoint table right', async () => {
+  it('are all restarted, with no orphan, no duplicate, and a correct endpoint table', async () => {
     await using world = await meshWorld();
     const mesh = await world.start({ nodes: INSTANCES });
     await deploy(mesh, await world.spore({ version: '1.0.0' }), { min: INSTANCES, max: INSTANCES });

@@ -12,7 +12,7 @@ import { startPostgres } from '../support/postgres.ts';
 import { eventually, until } from '../support/until.ts';
 
 it(
-  'loses no order and leaves none stuck when the version is switched and a plug is pulled',
+  'keyed actors lose no order and leave none stuck through a new version and a server failure',
   needs('root', 'ip', 'etcd', 'curl', 'postgres'),
   async () => {
     const { actors } = await builtPackage();

@@ -54,7 +54,7 @@ describe('a laptop and a server', here, () => {
   });
 
   it.each(['root', 'ada'])(
-    'installs, sets up, deploys by HTTPS and looks, logged in as %s',
+    'installs, sets up, deploys over HTTPS and inspects, logged in as %s',
     async (user) => {
       await using world = await openWorld({ hosts: [HOST] });
       const { laptop, server } = world;
@@ -94,7 +94,7 @@ describe('a laptop and a server', here, () => {
     },
   );
 
-  it('leaves nginx its ports, and goes on where it was interrupted', async () => {
+  it("leaves nginx's ports alone, and resumes an interrupted setup", async () => {
     await using world = await openWorld({ hosts: [HOST], laptop: { hasMesh: true } });
     const { laptop, server } = world;
     writeShop(laptop);
@@ -120,7 +120,7 @@ describe('a laptop and a server', here, () => {
     );
   });
 
-  it('refuses a server without room, and changes nothing there', async () => {
+  it('refuses a server without enough disk space, and changes nothing on it', async () => {
     await using world = await openWorld({ laptop: { hasMesh: true }, server: { disk: '200m' } });
     const { exitCode, stderr } = await world.laptop.sh(`mesh --host root@${SERVER} setup`);
     expect([exitCode, stderr]).toEqual([

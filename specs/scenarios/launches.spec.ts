@@ -92,7 +92,7 @@ describe('a launch', () => {
     expect(deployment.reason?.logTail).toBeDefined();
   });
 
-  it('does not take the answer of whoever holds its port for its own', async () => {
+  it('does not mistake a response from another process on its port for its own', async () => {
     await using world = await meshWorld();
     // The service starts a thief of its own port: without its group, its environment and its mark.
     const script = `
@@ -157,7 +157,7 @@ describe('a launch', () => {
     }
   });
 
-  it('says which port is taken when the edge cannot have its own', async () => {
+  it('names the port that is in use when the edge cannot listen', async () => {
     await using world = await meshWorld();
     const holder = createServer();
     await new Promise<void>((resolve) => {

@@ -55,55 +55,59 @@ async function followHints(server: LabMachine, app: string, choice = '', file = 
   throw new Error(`The hints for ${app} go in a circle: ${typed.join(', ')}`);
 }
 
-it('leads back to running apps with its hints', needs('root', 'ip', 'etcd', 'curl'), async () => {
-  await using lab = openLab(3);
-  const [alpha, beta, successor] = lab.machines;
-  const file = join(lab.folder, 'notes.tar.gz');
-  await alpha.up('up', '--address', alpha.address, '--name', 'alpha');
-  const control = connectControl(alpha.home);
-  await beta.up('up', '--join', (await control.invite()).invitation, '--name', 'beta');
-  const data = { data: true };
-  alpha.mesh('run', 'moving', writeApp(lab, 'moving', data));
-  // Everything deployed on the drained server lands on the other one, volumes included.
-  await control.drainMachine('alpha', true);
-  alpha.mesh('run', 'notes', writeApp(lab, 'notes', data));
-  beta.mesh('run', 'single', writeApp(lab, 'single', {}), '--strategy', 'stop_first');
-  await control.drainMachine('alpha', false);
-  alpha.get('/notes/?kept');
-  alpha.mesh('data', 'export', 'notes', '-o', file);
-  const slow = `setTimeout(() => { ${NOTES} }, process.env.MESH_NODE === 'beta' ? 120000 : 0);`;
-  beta.mesh('run', 'first', writeApp(lab, 'first', data, slow), '--detach');
-  using deploying = alpha.follow('run', 'notes', writeApp(lab, 'notes', data, NEVER_LISTENS));
-  await until(async () => (await control.status('notes')).slots[0]?.state === 'launching');
-  beta.plug(false);
-  beta.kill('');
-  await control.moveData('moving', 'beta');
+it(
+  'the hints after losing a server restore the running apps',
+  needs('root', 'ip', 'etcd', 'curl'),
+  async () => {
+    await using lab = openLab(3);
+    const [alpha, beta, successor] = lab.machines;
+    const file = join(lab.folder, 'notes.tar.gz');
+    await alpha.up('up', '--address', alpha.address, '--name', 'alpha');
+    const control = connectControl(alpha.home);
+    await beta.up('up', '--join', (await control.invite()).invitation, '--name', 'beta');
+    const data = { data: true };
+    alpha.mesh('run', 'moving', writeApp(lab, 'moving', data));
+    // Everything deployed on the drained server lands on the other one, volumes included.
+    await control.drainMachine('alpha', true);
+    alpha.mesh('run', 'notes', writeApp(lab, 'notes', data));
+    beta.mesh('run', 'single', writeApp(lab, 'single', {}), '--strategy', 'stop_first');
+    await control.drainMachine('alpha', false);
+    alpha.get('/notes/?kept');
+    alpha.mesh('data', 'export', 'notes', '-o', file);
+    const slow = `setTimeout(() => { ${NOTES} }, process.env.MESH_NODE === 'beta' ? 120000 : 0);`;
+    beta.mesh('run', 'first', writeApp(lab, 'first', data, slow), '--detach');
+    using deploying = alpha.follow('run', 'notes', writeApp(lab, 'notes', data, NEVER_LISTENS));
+    await until(async () => (await control.status('notes')).slots[0]?.state === 'launching');
+    beta.plug(false);
+    beta.kill('');
+    await control.moveData('moving', 'beta');
 
-  expect(await followHints(alpha, 'moving')).toEqual(['mesh data move moving alpha']);
-  await deploying.says('mesh node rm beta');
-  expect(await followHints(alpha, 'single')).toEqual(['mesh node rm beta']);
-  await deploying.says('mesh data import notes FILE');
-  expect(await followHints(alpha, 'notes', 'import', file)).toHaveLength(1);
-  expect(alpha.get('/notes/')).toBe('notes:kept');
-  expect((await control.status('notes')).deployments).toContainEqual(
-    expect.objectContaining({ generation: 2, outcome: 'reverted' }),
-  );
-  expect(await followHints(alpha, 'first', 'init')).toEqual([
-    'mesh data init first',
-    'mesh restart first',
-  ]);
+    expect(await followHints(alpha, 'moving')).toEqual(['mesh data move moving alpha']);
+    await deploying.says('mesh node rm beta');
+    expect(await followHints(alpha, 'single')).toEqual(['mesh node rm beta']);
+    await deploying.says('mesh data import notes FILE');
+    expect(await followHints(alpha, 'notes', 'import', file)).toHaveLength(1);
+    expect(alpha.get('/notes/')).toBe('notes:kept');
+    expect((await control.status('notes')).deployments).toContainEqual(
+      expect.objectContaining({ generation: 2, outcome: 'reverted' }),
+    );
+    expect(await followHints(alpha, 'first', 'init')).toEqual([
+      'mesh data init first',
+      'mesh restart first',
+    ]);
 
-  // The successor has a key of its own, and packages of the lost server stay trusted.
-  await successor.up('up', '--join', (await control.invite()).invitation, '--name', 'beta');
-  await until(() => successor.mesh('trust', 'ls').includes('beta'));
-  await control.drainMachine('alpha', true);
-  successor.mesh('run', 'blog', writeApp(lab, 'blog', {}));
-  successor.mesh('restart', 'single');
-  expect((await control.status('single')).slots).toMatchObject([{ node: 'beta' }]);
-});
+    // The successor has a key of its own, and packages of the lost server stay trusted.
+    await successor.up('up', '--join', (await control.invite()).invitation, '--name', 'beta');
+    await until(() => successor.mesh('trust', 'ls').includes('beta'));
+    await control.drainMachine('alpha', true);
+    successor.mesh('run', 'blog', writeApp(lab, 'blog', {}));
+    successor.mesh('restart', 'single');
+    expect((await control.status('single')).slots).toMatchObject([{ node: 'beta' }]);
+  },
+);
 
 it(
-  'prints how to start a successor like the lost server',
+  "the mesh prints how to start a replacement with the lost server's options",
   needs('root', 'ip', 'etcd', 'curl'),
   async () => {
     await using lab = openLab(3);
@@ -143,7 +147,7 @@ it(
 );
 
 it(
-  'grows with its options, drains, and shrinks without losing quorum',
+  'a mesh grows with its options, drains, and shrinks without losing quorum',
   needs('root', 'ip', 'etcd', 'curl'),
   async () => {
     await using lab = openLab(3);

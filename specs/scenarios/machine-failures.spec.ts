@@ -37,7 +37,7 @@ async function spread(machine: LabMachine): Promise<void> {
 const ALL = ['alpha', 'beta', 'gamma'];
 const ALIVE = ['alive', 'alive', 'alive'];
 
-describe('a mesh on three machines, when', need, () => {
+describe('a mesh on three servers, when', need, () => {
   let lab: Lab;
   let alpha: LabMachine;
   let beta: LabMachine;
@@ -71,7 +71,7 @@ describe('a mesh on three machines, when', need, () => {
     });
   };
 
-  it('`mesh up` is killed: its instances go on, and others take the requests', async () => {
+  it('`mesh up` is killed: its instances keep running, and other servers take the requests', async () => {
     const loads = [alpha, gamma].map((machine) => machine.load('/hello/'));
     beta.kill('main.ts');
     expect(beta.has('server.js')).toBe(true);
@@ -83,7 +83,7 @@ describe('a mesh on three machines, when', need, () => {
     for (const end of loads) expect((await end()).failures).toEqual([]);
   });
 
-  it('two of three are cut off: each serves what it has, and nothing moves', async () => {
+  it('two of three are partitioned: each keeps serving its instances, and nothing moves', async () => {
     await spread(alpha);
     const loads = lab.machines.map((machine) => machine.load('/hello/'));
     for (const machine of [beta, gamma]) machine.plug(false);
@@ -105,7 +105,7 @@ describe('a mesh on three machines, when', need, () => {
     expect(Object.keys(betas?.answers ?? {})).toContain('beta');
   });
 
-  it('etcd is killed everywhere for a minute, and instances, too: no request fails, and nothing moves', async () => {
+  it('all etcd members are down for a minute and instances are killed: no request fails, nothing moves', async () => {
     await spread(alpha);
     const loads = lab.machines.map((machine) => machine.load('/hello/'));
     const endMs = performance.now() + 60_000;
@@ -135,7 +135,7 @@ describe('a mesh on three machines, when', need, () => {
     expect(nodesOn(alpha)).toEqual(ALL);
   });
 
-  it('all lose power, and one comes back alone: it runs what it ran', async () => {
+  it('all lose power and only one returns: it runs its previous instances', async () => {
     await spread(alpha);
     for (const machine of lab.machines) machine.kill('');
     await alpha.up('up');
@@ -154,7 +154,7 @@ describe('a mesh on three machines, when', need, () => {
     });
   });
 
-  it('one has lost the data of its etcd, and another its address: both keep the plans again', async () => {
+  it('one loses its etcd data and another its address: both become etcd members again', async () => {
     for (const machine of [beta, gamma]) await until(() => machine.kill('') === 0);
     rmSync(join(beta.home, 'machine', 'etcd'), { recursive: true });
     gamma.move('10.77.0.33');
@@ -170,7 +170,7 @@ describe('a mesh on three machines, when', need, () => {
     });
   });
 
-  it('one is renamed: its instances go on under the new name', async () => {
+  it('one is renamed: its instances keep running under the new name', async () => {
     await spread(alpha);
     const { pid } = instancesOn(alpha, 'hello').find(({ node }) => node === 'beta');
     expect(() => alpha.mesh('node', 'rename', 'beta', 'gamma')).toThrow('MESH_ERR_MACHINE_NAME');
@@ -190,7 +190,7 @@ describe('a mesh on three machines, when', need, () => {
     expect((await end()).failures).toEqual([]);
   });
 
-  it('two are gone for good: the last one goes on alone, and takes in others again', async () => {
+  it('two are permanently lost: the last one continues alone, and accepts new servers', async () => {
     await spread(alpha);
     beta.kill('');
     alpha.kill('main.ts');
@@ -217,7 +217,7 @@ describe('a mesh on three machines, when', need, () => {
     await spread(alpha);
   });
 
-  it('one is gone for good: what must not run twice waits until that is said', async () => {
+  it('one is permanently lost: its singleton waits for `mesh node replace`', async () => {
     const [home = ''] = nodesOn(alpha, 'once');
     const victim = lab.machines[ALL.indexOf(home)] as LabMachine;
     const [other] = lab.machines.filter((machine) => machine !== victim) as [LabMachine];

@@ -15,7 +15,7 @@ require('http').createServer((q, r) => {
 }).listen(process.env.PORT, '127.0.0.1');`;
 
 it(
-  'saves the data of another machine, and brings it back when that one is gone',
+  'backs up the data of another server, and restores it when that server is lost',
   needs('root', 'ip', 'etcd', 'curl', 'restic'),
   async () => {
     await using lab = openLab(3);

@@ -94,7 +94,7 @@ describe('two servers', needs('root', 'ip', 'etcd', 'curl'), () => {
     await bothRead(nodes.alpha, `${nodes.beta} ${nodes.alpha} `);
   });
 
-  it('run Coordinators that keep their history in etcd, and recover from each other', async () => {
+  it('run Coordinators that store their history in etcd, and recover from each other', async () => {
     expect(() => init(beta, '--join')).toThrow(/history[^]*MESH_ERR_CLI_INPUT/);
 
     const manifest = init(alpha);
@@ -114,7 +114,7 @@ describe('two servers', needs('root', 'ip', 'etcd', 'curl'), () => {
     await again.says('ready: generation 2');
   });
 
-  it("leave the tunnels to each other's old runtime, so that an upgrade cuts none", async () => {
+  it('leave open tunnels with the old runtime, so that an upgrade closes none', async () => {
     // The first process of all stays.
     await alpha.start('upgrade');
     const { pid } = await control.info();

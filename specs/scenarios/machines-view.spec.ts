@@ -15,7 +15,7 @@ const need = needs('root', 'ip', 'etcd', 'curl');
 /** Writes the paths that it is asked for. */
 const LOGS = `if (url !== '/') console.log(MESH_NODE + ' ' + url); response.end(MESH_NODE)`;
 
-describe('one of two machines', need, () => {
+describe('one of two servers', need, () => {
   let lab: Lab;
   let alpha: LabMachine;
   let beta: LabMachine;
@@ -43,7 +43,7 @@ describe('one of two machines', need, () => {
       ({ line }) => line,
     );
 
-  it('shows the logs of both in the order of their times', async () => {
+  it('shows the logs of both in time order', async () => {
     const lines = [
       await ask(alpha, 'beta', 'first'),
       await ask(beta, 'alpha', 'second'),
@@ -59,7 +59,7 @@ describe('one of two machines', need, () => {
     expect(JSON.stringify(requests)).toContain('/hello/third');
   });
 
-  it('shows what instances take, and the trees, of both', () => {
+  it('shows the resource usage and the supervision trees of both', () => {
     const usage = JSON.parse(beta.mesh('top', '--json')) as {
       node: string;
       memoryBytes: number | null;
@@ -89,7 +89,7 @@ describe('one of two machines', need, () => {
     ]);
   });
 
-  it('shows the actors of the other one on its own page', () => {
+  it("shows the other server's actors in its own inspector", () => {
     const { origin, searchParams } = new URL(beta.mesh('inspect'));
     const session = ['-H', `authorization: Bearer ${randomBytes(32).toString('hex')}`];
     const get = (path) => beta.run('curl', '-sSf', ...session, `${origin}/api/${path}`);
@@ -98,7 +98,7 @@ describe('one of two machines', need, () => {
     expect(get('tree?machine=alpha')).toContain('mesh/agents/alpha/@agent');
   });
 
-  it('sums the traffic and the disk of both, and has both forget an app that is removed', async () => {
+  it('sums the traffic and disk usage of both, and clears a removed app on both', async () => {
     const folder = writeApp(lab, 'response.end("counted")');
     alpha.mesh('run', 'counted', folder, '--min', '2');
     const packageOn = (machine, digest) =>
@@ -120,7 +120,7 @@ describe('one of two machines', need, () => {
     alpha.mesh('rm', 'counted', '--data');
   });
 
-  it('goes on with new lines of both, also after a machine was silent', async () => {
+  it('follows new log lines of both, even after a server was unreachable', async () => {
     using following = alpha.follow('logs', '-f', 'hello', '--lines', '1');
     await following.says(await ask(alpha, 'beta', 'fourth'));
     beta.plug(false);
@@ -130,7 +130,7 @@ describe('one of two machines', need, () => {
     await following.says(await ask(alpha, 'beta', 'fifth'));
   });
 
-  it('runs nothing that a thief has written into etcd, and says what that was', async () => {
+  it('runs nothing that an intruder wrote to etcd, and reports those records', async () => {
     const before = alpha.mesh('ps', '--json');
     const file = (name: string): string => join(alpha.home, 'machine', name);
     const shown = ['--cert', file('machine.crt'), '--key', file('machine.key')];
@@ -177,7 +177,7 @@ describe('one of two machines', need, () => {
     );
   });
 
-  it('says which machine is silent, and shows the rest', async () => {
+  it('names an unreachable server, and shows the remaining data', async () => {
     beta.plug(false);
     const sixth = await ask(alpha, 'alpha', 'sixth');
     expect(linesOn(alpha)).toContain(sixth);

@@ -31,7 +31,7 @@ function expireCertificate({ home }: LabMachine, voter: LabMachine): void {
   writeFileSync(join(home, 'machine', 'machine.crt'), certificate);
 }
 
-describe('a mesh on three machines', need, () => {
+describe('a mesh on three servers', need, () => {
   let lab: Lab;
   let alpha: LabMachine;
   let beta: LabMachine;
@@ -44,7 +44,7 @@ describe('a mesh on three machines', need, () => {
   });
   afterAll(() => lab?.[Symbol.asyncDispose]());
 
-  it('begins with one that ran alone, and takes in two others', async () => {
+  it('starts with one standalone server, which two others join', async () => {
     // With apps of its own, which go on.
     await alpha.up('up', '--nodes', '1');
     alpha.mesh('run', 'hello', write(lab, 'one'));
@@ -83,7 +83,7 @@ describe('a mesh on three machines', need, () => {
     expect((await end()).failures).toEqual([]);
   });
 
-  it('switches to a new version on all of them without a failed request', async () => {
+  it('switches to a new version on all servers without a failed request', async () => {
     beta.mesh('scale', 'hello', '--min', '3');
     for (const machine of lab.machines)
       expect(nodesOf(instancesOn(machine))).toEqual(['alpha', 'beta', 'gamma']);
@@ -98,7 +98,7 @@ describe('a mesh on three machines', need, () => {
     }
   });
 
-  it('moves what a drained machine runs, without a failed request', async () => {
+  it('moves the instances of a drained server without a failed request', async () => {
     alpha.mesh('scale', 'hello', '--min', '2');
     const end = alpha.load('/hello/');
     for (const name of ['beta', 'gamma']) {
@@ -110,7 +110,7 @@ describe('a mesh on three machines', need, () => {
     alpha.mesh('scale', 'hello', '--min', '3');
   });
 
-  it('moves the data of an app, whoever is killed meanwhile', async () => {
+  it("moves an app's data, whichever server is killed during the move", async () => {
     const folder = write(lab, 'shop');
     writeFileSync(
       join(folder, 'mesh.json'),
@@ -140,7 +140,7 @@ describe('a mesh on three machines', need, () => {
     expect(readdirSync(join(gamma.home, 'data'))).toEqual([]);
   });
 
-  it('lets a machine leave, and another one take its place', async () => {
+  it('lets a server leave, and another one replace it', async () => {
     expect(() => alpha.mesh('node', 'demote', 'beta')).toThrow('MESH_ERR_MACHINE_VOTERS');
     const end = alpha.load('/hello/');
     beta.mesh('leave');
@@ -164,7 +164,7 @@ describe('a mesh on three machines', need, () => {
     await eventually(() => expect(nodesOf(instancesOn(alpha))).toEqual(['alpha', 'beta', 'gamma']));
   });
 
-  it('goes on without etcd, and moves nothing when it is back', async () => {
+  it('keeps running without etcd, and moves nothing when etcd returns', async () => {
     const before = instancesOn(alpha);
     const end = alpha.load('/hello/');
     for (const machine of lab.machines) expect(machine.kill('--initial-cluster')).toBe(1);
@@ -184,7 +184,7 @@ describe('a mesh on three machines', need, () => {
     expect((await end()).failures).toEqual([]);
   });
 
-  it('loses the machine that leads: requests go on, and its instance is replaced', async () => {
+  it('keeps serving when the leader is lost, and replaces its instance', async () => {
     const { name: lost = '' } = machinesOn(alpha).find(({ isLeading }) => isLeading) ?? {};
     const victim = lab.machines.find((_, at) => ['alpha', 'beta', 'gamma'][at] === lost);
     const others = lab.machines.filter((machine) => machine !== victim);
@@ -208,7 +208,7 @@ describe('a mesh on three machines', need, () => {
     });
   });
 
-  it('comes back by itself after a sleep of months, with certificates that have expired', async () => {
+  it('recovers by itself after months offline, with expired certificates', async () => {
     for (const machine of lab.machines) machine.kill('');
     for (const machine of lab.machines) expireCertificate(machine, alpha);
     await Promise.all(lab.machines.map((machine) => machine.up('up')));

@@ -30,7 +30,7 @@ const COMMAND = `${root}runtime/cli/main.ts`;
 const MESH = `#!/bin/sh\nexec '${process.execPath}' '${COMMAND}' "$@"\n`;
 
 describe('the documents', () => {
-  it('are true when typed from top to bottom, and leave no process', async () => {
+  it('work as written when run from top to bottom, and leave no process', async () => {
     using folder = scratch();
     const bin = folder.file('bin');
     const cwd = folder.file('clone');

@@ -49,8 +49,8 @@ require('http').createServer((request, response) => {
   response.setHeader('connection', 'close').end('own');
 }).listen(PORT);`;
 
-describe('a neighbour', () => {
-  it('gets no request when it takes the port of an instance that died', async () => {
+describe('a hostile app on the same server', () => {
+  it('gets no request when it takes the port of a dead instance', async () => {
     await using world = await meshWorld();
     const mesh = await world.start({ nodes: 1 });
     await deploy(mesh, await world.spore({ version: '1.0.0' }), ONE);
@@ -88,28 +88,32 @@ describe('a neighbour', () => {
     }
   });
 
-  it('reads no secrets, no state folder, and signals nobody', needs('root'), async () => {
-    await using world = await meshWorld();
-    const mesh = await world.start({ nodes: 1 });
-    await deploy(mesh, await world.spore({ version: '1.0.0' }), ONE);
-    const [victim] = await mesh.ps();
-    const binary = world.file('spy.cjs');
-    writeFileSync(binary, SPY);
-    const spy = { name: 'spy', version: '1.0.0', binary, manifest: { health: { path: '/' } } };
-    await deploy(mesh, await world.spore(spy), { ...ONE, app: 'spy' });
-    const query = new URLSearchParams({
-      pid: String(victim?.pid),
-      runtime: String(process.pid),
-      home: world.home,
-    });
-    const found = (await (
-      await fetch(`${mesh.edgeUrl}/spy/?${query.toString()}`)
-    ).json()) as object;
-    // Refused, or not even there in a sandbox.
-    const refused = expect.stringMatching(/^(?:EACCES|ENOENT|EPERM|ESRCH)$/) as string;
-    expect(found).toMatchObject({ secrets: refused, state: refused, signal: refused });
-    expect(found).not.toMatchObject({ user: 0 });
-  });
+  it(
+    'cannot read secrets or the state directory, or signal other processes',
+    needs('root'),
+    async () => {
+      await using world = await meshWorld();
+      const mesh = await world.start({ nodes: 1 });
+      await deploy(mesh, await world.spore({ version: '1.0.0' }), ONE);
+      const [victim] = await mesh.ps();
+      const binary = world.file('spy.cjs');
+      writeFileSync(binary, SPY);
+      const spy = { name: 'spy', version: '1.0.0', binary, manifest: { health: { path: '/' } } };
+      await deploy(mesh, await world.spore(spy), { ...ONE, app: 'spy' });
+      const query = new URLSearchParams({
+        pid: String(victim?.pid),
+        runtime: String(process.pid),
+        home: world.home,
+      });
+      const found = (await (
+        await fetch(`${mesh.edgeUrl}/spy/?${query.toString()}`)
+      ).json()) as object;
+      // Refused, or not even there in a sandbox.
+      const refused = expect.stringMatching(/^(?:EACCES|ENOENT|EPERM|ESRCH)$/) as string;
+      expect(found).toMatchObject({ secrets: refused, state: refused, signal: refused });
+      expect(found).not.toMatchObject({ user: 0 });
+    },
+  );
 
   it('cannot point the proxy or a health check at another socket', async () => {
     await using world = await meshWorld();
@@ -138,22 +142,26 @@ describe('a neighbour', () => {
     expect(await answer).not.toBe('private');
   });
 
-  it('has nothing run with the rights of the mesh by its environment', needs('root'), async () => {
-    await using world = await meshWorld();
-    const mesh = await world.start({ nodes: 1 });
-    using open = scratch();
-    chmodSync(open.path, 0o777);
-    // As LD_PRELOAD would, this reaches all programs that are started with it.
-    const env = { LD_DEBUG: 'files', LD_DEBUG_OUTPUT: open.file('seen') };
-    const manifest = { runtime: { command: 'node', args: ['{binary}'], env } };
-    await deploy(mesh, await world.spore({ version: '1.0.0', manifest }), ONE);
-    const [instance] = await mesh.ps();
-    expect(readFileSync(`/proc/${instance?.pid}/environ`, 'utf8')).toContain('LD_DEBUG=files');
-    const owners = readdirSync(open.path).map((name) => statSync(open.file(name)).uid);
-    expect(owners).not.toContain(0);
-  });
+  it(
+    "cannot use its environment variables to run code with the mesh's privileges",
+    needs('root'),
+    async () => {
+      await using world = await meshWorld();
+      const mesh = await world.start({ nodes: 1 });
+      using open = scratch();
+      chmodSync(open.path, 0o777);
+      // As LD_PRELOAD would, this reaches all programs that are started with it.
+      const env = { LD_DEBUG: 'files', LD_DEBUG_OUTPUT: open.file('seen') };
+      const manifest = { runtime: { command: 'node', args: ['{binary}'], env } };
+      await deploy(mesh, await world.spore({ version: '1.0.0', manifest }), ONE);
+      const [instance] = await mesh.ps();
+      expect(readFileSync(`/proc/${instance?.pid}/environ`, 'utf8')).toContain('LD_DEBUG=files');
+      const owners = readdirSync(open.path).map((name) => statSync(open.file(name)).uid);
+      expect(owners).not.toContain(0);
+    },
+  );
 
-  it('is root only where its manifest and the mesh both say so', needs('root'), async () => {
+  it('runs as root only if both its manifest and the mesh allow it', needs('root'), async () => {
     await using world = await meshWorld();
     const mesh = await world.start({ nodes: 1, rootApps: ['backup'] });
     const manifest = { security: { root: true } };

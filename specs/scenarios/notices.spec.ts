@@ -51,8 +51,8 @@ const ENDS = `if (url === '/end') throw new Error('no database'); response.end()
 const noticesOn = (machine: LabMachine): NoticesView =>
   JSON.parse(machine.mesh('notify', 'ls', '--json')) as NoticesView;
 
-describe('mesh notify on three machines', needs('root', 'ip', 'etcd'), () => {
-  it('tells once what all see, also when the one that tells is gone', async () => {
+describe('mesh notify on three servers', needs('root', 'ip', 'etcd'), () => {
+  it('sends one alert for a problem that all servers see, even if the sender is lost', async () => {
     await using lab = openLab(3);
     using hook = startHook(lab.bridge);
     const names = ['alpha', 'beta', 'gamma'];

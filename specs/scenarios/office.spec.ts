@@ -78,7 +78,7 @@ describe('an office', needs('restic', 'postgres', 'bwrap'), () => {
     folder?.[Symbol.dispose]();
   });
 
-  it('comes up by one command', async () => {
+  it('starts with one command', async () => {
     [folder, home, fixedPort] = [scratch(), 'first', await freePort()];
     put(folder.path, officeFiles('v1', fixedPort));
     await start();
@@ -95,7 +95,7 @@ describe('an office', needs('restic', 'postgres', 'bwrap'), () => {
     await expectAll('v2');
   });
 
-  it('loses each of its processes', async () => {
+  it('survives a kill of each of its processes', async () => {
     // Between two requests: one that an instance is working on may be the cause, and is not always repeated.
     for (const { app, instance, pid } of await control().ps()) {
       process.kill(pid, 'SIGKILL');
@@ -109,7 +109,7 @@ describe('an office', needs('restic', 'postgres', 'bwrap'), () => {
     await expectAll('v2');
   });
 
-  it('goes on when the mesh is killed, and when it is replaced', async () => {
+  it('keeps running when the mesh is killed or replaced', async () => {
     const pids = async () => (await control().ps()).map(({ pid }) => pid).toSorted();
     const before = await pids();
     await end(up.child, 'SIGKILL');
@@ -119,7 +119,7 @@ describe('an office', needs('restic', 'postgres', 'bwrap'), () => {
     expect(await pids()).toEqual(before);
   });
 
-  it('moves to an empty machine with all that was stored before the backup', async () => {
+  it('moves to an empty server with all data stored before the backup', async () => {
     await ok('job', 'run', 'dump');
     const saved = structuredClone(stored);
     await inUse(() => ok('backup', './vault'));

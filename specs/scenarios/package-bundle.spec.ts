@@ -77,7 +77,7 @@ describe('the bundled release', () => {
     expect(stdout).toContain('in its incarnation 2');
   });
 
-  it('has the names of functions in stack traces', async () => {
+  it('keeps function names in stack traces', async () => {
     const code = "await (await import('mycelium-mesh')).startMesh({ home: '/dev/null/home' })";
     const { stderr } = await run({ reject: false })(node, ['--input-type=module', '-e', code]);
     expect(stderr).toMatch(/at lockHome \(file:.*\/bundle\/.*\.js:\d+:\d+\)/);

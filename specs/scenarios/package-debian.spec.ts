@@ -15,7 +15,7 @@ const INSTALL = 'apt-get install -y --reinstall ./mesh.deb 2>&1';
 const START = 'systemctl enable --quiet --now mesh.socket mesh.service';
 
 describe('the Debian package', needs('debootstrap', 'systemd-nspawn', 'ip'), () => {
-  it('brings the command and the service, and takes no data with it', async () => {
+  it('installs the command and the service, and keeps the data when removed', async () => {
     const { folder, debian } = await builtReleases();
     const checked = await execa({ cwd: folder })`sha256sum -c SHA256SUMS`;
     // For npm, the archive and the Debian package, each with its contents.

@@ -13,7 +13,7 @@ console.log((await writeRelease({ platform: process.argv[2], to: process.argv[3]
 `;
 
 describe('a release', () => {
-  it('runs through a link without a Node on the machine, and makes the same release', async () => {
+  it('runs through a symlink without an installed Node, and rebuilds the same release', async () => {
     using folder = scratch();
     const made = await writeRelease({ platform, to: folder.file('release.tar.gz') });
     await execa('tar', ['-xzf', folder.file('release.tar.gz'), '-C', folder.path]);

@@ -55,7 +55,7 @@ describe('the published package', () => {
     ]);
   });
 
-  it('pins every package below it, with hashes and without tools', () => {
+  it('pins every dependency with a hash, and includes no development tools', () => {
     const shrinkwrap = readFileSync(join(installed, 'npm-shrinkwrap.json'), 'utf8');
     const { packages } = JSON.parse(shrinkwrap);
     const { '': own, ...below } = packages;
@@ -71,7 +71,7 @@ describe('the published package', () => {
     expect(Object.keys(below).filter((path) => unwanted.test(path))).toEqual([]);
   });
 
-  it('holds what its manifest promises, with types', () => {
+  it('contains every file that its manifest lists, with types', () => {
     const entries = Object.values(manifest.exports).flatMap((entry) =>
       typeof entry === 'string' ? [entry] : [entry.types, entry.default],
     );
@@ -79,14 +79,14 @@ describe('the published package', () => {
     expect(promised.filter((path) => !existsSync(join(installed, path)))).toEqual([]);
   });
 
-  it('holds no TypeScript source, spec or bench', () => {
+  it('contains no TypeScript source, spec or benchmark', () => {
     const unwanted = /(?<!\.d)\.ts$|^specs\/|\.(spec|bench|suite)\.|node_modules/;
     expect(paths.filter((path) => unwanted.test(path))).toEqual([]);
     expect(paths).toContain('LICENSE');
     expect(paths).toContain('README.md');
   });
 
-  it('refers to no source that was left behind', () => {
+  it('refers to no source file that it omits', () => {
     const scripts = paths.filter((path) => path.endsWith('.js'));
     const dangling = scripts.filter((path) =>
       readFileSync(join(installed, path), 'utf8')
@@ -142,7 +142,7 @@ describe('the published package', () => {
     expect(leftIn(temporary)).toEqual([]);
   });
 
-  it('can be imported by its names, and runs a tree', async () => {
+  it('can be imported by its entry points, and runs a tree', async () => {
     const script = join(project, 'script.mjs');
     await writeFile(
       script,
@@ -161,7 +161,7 @@ describe('the published package', () => {
     });
   });
 
-  it('builds, verifies and runs a spore, workers and all', () => runSpore(process.execPath));
+  it('builds, verifies and runs a spore, using worker threads', () => runSpore(process.execPath));
 });
 
 /** A stand-in for /tmp. Under root, apps run as other users, who must be able to enter it. */
@@ -196,7 +196,7 @@ async function runSpore(program: string): Promise<void> {
 }
 
 describe('mycelium-actors', registry, () => {
-  it('is few and small packages, loads nothing but XState, and has all of its parts', async () => {
+  it('installs few, small packages, loads only XState, and is complete', async () => {
     using empty = scratch();
     const options = { cwd: empty.path, reject: false };
     await writeFile(empty.file('package.json'), '{ "type": "module", "private": true }');
@@ -299,7 +299,7 @@ async function follow({ path, file }: Scratch, tool: string): Promise<void> {
   ).toEqual([]);
 }
 
-describe('what is supported', () => {
+describe('supported platforms', () => {
   it('Node 26 runs actors, and an app behind the edge', nightly, async () => {
     using made = await projectWith(`node-linux-${process.arch}@26`);
     const program = made.file(`node_modules/node-linux-${process.arch}/bin/node`);
@@ -331,16 +331,20 @@ describe('what is supported', () => {
     ]);
   });
 
-  it('XState 6 is refused by name, by every entry that runs actors', registry, async () => {
-    using made = await projectWith('xstate@6.0.0-alpha.52');
-    cpSync(installed, made.file('node_modules/mycelium-mesh'), { recursive: true });
-    // `mesh/machines` imports XState 5's actions by name, so Node itself reports the missing export.
-    for (const entry of ['actors', 'actors/testing', 'mesh', 'mesh/supervisor']) {
-      const args = ['--eval', `import 'mycelium-${entry}'`];
-      const { stderr } = await execa(process.execPath, args, { cwd: made.path, reject: false });
-      expect(stderr, entry).toContain('XState 6.0.0-alpha.52 is not supported: it has no assign');
-    }
-  });
+  it(
+    'XState 6 is refused with a clear error by every entry point that runs actors',
+    registry,
+    async () => {
+      using made = await projectWith('xstate@6.0.0-alpha.52');
+      cpSync(installed, made.file('node_modules/mycelium-mesh'), { recursive: true });
+      // `mesh/machines` imports XState 5's actions by name, so Node itself reports the missing export.
+      for (const entry of ['actors', 'actors/testing', 'mesh', 'mesh/supervisor']) {
+        const args = ['--eval', `import 'mycelium-${entry}'`];
+        const { stderr } = await execa(process.execPath, args, { cwd: made.path, reject: false });
+        expect(stderr, entry).toContain('XState 6.0.0-alpha.52 is not supported: it has no assign');
+      }
+    },
+  );
 
   it('esbuild bundles a program, which reports missing package files', registry, async () => {
     using made = await projectWith('esbuild@0.28.2');

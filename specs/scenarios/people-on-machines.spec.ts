@@ -11,7 +11,7 @@ import { eventually } from '../support/until.ts';
 
 afterEach(() => void vi.unstubAllEnvs());
 
-it('shares trust and users between servers', needs('root', 'ip', 'etcd', 'restic'), async () => {
+it('servers share trusted keys and users', needs('root', 'ip', 'etcd', 'restic'), async () => {
   using folder = scratch();
   vi.stubEnv('MESH_AUTHORIZED_KEYS', folder.file('authorized_keys'));
   const keyOf = (name) => {

@@ -49,7 +49,7 @@ describe('mesh apply', needsSshd, () => {
     expect(await stored()).toEqual(deployed);
   });
 
-  it('deploys in order, takes all back where one app fails, and changes nothing twice', async () => {
+  it('deploys in order, rolls everything back if one app fails, and is idempotent', async () => {
     await using server = await startSshServer();
     const control = connectControl(server.home);
     const file = join(server.laptop, 'apps.toml');

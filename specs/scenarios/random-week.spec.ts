@@ -14,7 +14,7 @@ const DAYS = Number(MESH_WEEK_DAYS ?? 2);
 const TRUTH_MS = 10_000;
 
 describe(
-  'three machines on bad days',
+  'three servers under random faults',
   needs('root', 'ip', 'etcd', 'curl', 'mount', 'restic'),
   () => {
     let week;
@@ -37,7 +37,7 @@ describe(
     });
 
     it(
-      'begin with a shop, its site, a job and a worker',
+      'start with a shop, its site, a job and a worker',
       step(async () => {
         week = await openWeek(Number(MESH_WEEK_SEED));
         await week.begin();
@@ -46,12 +46,12 @@ describe(
 
     for (let day = 1; day <= DAYS; day++)
       it(
-        `are well again after day ${day}`,
+        `are healthy again after day ${day}`,
         step(() => week.day(day, day === DAYS)),
       );
 
     it(
-      'lose no order, run nothing twice, fail no GET, and say what is so',
+      'lose no order, run nothing twice, and fail no GET',
       step(async () => {
         const { faults, counts, slowest } = await week.end();
         const figures = JSON.stringify({ ...counts, slowest });

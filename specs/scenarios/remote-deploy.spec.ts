@@ -35,7 +35,7 @@ describe('mesh --host', needsSshd, () => {
     return /^error: .*$/m.exec(stderr)?.[0] ?? stderr;
   };
 
-  it('deploys a folder of the laptop, and sends what is new of the next version', async () => {
+  it('deploys a local folder, and uploads only the changes of the next version', async () => {
     mkdirSync(here('shop'));
     const next = seeded(1);
     put('shop/photo.jpg', Buffer.from(Uint8Array.from({ length: 3_000_000 }, () => next() * 256)));
@@ -57,7 +57,7 @@ describe('mesh --host', needsSshd, () => {
     expect(await answerOf('shop')).toBe('second');
   });
 
-  it('ends as a local deployment does where the new version does not start', async () => {
+  it('exits like a local deployment if the new version does not start', async () => {
     put('shop/server.js', 'process.exit(3)');
     const { exitCode, stderr } = await server.type('--host', 'server', 'run', 'shop', './shop');
     expect([exitCode, stderr]).toEqual([
@@ -87,7 +87,7 @@ describe('mesh --host', needsSshd, () => {
     }
   });
 
-  it('takes files of the laptop, and brings back what a command writes', async () => {
+  it('uploads local files, and downloads the files that a command writes', async () => {
     put('password.txt', 'hunter2\n');
     await ok('--host=server', 'secret', 'set', 'shop', 'PASSWORD', '--from-file', 'password.txt');
     put('.env', 'REGION=eu\n');
@@ -120,7 +120,7 @@ describe('mesh --host', needsSshd, () => {
     ).toEqual([]);
   });
 
-  it('says how a deployment ended whose connection was cut', async () => {
+  it('reports the result of a deployment whose connection was lost', async () => {
     put('shop/server.js', SERVICE('third'));
     const child = startMeshCommand(['--host', 'server', 'run', 'shop', './shop'], {
       cwd: server.laptop,
@@ -147,7 +147,7 @@ describe('mesh --host', needsSshd, () => {
     expect((await ok('--host', 'server', 'ps')).stderr).not.toContain('Running on server');
   });
 
-  it('leaves nothing but a temporary file where the receiver is killed', async () => {
+  it('leaves only a temporary file if the receiving process is killed', async () => {
     const repo = join(server.home, 'repo');
     const before = readdirSync(repo).toSorted();
     const temporary = (): string[] => readdirSync(repo).filter((name) => name.endsWith('.tmp'));
@@ -179,7 +179,7 @@ describe('mesh --host', needsSshd, () => {
     expect(readdirSync(repo)).toHaveLength(before.length + 1);
   });
 
-  it('takes the machine from a variable or a file, and says so first', async () => {
+  it('reads the server from a variable or a file, and prints it first', async () => {
     put('mesh.toml', 'host = "server"\n');
     expect((await ok('ps')).stderr).toContain(`Running on server (set by ${here('mesh.toml')})`);
     // Commands about files of here, and a state folder of here.
@@ -191,7 +191,7 @@ describe('mesh --host', needsSshd, () => {
     expect((await ok('--host', 'server', 'ps')).stderr).not.toContain('Running on server');
   });
 
-  it('opens the page of the server through a tunnel that ends with it', async () => {
+  it("opens the server's dashboard through a tunnel that closes when the command exits", async () => {
     const child = startMeshCommand(['--host', 'server', 'inspect'], {
       cwd: server.laptop,
       env: server.env,
@@ -206,7 +206,7 @@ describe('mesh --host', needsSshd, () => {
     await expect(fetch(url)).rejects.toMatchObject({ cause: { code: 'ECONNREFUSED' } });
   });
 
-  it('names what is wrong, and the next step', async () => {
+  it('reports the cause of a failure, and the next step', async () => {
     mkdirSync(here('shop'), { recursive: true });
     server.configure(`Host closed
   HostName 127.0.0.1

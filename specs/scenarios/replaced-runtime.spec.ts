@@ -172,7 +172,7 @@ describe('mesh upgrade', () => {
   it.each([
     ['settings', 'mesh.toml', 'ports = 80', 'did you mean port?'],
     ['a certificate', 'key.pem', 'half of a key', 'contains no PEM private key'],
-  ])('says that a new runtime cannot use %s, and the old one goes on', async (...row) => {
+  ])('reports that a new runtime cannot use %s, and the old one keeps running', async (...row) => {
     const [, file, content, message] = row;
     await using world = await meshWorld();
     const at = { cwd: world.file('.') };
@@ -193,7 +193,7 @@ describe('mesh upgrade', () => {
     expect(await end(child, 'SIGTERM')).toBe(0);
   });
 
-  it('fails no request when a new runtime ends before it serves', needs('openssl'), async () => {
+  it('fails no request when a new runtime exits before it serves', needs('openssl'), async () => {
     await using world = await meshWorld();
     const ports = await configure(world);
     const at = { cwd: world.file('.') };
@@ -315,7 +315,7 @@ describe('mesh upgrade', () => {
     expect(await end(child, 'SIGTERM')).toBe(0);
   });
 
-  it('frees the state folder when the old runtime dies before systemd knows the new one', async () => {
+  it('unlocks the state directory when the old runtime dies before systemd knows the new one', async () => {
     await using world = await meshWorld();
     await configure(world);
     // The runtime that calls it dies instead of telling.
@@ -338,7 +338,7 @@ describe('mesh upgrade', () => {
     expect(await end(third, 'SIGTERM')).toBe(0);
   });
 
-  it('is refused while another one is under way', async () => {
+  it('is refused while another upgrade is in progress', async () => {
     await using world = await meshWorld();
     const at = { cwd: world.file('.') };
     await configure(world);
@@ -405,7 +405,7 @@ function hold(world: MeshWorld, ports: Ports, env = {}, ...options: readonly str
 }
 
 describe('a service manager that holds the sockets', needs('openssl', 'python3'), () => {
-  it('finds the apps as they were after a runtime that could not serve', async () => {
+  it('finds the apps unchanged after a runtime failed to serve', async () => {
     await using world = await meshWorld();
     const ports = await configure(world);
     const adminPort = await freePort();
@@ -431,7 +431,7 @@ describe('a service manager that holds the sockets', needs('openssl', 'python3')
     expect(processesOf(homeIdOf(world.home))).toEqual([]);
   });
 
-  it('gets the apps stopped by the mesh when the server shuts down', async () => {
+  it('has the mesh stop the apps when the server shuts down', async () => {
     await using world = await meshWorld();
     const ports = await configure(world);
     for (const tool of ['systemctl', 'systemd-notify'])

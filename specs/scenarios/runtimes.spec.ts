@@ -135,7 +135,7 @@ describe('mycelium-actors', registry, () => {
     await run('jest', ['all.test'], { NODE_OPTIONS: '--experimental-vm-modules' });
   });
 
-  it('adds no more to a browser bundle than the manual says', async () => {
+  it('adds no more to a browser bundle than the manual states', async () => {
     put(project.path, { 'size.js': "export { startTree } from 'mycelium-actors';" });
     const flags = ['--bundle', '--minify', '--format=esm', '--external:xstate'];
     const { stdout } = await run('esbuild', ['size.js', ...flags]);

@@ -61,7 +61,7 @@ async function trusted(at: Shell): Promise<void> {
 const up = ({ cwd }: Shell, ...args: string[]) => meshUp({ cwd }, '--port', '0', ...args);
 
 describe('mesh keygen, trust, build, verify, publish', () => {
-  it('work without a running mesh, and print data alone', async () => {
+  it('work without a running mesh, and print only data', async () => {
     using dir = scratch();
     const at = shell(dir);
     expect(await at.ok('keygen', 'alice')).toBe('alice.key\nalice.pub');
@@ -95,7 +95,7 @@ describe('mesh keygen, trust, build, verify, publish', () => {
 });
 
 describe('mesh up', () => {
-  it('deploys an app at once, and goes on where that fails', async () => {
+  it('deploys an app at startup, and keeps running if that fails', async () => {
     using dir = scratch();
     const at = shell(dir);
     const { child, edgeUrl: url } = await up(at, 'hello', SERVICE, '--host', 'hello.test');
@@ -115,7 +115,7 @@ describe('mesh up', () => {
     expect(processesOf(homeIdOf(at.home))).toEqual([]);
   });
 
-  it('ends while it deploys an app, and says only that', async () => {
+  it('reports only the shutdown when stopped during a deployment', async () => {
     using dir = scratch();
     const at = shell(dir);
     writeFileSync(dir.file('silent.mjs'), 'setInterval(() => {}, 1_000);');
@@ -129,7 +129,7 @@ describe('mesh up', () => {
     expect(processesOf(homeIdOf(at.home))).toEqual([]);
   });
 
-  it('serves what is run on it, shows why a version failed, and ends with nothing left', async () => {
+  it('serves deployed apps, shows why a version failed, and exits leaving nothing behind', async () => {
     using dir = scratch();
     const at = shell(dir);
     await trusted(at);
@@ -170,7 +170,7 @@ describe('mesh up', () => {
     expect(await at.ok('logs', 'hello', '--lines', '5')).not.toBe('');
   });
 
-  it('scales to nothing and back', async () => {
+  it('scales to zero and back', async () => {
     using dir = scratch();
     const at = shell(dir);
     await trusted(at);
@@ -210,7 +210,7 @@ describe('mesh up', () => {
     expect(await end(third.child, 'SIGINT')).toBe(130);
   });
 
-  it('ends at once when it is asked a second time', async () => {
+  it('exits immediately on a second signal', async () => {
     using dir = scratch();
     const at = shell(dir);
     await trusted(at);
@@ -232,7 +232,7 @@ describe('mesh up', () => {
 });
 
 describe('mesh run', () => {
-  it('only detaches at Ctrl-C, and the deployment goes on', async () => {
+  it('only detaches on Ctrl-C, and the deployment continues', async () => {
     using dir = scratch();
     const at = shell(dir);
     await trusted(at);
@@ -248,7 +248,7 @@ describe('mesh run', () => {
     expect(await end(child, 'SIGTERM')).toBe(0);
   });
 
-  it('ends a following of logs with the signal that asked for it', async () => {
+  it('exits from following logs with the exit code of the received signal', async () => {
     using dir = scratch();
     const at = shell(dir);
     await trusted(at);
@@ -265,7 +265,7 @@ describe('mesh run', () => {
 });
 
 describe('mesh doctor, explain', () => {
-  it('fail where something is not in order, or not known', async () => {
+  it('fail for a failed check or an unknown code', async () => {
     using dir = scratch();
     const at = shell(dir);
     const holder = createServer().listen(0, '127.0.0.1');
@@ -289,7 +289,7 @@ describe('mesh doctor, explain', () => {
 });
 
 describe('serve', () => {
-  it('rejects when the mesh ends by itself, and leaves nothing', async () => {
+  it('rejects when the mesh stops by itself, and leaves nothing behind', async () => {
     using dir = scratch();
     const served = serve({
       mesh: { home: dir.path, port: 0, nodes: 1 },

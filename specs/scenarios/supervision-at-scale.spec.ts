@@ -113,7 +113,7 @@ const ticking = setup({
 });
 
 describe('supervision at scale', () => {
-  it('does as many times the work as there are children, from 1,000 to 100,000', async () => {
+  it('does work linear in the number of children, from 1,000 to 100,000', async () => {
     const sizes = [1000, 10_000, 100_000];
     const runs: (readonly Work[])[] = [];
     for (const size of sizes) runs.push(await work(size));
@@ -149,7 +149,7 @@ describe('supervision at scale', () => {
     expect(noted).toHaveLength(2 * size);
   });
 
-  it('ends 10,000 actors with timers without looking at the timers of others', async () => {
+  it('stops 10,000 actors with timers without scanning the timers of other actors', async () => {
     const size = 10_000;
     const children = Array.from({ length: size }, (_, at) => child(`c${at}`, { logic: ticking }));
     await using world = await SupervisedWorld.up(children);
@@ -158,7 +158,7 @@ describe('supervision at scale', () => {
     expect(world.clock.pending).toBe(0);
   });
 
-  it('keeps nothing of 30,000 incarnations that have crashed', async () => {
+  it('retains no memory for 30,000 crashed incarnations', async () => {
     setFlagsFromString('--expose-gc');
     const collect = runInNewContext('gc') as () => void;
     const mailbox = { capacity: 10_000 };
@@ -195,7 +195,7 @@ describe('supervision at scale', () => {
     expect(world.clock.pending).toBe(0);
   });
 
-  it('passes an event along 100,000 machines without a stack', async () => {
+  it('passes an event along 100,000 machines without a stack overflow', async () => {
     const size = 100_000;
     const forwarding = setup({
       types: typesOf<{
@@ -285,7 +285,7 @@ describe('supervision at scale', () => {
     expect(living.size).toBe(0);
   });
 
-  it('lets a flooded actor hold the event loop no longer than a slice', async () => {
+  it('lets a flooded actor block the event loop for at most one time slice', async () => {
     const eventMs = 0.5;
     let handled = 0;
     const slow = setup({

@@ -60,8 +60,8 @@ async function teamWorld(browser) {
 
 const appIn = (page, name = 'hello') => page.getByRole('link', { name, exact: true });
 
-describe('the host of the page', needs('pebble', 'openssl'), () => {
-  it('gets a certificate as the hosts of apps do', async () => {
+describe("the dashboard's host name", needs('pebble', 'openssl'), () => {
+  it('gets a certificate like the host name of an app', async () => {
     using folder = scratch();
     await using world = await meshWorld();
     const port = await freePort();
@@ -84,7 +84,7 @@ describe('the host of the page', needs('pebble', 'openssl'), () => {
   });
 });
 
-describe('the page of a team in Chromium', needs('chromium', 'openssl'), () => {
+describe('the team dashboard in Chromium', needs('chromium', 'openssl'), () => {
   let browser;
 
   beforeAll(async () => {
@@ -93,7 +93,7 @@ describe('the page of a team in Chromium', needs('chromium', 'openssl'), () => {
     return () => browser.close();
   });
 
-  it('lets in by a link, then by a passkey, and out again', async () => {
+  it('signs a user in with a link, then with a passkey, and signs the user out', async () => {
     await using at = await teamWorld(browser);
     const page = await at.open({ operator: 'root' });
     await appIn(page, 'other').waitFor();
@@ -125,7 +125,7 @@ describe('the page of a team in Chromium', needs('chromium', 'openssl'), () => {
     await page.getByText('This passkey is not registered here').waitFor();
   });
 
-  it('shows people their app, with buttons for who may change it', async () => {
+  it('shows users their app, with buttons only for those who may change it', async () => {
     await using at = await teamWorld(browser);
     const bob = await at.open({ person: 'bob' }, PHONE);
     await appIn(bob).click();
@@ -159,7 +159,7 @@ describe('the page of a team in Chromium', needs('chromium', 'openssl'), () => {
     await bob.getByRole('button', { name: 'bob' }).waitFor();
   });
 
-  it('says that the mesh is gone, and goes on with the same login once it is back', async () => {
+  it('reports a lost connection to the mesh, and resumes with the same login', async () => {
     await using at = await teamWorld(browser);
     const page = await at.open({ person: 'bob' });
     await appIn(page).waitFor();

@@ -14,7 +14,7 @@ const portsOf = (): number =>
   process.getActiveResourcesInfo().filter((name) => name === 'MessagePort').length;
 
 describe('children in threads', () => {
-  it(`are ${CHILDREN} at once, each answers, and none is left after the stop`, async () => {
+  it(`run ${CHILDREN} at once, all reply, and none remains after the tree stops`, async () => {
     const [memoryBefore, portsBefore] = [rssMib(), portsOf()];
     const logic = threadLogic({ module, export: 'probeMachine', heartbeatTimeoutMs: 600_000 });
     const tree = await startTree({

@@ -23,7 +23,7 @@ function started(program, env) {
 }
 
 describe('the ticket shop', () => {
-  it('sells over HTTP, and takes a payment once that is repeated after kill -9', async () => {
+  it('sells over HTTP, and charges once for a payment that is retried after kill -9', async () => {
     using folder = scratch();
     const open = async () => {
       const shop = started('specs/examples/ticket-shop/shop.ts', {

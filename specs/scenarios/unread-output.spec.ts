@@ -30,18 +30,21 @@ describe('mesh up', () => {
     ['SIGTERM', 0],
     ['SIGINT', 130],
     ['SIGHUP', 129],
-  ] as const)('ends in order by %s after its readers left', async (signal, exitCode) => {
-    await using at = await meshWorld();
-    const { child, control } = await served(at, UP, ['ignore', 'pipe', 'pipe']);
-    child.stdout?.destroy();
-    child.stderr?.destroy();
-    await control.restart('hello');
-    await until(async () => (await control.info()).logFailure !== undefined, 'it has found out');
-    expect(await end(child, signal)).toBe(exitCode);
-    expect(processesOf(homeIdOf(at.home))).toEqual([]);
-  });
+  ] as const)(
+    'shuts down cleanly on %s after its output pipes were closed',
+    async (signal, exitCode) => {
+      await using at = await meshWorld();
+      const { child, control } = await served(at, UP, ['ignore', 'pipe', 'pipe']);
+      child.stdout?.destroy();
+      child.stderr?.destroy();
+      await control.restart('hello');
+      await until(async () => (await control.info()).logFailure !== undefined, 'it has found out');
+      expect(await end(child, signal)).toBe(exitCode);
+      expect(processesOf(homeIdOf(at.home))).toEqual([]);
+    },
+  );
 
-  it('serves without a log on a full disk, says so, and ends in order', async () => {
+  it('serves without a log on a full disk, reports that, and shuts down cleanly', async () => {
     await using at = await meshWorld();
     const full = openSync('/dev/full', 'w');
     const { child, control } = await served(at, UP, ['ignore', full, full]);
@@ -51,7 +54,7 @@ describe('mesh up', () => {
     expect(processesOf(homeIdOf(at.home))).toEqual([]);
   });
 
-  it('ends in order when its terminal is closed', async () => {
+  it('shuts down cleanly when its terminal is closed', async () => {
     await using at = await meshWorld();
     const command = ['script', '-qec', UP.join(' '), '/dev/null'];
     const { child, control } = await served(at, command, 'ignore');

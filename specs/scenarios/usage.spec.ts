@@ -10,7 +10,7 @@ const ONE = { min: 1, max: 1 };
 const totalOf = async (mesh) => (await mesh.traffic({ app: 'hello', startsMs: [0] })).total;
 
 describe('a mesh', () => {
-  it('knows the traffic of an app after its own restart, and none of one that is made anew', async () => {
+  it("keeps an app's traffic statistics across a restart, and resets them for a recreated app", async () => {
     await using world = await meshWorld();
     const binary = world.file('shop.cjs');
     writeFileSync(binary, SHOP);
@@ -35,7 +35,7 @@ describe('a mesh', () => {
     expect(await mesh.status('hello')).toMatchObject({ lastEnd: null, lastFailure: null });
   });
 
-  it('says what versions and data take of the disk, and gives it back', async () => {
+  it('reports the disk usage of versions and data, and frees the space', async () => {
     await using world = await meshWorld();
     const mesh = await world.start({ nodes: 1 });
     for (const version of ['1.0.0', '2.0.0']) {
@@ -60,7 +60,7 @@ describe('a mesh', () => {
     expect(readdirSync(join(world.home, 'repo'))).toEqual([]);
   });
 
-  it('calls a job failed from a run that fails until one succeeds', async () => {
+  it('reports a job as failed from a failed run until a run succeeds', async () => {
     await using world = await meshWorld();
     const mesh = await world.start({ nodes: 1 });
     const stateAfter = async (exitCode) => {

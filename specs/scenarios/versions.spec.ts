@@ -38,7 +38,7 @@ function write(folder: string, text: string): string {
 
 const need = needs('root', 'ip', 'etcd', 'curl', 'an earlier release');
 
-it('deploys over machines of two versions, and upgrades one after the other', need, async () => {
+it('deploys across servers of two versions, and upgrades them one at a time', need, async () => {
   await using lab = openLab(2);
   const [alpha, beta] = lab.machines as [LabMachine, LabMachine];
   const before = checkOut(lab.folder);
@@ -81,7 +81,7 @@ it('deploys over machines of two versions, and upgrades one after the other', ne
 });
 
 it(
-  '`mesh upgrade` replaces a mesh of the release before without a failed request',
+  '`mesh upgrade` replaces a mesh of the previous release without a failed request',
   needs('an earlier release'),
   async () => {
     using folder = scratch();

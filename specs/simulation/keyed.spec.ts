@@ -10,7 +10,7 @@ it.each([101, 102, 103])('keyed actors keep their guarantees with seed %i', asyn
 });
 
 it.each(['damaged rows', 'an actor that kills its process'])(
-  'healthy actors keep answering despite %s',
+  'healthy actors keep replying despite %s',
   async (fault) => {
     expect((await runContainmentSeed(104, fault)).violations).toEqual([]);
   },

@@ -40,7 +40,7 @@ export function machineSuite<TMachine extends AnyStateMachine>(
   let explored: Graph<TMachine> | undefined;
   const graph = (): Graph<TMachine> => (explored ??= exploreSteps(machine, options));
 
-  describe(`${machine.id}, as any machine,`, () => {
+  describe(`${machine.id}, in the generic machine suite,`, () => {
     // These share one spec because a mutant is run only against the spec that explores the graph.
     it('keeps its invariants and has a sound state graph', () => {
       const others = variants.map((variant) => exploreSteps(machine, { ...options, ...variant }));
@@ -66,7 +66,7 @@ export function machineSuite<TMachine extends AnyStateMachine>(
       });
     });
 
-    it('takes each step from a plan as XState takes it', { tags: ['slow'] }, () => {
+    it('takes each step from a plan exactly as XState does', { tags: ['slow'] }, () => {
       expect(differingSteps(machine, graph(), options)).toEqual([]);
     });
   });

@@ -15,7 +15,7 @@ import { machineOf, randomChart } from '../../support/random-charts.ts';
 const ROOM = { width: 940, height: 270 };
 
 describe.each(Object.entries(MACHINES))('the chart of %s', (name, { load }) => {
-  it('is drawn as before, with every transition and without overlaps', async () => {
+  it('matches its golden file, with every transition and without overlaps', async () => {
     const chart = chartOf(await load());
     const layout = pictureOf(chart);
     expect(faultsIn(chart, layout)).toEqual([]);

@@ -23,45 +23,49 @@ it.each([[[]], [['--detach']]])('`mesh run` %j prints the release output', async
 
 const REASON = /hello: .*code 3.*cannot open table 42/;
 
-it('`mesh restore` says why it waits for an app, and ends with that', needs('restic'), async () => {
-  await using world = await meshWorld();
-  const original = await world.start({ nodes: 1 });
-  const binary = world.file('picky.mjs');
-  writeFileSync(
-    binary,
-    `import { existsSync } from 'node:fs';
+it(
+  '`mesh restore` prints why it is waiting for an app, and exits with that reason',
+  needs('restic'),
+  async () => {
+    await using world = await meshWorld();
+    const original = await world.start({ nodes: 1 });
+    const binary = world.file('picky.mjs');
+    writeFileSync(
+      binary,
+      `import { existsSync } from 'node:fs';
     import { createServer } from 'node:http';
     if (existsSync(process.env.MESH_DATA_DIR + '/broken')) {
       console.error('cannot open table 42');
       process.exit(3);
     }
     createServer((_, response) => response.end()).listen(process.env.PORT, '127.0.0.1');`,
-  );
-  const digest = await world.spore({ version: '1.0.0', binary, manifest: { data: true } });
-  await deploy(original, digest, { min: 1, max: 1 });
-  writeFileSync(`${world.home}/data/hello/broken`, '');
-  const dependencies = new Map([['hello', ['db']]]);
-  await recordDependencies(world.home, dependencies);
-  await original.backup({ target: world.file('vault'), variables: { RESTIC_PASSWORD: 'words' } });
-  await original.stop();
+    );
+    const digest = await world.spore({ version: '1.0.0', binary, manifest: { data: true } });
+    await deploy(original, digest, { min: 1, max: 1 });
+    writeFileSync(`${world.home}/data/hello/broken`, '');
+    const dependencies = new Map([['hello', ['db']]]);
+    await recordDependencies(world.home, dependencies);
+    await original.backup({ target: world.file('vault'), variables: { RESTIC_PASSWORD: 'words' } });
+    await original.stop();
 
-  const options = { cwd: world.file('.'), env: { MESH_HOME: world.file('new') } };
-  const up = await meshUp(options, '--port', '0', '--nodes', '1');
-  const restore = startMeshCommand(['restore', './vault'], { ...options, stdin: 'pipe' });
-  try {
-    restore.stdin.end('words');
-    const printed = watchStderr(restore);
-    const closed = once(restore, 'close');
-    expect([await printed('table 42'), restore.exitCode]).toEqual([
-      expect.stringMatching(REASON),
-      null,
-    ]);
-    await closed;
-    const lastLine = (await printed('')).trimEnd().split('\n').at(-1);
-    expect([restore.exitCode, lastLine]).toEqual([1, expect.stringMatching(REASON)]);
-    expect(readDependencies(world.file('new'))).toEqual(dependencies);
-  } finally {
-    if (restore.exitCode === null) await end(restore, 'SIGKILL');
-    await end(up.child, 'SIGTERM');
-  }
-});
+    const options = { cwd: world.file('.'), env: { MESH_HOME: world.file('new') } };
+    const up = await meshUp(options, '--port', '0', '--nodes', '1');
+    const restore = startMeshCommand(['restore', './vault'], { ...options, stdin: 'pipe' });
+    try {
+      restore.stdin.end('words');
+      const printed = watchStderr(restore);
+      const closed = once(restore, 'close');
+      expect([await printed('table 42'), restore.exitCode]).toEqual([
+        expect.stringMatching(REASON),
+        null,
+      ]);
+      await closed;
+      const lastLine = (await printed('')).trimEnd().split('\n').at(-1);
+      expect([restore.exitCode, lastLine]).toEqual([1, expect.stringMatching(REASON)]);
+      expect(readDependencies(world.file('new'))).toEqual(dependencies);
+    } finally {
+      if (restore.exitCode === null) await end(restore, 'SIGKILL');
+      await end(up.child, 'SIGTERM');
+    }
+  },
+);

@@ -34,11 +34,11 @@ describe('mesh complete', () => {
     [['--host', 'root@server', 'rollb'], ['rollback']],
     [['--host', 'root@server', 'logs', ''], []],
     [['run', 'shop', './sh'], []],
-  ])('of %j gives %j', async (words, found) => {
+  ])('completes %j to %j', async (words, found) => {
     expect(await complete(words)).toEqual(found);
   });
 
-  it('knows the apps and generations of a mesh, and is silent without one', async () => {
+  it('completes the apps and generations of a mesh, and prints nothing if no mesh is running', async () => {
     await using world = await meshWorld();
     const digest = await world.spore({ version: '1.0.0' });
     await using running = await startMeshProcess(world.home);
@@ -48,7 +48,7 @@ describe('mesh complete', () => {
     expect(await complete(['logs', ''], `${world.home}/absent`)).toEqual([]);
   });
 
-  it('is asked by the script for bash', async () => {
+  it('is called by the bash completion script', async () => {
     const { stdout: script } = await execa(process.execPath, [MESH_MAIN, 'completion', 'bash']);
     const typed =
       `mesh() { '${process.execPath}' '${MESH_MAIN}' "$@"; }\n${script}\n` +

@@ -23,7 +23,7 @@ describe('mesh', () => {
     }
   });
 
-  it('without a command prints the same on stderr, with the exit code of a wrong use', async () => {
+  it('without a command prints the overview on stderr, and exits with the usage error code', async () => {
     using dir = scratch();
     const [alone, help] = await Promise.all([
       mesh([], { cwd: dir.path }),
@@ -81,7 +81,7 @@ describe('synonyms', () => {
   });
 });
 
-describe('words of other tools', () => {
+describe('commands known from other tools', () => {
   it.each(Object.entries(ALIASES))('%s does what %s does', (_, command) => {
     expect(COMMANDS.map(({ name }) => name)).toContain(command);
   });
@@ -94,14 +94,14 @@ describe('words of other tools', () => {
     [['help', 'secrets'], 'mesh secret set'],
     [['start'], 'mesh up'],
     [['run', './Shop'], 'mesh run shop ./Shop'],
-  ])('%j leads to %s', async (args, command) => {
+  ])('%j fails and suggests %s', async (args, command) => {
     using dir = scratch();
     const { exitCode, stderr } = await mesh(args, { cwd: dir.path });
     expect(exitCode).toBe(2);
     expect(stderr).toContain(command);
   });
 
-  it('print the version', async () => {
+  it('`mesh version` prints the version', async () => {
     using dir = scratch();
     const [word, flag] = await Promise.all([
       mesh(['version'], { cwd: dir.path }),
@@ -153,7 +153,7 @@ Options:
     expect(unknown.stderr).toMatch(/trust ad\b.*\badd\b/);
   });
 
-  it('takes a mistyped command for the nearest one', async () => {
+  it('suggests the closest command for a mistyped one', async () => {
     using dir = scratch();
     const { exitCode, stderr } = await mesh(['histroy'], { cwd: dir.path });
     expect(exitCode).toBe(2);

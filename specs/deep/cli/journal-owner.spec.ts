@@ -31,7 +31,7 @@ async function json(cwd: string, ...args: string[]) {
 }
 
 describe("a command that root runs on an app's journal", needs('root', 'mount'), () => {
-  it("works in the app's volume, and follows none of its links to another app", async () => {
+  it("runs in the app's volume, and follows no symlink to another app", async () => {
     using dir = scratch();
     // As on a server, the apps cannot enter the parent of their volumes.
     fs.mkdirSync(dir.file('data'), { mode: 0o700 });
@@ -62,7 +62,7 @@ describe("a command that root runs on an app's journal", needs('root', 'mount'),
     expect(fs.statSync(dir.file('data/site/journal')).uid).toBe(SITE);
   });
 
-  it("opens root's own journal in a person's directory", async () => {
+  it("opens root's own journal in another user's directory", async () => {
     using dir = scratch();
     await writeOrder(dir.file('journal'));
     fs.chownSync(dir.path, 1234, 1234);
@@ -72,7 +72,7 @@ describe("a command that root runs on an app's journal", needs('root', 'mount'),
   });
 });
 
-describe('a command that only reads', () => {
+describe('a read-only journal command', () => {
   it('changes nothing, not even a journal without keyed actors or a damaged one', async () => {
     using dir = scratch();
     openJournal({ path: dir.file('plain'), clock: systemClock }).close();

@@ -5,7 +5,7 @@ import { mesh } from '../../support/mesh/command.ts';
 import { scratch } from '../../support/scratch.ts';
 
 describe('mesh journal', () => {
-  it('lists what was set aside, and puts it back', async () => {
+  it('lists quarantined snapshots, and restores them', async () => {
     using dir = scratch();
     const path = dir.file('shop.sqlite');
     const record = JSON.stringify({ snapshot: { value: { paid: 'packing' } } });

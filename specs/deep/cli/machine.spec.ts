@@ -24,7 +24,7 @@ describe('mesh machine ls', () => {
 });
 
 describe('mesh machine graph', () => {
-  it('prints Mermaid, or JSON where data is asked for', async () => {
+  it('prints Mermaid by default, and JSON on request', async () => {
     using dir = scratch();
     const mermaid = await mesh(['machine', 'graph', 'edge'], { cwd: dir.path });
     expect(mermaid.stdout).toContain('stateDiagram-v2');
@@ -32,7 +32,7 @@ describe('mesh machine graph', () => {
     expect(JSON.parse(json.stdout)).toMatchObject({ name: 'edge', root: { key: 'edge' } });
   });
 
-  it('writes a file in the format that its ending names', async () => {
+  it('writes a file in the format given by its extension', async () => {
     using dir = scratch();
     const args = ['machine', 'graph', 'edge', '-o', 'edge.svg', '--json'];
     const { exitCode, stdout } = await mesh(args, { cwd: dir.path });
@@ -66,7 +66,7 @@ describe('mesh machine graph', () => {
     expect(['charged', 'shop.sqlite'].filter((name) => existsSync(dir.file(name)))).toEqual([]);
   });
 
-  it('draws a machine of somebody else, by the path of its module', async () => {
+  it("draws a user's machine, given the path of its module", async () => {
     using dir = scratch();
     writeFileSync(dir.file('door.mjs'), MODULE);
     for (const name of ['./door.mjs', 'door.mjs#doorMachine']) {
@@ -87,14 +87,14 @@ describe('mesh machine graph', () => {
     expect(JSON.parse(run.stdout)).toMatchObject({ error: { code } });
   });
 
-  it('reports the syntax error of the file as it was written', async () => {
+  it('reports a syntax error in the original source file', async () => {
     using dir = scratch();
     writeFileSync(dir.file('open.mjs'), 'export function open() {\n');
     const run = await mesh(['machine', 'graph', './open.mjs'], { cwd: dir.path });
     expect(run.stderr).toContain('Unexpected end of input');
   });
 
-  it('asks for a name where a module exports several machines', async () => {
+  it('requires a name if a module exports several machines', async () => {
     using dir = scratch();
     writeFileSync(dir.file('two.mjs'), `${MODULE}export const again = doorMachine;\n`);
     const run = await mesh(['machine', 'graph', './two.mjs'], { cwd: dir.path });
@@ -116,7 +116,7 @@ export const doorModel = { samples: [{ type: 'open', key: { fits: true } }] };
 `;
 
 describe('mesh machine check', () => {
-  it('fails for a shifted timer until that is accepted', async () => {
+  it('fails for a shifted timer until the change is accepted', async () => {
     using dir = scratch();
     const release = (ms: number) => `import { createMachine } from '${XSTATE}';
       export const order = createMachine({ id: 'order', initial: 'open', states: { open: { after: { ${ms}: 'late' } }, late: {} } });`;
@@ -132,7 +132,7 @@ describe('mesh machine check', () => {
     expect((await run('check', 'old.json', './new.mjs', '--accept', 'shifts')).exitCode).toBe(0);
   });
 
-  it('tells which saved states a new release cannot continue from, and asks its migration', async () => {
+  it('reports the saved states that a new release cannot restore, taking its migration into account', async () => {
     using dir = scratch();
     const release = (state: string) => `import { createMachine } from '${XSTATE}';
       export const order = createMachine({ id: 'order', initial: 'open', states: { open: {}, ${state}: {} } });
@@ -156,7 +156,7 @@ describe('mesh machine check', () => {
 });
 
 describe('mesh machine test', () => {
-  it('guesses event data with --guess, and says why a transition was not taken', async () => {
+  it('guesses event data with --guess, and explains why a transition was not taken', async () => {
     using dir = scratch();
     writeFileSync(dir.file('door.mjs'), DOOR);
     const args = ['machine', 'test', './door.mjs#doorMachine', '--model', './door.mjs#doorModel'];
@@ -165,7 +165,7 @@ describe('mesh machine test', () => {
       '2 of 2 transitions',
     );
   });
-  it('says what was taken and what was not, and writes it down where the charts look', async () => {
+  it('reports covered and uncovered transitions, and saves the coverage for the inspector', async () => {
     using dir = scratch();
     writeFileSync(dir.file('door.mjs'), DOOR);
     const args = ['machine', 'test', './door.mjs#doorMachine', '--model', './door.mjs#doorModel'];
@@ -224,7 +224,7 @@ describe('mesh machine test', () => {
     expect(JSON.parse(stdout)).toMatchObject({ error: { code: 'MESH_ERR_CLI_USAGE' } });
   });
 
-  it('fails below the coverage that is asked for', async () => {
+  it('fails below the required coverage', async () => {
     using dir = scratch();
     writeFileSync(dir.file('door.mjs'), DOOR);
     // The only export of a module needs no name.
@@ -238,7 +238,7 @@ describe('mesh machine test', () => {
     ]);
   });
 
-  it('shows the way to what throws', async () => {
+  it('prints the path to a step that throws', async () => {
     using dir = scratch();
     writeFileSync(dir.file('door.mjs'), DOOR);
     const args = ['machine', 'test', './door.mjs'];

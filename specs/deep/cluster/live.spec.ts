@@ -36,7 +36,7 @@ describe('expose on PostgreSQL', needs('postgres'), () => {
     }
   });
 
-  it('shows commits and deletions through another process, and never an older state', async () => {
+  it('streams commits and deletions made by another process, and never an older state', async () => {
     await using owner = await start('apart');
     await using other = await start('apart', { owns: false });
     const ann = other.follow('/1?user=ann');

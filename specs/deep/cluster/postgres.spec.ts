@@ -123,7 +123,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
 
   it('move to a new release only after its trial', () => deployThrough(server.url));
 
-  it('are not given messages by a server that lacks the writes of their owner', async () => {
+  it("receive no messages from a database server that lacks their owner's writes", async () => {
     const store = await open();
     const node = await store.join({ name: 'a', leaseMs: HOUR, replaces: false });
     await store.post(node, 1, [{ slot: 1024, path: ORDER, event: '{}' }]);
@@ -159,7 +159,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     expect(await itemsOf(tree, path)).toEqual(['\0\u0001\ud800']);
   });
 
-  it('are shared by processes that start at once, and reached from one that owns none', async () => {
+  it('are shared by processes that start together, and reachable from one that owns no slots', async () => {
     const [a, b, client] = await Promise.all(
       [{ name: 'a' }, { name: 'b' }, { owns: false }].map((options) => start(options)),
     );
@@ -173,7 +173,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     expect(await everywhere(client)).toEqual(ORDERS.map(() => [1]));
   });
 
-  it('keep running beside corrupt slot numbers, and get missing slots back', async () => {
+  it('keep running despite corrupt slot numbers, and recreate missing slots', async () => {
     await (await start()).stop();
     const slot = 2 ** 31 - 1;
     await sql(`DELETE FROM @.mesh_slot WHERE slot > 1024;
@@ -218,7 +218,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
       expect(cause.hint).toContain('stopOnSignals');
     });
 
-    it('stay with a process that is connected, older, or from before a restart of the server', async () => {
+    it('stay with a process that is connected, is of an older release, or predates a database restart', async () => {
       await start({ name: 'live' });
       await holdsLock(1);
       await addDead('dead', 'extract(epoch FROM pg_postmaster_start_time())::text');
@@ -329,7 +329,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     await store.close();
   });
 
-  it('wait for the new version when a release stops half-way', async () => {
+  it('wait for the new version when a release stops halfway', async () => {
     const release = (version) => start({ name: version }, shopOf({ logic: orderOf({ version }) }));
     const [old, newer] = [await release('1'), await release('2')];
     await sharedBy(2);
@@ -342,7 +342,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     expect(await everywhere(old)).toEqual(ORDERS.map(() => [1, 2]));
   });
 
-  it('report a statement that keeps failing, hold effects, and go on when it works', async () => {
+  it('report a statement that keeps failing, defer effects, and continue once it succeeds', async () => {
     const effects = [];
     const tree = await start(
       {},
@@ -359,7 +359,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     await until(() => effects.join() === '1,2');
   });
 
-  it('listen again when the connection for hints is lost', async () => {
+  it('listen again after the notification connection is lost', async () => {
     const store = await open();
     const hints = [];
     store.listen(1, (hint) => hints.push(hint));
@@ -392,7 +392,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     return state;
   }
 
-  it('repeat a read whose connection was reset, and fail if that goes on', async () => {
+  it('retry a read after a connection reset, and fail if the resets continue', async () => {
     const owner = await start();
     await owner.sendDurably(ORDER, add(1));
     await itemsOf(owner, ORDER);
@@ -420,7 +420,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     }
   });
 
-  it('run beside a newer schema, and refuse one that has left them behind', async () => {
+  it('run on a newer compatible schema, and refuse an incompatible one', async () => {
     const old = await start();
     old.send(ORDER, add(1));
     const oldest = MIGRATIONS.length;
@@ -449,7 +449,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     await (await open({ migrations: MIGRATIONS.slice(0, 1) })).close();
   });
 
-  it('keep the mail of a held actor where a release without holds finds it in order', async () => {
+  it("store a held actor's messages so that a release without holds reads them in order", async () => {
     const first = await start();
     await itemsOf(first, ORDER);
     await first.stop();
@@ -477,7 +477,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     expect(await itemsOf(await start({ url: withClosed(server.url) }), ORDER)).toEqual([]);
   });
 
-  it('open no more connections while the server works on statements that have timed out', async () => {
+  it('open no more connections while the server is still running timed-out statements', async () => {
     const connections = await connectTo(`${server.url}?application_name=stalled`, schema, {
       statementMs: 300,
     });
@@ -514,7 +514,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     ]);
   });
 
-  it('forget ids, senders and answers by age', async () => {
+  it('expire old ids, senders and replies', async () => {
     const store = await open();
     const counts = () =>
       Promise.all(
@@ -534,7 +534,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     await store.close();
   });
 
-  it('need no right beyond their schema', async () => {
+  it('need no privilege outside their schema', async () => {
     await sql('CREATE ROLE shop LOGIN; CREATE ROLE worker LOGIN');
     const as = (role) => start({ url: server.url.replace('mesh@', `${role}:hunter2@`) });
     const error = await as('shop').catch((thrown) => thrown);
@@ -681,7 +681,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     expect(await itemsOf(tree, ORDER)).toEqual([1, 2, 3]);
   });
 
-  it('continue from a dump of format 1, with ids, mail and timers', async () => {
+  it('are restored from a dump of format 1, with ids, messages and timers', async () => {
     await restoreDump('51a473f9');
     // Its id must not expire as the dump gets older.
     await sql('UPDATE @.mesh_id SET at = now()');
@@ -694,12 +694,12 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     expect(await itemsOf(tree, ORDER)).toEqual([1, new Date(2)]);
   });
 
-  it('free a held actor from a dump of format 2, with its parked mail in order', async () => {
+  it('resume a held actor from a dump of format 2, with its parked messages in order', async () => {
     await restoreDump('keyed-2');
     expect(await itemsOf(await start(), ORDER)).toEqual([1, 2, 3]);
   });
 
-  it('keep an actor from a dump of format 3 paused, with its parked mail in order', async () => {
+  it('keep an actor from a dump of format 3 paused, with its parked messages in order', async () => {
     await restoreDump('keyed-3');
     const tree = await start();
     const group = { supervisor: 'shop/order', state: 'open', isHeld: true };
@@ -707,7 +707,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     expect(await itemsOf(tree, ORDER)).toEqual([1, 2, 3]);
   });
 
-  it('repeat the outcomes in a dump of format 4', async () => {
+  it('return the stored outcomes from a dump of format 4', async () => {
     await restoreDump('keyed-4');
     await sql('UPDATE @.mesh_id SET at = now()');
     const tree = await start();
@@ -717,7 +717,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     expect([answer.items, await itemsOf(tree, ORDER)]).toEqual([[1], [1, 2]]);
   });
 
-  it('are read by the release check, which needs no right to write and creates no tables', async () => {
+  it('are read by the release check, which needs no write privilege and creates no tables', async () => {
     await sql('CREATE ROLE reader LOGIN');
     const url = Object.assign(new URL(server.url), { username: 'reader' }).href;
     const { logic } = shopOf().children.find(({ keyed }) => keyed).children[0];

@@ -79,27 +79,27 @@ const PLANTED = {
 
 describe('the simulation of keyed actors', () => {
   // Seed 79 reads a suspension that has already ended. Seed 30007 reads messages from before a resume.
-  it.each([...SEEDS, 79, 30_007])('breaks no promise with seed %i', async (seed) => {
+  it.each([...SEEDS, 79, 30_007])('violates no guarantee with seed %i', async (seed) => {
     const { events, violations } = await runKeyedSeed(seed);
     expect(violations).toEqual([]);
     expect(events).toBeGreaterThan(50);
   });
 
-  it.each(Object.entries(PLANTED))('finds a store that %s', async (_, plant) => {
+  it.each(Object.entries(PLANTED))('detects a store that %s', async (_, plant) => {
     for (const seed of SEEDS) if ((await runKeyedSeed(seed, plant)).violations.length > 0) return;
     expect.fail('No seed found it.');
   });
 });
 
-describe('the simulation of keyed actors with bad neighbours', () => {
+describe('the simulation of keyed actors when some actors misbehave', () => {
   // In seed 59, the guilty actor starts while a healthy one is on its last trial.
-  it.each([...SEEDS, 59])('keeps every healthy actor answering with seed %i', async (seed) => {
+  it.each([...SEEDS, 59])('keeps every healthy actor responsive with seed %i', async (seed) => {
     const { events, violations } = await runContainmentSeed(seed);
     expect(violations).toEqual([]);
     expect(events).toBeGreaterThan(20);
   });
 
-  it.each(Object.keys(FAULTS))('contains %s', async (fault) => {
+  it.each(Object.keys(FAULTS))('limits the damage from %s', async (fault) => {
     expect((await runContainmentSeed(2, fault)).violations).toEqual([]);
   });
 });

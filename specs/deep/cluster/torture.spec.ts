@@ -149,11 +149,11 @@ async function torture(pauseOrder) {
 }
 
 describe('keyed actors under torture', needs('postgres'), () => {
-  it('lose, double and reorder nothing', async () => {
+  it('lose, duplicate and reorder no message', async () => {
     expect(await torture('pause')).toEqual([]);
   });
 
-  it('get mail twice if the commit of the paused process has no fences', async () => {
+  it('receive a message twice if a paused process commits without fencing', async () => {
     expect(await torture('pause unfenced')).toContainEqual(
       expect.stringContaining('got mail twice'),
     );

@@ -60,8 +60,8 @@ async function atEveryCall(
   throw new Error(`It made over ${CALLS_MAX} calls.`);
 }
 
-describe.each(MOMENTS)('a Coordinator that dies %s a call is done', (moment) => {
-  it('of its first SetManifest leaves nothing, or a state and its shares', async () => {
+describe.each(MOMENTS)('a Coordinator that crashes %s a call completes', (moment) => {
+  it('in its first SetManifest leaves either nothing, or a state with its seed shares', async () => {
     let isSet = 0;
     const steps = await atEveryCall(moment, async (crash) => {
       await using world = new CoordinatorWorld();
@@ -87,7 +87,7 @@ describe.each(MOMENTS)('a Coordinator that dies %s a call is done', (moment) => 
     expect(isSet).toBeGreaterThan(1);
   });
 
-  it('of a later SetManifest leaves the old state or the new one', async () => {
+  it('in a later SetManifest leaves either the old state or the new one', async () => {
     const found = new Set<number>();
     await atEveryCall(moment, async (crash) => {
       await using world = new CoordinatorWorld();
@@ -115,7 +115,7 @@ describe.each(MOMENTS)('a Coordinator that dies %s a call is done', (moment) => 
     expect([...found].toSorted()).toEqual([1, 2]);
   });
 
-  it('of ResetState from a peer leaves what was in memory', async () => {
+  it('in ResetState from a peer leaves its in-memory state unchanged', async () => {
     const steps = await atEveryCall(moment, async (crash) => {
       await using world = new CoordinatorWorld();
       const [member, peer] = [await world.add(), await world.add()];
@@ -138,7 +138,7 @@ describe.each(MOMENTS)('a Coordinator that dies %s a call is done', (moment) => 
     expect(steps).toBeGreaterThan(8);
   });
 
-  it('of ResetState by a user leaves nothing in memory, and can be repeated', async () => {
+  it('in ResetState by a user leaves nothing in memory, and the reset can be retried', async () => {
     const steps = await atEveryCall(moment, async (crash) => {
       await using world = new CoordinatorWorld();
       const first = await world.add();

@@ -20,7 +20,7 @@ const UNAVAILABLE = { code: 'MESH_ERR_HISTORY_UNAVAILABLE' };
 const record = (name: string) => ({ transition: sha256(bytes(name)), signature: 'ab'.repeat(96) });
 
 describe('createSqliteHistory', () => {
-  it('makes a file that only its user may read', async () => {
+  it('creates a file that only its owner can read', async () => {
     using folder = scratch();
     const path = folder.file('history.sqlite');
     const history = createSqliteHistory({ path, clock: systemClock });
@@ -30,7 +30,7 @@ describe('createSqliteHistory', () => {
     await history.close();
   });
 
-  it('keeps everything over a restart', async () => {
+  it('keeps all data across a restart', async () => {
     using folder = scratch();
     const path = folder.file('history.sqlite');
     const first = createSqliteHistory({ path, clock: systemClock });
@@ -62,7 +62,7 @@ describe('createSqliteHistory', () => {
     expect(readFileSync(garbage, 'utf8')).toBe('x'.repeat(10_000));
   });
 
-  it('is unavailable while its file is gone, and writes to the copy that is put back', async () => {
+  it('is unavailable while its file is missing, and writes to the restored copy', async () => {
     using folder = scratch();
     const path = folder.file('history.sqlite');
     const history = createSqliteHistory({ path, clock: systemClock });
@@ -81,7 +81,7 @@ describe('createSqliteHistory', () => {
     await again.close();
   });
 
-  it('reads a damaged file again once it is whole', async () => {
+  it('reads a damaged file again once it is repaired', async () => {
     using folder = scratch();
     const path = folder.file('history.sqlite');
     const first = createSqliteHistory({ path, clock: systemClock });
@@ -96,7 +96,7 @@ describe('createSqliteHistory', () => {
     await history.close();
   });
 
-  it('is unavailable, not wrong, while another process holds it too long', async () => {
+  it('reports that it is unavailable while another process locks it for too long', async () => {
     using folder = scratch();
     const path = folder.file('history.sqlite');
     const history = createSqliteHistory({ path, clock: systemClock });
@@ -117,7 +117,7 @@ describe('createMinimumGenerationFile', () => {
     transition: sha256(bytes(`${generation}`)),
   });
 
-  it('is null, then what it was raised to, over a restart, and never falls', async () => {
+  it('starts as null, keeps its raised value across a restart, and never decreases', async () => {
     using folder = scratch();
     const path = folder.file('minimum-generation.json');
     expect(await createMinimumGenerationFile(path).read()).toBeNull();
@@ -129,7 +129,7 @@ describe('createMinimumGenerationFile', () => {
     expect(statSync(path).mode & 0o777).toBe(0o600);
   });
 
-  it('learns the signing key that a file of an earlier version does not have', async () => {
+  it('adds the signing key to a file of an earlier version', async () => {
     using folder = scratch();
     const path = folder.file('minimum-generation.json');
     writeFileSync(path, JSON.stringify(minimum(2)));
@@ -141,7 +141,7 @@ describe('createMinimumGenerationFile', () => {
     });
   });
 
-  it('is the highest of many that raise it at once', async () => {
+  it('keeps the highest value when raised concurrently', async () => {
     using folder = scratch();
     const path = folder.file('minimum-generation.json');
     const all = Array.from({ length: 12 }, (_, index) => index + 1);
@@ -152,7 +152,7 @@ describe('createMinimumGenerationFile', () => {
   });
 
   it.each(['', '{', '{}', '{"generation":0,"transition":"ab"}', '[]', 'null'])(
-    'that reads %j is corrupt: it is neither believed nor replaced',
+    'treats the content %j as corrupt, and neither trusts nor replaces it',
     async (text) => {
       using folder = scratch();
       const path = folder.file('minimum-generation.json');
@@ -166,7 +166,7 @@ describe('createMinimumGenerationFile', () => {
     },
   );
 
-  it('that cannot be read or written is unavailable', async () => {
+  it('is unavailable if the file cannot be read or written', async () => {
     using folder = scratch();
     mkdirSync(folder.file('minimum-generation.json'));
     await expect(

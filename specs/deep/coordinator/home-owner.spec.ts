@@ -51,7 +51,7 @@ async function stateAfterStart(
 }
 
 describe('createHomeOwner', () => {
-  it('sets a manifest on first use, recovers on every other, and updates what changed', async () => {
+  it('sets a manifest at the first start, recovers at later starts, and applies changes', async () => {
     using dir = scratch();
     const folder = dir.file('coordinator');
     const first = await stateAfterStart(folder);
@@ -65,7 +65,7 @@ describe('createHomeOwner', () => {
       expect(statSync(join(folder, file)).mode & 0o777).toBe(0o600);
   });
 
-  it('lets a spore in when it is about to run, and leaves what somebody set by hand', async () => {
+  it('allows a spore that is about to run, and preserves manual changes to the manifest', async () => {
     using dir = scratch();
     const folder = dir.file('coordinator');
     const [one, two] = ['01'.repeat(32), '02'.repeat(32)];
@@ -97,7 +97,7 @@ describe('createHomeOwner', () => {
     });
   });
 
-  it('says why it cannot let a spore in, and goes on', async () => {
+  it('reports why it cannot allow a spore, and keeps running', async () => {
     using dir = scratch();
     const after = await stateAfterStart(dir.file('coordinator'), [], ({ admit }) =>
       admit({ digest: 'cd'.repeat(32), app: 'No App' }),
@@ -106,7 +106,7 @@ describe('createHomeOwner', () => {
     expect(after.warnings.join()).toContain('adding No App to the mesh manifest');
   });
 
-  it('fetches its share again when it was lost before it was kept', async () => {
+  it('fetches its seed share again if it was lost before being stored', async () => {
     using dir = scratch();
     const folder = dir.file('coordinator');
     const share = join(folder, 'seed-share');
@@ -119,7 +119,7 @@ describe('createHomeOwner', () => {
     expect(await stateAfterStart(folder)).toEqual({ ...first, warnings: [] });
   });
 
-  it('says what is wrong, and serves nothing, when its share is gone for good', async () => {
+  it('reports the cause and serves nothing if its seed share is permanently lost', async () => {
     using dir = scratch();
     const folder = dir.file('coordinator');
     await stateAfterStart(folder);
@@ -131,7 +131,7 @@ describe('createHomeOwner', () => {
 });
 
 describe('readCoordinatorConfig', () => {
-  it('says that a folder holds no Coordinator', () => {
+  it('reports that a folder contains no Coordinator', () => {
     using dir = scratch();
     expect(() => readCoordinatorConfig(dir.path)).toThrow(
       expect.objectContaining({ code: 'MESH_ERR_COORDINATOR_CONFIG' }),

@@ -102,8 +102,8 @@ describe.each([1, 2, 3, 4, 5])('ten Coordinators on one history, seed %i,', (see
   });
 });
 
-describe('Coordinators that hear late, or not at all,', () => {
-  it('find a lost event by asking, within five seconds', async () => {
+describe('Coordinators whose history events are late or lost', () => {
+  it('detect a lost event by polling, within five seconds', async () => {
     await using world = new CoordinatorWorld();
     const first = await world.add();
     const deaf = await world.add({ history: createMemoryHistory(world.disk, { notifies: false }) });
@@ -118,7 +118,7 @@ describe('Coordinators that hear late, or not at all,', () => {
     expect([deaf.status, deaf.ports.cell.take().generation]).toEqual(['ready', 2]);
   });
 
-  it('are not made stale by an ancestor that comes late', async () => {
+  it('do not become stale when an older transition arrives late', async () => {
     await using world = new CoordinatorWorld();
     const member = await world.add();
     const { transition } = await world.until(member.set());
@@ -130,7 +130,7 @@ describe('Coordinators that hear late, or not at all,', () => {
     expect(member.ports.cell.take().generation).toBe(2);
   });
 
-  it('serve nothing while stale, and so hand no old state to a peer', async () => {
+  it('serve nothing while stale, so that no peer gets an old state', async () => {
     await using world = new CoordinatorWorld();
     const [first, second] = [await world.add(), await world.add()];
     const { transition } = await world.until(first.set());
@@ -145,7 +145,7 @@ describe('Coordinators that hear late, or not at all,', () => {
 });
 
 describe('three Coordinators, one of which lags,', () => {
-  it('bring it from generation 1 to 3 in one recovery', async () => {
+  it('bring the lagging one from generation 1 to 3 in one recovery', async () => {
     await using world = new CoordinatorWorld();
     const [a, b] = [await world.add(), await world.add()];
     const lagging = await world.add({

@@ -34,7 +34,7 @@ const keyOf = (der: Uint8Array): unknown =>
 const coded = (code: string) => expect.objectContaining({ code });
 
 describe('startCoordinator', () => {
-  it('listens without a manifest, and says what it waits for', async () => {
+  it('listens without a manifest, and reports what it is waiting for', async () => {
     await using farm = new CoordinatorFarm();
     const coordinator = await farm.start({ name: 'one' });
     expect(await coordinator.view()).toMatchObject({
@@ -57,7 +57,7 @@ describe('startCoordinator', () => {
     expect(statSync(join(farm.folder, 'one', 'keys', 'node.key')).mode & 0o777).toBe(0o600);
   });
 
-  it('takes a first manifest, proves itself, and certifies a workload', async () => {
+  it('accepts a first manifest, attests itself, and certifies a workload', async () => {
     await using farm = new CoordinatorFarm();
     const coordinator = await farm.start({ name: 'one' });
     const { nodeKeys, transition, answer } = await setFirst(coordinator);
@@ -83,7 +83,7 @@ describe('startCoordinator', () => {
     expect(workloadSecret).toHaveLength(32);
   });
 
-  it('says whom the manifest in force lets in, to its owner and to any client', async () => {
+  it('lists the policies of the current manifest to its owner and to any client', async () => {
     await using farm = new CoordinatorFarm();
     const coordinator = await farm.start({ name: 'one' });
     await setFirst(coordinator);
@@ -122,7 +122,7 @@ describe('startCoordinator', () => {
     expect([status.policyCount, status.policies[1]?.nodeKeys]).toEqual([2, undefined]);
   });
 
-  it('shows plain clients a certificate of its own mesh, from its first state on', async () => {
+  it('presents a certificate of its own mesh to plain TLS clients once it has a state', async () => {
     await using farm = new CoordinatorFarm();
     const coordinator = await farm.start({ name: 'one' });
     const { answer } = await setFirst(coordinator);
@@ -138,7 +138,7 @@ describe('startCoordinator', () => {
     expect((await client.userApi.getManifests({})).manifests).toHaveLength(1);
   });
 
-  it('keeps its state and its port over a front that ends', async () => {
+  it('keeps its state and its port when its front restarts', async () => {
     await using farm = new CoordinatorFarm();
     const coordinator = await farm.start({ name: 'one' });
     const { transition } = await setFirst(coordinator);
@@ -158,7 +158,7 @@ describe('startCoordinator', () => {
     expect((await client.userApi.getManifests({})).manifests).toHaveLength(1);
   });
 
-  it('needs an owner for the next manifest, and goes on with a new mesh key', async () => {
+  it('requires an owner for the next manifest, and continues with a new mesh key', async () => {
     await using farm = new CoordinatorFarm();
     const coordinator = await farm.start({ name: 'one' });
     const { nodeKeys, transition, answer } = await setFirst(coordinator);
@@ -173,7 +173,7 @@ describe('startCoordinator', () => {
     expect(keyOf(second.meshCaCert)).not.toBe(keyOf(answer.meshCaCert));
   });
 
-  it('counts the connections that it served, and keeps none that has ended', async () => {
+  it('counts served connections, and retains no closed ones', async () => {
     await using farm = new CoordinatorFarm();
     const coordinator = await farm.start({ name: 'one' });
     const { nodeKeys } = await setFirst(coordinator);
@@ -195,7 +195,7 @@ describe('startCoordinator', () => {
     );
   });
 
-  it('gives its seed to no node but those that the manifest names for Coordinators', async () => {
+  it('gives its seed only to node keys that the manifest lists for Coordinators', async () => {
     await using farm = new CoordinatorFarm();
     const coordinator = await farm.start({ name: 'one' });
     const { nodeKeys } = await setFirst(coordinator);
@@ -207,7 +207,7 @@ describe('startCoordinator', () => {
     await expect(workload.meshApi.recover({})).rejects.toEqual(refused);
   });
 
-  it('recovers from a peer that it finds beside the history', async () => {
+  it('recovers from a peer that it discovers through the history store', async () => {
     await using farm = new CoordinatorFarm();
     const first = await farm.start({ name: 'one' });
     const second = await farm.start({ name: 'two' });
@@ -301,14 +301,14 @@ async function expectUnchanged({ coordinator, transition }: World): Promise<void
 }
 
 describe('SetManifest', () => {
-  it('refuses each bad request by its code, and changes nothing', async () => {
+  it('refuses each bad request with its error code, and changes nothing', async () => {
     await using one = await world();
     for (const [what, code, request] of SETS)
       await expect(request(one), what).rejects.toEqual(coded(`MESH_ERR_COORDINATOR_${code}`));
     await expectUnchanged(one);
   });
 
-  it('refuses a message that is larger than any, before it is read', async () => {
+  it('refuses an oversized message before reading it', async () => {
     await using one = await world({ rpcLimits: { messageBytesMax: 512 * 1024 } });
     await expect(set(one, Buffer.alloc(600 * 1024, 0x20))).rejects.toEqual(
       coded('MESH_ERR_RPC_TOO_LARGE'),
@@ -318,7 +318,7 @@ describe('SetManifest', () => {
 });
 
 describe('Recover, for owners', () => {
-  it('refuses short, wrong and stolen seeds, and a Coordinator that needs none', async () => {
+  it('refuses short, wrong and stolen seeds, and a Coordinator that needs no recovery', async () => {
     await using one = await world();
     const { farm, coordinator, seed, salt } = one;
     const good = () => ({ seed: seed.reveal().slice(), salt: salt.reveal().slice() });
@@ -370,7 +370,7 @@ function attesting(
 }
 
 describe('NewMeshCert', () => {
-  it('refuses evidence of another time or by an unknown key, and identities without a policy', async () => {
+  it('refuses evidence with a wrong time or an unknown key, and identities without a policy', async () => {
     await using one = await world();
     const refused = (code: string) => ({
       code: 'MESH_ERR_TRANSPORT_PEER_REFUSED',
@@ -394,7 +394,7 @@ describe('NewMeshCert', () => {
 });
 
 describe('the front', () => {
-  it('bears 1,000 half-open connections, and a client that means it still gets through', async () => {
+  it('still serves a real client during 1,000 half-open connections', async () => {
     const pendingMax = 64;
     await using one = await world({ limits: { pendingMax } });
     const flood = await halfOpen(one.coordinator, 1_000);

@@ -149,7 +149,7 @@ describe('renewalIdOf', needs('openssl'), () => {
   it.each([
     ['0x87654321', 'AIdlQyE'],
     ['0x0765', 'B2U'],
-  ])('names the serial number %s as RFC 9773 §4.1 does', (serial, written) => {
+  ])('encodes the serial number %s as specified in RFC 9773 §4.1', (serial, written) => {
     using folder = scratch();
     const args = `req -x509 -newkey ed25519 -nodes -subj /CN=a -keyout key -set_serial ${serial}`;
     const ids = ['subjectKeyIdentifier=69885b6b87', 'authorityKeyIdentifier=keyid:always'];
@@ -164,7 +164,7 @@ describe('AcmeOrders', { ...needs('pebble', 'openssl'), tags: ['slow'] }, () => 
   it.each([
     ['HTTP-01', true],
     ['TLS-ALPN-01', false],
-  ])('gets a certificate for a host by %s, and keeps it', async (_, hasPort80) => {
+  ])('gets a certificate for a host by %s, and stores it', async (_, hasPort80) => {
     await using world = await startWorld();
     world.claim('shop.test', '*.shop.test');
     const orders = world.order({ hasPort80 });
@@ -188,7 +188,7 @@ describe('AcmeOrders', { ...needs('pebble', 'openssl'), tags: ['slow'] }, () => 
     expect(world.troubles).toEqual([]);
   });
 
-  it('renews it before two thirds of its life are over', async () => {
+  it('renews a certificate before two thirds of its lifetime have passed', async () => {
     await using world = await startWorld();
     world.claim('shop.test');
     world.order();
@@ -202,7 +202,7 @@ describe('AcmeOrders', { ...needs('pebble', 'openssl'), tags: ['slow'] }, () => 
     expect(readFileSync(`${world.kept}/account.key`)).toEqual(account);
   });
 
-  it('renews it early when the authority suggests that', async () => {
+  it('renews a certificate early when the CA suggests it', async () => {
     await using world = await startWorld();
     const asked: string[] = [];
     let revoked = '';
@@ -228,7 +228,7 @@ describe('AcmeOrders', { ...needs('pebble', 'openssl'), tags: ['slow'] }, () => 
     expect(world.troubles).toEqual([]);
   });
 
-  it('binds its account where an authority asks for that, and says what is missing', async () => {
+  it('uses external account binding if the CA requires it, and reports missing credentials', async () => {
     const key = randomBytes(48).toString('base64url');
     const required = { externalAccountBindingRequired: true, externalAccountMACKeys: { kid: key } };
     await using world = await startWorld(required);
@@ -250,7 +250,7 @@ describe('AcmeOrders', { ...needs('pebble', 'openssl'), tags: ['slow'] }, () => 
     await world.certified('shop.test');
   });
 
-  it('says why an authority refuses, and tries again within seconds, then later', async () => {
+  it('reports why the CA refused, and retries within seconds, then with backoff', async () => {
     await using world = await startWorld();
     await world.pebble.lead('shop.test', '127.0.0.9');
     world.claim('shop.test');
@@ -269,7 +269,7 @@ describe('AcmeOrders', { ...needs('pebble', 'openssl'), tags: ['slow'] }, () => 
     expect(orders.certificateOf('shop.test').problem).toBeNull();
   });
 
-  it('goes on serving while the authority is away for a day', async () => {
+  it('keeps serving while the CA is down for a day', async () => {
     await using world = await startWorld();
     world.claim('shop.test');
     const orders = world.order({ directoryUrl: 'https://127.0.0.1:1/dir' });
@@ -284,7 +284,7 @@ describe('AcmeOrders', { ...needs('pebble', 'openssl'), tags: ['slow'] }, () => 
     await world.certified('shop.test');
   });
 
-  it('orders anew from another authority, and shows what it has until then', async () => {
+  it('requests a new certificate when the CA changes, and serves the old one until then', async () => {
     await using world = await startWorld();
     world.claim('shop.test');
     world.order().stop();
@@ -302,7 +302,7 @@ describe('AcmeOrders', { ...needs('pebble', 'openssl'), tags: ['slow'] }, () => 
     );
   });
 
-  it('shows a certificate that it cannot write, and writes it later', async () => {
+  it('serves a certificate that it cannot write to disk, and writes it later', async () => {
     await using world = await startWorld();
     const path = `${world.kept}/shop.test.pem`;
     mkdirSync(path, { recursive: true });
@@ -322,7 +322,7 @@ describe('AcmeOrders', { ...needs('pebble', 'openssl'), tags: ['slow'] }, () => 
     expect(serialIn(next)).toBe(serialNumber);
   });
 
-  it('registers again at once with an authority that has lost its account', async () => {
+  it('registers again immediately if the CA has lost its account', async () => {
     await using world = await startWorld();
     world.claim('shop.test');
     world.order();
@@ -333,7 +333,7 @@ describe('AcmeOrders', { ...needs('pebble', 'openssl'), tags: ['slow'] }, () => 
     expect(world.troubles).toEqual([]);
   });
 
-  it('waits for as long as an authority asks for that has had too many orders', async () => {
+  it('waits as long as a rate-limiting CA requests', async () => {
     await using world = await startWorld();
     await using authority = await startBusyAuthority();
     world.claim('shop.test');

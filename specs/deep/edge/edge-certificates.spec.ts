@@ -108,7 +108,7 @@ async function startMachines() {
 }
 
 describe('shareCertificates', { ...needs('pebble', 'openssl'), tags: ['slow'] }, () => {
-  it('lets one machine order, another answer, and the rest renew when the first is lost', async () => {
+  it('lets one server order, another answer the challenge, and the rest renew if the first is lost', async () => {
     await using world = await startMachines();
     const [a, b, c] = [world.start('a'), world.start('b', false), world.start('c', false)];
     await world.serve(c);
@@ -125,7 +125,7 @@ describe('shareCertificates', { ...needs('pebble', 'openssl'), tags: ['slow'] },
     expect(world.troubles).toEqual([]);
   });
 
-  it('orders nothing before a machine has answered that is alive', async () => {
+  it('orders no certificate until every live server has responded', async () => {
     await using world = await startMachines();
     world.alive.add('a');
     const b = world.start('b');
@@ -140,7 +140,7 @@ describe('shareCertificates', { ...needs('pebble', 'openssl'), tags: ['slow'] },
     expect(world.accountOf('b')).toBe(world.accountOf('a'));
   });
 
-  it('shows why the order of another machine failed, and makes the next one itself', async () => {
+  it("shows why another server's order failed, and places the next order itself", async () => {
     await using world = await startMachines();
     await world.pebble.lead('shop.test', '127.0.0.9');
     const [a, b] = [world.start('a'), world.start('b')];

@@ -87,7 +87,7 @@ async function startGroup(
 }
 
 describe('createEdgeGroup', { ...needs('openssl'), tags: ['slow'] }, () => {
-  it('serves the same routes in each process, and drains all', async () => {
+  it('serves the same routes in each process, and drains all processes', async () => {
     await using world = await startGroup();
     await world.leaveToOther();
     const slow = Promise.withResolvers<void>();
@@ -118,7 +118,7 @@ describe('createEdgeGroup', { ...needs('openssl'), tags: ['slow'] }, () => {
     expect(JSON.parse(world.lines.at(-1) ?? '')).toMatchObject({ app: 'app', status: 200 });
   });
 
-  it('counts the requests of a client in all of them', async () => {
+  it("counts a client's requests across all processes", async () => {
     await using world = await startGroup({ requestsPerSecond: 1 });
     const startMs = systemClock.monotonicNow();
     await world.leaveToOther();
@@ -129,7 +129,7 @@ describe('createEdgeGroup', { ...needs('openssl'), tags: ['slow'] }, () => {
     expect(left).toBeLessThan(10);
   });
 
-  it('knows in all of them which machines do not answer', async () => {
+  it('shares the list of unreachable servers with all processes', async () => {
     const links: EdgeGroupOptions['links'] = { unreachable: () => ['far'], onReachability: null };
     await using world = await startGroup({}, systemClock, links);
     await world.leaveToOther();
@@ -146,7 +146,7 @@ describe('createEdgeGroup', { ...needs('openssl'), tags: ['slow'] }, () => {
     }, 'a request that was sent there first');
   });
 
-  it('shows new certificates, and resumes TLS sessions of the other process', async () => {
+  it('serves new certificates, and resumes TLS sessions of the other process', async () => {
     await using world = await startGroup();
     const first = await world.secure('a.test', { maxVersion: 'TLSv1.2' });
     const session = first.getSession();
@@ -171,7 +171,7 @@ describe('createEdgeGroup', { ...needs('openssl'), tags: ['slow'] }, () => {
     }
   });
 
-  it('ends a process that does not answer, and starts another one', async () => {
+  it('replaces an unresponsive process', async () => {
     await using world = await startGroup({}, hastyClock);
     await until(() => world.others().length > 0, 'the other process');
     const [first = 0] = world.others();

@@ -94,7 +94,7 @@ describe.each([
   ['asked', 'page by page', false],
 ] as const)('the %s, %s,', (victim, _, reconciles) => {
   it.each(['commits', 'events'] as const)(
-    'may die after any number of %s: nothing is lost, stored twice or asked too soon',
+    'can crash after any number of %s without a lost or duplicate message or an early query',
     async (after) => {
       const whole = new Pair({ victim, after, count: Infinity }, reconciles);
       expect(await whole.run()).toBe(true);

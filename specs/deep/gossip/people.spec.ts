@@ -11,8 +11,8 @@ import { until } from '../../support/until.ts';
 
 const code = (name: string) => expect.objectContaining({ code: name }) as Error;
 
-describe('a peer and its people', () => {
-  it('answers where something was said, and anybody whose key it has', async () => {
+describe('a peer and its contacts', () => {
+  it('replies in the original conversation, and to any author whose key it has', async () => {
     await using at = await people();
     const { id } = await at.alice.post({ text: 'is it open?' });
     expect(await at.alice.messages({ isUnread: true, limit: 1 })).toEqual([]);
@@ -37,7 +37,7 @@ describe('a peer and its people', () => {
     );
   });
 
-  it('knows for whom a message has arrived', async () => {
+  it('tracks which recipients have received a message', async () => {
     await using at = await people();
     await at.alice.group({ name: 'ops', change: 'create' });
     for (const peer of ['Бо́б', 'carol'])
@@ -58,7 +58,7 @@ describe('a peer and its people', () => {
     }
   });
 
-  it('gives who joins a group late all that was sent since the invitation', async () => {
+  it('gives a late group member all messages sent since the invitation', async () => {
     await using at = await people();
     await at.alice.group({ name: 'ops', change: 'create' });
     await at.alice.group({ name: 'ops', change: 'invite', peer: 'Бо́б' });
@@ -90,7 +90,7 @@ describe('a peer and its people', () => {
     }
   });
 
-  it('unblocks a contact by its name, and has it back', async () => {
+  it('unblocks a contact by name, and restores the contact', async () => {
     await using at = await people();
     const { peerId } = await at.alice.setRule({ who: 'carol', rule: 'blocked' });
     const carol = async () => (await at.alice.peers()).find((one) => one.peerId === peerId);
@@ -127,7 +127,7 @@ describe('a peer and its people', () => {
     await expect(texts({ from: 'nobody' })).rejects.toEqual(code('MESH_ERR_PEER_UNKNOWN'));
   });
 
-  it('finds no key of a group by a search', async () => {
+  it('never returns a group key in search results', async () => {
     await using at = await people();
     await at.alice.group({ name: 'ops', change: 'create' });
     await at.alice.group({ name: 'ops', change: 'invite', peer: 'carol' });
@@ -135,7 +135,7 @@ describe('a peer and its people', () => {
     expect(await at.alice.messages({ search: '"key"' })).toEqual([]);
   });
 
-  it('shares a group, changes its key without one member, and leaves', async () => {
+  it('shares a group, rotates its key to exclude a member, and leaves', async () => {
     await using at = await people();
     await at.alice.group({ name: 'ops', change: 'create' });
     const again = at.alice.group({ name: 'ops', change: 'create' });
@@ -173,7 +173,7 @@ describe('a peer and its people', () => {
     expect((await at.bob.info()).groups).toEqual([]);
   });
 
-  it('sees nothing of whom it mutes in an answer', async () => {
+  it('hides the quoted text of a muted author in a reply', async () => {
     await using at = await people();
     await at.bob.post({ text: 'noise' });
     const { id } = await at.hears(at.alice, 'noise');
@@ -183,7 +183,7 @@ describe('a peer and its people', () => {
     expect(await at.alice.messages()).toMatchObject([{ text: 'why?', replyToText: null }]);
   });
 
-  it('does not see whom it mutes, and takes nothing of whom it blocks, from anybody', async () => {
+  it("hides muted authors, and accepts a blocked author's messages from no peer", async () => {
     await using at = await people();
     await at.bob.post({ text: 'noise' });
     await at.hears(at.alice, 'noise');
@@ -202,7 +202,7 @@ describe('a peer and its people', () => {
 });
 
 describe('openPeerStore', () => {
-  it('keeps chosen messages for ever, and what opens them', async () => {
+  it('retains chosen messages forever, with the keys that decrypt them', async () => {
     const store = await openPeerStore({ path: ':memory:', clock: systemClock });
     const ann = samplePeer(1);
     const keys = { [ann.id]: Buffer.from(ann.publicKey).toString('hex') };
@@ -221,7 +221,7 @@ describe('openPeerStore', () => {
     await store.close();
   });
 
-  it('takes no more of one author than one may have', async () => {
+  it('enforces the storage limit for each author', async () => {
     const store = await openPeerStore({ path: ':memory:', clock: systemClock });
     const [ann, bob] = [samplePeer(1), samplePeer(2)];
     const keys = Object.fromEntries(

@@ -10,7 +10,7 @@ const sim = (...args: readonly string[]) =>
   execa(process.execPath, [MAIN, ...args], { reject: false });
 
 describe('npm run sim', () => {
-  it('runs seeds, says how many, and ends well', { tags: ['slow'] }, async () => {
+  it('runs seeds, prints their number, and exits with 0', { tags: ['slow'] }, async () => {
     const { exitCode, stdout, stderr } = await sim('--peers', '2', '--seeds', '2');
     expect([exitCode, stdout]).toEqual([0, 'No rule was broken in 2 seeds.']);
     expect(stderr).toMatch(/^2 of 2 seeds, 2 peers: \d+ events, \d+ checks, /);
@@ -20,7 +20,7 @@ describe('npm run sim', () => {
     [['--peers', '1'], '--peers is 1, and must be a number from 2 to 1000.'],
     [['--seeds', 'many'], '--seeds is many, and must be a number from 1 to 1000000.'],
     [['--speed', '9'], "Unknown option '--speed'"],
-  ])('ends with 2 and its usage for %j', { tags: ['slow'] }, async (args, message) => {
+  ])('prints its usage and exits with 2 for %j', { tags: ['slow'] }, async (args, message) => {
     const { exitCode, stderr } = await sim(...args);
     expect(exitCode).toBe(2);
     expect(stderr).toContain(message);
@@ -30,7 +30,7 @@ describe('npm run sim', () => {
 
 describe('failureText', () => {
   it(
-    'says which rule, what came before it, and how to run the seed again',
+    'names the violated rule, the preceding events, and the command that replays the seed',
     { tags: ['slow'] },
     async () => {
       const bug = PLANTED_BUGS.find(({ name }) => name === 'tells of direct messages');

@@ -9,7 +9,7 @@ const LOOKED_AT = 6;
 
 describe('simulated peers that are offline for more than seven days', () => {
   // Seed 1 needs repeated keys and dead letters, 5 needs ordering and quotas, and 36 loses a key change.
-  it.each([1, 5, 36])('break no rule with seed %i', async (seed) => {
+  it.each([1, 5, 36])('violate no rule with seed %i', async (seed) => {
     const { violations, checks } = await runOutages(seed);
     expect(violations).toEqual([]);
     expect(checks).toBeGreaterThan(20);
@@ -17,7 +17,7 @@ describe('simulated peers that are offline for more than seven days', () => {
 });
 
 describe('a simulated mesh of five peers', () => {
-  it('breaks no rule and comes to agree, whatever befalls it', async () => {
+  it('violates no rule and converges under random faults', async () => {
     const broken: string[] = [];
     let slowestMs = 0;
     // In the long ones a message is lost after it was signed again, a peer with a wrong clock dies at a commit, and a
@@ -36,14 +36,14 @@ describe('a simulated mesh of five peers', () => {
     expect(violations).toEqual([]);
   });
 
-  it('breaks no rule with two relays, of which each dies at times', async () => {
+  it('violates no rule with two relays that both crash at times', async () => {
     for (let seed = 201; seed <= 204; seed++) {
       const { violations } = await runSeed({ seed, peers: 5, relays: 2 });
       expect(violations.map((one) => `seed ${seed}: ${one}`)).toEqual([]);
     }
   });
 
-  it('breaks no rule in the worlds of the planted defects, without theirs', async () => {
+  it('violates no rule in the planted-bug scenarios when the bugs are absent', async () => {
     for (let seed = 1; seed <= 4; seed++) {
       const { violations } = await runSeed({ seed, peers: 5, bug: NO_BUG });
       expect(violations).toEqual([]);
@@ -51,7 +51,7 @@ describe('a simulated mesh of five peers', () => {
   });
 
   it.each(PLANTED_BUGS.map((bug) => [bug.name, bug] as const))(
-    'finds a peer that %s',
+    'detects a peer that %s',
     { tags: ['nightly'] },
     async (_, bug) => {
       let found: string | undefined;

@@ -28,8 +28,8 @@ async function inspected() {
   };
 }
 
-describe('the pages of a real mesh', () => {
-  it('show what apps take and do, and the machine that they run on', async () => {
+describe('the dashboard views of a real mesh', () => {
+  it('show the resource usage and activity of apps, and their server', async () => {
     await using at = await inspected();
     await at.ask('workloads');
     await eventually(async () => {
@@ -49,7 +49,7 @@ describe('the pages of a real mesh', () => {
     expect(Object.keys((await at.ask('workloads/hello')).usage)).toHaveLength(2);
   });
 
-  it('say why an instance ended, between the lines of its log, and how often', async () => {
+  it('show why and how often an instance exited, between its log lines', async () => {
     await using at = await inspected();
     using page = await at.look();
     page.send({ type: 'follow', view: 'app/hello' });
@@ -67,7 +67,7 @@ describe('the pages of a real mesh', () => {
     expect(app.failure).toMatchObject({ count: 1 });
   });
 
-  it('tell of a secret only its name', async () => {
+  it('show only the name of a secret', async () => {
     await using at = await inspected();
     const secret = 'canary-5e1f';
     await at.mesh.configure({

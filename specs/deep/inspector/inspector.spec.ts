@@ -15,7 +15,7 @@ import { eventually } from '../../support/until.ts';
 const NESTED = `{"type":"open","a":${'['.repeat(20_000)}${']'.repeat(20_000)}}`;
 
 describe('startInspector', () => {
-  it('lets in whoever brings the token first, and nobody after', async () => {
+  it('accepts the token only once', async () => {
     await using at = await inspectorWorld();
     const url = at.inspector.invite();
     const session = await sessionOf(url);
@@ -35,14 +35,14 @@ describe('startInspector', () => {
     expect(answers.map(({ headers }) => headers.get('set-cookie'))).toEqual([null, null, null]);
   });
 
-  it('makes an invitation void with the next one', async () => {
+  it('invalidates an invitation when the next one is created', async () => {
     await using at = await inspectorWorld();
     const [old, current] = [at.inspector.invite(), at.inspector.invite()];
     expect((await redeem(old)).status).toBe(401);
     expect((await redeem(current)).status).toBe(204);
   });
 
-  it('shows nothing but the page itself without the session', async () => {
+  it('serves only the static page without a session', async () => {
     await using at = await inspectorWorld();
     for (const path of [
       '/api/session',
@@ -57,7 +57,7 @@ describe('startInspector', () => {
     }
   });
 
-  it('refuses unknown hosts, as a website whose name leads here would send', async () => {
+  it('refuses unknown Host headers, which prevents DNS rebinding', async () => {
     await using at = await inspectorWorld({ allowedHosts: ['mesh.example'] });
     const session = await at.join();
     const { port } = at.inspector;
@@ -89,7 +89,7 @@ describe('startInspector', () => {
     expect(await upgrade(port, { ...headers, origin: at.base })).toBe(101);
   });
 
-  it('serves the page with a policy that lets nothing foreign in', async () => {
+  it('serves the page with a content security policy that blocks other origins', async () => {
     await using at = await inspectorWorld();
     const response = await at.get('/', await at.join());
     expect(response.status).toBe(200);
@@ -119,7 +119,7 @@ describe('startInspector', () => {
       expect(await json(path)).toMatchObject({ error: { code: 'MESH_ERR_INSPECT_UNKNOWN' } });
   });
 
-  it('tells a viewer everything, then what changes', async () => {
+  it('sends a viewer the full state, then the changes', async () => {
     await using at = await inspectorWorld();
     using page = await viewer(at.inspector.port, await at.join());
     page.send({ type: 'resume', cursor: 0 });
@@ -134,7 +134,7 @@ describe('startInspector', () => {
     expect(details).toMatchObject({ active: ['open'], steps: [{ taken: ['closed|open|0'] }] });
   });
 
-  it('goes on where a viewer was, or begins anew where that is too long ago', async () => {
+  it('resumes a viewer from its cursor, or starts over if the cursor is too old', async () => {
     await using at = await inspectorWorld();
     const session = await at.join();
     using still = await viewer(at.inspector.port, session);
@@ -151,7 +151,7 @@ describe('startInspector', () => {
     expect((await strange.first(is('all'))).actors).toHaveLength(2);
   });
 
-  it('forgets actors that have ended, also while nobody looks', async () => {
+  it('forgets stopped actors, even without a viewer', async () => {
     await using at = await inspectorWorld();
     const session = await at.join();
     await at.tree.startChild('house', { id: 'gate', logic: doorMachine, restart: 'temporary' });
@@ -161,7 +161,7 @@ describe('startInspector', () => {
     );
   });
 
-  it('refuses to send, unless that is allowed', async () => {
+  it('refuses to send events unless sending is allowed', async () => {
     await using at = await inspectorWorld();
     using page = await viewer(at.inspector.port, await at.join());
     page.send({ type: 'send', path: 'house/door', event: { type: 'open' } });
@@ -169,7 +169,7 @@ describe('startInspector', () => {
     expect(at.tree.snapshotOf('house/door')).toMatchObject({ value: 'closed' });
   });
 
-  it('sends where it is allowed, and writes that down', async () => {
+  it('sends an event if sending is allowed, and logs it', async () => {
     const done: string[] = [];
     const onAudit = (path: string, text: string): void => void done.push(`${path} ${text}`);
     await using at = await inspectorWorld({ allowSend: true }, { onAudit });
@@ -189,7 +189,7 @@ describe('startInspector', () => {
     ]);
   });
 
-  it('answers what is no message with a refusal, and goes on', async () => {
+  it('rejects a malformed message, and keeps working', async () => {
     await using at = await inspectorWorld({ allowSend: true });
     using page = await viewer(at.inspector.port, await at.join());
     const event = (text: string): string => `{"type":"send","path":"house/door","event":${text}}`;
@@ -218,7 +218,7 @@ describe('startInspector', () => {
     expect(await page.closed).toBe(1009);
   });
 
-  it('says which port it cannot have', async () => {
+  it('names the port that it cannot listen on', async () => {
     await using at = await inspectorWorld();
     await using other = await inspectorWorld();
     await expect(

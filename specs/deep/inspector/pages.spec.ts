@@ -14,8 +14,8 @@ import { scratch } from '../../support/scratch.ts';
 
 const ROLLBACK = '/api/workloads/hello/rollback';
 
-describe('the pages of workloads, mesh and messages', () => {
-  it('show apps with their instances and deployments, and what the mesh does not have', async () => {
+describe('the workload, mesh and message views', () => {
+  it('show apps with their instances and deployments, and which parts the mesh lacks', async () => {
     await using at = await inspectorWorld({}, { mesh: createFakeMesh() });
     const session = await at.join();
     const json = async (path: string): Promise<unknown> => (await at.get(path, session)).json();
@@ -39,7 +39,7 @@ describe('the pages of workloads, mesh and messages', () => {
     expect(await json('/api/messages')).toMatchObject({ available: false });
   });
 
-  it('show what there is although one part fails', async () => {
+  it('show the remaining data when one source fails', async () => {
     const mesh = {
       ...createFakeMesh(),
       coordinator: () => Promise.reject(new Error('it does not answer')),
@@ -52,7 +52,7 @@ describe('the pages of workloads, mesh and messages', () => {
     });
   });
 
-  it('are told to whoever follows them, and again when they change', async () => {
+  it('are sent to subscribers, and sent again when they change', async () => {
     await using at = await inspectorWorld({ allowSend: true }, { mesh: createFakeMesh() });
     const session = await at.join();
     using page = await viewer(at.inspector.port, session);
@@ -66,7 +66,7 @@ describe('the pages of workloads, mesh and messages', () => {
   });
 });
 
-describe('the rollback of the page', () => {
+describe('a rollback from the dashboard', () => {
   it('is refused unless sending is allowed', async () => {
     const mesh = createFakeMesh();
     await using at = await inspectorWorld({}, { mesh });
@@ -76,7 +76,7 @@ describe('the rollback of the page', () => {
     expect(mesh.calls).toEqual([]);
   });
 
-  it('goes back, says to which generation, and is written down', async () => {
+  it('rolls back, reports the generation, and is logged', async () => {
     const mesh = createFakeMesh();
     await using at = await inspectorWorld({ allowSend: true }, { mesh });
     const session = await at.join();
@@ -90,7 +90,7 @@ describe('the rollback of the page', () => {
     expect(log).toContain('rollback from the dashboard was refused');
   });
 
-  it('is refused from another origin, without the session, and with a body that is none', async () => {
+  it('is refused from another origin, without a session, and with an invalid body', async () => {
     const mesh = createFakeMesh();
     await using at = await inspectorWorld({ allowSend: true }, { mesh });
     const session = await at.join();
@@ -113,7 +113,7 @@ describe('the rollback of the page', () => {
     expect(mesh.calls).toEqual([]);
   });
 
-  it('says what failed where that has no code', async () => {
+  it('reports a failure that has no error code', async () => {
     const mesh = { ...createFakeMesh(), rollback: () => Promise.reject(new Error('out of disk')) };
     await using at = await inspectorWorld({ allowSend: true }, { mesh });
     const response = await at.post(ROLLBACK, await at.join(), {});
@@ -127,7 +127,7 @@ describe('the rollback of the page', () => {
 });
 
 describe('the coverage of a chart', () => {
-  it('is the sum of its files, and says so where they are of another definition', async () => {
+  it('merges its files, and reports files that belong to another machine definition', async () => {
     using folder = scratch();
     const chart = chartOf(doorMachine);
     await using at = await inspectorWorld({}, { coverageDir: folder.file('here') });

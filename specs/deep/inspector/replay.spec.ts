@@ -13,8 +13,8 @@ import {
 } from '../../support/inspector/inspector-world.ts';
 import { bearer, sessionOf } from '../../support/inspector/session.ts';
 
-describe('a recording that is given to the inspector', () => {
-  it('is shown beside what runs, and moves', async () => {
+describe('a recording that is uploaded to the inspector', () => {
+  it('is shown beside the live tree, and can be replayed', async () => {
     await using at = await inspectorWorld();
     const session = await at.join();
     const response = await at.post('/api/recordings', session, await recordingOf(at.tree));
@@ -43,7 +43,7 @@ describe('a recording that is given to the inspector', () => {
     expect((await at.get('/api/machines/door?recording=none', session)).status).toBe(404);
   });
 
-  it('is refused where it is none, and from where nothing may be changed', async () => {
+  it('is refused if it is invalid, or if the client may not make changes', async () => {
     await using at = await inspectorWorld();
     const session = await at.join();
     const refusals = [
@@ -75,7 +75,7 @@ describe('a recording that is given to the inspector', () => {
 });
 
 describe('Recordings', () => {
-  it('reads one at a time', async () => {
+  it('reads one recording at a time', async () => {
     const recordings = new Recordings();
     const { promise, resolve } = Promise.withResolvers<string>();
     const first = recordings.open(() => promise);
@@ -91,7 +91,7 @@ describe('Recordings', () => {
 });
 
 describe('startReplay', () => {
-  it('shows a recording alone, also over REST, and refuses what is none', async () => {
+  it('serves only a recording, also over REST, and refuses an invalid one', async () => {
     await using at = await inspectorWorld();
     const text = await recordingOf(at.tree);
     await using page = await plainPage();

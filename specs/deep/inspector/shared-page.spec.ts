@@ -21,7 +21,7 @@ async function getter(url: string) {
 }
 
 describe('the inspected trees of a process', () => {
-  it('share a page, each with its own link and allowSend, until the last one stops', async () => {
+  it('share one inspector, each with its own link and allowSend, until the last one stops', async () => {
     await using ui = await plainPage();
     const pageDir = ui.folder;
     await using stack = new AsyncDisposableStack();

@@ -15,7 +15,7 @@ import { errorWith } from '../../support/thrown-code.ts';
 import { until } from '../../support/until.ts';
 
 describe('a child in a thread', () => {
-  it('has a path, a state, events and snapshots as any other', async () => {
+  it('has a path, a state, events and snapshots like any other child', async () => {
     await using world = await World.of([
       placed({ input: { start: 5 }, ready: (snapshot) => 'value' in snapshot }),
     ]);
@@ -31,7 +31,7 @@ describe('a child in a thread', () => {
     expect([snapshot.hasTag('open'), snapshot.hasTag('closed')]).toEqual([true, false]);
   });
 
-  it('takes input made at its start, and gives its output when it ends', async () => {
+  it('takes input that is computed at its start, and returns its output when it finishes', async () => {
     await using world = await World.of([
       placed({ restart: 'transient', input: () => ({ start: 41 }) }),
     ]);
@@ -57,7 +57,7 @@ describe('a child in a thread', () => {
     expect(world.tree.deadLetters.count).toBe(0);
   });
 
-  it('sends to paths of the tree, and gets mail from actors by its path', async () => {
+  it('sends to paths in the tree, and receives events at its own path', async () => {
     const echo = setup({}).createMachine({
       id: 'echo',
       on: {
@@ -74,7 +74,7 @@ describe('a child in a thread', () => {
     ]);
   });
 
-  it('is asked to stop, and ends in its own time', async () => {
+  it('shuts down gracefully when asked to stop', async () => {
     const world = await World.of([placed(), placed({ id: 'b' }, { export: 'plainMachine' })]);
     await world.tree.stop();
     expect(world.reports.map(({ type, path }) => `${type} ${path}`)).toEqual([
@@ -110,7 +110,7 @@ describe('a fault in a thread', () => {
       { code: 'MESH_ERR_SUPERVISOR_THREAD_EXITED', message: expect.stringMatching(/code 3/) },
     ],
     ['a snapshot that cannot leave', 'hide', { code: 'MESH_ERR_SUPERVISOR_THREAD_UNCLONABLE' }],
-  ])('ends only its child, as an error: %s', async (_, type, expected) => {
+  ])('stops only its own child, with an error: %s', async (_, type, expected) => {
     await using world = await World.of([placed(), placed({ id: 'b' })]);
     world.send({ type: 'count' }, 'r/b');
     world.send({ type });
@@ -119,7 +119,7 @@ describe('a fault in a thread', () => {
     await until(() => world.count('r/b') === 1);
   });
 
-  it('is running out of memory', async () => {
+  it('is reported when the thread runs out of memory', async () => {
     const resourceLimits = { maxOldGenerationSizeMb: 32 };
     await using world = await World.of([placed({}, { resourceLimits }), placed({ id: 'b' })]);
     world.send({ type: 'hoard' });
@@ -128,7 +128,7 @@ describe('a fault in a thread', () => {
     expect(world.tree.whichChildren('r')[1]).toMatchObject({ incarnation: 1, status: 'running' });
   });
 
-  it('is blocking it beyond the heartbeat limit, and ends the computation', async () => {
+  it('is reported when the thread blocks beyond the heartbeat limit, and stops the computation', async () => {
     await using world = await World.of([placed({}, { heartbeatTimeoutMs: 3_000 })]);
     world.send({ type: 'block' });
     await until(() => world.incarnation === 2 && world.count() === 0);
@@ -138,7 +138,7 @@ describe('a fault in a thread', () => {
     });
   });
 
-  it('loses the letter that it came from, and no other', async () => {
+  it('loses only the event that caused it', async () => {
     await using world = await World.of([placed()]);
     for (const type of ['crash', 'exit'])
       for (const event of [{ type }, { type: 'count' }, { type: 'count' }]) world.send(event);
@@ -147,14 +147,14 @@ describe('a fault in a thread', () => {
 });
 
 describe('killing a child in a thread', () => {
-  it('happens at its deadline when it does not stop', async () => {
+  it('happens at the shutdown deadline if the child does not stop', async () => {
     const deaf = placed({ shutdown: 50 }, { export: 'deafProbeMachine' });
     const world = await World.of([deaf]);
     await world.tree.stop();
     expect(world.reports).toMatchObject([{ type: 'shutdown_error', reason: { type: 'killed' } }]);
   });
 
-  it.each(['brutal_kill', 20] as const)('ends running code: %s', async (shutdown) => {
+  it.each(['brutal_kill', 20] as const)('interrupts running code: %s', async (shutdown) => {
     const before = threadsOf();
     const blocked = placed({ shutdown }, { heartbeatTimeoutMs: Infinity });
     const world = await World.of([blocked]);
@@ -164,7 +164,7 @@ describe('killing a child in a thread', () => {
     expect(threadsOf()).toBe(before);
   });
 
-  it('can come while it is starting', async () => {
+  it('works while the child is starting', async () => {
     const before = threadsOf();
     const world = await World.of([], {});
     const started = world.tree.startChild('r', placed({ shutdown: 'brutal_kill' }));
@@ -175,7 +175,7 @@ describe('killing a child in a thread', () => {
   });
 });
 
-describe('refusals', () => {
+describe('invalid use of threads', () => {
   const start = async (child: ChildSpec, options?: Partial<TreeOptions>): Promise<unknown> => {
     const world = await World.of([child], {}, options).catch((cause: unknown) => cause);
     if (!(world instanceof World)) return world;
@@ -213,7 +213,7 @@ describe('refusals', () => {
       placed({ placement: 'local' }),
       'MESH_ERR_SUPERVISOR_SPEC_INVALID',
     ],
-  ])('come before anything starts: %s', async (_, spec, code) => {
+  ])('is refused before anything starts: %s', async (_, spec, code) => {
     expect(codeOf(await start(spec))).toBe(code);
   });
 
@@ -229,26 +229,26 @@ describe('refusals', () => {
       { export: 'notLogic' },
       'MESH_ERR_SUPERVISOR_THREAD_EXPORT_MISSING',
     ],
-  ])('come with the start: %s', async (_, options, code) => {
+  ])('is refused at the start: %s', async (_, options, code) => {
     const error = await start(placed({}, options));
     expect(codeOf(error)).toBe('MESH_ERR_SUPERVISOR_START_FAILED');
     expect(codeOf(inner(error))).toBe(code);
   });
 
-  it('come with the start: input that is made then', async () => {
+  it('is refused at the start: computed input that cannot be cloned', async () => {
     const error = await start(placed({ input: () => ({ start: Symbol('one') }) }));
     expect(codeOf(inner(error))).toBe('MESH_ERR_SUPERVISOR_THREAD_UNCLONABLE');
     expect((inner(error) as Error).message).toMatch(/start.*symbol/);
   });
 
-  it('come with the start: a tree without threads, or without a further one', async () => {
+  it('is refused at the start: a tree without threads, or with none left', async () => {
     const without = await start(placed(), { threads: undefined as never });
     expect(codeOf(inner(without))).toBe('MESH_ERR_SUPERVISOR_THREADS_MISSING');
     const none = await start(placed(), { threads: createThreads({ threadsMax: 0 }) });
     expect(codeOf(inner(none))).toBe('MESH_ERR_SUPERVISOR_THREADS_EXHAUSTED');
   });
 
-  it('come when it is sent: an event that cannot cross', async () => {
+  it('is refused on send: an event that cannot be cloned', async () => {
     await using world = await World.of([placed()]);
     const send = (by: unknown) => () => world.send({ type: 'count', by });
     const refused = (term: RegExp) => errorWith('MESH_ERR_SUPERVISOR_THREAD_UNCLONABLE', term);
@@ -258,7 +258,7 @@ describe('refusals', () => {
     expect(send(new Map([[1, new Date(0)]]))()).toBe(true);
   });
 
-  it('come from XState too: the name of logic is not logic', () => {
+  it('is refused when XState runs threadLogic directly', () => {
     const logic = threadLogic({ module });
     const scope = undefined as never;
     expect(() => logic.getInitialSnapshot(scope, undefined)).toThrow(
@@ -268,7 +268,7 @@ describe('refusals', () => {
 });
 
 describe('a tree with a child in a thread', () => {
-  it('asks it, and tells when it ended instead of answering', async () => {
+  it('sends the child a request, and rejects if the child exits without replying', async () => {
     await using world = await World.of([placed({ input: { start: 7 } })]);
     expect(await world.tree.ask('r/a', { type: 'ask' })).toMatchObject({
       type: 'count.told',
@@ -278,7 +278,7 @@ describe('a tree with a child in a thread', () => {
     await expect(asked).rejects.toMatchObject({ code: 'MESH_ERR_SUPERVISOR_ASK_UNANSWERED' });
   });
 
-  it('tells its monitor of its end', async () => {
+  it('notifies a monitor when the child exits', async () => {
     await using world = await World.of([placed()]);
     const down = new Promise((resolve) => world.tree.monitor('r/a', resolve));
     world.send({ type: 'exit' });
@@ -287,7 +287,7 @@ describe('a tree with a child in a thread', () => {
     });
   });
 
-  it('bounds its mailbox, what waits in the thread included', async () => {
+  it("limits the child's mailbox, including events queued in the thread", async () => {
     const mailbox = { capacity: 3, overflow: 'refuse' } as const;
     await using world = await World.of([placed({ mailbox }, { heartbeatTimeoutMs: 1000 })]);
     world.send({ type: 'block' });
@@ -300,7 +300,7 @@ describe('a tree with a child in a thread', () => {
     expect(world.count()).toBeLessThanOrEqual(3);
   });
 
-  it('continues it from its journal', async () => {
+  it('restores the child from its journal', async () => {
     using folder = scratch();
     const journal = folder.file('journal.db');
     const resume = { from: 'snapshot', durability: { everyMs: 5, everyEvents: 1 } } as const;
@@ -314,7 +314,7 @@ describe('a tree with a child in a thread', () => {
     expect(first.reports.filter(({ type }) => type === 'crash')).toHaveLength(1);
   });
 
-  it('holds it in a release that does not fit, and carries it over a declared rename', async () => {
+  it('suspends the child in an incompatible release, and restores it after a declared rename', async () => {
     using folder = scratch();
     const journal = folder.file('journal.db');
     const resume = { from: 'snapshot', durability: { everyMs: 5, everyEvents: 1 } } as const;
@@ -344,7 +344,7 @@ describe('a tree with a child in a thread', () => {
     ]);
   });
 
-  it('inspects it', async () => {
+  it('inspects the child', async () => {
     await using world = await World.of([placed()]);
     const seen: TreeInspection[] = [];
     world.tree.inspect((one) => seen.push(one));

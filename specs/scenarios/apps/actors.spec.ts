@@ -134,7 +134,7 @@ describe('the keyed actors of an app', needs('postgres', 'chromium', 'bwrap'), (
     await eventually(async () => expect(await world.ask('shop', '/3/look')).toBe('done'));
   });
 
-  it('are read without a change while the app is stopped, and never through its links', async () => {
+  it('are read without changes while the app is stopped, and never through its symlinks', async () => {
     await ok('stop', 'shop');
     await eventually(async () => expect(await world.mesh().control.ps()).toEqual([]));
     const files = () =>

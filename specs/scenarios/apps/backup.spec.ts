@@ -87,7 +87,7 @@ describe('a backup', need, () => {
   });
   afterAll(() => world?.[Symbol.asyncDispose]());
 
-  it('is made while PostgreSQL is under load, whose clients notice no error', async () => {
+  it('is made while PostgreSQL is under load, without client errors', async () => {
     world.put('db', database());
     world.put('wiki', WIKI);
     await world.mesh().control.configure({ app: 'wiki', secrets: { TOKEN: 'sealed' } });
@@ -112,7 +112,7 @@ describe('a backup', need, () => {
     expect(readFileSync(world.file('.mesh/backup.json'), 'utf8')).not.toContain(PASSPHRASE);
   });
 
-  it('fails where its target is away, and says so until one succeeds', async () => {
+  it('fails if its target is unavailable, and is reported until a backup succeeds', async () => {
     renameSync(world.file('vault'), world.file('away'));
     expect(await fails('backup')).toContain('MESH_ERR_BACKUP_TARGET');
     expect(existsSync(world.file('vault'))).toBe(false);
@@ -120,7 +120,7 @@ describe('a backup', need, () => {
     expect(await ok('status')).toMatch(/The last backup failed[^]*The last good backup is/);
   });
 
-  it('brings back the data of an app, which does not start without it', async () => {
+  it('restores the data of an app that does not start without it', async () => {
     // Pause the app, which would otherwise crash by itself when its data disappears.
     const pid = await world.pidOf('wiki');
     process.kill(pid, 'SIGSTOP');
@@ -134,7 +134,7 @@ describe('a backup', need, () => {
     expect(await world.ask('wiki')).toBe('handbook sealed');
   });
 
-  it('is made by the command of an app that has one', async () => {
+  it("uses an app's backup command if it has one", async () => {
     const backup = [
       'sh',
       '-c',
@@ -149,7 +149,7 @@ describe('a backup', need, () => {
     await expectWholeDatabase();
   });
 
-  it('is not restored over apps, nor when it is cut or of a newer release', async () => {
+  it('is not restored over existing apps, if truncated, or if made by a newer release', async () => {
     expect(await fails('restore')).toMatch(/MESH_ERR_BACKUP_REFUSED/);
     cpSync(world.file('vault'), world.file('bad'), { recursive: true });
     const [pack] = globSync(world.file('bad/data/*/*')).toSorted(
@@ -177,7 +177,7 @@ describe('a backup', need, () => {
     );
   });
 
-  it('brings up all of it in an empty mesh that runs', async () => {
+  it('restores everything into an empty running mesh', async () => {
     await world.mesh().stop();
     const up = startMeshCommand(['up', '--home', 'new', '--port', '0', '--nodes', '1'], {
       cwd: world.file('.'),
@@ -203,7 +203,7 @@ describe('a backup', need, () => {
 });
 
 describe('the data of an app', () => {
-  it('is not left behind by a new version without a word', async () => {
+  it('is not silently abandoned by a new version', async () => {
     await using world = await appWorld();
     // The Node of the machine may have no SQLite.
     const env = { PATH: `${dirname(process.execPath)}:/usr/bin:/bin` };

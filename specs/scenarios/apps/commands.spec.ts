@@ -61,7 +61,7 @@ describe('a release command', () => {
 });
 
 describe('a folder', () => {
-  it('is deployed as it is now, also with the same or an older version', async () => {
+  it('is deployed with its current contents, even with the same or an older version', async () => {
     await using world = await appWorld();
     const { put, run } = world;
     const about = (version: string) => ({
@@ -87,8 +87,8 @@ describe('a folder', () => {
   });
 });
 
-describe('where new files are private', () => {
-  it('apps can read their own all the same', needs('root'), async () => {
+describe('with a restrictive umask', () => {
+  it('apps can still read their own files', needs('root'), async () => {
     using folder = scratch();
     const start = (...args: readonly string[]) =>
       spawn('sh', ['-c', 'umask 077; exec "$@"', 'sh', process.execPath, MESH_MAIN, ...args], {
@@ -107,7 +107,7 @@ describe('where new files are private', () => {
 });
 
 describe('mesh exec', () => {
-  it('runs a command in the environment of an app, and ends as it does', async () => {
+  it("runs a command in an app's environment, and exits with the command's status", async () => {
     await using world = await appWorld();
     world.put('shop', { 'mesh.json': manifest(), 'server.js': SERVER });
     await world.run('env', 'set', 'shop', 'LOG=debug');
@@ -134,7 +134,7 @@ describe('mesh exec', () => {
     expect(await ended).toEqual([130, null]);
   });
 
-  it('gives a command a terminal where it was typed in one', needs('script'), async () => {
+  it('gives the command a terminal when run from a terminal', needs('script'), async () => {
     await using world = await appWorld();
     await world.deploy('shop', { 'mesh.json': manifest(), 'server.js': SERVER });
     const typed = 'stty rows 33 cols 101; "$@"';
@@ -150,7 +150,7 @@ describe('mesh exec', () => {
 });
 
 describe('a TCP service', () => {
-  it('is found by others at one address, whichever instance serves', async () => {
+  it('is reachable at one address, whichever instance is serving', async () => {
     await using world = await appWorld();
     const service = `require('net').createServer((s) => s.end('one')).listen(process.env.PORT, '127.0.0.1');`;
     world.put('my-kv', { 'mesh.json': manifest({ type: 'tcp' }), 'server.js': service });
@@ -172,7 +172,7 @@ describe('a TCP service', () => {
 });
 
 describe('the variables of a .env file', () => {
-  it('are set as secrets, as the file itself is not packed', async () => {
+  it('are set as secrets, because the file itself is not packed', async () => {
     await using world = await appWorld();
     const script = SERVER.replace(`'ok'`, `process.env.GREETING + require('fs').readdirSync('.')`);
     const files = {
@@ -189,7 +189,7 @@ describe('the variables of a .env file', () => {
     expect((await world.run('secret', 'set', 'shop')).exitCode).toBe(2);
   });
 
-  it("may have NODE_OPTIONS, which come behind the mesh's own", async () => {
+  it("may include NODE_OPTIONS, which are appended to the mesh's own", async () => {
     await using world = await appWorld();
     const script = SERVER.replace(`'ok'`, 'process.env.NODE_OPTIONS');
     world.put('shop', {
@@ -203,8 +203,8 @@ describe('the variables of a .env file', () => {
   });
 });
 
-describe('an app that answers no request at the port that it opens', () => {
-  it('is told where it listens', async () => {
+describe('an app that opens a port but responds to no request', () => {
+  it('fails with an error that names that port and PORT', async () => {
     await using world = await appWorld();
     const script = `require('net').createServer((socket) => socket.destroy()).listen(0, '127.0.0.1');`;
     const health = { path: '/', startTimeoutMs: 6_000 };
@@ -216,7 +216,7 @@ describe('an app that answers no request at the port that it opens', () => {
 });
 
 describe('a secret that is given as a file', () => {
-  it('can be read by the app alone, and goes with the instance', async () => {
+  it('is readable only by the app, and is removed with the instance', async () => {
     await using world = await appWorld();
     const script = SERVER.replace(`'ok'`, `require('fs').readFileSync(process.env.KEY_FILE)`);
     world.put('shop', { 'mesh.json': manifest({ needs: ['KEY_FILE'] }), 'server.js': script });
@@ -234,28 +234,35 @@ describe('a secret that is given as a file', () => {
   });
 });
 
-describe("a program in somebody's home", () => {
-  it('starts an app whose user may not go there', needs('bwrap'), async ({ onTestFinished }) => {
-    await using world = await appWorld();
-    const tool = `#!/bin/sh\nexec "$(dirname "$0")/../lib/node" "$@"\n`;
-    world.put('home', { 'kit/bin/run-it': tool, 'kit/lib/note': '', secret: '' });
-    copyFileSync(process.execPath, world.file('home/kit/lib/node'), constants.COPYFILE_FICLONE);
-    chmodSync(world.file('home/kit/bin/run-it'), 0o755);
-    chmodSync(world.file('home'), 0o700);
-    const PATH = `${world.file('home/kit/bin')}:/usr/bin:/bin`;
-    // A directory on the PATH of the mesh itself is visible.
-    onTestFinished(() => void vi.unstubAllEnvs());
-    vi.stubEnv('PATH', `${PATH}:${process.env['PATH']}`);
-    await world.restart('SIGTERM');
-    const runtime = { command: 'run-it', args: ['server.js'], env: { PATH } };
-    const script = SERVER.replace(`'ok'`, `require('fs').readdirSync('${world.file('home')}')+''`);
-    await world.deploy('shop', { 'mesh.json': manifest({ runtime }), 'server.js': script });
-    expect(await world.ask('shop')).toBe('kit');
-  });
+describe("a program in a user's home directory", () => {
+  it(
+    'starts an app whose user cannot enter that directory',
+    needs('bwrap'),
+    async ({ onTestFinished }) => {
+      await using world = await appWorld();
+      const tool = `#!/bin/sh\nexec "$(dirname "$0")/../lib/node" "$@"\n`;
+      world.put('home', { 'kit/bin/run-it': tool, 'kit/lib/note': '', secret: '' });
+      copyFileSync(process.execPath, world.file('home/kit/lib/node'), constants.COPYFILE_FICLONE);
+      chmodSync(world.file('home/kit/bin/run-it'), 0o755);
+      chmodSync(world.file('home'), 0o700);
+      const PATH = `${world.file('home/kit/bin')}:/usr/bin:/bin`;
+      // A directory on the PATH of the mesh itself is visible.
+      onTestFinished(() => void vi.unstubAllEnvs());
+      vi.stubEnv('PATH', `${PATH}:${process.env['PATH']}`);
+      await world.restart('SIGTERM');
+      const runtime = { command: 'run-it', args: ['server.js'], env: { PATH } };
+      const script = SERVER.replace(
+        `'ok'`,
+        `require('fs').readdirSync('${world.file('home')}')+''`,
+      );
+      await world.deploy('shop', { 'mesh.json': manifest({ runtime }), 'server.js': script });
+      expect(await world.ask('shop')).toBe('kit');
+    },
+  );
 });
 
-describe('the health of an app', () => {
-  it('is asked for with headers, on a port of its own', async () => {
+describe('the health check of an app', () => {
+  it('is sent with custom headers, to a separate port', async () => {
     await using world = await appWorld();
     const port = await freePort();
     const health = { path: '/live', headers: { host: 'shop.example' }, port, stableMs: 20 };
@@ -266,7 +273,7 @@ describe('the health of an app', () => {
     expect(await world.ask('shop')).toBe('ok');
   });
 
-  it('keeps requests from an instance that is not ready, and the instance', async () => {
+  it('stops routing to an instance that is not ready, without restarting it', async () => {
     await using world = await appWorld();
     const health = { path: '/live', readyPath: '/ready', stableMs: 20, intervalMs: 50 };
     const script = `let isReady = true;

@@ -17,7 +17,7 @@ const SERVER = `const { readFileSync } = require('fs');
   require('http').createServer((q, r) => r.end(readFileSync(process.env.MESH_DATA_DIR + '/notes')))
     .listen(process.env.PORT, '127.0.0.1');`;
 
-it('goes on with instances and data that an earlier release put into the state folder', async () => {
+it('keeps the instances and data that an earlier release put in the state directory', async () => {
   await using world = await appWorld();
   const paths = homePaths(world.file('.mesh'));
   const data = join(paths.data, 'shop');

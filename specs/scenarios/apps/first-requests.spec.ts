@@ -27,7 +27,7 @@ const APPS = {
   },
 };
 
-it("treats the first requests as each app's manifest says", async () => {
+it("handles the first requests as each app's manifest specifies", async () => {
   using folder = scratch();
   const [home, port] = [folder.file('.mesh'), await freePort()];
   const options = { home, port, nodes: 1, builtInCoordinator: true };

@@ -83,7 +83,7 @@ describe('an image', NEEDS_IMAGES, () => {
       .stdout.split('\n')
       .filter(Boolean);
 
-  it('runs as its settings and the project say, and reaches only its links', async () => {
+  it('runs as its settings and the project specify, and reaches only linked apps', async () => {
     const edge = new URL(world.mesh().edgeUrl).port;
     const Env = ['A=image', 'B=image', `MESH_SERVICE_EDGE=127.0.0.1:${edge}`];
     const config = { User: 'app', WorkingDir: '/srv', Env, ...VOLUME };
@@ -205,7 +205,7 @@ describe('an image', NEEDS_IMAGES, () => {
     ['127.0.0.1', "2, 1, 0); bind(S, pack('Sn C4 x8', 2, 81, 127, 0, 0, 1)", 'x4 H8', 'ac10ff01'],
     ['::1', "10, 1, 0); bind(S, pack('Sn x19 C x4', 10, 81, 1)", 'x8 H8', 'fd00ac10'],
   ])(
-    'is reached from outside at another port of %s',
+    'is reachable from outside at another port of %s',
     needs('ipv6'),
     async (_, bind, peer, from) => {
       const script = `$SIG{TERM} = sub { exit }; socket(S, ${bind}); listen(S, 9);
@@ -286,7 +286,7 @@ describe('an image', NEEDS_IMAGES, () => {
     );
   });
 
-  it('imports a folder into one volume, and is saved by its backup command', async () => {
+  it('imports a folder into one volume, and is backed up by its backup command', async () => {
     const save = `open F, ">$ENV{MESH_BACKUP_DIR}$_/dump" and print F $$ > 1 for '/data', grep -e '/data/both', '/up'`;
     await deploy('wiki', await build({ config: VOLUME }), {
       volumes: ['/up'],
@@ -418,7 +418,7 @@ describe('an image', NEEDS_IMAGES, () => {
     );
   });
 
-  it('gets no path and no device of the server through its layers or its data', async () => {
+  it('reaches no path or device of the server through its layers or its data', async () => {
     put(world.file('private'), { secret: 'of the server' });
     const link = { type: 'symlink', linkname: world.file('private') } as const;
     const zero = { type: 'character-device', devmajor: 1, devminor: 5, mode: 0o666 } as const;
@@ -574,7 +574,7 @@ describe('an image', NEEDS_IMAGES, () => {
     await until(() => !fs.existsSync(`/proc/${pid}`), 'the memory limit');
   });
 
-  it('can read its certificate as the user of the image', async () => {
+  it("can read its certificate as the image's user", async () => {
     const image = await build({ config: { User: 'app' } });
     const cwd = world.file('certified');
     put(cwd, { 'apps.toml': `[apps.tls]\nsource = "${image}"\nidentity = "required"` });
@@ -588,7 +588,7 @@ describe('an image', NEEDS_IMAGES, () => {
     expect(stdout).toBe('PRIVATE KEYCERTIFICATE');
   });
 
-  it('sees its trial begin and end, and can refuse its release', async () => {
+  it('sees its trial start and end, and can refuse its release', async () => {
     const image = await build({ config: { User: 'app' } });
     await deploy('tried', image);
     const kind = () =>
@@ -609,7 +609,7 @@ describe('an image', NEEDS_IMAGES, () => {
     await ok('stop', 'tried');
   });
 
-  it('finishes if it may exit and does so with 0, and is served otherwise', async () => {
+  it('finishes if it is allowed to exit and exits with 0, and is served otherwise', async () => {
     const image = await build();
     const table = (app: string, more = '') =>
       `[apps.${app}]\nsource = "${image}"\nmayExit = true\nhealth = { stableMs = 1 }\n${more}\n`;

@@ -44,7 +44,7 @@ let world: AppWorld;
 beforeAll(async () => void (world = await appWorld()));
 afterAll(() => world[Symbol.asyncDispose]());
 
-describe('a program with a port of its own', () => {
+describe('a program that listens on a fixed port', () => {
   it('is served, and replaced by its next version without a failed request', async () => {
     const listen = `server.listen(${await freePort()}, '127.0.0.1')`;
     await world.deploy('shop', program('one', listen));
@@ -74,7 +74,7 @@ describe('a program with a port of its own', () => {
     expect(await world.ask('six')).toBe('six');
   });
 
-  it('is asked at PORT once it listens there, too', async () => {
+  it('is reached at PORT once it also listens there', async () => {
     const side = `http.createServer(({ url }, response) => {
       if (url === '/go') server.listen(process.env.PORT, '127.0.0.1');
       response.end('side');
@@ -107,7 +107,7 @@ describe('a program with a port of its own', () => {
   });
 
   it(
-    'reaches the machine from its own network, outlives the runtime, and leaves nothing',
+    'reaches the server from its network namespace, outlives the runtime, and leaves nothing behind',
     NEEDS_NETWORK,
     async () => {
       const [port, database] = [await freePort(), await freePort()];
@@ -179,14 +179,18 @@ it('reports why pasta failed on a server without a default route', needs('root',
   );
 });
 
-it('keeps a namespace whose setup outlasts the limit of one tool', needs('root', 'pasta'), () => {
-  const module = import.meta.resolve('../../../runtime/workload/process/own-network.ts');
-  const code = `const { openNetwork } = await import('${module}');
+it(
+  'keeps a namespace whose setup takes longer than the timeout of one tool',
+  needs('root', 'pasta'),
+  () => {
+    const module = import.meta.resolve('../../../runtime/workload/process/own-network.ts');
+    const code = `const { openNetwork } = await import('${module}');
     using network = await openNetwork('1000', { inward: [], outward: [] }, null);
     await (await import('node:timers/promises')).setTimeout(10_500);
     const [file, ...args] = [...network.enter('/').flat(), 'echo', 'entered'];
     (await import('node:child_process')).execFileSync(file, args, { stdio: 'inherit' });`;
-  const apart = ['--net', '--pid', '--fork', '--mount-proc', process.execPath, '-e', code];
-  const { stdout, stderr } = spawnSync('unshare', apart, { encoding: 'utf8' });
-  expect(stdout, stderr).toBe('entered\n');
-});
+    const apart = ['--net', '--pid', '--fork', '--mount-proc', process.execPath, '-e', code];
+    const { stdout, stderr } = spawnSync('unshare', apart, { encoding: 'utf8' });
+    expect(stdout, stderr).toBe('entered\n');
+  },
+);

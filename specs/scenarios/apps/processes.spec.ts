@@ -31,8 +31,8 @@ async function commandWorld() {
   return { ...world, ok: ends(0), fails: ends(1), plans };
 }
 
-describe('the lines of a Procfile', () => {
-  it('have one version, settings and data, and go back together', async () => {
+describe('the processes of a Procfile', () => {
+  it('share one version, settings and data, and roll back together', async () => {
     await using world = await commandWorld();
     const { ok, fails, plans } = world;
     const says = (text) => eventually(async () => expect(await world.ask('desk')).toBe(text));
@@ -96,7 +96,7 @@ processes.mail-queue = { env = { QUEUES = "${queues}" }, secrets = ["KEY"] }\n${
     expect((await plans()).map(({ min }) => min)).toEqual([1, 0, 1]);
   });
 
-  it('do not run twice where --process gives one another name', async () => {
+  it('do not run twice if --process renames one', async () => {
     await using world = await commandWorld();
     await world.deploy('desk', { ...DESK, 'worker.js': 'setInterval(() => {}, 1e3);' });
     expect(await world.ok('run mails desk --process mail_queue --detach')).toContain('scaled to 0');
@@ -106,7 +106,7 @@ processes.mail-queue = { env = { QUEUES = "${queues}" }, secrets = ["KEY"] }\n${
 });
 
 describe('data that apps share', () => {
-  it('is saved and replaced for all, and none starts without it', async () => {
+  it('is backed up and replaced for all apps, and no app starts without it', async () => {
     await using world = await commandWorld();
     const { ok, fails } = world;
     const files = {

@@ -286,7 +286,7 @@ require('http').createServer((q, r) => r.end(words)).listen(process.env.PORT, '1
 };
 
 // Side by side: most of the time each watches whether a new version holds.
-describe('a program that runs by one command', () => {
+describe('a program that is deployed with one command', () => {
   it.concurrent.for(Object.entries(PROGRAMS))('%s', async ([name, program], { skip }) => {
     skip(program.isHere?.() === false, `the ${name} sample cannot run (${program.install})`);
     await using world = await appWorld();
@@ -322,7 +322,7 @@ describe('a program that runs by one command', () => {
 });
 
 describe('a checkout from Windows, installed by Yarn', () => {
-  it('runs by its script, with the table of its packages loaded', async () => {
+  it("runs its script with Yarn's package map loaded", async () => {
     await using world = await appWorld();
     world.put('shop', {
       '.gitignore': '.pnp.*\r\n',

@@ -42,7 +42,7 @@ describe('a trial', () => {
       .flatMap((file) => (existsSync(file) ? readFileSync(file, 'utf8') : []));
   }
 
-  it('lasts until the deployment has succeeded, also through a kill of the mesh', async () => {
+  it('lasts until the deployment has succeeded, even if the mesh is killed', async () => {
     await world.deploy('shop', release('one', 0));
     expect(await world.ask('shop')).toBe('one over');
     await world.deploy('shop', release('two', HOUR_MS), '--detach');
@@ -64,7 +64,7 @@ describe('a trial', () => {
     await world.run('stop', 'shop');
   });
 
-  it('ends with the refusal as the error, which one deployment can override', async () => {
+  it("fails with the app's refusal as the error, which a single deployment can override", async () => {
     await world.deploy('chat', release('one', 0));
     world.put('chat', release('two', 0, { misfit: '' }));
     const { exitCode, stderr } = await world.run('run', 'chat', 'chat');

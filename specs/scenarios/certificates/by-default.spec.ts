@@ -46,7 +46,7 @@ const askWith = ({ address, ...files }) =>
 
 describe('certificates by default', () => {
   it(
-    'give mutual TLS between Node and Python, over a new version and kill -9',
+    'provide mutual TLS between Node and Python, across a new version and kill -9',
     needs('python3'),
     async () => {
       await using world = await upWorld();
@@ -100,7 +100,7 @@ wsgi.make_server("127.0.0.1", int(os.environ["PORT"]), app).serve_forever()
     },
   );
 
-  it('are never served expired, in a month of the clock', needs('faketime'), async () => {
+  it('are never served expired during a simulated month', needs('faketime'), async () => {
     await using world = await upWorld({ hasClock: true });
     const files = { 'server.js': RELOADING };
     await world.run('told', files, { ...SERVES_TLS, onRenewal: { signal: 'SIGHUP' } });

@@ -17,7 +17,7 @@ const SERVER =
   "require('node:http').createServer((_, r) => r.end()).listen(process.env.PORT, '127.0.0.1');";
 
 describe('certificates of commands', () => {
-  it('let a job, a release command and mesh exec call an app that wants mutual TLS', async () => {
+  it('let a job, a release command and mesh exec call an app that requires mutual TLS', async () => {
     await using world = await upWorld();
     await world.run('prices', { 'server.js': shownIn('js').server }, SERVES_TLS);
     await world.run('report', { 'index.js': ASK }, { schedule: '0 0 29 2 *' });

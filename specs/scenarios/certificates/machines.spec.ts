@@ -16,7 +16,7 @@ const rootsAt = async ({ start }: LabMachine): Promise<string[]> =>
   JSON.parse(await start('coordinator', 'status', '--json')).roots.map((one) => one.serialNumber);
 
 it(
-  'share one root, also with a machine that had its own',
+  'servers share one root certificate, even with a server that had its own',
   needs('root', 'ip', 'etcd'),
   async () => {
     await using lab = openLab(2);

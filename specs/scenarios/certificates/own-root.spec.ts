@@ -11,7 +11,7 @@ import { systemClock } from '../../../runtime/system/clock.system.ts';
 import { mesh } from '../../support/mesh/command.ts';
 import { scratch } from '../../support/scratch.ts';
 
-it('is replaced by mesh cert rotate, and its owner still verifies it', async () => {
+it('mesh cert rotate replaces the root certificate, and its owner still verifies it', async () => {
   using folder = scratch();
   const home = join(folder.path, '.mesh');
   const call = async (...args: string[]) => {

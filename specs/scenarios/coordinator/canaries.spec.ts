@@ -83,7 +83,7 @@ async function handedOver(coordinator: Coordinator, keyFile: string, nodeKeys: r
   return await client.meshApi.recover({});
 }
 
-describe('Coordinators that run', () => {
+describe('running Coordinators', () => {
   it('show no secret in logs, errors, snapshots, records, views, journals or files', async () => {
     const seen: unknown[] = [];
     await using farm = new CoordinatorFarm();

@@ -36,7 +36,7 @@ function world() {
 const modeOf = (path: string): number => statSync(path).mode & 0o777;
 
 describe('mesh coordinator', () => {
-  it('goes from an empty folder to a second manifest, each step as its help says', async () => {
+  it('goes from an empty folder to a second manifest by following its help', async () => {
     await using one = world();
     const { at, server, call, json } = one;
     const init = await json('coordinator', 'init', '--listen', '127.0.0.1:0');
@@ -67,7 +67,7 @@ describe('mesh coordinator', () => {
     await next(one, { transition, nodeKey });
   });
 
-  it('recovers after a loss of the history, and on a new machine, from what its owner has kept', async () => {
+  it("recovers from its owner's files after losing the history, and on a new server", async () => {
     await using one = world();
     const { at, server, call, json } = one;
     await call('coordinator', 'init', '--listen', '127.0.0.1:0');

@@ -6,8 +6,8 @@ import { CoordinatorProcess } from '../../support/coordinator/coordinator-proces
 import { mesh } from '../../support/mesh/command.ts';
 import { scratch } from '../../support/scratch.ts';
 
-describe('the next step of mesh coordinator', () => {
-  it('works after two allows, with a file that is behind, and for a lost seed share key', async () => {
+describe('the next step that mesh coordinator suggests', () => {
+  it('works after two allows, with an outdated file, and for a lost seed share key', async () => {
     using folder = scratch();
     const at = join(folder.path, 'own');
     const server = new CoordinatorProcess('c', at, '', folder.path);

@@ -67,7 +67,7 @@ const other = (text: string, nodeKeys: readonly string[]) =>
   manifestFor(nodeKeys, { trustDomain: `${text}.local` });
 
 describe('two Coordinators on one history', () => {
-  it('hand the state over, and are one mesh before and after', async () => {
+  it('hand over the state, and form one mesh before and after', async () => {
     await using all = await CoordinatorProcesses.start(2);
     const [first, second] = all.members as [CoordinatorProcess, CoordinatorProcess];
     expect([first.state, second.state]).toEqual(['empty', 'empty']);
@@ -106,7 +106,7 @@ describe('two Coordinators on one history', () => {
 });
 
 describe('three Coordinators', () => {
-  it('bring the one that lags to the newest state, past a peer that is behind itself', async () => {
+  it('bring a lagging Coordinator to the newest state, skipping a peer that also lags', async () => {
     await using all = await CoordinatorProcesses.start(3);
     const [first, second, third] = all.members as [
       CoordinatorProcess,
@@ -207,8 +207,8 @@ async function serving(
   tally.owners++;
 }
 
-describe('clients that know nothing of this program', () => {
-  it('read the history with a stock gRPC client, by the root of the mesh', async () => {
+describe('third-party clients', () => {
+  it("read the history with a stock gRPC client that trusts the mesh's root", async () => {
     await using all = await CoordinatorProcesses.start(1);
     const [one] = all.members as [CoordinatorProcess];
     const { rootCaCert, transitionHash } = await setManifestAs(one, manifestFor(all.nodeKeys));
@@ -236,38 +236,42 @@ describe('clients that know nothing of this program', () => {
     expect(transition.digest('hex')).toBe(hex(transitionHash));
   });
 
-  it('verify a leaf with openssl, on its own and in a handshake', needs('openssl'), async () => {
-    await using all = await CoordinatorProcesses.start(1);
-    const [one] = all.members as [CoordinatorProcess];
-    await setManifestAs(one, manifestFor(all.nodeKeys));
-    const leaf = await leafOf(one, all.nodeKeys);
-    const file = (name: string, der: Uint8Array): string => {
-      writeFileSync(all.file(name), pemOf(der));
-      return all.file(name);
-    };
-    const [der = Buffer.of(), intermediate = Buffer.of()] = leaf.certChain;
-    const root = file('root.pem', leaf.rootCaCert);
-    const chain = ['-untrusted', file('mesh.pem', intermediate), file('leaf.pem', der)];
-    const strict = ['verify', '-x509_strict', '-purpose', 'sslserver'];
-    const byRoot = await run('openssl', [...strict, '-CAfile', root, ...chain]);
-    expect(byRoot.stdout).toMatch(/leaf\.pem: OK/);
-    const anchor = file('mesh-ca.pem', leaf.meshCaCert);
-    const byMesh = await run('openssl', [...strict, '-CAfile', anchor, all.file('leaf.pem')]);
-    expect(byMesh.stdout).toMatch(/leaf\.pem: OK/);
-    const server = createServer({
-      key: leaf.privateKey.export({ type: 'pkcs8', format: 'pem' }),
-      cert: leaf.certChain.map(pemOf).join(''),
-    });
-    await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-    const { port } = server.address() as { port: number };
-    const client = [
-      `-connect 127.0.0.1:${port} -x509_strict -brief -verify_return_error`,
-      '-verify_hostname hello.mesh.local -CAfile',
-    ];
-    const talking = run('openssl', ['s_client', ...client.join(' ').split(' '), root]);
-    talking.child.stdin?.end();
-    const { stdout, stderr } = await talking;
-    expect(`${stdout}${stderr}`).toMatch(/Verification: OK/);
-    server.close();
-  });
+  it(
+    'verify a leaf certificate with openssl, offline and in a handshake',
+    needs('openssl'),
+    async () => {
+      await using all = await CoordinatorProcesses.start(1);
+      const [one] = all.members as [CoordinatorProcess];
+      await setManifestAs(one, manifestFor(all.nodeKeys));
+      const leaf = await leafOf(one, all.nodeKeys);
+      const file = (name: string, der: Uint8Array): string => {
+        writeFileSync(all.file(name), pemOf(der));
+        return all.file(name);
+      };
+      const [der = Buffer.of(), intermediate = Buffer.of()] = leaf.certChain;
+      const root = file('root.pem', leaf.rootCaCert);
+      const chain = ['-untrusted', file('mesh.pem', intermediate), file('leaf.pem', der)];
+      const strict = ['verify', '-x509_strict', '-purpose', 'sslserver'];
+      const byRoot = await run('openssl', [...strict, '-CAfile', root, ...chain]);
+      expect(byRoot.stdout).toMatch(/leaf\.pem: OK/);
+      const anchor = file('mesh-ca.pem', leaf.meshCaCert);
+      const byMesh = await run('openssl', [...strict, '-CAfile', anchor, all.file('leaf.pem')]);
+      expect(byMesh.stdout).toMatch(/leaf\.pem: OK/);
+      const server = createServer({
+        key: leaf.privateKey.export({ type: 'pkcs8', format: 'pem' }),
+        cert: leaf.certChain.map(pemOf).join(''),
+      });
+      await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
+      const { port } = server.address() as { port: number };
+      const client = [
+        `-connect 127.0.0.1:${port} -x509_strict -brief -verify_return_error`,
+        '-verify_hostname hello.mesh.local -CAfile',
+      ];
+      const talking = run('openssl', ['s_client', ...client.join(' ').split(' '), root]);
+      talking.child.stdin?.end();
+      const { stdout, stderr } = await talking;
+      expect(`${stdout}${stderr}`).toMatch(/Verification: OK/);
+      server.close();
+    },
+  );
 });

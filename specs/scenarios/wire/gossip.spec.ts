@@ -51,75 +51,83 @@ function arrowsOf(connections, names: Record<string, string>) {
 it.each([
   ['by lists of ids', false],
   ['where both can reconcile sets', true],
-])('is four messages, each posted and then fetched, %s', async (_, reconciles) => {
-  let relayPort = 0;
-  using wire = await tap(() => relayPort);
-  const url = `http://127.0.0.1:${wire.port}`;
-  await using mesh = await peerProcesses(1, 1, [url]);
-  relayPort = Number(new URL(mesh.relayUrl).port);
-  const [a, b, c] = await Promise.all(
-    ['a', 'b', 'c'].map((name) => mesh.peer(name, [], { relay: [url], reconciles })),
-  );
-  const sessions = () => arrowsOf(wire.connections, { [idOf(a.key)]: 'A', [idOf(b.key)]: 'B' });
+])(
+  'the gossip handshake is four messages, each posted and then fetched, %s',
+  async (_, reconciles) => {
+    let relayPort = 0;
+    using wire = await tap(() => relayPort);
+    const url = `http://127.0.0.1:${wire.port}`;
+    await using mesh = await peerProcesses(1, 1, [url]);
+    relayPort = Number(new URL(mesh.relayUrl).port);
+    const [a, b, c] = await Promise.all(
+      ['a', 'b', 'c'].map((name) => mesh.peer(name, [], { relay: [url], reconciles })),
+    );
+    const sessions = () => arrowsOf(wire.connections, { [idOf(a.key)]: 'A', [idOf(b.key)]: 'B' });
 
-  // B has a post of C, whom A has never met, one of its own, and a direct message that is nobody else's business.
-  await c.control.post({ text: 'of c' });
-  await b.control.addPeer({ publicKey: c.key, name: 'c' });
-  await b.control.post({ text: 'of b' });
-  await b.control.send({ to: 'c', text: 'for c alone' });
-  await until(async () => (await b.texts()).includes('of c'), 'B has the post of C');
-  await c.stop();
-  await a.control.addPeer({ publicKey: b.key, name: 'b' });
-  const ask = async () => {
-    const before = sessions().length;
-    for await (const step of a.control.syncNow({}, AbortSignal.any([]))) if (step.isEnded) break;
-    return sessions().slice(before);
-  };
-  await a.sync();
-  await until(async () => (await a.texts()).length === 2, 'A has both posts');
+    // B has a post of C, whom A has never met, one of its own, and a direct message that is nobody else's business.
+    await c.control.post({ text: 'of c' });
+    await b.control.addPeer({ publicKey: c.key, name: 'c' });
+    await b.control.post({ text: 'of b' });
+    await b.control.send({ to: 'c', text: 'for c alone' });
+    await until(async () => (await b.texts()).includes('of c'), 'B has the post of C');
+    await c.stop();
+    await a.control.addPeer({ publicKey: b.key, name: 'b' });
+    const ask = async () => {
+      const before = sessions().length;
+      for await (const step of a.control.syncNow({}, AbortSignal.any([]))) if (step.isEnded) break;
+      return sessions().slice(before);
+    };
+    await a.sync();
+    await until(async () => (await a.texts()).length === 2, 'A has both posts');
 
-  const [first, ...others] = sessions();
-  expect(others).toEqual([]);
-  expect(first.map(({ arrow }) => arrow)).toEqual([
-    'POST /envelopes 202: message_request A→B',
-    'GET /inbox/B 200: message_request A→B',
-    'POST /envelopes 202: mesh_available B→A',
-    'GET /inbox/A 200: mesh_available B→A',
-    'POST /envelopes 202: mesh_request A→B',
-    'GET /inbox/B 200: mesh_request A→B',
-    'POST /envelopes 202: mesh_delivery B→A',
-    'GET /inbox/A 200: mesh_delivery B→A',
-  ]);
-  const keys = { [idOf(a.key)]: a.key, [idOf(b.key)]: b.key };
-  for (const { envelope, body } of first) {
-    expect(body.peer_id).toBe(envelope.header.sender_id);
-    expect(isSignedBy(keys[body.peer_id], envelope)).toBe(true);
-  }
-  const [request, , available, , wanted, , delivery] = first.map(({ body }) => body);
-  expect(request.since_timestamp).toBeLessThanOrEqual(first[0].envelope.header.created_at - DAY_MS);
-  expect(available.since_timestamp).toBe(request.since_timestamp);
-  const delivered = delivery.envelopes.map(({ header }) => header.message_id).toSorted();
-  // Where both reconcile, the ids stand in the frame of that protocol.
-  if (reconciles) for (const id of delivered) expect(available.reconcile).toContain(id);
-  else expect(available.message_ids.toSorted()).toEqual(delivered);
-  expect(wanted.message_ids.toSorted()).toEqual(delivered);
-  expect(delivery.envelopes.map(({ body }) => atob(body)).toSorted()).toEqual(['of b', 'of c']);
-  expect(delivery.sender_keys).toEqual({ [idOf(b.key)]: b.key, [idOf(c.key)]: c.key });
-  expect((await a.control.messages({})).map(({ isVerified }) => isVerified)).toEqual([true, true]);
+    const [first, ...others] = sessions();
+    expect(others).toEqual([]);
+    expect(first.map(({ arrow }) => arrow)).toEqual([
+      'POST /envelopes 202: message_request A→B',
+      'GET /inbox/B 200: message_request A→B',
+      'POST /envelopes 202: mesh_available B→A',
+      'GET /inbox/A 200: mesh_available B→A',
+      'POST /envelopes 202: mesh_request A→B',
+      'GET /inbox/B 200: mesh_request A→B',
+      'POST /envelopes 202: mesh_delivery B→A',
+      'GET /inbox/A 200: mesh_delivery B→A',
+    ]);
+    const keys = { [idOf(a.key)]: a.key, [idOf(b.key)]: b.key };
+    for (const { envelope, body } of first) {
+      expect(body.peer_id).toBe(envelope.header.sender_id);
+      expect(isSignedBy(keys[body.peer_id], envelope)).toBe(true);
+    }
+    const [request, , available, , wanted, , delivery] = first.map(({ body }) => body);
+    expect(request.since_timestamp).toBeLessThanOrEqual(
+      first[0].envelope.header.created_at - DAY_MS,
+    );
+    expect(available.since_timestamp).toBe(request.since_timestamp);
+    const delivered = delivery.envelopes.map(({ header }) => header.message_id).toSorted();
+    // Where both reconcile, the ids stand in the frame of that protocol.
+    if (reconciles) for (const id of delivered) expect(available.reconcile).toContain(id);
+    else expect(available.message_ids.toSorted()).toEqual(delivered);
+    expect(wanted.message_ids.toSorted()).toEqual(delivered);
+    expect(delivery.envelopes.map(({ body }) => atob(body)).toSorted()).toEqual(['of b', 'of c']);
+    expect(delivery.sender_keys).toEqual({ [idOf(b.key)]: b.key, [idOf(c.key)]: c.key });
+    expect((await a.control.messages({})).map(({ isVerified }) => isVerified)).toEqual([
+      true,
+      true,
+    ]);
 
-  // Within the interval nobody is asked again by a loop.
-  await a.sync();
-  expect(sessions()).toHaveLength(1);
+    // Within the interval nobody is asked again by a loop.
+    await a.sync();
+    expect(sessions()).toHaveLength(1);
 
-  // Only what is missing is asked for.
-  await b.control.post({ text: 'later' });
-  const [second] = await ask();
-  expect(second.map(({ arrow }) => arrow)).toEqual(first.map(({ arrow }) => arrow));
-  expect(second[4].body.message_ids).toHaveLength(1);
-  expect(second[6].body.envelopes.map(({ body }) => atob(body))).toEqual(['later']);
+    // Only what is missing is asked for.
+    await b.control.post({ text: 'later' });
+    const [second] = await ask();
+    expect(second.map(({ arrow }) => arrow)).toEqual(first.map(({ arrow }) => arrow));
+    expect(second[4].body.message_ids).toHaveLength(1);
+    expect(second[6].body.envelopes.map(({ body }) => atob(body))).toEqual(['later']);
 
-  // With nothing new it ends after two messages.
-  const [third] = await ask();
-  expect(third.map(({ arrow }) => arrow)).toEqual(first.slice(0, 4).map(({ arrow }) => arrow));
-  expect(third[2].body.message_ids).toHaveLength(reconciles ? 0 : 3);
-});
+    // With nothing new it ends after two messages.
+    const [third] = await ask();
+    expect(third.map(({ arrow }) => arrow)).toEqual(first.slice(0, 4).map(({ arrow }) => arrow));
+    expect(third[2].body.message_ids).toHaveLength(reconciles ? 0 : 3);
+  },
+);

@@ -40,7 +40,7 @@ async function differences(turn: (gates: Gates) => Promise<void>): Promise<(stri
 }
 
 describe('Lane', () => {
-  it('finds nothing where a binding does as the model does', async () => {
+  it('reports nothing if a binding matches the model', async () => {
     expect(await differences((gates) => gates.wait('turnMotor'))).toEqual([
       undefined,
       undefined,
@@ -49,7 +49,7 @@ describe('Lane', () => {
     ]);
   });
 
-  it('says at which step a binding goes another way, and when it does not ask at all', async () => {
+  it('reports the step at which a binding diverges or makes no call', async () => {
     const found = await differences(() => Promise.resolve());
     expect(found[0]).toBe('shut: open → turning, step 1 (open): wide {} is not turning {}');
     expect(await differences(() => new Promise<never>(() => {}))).toContain(
@@ -58,7 +58,7 @@ describe('Lane', () => {
     );
   });
 
-  it('notes each transition of the chart that it took', async () => {
+  it('records each statechart transition that it took', async () => {
     const lane = new Lane<object>({
       bind: (gates) => ({
         logic: door.provide({

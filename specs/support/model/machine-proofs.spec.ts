@@ -113,8 +113,8 @@ describe('brokenInvariants', () => {
   });
 });
 
-describe('the proofs of any machine', () => {
-  it('find a state that nothing reaches, and an excuse that no longer holds', () => {
+describe('the generic machine checks', () => {
+  it('find an unreachable state, and an outdated exemption', () => {
     expect(findingsOf(unreachedStates, { lost: {} })).toEqual(['lost']);
     expect(findingsOf(unreachedStates, { lost: {} }, { unreachable: { lost: 'Why.' } })).toEqual(
       [],
@@ -122,13 +122,13 @@ describe('the proofs of any machine', () => {
     expect(findingsOf(unreachedStates, {}, { unreachable: { open: 'Why.' } })).toEqual(['open']);
   });
 
-  it('find a sample that nobody handles, and an event without a sample', () => {
+  it('find an unhandled sample, and an event without a sample', () => {
     const samples = [...options.samples, { type: 'knock' }];
     expect(findingsOf(unhandledEvents, {}, { samples })).toEqual(['knock']);
     expect(findingsOf(unhandledEvents, { open: { on: { close: 'shut' } } })).toEqual(['close']);
   });
 
-  it('find effects, actions and delays that nothing uses', () => {
+  it('find unused effects, actions and delays', () => {
     expect(findingsOf(unusedNames, { turning: { on: { 'motor.*': 'open' } } })).toEqual([
       'actors: turnMotor',
       'actors: watchMotor',
@@ -139,12 +139,12 @@ describe('the proofs of any machine', () => {
     ]);
   });
 
-  it('find context that JSON changes', () => {
+  it('find context that does not survive a JSON round trip', () => {
     const context = { opened: 0, note: new Date(0) };
     expect(findingsOf(unpersistableStates, {}, { context })).toContain('shut');
   });
 
-  it('find a state that nothing leads out of', () => {
+  it('find a state that cannot be left', () => {
     const config = { ...sound, on: {} } as DoorConfig;
     const machine = door.createMachine(config);
     const all = { ...options, samples: [{ type: 'open' }] } as const;
@@ -157,7 +157,7 @@ describe('the proofs of any machine', () => {
     expect(stalls(steps)).toEqual(['after turnTimeout']);
   });
 
-  it('find a wait without an after, unless it is excused, and a failure that changes nothing', () => {
+  it('find a wait without a timeout, unless it is exempt, and a failure that changes nothing', () => {
     const invoke = { src: 'turnMotor', onDone: 'open', onError: { actions: 'ring' } };
     const found = [
       'turning: waits for an effect without an after',
@@ -170,7 +170,7 @@ describe('the proofs of any machine', () => {
 });
 
 describe('edgePaths', () => {
-  it('walks every transition once, each by the shortest way', () => {
+  it('covers every transition once, each by the shortest path', () => {
     const paths = edgePaths(door.createMachine(sound), options);
     expect(paths.map(({ name, prefix }) => [name, prefix.map(({ type }) => type)])).toEqual([
       ['shut: open → turning', []],
@@ -186,7 +186,7 @@ describe('edgePaths', () => {
     expect(paths.map(({ to }) => stateName(to))).toContain('gone');
   });
 
-  it('refuses a graph without an end', () => {
+  it('refuses an unbounded graph', () => {
     const types = {} as { context: { count: number }; events: { type: 'tick' } };
     const counting = setup({
       types,

@@ -262,7 +262,7 @@ function checkCircles(house: House): Violation[] {
 }
 
 const noCircles: Rule = {
-  name: 'imports go in no circle',
+  name: 'there are no circular imports',
   reason: 'Files in a circle can only be read, moved and loaded together.',
   check: checkCircles,
   planted: [

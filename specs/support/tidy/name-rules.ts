@@ -43,7 +43,7 @@ const inFolders = (house: House): House['files'] =>
 const stemOf = (path: string): string => path.slice(path.lastIndexOf('/') + 1);
 
 const fiveFolders: Rule = {
-  name: 'there is no sixth folder of sources and no stray file at the root',
+  name: 'the root has only the five source folders and the known files',
   reason: 'Five verbs (decide, restart, bind, compose, prove) say where everything belongs.',
   check: ({ roots }) =>
     roots
@@ -77,7 +77,7 @@ function nameFault(path: string): string | undefined {
 }
 
 const fileGrammar: Rule = {
-  name: 'a file is named kebab-case.role.ts, with a role of the closed list',
+  name: 'a file is named kebab-case.role.ts, with a role from the fixed list',
   reason: 'The name alone says what to expect inside; adapters name their technology instead.',
   check: (house) =>
     inFolders(house).flatMap(({ path }): Violation[] => {
@@ -100,7 +100,7 @@ const fileGrammar: Rule = {
 };
 
 const forbiddenNames: Rule = {
-  name: 'no name hides what is inside',
+  name: 'no file or folder has a vague name',
   reason: 'utils, helpers, common, misc, types.ts and manager collect what nobody thought about.',
   check: (house) =>
     inFolders(house).flatMap(({ path }): Violation[] => {

@@ -92,7 +92,7 @@ const usesAppFolder = perFile(isInRuntime(USES_APP_FOLDERS), (file, report) => {
 });
 
 const noRootInAppFolders: Rule = {
-  name: "root uses an app's files only with the app's rights",
+  name: "root uses an app's files only with the app's permissions",
   reason: "An app can replace any of its files with a symlink, for example to another app's data.",
   check: (house) => [...opensDatabase(house), ...usesAppFolder(house)],
   planted: [

@@ -43,7 +43,7 @@ function provenIn({ files }: House): ReadonlySet<string> {
 }
 
 const machineProofs: Rule = {
-  name: 'every machine passes the suite of any machine, and its graph is walked',
+  name: 'every machine passes the generic machine suite and has a model-based test',
   reason: 'A chart that nobody walks has states that nothing reaches, and traps.',
   check: (house) => {
     const proven = provenIn(house);

@@ -28,7 +28,7 @@ const lineRule = (
   });
 
 const noTickets: Rule = {
-  name: 'no text points at a ticket',
+  name: 'no text refers to a ticket',
   reason: 'A number means nothing to who has no access to the list it counts; say the reason.',
   check: lineRule(
     anyFile,
@@ -47,7 +47,7 @@ const noTickets: Rule = {
 };
 
 const noMachinePaths: Rule = {
-  name: "no text names a path of somebody's machine",
+  name: "no text contains a path from a developer's computer",
   reason: 'It exists on one machine only; temporary files go below os.tmpdir().',
   check: lineRule(
     anyFile,
@@ -63,7 +63,7 @@ const noMachinePaths: Rule = {
 };
 
 const noSilencedTypes: Rule = {
-  name: 'no check is switched off without a reason',
+  name: 'no check is disabled without a reason',
   reason: 'A silenced checker also keeps silent about the next mistake on that line.',
   check: lineRule(
     (file) => file.isTypeScript && anyFile(file),
@@ -91,7 +91,7 @@ function hasComment(file: SourceFile, node: SyntaxNode): boolean {
 }
 
 const noSilentCatch: Rule = {
-  name: 'a catch rethrows, makes a fact of it, or says why silence is right',
+  name: 'a catch block rethrows, handles the error, or explains why it is ignored',
   reason: 'A swallowed error comes back as a puzzle, far from its cause.',
   check: perFile(isSourceIn(''), (file, report) => {
     const message = 'Rethrow with the cause, turn it into a fact, or say why silence is right.';

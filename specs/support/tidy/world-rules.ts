@@ -85,7 +85,7 @@ function worldUse(node: SyntaxNode, ancestors: readonly SyntaxNode[]): string | 
 }
 
 const noWorld: Rule = {
-  name: 'machines, supervisor and actors touch nothing of the world',
+  name: 'machines, supervisor and actors do no I/O of their own',
   reason:
     'Time, chance, disk, network and processes come in through ports, so that the whole mesh ' +
     'runs in one process under a virtual clock with injected faults.',
@@ -143,7 +143,7 @@ function isSleep(node: SyntaxNode): boolean {
 const WALL_LIMITS = new Set(['expect.poll', 'vi.waitFor', 'vi.waitUntil', 'AbortSignal.timeout']);
 
 const noSleep: Rule = {
-  name: 'a spec does not sleep, nor count seconds',
+  name: 'no spec sleeps or depends on elapsed time',
   reason:
     'A sleep and a limit in seconds are too short on a busy machine: look again until it holds.',
   check: perFile(
