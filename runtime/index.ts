@@ -149,7 +149,7 @@ export async function connectMesh(options: { readonly home: string }): Promise<D
  * Rejects with MESH_ERR_CLI_DEPLOYMENT_REVERTED, _FAILED or _OVERTAKEN if the deployment does not succeed, and with the
  * code of whatever prevented it from starting. If `signal` is aborted before the deployment has started, the code is
  * MESH_ERR_DEPLOY_CANCELLED and no app was changed. After MESH_ERR_CLI_DETACHED (a later abort) or
- * MESH_ERR_CLI_TIMED_OUT, the deployment continues in the mesh.
+ * MESH_ERR_CLI_TIMED_OUT, the deployment continues in the mesh. An abort does not interrupt a running release command.
  *
  * @example
  * const mesh = await connectMesh({ home: '.mesh' });

@@ -1,6 +1,7 @@
 /**
  * Keeps downloaded layers for the next fetch. skopeo skips a blob that the layout already has. A
  * file is named DIFF_ID-DIGEST, because an image's configuration lists only the first of them.
+ * Layers that are compressed with zstd are always downloaded again.
  */
 import { createHash } from 'node:crypto';
 import { constants, createReadStream } from 'node:fs';

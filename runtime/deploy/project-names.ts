@@ -13,6 +13,10 @@ const repository = (source = '') => /^docker:.*?(?=(?::[\w.-]+)?(?:@.*)?$)/.exec
  * Maps the apps that keep their `formerName` to that name. Earlier releases recorded no project, so
  * their apps are recognized by their settings. Throws MESH_ERR_CLI_PROJECT_INVALID if that fails, or
  * if the project would change an app that it did not make.
+ *
+ * The apps keep their names if one has a domain of its service, or if all services exist with the
+ * same image names, variables and secrets. If some services are missing and all the others differ,
+ * the apps belong to another project. In any other case, the user must decide.
  */
 export async function namesInMesh(control: DeployTarget, project: Project, adopt = false) {
   const statuses = await control.apps();
