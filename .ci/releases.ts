@@ -49,7 +49,7 @@ const committed = spawnSync('git', ['log', '-1', '--format=%cI'], { cwd: ROOT, e
 /** The date of the commit, which makes the Debian package reproducible. */
 const DATE = committed.status === 0 ? new Date(committed.stdout.trim()) : new Date();
 
-const say = (text: string) => process.stderr.write(`releases: ${text}\n`);
+const log = (text: string) => process.stderr.write(`releases: ${text}\n`);
 
 /**
  * The same units that `mesh service install --config /etc/mycelium-mesh/mesh.toml` writes. Units in
@@ -285,9 +285,9 @@ for (const [platform, architecture] of PLATFORMS) {
   } catch (error) {
     if (codeOf(error) !== 'MESH_ERR_CLI_HOST') throw error;
     // Offline, only the Node for this platform is available.
-    say(`skipped ${platform}: ${(error as Error).message}`);
+    log(`skipped ${platform}: ${(error as Error).message}`);
   }
 }
 const lines = ours().map((name) => `${sha256(readFileSync(join(out, name)))}  ${name}\n`);
 writeFileSync(join(out, 'SHA256SUMS'), lines.join(''));
-say(`see ${relative(process.cwd(), out) || '.'}/`);
+log(`see ${relative(process.cwd(), out) || '.'}/`);

@@ -43,7 +43,7 @@ const SHEET_SIZE = { width: 992, height: 464 };
 const CHAT_PACKAGES = 'hono @hono/node-server zod esbuild react react-dom @xstate/react';
 const TRAFFIC_MS = 12 * 60_000;
 /** The final part of the traffic period, during which one app crashes. */
-const TROUBLE_MS = 3 * 60_000;
+const CRASH_LOOP_MS = 3 * 60_000;
 const REQUESTS_PERIOD_MS = 250;
 
 const serving = (answer: string): string => `
@@ -89,16 +89,16 @@ function upAt(running: ChildProcessByStdio<null, null, Readable>) {
     edge: string;
     home: string;
   }>();
-  let said = '';
-  const timer = setTimeout(() => reject(new Error(`The mesh did not start:\n${said}`)), READY_MS);
+  let output = '';
+  const timer = setTimeout(() => reject(new Error(`The mesh did not start:\n${output}`)), READY_MS);
   running.stderr.setEncoding('utf8').on('data', (piece: string) => {
-    said += piece;
-    const [, url = ''] = /page\s+(http:\S+)/.exec(said) ?? [];
-    const [, edge = ''] = /app\s+(http:\S+)\/hello\//.exec(said) ?? [];
-    const [, home] = /--home (\S+) status/.exec(said) ?? [];
+    output += piece;
+    const [, url = ''] = /page\s+(http:\S+)/.exec(output) ?? [];
+    const [, edge = ''] = /app\s+(http:\S+)\/hello\//.exec(output) ?? [];
+    const [, home] = /--home (\S+) status/.exec(output) ?? [];
     if (home !== undefined) resolve({ url, edge, home });
   });
-  running.once('exit', () => reject(new Error(`The mesh exited:\n${said}`)));
+  running.once('exit', () => reject(new Error(`The mesh exited:\n${output}`)));
   return promise.finally(() => clearTimeout(timer));
 }
 
@@ -184,10 +184,10 @@ async function composeApps(page: Page, home: string, edge: string): Promise<void
   const traffic = visit(edge);
   try {
     for (const [name, app] of Object.entries(APPS)) await deploy(home, folder, name, app);
-    await page.waitForTimeout(TRAFFIC_MS - TROUBLE_MS);
+    await page.waitForTimeout(TRAFFIC_MS - CRASH_LOOP_MS);
     await deploy(home, folder, 'billing', { ...APPS.billing, version: '1.9.0', program: failing });
-    await page.getByText('crash looping').waitFor({ timeout: TROUBLE_MS });
-    await page.waitForTimeout(TROUBLE_MS / 2);
+    await page.getByText('crash looping').waitFor({ timeout: CRASH_LOOP_MS });
+    await page.waitForTimeout(CRASH_LOOP_MS / 2);
   } finally {
     clearInterval(traffic);
     rmSync(folder, { recursive: true });

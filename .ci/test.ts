@@ -25,8 +25,8 @@ const ON_BUNDLE = [
   'package-debian',
   'laptop',
   'acme-order',
-  'team-page',
-  'machines',
+  'dashboard',
+  'servers',
   'apps/backup',
 ]
   .map((name) => `specs/scenarios/${name}.spec.ts`)

@@ -13,10 +13,10 @@ import { anchorsOf, blocksOf, linksOf, type Block } from './support/docs/markdow
 import { runDocument } from './support/docs/run-document.ts';
 import { stepsOf } from './support/docs/transcript.ts';
 import { scratch } from './support/scratch.ts';
-import { loadHouse } from './support/tidy/house.ts';
+import { loadProject } from './support/tidy/project.ts';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
-const { files } = await loadHouse(root);
+const { files } = await loadProject(root);
 // docs/api is generated, and specs/deep/api-reference.spec.ts checks it.
 const documents = files.filter(({ path }) => path.endsWith('.md') && !path.startsWith('docs/api/'));
 const read = (path: string): string => readFileSync(join(root, path), 'utf8');

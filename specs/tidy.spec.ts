@@ -1,7 +1,7 @@
 /** The style of the house as a table of rules. Each row also proves that it can fail. */
 import { fileURLToPath } from 'node:url';
 import { describe, expect, it } from 'vitest';
-import { houseOf, loadHouse } from './support/tidy/house.ts';
+import { projectOf, loadProject } from './support/tidy/project.ts';
 import { IMPORT_RULES } from './support/tidy/import-rules.ts';
 import { NAME_RULES } from './support/tidy/name-rules.ts';
 import { PRIVILEGE_RULES } from './support/tidy/privilege-rules.ts';
@@ -19,13 +19,13 @@ const RULES: readonly Rule[] = [
   ...PROOF_RULES,
 ];
 
-const house = await loadHouse(fileURLToPath(new URL('..', import.meta.url)));
+const project = await loadProject(fileURLToPath(new URL('..', import.meta.url)));
 const placesOf = (rule: Rule, files: Readonly<Record<string, string>>): string[] =>
-  rule.check(houseOf(files)).map(({ path, line }) => (line === 0 ? path : `${path}:${line}`));
+  rule.check(projectOf(files)).map(({ path, line }) => (line === 0 ? path : `${path}:${line}`));
 
 describe.each(RULES)('tidy: $name', (rule) => {
   it('holds in the whole project', () => {
-    const found = rule.check(house).map(formatViolation);
+    const found = rule.check(project).map(formatViolation);
     if (found.length > 0) expect.fail([rule.name, rule.reason, ...found].join('\n  '));
   });
 
@@ -38,13 +38,13 @@ describe.each(RULES)('tidy: $name', (rule) => {
   });
 });
 
-describe('loadHouse', () => {
+describe('loadProject', () => {
   it('loads the sources of all five folders, and no installed packages', () => {
-    const folders = new Set(house.files.map(({ path }) => path.replace(/\/.*$/, '/')));
+    const folders = new Set(project.files.map(({ path }) => path.replace(/\/.*$/, '/')));
     const missing = ['machines/', 'supervisor/', 'actors/', 'runtime/', 'specs/'].filter(
       (folder) => !folders.has(folder),
     );
     expect(missing).toEqual([]);
-    expect(house.files.some(({ path }) => path.includes('node_modules'))).toBe(false);
+    expect(project.files.some(({ path }) => path.includes('node_modules'))).toBe(false);
   });
 });

@@ -56,11 +56,11 @@ export interface RowResult {
 
 export interface BenchResult {
   readonly name: string;
-  readonly machine: MachineFacts;
+  readonly machine: HostFacts;
   readonly rows: readonly RowResult[];
 }
 
-type MachineFacts = ReturnType<typeof machineFacts>;
+type HostFacts = ReturnType<typeof hostFacts>;
 
 /** Fewest rounds that make a median worth quoting. */
 export const ROUNDS_MIN = 5;
@@ -86,7 +86,7 @@ export async function runBench(
   } finally {
     await plan.dispose?.();
   }
-  return { name, machine: machineFacts(), rows };
+  return { name, machine: hostFacts(), rows };
 }
 
 async function runRow(
@@ -132,7 +132,7 @@ export function median(values: readonly number[]): number {
   return sorted.length % 2 === 1 ? upper : ((sorted[middle - 1] ?? Number.NaN) + upper) / 2;
 }
 
-function machineFacts() {
+function hostFacts() {
   return {
     cpu: cpus()[0]?.model ?? 'unknown',
     cores: availableParallelism(),

@@ -1,7 +1,7 @@
 /** Serves exposed actors for `live.bench.ts`, and reports its port. Each message asks for its CPU time. */
 import { createServer } from 'node:http';
 import { getRequestListener } from '@hono/node-server';
-import { startRooms } from '../support/cluster/rooms.ts';
+import { startRooms } from '../support/keyed/rooms.ts';
 
 const { handler } = await startRooms({
   journal: process.argv[2],

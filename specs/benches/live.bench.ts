@@ -7,7 +7,7 @@ import { get } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { execaNode } from 'execa';
 import { connect } from '../../runtime/live/client.ts';
-import { countingPostgres } from '../support/cluster/rooms.ts';
+import { countingPostgres } from '../support/keyed/rooms.ts';
 import { until } from '../support/until.ts';
 import type { Bench } from './harness.ts';
 

@@ -14,7 +14,7 @@ import { planRequest } from '../support/fabric-world.ts';
 import { programOnPath, secondsOf, type Bench, type BenchRow } from './harness.ts';
 
 /** The targets are for 100; fewer show on a busy machine whether all is well. */
-const MACHINES = Number(process.env['MESH_MACHINES'] ?? 100);
+const SERVERS = Number(process.env['MESH_MACHINES'] ?? 100);
 const APPS = 20;
 const PLANS = 400;
 /** Machines that publish plans at the same time. */
@@ -23,12 +23,12 @@ const PUBLISHERS = 4;
 /** Reports at once what it is told to bring about. */
 function imagineInstances(fabric: Fabric, node: string): void {
   const states = { hold: 'pending', launch: 'candidate_ready', serve: 'serving' } as const;
-  const told = new Set<string>();
+  const reported = new Set<string>();
   fabric.watchAssignments(node, (all) => {
     for (const { app, ordinal, generation, permission } of all) {
       const step = `${app} ${ordinal} ${generation} ${permission}`;
-      if (told.has(step)) continue;
-      told.add(step);
+      if (reported.has(step)) continue;
+      reported.add(step);
       const report = { app, node, ordinal, generation, state: states[permission] };
       void fabric.reportSlot({ ...report, reason: null, restarts: 0, updatedAtMs: 0 });
     }
@@ -40,7 +40,7 @@ function allAre(fabric: Fabric, generation: number, state: SlotState): Promise<v
   return new Promise((resolve) => {
     const stop = fabric.watchApp('hello', (view) => {
       const found = view?.reports.filter((one) => one.generation === generation);
-      if (found?.filter((one) => one.state === state).length !== MACHINES) return;
+      if (found?.filter((one) => one.state === state).length !== SERVERS) return;
       resolve();
       setImmediate(() => stop());
     });
@@ -52,7 +52,7 @@ async function deploy(
 ): Promise<{ readonly readyS: number; readonly servingS: number }> {
   const startedMs = performance.now();
   const digest = randomUUID().replaceAll('-', '').repeat(2) as Digest;
-  const request = planRequest({ digest, min: MACHINES, max: MACHINES });
+  const request = planRequest({ digest, min: SERVERS, max: SERVERS });
   const { generation } = await fabric.publishPlan(request);
   await allAre(fabric, generation, 'candidate_ready');
   const readyS = (performance.now() - startedMs) / 1_000;
@@ -85,21 +85,21 @@ const nameOf = (at: number): string => `machine-${at}`;
 /** From its first contact to its first instance, of an app that runs on every machine. */
 async function secondsToJoin(cluster: EtcdCluster, prefix: string, fabrics: Fabric[]) {
   const [first] = fabrics as [Fabric];
-  const { generation } = await first.publishPlan(planRequest({ app: 'each', max: MACHINES + 1 }));
+  const { generation } = await first.publishPlan(planRequest({ app: 'each', max: SERVERS + 1 }));
   await first.endDeployment('each', generation, 'succeeded', null);
-  await serving(first, 'each', MACHINES);
+  await serving(first, 'each', SERVERS);
   return secondsOf(async () => {
     const fabric = await openEtcdFabric(cluster, prefix, LATE, { cpuMilli: 0, memoryMb: 0 });
     fabrics.push(fabric);
     imagineInstances(fabric, LATE);
-    await serving(first, 'each', MACHINES + 1);
+    await serving(first, 'each', SERVERS + 1);
   });
 }
 
 /** From the last word of that machine until others serve in its place. */
 async function secondsToReplace(fabrics: Fabric[]): Promise<number> {
   const [first] = fabrics as [Fabric];
-  const count = MACHINES + 1;
+  const count = SERVERS + 1;
   const { generation } = await first.publishPlan(
     planRequest({ app: 'all', min: count, max: count }),
   );
@@ -161,7 +161,7 @@ async function plansPerSecondOf(cluster: EtcdCluster): Promise<number> {
   const fabrics: Fabric[] = [];
   for (let at = 0; at < PUBLISHERS; at++) {
     const name = `publisher-${at}`;
-    const nodes = Array.from({ length: MACHINES / PUBLISHERS }, (_, node) => `${name}-${node}`);
+    const nodes = Array.from({ length: SERVERS / PUBLISHERS }, (_, node) => `${name}-${node}`);
     const capacity = { cpuMilli: 0, memoryMb: 0 };
     fabrics.push(await openEtcdFabric(cluster, prefix, name, capacity, nodes));
   }
@@ -189,7 +189,7 @@ export const bench: Bench = async () => {
   const cluster = await startEtcd(3);
   const prefix = `/mesh/${randomUUID()}`;
   const fabrics: Fabric[] = [];
-  for (let at = 0; at < MACHINES; at++) {
+  for (let at = 0; at < SERVERS; at++) {
     const name = nameOf(at);
     const fabric = await openEtcdFabric(cluster, prefix, name, { cpuMilli: 0, memoryMb: 0 });
     imagineInstances(fabric, name);
@@ -202,7 +202,7 @@ export const bench: Bench = async () => {
   return {
     rows: [
       {
-        metric: `a plan, until ${MACHINES} machines have a candidate that is ready`,
+        metric: `a plan, until ${SERVERS} machines have a candidate that is ready`,
         unit: 's',
         better: 'less',
         isLong: true,
@@ -214,7 +214,7 @@ export const bench: Bench = async () => {
         peers: {},
       },
       {
-        metric: `a plan, until ${MACHINES} machines serve it`,
+        metric: `a plan, until ${SERVERS} machines serve it`,
         unit: 's',
         better: 'less',
         isLong: true,
@@ -223,7 +223,7 @@ export const bench: Bench = async () => {
       },
       ...rowsOfOne(cluster, prefix, fabrics),
       {
-        metric: `plans for ${APPS} apps on ${MACHINES} nodes, from ${PUBLISHERS} machines`,
+        metric: `plans for ${APPS} apps on ${SERVERS} nodes, from ${PUBLISHERS} machines`,
         unit: 'plans/s',
         better: 'more',
         isLong: true,

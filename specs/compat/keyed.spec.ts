@@ -3,7 +3,7 @@
  * waits; order 7 has a timer. In `keyed-2`, order 42 has the item 1 and is held, with the items 2 and 3 parked.
  * In `keyed-3`, it is paused instead, and also has a history and a dead letter with an id.
  * In `keyed-4`, it has the items 1 and 2, a receipt for the id `a`, and a reply from in between for the id `b`.
- * `specs/deep/cluster/postgres.spec.ts` opens the dumps of the same. `keyed-refs` holds actors of `refs.mjs`.
+ * `specs/deep/keyed/postgres.spec.ts` opens the dumps of the same. `keyed-refs` holds actors of `refs.mjs`.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { gunzipSync } from 'node:zlib';
@@ -12,7 +12,7 @@ import { startTestTree } from '../../runtime/charts/testing/index.ts';
 import { openJournal } from '../../runtime/index.ts';
 import { systemClock } from '../../runtime/system/clock.system.ts';
 import { databaseOf } from '../../runtime/system/journal/journal.sqlite.ts';
-import { add, itemsOf, orderOf, shopOf } from '../support/cluster/shop.ts';
+import { add, itemsOf, orderOf, shopOf } from '../support/keyed/shop.ts';
 import { scratch } from '../support/scratch.ts';
 import { LOOKALIKES, refsShop } from './refs.mjs';
 

@@ -23,7 +23,7 @@ require('http').createServer((q, r) => {
 await using lab = openLab(3);
 const at = (name) => join(lab.folder, name);
 process.env['MESH_AUTHORIZED_KEYS'] = at('authorized_keys');
-for (const machine of lab.machines) machine.use(resolve(checkout));
+for (const server of lab.machines) server.use(resolve(checkout));
 const [alpha, beta, gamma] = lab.machines;
 const invitation = () => alpha.mesh('invite').trim().split(' ').slice(1);
 const json = (...args) => JSON.parse(alpha.mesh(...args, '--json'));
@@ -60,7 +60,7 @@ await until(
 await until(() => existsSync(join(beta.home, 'people.json')));
 const lists = { history: json('history', 'site'), trust: json('trust', 'ls') };
 writeFileSync(at('lists.json'), JSON.stringify(lists));
-for (const machine of [alpha, beta]) await until(() => machine.kill('') === 0);
+for (const server of [alpha, beta]) await until(() => server.kill('') === 0);
 
 mkdirSync(join(file, '..'), { recursive: true });
 const skipped = ['*.tmp', '*.log', '*.sock', '*-shm', 'journal*', 'usage*', 'logs', 'reserve'];

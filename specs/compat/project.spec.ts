@@ -94,8 +94,8 @@ it(
     const serials = (all) => all.map(({ serialNumber }) => serialNumber).toSorted();
     await keeps('certificates', serials, 'cert', 'ls', '--all');
     await keeps('news', (all) => all.map(({ text }) => text), 'msg', 'ls');
-    const channels = ({ receivers }) =>
-      receivers.map((one) => [one.name, one.kind, one.apps, one.only]);
+    const channels = ({ receivers: channels }) =>
+      channels.map((one) => [one.name, one.kind, one.apps, one.only]);
     await keeps('notify', channels, 'notify', 'ls');
     expect(await state.browser('session', 'alice')).toBe('alice');
     expect(await state.browser('session', 'operator')).not.toBe('undefined');

@@ -71,7 +71,7 @@ it.each([
 });
 
 /** Whether a line is still true where today's say it in another way. */
-const saysOtherwise = (today, line) => {
+const hasEquivalent = (today, line) => {
   const some = (holds) => [...today].some(holds);
   // What was null or empty has fields.
   if (line.startsWith('JSON of ')) return some((one) => one.startsWith(`${line}.`));
@@ -108,7 +108,7 @@ it.each([
 ])(
   'the API comparison accepts an equivalent declaration and rejects a narrower one: %s',
   (line, same, other) => {
-    expect([saysOtherwise(new Set(same), line), saysOtherwise(new Set(other), line)]).toEqual([
+    expect([hasEquivalent(new Set(same), line), hasEquivalent(new Set(other), line)]).toEqual([
       true,
       false,
     ]);
@@ -173,7 +173,7 @@ it('the public API includes everything that earlier releases had', async () => {
         .split('\n')
         .map(withoutHints)
         .filter((line) => !today.has(line) && !takesMore(today, line) && !listsMore(today, line))
-        .filter((line) => !saysOtherwise(today, line) && !isRetyped(today, line))
+        .filter((line) => !hasEquivalent(today, line) && !isRetyped(today, line))
         .map((line) => `${path}: ${line}`),
     );
   if (gone.length > 0) expect.fail([...gone, WHAT_TO_DO].join('\n'));

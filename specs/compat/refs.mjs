@@ -4,7 +4,7 @@
  */
 import { assign, createMachine, setup, stopChild } from 'xstate';
 import { reply } from '../../supervisor/index.ts';
-import { shopOf } from '../support/cluster/shop.ts';
+import { shopOf } from '../support/keyed/shop.ts';
 
 /** Plain data that looks like placeholders. */
 export const LOOKALIKES = [

@@ -8,7 +8,7 @@ import { existsSync, readFileSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, expect, it, vi } from 'vitest';
 import { openLab } from '../support/mesh/lab.ts';
-import { machinesOn } from '../support/mesh/machines.ts';
+import { serversOn } from '../support/mesh/servers.ts';
 import { needs } from '../support/needs.ts';
 import { eventually } from '../support/until.ts';
 
@@ -27,7 +27,7 @@ for (const release of readdirSync(import.meta.dirname).filter((one) => existsSyn
     const json = (...args) => JSON.parse(beta.mesh(...args, '--json'));
 
     await eventually(() =>
-      expect(machinesOn(alpha)).toMatchObject([
+      expect(serversOn(alpha)).toMatchObject([
         { name: 'alpha', state: 'alive', isVoter: true, hasMajority: true, foreignKeys: [] },
         { name: 'beta', state: 'drained', hasMajority: true, data: [{ app: 'notes' }] },
       ]),
@@ -36,8 +36,8 @@ for (const release of readdirSync(import.meta.dirname).filter((one) => existsSyn
       expect(alpha.run('curl', '-sS', 'http://127.0.0.1:8080/notes/')).toBe('kept');
       expect(beta.get('/site/')).toBe('sealed');
     });
-    const health = (machine, port) =>
-      machine.run(
+    const health = (server, port) =>
+      server.run(
         'curl',
         '-so/dev/null',
         '-w%{http_code}',

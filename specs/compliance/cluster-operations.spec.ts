@@ -1,9 +1,9 @@
 import { afterEach, beforeEach, describe } from 'vitest';
 import { startTree } from '../../runtime/index.ts';
-import { journalInMemory } from '../support/cluster/shop.ts';
+import { journalInMemory } from '../support/keyed/shop.ts';
 import { clusterOperationsSuite } from './cluster-operations.suite.ts';
 
-// PostgreSQL passes it in `specs/deep/cluster/postgres.spec.ts`, which has a server.
+// PostgreSQL passes it in `specs/deep/keyed/postgres.spec.ts`, which has a server.
 describe('tree.cluster on SQLite', () => {
   let journal;
   let tree;

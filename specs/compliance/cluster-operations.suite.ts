@@ -1,7 +1,7 @@
 /** What `tree.cluster` does for operators, on any store. `start(spec)` starts a tree on the same journal each time. */
 import { expect, it } from 'vitest';
 import { assign, createMachine, setup } from 'xstate';
-import { add, faultyShopOf, itemsOf, orderOf, ordersOf, shopOf } from '../support/cluster/shop.ts';
+import { add, faultyShopOf, itemsOf, orderOf, ordersOf, shopOf } from '../support/keyed/shop.ts';
 import { until } from '../support/until.ts';
 
 const POOL = 'shop/order';

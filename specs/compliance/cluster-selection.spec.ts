@@ -4,7 +4,7 @@ import { postgresJournal, startTree } from '../../runtime/index.ts';
 import { openPostgresStore } from '../../runtime/system/keyed-store/store.postgres.ts';
 import { systemClock } from '../../runtime/system/clock.system.ts';
 import { openSqliteStore } from '../../runtime/system/keyed-store/store.sqlite.ts';
-import { add, itemsOf, journalInMemory, shopOf } from '../support/cluster/shop.ts';
+import { add, itemsOf, journalInMemory, shopOf } from '../support/keyed/shop.ts';
 import { needs } from '../support/needs.ts';
 import { startPostgres } from '../support/postgres.ts';
 import { until } from '../support/until.ts';

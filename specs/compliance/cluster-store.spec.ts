@@ -3,5 +3,5 @@ import { systemClock } from '../../runtime/system/clock.system.ts';
 import { openSqliteStore } from '../../runtime/system/keyed-store/store.sqlite.ts';
 import { clusterStoreSuite } from './cluster-store.suite.ts';
 
-// PostgreSQL passes it in `specs/deep/cluster/postgres.spec.ts`, which has a server.
+// PostgreSQL passes it in `specs/deep/keyed/postgres.spec.ts`, which has a server.
 describe('openSqliteStore', () => clusterStoreSuite(() => openSqliteStore(systemClock)));

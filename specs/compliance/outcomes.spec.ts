@@ -1,6 +1,6 @@
 import { beforeEach, describe, onTestFinished } from 'vitest';
 import { startTree } from '../../runtime/index.ts';
-import { journalInMemory, shopOf } from '../support/cluster/shop.ts';
+import { journalInMemory, shopOf } from '../support/keyed/shop.ts';
 import { outcomesSuite, tillMachine } from './outcomes.suite.ts';
 
 let journal;

@@ -7,7 +7,7 @@ import type {
 } from '../../actors/gossip/ports/peer-store.ts';
 import type { PeerStoreTime } from '../../runtime/gossip/store/peer-store.sqlite.ts';
 import { expiresAt, type Envelope } from '../../machines/gossip/envelope.ts';
-import { NOW_MS } from '../support/gossip/letters.ts';
+import { NOW_MS } from '../support/gossip/envelopes.ts';
 
 /** What a suite needs of an implementation. Time in it is that of the calls, or NOW_MS where there is none. */
 export interface PeerStoreWorld extends AsyncDisposable {

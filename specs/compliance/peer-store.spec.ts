@@ -1,6 +1,6 @@
 import type { PeerStore } from '../../actors/gossip/ports/peer-store.ts';
 import { openPeerStore } from '../../runtime/gossip/store/peer-store.sqlite.ts';
-import { NOW_MS } from '../support/gossip/letters.ts';
+import { NOW_MS } from '../support/gossip/envelopes.ts';
 import { scratch } from '../support/scratch.ts';
 import { peerStoreSuite } from './peer-store.suite.ts';
 import type { PeerStoreWorld } from './peer-store-world.ts';

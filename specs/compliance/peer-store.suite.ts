@@ -7,7 +7,7 @@ import {
 } from '../../machines/gossip/limits.ts';
 import { expiresAt } from '../../machines/gossip/envelope.ts';
 import { CLOCK_SKEW_MS } from '../../machines/gossip/session-limits.ts';
-import { NOW_MS, metaMessage, publicMessage, samplePeer } from '../support/gossip/letters.ts';
+import { NOW_MS, metaMessage, publicMessage, samplePeer } from '../support/gossip/envelopes.ts';
 import {
   VIA,
   idsOf,

@@ -64,7 +64,7 @@ function expectSecrets(rows: readonly InstanceView[], home: string): string {
 }
 
 /** Everything that a socket is told. */
-async function heard(url: string, protocols: string[] = []) {
+async function collectMessages(url: string, protocols: string[] = []) {
   const socket = new WebSocket(url, protocols);
   const texts: string[] = [];
   socket.on('message', (data) => texts.push((data as Buffer).toString()));
@@ -87,8 +87,8 @@ describe("a secret in an app's manifest", () => {
     const { url, statelyUrl = '' } = await running.inspect({ stately: true });
     const session = await sessionOf(url);
     const { origin, host } = new URL(url);
-    using live = await heard(`ws://${host}/live`, protocolsOf(session));
-    using stately = await heard(statelyUrl);
+    using live = await collectMessages(`ws://${host}/live`, protocolsOf(session));
+    using stately = await collectMessages(statelyUrl);
     live.send({ type: 'resume', cursor: 0 });
     const recording: string[] = [];
     const stop = new AbortController();

@@ -15,7 +15,7 @@ import { RUN_SEED } from '../support/run-seed.ts';
 import { seededRandom } from '../support/supervised.ts';
 import { eventually } from '../support/until.ts';
 
-const MACHINES = ['alpha', 'beta', 'gamma'];
+const SERVERS = ['alpha', 'beta', 'gamma'];
 const APPS = ['a', 'b', 'c'];
 const STEPS = 60;
 /** An even number of times in all, so that every member is back at the end. */
@@ -46,7 +46,7 @@ async function step(fabric: Fabric, random: Random, done: Acknowledged[]): Promi
     },
     () => fabric.setBudget({ app, maxInstances: 2 + (min % 5), cpuMilli: 0, memoryMb: 0 }),
     () => fabric.stopApp(app),
-    () => fabric.drainServer(pick(MACHINES, random), random.fraction() < 0.3),
+    () => fabric.drainServer(pick(SERVERS, random), random.fraction() < 0.3),
   ];
   const act = random.fraction() < 0.6 ? acts[0] : pick(acts, random);
   try {
@@ -63,7 +63,7 @@ function disturbanceOf(cluster: EtcdCluster, random: Random): () => Promise<void
     const last = heal;
     heal = undefined;
     if (last !== undefined) return last();
-    const member = Math.floor(random.fraction() * MACHINES.length);
+    const member = Math.floor(random.fraction() * SERVERS.length);
     if (random.fraction() < 0.5) {
       heal = () => cluster.start(member);
       await cluster.kill(member);
@@ -78,10 +78,10 @@ describe('servers that share a control plane', needs('etcd'), () => {
   it('keep one consistent history within all limits under random operations and failures', async () => {
     const random = seededRandom(RUN_SEED);
     const note = `seed ${RUN_SEED}`;
-    await using cluster = await startEtcd(MACHINES.length);
+    await using cluster = await startEtcd(SERVERS.length);
     const prefix = `/mesh/${randomUUID()}`;
     const fabrics = await Promise.all(
-      MACHINES.map((name) => openEtcdFabric(cluster, prefix, name, CAPACITY)),
+      SERVERS.map((name) => openEtcdFabric(cluster, prefix, name, CAPACITY)),
     );
     const done: Acknowledged[] = [];
     const disturb = disturbanceOf(cluster, random);
@@ -107,7 +107,7 @@ describe('servers that share a control plane', needs('etcd'), () => {
     if (first === undefined) return;
     // With the next decision everybody has the same. During a deployment an app may have more instances than it wants.
     await eventually(async () => {
-      for (const machine of MACHINES) await first.drainServer(machine, false);
+      for (const server of SERVERS) await first.drainServer(server, false);
       for (const app of APPS)
         for (const { generation, outcome } of await first.history(app))
           if (outcome === 'pending') await first.endDeployment(app, generation, 'succeeded', null);
@@ -129,8 +129,8 @@ describe('servers that share a control plane', needs('etcd'), () => {
         if (app === APPS[at])
           expect(history.find((one) => one.generation === generation)?.version, note).toBe(version);
     }
-    for (const machine of MACHINES) {
-      const here = state.flatMap(({ slots }) => slots).filter(({ node }) => node === machine);
+    for (const server of SERVERS) {
+      const here = state.flatMap(({ slots }) => slots).filter(({ node }) => node === server);
       expect(here.length * EACH.cpuMilli, note).toBeLessThanOrEqual(CAPACITY.cpuMilli);
     }
     for (const fabric of fabrics) await fabric.close();

@@ -35,10 +35,10 @@ function shell() {
       const child = startMeshCommand([...args, '--json'], { cwd: folder.path });
       running.push(child);
       const lines = createInterface({ input: child.stdout as NodeJS.ReadableStream });
-      const said: string[] = [];
-      lines.on('line', (line) => said.push(line));
+      const output: string[] = [];
+      lines.on('line', (line) => output.push(line));
       const [line] = (await nextOutput(lines, 'line')) as [string];
-      return { child, said, first: JSON.parse(line) as Value };
+      return { child, said: output, first: JSON.parse(line) as Value };
     },
     [Symbol.asyncDispose]: async () => {
       for (const child of running.toReversed())
@@ -84,12 +84,12 @@ describe('announcements of a mesh', () => {
     const { line } = await at.data('peer', 'invite', 'alice', '--at', address, '--home', 'server');
     await at.data('peer', 'join', line, '--name', 'web', '--timeout', '600', '--home', 'alice');
     expect(await at.data('peer', 'ls', '--home', 'server')).toMatchObject([{ name: 'alice' }]);
-    for (const [said, why] of [
+    for (const [output, why] of [
       [line, 'the invitation has already been used'],
       [line.slice(0, -9), 'not a complete invitation'],
     ])
       await until(async () => {
-        const refused = await at.mesh('peer', 'join', said, '--timeout', '2', '--home', 'eve');
+        const refused = await at.mesh('peer', 'join', output, '--timeout', '2', '--home', 'eve');
         return refused.exitCode !== 0 && refused.stderr.includes(why);
       }, why);
     expect(await at.data('peer', 'ls', '--home', 'server')).toHaveLength(1);
@@ -163,8 +163,8 @@ describe('messages from the shell', () => {
     expect(tail.first.text).toBe('hello, bob');
     await at.data('msg', 'send', 'bob', 'the code is 4711', '--home', 'alice');
     await until(() => Promise.resolve(tail.said.length === 2), 'bob is told');
-    const told = JSON.parse(tail.said[1] ?? '') as MessageView;
-    expect([told.kind, told.text, told.authorName]).toEqual([
+    const received = JSON.parse(tail.said[1] ?? '') as MessageView;
+    expect([received.kind, received.text, received.authorName]).toEqual([
       'direct',
       'the code is 4711',
       'alice',

@@ -140,9 +140,9 @@ describe('peers with two relays', () => {
     const alice = await mesh.peer('alice');
     const bob = await mesh.peer('bob', [alice], { relay: mesh.relayUrls.toReversed() });
     await alice.control.addPeer({ publicKey: bob.key, name: 'bob' });
-    const said: string[] = [];
-    const isHeard = async (text: string): Promise<void> => {
-      said.push(`alice ${text}`, `bob ${text}`);
+    const output: string[] = [];
+    const expectReceived = async (text: string): Promise<void> => {
+      output.push(`alice ${text}`, `bob ${text}`);
       await Promise.all([
         alice.control.post({ text: `alice ${text}` }),
         bob.control.send({ to: 'alice', text: `bob ${text}` }),
@@ -153,14 +153,14 @@ describe('peers with two relays', () => {
           `${one.name} has what was said ${text}`,
         );
     };
-    await isHeard('with both');
+    await expectReceived('with both');
     await mesh.killRelay(0);
-    await isHeard('without the first');
+    await expectReceived('without the first');
     await bob.control.rotateKey();
-    await isHeard('with a new key');
+    await expectReceived('with a new key');
     await mesh.startRelay(0);
     await mesh.killRelay(1);
-    await isHeard('without the second');
+    await expectReceived('without the second');
     const states = async (): Promise<(string | undefined)[]> =>
       (await alice.control.info()).relays.map(({ state }) => state);
     await until(
@@ -169,7 +169,7 @@ describe('peers with two relays', () => {
     );
     for (const one of [alice, bob]) {
       const texts = (await one.texts()).filter((text) => !text?.startsWith('('));
-      expect(texts.toSorted()).toEqual(said.toSorted());
+      expect(texts.toSorted()).toEqual(output.toSorted());
     }
   });
 });

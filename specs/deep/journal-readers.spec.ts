@@ -10,7 +10,7 @@ import { JournalReaders } from '../../runtime/mesh/actors/journal-readers.ts';
 import { systemClock } from '../../runtime/system/clock.system.ts';
 import { permissionsOn } from '../../runtime/workload/data/app-permissions.ts';
 import { imageRoot } from '../../runtime/workload/image/users.ts';
-import { add, shopOf } from '../support/cluster/shop.ts';
+import { add, shopOf } from '../support/keyed/shop.ts';
 import { freePort } from '../support/mesh/free-port.ts';
 import { needs } from '../support/needs.ts';
 import { scratch } from '../support/scratch.ts';
@@ -33,9 +33,16 @@ async function readerWorld(owner: number, user = owner) {
   await until(() => fs.readdirSync(volume).length === 1, 'the journal to be closed');
   fs.chownSync(data, owner, owner);
   execFileSync('chown', ['-R', `${user}:${user}`, volume]);
-  const rights = permissionsOn({ home: folder.path, instances: folder.file('apps/all') }, data);
+  const permissions = permissionsOn(
+    { home: folder.path, instances: folder.file('apps/all') },
+    data,
+  );
   const ask = (call: object, limits = {}) =>
-    readers.ask('shop', { ...COUNT, volume, rights, ...call }, { ...LIMITS, ...limits });
+    readers.ask(
+      'shop',
+      { ...COUNT, volume, rights: permissions, ...call },
+      { ...LIMITS, ...limits },
+    );
   return { volume, ask };
 }
 

@@ -21,7 +21,7 @@ describe('every bit of a spore', () => {
   it('is significant: flipping any one yields a different spore or an invalid one', async () => {
     using folder = scratch();
     const whole = zipOf(draftOf(manifestFor(BINARY, key)));
-    const acceptedAnew: number[] = [];
+    const acceptedAsDifferent: number[] = [];
     for (let bit = 0; bit < whole.length * 8; bit++) {
       const bytes = Buffer.from(whole);
       bytes[bit >> 3] = (bytes[bit >> 3] ?? 0) ^ (1 << (bit & 7));
@@ -30,10 +30,10 @@ describe('every bit of a spore', () => {
       expect(report.ok, `bit ${bit}`).toBe(false);
       const isOtherSporeOnly = report.checks.every(({ name, ok }) => ok || name === 'digest');
       if (isOtherSporeOnly && (await examine(folder.file('a'), bytes, { trusted })).ok)
-        acceptedAnew.push(bit >> 3);
+        acceptedAsDifferent.push(bit >> 3);
     }
     // The bits that fill up the last byte of a deflate stream say nothing (RFC 1951 §3.2.3): with
     // them changed it is the same signed content under another digest.
-    expect(new Set(acceptedAnew).size).toBeLessThanOrEqual(1);
+    expect(new Set(acceptedAsDifferent).size).toBeLessThanOrEqual(1);
   });
 });

@@ -107,10 +107,10 @@ describe('mesh access over SSH', needsSshd, () => {
     const removed = () => here('access', 'rm', 'alice', '--json');
     expect(JSON.parse((await removed()).stdout)).toMatchObject({ apps: ['site'] });
     const following = bob.start('logs', 'site', '-f');
-    const said = text(following.stderr);
+    const output = text(following.stderr);
     await nextOutput(following.stdout);
     await here('access', 'rm', 'bob');
-    expect(await said).toContain('The permissions of bob have changed.');
+    expect(await output).toContain('The permissions of bob have changed.');
     expect((await bob.ssh('mesh.example', 'mesh ps')).stderr).toContain('Permission denied');
   });
 });

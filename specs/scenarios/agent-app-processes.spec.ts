@@ -6,7 +6,7 @@ import {
 } from '../../machines/workload/agent-app.machine.ts';
 import { stateText } from '../../supervisor/describe.ts';
 import { coveringPaths } from '../support/model/covering-paths.ts';
-import { chartTransitions } from '../support/model/noting.ts';
+import { chartTransitions } from '../support/model/recording-transitions.ts';
 import { walkForReal } from '../support/model/real-pair.ts';
 import { PROCESS, SERVED, agentAppModel } from '../../runtime/charts/models/workload-models.ts';
 import { instanceRecord } from '../../runtime/charts/models/workload-samples.ts';

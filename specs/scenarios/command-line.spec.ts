@@ -200,8 +200,8 @@ describe('mesh', () => {
     ] as InstanceView[];
     let cpuMs = 0;
     // The clocks of two machines have nothing to do with each other.
-    const answer = (machine: string, instance: string, startMs: number, share: number) => ({
-      machine,
+    const answer = (server: string, instance: string, startMs: number, share: number) => ({
+      machine: server,
       answer: {
         atMs: startMs + cpuMs,
         instances: { [instance]: { cpuMs: cpuMs * share, memoryBytes: 2 ** 20 } },

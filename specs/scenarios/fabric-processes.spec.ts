@@ -41,11 +41,11 @@ describe('a fabric between processes', () => {
     await using world = inMemory({ path });
     await join(world, 'node-1');
     const names = ['a', 'b'];
-    const said = await Promise.all(
+    const output = await Promise.all(
       names.map((name) => runWriter(path, 'publish', { name, rounds: 150 })),
     );
-    for (const own of said) expect(own).toEqual(own.toSorted((x, y) => x - y));
-    const all = said.flat().toSorted((x, y) => x - y);
+    for (const own of output) expect(own).toEqual(own.toSorted((x, y) => x - y));
+    const all = output.flat().toSorted((x, y) => x - y);
     expect(all).toEqual(Array.from({ length: 300 }, (_, index) => index + 1));
     expect(await world.fabric.plan('hello')).toMatchObject({ generation: 300 });
     const outcomes = (await world.fabric.history('hello')).map(({ outcome }) => outcome);
@@ -56,10 +56,10 @@ describe('a fabric between processes', () => {
     using folder = scratch();
     const path = folder.file('fabric.sqlite');
     const names = ['a', 'b', 'c', 'd'];
-    const said = await Promise.all(
+    const output = await Promise.all(
       names.map((name) => runWriter(path, 'record', { name, rounds: 5 })),
     );
-    expect(said).toEqual(names.map(() => [1, 2, 3, 4, 5]));
+    expect(output).toEqual(names.map(() => [1, 2, 3, 4, 5]));
     await using world = inMemory({ path });
     expect(await world.fabric.instances()).toHaveLength(4);
   });
@@ -76,12 +76,12 @@ describe('a fabric whose process is killed', () => {
     let last = 0;
     for (let kill = 1; kill <= KILLS; kill++) {
       const run = { name: `w${kill}`, killAfter: Math.ceil(Math.random() * 20) };
-      const said = await runWriter(path, 'publish', run);
-      expect(said).toEqual(said.map((_, index) => last + 1 + index));
+      const output = await runWriter(path, 'publish', run);
+      expect(output).toEqual(output.map((_, index) => last + 1 + index));
       await using world = inMemory({ path });
       const { generation, version } = (await world.fabric.plan('hello')) ?? { generation: 0 };
       // One more may have been kept and not acknowledged.
-      expect(generation - last - said.length).toBeOneOf([0, 1]);
+      expect(generation - last - output.length).toBeOneOf([0, 1]);
       const history = await world.fabric.history('hello');
       expect(history[0]).toMatchObject({ generation, version, outcome: 'pending' });
       expect(history.filter(({ outcome }) => outcome === 'pending')).toHaveLength(1);

@@ -79,9 +79,9 @@ describe('the feed in Chromium', needs('chromium'), () => {
     await using at = await feedWorld();
     await using open = await openPage(at.feed.invite(), browser);
     const { page } = open;
-    const heard = await at.hear('who am I?');
+    const received = await at.hear('who am I?');
     await page.getByText('unverified').waitFor();
-    await at.meet(heard);
+    await at.meet(received);
     await page.getByText('unverified').waitFor({ state: 'detached' });
     expect(await shown(page)).toEqual(['who am I?']);
   });

@@ -11,12 +11,12 @@ import { needs } from '../support/needs.ts';
 import { put } from '../support/scratch.ts';
 import { startSshd } from '../support/ssh/server.ts';
 
-interface Said {
+interface Output {
   readonly exitCode: number;
   readonly text: string;
 }
 
-const run = (file: string, args: readonly string[], options: object): Promise<Said> =>
+const run = (file: string, args: readonly string[], options: object): Promise<Output> =>
   new Promise((resolve) => {
     execFile(file, args, options, (error, stdout, stderr) =>
       resolve({ exitCode: error === null ? 0 : Number(error.code), text: stdout + stderr }),
@@ -50,7 +50,8 @@ async function pushWorld() {
       ]),
     ),
   };
-  const git = (...args: readonly string[]): Promise<Said> => run('git', args, { cwd: clone, env });
+  const git = (...args: readonly string[]): Promise<Output> =>
+    run('git', args, { cwd: clone, env });
   const settings = { MESH_HOME: world.home, MESH_AUTHORIZED_KEYS: sshd.authorizedKeys };
   const here = (...args: readonly string[]) => mesh(args, { cwd: clone, env: settings });
   const create = async (...options: readonly string[]): Promise<{ readonly url: string }> => {
@@ -235,7 +236,7 @@ describe('git push', needs('git', 'sshd'), () => {
     expect(added.exitCode).toBe(0);
     const as = { GIT_SSH_COMMAND: `ssh -F ${at.sshd.configOf('alice')}` };
     await at.commit('Open the shop', 'hers');
-    const push = (app: string): Promise<Said> =>
+    const push = (app: string): Promise<Output> =>
       run('git', ['push', `ssh://mesh.example/${app}`, 'main:master'], {
         cwd: at.clone,
         env: { ...at.env, ...as },

@@ -57,8 +57,9 @@ describe('a history in SQLite, between processes', () => {
     const chain = await chainOf(history);
     await history.close();
     expect(chain).toHaveLength(WRITERS * WINS);
-    expect(chain.toSorted()).toEqual(runs.flatMap(({ said }) => said).toSorted());
-    for (const { said } of runs) expect(chain.filter((id) => said.includes(id))).toEqual(said);
+    expect(chain.toSorted()).toEqual(runs.flatMap(({ said: output }) => output).toSorted());
+    for (const { said: output } of runs)
+      expect(chain.filter((id) => output.includes(id))).toEqual(output);
   });
 
   it('keeps every acknowledged transition of a writer that is killed', async () => {
@@ -69,8 +70,8 @@ describe('a history in SQLite, between processes', () => {
     for (let kill = 1; kill <= KILLS; kill++) {
       const killAfter = Math.ceil(Math.random() * 10);
       const name = `k${kill}`;
-      const { said } = await runWriter({ path, name, wins: Infinity, killAfter });
-      acknowledged = [...acknowledged, ...said];
+      const { said: output } = await runWriter({ path, name, wins: Infinity, killAfter });
+      acknowledged = [...acknowledged, ...output];
       const chain = await chainOf(history);
       expect(chain.filter((id) => acknowledged.includes(id))).toEqual(acknowledged);
       // One more for each kill may have been kept and not acknowledged.

@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import { postgresJournal, startTree } from '../../runtime/index.ts';
 import { openPage } from '../support/browser.ts';
-import { add, ordersOf, shopOf } from '../support/cluster/shop.ts';
+import { add, ordersOf, shopOf } from '../support/keyed/shop.ts';
 import { faultsOf } from '../support/inspector/page-world.ts';
 import { needs } from '../support/needs.ts';
 import { startPostgres } from '../support/postgres.ts';

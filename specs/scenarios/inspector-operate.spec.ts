@@ -2,8 +2,8 @@
 import { describe, expect, it } from 'vitest';
 import { startTree } from '../../runtime/index.ts';
 import { openPage } from '../support/browser.ts';
-import { journalInMemory, ordersOf } from '../support/cluster/shop.ts';
-import { releaseOf } from '../support/cluster/stuck-orders.ts';
+import { journalInMemory, ordersOf } from '../support/keyed/shop.ts';
+import { releaseOf } from '../support/keyed/stuck-orders.ts';
 import { faultsOf } from '../support/inspector/page-world.ts';
 import { needs } from '../support/needs.ts';
 import { eventually, until } from '../support/until.ts';

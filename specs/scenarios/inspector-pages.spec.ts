@@ -98,8 +98,12 @@ describe('the dashboard and the inspector in Chromium', needs('chromium'), () =>
   it('shows the problems of servers, and the actors of another server', async () => {
     await using beta = await inspectorWorld({}, { mesh: sampleMesh() });
     beta.tree.send('house/door', { type: 'open' });
-    const machines = ['alpha', 'beta'].map((name) => ({ name, nodes: [] }));
-    const members = async () => ({ here: 'alpha', machines, notes: ['The disk of beta is full.'] });
+    const servers = ['alpha', 'beta'].map((name) => ({ name, nodes: [] }));
+    const members = async () => ({
+      here: 'alpha',
+      machines: servers,
+      notes: ['The disk of beta is full.'],
+    });
     const mesh = {
       ...sampleMesh(),
       serverList: members,
@@ -192,11 +196,11 @@ describe('the dashboard and the inspector in Chromium', needs('chromium'), () =>
 
   it('shows other problems above the apps, with the command to run', async () => {
     const text = 'The disk of alpha is full: 12 MB are left.';
-    const troubles = async () => [{ app: null, text, command: 'mesh node ls' }];
-    await using at = await world({ sources: { mesh: { ...sampleMesh(), problems: troubles } } });
+    const problems = async () => [{ app: null, text, command: 'mesh node ls' }];
+    await using at = await world({ sources: { mesh: { ...sampleMesh(), problems } } });
     await at.open('Apps');
-    const trouble = at.page.locator('.trouble', { hasText: text });
-    await trouble.getByText('mesh node ls').waitFor();
+    const problem = at.page.locator('.trouble', { hasText: text });
+    await problem.getByText('mesh node ls').waitFor();
     expect(await faultsOf(at.page)).toEqual([]);
   });
 

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import type { EventObject } from 'xstate';
 import { instanceMachine } from '../../machines/workload/instance.machine.ts';
 import { coveringPaths } from '../support/model/covering-paths.ts';
-import { chartTransitions } from '../support/model/noting.ts';
+import { chartTransitions } from '../support/model/recording-transitions.ts';
 import { walkInstance } from '../support/model/real-instance.ts';
 import { instanceModel } from '../../runtime/charts/models/workload-models.ts';
 

@@ -42,9 +42,9 @@ function writeShop({ root }: System): void {
 async function curl({ spawn }: System, ...args: string[]): Promise<string> {
   const child = spawn('curl', '--silent', '--show-error', '--fail', ...args);
   const textOf = async (stream: Readable | null): Promise<string> => (stream ? text(stream) : '');
-  const [said, why] = await Promise.all([textOf(child.stdout), textOf(child.stderr)]);
+  const [output, why] = await Promise.all([textOf(child.stdout), textOf(child.stderr)]);
   if (why !== '') throw new Error(`curl ${args.join(' ')}: ${why}`);
-  return said;
+  return output;
 }
 
 describe('a laptop and a server', here, () => {

@@ -3,8 +3,8 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { connectControl } from '../../runtime/mesh/control/client.ts';
-import { joinMachines, openLab, type LabMachine } from '../support/mesh/lab.ts';
-import { machinesOn } from '../support/mesh/machines.ts';
+import { joinServers, openLab, type LabServer } from '../support/mesh/lab.ts';
+import { serversOn } from '../support/mesh/servers.ts';
 import { needs } from '../support/needs.ts';
 import { put } from '../support/scratch.ts';
 import { eventually, until } from '../support/until.ts';
@@ -30,7 +30,7 @@ function writeApp({ folder }, name: string, manifest: object, code = NOTES): str
  * Runs the commands that the mesh prints until the app runs, and returns them. `choice` selects among alternatives, and
  * `file` replaces the placeholder FILE.
  */
-async function followHints(server: LabMachine, app: string, choice = '', file = '') {
+async function followHints(server: LabServer, app: string, choice = '', file = '') {
   const control = connectControl(server.home);
   const typed: string[] = [];
   for (let printed = ''; typed.length < STEPS_MAX;) {
@@ -154,7 +154,7 @@ it(
     const [alpha, beta, gamma] = lab.machines;
     await alpha.up('up', '--listen', ':8081');
     await until(() => alpha.kill('') === 0);
-    await joinMachines(lab, ['alpha', 'beta', 'gamma']);
+    await joinServers(lab, ['alpha', 'beta', 'gamma']);
     const health = () =>
       alpha.run('curl', '-so/dev/null', '-w%{http_code}', '127.0.0.1:8081/.well-known/mesh-health');
     expect(health()).toBe('200');
@@ -173,10 +173,10 @@ it(
     expect(() => alpha.mesh('leave')).toThrow('mesh node rm gamma');
     expect(health()).toBe('200');
     gamma.plug(true);
-    await until(() => machinesOn(alpha).every((one) => one.state === 'alive' && one.hasMajority));
+    await until(() => serversOn(alpha).every((one) => one.state === 'alive' && one.hasMajority));
     alpha.mesh('leave');
     await eventually(() =>
-      expect(machinesOn(beta)).toMatchObject([{ isVoter: true }, { isVoter: false }]),
+      expect(serversOn(beta)).toMatchObject([{ isVoter: true }, { isVoter: false }]),
     );
     gamma.mesh('restart', 'notes');
   },

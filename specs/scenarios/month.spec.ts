@@ -50,8 +50,8 @@ describe('a month in an office', here, () => {
       skip(isBroken, 'an earlier day of the month has failed');
       await work().catch(async (cause) => {
         isBroken = true;
-        const told = ['Typed last:', ...typed.slice(-10), await office?.logs()].join('\n');
-        throw new Error(`${cause.message}\n${told}`, { cause });
+        const details = ['Typed last:', ...typed.slice(-10), await office?.logs()].join('\n');
+        throw new Error(`${cause.message}\n${details}`, { cause });
       });
     });
 
@@ -60,19 +60,19 @@ describe('a month in an office', here, () => {
     const { folder, debian } = await builtReleases();
     packages = [join(folder, debian), (await builtPackage()).actors];
   });
-  step('installs them', async () => {
+  step('installs the packages', async () => {
     office = stack.use(openOffice(...packages, (line) => typed.push(line)));
     await office.unpack();
   });
-  step('opens the state of 2dbe2e91, and joins two more machines', () => office.upgradeAndJoin());
+  step('opens the state of 2dbe2e91, and joins two more servers', () => office.upgradeAndJoin());
   step('deploys twelve apps from one file', () => office.apply());
-  step('lets people in, and makes backups', async () => {
+  step('adds users, and makes backups', async () => {
     month = stack.use(monthOf(office, SEED));
     await office.addPeople();
     await month.begin();
   });
   for (const [at, day] of shuffled(DAYS, SEED).entries())
-    step(`goes on after event ${at + 1}: ${day}`, () => month.day(day));
+    step(`keeps working after event ${at + 1}: ${day}`, () => month.day(day));
 
   step('has lost nothing, done nothing twice, and failed no GET', async () => {
     const { faults, ofQuiet, counts, more } = await month.close();
@@ -91,5 +91,5 @@ describe('a month in an office', here, () => {
     expect.soft(ofQuiet).toEqual({ mailsTwice: [], lateGets: [] });
     expect.soft(more.untruth.ms, more.untruth.said).toBeLessThan(TRUTH_MS);
   });
-  step('comes back on an empty machine', () => month.restore());
+  step('is restored on an empty server', () => month.restore());
 });

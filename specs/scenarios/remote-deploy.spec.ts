@@ -126,16 +126,16 @@ describe('mesh --host', needsSshd, () => {
       cwd: server.laptop,
       env: server.env,
     });
-    let said = '';
-    child.stderr?.on('data', (text: Buffer) => (said += text.toString()));
+    let output = '';
+    child.stderr?.on('data', (text: Buffer) => (output += text.toString()));
     const ended = once(child, 'exit');
     await until(
-      () => said.includes('pending'),
-      () => said,
+      () => output.includes('pending'),
+      () => output,
     );
     server.cut();
     expect(await ended).toEqual([EXIT.unreachable, null]);
-    expect(said).toContain('The connection to server closed while shop was being deployed.');
+    expect(output).toContain('The connection to server closed while shop was being deployed.');
     await until(async () => (await answerOf('shop')) === 'third');
     await until(
       async () =>

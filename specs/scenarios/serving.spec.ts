@@ -107,9 +107,9 @@ describe('mesh up', () => {
     writeFileSync(dir.file('broken.mjs'), 'process.exit(Number(process.env.CODE));');
     const app = 'other broken.mjs --host other.test';
     const again = at.start(...`up --port 0 ${app} -e CODE=7 -e A=b=c`.split(' '));
-    const says = watchStderr(again);
-    const said = await says(`Try again with: mesh run ${app} --env CODE=… --env A=…\n`);
-    expect(said).toContain('exit code: 7');
+    const waitForOutput = watchStderr(again);
+    const output = await waitForOutput(`Try again with: mesh run ${app} --env CODE=… --env A=…\n`);
+    expect(output).toContain('exit code: 7');
     expect(await at.ok('status')).toContain('hello');
     expect(await end(again, 'SIGTERM')).toBe(0);
     expect(processesOf(homeIdOf(at.home))).toEqual([]);
@@ -120,12 +120,12 @@ describe('mesh up', () => {
     const at = shell(dir);
     writeFileSync(dir.file('silent.mjs'), 'setInterval(() => {}, 1_000);');
     const child = at.start('up', '--port', '0', 'silent', 'silent.mjs');
-    const says = watchStderr(child);
-    await says('pending');
+    const waitForOutput = watchStderr(child);
+    await waitForOutput('pending');
     const closed = once(child, 'close');
     expect(await end(child, 'SIGTERM')).toBe(0);
     await closed;
-    expect((await says('')).trimEnd().split('\n').at(-1)).toMatch(/^SIGTERM: stopping\./);
+    expect((await waitForOutput('')).trimEnd().split('\n').at(-1)).toMatch(/^SIGTERM: stopping\./);
     expect(processesOf(homeIdOf(at.home))).toEqual([]);
   });
 
@@ -239,10 +239,10 @@ describe('mesh run', () => {
     const digest = await published(at, '1.0.0', 'never_healthy');
     const { child } = await up(at, '--nodes', '1');
     const follower = at.start('run', 'hello', digest);
-    const says = watchStderr(follower);
-    await says('0/1 ready');
+    const waitForOutput = watchStderr(follower);
+    await waitForOutput('0/1 ready');
     expect(await end(follower, 'SIGINT')).toBe(130);
-    await says('Detached: the deployment hello generation 1');
+    await waitForOutput('Detached: the deployment hello generation 1');
     const { state } = JSON.parse(await at.ok('status', 'hello', '--json')) as { state: string };
     expect(state).toBe('deploying');
     expect(await end(child, 'SIGTERM')).toBe(0);

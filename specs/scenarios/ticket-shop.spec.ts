@@ -115,11 +115,13 @@ describe('the ticket shop', () => {
     }
 
     const admitted = orders.filter(({ state }) => state !== 'soldOut');
-    const paid = admitted.filter(({ wish }) => wish === 'pay');
+    const paid = admitted.filter(({ wish: intent }) => intent === 'pay');
     const sold = paid.reduce((sum, { seats }) => sum + seats, 0);
     console.log(JSON.stringify({ ...books, admitted: admitted.length, paid: paid.length }));
     expect(
-      admitted.filter(({ state, wish }) => state !== (wish === 'pay' ? 'confirmed' : 'cancelled')),
+      admitted.filter(
+        ({ state, wish: intent }) => state !== (intent === 'pay' ? 'confirmed' : 'cancelled'),
+      ),
     ).toEqual([]);
     expect(orders.filter(({ isMailed }) => isMailed)).toEqual(paid);
     expect(books).toMatchObject({

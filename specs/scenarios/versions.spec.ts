@@ -6,8 +6,8 @@ import { fileURLToPath } from 'node:url';
 import { execa } from 'execa';
 import { expect, it } from 'vitest';
 import type { Deployment } from '../../machines/workload/plan.ts';
-import { openLab, type LabMachine } from '../support/mesh/lab.ts';
-import { instancesOn, statesOn } from '../support/mesh/machines.ts';
+import { openLab, type LabServer } from '../support/mesh/lab.ts';
+import { instancesOn, statesOn } from '../support/mesh/servers.ts';
 import { steadyLoad } from '../support/mesh/steady-load.ts';
 import { needs, releaseBefore } from '../support/needs.ts';
 import { scratch } from '../support/scratch.ts';
@@ -40,30 +40,30 @@ const need = needs('root', 'ip', 'etcd', 'curl', 'an earlier release');
 
 it('deploys across servers of two versions, and upgrades them one at a time', need, async () => {
   await using lab = openLab(2);
-  const [alpha, beta] = lab.machines as [LabMachine, LabMachine];
+  const [alpha, beta] = lab.machines as [LabServer, LabServer];
   const before = checkOut(lab.folder);
-  for (const machine of lab.machines) machine.use(before);
+  for (const server of lab.machines) server.use(before);
   await alpha.up('up', '--address', alpha.address, '--name', 'alpha');
   const [, ...command] = alpha.mesh('invite').trim().split(' ');
   await beta.up(...command, '--name', 'beta');
   alpha.mesh('run', 'hello', write(lab.folder, 'one'), '--min', '2');
 
-  const upgrade = async (machine: LabMachine): Promise<void> => {
-    machine.kill('main.ts');
-    machine.use(ROOT);
-    await machine.up('up');
+  const upgrade = async (server: LabServer): Promise<void> => {
+    server.kill('main.ts');
+    server.use(ROOT);
+    await server.up('up');
     await eventually(() => {
       for (const one of lab.machines) expect(statesOn(one)).toEqual(['alive', 'alive']);
       expect(instancesOn(alpha)).toHaveLength(2);
     });
   };
   await upgrade(beta);
-  const loads = lab.machines.map((machine) => machine.load('/hello/'));
-  for (const [machine, text] of [
+  const loads = lab.machines.map((server) => server.load('/hello/'));
+  for (const [server, text] of [
     [beta, 'two'],
     [alpha, 'three'],
   ] as const) {
-    machine.mesh('run', 'hello', write(lab.folder, text));
+    server.mesh('run', 'hello', write(lab.folder, text));
     for (const one of lab.machines)
       await eventually(() => expect(one.get('/hello/')).toContain(text));
   }
@@ -91,13 +91,13 @@ it(
     const run = (program, ...args) =>
       execa(process.execPath, [program, ...args], { cwd: folder.path, env, reject: false });
     const up = run(before, 'up', '--port', '0', '--nodes', '1');
-    let said = '';
-    up.stderr?.on('data', (text) => (said += text));
+    let output = '';
+    up.stderr?.on('data', (text) => (output += text));
     await until(
-      () => /serves at (http:\S+?)[,.]?\s/.test(said),
-      () => said,
+      () => /serves at (http:\S+?)[,.]?\s/.test(output),
+      () => output,
     );
-    const [, url] = /serves at (http:\/\/[\d.:]+)/.exec(said) ?? [];
+    const [, url] = /serves at (http:\/\/[\d.:]+)/.exec(output) ?? [];
     expect(await run(before, 'run', 'hello', write(folder.path, 'one'))).toMatchObject({
       exitCode: 0,
     });

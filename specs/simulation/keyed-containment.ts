@@ -5,9 +5,9 @@
 import { pause } from '../../machines/kernel/clock.ts';
 import { ATTEMPTS_MAX } from '../../supervisor/keyed/crash-isolation.ts';
 import { BATCH_CHARS_MAX } from '../../supervisor/keyed/store.ts';
-import { auditedOf } from '../support/cluster/audit.ts';
-import { ordersOf, shopOf } from '../support/cluster/shop.ts';
-import { LEASE_MS, clusterWorld } from '../support/cluster/world.ts';
+import { auditedOf } from '../support/keyed/audit.ts';
+import { ordersOf, shopOf } from '../support/keyed/shop.ts';
+import { LEASE_MS, clusterWorld } from '../support/keyed/world.ts';
 import { DAMAGE } from './keyed-damage.ts';
 import { misbehaviour } from './keyed-misbehaviour.ts';
 import { ACTORS, PATIENT, keyedTraffic, slotAt } from './keyed-traffic.ts';

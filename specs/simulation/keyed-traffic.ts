@@ -2,8 +2,8 @@
 import { isDeepStrictEqual } from 'node:util';
 import { slotOf } from '../../supervisor/keyed/kind.ts';
 import { SLOTS } from '../../supervisor/keyed/store.ts';
-import { audit, numbering } from '../support/cluster/audit.ts';
-import { ordersOf } from '../support/cluster/shop.ts';
+import { audit, numbering } from '../support/keyed/audit.ts';
+import { ordersOf } from '../support/keyed/shop.ts';
 
 export const ACTORS = 12;
 export const PATIENT = { timeoutMs: 600_000 };

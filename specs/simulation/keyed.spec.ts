@@ -1,4 +1,4 @@
-/** A few seeds for `npm test`. `specs/deep/cluster/simulation.spec.ts` runs more. */
+/** A few seeds for `npm test`. `specs/deep/keyed/simulation.spec.ts` runs more. */
 import { expect, it } from 'vitest';
 import { runContainmentSeed } from './keyed-containment.ts';
 import { runKeyedSeed } from './keyed.ts';

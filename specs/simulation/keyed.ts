@@ -1,8 +1,8 @@
 /** Keyed actors under operators' commands, deaths, pauses, delays, switchovers, and releases that run side by side and hold each other's actors, all chosen by a seed. */
 import { pause } from '../../machines/kernel/clock.ts';
-import { auditedOf } from '../support/cluster/audit.ts';
-import { faultyShopOf, shopOf } from '../support/cluster/shop.ts';
-import { LEASE_MS, clusterWorld } from '../support/cluster/world.ts';
+import { auditedOf } from '../support/keyed/audit.ts';
+import { faultyShopOf, shopOf } from '../support/keyed/shop.ts';
+import { LEASE_MS, clusterWorld } from '../support/keyed/world.ts';
 import { runContainmentSeed } from './keyed-containment.ts';
 import { ACTORS, keyedTraffic } from './keyed-traffic.ts';
 

@@ -27,9 +27,9 @@ const HEAP_PER_PEER_MB = 8;
 const YOUNG_MB = 192;
 const TRACE_ALL = 100_000;
 
-type Wish = ReturnType<typeof wishOf>;
+type Options = ReturnType<typeof parseOptions>;
 
-function wishOf(args: readonly string[]) {
+function parseOptions(args: readonly string[]) {
   const { values } = parseArgs({
     args: [...args],
     options: {
@@ -70,10 +70,10 @@ interface Sum {
   slowestMs: number;
 }
 
-function notify(sum: Sum, wish: Wish, beganAtMs: number, isLast: boolean): void {
+function notify(sum: Sum, options: Options, beganAtMs: number, isLast: boolean): void {
   const seconds = ((performance.now() - beganAtMs) / 1000).toFixed(1);
   const line =
-    `${sum.runs} of ${wish.seeds} seeds, ${wish.peers} peers: ${sum.steps} events, ` +
+    `${sum.runs} of ${options.seeds} seeds, ${options.peers} peers: ${sum.steps} events, ` +
     `${sum.checks} checks, slowest convergence ${Math.round(sum.slowestMs / 60_000)} min, ${seconds} s`;
   if (process.stderr.isTTY) process.stderr.write(`\r${line}${isLast ? '\n' : ''}`);
   else if (isLast || sum.runs % 50 === 0) process.stderr.write(`${line}\n`);
@@ -82,7 +82,7 @@ function notify(sum: Sum, wish: Wish, beganAtMs: number, isLast: boolean): void 
 /** Runs one seed after the other in this thread or another. */
 type Runner = ReturnType<typeof createRunner>;
 
-function createRunner({ peers, relays, isTraced, isOutages, seeds }: Wish) {
+function createRunner({ peers, relays, isTraced, isOutages, seeds }: Options) {
   const options = { peers, relays, isOutages, traceMax: isTraced ? TRACE_ALL : TRACE_SHOWN };
   if (seeds === 1 && peers < LARGE_PEERS)
     return { run: (seed) => runWorlds({ seed, ...options }), end: () => Promise.resolve() };
@@ -103,41 +103,44 @@ function createRunner({ peers, relays, isTraced, isOutages, seeds }: Wish) {
 }
 
 /** Gives the first seed that broke a rule; those begun before it are waited for. */
-async function runAll(wish: Wish, runners: readonly Runner[]): Promise<RunResult | undefined> {
+async function runAll(
+  options: Options,
+  runners: readonly Runner[],
+): Promise<RunResult | undefined> {
   const beganAtMs = performance.now();
   const sum: Sum = { runs: 0, steps: 0, checks: 0, slowestMs: 0 };
-  let begun = 0;
+  let started = 0;
   let failed: RunResult | undefined;
   const isOver = (): boolean =>
     failed !== undefined ||
-    begun >= wish.seeds ||
-    performance.now() - beganAtMs > wish.seconds * 1000;
+    started >= options.seeds ||
+    performance.now() - beganAtMs > options.seconds * 1000;
   const drive = async (runner: Runner): Promise<void> => {
     while (!isOver()) {
-      const result = await runner.run(wish.firstSeed + begun++);
+      const result = await runner.run(options.firstSeed + started++);
       sum.runs++;
       sum.steps += result.steps;
       sum.checks += result.checks;
       sum.slowestMs = Math.max(sum.slowestMs, result.convergedAfterMs ?? 0);
       if (result.violations.length > 0 && result.seed < (failed?.seed ?? Infinity)) failed = result;
-      notify(sum, wish, beganAtMs, false);
-      if (wish.isTraced && !failed) process.stdout.write(`${result.trace.join('\n')}\n`);
+      notify(sum, options, beganAtMs, false);
+      if (options.isTraced && !failed) process.stdout.write(`${result.trace.join('\n')}\n`);
     }
   };
   await Promise.all(runners.map(drive));
-  notify(sum, wish, beganAtMs, true);
+  notify(sum, options, beganAtMs, true);
   if (!failed) process.stdout.write(`No rule was broken in ${sum.runs} seeds.\n`);
   return failed;
 }
 
-async function main(wish: Wish): Promise<number> {
-  if (wish.isKeyed) return (await import('./keyed.ts')).runKeyedSeeds(wish);
-  const most = wish.peers < LARGE_PEERS ? THREADS_MAX : 1;
-  const threads = Math.min(wish.seeds, availableParallelism(), most);
-  const runners = Array.from({ length: threads }, () => createRunner(wish));
+async function main(options: Options): Promise<number> {
+  if (options.isKeyed) return (await import('./keyed.ts')).runKeyedSeeds(options);
+  const most = options.peers < LARGE_PEERS ? THREADS_MAX : 1;
+  const threads = Math.min(options.seeds, availableParallelism(), most);
+  const runners = Array.from({ length: threads }, () => createRunner(options));
   try {
-    const failed = await runAll(wish, runners);
-    if (failed) process.stdout.write(failureText(failed, wish));
+    const failed = await runAll(options, runners);
+    if (failed) process.stdout.write(failureText(failed, options));
     return failed ? 1 : 0;
   } finally {
     await Promise.all(runners.map(({ end }) => end()));
@@ -145,7 +148,7 @@ async function main(wish: Wish): Promise<number> {
 }
 
 try {
-  process.exitCode = await main(wishOf(process.argv.slice(2)));
+  process.exitCode = await main(parseOptions(process.argv.slice(2)));
 } catch (error) {
   process.stderr.write(`${error instanceof Error ? error.message : String(error)}\n${USAGE}\n`);
   process.exitCode = 2;

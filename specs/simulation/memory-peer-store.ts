@@ -29,7 +29,7 @@ import {
 import { CLOCK_SKEW_MS } from '../../machines/gossip/session-limits.ts';
 import type { PeerStoreTime } from '../../runtime/gossip/store/peer-store.sqlite.ts';
 import type { BootTime } from '../../runtime/system/boot-time.ts';
-import { MemoryMail } from './memory-mail.ts';
+import { MemoryMessages } from './memory-messages.ts';
 import { pairKey, type PeerDisk, type StoredMessage } from './peer-disk.ts';
 
 const NEW_PEER = {
@@ -44,7 +44,7 @@ const NEW_PEER = {
 const isOffered = ({ envelope: { header } }: StoredMessage, nowMs: number): boolean =>
   header.kind === 'public' && isAlive(header, nowMs);
 
-export class MemoryPeerStore extends MemoryMail implements PeerStore {
+export class MemoryPeerStore extends MemoryMessages implements PeerStore {
   readonly #feedListeners = new Set<(row: number) => void>();
 
   readonly #boot: () => BootTime | null;

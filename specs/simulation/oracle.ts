@@ -50,7 +50,7 @@ export class Oracle {
   readonly genuine = new Map<string, Envelope>();
   readonly #now: () => number;
   readonly #queries = new Map<string, Query>();
-  readonly #questions = new Map<string, Set<string>>();
+  readonly #requests = new Map<string, Set<string>>();
   readonly #confirmed = new Map<string, number>();
   readonly #answers = new Map<string, number>();
   checks = 0;
@@ -211,20 +211,20 @@ export class Oracle {
     envelope: Envelope,
     message: Exclude<MetaMessage, { type: 'receipt' }>,
   ): void {
-    const isQuestion = message.type === 'message_request' || message.type === 'mesh_request';
-    const asker = isQuestion ? sender.id : recipient.id;
-    const asked = isQuestion ? recipient.id : sender.id;
+    const isRequest = message.type === 'message_request' || message.type === 'mesh_request';
+    const asker = isRequest ? sender.id : recipient.id;
+    const asked = isRequest ? recipient.id : sender.id;
     const isPage = message.type === 'message_request' || message.type === 'mesh_available';
     const cursor = message.type === 'mesh_available' ? message.answers : message.cursor;
     const key = [asker, asked, message.session_id, isPage, cursor].join(' ');
-    if (isQuestion) {
-      const ids = this.#questions.get(key) ?? new Set();
-      this.#questions.set(key, ids.add(envelope.header.message_id));
+    if (isRequest) {
+      const ids = this.#requests.get(key) ?? new Set();
+      this.#requests.set(key, ids.add(envelope.header.message_id));
       return;
     }
     const answers = (this.#answers.get(key) ?? 0) + 1;
     this.#answers.set(key, answers);
-    if (answers > (this.#questions.get(key)?.size ?? 0) && recipient.isHonest)
+    if (answers > (this.#requests.get(key)?.size ?? 0) && recipient.isHonest)
       this.#violate(
         sender,
         `answered ${recipient.name} ${answers} times, who had asked less often`,

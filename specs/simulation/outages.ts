@@ -8,7 +8,7 @@ import { encodeEnvelope } from '../../runtime/gossip/envelope-crypto.ts';
 import type { MessageView } from '../../runtime/gossip/message-view.ts';
 import { RELAY_LIMITS } from '../../runtime/gossip/relay/limits.ts';
 import { openRelayStore } from '../../runtime/gossip/relay/relay-store.sqlite.ts';
-import { samplePeer } from '../support/gossip/letters.ts';
+import { samplePeer } from '../support/gossip/envelopes.ts';
 import { scratch } from '../support/scratch.ts';
 import { seededRandom } from '../support/supervised.ts';
 import { VirtualClock, settle } from '../support/virtual-clock.ts';

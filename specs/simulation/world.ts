@@ -8,8 +8,8 @@ import { createPeerKey, makeEnvelope, type PeerKey } from '../../runtime/gossip/
 import nacl from 'tweetnacl';
 import { seededRandom } from '../support/supervised.ts';
 import { VirtualClock, settle } from '../support/virtual-clock.ts';
-import { bodiesOn, missingAtTheEnd, textOf, type Direct, type Post } from './agreement.ts';
-import { BadLuck } from './bad-luck.ts';
+import { bodiesOn, missingAtTheEnd, textOf, type Direct, type Post } from './convergence.ts';
+import { RandomFaults } from './random-faults.ts';
 import { Oracle } from './oracle.ts';
 import type { PlantedBug } from './planted-bug.ts';
 import { MESH, SimPeer } from './sim-peer.ts';
@@ -67,7 +67,7 @@ export class World {
   readonly networks: readonly SimNetwork[];
   readonly peers: SimPeer[] = [];
   readonly #options: WorldOptions;
-  readonly #luck = new BadLuck(this);
+  readonly #randomFaults = new RandomFaults(this);
   readonly #trace: string[] = [];
   readonly #byId = new Map<string, SimPeer>();
   readonly #stranger: PeerKey;
@@ -107,10 +107,10 @@ export class World {
     this.#befriend();
     for (const peer of this.peers) this.start(peer);
     await settle(2);
-    this.#luck.setDials();
+    this.#randomFaults.setDials();
     const share = Math.max(CHAOS_SHARE_MIN, Math.min(1, FULL_CHAOS_PEERS / this.peers.length));
     const chaosMs = share * this.between(CHAOS_MIN_MS, CHAOS_MAX_MS);
-    this.#luck.schedule(chaosMs);
+    this.#randomFaults.schedule(chaosMs);
     await this.#runUntil(this.clock.now() + chaosMs, () => false);
     const convergedAfterMs = this.#isBroken ? null : await this.#converge();
     if (!this.#isBroken) await this.#checkArrival();
@@ -174,13 +174,13 @@ export class World {
     // Time stands still until what it sets in motion has timers of its own.
     await settle();
     await this.#runUntil(this.clock.now() + withinMs, () => false);
-    const said = await post;
+    const result = await post;
     for (const at of this.#neighbours(this.peers.indexOf(author))) {
       const peer = this.peers[at];
-      if (peer?.isHonest === true && said !== undefined && !bodiesOn(peer.disk).has(said))
+      if (peer?.isHonest === true && result !== undefined && !bodiesOn(peer.disk).has(result))
         this.oracle.report(
           peer,
-          `did not get ${textOf(said)} of ${author.name} within ${withinMs / 1000} s`,
+          `did not get ${textOf(result)} of ${author.name} within ${withinMs / 1000} s`,
         );
     }
   }
@@ -208,7 +208,7 @@ export class World {
       bug: this.#options.bug,
       trace: (line: string) => this.note(line),
       byId: this.#byId,
-      diesAtCommit: (id: string) => this.#luck.diesAtCommit(id),
+      diesAtCommit: (id: string) => this.#randomFaults.diesAtCommit(id),
       isLie: (id: string) => this.relays.some(({ lost }) => lost.has(id)),
       loot: {
         random: seededRandom(this.#options.seed + 3 + number),
@@ -306,7 +306,7 @@ export class World {
   }
 
   #heal(): void {
-    this.#luck.isOver = true;
+    this.#randomFaults.isOver = true;
     for (const network of this.networks) network.heal();
     for (const relay of this.relays) Object.assign(relay, { lies: HONEST, isUp: true });
     this.note('all is well from here on');

@@ -14,7 +14,7 @@ import { SupervisedWorld, child, typesOf } from './supervised.ts';
 import { settle } from './virtual-clock.ts';
 
 /** What machines of these worlds did to the world, in order. */
-export type Told = (what: string) => void;
+export type Notify = (what: string) => void;
 
 /** A counter that tells the world, and that crashes on request. */
 const tallyMachine = setup({
@@ -64,9 +64,9 @@ const tallyMachine = setup({
 });
 
 /** The tally, with its `tell` bound. */
-export const tallyThat = (told: Told) =>
+export const tallyThat = (notify: Notify) =>
   tallyMachine.provide({
-    actions: { notify: (_, { count }) => told(`told ${count}`) },
+    actions: { notify: (_, { count }) => notify(`told ${count}`) },
   });
 
 /** A durable child named `a`. */

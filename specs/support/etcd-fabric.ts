@@ -9,14 +9,14 @@ import type { EtcdCluster } from './etcd.ts';
 export async function openEtcdFabric(
   { urls }: EtcdCluster,
   prefix: string,
-  machine: string,
+  server: string,
   capacity: { readonly cpuMilli: number; readonly memoryMb: number },
-  nodes: readonly string[] = [machine],
+  nodes: readonly string[] = [server],
 ): Promise<Fabric> {
   const agreement = new EtcdControlPlane({
     etcd: new EtcdClient({ urls }),
     prefix,
-    server: machine,
+    server,
     agents: nodes,
     info: '{}',
     onContact: () => {},
@@ -24,7 +24,7 @@ export async function openEtcdFabric(
   const fabric = createFabric({
     path: ':memory:',
     clock: systemClock,
-    server: machine,
+    server,
     controlPlane: agreement,
   });
   await agreement.contact;

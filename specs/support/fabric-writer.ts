@@ -15,7 +15,7 @@ import { instanceRecord } from '../../runtime/charts/models/workload-samples.ts'
 const [path = '', manner = 'publish', name = 'writer', rounds = 'Infinity'] = process.argv.slice(2);
 const fabric = createFabric({ path, clock: systemClock });
 // Not through a stream: what is printed has left the process before the next write begins.
-const say = (text: number): number => writeSync(1, `${text}\n`);
+const print = (text: number): number => writeSync(1, `${text}\n`);
 
 /** Again where another writer kept the file locked for too long: nothing was written then. */
 async function publish(version: string): Promise<number> {
@@ -29,13 +29,13 @@ async function publish(version: string): Promise<number> {
 
 for (let round = 1; round <= Number(rounds); round++) {
   if (manner === 'publish') {
-    say(await publish(`${name}-${round}`));
+    print(await publish(`${name}-${round}`));
     continue;
   }
   const record = instanceRecord({ instance: `${name}-${round}`, createdAtMs: round });
   await fabric.recordInstance(record);
   await fabric.switchEndpoints([endpointOf(record)], [`${name}-${round - 1}`]);
   await fabric.forgetInstance(`${name}-${round - 1}`);
-  say(round);
+  print(round);
 }
 await fabric.close();

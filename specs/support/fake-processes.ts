@@ -35,7 +35,7 @@ interface FakeProcess {
 }
 
 /** How a machine's processes look from outside: what an operator or another program can do. */
-export class FakeMachine {
+export class FakeHost {
   readonly #clock: Clock;
   readonly #processes = new Map<number, FakeProcess>();
   readonly #watchers = new Set<() => void>();

@@ -6,7 +6,7 @@ import { JobClaims } from '../../runtime/mesh/servers/job-claims.ts';
 import { createTree } from '../../supervisor/index.ts';
 import { etcdKey } from './etcd-key.ts';
 import { inMemory, planRequest } from './fabric-world.ts';
-import { FakeMachine } from './fake-processes.ts';
+import { FakeHost } from './fake-processes.ts';
 import { scratch } from './scratch.ts';
 import { child, seededRandom } from './supervised.ts';
 import { until } from './until.ts';
@@ -26,7 +26,7 @@ export async function jobsWorld({
   const folder = scratch();
   const store = inMemory({ server: 'a' });
   const { fabric, clock } = store;
-  const host = new FakeMachine(clock);
+  const host = new FakeHost(clock);
   const ports = {
     clock,
     fabric,

@@ -15,7 +15,7 @@ import { systemRandom } from '../../runtime/system/random.system.ts';
 import { createHealthProbe } from '../../runtime/workload/process/health.http.ts';
 import { createPortPicker } from '../../runtime/workload/process/port-picker.ts';
 import { createProcesses } from '../../runtime/workload/process/processes.execa.ts';
-import { FakeMachine } from './fake-processes.ts';
+import { FakeHost } from './fake-processes.ts';
 import { until } from './until.ts';
 import { VirtualClock } from './virtual-clock.ts';
 
@@ -107,23 +107,23 @@ async function endAll(processes: Processes, homeId: string): Promise<void> {
 /** A machine under a virtual clock. */
 export async function createFakeWorld() {
   const clock = new VirtualClock();
-  const machine = new FakeMachine(clock);
+  const host = new FakeHost(clock);
   const homeId = 'home';
   const unexecutable = '/srv/plain.txt';
-  machine.refuse('/missing/program', 'MESH_ERR_PROCESS_PROGRAM_MISSING');
-  machine.refuse('no-such-program', 'MESH_ERR_PROCESS_PROGRAM_MISSING');
-  machine.refuse(unexecutable, 'MESH_ERR_PROCESS_NOT_EXECUTABLE');
+  host.refuse('/missing/program', 'MESH_ERR_PROCESS_PROGRAM_MISSING');
+  host.refuse('no-such-program', 'MESH_ERR_PROCESS_PROGRAM_MISSING');
+  host.refuse(unexecutable, 'MESH_ERR_PROCESS_NOT_EXECUTABLE');
   return {
-    machine,
+    machine: host,
     clock,
     homeId,
     unexecutable,
-    processes: machine.processes(),
-    health: machine.healthProbe(),
-    ports: machine.portPicker(),
+    processes: host.processes(),
+    health: host.healthProbe(),
+    ports: host.portPicker(),
     spec: (mode, changes = {}) => sampleSpec(homeId, '/srv', mode, changes),
-    nextRuntime: () => machine.processes(),
-    occupy: async (port) => machine.occupy(port),
+    nextRuntime: () => host.processes(),
+    occupy: async (port) => host.occupy(port),
     async until(check, what) {
       const deadline = clock.monotonicNow() + UNTIL_MS;
       while (!(await check())) {

@@ -8,7 +8,7 @@ import type {
   TestSuite,
   Vitest,
 } from 'vitest/node';
-import { patience } from './patience.ts';
+import { startDeadline } from './deadline.ts';
 import { repetitions } from './repetitions.ts';
 
 /** The limit for one spec or hook, in case it waits for something without a timeout. */
@@ -98,13 +98,13 @@ export default class RunReporter implements Reporter {
   }
 
   #watch(module: TestModule, name: string): void {
-    this.#running.set(module.id, { name, isOver: patience(HANG_MS) });
+    this.#running.set(module.id, { name, isOver: startDeadline(HANG_MS) });
   }
 
   /** Returns true for the failure that ends the run. */
   #beginCleanup(): boolean {
     if (this.#vitest?.config.bail !== 1 || this.#isCleanupOver) return false;
-    this.#isCleanupOver = patience(CLEANUP_MS);
+    this.#isCleanupOver = startDeadline(CLEANUP_MS);
     return true;
   }
 

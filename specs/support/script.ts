@@ -1,5 +1,5 @@
 import { spawn } from 'node:child_process';
-import { patience } from './patience.ts';
+import { startDeadline } from './deadline.ts';
 
 /** How a child process ended. */
 export interface ScriptEnd {
@@ -24,7 +24,7 @@ export function runScript(text: string): Promise<ScriptEnd> {
     child.stderr.on('data', (chunk: Buffer) => (stderr += chunk.toString()));
     child.on('error', reject);
     // A script that ends by no means is one of the faults that are looked for.
-    const isOver = patience();
+    const isOver = startDeadline();
     const timer = setInterval(() => isOver() && child.kill('SIGKILL'), 100);
     child.on('close', (code, signal) => {
       clearInterval(timer);

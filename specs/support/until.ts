@@ -1,7 +1,7 @@
 import type { ChildProcess } from 'node:child_process';
 import type { EventEmitter } from 'node:events';
 import { setTimeout as wait } from 'node:timers/promises';
-import { patience } from './patience.ts';
+import { startDeadline } from './deadline.ts';
 
 /** The pause between two checks. It grows after a while, because each check costs its subject some work. */
 const LOOK_MS_MIN = 2;
@@ -23,8 +23,8 @@ const pause = (beganMs: number, lookedMs: number): Promise<void> => {
 };
 
 /** Whether `holds` returns true before the timeout, which also ends a check that never returns. */
-async function holdsInTime(holds: () => unknown, patienceMs?: number): Promise<boolean> {
-  const isOver = patience(patienceMs);
+async function holdsInTime(holds: () => unknown, timeoutMs?: number): Promise<boolean> {
+  const isOver = startDeadline(timeoutMs);
   const { promise: timeout, resolve } = Promise.withResolvers<false>();
   const timer = setInterval(() => isOver() && resolve(false), DEADLINE_POLL_MS);
   const beganMs = performance.now();
@@ -47,16 +47,16 @@ const textOf = (what: What): string => (typeof what === 'string' ? what : what()
 export async function until(
   holds: () => boolean | Promise<boolean>,
   what: What = holds.toString(),
-  patienceMs?: number,
+  timeoutMs?: number,
 ): Promise<void> {
-  if (!(await holdsInTime(holds, patienceMs)))
+  if (!(await holdsInTime(holds, timeoutMs)))
     throw new Error(`Timed out waiting for: ${textOf(what)}`);
 }
 
 /** Like `until`, for expectations. After the timeout, it throws the error of the last check. */
 export async function eventually(
   expectations: () => void | Promise<void>,
-  patienceMs?: number,
+  timeoutMs?: number,
 ): Promise<void> {
   let failure: unknown = new Error(`Timed out in the first check of: ${expectations.toString()}`);
   const passes = async (): Promise<boolean> => {
@@ -68,7 +68,7 @@ export async function eventually(
       return false;
     }
   };
-  if (!(await holdsInTime(passes, patienceMs))) throw failure;
+  if (!(await holdsInTime(passes, timeoutMs))) throw failure;
 }
 
 /** Like `until`, for the output of a process. It throws as soon as the process has ended without it. */

@@ -3,14 +3,14 @@ import { REMOVED_SERVER } from '../../machines/workload/plan.ts';
 import { inMemory, planRequest } from './fabric-world.ts';
 
 /** Records where the volume of `app` is, and where it is moving. */
-export async function placeVolume(fabric, app, machine, next = null) {
+export async function placeVolume(fabric, app, server, next = null) {
   const homes = await fabric.dataHomes();
   const from = homes.find((one) => one.app === app) ?? {
     app,
     machine: REMOVED_SERVER,
     next: null,
   };
-  await fabric.putDataHome(from, { app, machine, next });
+  await fabric.putDataHome(from, { app, machine: server, next });
 }
 
 /** `hello` is deployed. The servers in `unreachable` do not respond, and those in `gone` have no node. */
@@ -20,9 +20,9 @@ export async function volumeWorld({ unreachable = [], gone = [], drained = [], p
   // A fabric in memory registers the nodes of one server only.
   const fabric = {
     ...world.fabric,
-    agents: async () => nodes.map((machine) => ({ node: `${machine}-1`, machine })),
+    agents: async () => nodes.map((server) => ({ node: `${server}-1`, machine: server })),
   };
-  for (const machine of drained) await fabric.drainServer(machine, true);
+  for (const server of drained) await fabric.drainServer(server, true);
   await fabric.publishPlan(planRequest({ min: 0, ...plan }));
   const servers = { isUnreachable: (name) => unreachable.includes(name) };
   return { ...world, fabric, servers, server: 'a' };

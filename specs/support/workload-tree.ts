@@ -14,7 +14,7 @@ import { agentSubtree } from '../../runtime/mesh/tree.ts';
 import { createTreeReference } from '../../runtime/system/tree-reference.ts';
 import { createFabric } from '../../runtime/workload/fabric/fabric.sqlite.ts';
 import { createTree, type Tree } from '../../supervisor/index.ts';
-import { FakeMachine } from './fake-processes.ts';
+import { FakeHost } from './fake-processes.ts';
 import { seededRandom } from './supervised.ts';
 import { VirtualClock } from './virtual-clock.ts';
 
@@ -74,15 +74,15 @@ export async function playedWorkload(
   over: Partial<PortsOfTree> = {},
   clock = new VirtualClock(),
 ) {
-  const machine = new FakeMachine(clock);
+  const host = new FakeHost(clock);
   const warnings: string[] = [];
   /** What `prune` was told, in order. */
   const pruned = [];
   const ports: PortsOfTree = {
     fabric: createFabric({ path: ':memory:', clock }),
-    processes: machine.processes(),
-    ports: machine.portPicker(),
-    health: machine.healthProbe(),
+    processes: host.processes(),
+    ports: host.portPicker(),
+    health: host.healthProbe(),
     logs: {
       prepare: async () => '/srv/log',
       tail: async () => [],
@@ -104,7 +104,7 @@ export async function playedWorkload(
   await finish(clock, tree.start());
   return {
     clock,
-    machine,
+    machine: host,
     ports,
     tree,
     /** What no caller waited for and went wrong. */

@@ -11,7 +11,7 @@ import {
   recoveryModel,
 } from '../../../runtime/charts/models/coordinator-models.ts';
 import type { Gates } from '../../support/model/gates.ts';
-import { held } from '../../support/model/held.ts';
+import { gated } from '../../support/model/gated.ts';
 import { modelWalk } from '../../support/model/model-walk.suite.ts';
 
 /** What a call of the world throws, set before it is made. */
@@ -63,7 +63,7 @@ function recoveryWorld(gates: Gates) {
     fail: (error: unknown) => gates.fail('latest', error),
   };
   return {
-    logic: held(createRecoveryLogic(ports), gates, ['checkState']),
+    logic: gated(createRecoveryLogic(ports), gates, ['checkState']),
     effects: {
       checkState: {
         done: (output: { isNeeded: boolean; jitter: number }) => {

@@ -33,7 +33,7 @@ import {
   syncModel,
 } from '../../../runtime/charts/models/gossip-models.ts';
 import type { Gates } from '../../support/model/gates.ts';
-import { held } from '../../support/model/held.ts';
+import { gated } from '../../support/model/gated.ts';
 import { modelWalk } from '../../support/model/model-walk.suite.ts';
 import { seededRandom } from '../../support/supervised.ts';
 
@@ -124,7 +124,7 @@ function requesterWorld(gates: Gates) {
   });
   const effects = ['findMissing', 'verifyDelivery', 'storeAccepted'];
   return {
-    logic: held(createRequesterLogic(ports), gates, effects),
+    logic: gated(createRequesterLogic(ports), gates, effects),
     effects: {
       askAvailable: posting(gates),
       askMessages: posting(gates),
@@ -163,7 +163,7 @@ function responderWorld(gates: Gates) {
   });
   const logic = createResponderLogic(ports, { admit: () => admission.take().isAdmitted });
   return {
-    logic: held(logic, gates, ['admitQuestion']),
+    logic: gated(logic, gates, ['admitQuestion']),
     effects: {
       admitQuestion: admission.effect,
       readAnswer: {

@@ -13,7 +13,7 @@ import {
   SESSIONS_PER_INTERVAL_MAX,
 } from '../../../machines/gossip/session-limits.ts';
 import type { PlantedBug } from '../../simulation/planted-bug.ts';
-import { addressed, samplePeer } from '../../support/gossip/letters.ts';
+import { addressed, samplePeer } from '../../support/gossip/envelopes.ts';
 import { PuppetWorld } from '../../support/gossip/puppet-world.ts';
 
 const SECOND = 1000;

@@ -83,10 +83,10 @@ interface Hub {
 function hub(): Promise<Hub> {
   const { promise, resolve } = Promise.withResolvers<Hub>();
   const buffer: string[] = [];
-  const heard = { actors: 0, events: 0 };
+  const received = { actors: 0, events: 0 };
   // Each actor has handled one event, that of its start.
   const quiet = async (): Promise<void> => {
-    while (heard.actors < ACTORS || heard.events < ACTORS + handled) await pause(QUIET_MS);
+    while (received.actors < ACTORS || received.events < ACTORS + handled) await pause(QUIET_MS);
   };
   const server = new WebSocketServer({ host: '127.0.0.1', port: 0 }, () => {
     resolve({ port: (server.address() as { port: number }).port, quiet });
@@ -95,8 +95,8 @@ function hub(): Promise<Hub> {
     for (const message of buffer) socket.send(message);
     socket.on('message', (data) => {
       const message = (data as Buffer).toString();
-      if (message.includes('"type":"@xstate.actor"')) heard.actors++;
-      if (message.includes('"type":"@xstate.event"')) heard.events++;
+      if (message.includes('"type":"@xstate.actor"')) received.actors++;
+      if (message.includes('"type":"@xstate.event"')) received.events++;
       buffer.push(message);
       if (buffer.length > HUB_BUFFER) buffer.shift();
       for (const client of server.clients)

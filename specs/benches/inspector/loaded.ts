@@ -21,13 +21,13 @@ export async function startProgram(who: Who) {
     return JSON.parse(value) as Fact;
   };
   const { url } = await next<{ url: string }>();
-  const say = (line: string): void => void child.stdin.write(`${line}\n`);
+  const send = (line: string): void => void child.stdin.write(`${line}\n`);
   return {
     url,
-    send: say,
+    send,
     /** What so many events take, sent as fast as they are handled, until who looks was told of them. */
     cpuSeconds: async (count) => {
-      say(`flat ${count}`);
+      send(`flat ${count}`);
       return (await next<{ cpuSeconds: number }>()).cpuSeconds;
     },
     [Symbol.asyncDispose]: async () => {
@@ -45,7 +45,7 @@ export interface Seen extends Disposable {
   readonly events: number;
 }
 
-interface Told {
+interface Report {
   readonly actors?: readonly { readonly path: string }[];
   readonly log?: readonly { readonly kind: string }[];
   readonly type: string;
@@ -59,10 +59,10 @@ class Watching implements Seen {
 
   constructor(socket: WebSocket) {
     this.#socket = socket;
-    socket.on('message', (data) => this.#take(JSON.parse((data as Buffer).toString()) as Told));
+    socket.on('message', (data) => this.#take(JSON.parse((data as Buffer).toString()) as Report));
   }
 
-  #take({ type, actors, log, sessionId }: Told): void {
+  #take({ type, actors, log, sessionId }: Report): void {
     if (type === '@xstate.actor' && sessionId !== undefined) this.actors.add(sessionId);
     if (type === '@xstate.event') this.events++;
     for (const { path } of actors ?? []) this.actors.add(path);

@@ -5,7 +5,7 @@ import { describe, expect, it } from 'vitest';
 import { startTree } from '../../../runtime/index.ts';
 import { systemClock } from '../../../runtime/system/clock.system.ts';
 import { openJournal } from '../../../runtime/system/journal/journal.sqlite.ts';
-import { itemsOf, shopOf } from '../../support/cluster/shop.ts';
+import { itemsOf, shopOf } from '../../support/keyed/shop.ts';
 import { mesh } from '../../support/mesh/command.ts';
 import { needs } from '../../support/needs.ts';
 import { scratch } from '../../support/scratch.ts';

@@ -109,13 +109,13 @@ describe('startCoordinator', () => {
     expect(await coordinator.view()).toMatchObject({ policies, policyCount: 2, owners });
     await using client = await userApiOf(coordinator);
     const status = await client.userApi.getStatus({});
-    const told = status.policies.map(({ identity, ...policy }) => [
+    const reported = status.policies.map(({ identity, ...policy }) => [
       Buffer.from(identity).toString('hex'),
       policy,
     ]);
     const { identity: first, ...ofCoordinator } = policies[0] ?? { identity: '' };
     const { identity: second, nodeKeys: _, ...ofHello } = policies[1] ?? { identity: '' };
-    expect(told).toMatchObject([
+    expect(reported).toMatchObject([
       [first, ofCoordinator],
       [second, ofHello],
     ]);

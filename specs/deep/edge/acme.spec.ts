@@ -32,14 +32,14 @@ async function startWorld(configuration = {}) {
   const edge = createEdge({ routes, clock: systemClock, port: 0, listen, certificates });
   const port = (await edge.listen()).ports[0] ?? 0;
   const pebble = await startPebble(folder, port, configuration);
-  const troubles: string[] = [];
+  const problems: string[] = [];
   const started = new DisposableStack();
   let aheadMs = 0;
   const clock: Clock = { ...systemClock, now: () => Date.now() + aheadMs };
   return {
     pebble,
     certificates,
-    troubles,
+    troubles: problems,
     kept: folder.file('acme'),
     keyFile: folder.file('eab.key'),
     goAhead: (ms: number) => (aheadMs += ms),
@@ -56,7 +56,7 @@ async function startWorld(configuration = {}) {
         hasPort80: options.hasPort80 ?? true,
         clock,
         random: systemRandom,
-        onError: (host, error) => troubles.push(`${host}: ${String(error)}`),
+        onError: (host, error) => problems.push(`${host}: ${String(error)}`),
       });
       orders.start();
       started.defer(() => orders.stop());
@@ -66,7 +66,7 @@ async function startWorld(configuration = {}) {
     certified: (host: string): Promise<void> =>
       until(
         () => certificates.covers(host),
-        () => troubles.join(),
+        () => problems.join(),
       ),
     async shown(host: string): Promise<X509Certificate> {
       const socket = connect({

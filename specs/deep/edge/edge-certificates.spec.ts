@@ -18,13 +18,13 @@ import { scratch } from '../../support/scratch.ts';
 import { until } from '../../support/until.ts';
 import { startPebble } from '../../runtime/edge/pebble.ts';
 
-type Route = (question: { body: unknown }) => Promise<unknown>;
+type Route = (request: { body: unknown }) => Promise<unknown>;
 
 const serialOf = ({ certificates: { first } }: Https): string | undefined =>
   first && new X509Certificate(first.cert).serialNumber;
 
 /** Machines whose questions to each other pass as JSON. The authority comes to the one that `serve` is called with. */
-async function startMachines() {
+async function startServers() {
   const stack = new AsyncDisposableStack();
   const folder = stack.use(scratch());
   const port = await freePort();
@@ -32,18 +32,18 @@ async function startMachines() {
   const secrets = createSecrets(folder.file('secrets'));
   await secrets.seal('');
   const routes = new Map<string, Route>();
-  const said: string[] = [];
-  const troubles: string[] = [];
+  const output: string[] = [];
+  const problems: string[] = [];
   /** Machines that are known to be alive, and how often one was asked that did not answer. */
   const alive = new Set<string>();
   let unanswered = 0;
   let aheadMs = 0;
-  const json = async (machine: string, _: string, { body }: { body: unknown }) => {
-    const route = routes.get(machine);
-    if (route === undefined && alive.has(machine)) unanswered++;
-    if (route === undefined) throw new Error(`${machine} is gone.`);
+  const json = async (server: string, _: string, { body }: { body: unknown }) => {
+    const route = routes.get(server);
+    if (route === undefined && alive.has(server)) unanswered++;
+    if (route === undefined) throw new Error(`${server} is gone.`);
     const text = JSON.stringify(await route({ body: JSON.parse(JSON.stringify(body)) }));
-    said.push(text);
+    output.push(text);
     return JSON.parse(text);
   };
   const start = (name: string, hasPort80 = true) => {
@@ -53,9 +53,9 @@ async function startMachines() {
       hasPort80,
       clock: { ...systemClock, now: () => Date.now() + aheadMs },
       random: systemRandom,
-      warn: (_, error) => troubles.push(`${name}: ${String(error)}`),
+      warn: (_, error) => problems.push(`${name}: ${String(error)}`),
     }) as Https;
-    const machines = {
+    const servers = {
       identity: { settings: { name } },
       links: { json },
       route: (_: string, route: Route) => routes.set(name, route),
@@ -66,9 +66,7 @@ async function startMachines() {
           state: alive.has(one) ? 'alive' : 'silent',
         })),
     } as unknown as SharingParts['machines'];
-    stack.use(
-      shareCertificates({ servers: machines, https, isPublic: true, secrets, clock: systemClock }),
-    );
+    stack.use(shareCertificates({ servers, https, isPublic: true, secrets, clock: systemClock }));
     void https.start(
       () => ['shop.test'],
       async () => {},
@@ -79,8 +77,8 @@ async function startMachines() {
   };
   return {
     pebble,
-    said,
-    troubles,
+    said: output,
+    troubles: problems,
     start,
     alive,
     unanswered: () => unanswered,
@@ -101,7 +99,7 @@ async function startMachines() {
       until(
         () =>
           all.every((one) => serialOf(one) !== not && serialOf(one) === serialOf(all[0] ?? one)),
-        () => troubles.join(),
+        () => problems.join(),
       ),
     [Symbol.asyncDispose]: () => stack.disposeAsync(),
   };
@@ -109,7 +107,7 @@ async function startMachines() {
 
 describe('shareCertificates', { ...needs('pebble', 'openssl'), tags: ['slow'] }, () => {
   it('lets one server order, another answer the challenge, and the rest renew if the first is lost', async () => {
-    await using world = await startMachines();
+    await using world = await startServers();
     const [a, b, c] = [world.start('a'), world.start('b', false), world.start('c', false)];
     await world.serve(c);
     await world.agree([a, b, c]);
@@ -126,7 +124,7 @@ describe('shareCertificates', { ...needs('pebble', 'openssl'), tags: ['slow'] },
   });
 
   it('orders no certificate until every live server has responded', async () => {
-    await using world = await startMachines();
+    await using world = await startServers();
     world.alive.add('a');
     const b = world.start('b');
     await world.serve(b);
@@ -141,7 +139,7 @@ describe('shareCertificates', { ...needs('pebble', 'openssl'), tags: ['slow'] },
   });
 
   it("shows why another server's order failed, and places the next order itself", async () => {
-    await using world = await startMachines();
+    await using world = await startServers();
     await world.pebble.lead('shop.test', '127.0.0.9');
     const [a, b] = [world.start('a'), world.start('b')];
     await world.serve(a);

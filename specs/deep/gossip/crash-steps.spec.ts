@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import { createPublisher } from '../../support/gossip/publisher.ts';
 import { QUERY_INTERVAL_MS } from '../../../machines/gossip/session-limits.ts';
-import { samplePeer } from '../../support/gossip/letters.ts';
+import { samplePeer } from '../../support/gossip/envelopes.ts';
 import { seededRandom } from '../../support/supervised.ts';
 import { VirtualClock } from '../../support/virtual-clock.ts';
 import { Oracle } from '../../simulation/oracle.ts';

@@ -41,11 +41,11 @@ describe('the dashboard views of a real mesh', () => {
       expect(apps[0]?.usage?.requestsPerSecond).toBeGreaterThan(0);
       expect(apps[0]?.usage?.memoryBytes).toBeGreaterThan(10_000_000);
     });
-    const { machines } = await at.ask('mesh');
-    expect(machines).toMatchObject([
+    const { machines: servers } = await at.ask('mesh');
+    expect(servers).toMatchObject([
       { name: hostname(), address: null, nodes: ['node-1', 'node-2'], apps: [{ app: 'hello' }] },
     ]);
-    expect(machines[0]?.load?.memory.usedBytes).toBeGreaterThan(10_000_000);
+    expect(servers[0]?.load?.memory.usedBytes).toBeGreaterThan(10_000_000);
     expect(Object.keys((await at.ask('workloads/hello')).usage)).toHaveLength(2);
   });
 
@@ -54,10 +54,11 @@ describe('the dashboard views of a real mesh', () => {
     using page = await at.look();
     page.send({ type: 'follow', view: 'app/hello' });
     const [first] = await at.mesh.ps();
-    const tells = (text: string) => is('view', ({ body }) => JSON.stringify(body).includes(text));
-    await page.first(tells('is healthy'));
+    const viewWith = (text: string) =>
+      is('view', ({ body }) => JSON.stringify(body).includes(text));
+    await page.first(viewWith('is healthy'));
     process.kill(first?.pid ?? 0, 'SIGKILL');
-    await page.first(tells('SIGKILL'));
+    await page.first(viewWith('SIGKILL'));
     const { restarts, log, app } = await at.ask('workloads/hello');
     expect(restarts).toMatchObject([{ node: first?.node, version: '1.0.0', exitCode: null }]);
     expect(log?.findLast(({ ofMesh }) => ofMesh === 'bad')).toMatchObject({

@@ -353,13 +353,13 @@ describe('a tree with a child in a thread', () => {
     world.send({ type: 'crash' });
     await until(() => world.incarnation === 2 && world.count() === 0);
     await until(() => seen.at(-1)?.type === 'transition.taken');
-    const told = seen.slice(1).map((one) => {
+    const reported = seen.slice(1).map((one) => {
       if (one.type === 'event.delivered') return `event ${one.event.type}`;
       if (one.type !== 'transition.taken') return one.type;
       const { context } = one.snapshot as { context?: { count: number } };
       return `${one.state} ${context?.count}`;
     });
-    expect(told.filter((line) => line !== 'active undefined')).toEqual([
+    expect(reported.filter((line) => line !== 'active undefined')).toEqual([
       'event count',
       'up 1',
       'event crash',

@@ -5,18 +5,21 @@ import { parseManifestSource } from '../../../machines/workload/manifest.schema.
 import { findHome, loadSettings } from '../../../runtime/cli/config.ts';
 import { count } from '../../../runtime/cli/option-values.ts';
 import { mesh } from '../../support/mesh/command.ts';
-import { SAVED_WAYS } from '../../support/saved-ways.ts';
+import { TEXT_ENCODINGS } from '../../support/text-encodings.ts';
 import { put } from '../../support/scratch.ts';
 import { scratchPerSpec } from '../../support/scratch-per-spec.ts';
 
 const folder = scratchPerSpec();
 
 describe('settings as people type them', () => {
-  it.each(Object.entries(SAVED_WAYS))('are read from a mesh.toml saved as %s', async (_, save) => {
-    put(folder.path, { 'mesh.toml': save('body_bytes_max = "2m"\nfields_max = 9\n') });
-    const { edge } = await loadSettings({ config: folder.file('mesh.toml'), headBytesMax: '8k' });
-    expect(edge.limits).toEqual({ bodyBytesMax: 2 ** 21, fieldsMax: 9, headBytesMax: 8_192 });
-  });
+  it.each(Object.entries(TEXT_ENCODINGS))(
+    'are read from a mesh.toml saved as %s',
+    async (_, save) => {
+      put(folder.path, { 'mesh.toml': save('body_bytes_max = "2m"\nfields_max = 9\n') });
+      const { edge } = await loadSettings({ config: folder.file('mesh.toml'), headBytesMax: '8k' });
+      expect(edge.limits).toEqual({ bodyBytesMax: 2 ** 21, fieldsMax: 9, headBytesMax: 8_192 });
+    },
+  );
 
   it("take ~ for the user's folder", async () => {
     expect(await findHome({ home: '~/mesh' })).toBe(join(homedir(), 'mesh'));

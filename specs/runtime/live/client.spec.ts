@@ -4,7 +4,7 @@ import { build } from 'rolldown';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { waitFor } from 'xstate';
 import { connect } from '../../../runtime/live/client.ts';
-import { startRooms } from '../../support/cluster/rooms.ts';
+import { startRooms } from '../../support/keyed/rooms.ts';
 import { until } from '../../support/until.ts';
 
 const add = (n) => ({ type: 'add', n });

@@ -3,7 +3,7 @@ import { createServer } from 'node:http';
 import { getRequestListener } from '@hono/node-server';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { expose, keyed } from '../../../runtime/actors.ts';
-import { ROOM_OPTIONS, listMachine, startRooms } from '../../support/cluster/rooms.ts';
+import { ROOM_OPTIONS, listMachine, startRooms } from '../../support/keyed/rooms.ts';
 import { until } from '../../support/until.ts';
 
 const add = (n) => ({ type: 'add', n });

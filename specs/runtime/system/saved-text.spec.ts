@@ -1,13 +1,13 @@
 import { describe, expect, it } from 'vitest';
 import { plainJson, savedText, trimmedLines } from '../../../runtime/system/saved-text.ts';
-import { SAVED_WAYS } from '../../support/saved-ways.ts';
+import { TEXT_ENCODINGS } from '../../support/text-encodings.ts';
 import { errorWith, thrownBy } from '../../support/thrown-code.ts';
 
 const latin1 = (text: string): Buffer => Buffer.from(text, 'latin1');
 const utf16 = (text: string): Buffer => Buffer.from(text, 'utf16le');
 
 describe('savedText', () => {
-  it.each(Object.entries(SAVED_WAYS))('reads %s as the clean text', (_, save) => {
+  it.each(Object.entries(TEXT_ENCODINGS))('reads %s as the clean text', (_, save) => {
     const text = 'A=café 🍄\n\nB=日本語\n';
     expect(savedText(save(text), 'it')).toBe(text);
   });

@@ -6,7 +6,7 @@ import { homePaths } from '../../../runtime/system/home.ts';
 import { appWorld, type AppWorld } from '../../support/apps/app-world.ts';
 import { openPage } from '../../support/browser.ts';
 import { builtPackage } from '../../support/built-package.ts';
-import { install } from '../../support/cluster/shop-folder.ts';
+import { install } from '../../support/keyed/shop-folder.ts';
 import { faultsOf } from '../../support/inspector/page-world.ts';
 import { needs } from '../../support/needs.ts';
 import { startPostgres } from '../../support/postgres.ts';

@@ -144,8 +144,8 @@ describe('mesh exec', () => {
       cwd: world.file('.'),
       env: { ...process.env, TERM: 'xterm' },
     });
-    const said = await text(terminal.stdout);
-    expect(said).toMatch(/^33 101\r?\n\/dev\/pts\/\d+/m);
+    const output = await text(terminal.stdout);
+    expect(output).toMatch(/^33 101\r?\n\/dev\/pts\/\d+/m);
   });
 });
 

@@ -461,8 +461,8 @@ describe('an image', NEEDS_IMAGES, () => {
     await buildImage(world.file('large/oci'));
     const places = { app: 'large', files: world.file('large'), folder: join(to, 'large') };
     const { signal } = new AbortController();
-    const said = await failure(unpackImage(pool, places, signal, { ...IMAGE_LIMITS, ...limits }));
-    return [said.split(' ')[0], ...fs.readdirSync(to)];
+    const output = await failure(unpackImage(pool, places, signal, { ...IMAGE_LIMITS, ...limits }));
+    return [output.split(' ')[0], ...fs.readdirSync(to)];
   };
 
   it('is not unpacked onto a disk that it would fill', needs('mount'), async () => {

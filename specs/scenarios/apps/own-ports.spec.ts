@@ -23,19 +23,19 @@ const NEEDS_NETWORK =
     : { skip: true, meta: { needs: missing }, ...needs('pasta') };
 
 /** It answers `/PORT` with what that port of its loopback says. */
-const program = (says: string, listen: string, manifest = {}) => ({
+const program = (reply: string, listen: string, manifest = {}) => ({
   'mesh.json': JSON.stringify({ health: { stableMs: 0, startTimeoutMs: 120_000 }, ...manifest }),
   'server.js': `
     const http = require('node:http');
     const server = http.createServer(({ url }, response) => {
-      if (url === '/') return response.end('${says}');
+      if (url === '/') return response.end('${reply}');
       fetch('http://127.0.0.1:' + url.slice(1)).then((one) => one.text(), () => 'nobody').then((text) => response.end(text));
     });
     ${listen};`,
 });
 
-async function serve(port: number, says: string) {
-  const server = createServer((_, response) => response.end(says)).listen(port, '127.0.0.1');
+async function serve(port: number, reply: string) {
+  const server = createServer((_, response) => response.end(reply)).listen(port, '127.0.0.1');
   await once(server, 'listening');
   return { [Symbol.dispose]: () => void server.close().closeAllConnections() };
 }

@@ -35,12 +35,13 @@ describe('the processes of a Procfile', () => {
   it('share one version, settings and data, and roll back together', async () => {
     await using world = await commandWorld();
     const { ok, fails, plans } = world;
-    const says = (text) => eventually(async () => expect(await world.ask('desk')).toBe(text));
+    const expectReply = (text) =>
+      eventually(async () => expect(await world.ask('desk')).toBe(text));
     const digests = async () => new Set((await plans()).map(({ digest }) => digest));
     await world.mesh().control.configure({ app: 'desk', secrets: { KEY: 'k' }, asFiles: true });
     world.put('desk', { ...DESK, ...worker('v1') });
     expect(await ok('run desk desk')).toContain('desk-console is not started');
-    await says('v1 k');
+    await expectReply('v1 k');
     await ok('scale desk mail-queue=2');
 
     // It is watched until it fails, however long it takes to start.
@@ -50,10 +51,10 @@ describe('the processes of a Procfile', () => {
     world.put('desk', { ...DESK, ...worker('v2') });
     await ok('run desk desk');
     await ok('run desk-mail-queue desk --process mail_queue');
-    await says('v2 k');
+    await expectReply('v2 k');
     expect(await fails('rollback desk-mail-queue')).toContain('mesh rollback desk');
     await ok('rollback desk');
-    await says('v1 k');
+    await expectReply('v1 k');
     expect(await fails('rollback desk')).toContain('MESH_ERR_FABRIC_NO_ROLLBACK');
     expect((await digests()).size).toBe(1);
     expect((await plans()).map(({ min }) => min)).toEqual([1, 0, 2]);
@@ -61,7 +62,7 @@ describe('the processes of a Procfile', () => {
     // With other files it is an app of its own, and still has the data.
     world.put('desk', worker('v3'));
     await ok('run desk-mail-queue desk --process mail_queue');
-    await says('v3 k');
+    await expectReply('v3 k');
     expect(await fails('rm desk --data')).toContain('also used by desk-mail-queue');
     await ok('rm desk');
     expect((await plans()).map(({ app }) => app)).toEqual(['desk-mail-queue']);

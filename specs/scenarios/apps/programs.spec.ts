@@ -105,9 +105,9 @@ async function chat(world: AppWorld, version: string): Promise<void> {
     return socket;
   };
   const [one, other] = [await join(), await join()];
-  const heard = once(other, 'message') as Promise<[Buffer]>;
+  const received = once(other, 'message') as Promise<[Buffer]>;
   one.send('hello');
-  expect((await heard)[0].toString()).toBe(`${version} hello`);
+  expect((await received)[0].toString()).toBe(`${version} hello`);
   one.terminate();
   other.terminate();
 }

@@ -39,8 +39,8 @@ const askWith = ({ address, ...files }) =>
   new Promise((resolve) => {
     const port = Number(address.split(':')[1]);
     const socket = connect({ host: '127.0.0.1', port, servername: 'prices.localhost', ...files });
-    let said = '';
-    socket.on('data', (data) => (said += data)).on('close', () => resolve(said));
+    let output = '';
+    socket.on('data', (data) => (output += data)).on('close', () => resolve(output));
     socket.on('error', (error) => resolve(error.code)).write('GET / HTTP/1.0\r\n\r\n');
   });
 
@@ -107,7 +107,7 @@ wsgi.make_server("127.0.0.1", int(os.environ["PORT"]), app).serve_forever()
     await world.run('deaf', files, SERVES_TLS);
     const pidOf = async (app) => (await world.control.status(app)).instances[0]?.pid;
     const pid = await pidOf('told');
-    let wasSaid = false;
+    let wasReported = false;
 
     /** Whether the app serves a certificate of today; none that it shows may have expired. */
     const isCurrent = async (app): Promise<boolean> => {
@@ -118,8 +118,8 @@ wsgi.make_server("127.0.0.1", int(os.environ["PORT"]), app).serve_forever()
       for (const one of shown) if (one) expect(one.notAfterMs).toBeGreaterThan(world.now());
       const isOne = instances.length === 1 && shown.length === 1;
       const isSettled = isOne && deployments[0]?.outcome === 'succeeded';
-      if (app === 'deaf' && isSettled && instances[0]?.identity?.served && !wasSaid) {
-        wasSaid = true;
+      if (app === 'deaf' && isSettled && instances[0]?.identity?.served && !wasReported) {
+        wasReported = true;
         // Instead of waiting for the time that it is given.
         world.advance(60_000);
       }

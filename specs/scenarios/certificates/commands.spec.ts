@@ -35,7 +35,7 @@ describe('certificates of commands', () => {
       { release: ['node', 'ask.js'] },
     );
     expect(await world.call('logs', 'shop')).toContain(seenAs('shop'));
-    const said = await world.call(
+    const output = await world.call(
       'exec',
       'shop',
       '--',
@@ -43,8 +43,8 @@ describe('certificates of commands', () => {
       '-c',
       'echo $MESH_KEY_FILE; node ask.js',
     );
-    expect(said).toContain(seenAs('shop'));
-    const [key] = said.split('\n');
+    expect(output).toContain(seenAs('shop'));
+    const [key] = output.split('\n');
     expect(key).toMatch(/key\.pem$/);
     await until(() => !existsSync(key), 'the key has gone with the command');
   });

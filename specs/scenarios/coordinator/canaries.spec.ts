@@ -154,10 +154,10 @@ describe('mesh coordinator', () => {
   it('shows no secret on the screen, in its arguments or its environment', async () => {
     using folder = scratch();
     const options = { cwd: folder.path, env: { MESH_DEBUG: '1' } };
-    const said: string[] = [];
+    const output: string[] = [];
     const call = async (...args: string[]): Promise<number | null> => {
       const { stdout, stderr, exitCode } = await mesh(['coordinator', ...args], options);
-      said.push(stdout, stderr);
+      output.push(stdout, stderr);
       return exitCode;
     };
     const at = join(folder.path, '.mesh', 'coordinator');
@@ -166,7 +166,7 @@ describe('mesh coordinator', () => {
     await server.start();
     try {
       for (const file of ['cmdline', 'environ'])
-        said.push(readFileSync(`/proc/${server.pid}/${file}`, 'latin1'));
+        output.push(readFileSync(`/proc/${server.pid}/${file}`, 'latin1'));
       const manifest = join(at, 'manifest.json');
       expect(await call('set-manifest', manifest, '--json')).toBe(0);
       await server.end('SIGKILL');
@@ -178,7 +178,7 @@ describe('mesh coordinator', () => {
     } finally {
       await server.end('SIGTERM');
     }
-    said.push(server.allText);
+    output.push(server.allText);
     const keyPath = (name: string): string => join(at, 'keys', `${name}.key`);
     const owner = readOwnerKey(keyPath('seed-share-owner'), 'seed-share-owner');
     const share = textBelow(join(at, 'seed-shares'), (path) => !path.endsWith('.share'));
@@ -190,7 +190,7 @@ describe('mesh coordinator', () => {
       'workload owner': privatePartOf(readOwnerKey(keyPath('workload-owner'), 'workload-owner')),
       'node key': readKey(keyPath('node')).secretKey,
     };
-    const text = `${said.join('\n')}\n${textBelow(at, isKey)}`;
+    const text = `${output.join('\n')}\n${textBelow(at, isKey)}`;
     expect(found(text, secrets)).toEqual([]);
     for (const name of ['node', 'workload-owner', 'seed-share-owner'])
       expect(text).not.toContain(pemBodyOf(readFileSync(keyPath(name), 'utf8')));

@@ -31,8 +31,8 @@ describe('the next step that mesh coordinator suggests', () => {
     await server.start();
     const file = join(at, 'manifest.json');
     const first = readFileSync(file, 'utf8');
-    for (const said of [await own('allow', 'a.spore'), await own('allow', 'b.spore')])
-      await follow(said);
+    for (const output of [await own('allow', 'a.spore'), await own('allow', 'b.spore')])
+      await follow(output);
 
     // The file has lost a and b, and was saved with a byte order mark.
     writeFileSync(file, `\uFEFF${first}`);

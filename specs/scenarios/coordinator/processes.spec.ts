@@ -188,7 +188,7 @@ async function keepSetting(
 }
 
 /** Patience with peers, before the owner of the seed share steps in. */
-const PATIENCE_MS = 1_500;
+const TIMEOUT_MS = 1_500;
 
 /**
  * Waits until somebody serves. The mesh key of a manifest that was just set is with its setter alone,
@@ -199,7 +199,7 @@ async function serving(
   { seed, salt }: ReturnType<typeof openShare>,
   tally: Tally,
 ): Promise<void> {
-  if (await all.servesWithin(PATIENCE_MS)) return;
+  if (await all.servesWithin(TIMEOUT_MS)) return;
   const [first] = all.members as [CoordinatorProcess];
   await using client = await userApiOf(first, OWNERS.seedShare);
   const request = { seed: seed.reveal().slice(), salt: salt.reveal().slice(), force: true };

@@ -12,7 +12,7 @@ import { writeApp } from '../../support/certificates/up-world.ts';
 import { CoordinatorProcesses } from '../../support/coordinator/coordinator-process.ts';
 import { OWNERS, manifestFor, setManifestAs } from '../../support/coordinator/real-coordinators.ts';
 import { end, mesh, meshUp } from '../../support/mesh/command.ts';
-import { saidOn } from '../../support/wire/attested.ts';
+import { messagesOn } from '../../support/wire/attested.ts';
 import { tap } from '../../support/wire/tap.ts';
 
 /** The two hellos cross, so the one of the server is left out here. */
@@ -37,17 +37,17 @@ const ARROWS = [
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 const isServerHello = ({ from, what }) => from === 'server' && what === 'hello';
-const arrowsOf = (said) =>
-  said.filter((one) => !isServerHello(one)).map(({ from, what }) => `${from}: ${what}`);
-const lastOf = (said, from, what) =>
-  said.findLast((one) => one.from === from && one.what === what)?.bytes;
+const arrowsOf = (messages) =>
+  messages.filter((one) => !isServerHello(one)).map(({ from, what }) => `${from}: ${what}`);
+const lastOf = (messages, from, what) =>
+  messages.findLast((one) => one.from === from && one.what === what)?.bytes;
 
 /** The connections that were attested and answered, by the key log of their client. */
 const callsOn = (wire, keyLog: string) =>
   wire.connections
     .filter(([first]) => first && !first.bytes.includes('\x00\x03\x02h2'))
-    .map((pieces) => saidOn(pieces, readFileSync(keyLog, 'latin1')))
-    .filter((said) => lastOf(said, 'server', 'message'));
+    .map((pieces) => messagesOn(pieces, readFileSync(keyLog, 'latin1')))
+    .filter((messages) => lastOf(messages, 'server', 'message'));
 
 it('NewMeshCert: both ends attest, then one request, then a certificate for the key of that connection', async () => {
   await using all = await CoordinatorProcesses.start(1);
@@ -85,22 +85,22 @@ it('NewMeshCert: both ends attest, then one request, then a certificate for the 
   expect(run.exitCode, run.stderr).toBe(0);
   const held = new X509Certificate(await (await fetch(`${edgeUrl}/shop/`)).text());
 
-  const said = callsOn(wire, keyLog).find((one) =>
+  const messages = callsOn(wire, keyLog).find((one) =>
     lastOf(one, 'server', 'message').includes(held.raw),
   );
-  expect(arrowsOf(said)).toEqual(ARROWS);
-  expect(said.findIndex(isServerHello)).toBeLessThan(
-    said.findIndex(({ what }) => what === 'evidence'),
+  expect(arrowsOf(messages)).toEqual(ARROWS);
+  expect(messages.findIndex(isServerHello)).toBeLessThan(
+    messages.findIndex(({ what }) => what === 'evidence'),
   );
-  expect(lastOf(said, 'client', 'message')).toHaveLength(0);
+  expect(lastOf(messages, 'client', 'message')).toHaveLength(0);
   const { certChain, meshCaCert, rootCaCert } = fromBinary(
     MeshAPI.method.newMeshCert.output,
-    lastOf(said, 'server', 'message'),
+    lastOf(messages, 'server', 'message'),
   );
   const [leaf, intermediate] = certChain.map((der) => new X509Certificate(der));
   expect(leaf.raw).toEqual(held.raw);
   const key = leaf.publicKey.export({ type: 'spki', format: 'der' });
-  expect(lastOf(said, 'client', 'Certificate').includes(key)).toBe(true);
+  expect(lastOf(messages, 'client', 'Certificate').includes(key)).toBe(true);
   expect(leaf.verify(new X509Certificate(meshCaCert).publicKey)).toBe(true);
   expect(intermediate.verify(new X509Certificate(rootCaCert).publicKey)).toBe(true);
 });
@@ -128,10 +128,10 @@ it('Recover: both ends attest, then one request, then seed and mesh key, which o
   await asking.start({ NODE_OPTIONS: `--tls-keylog=${keyLog}` });
   await asking.says('ready: generation 1');
 
-  const [said] = callsOn(wire, keyLog);
-  expect(arrowsOf(said)).toEqual(ARROWS);
-  expect(lastOf(said, 'client', 'message')).toHaveLength(0);
-  const answer = fromBinary(MeshAPI.method.recover.output, lastOf(said, 'server', 'message'));
+  const [messages] = callsOn(wire, keyLog);
+  expect(arrowsOf(messages)).toEqual(ARROWS);
+  expect(lastOf(messages, 'client', 'message')).toHaveLength(0);
+  const answer = fromBinary(MeshAPI.method.recover.output, lastOf(messages, 'server', 'message'));
   const { seed, salt } = openShare(seedShares[0].ciphertext, OWNERS.seedKey);
   expect([answer.seed, answer.salt, answer.transitionHash].map(hex)).toEqual(
     [seed.reveal(), salt.reveal(), transitionHash].map(hex),

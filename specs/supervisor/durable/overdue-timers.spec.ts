@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { assign, createMachine, forwardTo, sendParent, sendTo, setup } from 'xstate';
 import { startTestTree } from '../../../runtime/charts/testing/index.ts';
-import { shopOf } from '../../support/cluster/shop.ts';
-import { clusterWorld } from '../../support/cluster/world.ts';
+import { shopOf } from '../../support/keyed/shop.ts';
+import { clusterWorld } from '../../support/keyed/world.ts';
 import { afterCrash, contextOf, program } from '../../support/durable-world.ts';
 import { MemoryJournal } from '../../support/memory-journal.ts';
 import { VirtualClock, settle } from '../../support/virtual-clock.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { startTestTree } from '../../../runtime/charts/testing/index.ts';
-import { add, shopOf } from '../../support/cluster/shop.ts';
+import { add, shopOf } from '../../support/keyed/shop.ts';
 
 const DAY = 24 * 3_600_000;
 

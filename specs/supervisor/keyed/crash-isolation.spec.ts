@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
 import { createMachine } from 'xstate';
 import { pause } from '../../../machines/kernel/clock.ts';
-import { add, orderOf, ordersOf, shopOf, troublesOf } from '../../support/cluster/shop.ts';
-import { clusterWorld } from '../../support/cluster/world.ts';
+import { add, orderOf, ordersOf, shopOf, problemsOf } from '../../support/keyed/shop.ts';
+import { clusterWorld } from '../../support/keyed/world.ts';
 
 const BAD = 'shop/order/bad';
 const KILLS = 'MESH_ERR_CLUSTER_KILLS_PROCESS';
@@ -42,7 +42,7 @@ it('suspends only the actor whose promise kills the process, until it is resumed
   for (const path of orders.toSpliced(5, 0, BAD)) tree.send(path, { type: 'work' });
   tree.send(BAD, add(1));
   await service.runFor(6000);
-  expect([service.deaths, troublesOf(service.process.reports)]).toEqual([5, [KILLS]]);
+  expect([service.deaths, problemsOf(service.process.reports)]).toEqual([5, [KILLS]]);
 
   service.process.kill();
   await service.runFor(1000);

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { add, itemsOf, orderOf, shopOf, troublesOf } from '../../support/cluster/shop.ts';
-import { clusterWorld } from '../../support/cluster/world.ts';
+import { add, itemsOf, orderOf, shopOf, problemsOf } from '../../support/keyed/shop.ts';
+import { clusterWorld } from '../../support/keyed/world.ts';
 
 const [BAD, GOOD] = ['shop/order/bad', 'shop/order/good'];
 const DAMAGED = 'MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED';
@@ -45,7 +45,7 @@ describe('a corrupt row', () => {
   ])('with %s is quarantined, and other actors keep running', async (_, damage) => {
     await using world = clusterWorld();
     const { items, reports } = await afterDamage(world, damage);
-    expect([items, troublesOf(reports)]).toEqual([[[], ['tea']], []]);
+    expect([items, problemsOf(reports)]).toEqual([[[], ['tea']], []]);
     expect(reports.filter(({ type }) => type === 'quarantine')).toMatchObject([
       { path: BAD, cause: { code: DAMAGED, message: expect.stringContaining(BAD) } },
     ]);
@@ -63,7 +63,7 @@ describe('a corrupt row', () => {
   it.each([-7, 2 ** 60])('with the revision %d keeps its state', async (rev) => {
     await using world = clusterWorld();
     const { items, reports } = await afterDamage(world, () => `UPDATE mesh_actor SET rev = ${rev}`);
-    expect([items, troublesOf(reports)]).toEqual([[['tea'], ['tea']], []]);
+    expect([items, problemsOf(reports)]).toEqual([[['tea'], ['tea']], []]);
   });
 
   it('with a wake time that is not a number delays no timer', async () => {

@@ -2,8 +2,8 @@ import { describe, expect, it } from 'vitest';
 import { assign, createMachine } from 'xstate';
 import { slotOf } from '../../../supervisor/keyed/kind.ts';
 import { reply } from '../../../supervisor/index.ts';
-import { add, itemsOf, orderOf, shopOf } from '../../support/cluster/shop.ts';
-import { LEASE_MS, clusterWorld } from '../../support/cluster/world.ts';
+import { add, itemsOf, orderOf, shopOf } from '../../support/keyed/shop.ts';
+import { LEASE_MS, clusterWorld } from '../../support/keyed/world.ts';
 
 const ORDER = 'shop/order/42';
 const SLOT = slotOf({ path: 'shop/order', firstSlot: 1024 }, ORDER);

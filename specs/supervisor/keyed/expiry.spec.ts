@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { startTestTree } from '../../../runtime/charts/testing/index.ts';
-import { add, itemsOf, shopOf } from '../../support/cluster/shop.ts';
-import { clusterWorld } from '../../support/cluster/world.ts';
+import { add, itemsOf, shopOf } from '../../support/keyed/shop.ts';
+import { clusterWorld } from '../../support/keyed/world.ts';
 
 const MINUTE = 60_000;
 const keysOf = async (tree) =>

@@ -21,8 +21,8 @@ import {
   orderOf,
   ordersOf,
   shopOf,
-  troublesOf,
-} from '../../support/cluster/shop.ts';
+  problemsOf,
+} from '../../support/keyed/shop.ts';
 import { scratch } from '../../support/scratch.ts';
 
 const ORDER = 'shop/order/42';
@@ -417,7 +417,7 @@ describe('the limits of keyed actors', () => {
     await using tree = await startTestTree(shopOf());
     for (const chars of [2 ** 20, 2 ** 16]) tree.send(ORDER, { type: 'tell', to: ORDER, chars });
     await tree.settle();
-    expect(troublesOf(tree.reports)).toEqual([
+    expect(problemsOf(tree.reports)).toEqual([
       'MESH_ERR_CLUSTER_LETTER_INVALID',
       'MESH_ERR_CLUSTER_RECORD_LARGE',
     ]);
@@ -457,7 +457,7 @@ describe('the limits of keyed actors', () => {
     const other = itemsOf(tree, 'shop/order/other');
     await tree.settle();
     expect(await itemsOf(tree, ORDER)).toEqual([]);
-    expect(troublesOf(tree.reports)).toEqual(['MESH_ERR_CLUSTER_AWAKE_FULL']);
+    expect(problemsOf(tree.reports)).toEqual(['MESH_ERR_CLUSTER_AWAKE_FULL']);
     resolve();
     expect(await other).toEqual([]);
   });

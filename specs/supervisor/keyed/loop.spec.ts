@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { add, itemsOf, shopOf, troublesOf } from '../../support/cluster/shop.ts';
-import { clusterWorld } from '../../support/cluster/world.ts';
+import { add, itemsOf, shopOf, problemsOf } from '../../support/keyed/shop.ts';
+import { clusterWorld } from '../../support/keyed/world.ts';
 
 const ORDER = 'shop/order/42';
 const CRASHED = 'MESH_ERR_CLUSTER_LOOP_CRASHED';
@@ -48,7 +48,7 @@ describe('Loop', () => {
       const items = itemsOf(tree, ORDER);
       await world.run(6000);
       // The crashes are at 0, 50, 150, 350, 750, 1550 and 3150 ms.
-      expect(troublesOf(reports)).toEqual(Array(7).fill(CRASHED));
+      expect(problemsOf(reports)).toEqual(Array(7).fill(CRASHED));
       fault.left = 0;
       await world.run(1000);
       expect(await items).toEqual([]);

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { pause } from '../../../machines/kernel/clock.ts';
-import { add, itemsOf, orderOf, ordersOf, shopOf, troublesOf } from '../../support/cluster/shop.ts';
-import { LEASE_MS, clusterWorld } from '../../support/cluster/world.ts';
+import { add, itemsOf, orderOf, ordersOf, shopOf, problemsOf } from '../../support/keyed/shop.ts';
+import { LEASE_MS, clusterWorld } from '../../support/keyed/world.ts';
 
 const ORDERS = ordersOf(20);
 const [ORDER] = ORDERS;
@@ -53,7 +53,7 @@ describe('processes that share keyed actors', () => {
     expect(runs.splice(0)).toHaveLength(ORDERS.length);
     await world.run(LEASE_MS * 0.75);
     expect(runs.sort()).toEqual(keys.sort());
-    expect(troublesOf(b.reports)).toEqual(['MESH_ERR_CLUSTER_LEASE_LOST']);
+    expect(problemsOf(b.reports)).toEqual(['MESH_ERR_CLUSTER_LEASE_LOST']);
   });
 
   it('report a commit that is refused as stale, and then handle its messages once', async () => {
@@ -66,7 +66,7 @@ describe('processes that share keyed actors', () => {
     const a = await world.start('a', shop);
     for (const path of ORDERS) a.tree.send(path, add(1));
     await world.run(2 * LEASE_MS);
-    expect(troublesOf(a.reports)).toEqual(['MESH_ERR_CLUSTER_COMMIT_STALE']);
+    expect(problemsOf(a.reports)).toEqual(['MESH_ERR_CLUSTER_COMMIT_STALE']);
     await expectAnswers(world, a, [1]);
   });
 
@@ -102,7 +102,7 @@ describe('processes that share keyed actors', () => {
       code: 'MESH_ERR_JOURNAL_EVENT_TIMED_OUT',
       cause: { code: 'MESH_ERR_CLUSTER_UNAVAILABLE' },
     });
-    expect(new Set(troublesOf(b.reports))).toEqual(new Set(['MESH_ERR_CLUSTER_UNAVAILABLE']));
+    expect(new Set(problemsOf(b.reports))).toEqual(new Set(['MESH_ERR_CLUSTER_UNAVAILABLE']));
     await expectAnswers(world, b, [1, 2]);
   });
 
@@ -142,7 +142,7 @@ describe('processes that share keyed actors', () => {
       waiting: 1,
       supervisors: [{ unowned: 1 }],
     });
-    expect(troublesOf(a.reports)).toContain('MESH_ERR_CLUSTER_VERSION_OLDER');
+    expect(problemsOf(a.reports)).toContain('MESH_ERR_CLUSTER_VERSION_OLDER');
     await world.start('c', newer);
     await world.run(1);
     expect(await answer).toEqual(['migrated', 2]);

@@ -2,8 +2,8 @@
 import { expect, it } from 'vitest';
 import { startTestTree } from '../../../runtime/charts/testing/index.ts';
 import { releaseKey } from '../../../supervisor/keyed/admin/operations-store.ts';
-import { add, itemsOf, shopOf } from '../../support/cluster/shop.ts';
-import { clusterWorld } from '../../support/cluster/world.ts';
+import { add, itemsOf, shopOf } from '../../support/keyed/shop.ts';
+import { clusterWorld } from '../../support/keyed/world.ts';
 
 const ORDER = 'shop/order/42';
 const apply = (tree, event, id, timeoutMs = 600_000) =>

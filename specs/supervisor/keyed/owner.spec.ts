@@ -3,16 +3,16 @@ import { describe, expect, it } from 'vitest';
 import { createMachine, forwardTo } from 'xstate';
 import { pause } from '../../../machines/kernel/clock.ts';
 import { BATCH_MAX, MESSAGES_MAX } from '../../../supervisor/keyed/store.ts';
-import { audit, auditedOf, numbering } from '../../support/cluster/audit.ts';
+import { audit, auditedOf, numbering } from '../../support/keyed/audit.ts';
 import {
   add,
   faultyShopOf,
   itemsOf,
   ordersOf,
   shopOf,
-  troublesOf,
-} from '../../support/cluster/shop.ts';
-import { clusterWorld } from '../../support/cluster/world.ts';
+  problemsOf,
+} from '../../support/keyed/shop.ts';
+import { clusterWorld } from '../../support/keyed/world.ts';
 
 const ORDER = 'shop/order/42';
 
@@ -227,7 +227,7 @@ describe('a release that adds a timer', () => {
     ).toEqual(['1', 'last']);
     await world.run(500);
     expect((await world.store.find('shop/order/last', 1))[0].record).toContain('"value":"ended"');
-    expect(troublesOf(reports)).toEqual([]);
+    expect(problemsOf(reports)).toEqual([]);
     await Promise.all([tree.stop(), world.run(1)]);
     loaded = 0;
     await world.start('a', () => release);

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { PAGE_BYTES_MAX } from '../../../supervisor/keyed/store.ts';
-import { add, itemsOf, ordersOf, shopOf } from '../../support/cluster/shop.ts';
-import { clusterWorld } from '../../support/cluster/world.ts';
+import { add, itemsOf, ordersOf, shopOf } from '../../support/keyed/shop.ts';
+import { clusterWorld } from '../../support/keyed/world.ts';
 
 it('indexes, wakes, reads, finds and deletes actors whose records fill several pages', async () => {
   await using world = clusterWorld();

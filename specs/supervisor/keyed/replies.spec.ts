@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { itemsOf, shopOf } from '../../support/cluster/shop.ts';
-import { LEASE_MS, clusterWorld } from '../../support/cluster/world.ts';
+import { itemsOf, shopOf } from '../../support/keyed/shop.ts';
+import { LEASE_MS, clusterWorld } from '../../support/keyed/world.ts';
 
 const ORDER = 'shop/order/42';
 

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { startTestTree } from '../../../runtime/charts/testing/index.ts';
-import { ordersOf } from '../../support/cluster/shop.ts';
-import { releaseOf } from '../../support/cluster/stuck-orders.ts';
+import { ordersOf } from '../../support/keyed/shop.ts';
+import { releaseOf } from '../../support/keyed/stuck-orders.ts';
 
 it('does not repeat a call if a commit falls between its result and the crash that it causes', async () => {
   const charged = [];

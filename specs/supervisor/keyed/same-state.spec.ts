@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { isSameState } from '../../../supervisor/keyed/same-state.ts';
-import { itemsOf, shopOf } from '../../support/cluster/shop.ts';
-import { clusterWorld } from '../../support/cluster/world.ts';
+import { itemsOf, shopOf } from '../../support/keyed/shop.ts';
+import { clusterWorld } from '../../support/keyed/world.ts';
 
 const timer = (leftMs, more) => ({ of: [], event: { type: 'a' }, dueAtMs: 9, leftMs, ...more });
 const recordOf = ({ version = '1', savedAtMs = 5, context = {}, ...rest }) =>

@@ -11,7 +11,7 @@ import { execa } from 'execa';
 import { afterAll, beforeEach, expect, it } from 'vitest';
 import { createMachine, fromPromise, sendTo, setup } from 'xstate';
 import { startTree } from '../../../runtime/actors.ts';
-import { journalInMemory, shopOf } from '../../support/cluster/shop.ts';
+import { journalInMemory, shopOf } from '../../support/keyed/shop.ts';
 import { needs } from '../../support/needs.ts';
 import { startPostgres } from '../../support/postgres.ts';
 import { eventually } from '../../support/until.ts';

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
 import { assign, createMachine } from 'xstate';
 import { pause } from '../../../machines/kernel/clock.ts';
-import { add, itemsOf, orderOf, shopOf, troublesOf } from '../../support/cluster/shop.ts';
-import { LEASE_MS, clusterWorld } from '../../support/cluster/world.ts';
+import { add, itemsOf, orderOf, shopOf, problemsOf } from '../../support/keyed/shop.ts';
+import { LEASE_MS, clusterWorld } from '../../support/keyed/world.ts';
 
 const ORDER = 'shop/order/42';
 const STANDBY = { trial: 'standby' };
@@ -49,7 +49,7 @@ it('writes nothing during a trial that is reverted, and reaches the actors of th
   await settled(world, tree.stop());
   expect(dump(world)).toEqual(before);
   expect(tree.deadLetters.count).toBe(2);
-  expect(troublesOf(old.reports)).toEqual([]);
+  expect(problemsOf(old.reports)).toEqual([]);
 });
 
 it.each(['kill', 'stop'])(
@@ -107,7 +107,7 @@ it('hands the actors over after the trial, once their promises have settled', as
     version: '2',
   });
   expect(calls).toBe(1);
-  expect(troublesOf([...old.reports, ...next.reports])).toEqual([]);
+  expect(problemsOf([...old.reports, ...next.reports])).toEqual([]);
   expect(await world.store.releases()).toMatchObject([{ version: '2' }]);
 });
 

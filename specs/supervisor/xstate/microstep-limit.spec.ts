@@ -2,8 +2,8 @@
 import { assign, createMachine, forwardTo, raise, setup, type AnyStateMachine } from 'xstate';
 import { describe, expect, it } from 'vitest';
 import { MICROSTEPS_MAX } from '../../../supervisor/xstate/microstep-limit.ts';
-import { shopOf } from '../../support/cluster/shop.ts';
-import { clusterWorld } from '../../support/cluster/world.ts';
+import { shopOf } from '../../support/keyed/shop.ts';
+import { clusterWorld } from '../../support/keyed/world.ts';
 import { contextOf, durable, outcomeOf, program } from '../../support/durable-world.ts';
 import { MemoryJournal } from '../../support/memory-journal.ts';
 import { SupervisedWorld, child } from '../../support/supervised.ts';

@@ -86,7 +86,7 @@ const THINK_MS = 300;
 export async function failuresDuring(work, store): Promise<string[]> {
   const failures = [];
   const over = new AbortController();
-  const people = STORES.map(async (app) => {
+  const users = STORES.map(async (app) => {
     for (let isLast = false; !isLast; await pause(THINK_MS)) {
       isLast = over.signal.aborted;
       await store(app).catch((error) => failures.push(`${app}: ${error}`));
@@ -96,7 +96,7 @@ export async function failuresDuring(work, store): Promise<string[]> {
     await work();
   } finally {
     over.abort();
-    await Promise.all(people);
+    await Promise.all(users);
   }
   return failures;
 }

@@ -11,7 +11,7 @@ import { startTree } from '../../../runtime/start-tree.ts';
 const [journal = '', accountsText = '3'] = process.argv.slice(2);
 const accounts = Number(accountsText);
 
-const say = (line: string): void => {
+const print = (line: string): void => {
   process.stdout.write(`${line}\n`);
 };
 
@@ -41,7 +41,7 @@ const account = setup({
       },
     },
   })
-  .provide({ actions: { notify: (_, { id }) => say(`seen ${id}`) } });
+  .provide({ actions: { notify: (_, { id }) => print(`seen ${id}`) } });
 
 const tree = await startTree(
   {
@@ -60,17 +60,17 @@ for (let at = 0; at < accounts; at++) {
   const { context } = tree.snapshotOf(`bank/${at}`) as unknown as {
     context: { count: number; newest: readonly string[] };
   };
-  say(`open ${at} ${context.count} ${JSON.stringify(context.newest)}`);
+  print(`open ${at} ${context.count} ${JSON.stringify(context.newest)}`);
 }
-say('ready');
+print('ready');
 
 const orderOf = (id: string) => ({ type: 'order', id }) as const;
 
 for await (const line of createInterface({ input: process.stdin })) {
   const [id = '', to = '0'] = line.split(' ');
   tree.sendDurably(`bank/${to}`, orderOf(id), { id }).then(
-    ({ isDuplicate }) => say(`${isDuplicate ? 'again' : 'ack'} ${id}`),
-    (error: unknown) => say(`refused ${id} ${String(error)}`),
+    ({ isDuplicate }) => print(`${isDuplicate ? 'again' : 'ack'} ${id}`),
+    (error: unknown) => print(`refused ${id} ${String(error)}`),
   );
 }
 await tree.stop();

@@ -12,16 +12,16 @@ import { SEAT_CENTS, orderMachine, stockMachine } from '../../examples/ticket-sh
 import { seeded } from '../seeded.ts';
 
 const { file, seed, customers, dieAt, isLast } = JSON.parse(readFileSync(0, 'utf8'));
-const say = (...line) => writeSync(1, `${JSON.stringify(line)}\n`);
+const print = (...line) => writeSync(1, `${JSON.stringify(line)}\n`);
 const die = () => process.kill(process.pid, 'SIGKILL');
 const random = seeded(seed);
 
 const journal = openJournal({ path: file, clock: systemClock });
-say('opened', journal.paths('shop//mail/').length);
+print('opened', journal.paths('shop//mail/').length);
 const commit = journal.commit.bind(journal);
 let moments = 0;
 journal.commit = (writes) => {
-  if (moments === 0) say('committing');
+  if (moments === 0) print('committing');
   if (moments++ === dieAt) die();
   commit(writes);
   if (moments++ === dieAt) die();
@@ -31,7 +31,7 @@ const order = orderMachine.provide({
   actors: {
     sendMail: fromPromise(async ({ input }) => {
       if (random() < 0.3) throw new Error('The mail service is down.');
-      say('mailed', input.key);
+      print('mailed', input.key);
     }),
   },
   delays: { retry: 5, payment: ({ context }) => (context.email === 'forget' ? 100 : 86_400_000) },
@@ -42,7 +42,7 @@ const children = Object.entries({ stock: stockMachine, order }).map(([id, logic]
   strategy: 'simple_one_for_one',
   children: [{ id: 'one', logic, resume: 'snapshot' }],
 }));
-const logger = ({ message }) => say('logged', message);
+const logger = ({ message }) => print('logged', message);
 const tree = createTree(
   { id: 'shop', type: 'supervisor', children },
   {
@@ -60,17 +60,17 @@ const reaches = (path, states) =>
   waitFor(tree.actor(path), ({ value }) => states.test(value), { timeout: 60_000 });
 
 /** Repeats only what was not acknowledged. */
-async function serve({ id, seats, wish, isPlaced }) {
+async function serve({ id, seats, wish: intent, isPlaced }) {
   const path = `shop/order/${id}`;
   const send = (event) => tree.sendDurably(path, event, { id: event.type, timeoutMs: 60_000 });
   if (!isPlaced) {
     await tree.startChild('shop/order', { id });
-    await send({ type: 'place', show: 'hamlet', seats, email: wish });
-    say('placed', id);
+    await send({ type: 'place', show: 'hamlet', seats, email: intent });
+    print('placed', id);
   }
   await reaches(path, /^(?!reserving)/);
-  if (wish !== 'forget') await send({ type: wish, cents: seats * SEAT_CENTS });
-  say('served', id);
+  if (intent !== 'forget') await send({ type: intent, cents: seats * SEAT_CENTS });
+  print('served', id);
 }
 
 const served = Promise.all(customers.map(serve));
@@ -80,8 +80,8 @@ if (!isLast) {
 }
 await served;
 for (const { id, path } of tree.whichChildren('shop/order'))
-  say('ended', id, (await reaches(path, /confirmed|cancelled|soldOut/)).value);
+  print('ended', id, (await reaches(path, /confirmed|cancelled|soldOut/)).value);
 // The last order's letter to the stock is committed with this.
 await tree.sendDurably('shop/stock/hamlet', { type: 'get' }, { timeoutMs: 60_000 });
-say('stock', await tree.ask('shop/stock/hamlet', { type: 'get' }, { timeoutMs: 60_000 }));
+print('stock', await tree.ask('shop/stock/hamlet', { type: 'get' }, { timeoutMs: 60_000 }));
 await tree.stop();

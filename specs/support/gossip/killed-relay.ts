@@ -12,8 +12,8 @@ import {
   createRelayClient,
   type ClosableRelayClient,
 } from '../../../runtime/gossip/relay/client.ts';
-import { addressed, samplePeer } from './letters.ts';
-import { letter } from './relay-world.ts';
+import { addressed, samplePeer } from './envelopes.ts';
+import { sampleEnvelope } from './relay-world.ts';
 
 const PROGRAM = fileURLToPath(new URL('relay-program.ts', import.meta.url));
 const BATCH_MAX = 8;
@@ -166,7 +166,7 @@ export class KilledRelay {
   async #post(client: ClosableRelayClient, signal: AbortSignal): Promise<void> {
     const old = this.#unsure.splice(0, BATCH_MAX);
     const count = old.length > 0 ? 0 : 1 + Math.floor(this.#random.fraction() * BATCH_MAX);
-    const fresh = Array.from({ length: count }, () => letter(ANN, BOB, this.#seq++));
+    const fresh = Array.from({ length: count }, () => sampleEnvelope(ANN, BOB, this.#seq++));
     const batch = [...old, ...fresh];
     for (const { header } of batch) this.#posted.add(header.message_id);
     const results = await client.post(batch.map(addressed), signal).catch((error: unknown) => {

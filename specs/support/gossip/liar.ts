@@ -11,7 +11,7 @@ import {
 import { metaCodec } from '../../../runtime/gossip/meta-codec.ts';
 import { createRelayClient } from '../../../runtime/gossip/relay/client.ts';
 import { systemRandom } from '../../../runtime/system/random.system.ts';
-import { addressed } from './letters.ts';
+import { addressed } from './envelopes.ts';
 
 /** What is found out about it. */
 export const LIES = [
@@ -58,7 +58,7 @@ export function createLiar({
     key: hexKey,
     /** Answers the victim's next session: one good message with that text, and all kinds of bad ones. */
     answerOnce: async (text) => {
-      const asked = await questionOf(client, 'message_request', signal);
+      const asked = await requestOf(client, 'message_request', signal);
       const good = envelope(text);
       const bad = badOnes(envelope, good, clock, victim);
       await notify({
@@ -71,7 +71,7 @@ export function createLiar({
         end: true,
         as_of: clock.now(),
       });
-      const wanted = await questionOf(client, 'mesh_request', signal);
+      const wanted = await requestOf(client, 'mesh_request', signal);
       await notify({
         type: 'mesh_delivery',
         session_id: wanted.session_id,
@@ -120,7 +120,7 @@ function badOnes(
 }
 
 /** The victim's next question of that type; all others are thrown away. */
-async function questionOf(
+async function requestOf(
   client: ReturnType<typeof createRelayClient>,
   type: string,
   signal: AbortSignal,

@@ -33,13 +33,13 @@ async function run(program: Program) {
     stdio: ['ignore', 'pipe', 'inherit'],
   });
   const ended = once(child, 'exit');
-  const [said] = await Promise.race([
+  const [output] = await Promise.race([
     once(createInterface({ input: child.stdout }), 'line') as Promise<[string]>,
     ended.then(() => Promise.reject(new Error(`The ${program.what} ended before it ran.`))),
   ]);
   return {
     /** What it said when it was ready. */
-    said,
+    said: output,
     pid: child.pid ?? 0,
     end: async (signal) => {
       if (child.exitCode === null && child.signalCode === null) child.kill(signal);
@@ -60,7 +60,7 @@ export async function peerProcesses(factor: number, relayCount = 1, publicUrls: 
     return run({ what: 'relay', home, originMs, factor, port, publicUrls });
   };
   const relays = await Promise.all(Array.from({ length: relayCount }, (_, at) => startRelay(at)));
-  const relayUrls = relays.map(({ said }) => said);
+  const relayUrls = relays.map(({ said: output }) => output);
   const peers: PeerProcess[] = [];
   return {
     relayUrls,

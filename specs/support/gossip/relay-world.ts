@@ -12,7 +12,7 @@ import type { Envelope } from '../../../machines/gossip/envelope.ts';
 import { systemClock } from '../../../runtime/system/clock.system.ts';
 import { systemRandom } from '../../../runtime/system/random.system.ts';
 import { scratch } from '../scratch.ts';
-import { metaMessage, publicMessage } from './letters.ts';
+import { metaMessage, publicMessage } from './envelopes.ts';
 
 /** What a spec may change of a request that is otherwise right. */
 interface ByHand {
@@ -28,7 +28,7 @@ interface ByHand {
   readonly headers?: Readonly<Record<string, string>>;
 }
 
-export interface Said {
+export interface RelayResponse {
   readonly status: number;
   readonly text: string;
   readonly headers: Readonly<Record<string, string | string[] | undefined>>;
@@ -75,7 +75,12 @@ export async function relayWorld(options: Partial<RelayOptions> = {}) {
   };
 }
 
-async function ask(url: string, peer: PeerKey, path: string, change: ByHand): Promise<Said> {
+async function ask(
+  url: string,
+  peer: PeerKey,
+  path: string,
+  change: ByHand,
+): Promise<RelayResponse> {
   const body = change.body === undefined ? undefined : Buffer.from(change.body);
   const method = change.method ?? (body === undefined ? 'GET' : 'POST');
   const signedBody = change.signedBody === undefined ? body : Buffer.from(change.signedBody);
@@ -101,8 +106,8 @@ async function send(
   method: string,
   headers: Readonly<Record<string, string>>,
   body: Buffer | undefined,
-): Promise<Said> {
-  const { promise, resolve, reject } = Promise.withResolvers<Said>();
+): Promise<RelayResponse> {
+  const { promise, resolve, reject } = Promise.withResolvers<RelayResponse>();
   const request = httpRequest(url, { method, headers, agent: false }, (response) => {
     const chunks: Buffer[] = [];
     response.on('data', (chunk: Buffer) => chunks.push(chunk));
@@ -119,8 +124,12 @@ async function send(
 }
 
 /** A meta message of now, which a relay on the machine's clock takes. */
-export const letter = (from: PeerKey, to: PeerKey, seq = 0, body = `letter ${seq}`): Envelope =>
-  metaMessage(from, to, seq, { createdAtMs: Date.now(), body: Buffer.from(body) });
+export const sampleEnvelope = (
+  from: PeerKey,
+  to: PeerKey,
+  seq = 0,
+  body = `letter ${seq}`,
+): Envelope => metaMessage(from, to, seq, { createdAtMs: Date.now(), body: Buffer.from(body) });
 
 export const post = (from: PeerKey, seq = 0): Envelope =>
   publicMessage(from, seq, { createdAtMs: Date.now() });
@@ -130,7 +139,7 @@ export const lines = (...envelopes: readonly Envelope[]): Buffer =>
   Buffer.concat(envelopes.flatMap((one) => [encodeEnvelope(one), Buffer.from('\n')]));
 
 /** The lines of an answer. */
-export const linesIn = ({ text }: Said): Record<string, unknown>[] =>
+export const linesIn = ({ text }: RelayResponse): Record<string, unknown>[] =>
   text
     .split('\n')
     .filter((line) => line !== '')

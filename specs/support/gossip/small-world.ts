@@ -6,7 +6,7 @@ import { SimPeer } from '../../simulation/sim-peer.ts';
 import { SimRelay } from '../../simulation/sim-relay.ts';
 import { seededRandom } from '../supervised.ts';
 import { VirtualClock } from '../virtual-clock.ts';
-import { samplePeer } from './letters.ts';
+import { samplePeer } from './envelopes.ts';
 
 export class SmallWorld {
   readonly clock = new VirtualClock();

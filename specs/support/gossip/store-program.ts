@@ -5,14 +5,14 @@
  */
 import { openPeerStore } from '../../../runtime/gossip/store/peer-store.sqlite.ts';
 import { systemClock } from '../../../runtime/system/clock.system.ts';
-import { publicMessage, samplePeer } from './letters.ts';
+import { publicMessage, samplePeer } from './envelopes.ts';
 
 const [path = '', from = '0'] = process.argv.slice(2);
 const BATCH = 10;
 const author = samplePeer(1);
 const messagesOf = (first: number) =>
   Array.from({ length: BATCH }, (_, at) => publicMessage(author, first + at));
-const say = (line: string): void => {
+const print = (line: string): void => {
   process.stdout.write(`${line}\n`);
 };
 
@@ -22,7 +22,7 @@ for (let first = 0; first < Number(from); first += BATCH) {
   const ids = messagesOf(first).map(({ header }) => header.message_id);
   missing += (await store.missingOf(ids)).length;
 }
-say(`found ${(await store.counts()).messages} ${missing}`);
+print(`found ${(await store.counts()).messages} ${missing}`);
 
 const keys = { [author.id]: Buffer.from(author.publicKey).toString('hex') };
 for (let first = Number(from); ; first += BATCH) {
@@ -32,6 +32,6 @@ for (let first = Number(from); ; first += BATCH) {
     store.nextSeq(),
     store.settle({ nowMs, keys, verified, quarantined: [], rejected: [] }),
   ]);
-  say(`number ${seq}`);
-  say(`stored ${first + BATCH}`);
+  print(`number ${seq}`);
+  print(`stored ${first + BATCH}`);
 }

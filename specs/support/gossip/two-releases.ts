@@ -30,9 +30,9 @@ const hears = (peer, text: string) => {
 /** Sends a message, and waits until it is read and its receipt is back. */
 async function exchange(from, to, request) {
   await from.send(request);
-  const heard = await hears(to, request.text);
+  const received = await hears(to, request.text);
   await until(async () => (await find(from, request.text)).deliveries[0].arrivedAt);
-  return heard;
+  return received;
 }
 
 for (const [name, { startRelay }] of Object.entries(releases)) {

@@ -186,10 +186,10 @@ export interface SampleMesh extends MeshSource {
 /** `hello` runs; its newest deployment was reverted, for a reason with the last words of a process. */
 export function sampleMesh(): SampleMesh {
   const fake = createFakeMesh();
-  const said = sampleMessages();
+  const messages = sampleMessages();
   return {
     fake,
-    said,
+    said: messages,
     info: () => fake.info(),
     rollback: (app, generation) => fake.rollback(app, generation),
     apps: async () => (await fake.apps()).map(withReverted),
@@ -210,7 +210,7 @@ export function sampleMesh(): SampleMesh {
       certificate('hello-3', -1.5 * HOUR_MS, 'expired'),
       certificate('hello-4', 20.5 * HOUR_MS, 'refused'),
     ],
-    messages: async () => said.slice(),
+    messages: async () => messages.slice(),
     peers: async () => [
       {
         peer: 'ab'.repeat(32),

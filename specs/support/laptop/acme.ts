@@ -63,8 +63,8 @@ export async function startPebble(laptop: System, server: string, validSeconds =
   for (const { stdout, stderr } of children) for (const one of [stdout, stderr]) one?.resume();
   const ask = async (path: string): Promise<string> => {
     const curl = laptop.spawn('curl', '-sk', `https://${laptop.address}:${path}`);
-    const said = (await curl.stdout?.setEncoding('utf8').toArray()) ?? [];
-    return said.join('');
+    const output = (await curl.stdout?.setEncoding('utf8').toArray()) ?? [];
+    return output.join('');
   };
   await until(async () => (await ask('15000/roots/0')).includes('BEGIN CERTIFICATE'), 'pebble');
   writeFileSync(join(laptop.root, 'etc/ssl/authority.pem'), await ask('15000/roots/0'));

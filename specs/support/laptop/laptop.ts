@@ -222,9 +222,9 @@ export async function boot(name: string, address: string, options: SystemOptions
       stdio: ['ignore', 'pipe', 'pipe'],
     },
   );
-  let said = '';
+  let output = '';
   for (const stream of [nspawn.stdout, nspawn.stderr])
-    stream.setEncoding('utf8').on('data', (text: string) => (said += text));
+    stream.setEncoding('utf8').on('data', (text: string) => (output += text));
   const ended = once(nspawn, 'exit');
   let pid = '';
   const inside = (...args: string[]): string[] => ['--target', pid, '--all', ...args];
@@ -251,11 +251,11 @@ export async function boot(name: string, address: string, options: SystemOptions
   try {
     await until(
       () => {
-        if (nspawn.exitCode !== null) throw new Error(said);
+        if (nspawn.exitCode !== null) throw new Error(output);
         pid = systemdBelow(nspawn.pid) ?? '';
         return pid !== '';
       },
-      () => `${name} starts: ${said}`,
+      () => `${name} starts: ${output}`,
     );
     await until(
       async () => /running|degraded/.test((await sh('systemctl is-system-running')).stdout),
@@ -274,13 +274,13 @@ export async function boot(name: string, address: string, options: SystemOptions
     /** The same, for one that goes on: resolves with its first line. It ends with the system. */
     async firstLine(line) {
       const child = start(line, 'root', '');
-      let said = '';
-      child.stdout.on('data', (bytes: Buffer) => (said += bytes.toString()));
+      let output = '';
+      child.stdout.on('data', (bytes: Buffer) => (output += bytes.toString()));
       let isOver = false;
       void child.finally(() => (isOver = true));
-      await until(() => said.includes('\n') || isOver, `${line} says something`);
-      if (!said.includes('\n')) throw new Error(`${line}: ${(await child).stderr}`);
-      return said.split('\n')[0] ?? '';
+      await until(() => output.includes('\n') || isOver, `${line} says something`);
+      if (!output.includes('\n')) throw new Error(`${line}: ${(await child).stderr}`);
+      return output.split('\n')[0] ?? '';
     },
     /** The same as `sh`; what it prints. Throws with its stderr where it fails. */
     async ok(line, options) {

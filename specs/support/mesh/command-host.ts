@@ -31,18 +31,18 @@ export function startCommandHost(cwd: string) {
 
 async function main(): Promise<void> {
   const { runCli } = await import('../../../runtime/cli/program.ts');
-  let said = { stdout: '', stderr: '' };
+  let output = { stdout: '', stderr: '' };
   for (const name of ['stdout', 'stderr'])
     process[name].write = (text) => {
-      said[name] += String(text);
+      output[name] += String(text);
       return true;
     };
   const run = async (args: readonly string[]): Promise<void> => {
-    said = { stdout: '', stderr: '' };
+    output = { stdout: '', stderr: '' };
     const exitCode = await runCli(args);
     // Each run listens anew.
     for (const stream of [process.stdout, process.stderr]) stream.removeAllListeners('error');
-    process.send?.({ exitCode, ...said });
+    process.send?.({ exitCode, ...output });
   };
   process.on('message', (args) => void run(args as readonly string[]));
 }

@@ -61,11 +61,11 @@ export async function end(child: ChildProcess, signal: NodeJS.Signals): Promise<
 
 /** Gathers the stderr of a child from now on. The result waits for a text in it, and gives all so far. */
 export function watchStderr(child: ChildProcess): (wanted: string) => Promise<string> {
-  let said = '';
-  child.stderr.setEncoding('utf8').on('data', (piece) => (said += piece));
+  let output = '';
+  child.stderr.setEncoding('utf8').on('data', (piece) => (output += piece));
   return async (wanted) => {
-    const what = () => `"${wanted}" in: ${said}`;
-    await untilPrinted(child, () => said.includes(wanted), what);
-    return said;
+    const what = () => `"${wanted}" in: ${output}`;
+    await untilPrinted(child, () => output.includes(wanted), what);
+    return output;
   };
 }

@@ -18,7 +18,7 @@ const dataOf = (_: string, value: unknown): unknown =>
 export async function keysFoundIn(
   home: string,
   mesh: Mesh,
-  told: readonly unknown[],
+  outputs: readonly unknown[],
 ): Promise<readonly string[]> {
   const { instances } = homePaths(home);
   const canaries = new Map<string, string>();
@@ -59,7 +59,7 @@ export async function keysFoundIn(
     for (const name of role === 'active' ? ['cmdline', 'environ'] : [])
       places.set(`/proc/${pid}/${name}`, readFileSync(`/proc/${pid}/${name}`, 'latin1'));
   places.set('the tree', JSON.stringify(await mesh.describe()));
-  for (const [at, entry] of told.entries())
+  for (const [at, entry] of outputs.entries())
     places.set(`entry ${at}`, JSON.stringify(entry, dataOf));
   places.set('the certificates', JSON.stringify(await mesh.certificates()));
   places.set('the metrics', await mesh.metrics());

@@ -24,7 +24,7 @@ interface Load {
   readonly failures: readonly string[];
 }
 
-export type LabMachine = ReturnType<typeof machineOf>;
+export type LabServer = ReturnType<typeof serverOf>;
 
 export type Lab = ReturnType<typeof openLab>;
 
@@ -40,7 +40,7 @@ function addNamespace(prefix: string, name: string, port: string, address: strin
   ip('-n', name, 'link', 'set', 'eth0', 'up');
 }
 
-function machineOf(prefix: string, index: number, folder: string, diskMb?: number) {
+function serverOf(prefix: string, index: number, folder: string, diskMb?: number) {
   const [name, port, address] = [`${prefix}-${index}`, `v${index}`, `10.77.0.${index}`];
   addNamespace(prefix, name, port, address);
   const disk = diskMb === undefined ? folder : `${folder}/disk-${index}`;
@@ -98,17 +98,17 @@ function machineOf(prefix: string, index: number, folder: string, diskMb?: numbe
     /** Starts `mesh` with these arguments, and resolves when it serves. */
     async up(...args) {
       const child = start(program, ...args);
-      let said = '';
+      let output = '';
       child.stderr?.setEncoding('utf8').on('data', (text: string) => {
-        said += text;
+        output += text;
         log += text.replaceAll(/^(?=.)/gm, `${new Date().toISOString()} `);
       });
       await untilPrinted(
         child,
-        () => said.includes('The mesh serves at') || child.exitCode !== null,
-        () => `${name} serves: ${said}`,
+        () => output.includes('The mesh serves at') || child.exitCode !== null,
+        () => `${name} serves: ${output}`,
       );
-      if (child.exitCode !== null) throw new Error(said);
+      if (child.exitCode !== null) throw new Error(output);
     },
     /** What each `mesh up` there has said, with the time of each line. */
     log: () => log,
@@ -147,36 +147,36 @@ function machineOf(prefix: string, index: number, folder: string, diskMb?: numbe
 }
 
 async function outputOf(child: ChildProcess): Promise<string> {
-  let [said, why] = ['', ''];
-  child.stdout?.setEncoding('utf8').on('data', (text: string) => (said += text));
+  let [output, why] = ['', ''];
+  child.stdout?.setEncoding('utf8').on('data', (text: string) => (output += text));
   child.stderr?.setEncoding('utf8').on('data', (text: string) => (why += text));
   const [exitCode] = (await once(child, 'close')) as [number | null];
   if (exitCode !== 0) throw new Error(why);
-  return said;
+  return output;
 }
 
 function loadOf(child: ChildProcess): () => Promise<Load> {
-  let said = '';
-  child.stdout?.setEncoding('utf8').on('data', (text: string) => (said += text));
+  let output = '';
+  child.stdout?.setEncoding('utf8').on('data', (text: string) => (output += text));
   const ended = once(child, 'close');
   return async () => {
     child.kill('SIGTERM');
     await ended;
-    return JSON.parse(said) as Load;
+    return JSON.parse(output) as Load;
   };
 }
 
 function followed(child: ChildProcess) {
-  let said = '';
+  let output = '';
   for (const stream of [child.stdout, child.stderr])
-    stream?.setEncoding('utf8').on('data', (text: string) => (said += text));
+    stream?.setEncoding('utf8').on('data', (text: string) => (output += text));
   return {
     /** Resolves when it has printed that. */
     says: (text) =>
       untilPrinted(
         child,
-        () => said.includes(text),
-        () => `"${text}" in: ${said}`,
+        () => output.includes(text),
+        () => `"${text}" in: ${output}`,
       ),
     [Symbol.dispose]: () => void child.kill('SIGTERM'),
   };
@@ -217,7 +217,7 @@ const commandOf = (pid: string): string =>
   orNull(() => readFileSync(`/proc/${pid}/cmdline`, 'latin1')) ?? '';
 
 /** Makes one mesh of them, named as given; each is started with `options`. */
-export async function joinMachines(
+export async function joinServers(
   { machines: [first, ...others] }: Lab,
   [name = '', ...names]: readonly string[],
   ...options: string[]
@@ -225,9 +225,9 @@ export async function joinMachines(
   if (first === undefined) return;
   await first.up('up', '--address', first.address, '--name', name, ...options);
   await Promise.all(
-    others.map((machine, at) => {
+    others.map((server, at) => {
       const [, ...command] = first.mesh('invite').trim().split(' ');
-      return machine.up(...command, '--name', names[at] ?? '', ...options);
+      return server.up(...command, '--name', names[at] ?? '', ...options);
     }),
   );
   const isReady = (): boolean => {
@@ -245,9 +245,9 @@ export function openLab(size: number, { diskMb }: { diskMb?: number } = {}) {
   ip('-n', prefix, 'link', 'add', 'br0', 'type', 'bridge');
   ip('-n', prefix, 'link', 'set', 'br0', 'up');
   const names = Array.from({ length: size }, (_, index) => `${prefix}-${index + 1}`);
-  const machines = names.map((_, index) => machineOf(prefix, index + 1, folder.path, diskMb));
+  const servers = names.map((_, index) => serverOf(prefix, index + 1, folder.path, diskMb));
   return {
-    machines,
+    machines: servers,
     /** The network namespace of the bridge. */
     bridge: prefix,
     folder: folder.path,
@@ -255,7 +255,7 @@ export function openLab(size: number, { diskMb }: { diskMb?: number } = {}) {
       for (const name of names)
         await until(() => killIn(name, '') === 0, `every process of ${name} has ended`);
       for (const name of [...names, prefix]) ip('netns', 'del', name);
-      if (diskMb !== undefined) execFileSync('umount', ['-l', ...machines.map(({ disk }) => disk)]);
+      if (diskMb !== undefined) execFileSync('umount', ['-l', ...servers.map(({ disk }) => disk)]);
       folder[Symbol.dispose]();
     },
   };

@@ -14,7 +14,7 @@ const agent = new Agent({ keepAlive: true, maxSockets: 4 });
 const answers: Record<string, number> = {};
 const failures: string[] = [];
 let isOver = false;
-let begun = 0;
+let started = 0;
 
 const request = (): Promise<void> =>
   new Promise((resolve) => {
@@ -39,10 +39,10 @@ const request = (): Promise<void> =>
 process.once('SIGTERM', () => (isOver = true));
 await Promise.all(
   Array.from({ length: 4 }, async () => {
-    while (!isOver || begun < Number(least)) {
-      begun++;
+    while (!isOver || started < Number(least)) {
+      started++;
       await request();
-      if (performance.now() > FLAT_OUT_MS && begun >= Number(least)) await wait(PAUSE_MS);
+      if (performance.now() > FLAT_OUT_MS && started >= Number(least)) await wait(PAUSE_MS);
     }
   }),
 );

@@ -15,7 +15,7 @@ import { fileURLToPath } from 'node:url';
 import { connectControl } from '../../../runtime/mesh/control/client.ts';
 import { seeded } from '../seeded.ts';
 import { until } from '../until.ts';
-import { joinMachines, openLab, type LabMachine } from './lab.ts';
+import { joinServers, openLab, type LabServer } from './lab.ts';
 
 const VISITORS = fileURLToPath(new URL('visitors.ts', import.meta.url));
 const NAMES = ['alpha', 'beta', 'gamma'];
@@ -44,11 +44,11 @@ const APPS = {
 export async function openWeek(seed: number) {
   const fraction = seeded(seed);
   const lab = openLab(4, { diskMb: 400 });
-  const machines = lab.machines.slice(0, 3);
+  const servers = lab.machines.slice(0, 3);
   const outside = lab.machines[3];
-  const nameOf = (machine: LabMachine): string => NAMES[machines.indexOf(machine)];
+  const nameOf = (server: LabServer): string => NAMES[servers.indexOf(server)];
   const pick = <One>(all: readonly One[]): One => all[Math.floor(fraction() * all.length)];
-  const controlOf = ({ home }: LabMachine) => connectControl(home);
+  const controlOf = ({ home }: LabServer) => connectControl(home);
   /** When a machine could not be reached. */
   const outages = [];
   /** How long the commands took to say what had happened. */
@@ -57,18 +57,18 @@ export async function openWeek(seed: number) {
   let backedUpMs = 0;
   let version = 0;
 
-  const deploy = (machine: LabMachine, app: string, ...flags: string[]): Promise<string> => {
+  const deploy = (server: LabServer, app: string, ...flags: string[]): Promise<string> => {
     const [manifest, code] = APPS[app];
     const folder = join(lab.folder, app);
     const runtime = { command: 'node', args: ['{dir}/main.js'] };
     mkdirSync(folder, { recursive: true });
     writeFileSync(join(folder, 'main.js'), `${code}\n// ${++version}`);
     writeFileSync(join(folder, 'mesh.json'), JSON.stringify({ ...manifest, runtime }));
-    return machine.start('run', app, folder, ...flags);
+    return server.start('run', app, folder, ...flags);
   };
 
-  const isWell = async (machine: LabMachine): Promise<boolean> => {
-    const control = controlOf(machine);
+  const isWell = async (server: LabServer): Promise<boolean> => {
+    const control = controlOf(server);
     const [all, apps] = await Promise.all([control.machines(), control.apps()]);
     return (
       all.every((one) => one.state === 'alive' && one.isVoter && one.problems.length === 0) &&
@@ -76,13 +76,13 @@ export async function openWeek(seed: number) {
     );
   };
   const allWell = async (): Promise<void> => {
-    for (const machine of machines)
-      await until(() => isWell(machine), `${nameOf(machine)} says that all is well`);
+    for (const server of servers)
+      await until(() => isWell(server), `${nameOf(server)} says that all is well`);
   };
 
-  /** Until `witness` says so of `machine`. */
-  async function noticed(witness: LabMachine, machine: LabMachine, what: RegExp, sinceMs: number) {
-    const name = nameOf(machine);
+  /** Until `witness` says so of `server`. */
+  async function noticed(witness: LabServer, server: LabServer, what: RegExp, sinceMs: number) {
+    const name = nameOf(server);
     await until(
       async () => {
         const row = (await controlOf(witness).machines()).find((one) => one.name === name);
@@ -95,19 +95,19 @@ export async function openWeek(seed: number) {
     delays.push({ day: diary.at(-1), ms: Date.now() - sinceMs });
   }
 
-  async function away(machine: LabMachine, work: (sinceMs: number) => Promise<unknown>) {
-    const outage = { address: machine.address, fromMs: Date.now(), toMs: Infinity };
+  async function away(server: LabServer, work: (sinceMs: number) => Promise<unknown>) {
+    const outage = { address: server.address, fromMs: Date.now(), toMs: Infinity };
     outages.push(outage);
     await work(outage.fromMs);
     await allWell();
     outage.toMs = Date.now();
   }
 
-  const replaced = (witness: LabMachine, machine: LabMachine): Promise<void> =>
+  const replaced = (witness: LabServer, server: LabServer): Promise<void> =>
     until(
       async () => {
         const row = (await controlOf(witness).machines()).find(
-          (one) => one.name === nameOf(machine),
+          (one) => one.name === nameOf(server),
         );
         const { state } = await controlOf(witness).status('mailer');
         return row.nodes.length === 0 && state === 'running';
@@ -115,54 +115,54 @@ export async function openWeek(seed: number) {
       `${diary.at(-1)}: what ran there runs elsewhere`,
     );
 
-  const powerOff = async (machine: LabMachine): Promise<void> => {
-    machine.plug(false);
-    await until(() => machine.kill('') === 0);
+  const powerOff = async (server: LabServer): Promise<void> => {
+    server.plug(false);
+    await until(() => server.kill('') === 0);
   };
 
   const mishaps = {
-    cut: (machine: LabMachine, witness: LabMachine) =>
-      away(machine, async (sinceMs) => {
-        machine.plug(false);
+    cut: (server: LabServer, witness: LabServer) =>
+      away(server, async (sinceMs) => {
+        server.plug(false);
         await Promise.all([
-          noticed(witness, machine, /is unreachable/, sinceMs),
-          noticed(machine, machine, /is isolated/, sinceMs),
+          noticed(witness, server, /is unreachable/, sinceMs),
+          noticed(server, server, /is isolated/, sinceMs),
         ]);
-        await replaced(witness, machine);
-        machine.plug(true);
+        await replaced(witness, server);
+        server.plug(true);
       }),
-    plug: (machine: LabMachine, witness: LabMachine) =>
-      away(machine, async (sinceMs) => {
-        await powerOff(machine);
-        await noticed(witness, machine, /is unreachable/, sinceMs);
-        await replaced(witness, machine);
+    plug: (server: LabServer, witness: LabServer) =>
+      away(server, async (sinceMs) => {
+        await powerOff(server);
+        await noticed(witness, server, /is unreachable/, sinceMs);
+        await replaced(witness, server);
         await deploy(witness, 'web');
-        machine.plug(true);
-        await machine.up('up');
+        server.plug(true);
+        await server.up('up');
       }),
-    reboot: (machine: LabMachine) =>
-      away(machine, async () => {
-        await powerOff(machine);
-        machine.plug(true);
-        await machine.up('up');
+    reboot: (server: LabServer) =>
+      away(server, async () => {
+        await powerOff(server);
+        server.plug(true);
+        await server.up('up');
       }),
-    async 'full disk'(machine: LabMachine, witness: LabMachine) {
-      const file = join(machine.disk, 'ballast');
-      const { bavail, bsize } = statfsSync(machine.disk);
+    async 'full disk'(server: LabServer, witness: LabServer) {
+      const file = join(server.disk, 'ballast');
+      const { bavail, bsize } = statfsSync(server.disk);
       // Others write meanwhile, and take the rest.
       execFileSync('fallocate', ['-l', String(bavail * bsize - 2 ** 20), file]);
       execFileSync('sh', ['-c', 'cat /dev/zero >> "$0" 2> /dev/null; true', file]);
-      await noticed(witness, machine, /is full/, Date.now());
+      await noticed(witness, server, /is full/, Date.now());
       // It is refused where it needs that machine.
       await Promise.allSettled([deploy(witness, 'web')]);
       rmSync(file);
     },
-    upgrade: (machine: LabMachine) => machine.start('upgrade'),
-    deployment: (machine: LabMachine) => deploy(machine, pick(['web', 'shop'])),
+    upgrade: (server: LabServer) => server.start('upgrade'),
+    deployment: (server: LabServer) => deploy(server, pick(['web', 'shop'])),
   };
 
   const linesOf = (app: string, word: string) =>
-    machines.flatMap(({ home }) => {
+    servers.flatMap(({ home }) => {
       const folder = join(home, 'logs', app);
       return (existsSync(folder) ? readdirSync(folder) : [])
         .filter((file) => file.endsWith('.log'))
@@ -171,72 +171,72 @@ export async function openWeek(seed: number) {
         .filter((times) => times.length > 0);
     });
   const ordersIn = (): Set<string> =>
-    new Set(machines[0].get('/shop/orders').match(/^\d+(?=;)/gm) ?? []);
+    new Set(servers[0].get('/shop/orders').match(/^\d+(?=;)/gm) ?? []);
 
   let visitors;
-  let said;
+  let output;
   const week = {
     diary,
     /** What each machine shows now, and the end of its log. */
     async explain(): Promise<string> {
-      const parts = machines.map(async (machine) => {
+      const parts = servers.map(async (server) => {
         const answers = [['node', 'ls'], ['status'], ['ps']].map((args) =>
-          machine.start(...args).catch((error) => error.message),
+          server.start(...args).catch((error) => error.message),
         );
-        const log = machine.log().split('\n').slice(-LOG_LINES).join('\n');
-        return [`--- ${nameOf(machine)}`, ...(await Promise.all(answers)), log].join('\n');
+        const log = server.log().split('\n').slice(-LOG_LINES).join('\n');
+        return [`--- ${nameOf(server)}`, ...(await Promise.all(answers)), log].join('\n');
       });
       return [...diary, ...(await Promise.all(parts))].join('\n');
     },
     /** Copies the state folders and whole logs to there. */
     keep(folder: string) {
       mkdirSync(folder, { recursive: true });
-      for (const machine of machines) {
-        writeFileSync(join(folder, `${nameOf(machine)}.log`), machine.log());
-        spawnSync('cp', ['-a', machine.home, join(folder, nameOf(machine))]);
+      for (const server of servers) {
+        writeFileSync(join(folder, `${nameOf(server)}.log`), server.log());
+        spawnSync('cp', ['-a', server.home, join(folder, nameOf(server))]);
       }
     },
 
     async begin() {
-      await joinMachines({ machines }, NAMES, '--listen', ':80');
-      await deploy(machines[0], 'billing');
+      await joinServers({ machines: servers }, NAMES, '--listen', ':80');
+      await deploy(servers[0], 'billing');
       await Promise.all([
-        deploy(machines[0], 'web', '--min', '3', '--host', 'web.example.com'),
-        deploy(pick(machines), 'shop', '--host', 'shop.example.com'),
-        deploy(machines[0], 'mailer'),
+        deploy(servers[0], 'web', '--min', '3', '--host', 'web.example.com'),
+        deploy(pick(servers), 'shop', '--host', 'shop.example.com'),
+        deploy(servers[0], 'mailer'),
       ]);
       await allWell();
       const [program, ...args] = [...outside.inside, process.execPath, VISITORS];
-      const addresses = machines.map(({ address }) => address);
+      const addresses = servers.map(({ address }) => address);
       visitors = spawn(program, [...args, ...addresses], { stdio: ['ignore', 'pipe', 'inherit'] });
-      said = text(visitors.stdout);
+      output = text(visitors.stdout);
     },
 
     async day(number: number, isLast: boolean) {
       const mishap = pick(Object.keys(mishaps));
-      const machine = pick(machines);
-      diary.push(`day ${number} at ${new Date().toISOString()}: ${mishap} of ${nameOf(machine)}`);
-      await mishaps[mishap](machine, pick(machines.filter((one) => one !== machine)));
+      const server = pick(servers);
+      diary.push(`day ${number} at ${new Date().toISOString()}: ${mishap} of ${nameOf(server)}`);
+      await mishaps[mishap](server, pick(servers.filter((one) => one !== server)));
       await allWell();
       if (number % BACKUP_DAYS !== 0 && !isLast) return;
       const beganMs = Date.now();
-      await machines[0].feed('a week of bad days', 'backup', join(lab.folder, 'backups'));
+      await servers[0].feed('a week of bad days', 'backup', join(lab.folder, 'backups'));
       backedUpMs = beganMs;
     },
 
     /** What must be empty, and what shows that something was looked at. */
     async end() {
       visitors.kill('SIGTERM');
-      const { answers, failures, orders } = JSON.parse(await said);
-      const all = await controlOf(machines[0]).machines();
+      const { answers, failures, orders } = JSON.parse(await output);
+      const all = await controlOf(servers[0]).machines();
       const { address: ofShop } = all.find(({ data }) => data.length > 0);
       const wasAway = (address: string, { fromMs, toMs }): boolean =>
         outages.some((one) => one.address === address && toMs >= one.fromMs && fromMs <= one.toMs);
-      const isAtLostMachine = (one): boolean => wasAway(one.address, one);
+      const isAtLostServer = (one): boolean => wasAway(one.address, one);
       const isExcused = (one): boolean =>
-        isAtLostMachine(one) || (one.app === 'shop' && wasAway(ofShop, one));
+        isAtLostServer(one) || (one.app === 'shop' && wasAway(ofShop, one));
       const kept = ordersIn();
-      await machines[0].start('restore', '--app', 'shop');
+      await servers[0].start('restore', '--app', 'shop');
       const restored = ordersIn();
       const minutes = linesOf('billing', 'minute').flat();
       const spans = linesOf('mailer', 'tick').toSorted((a, b) => a[0] - b[0]);
@@ -250,7 +250,7 @@ export async function openWeek(seed: number) {
         },
         counts: {
           answers,
-          failedWithoutShop: failures.filter((one) => !isAtLostMachine(one)).length,
+          failedWithoutShop: failures.filter((one) => !isAtLostServer(one)).length,
           orders: orders.length,
           jobs: minutes.length,
           workers: spans.length,

@@ -1,6 +1,6 @@
 /** The shortest paths of a graph that together take every transition of its chart. */
 import type { AnyMachineSnapshot, AnyStateMachine, EventObject } from 'xstate';
-import { chartTransitions } from './noting.ts';
+import { chartTransitions } from './recording-transitions.ts';
 import {
   exploreMachine,
   type EdgePath,

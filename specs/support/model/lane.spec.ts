@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { fromPromise, setup } from 'xstate';
 import { unbound } from '../../../machines/kernel/unbound.ts';
 import { typesOf } from '../supervised.ts';
-import { chartTransitions } from './noting.ts';
+import { chartTransitions } from './recording-transitions.ts';
 import type { Gates } from './gates.ts';
 import { Lane } from './lane.ts';
 import { exploreMachine } from '../../../runtime/charts/testing/model-paths.ts';

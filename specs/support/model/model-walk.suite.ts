@@ -12,7 +12,7 @@ import {
   type EdgePath,
   type ModelOptions,
 } from '../../../runtime/charts/testing/model-paths.ts';
-import { chartTransitions } from './noting.ts';
+import { chartTransitions } from './recording-transitions.ts';
 import { Lane, type WalkOptions } from './lane.ts';
 
 export interface ModelWalkOptions<TMachine extends AnyStateMachine> extends WalkOptions<

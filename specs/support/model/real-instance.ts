@@ -10,7 +10,7 @@ import { stateText } from '../../../supervisor/describe.ts';
 import { instanceRecord } from '../../../runtime/charts/models/workload-samples.ts';
 import { leavesAt, type Chosen } from './covering-paths.ts';
 import { Gates } from './gates.ts';
-import { noting } from './noting.ts';
+import { recordingTransitions } from './recording-transitions.ts';
 import { RealWorld } from './real-world.ts';
 import { until } from '../until.ts';
 
@@ -147,7 +147,7 @@ class RealInstance implements AsyncDisposable {
       },
       delays: Object.fromEntries(DELAYS.map((name) => [name, isDue(name)])),
     });
-    const logic = noting(
+    const logic = recordingTransitions(
       bound,
       (name) => {
         this.took.add(name);

@@ -19,7 +19,7 @@ import { SLOT, assignment } from '../../../runtime/charts/models/workload-sample
 import { leavesAt, type Chosen } from './covering-paths.ts';
 import { Gates } from './gates.ts';
 
-import { noting } from './noting.ts';
+import { recordingTransitions } from './recording-transitions.ts';
 import { RealWorld } from './real-world.ts';
 import { until } from '../until.ts';
 import { suffixOf } from '../../../runtime/charts/models/workload-models.ts';
@@ -148,14 +148,14 @@ class RealPair implements AsyncDisposable {
         fabric: this.#held(),
         random: { ...systemRandom, hex: (bytes) => this.#hex(bytes) },
       },
-      noting(instances, (name) => this.#taken.instance.add(name)),
+      recordingTransitions(instances, (name) => this.#taken.instance.add(name)),
     );
     const due = (name: string) => (): number =>
       this.due.some((event) => event?.type.startsWith(`xstate.after.${name}.`))
         ? SOON_MS
         : NEVER_MS;
     const delays = Object.fromEntries(DELAYS.map((name) => [name, due(name)]));
-    const logic = noting(
+    const logic = recordingTransitions(
       pairs.provide({ delays }),
       (name) => {
         this.took.add(name);

@@ -5,7 +5,7 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { LIBRARY } from '../apps/office.ts';
-import { copyTicketShop, install } from '../cluster/shop-folder.ts';
+import { copyTicketShop, install } from '../keyed/shop-folder.ts';
 import { buildImage } from '../images.ts';
 import { put } from '../scratch.ts';
 import { REAL_FILE_TIMES } from '../shifted-clock.ts';

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { expect } from 'vitest';
 import { MESSAGES_PER_HOUR } from '../../../runtime/mesh/alerts/delivery-retry.ts';
 import { eventually, until } from '../until.ts';
-import { calmly } from './calmly.ts';
+import { pollUntil } from './poll-until.ts';
 import type { Tools } from './month.ts';
 import type { Computer } from './systems.ts';
 import { controlOf } from './truth.ts';
@@ -14,19 +14,19 @@ const LOSABLE = ['uploads', 'wiki', 'gallery'];
 const LOCKS =
   "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND classid = 0 AND objid = 1";
 
-const usersOn = async (machine: Computer): Promise<string[]> =>
-  JSON.parse(await machine.ok('mesh access ls --json')).map(({ name }) => name);
+const usersOn = async (server: Computer): Promise<string[]> =>
+  JSON.parse(await server.ok('mesh access ls --json')).map(({ name }) => name);
 
 /** The recovery messages that a server keeps for its next summary, because it has reached its hourly limit. */
-async function heldBackOn(machine: Computer) {
-  const { paces, episodes } = JSON.parse(await machine.ok('cat /var/lib/mesh/notices.json'));
+async function heldBackOn(server: Computer) {
+  const { paces, episodes } = JSON.parse(await server.ok('cat /var/lib/mesh/notices.json'));
   const isLimited = Object.values(paces).some(({ sentMs }) => sentMs.length >= MESSAGES_PER_HOUR);
   return isLimited ? episodes.map(({ end, endedMs }) => ({ text: end, ended: endedMs })) : [];
 }
 
 /** `isReplaced`: the successor gets its name, after the alerts. Otherwise it is removed at once. */
 export async function serverDies(tools: Tools, isReplaced: boolean): Promise<void> {
-  const { office, books, pick, nameOf, outage, isTold } = tools;
+  const { office, books, pick, nameOf, outage, isTold: isAlerted } = tools;
   const { members, laptop, starting, away, spare: successor } = office;
   const old = isReplaced ? books.keeper : tools.any();
   const name = nameOf(old);
@@ -48,16 +48,16 @@ export async function serverDies(tools: Tools, isReplaced: boolean): Promise<voi
   const psql = `psql -XAt postgres://app@127.0.0.1:$(cat /var/lib/mesh/services/db)/postgres`;
   const locks = () => other.ok(`${psql} -c "${LOCKS}"`);
   await old.ok(`systemd-run ${psql} -c 'SELECT pg_advisory_lock(1)' -c '\\! sleep infinity'`);
-  await calmly(async () => (await locks()) === '1', 'the lock is held');
+  await pollUntil(async () => (await locks()) === '1', 'the lock is held');
   await old.ok('systemd-run mesh job run audit');
   const lastAudit = async () => (await control.job('audit')).runs[0];
-  await calmly(async () => (await lastAudit()).endedAt === null, 'the audit runs');
+  await pollUntil(async () => (await lastAudit()).endedAt === null, 'the audit runs');
   const audit = await lastAudit();
   const billed = (await control.job('billing')).runs.slice(0, 20).map(({ instance }) => instance);
   const users = await usersOn(other);
   await office.on(old, 'ssh-keygen -q -t ed25519 -N "" -f guest');
   await office.on(old, 'mesh access add guest.pub --name guest --app site');
-  await calmly(async () => (await usersOn(other)).includes('guest'), 'the guest is known');
+  await pollUntil(async () => (await usersOn(other)).includes('guest'), 'the guest is known');
 
   const generationOf = async () => (await control.status('chat')).plan.generation;
   const generation = await generationOf();
@@ -70,7 +70,7 @@ export async function serverDies(tools: Tools, isReplaced: boolean): Promise<voi
   await books.keeper.ok(`systemd-run -u backups -G -p Restart=always mesh backup`);
   await until(() => vaultLocks().length > 0, 'a backup holds its lock');
 
-  const { notices } = await office.tell();
+  const { notices: alerts } = await office.tell();
   const diedMs = Date.now();
   await outage([old], await tools.appsOn(old), async () => {
     await tools.powerOff(old);
@@ -79,14 +79,15 @@ export async function serverDies(tools: Tools, isReplaced: boolean): Promise<voi
     await eventually(async () => expect(await other.ok('mesh node ls')).toMatch(/silent/));
     await deployed;
     if (isReplaced) {
-      await isTold('machine', new RegExp(`^${name} is unreachable`), notices.length);
-      for (const app of lost) await isTold('crash', new RegExp(`^${app} is down`), notices.length);
+      await isAlerted('machine', new RegExp(`^${name} is unreachable`), alerts.length);
+      for (const app of lost)
+        await isAlerted('crash', new RegExp(`^${app} is down`), alerts.length);
     }
-    await calmly(async () => (await locks()) === '0', "the dead server's connection is closed");
+    await pollUntil(async () => (await locks()) === '0', "the dead server's connection is closed");
 
     let removal;
     // On a busy computer, both remaining etcd members can stall for longer than the command waits.
-    await calmly(async () => {
+    await pollUntil(async () => {
       removal = await office.try(other, `node ${isReplaced ? 'replace' : 'rm'} ${name} 2>&1`);
       return !removal.stdout.includes('MESH_ERR_FABRIC_UNAVAILABLE');
     }, 'the others have a quorum');
@@ -111,10 +112,10 @@ export async function serverDies(tools: Tools, isReplaced: boolean): Promise<voi
   await office.allHaveCertificates();
   await office.balance();
 
-  for (const machine of office.serving())
+  for (const server of office.serving())
     await eventually(async () => {
-      const witness = controlOf(machine);
-      expect(await usersOn(machine)).toEqual(users);
+      const witness = controlOf(server);
+      expect(await usersOn(server)).toEqual(users);
       expect((await witness.job('audit')).runs[0]).toMatchObject({
         instance: audit.instance,
         endedAt: expect.any(String),
@@ -127,10 +128,10 @@ export async function serverDies(tools: Tools, isReplaced: boolean): Promise<voi
         schedule: expect.any(String),
       });
     });
-  const { machine: keeper } = await control.backupStatus();
-  books.keeper = keeper === null ? other : members.get(keeper);
+  const { machine: backupServer } = await control.backupStatus();
+  books.keeper = backupServer === null ? other : members.get(backupServer);
   await tools.backUp();
-  await calmly(async () => vaultLocks().length === 0, 'no lock is left in the vault');
+  await pollUntil(async () => vaultLocks().length === 0, 'no lock is left in the vault');
   await eventually(async () => {
     const held = await Promise.all(office.serving().map(heldBackOn));
     // The recovery from an earlier power cut may still have been pending.

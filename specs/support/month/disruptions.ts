@@ -7,7 +7,7 @@ import { expect } from 'vitest';
 import { SEAT_CENTS } from '../../examples/ticket-shop/machines.ts';
 import { eventually } from '../until.ts';
 import { RENAMED } from './apps.ts';
-import { calmly } from './calmly.ts';
+import { pollUntil } from './poll-until.ts';
 import type { Tools } from './month.ts';
 import { PROJECT } from './office.ts';
 import { controlOf } from './truth.ts';
@@ -23,22 +23,22 @@ export const disruptionsOf = (tools: Tools) => {
   const { office, books, pick, any, nameOf, release } = tools;
   return {
     async 'a link breaks'() {
-      const machines = office.serving();
+      const servers = office.serving();
       const views = await controlOf(any()).machines();
       const { name } = views.find(({ data }) => data.some(({ app }) => app === 'uploads'));
       const far = office.members.get(name);
-      const near = pick(machines.filter((one) => one !== far));
-      const { notices } = await office.tell();
+      const near = pick(servers.filter((one) => one !== far));
+      const { notices: alerts } = await office.tell();
       const apps = [...(await tools.appsOn(near)), ...(await tools.appsOn(far))];
       // Requests are excused only until the link is reported, by when it must be relayed.
       await tools.excused([near, far], apps, async () => {
         // Packets to an unknown hardware address are lost without an error.
         await office.on(near, `ip neigh replace ${far.address} dev eth0 lladdr 02:00:00:00:00:99`);
-        for (const machine of machines)
-          await calmly(async () => {
-            const all = await controlOf(machine).machines();
+        for (const server of servers)
+          await pollUntil(async () => {
+            const all = await controlOf(server).machines();
             return all.flatMap(({ brokenLinks }) => brokenLinks).length === 2;
-          }, `${machine.name} reports the link`);
+          }, `${server.name} reports the link`);
       });
       const id = `relayed${books.version}`;
       await office.visit(near, 'uploads', `/put/${id}`, 'POST');
@@ -47,40 +47,40 @@ export const disruptionsOf = (tools: Tools) => {
       expect(exitCode, stdout).not.toBe(0);
       expect(stdout).toContain('cannot connect to');
       await release('web', near);
-      await tools.isTold('machine', /cannot connect to/, notices.length);
+      await tools.isTold('machine', /cannot connect to/, alerts.length);
       await office.on(near, `ip neigh del ${far.address} dev eth0`);
     },
 
     async 'a server is drained'() {
-      const machine = any();
-      const name = nameOf(machine);
-      const url = `http://${machine.address}/.well-known/mesh-health`;
+      const server = any();
+      const name = nameOf(server);
+      const url = `http://${server.address}/.well-known/mesh-health`;
       const health = () => office.laptop.ok(`curl -so /dev/null -w '%{http_code}' ${url}`);
-      const { data } = (await controlOf(machine).machines()).find(({ isHere }) => isHere);
+      const { data } = (await controlOf(server).machines()).find(({ isHere }) => isHere);
       const staying = data.map(({ app }) => app);
       const movable = async () =>
-        (await tools.appsOn(machine)).filter((app) => !staying.includes(app));
+        (await tools.appsOn(server)).filter((app) => !staying.includes(app));
       await office.mesh(any(), `node drain ${name}`);
-      await calmly(async () => (await health()) === '503', 'its health endpoint fails');
+      await pollUntil(async () => (await health()) === '503', 'its health endpoint fails');
       await eventually(async () => expect(await movable()).toEqual([]));
-      await release('site', machine);
+      await release('site', server);
       expect(await movable()).toEqual([]);
       for (const app of ['wiki', 'gallery'].filter((one) => !staying.includes(one)))
-        await expect(controlOf(machine).moveData(app, name)).rejects.toMatchObject({
+        await expect(controlOf(server).moveData(app, name)).rejects.toMatchObject({
           code: 'MESH_ERR_MACHINE_DATA',
         });
       await office.mesh(any(), `node drain ${name} --off`);
-      await calmly(async () => (await health()) === '200', 'its health endpoint passes');
+      await pollUntil(async () => (await health()) === '200', 'its health endpoint passes');
     },
 
     async 'actors crash'() {
-      for (const machine of office.serving()) {
-        const control = controlOf(machine);
+      for (const server of office.serving()) {
+        const control = controlOf(server);
         const { pid } = await control.info();
         const all = pathsBelow(await control.describe());
         const paths = Array.from({ length: CRASHES }, () => pick(all));
-        await office.on(machine, `kill -USR1 ${pid} # to crash ${paths.join(' ')}`);
-        const [ip, ...args] = [...machine.inside, process.execPath, CRASH, ...paths];
+        await office.on(server, `kill -USR1 ${pid} # to crash ${paths.join(' ')}`);
+        const [ip, ...args] = [...server.inside, process.execPath, CRASH, ...paths];
         expect(Number((await execa(ip, args)).stdout)).toBeGreaterThan(0);
         await office.allWell();
         expect((await control.info()).pid).toBe(pid);

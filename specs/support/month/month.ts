@@ -8,7 +8,7 @@ import { SEAT_CENTS, SEATS } from '../../examples/ticket-shop/machines.ts';
 import { seeded } from '../seeded.ts';
 import { eventually } from '../until.ts';
 import { writeApp } from './apps.ts';
-import { calmly } from './calmly.ts';
+import { pollUntil } from './poll-until.ts';
 import { serverDies } from './death.ts';
 import { disruptionsOf } from './disruptions.ts';
 import { INSTALL, PASSPHRASE, PROJECT, type Office } from './office.ts';
@@ -37,7 +37,7 @@ const LATE = /no reply within|not stored in time|timeout/;
 const BROKEN = {
   'a syntax error': ['chat', 'server.js', '}'],
   'a migration that fails': ['web', 'migrate.js', 'process.exit(1);'],
-  'a worker that ends': ['web', 'worker.js', 'process.exit(1);'],
+  'a worker that exits': ['web', 'worker.js', 'process.exit(1);'],
   'an error in an app with data': ['wiki', 'server.js', 'throw new Error("No such table.");'],
   'an app that never listens': [
     'prices',
@@ -56,11 +56,11 @@ export const MISHAPS = [
   'a release renames states',
   'an image is deployed',
   'a disk fills',
-  'one machine loses power',
-  'all machines lose power',
-  'certificates run out',
+  'one server loses power',
+  'all servers lose power',
+  'certificates expire',
   'the package is upgraded',
-  'somebody leaves',
+  'a user leaves',
 ];
 
 /** `days` in the order of that seed. */
@@ -72,7 +72,7 @@ export function shuffled(days: readonly string[], seed: number): string[] {
     .map(({ day }) => day);
   // The clock of etcd cannot be moved: it would refuse the certificate of a machine that joins afterwards.
   const bound = all.filter((day) => day.startsWith('a server dies'));
-  if (all.includes('certificates run out')) bound.push('certificates run out');
+  if (all.includes('certificates expire')) bound.push('certificates expire');
   const places = bound.map((day) => all.indexOf(day)).toSorted((a, b) => a - b);
   for (const [at, place] of places.entries()) all[place] = bound[at];
   return all;
@@ -113,56 +113,56 @@ function toolsOf(office: Office, seed: number) {
     keeper: undefined,
     endWatch: undefined,
   };
-  const nameOf = (machine: Computer): string => [...members].find(([, one]) => one === machine)[0];
+  const nameOf = (server: Computer): string => [...members].find(([, one]) => one === server)[0];
 
-  async function appsOn(machine: Computer): Promise<string[]> {
-    const control = controlOf(machine);
-    const [machines, instances] = await Promise.all([control.machines(), control.ps()]);
-    const { nodes } = machines.find(({ isHere }) => isHere);
+  async function appsOn(server: Computer): Promise<string[]> {
+    const control = controlOf(server);
+    const [servers, instances] = await Promise.all([control.machines(), control.ps()]);
+    const { nodes } = servers.find(({ isHere }) => isHere);
     return instances.filter(({ node }) => nodes.includes(node)).map(({ app }) => app);
   }
 
   /** Failures at these machines and of these apps are excused from now until orders are taken after `work`. */
-  async function excused(machines: Computer[], apps: string[], work: () => Promise<unknown>) {
-    const addresses = machines.map(({ address }) => address);
+  async function excused(servers: Computer[], apps: string[], work: () => Promise<unknown>) {
+    const addresses = servers.map(({ address }) => address);
     const one = { addresses, apps, fromMs: Date.now(), toMs: Number.MAX_SAFE_INTEGER };
     books.outages.push(one);
     await work();
     const ordersOf = async () => (await office.balance()).orders.placed;
     // The ticket shop has found its database and its other instances again.
     const placed = await ordersOf();
-    await calmly(async () => (await ordersOf()) > placed + 1, 'orders are taken again');
+    await pollUntil(async () => (await ordersOf()) > placed + 1, 'orders are taken again');
     one.toMs = Date.now();
   }
 
   /** The same, until all is well again. */
-  const outage = (machines: Computer[], apps: string[], work: () => Promise<unknown>) =>
-    excused(machines, apps, async () => {
+  const outage = (servers: Computer[], apps: string[], work: () => Promise<unknown>) =>
+    excused(servers, apps, async () => {
       await work();
       await office.allWell([...members.values()]);
-      for (const machine of machines) away.delete(machine);
+      for (const server of servers) away.delete(server);
     });
 
-  async function powerOff(machine: Computer): Promise<void> {
-    away.add(machine);
-    await Promise.all([machine.powerOff(), office.balance()]);
+  async function powerOff(server: Computer): Promise<void> {
+    away.add(server);
+    await Promise.all([server.powerOff(), office.balance()]);
   }
 
-  async function powerOn(machine: Computer): Promise<void> {
-    starting.add(machine);
-    await machine.powerOn();
-    await calmly(
+  async function powerOn(server: Computer): Promise<void> {
+    starting.add(server);
+    await server.powerOn();
+    await pollUntil(
       () =>
-        controlOf(machine)
+        controlOf(server)
           .info()
           .then(() => true),
-      `${machine.name} starts its mesh`,
+      `${server.name} starts its mesh`,
     );
-    starting.delete(machine);
+    starting.delete(server);
   }
 
-  const isTold = (kind: string, text: RegExp, sinceCount: number) =>
-    calmly(
+  const isAlerted = (kind: string, text: RegExp, sinceCount: number) =>
+    pollUntil(
       async () =>
         (await office.tell()).notices
           .slice(sinceCount)
@@ -171,20 +171,20 @@ function toolsOf(office: Office, seed: number) {
     );
 
   /** By whom it belongs to. */
-  const deploy = (app: string, machine = any()) =>
-    office.try(machine, `run ${app} ./${app}`, { user: books.deployers[app] });
+  const deploy = (app: string, server = any()) =>
+    office.try(server, `run ${app} ./${app}`, { user: books.deployers[app] });
 
-  async function release(app: string, machine: Computer, health = {}): Promise<void> {
+  async function release(app: string, server: Computer, health = {}): Promise<void> {
     books.versions[app] = ++books.version;
     await writeApp(project, app, books.version, health);
-    const { exitCode, stdout, stderr } = await deploy(app, machine);
+    const { exitCode, stdout, stderr } = await deploy(app, server);
     expect(exitCode, stdout + stderr).toBe(0);
   }
 
   /** Resolves to the time at which the backup began. It is refused while that of a night is under way. */
   async function backUp(): Promise<number> {
     let beganMs;
-    await calmly(async () => {
+    await pollUntil(async () => {
       beganMs = Date.now();
       await office.mesh(books.keeper, 'backup');
       return true;
@@ -192,7 +192,7 @@ function toolsOf(office: Office, seed: number) {
     return beganMs;
   }
 
-  const steps = { excused, outage, powerOff, powerOn, isTold, deploy, release, backUp };
+  const steps = { excused, outage, powerOff, powerOn, isTold: isAlerted, deploy, release, backUp };
   return { office, project, books, pick, any, nameOf, appsOn, ...steps };
 }
 
@@ -200,12 +200,12 @@ export function monthOf(office: Office, seed: number) {
   const { members, starting } = office;
   const tools = toolsOf(office, seed);
   const { project, books, pick, any, nameOf, appsOn } = tools;
-  const { outage, powerOff, powerOn, isTold, deploy, release } = tools;
+  const { outage, powerOff, powerOn, isTold: isAlerted, deploy, release } = tools;
 
-  async function expectVersions(machine: Computer): Promise<void> {
+  async function expectVersions(server: Computer): Promise<void> {
     for (const app of VERSIONED)
-      expect(await office.visit(machine, app), app).toBe(`v${books.versions[app] ?? 1}`);
-    expect(await office.visit(machine, 'web', '/price')).toMatch(`v${books.versions.prices ?? 1} `);
+      expect(await office.visit(server, app), app).toBe(`v${books.versions[app] ?? 1}`);
+    expect(await office.visit(server, 'web', '/price')).toMatch(`v${books.versions.prices ?? 1} `);
   }
 
   async function breakOne(mistake: string): Promise<void> {
@@ -238,36 +238,37 @@ export function monthOf(office: Office, seed: number) {
       await office.mesh(any(), 'secret set web MAIL_PASSWORD', { input: 'second' });
       await office.allWell();
       const witness = any();
-      await calmly(
+      await pollUntil(
         async () =>
           (await controlOf(witness).ps()).filter(({ app }) => app === 'web-worker').length === 1,
         'the worker with the old one has ended',
       );
       const { mails } = await office.tell({ passwords: ['second'] });
-      await calmly(async () => (await office.tell()).mails.length > mails.length, 'mails go on');
+      await pollUntil(async () => (await office.tell()).mails.length > mails.length, 'mails go on');
     },
 
     async 'a disk fills'() {
-      const machine = any();
-      const { notices } = await office.tell();
-      const file = join(machine.disk, 'ballast');
+      const server = any();
+      const { notices: alerts } = await office.tell();
+      const file = join(server.disk, 'ballast');
       await outage(
         [],
-        (await appsOn(machine)).filter((app) => app === 'db'),
+        (await appsOn(server)).filter((app) => app === 'db'),
         async () => {
-          await calmly(async () => {
+          await pollUntil(async () => {
             fill(file);
             const seen = await office.tell();
             // A server that has reached its hourly limit keeps this alert for the next summary.
-            const sent = seen.senders.filter((one) => one === nameOf(machine)).length;
-            const { troubles } = await controlOf(machine).notices();
-            const told = sent < MESSAGES_PER_HOUR ? seen.notices.slice(notices.length) : troubles;
-            return told.some(({ kind }) => kind === 'disk');
+            const sent = seen.senders.filter((one) => one === nameOf(server)).length;
+            const { troubles: problems } = await controlOf(server).notices();
+            const reported =
+              sent < MESSAGES_PER_HOUR ? seen.notices.slice(alerts.length) : problems;
+            return reported.some(({ kind }) => kind === 'disk');
           }, 'an alert about the disk');
           await eventually(async () => {
             fill(file);
-            expect(await office.mesh(machine, 'node ls 2>&1')).toContain(
-              `disk of ${nameOf(machine)} is full`,
+            expect(await office.mesh(server, 'node ls 2>&1')).toContain(
+              `disk of ${nameOf(server)} is full`,
             );
           });
           rmSync(file);
@@ -275,40 +276,40 @@ export function monthOf(office: Office, seed: number) {
       );
     },
 
-    async 'one machine loses power'() {
-      const machine = any();
-      const { notices } = await office.tell();
-      await outage([machine], await appsOn(machine), async () => {
-        await powerOff(machine);
-        await isTold('machine', new RegExp(nameOf(machine)), notices.length);
-        await powerOn(machine);
+    async 'one server loses power'() {
+      const server = any();
+      const { notices: alerts } = await office.tell();
+      await outage([server], await appsOn(server), async () => {
+        await powerOff(server);
+        await isAlerted('machine', new RegExp(nameOf(server)), alerts.length);
+        await powerOn(server);
       });
     },
 
-    async 'all machines lose power'() {
-      const machines = office.serving();
-      await outage(machines, [], async () => {
-        await Promise.all(machines.map(powerOff));
-        for (const machine of machines) starting.add(machine);
-        await Promise.all(machines.map(powerOn));
+    async 'all servers lose power'() {
+      const servers = office.serving();
+      await outage(servers, [], async () => {
+        await Promise.all(servers.map(powerOff));
+        for (const server of servers) starting.add(server);
+        await Promise.all(servers.map(powerOn));
       });
     },
 
     /** Apps have theirs for 24 hours, and visitors are shown one for 18. */
-    async 'certificates run out'() {
+    async 'certificates expire'() {
       const witness = any();
       await office.newAuthority();
       for (const hours of [13, 26]) {
         office.hoursAhead = hours;
-        for (const machine of office.serving()) office.setClock(machine);
+        for (const server of office.serving()) office.setClock(server);
         const isRenewed = ({ identity }) =>
           identity === null ||
           Date.parse(identity.notAfter) > Date.now() + (hours + 20) * 3_600_000;
-        await calmly(
+        await pollUntil(
           async () => (await controlOf(witness).ps()).every(isRenewed),
           'all are renewed',
         );
-        await calmly(
+        await pollUntil(
           async () => (await controlOf(witness).ps()).every(({ identity }) => !identity?.served),
           'all serve what they have got',
         );
@@ -319,27 +320,27 @@ export function monthOf(office: Office, seed: number) {
 
     async 'the package is upgraded'() {
       const fromMs = Date.now();
-      for (const machine of office.serving()) {
-        const { pid } = await controlOf(machine).info();
-        starting.add(machine);
-        await machine.install();
-        starting.delete(machine);
-        const { pid: next } = await controlOf(machine).info();
+      for (const server of office.serving()) {
+        const { pid } = await controlOf(server).info();
+        starting.add(server);
+        await server.install();
+        starting.delete(server);
+        const { pid: next } = await controlOf(server).info();
         expect(next).not.toBe(pid);
-        expect(await machine.ok('systemctl show -P MainPID mesh')).toBe(String(next));
+        expect(await server.ok('systemctl show -P MainPID mesh')).toBe(String(next));
         await office.allWell();
       }
       books.upgrade = { fromMs, toMs: Date.now() + 2 * UPGRADE_IDLE_MS };
     },
 
-    async 'somebody leaves'() {
+    async 'a user leaves'() {
       expect((await office.try(any(), 'restart web', { user: 'bob' })).exitCode).not.toBe(0);
       await office.mesh(any(), 'history web', { user: 'bob' });
       await office.mesh(any(), 'access rm ada');
       books.deployers = { web: 'ci', chat: 'ci' };
-      for (const machine of office.serving())
+      for (const server of office.serving())
         await eventually(async () =>
-          expect((await office.try(machine, 'status', { user: 'ada' })).exitCode).not.toBe(0),
+          expect((await office.try(server, 'status', { user: 'ada' })).exitCode).not.toBe(0),
         );
       // What she has signed would not start again.
       await office.mesh(any(), 'apply');
@@ -348,10 +349,10 @@ export function monthOf(office: Office, seed: number) {
   };
 
   /** What an app has acknowledged and does not have, and what it has twice. */
-  async function faultsOfStores(machine: Computer, stored) {
+  async function faultsOfStores(server: Computer, stored) {
     const faults = { lost: [], twice: [] };
     for (const app of STORES) {
-      const ids = (await office.visit(machine, app, '/all')).split('\n');
+      const ids = (await office.visit(server, app, '/all')).split('\n');
       const diedWithServer = (atMs: number) =>
         books.losses.some(
           ({ apps, fromMs, toMs }) => apps.includes(app) && atMs >= fromMs && atMs <= toMs,
@@ -392,32 +393,35 @@ export function monthOf(office: Office, seed: number) {
       await office.tell({ day: name });
       await days[name]();
       await office.allWell();
-      const machine = any();
-      await eventually(() => expectVersions(machine));
+      const server = any();
+      await eventually(() => expectVersions(server));
     },
 
     /** Visitors go. Resolves to what must be empty, and to what shows that something was looked at. */
     async close() {
       const untruth = await books.endWatch();
-      const machine = any();
-      await calmly(async () => !(await office.tell({ isClosed: true })).hasVisitors, 'visitors go');
-      const letters = (await office.visit(machine, 'web', '/all')).split('\n');
+      const server = any();
+      await pollUntil(
+        async () => !(await office.tell({ isClosed: true })).hasVisitors,
+        'visitors go',
+      );
+      const letters = (await office.visit(server, 'web', '/all')).split('\n');
       let seen;
-      await calmly(async () => {
+      await pollUntil(async () => {
         seen = await office.tell();
         const sent = new Set(seen.mails.map(({ id }) => id));
         return letters.every((id) => sent.has(id)) && seen.jobs.length > 0;
       }, 'each mail has arrived, and a job has run');
-      await calmly(async () => {
-        const { troubles } = await controlOf(machine).notices();
-        const open = troubles.filter(({ kind }) => kind === 'machine' || kind === 'crash');
+      await pollUntil(async () => {
+        const { troubles: problems } = await controlOf(server).notices();
+        const open = problems.filter(({ kind }) => kind === 'machine' || kind === 'crash');
         if (open.length > 0) throw new Error(JSON.stringify(open));
         return true;
       }, 'the incidents of servers and apps are closed');
-      const { stored, orders, mails, jobs, ticks, failures, notices } = seen;
+      const { stored, orders, mails, jobs, ticks, failures, notices: alerts } = seen;
       const sold = orders.confirmed.length;
       await eventually(async () =>
-        expect(JSON.parse(await office.visit(machine, 'tickets', '/shows/hamlet'))).toEqual({
+        expect(JSON.parse(await office.visit(server, 'tickets', '/shows/hamlet'))).toEqual({
           type: 'stock',
           free: SEATS - sold,
           sold,
@@ -440,7 +444,7 @@ export function monthOf(office: Office, seed: number) {
       const again = new Set(twice(mails.map(({ id }) => id)));
       return {
         faults: {
-          ...(await faultsOfStores(machine, stored)),
+          ...(await faultsOfStores(server, stored)),
           mailsWithOldSecret: seen.refusedMails,
           jobsTwice: twice(jobs),
           clocksTwice: clocks.filter(({ fromMs }, at) => fromMs < clocks[at - 1]?.toMs),
@@ -462,7 +466,7 @@ export function monthOf(office: Office, seed: number) {
         more: {
           untruth,
           excusedGets: failures.filter(isExcused).length,
-          notices: notices.map(({ kind, state }) => `${kind} ${state}`),
+          notices: alerts.map(({ kind, state }) => `${kind} ${state}`),
         },
       };
     },

@@ -13,7 +13,7 @@ import { execa } from 'execa';
 import { theAuthority } from '../../runtime/edge/edge-certificates.ts';
 import { startPebble, trustAcme } from '../laptop/acme.ts';
 import { MOVED_CLOCK, PUBLIC, writeProject } from './apps.ts';
-import { calmly } from './calmly.ts';
+import { pollUntil } from './poll-until.ts';
 import { openSystems, type Computer } from './systems.ts';
 import { controlOf } from './truth.ts';
 
@@ -28,7 +28,7 @@ export const PASSPHRASE = 'a month in an office';
 /** Of the first certificates for visitors. */
 const VALID_SECONDS = 18 * 3_600;
 /** Everybody has a login on the laptop, and the pipeline too. */
-const PEOPLE = {
+const USERS = {
   ada: '--app site --app wiki',
   bob: '--app web --look',
   ci: '--app web --app chat',
@@ -77,19 +77,19 @@ export function openOffice(debian: string, actors: string, note: (line: string) 
     balance: () => office.tell({ addresses: office.serving().map(({ address }) => address) }),
 
     /** A line of shell on that machine. */
-    on(machine: Computer, line: string, input = '') {
-      note(`${machine.name}$ ${line}`);
-      return machine.ok(line, { input });
+    on(server: Computer, line: string, input = '') {
+      note(`${server.name}$ ${line}`);
+      return server.ok(line, { input });
     },
     /** A command of `mesh` from the laptop to that machine; never rejects. */
-    try(machine: Computer, line: string, { user = 'root', input = '' } = {}) {
-      const typed = `${user === 'ci' ? 'CI=true ' : ''}mesh --host root@${machine.address} ${line}`;
+    try(server: Computer, line: string, { user = 'root', input = '' } = {}) {
+      const typed = `${user === 'ci' ? 'CI=true ' : ''}mesh --host root@${server.address} ${line}`;
       note(`${user}@laptop$ ${typed}`);
       return laptop.sh(`cd ${PROJECT}; ${typed}`, { user, input });
     },
     /** The same; what it prints. Throws where it fails. */
-    async mesh(machine: Computer, line: string, options?) {
-      const { exitCode, stdout, stderr } = await office.try(machine, line, options);
+    async mesh(server: Computer, line: string, options?) {
+      const { exitCode, stdout, stderr } = await office.try(server, line, options);
       if (exitCode !== 0)
         throw new Error(`mesh ${line} exited with ${exitCode}: ${stdout}${stderr}`);
       return stdout;
@@ -117,11 +117,11 @@ export function openOffice(debian: string, actors: string, note: (line: string) 
         `curl -sSf -m 120 -X ${method} --cacert ${pebble.root} --connect-to ::${address}: 'https://${app}.example.com${path}'`,
       ),
     async allHaveCertificates() {
-      for (const machine of office.serving())
+      for (const server of office.serving())
         for (const app of PUBLIC)
-          await calmly(
-            () => office.visit(machine, app, '/.well-known/mesh-health').then(() => true),
-            `${machine.name} shows a certificate for ${app}`,
+          await pollUntil(
+            () => office.visit(server, app, '/.well-known/mesh-health').then(() => true),
+            `${server.name} shows a certificate for ${app}`,
           );
     },
 
@@ -131,11 +131,11 @@ export function openOffice(debian: string, actors: string, note: (line: string) 
       renameSync(join(root, 'etc/clock'), join(root, 'etc/faketimerc'));
     },
     /** A server with the package, its settings, a login for the laptop and one at the vault. No mesh runs yet. */
-    async prepare(machine: Computer) {
-      await machine.unbox();
-      const { root, address } = machine;
-      trustAcme(machine, theAuthority().root);
-      office.setClock(machine);
+    async prepare(server: Computer) {
+      await server.unbox();
+      const { root, address } = server;
+      trustAcme(server, theAuthority().root);
+      office.setClock(server);
       const variables = Object.entries(MOVED_CLOCK).map(
         (pair) => `Environment=${pair.join('=')}\n`,
       );
@@ -147,7 +147,7 @@ export function openOffice(debian: string, actors: string, note: (line: string) 
         join(root, SETTINGS),
         `direct_services = ["db", "cache"]\nlisten = [":80", ":443"]\nacme_email = "me@example.com"\nacme_directory = "${pebble.directoryUrl}"\n`,
       );
-      const key = await machine.ok(
+      const key = await server.ok(
         `ssh-keygen -q -t ed25519 -N "" -f .ssh/id_ed25519; cat >> .ssh/authorized_keys
         ssh-keyscan -t ed25519 ${laptop.address} > .ssh/known_hosts; cat .ssh/id_ed25519.pub`,
         { input: await laptop.ok('cat .ssh/id_ed25519.pub; echo') },
@@ -156,28 +156,28 @@ export function openOffice(debian: string, actors: string, note: (line: string) 
       await laptop.ok(`ssh-keyscan -t ed25519 ${address} >> /etc/ssh/ssh_known_hosts`);
     },
     /** `printed`: the command that `mesh invite` or `mesh node replace` has printed. */
-    join(machine: Computer, printed: string) {
+    join(server: Computer, printed: string) {
       const [, invitation, more] = /^mesh up --join (\S+)(.*)/m.exec(printed);
-      return office.on(machine, `${INSTALL} --join -${more}`, invitation);
+      return office.on(server, `${INSTALL} --join -${more}`, invitation);
     },
     /** Who may still come in can do that there, too. */
-    async letIn(machine: Computer) {
-      for (const { name } of JSON.parse(await office.on(machine, 'mesh access ls --json')))
-        await office.on(machine, `mesh access set ${name}`);
+    async letIn(server: Computer) {
+      for (const { name } of JSON.parse(await office.on(server, 'mesh access ls --json')))
+        await office.on(server, `mesh access set ${name}`);
     },
     /** A night is three minutes. A backup is whole or it fails, as when a busy machine does not answer in time. */
-    backUpEachNight(machine: Computer) {
+    backUpEachNight(server: Computer) {
       const line = `backup ${office.vault} --schedule "*/3 * * * *"`;
-      const backUp = () => office.mesh(machine, line, { input: PASSPHRASE }).then(() => true);
-      return calmly(backUp, 'a first backup');
+      const backUp = () => office.mesh(server, line, { input: PASSPHRASE }).then(() => true);
+      return pollUntil(backUp, 'a first backup');
     },
 
     /** Until each machine says that all machines and apps are well. */
-    async allWell(machines = office.serving()) {
-      const isWell = async (machine: Computer): Promise<boolean> => {
-        const control = controlOf(machine);
+    async allWell(servers = office.serving()) {
+      const isWell = async (server: Computer): Promise<boolean> => {
+        const control = controlOf(server);
         const [others, apps] = await Promise.all([control.machines(), control.apps()]);
-        const troubles = [
+        const problems = [
           ...others.flatMap(({ name, state, isVoter, problems }) =>
             state === 'alive' && (isVoter || others.length === 1)
               ? problems
@@ -189,16 +189,16 @@ export function openOffice(debian: string, actors: string, note: (line: string) 
             .filter(({ state }) => state !== 'running' && state !== 'scheduled')
             .map(({ app, state, why }) => `${app} is ${state}: ${why}`),
         ];
-        if (troubles.length > 0) throw new Error(troubles.join('; '));
+        if (problems.length > 0) throw new Error(problems.join('; '));
         return true;
       };
-      for (const machine of machines)
-        await calmly(() => isWell(machine), `all is well on ${machine.name}`);
+      for (const server of servers)
+        await pollUntil(() => isWell(server), `all is well on ${server.name}`);
     },
 
     async unpack() {
       await laptop.unbox();
-      for (const user of ['root', 'vault', ...Object.keys(PEOPLE)]) {
+      for (const user of ['root', 'vault', ...Object.keys(USERS)]) {
         if (user !== 'root') await laptop.ok(`useradd --create-home ${user}`);
         await laptop.ok('mkdir -p .ssh; ssh-keygen -q -t ed25519 -N "" -f .ssh/id_ed25519', {
           user,
@@ -222,8 +222,8 @@ export function openOffice(debian: string, actors: string, note: (line: string) 
       await office.allWell([alpha]);
       await office.on(alpha, 'mesh rm hello; mesh rm bank');
       await office.on(alpha, `${INSTALL} --address ${alpha.address}`);
-      for (const machine of office.serving().slice(1))
-        await office.join(machine, await office.on(alpha, 'mesh invite'));
+      for (const server of office.serving().slice(1))
+        await office.join(server, await office.on(alpha, 'mesh invite'));
       await office.allWell();
     },
 
@@ -237,17 +237,17 @@ export function openOffice(debian: string, actors: string, note: (line: string) 
     },
 
     async addPeople() {
-      for (const [name, rights] of Object.entries(PEOPLE))
+      for (const [name, permissions] of Object.entries(USERS))
         await office.mesh(
           alpha,
-          `access add /home/${name}/.ssh/id_ed25519.pub --name ${name} ${rights}`,
+          `access add /home/${name}/.ssh/id_ed25519.pub --name ${name} ${permissions}`,
         );
-      for (const machine of office.serving().slice(1)) {
-        await calmly(
-          async () => (await machine.ok('mesh access ls')).includes('ci'),
+      for (const server of office.serving().slice(1)) {
+        await pollUntil(
+          async () => (await server.ok('mesh access ls')).includes('ci'),
           'people are known',
         );
-        await office.letIn(machine);
+        await office.letIn(server);
       }
     },
     [Symbol.asyncDispose]: () => stack.disposeAsync(),

@@ -1,6 +1,6 @@
 /**
  * The world outside an office: visitors of each machine, by HTTPS, and a server for mails, jobs and notices at the address
- * that is its argument. A message from the parent changes `told`, and is answered with `seen`. Times are in milliseconds
+ * that is its argument. A message from the parent changes `reported`, and is answered with `seen`. Times are in milliseconds
  * of this machine.
  */
 import { once } from 'node:events';
@@ -27,7 +27,7 @@ const LOOKS = [
   'tickets/shows/tosca',
 ];
 
-const told = {
+const reported = {
   /** The current event of the month, which is recorded with each failure. */
   day: 'the set-up',
   /** Of the machines that a balancer would choose. */
@@ -66,7 +66,7 @@ let count = 0;
 const optionsFor = (address: string, app: string) => ({
   servername: `${app}.example.com`,
   headers: { host: `${app}.example.com` },
-  ca: told.roots,
+  ca: reported.roots,
   signal: AbortSignal.any([AbortSignal.timeout(GIVE_UP_MS), cables.get(address).signal]),
 });
 
@@ -86,7 +86,7 @@ async function ask(address: string, method: string, place: string): Promise<stri
     return body;
   } catch (error) {
     const why = error.message.slice(0, 300);
-    const when = { day: told.day, idleMs, fromMs, toMs: Date.now() };
+    const when = { day: reported.day, idleMs, fromMs, toMs: Date.now() };
     if (method === 'GET') seen.failures.push({ address, place, why, ...when });
     return undefined;
   }
@@ -94,8 +94,9 @@ async function ask(address: string, method: string, place: string): Promise<stri
 
 /** Does that again and again, each time at the next machine. */
 async function visitor(visit: (address: string) => Promise<unknown>): Promise<void> {
-  for (let turn = 0; !told.isClosed; await wait(PAUSE_MS))
-    if (told.addresses.length > 0) await visit(told.addresses[turn++ % told.addresses.length]);
+  for (let turn = 0; !reported.isClosed; await wait(PAUSE_MS))
+    if (reported.addresses.length > 0)
+      await visit(reported.addresses[turn++ % reported.addresses.length]);
 }
 
 /** Nobody sends the same again. */
@@ -131,7 +132,7 @@ async function order(): Promise<void> {
   const id = ++orders.placed;
   const insist = async (method: string, path: string, state?: string): Promise<void> => {
     for (let turn = id; ; await wait(PAUSE_MS)) {
-      const address = told.addresses[turn++ % told.addresses.length];
+      const address = reported.addresses[turn++ % reported.addresses.length];
       const body = address && (await ask(address, method, `tickets/orders/${id}${path}`));
       if (body && (state === undefined || [state, RENAMED[state]].includes(JSON.parse(body).state)))
         return;
@@ -146,9 +147,10 @@ async function order(): Promise<void> {
   orders[end].push({ id, atMs: Date.now() });
 }
 
-const RECEIVERS = {
+const CHANNELS = {
   mail(id: string, password: string) {
-    if (told.passwords.includes(password)) return void seen.mails.push({ id, atMs: Date.now() });
+    if (reported.passwords.includes(password))
+      return void seen.mails.push({ id, atMs: Date.now() });
     seen.refusedMails++;
     return 403;
   },
@@ -165,10 +167,10 @@ async function receive(incoming, response): Promise<void> {
   const body = await text(incoming).catch(() => undefined);
   if (body === undefined) return;
   if (kind === 'hook') {
-    const { machine, notices } = JSON.parse(body);
-    seen.senders.push(machine);
-    seen.notices.push(...notices);
-  } else response.statusCode = RECEIVERS[kind](...words) ?? 200;
+    const { machine: server, notices: alerts } = JSON.parse(body);
+    seen.senders.push(server);
+    seen.notices.push(...alerts);
+  } else response.statusCode = CHANNELS[kind](...words) ?? 200;
   response.end();
 }
 
@@ -185,9 +187,9 @@ let hasVisitors = true;
 void visitors.then(() => (hasVisitors = false));
 
 for await (const message of getEachMessage()) {
-  Object.assign(told, message);
-  for (const [address, cable] of cables) if (!told.addresses.includes(address)) cable.abort();
-  for (const address of told.addresses)
+  Object.assign(reported, message);
+  for (const [address, cable] of cables) if (!reported.addresses.includes(address)) cable.abort();
+  for (const address of reported.addresses)
     if (cables.get(address)?.signal.aborted !== false) cables.set(address, new AbortController());
   await sendMessage({ ...seen, hasVisitors });
 }

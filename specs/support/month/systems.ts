@@ -2,7 +2,7 @@
 import { appendFileSync, copyFileSync, mkdirSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { boot, type System } from '../laptop/laptop.ts';
-import { openLab, type LabMachine } from '../mesh/lab.ts';
+import { openLab, type LabServer } from '../mesh/lab.ts';
 
 /** What the manual asks for, and what the apps of the office are made of. */
 const PACKAGES = [
@@ -30,7 +30,7 @@ const FOR_IMAGES = [
 
 export type Computer = ReturnType<typeof computerOf>;
 
-function computerOf(name: string, { address, disk, inside, plug }: LabMachine, debian: string) {
+function computerOf(name: string, { address, disk, inside, plug }: LabServer, debian: string) {
   let system;
   const running = (): System => {
     if (system === undefined) throw new Error(`${name} is off.`);

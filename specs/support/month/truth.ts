@@ -20,18 +20,18 @@ async function untruthsOf(
   starting: Set<Computer>,
 ) {
   const control = controlOf(witness);
-  const [machines, instances] = await Promise.all([control.machines(), control.ps()]);
-  return machines.flatMap(({ name, state, problems, nodes }) => {
-    const machine = members.get(name);
-    if (machine === undefined || starting.has(machine)) return [];
-    const { bavail, bsize } = statfsSync(machine.disk);
+  const [servers, instances] = await Promise.all([control.machines(), control.ps()]);
+  return servers.flatMap(({ name, state, problems, nodes }) => {
+    const server = members.get(name);
+    if (server === undefined || starting.has(server)) return [];
+    const { bavail, bsize } = statfsSync(server.disk);
     const isCalledFull = problems.some((one) => one.includes('is full'));
     const isWrongOfDisk = isCalledFull ? bavail * bsize > ROOMY_BYTES : bavail * bsize < FULL_BYTES;
     const gone = instances
       .filter((one) => nodes.includes(one.node) && one.state === 'healthy' && one.pid !== null)
-      .filter(({ pid }) => !machine.isOn || !existsSync(join(machine.root, 'proc', String(pid))));
+      .filter(({ pid }) => !server.isOn || !existsSync(join(server.root, 'proc', String(pid))));
     return [
-      ...((state === 'silent') === machine.isOn ? [`${name} is ${state}`] : []),
+      ...((state === 'silent') === server.isOn ? [`${name} is ${state}`] : []),
       ...(isWrongOfDisk ? [`the disk of ${name} is ${isCalledFull ? 'full' : 'not full'}`] : []),
       ...gone.map(({ instance }) => `${instance} is healthy`),
     ];
@@ -50,8 +50,8 @@ export function watchStatus(members: Map<string, Computer>, starting: Set<Comput
         witness?.isOn && !starting.has(witness)
           ? await untruthsOf(witness, members, starting).catch(() => ['nothing'])
           : [];
-      const said = found.map((one) => `${name} says: ${one}`);
-      since = new Map(said.map((one) => [one, since.get(one) ?? nowMs]));
+      const output = found.map((one) => `${name} says: ${one}`);
+      since = new Map(output.map((one) => [one, since.get(one) ?? nowMs]));
       for (const [one, sinceMs] of since)
         if (nowMs - sinceMs > longest.ms) longest = { said: one, ms: nowMs - sinceMs };
     }

@@ -1,5 +1,5 @@
 /** Who may import whom: the table of ARCHITECTURE.md. */
-import type { House } from './house.ts';
+import type { Project } from './project.ts';
 import { perFile, type Rule, type Violation } from './rule.ts';
 import { importsOf, resolveImport, type Import } from './syntax.ts';
 
@@ -124,23 +124,28 @@ const TYPE_BUILDERS: ReadonlySet<string> = new Set(['childSpec']);
 const packageOf = (specifier: string): string =>
   specifier.split('/', specifier.startsWith('@') ? 2 : 1).join('/');
 
-function isPackageAllowed(row: ImportRow, specifier: string, house: House): boolean {
+function isPackageAllowed(row: ImportRow, specifier: string, project: Project): boolean {
   const name = packageOf(specifier);
   return row.packages.some((allowed) =>
     allowed === ANYTHING
-      ? house.dependencies.has(name)
+      ? project.dependencies.has(name)
       : allowed.endsWith(':')
         ? specifier.startsWith(allowed)
         : allowed === name,
   );
 }
 
-function refusal(from: string, row: ImportRow, found: Import, house: House): string | undefined {
+function refusal(
+  from: string,
+  row: ImportRow,
+  found: Import,
+  project: Project,
+): string | undefined {
   const target = resolveImport(from, found.specifier);
   if (target === undefined) {
     if (row.from === WORKER && WORKER_MUST_NOT_LOAD.test(found.specifier))
       return `A worker must not load ${found.specifier}; move what it needs into a pure file.`;
-    return isPackageAllowed(row, found.specifier, house)
+    return isPackageAllowed(row, found.specifier, project)
       ? undefined
       : `${found.specifier} is not among what this folder may import (${row.packages.join(', ')}).`;
   }
@@ -156,13 +161,13 @@ function refusal(from: string, row: ImportRow, found: Import, house: House): str
     : `${target} is out of bounds for this folder; ask for it through a port or move it.`;
 }
 
-function checkTable(house: House): Violation[] {
+function checkTable(project: Project): Violation[] {
   const found: Violation[] = [];
-  for (const file of house.files) {
+  for (const file of project.files) {
     const row = file.isTypeScript && IMPORT_TABLE.find(({ from }) => from.test(file.path));
     if (!row) continue;
     for (const one of importsOf(file)) {
-      const message = refusal(file.path, row, one, house);
+      const message = refusal(file.path, row, one, project);
       if (message !== undefined) found.push({ path: file.path, line: one.line, message });
     }
   }
@@ -227,9 +232,9 @@ const TYPES_MAY_CIRCLE = /^(supervisor|specs)\//;
 const DYNAMIC_COUNTS = /^runtime\/(cli|deploy)\//;
 
 /** One circle per file at most: the first found, from the file that comes first by path. */
-function checkCircles(house: House): Violation[] {
+function checkCircles(project: Project): Violation[] {
   const graph = new Map(
-    house.files
+    project.files
       .filter((file) => file.isTypeScript)
       .map(
         (file) =>

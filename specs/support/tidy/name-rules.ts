@@ -1,5 +1,5 @@
 /** Where files live and what they are called. */
-import type { House } from './house.ts';
+import type { Project } from './project.ts';
 import type { Rule, Violation } from './rule.ts';
 
 const FOLDERS = ['machines/', 'supervisor/', 'actors/', 'runtime/', 'specs/'];
@@ -37,8 +37,8 @@ const TECHNOLOGIES = [
 ];
 const FORBIDDEN_WORDS = ['util', 'utils', 'helper', 'helpers', 'common', 'misc', 'manager'];
 
-const inFolders = (house: House): House['files'] =>
-  house.files.filter(({ path }) => FOLDERS.some((folder) => path.startsWith(folder)));
+const inFolders = (project: Project): Project['files'] =>
+  project.files.filter(({ path }) => FOLDERS.some((folder) => path.startsWith(folder)));
 
 const stemOf = (path: string): string => path.slice(path.lastIndexOf('/') + 1);
 
@@ -79,8 +79,8 @@ function nameFault(path: string): string | undefined {
 const fileGrammar: Rule = {
   name: 'a file is named kebab-case.role.ts, with a role from the fixed list',
   reason: 'The name alone says what to expect inside; adapters name their technology instead.',
-  check: (house) =>
-    inFolders(house).flatMap(({ path }): Violation[] => {
+  check: (project) =>
+    inFolders(project).flatMap(({ path }): Violation[] => {
       const message = nameFault(path);
       return message === undefined ? [] : [{ path, line: 0, message }];
     }),
@@ -102,8 +102,8 @@ const fileGrammar: Rule = {
 const forbiddenNames: Rule = {
   name: 'no file or folder has a vague name',
   reason: 'utils, helpers, common, misc, types.ts and manager collect what nobody thought about.',
-  check: (house) =>
-    inFolders(house).flatMap(({ path }): Violation[] => {
+  check: (project) =>
+    inFolders(project).flatMap(({ path }): Violation[] => {
       const words = path.split(/[/.-]/);
       const word = words.find((one) => FORBIDDEN_WORDS.includes(one));
       if (stemOf(path) === 'types.ts')

@@ -1,5 +1,5 @@
 /** Rules that keep root from following an app's paths, and users' text out of pasted commands. */
-import type { SourceFile } from './house.ts';
+import type { SourceFile } from './project.ts';
 import { isSourceIn, perFile, type Rule } from './rule.ts';
 import { importsOf, memberText, nameOf, nodeIn, nodesIn, walk } from './syntax.ts';
 
@@ -94,7 +94,7 @@ const usesAppFolder = perFile(isInRuntime(USES_APP_FOLDERS), (file, report) => {
 const noRootInAppFolders: Rule = {
   name: "root uses an app's files only with the app's permissions",
   reason: "An app can replace any of its files with a symlink, for example to another app's data.",
-  check: (house) => [...opensDatabase(house), ...usesAppFolder(house)],
+  check: (project) => [...opensDatabase(project), ...usesAppFolder(project)],
   planted: [
     'openJournal({ path });',
     'new DatabaseSync(path);',

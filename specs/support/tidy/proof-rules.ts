@@ -1,5 +1,5 @@
 /** What every machine owes: the suite of any machine, and a walk of its graph by the real actor. */
-import type { House, SourceFile } from './house.ts';
+import type { Project, SourceFile } from './project.ts';
 import { isSourceIn, type Rule, type Violation } from './rule.ts';
 import { nameOf, nodeIn, nodesIn, walk } from './syntax.ts';
 
@@ -27,7 +27,7 @@ function exportedMachine(file: SourceFile): string | undefined {
 }
 
 /** `function machine`, for each call of a proof in a spec. */
-function provenIn({ files }: House): ReadonlySet<string> {
+function provenIn({ files }: Project): ReadonlySet<string> {
   const proven = new Set<string>();
   const names = new Set(PROOFS.flatMap(({ calls }) => calls));
   for (const file of files)
@@ -45,9 +45,9 @@ function provenIn({ files }: House): ReadonlySet<string> {
 const machineProofs: Rule = {
   name: 'every machine passes the generic machine suite and has a model-based test',
   reason: 'A chart that nobody walks has states that nothing reaches, and traps.',
-  check: (house) => {
-    const proven = provenIn(house);
-    return house.files.filter(isMachine).flatMap((file): Violation[] => {
+  check: (project) => {
+    const proven = provenIn(project);
+    return project.files.filter(isMachine).flatMap((file): Violation[] => {
       const machine = exportedMachine(file) ?? '';
       return PROOFS.filter(
         ({ calls }) => !calls.some((call) => proven.has(`${call} ${machine}`)),

@@ -1,4 +1,4 @@
-import type { House, SourceFile } from './house.ts';
+import type { Project, SourceFile } from './project.ts';
 
 /** Something to mend: where it is, and what to do. */
 export interface Violation {
@@ -13,7 +13,7 @@ export interface Rule {
   readonly name: string;
   /** Why the rule is worth obeying. */
   readonly reason: string;
-  check(house: House): readonly Violation[];
+  check(project: Project): readonly Violation[];
   /** Small houses that break the rule, each with the `path:line` that must be reported. */
   readonly planted: readonly Planted[];
   /** A house that looks alike and is in order. */
@@ -32,13 +32,17 @@ export const formatViolation = ({ path, line, message }: Violation): string =>
 /** A rule's check from a look at one file. */
 export function perFile(
   isFor: (file: SourceFile) => boolean,
-  look: (file: SourceFile, report: (line: number, message: string) => void, house: House) => void,
+  look: (
+    file: SourceFile,
+    report: (line: number, message: string) => void,
+    project: Project,
+  ) => void,
 ): Rule['check'] {
-  return (house) => {
+  return (project) => {
     const found: Violation[] = [];
-    for (const file of house.files)
+    for (const file of project.files)
       if (isFor(file))
-        look(file, (line, message) => found.push({ path: file.path, line, message }), house);
+        look(file, (line, message) => found.push({ path: file.path, line, message }), project);
     return found;
   };
 }

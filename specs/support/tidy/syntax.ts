@@ -1,5 +1,5 @@
 /** The little of a syntax tree (ESTree with TypeScript's nodes) that the tidy rules look at. */
-import type { SourceFile } from './house.ts';
+import type { SourceFile } from './project.ts';
 
 export interface SyntaxNode {
   readonly type: string;

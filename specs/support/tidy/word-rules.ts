@@ -1,5 +1,5 @@
 /** What the project's text says, and what it must not. */
-import type { SourceFile } from './house.ts';
+import type { SourceFile } from './project.ts';
 import { isSourceIn, perFile, type Rule } from './rule.ts';
 import {
   isFunction,
@@ -46,7 +46,7 @@ const noTickets: Rule = {
   },
 };
 
-const noMachinePaths: Rule = {
+const noLocalPaths: Rule = {
   name: "no text contains a path from a developer's computer",
   reason: 'It exists on one machine only; temporary files go below os.tmpdir().',
   check: lineRule(
@@ -143,7 +143,7 @@ const noFocus: Rule = {
 
 export const WORD_RULES: readonly Rule[] = [
   noTickets,
-  noMachinePaths,
+  noLocalPaths,
   noSilencedTypes,
   noSilentCatch,
   noFocus,

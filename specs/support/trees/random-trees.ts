@@ -209,7 +209,7 @@ export async function expectReference(
   const failures: Failures = new Map();
   const spec = tree(failures);
   await using world = await SupervisedWorld.up(spec.children ?? [], spec);
-  const told: string[] = [];
+  const reported: string[] = [];
   const modelFailures: Failures = new Map();
   const model = new ReferenceSupervisor(
     spec,
@@ -218,22 +218,22 @@ export async function expectReference(
     {
       now: () => world.clock.monotonicNow(),
       fails: (path) => hasFailed(modelFailures, path),
-      notify: (report) => told.push(report),
+      notify: (report) => reported.push(report),
     },
     () => {},
   );
   model.start();
-  told.length = 0;
+  reported.length = 0;
   for (const command of list) {
     if (command.do === 'break') modelFailures.set(pathOf(command), command.times);
     const answer = await perform(world, command, failures);
     await settle();
     expect([command, answer]).toEqual([command, reference(model, command)]);
     expect(show(world.tree.describe())).toEqual(model.show());
-    expect(world.reports.map(({ type, path }) => `${type} ${path}`)).toEqual(told);
+    expect(world.reports.map(({ type, path }) => `${type} ${path}`)).toEqual(reported);
     compared.commands++;
-    compared.reports += told.length;
+    compared.reports += reported.length;
     world.reports.length = 0;
-    told.length = 0;
+    reported.length = 0;
   }
 }

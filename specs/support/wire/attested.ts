@@ -70,7 +70,7 @@ function decrypted(pieces: readonly Piece[], keyLog: string) {
  * What was said, in its order: `ClientHello`, `evidence`, `headers`, `message` and so on. A `message` is one of gRPC,
  * without its prefix. What only keeps TLS and HTTP/2 going is left out.
  */
-export function saidOn(pieces: readonly Piece[], keyLog: string) {
+export function messagesOn(pieces: readonly Piece[], keyLog: string) {
   const records = decrypted(pieces, keyLog);
   const handshake = records
     .filter(({ type, bytes }) => type === RECORD.handshake && bytes[0] in HANDSHAKE)

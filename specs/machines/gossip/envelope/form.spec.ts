@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { isEnvelope, envelopeSchema } from '../../../../machines/gossip/envelope.ts';
-import { metaMessage, publicMessage, samplePeer } from '../../../support/gossip/letters.ts';
+import { metaMessage, publicMessage, samplePeer } from '../../../support/gossip/envelopes.ts';
 
 const [ann, bob] = [samplePeer(1), samplePeer(2)];
 const ID = 'a'.repeat(64);

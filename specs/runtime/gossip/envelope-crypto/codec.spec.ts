@@ -25,7 +25,7 @@ import {
   samplePeer,
   secretKeyOf,
   withHeader,
-} from '../../../support/gossip/letters.ts';
+} from '../../../support/gossip/envelopes.ts';
 import { VECTORS, needs } from '../../../support/needs.ts';
 
 const read = (path: string): unknown => JSON.parse(readFileSync(new URL(path, VECTORS), 'utf8'));

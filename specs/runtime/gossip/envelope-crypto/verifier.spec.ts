@@ -12,7 +12,7 @@ import {
   publicMessage,
   samplePeer,
   withHeader,
-} from '../../../support/gossip/letters.ts';
+} from '../../../support/gossip/envelopes.ts';
 import { VECTORS, needs } from '../../../support/needs.ts';
 import { codeThrownBy } from '../../../support/thrown-code.ts';
 

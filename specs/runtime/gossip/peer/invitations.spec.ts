@@ -7,12 +7,12 @@ import {
   readInvitation,
 } from '../../../../runtime/gossip/peer/invitations.ts';
 import { peerPaths } from '../../../../runtime/gossip/peer/peer-home.ts';
-import { people } from '../../../support/gossip/people-world.ts';
+import { contactsWorld } from '../../../support/gossip/contacts-world.ts';
 import { mesh } from '../../../support/mesh/command.ts';
 
 describe('an invitation', () => {
   it('is listed until it is revoked by its id or with its peer', async () => {
-    await using at = await people();
+    await using at = await contactsWorld();
     const home = at.folder.file('alice');
     const run = async (...args) =>
       JSON.parse((await mesh(['--home', home, '--json', 'peer', ...args], { cwd: home })).stdout);
@@ -29,7 +29,7 @@ describe('an invitation', () => {
   });
 
   it('can be accepted again by its guest, who keeps the chosen name', async () => {
-    await using at = await people();
+    await using at = await contactsWorld();
     const { invitation } = await invitePeer(at.bob, { name: 'carol' });
     await joinPeer(at.carol, { invitation, name: 'boss' });
     expect(await joinPeer(at.carol, { invitation })).toMatchObject({ name: 'boss' });
@@ -39,7 +39,7 @@ describe('an invitation', () => {
 
 describe('a pasted key', () => {
   it('may contain capitals, spaces, line breaks and invisible characters', async () => {
-    await using at = await people();
+    await using at = await contactsWorld();
     const { publicKey: key, peerId } = await at.carol.info();
     const publicKey = ` ${key.slice(0, 9).toUpperCase()}\r\n${key.slice(9, 40)}\u200B ${key.slice(40)}\n`;
     expect(await at.bob.addPeer({ publicKey })).toMatchObject({ peerId });

@@ -4,8 +4,8 @@ import { describe, expect, it } from 'vitest';
 import { peerIdOf } from '../../../../runtime/gossip/envelope-crypto.ts';
 import { RELAY_LIMITS } from '../../../../runtime/gossip/relay/limits.ts';
 import { Rates, ReplayGuard } from '../../../../runtime/gossip/relay/admission.ts';
-import { NOW_MS, samplePeer } from '../../../support/gossip/letters.ts';
-import { letter, lines, linesIn, relayWorld } from '../../../support/gossip/relay-world.ts';
+import { NOW_MS, samplePeer } from '../../../support/gossip/envelopes.ts';
+import { sampleEnvelope, lines, linesIn, relayWorld } from '../../../support/gossip/relay-world.ts';
 import { eventually, until } from '../../../support/until.ts';
 
 const [ann, bob] = [samplePeer(1), samplePeer(2)];
@@ -135,12 +135,12 @@ describe('a request', () => {
 
   it('whose body has no room beside others is asked to come again', async () => {
     await using world = await relayWorld({ limits: { bodiesBytesMax: 100, bodyWaitMs: 0 } });
-    const response = await world.ask(ann, '/envelopes', { body: lines(letter(ann, bob)) });
+    const response = await world.ask(ann, '/envelopes', { body: lines(sampleEnvelope(ann, bob)) });
     expect([response.status, response.code]).toEqual([503, 'MESH_ERR_RELAY_BUSY']);
   });
 
   it('whose body has no room yet is answered when others are done', async () => {
-    const bodies = [0, 1, 2, 3].map((seq) => lines(letter(ann, bob, seq)));
+    const bodies = [0, 1, 2, 3].map((seq) => lines(sampleEnvelope(ann, bob, seq)));
     const bodiesBytesMax = Math.max(...bodies.map((body) => Buffer.byteLength(body)));
     await using world = await relayWorld({ limits: { bodiesBytesMax } });
     const all = await Promise.all(bodies.map((body) => world.ask(ann, '/envelopes', { body })));
@@ -157,7 +157,7 @@ describe('a request', () => {
     await using world = await relayWorld({
       limits: { envelopesBurst: 2, envelopesPerSecond: 0.1 },
     });
-    const two = lines(letter(ann, bob), letter(ann, bob, 1));
+    const two = lines(sampleEnvelope(ann, bob), sampleEnvelope(ann, bob, 1));
     expect(linesIn(await world.ask(ann, '/envelopes', { body: two })).length).toBe(2);
     const response = await world.ask(ann, '/envelopes', { body: two });
     expect(response.code).toBe('MESH_ERR_RELAY_RATE');

@@ -8,9 +8,9 @@ import { createRelayClient } from '../../../../runtime/gossip/relay/client.ts';
 import { RELAY_LIMITS } from '../../../../runtime/gossip/relay/limits.ts';
 import { systemClock } from '../../../../runtime/system/clock.system.ts';
 import { systemRandom } from '../../../../runtime/system/random.system.ts';
-import { addressed, samplePeer } from '../../../support/gossip/letters.ts';
+import { addressed, samplePeer } from '../../../support/gossip/envelopes.ts';
 import { lyingRelay, type Lie } from '../../../support/gossip/lying-relay.ts';
-import { letter, post, relayWorld } from '../../../support/gossip/relay-world.ts';
+import { sampleEnvelope, post, relayWorld } from '../../../support/gossip/relay-world.ts';
 import { until } from '../../../support/until.ts';
 
 const [ann, bob] = [samplePeer(1), samplePeer(2)];
@@ -25,7 +25,11 @@ describe('a client of a relay', () => {
   it('posts, leases and acknowledges', async () => {
     await using world = await relayWorld();
     const [from, to] = [world.client(ann), world.client(bob)];
-    const sent = [letter(ann, bob), letter(ann, bob, 1), letter(ann, bob, 2)];
+    const sent = [
+      sampleEnvelope(ann, bob),
+      sampleEnvelope(ann, bob, 1),
+      sampleEnvelope(ann, bob, 2),
+    ];
     const results = await from.post(
       [...sent, post(ann), ...sent.slice(0, 1)].map(addressed),
       ALWAYS,
@@ -63,7 +67,7 @@ describe('a client of a relay', () => {
     await using world = await relayWorld();
     const body = 'x'.repeat(600_000);
     const many = Array.from({ length: RELAY_LIMITS.batchMax + 6 }, (_, seq) =>
-      letter(ann, bob, seq, seq < 5 ? body : undefined),
+      sampleEnvelope(ann, bob, seq, seq < 5 ? body : undefined),
     );
     const results = await world.client(ann).post(many.map(addressed), ALWAYS);
     expect(results).toEqual(many.map(() => ({ type: 'accepted' })));
@@ -99,7 +103,7 @@ describe('a client of a relay', () => {
     await using world = await relayWorld({ limits: { bodiesBytesMax: 10, bodyWaitMs: 0 } });
     const results = await world
       .client(ann)
-      .post([letter(ann, bob), letter(ann, bob, 1)].map(addressed), ALWAYS);
+      .post([sampleEnvelope(ann, bob), sampleEnvelope(ann, bob, 1)].map(addressed), ALWAYS);
     expect(results).toMatchObject([
       { type: 'refused', code: 'MESH_ERR_RELAY_BUSY', retryable: true },
       { type: 'refused', code: 'MESH_ERR_RELAY_BUSY', retryable: true },
@@ -152,7 +156,7 @@ describe('a client of a relay', () => {
     const { url } = gone.relay;
     await gone[Symbol.asyncDispose]();
     const client = clientOf(url);
-    expect(await codeFrom(client.post([letter(bob, ann)].map(addressed), ALWAYS))).toBe(
+    expect(await codeFrom(client.post([sampleEnvelope(bob, ann)].map(addressed), ALWAYS))).toBe(
       'MESH_ERR_RELAY_UNAVAILABLE',
     );
     await using unresponsive = await lyingRelay(() => ({ silent: true }));
@@ -170,7 +174,7 @@ describe('a client of a relay', () => {
 });
 
 describe('a relay that lies', () => {
-  const item = JSON.stringify({ lease: '1', envelope: letter(ann, bob) });
+  const item = JSON.stringify({ lease: '1', envelope: sampleEnvelope(ann, bob) });
   const accepted = '{"result":"accepted"}\n';
 
   it.each<[string, Lie]>([
@@ -185,7 +189,7 @@ describe('a relay that lies', () => {
   ])('about a post with %s is not believed', async (_, lie) => {
     await using relay = await lyingRelay(() => lie);
     const client = clientOf(relay.url);
-    expect(await codeFrom(client.post([letter(bob, ann)].map(addressed), ALWAYS))).toBe(
+    expect(await codeFrom(client.post([sampleEnvelope(bob, ann)].map(addressed), ALWAYS))).toBe(
       'MESH_ERR_RELAY_ANSWER',
     );
     client.close();
@@ -232,13 +236,13 @@ describe('onWake', () => {
   it('tells when something is there, comes, and after the relay was away', async () => {
     await using world = await relayWorld();
     const from = world.client(ann);
-    await from.post([letter(ann, bob)].map(addressed), ALWAYS);
+    await from.post([sampleEnvelope(ann, bob)].map(addressed), ALWAYS);
     const client = world.client(bob);
     let wakeCount = 0;
     const stop = client.onWake(() => wakeCount++);
     await until(() => wakeCount >= 2, 'told when it opened, and that something waits');
     const before = wakeCount;
-    await from.post([letter(ann, bob, 1)].map(addressed), ALWAYS);
+    await from.post([sampleEnvelope(ann, bob, 1)].map(addressed), ALWAYS);
     await until(() => wakeCount > before);
     const away = wakeCount;
     await world.restart();
@@ -246,7 +250,7 @@ describe('onWake', () => {
     stop();
     const last = wakeCount;
     await world.restart();
-    await from.post([letter(ann, bob, 2)].map(addressed), ALWAYS);
+    await from.post([sampleEnvelope(ann, bob, 2)].map(addressed), ALWAYS);
     expect(wakeCount).toBe(last);
   });
 

@@ -9,7 +9,7 @@ import {
 } from '../../../../runtime/gossip/relay/relay-store.sqlite.ts';
 import { encodeEnvelope } from '../../../../runtime/gossip/envelope-crypto.ts';
 import { RELAY_LIMITS } from '../../../../runtime/gossip/relay/limits.ts';
-import { NOW_MS, metaMessage, samplePeer } from '../../../support/gossip/letters.ts';
+import { NOW_MS, metaMessage, samplePeer } from '../../../support/gossip/envelopes.ts';
 import { scratch } from '../../../support/scratch.ts';
 import { VirtualClock } from '../../../support/virtual-clock.ts';
 

@@ -4,40 +4,40 @@ import { codeOf } from '../../../../machines/kernel/coded-error.ts';
 import { encodeEnvelope } from '../../../../runtime/gossip/envelope-crypto.ts';
 import { startRelay } from '../../../../runtime/gossip/relay/relay.ts';
 import { systemClock } from '../../../../runtime/system/clock.system.ts';
-import { metaMessage, samplePeer, withHeader } from '../../../support/gossip/letters.ts';
+import { metaMessage, samplePeer, withHeader } from '../../../support/gossip/envelopes.ts';
 import {
-  letter,
+  sampleEnvelope,
   lines,
   linesIn,
   post,
   relayWorld,
   type RelayWorld,
-  type Said,
+  type RelayResponse,
 } from '../../../support/gossip/relay-world.ts';
 import { scratch } from '../../../support/scratch.ts';
 import { until } from '../../../support/until.ts';
 
 const [ann, bob, eve] = [samplePeer(1), samplePeer(2), samplePeer(3)];
 const inbox = `/inbox/${bob.id}`;
-const idsIn = (response: Said) =>
+const idsIn = (response: RelayResponse) =>
   linesIn(response).map(
-    (line) => (line as { envelope: ReturnType<typeof letter> }).envelope.header.seq,
+    (line) => (line as { envelope: ReturnType<typeof sampleEnvelope> }).envelope.header.seq,
   );
 const acks = (...leases: string[]) => ({ body: JSON.stringify({ leases }) });
-const leasesIn = (response: Said) => linesIn(response).map(({ lease }) => String(lease));
+const leasesIn = (response: RelayResponse) => linesIn(response).map(({ lease }) => String(lease));
 
 describe('POST /envelopes', () => {
   it('answers each of a batch on its own, in order, also beside broken ones', async () => {
     await using world = await relayWorld({ meshId: 'home' });
-    const good = letter(ann, bob);
-    const forged = withHeader(letter(ann, bob, 2), { seq: 9 });
+    const good = sampleEnvelope(ann, bob);
+    const forged = withHeader(sampleEnvelope(ann, bob, 2), { seq: 9 });
     const body = Buffer.concat([
       lines(good),
       Buffer.from('this is poison\n'),
-      lines(letter(eve, bob), post(ann), good, forged),
-      lines({ ...letter(ann, bob, 3), signature: good.signature }),
+      lines(sampleEnvelope(eve, bob), post(ann), good, forged),
+      lines({ ...sampleEnvelope(ann, bob, 3), signature: good.signature }),
       lines(withOld(4)),
-      lines(letter(ann, bob, 5)),
+      lines(sampleEnvelope(ann, bob, 5)),
     ]);
     const response = await world.ask(ann, '/envelopes', { body });
     expect(response.status).toBe(202);
@@ -59,13 +59,13 @@ describe('POST /envelopes', () => {
 
   it('refuses what is of another mesh where it is of one', async () => {
     await using world = await relayWorld({ meshId: 'office' });
-    const response = await world.ask(ann, '/envelopes', { body: lines(letter(ann, bob)) });
+    const response = await world.ask(ann, '/envelopes', { body: lines(sampleEnvelope(ann, bob)) });
     expect(linesIn(response)).toMatchObject([{ code: 'MESH_ERR_ENVELOPE_FOREIGN_MESH' }]);
   });
 
   it('keeps each message once for each recipient, also after it was acknowledged', async () => {
     await using world = await relayWorld();
-    const body = lines(letter(ann, bob));
+    const body = lines(sampleEnvelope(ann, bob));
     await world.ask(ann, '/envelopes', { body });
     await world.ask(bob, `${inbox}/ack`, acks(...leasesIn(await world.ask(bob, inbox))));
     const again = await world.ask(ann, '/envelopes', { body });
@@ -76,7 +76,9 @@ describe('POST /envelopes', () => {
 
   it('loses nothing that it answered when it is started again', async () => {
     await using world = await relayWorld();
-    await world.ask(ann, '/envelopes', { body: lines(letter(ann, bob), letter(ann, bob, 1)) });
+    await world.ask(ann, '/envelopes', {
+      body: lines(sampleEnvelope(ann, bob), sampleEnvelope(ann, bob, 1)),
+    });
     const [first] = leasesIn(await world.ask(bob, inbox));
     await world.ask(bob, `${inbox}/ack`, acks(first ?? ''));
     await world.restart();
@@ -91,8 +93,8 @@ const withOld = (seq: number) =>
 describe('a relay whose disk is full', () => {
   it('answers 503 without saying where its file is, and loses nothing that it has', async () => {
     await using world = await relayWorld({ bytesMax: 200 * 1024 });
-    await world.ask(ann, '/envelopes', { body: lines(letter(ann, bob)) });
-    const large = [1, 2, 3, 4].map((seq) => letter(ann, bob, seq, 'x'.repeat(60_000)));
+    await world.ask(ann, '/envelopes', { body: lines(sampleEnvelope(ann, bob)) });
+    const large = [1, 2, 3, 4].map((seq) => sampleEnvelope(ann, bob, seq, 'x'.repeat(60_000)));
     const response = await world.ask(ann, '/envelopes', { body: lines(...large) });
     expect([response.status, response.code]).toEqual([503, 'MESH_ERR_DATABASE_UNAVAILABLE']);
     expect(response.text).not.toContain('sqlite');
@@ -104,7 +106,7 @@ describe('a relay whose disk is full', () => {
 describe('any octets as a post', () => {
   it('are answered line by line, with a code each, and take nothing else along', async () => {
     await using world = await relayWorld();
-    const good = letter(ann, bob);
+    const good = sampleEnvelope(ann, bob);
     const line = fc
       .uint8Array({ minLength: 1, maxLength: 200 })
       .map((bytes) => Buffer.from(bytes.map((byte) => (byte === 10 ? 0 : byte))));
@@ -135,21 +137,21 @@ describe('quotas', () => {
     inboxBytesMax: 100_000,
     senderBytesMax: 100_000,
   };
-  const results = async (world: RelayWorld, ...sent: ReturnType<typeof letter>[]) =>
+  const results = async (world: RelayWorld, ...sent: ReturnType<typeof sampleEnvelope>[]) =>
     linesIn(await world.ask(ann, '/envelopes', { body: lines(...sent) })).map(
       ({ result, code }) => code ?? result,
     );
 
   it('keep one sender from filling an inbox, and an inbox from growing for ever', async () => {
     await using world = await relayWorld({ limits });
-    const four = [0, 1, 2, 3].map((seq) => letter(ann, bob, seq));
+    const four = [0, 1, 2, 3].map((seq) => sampleEnvelope(ann, bob, seq));
     expect(await results(world, ...four)).toEqual([
       'accepted',
       'accepted',
       'accepted',
       'MESH_ERR_RELAY_INBOX_FULL',
     ]);
-    const [one, two] = [letter(eve, bob), letter(eve, bob, 1)];
+    const [one, two] = [sampleEnvelope(eve, bob), sampleEnvelope(eve, bob, 1)];
     const response = await world.ask(eve, '/envelopes', { body: lines(one, two) });
     expect(linesIn(response)).toMatchObject([
       { result: 'accepted' },
@@ -160,7 +162,7 @@ describe('quotas', () => {
   it('bound what waits of one sender, and let more in as it is read', async () => {
     await using world = await relayWorld({ limits });
     const to = [bob, eve, samplePeer(4)].flatMap((peer) =>
-      [0, 1].map((seq) => letter(ann, peer, seq)),
+      [0, 1].map((seq) => sampleEnvelope(ann, peer, seq)),
     );
     expect((await results(world, ...to)).slice(-2)).toEqual([
       'accepted',
@@ -172,7 +174,7 @@ describe('quotas', () => {
 
   it('count octets as well', async () => {
     await using world = await relayWorld({ limits });
-    const large = [0, 1].map((seq) => letter(ann, bob, seq, 'x'.repeat(60_000)));
+    const large = [0, 1].map((seq) => sampleEnvelope(ann, bob, seq, 'x'.repeat(60_000)));
     expect(await results(world, ...large)).toEqual(['accepted', 'MESH_ERR_RELAY_INBOX_FULL']);
   });
 });
@@ -182,7 +184,7 @@ describe('GET /inbox/PEER', () => {
     let nowMs = Date.now();
     await using world = await relayWorld({ clock: { ...systemClock, now: () => nowMs } });
     await world.ask(ann, '/envelopes', {
-      body: lines(...[0, 1, 2].map((seq) => letter(ann, bob, seq))),
+      body: lines(...[0, 1, 2].map((seq) => sampleEnvelope(ann, bob, seq))),
     });
     const ask = (query: string) => world.ask(bob, `${inbox}${query}`, { timeMs: nowMs });
     expect(idsIn(await ask('?max=2'))).toEqual([0, 1]);
@@ -196,7 +198,9 @@ describe('GET /inbox/PEER', () => {
 
   it('gives what was handed out least first, so that poison blocks nothing', async () => {
     await using world = await relayWorld({ limits: { leaseMs: 0 } });
-    await world.ask(ann, '/envelopes', { body: lines(letter(ann, bob, 0), letter(ann, bob, 1)) });
+    await world.ask(ann, '/envelopes', {
+      body: lines(sampleEnvelope(ann, bob, 0), sampleEnvelope(ann, bob, 1)),
+    });
     const seen = [];
     for (let round = 0; round < 4; round++)
       seen.push(...idsIn(await world.ask(bob, `${inbox}?max=1`)));
@@ -205,7 +209,9 @@ describe('GET /inbox/PEER', () => {
 
   it('gives as much as fits, and at least one', async () => {
     await using world = await relayWorld({ limits: { leaseBytesMax: 1 } });
-    await world.ask(ann, '/envelopes', { body: lines(letter(ann, bob, 0), letter(ann, bob, 1)) });
+    await world.ask(ann, '/envelopes', {
+      body: lines(sampleEnvelope(ann, bob, 0), sampleEnvelope(ann, bob, 1)),
+    });
     expect(idsIn(await world.ask(bob, inbox))).toEqual([0]);
   });
 
@@ -214,7 +220,7 @@ describe('GET /inbox/PEER', () => {
     const waiting = world.ask(bob, `${inbox}?wait=20000`);
     const [response] = await Promise.all([
       waiting,
-      world.ask(ann, '/envelopes', { body: lines(letter(ann, bob)) }),
+      world.ask(ann, '/envelopes', { body: lines(sampleEnvelope(ann, bob)) }),
     ]);
     expect(idsIn(response)).toEqual([0]);
     expect(idsIn(await world.ask(bob, `${inbox}?wait=1`))).toEqual([]);
@@ -222,7 +228,7 @@ describe('GET /inbox/PEER', () => {
 
   it('shows headers without bodies, and leases nothing by it', async () => {
     await using world = await relayWorld();
-    const sent = letter(ann, bob);
+    const sent = sampleEnvelope(ann, bob);
     await world.ask(ann, '/envelopes', { body: lines(sent) });
     expect(linesIn(await world.ask(bob, `${inbox}/headers`))).toEqual([sent.header]);
     expect(idsIn(await world.ask(bob, inbox))).toEqual([0]);
@@ -230,7 +236,7 @@ describe('GET /inbox/PEER', () => {
 
   it('lets nobody read, acknowledge or list the mail of another', async () => {
     await using world = await relayWorld();
-    await world.ask(ann, '/envelopes', { body: lines(letter(ann, bob)) });
+    await world.ask(ann, '/envelopes', { body: lines(sampleEnvelope(ann, bob)) });
     const [lease] = leasesIn(await world.ask(bob, inbox));
     for (const path of [inbox, `${inbox}/headers`])
       expect((await world.ask(eve, path)).code).toBe('MESH_ERR_RELAY_FORBIDDEN');
@@ -259,7 +265,7 @@ describe('the life of a relay', () => {
     await using world = await relayWorld();
     const { children } = world.relay.describe();
     expect(children.map(({ path }) => path)).toEqual(['relay/listener', 'relay/pruner']);
-    await world.ask(ann, '/envelopes', { body: lines(letter(ann, bob)) });
+    await world.ask(ann, '/envelopes', { body: lines(sampleEnvelope(ann, bob)) });
     await world.ask(ann, inbox);
     expect((await world.ask(ann, '/livez', { authorization: null })).text).toBe('ok\n');
     const { text } = await world.ask(ann, '/metrics', { authorization: null });

@@ -2,7 +2,7 @@ import { EventEmitter } from 'node:events';
 import { describe, expect, it } from 'vitest';
 import { RELAY_LIMITS } from '../../../../runtime/gossip/relay/limits.ts';
 import { Wakes } from '../../../../runtime/gossip/relay/server.ts';
-import { samplePeer } from '../../../support/gossip/letters.ts';
+import { samplePeer } from '../../../support/gossip/envelopes.ts';
 import { relayWorld } from '../../../support/gossip/relay-world.ts';
 import { VirtualClock } from '../../../support/virtual-clock.ts';
 

@@ -8,7 +8,12 @@ import {
   TOMBSTONES_MAX,
 } from '../../../../runtime/gossip/store/peer-store.sqlite.ts';
 import { item, settlement } from '../../../compliance/peer-store-world.ts';
-import { NOW_MS, metaMessage, publicMessage, samplePeer } from '../../../support/gossip/letters.ts';
+import {
+  NOW_MS,
+  metaMessage,
+  publicMessage,
+  samplePeer,
+} from '../../../support/gossip/envelopes.ts';
 import { scratch } from '../../../support/scratch.ts';
 import { VirtualClock } from '../../../support/virtual-clock.ts';
 

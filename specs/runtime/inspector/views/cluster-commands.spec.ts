@@ -6,7 +6,7 @@ import {
   storedActorView,
 } from '../../../../runtime/inspector/views/cluster-commands.ts';
 import { masked, unmasked } from '../../../../runtime/inspector/views/masked-snapshot.ts';
-import { add, shopOf } from '../../../support/cluster/shop.ts';
+import { add, shopOf } from '../../../support/keyed/shop.ts';
 
 it('counts before a command, applies it to the selected state only, and audits it', async () => {
   await using tree = await startTestTree(shopOf());

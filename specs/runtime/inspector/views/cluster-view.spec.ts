@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { startTestTree } from '../../../../runtime/charts/testing/index.ts';
 import { Recorder } from '../../../../runtime/inspector/recorder/recorder.ts';
 import { clusterView, savedDetails } from '../../../../runtime/inspector/views/cluster-view.ts';
-import { add, faultyShopOf, journalInMemory, shopOf } from '../../../support/cluster/shop.ts';
+import { add, faultyShopOf, journalInMemory, shopOf } from '../../../support/keyed/shop.ts';
 
 it('shows a keyed actor that has gone to sleep by its last commit, and lets it sleep', async () => {
   await using tree = await startTestTree(shopOf({ keyed: { sleepAfterMs: 1_000 } }));

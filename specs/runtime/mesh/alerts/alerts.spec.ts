@@ -8,7 +8,7 @@ import { homePaths } from '../../../../runtime/system/home.ts';
 import { InstanceEvents } from '../../../../runtime/workload/instance-events.ts';
 import { createSecrets } from '../../../../runtime/workload/secrets.fs.ts';
 import { inMemory, join, planRequest, slotReport } from '../../../support/fabric-world.ts';
-import { startHook } from '../../../support/notices/receivers.ts';
+import { startHook } from '../../../support/alerts/channels.ts';
 import { scratch } from '../../../support/scratch.ts';
 
 const POLL_MS = 5_000;

@@ -5,7 +5,7 @@ import { beforeAll, describe, expect, it } from 'vitest';
 import { greetingName, sendMail } from '../../../../runtime/mesh/alerts/mail.ts';
 import type { Message } from '../../../../runtime/mesh/alerts/message.ts';
 import type { MailTarget } from '../../../../runtime/mesh/alerts/channels.ts';
-import { startMailServer } from '../../../support/notices/receivers.ts';
+import { startMailServer } from '../../../support/alerts/channels.ts';
 import { needs } from '../../../support/needs.ts';
 import { scratch } from '../../../support/scratch.ts';
 

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import type { Message } from '../../../../runtime/mesh/alerts/message.ts';
 import type { WebhookTarget } from '../../../../runtime/mesh/alerts/channels.ts';
 import { postOf, postWebhook } from '../../../../runtime/mesh/alerts/webhook.ts';
-import { startHook } from '../../../support/notices/receivers.ts';
+import { startHook } from '../../../support/alerts/channels.ts';
 
 const messageWith = (...lines: string[]): Message => ({
   server: 'web-1',

@@ -1,7 +1,7 @@
 import { inspect } from 'node:util';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { postgresJournal, startTree } from '../../../../runtime/index.ts';
-import { shopOf } from '../../../support/cluster/shop.ts';
+import { shopOf } from '../../../support/keyed/shop.ts';
 import { scratch } from '../../../support/scratch.ts';
 import { errorWith } from '../../../support/thrown-code.ts';
 

@@ -4,7 +4,7 @@ import { createMachine, waitFor } from 'xstate';
 import { startTree } from '../../../../runtime/index.ts';
 import { systemClock } from '../../../../runtime/system/clock.system.ts';
 import { databaseOf } from '../../../../runtime/system/journal/journal.sqlite.ts';
-import { journalInMemory, shopOf } from '../../../support/cluster/shop.ts';
+import { journalInMemory, shopOf } from '../../../support/keyed/shop.ts';
 import { scratch } from '../../../support/scratch.ts';
 
 const REFUSED = 'MESH_ERR_CLUSTER_RELEASE_REFUSED';

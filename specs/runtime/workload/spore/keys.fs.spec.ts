@@ -6,7 +6,7 @@ import { describe, expect, it } from 'vitest';
 import { verifyEd25519 } from '../../../../runtime/system/ed25519.ts';
 import { generateKey, readKey, readPublicKey } from '../../../../runtime/workload/spore/keys.fs.ts';
 import { needs } from '../../../support/needs.ts';
-import { SAVED_WAYS } from '../../../support/saved-ways.ts';
+import { TEXT_ENCODINGS } from '../../../support/text-encodings.ts';
 import { codeThrownBy, expectRefusal, thrownBy } from '../../../support/thrown-code.ts';
 import { scratchPerSpec } from '../../../support/scratch-per-spec.ts';
 
@@ -101,12 +101,15 @@ describe('readKey', () => {
     expect(codeThrownBy(() => readKey(keyPath))).toBe('MESH_ERR_KEY_MALFORMED');
   });
 
-  it.each(Object.entries(SAVED_WAYS))('reads a key from a mail, saved as %s', async (_, save) => {
-    const { keyPath, id } = await generateKey('ci', folder.path);
-    const pem = readFileSync(keyPath, 'utf8').replaceAll('\n', ' \n\n').replace('DK2', '\n  DK2');
-    writeFileSync(keyPath, save(`The key of Zoë:\n${pem}Bye\n`));
-    expect(readKey(keyPath).id).toBe(id);
-  });
+  it.each(Object.entries(TEXT_ENCODINGS))(
+    'reads a key from a mail, saved as %s',
+    async (_, save) => {
+      const { keyPath, id } = await generateKey('ci', folder.path);
+      const pem = readFileSync(keyPath, 'utf8').replaceAll('\n', ' \n\n').replace('DK2', '\n  DK2');
+      writeFileSync(keyPath, save(`The key of Zoë:\n${pem}Bye\n`));
+      expect(readKey(keyPath).id).toBe(id);
+    },
+  );
 
   it('reads an Ed25519 key of OpenSSH, and none that has a passphrase', needs('ssh-keygen'), () => {
     const make = (name: string, type: string, passphrase: string): string => {

@@ -3,7 +3,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { listFolder, scanFolder } from '../../../../runtime/workload/spore/list-folder.ts';
 import { needs } from '../../../support/needs.ts';
-import { SAVED_WAYS } from '../../../support/saved-ways.ts';
+import { TEXT_ENCODINGS } from '../../../support/text-encodings.ts';
 import { put } from '../../../support/scratch.ts';
 import { scratchPerSpec } from '../../../support/scratch-per-spec.ts';
 import { seeded } from '../../../support/seeded.ts';
@@ -97,7 +97,7 @@ describe('scanFolder', () => {
     expect(listed('site')).toEqual(['index.html']);
   });
 
-  it.each(Object.entries(SAVED_WAYS))('reads an ignore file saved as %s', (_, save) => {
+  it.each(Object.entries(TEXT_ENCODINGS))('reads an ignore file saved as %s', (_, save) => {
     put(folder.path, { '.meshignore': save('clé\nb \n'), ...empty('clé', 'b', 'c') });
     expect(listed()).toEqual(['c']);
   });

@@ -3,7 +3,7 @@ import { chmodSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { parseManifestSource } from '../../../../machines/workload/manifest.schema.ts';
 import { findStart, findStartOfFile } from '../../../../runtime/workload/start-command.ts';
-import { SAVED_WAYS } from '../../../support/saved-ways.ts';
+import { TEXT_ENCODINGS } from '../../../support/text-encodings.ts';
 import { put } from '../../../support/scratch.ts';
 import { scratchPerSpec } from '../../../support/scratch-per-spec.ts';
 
@@ -302,7 +302,7 @@ describe('findStart', () => {
     expect(manifest.runtime?.args?.[1]).toMatch(/^exec node -e .* @a\/b\/cli\.js serve$/);
   });
 
-  it.each(Object.entries(SAVED_WAYS))('reads files that are saved as %s', (_, save) => {
+  it.each(Object.entries(TEXT_ENCODINGS))('reads files that are saved as %s', (_, save) => {
     const samples: Record<string, string>[] = [
       { Procfile: 'web: node a.js\nworker: node b.js\n' },
       { 'package.json': '{\n"version": "1.2.3",\n"scripts": {"start": "node a.js"}}\n' },
@@ -349,7 +349,7 @@ describe('a script without its x bit', () => {
   });
 
   it.each(['UTF-8', 'UTF-8 with a mark', 'CRLF', 'CR'])('runs, saved as %s', (way) => {
-    const scriptOnly = found({ 'start.sh': SAVED_WAYS[way]?.(SCRIPT) ?? '' });
+    const scriptOnly = found({ 'start.sh': TEXT_ENCODINGS[way]?.(SCRIPT) ?? '' });
     expect(run(scriptOnly)).toBe('up \n');
     expect(scriptOnly.notes?.length).toBe(way === 'UTF-8' ? undefined : 1);
     expect(run(findStartOfFile(folder.file('start.sh'), 'shop') ?? scriptOnly)).toBe('up \n');

@@ -1,7 +1,7 @@
 /** Records that an earlier version of this library wrote, with another fingerprint of the same machine. */
 import { createMachine } from 'xstate';
 import { describe, expect, it } from 'vitest';
-import { clusterWorld } from '../../../support/cluster/world.ts';
+import { clusterWorld } from '../../../support/keyed/world.ts';
 import { afterCrash, durable, program } from '../../../support/durable-world.ts';
 import { MemoryJournal } from '../../../support/memory-journal.ts';
 

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { startTestTree } from '../../../../runtime/charts/testing/index.ts';
 import { stateCounts, forgetCounts } from '../../../../supervisor/keyed/admin/state-counts.ts';
 import { formatMetric } from '../../../../supervisor/metric-text.ts';
-import { add, shopOf } from '../../../support/cluster/shop.ts';
+import { add, shopOf } from '../../../support/keyed/shop.ts';
 
 const samplesOf = async (tree) =>
   Object.fromEntries(

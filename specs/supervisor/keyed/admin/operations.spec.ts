@@ -1,8 +1,8 @@
 /** Commands between processes, and beside an earlier release. `specs/compliance/` covers each command. */
 import { expect, it } from 'vitest';
 import { noChanges } from '../../../../supervisor/keyed/commits.ts';
-import { ordersOf, shopOf } from '../../../support/cluster/shop.ts';
-import { LEASE_MS, clusterWorld } from '../../../support/cluster/world.ts';
+import { ordersOf, shopOf } from '../../../support/keyed/shop.ts';
+import { LEASE_MS, clusterWorld } from '../../../support/keyed/world.ts';
 
 const POOL = 'shop/order';
 const ORDERS = ordersOf(20);

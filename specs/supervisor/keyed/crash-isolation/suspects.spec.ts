@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { orderOf, shopOf } from '../../../support/cluster/shop.ts';
-import { LEASE_MS, clusterWorld } from '../../../support/cluster/world.ts';
+import { orderOf, shopOf } from '../../../support/keyed/shop.ts';
+import { LEASE_MS, clusterWorld } from '../../../support/keyed/world.ts';
 
 const ORDER = 'shop/order/1';
 const endless = () =>

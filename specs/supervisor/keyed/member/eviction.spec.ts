@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { shopOf, troublesOf } from '../../../support/cluster/shop.ts';
-import { LEASE_MS, clusterWorld } from '../../../support/cluster/world.ts';
+import { shopOf, problemsOf } from '../../../support/keyed/shop.ts';
+import { LEASE_MS, clusterWorld } from '../../../support/keyed/world.ts';
 
 it('evicts no process after an outage that began between a heartbeat and the eviction', async () => {
   let afterBeat;
@@ -18,6 +18,6 @@ it('evicts no process after an outage that began between a heartbeat and the evi
   };
   await world.run(6 * LEASE_MS);
   expect(afterBeat).toBeUndefined();
-  const troubles = both.flatMap(({ reports }) => troublesOf(reports));
+  const troubles = both.flatMap(({ reports }) => problemsOf(reports));
   expect(troubles).not.toContain('MESH_ERR_CLUSTER_LEASE_LOST');
 });

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { shopOf } from '../../../support/cluster/shop.ts';
-import { clusterWorld } from '../../../support/cluster/world.ts';
+import { shopOf } from '../../../support/keyed/shop.ts';
+import { clusterWorld } from '../../../support/keyed/world.ts';
 
 const ORDER = 'shop/order/1';
 

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { createMachine } from 'xstate';
 import { checkRelease, savedRelease } from '../../../../../runtime/charts/testing/index.ts';
 import { startTree } from '../../../../../runtime/index.ts';
-import { shopOf } from '../../../../support/cluster/shop.ts';
+import { shopOf } from '../../../../support/keyed/shop.ts';
 import { scratch } from '../../../../support/scratch.ts';
 import { until } from '../../../../support/until.ts';
 

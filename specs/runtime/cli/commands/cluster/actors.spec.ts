@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { beforeAll, expect, it, vi } from 'vitest';
 import { runCli } from '../../../../../runtime/cli/program.ts';
 import { startTree } from '../../../../../runtime/index.ts';
-import { itemsOf, shopOf } from '../../../../support/cluster/shop.ts';
+import { itemsOf, shopOf } from '../../../../support/keyed/shop.ts';
 import { scratch } from '../../../../support/scratch.ts';
 
 const PATHS = ['shop/order-eu/1', 'shop/order/1', 'shop/order/10'];

@@ -4,8 +4,8 @@ import { newKeyIn, keyChangeBody } from '../../../../../runtime/gossip/signer.ts
 import { openPeerApi } from '../../../../../runtime/gossip/peer/control-socket.ts';
 import type { PeerApi } from '../../../../../runtime/gossip/peer/peer-control.ts';
 import { ensureNextKey, peerPaths } from '../../../../../runtime/gossip/peer/peer-home.ts';
-import { publicMessage, samplePeer } from '../../../../support/gossip/letters.ts';
-import { people } from '../../../../support/gossip/people-world.ts';
+import { publicMessage, samplePeer } from '../../../../support/gossip/envelopes.ts';
+import { contactsWorld } from '../../../../support/gossip/contacts-world.ts';
 import { scratch } from '../../../../support/scratch.ts';
 import { until } from '../../../../support/until.ts';
 
@@ -16,7 +16,7 @@ const postedBy = async (peer: PeerApi, text: string): Promise<string> => {
 
 describe('PeerApi.rotateKey', () => {
   it('keeps contacts, messages and groups', { tags: ['slow'] }, async () => {
-    await using at = await people();
+    await using at = await contactsWorld();
     const { alice, bob, carol } = at;
     await alice.group({ name: 'ops', change: 'create' });
     for (const [peer, name] of [[bob, 'Бо́б'] as const, [carol, 'carol'] as const]) {
@@ -54,7 +54,7 @@ describe('PeerApi.rotateKey', () => {
   });
 
   it('reaches a contact together with what follows it', { tags: ['slow'] }, async () => {
-    await using at = await people();
+    await using at = await contactsWorld();
     const { alice, bob } = at;
     await at.hears(bob, await postedBy(alice, 'before'));
     await bob.stop();
@@ -75,7 +75,7 @@ describe('PeerApi.rotateKey', () => {
 
   // The inbox of a former key is looked into now and then: nobody wakes its owner.
   it('tells whoever asks for the former one', { tags: ['slow'] }, async () => {
-    await using at = await people();
+    await using at = await contactsWorld();
     const { publicKey } = await at.carol.info();
     await at.alice.removePeer('carol');
     const { peerId } = await at.carol.rotateKey();
@@ -104,7 +104,7 @@ describe('PeerApi.rotateKey', () => {
 
 describe('PeerApi.replacePeer', () => {
   it('gives the name and the groups of a contact to another key', async () => {
-    await using at = await people();
+    await using at = await contactsWorld();
     const { alice, bob, carol } = at;
     await alice.group({ name: 'ops', change: 'create' });
     await alice.group({ name: 'ops', change: 'invite', peer: 'Бо́б' });

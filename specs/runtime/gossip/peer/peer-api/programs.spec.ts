@@ -16,7 +16,7 @@ import {
   OUTBOX_MAX,
   openPeerStore,
 } from '../../../../../runtime/gossip/store/peer-store.sqlite.ts';
-import { publicMessage, samplePeer } from '../../../../support/gossip/letters.ts';
+import { publicMessage, samplePeer } from '../../../../support/gossip/envelopes.ts';
 import { relayWorld } from '../../../../support/gossip/relay-world.ts';
 import { scratch } from '../../../../support/scratch.ts';
 import { until } from '../../../../support/until.ts';

@@ -7,7 +7,7 @@ import {
   publicMessage,
   samplePeer,
   secretKeyOf,
-} from '../../../../support/gossip/letters.ts';
+} from '../../../../support/gossip/envelopes.ts';
 import { scratch } from '../../../../support/scratch.ts';
 import { VirtualClock } from '../../../../support/virtual-clock.ts';
 

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { startTestTree } from '../../../../../runtime/charts/testing/index.ts';
 import { previewOf, runCommand } from '../../../../../runtime/inspector/views/cluster-commands.ts';
-import { add, shopOf } from '../../../../support/cluster/shop.ts';
+import { add, shopOf } from '../../../../support/keyed/shop.ts';
 
 it('refuses to repair an actor that has changed since the editor was opened', async () => {
   await using tree = await startTestTree(shopOf());

@@ -1,8 +1,8 @@
 /** Edits of a machine in both directions, and next to names that are almost the same. */
 import { expect, it } from 'vitest';
 import { createMachine } from 'xstate';
-import { orderOf, shopOf } from '../../../../support/cluster/shop.ts';
-import { clusterWorld } from '../../../../support/cluster/world.ts';
+import { orderOf, shopOf } from '../../../../support/keyed/shop.ts';
+import { clusterWorld } from '../../../../support/keyed/world.ts';
 import { afterCrash, durable, outcomeOf, program } from '../../../../support/durable-world.ts';
 import { MemoryJournal } from '../../../../support/memory-journal.ts';
 import { never } from '../../../../support/supervised.ts';

@@ -1,8 +1,8 @@
 /** A command for a group, when things change between its selection and its arrival. */
 import { expect, it } from 'vitest';
 import { createMachine } from 'xstate';
-import { shopOf } from '../../../../support/cluster/shop.ts';
-import { clusterWorld } from '../../../../support/cluster/world.ts';
+import { shopOf } from '../../../../support/keyed/shop.ts';
+import { clusterWorld } from '../../../../support/keyed/world.ts';
 
 const POOL = 'shop/order';
 const [MOVES, STAYS] = [`${POOL}/moves`, `${POOL}/stays`];

@@ -1,0 +1,749 @@
+/** Keyed actors on a real server. Each spec has a schema of its own. */
+import { once } from 'node:events';
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { connect, createServer } from 'node:net';
+import { gunzipSync } from 'node:zlib';
+import { execa } from 'execa';
+import pg from 'pg';
+import {
+  afterAll,
+  afterEach,
+  beforeAll,
+  beforeEach,
+  describe,
+  expect,
+  it,
+  onTestFinished,
+  vi,
+} from 'vitest';
+import { createMachine, waitFor } from 'xstate';
+import { checkRelease, savedRelease } from '../../../runtime/charts/testing/index.ts';
+import { postgresJournal, startTree } from '../../../runtime/index.ts';
+import { connectTo } from '../../../runtime/system/keyed-store/connections.postgres.ts';
+import { MIGRATIONS } from '../../../runtime/system/keyed-store/schema.postgres.ts';
+import { openPostgresStore } from '../../../runtime/system/keyed-store/store.postgres.ts';
+import { clusterOperationsSuite } from '../../compliance/cluster-operations.suite.ts';
+import { changesOf, clusterStoreSuite } from '../../compliance/cluster-store.suite.ts';
+import { outcomesSuite, tillMachine } from '../../compliance/outcomes.suite.ts';
+import {
+  add,
+  faultyShopOf,
+  itemsOf,
+  orderOf,
+  ordersOf,
+  shopOf,
+  problemsOf,
+} from '../../support/keyed/shop.ts';
+import { mesh } from '../../support/mesh/command.ts';
+import { freePort } from '../../support/mesh/free-port.ts';
+import { needs } from '../../support/needs.ts';
+import { startPostgres, unprivileged } from '../../support/postgres.ts';
+import { scratch } from '../../support/scratch.ts';
+import { until } from '../../support/until.ts';
+
+const ORDER = 'shop/order/42';
+const ORDERS = ordersOf(30);
+/** No lease and no deadline ends in these specs. */
+const HOUR = 3_600_000;
+
+describe('keyed actors in PostgreSQL', needs('postgres'), () => {
+  let server;
+  let admin;
+  let schema;
+  let schemas = 0;
+  const trees = [];
+
+  const sql = async (text) => (await admin.query(text.replaceAll('@.', `${schema}.`))).rows;
+  const open = (options) => openPostgresStore({ url: server.url, schema }, options);
+  const everywhere = (tree) => Promise.all(ORDERS.map((path) => itemsOf(tree, path)));
+  const sendAll = (tree, event) =>
+    Promise.all(ORDERS.map((path) => tree.sendDurably(path, event, { timeoutMs: HOUR })));
+  const sharedBy = (count) =>
+    until(async () => {
+      const owners = await sql('SELECT DISTINCT owner FROM @.mesh_slot');
+      return owners.length === count && owners.every(({ owner }) => owner);
+    });
+
+  async function restoreDump(fixture) {
+    const dump = readFileSync(new URL(`../../compat/${fixture}/keyed.sql.gz`, import.meta.url));
+    await sql(`${String(gunzipSync(dump)).replaceAll(/\bmesh\b/g, schema)}; RESET ALL`);
+  }
+
+  async function start(options = {}, spec = shopOf()) {
+    const reports = [];
+    const tree = await startTree(spec, {
+      journal: postgresJournal({ url: server.url, schema, leaseMs: HOUR, ...options }),
+      logger: () => {},
+      onReport: (report) => reports.push(report),
+    });
+    trees.push(tree);
+    return Object.assign(tree, { reports });
+  }
+
+  /** A refused release, and then a trial that passes, with a receipt from each side. */
+  async function deployThrough(url) {
+    using folder = scratch();
+    const options = { url, name: 'web-0' };
+    const apply = (tree, id) =>
+      tree.sendDurably(ORDER, add(id), { id, until: 'applied', timeoutMs: HOUR });
+    const versionIn = async (tree) =>
+      (await tree.ask(ORDER, { type: 'get' }, { timeoutMs: HOUR })).version;
+    const old = await start(options, shopOf({ logic: orderOf({ version: '1' }) }));
+    const receipt = await apply(old, 'a');
+    writeFileSync(folder.file('trial'), 'standby');
+    vi.stubEnv('MESH_TRIAL_FILE', folder.file('trial'));
+    onTestFinished(() => vi.unstubAllEnvs());
+    await expect(start(options, faultyShopOf())).rejects.toMatchObject({
+      code: 'MESH_ERR_CLUSTER_RELEASE_REFUSED',
+    });
+    const next = await start(options, shopOf({ logic: orderOf({ version: '2' }) }));
+    expect(await apply(next, 'a')).toEqual({ ...receipt, isDuplicate: true });
+    expect(await apply(next, 'b')).toMatchObject({ isDuplicate: false, isHandled: true });
+    expect(await versionIn(next)).toBe('1');
+    rmSync(folder.file('trial'));
+    await until(async () => (await versionIn(next)) === '2');
+    expect(problemsOf([...old.reports, ...next.reports])).toEqual([]);
+    await Promise.all([old.stop(), next.stop()]);
+  }
+
+  beforeAll(async () => {
+    server = await startPostgres();
+    admin = new pg.Pool({ connectionString: server.url }).on('error', () => {});
+  });
+  beforeEach(() => void (schema = `spec${++schemas}`));
+  afterEach(() => Promise.all(trees.splice(0).map((tree) => tree.stop())));
+  afterAll(async () => {
+    await admin.end();
+    await server[Symbol.asyncDispose]();
+  });
+
+  describe('openPostgresStore', () => clusterStoreSuite(open));
+  describe('tree.cluster', () => clusterOperationsSuite((spec) => start({}, spec)));
+  describe('outcomes', () => outcomesSuite(ORDER, () => start({}, shopOf({ logic: tillMachine }))));
+
+  it('move to a new release only after its trial', () => deployThrough(server.url));
+
+  it("receive no messages from a database server that lacks their owner's writes", async () => {
+    const store = await open();
+    const node = await store.join({ name: 'a', leaseMs: HOUR, replaces: false });
+    await store.post(node, 1, [{ slot: 1024, path: ORDER, event: '{}' }]);
+    await store.commit(node, 1, changesOf());
+    const all = { slots: new Uint8Array(2048).fill(1), except: [], also: [] };
+    const count = async (commits, moves) =>
+      (await store.messages(all, { node, commits, moves })).length;
+    expect([await count(1, 0), await count(2, 0), await count(1, 1)]).toEqual([1, 0, 0]);
+    await store.close();
+  });
+
+  it('explain why an event with a receipt was not applied', async () => {
+    const tree = await start();
+    const apply = (event, id) =>
+      tree
+        .sendDurably(ORDER, event, { id, until: 'applied', timeoutMs: HOUR })
+        .catch(({ details }) => details.reason);
+    const crashes = [1, 2].map(() => apply({ type: 'crash' }, 'a'));
+    expect(await Promise.all(crashes)).toEqual(['dead_letter', 'dead_letter']);
+    await apply(add(1), 'b');
+    await tree.cluster.pause(ORDER, { timeoutMs: HOUR });
+    const queued = apply(add(2), 'c');
+    await until(async () => (await sql('TABLE @.mesh_outcome')).length === 2);
+    await tree.cluster.delete(ORDER, { timeoutMs: HOUR });
+    expect([await queued, await sql('TABLE @.mesh_outcome')]).toEqual(['deleted', []]);
+  });
+
+  it('need only a URL', async () => {
+    const tree = await startTree(shopOf(), { journal: server.url });
+    trees.push(tree);
+    const path = `shop/order/@.é "a",{b}\\'`;
+    tree.send(path, add('\0\u0001\ud800'));
+    expect(await itemsOf(tree, path)).toEqual(['\0\u0001\ud800']);
+  });
+
+  it('are shared by processes that start together, and reachable from one that owns no slots', async () => {
+    const [a, b, client] = await Promise.all(
+      [{ name: 'a' }, { name: 'b' }, { owns: false }].map((options) => start(options)),
+    );
+    await sharedBy(2);
+    await sendAll(client, add(1));
+    await sendAll(a, { type: 'tell', to: ORDER, item: 2 });
+    await waitFor(client.actor(ORDER), ({ context }) => context.items.length === ORDERS.length);
+    const awake = [a, b, client].map((tree) => tree.countChildren('shop/order').active);
+    expect([awake[0] + awake[1], awake.indexOf(0)]).toEqual([ORDERS.length + 1, 2]);
+    await a.stop();
+    expect(await everywhere(client)).toEqual(ORDERS.map(() => [1]));
+  });
+
+  it('keep running despite corrupt slot numbers, and recreate missing slots', async () => {
+    await (await start()).stop();
+    const slot = 2 ** 31 - 1;
+    await sql(`DELETE FROM @.mesh_slot WHERE slot > 1024;
+      INSERT INTO @.mesh_actor (path, slot, rev, wake_at) VALUES ('shop/order/a', ${slot}, 1, 0);
+      INSERT INTO @.mesh_mail (path, slot, event) VALUES ('shop/order/a', ${slot}, '{}');
+      INSERT INTO @.mesh_command (path, slot, command) VALUES ('shop/order/a', ${slot}, '{}')`);
+    expect(await itemsOf(await start(), ORDER)).toEqual([]);
+  });
+
+  describe('after a process has lost its connections', () => {
+    const holdsLock = (count) =>
+      until(
+        async () =>
+          (await sql(`SELECT FROM @.mesh_node WHERE versions ->> '//commands' <> ''`)).length ===
+          count,
+      );
+    const names = async () =>
+      (await sql('SELECT name FROM @.mesh_node ORDER BY 1')).map(({ name }) => name);
+    /** Adds the row of a process that has no connection. `mark` is what it has announced. */
+    const addDead = (name, mark) =>
+      sql(`INSERT INTO @.mesh_node (name, lease_until, inbox, versions)
+        VALUES ('${name}', now() + interval '1 hour', 99, json_build_object('//commands', ${mark}))`);
+
+    it('move to a restarted process without waiting for the lease', async () => {
+      const program = `
+        import { postgresJournal, startTree } from '${new URL('../../../runtime/actors.ts', import.meta.url)}';
+        import { shopOf } from '${new URL('../../support/keyed/shop.ts', import.meta.url)}';
+        await startTree(shopOf(), { journal: postgresJournal(${JSON.stringify({ url: server.url, schema, leaseMs: HOUR })}) });`;
+      const client = await start({ owns: false });
+      const owner = execa(process.execPath, ['--input-type=module', '-e', program], {
+        reject: false,
+      });
+      onTestFinished(() => void owner.kill('SIGKILL'));
+      await sendAll(client, add(1));
+      await everywhere(client);
+      await holdsLock(1);
+      owner.kill('SIGKILL');
+      await owner;
+      const restarted = await start();
+      expect(await everywhere(restarted)).toEqual(ORDERS.map(() => [1]));
+      const { cause } = restarted.reports.find(({ type }) => type === 'cluster_error');
+      expect(cause.hint).toContain('stopOnSignals');
+    });
+
+    it('stay with a process that is connected, is of an older release, or predates a database restart', async () => {
+      await start({ name: 'live' });
+      await holdsLock(1);
+      await addDead('dead', 'extract(epoch FROM pg_postmaster_start_time())::text');
+      await addDead('older', `''`);
+      await addDead('restarted', `'1'`);
+      const store = await open();
+      onTestFinished(() => store.close());
+      expect(await store.evictDisconnected()).toEqual(['dead']);
+      expect(await names()).toEqual(['live', 'older', 'restarted']);
+    });
+
+    it('stay with a live process, which withdraws its mark until it has reconnected', async () => {
+      await start({ name: 'live' });
+      await holdsLock(1);
+      await sql(
+        `SELECT pg_terminate_backend(pid) FROM pg_locks WHERE locktype = 'advisory' AND mode = 'ExclusiveLock'`,
+      );
+      await holdsLock(0);
+      await start({ name: 'new' });
+      await holdsLock(2);
+      expect(await names()).toEqual(['live', 'new']);
+    });
+  });
+
+  describe('sendDurably with a client', () => {
+    async function connected(url = server.url) {
+      const client = new pg.Client({
+        connectionString: url,
+        types: { getTypeParser: () => String },
+      });
+      await client.connect();
+      onTestFinished(() => client.end());
+      return client;
+    }
+
+    it('stores the event and its id only if the transaction commits', async () => {
+      const tree = await start();
+      await sql(`CREATE ROLE sender LOGIN; GRANT USAGE ON SCHEMA ${schema} TO sender;
+        GRANT INSERT ON @.mesh_mail, @.mesh_id TO sender`);
+      const client = await connected(server.url.replace('mesh@', 'sender@'));
+      const send = (item, id) =>
+        tree.sendDurably(ORDER, add(item), { id, client, timeoutMs: HOUR });
+      await client.query('BEGIN');
+      await send(1, 'a');
+      expect(await itemsOf(tree, ORDER)).toEqual([]);
+      await client.query('ROLLBACK; BEGIN');
+      const receipts = [await send(2, 'a'), await send(3, 'a'), await send(4)];
+      expect(receipts.map(({ isDuplicate }) => isDuplicate)).toEqual([false, true, false]);
+      // A later message is delivered first, and the owner must still find the earlier ones.
+      await tree.sendDurably(ORDER, add(0), { timeoutMs: HOUR });
+      expect(await itemsOf(tree, ORDER)).toEqual([0]);
+      await client.query('COMMIT');
+      expect(await itemsOf(tree, ORDER)).toEqual([0, 2, 4]);
+      expect(await tree.sendDurably(ORDER, add(5), { id: 'a', timeoutMs: HOUR })).toEqual({
+        isDuplicate: true,
+      });
+    });
+
+    it("passes on the client's error, and times out behind another transaction with the same id", async () => {
+      const [tree, first, second] = [await start(), await connected(), await connected()];
+      const send = (client, timeoutMs) =>
+        tree.sendDurably(ORDER, add(1), { id: 'a', client, timeoutMs });
+      await first.query('BEGIN READ ONLY');
+      await expect(send(first, HOUR)).rejects.toMatchObject({ code: '25006' });
+      await first.query('ROLLBACK; BEGIN');
+      await send(first, HOUR);
+      await expect(send(second, 50)).rejects.toMatchObject({
+        code: 'MESH_ERR_JOURNAL_EVENT_TIMED_OUT',
+      });
+      await first.query('COMMIT');
+      expect(await itemsOf(tree, ORDER)).toEqual([1]);
+    });
+
+    it('refuses another database, a full mailbox, SQLite and an actor that is not keyed', async () => {
+      const [tree, client] = [
+        await start({ owns: false }, shopOf({ child: { mailbox: { capacity: 1 } } })),
+        await connected(),
+      ];
+      const send = (to, path, client) =>
+        to.sendDurably(path, add(1), { client, timeoutMs: HOUR }).catch(({ code }) => code);
+      await sql('CREATE DATABASE other');
+      const url = server.url.replace(/postgres$/, 'other');
+      await (await openPostgresStore({ url, schema })).close();
+      const other = await connected(url);
+      expect(await send(tree, 'shop/order/7', other)).toBe('MESH_ERR_CLUSTER_SETUP');
+      expect((await other.query(`TABLE ${schema}.mesh_mail`)).rows).toEqual([]);
+      expect(await send(tree, ORDER, null)).toBe('MESH_ERR_JOURNAL_EVENT_REFUSED');
+      await send(tree, ORDER, client);
+      expect(await send(tree, ORDER, client)).toBe('MESH_ERR_CLUSTER_MAILBOX_FULL');
+      const others = [{ id: 'one', logic: orderOf(), resume: 'snapshot' }];
+      const local = await startTree(shopOf({ others }), { journal: ':memory:' });
+      trees.push(local);
+      for (const path of [ORDER, 'shop/one'])
+        expect(await send(local, path, client)).toBe('MESH_ERR_JOURNAL_EVENT_REFUSED');
+    });
+  });
+
+  it('write nothing in a commit that waited for the eviction of its process', async () => {
+    const store = await open();
+    const node = await store.join({ name: 'a', leaseMs: HOUR, replaces: false });
+    const other = await admin.connect();
+    await other.query(`BEGIN; DELETE FROM ${schema}.mesh_node`);
+    const committed = store.commit(node, 1, changesOf());
+    await until(async () => (await sql('SELECT FROM pg_locks WHERE NOT granted')).length > 0);
+    await other.query('COMMIT');
+    other.release();
+    expect([await committed, await sql('SELECT FROM @.mesh_actor')]).toEqual(['evicted', []]);
+    await store.close();
+  });
+
+  it('wait for the new version when a release stops halfway', async () => {
+    const release = (version) => start({ name: version }, shopOf({ logic: orderOf({ version }) }));
+    const [old, newer] = [await release('1'), await release('2')];
+    await sharedBy(2);
+    await sendAll(old, add(1));
+    await everywhere(old);
+    await newer.stop();
+    await sendAll(old, add(2));
+    await until(() => problemsOf(old.reports).includes('MESH_ERR_CLUSTER_VERSION_OLDER'));
+    await release('3');
+    expect(await everywhere(old)).toEqual(ORDERS.map(() => [1, 2]));
+  });
+
+  it('report a statement that keeps failing, defer effects, and continue once it succeeds', async () => {
+    const effects = [];
+    const tree = await start(
+      {},
+      shopOf({ logic: orderOf({ effect: (item) => effects.push(item) }) }),
+    );
+    await sql(`CREATE FUNCTION @.fail() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END';
+      CREATE TRIGGER fail BEFORE INSERT ON @.mesh_actor EXECUTE FUNCTION @.fail()`);
+    tree.send(ORDER, add(1));
+    await until(() => tree.reports.some(({ cause }) => cause?.message.includes('disk_full')));
+    tree.send(ORDER, add(2));
+    expect([effects, await tree.read(ORDER)]).toEqual([[], undefined]);
+    await sql('DROP FUNCTION @.fail CASCADE');
+    expect(await itemsOf(tree, ORDER)).toEqual([1, 2]);
+    await until(() => effects.join() === '1,2');
+  });
+
+  it('listen again after the notification connection is lost', async () => {
+    const store = await open();
+    const hints = [];
+    store.listen(1, (hint) => hints.push(hint));
+    const hears = (hint) => until(() => (store.notify(1, hint), hints.includes(hint)));
+    await hears('mail');
+    const ours = `FROM pg_stat_activity WHERE application_name = 'mycelium'`;
+    await until(async () => (await sql(`SELECT pg_terminate_backend(pid) ${ours}`)).length === 0);
+    await hears('answer');
+    await store.close();
+  });
+
+  /** A proxy for the server. It resets the connection instead of forwarding the next `resets` statements that contain `text`. */
+  async function resettingProxy(text) {
+    const url = new URL(server.url);
+    const { port, hostname } = url;
+    const proxy = createServer((client) => {
+      const upstream = connect(Number(port), hostname).on('error', () => client.destroy());
+      upstream.pipe(client);
+      client.on('error', () => {}).on('close', () => upstream.destroy());
+      client.on('data', (data) => {
+        if (!data.includes(text) || state.resets === 0) return void upstream.write(data);
+        state.resets--;
+        client.resetAndDestroy();
+      });
+    });
+    await once(proxy.listen(0, '127.0.0.1'), 'listening');
+    onTestFinished(() => void proxy.close());
+    url.port = proxy.address().port;
+    const state = { url: url.href, resets: 0 };
+    return state;
+  }
+
+  it('retry a read after a connection reset, and fail if the resets continue', async () => {
+    const owner = await start();
+    await owner.sendDurably(ORDER, add(1));
+    await itemsOf(owner, ORDER);
+    const proxy = await resettingProxy('mesh_actor');
+    const tree = await start({ url: proxy.url, owns: false });
+    proxy.resets = 1;
+    expect([(await tree.read(ORDER)).context.items, proxy.resets]).toEqual([[1], 0]);
+    proxy.resets = 1;
+    expect([(await tree.cluster.get(ORDER)).path, proxy.resets]).toEqual([ORDER, 0]);
+    proxy.resets = Infinity;
+    await expect(tree.read(ORDER)).rejects.toMatchObject({
+      code: 'MESH_ERR_CLUSTER_UNAVAILABLE',
+      cause: { code: 'ECONNRESET' },
+    });
+    proxy.resets = 0;
+  });
+
+  it('do not repeat a command or a replay after a reset, because it may have been committed', async () => {
+    const proxy = await resettingProxy('json_to_recordset');
+    const store = await openPostgresStore({ url: proxy.url, schema });
+    onTestFinished(() => store.close());
+    for (const write of [() => store.submit([], '{}'), () => store.replay([])]) {
+      proxy.resets = 1;
+      await expect(write()).rejects.toMatchObject({ code: 'ECONNRESET' });
+    }
+  });
+
+  it('run on a newer compatible schema, and refuse an incompatible one', async () => {
+    const old = await start();
+    old.send(ORDER, add(1));
+    const oldest = MIGRATIONS.length;
+    const migrations = [...MIGRATIONS, { oldest, sql: 'ALTER TABLE @.mesh_actor ADD note text' }];
+    await (await open({ migrations })).close();
+    await start();
+    await sharedBy(2);
+    expect(await itemsOf(old, ORDER)).toEqual([1]);
+    await (await open({ migrations: [...migrations, { oldest: oldest + 1, sql: '' }] })).close();
+    await expect(start()).rejects.toMatchObject({ code: 'MESH_ERR_JOURNAL_SCHEMA_NEWER' });
+  });
+
+  it('migrate tables of version 1, which `mesh cluster ls` reads as they are', async () => {
+    await (await open({ migrations: MIGRATIONS.slice(0, 1) })).close();
+    const reader = await open({ creates: false });
+    expect([(await reader.overview()).heldCount, await reader.find('', 1)]).toEqual([0, []]);
+    await reader.close();
+    await start();
+    expect(await sql('TABLE @.mesh_schema')).toEqual([
+      { version: 1, oldest: 1 },
+      { version: 2, oldest: 1 },
+      { version: 3, oldest: 1 },
+      // A release on trial also migrates, so `oldest` cannot be raised without deferring that step.
+      { version: 4, oldest: 1 },
+    ]);
+    await (await open({ migrations: MIGRATIONS.slice(0, 1) })).close();
+  });
+
+  it("store a held actor's messages so that a release without holds reads them in order", async () => {
+    const first = await start();
+    await itemsOf(first, ORDER);
+    await first.stop();
+    const faulty = await start({}, faultyShopOf());
+    for (const item of [1, 2]) await faulty.sendDurably(ORDER, add(item), { timeoutMs: HOUR });
+    await until(async () => (await sql('SELECT FROM @.mesh_mail WHERE seq < 0')).length === 2);
+    const { stdout } = await mesh(['cluster', 'ls', server.url, '--schema', schema], {});
+    expect(stdout).toMatch(/Suspended actors: 1[^]*shop\/order\/42 .*a bug in migrate/);
+    await faulty.stop();
+    await (await start({ owns: false })).sendDurably(ORDER, add(3), { timeoutMs: HOUR });
+    const mail = await sql('SELECT event::json FROM @.mesh_mail WHERE slot > 0 ORDER BY seq');
+    expect(mail.map(({ event }) => event.item)).toEqual([1, 2, 3]);
+    expect(await itemsOf(await start(), ORDER)).toEqual([1, 2, 3]);
+  });
+
+  it('refuse a read-only server, and use the first host that accepts writes', async () => {
+    const readOnly = `${server.url}?options=-c%20default_transaction_read_only=on`;
+    await expect(start({ url: readOnly })).rejects.toMatchObject({
+      code: 'MESH_ERR_CLUSTER_UNAVAILABLE',
+      message: expect.stringContaining('read-only'),
+    });
+    const closed = `127.0.0.1:${await freePort()}`;
+    const withClosed = (url) => url.replace('@', `@${closed},`);
+    await expect(start({ url: withClosed(readOnly) })).rejects.toThrow(/ECONNREFUSED.*read-only/);
+    expect(await itemsOf(await start({ url: withClosed(server.url) }), ORDER)).toEqual([]);
+  });
+
+  it('open no more connections while the server is still running timed-out statements', async () => {
+    const connections = await connectTo(`${server.url}?application_name=stalled`, schema, {
+      statementMs: 300,
+    });
+    const other = await admin.connect();
+    onTestFinished(() => (other.release(true), connections.close()));
+    await other.query('SELECT pg_advisory_lock(1)');
+    const backends = async () =>
+      (
+        await sql(
+          `SELECT FROM pg_stat_activity WHERE application_name = 'stalled' AND wait_event = 'advisory'`,
+        )
+      ).length;
+    const stall = () => connections.read('SELECT pg_advisory_xact_lock(1)').catch((error) => error);
+    await until(async () => (await stall()) && (await backends()) === 3);
+    const queued = stall();
+    // Another statement takes as long as that one would need to get a connection and to time out.
+    await connections.query('SELECT pg_advisory_xact_lock(1)').catch(() => {});
+    expect(await backends()).toBeLessThanOrEqual(3 + 1);
+    await other.query('SELECT pg_advisory_unlock(1)');
+    await queued;
+    await until(() => connections.read('SELECT').catch(() => false));
+  });
+
+  it('read the messages around one that contains the column separator', async () => {
+    const store = await open();
+    onTestFinished(() => store.close());
+    await sql(
+      `INSERT INTO @.mesh_mail (slot, path, event) VALUES (0, 'a', '1'), (0, 'b', chr(1)), (0, 'c', '3')`,
+    );
+    expect(await store.replies('')).toMatchObject([
+      { event: '1' },
+      { path: 'b' },
+      { seq: 3, path: 'c', event: '3' },
+    ]);
+  });
+
+  it('expire old ids, senders and replies', async () => {
+    const store = await open();
+    const counts = () =>
+      Promise.all(
+        ['id', 'sender', 'mail'].map(async (of) => (await sql(`TABLE @.mesh_${of}`)).length),
+      );
+    const message = { path: 'a/1', event: '{}' };
+    await store.post(1, 1, [
+      { ...message, slot: 0 },
+      { ...message, slot: 1024, id: 'x' },
+    ]);
+    await store.cleanUp(0);
+    expect(await counts()).toEqual([1, 1, 2]);
+    for (const table of ['id', 'sender', 'mail'])
+      await sql(`UPDATE @.mesh_${table} SET at = at - interval '8 days'`);
+    await store.cleanUp(0);
+    expect(await counts()).toEqual([0, 0, 1]);
+    await store.close();
+  });
+
+  it('need no privilege outside their schema', async () => {
+    await sql('CREATE ROLE shop LOGIN; CREATE ROLE worker LOGIN');
+    const as = (role) => start({ url: server.url.replace('mesh@', `${role}:hunter2@`) });
+    const error = await as('shop').catch((thrown) => thrown);
+    expect(error.message).toContain('permission denied');
+    expect(JSON.stringify(error)).not.toContain('hunter2');
+    await sql(`CREATE SCHEMA ${schema} AUTHORIZATION shop`);
+    await (await as('shop')).stop();
+    await sql(`GRANT USAGE ON SCHEMA ${schema} TO worker;
+      GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA ${schema} TO worker`);
+    expect(await itemsOf(await as('worker'), ORDER)).toEqual([]);
+  });
+
+  describe('with a role that does not own the tables', () => {
+    const GRANT = 'GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA';
+    const as = (role, options) =>
+      start({ url: server.url.replace('mesh@', `${role}@`), ...options });
+    /** Creates the tables of version 1, a role that may write all of them, and one that may read one. */
+    async function grantVersionOne() {
+      const [app, reader] = [`app_${schema}`, `reader_${schema}`];
+      await (await open({ migrations: MIGRATIONS.slice(0, 1) })).close();
+      await sql(`CREATE ROLE ${app} LOGIN; CREATE ROLE ${reader}; GRANT USAGE ON SCHEMA ${schema} TO ${app};
+        ${GRANT} ${schema} TO ${app}; GRANT SELECT ON @.mesh_actor TO ${reader}`);
+      return { app, reader };
+    }
+
+    it("keep working after the owner's migration, which grants nothing to a narrower role", async () => {
+      const { app, reader } = await grantVersionOne();
+      await expect(as(app)).rejects.toMatchObject({
+        code: 'MESH_ERR_CLUSTER_UNAVAILABLE',
+        cause: { code: '42501' },
+      });
+      await sql(`ALTER DEFAULT PRIVILEGES IN SCHEMA ${schema} GRANT TRIGGER ON TABLES TO ${app}`);
+      await (await open()).close();
+      expect(await itemsOf(await as(app), ORDER)).toEqual([]);
+      expect(
+        await sql(
+          `SELECT table_name FROM information_schema.table_privileges WHERE grantee = '${reader}'`,
+        ),
+      ).toEqual([{ table_name: 'mesh_actor' }]);
+    });
+
+    it("keep working on 0.3.0's tables, without receipts and the release check", async () => {
+      const { app } = await grantVersionOne();
+      await (await open({ migrations: MIGRATIONS.slice(0, 3) })).close();
+      const warnings = [];
+      const tree = await startTree(shopOf(), {
+        journal: postgresJournal({ url: server.url.replace('mesh@', `${app}@`), schema }),
+        checkRelease: true,
+        logger: ({ level, message }) => level === 'warn' && warnings.push(message),
+      });
+      trees.push(tree);
+      const once = { id: 'a', timeoutMs: HOUR };
+      const calls = await Promise.allSettled([
+        tree.sendDurably(ORDER, add(1), { ...once, until: 'applied' }),
+        tree.ask(ORDER, { type: 'get' }, once),
+        tree.sendDurably(ORDER, add(2), once),
+      ]);
+      const code = 'MESH_ERR_CLUSTER_SETUP';
+      expect(calls.map(({ reason }) => reason?.code)).toEqual([code, code, undefined]);
+      expect(await itemsOf(tree, ORDER)).toEqual([2]);
+      expect(warnings[0]).toMatch(/^This release was not checked.*version 3.*owns the schema/);
+      // It saves the outcomes of other processes as soon as the owner has migrated the tables.
+      const owner = await start({ owns: false });
+      const apply = () => owner.sendDurably(ORDER, add(3), { ...once, id: 'b', until: 'applied' });
+      await apply();
+      expect(await apply()).toMatchObject({ isDuplicate: true, isHandled: true });
+    });
+
+    it('do not join tables that 0.3.0 left without grants, until the owner has started once', async () => {
+      const { app } = await grantVersionOne();
+      for (const version of [2, 3, 4])
+        await sql(
+          `${MIGRATIONS[version - 1].sql}; INSERT INTO @.mesh_schema VALUES (${version}, 1)`,
+        );
+      await expect(as(app)).rejects.toMatchObject({ code: 'MESH_ERR_CLUSTER_SETUP' });
+      expect(await sql('TABLE @.mesh_node')).toEqual([]);
+      await (await open()).close();
+      expect(await itemsOf(await as(app), ORDER)).toEqual([]);
+    });
+
+    it('respect a revoked privilege, which only a process that runs actors needs', async () => {
+      const { app } = await grantVersionOne();
+      await (await open()).close();
+      await sql(`REVOKE DELETE ON @.mesh_attempt, @.mesh_survey FROM ${app}`);
+      await start();
+      await expect(as(app)).rejects.toMatchObject({ details: { tables: ['mesh_attempt'] } });
+      expect(await itemsOf(await as(app, { owns: false }), ORDER)).toEqual([]);
+    });
+  });
+
+  it('work through pgbouncer in transaction mode', needs('pgbouncer'), async () => {
+    using folder = scratch();
+    const port = await freePort();
+    const lines = [
+      `[databases]\npostgres = host=127.0.0.1 port=${server.port} user=mesh`,
+      `[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = ${port}\nunix_socket_dir =`,
+      'auth_type = any\npool_mode = transaction\ndefault_pool_size = 3\n',
+    ];
+    writeFileSync(folder.file('ini'), lines.join('\n'));
+    const [program, ...args] = [...unprivileged(folder.path), 'pgbouncer', folder.file('ini')];
+    const pooler = execa(program, args, { reject: false });
+    let log = '';
+    pooler.stderr.on('data', (text) => (log += text));
+    try {
+      await until(
+        () => log.includes('process up'),
+        () => log,
+      );
+      const url = `postgres://mesh@127.0.0.1:${port}/postgres`;
+      const [a, b] = await Promise.all([start({ url }), start({ url })]);
+      await sharedBy(2);
+      await sendAll(a, add(1));
+      await a.stop();
+      expect(await everywhere(b)).toEqual(ORDERS.map(() => [1]));
+      for (const path of ORDERS) expect(await itemsOf(b, path)).toEqual([1]);
+      expect(problemsOf(b.reports)).toEqual([]);
+      await b.stop();
+      await deployThrough(url);
+      expect(log).not.toContain('when not linked');
+    } finally {
+      pooler.kill('SIGKILL');
+      await pooler;
+    }
+  });
+
+  it('move from a file with `mesh cluster import`', async () => {
+    using folder = scratch();
+    const before = await startTree(shopOf(), { journal: folder.file('shop.sqlite') });
+    await before.sendDurably(ORDER, add(1), { id: 'a', timeoutMs: HOUR });
+    before.send(ORDER, { type: 'wait' });
+    await itemsOf(before, ORDER);
+    const [{ wakeAtMs }] = await before.cluster.find('42');
+    for (const item of [2, 3]) before.send(ORDER, add(item));
+    await before.stop();
+    const run = () =>
+      mesh(['cluster', 'import', 'shop.sqlite', server.url, '--schema', schema], {
+        cwd: folder.path,
+      });
+    expect(await run()).toMatchObject({ stdout: 'Actors imported: 1.\n', stderr: '' });
+    expect(await sql('SELECT wake_at FROM @.mesh_actor')).toEqual([{ wake_at: wakeAtMs }]);
+    expect((await run()).stderr).toMatch(/actors, messages[^]*MESH_ERR_CLUSTER_SETUP/);
+    const tree = await start();
+    await tree.sendDurably(ORDER, add(1), { id: 'a', timeoutMs: HOUR });
+    expect(await itemsOf(tree, ORDER)).toEqual([1, 2, 3]);
+  });
+
+  it('are restored from a dump of format 1, with ids, messages and timers', async () => {
+    await restoreDump('51a473f9');
+    // Its id must not expire as the dump gets older.
+    await sql('UPDATE @.mesh_id SET at = now()');
+    const store = await open();
+    const all = { slots: new Uint8Array(2048).fill(1), except: [], also: [] };
+    expect((await store.due(all, Number.MAX_SAFE_INTEGER)).paths).toEqual(['shop/order/7']);
+    await store.close();
+    const tree = await start();
+    await tree.sendDurably(ORDER, add(1), { id: 'a', timeoutMs: HOUR });
+    expect(await itemsOf(tree, ORDER)).toEqual([1, new Date(2)]);
+  });
+
+  it('resume a held actor from a dump of format 2, with its parked messages in order', async () => {
+    await restoreDump('keyed-2');
+    expect(await itemsOf(await start(), ORDER)).toEqual([1, 2, 3]);
+  });
+
+  it('keep an actor from a dump of format 3 paused, with its parked messages in order', async () => {
+    await restoreDump('keyed-3');
+    const tree = await start();
+    const group = { supervisor: 'shop/order', state: 'open', isHeld: true };
+    expect(await tree.cluster.resume(group, { timeoutMs: HOUR })).toMatchObject({ applied: 1 });
+    expect(await itemsOf(tree, ORDER)).toEqual([1, 2, 3]);
+  });
+
+  it('return the stored outcomes from a dump of format 4', async () => {
+    await restoreDump('keyed-4');
+    await sql('UPDATE @.mesh_id SET at = now()');
+    const tree = await start();
+    const options = { id: 'a', until: 'applied', timeoutMs: HOUR };
+    expect(await tree.sendDurably(ORDER, add(1), options)).toMatchObject({ isHandled: true });
+    const answer = await tree.ask(ORDER, { type: 'get' }, { id: 'b', timeoutMs: HOUR });
+    expect([answer.items, await itemsOf(tree, ORDER)]).toEqual([[1], [1, 2]]);
+  });
+
+  it('are read by the release check, which needs no write privilege and creates no tables', async () => {
+    await sql('CREATE ROLE reader LOGIN');
+    const url = Object.assign(new URL(server.url), { username: 'reader' }).href;
+    const { logic } = shopOf().children.find(({ keyed }) => keyed).children[0];
+    const other = createMachine({ id: logic.id, initial: 'other', states: { other: {} } });
+    const check = (machine) =>
+      checkRelease(savedRelease(machine), machine, { journal: postgresJournal({ url, schema }) });
+    await expect(check(logic)).rejects.toMatchObject({ code: 'MESH_ERR_CLUSTER_UNAVAILABLE' });
+    const tree = await start();
+    await sendAll(tree, add(1));
+    await everywhere(tree);
+    await sql(`GRANT USAGE ON SCHEMA ${schema} TO reader; GRANT SELECT ON @.mesh_actor TO reader`);
+    expect(await check(logic)).toMatchObject({ isOk: true, stored: ORDERS.length });
+    expect((await check(other)).findings).toMatchObject([{ type: 'held', stored: ORDERS.length }]);
+  });
+
+  it('are listed by `mesh cluster ls`', async () => {
+    using folder = scratch();
+    const ls = (...args) =>
+      mesh(['cluster', 'ls', server.url, '--schema', schema, ...args], { cwd: folder.path });
+    expect((await ls()).stderr).toMatch(/tables[^]*MESH_ERR_CLUSTER_SETUP/);
+    const tree = await start({ name: 'web-0' });
+    for (const type of ['wait', 'crash']) tree.send(ORDER, { type });
+    await itemsOf(tree, ORDER);
+    const { stdout } = await ls();
+    expect(stdout).toMatch(/web-0 +1 .* 1024 .*shop\/order\n/);
+    expect(stdout).toMatch(/shop\/order\/42 +crash .*out of paper/);
+    expect((await ls('--find', '4')).stdout).toMatch(/shop\/order\/42 +waiting +web-0 .* in \d/);
+  });
+});
