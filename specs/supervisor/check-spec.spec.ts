@@ -98,7 +98,7 @@ describe('checkedRoot', () => {
 });
 
 describe('checkSupervisorSpec', () => {
-  it.each(refusals)('refuses %j by %s of %s', (spec, field, at) => {
+  it.each(refusals)('refuses %j and names the field %s of %s', (spec, field, at) => {
     expect(() => checkSupervisorSpec(spec)).toThrow(
       expect.objectContaining({
         code: 'MESH_ERR_SUPERVISOR_SPEC_INVALID',
@@ -116,14 +116,14 @@ describe('checkSupervisorSpec', () => {
     ]);
   });
 
-  it('looks at the whole tree before anything is started', () => {
+  it('checks the whole tree before starting any child', () => {
     const sub = root({ id: 'sub', children: [child('a'), { ...child('b'), restart: 'x' }] });
     expect(thrownBy(() => checkSupervisorSpec(root({ children: [sub] })))).toMatchObject({
       details: { path: 'root/sub/b', field: 'restart' },
     });
   });
 
-  it('accepts every combination that can be meant', () => {
+  it('accepts every valid combination of restart, shutdown and significant', () => {
     let accepted = 0;
     for (const restart of ['permanent', 'transient', 'temporary'])
       for (const shutdown of [0, 1, Infinity, 'brutal_kill', 'infinity', undefined])
@@ -137,7 +137,7 @@ describe('checkSupervisorSpec', () => {
     expect(accepted).toBe(78);
   });
 
-  it('does not mind fields that it does not know', () => {
+  it('ignores unknown fields', () => {
     expect(() => checkSupervisorSpec(root({ colour: 'blue' }))).not.toThrow();
   });
 });
@@ -164,21 +164,21 @@ const refused = (field: string, found: string) =>
     details: expect.objectContaining({ field, found }),
   });
 
-describe('a supervisor', () => {
-  it('that is below itself is refused, however deep', () => {
+describe('a supervisor spec', () => {
+  it('is refused if it contains itself at any depth', () => {
     const children: AnyChildSpec[] = [];
     const top = root({ children });
     children.push(root({ id: 'middle', children: [top] }));
     expect(() => checkSupervisorSpec(top)).toThrow(refused('children', '"itself"'));
   });
 
-  it('may be at two places, as long as it is not below itself', () => {
+  it('may appear twice in a tree if it does not contain itself', () => {
     const shared = [child('x')];
     const at = (id: string) => root({ id, children: shared });
     expect(() => checkSupervisorSpec(root({ children: [at('a'), at('b')] }))).not.toThrow();
   });
 
-  it('is refused when its tree is too deep to be meant', () => {
+  it('is refused if its tree exceeds the depth limit', () => {
     let spec = root({ id: 'leaf' });
     for (let level = 0; level < 10_000; level++) spec = root({ children: [spec] });
     expect(() => checkSupervisorSpec(spec)).toThrow(refused('children', '100'));
@@ -190,7 +190,7 @@ describe('a supervisor', () => {
     );
   });
 
-  it('that was added below itself at run time is refused before anything starts', async () => {
+  it('is refused before anything starts if it is added below itself at run time', async () => {
     await using world = await SupervisedWorld.up([]);
     const children: AnyChildSpec[] = [];
     const loop = root({ id: 'loop', children });
@@ -202,7 +202,7 @@ describe('a supervisor', () => {
   });
 });
 
-describe('a mailbox', () => {
+describe('the mailbox option', () => {
   it.each([
     [{ capacity: 0 }, 'mailbox.capacity', '0'],
     [{ capacity: 2.5 }, 'mailbox.capacity', '2.5'],
@@ -211,7 +211,7 @@ describe('a mailbox', () => {
     [{ whileStarting: 'wait' }, 'mailbox.whileStarting', '"wait"'],
     [{ whileStarting: 'stash' }, 'mailbox.whileStarting', '"stash"'],
     [null, 'mailbox', 'null'],
-  ])('%j is refused by %s', (mailbox, field, found) => {
+  ])('refuses %j and names the field %s', (mailbox, field, found) => {
     const bad = { ...child('a'), mailbox } as AnyChildSpec;
     expect(() => checkSupervisorSpec(root({ children: [bad] }))).toThrow(refused(field, found));
   });

@@ -17,7 +17,7 @@ const notes = () => {
   return { all, of };
 };
 
-describe('start', () => {
+describe('starting a tree', () => {
   it('starts children in order, each ready before the next', async () => {
     const { all, of } = notes();
     const slow = { note: of('a').input.note, onStart: () => 'wait' as const };
@@ -35,7 +35,7 @@ describe('start', () => {
     expect(world.tree.snapshotOf('root')).toMatchObject({ value: 'running' });
   });
 
-  it('waits for the children of a child that is a supervisor', async () => {
+  it('waits for the children of a nested supervisor', async () => {
     const slow = child('x', { input: { onStart: () => 'wait' }, ready: isUp });
     await using world = new SupervisedWorld([
       { id: 'sub', type: 'supervisor', children: [slow] },
@@ -48,7 +48,7 @@ describe('start', () => {
     expect(world.told('start')).toEqual(['start sub/x', 'start sub', 'start b']);
   });
 
-  it('stops what has started, in reverse, and fails with the cause when one fails', async () => {
+  it('stops the started children in reverse order and fails with the cause if one child fails', async () => {
     const { all, of } = notes();
     await using world = new SupervisedWorld([
       child('a', of('a')),
@@ -88,7 +88,7 @@ describe('start', () => {
     });
   });
 
-  it('fails when a child ends before it is ready', async () => {
+  it('fails when a child exits before it is ready', async () => {
     const done = fromPromise(() => Promise.resolve(1));
     await using world = new SupervisedWorld([child('a', { logic: done, ready: () => false })]);
     await expect(world.tree.start()).rejects.toMatchObject({
@@ -96,7 +96,7 @@ describe('start', () => {
     });
   });
 
-  it('takes the final snapshot of a child for ready if its predicate does', async () => {
+  it('treats a finished child as ready if its `ready` predicate accepts the final snapshot', async () => {
     const done = fromPromise(() => Promise.resolve(1));
     const ready = (snapshot: { status: string }) => snapshot.status === 'done';
     await using world = new SupervisedWorld([
@@ -118,7 +118,7 @@ describe('start', () => {
     }
   });
 
-  it('can be stopped before it is through', async () => {
+  it('is aborted by a call to stop', async () => {
     const slow = child('a', { input: { onStart: () => 'wait' }, ready: isUp });
     await using world = new SupervisedWorld([slow]);
     const { started } = await world.begin();
@@ -128,7 +128,7 @@ describe('start', () => {
     expect(world.clock.pending).toBe(0);
   });
 
-  it('of a tree that was never started is not needed for stop', async () => {
+  it('is not required before calling stop', async () => {
     const tree = createTree(
       { id: 'root', type: 'supervisor' },
       { clock: new VirtualClock(), random: seededRandom(1) },
@@ -138,7 +138,7 @@ describe('start', () => {
   });
 });
 
-describe('stop', () => {
+describe('stopping a tree', () => {
   it('stops children in reverse start order, one after the other', async () => {
     const { all, of } = notes();
     const sub = { id: 's', type: 'supervisor' as const, children: [child('x', of('x'))] };
@@ -149,7 +149,7 @@ describe('stop', () => {
     expect(world.children()).toEqual([]);
   });
 
-  it('waits its time for a child that does not stop, and then kills it', async () => {
+  it('kills a child that has not stopped by its shutdown timeout', async () => {
     await using world = await SupervisedWorld.up([
       child('a'),
       child('deaf', { logic: deafMachine, shutdown: 300 }),
@@ -163,7 +163,7 @@ describe('stop', () => {
     expect(world.reports[0]).toMatchObject({ reason: { type: 'killed' } });
   });
 
-  it('gives 5000 ms by default, and with infinity waits for ever', async () => {
+  it('waits 5000 ms by default, and forever with shutdown: infinity', async () => {
     await using world = await SupervisedWorld.up([child('deaf', { logic: deafMachine })]);
     const stopped = world.tree.stop();
     await world.clock.advance(4999);
@@ -180,7 +180,7 @@ describe('stop', () => {
     await never;
   });
 
-  it('kills at once with brutal_kill, which is no error', async () => {
+  it('kills a child immediately and without an error with shutdown: brutal_kill', async () => {
     await using world = await SupervisedWorld.up([
       child('deaf', { logic: deafMachine, shutdown: 'brutal_kill' }),
     ]);
@@ -189,7 +189,7 @@ describe('stop', () => {
     expect(world.reports[0]).toMatchObject({ reason: { type: 'killed' } });
   });
 
-  it('reports a child that crashes while it stops, and goes on', async () => {
+  it('reports a child that crashes while stopping, and stops the remaining children', async () => {
     await using world = await SupervisedWorld.up([child('a'), child('b', { logic: deafMachine })]);
     const stopped = world.tree.stop();
     await settle();
@@ -198,7 +198,7 @@ describe('stop', () => {
     expect(world.told()).toEqual(['shutdown_error b', 'shutdown a']);
   });
 
-  it('does not restart children that end by themselves while it waits for another', async () => {
+  it('does not restart a child that exits while a sibling is stopping', async () => {
     const restarts = ['permanent', 'transient', 'temporary'] as const;
     const others = restarts.flatMap((restart) => [
       child(`${restart}-finish`, { restart }),
@@ -213,7 +213,7 @@ describe('stop', () => {
     expect(world.told('crash', 'exit')).toHaveLength(6);
   });
 
-  it('stops promise and callback logic at once, by signal and by clean-up', async () => {
+  it('stops promise logic by its abort signal and callback logic by its cleanup function', async () => {
     const seen: string[] = [];
     const promise = fromPromise(({ signal }) => {
       signal.addEventListener('abort', () => seen.push('aborted'));
@@ -241,7 +241,7 @@ describe('stop', () => {
     });
   });
 
-  it('kills a whole subtree whose time is over', async () => {
+  it('kills a whole subtree when its shutdown timeout expires', async () => {
     const sub = {
       id: 'sub',
       type: 'supervisor' as const,
@@ -256,7 +256,7 @@ describe('stop', () => {
     expect(world.clock.pending).toBe(0);
   });
 
-  it('leaves no timer behind, and answers a second time', async () => {
+  it('leaves no timer behind, and can be called repeatedly', async () => {
     await using world = await SupervisedWorld.up([child('a'), child('b', { logic: never })]);
     await Promise.all([world.tree.stop(), world.tree.stop()]);
     await world.tree.stop();

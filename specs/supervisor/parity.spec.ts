@@ -105,12 +105,12 @@ const FURTHER_CASES = [
 const otpCases = OTP_CASES.trim().split(/\s+/u);
 
 describe('PARITY.md', () => {
-  it('has every case of supervisor_SUITE, once and in its order', () => {
+  it('lists every case of supervisor_SUITE once, in the original order', () => {
     expect(otpCases).toHaveLength(91);
     expect(rows.map(nameOf).slice(0, 91)).toEqual(otpCases);
   });
 
-  it('has what Elixir and Pekko add', () => {
+  it('lists the additional cases from Elixir and Pekko', () => {
     expect(rows.map(nameOf).slice(91)).toEqual(FURTHER_CASES);
   });
 
@@ -124,7 +124,7 @@ describe('PARITY.md', () => {
     ).toEqual([]);
   });
 
-  it('says of a case without a spec why, in a sentence', () => {
+  it('explains in a sentence why a case has no spec', () => {
     for (const row of rows) expect(row).toMatch(/`[^`]+`|\w.*\. \|$/u);
   });
 });

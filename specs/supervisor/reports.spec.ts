@@ -28,7 +28,7 @@ describe('reports', () => {
     ]);
   });
 
-  it('carry a cause that can be rebuilt, and where it was thrown', async () => {
+  it('carry a cause that can be rebuilt, and the location where it was thrown', async () => {
     await using world = await SupervisedWorld.up([child('a')]);
     await world.crash('a');
     const report = world.reports[0];
@@ -40,7 +40,7 @@ describe('reports', () => {
     expect(cause.cause).toMatchObject({ message: 'crashed on request' });
   });
 
-  it('go on when a listener throws, which is logged', async () => {
+  it('are still delivered if a listener throws, and the error is logged', async () => {
     const lines: LogLine[] = [];
     const logger = (line: LogLine) => lines.push(line);
     await using world = await SupervisedWorld.up([child('a')], {}, { logger });
@@ -70,7 +70,7 @@ describe('describe', () => {
     expect(b).not.toHaveProperty('lastError');
   });
 
-  it('shows the whole tree as it is', async () => {
+  it('shows the current state of the whole tree', async () => {
     const sub: SupervisorSpec = { id: 'sub', type: 'supervisor', children: [child('x')] };
     await using world = await SupervisedWorld.up([sub, child('b', { logic: deafMachine })]);
     await world.crash('sub/x');
@@ -106,7 +106,7 @@ describe('the log of a tree', () => {
     return { lines, logger: (line: LogLine) => void lines.push(line) };
   };
 
-  it('says what crashed, why, and what becomes of it', async () => {
+  it('names the crashed child, the cause and what happens next', async () => {
     const { lines, logger } = logged();
     await using world = await SupervisedWorld.up([child('a')], {}, { logger });
     await world.crash('a');
@@ -123,31 +123,34 @@ describe('the log of a tree', () => {
     ]);
   });
 
-  it.each([true, false])('tells a storm by its first and a count; heard: %s', async (isHeard) => {
-    const { lines, logger } = logged();
-    const children = Array.from({ length: 100 }, (_, at) => child(`a${at}`));
-    const spec = { id: 'root', type: 'supervisor', intensity: Infinity, children } as const;
-    const clock = new VirtualClock();
-    const tree = createTree(spec, { clock, random: seededRandom(1), logger });
-    if (isHeard) tree.onReport(() => {});
-    await tree.start();
-    for (const { id } of children) tree.send(`root/${id}`, { type: 'crash' });
-    await settle();
-    expect(lines).toHaveLength(CRASHES_LOGGED_MAX);
-    await clock.advance(1000);
-    tree.send('root/a0', { type: 'crash' });
-    await settle();
-    await tree.stop();
-    expect(lines.slice(CRASHES_LOGGED_MAX).map(({ message }) => message)).toEqual([
-      '80 further crashes were not logged.',
-      'root/a0 crashed and will be restarted: Error: crashed on request. Use the stack trace to find and fix the error. ' +
-        '(MESH_ERR_SUPERVISOR_CHILD_CRASHED)',
-    ]);
-  });
+  it.each([true, false])(
+    'logs the first crashes of a burst and counts the rest (with a report listener: %s)',
+    async (isHeard) => {
+      const { lines, logger } = logged();
+      const children = Array.from({ length: 100 }, (_, at) => child(`a${at}`));
+      const spec = { id: 'root', type: 'supervisor', intensity: Infinity, children } as const;
+      const clock = new VirtualClock();
+      const tree = createTree(spec, { clock, random: seededRandom(1), logger });
+      if (isHeard) tree.onReport(() => {});
+      await tree.start();
+      for (const { id } of children) tree.send(`root/${id}`, { type: 'crash' });
+      await settle();
+      expect(lines).toHaveLength(CRASHES_LOGGED_MAX);
+      await clock.advance(1000);
+      tree.send('root/a0', { type: 'crash' });
+      await settle();
+      await tree.stop();
+      expect(lines.slice(CRASHES_LOGGED_MAX).map(({ message }) => message)).toEqual([
+        '80 further crashes were not logged.',
+        'root/a0 crashed and will be restarted: Error: crashed on request. Use the stack trace to find and fix the error. ' +
+          '(MESH_ERR_SUPERVISOR_CHILD_CRASHED)',
+      ]);
+    },
+  );
 });
 
 describe('the option onReport', () => {
-  it('gets the reports of the first start too', async () => {
+  it('also receives the reports of the initial start', async () => {
     const told: string[] = [];
     const onReport = ({ type, path }: SupervisorReport) => void told.push(`${type} ${path}`);
     await using world = new SupervisedWorld([child('a')], {}, { onReport });

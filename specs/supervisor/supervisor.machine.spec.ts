@@ -98,7 +98,7 @@ const UNTAKEN: Readonly<Record<string, string>> = {
   'idle: kill → stopped': 'What was not started has nobody who could kill it.',
 };
 
-describe('supervisor, the real one,', () => {
+describe('the supervisor implementation', () => {
   const tests = modelTests(supervisorMachine, {
     events: supervisorModel.samples,
     // The other events are caused through a child or a new supervisor, and only where they are due.
@@ -116,11 +116,11 @@ describe('supervisor, the real one,', () => {
   const names = tests.cases.map(({ name }) => name);
 
   it.each(tests.cases.filter(({ name }) => !(name in UNTAKEN)))(
-    'does as its chart says: $name',
+    'follows its statechart: $name',
     ({ run }) => run(),
   );
 
-  it('takes every transition of its chart', () => {
+  it('takes every transition of its statechart', () => {
     expect(tests.uncovered).toEqual([]);
     expect(Object.keys(UNTAKEN).filter((name) => !names.includes(name))).toEqual([]);
   });

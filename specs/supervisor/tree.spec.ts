@@ -37,7 +37,7 @@ describe('an event', () => {
     { type: 7 },
     { type: 'xstate.stop' },
     { type: 'xstate.done.actor.x' },
-  ])('%j is refused when it is sent, and when it is asked', async (event) => {
+  ])('%j is refused by both send and ask', async (event) => {
     await using world = await SupervisedWorld.up([child('a')]);
     const invalid = { code: 'MESH_ERR_SUPERVISOR_EVENT_INVALID', details: { path: 'root/a' } };
     expect(() => world.tree.send('root/a', event as never)).toThrow(
@@ -61,7 +61,7 @@ describe('an event', () => {
     expect([codes, world.children()]).toEqual([['MESH_ERR_SUPERVISOR_EVENT_INVALID'], ['a:2']]);
   });
 
-  it('after stop is a dead letter, an operation is answered not_found, a start is refused', async () => {
+  it('after stop becomes a dead letter, operations return not_found, and start is refused', async () => {
     await using world = await SupervisedWorld.up([child('a')]);
     await world.tree.stop();
     expect(world.tree.send('root/a', { type: 'count' })).toBe(false);

@@ -15,7 +15,7 @@ describe('monitor', () => {
   it.each([
     ['crash', 'error'],
     ['finish', 'normal'],
-  ])('tells once why an incarnation that gets %s is gone: %s', async (event, type) => {
+  ])('reports the exit reason once when an incarnation receives %s: %s', async (event, type) => {
     await using world = await SupervisedWorld.up([child('a')], { intensity: 9 });
     const { seen } = monitored(world);
     await world.notify('a', event);
@@ -24,7 +24,7 @@ describe('monitor', () => {
     expect(seen).toHaveLength(1);
   });
 
-  it('tells shutdown of a child that is stopped, and killed of one that does not stop', async () => {
+  it('reports shutdown for a stopped child, and killed for one that does not stop in time', async () => {
     await using world = await SupervisedWorld.up([
       child('a'),
       child('b', { logic: deafMachine, shutdown: 10 }),
@@ -37,7 +37,7 @@ describe('monitor', () => {
     expect([a.seen[0]?.reason.type, b.seen[0]?.reason.type]).toEqual(['shutdown', 'killed']);
   });
 
-  it('tells noproc of a name that is not there, and of one that is known but down', async () => {
+  it('reports noproc for an unknown name and for a stopped child', async () => {
     await using world = await SupervisedWorld.up([child('a'), sub]);
     await world.tree.terminateChild('root', 'a');
     const all = ['root/a', 'root/none', 'root/sub/none', 'elsewhere'].map((path) =>
@@ -50,7 +50,7 @@ describe('monitor', () => {
     );
   });
 
-  it('sees supervisors and the root as well', async () => {
+  it('also works for supervisors and the root', async () => {
     await using world = await SupervisedWorld.up([sub]);
     const inner = monitored(world, 'root/sub');
     const root = monitored(world, 'root');
@@ -64,14 +64,14 @@ describe('monitor', () => {
     expect(late.seen).toMatchObject([{ reason: { type: 'noproc' } }]);
   });
 
-  it('can be set up many times, and each tells once', async () => {
+  it('can be registered many times, and each monitor fires once', async () => {
     await using world = await SupervisedWorld.up([child('a')]);
     const all = Array.from({ length: 5 }, () => monitored(world));
     await world.crash('a');
     expect(all.map(({ seen }) => seen.length)).toEqual([1, 1, 1, 1, 1]);
   });
 
-  it('tells nothing once it was given up, also not what is on its way', async () => {
+  it('reports nothing after it is cancelled, not even a pending notification', async () => {
     await using world = await SupervisedWorld.up([child('a')]);
     for (const path of ['root/a', 'root/none']) {
       const { seen, demonitor } = monitored(world, path);
@@ -83,7 +83,7 @@ describe('monitor', () => {
 });
 
 describe('watch', () => {
-  it('tells when a path goes, with the reason, and when it comes back', async () => {
+  it('reports when a path goes down, with the reason, and when it comes back up', async () => {
     await using world = await SupervisedWorld.up([child('a')]);
     const seen: WatchEvent[] = [];
     const unwatch = world.tree.watch('root/a', (event) => seen.push(event));
@@ -113,7 +113,7 @@ describe('watch', () => {
     ]);
   });
 
-  it('gives each incarnation of a path a number of its own, also when its supervisor restarts', async () => {
+  it('gives each incarnation of a path a unique number, even across supervisor restarts', async () => {
     const inner: SupervisorSpec = {
       id: 'y',
       type: 'supervisor',

@@ -50,7 +50,7 @@ const asked = child('a', { logic: counter });
 const failure = (code: string) => ({ code });
 
 describe('ask', () => {
-  it('resolves with what the actor answers by `reply`', async () => {
+  it('resolves with the value that the actor passes to `reply`', async () => {
     await using world = await SupervisedWorld.up([asked]);
     await world.tree.ask('root/a', { type: 'add', by: 2 } as never);
     const answer = await world.tree.ask('root/a', { type: 'add', by: 3 } as never);
@@ -58,7 +58,7 @@ describe('ask', () => {
     expect(world.clock.pending).toBe(0);
   });
 
-  it('is answered by logic that is no machine too', async () => {
+  it('gets a reply from actor logic that is not a state machine', async () => {
     const echo = fromCallback<Asked<{ type: 'echo' }>>(({ receive, system }) => {
       receive(({ replyTo }) => {
         const asker = system.get(replyTo ?? '') as { send(event: object): void };
@@ -69,7 +69,7 @@ describe('ask', () => {
     expect(await world.tree.ask('root/a', { type: 'echo' })).toEqual({ type: 'echoed' });
   });
 
-  it('leaves an event that was only sent without an answer', async () => {
+  it('is optional: `reply` does nothing for an event that came from send', async () => {
     await using world = await SupervisedWorld.up([asked]);
     world.tree.send('root/a', { type: 'add', by: 2 } as never);
     await settle();
@@ -77,7 +77,7 @@ describe('ask', () => {
     expect(world.tree.deadLetters.count).toBe(0);
   });
 
-  it('rejects when the time is over, and a late answer is a dead letter', async () => {
+  it('rejects on timeout, and a late reply becomes a dead letter', async () => {
     await using world = await SupervisedWorld.up([asked]);
     await world.notify('a', 'forget');
     const answer = world.tree.ask('root/a', { type: 'add', by: 1 } as never, { timeoutMs: 200 });
@@ -94,7 +94,7 @@ describe('ask', () => {
     ]);
   });
 
-  it('waits 5 seconds unless it is told otherwise', async () => {
+  it('times out after 5 seconds by default', async () => {
     await using world = await SupervisedWorld.up([child('a')]);
     const answer = world.tree.ask('root/a', { type: 'count' });
     const rejected = expect(answer).rejects.toMatchObject(
@@ -106,7 +106,7 @@ describe('ask', () => {
     await rejected;
   });
 
-  it('rejects at once for a path that names nobody, a supervisor or a child that is down', async () => {
+  it('rejects immediately for an unknown path, a supervisor or a stopped child', async () => {
     const sub = { id: 'sub', type: 'supervisor' as const };
     await using world = await SupervisedWorld.up([asked, sub]);
     await world.tree.terminateChild('root', 'a');
@@ -117,7 +117,7 @@ describe('ask', () => {
     expect(world.clock.pending).toBe(0);
   });
 
-  it('rejects when the actor ends before it answers, however it ends', async () => {
+  it('rejects if the actor exits for any reason before it replies', async () => {
     await using world = await SupervisedWorld.up([asked]);
     const crashed = world.tree.ask('root/a', { type: 'crash' });
     await expect(crashed).rejects.toMatchObject(failure('MESH_ERR_SUPERVISOR_ASK_UNANSWERED'));
@@ -132,7 +132,7 @@ describe('ask', () => {
     expect(world.clock.pending).toBe(0);
   });
 
-  it('of a question that waits behind a crash is answered by the next incarnation', async () => {
+  it('gets its reply from the next incarnation if the request was queued behind a crash', async () => {
     await using world = await SupervisedWorld.up([asked]);
     world.tree.send('root/a', { type: 'crash' });
     const answer = await world.tree.ask('root/a', { type: 'add', by: 7 } as never);
@@ -141,7 +141,7 @@ describe('ask', () => {
   });
 
   it.each(['drop', 'dead_letter'] as const)(
-    'rejects when the question is lost in a restart with mailbox %s',
+    'rejects if a restart discards the request (mailbox: %s)',
     async (mailbox) => {
       await using world = await SupervisedWorld.up([{ ...asked, mailbox }]);
       world.tree.send('root/a', { type: 'crash' });
@@ -151,7 +151,7 @@ describe('ask', () => {
     },
   );
 
-  it('rejects all who wait when the tree stops', async () => {
+  it('rejects all pending requests when the tree stops', async () => {
     await using world = await SupervisedWorld.up([child('a', { logic: deafMachine })]);
     const answers = [1, 2, 3].map(() =>
       world.tree.ask('root/a', { type: 'count' }, { timeoutMs: 60_000 }),
@@ -167,14 +167,14 @@ describe('ask', () => {
     expect(world.clock.pending).toBe(0);
   });
 
-  it.each([0, -1, Number.NaN, Infinity])('refuses to wait %d ms', async (timeoutMs) => {
+  it.each([0, -1, Number.NaN, Infinity])('refuses a timeout of %d ms', async (timeoutMs) => {
     await using world = await SupervisedWorld.up([asked]);
     await expect(world.tree.ask('root/a', { type: 'add' }, { timeoutMs })).rejects.toMatchObject(
       failure('MESH_ERR_SUPERVISOR_ASK_INVALID'),
     );
   });
 
-  it('refuses an event whose `replyTo` means something else', async () => {
+  it('refuses an event that already has its own `replyTo` field', async () => {
     await using world = await SupervisedWorld.up([asked]);
     const mail = { type: 'add', by: 1, replyTo: 'ann@example.com' };
     await expect(world.tree.ask('root/a', mail)).rejects.toMatchObject(
@@ -193,7 +193,7 @@ describe('ask', () => {
 });
 
 describe('Asks', () => {
-  it('keeps nothing of 10,000 questions, answered or not', async () => {
+  it('retains nothing after 10,000 requests, with or without replies', async () => {
     const clock = new VirtualClock();
     const asks = new Asks('root', clock);
     const answers: Promise<unknown>[] = [];
@@ -209,7 +209,7 @@ describe('Asks', () => {
     expect([asks.pending, clock.pending]).toEqual([0, 0]);
   });
 
-  it('refuses more than its bound', { tags: ['slow'] }, async () => {
+  it('refuses requests beyond the limit of pending requests', { tags: ['slow'] }, async () => {
     const asks = new Asks('root', new VirtualClock());
     const all = Array.from({ length: ASKS_PENDING_MAX }, () =>
       asks.ask('root/a', { type: 'x' }, {}, () => true),

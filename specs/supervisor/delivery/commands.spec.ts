@@ -36,8 +36,8 @@ const greedyMachine = setup({
   },
 });
 
-describe.each([true, false])('the commands of a supervisor, with plans: %s', (plans) => {
-  it('are no words of a user’s machine', async () => {
+describe.each([true, false])('supervisor commands (plans: %s)', (plans) => {
+  it('do not collide with the event names of a user’s machine', async () => {
     const journal = new MemoryJournal();
     const spec = child('a', { logic: playerMachine, resume: 'snapshot' });
     const first = await SupervisedWorld.up([spec], {}, { journal, plans });
@@ -50,7 +50,7 @@ describe.each([true, false])('the commands of a supervisor, with plans: %s', (pl
     expect(valueOf(second)).toBe('paused');
   });
 
-  it('reach the state that names them, past the wildcards of inner states', async () => {
+  it('reach the state that handles them, despite wildcards in inner states', async () => {
     const journal = new MemoryJournal();
     const spec = child('a', { logic: greedyMachine, resume: 'snapshot' });
     const first = await SupervisedWorld.up([spec], {}, { journal, plans });
@@ -64,7 +64,7 @@ describe.each([true, false])('the commands of a supervisor, with plans: %s', (pl
     });
   });
 
-  it('leave the machine as it was for plain XState', async () => {
+  it('leave the machine unchanged for use with plain XState', async () => {
     await using world = await SupervisedWorld.up([child('a', { logic: greedyMachine })]);
     await world.tree.stop();
     const { innermost } = greedyMachine.root.states['inner']?.states ?? {};
@@ -73,7 +73,7 @@ describe.each([true, false])('the commands of a supervisor, with plans: %s', (pl
 });
 
 describe('the failure of an invoked actor', () => {
-  it('reaches the onError of an outer state, past the wildcard of an inner one', async () => {
+  it('reaches onError in an outer state, despite a wildcard in an inner state', async () => {
     const logic = setup({
       actors: { fail: fromPromise(() => Promise.reject(new Error('inner'))) },
     }).createMachine({
@@ -94,7 +94,7 @@ describe('the failure of an invoked actor', () => {
 });
 
 describe('children of simple_one_for_one without an id', () => {
-  it('get none that a user has given to another', async () => {
+  it('never get a generated id that the user has given to another child', async () => {
     await using world = await SupervisedWorld.up([child('job')], {
       strategy: 'simple_one_for_one',
     });
@@ -104,7 +104,7 @@ describe('children of simple_one_for_one without an id', () => {
   });
 });
 
-describe('a machine that names the commands as earlier releases did', () => {
+describe('a machine that handles the legacy `stop` and `resume` events', () => {
   let saves = 0;
   const savingMachine = setup({
     types: typesOf<{ context: { seen: string[] } }>(),
@@ -122,16 +122,19 @@ describe('a machine that names the commands as earlier releases did', () => {
   it.each([
     { options: {}, saved: 0, seen: [] },
     { options: { legacyStopAndResume: true }, saved: 1, seen: ['resume'] },
-  ])('is sent them only with the option: $options', async ({ options, saved, seen }) => {
-    saves = 0;
-    const journal = new MemoryJournal();
-    const spec = child('a', { logic: savingMachine, resume: 'snapshot' });
-    const world = await SupervisedWorld.up([spec], {}, { journal, ...options });
-    await world.notify('a', 'hello');
-    const next = await SupervisedWorld.up([spec], {}, { journal, ...options });
-    await settle();
-    expect(next.tree.snapshotOf('root/a')).toMatchObject({ context: { seen } });
-    await next.tree.stop();
-    expect(saves).toBe(saved);
-  });
+  ])(
+    'receives them only with legacyStopAndResume (options: $options)',
+    async ({ options, saved, seen }) => {
+      saves = 0;
+      const journal = new MemoryJournal();
+      const spec = child('a', { logic: savingMachine, resume: 'snapshot' });
+      const world = await SupervisedWorld.up([spec], {}, { journal, ...options });
+      await world.notify('a', 'hello');
+      const next = await SupervisedWorld.up([spec], {}, { journal, ...options });
+      await settle();
+      expect(next.tree.snapshotOf('root/a')).toMatchObject({ context: { seen } });
+      await next.tree.stop();
+      expect(saves).toBe(saved);
+    },
+  );
 });

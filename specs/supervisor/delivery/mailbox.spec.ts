@@ -14,7 +14,7 @@ const letters = (world: SupervisedWorld) =>
     .map(({ path, event, reason }) => `${reason} ${path} ${event.type}`);
 
 describe('send', () => {
-  it('reaches the child of that path, and never runs it on the caller’s stack', async () => {
+  it('delivers to the child at the path, and never runs it on the caller’s stack', async () => {
     await using world = await SupervisedWorld.up([child('a')]);
     expect(world.tree.send('root/a', { type: 'count' })).toBe(true);
     expect(countOf(world)).toBe(0);
@@ -22,7 +22,7 @@ describe('send', () => {
     expect(countOf(world)).toBe(1);
   });
 
-  it('takes xstate.route, and keeps it over a restart', async () => {
+  it('accepts xstate.route, and keeps the event across a restart', async () => {
     const logic = createMachine({
       initial: 'home',
       states: {
@@ -44,7 +44,7 @@ describe('send', () => {
   it.each([
     { entry: sendTo(({ system }) => system.get('root/a'), { type: 'greet' }) },
     { invoke: { src: fromCallback(({ system }) => system.get('root/a').send({ type: 'greet' })) } },
-  ])('to its own path reaches a machine that is starting (%#)', async (start) => {
+  ])('lets a starting machine send to its own path (%#)', async (start) => {
     const logic = createMachine({
       ...start,
       initial: 'new',
@@ -55,7 +55,7 @@ describe('send', () => {
     expect(world.tree.snapshotOf('root/a')).toMatchObject({ value: 'greeted' });
   });
 
-  it('to a path without a running child is a dead letter: false, counted, never thrown', async () => {
+  it('returns false and counts a dead letter if no child is running at the path', async () => {
     const sub = { id: 'sub', type: 'supervisor' as const };
     await using world = await SupervisedWorld.up([child('a'), sub]);
     await world.tree.terminateChild('root', 'a');
@@ -78,7 +78,7 @@ describe('mailbox', () => {
     ['drop', 0, []],
     ['dead_letter', 0, ['unhandled root/a count', 'unhandled root/a count']],
   ] as const)(
-    '%s decides about mail behind the event that crashed',
+    'applies the policy %s to events queued behind the one that crashed the child',
     async (mailbox, count, dead) => {
       await using world = await SupervisedWorld.up([child('a', { mailbox })]);
       for (const type of ['crash', 'count', 'count']) world.tree.send('root/a', { type });
@@ -89,7 +89,7 @@ describe('mailbox', () => {
     },
   );
 
-  it('keep holds what is sent while the child waits for its restart', async () => {
+  it('queues events while the child waits to restart, with the keep policy', async () => {
     await using world = await SupervisedWorld.up([child('a', { backoff })]);
     await world.crash('a');
     expect(world.tree.send('root/a', { type: 'count' })).toBe(true);
@@ -97,7 +97,7 @@ describe('mailbox', () => {
     expect(countOf(world)).toBe(1);
   });
 
-  it('keep holds no more than its bound', async () => {
+  it('limits the events that the keep policy queues during a restart', async () => {
     await using world = await SupervisedWorld.up([child('a', { backoff })]);
     await world.crash('a');
     for (let sent = 0; sent < RESTART_QUEUE_MAX; sent++)
@@ -108,7 +108,7 @@ describe('mailbox', () => {
     expect(countOf(world)).toBe(RESTART_QUEUE_MAX);
   });
 
-  it('keep survives the restart of a group', async () => {
+  it('preserves events across a group restart, with the keep policy', async () => {
     const children = [child('a'), child('b', { logic: deafMachine, shutdown: 100 })];
     await using world = await SupervisedWorld.up(children, { strategy: 'one_for_all' });
     await world.crash('a');
@@ -119,14 +119,14 @@ describe('mailbox', () => {
     expect([countOf(world, 'a'), countOf(world, 'b')]).toEqual([1, 1]);
   });
 
-  it('is a dead letter when the child does not come back', async () => {
+  it('turns its events into dead letters if the child is not restarted', async () => {
     await using world = await SupervisedWorld.up([child('a', { restart: 'transient' })]);
     for (const type of ['finish', 'count']) world.tree.send('root/a', { type });
     await settle();
     expect(letters(world)).toEqual(['unhandled root/a count']);
   });
 
-  it('held for a child is a dead letter when its supervisor ends', async () => {
+  it('turns its events into dead letters when the supervisor exits', async () => {
     await using world = await SupervisedWorld.up([child('a', { backoff })]);
     await world.crash('a');
     world.tree.send('root/a', { type: 'count' });
@@ -136,7 +136,7 @@ describe('mailbox', () => {
 });
 
 describe('a stale event', () => {
-  it('of a dead incarnation, a timer of its own, never reaches its successor', async () => {
+  it('from a timer of a dead incarnation never reaches the next incarnation', async () => {
     const ticking = setup({
       types: typesOf<{ context: { ticks: number }; events: { type: 'crash' | 'tick' } }>(),
       actions: {
@@ -164,7 +164,7 @@ describe('a stale event', () => {
     expect(world.tree.snapshotOf('root/a')).toMatchObject({ context: { ticks: 1 } });
   });
 
-  it('that it sent to itself just before ends with it', async () => {
+  it('that an actor sent to itself just before crashing is discarded', async () => {
     const selfSending = setup({
       types: typesOf<{ context: { told: number }; events: { type: 'crash' | 'told' } }>(),
     }).createMachine({
@@ -191,7 +191,7 @@ describe('a stale event', () => {
 });
 
 describe('DeadLetters', () => {
-  it('counts all and keeps the newest, oldest first', () => {
+  it('counts every dead letter and retains the newest, listed oldest first', () => {
     const dead = new DeadLetters();
     const total = DEAD_LETTERS_KEPT_MAX * 2 + 3;
     for (let at = 0; at < total; at++)
@@ -239,7 +239,7 @@ describe('a bounded mailbox', () => {
     return { world, noted };
   };
 
-  it('with drop_newest keeps what came first, and counts what it drops', async () => {
+  it('keeps the oldest events with drop_newest, and counts the dropped ones', async () => {
     const { world, noted } = await full({ capacity: 3, overflow: 'drop_newest' });
     await using _ = world;
     expect(numbered(world, 1, 5)).toEqual([true, true, true, false, false]);
@@ -250,7 +250,7 @@ describe('a bounded mailbox', () => {
     expect(world.tree.deadLetters.count).toBe(0);
   });
 
-  it('with drop_oldest keeps what came last, and counts what it drops', async () => {
+  it('keeps the newest events with drop_oldest, and counts the dropped ones', async () => {
     const { world, noted } = await full({ capacity: 3, overflow: 'drop_oldest' });
     await using _ = world;
     expect(numbered(world, 1, 5)).toEqual([true, true, true, true, true]);
@@ -259,7 +259,7 @@ describe('a bounded mailbox', () => {
     expect(noted).toEqual(['n3', 'n4', 'n5']);
   });
 
-  it('with refuse makes dead letters of what does not fit, and counts them', async () => {
+  it('turns excess events into dead letters with refuse, and counts them', async () => {
     const { world, noted } = await full({ capacity: 3 });
     await using _ = world;
     expect(numbered(world, 1, 5)).toEqual([true, true, true, false, false]);
@@ -273,14 +273,14 @@ describe('a bounded mailbox', () => {
     expect(numbered(world, 6, 6)).toEqual([true]);
   });
 
-  it('always has room for the command to stop', async () => {
+  it('always has room for the stop command', async () => {
     const { world } = await full({ capacity: 1, overflow: 'drop_newest' });
     numbered(world, 1, 3);
     await world.tree.stop();
     expect(world.told()).toEqual(['shutdown a']);
   });
 
-  it('bounds the mail of other actors too, but not that of an actor to itself', async () => {
+  it('limits events from other actors, but not those that an actor sends to itself', async () => {
     const noted: string[] = [];
     const talking = setup({ types: typesOf<{ events: { type: 'go' } }>() }).createMachine({
       on: {
@@ -301,7 +301,7 @@ describe('a bounded mailbox', () => {
     expect(mailboxOf(world)).toMatchObject({ dropped: 1 });
   });
 
-  it('bounds what waits for a restart in the same way, over all incarnations', async () => {
+  it('applies the same limit to events that wait for a restart, across incarnations', async () => {
     const noted: string[] = [];
     const mailbox = { capacity: 2, overflow: 'drop_oldest' } as const;
     const spec = child('a', { logic: noting(noted), mailbox, backoff });
@@ -320,7 +320,7 @@ describe('a bounded mailbox', () => {
     ['keep', ['n1']],
     ['drop', []],
     ['dead_letter', []],
-  ] as const)('does %s at a restart when its spec says so', async (onRestart, expected) => {
+  ] as const)('applies onRestart: %s at a restart', async (onRestart, expected) => {
     const { world, noted } = await full({ capacity: 5, onRestart });
     await using _ = world;
     world.tree.send('root/a', { type: 'crash' });
@@ -330,12 +330,12 @@ describe('a bounded mailbox', () => {
     expect(world.tree.deadLetters.count).toBe(onRestart === 'dead_letter' ? 1 : 0);
   });
 
-  it('is not shown for a child that has none', async () => {
+  it('is not reported for a child that does not configure one', async () => {
     await using world = await SupervisedWorld.up([child('a')]);
     expect(mailboxOf(world)).toBeUndefined();
   });
 
-  it('that refuses fails a question at once', async () => {
+  it('rejects an ask immediately when full, with refuse', async () => {
     const { world } = await full({ capacity: 1 });
     await using _ = world;
     numbered(world, 1, 1);
@@ -344,7 +344,7 @@ describe('a bounded mailbox', () => {
     });
   });
 
-  it('that drops the oldest fails the question that it drops', async () => {
+  it('rejects the ask whose request it drops, with drop_oldest', async () => {
     const { world } = await full({ capacity: 1, overflow: 'drop_oldest' });
     await using _ = world;
     const answer = world.tree.ask('root/a', { type: 'q' });
@@ -359,7 +359,7 @@ describe('a bounded mailbox', () => {
 describe('a stash', () => {
   const mailbox = { whileStarting: 'stash' } as const;
   const slow = child('a', { mailbox, ready: isUp, input: { onStart: () => 'wait' } });
-  it('holds mail until the child is ready, and gives it in order', async () => {
+  it('defers events until the child is ready, and then delivers them in order', async () => {
     const noted: string[] = [];
     const spec = child('a', { logic: noting(noted, 100), mailbox, ready: isUp });
     await using world = new SupervisedWorld([spec], { intensity: 9 });
@@ -380,7 +380,7 @@ describe('a stash', () => {
     expect(noted).toEqual(['n1', 'n2', 'n3', 'n4', 'n5', 'n6']);
   });
 
-  it('is dead letters when the child never becomes ready', async () => {
+  it('turns its events into dead letters if the child never becomes ready', async () => {
     await using world = new SupervisedWorld([slow]);
     const { started } = await world.begin();
     const rejected = expect(started).rejects.toMatchObject({
@@ -392,7 +392,7 @@ describe('a stash', () => {
     expect(world.tree.deadLetters.recent()).toMatchObject([{ reason: 'unhandled' }]);
   });
 
-  it('is not needed by a child that has to hear something to become ready', async () => {
+  it('is off by default, so a child can receive the event that makes it ready', async () => {
     const plain = child('a', { ready: isUp, input: { onStart: () => 'wait' } });
     await using world = new SupervisedWorld([plain]);
     const { started } = await world.begin();
@@ -402,7 +402,7 @@ describe('a stash', () => {
 });
 
 describe('a flooded actor', () => {
-  it('gives way to another after a quantum, and to the event loop after a slice', async () => {
+  it('yields to another actor after a quantum, and to the event loop after a slice', async () => {
     const turns: string[] = [];
     const note = (name: string) =>
       setup({

@@ -63,7 +63,7 @@ describe('RunQueue', () => {
     expect(turns).toEqual(['j1', 'a:64', 'j2', 'a:1', 'j3']);
   });
 
-  it('gives way to the event loop after a slice, also across microtasks', async () => {
+  it('yields to the event loop after a slice, even across microtasks', async () => {
     const slices: (() => void)[] = [];
     const queue = new RunQueue((slice) => slices.push(slice));
     let ran = 0;
@@ -76,7 +76,7 @@ describe('RunQueue', () => {
     expect([ran, slices.length]).toEqual([SLICE_EVENTS_MAX * 2, 1]);
   });
 
-  it('gives way after its time, however few letters that was', async () => {
+  it('yields when its time budget is spent, however few events it has run', async () => {
     const clock = workingClock();
     const slices: (() => void)[] = [];
     const queue = new RunQueue((slice) => slices.push(slice), clock);
@@ -89,7 +89,7 @@ describe('RunQueue', () => {
     expect(ran).toBe(2 * Math.ceil(SLICE_MS / 4));
   });
 
-  it('looks at the clock after each letter while letters are slow, and seldom while not', async () => {
+  it('reads the clock after every slow event, but rarely while events are fast', async () => {
     const looks = async (letterMs: number): Promise<number> => {
       const clock = workingClock();
       const queue = new RunQueue(undefined, clock);
@@ -101,7 +101,7 @@ describe('RunQueue', () => {
     expect(await looks(2)).toBeGreaterThan(1000);
   });
 
-  it('counts time over microtasks, so that a chain of them gives way too', async () => {
+  it('counts time across microtasks, so that a chain of microtasks also yields', async () => {
     const clock = workingClock();
     const slices: (() => void)[] = [];
     const queue = new RunQueue((slice) => slices.push(slice), clock);
@@ -117,7 +117,7 @@ describe('RunQueue', () => {
     expect([ran, slices.length]).toEqual([SLICE_MS, 1]);
   });
 
-  it('flushes all that waits, and what that sets off, however long it takes', () => {
+  it('flushes all queued work and its follow-up work, ignoring the time budget', () => {
     const clock = workingClock();
     const queue = new RunQueue(() => {}, clock);
     let ran = 0;
@@ -127,7 +127,7 @@ describe('RunQueue', () => {
     expect(ran).toBe(10);
   });
 
-  it('flushes no more than a slice of letters, as two actors may go on for ever', async () => {
+  it('flushes at most one slice of events, so that an endless exchange cannot block it', async () => {
     const queue = new RunQueue(() => {});
     let ran = 0;
     const again = { run: () => (ran++, queue.post(again), 1) };
@@ -136,7 +136,7 @@ describe('RunQueue', () => {
     expect(ran).toBe(SLICE_EVENTS_MAX);
   });
 
-  it('goes on after a job that throws', () => {
+  it('keeps running after a job throws', () => {
     const slices: (() => void)[] = [];
     const queue = new RunQueue((slice) => slices.push(slice));
     queue.post({ run: () => SLICE_EVENTS_MAX });
@@ -155,7 +155,7 @@ describe('RunQueue', () => {
 });
 
 describe('Fifo', () => {
-  it('gives back what was put in, in order, whatever the mixture', () => {
+  it('returns items in insertion order for any mix of adds and removals', () => {
     const fifo = new Fifo<number>();
     const out: number[] = [];
     let next = 0;

@@ -30,20 +30,20 @@ async function shop(options = {}) {
   return { tree, clock, warnings, [Symbol.asyncDispose]: () => tree.stop() };
 }
 
-describe('an event for nobody', () => {
+describe('an undeliverable event', () => {
   it.each([
     ['shop/ordre', 'no actor has that path. Did you mean shop/order?'],
     ['shop/stock', 'no actor has that path. Did you mean shop/back/stock?'],
     ['order', 'no actor has that path. Did you mean shop/order?'],
     ['shop/warehouse', 'no actor has that path.'],
     ['shop/back', 'a supervisor does not accept events.'],
-  ])('at %s is warned of once', async (path, why) => {
+  ])('logs one warning for the path %s', async (path, why) => {
     await using world = await shop();
     for (const type of ['pay', 'ship']) world.tree.send(path, { type });
     expect(world.warnings).toEqual([`The event pay for ${path} was not delivered: ${why}`]);
   });
 
-  it('is warned of within a bound for each minute', async () => {
+  it('logs a limited number of warnings per minute', async () => {
     await using world = await shop();
     for (const minutes of [1, 2]) {
       for (let at = 0; at < 100; at++) world.tree.send(`shop/${at}`, { type: 'pay' });
@@ -52,19 +52,19 @@ describe('an event for nobody', () => {
     }
   });
 
-  it('is only counted where the tree is told so', async () => {
+  it('is counted without a warning if warnsOfDeadLetters is false', async () => {
     await using world = await shop({ warnsOfDeadLetters: false });
     world.tree.send('shop/ordre', { type: 'pay' });
     expect([world.warnings, world.tree.deadLetters.count]).toEqual([[], 1]);
   });
 });
 
-describe.each([true, false])('sendTo, with plans: %s', (plans) => {
+describe.each([true, false])('sendTo (plans: %s)', (plans) => {
   it.each([
     ['now', 'seats'],
     ['now', 'stok'],
     ['later', 'stock'],
-  ])('%s to the id %s is told the path of the sibling', async (type, id) => {
+  ])('warns with the sibling’s path when sending %s to the id %s', async (type, id) => {
     await using world = await shop({ plans });
     world.tree.actor('shop/order').send({ type, id });
     expect(world.warnings).toEqual([
@@ -72,7 +72,7 @@ describe.each([true, false])('sendTo, with plans: %s', (plans) => {
     ]);
   });
 
-  it('to itself is no mistake, and neither is a look for an id', async () => {
+  it('does not warn about an intentional send to self or an id lookup', async () => {
     await using world = await shop({ plans });
     for (const type of ['look', 'remind']) world.tree.actor('shop/order').send({ type, id: 'x' });
     expect(world.warnings).toEqual([]);

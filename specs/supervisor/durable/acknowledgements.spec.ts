@@ -26,7 +26,7 @@ async function noted(resume: Parameters<typeof durable>[1] = 'snapshot') {
 }
 
 describe('sendDurably', () => {
-  it('resolves after the commit, and before it nobody has seen an effect', async () => {
+  it('resolves after the commit, and runs no effect before it', async () => {
     const { seen, world } = await noted();
     await using _ = world;
     const sent = world.tree.sendDurably('root/a', add(2)).then(() => seen.push('acknowledged'));
@@ -35,7 +35,7 @@ describe('sendDurably', () => {
     expect(seen).toEqual(['before commit', 'after commit', 'told 2', 'acknowledged']);
   });
 
-  it('shares one commit among all that is sent in a turn of the event loop', async () => {
+  it('shares one commit among all events sent in the same event loop turn', async () => {
     const { journal, world } = await noted();
     await using _ = world;
     const before = journal.commits;
@@ -43,7 +43,7 @@ describe('sendDurably', () => {
     expect([journal.commits - before, contextOf(world)]).toEqual([1, { count: 500 }]);
   });
 
-  it('applies an event with an id once, in this program and in the next', async () => {
+  it('applies an event with an id only once, even after a process restart', async () => {
     const { journal, world, logic } = await noted();
     const twice = [1, 2].map(() => world.tree.sendDurably('root/a', add(1), { id: 'x' }));
     expect(await Promise.all(twice)).toEqual([{ isDuplicate: false }, { isDuplicate: true }]);
@@ -53,7 +53,7 @@ describe('sendDurably', () => {
     await world[Symbol.asyncDispose]();
   });
 
-  it('rejects with the cause when the child crashes over the event, which has no effect', async () => {
+  it('rejects with the cause and applies nothing if the event crashes the child', async () => {
     const { seen, world } = await noted();
     await using _ = world;
     const sent = [add(1), { type: 'throw' }, add(1)].map((event) =>
@@ -68,7 +68,7 @@ describe('sendDurably', () => {
     expect(seen.filter((what) => what.startsWith('told'))).toEqual(['told 1', 'told 2']);
   });
 
-  it('has applied an event whose effect crashes after the commit', async () => {
+  it('keeps an event applied if its effect crashes after the commit', async () => {
     const { world } = await noted();
     await using _ = world;
     expect(await outcomeOf(world.tree.sendDurably('root/a', { type: 'crash' }))).toBe('resolved');
@@ -76,7 +76,7 @@ describe('sendDurably', () => {
     expect(world.told('crash', 'restart')).toEqual(['crash a', 'restart a']);
   });
 
-  it('acknowledges nothing and lets out nothing when the disk is full', async () => {
+  it('acknowledges nothing and runs no effect when the disk is full', async () => {
     const { seen, journal, world } = await noted();
     await using _ = world;
     await world.tree.sendDurably('root/a', add(1));
@@ -96,7 +96,7 @@ describe('sendDurably', () => {
   });
 
   it(
-    'goes on after hours of a full disk, during which a timer was due',
+    'recovers after hours of a full disk, during which a timer was due',
     { tags: ['slow'] },
     async () => {
       const clockMachine = createMachine({
@@ -129,7 +129,7 @@ describe('sendDurably', () => {
     },
   );
 
-  it('does not lose what was acknowledged right before a crash or an orderly stop', async () => {
+  it('keeps an event acknowledged just before a crash or a graceful stop', async () => {
     const { journal, world, logic } = await noted();
     const sent = [add(1), { type: 'throw' }, add(1), add(1)].map((event) =>
       outcomeOf(world.tree.sendDurably('root/a', event)),
@@ -172,7 +172,7 @@ describe('sendDurably', () => {
     expect(await Promise.all(reasons)).toEqual(Array(2).fill('MESH_ERR_JOURNAL_EVENT_REFUSED'));
   });
 
-  it('gives up waiting at its deadline, and tells that the outcome is unknown', async () => {
+  it('times out at its deadline and reports that the outcome is unknown', async () => {
     const { world } = await noted();
     await using _ = world;
     const slow = { minMs: 60_000, maxMs: 60_000, factor: 1, jitter: 0, resetAfterMs: 1 };
@@ -200,7 +200,7 @@ describe('sendDurably', () => {
 describe('durability: everyMs, everyEvents', () => {
   const batched = { from: 'snapshot', durability: { everyMs: 100, everyEvents: 5 } } as const;
 
-  it('lets effects out at once, and writes after that time or so many events', async () => {
+  it('runs effects immediately, and commits when either threshold is reached', async () => {
     const { seen, world } = await noted(batched);
     await using _ = world;
     world.tree.send('root/a', add(1));

@@ -28,8 +28,8 @@ async function opened(spec = pool) {
   return { journal, world, tree: world.tree, again: () => program(afterCrash(journal), [spec]) };
 }
 
-describe('a durable child that startChild added', () => {
-  it('comes back as soon as startChild has answered, and not once terminateChild has', async () => {
+describe('a durable child added with startChild', () => {
+  it('is restored once startChild has resolved, but not once terminateChild has', async () => {
     const { tree, again } = await opened();
     await tree.startChild('root/pool', { id: 'z' });
     expect((await again()).children('root/pool')).toEqual(['x:1', 'y:1', 'z:1']);
@@ -50,7 +50,7 @@ describe('a durable child that startChild added', () => {
     expect(contextOf(next, 'pool/x')).toEqual({ count: 1 });
   });
 
-  it('comes back only when maxChildren has room for it', async () => {
+  it('is restored only if maxChildren leaves room for it', async () => {
     const { journal, tree } = await opened();
     await tree.startChild('root/pool', { id: 'z' });
     const next = await program(afterCrash(journal), [{ ...pool, maxChildren: 1 }]);
@@ -63,7 +63,7 @@ describe('a durable child that startChild added', () => {
     expect([...seen, next.children('root/pool')]).toEqual([['x:1'], ['y:1'], ['y:1', 'z:1']]);
   });
 
-  it('is held by a release that does not fit, and startChild can give it one that does', async () => {
+  it('is suspended by incompatible logic, and resumes when startChild gives it compatible logic', async () => {
     const journal = new MemoryJournal();
     const { tree } = await program(journal, []);
     await tree.startChild('root', tally);
@@ -79,7 +79,7 @@ describe('a durable child that startChild added', () => {
     expect(contextOf(next)).toEqual({ count: 1 });
   });
 
-  it('is given to the first startChild with its id, also if it has finished meanwhile', async () => {
+  it('is claimed by the first startChild with its id, even if it has since finished', async () => {
     const next = await (await opened({ ...pool, maxChildren: 2 })).again();
     await next.notify('pool/y', 'finish');
     const answers = await Promise.all(
@@ -92,7 +92,7 @@ describe('a durable child that startChild added', () => {
     ]);
   });
 
-  it('shares one commit with all that start, come back or finish at once', async () => {
+  it('shares one commit with children that start, are restored or finish at the same time', async () => {
     const { journal, tree } = await opened();
     const ids = Array.from({ length: 50 }, (_, at) => `n${at}`);
     const before = journal.commits;
@@ -104,7 +104,7 @@ describe('a durable child that startChild added', () => {
     expect([journal.commits - before, disk.commits, disk.paths().length]).toEqual([1, 2, 4]);
   });
 
-  it('has its input again, for a field that its machine has got since', async () => {
+  it('uses its original input to initialize a context field that its machine has gained', async () => {
     const [old, newer] = [{}, ({ input }) => input].map((context) =>
       poolOf(durable(createMachine({ id: 'm', context }))),
     );
@@ -115,7 +115,7 @@ describe('a durable child that startChild added', () => {
     });
   });
 
-  it('comes back when its supervisor has given up over a child that is not durable', async () => {
+  it('is restored after a non-durable sibling exhausts the supervisor’s restart intensity', async () => {
     const world = await program(new MemoryJournal(), [
       { id: 's', type: 'supervisor', intensity: 0 },
     ]);
@@ -130,7 +130,7 @@ describe('a durable child that startChild added', () => {
   });
 
   it.each([[[tally]], [[]]])(
-    'comes back under any supervisor by its template, as it was (%#)',
+    'is restored unchanged from its template under any supervisor (%#)',
     async (templates) => {
       const journal = new MemoryJournal();
       const { tree } = await program(journal, [], {}, { templates });
@@ -145,7 +145,7 @@ describe('a durable child that startChild added', () => {
     },
   );
 
-  it('is started anew after it came back, finished and was deleted', async () => {
+  it('starts from scratch after it was restored, finished and was deleted', async () => {
     const journal = new MemoryJournal();
     await (await program(journal, [])).tree.startChild('root', tally);
     const next = await program(afterCrash(journal), [], {}, { templates: [tally] });
@@ -155,7 +155,7 @@ describe('a durable child that startChild added', () => {
     expect(next.children()).toEqual(['a:1']);
   });
 
-  it('waits for startChild where no template has its logic, and that is said', async () => {
+  it('logs a message and waits for startChild if no template has its logic', async () => {
     const journal = new MemoryJournal();
     const { tree } = await program(journal, []);
     await tree.startChild('root', tally);
@@ -169,7 +169,7 @@ describe('a durable child that startChild added', () => {
     expect(contextOf(next)).toEqual({ count: 1 });
   });
 
-  it('brings back the added supervisors above it', async () => {
+  it('is restored together with the dynamically added supervisors above it', async () => {
     const journal = new MemoryJournal();
     const { tree } = await program(journal, [poolOf(pool)]);
     for (const id of ['acme', 'gone']) {
@@ -184,14 +184,14 @@ describe('a durable child that startChild added', () => {
     ]);
   });
 
-  it('stays away with remember: false', async () => {
+  it('is not restored with remember: false', async () => {
     const { again } = await opened(
       poolOf({ ...tally, resume: { from: 'snapshot', remember: false } }),
     );
     expect((await again()).children('root/pool')).toEqual([]);
   });
 
-  it('has neither started nor finished while the disk is full', async () => {
+  it('does not count as started or finished while the disk is full', async () => {
     const { journal, world, tree, again } = await opened(
       poolOf({ ...tally, restart: 'temporary' }),
     );
@@ -211,7 +211,7 @@ describe('a durable child that startChild added', () => {
 });
 
 describe('a durable child that keeps failing', () => {
-  it('is set aside alone, with its reason and its state, until restartChild', async () => {
+  it('is suspended alone, with its failure reason and state, until restartChild', async () => {
     const { world, tree } = await opened();
     for (const id of ['y', 'x', 'x']) await world.crash(`pool/${id}`);
     expect([world.children('root/pool'), world.told('set_aside', 'intensity')]).toEqual([
@@ -267,7 +267,7 @@ describe('a durable child that keeps failing', () => {
     expect(world.children()).toEqual(['a:stopped']);
   });
 
-  it('does not begin anew where its supervisor allows any number of restarts', async () => {
+  it('keeps its state even if its supervisor allows unlimited restarts', async () => {
     const { journal } = await opened();
     const picky = poolOf({
       ...tally,
@@ -279,7 +279,7 @@ describe('a durable child that keeps failing', () => {
     expect(next.told('set_aside', 'quarantine')).toEqual(['set_aside pool/x']);
   });
 
-  it('keeps no program from starting, and its state however often one starts', async () => {
+  it('does not block startup, and keeps its state across any number of process restarts', async () => {
     let { journal } = await opened();
     const picky = poolOf({
       ...tally,
@@ -298,15 +298,18 @@ describe('a durable child that keeps failing', () => {
     ['one_for_one', true, 'set_aside a'],
     ['one_for_one', false, 'intensity root'],
     ['one_for_all', true, 'intensity root'],
-  ])('as a static child of %s, with remember: %s, ends in %s', async (strategy, remember, told) => {
-    const spec = { ...tally, resume: { from: 'snapshot', remember } };
-    const world = await program(new MemoryJournal(), [spec], {}, { strategy, intensity: 0 });
-    await world.crash('a');
-    expect(world.told('set_aside', 'intensity')).toEqual([told]);
-  });
+  ])(
+    'as a static child of %s with remember: %s, causes the report "%s"',
+    async (strategy, remember, told) => {
+      const spec = { ...tally, resume: { from: 'snapshot', remember } };
+      const world = await program(new MemoryJournal(), [spec], {}, { strategy, intensity: 0 });
+      await world.crash('a');
+      expect(world.told('set_aside', 'intensity')).toEqual([told]);
+    },
+  );
 });
 
-describe('an event that is sent again', () => {
+describe('a resent event', () => {
   const retry = ({ tree }, id = 'first') => tree.sendDurably('root/pool/x', ADD, { id });
 
   it.each([
@@ -315,14 +318,14 @@ describe('an event that is sent again', () => {
     ['was set aside', (world) => world.crash('pool/x').then(() => world.crash('pool/x'))],
     ['is down with its supervisor', (world) => world.tree.terminateChild('root', 'pool')],
     ['has ended with its tree', (world) => world.tree.stop()],
-  ])('is a duplicate when its actor %s, and only a new one is refused', async (_, end) => {
+  ])('is reported as a duplicate if its actor %s, while a new event is refused', async (_, end) => {
     const { world, again } = await opened();
     await end(world);
     expect([await retry(world), await retry(await again())]).toEqual([DUPLICATE, DUPLICATE]);
     expect(await outcomeOf(retry(world, 'second'))).toBe('MESH_ERR_JOURNAL_EVENT_REFUSED');
   });
 
-  it('is a duplicate right behind the one that finished its actor, and for the next child of that id', async () => {
+  it('is a duplicate even if the original finished the actor, or a new child has the same id', async () => {
     const { world, tree } = await opened();
     const twice = [1, 2].map(() =>
       tree.sendDurably('root/pool/x', { type: 'finish' }, { id: 'end' }),
@@ -332,7 +335,7 @@ describe('an event that is sent again', () => {
     expect(await retry(world)).toEqual(DUPLICATE);
   });
 
-  it('is a duplicate also in a commit that fails', async () => {
+  it('is reported as a duplicate even in a commit that fails', async () => {
     const { journal, world } = await opened();
     journal.fill();
     const outcomes = ['first', 'new', 'new'].map((id) => outcomeOf(retry(world, id)));
@@ -342,7 +345,7 @@ describe('an event that is sent again', () => {
     ]);
   });
 
-  it('is not refused while its first try still waits in a full mailbox', async () => {
+  it('is not refused while the original is still queued in a full mailbox', async () => {
     const backoff = { minMs: 60_000, maxMs: 60_000, factor: 1, jitter: 0, resetAfterMs: 1 };
     const { world } = await opened(poolOf({ ...tally, backoff, mailbox: { capacity: 1 } }));
     await world.crash('pool/x');
@@ -351,7 +354,7 @@ describe('an event that is sent again', () => {
     expect(await outcomeOf(retry(world, 'slow'))).toBe('MESH_ERR_JOURNAL_EVENT_TIMED_OUT');
   });
 
-  it('is known for seven days after the end of its actor, which then leaves nothing', async () => {
+  it('is recognized for seven days after its actor finishes, and then its id is deleted', async () => {
     const { journal, world, tree } = await opened();
     await world.notify('pool/x', 'finish');
     await world.clock.advance(ENDED_RETENTION_MS - 1);

@@ -30,8 +30,8 @@ async function relit(ranMs: number, startMs: number) {
   return { first, next, clock };
 }
 
-describe('a deadline of a durable actor', () => {
-  it('is met after what is left of it, the time of no program counted', async () => {
+describe('a timer of a durable actor', () => {
+  it('fires at its original due time, counting the downtime', async () => {
     const { next, clock } = await relit(4_000, START_MS + 7_000);
     expect(stateOf(next)).toBe('on');
     await clock.advance(2_999);
@@ -40,13 +40,13 @@ describe('a deadline of a durable actor', () => {
     expect(stateOf(next)).toBe('off');
   });
 
-  it('is met at once when it passed while no program ran', async () => {
+  it('fires immediately if it became due during the downtime', async () => {
     const { next, clock } = await relit(4_000, START_MS + 3_600_000);
     await clock.advance(0);
     expect(stateOf(next)).toBe('off');
   });
 
-  it('is met in the order of due times, among other deadlines and the mail that has waited', async () => {
+  it('fires in due-time order among other timers and queued messages', async () => {
     const log = assign({ seen: ({ context, event }) => [...context.seen, event.type] });
     const receiver = createMachine({
       context: { seen: [] },
@@ -84,7 +84,7 @@ describe('a deadline of a durable actor', () => {
     });
   });
 
-  it('is never waited for longer than it was, when the wall clock was set back', async () => {
+  it('never waits longer than its full delay if the wall clock was set back', async () => {
     const { next, clock } = await relit(4_000, START_MS - 86_400_000);
     await clock.advance(9_999);
     expect(stateOf(next)).toBe('on');
@@ -92,7 +92,7 @@ describe('a deadline of a durable actor', () => {
     expect(stateOf(next)).toBe('off');
   });
 
-  it('does not come twice, nor after it was cancelled', async () => {
+  it('does not fire twice, or after it was cancelled', async () => {
     const journal = new MemoryJournal();
     await using first = await program(journal, [durable(lamp)]);
     await first.notify('a', 'press');
@@ -105,7 +105,7 @@ describe('a deadline of a durable actor', () => {
     expect([stateOf(first), journal.recordOf('root/a')?.['deadlines']]).toEqual(['off', undefined]);
   });
 
-  it('is kept also when it is a delayed raise, or of a child, or for another actor', async () => {
+  it('also survives as a delayed raise, in a child machine, or as a send to another actor', async () => {
     const inner = createMachine({
       initial: 'waiting',
       states: { waiting: { after: { 3_000: 'over' } }, over: { type: 'final' } },
@@ -143,7 +143,7 @@ describe('a deadline of a durable actor', () => {
   });
 });
 
-describe('what a durable machine owns', () => {
+describe('a child actor of a durable machine', () => {
   const calls: string[] = [];
   const machine = setup({
     types: typesOf<{ context: { result: string; error: string }; events: { type: 'go' } }>(),
@@ -170,7 +170,7 @@ describe('what a durable machine owns', () => {
     },
   });
 
-  it('is started after the commit that asked for it, and again by the next program', async () => {
+  it('starts after the commit that requested it, and again after a process restart', async () => {
     calls.length = 0;
     const journal = new MemoryJournal();
     const first = await program(journal, [durable(machine)]);
@@ -184,7 +184,7 @@ describe('what a durable machine owns', () => {
     await first[Symbol.asyncDispose]();
   });
 
-  it('runs an effect again whose failure crashed the machine', async () => {
+  it('runs again if its failure crashed the machine', async () => {
     let tries = 0;
     const flaky = machine.provide({
       actors: {
@@ -203,7 +203,7 @@ describe('what a durable machine owns', () => {
     ]);
   });
 
-  it('is a machine with a state of its own, and goes on from it', async () => {
+  it('resumes from its own state if it is a machine', async () => {
     const part = createMachine({
       id: 'part',
       initial: 'one',

@@ -56,7 +56,7 @@ async function opened(receiver = {}, options = {}) {
 }
 const gotBy = (world, id = 's/b') => contextOf(world, id).got;
 
-describe('mail between durable actors', () => {
+describe('a message between durable actors', () => {
   it.each([
     ['of a step', notes(1, new Date(2), 3), {}, 's/b', [1, new Date(2), 3]],
     ['of the last step', notes(1, 2), { type: 'postAndFinish' }, 's/b', [1, 2]],
@@ -64,7 +64,7 @@ describe('mail between durable actors', () => {
     ['to oneself', notes(1, 2), { to: 'root/pool/x' }, 'pool/x', [1, 2]],
     ['to the ref in an event', [{ type: 'ping' }], {}, 'pool/x', ['pong']],
   ])(
-    '%s arrives once and in order, after whichever commit the program dies',
+    'arrives once and in order, whichever commit the process dies after (a message %s)',
     async (_, events, more, id, got) => {
       const { journal, world, send, again } = await opened();
       const disks = [];
@@ -80,7 +80,7 @@ describe('mail between durable actors', () => {
     },
   );
 
-  it('of a start waits for a receiver that starts later', async () => {
+  it('waits for a receiver that starts after the sender', async () => {
     const eager = createMachine({
       entry: sendTo(({ system }) => system.get('root/s/b'), notes(1)[0]),
     });
@@ -97,7 +97,7 @@ describe('mail between durable actors', () => {
     expect(gotBy(world)).toEqual([1]);
   });
 
-  it('reaches a keyed actor once, also when the program dies before the letter is deleted', async () => {
+  it('reaches a keyed actor once, even if the process dies before deleting the message', async () => {
     const journal = openJournal({ path: ':memory:', clock: new VirtualClock() });
     const commit = journal.commit.bind(journal);
     const spec = {
@@ -125,7 +125,7 @@ describe('mail between durable actors', () => {
   it.each([
     ['root/s', 'b'],
     ['root', 's'],
-  ])('waits while %s has stopped %s', async (above, id) => {
+  ])('stays queued while the supervisor %s has stopped its child %s', async (above, id) => {
     const { world, send, dead } = await opened();
     await world.tree.terminateChild(above, id);
     await send(notes(1, 2));
@@ -134,14 +134,17 @@ describe('mail between durable actors', () => {
     expect([gotBy(world), dead()]).toEqual([[1, 2, 3], []]);
   });
 
-  it.each(['fail', 'spoil'])('loses only the event that makes its receiver %s', async (type) => {
-    const { world, send, dead, again } = await opened({ mailbox: 'drop' });
-    await send([...notes(1), { type }, ...notes(2)]);
-    expect([gotBy(world), dead()]).toEqual([[1, 2], [`${type} unhandled`]]);
-    expect((await again()).told('crash')).toEqual([]);
-  });
+  it.each(['fail', 'spoil'])(
+    'is the only one lost if it crashes its receiver (event: %s)',
+    async (type) => {
+      const { world, send, dead, again } = await opened({ mailbox: 'drop' });
+      await send([...notes(1), { type }, ...notes(2)]);
+      expect([gotBy(world), dead()]).toEqual([[1, 2], [`${type} unhandled`]]);
+      expect((await again()).told('crash')).toEqual([]);
+    },
+  );
 
-  it('is delivered again when the commit of its receiver fails', async () => {
+  it('is redelivered if the receiver’s commit fails', async () => {
     const { journal, world, send } = await opened();
     journal.onCommit = (moment) => moment === 'after' && journal.fill();
     await send(notes(1, 2));
@@ -154,13 +157,13 @@ describe('mail between durable actors', () => {
   it.each([
     ['refuse', [1, 2, 3]],
     ['drop_oldest', [3]],
-  ])('meets a full mailbox with overflow: %s', async (overflow, got) => {
+  ])('obeys overflow: %s when the mailbox is full', async (overflow, got) => {
     const { world, send, again } = await opened({ mailbox: { capacity: 1, overflow } });
     await send(notes(1, 2, 3));
     expect([gotBy(world), gotBy(await again())]).toEqual([got, got]);
   });
 
-  it('is a dead letter where its receiver has finished or never was', async () => {
+  it('becomes a dead letter if its receiver has finished or never existed', async () => {
     const { journal, send, dead } = await opened();
     await send([{ type: 'finish' }, ...notes(1)]);
     await send(notes(2), { to: 'root/pool/nobody' });
@@ -170,7 +173,7 @@ describe('mail between durable actors', () => {
     ]);
   });
 
-  it('goes in its place, with one warning, where it is not plain data', async () => {
+  it('is delivered in order, with one warning, if it is not plain data', async () => {
     const lines = [];
     const { world, send } = await opened({}, { logger: ({ message }) => lines.push(message) });
     await send(notes(1, 2, 3, 4).map((one) => (one.n % 2 ? one : { ...one, call() {} })));
@@ -180,7 +183,7 @@ describe('mail between durable actors', () => {
     ]);
   });
 
-  it('is moved to the quarantine and reported where it is damaged', async () => {
+  it('is quarantined and reported if it is corrupt', async () => {
     const { journal, world, send, again } = await opened();
     await world.tree.terminateChild('root', 's');
     await send(notes(1, 2));

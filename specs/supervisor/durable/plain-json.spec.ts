@@ -39,8 +39,8 @@ const holding = (initial: unknown, later: unknown = initial) =>
     },
   });
 
-describe('a snapshot that JSON would not bring back', () => {
-  it.each(CASES)('fails the start when it holds %s', async (_, make, at) => {
+describe('a durable snapshot', () => {
+  it.each(CASES)('fails the start if it contains %s', async (_, make, at) => {
     await using world = await program(new MemoryJournal(), []);
     const started = await world.tree.startChild('root', durable(holding(make())));
     expect(started).toMatchObject({
@@ -50,7 +50,7 @@ describe('a snapshot that JSON would not bring back', () => {
     });
   });
 
-  it.each(CASES)('crashes the child that comes to hold %s, at the write', async (_, make) => {
+  it.each(CASES)('crashes the child at the next write once it contains %s', async (_, make) => {
     const journal = new MemoryJournal();
     await using world = await program(journal, [durable(holding(0, make()))]);
     await world.tree.sendDurably('root/a', { type: 'count' });
@@ -63,7 +63,7 @@ describe('a snapshot that JSON would not bring back', () => {
     expect(contextOf(world)).toEqual({ value: 0, count: 1 });
   });
 
-  it('is one with a child spawned from inline logic', async () => {
+  it('is refused if it has a child spawned from inline logic', async () => {
     const spawning = createMachine({
       id: 'spawning',
       context: {},
@@ -75,7 +75,7 @@ describe('a snapshot that JSON would not bring back', () => {
     expect(started).toMatchObject({ reason: 'start_error', cause: { code: CODE, hint } });
   });
 
-  it('is one with an actor outside its tree', async () => {
+  it('is refused if it refers to an actor outside its tree', async () => {
     const foreign = createMachine({
       id: 'foreign',
       context: () => ({ friend: createActor(createMachine({})) }),
@@ -87,7 +87,7 @@ describe('a snapshot that JSON would not bring back', () => {
     });
   });
 
-  it('is too large beyond eight million characters', async () => {
+  it('is refused if it exceeds eight million characters', async () => {
     await using world = await program(new MemoryJournal(), []);
     const huge = holding('x'.repeat(9_000_000));
     expect(await world.tree.startChild('root', durable(huge))).toMatchObject({
@@ -95,7 +95,7 @@ describe('a snapshot that JSON would not bring back', () => {
     });
   });
 
-  it('may hold dates, maps, sets and big numbers, which come back as they were', async () => {
+  it('preserves dates, maps, sets and bigints', async () => {
     const value = {
       dates: [new Date(7), new Date(Number.NaN)],
       stock: new Map<unknown, unknown>([
@@ -114,7 +114,7 @@ describe('a snapshot that JSON would not bring back', () => {
     expect(contextOf(world)).toStrictEqual({ value, count: 1 });
   });
 
-  it('may hold the error of what it had invoked', async () => {
+  it('may contain the error of an invoked actor', async () => {
     const buying = setup({
       types: typesOf<{ context: { error: unknown } }>(),
       actors: {
@@ -149,7 +149,7 @@ describe('a snapshot that JSON would not bring back', () => {
     expect(error).not.toHaveProperty('request');
   });
 
-  it('may hold properties that are undefined: leaving them out means the same', async () => {
+  it('may contain undefined properties, which are omitted', async () => {
     await using world = await program(new MemoryJournal(), [durable(holding({ a: undefined }))]);
     expect(world.children()).toEqual(['a:1']);
   });

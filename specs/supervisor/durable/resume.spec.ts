@@ -32,13 +32,13 @@ const contextOf = (world: SupervisedWorld): unknown =>
   (world.tree.snapshotOf('root/a') as { context?: unknown } | undefined)?.context;
 
 describe('resume: snapshot', () => {
-  it('continues after a crash from the last snapshot, and tells the machine', async () => {
+  it('resumes from the last snapshot after a crash, and notifies the machine', async () => {
     await using world = await SupervisedWorld.up([spec], {}, { journal: new MemoryJournal() });
     for (const type of ['count', 'count', 'crash', 'count']) await world.notify('a', type);
     expect(contextOf(world)).toEqual({ count: 3, resumed: 1 });
   });
 
-  it('continues in another tree, as after a restart of the program', async () => {
+  it('resumes in a new tree, as after a process restart', async () => {
     const journal = new MemoryJournal();
     await using first = await SupervisedWorld.up([spec], {}, { journal });
     await first.notify('a', 'count');
@@ -47,7 +47,7 @@ describe('resume: snapshot', () => {
     expect(contextOf(second)).toEqual({ count: 2, resumed: 1 });
   });
 
-  it('continues after an orderly stop, also one that the machine knows of', async () => {
+  it('resumes after a graceful stop, even if the machine handles the stop command', async () => {
     const journal = new MemoryJournal();
     const first = await SupervisedWorld.up([child('a', { resume: 'snapshot' })], {}, { journal });
     await first.notify('a', 'count');
@@ -61,7 +61,7 @@ describe('resume: snapshot', () => {
     expect(second.tree.snapshotOf('root/a')).toMatchObject({ value: 'up' });
   });
 
-  it('has nothing to continue from once it has finished or was deleted', async () => {
+  it('has no snapshot to resume from once the child has finished or was deleted', async () => {
     const journal = new MemoryJournal();
     await using world = await SupervisedWorld.up([spec], {}, { journal });
     await world.notify('a', 'finish');
@@ -78,7 +78,7 @@ describe('resume: snapshot', () => {
     ['transient', 'a:stopped'],
     ['permanent', 'a:1'],
   ] as const)(
-    'does not begin anew in the next program, unless permanent: %s',
+    'restarts a finished child in the next process only if it is permanent (%s)',
     async (restart, to) => {
       const journal = new MemoryJournal();
       const first = await SupervisedWorld.up([spec], {}, { journal });
@@ -94,7 +94,7 @@ describe('resume: snapshot', () => {
   it.each([
     ['its result', { sum: 7 }, { status: 'done', value: 'finished', output: { sum: 7 } }],
     ['nothing of a result that JSON would not bring back', () => 7, undefined],
-  ])('shows in the next program, of a machine that has finished, %s', async (_, sum, shown) => {
+  ])('after a process restart, a finished machine shows %s', async (_, sum, shown) => {
     const ending = createMachine({
       id: 'ending',
       context: {},
@@ -114,7 +114,7 @@ describe('resume: snapshot', () => {
     await expect(toPromise(second.tree.actor('root/a'))).resolves.toEqual(shown?.output);
   });
 
-  it('ends its supervisor also when the program was killed right after it had finished', async () => {
+  it('shuts down the supervisor even if the process was killed just after the child finished', async () => {
     const journal = new MemoryJournal();
     const first = await SupervisedWorld.up([spec], {}, { journal });
     await first.notify('a', 'finish');
@@ -130,7 +130,7 @@ describe('resume: snapshot', () => {
     await first[Symbol.asyncDispose]();
   });
 
-  it('does all that a step has asked for before it takes what came of it', async () => {
+  it('starts all effects of a step before handling the events that they send back', async () => {
     const started: string[] = [];
     const eager = setup({
       types: typesOf<{ events: { type: 'count' | 'answer' } }>(),
@@ -154,7 +154,7 @@ describe('resume: snapshot', () => {
     expect(started).toEqual(['other']);
   });
 
-  it('gives up a snapshot that does not fit, if it is to start fresh then', async () => {
+  it('discards an incompatible snapshot if configured to start fresh', async () => {
     const journal = new MemoryJournal();
     journal.forge(
       'root/a',
@@ -175,7 +175,7 @@ describe('resume: snapshot', () => {
     ]);
   });
 
-  it('gives up a snapshot with which the child does not become ready three times', async () => {
+  it('quarantines a snapshot after the child fails to become ready three times', async () => {
     const journal = new MemoryJournal();
     await using first = await SupervisedWorld.up([spec], {}, { journal });
     await first.notify('a', 'count');

@@ -58,7 +58,7 @@ describe('a durable machine', () => {
     expect(world.tree.snapshotOf('root/a').value).toBe('idle');
   });
 
-  it('receives after a crash the snapshot and the ref that a child had sent', async () => {
+  it('receives a child’s snapshot and ref after a crash, if they were sent before it', async () => {
     const inner = createMachine({
       entry: sendParent(({ self }) => ({ type: 'hello', from: self })),
       initial: 'young',
@@ -131,10 +131,10 @@ describe('a durable machine', () => {
   });
 });
 
-describe('plain data that looks like a mark of the stored form', () => {
+describe('plain data that resembles a serialization marker', () => {
   const data = { list: LOOKALIKES, map: new Map([['all', LOOKALIKES]]) };
 
-  it('stays plain in the events and replies of a keyed actor, also beside a ref', async () => {
+  it('stays plain in the events and replies of a keyed actor, even next to a ref', async () => {
     const logic = createMachine({
       on: {
         echo: {

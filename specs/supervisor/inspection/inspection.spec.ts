@@ -41,7 +41,7 @@ const lampMachine = setup({
 });
 
 describe('inspect', () => {
-  it('begins with the tree and every actor in it, those of machines included', async () => {
+  it('first describes the tree and all its actors, including the children of machines', async () => {
     await using world = await SupervisedWorld.up([
       { id: 'lamp', logic: lampMachine },
       { id: 'sub', type: 'supervisor', children: [child('a')] },
@@ -63,7 +63,7 @@ describe('inspect', () => {
     expect(first.actors[0]?.snapshot).toMatchObject({ value: 'on' });
   });
 
-  it('tells what a machine and what it invokes emit, whether anybody listens or not', async () => {
+  it('reports events emitted by a machine and its invoked actors, even without listeners', async () => {
     const chime = fromCallback(({ emit }) => emit({ type: 'rang' }));
     const bell = setup({ actors: { chime } }).createMachine({
       on: { press: { actions: emit({ type: 'pressed' }) } },
@@ -80,7 +80,7 @@ describe('inspect', () => {
     ]);
   });
 
-  it('tells events with their sender, transitions with their state, and timers', async () => {
+  it('reports events with their sender, transitions with their state, and timers', async () => {
     await using world = await SupervisedWorld.up([{ id: 'lamp', logic: lampMachine }]);
     const { told } = watch(world);
     await world.notify('lamp', 'press');
@@ -112,7 +112,7 @@ describe('inspect', () => {
     ]);
   });
 
-  it.each([true, false])('tells which transitions were taken, with plans: %s', async (plans) => {
+  it.each([true, false])('reports which transitions were taken (plans: %s)', async (plans) => {
     const walkerMachine = setup({ guards: { never: () => false } }).createMachine({
       id: 'walker',
       initial: 'resting',
@@ -147,7 +147,7 @@ describe('inspect', () => {
     expect(taken).toEqual([[], ['resting go', 'leaving out', 'passing '], ['away call.*'], []]);
   });
 
-  it('tells of which effect a machine made an actor', async () => {
+  it('reports the `src` of an invoked actor', async () => {
     await using world = await SupervisedWorld.up([{ id: 'lamp', logic: lampMachine }]);
     const early = watch(world);
     await world.notify('lamp', 'press');
@@ -161,7 +161,7 @@ describe('inspect', () => {
     ]);
   });
 
-  it('tells starts, ends with their reason, restarts and lost mail', async () => {
+  it('reports starts, exits with their reason, restarts and dead letters', async () => {
     const sub = { id: 'sub', type: 'supervisor', children: [child('b')] } as const;
     await using world = await SupervisedWorld.up([child('a'), sub]);
     const { told, seen } = watch(world);
@@ -179,7 +179,7 @@ describe('inspect', () => {
     expect(seen.find(({ type }) => type === 'actor.restarted')).toMatchObject({ incarnation: 2 });
   });
 
-  it('tells the path of a sender', async () => {
+  it('reports the path of a sender', async () => {
     const parentMachine = setup({
       actors: {
         voice: fromCallback(({ sendBack, receive }) => receive(() => sendBack({ type: 'said' }))),
@@ -198,7 +198,7 @@ describe('inspect', () => {
     expect(said).toMatchObject({ path: 'root/p', source: 'root/p/voice' });
   });
 
-  it('numbers entries without a gap, alike for all observers, and stops when told', async () => {
+  it('numbers entries consecutively and identically for all observers, until unsubscribed', async () => {
     await using world = await SupervisedWorld.up([child('a')]);
     const early = watch(world);
     await world.notify('a', 'count');
@@ -211,7 +211,7 @@ describe('inspect', () => {
     expect(late.seen[1]).toBe(early.seen[3]);
   });
 
-  it('counts and announces what a slow observer missed', async () => {
+  it('reports how many entries a slow observer missed', async () => {
     await using world = await SupervisedWorld.up([child('a')]);
     const { seen } = watch(world, { entriesMax: 4 });
     await settle();
@@ -231,7 +231,7 @@ describe('inspect', () => {
     expect(seen[1]).toMatchObject({ lost: 16, lostInAll: 16 });
   });
 
-  it('removes an observer that throws, reports it once, and goes on with the others', async () => {
+  it('removes an observer that throws, reports it once, and keeps notifying the others', async () => {
     const lines: LogLine[] = [];
     await using world = await SupervisedWorld.up(
       [child('a')],
@@ -256,7 +256,7 @@ describe('inspect', () => {
     expect(world.children()).toEqual(['a:1']);
   });
 
-  it('lets an observer act on the tree that it looks at', async () => {
+  it('lets an observer act on the tree that it inspects', async () => {
     await using world = await SupervisedWorld.up([child('a'), child('b')]);
     const stop = world.tree.inspect((one) => {
       if (one.type !== 'event.delivered' || one.path !== 'root/a') return;
@@ -268,7 +268,7 @@ describe('inspect', () => {
     expect(world.tree.snapshotOf('root/b')).toMatchObject({ context: { count: 1 } });
   });
 
-  it('forgets what was not told when the observer leaves', async () => {
+  it('discards undelivered entries when the observer unsubscribes', async () => {
     await using world = await SupervisedWorld.up([child('a')]);
     const { seen, stop } = watch(world);
     world.tree.send('root/a', { type: 'count' });

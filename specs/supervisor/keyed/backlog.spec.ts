@@ -34,7 +34,7 @@ describe('Backlog', () => {
     expect(world.statements).toBeLessThanOrEqual(3 * 2);
   });
 
-  it('refuses a message exactly while the mailbox is full, without counting all of it again', async () => {
+  it('refuses messages only while the mailbox is full, without recounting the whole mailbox', async () => {
     await using world = await queue();
     expect(await world.fits('slow', WAITING)).toBe(false);
     expect(world.statements).toBe(3);

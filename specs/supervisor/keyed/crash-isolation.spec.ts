@@ -26,7 +26,7 @@ async function restarting(world, logicOf) {
   return service;
 }
 
-it('suspends only the actor whose promise kills the process, until it is resumed', async () => {
+it('crash isolation suspends only the actor whose promise kills the process, until it is resumed', async () => {
   await using world = clusterWorld();
   let isBroken = true;
   const service = await restarting(world, (clock, die) =>
@@ -66,7 +66,7 @@ it('suspends only the actor whose promise kills the process, until it is resumed
   expect(await world.store.attempts()).toEqual([]);
 });
 
-it('suspends an actor that kills the process with its first event, and keeps that event', async () => {
+it('an actor whose first event kills the process is suspended, and the event is kept', async () => {
   await using world = clusterWorld();
   const service = await restarting(world, (_, die) => {
     // Evicting the process at once keeps its commit from arriving.
@@ -109,7 +109,7 @@ it.each([
   [12, 1500, 48_000],
   [6, 6000, 48_000],
 ])(
-  'starts every healthy actor after %d unrelated deaths %d ms apart, within %d ms',
+  'every healthy actor starts after %d unrelated process deaths %d ms apart, within %d ms',
   async (deaths, lifeMs, waitMs) => {
     await using world = clusterWorld();
     const service = await feeds(world, 60);
@@ -134,7 +134,7 @@ it.each([
 );
 
 it.each([100, 4000, 25_000])(
-  'finds an actor that kills its process after %d ms among actors that never finish',
+  'an actor that kills its process after %d ms is found among actors that never finish',
   async (killMs) => {
     await using world = clusterWorld();
     const service = await feeds(world, killMs > 10_000 ? 5 : 60, killMs);

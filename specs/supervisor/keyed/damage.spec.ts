@@ -54,7 +54,7 @@ describe('a corrupt row', () => {
     ]);
   });
 
-  it('is not suspected in a record that an earlier release has parsed and rewritten', async () => {
+  it('is not reported for a record that an earlier release has parsed and rewritten', async () => {
     await using world = clusterWorld();
     const { items } = await afterDamage(world, rewrite({ failures: 1 }));
     expect(items).toEqual([['tea'], ['tea']]);
@@ -85,7 +85,7 @@ describe('a corrupt row', () => {
     ]);
   });
 
-  it('of a slot that is missing is added again at the next start', async () => {
+  it('is recreated at the next start if it is a missing slot', async () => {
     await using world = clusterWorld();
     const { items } = await afterDamage(world, () => 'DELETE FROM mesh_slot WHERE slot > 1024');
     expect(items).toEqual([['tea'], ['tea']]);

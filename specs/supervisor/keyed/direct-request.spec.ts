@@ -100,7 +100,7 @@ describe('DirectRequest', () => {
     expect(await world.ask(add(5))).toEqual([1, 2, 3, 4, 5]);
   });
 
-  it('becomes one dead letter if it crashes the actor, also behind a stored event', async () => {
+  it('becomes one dead letter if it crashes the actor, even when queued behind a stored event', async () => {
     await using world = await awake(orderOf());
     expect(await world.ask({ type: 'crash' })).toBe('MESH_ERR_SUPERVISOR_ASK_UNANSWERED');
     expect(world.calls).not.toContain('post');

@@ -124,7 +124,7 @@ describe('a keyed actor', () => {
   it.each([
     ['crash', 'out of paper'],
     ['spoil', 'is a function'],
-  ])('loses only the events that %s it, however many come', async (type, reason) => {
+  ])('loses only the bad events (%s), however many arrive', async (type, reason) => {
     const effects = [];
     const logic = orderOf({ effect: (item) => effects.push(item) });
     await using tree = await startTestTree(shopOf({ logic }));
@@ -162,7 +162,7 @@ describe('a keyed actor', () => {
     expect(await deadOf(tree)).toMatchObject([{ reason: expect.stringContaining('no such key') }]);
   });
 
-  it('continues after a crash on demand, and after a restart of its supervisor', async () => {
+  it('resumes after a forced crash, and after a restart of its supervisor', async () => {
     await using tree = await startTestTree(shopOf());
     tree.send(ORDER, add(1));
     await tree.settle();
@@ -204,7 +204,7 @@ describe('a keyed actor', () => {
     expect([await itemsOf(tree, 'shop/stock/1'), awakeIn(tree)]).toEqual([[1], []]);
   });
 
-  it('shows its commits to a ref, also after it has slept', async () => {
+  it('publishes its commits to a ref, even after it has slept', async () => {
     await using tree = await startTestTree(shopOf());
     const order = tree.actor(ORDER);
     expect([order.getSnapshot().value, tree.snapshotOf(ORDER)]).toEqual(['open', undefined]);
@@ -217,7 +217,7 @@ describe('a keyed actor', () => {
     expect([...new Set(seen)].slice(-2)).toEqual(['waiting', 'reminded']);
   });
 
-  it('continues from a file, with what was sent just before the stop', async () => {
+  it('resumes from a file, including events sent just before the stop', async () => {
     using folder = scratch();
     const options = { journal: folder.file('shop.sqlite') };
     const first = await startTree(shopOf(), options);
@@ -231,7 +231,7 @@ describe('a keyed actor', () => {
     await second.stop();
   });
 
-  it('continues as the member of a pool that was not keyed before', async () => {
+  it('resumes the state of a pool member that was not keyed before', async () => {
     using journal = journalInMemory();
     {
       await using tree = await startTestTree(shopOf({ keyed: undefined }), { journal });
@@ -269,7 +269,7 @@ describe('a keyed actor', () => {
     expect(await deadOf(tree)).toHaveLength(1);
   });
 
-  it('has its record quarantined if that does not fit and `onMisfit` is fresh', async () => {
+  it('has an incompatible record quarantined if `onMisfit` is fresh', async () => {
     using journal = journalInMemory();
     {
       const logic = createMachine({ id: 'other' });
@@ -288,16 +288,13 @@ describe('a keyed actor', () => {
   it.each([
     ['close', 'MESH_ERR_SUPERVISOR_ASK_UNREACHABLE'],
     ['wait', 'MESH_ERR_SUPERVISOR_ASK_UNANSWERED'],
-  ])(
-    'rejects a question that becomes a dead letter after %s, without any time passing',
-    async (type, code) => {
-      await using tree = await startTestTree(shopOf());
-      tree.send(ORDER, { type });
-      const answer = tree.ask(ORDER, { type: 'crash' }).catch((error) => error);
-      await tree.settle();
-      expect(await Promise.race([answer, Promise.resolve('pending')])).toEqual(coded(code));
-    },
-  );
+  ])('immediately rejects a request that becomes a dead letter after %s', async (type, code) => {
+    await using tree = await startTestTree(shopOf());
+    tree.send(ORDER, { type });
+    const answer = tree.ask(ORDER, { type: 'crash' }).catch((error) => error);
+    await tree.settle();
+    expect(await Promise.race([answer, Promise.resolve('pending')])).toEqual(coded(code));
+  });
 
   it('can receive a reply through the `self` that it has put into an event', async () => {
     const logic = createMachine({
@@ -332,7 +329,7 @@ describe('a keyed actor', () => {
       3,
     ],
   ])(
-    'is held if its `onDone` %s, and continues with a fixed release',
+    'is suspended if its `onDone` %s, and resumes with a fixed release',
     async (_, result, faulty, calls) => {
       using journal = journalInMemory();
       let count = 0;
@@ -360,7 +357,7 @@ describe('a keyed actor', () => {
     },
   );
 
-  it('is found by the start of its key or path', async () => {
+  it('is found by a prefix of its key or path', async () => {
     await using tree = await startTestTree(shopOf());
     for (const path of ordersOf(12)) tree.send(path, { type: 'wait' });
     await tree.settle();
@@ -371,7 +368,7 @@ describe('a keyed actor', () => {
     expect(await tree.cluster.find('shop/order/1')).toHaveLength(3);
   });
 
-  it('keeps its slot in every release', () => {
+  it('hashes to the same slot in every release', () => {
     const kind = { path: 'shop/order', firstSlot: 1024 };
     expect([ORDER, 'shop/order/é😀'].map((path) => slotOf(kind, path))).toEqual([1213, 1520]);
   });
@@ -487,11 +484,11 @@ describe('the limits of keyed actors', () => {
     [{ child: { keyed: {} } }, 'keyed'],
     [{ logic: orderOf({ version: 'beta' }) }, 'the version of its keyed child'],
     [{ keyed: undefined, children: [shopOf()] }, 'its template'],
-  ])('refuse spec %# and name the field', async (options, field) => {
+  ])('refuse invalid spec %# and name the field', async (options, field) => {
     await expect(startTestTree(shopOf(options))).rejects.toThrow(refusalOf(field));
   });
 
-  it('refuse a keyed supervisor that gets no store', async () => {
+  it('refuse a keyed supervisor without a store', async () => {
     expect(() => createTree(shopOf(), {})).toThrow(refusalOf('keyed'));
     await using tree = await startTestTree({ id: 'plain', type: 'supervisor' });
     await expect(tree.startChild('plain', shopOf())).rejects.toThrow(refusalOf('keyed'));

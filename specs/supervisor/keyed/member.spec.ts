@@ -124,7 +124,7 @@ describe('processes that share keyed actors', () => {
     },
   );
 
-  it('give slots back to the old version only where the new one has not written', async () => {
+  it('return a slot to the old version only if the new version has not written to it', async () => {
     await using world = clusterWorld();
     const migrate = (snapshot) => ({ ...snapshot, context: { items: ['migrated'] } });
     const newer = () => shopOf({ child: { resume: { from: 'snapshot', version: '2', migrate } } });
@@ -171,7 +171,7 @@ describe('processes that share keyed actors', () => {
   it.each([
     [undefined, 0],
     [300, 300],
-  ])('give up a promise with a `shutdown` of %s after %i ms', async (shutdown, afterMs) => {
+  ])('abandon a promise with a `shutdown` of %s after %i ms', async (shutdown, afterMs) => {
     await using world = clusterWorld();
     const { tree } = await world.start('a', graceful(shutdown));
     tree.send(ORDER, { type: 'work' });

@@ -11,7 +11,7 @@ const apply = (tree, event, id, timeoutMs = 600_000) =>
 const during = async (world, ms, ...calls) =>
   (await Promise.all([world.run(ms), ...calls])).slice(1);
 
-it('takes three statements for an event and its receipt, whose revision is that of the snapshot', async () => {
+it('an event and its receipt take three statements, and the receipt has the snapshot’s revision', async () => {
   const calls = [];
   const logged = ([name, call]) => [name, (...args) => (calls.push(name), call(...args))];
   const plant = (store) => Object.fromEntries(Object.entries(store).map(logged));
@@ -30,7 +30,7 @@ it('takes three statements for an event and its receipt, whose revision is that 
 it.each([
   ['dead_letter', { type: 'crash' }, () => {}],
   ['finished', add(1), (tree) => tree.send(ORDER, { type: 'close' })],
-])('tells concurrent attempts the reason %s', async (reason, event, before) => {
+])('concurrent attempts all receive the failure reason %s', async (reason, event, before) => {
   await using tree = await startTestTree(shopOf(), { logger: () => {} });
   before(tree);
   const errors = await Promise.all([apply(tree, event, 'a'), apply(tree, event, 'a')]);
@@ -38,7 +38,7 @@ it.each([
   expect(errors).toMatchObject([refused, refused]);
 });
 
-it('reports to a caller in another process that the actor was deleted, and forgets its outcomes', async () => {
+it('deleting an actor notifies a caller in another process, and deletes its outcomes', async () => {
   await using world = clusterWorld();
   const owner = await world.start('a', () => shopOf());
   const { tree } = await world.start('b', () => shopOf(), { owns: false });
@@ -54,7 +54,7 @@ it('reports to a caller in another process that the actor was deleted, and forge
   ]);
 });
 
-it('sends nothing that needs an outcome to an owner with an earlier release of the library', async () => {
+it('an event that needs an outcome is not sent to an owner that runs an earlier library release', async () => {
   const plant = (store) => ({
     ...store,
     heartbeat({ versions, ...beat }) {

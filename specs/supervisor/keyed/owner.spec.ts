@@ -96,7 +96,7 @@ describe('messages and timers of a keyed actor', () => {
   );
 });
 
-describe('a release that does not fit', () => {
+describe('an incompatible release', () => {
   it('suspends its actors with their messages, lets the others run, and resumes them after a rollback', async () => {
     await using world = clusterWorld();
     const held = ordersOf(30);

@@ -3,7 +3,7 @@ import { PAGE_BYTES_MAX } from '../../../supervisor/keyed/store.ts';
 import { add, itemsOf, ordersOf, shopOf } from '../../support/keyed/shop.ts';
 import { clusterWorld } from '../../support/keyed/world.ts';
 
-it('indexes, wakes, reads, finds and deletes actors whose records fill several pages', async () => {
+it('actors whose records fill several pages can be indexed, woken, read, found and deleted', async () => {
   await using world = clusterWorld();
   const finished = async (promise) => (await Promise.all([promise, world.run(10)]))[0];
   const orders = ordersOf(9);

@@ -4,7 +4,7 @@ import { LEASE_MS, clusterWorld } from '../../support/keyed/world.ts';
 
 const ORDER = 'shop/order/42';
 
-it('replies to concurrent requests for an actor in the same process after three statements, and deletes the replies later', async () => {
+it('concurrent requests to a local actor take three statements, and replies are deleted later', async () => {
   const calls = [];
   const logged = ([name, call]) => [name, (...args) => (calls.push(name), call(...args))];
   const plant = (store) => Object.fromEntries(Object.entries(store).map(logged));
@@ -26,7 +26,7 @@ it('replies to concurrent requests for an actor in the same process after three 
   expect(tree.deadLetters.count).toBe(0);
 });
 
-it('gets the reply from a commit whose outcome the process never learns', async () => {
+it('a caller gets its reply even if the process never learns the outcome of the commit', async () => {
   const plant = (store) => ({
     ...store,
     async commit(node, number, changes) {

@@ -3,7 +3,7 @@ import { startTestTree } from '../../../runtime/charts/testing/index.ts';
 import { ordersOf } from '../../support/keyed/shop.ts';
 import { releaseOf } from '../../support/keyed/stuck-orders.ts';
 
-it('does not repeat a call if a commit falls between its result and the crash that it causes', async () => {
+it('a call is not repeated if a commit falls between its result and the crash that it causes', async () => {
   const charged = [];
   await using tree = await startTestTree(releaseOf({ isFixed: false, charged }), { logger() {} });
   // So many results do not fit in one slice of the run queue.

@@ -34,15 +34,12 @@ describe('SendQueue', () => {
   it.each([
     ['stored', Infinity, 'resolved'],
     ['refused by a full mailbox', 0, 'MESH_ERR_CLUSTER_MAILBOX_FULL'],
-  ])(
-    'has exactly its full capacity again after its events were %s',
-    async (_, capacity, outcome) => {
-      const send = outboxWorld();
-      const expected = [...Array(FITTING).fill(outcome), 'MESH_ERR_CLUSTER_OUTBOX_FULL'];
-      for (let round = 0; round < 3; round++)
-        expect(await send(FITTING + 1, capacity)).toEqual(expected);
-    },
-  );
+  ])('regains exactly its full capacity after its events were %s', async (_, capacity, outcome) => {
+    const send = outboxWorld();
+    const expected = [...Array(FITTING).fill(outcome), 'MESH_ERR_CLUSTER_OUTBOX_FULL'];
+    for (let round = 0; round < 3; round++)
+      expect(await send(FITTING + 1, capacity)).toEqual(expected);
+  });
 
   it('stores events whose ids repeat in one batch', async () => {
     const batches = [];

@@ -92,32 +92,28 @@ async function payWhileStopped(journal) {
   ]);
 }
 
-it('continues each trace after a restart, through promises and messages but not timers', async () => {
+it('a trace continues after a restart, through promises and messages but not timers', async () => {
   using journal = journalInMemory();
   await payWhileStopped(journal);
   await using _ = await start(shopOf({ logic: order }), { journal });
   await expectTraces();
 });
 
-it(
-  'continues each trace in another member of a PostgreSQL cluster',
-  needs('postgres'),
-  async () => {
-    await using postgres = await startPostgres();
-    await payWhileStopped(postgres.url);
-    await using _ = await start(shopOf({ logic: order }), { journal: postgres.url });
-    await expectTraces();
-  },
-);
+it('a trace continues in another member of a PostgreSQL cluster', needs('postgres'), async () => {
+  await using postgres = await startPostgres();
+  await payWhileStopped(postgres.url);
+  await using _ = await start(shopOf({ logic: order }), { journal: postgres.url });
+  await expectTraces();
+});
 
-it('delivers traced messages unchanged if tracing is off', async () => {
+it('traced messages are delivered unchanged if tracing is off', async () => {
   using journal = journalInMemory();
   await payWhileStopped(journal);
   await using _ = await start(shopOf({ logic: order }), { journal, tracing: false });
   await eventually(() => expect(chainsTo('bank')).toEqual(['bank', 'bank', 'bank']));
 });
 
-it('follows messages between keyed, durable and plain actors, and marks a crash', async () => {
+it('a trace follows messages between keyed, durable and plain actors, and marks a crash', async () => {
   using journal = journalInMemory();
   const logicOf = (id, ...actions) => createMachine({ id, on: { go: { actions } } });
   const others = [
@@ -150,7 +146,7 @@ it('follows messages between keyed, durable and plain actors, and marks a crash'
   await eventually(() => expect(chainsTo('a add')).toEqual(['cyd > order tell > a add']));
 });
 
-it('refuses to trace without the optional package', async () => {
+it('tracing is refused without the optional package', async () => {
   const program = `
     import { registerHooks } from 'node:module';
     registerHooks({ resolve: (name, from, next) => next(name.replace('@opentelemetry/', '@absent/'), from) });

@@ -31,7 +31,7 @@ const dump = (world) =>
     world.rows(`SELECT * FROM mesh_${table}`),
   );
 
-it('writes nothing during a trial that is reverted, and reaches the actors of the running release', async () => {
+it('a release on trial reaches the running release’s actors, and writes nothing if reverted', async () => {
   await using world = clusterWorld();
   const old = await world.start('a', () => shopOf());
   for (const event of [add(1), { type: 'crash' }]) old.tree.send(ORDER, event);
@@ -53,7 +53,7 @@ it('writes nothing during a trial that is reverted, and reaches the actors of th
 });
 
 it.each(['kill', 'stop'])(
-  'leaves the actors to a predecessor that restarts after a %s',
+  'a release on trial leaves the actors to a predecessor that restarts after a %s',
   async (end) => {
     await using world = clusterWorld();
     const old = await world.start('a', () => shopOf());
@@ -74,23 +74,26 @@ it.each(['kill', 'stop'])(
 it.each([
   ['is asked', 10_000],
   ['is not asked', 60_000],
-])('takes over from a dead predecessor if an actor %s, after %i ms', async (_, waitMs) => {
-  await using world = clusterWorld({ seesDisconnects: true });
-  const old = await world.start('a', () => shopOf());
-  await world.run(200);
-  const { tree } = await world.start('a', () => nextShop(), STANDBY);
-  await world.run(5000);
-  old.kill();
-  const answer = waitMs === 10_000 && tree.ask(ORDER, { type: 'get' }, PATIENT);
-  const owned = () => world.rows(`SELECT 1 FROM mesh_slot WHERE owner = ${tree.cluster.node}`);
-  await world.run(waitMs - 1000);
-  expect(owned()).toEqual([]);
-  await world.run(3000);
-  expect(owned()).not.toEqual([]);
-  await answer;
-});
+])(
+  'a release on trial takes over from a dead predecessor if an actor %s, after %i ms',
+  async (_, waitMs) => {
+    await using world = clusterWorld({ seesDisconnects: true });
+    const old = await world.start('a', () => shopOf());
+    await world.run(200);
+    const { tree } = await world.start('a', () => nextShop(), STANDBY);
+    await world.run(5000);
+    old.kill();
+    const answer = waitMs === 10_000 && tree.ask(ORDER, { type: 'get' }, PATIENT);
+    const owned = () => world.rows(`SELECT 1 FROM mesh_slot WHERE owner = ${tree.cluster.node}`);
+    await world.run(waitMs - 1000);
+    expect(owned()).toEqual([]);
+    await world.run(3000);
+    expect(owned()).not.toEqual([]);
+    await answer;
+  },
+);
 
-it('hands the actors over after the trial, once their promises have settled', async () => {
+it('actors are handed over after the trial, once their promises have settled', async () => {
   await using world = clusterWorld();
   let calls = 0;
   const specOf = (version) => (clock) => {
@@ -111,7 +114,7 @@ it('hands the actors over after the trial, once their promises have settled', as
   expect(await world.store.releases()).toMatchObject([{ version: '2' }]);
 });
 
-it('does not wait for the lease of a predecessor that exits without leaving', async () => {
+it('a new release does not wait for the lease of a predecessor that exits without leaving', async () => {
   await using world = clusterWorld({ seesDisconnects: true });
   const old = await world.start('a', (clock) =>
     shopOf({ logic: orderOf({ work: () => pause(clock, 60_000) }), child: { shutdown: 60_000 } }),
@@ -128,7 +131,7 @@ it('does not wait for the lease of a predecessor that exits without leaving', as
   ]);
 });
 
-it('queues a new event type, with the later events for its actor, until the slot has moved', async () => {
+it('a release on trial queues a new event type and the actor’s later events until the slot moves', async () => {
   await using world = clusterWorld();
   const old = await world.start('a', () => shopOf());
   await world.run(200);
@@ -146,7 +149,7 @@ it('queues a new event type, with the later events for its actor, until the slot
   expect(await settled(world, itemsOf(next.tree, ORDER), 2000)).toEqual([1, 'gift', 2]);
 });
 
-it('drops a queued event when its call times out, and queues at most 10,000', async () => {
+it('a release on trial drops a queued event when its call times out, and queues at most 10,000', async () => {
   await using world = clusterWorld();
   await world.start('a', () => shopOf());
   await world.run(200);
@@ -174,7 +177,7 @@ it('drops a queued event when its call times out, and queues at most 10,000', as
   expect(await settled(world, itemsOf(tree, ORDER))).toEqual([]);
 });
 
-it('runs a new supervisor as soon as the program waits for it, and leaves the others alone', async () => {
+it('a release on trial runs only a new supervisor, as soon as the program waits for it', async () => {
   await using world = clusterWorld();
   const old = await world.start('a', () => shopOf());
   await world.run(200);
@@ -191,7 +194,7 @@ it.each([
   ['alone', [1]],
   ['standby', undefined],
 ])(
-  'in the mode %s, answers %j at first if no other process runs the actors',
+  'a release in trial mode %s first reads %j if no other process runs the actors',
   async (trial, items) => {
     await using world = clusterWorld();
     const old = await world.start('a', () => shopOf());

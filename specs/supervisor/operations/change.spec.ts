@@ -14,7 +14,7 @@ const change = (world: SupervisedWorld, autoShutdown: AutoShutdown) =>
   world.tree.changeFlags('root', { autoShutdown });
 
 describe('changeFlags', () => {
-  it('of autoShutdown from never to any and back takes effect, and keeps the children', async () => {
+  it('switches autoShutdown from never to any_significant and back, and keeps the children', async () => {
     await using world = await SupervisedWorld.up([child('a', { restart: 'transient' })]);
     await expect(world.tree.changeChild('root', 'a', { significant: true })).rejects.toMatchObject(
       invalid('significant'),
@@ -29,7 +29,7 @@ describe('changeFlags', () => {
     expect(world.children()).toEqual(['a:stopped']);
   });
 
-  it('of autoShutdown from never to all takes effect with the last significant child', async () => {
+  it('applies a switch to all_significant when the last significant child exits', async () => {
     await using world = await SupervisedWorld.up([child('a', { restart: 'transient' })]);
     await change(world, 'all_significant');
     await world.tree.startChild('root', significant('b'));
@@ -43,16 +43,19 @@ describe('changeFlags', () => {
   it.each([
     ['any_significant', 'all_significant', undefined],
     ['all_significant', 'any_significant', 'shutdown'],
-  ] as const)('of autoShutdown from %s to %s counts at once', async (from, to, expected) => {
-    const children = [significant('a'), significant('b')];
-    await using world = await SupervisedWorld.up(children, { autoShutdown: from });
-    expect(await change(world, to)).toEqual({ ok: true });
-    expect(world.children()).toEqual(['a:1', 'b:1']);
-    await world.notify('a', 'finish');
-    expect(await ends(world)).toBe(expected);
-  });
+  ] as const)(
+    'applies a switch of autoShutdown from %s to %s immediately',
+    async (from, to, expected) => {
+      const children = [significant('a'), significant('b')];
+      await using world = await SupervisedWorld.up(children, { autoShutdown: from });
+      expect(await change(world, to)).toEqual({ ok: true });
+      expect(world.children()).toEqual(['a:1', 'b:1']);
+      await world.notify('a', 'finish');
+      expect(await ends(world)).toBe(expected);
+    },
+  );
 
-  it('of the strategy decides the next restart', async () => {
+  it('applies a new strategy at the next restart', async () => {
     await using world = await SupervisedWorld.up([child('a'), child('b')], { intensity: 9 });
     await world.crash('a');
     await world.tree.changeFlags('root', { strategy: 'one_for_all' });
@@ -61,7 +64,7 @@ describe('changeFlags', () => {
     expect(world.children()).toEqual(['a:3', 'b:2']);
   });
 
-  it('of the intensity counts the restarts that there were', async () => {
+  it('counts earlier restarts against a new intensity', async () => {
     await using world = await SupervisedWorld.up([child('a')], { intensity: 5 });
     await world.crash('a');
     await world.crash('a');
@@ -73,7 +76,7 @@ describe('changeFlags', () => {
     expect(await ends(world)).toBe('shutdown');
   });
 
-  it('refuses what cannot be meant, and changes nothing then', async () => {
+  it('refuses invalid flags and changes nothing', async () => {
     await using world = await SupervisedWorld.up([child('a')]);
     for (const [field, flags] of [
       ['intensity', { intensity: -1 }],
@@ -88,7 +91,7 @@ describe('changeFlags', () => {
     expect(world.children()).toEqual(['a:2']);
   });
 
-  it('waits until a restart is through', async () => {
+  it('waits for a restart in progress to complete', async () => {
     let how: 'up' | 'wait' = 'up';
     const slow = child('a', { input: { onStart: () => how }, ready: isUp });
     await using world = await SupervisedWorld.up([slow], { strategy: 'one_for_all' });
@@ -102,7 +105,7 @@ describe('changeFlags', () => {
     expect(isDone).toBe(true);
   });
 
-  it('answers not_found where there is no supervisor', async () => {
+  it('returns not_found for a path without a supervisor', async () => {
     await using world = await SupervisedWorld.up([child('a')]);
     const notFound = { ok: false, reason: 'not_found' };
     expect(await world.tree.changeFlags('root/a', {})).toEqual(notFound);
@@ -115,7 +118,7 @@ describe('changeFlags', () => {
 });
 
 describe('changeChild', () => {
-  it('of the logic counts when the child starts next', async () => {
+  it('applies new logic at the child’s next start', async () => {
     const other = setup({}).createMachine({ initial: 'elsewhere', states: { elsewhere: {} } });
     await using world = await SupervisedWorld.up([child('a')]);
     await world.tree.changeChild('root', 'a', { logic: other });
@@ -124,14 +127,14 @@ describe('changeChild', () => {
     expect(world.tree.snapshotOf('root/a')).toMatchObject({ value: 'elsewhere' });
   });
 
-  it('of restart counts at once', async () => {
+  it('applies a new restart type immediately', async () => {
     await using world = await SupervisedWorld.up([child('a')]);
     await world.tree.changeChild('root', 'a', { restart: 'temporary' });
     await world.crash('a');
     expect(world.children()).toEqual([]);
   });
 
-  it('of a supervisor changes when it is restarted and stopped, not what it does', async () => {
+  it('changes how a child supervisor is restarted and stopped, but not its own flags', async () => {
     const sub = { id: 'sub', type: 'supervisor' as const, children: [child('x')] };
     await using world = await SupervisedWorld.up([sub]);
     await expect(
@@ -142,7 +145,7 @@ describe('changeChild', () => {
     expect(world.children()).toEqual([]);
   });
 
-  it('of the template of simple_one_for_one counts for children that come', async () => {
+  it('applies a changed simple_one_for_one template to new children only', async () => {
     const root = { strategy: 'simple_one_for_one' } as const;
     await using world = await SupervisedWorld.up([child('job')], root);
     await world.tree.startChild('root', { id: 'old' });
@@ -155,7 +158,7 @@ describe('changeChild', () => {
     );
   });
 
-  it('lasts until its supervisor is started anew', async () => {
+  it('lasts until the supervisor is restarted', async () => {
     const sub = { id: 'sub', type: 'supervisor' as const, intensity: 0, children: [child('x')] };
     await using world = await SupervisedWorld.up([sub], { intensity: 9 });
     await world.tree.changeChild('root/sub', 'x', { restart: 'temporary' });

@@ -9,7 +9,7 @@ const backoff = { minMs: 1000, maxMs: 1000, factor: 1, jitter: 0, resetAfterMs: 
 const refusal = (reason: string) => ({ ok: false, reason });
 
 describe('startChild', () => {
-  it('answers when the child is ready', async () => {
+  it('resolves when the child is ready', async () => {
     await using world = await SupervisedWorld.up([]);
     const slow = child('a', { input: { onStart: () => 'wait' }, ready: isUp });
     const started = world.tree.startChild('root', slow);
@@ -19,7 +19,7 @@ describe('startChild', () => {
     expect(await started).toEqual({ ok: true, path: 'root/a', incarnation: 1 });
   });
 
-  it('has started it on return where nothing else is under way', async () => {
+  it('starts the child synchronously if the tree is idle', async () => {
     await using world = await SupervisedWorld.up([]);
     const started = world.tree.startChild('root', child('a'));
     expect(world.children()).toEqual(['a:1']);
@@ -31,7 +31,7 @@ describe('startChild', () => {
     expect(world.children()).toEqual(['a:2', 'b:1']);
   });
 
-  it('gives the event loop its turn when many are started one after the other', async () => {
+  it('yields to the event loop when many children are started in a row', async () => {
     await using world = await SupervisedWorld.up([], {}, { defer: setImmediate });
     let turns = 0;
     const counting = setInterval(() => turns++, 0);
@@ -41,7 +41,7 @@ describe('startChild', () => {
     expect(turns).toBeGreaterThan(0);
   });
 
-  it('numbers the children of a template past the ids that are taken', async () => {
+  it('skips ids that are in use when it numbers the children of a template', async () => {
     const flags = { strategy: 'simple_one_for_one' } as const;
     await using world = await SupervisedWorld.up([child('a')], flags);
     for (const given of [{ id: 'a-2' }, {}, {}, { id: 'b' }])
@@ -57,7 +57,7 @@ describe('startChild', () => {
     });
   });
 
-  it('answers start_error with the cause, and keeps no spec', async () => {
+  it('returns start_error with the cause, and keeps no spec', async () => {
     await using world = await SupervisedWorld.up([child('a')]);
     const bad = child('bad', { input: { onStart: () => 'throw' } });
     expect(await world.tree.startChild('root', bad)).toMatchObject({
@@ -68,7 +68,7 @@ describe('startChild', () => {
     expect(world.children()).toEqual(['a:1']);
   });
 
-  it('answers start_error when the child is terminated before it is ready', async () => {
+  it('returns start_error if the child is terminated before it is ready', async () => {
     await using world = await SupervisedWorld.up([]);
     const slow = child('a', { input: { onStart: () => 'wait' }, ready: isUp });
     const started = world.tree.startChild('root', slow);
@@ -80,26 +80,26 @@ describe('startChild', () => {
     });
   });
 
-  it('answers not_found where there is no supervisor, or only a worker', async () => {
+  it('returns not_found for an unknown path or the path of a worker', async () => {
     await using world = await SupervisedWorld.up([child('a')]);
     for (const path of ['root/none', 'root/a', 'other', 'root/a/b'])
       expect(await world.tree.startChild(path, child('x'))).toEqual(refusal('not_found'));
   });
 
-  it('rejects a spec that cannot be meant', async () => {
+  it('rejects an invalid spec', async () => {
     await using world = await SupervisedWorld.up([]);
     await expect(world.tree.startChild('root', child(''))).rejects.toMatchObject({
       code: 'MESH_ERR_SUPERVISOR_SPEC_INVALID',
     });
   });
 
-  it('answers max_children when the supervisor is full', async () => {
+  it('returns max_children when the supervisor is full', async () => {
     await using world = await SupervisedWorld.up([child('a')], { maxChildren: 2 });
     expect(await world.tree.startChild('root', child('b'))).toMatchObject({ ok: true });
     expect(await world.tree.startChild('root', child('c'))).toEqual(refusal('max_children'));
   });
 
-  it('called in an action of a machine starts the child with no action on the stack', async () => {
+  it('starts the child outside the action’s stack when called from a machine action', async () => {
     const warned = vi.spyOn(console, 'warn').mockImplementation(() => {});
     try {
       const started: string[] = [];
@@ -133,7 +133,7 @@ describe('startChild', () => {
 });
 
 describe('terminateChild', () => {
-  it('answers all who asked for the same child', async () => {
+  it('resolves every concurrent call for the same child', async () => {
     await using world = await SupervisedWorld.up([child('a', { logic: deafMachine })]);
     const both = Promise.all([
       world.tree.terminateChild('root', 'a'),
@@ -143,7 +143,7 @@ describe('terminateChild', () => {
     expect(await both).toEqual([{ ok: true }, { ok: true }]);
   });
 
-  it('does not hold up the others while one child takes its time', async () => {
+  it('does not block other operations while one child is slow to stop', async () => {
     await using world = await SupervisedWorld.up([child('a', { logic: deafMachine }), child('b')]);
     const terminated = world.tree.terminateChild('root', 'a');
     await world.crash('b');
@@ -165,7 +165,7 @@ describe('restartChild and deleteChild', () => {
 });
 
 describe('an operation during a restart', () => {
-  it('waits until a group has been restarted, and answers not_found if its supervisor ends', async () => {
+  it('waits for the group restart, and returns not_found if the supervisor exits', async () => {
     let how: 'up' | 'wait' = 'up';
     const slow = child('a', { input: { onStart: () => how }, ready: isUp });
     await using world = await SupervisedWorld.up([slow], { strategy: 'one_for_all', intensity: 9 });
@@ -184,7 +184,7 @@ describe('an operation during a restart', () => {
     expect(await late).toEqual(refusal('not_found'));
   });
 
-  it('is served between the tries of a restart that keeps failing', async () => {
+  it('runs between the attempts of a restart that keeps failing', async () => {
     let how: 'up' | 'throw' = 'up';
     const failing = child('a', { input: { onStart: () => how } });
     await using world = await SupervisedWorld.up([failing, child('b')], { intensity: Infinity });
@@ -200,7 +200,7 @@ describe('an operation during a restart', () => {
 describe('simple_one_for_one', () => {
   const root = { strategy: 'simple_one_for_one', intensity: 3 } as const;
 
-  it('starts nothing by itself, and children from its template', async () => {
+  it('starts with no children, and creates them from its template', async () => {
     await using world = await SupervisedWorld.up([child('job')], root);
     expect(world.tree.countChildren('root')).toEqual({
       specs: 0,
@@ -213,7 +213,7 @@ describe('simple_one_for_one', () => {
     expect(world.children()).toEqual(['one:1', 'job-2:1']);
   });
 
-  it('restarts each alone, and forgets those that were terminated or have ended', async () => {
+  it('restarts children individually, and removes those that were terminated or have finished', async () => {
     const template = child('job', { restart: 'transient' });
     await using world = await SupervisedWorld.up([template], root);
     for (const id of ['a', 'b', 'c']) await world.tree.startChild('root', { id });

@@ -34,7 +34,7 @@ function propertiesOf(actor: object): Set<string> {
 }
 
 describe('createLeanActor', () => {
-  it('has every property that an actor of XState has', () => {
+  it('has every property of an XState actor', () => {
     const { actor, parent } = world();
     const plain = createActor(machine, { id: 'plain', parent: parent as never });
     expect(actor).toBeInstanceOf(Actor);
@@ -43,7 +43,7 @@ describe('createLeanActor', () => {
     expect(missing.toSorted()).toEqual(['_doneEvent', '_syncSnapshot', 'systemId']);
   });
 
-  it('shares its first snapshot, and changes nobody else by changing', () => {
+  it('shares its initial snapshot with other actors, without leaking changes to them', () => {
     const { actor } = world();
     const other = world().actor;
     expect(actor.getSnapshot()).toBe(other.getSnapshot());
@@ -53,7 +53,7 @@ describe('createLeanActor', () => {
     expect(other.getSnapshot()).toMatchObject({ value: 'a', context: { n: 0 } });
   });
 
-  it('tells inspectors of its start what XState tells, also where nobody has touched it', () => {
+  it('sends inspectors the same start events as XState, even if it was never accessed', () => {
     const seenOf = (make: (parent: ParentPort) => AnyActorRef) => {
       const seen: unknown[][] = [];
       const { system } = createActor(
@@ -96,7 +96,7 @@ describe('createLeanActor', () => {
     expect(actor.logger).toBe((system as unknown as { _logger: unknown })._logger);
   });
 
-  it('tells its observers and listeners, and each only as long as it listens', () => {
+  it('notifies observers and listeners until they unsubscribe', () => {
     const { actor } = world();
     const seen: unknown[] = [];
     const subscription = actor.subscribe(({ value }: { value: unknown }) => seen.push(value));
@@ -107,7 +107,7 @@ describe('createLeanActor', () => {
     expect(seen).toEqual(['a', 'b']);
   });
 
-  it('refuses to stop a child of another actor, in the words of XState', () => {
+  it('refuses to stop another actor’s child, with the same error as XState', () => {
     const { actor } = world();
     actor.start?.();
     actor.send({ type: 'go' });
@@ -117,7 +117,7 @@ describe('createLeanActor', () => {
     );
   });
 
-  it('keeps what is sent before it starts, and drops what is sent after it has stopped', () => {
+  it('queues events sent before it starts, and drops events sent after it stops', () => {
     const { actor } = world();
     actor.send({ type: 'go' });
     expect(actor.getSnapshot()).toMatchObject({ value: 'a' });

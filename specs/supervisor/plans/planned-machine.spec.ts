@@ -265,7 +265,7 @@ describe('planned', () => {
     expect(found.hasStartPlan).toBe(true);
   });
 
-  it('is seen to do what XState does, in random machines', { tags: ['slow'] }, () => {
+  it('behaves like XState for random machines', { tags: ['slow'] }, () => {
     let macrosteps = 0;
     let fallbacks = 0;
     let starts = 0;
@@ -290,7 +290,7 @@ describe('planned', () => {
     expect(plannedStarts / starts).toBeGreaterThan(0.9);
   });
 
-  it('plans by the nodes that a machine has, not by those it was made with', () => {
+  it('uses the current state nodes of a machine that was modified after creation', () => {
     const changed = () => {
       const machine = build({
         initial: 'a',
@@ -310,7 +310,7 @@ describe('planned', () => {
     expect(runPlanned(changed(), steps)).toMatchObject({ lines: expected, fallbacks: 0 });
   });
 
-  it('gives the next actor the actions and guards that the machine has by then', () => {
+  it('gives a new actor the machine’s current actions and guards', () => {
     const asked: string[] = [];
     const noting = (what: string) => () => asked.push(what) > 0;
     const machine = setup({
@@ -325,7 +325,7 @@ describe('planned', () => {
     expect(new Set(asked)).toEqual(new Set(['other guard', 'other action']));
   });
 
-  it('leaves to XState a machine whose states share an id, that cannot be read, or that it warns of', () => {
+  it('falls back to XState for duplicate state ids, unreadable machines and XState warnings', () => {
     const twins = build({ initial: 'a', states: { a: { id: 'x' }, b: { id: 'x' } } });
     const odd = build({ initial: 'a', states: { a: {} } });
     Object.assign(odd.root.states['a'] as object, { entry: undefined });
@@ -334,14 +334,14 @@ describe('planned', () => {
     for (const machine of [twins, odd, misspelt, lost]) expect(planned(machine)).toBe(machine);
   });
 
-  it('leaves alone what is no machine of XState, and what may step in its own way', () => {
+  it('returns non-machine logic and machines with custom stepping unchanged', () => {
     const logic = { transition: () => ({}), getInitialSnapshot: () => ({}) };
     const bounded = build({ options: { maxIterations: 9 } });
     expect(planned(logic as never)).toBe(logic);
     expect(planned(bounded)).toBe(bounded);
   });
 
-  it('makes the plans of a machine once, and is a machine still', () => {
+  it('builds the plans of a machine once, and still returns a machine', () => {
     const machine = build({});
     expect(planned(machine)).toBe(planned(machine));
     expect(planned(planned(machine))).toBe(planned(machine));
@@ -355,7 +355,7 @@ describe('planned', () => {
     expect(runPlanned(machine, steps)).toMatchObject({ lines, fallbacks: 0 });
   });
 
-  it('leaves a machine to XState once it has too many configurations', { tags: ['slow'] }, () => {
+  it('falls back to XState once a machine has too many configurations', { tags: ['slow'] }, () => {
     const regions = Array.from({ length: 13 }, (_, at) => [
       at,
       { initial: 'a', states: { a: { on: { [at]: 'b' } }, b: { on: { [at]: 'a' } } } },
@@ -369,7 +369,7 @@ describe('planned', () => {
     expect(actor.getSnapshot().value).toMatchObject({ 0: 'a', 1: 'b', 2: 'b', 11: 'b', 12: 'b' });
   });
 
-  it.each([[true], [false]])('runs supervised machines, with plans: %s', async (plans) => {
+  it.each([[true], [false]])('runs supervised machines (plans: %s)', async (plans) => {
     const machine = build({ on: { step: { actions: count } } });
     let taken = 0;
     const { transition } = machine;

@@ -22,13 +22,13 @@ const countWith = (from: string, to: string) =>
     console.log(ref.getSnapshot().context.n, ref.logic === logic ? 'plain' : 'planned');
   `);
 
-it('finds nothing against plans in the pinned XState', () => {
+it('the self-test for plans passes with the pinned XState version', () => {
   expect(XSTATE_VERSION).toBe(XSTATE_PROVED);
   expect(compare()).toBeUndefined();
 });
 
-describe('another XState', { tags: ['slow'] }, () => {
-  it('has plans if only its version differs', async () => {
+describe('a different XState build', { tags: ['slow'] }, () => {
+  it('uses plans if only its version differs', async () => {
     expect(await countWith('', '')).toMatchObject({
       stdout: '1 planned\n',
       stderr: '',
@@ -38,13 +38,13 @@ describe('another XState', { tags: ['slow'] }, () => {
   it.each([
     ['state.timeout', 'this.order = -1;', 'this.order = -1; this.timeout = 0;'],
     ['a sample machine differently', 'const assignArgs = {', 'const assignArgs = { meta: 0,'],
-  ])('runs without them, and says why: %s', async (why, from, to) => {
+  ])('runs without plans and gives the reason: %s', async (why, from, to) => {
     const { stdout, stderr } = await countWith(from, to);
     expect(stdout).toBe('1 plain\n');
     expect(stderr).toMatch(new RegExp(`Precomputed steps are off, because XState 5.*${why}`));
   });
 
-  it('is refused where it lacks what the adapter calls', async () => {
+  it('is refused if it lacks internals that the adapter calls', async () => {
     const { stderr } = await countWith('_bookId', '_nextId');
     expect(stderr).toMatch(/it has no _bookId.*MESH_ERR_SUPERVISOR_XSTATE_UNSUPPORTED/s);
   });

@@ -8,7 +8,7 @@ const significant = (id: string, restart: RestartType = 'transient') =>
 const ends = async (world: SupervisedWorld) => (await world.end())?.type;
 
 describe('autoShutdown', () => {
-  it('any_significant ends the supervisor with the first that ends', async () => {
+  it('any_significant stops the supervisor when the first significant child exits', async () => {
     const children = [significant('a'), significant('b'), child('c')];
     await using world = await SupervisedWorld.up(children, { autoShutdown: 'any_significant' });
     await world.notify('b', 'finish');
@@ -16,7 +16,7 @@ describe('autoShutdown', () => {
     expect(world.told()).toEqual(['exit b', 'auto_shutdown root', 'shutdown c', 'shutdown a']);
   });
 
-  it('all_significant waits for the last', async () => {
+  it('all_significant waits for the last significant child to exit', async () => {
     const children = [significant('a'), significant('b', 'temporary'), child('c')];
     await using world = await SupervisedWorld.up(children, { autoShutdown: 'all_significant' });
     await world.notify('b', 'crash');
@@ -25,7 +25,7 @@ describe('autoShutdown', () => {
     expect(await ends(world)).toBe('shutdown');
   });
 
-  it('is not set off by terminateChild', async () => {
+  it('is not triggered by terminateChild', async () => {
     for (const autoShutdown of ['any_significant', 'all_significant'] as const) {
       await using world = await SupervisedWorld.up([significant('a')], { autoShutdown });
       await world.tree.terminateChild('root', 'a');
@@ -34,7 +34,7 @@ describe('autoShutdown', () => {
   });
 
   it.each(['one_for_all', 'rest_for_one'] as const)(
-    'is not set off by a significant child that %s stops for a sibling',
+    'is not triggered when %s stops a significant child to restart a sibling',
     async (strategy) => {
       const children = [child('a'), significant('b', 'temporary')];
       const root = { strategy, autoShutdown: 'any_significant' } as const;
@@ -45,7 +45,7 @@ describe('autoShutdown', () => {
     },
   );
 
-  it('climbs as far as supervisors are significant', async () => {
+  it('propagates upward through significant supervisors only', async () => {
     const inner: SupervisorSpec = {
       id: 'inner',
       type: 'supervisor',

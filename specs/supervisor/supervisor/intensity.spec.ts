@@ -24,13 +24,16 @@ describe('RestartWindow', () => {
     [1, 1_900, false],
     [1, 2_002, true],
     [3, 1_001, true],
-  ])('resized to %i, keeps its latest restarts: at %i it admits %s', (intensity, nowMs, admits) => {
-    const window = new RestartWindow(2, 1000);
-    for (const atMs of [0, 500, 1001]) window.admit(atMs);
-    expect(window.resized(intensity, 1000).admit(nowMs)).toBe(admits);
-  });
+  ])(
+    'keeps its latest restarts when resized to %i (at %i ms, admits: %s)',
+    (intensity, nowMs, admits) => {
+      const window = new RestartWindow(2, 1000);
+      for (const atMs of [0, 500, 1001]) window.admit(atMs);
+      expect(window.resized(intensity, 1000).admit(nowMs)).toBe(admits);
+    },
+  );
 
-  it('refuses the first with intensity 0, and nothing with Infinity', () => {
+  it('refuses the first restart with intensity 0, and none with Infinity', () => {
     expect(new RestartWindow(0, 1000).admit(0)).toBe(false);
     const window = new RestartWindow(Infinity, 1000);
     expect(Array.from({ length: 1000 }, () => window.admit(0)).every(Boolean)).toBe(true);
@@ -38,7 +41,7 @@ describe('RestartWindow', () => {
 });
 
 describe('intensity', () => {
-  it('1 allows the restart of crashes that are further apart than the period', async () => {
+  it('of 1 allows restarts for crashes that are further apart than the period', async () => {
     await using world = await SupervisedWorld.up([child('a')], { intensity: 1, periodMs: 1000 });
     for (let crash = 0; crash < 4; crash++) {
       await world.crash('a');
@@ -47,7 +50,7 @@ describe('intensity', () => {
     expect(world.children()).toEqual(['a:5']);
   });
 
-  it('ends the supervisor with shutdown after stopping its other children in reverse', async () => {
+  it('when exceeded, stops the other children in reverse order and exits with shutdown', async () => {
     await using world = await SupervisedWorld.up([child('a'), child('b'), child('c')]);
     await world.crash('b');
     world.reports.length = 0;
@@ -65,7 +68,7 @@ describe('intensity', () => {
     ]);
   });
 
-  it('lets the next supervisor decide, which starts the subtree again', async () => {
+  it('when exceeded, escalates to the parent supervisor, which restarts the subtree', async () => {
     const sub = { id: 'sub', type: 'supervisor' as const, children: [child('x'), child('y')] };
     await using world = await SupervisedWorld.up([sub, child('b')]);
     await world.crash('sub/x', 'sub/x', 'sub/x');
@@ -82,18 +85,21 @@ describe('intensity', () => {
     ['permanent', ['sub:2']],
     ['transient', ['sub:stopped']],
     ['temporary', []],
-  ] as const)('a %s supervisor that gave up is %j above', async (restart, expected) => {
-    const sub = {
-      id: 'sub',
-      type: 'supervisor' as const,
-      restart,
-      intensity: 0,
-      children: [child('x')],
-    };
-    await using world = await SupervisedWorld.up([sub]);
-    await world.crash('sub/x');
-    expect(world.children()).toEqual(expected);
-  });
+  ] as const)(
+    'when exceeded by a %s supervisor, leaves its parent with the children %j',
+    async (restart, expected) => {
+      const sub = {
+        id: 'sub',
+        type: 'supervisor' as const,
+        restart,
+        intensity: 0,
+        children: [child('x')],
+      };
+      await using world = await SupervisedWorld.up([sub]);
+      await world.crash('sub/x');
+      expect(world.children()).toEqual(expected);
+    },
+  );
 
   it('forgets dynamic children when the subtree restarts, and keeps the static ones', async () => {
     const sub = {
@@ -108,7 +114,7 @@ describe('intensity', () => {
     expect(world.children('root/sub')).toEqual(['x:2']);
   });
 
-  it('counts each failed try of a restart, and does not recurse', { tags: ['slow'] }, async () => {
+  it('counts each failed restart attempt, and does not recurse', { tags: ['slow'] }, async () => {
     let isBroken = false;
     const onStart = () => (isBroken ? 'throw' : 'up');
     await using world = await SupervisedWorld.up([child('a', { input: { onStart } })], {
@@ -150,7 +156,7 @@ describe('backoff', () => {
     expect(world.reports.flatMap(({ delayMs }) => delayMs ?? [])).toEqual([50, 100, 200, 50]);
   });
 
-  it('takes at most its jitter away, and never exceeds maxMs', () => {
+  it('subtracts at most the jitter, and never exceeds maxMs', () => {
     const random = seededRandom(7);
     for (let attempt = 0; attempt < 200; attempt++) {
       const delayMs = backoffDelayMs({ ...backoff, jitter: 0.5 }, attempt, random);
@@ -159,7 +165,7 @@ describe('backoff', () => {
     }
   });
 
-  it('waits before each restart, longer each time, and begins again after a good run', async () => {
+  it('waits longer before each restart, and resets after a stable run', async () => {
     const root = { intensity: 100 };
     await using world = await SupervisedWorld.up([child('a', { backoff })], root);
     await world.crash('a');
@@ -179,7 +185,7 @@ describe('backoff', () => {
     expect(world.children()).toEqual(['a:4']);
   });
 
-  it('counts in the window when it runs out, so a slow loop does not escalate', async () => {
+  it('counts a restart when its delay expires, so a slow crash loop does not escalate', async () => {
     const slow = { ...backoff, minMs: 6000, maxMs: 6000 };
     await using world = await SupervisedWorld.up([child('a', { backoff: slow })]);
     for (let crash = 0; crash < 10; crash++) {
@@ -189,7 +195,7 @@ describe('backoff', () => {
     expect(world.children()).toEqual(['a:11']);
   });
 
-  it('stops a group at once and starts it after the wait', async () => {
+  it('stops a group immediately and restarts it after the delay', async () => {
     const children = [child('a', { backoff }), child('b'), child('c')];
     await using world = await SupervisedWorld.up(children, { strategy: 'one_for_all' });
     await world.crash('a');
@@ -199,7 +205,7 @@ describe('backoff', () => {
     expect(world.children()).toEqual(['a:2', 'b:2', 'c:2']);
   });
 
-  it('gives up a group that keeps crashing, and reports each wait', async () => {
+  it('gives up on a group that keeps crashing, and reports each delay', async () => {
     const children = [child('a', { backoff }), child('b')];
     await using world = await SupervisedWorld.up(children, { strategy: 'one_for_all' });
     for (const delayMs of [100, 200]) {
@@ -227,7 +233,7 @@ describe('backoff', () => {
     expect(world.tree.whichChildren('root').map(({ restarts }) => restarts)).toEqual([1, 0]);
   });
 
-  it('cancels the wait of a group when an earlier child crashes', async () => {
+  it('cancels the delay of a group when an earlier child crashes', async () => {
     const children = [child('a'), child('b', { backoff })];
     await using world = await SupervisedWorld.up(children, { strategy: 'rest_for_one' });
     await world.crash('b', 'a');
@@ -235,7 +241,7 @@ describe('backoff', () => {
     expect(world.children()).toEqual(['a:2', 'b:2']);
   });
 
-  it('can be stopped, and terminated, while it waits', async () => {
+  it('can be interrupted by stop and by terminateChild', async () => {
     await using world = await SupervisedWorld.up([child('a', { backoff }), child('b')]);
     await world.crash('a');
     expect(await world.tree.restartChild('root', 'a')).toEqual({ ok: false, reason: 'restarting' });

@@ -18,7 +18,7 @@ async function startWithInput(world: SupervisedWorld, id: string, isSimple: bool
 
 describe('a supervisor', () => {
   it.each(['one_for_one', 'one_for_all', 'rest_for_one', 'simple_one_for_one'] as const)(
-    'with %s keeps neither spec nor input of a temporary child that has ended',
+    'with %s releases the spec and input of a temporary child that has exited',
     async (strategy) => {
       const first = child('first', { restart: 'temporary' });
       await using world = await SupervisedWorld.up([first], { strategy });

@@ -30,8 +30,8 @@ describe('a supervisor without children', () => {
   });
 });
 
-describe('the flags', () => {
-  it('allow one restart in five seconds unless they say otherwise', async () => {
+describe('supervisor flags', () => {
+  it('allow one restart in five seconds by default', async () => {
     await using world = await SupervisedWorld.up([child('a')]);
     await world.crash('a');
     await world.clock.advance(5001);
@@ -94,8 +94,8 @@ describe('a child whose restart always fails', () => {
   });
 });
 
-describe('the operations', () => {
-  it('answer over the whole life of a child as OTP does', async () => {
+describe('child operations', () => {
+  it('return the same results as OTP throughout the life of a child', async () => {
     await using world = await SupervisedWorld.up([]);
     const { tree } = world;
     const [added, ok] = [{ ok: true, path: 'root/a' }, { ok: true }];
@@ -114,7 +114,7 @@ describe('the operations', () => {
     expect(tree.countChildren('root')).toMatchObject({ specs: 0, active: 0 });
   });
 
-  it('answer over the whole life of a child of simple_one_for_one too', async () => {
+  it('return the same results as OTP throughout the life of a simple_one_for_one child', async () => {
     await using world = await SupervisedWorld.up([child('job')], simple);
     const { tree } = world;
     expect(await tree.startChild('root', { id: 'a' })).toMatchObject({ ok: true });
@@ -126,7 +126,7 @@ describe('the operations', () => {
     expect(tree.countChildren('root')).toMatchObject({ specs: 0, workers: 0 });
   });
 
-  it('keep nothing of a child of simple_one_for_one that did not start', async () => {
+  it('retain nothing of a simple_one_for_one child that failed to start', async () => {
     const input = { onStart: () => 'throw' as const };
     await using world = await SupervisedWorld.up([child('job', { input })], simple);
     expect(await world.tree.startChild('root', {})).toMatchObject({
@@ -136,7 +136,7 @@ describe('the operations', () => {
     expect(world.children()).toEqual([]);
   });
 
-  it('refuse a start that uses a system id twice, and harm nobody', async () => {
+  it('refuse a start with a duplicate system id, without affecting other children', async () => {
     const named = setup({ actors: { idle: fromCallback(() => {}) } }).createMachine({
       entry: [1, 2].map(() => spawnChild('idle', { systemId: 'the-one' })),
     });
@@ -146,7 +146,7 @@ describe('the operations', () => {
     expect(world.children()).toEqual(['a:1']);
   });
 
-  it('count children that restart toward max_children', async () => {
+  it('count restarting children toward max_children', async () => {
     const backoff = { minMs: 100, maxMs: 100, factor: 1, jitter: 0, resetAfterMs: 100 };
     await using world = await SupervisedWorld.up([child('job', { backoff })], {
       ...simple,
@@ -176,8 +176,8 @@ describe('the operations', () => {
   });
 });
 
-describe('a stop of simple_one_for_one', () => {
-  it('kills ten children with brutal_kill, and that is no error', async () => {
+describe('stopping a simple_one_for_one supervisor', () => {
+  it('kills ten children with brutal_kill without an error', async () => {
     const template = child('job', { logic: deafMachine, shutdown: 'brutal_kill' });
     await using world = await SupervisedWorld.up([template], simple);
     for (let at = 0; at < 10; at++) await world.tree.startChild('root', {});
@@ -189,7 +189,7 @@ describe('a stop of simple_one_for_one', () => {
   });
 
   it.each(['permanent', 'transient', 'temporary'] as const)(
-    'is clean when %s children answer it by crashing or finishing',
+    'succeeds when %s children crash or finish in response',
     async (restart) => {
       const template = child('job', { restart, logic: deafMachine });
       await using world = await SupervisedWorld.up([template], simple);
@@ -241,16 +241,19 @@ describe('a child that is not significant', () => {
   const types: readonly RestartType[] = ['temporary', 'transient'];
   const all = modes.flatMap((mode) => types.map((type) => [type, mode] as const));
 
-  it.each(all)('if it is %s never sets off %s, however it ends', async (restart, autoShutdown) => {
-    const children = ['a', 'b', 'c'].map((id) => child(id, { restart }));
-    await using world = await SupervisedWorld.up(children, { autoShutdown, intensity: 9 });
-    await world.notify('a', 'finish');
-    await world.crash('b');
-    await world.tree.terminateChild('root', 'c');
-    expect(await ends(world)).toBeUndefined();
-    const transient = ['a:stopped', 'b:2', 'c:stopped'];
-    expect(world.children()).toEqual(restart === 'temporary' ? [] : transient);
-  });
+  it.each(all)(
+    'with restart: %s never triggers %s, however it exits',
+    async (restart, autoShutdown) => {
+      const children = ['a', 'b', 'c'].map((id) => child(id, { restart }));
+      await using world = await SupervisedWorld.up(children, { autoShutdown, intensity: 9 });
+      await world.notify('a', 'finish');
+      await world.crash('b');
+      await world.tree.terminateChild('root', 'c');
+      expect(await ends(world)).toBeUndefined();
+      const transient = ['a:stopped', 'b:2', 'c:stopped'];
+      expect(world.children()).toEqual(restart === 'temporary' ? [] : transient);
+    },
+  );
 });
 
 describe('a significant child', () => {
@@ -259,18 +262,21 @@ describe('a significant child', () => {
     ['temporary', 'crash', 'shutdown'],
     ['transient', 'finish', 'shutdown'],
     ['transient', 'crash', undefined],
-  ] as const)('if it is %s and gets %s ends its supervisor: %s', async (restart, how, expected) => {
-    for (const autoShutdown of ['any_significant', 'all_significant'] as const) {
-      const one = child('a', { restart, significant: true });
-      await using world = await SupervisedWorld.up([one, child('b')], { autoShutdown });
-      await world.notify('a', how);
-      expect(await ends(world)).toBe(expected);
-    }
-  });
+  ] as const)(
+    'with restart: %s that receives %s gives its supervisor the exit reason %s',
+    async (restart, how, expected) => {
+      for (const autoShutdown of ['any_significant', 'all_significant'] as const) {
+        const one = child('a', { restart, significant: true });
+        await using world = await SupervisedWorld.up([one, child('b')], { autoShutdown });
+        await world.notify('a', how);
+        expect(await ends(world)).toBe(expected);
+      }
+    },
+  );
 });
 
-describe('a name', () => {
-  it('leads to the newest incarnation, and to nobody once its tree is gone', async () => {
+describe('a registered name', () => {
+  it('resolves to the newest incarnation, and to nothing once the tree has stopped', async () => {
     const listening = setup({
       types: typesOf<{ context: { born: number }; input: number; events: { type: 'crash' } }>(),
       actions: {
@@ -297,8 +303,8 @@ describe('a name', () => {
   });
 });
 
-describe('mail behind a letter that crashes', () => {
-  it('is kept in order over one crash after the other', async () => {
+describe('events queued behind an event that crashes the actor', () => {
+  it('keep their order across consecutive crashes', async () => {
     await using world = await SupervisedWorld.up([child('a')], { intensity: 9 });
     for (const type of ['count', 'crash', 'count', 'crash', 'count', 'count'])
       world.tree.send('root/a', { type });

@@ -20,7 +20,7 @@ function withCensus(spec: SupervisorSpec, living: Living): SupervisorSpec {
 }
 
 describe('a random tree', () => {
-  it('does and reports what the reference does, command by command', async () => {
+  it('matches the behaviour and reports of the reference model after every command', async () => {
     const compared = { commands: 0, reports: 0 };
     await fc.assert(
       fc.asyncProperty(trees, commands, (tree, list) => expectReference(tree, list, compared)),
@@ -29,7 +29,7 @@ describe('a random tree', () => {
     );
   });
 
-  it('keeps its counts and loses nobody when much happens at once', async () => {
+  it('keeps exact counts and loses no child under many concurrent operations', async () => {
     await fc.assert(
       fc.asyncProperty(trees, commands, async (tree, list) => {
         const living = { count: 0 };

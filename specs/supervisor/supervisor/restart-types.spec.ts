@@ -46,23 +46,26 @@ describe('restart types', () => {
     expect(world.children()).toEqual(restart === 'temporary' ? [] : ['a:stopped']);
   });
 
-  it.each(RESTARTS)('a %s child that is killed at its deadline stays down', async (restart) => {
-    await using world = await SupervisedWorld.up([child('a', { restart, logic: deafMachine })]);
-    const terminated = world.tree.terminateChild('root', 'a');
-    await world.clock.advance(5000);
-    expect(await terminated).toEqual({ ok: true });
-    expect(world.told('shutdown_error')).toEqual(['shutdown_error a']);
-    expect(world.children()).toEqual(restart === 'temporary' ? [] : ['a:stopped']);
-  });
+  it.each(RESTARTS)(
+    'a %s child that is killed at its shutdown timeout stays down',
+    async (restart) => {
+      await using world = await SupervisedWorld.up([child('a', { restart, logic: deafMachine })]);
+      const terminated = world.tree.terminateChild('root', 'a');
+      await world.clock.advance(5000);
+      expect(await terminated).toEqual({ ok: true });
+      expect(world.told('shutdown_error')).toEqual(['shutdown_error a']);
+      expect(world.children()).toEqual(restart === 'temporary' ? [] : ['a:stopped']);
+    },
+  );
 
-  it('starts a permanent child again however it ends, with a fresh context', async () => {
+  it('restarts a permanent child with a fresh context, however it exits', async () => {
     await using world = await SupervisedWorld.up([child('a')], { intensity: 3 });
     world.tree.send('root/a', { type: 'count' });
     await world.crash('a');
     expect(world.tree.snapshotOf('root/a')).toMatchObject({ context: { count: 0 } });
   });
 
-  it('calls an input function at every start with the incarnation', async () => {
+  it('calls an input function with the incarnation number at every start', async () => {
     const scopes: unknown[] = [];
     const input = (scope: unknown) => (scopes.push(scope), {});
     await using world = await SupervisedWorld.up([child('a', { input })]);
@@ -73,7 +76,7 @@ describe('restart types', () => {
     ]);
   });
 
-  it('takes an actor that is final from the start for one that has ended', async () => {
+  it('treats an actor that starts in a final state as finished', async () => {
     await using world = new SupervisedWorld([
       child('a', { restart: 'transient', input: { onStart: () => 'up' } }),
     ]);
@@ -96,7 +99,7 @@ describe('a child without a restart type', () => {
     ['a machine', machine, 'sent', { status: 'done', value: 'sent' }],
   ];
 
-  it.each(finishing)('has ended once it has finished: %s', async (_, logic, state, last) => {
+  it.each(finishing)('is not restarted after it finishes: %s', async (_, logic, state, last) => {
     await using world = await SupervisedWorld.up([child('a', { logic }), child('b')]);
     await settle();
     expect(world.children()).toEqual(['a:stopped', 'b:1']);
@@ -104,7 +107,7 @@ describe('a child without a restart type', () => {
     expect(world.tree.describe().children[0]).toMatchObject({ state, status: 'stopped' });
   });
 
-  it('is started again after it has failed', async () => {
+  it('is restarted after it fails', async () => {
     let tries = 0;
     const logic = fromPromise(async () => {
       if (++tries === 1) throw new Error('no network');
@@ -117,8 +120,8 @@ describe('a child without a restart type', () => {
   });
 });
 
-describe('permanent work that ends at once', () => {
-  it('takes its supervisor down with a report that says why', async () => {
+describe('a permanent child that finishes immediately', () => {
+  it('takes its supervisor down with a report that explains why', async () => {
     const logic = fromPromise(() => Promise.resolve());
     await using world = await SupervisedWorld.up([child('a', { logic, restart: 'permanent' })]);
     await settle();
@@ -133,17 +136,17 @@ describe('permanent work that ends at once', () => {
   });
 });
 
-describe('the report of an exit', () => {
+describe('an exit report', () => {
   it.each([
     ['permanent', true],
     ['temporary', false],
-  ])('says whether a %s child will restart', async (restart, willRestart) => {
+  ])('states whether a %s child will restart', async (restart, willRestart) => {
     await using world = await SupervisedWorld.up([child('a', { restart })]);
     await world.crash('a');
     expect(world.reports.find(({ type }) => type === 'crash')).toMatchObject({ willRestart });
   });
 
-  it('calls a requested stop a shutdown, even if the child reached a final state', async () => {
+  it('gives the reason shutdown for a requested stop, even if the child reached a final state', async () => {
     await using world = await SupervisedWorld.up([child('a')]);
     await world.tree.terminateChild('root', 'a');
     expect(world.reports.at(-1).reason).toEqual({ type: 'shutdown' });

@@ -77,7 +77,7 @@ describe('a sibling that dies during a restart', () => {
     expect(world.told('crash', 'shutdown_error')).toEqual(['crash a', 'shutdown_error c']);
   });
 
-  it('is restarted afterwards when it stood outside of the group', async () => {
+  it('is restarted afterwards if it was outside the restarting group', async () => {
     const slow = child('c', { ready: isUp, input: { onStart: () => 'wait' } });
     await using world = new SupervisedWorld([child('a'), child('b'), slow], flags('rest_for_one'));
     const { started } = await world.begin();
@@ -92,7 +92,7 @@ describe('a sibling that dies during a restart', () => {
     expect(world.children()).toEqual(['a:2', 'b:3', 'c:3']);
   });
 
-  it('that had been restarted already in the same group starts another restart', async () => {
+  it('triggers another restart if the group had already restarted it', async () => {
     const slow = child('b', { ready: isUp, input: { onStart: () => 'wait' } });
     await using world = new SupervisedWorld([child('a'), slow], flags('one_for_all'));
     const { started } = await world.begin();
@@ -115,7 +115,7 @@ describe('a sibling that fails to start in a group', () => {
     return { spec, arm: () => (left = times) };
   };
 
-  it('makes one_for_all stop those that did start, and try again', async () => {
+  it('makes one_for_all stop the started children and retry', async () => {
     const { spec, arm } = failing(1);
     await using world = await SupervisedWorld.up([child('a'), spec, child('c')], {
       ...flags('one_for_all'),
@@ -126,7 +126,7 @@ describe('a sibling that fails to start in a group', () => {
     expect(world.told('shutdown')).toEqual(['shutdown b', 'shutdown a', 'shutdown a']);
   });
 
-  it('is tried again alone by rest_for_one, the earlier ones stay', async () => {
+  it('is retried by rest_for_one while earlier siblings keep running', async () => {
     const { spec, arm } = failing(1);
     await using world = await SupervisedWorld.up([child('a'), spec, child('c')], {
       ...flags('rest_for_one'),
@@ -136,7 +136,7 @@ describe('a sibling that fails to start in a group', () => {
     expect(world.children()).toEqual(['a:2', 'b:3', 'c:2']);
   });
 
-  it('counts each try, and escalates', async () => {
+  it('counts each attempt toward the intensity, and escalates', async () => {
     const { spec, arm } = failing(Infinity);
     await using world = await SupervisedWorld.up([child('a'), spec], flags('one_for_all'));
     arm();

@@ -46,8 +46,8 @@ function nestedMachine(gone: string[], systemId?: string) {
   });
 }
 
-describe('XState’s shape', () => {
-  it('has every part that the adapter replaces or calls', () => {
+describe('the pinned XState', () => {
+  it('has every internal that the adapter replaces or calls', () => {
     const actor = createActor(fromTransition((state: number) => state, 0));
     const system = actor.system as unknown as Record<string, unknown>;
     for (const name of ['_relay', '_unregister', '_sendInspectionEvent', '_register', '_bookId'])
@@ -64,7 +64,7 @@ describe('XState’s shape', () => {
     expect(parts['_processingStatus']).toBe(2);
   });
 
-  it('lets the crash of plain XState leave children behind, which the adapter must not', () => {
+  it('leaves children running after a crash when used without the adapter', () => {
     const gone: string[] = [];
     const actor = createActor(nestedMachine(gone));
     actor.subscribe({ error: () => {} });
@@ -75,7 +75,7 @@ describe('XState’s shape', () => {
 });
 
 describe('stopCommandOf', () => {
-  it('is for machines that name mesh.stop, and for no others', () => {
+  it('returns a command only for machines that handle mesh.stop', () => {
     const any = setup({}).createMachine({ on: { '*': { actions: () => {} } } });
     const none = setup({}).createMachine({});
     const logics = [obedientMachine, deafMachine, any, none, never];
@@ -88,7 +88,7 @@ describe('stopCommandOf', () => {
     ]);
   });
 
-  it('is `stop` for a machine of an earlier release that ends by it', () => {
+  it('returns the legacy `stop` for a machine that reaches a final state on it', () => {
     const ending = { open: { on: { stop: 'closed' } }, closed: { type: 'final' } } as const;
     const endless = { open: { on: { stop: 'closed' } }, closed: {} } as const;
     const commandOf = (states: object) =>
@@ -97,8 +97,8 @@ describe('stopCommandOf', () => {
   });
 });
 
-describe('the end of an actor', () => {
-  it.each(['crash', 'finish'])('by %s ends everything that it owned', async (event) => {
+describe('actor termination', () => {
+  it.each(['crash', 'finish'])('by %s stops everything that the actor owned', async (event) => {
     const gone: string[] = [];
     const logic = nestedMachine(gone);
     await using world = await SupervisedWorld.up([child('a', { logic, restart: 'temporary' })]);
@@ -106,14 +106,14 @@ describe('the end of an actor', () => {
     expect(gone.toSorted()).toEqual(['leaf', 'spawned']);
   });
 
-  it('by an orderly stop ends everything that it owned', async () => {
+  it('by a graceful stop stops everything that the actor owned', async () => {
     const gone: string[] = [];
     await using world = await SupervisedWorld.up([child('a', { logic: nestedMachine(gone) })]);
     await world.tree.stop();
     expect(gone.toSorted()).toEqual(['leaf', 'spawned']);
   });
 
-  it('frees system ids before its successor starts', async () => {
+  it('frees system ids before the next incarnation starts', async () => {
     const gone: string[] = [];
     const logic = nestedMachine(gone, 'the-leaf');
     await using world = await SupervisedWorld.up([child('a', { logic })]);
@@ -121,7 +121,7 @@ describe('the end of an actor', () => {
     expect(world.children()).toEqual(['a:2']);
   });
 
-  it('tells why a system id could not be given', async () => {
+  it('reports why a system id could not be registered', async () => {
     const twin = { src: fromCallback(() => {}), systemId: 'twin' };
     const logic = createMachine({
       initial: 'one',
@@ -148,7 +148,7 @@ describe('the end of an actor', () => {
     expect([asked, world.told('crash')]).toEqual([[true, true], []]);
   });
 
-  it('by a callback that throws when it starts is reported once, where nobody handles it', async () => {
+  it('reports an unhandled error once if a callback throws at its start', async () => {
     const src = fromCallback(() => boom());
     const handled = createMachine({ invoke: { src, onError: {} } });
     await using world = new SupervisedWorld([
@@ -171,7 +171,7 @@ describe('the end of an actor', () => {
     expect([cleaned, world.children()]).toEqual([1, ['a:2']]);
   });
 
-  it('aborts a promise whose time to start is over', async () => {
+  it('aborts a promise whose start timeout has expired', async () => {
     let aborted = 0;
     const logic = fromPromise(({ signal }) => {
       signal.addEventListener('abort', () => aborted++);
@@ -223,7 +223,7 @@ describe('system ids', () => {
     },
   });
 
-  it.each([[true], [false]])('belong to one child of the tree, with plans: %s', async (plans) => {
+  it.each([[true], [false]])('belong to one child of the tree (plans: %s)', async (plans) => {
     const twins = ['a', 'b'].map((id) => child(id, { logic: named }));
     await using world = await SupervisedWorld.up(twins, {}, { plans });
     for (const id of ['a', 'b']) {
@@ -233,7 +233,7 @@ describe('system ids', () => {
     }
   });
 
-  it('are free again when their actor has ended', async () => {
+  it('are released when their actor exits', async () => {
     const machine = setup({ actors: { idle: never } }).createMachine({
       initial: 'on',
       states: {
@@ -274,7 +274,7 @@ describe('a delayed transition', () => {
   });
 });
 
-describe('the failure of a machine’s own child', () => {
+describe('the failure of a machine’s child actor', () => {
   const parentOf = (on: object) =>
     setup({
       actors: { failing: fromPromise(() => Promise.reject(new Error('inner'))) },
@@ -283,7 +283,7 @@ describe('the failure of a machine’s own child', () => {
       invoke: { id: 'inner', src: 'failing', ...on },
     });
 
-  it('is its owner’s to handle', async () => {
+  it('can be handled by the owning machine', async () => {
     await using world = await SupervisedWorld.up([
       child('a', { logic: parentOf({ onError: {} }) }),
     ]);
@@ -299,7 +299,7 @@ describe('the failure of a machine’s own child', () => {
     expect(world.told('crash')).toEqual(['crash a']);
   });
 
-  it('is not swallowed by a user’s *, and neither is its end taken by one', async () => {
+  it('is not caught by a `*` transition, and neither is its done event', async () => {
     const seen: string[] = [];
     const done = fromPromise(() => Promise.resolve(1));
     const failing = fromPromise(() => Promise.reject(new Error('inner')));
@@ -320,7 +320,7 @@ describe('the failure of a machine’s own child', () => {
 });
 
 describe('delivery', () => {
-  it('passes an event through 20,000 actors without a stack', async () => {
+  it('passes an event through 20,000 actors without overflowing the stack', async () => {
     const length = 20_000;
     const refs: { send(event: { type: 'pass' }): void }[] = [];
     let arrived = 0;
@@ -343,7 +343,7 @@ describe('delivery', () => {
     expect(arrived).toBe(1);
   });
 
-  it('delivers a machine’s last mail to its child before it stops it', async () => {
+  it('delivers a machine’s last event to its child before stopping the child', async () => {
     const got: string[] = [];
     const listener = fromCallback(({ receive }) => receive(({ type }) => got.push(type)));
     const machine = setup({ actors: { listener } }).createMachine({
@@ -362,7 +362,7 @@ describe('delivery', () => {
     expect(got).toEqual(['bye']);
   });
 
-  it('gives a child’s answer to its machine in a turn of its own', async () => {
+  it('delivers a child’s reply to its parent machine in a separate turn', async () => {
     const echo = fromCallback(({ sendBack, receive }) => {
       receive(() => {
         sendBack({ type: 'echo' });
@@ -385,7 +385,7 @@ describe('delivery', () => {
     expect(world.tree.snapshotOf('root/a')).toMatchObject({ context: { echoes: 2 } });
   });
 
-  it('counts mail to a supervisor, and to an actor that has ended, as dead letters', async () => {
+  it('counts events sent to a supervisor or a stopped actor as dead letters', async () => {
     const noisy = fromCallback(({ sendBack }) => sendBack({ type: 'hello' }));
     await using world = await SupervisedWorld.up([child('a', { logic: noisy })]);
     await settle();

@@ -56,7 +56,7 @@ const worldWith = (restart: 'permanent' | 'transient' | 'temporary') =>
   SupervisedWorld.up([child('a', { logic: door, restart })], { intensity: 9 });
 
 describe('tree.actor', () => {
-  it('sends, shows snapshots, selects, and is taken by waitFor', async () => {
+  it('supports send, getSnapshot, select and waitFor', async () => {
     await using world = await worldWith('permanent');
     const ref = world.tree.actor('root/a');
     const values: unknown[] = [];
@@ -68,7 +68,7 @@ describe('tree.actor', () => {
     expect(values).toEqual(['open']);
   });
 
-  it('shows at once what an event did, also a restart and the answer of another actor', async () => {
+  it('shows the result of an event synchronously, including a restart or another actor’s reply', async () => {
     const echo = fromTransition((count: number, _: { type: 'knock' }, { system }) => {
       system.get('root/a').send({ type: 'open' });
       return count + 1;
@@ -86,7 +86,7 @@ describe('tree.actor', () => {
     expect(a.getSnapshot()).toMatchObject({ value: 'closed' });
   });
 
-  it('tells whoever subscribes before `start` the first snapshot, once', async () => {
+  it('delivers the first snapshot once to a subscriber that precedes `start`', async () => {
     await using world = await worldWith('permanent');
     const ref = world.tree.actor('root/a');
     const values: unknown[] = [];
@@ -99,7 +99,7 @@ describe('tree.actor', () => {
     expect(values).toEqual(['closed']);
   });
 
-  it('stops the child, which is not started again', async () => {
+  it('stops the child without restarting it', async () => {
     await using world = await worldWith('permanent');
     const { told } = observed(world);
     const ref = world.tree.actor('root/a') as AnyActor;
@@ -112,7 +112,7 @@ describe('tree.actor', () => {
     await world.tree.ended;
   });
 
-  it('hears what the machine emits while it starts, and starts again', async () => {
+  it('receives events that the machine emits while starting and restarting', async () => {
     const greeting = setup({
       types: typesOf<{ events: { type: 'crash' }; emitted: { type: 'hello' } }>(),
       actions: {
@@ -132,7 +132,7 @@ describe('tree.actor', () => {
     expect(heard).toEqual(['hello', 'hello']);
   });
 
-  it('has short forms for a listener, which end when they are told to', async () => {
+  it('has shorthand forms for listeners, which can be unsubscribed', async () => {
     await using world = await worldWith('permanent');
     const told: unknown[] = [];
     const stopHearing = world.tree.on('root/a', 'creaked', ({ type }) => told.push(type));
@@ -148,7 +148,7 @@ describe('tree.actor', () => {
     expect(told).toEqual(['creaked', 'open', 'closed', 'open']);
   });
 
-  it('goes on with the next incarnation', async () => {
+  it('follows the next incarnation after a restart', async () => {
     await using world = await worldWith('permanent');
     const { told, subscription } = observed(world);
     await world.notify('a', 'open');
@@ -174,7 +174,7 @@ describe('tree.actor', () => {
     await expect(isBack).resolves.toMatchObject({ value: 'closed' });
   });
 
-  it('tells what a child ended of that is not started again', async () => {
+  it('reports the error of a child that is not restarted', async () => {
     await using world = await worldWith('temporary');
     const { told } = observed(world);
     const ref = world.tree.actor('root/a');
@@ -186,7 +186,7 @@ describe('tree.actor', () => {
     await expect(toPromise(ref)).rejects.toThrow('off its hinges');
   });
 
-  it('completes when the child is done, and at once for whoever comes later', async () => {
+  it('completes when the child is done, and immediately for later subscribers', async () => {
     await using world = await worldWith('transient');
     const { told } = observed(world);
     await world.notify('a', 'remove');
@@ -194,7 +194,7 @@ describe('tree.actor', () => {
     expect(observed(world).told).toEqual(['complete']);
   });
 
-  it('completes when the tree ends', async () => {
+  it('completes when the tree stops', async () => {
     await using world = await worldWith('permanent');
     const { told } = observed(world);
     await world.tree.stop();
@@ -202,7 +202,7 @@ describe('tree.actor', () => {
     expect(told).toEqual(['complete']);
   });
 
-  it('can be made before the child, and given to another actor as an address', async () => {
+  it('can be created before the child, and passed to another actor as an address', async () => {
     await using world = await worldWith('permanent');
     const ref = world.tree.actor('root/later');
     expect(ref.getSnapshot()).toMatchObject({ status: 'stopped' });
@@ -215,7 +215,7 @@ describe('tree.actor', () => {
   });
 });
 
-describe('the ref of a child that has ended', () => {
+describe('the ref of a child that has exited', () => {
   const job = fromPromise(async ({ input }) => {
     if (input instanceof Error) throw input;
     return input;
@@ -233,7 +233,7 @@ describe('the ref of a child that has ended', () => {
     throw error;
   };
 
-  it('gives the output or the error, also after the end of the tree', async () => {
+  it('returns the output or the error, even after the tree has stopped', async () => {
     await using world = await pool();
     const { tree } = world;
     await run(world, 'a', 42);
@@ -249,7 +249,7 @@ describe('the ref of a child that has ended', () => {
     }
   });
 
-  it('waits for the next child of its id, if that is started right away', async () => {
+  it('follows a new child with the same id if that child starts immediately', async () => {
     await using world = await pool();
     await run(world, 'a', 1);
     const result = toPromise(world.tree.actor('root/a'));
@@ -285,7 +285,7 @@ describe('the ref of a child that has ended', () => {
     expect(world.tree.actor('root/b').getSnapshot()).toMatchObject({ status: 'error', error });
   });
 
-  it('completes with a supervisor above it, unless that brings the child back', async () => {
+  it('completes when an ancestor supervisor exits, unless the child is restarted with it', async () => {
     const sub = { id: 'sub', type: 'supervisor', intensity: 0, children: [child('a')] } as const;
     await using world = await SupervisedWorld.up([sub]);
     await world.tree.startChild('root/sub', child('added'));
@@ -299,25 +299,29 @@ describe('the ref of a child that has ended', () => {
     expect(ended).toEqual(['added', 'a']);
   });
 
-  it('lets go of its listeners, of early and of late ones', { tags: ['slow'] }, async () => {
-    await using world = await pool();
-    const listen = () => {
-      const listener = () => {};
-      world.tree.actor('root/a').subscribe(listener);
-      world.tree.actor('root/a').on('*', listener);
-      return new WeakRef(listener);
-    };
-    const early = listen();
-    await run(world, 'a', 1);
-    const late = listen();
-    setFlagsFromString('--expose-gc');
-    await until(() => {
-      runInNewContext('gc()');
-      return !early.deref() && !late.deref();
-    }, 'the listeners to be collected');
-  });
+  it(
+    'releases listeners that were added before or after the exit',
+    { tags: ['slow'] },
+    async () => {
+      await using world = await pool();
+      const listen = () => {
+        const listener = () => {};
+        world.tree.actor('root/a').subscribe(listener);
+        world.tree.actor('root/a').on('*', listener);
+        return new WeakRef(listener);
+      };
+      const early = listen();
+      await run(world, 'a', 1);
+      const late = listen();
+      setFlagsFromString('--expose-gc');
+      await until(() => {
+        runInNewContext('gc()');
+        return !early.deref() && !late.deref();
+      }, 'the listeners to be collected');
+    },
+  );
 
-  it('hears what a durable child emitted in its last step', async () => {
+  it('receives the events that a durable child emitted in its last step', async () => {
     using folder = scratch();
     const gone = { type: 'final', entry: emit({ type: 'bye' }) } as const;
     const logic = createMachine({
@@ -346,20 +350,23 @@ describe('the ref of an actor in another tree', () => {
   it.each([
     ['tree.actor', (ref: AnyActor) => ref],
     ['system.get', (ref: AnyActor) => ref.system.get('root/a')],
-  ])('from %s reaches that actor, and not its namesake', async (_, addressOf) => {
-    await using there = await worldWith('permanent');
-    await using here = await SupervisedWorld.up([
-      child('a', { logic: door }),
-      child('b', { logic: opener }),
-    ]);
-    for (const sender of [here.tree.actor('root/b'), createActor(opener).start()]) {
-      sender.send({ type: 'go', to: addressOf(there.tree.actor('root/a')) });
-      await settle();
-      expect([there, here].map(({ tree }) => tree.snapshotOf('root/a'))).toMatchObject([
-        { value: 'open' },
-        { value: 'closed' },
+  ])(
+    'from %s reaches that actor, and not a local actor with the same name',
+    async (_, addressOf) => {
+      await using there = await worldWith('permanent');
+      await using here = await SupervisedWorld.up([
+        child('a', { logic: door }),
+        child('b', { logic: opener }),
       ]);
-      await there.notify('a', 'close');
-    }
-  });
+      for (const sender of [here.tree.actor('root/b'), createActor(opener).start()]) {
+        sender.send({ type: 'go', to: addressOf(there.tree.actor('root/a')) });
+        await settle();
+        expect([there, here].map(({ tree }) => tree.snapshotOf('root/a'))).toMatchObject([
+          { value: 'open' },
+          { value: 'closed' },
+        ]);
+        await there.notify('a', 'close');
+      }
+    },
+  );
 });

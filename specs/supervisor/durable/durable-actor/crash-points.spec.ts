@@ -41,7 +41,7 @@ async function pointsOf(seed: number): Promise<Point[]> {
 
 describe('a crash at any commit', () => {
   it.each([1, 2, 3, 4])(
-    'loses nothing, repeats nothing, reveals nothing (seed %i)',
+    'loses no event, repeats none and exposes no uncommitted effect (seed %i)',
     async (seed) => {
       const points = await pointsOf(seed);
       let [lost, twice, premature] = [0, 0, 0];

@@ -33,7 +33,7 @@ const ownerMachine = setup({ actors: { job: jobMachine } }).createMachine({
 });
 
 describe('an action of a durable actor', () => {
-  it('that fails after its actor has ended is reported', async () => {
+  it('is reported if it fails after the actor has stopped', async () => {
     await using world = await program(new MemoryJournal(), [durable(ownerMachine)]);
     world.tree.send('root/a', { type: 'end' });
     await settle();

@@ -17,7 +17,7 @@ import { VirtualClock, settle } from '../../../support/virtual-clock.ts';
 const sender = durable(orderOf());
 
 describe('message ids across two restarts', () => {
-  it('are new to a keyed actor, although the journal has no mail left to count from', async () => {
+  it('are not duplicates to a keyed actor, even if the journal has no messages left', async () => {
     const journal = openJournal({ path: ':memory:', clock: new VirtualClock() });
     const spec = shopOf({ others: [sender] });
     for (const run of [1, 2, 3]) {
@@ -33,7 +33,7 @@ describe('message ids across two restarts', () => {
     journal.close();
   });
 
-  it('do not overwrite undelivered mail, even if every run has the same random source', async () => {
+  it('do not overwrite undelivered messages, even if every run has the same random source', async () => {
     const receiver = { ...sender, id: 'b' };
     let journal = new MemoryJournal();
     for (const run of [1, 2, 3]) {
@@ -66,8 +66,8 @@ describe('message ids across two restarts', () => {
   });
 });
 
-describe('the count of waiting mail', () => {
-  it('goes down on delivery, so a bounded mailbox takes more than the limit over time', async () => {
+describe('the count of queued messages', () => {
+  it('decreases on delivery, so a bounded mailbox accepts more than its capacity over time', async () => {
     const [rounds, perRound] = [11, 10_000];
     const burst = enqueueActions(({ enqueue, system }) => {
       for (let sent = 0; sent < perRound; sent++)

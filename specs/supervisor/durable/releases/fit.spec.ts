@@ -70,7 +70,7 @@ const seeds = (count: number): number[] => Array.from({ length: count }, (_, see
 
 describe('a random statechart that is renamed while its actor is stored', () => {
   it.each([...seeds(repetitions(16, 1000)), ...TIES])(
-    'goes on unchanged if that is declared, and otherwise may be held (seed %i)',
+    'resumes unchanged if the renames are declared, and otherwise may be suspended (seed %i)',
     async (seed) => {
       const isNew = renamesOf(seed);
       const rename = (name: string, number: string): string =>
@@ -100,7 +100,7 @@ describe('a random statechart that is renamed while its actor is stored', () => 
   );
 
   it.each(seeds(repetitions(3, 200)))(
-    'passes the release check if that is declared, and fails it if the actor is held (seed %i)',
+    'passes the release check with declared renames, and fails it if suspended (seed %i)',
     async (seed) => {
       const chart = randomChart(diceOf(seed));
       const machine = (release: Release) =>

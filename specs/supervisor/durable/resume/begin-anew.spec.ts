@@ -69,8 +69,8 @@ async function knockedOnce() {
   return { journal, world };
 }
 
-describe('a durable actor that begins anew', () => {
-  it('starts in its initial state with what it knew and what was left of its wait', async () => {
+describe('a durable actor with beginAnew', () => {
+  it('restarts in its initial state with its saved data and its remaining delay', async () => {
     const { journal, world } = await knockedOnce();
     const clock = new VirtualClock(world.clock.now() + 1_000);
     await using next = await program(afterCrash(journal), [door()], { clock });
@@ -80,7 +80,7 @@ describe('a durable actor that begins anew', () => {
     expect(clock.pending).toBe(0);
   });
 
-  it('keeps what it knew over a second end before anything happened', async () => {
+  it('keeps its saved data across a second crash that precedes any event', async () => {
     const { journal } = await knockedOnce();
     const disk = afterCrash(journal);
     await program(disk, [door()]);
@@ -88,7 +88,7 @@ describe('a durable actor that begins anew', () => {
     expect(contextOf(next)).toMatchObject({ knocks: 1 });
   });
 
-  it('does so after its own crash, too', async () => {
+  it('also restarts with its saved data after the actor itself crashes', async () => {
     const { world } = await knockedOnce();
     await world.clock.advance(10_000);
     await world.notify('a', 'throw');
@@ -96,7 +96,7 @@ describe('a durable actor that begins anew', () => {
     expect(contextOf(world)).toEqual({ knocks: 1, leftMs: null, seed: 'fresh' });
   });
 
-  it('starts fresh after its end, and where there is no record', async () => {
+  it('starts fresh after it has finished, or if there is no record', async () => {
     const { journal, world } = await knockedOnce();
     await world.clock.advance(10_000);
     await world.notify('a', 'finish');
@@ -104,7 +104,7 @@ describe('a durable actor that begins anew', () => {
     expect(contextOf(next)).toEqual({ knocks: 0, leftMs: null, seed: 'fresh' });
   });
 
-  it('starts fresh when its past cannot be read, and the record is set aside', async () => {
+  it('starts fresh and quarantines the record if beginAnew throws', async () => {
     const { journal } = await knockedOnce();
     const disk = afterCrash(journal);
     const beginAnew = (): never => {
@@ -117,7 +117,7 @@ describe('a durable actor that begins anew', () => {
     ]);
   });
 
-  it('is refused when it is no function', async () => {
+  it('is refused if beginAnew is not a function', async () => {
     const wrong = { beginAnew: 'please' as never };
     await expect(program(new MemoryJournal(), [door(wrong)])).rejects.toMatchObject({
       code: 'MESH_ERR_SUPERVISOR_SPEC_INVALID',

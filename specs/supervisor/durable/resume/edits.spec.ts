@@ -182,7 +182,7 @@ describe('an unambiguous edit', () => {
       { always: { guard: () => true, actions: [log('checked'), emit({ type: 'checked' })] } },
       ['checked at 1000'],
     ],
-  ])('is carried over if %s', async (_, before, after, expected) => {
+  ])('is migrated automatically if %s', async (_, before, after, expected) => {
     expect(await outcomeOf(before, after)).toEqual(expected);
   });
 });

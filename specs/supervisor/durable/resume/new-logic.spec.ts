@@ -16,7 +16,7 @@ const counter = (by: number, more: object = {}) =>
   });
 
 describe('changeChild with a new logic', () => {
-  it('goes on at once with state, deadlines and mail of a durable actor', async () => {
+  it('switches a durable actor immediately, keeping its state, timers and queued events', async () => {
     const journal = new MemoryJournal();
     // A stop in order would end it.
     const first = counter(1, { on: { 'mesh.stop': 'left' } });
@@ -35,7 +35,7 @@ describe('changeChild with a new logic', () => {
     expect(contextOf(next)).toEqual({ count: 11 });
   });
 
-  it('loses nothing of an actor that is written now and then', async () => {
+  it('keeps the uncommitted state of an actor with batched durability', async () => {
     const lazy = { from: 'snapshot', durability: { everyMs: 9999, everyEvents: 99 } } as const;
     await using world = await program(new MemoryJournal(), [durable(counter(1), lazy)]);
     await world.notify('a', 'add');
@@ -44,7 +44,7 @@ describe('changeChild with a new logic', () => {
     expect(contextOf(world)).toEqual({ count: 11 });
   });
 
-  it('says that others run it when they start next', async () => {
+  it('returns next_start for a non-durable actor, which keeps its old logic until then', async () => {
     await using world = await program(new MemoryJournal(), [child('a', { logic: counter(1) })]);
     const changed = await world.tree.changeChild('root', 'a', { logic: counter(10) });
     expect(changed).toEqual({ ok: true, logic: 'next_start' });

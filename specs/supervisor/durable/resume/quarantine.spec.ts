@@ -28,7 +28,7 @@ async function started(journal: MemoryJournal, resume: Parameters<typeof durable
   return { world, [Symbol.asyncDispose]: () => world[Symbol.asyncDispose]() };
 }
 
-describe('a record that does not fit', () => {
+describe('an incompatible record', () => {
   const fail = (): never => {
     throw new Error('too old');
   };
@@ -50,7 +50,7 @@ describe('a record that does not fit', () => {
   ])('because it %s', (_, fields, options, reason) => {
     const [text, code] = [record(fields), `MESH_ERR_JOURNAL_SNAPSHOT_${reason}`];
 
-    it('stays as it is, and the child is held while the tree starts', async () => {
+    it('is left unchanged, and the child is suspended while the tree starts', async () => {
       const journal = new MemoryJournal();
       journal.forge('root/a', text);
       const spec = durable(tally, { from: 'snapshot', ...options });
@@ -97,7 +97,7 @@ describe('a damaged record', () => {
     },
   );
 
-  it('is set aside when it is torn, with its ids: they belong to what is lost', async () => {
+  it('is quarantined together with its event ids after a torn write', async () => {
     const journal = new MemoryJournal();
     await using first = await started(journal);
     await first.world.tree.sendDurably('root/a', { type: 'add', by: 7 } as never, { id: 'x' });
@@ -114,14 +114,14 @@ describe('a damaged record', () => {
 describe('an older record', () => {
   const options = { from: 'snapshot', version: '2' } as const;
 
-  it('is taken as it is', async () => {
+  it('is loaded unchanged', async () => {
     const journal = new MemoryJournal();
     journal.forge('root/a', record({ version: '1.9' }));
     await using it = await started(journal, options);
     expect(contextOf(it.world)).toEqual({ count: 7 });
   });
 
-  it('is migrated, and then has the present version', async () => {
+  it('is migrated to the current version', async () => {
     const journal = new MemoryJournal();
     journal.forge('root/a', record({ version: '1' }));
     const migrate = (snapshot: unknown) => ({ ...(snapshot as object), context: { count: 70 } });
@@ -144,7 +144,7 @@ describe('restoreState', () => {
   const stateOf = (world: Awaited<ReturnType<typeof program>>): unknown =>
     (world.tree.snapshotOf('root/a') as { value?: unknown } | undefined)?.value;
 
-  it('lets a version continue that can migrate what an earlier one set aside', async () => {
+  it('lets a release with a migration resume a snapshot that an earlier release quarantined', async () => {
     const journal = new MemoryJournal();
     const first = await program(journal, [durable(release('reviewing'))]);
     await first.tree.sendDurably('root/a', { type: 'review' });
@@ -163,7 +163,7 @@ describe('restoreState', () => {
     expect([stateOf(third), third.told('quarantine')]).toEqual(['approving', []]);
   });
 
-  it('counts none of the crashes for which the state was given up', async () => {
+  it('resets the crash count that caused the quarantine', async () => {
     const journal = new MemoryJournal();
     journal.forge('root/a', record({ failures: 3 }));
     await using first = await program(journal, [durable(tally)]);
@@ -175,7 +175,7 @@ describe('restoreState', () => {
   });
 });
 
-describe('a snapshot that crashes whoever continues from it', () => {
+describe('a snapshot that crashes the actor on resume', () => {
   /** In `bad` it asks for an effect that fails at once. */
   const brittle = createMachine({
     id: 'brittle',
@@ -189,7 +189,7 @@ describe('a snapshot that crashes whoever continues from it', () => {
   const state = (world: Awaited<ReturnType<typeof program>>): unknown =>
     (world.tree.snapshotOf('root/a') as { value?: unknown } | undefined)?.value;
 
-  it('is given up after three crashes in a row', async () => {
+  it('is quarantined after three consecutive crashes', async () => {
     const journal = new MemoryJournal();
     await using world = await program(journal, [durable(brittle)]);
     await world.notify('a', 'spoil');
@@ -214,7 +214,7 @@ describe('a snapshot that crashes whoever continues from it', () => {
     expect([world.children(), disk.quarantined()]).toEqual([['a:stopped'], []]);
   });
 
-  it('is given up over restarts of the program too, after as many as it was given', async () => {
+  it('is quarantined after failuresMax crashes, counted across process restarts', async () => {
     let disk = new MemoryJournal();
     const resume = { from: 'snapshot', failuresMax: 2 } as const;
     const told: string[][] = [];
@@ -228,7 +228,7 @@ describe('a snapshot that crashes whoever continues from it', () => {
     expect(told).toEqual([['crash a'], ['crash a'], ['crash a'], ['quarantine a']]);
   });
 
-  it('is not given up over bad events, as long as good ones come between', async () => {
+  it('is not quarantined for bad events if good events come between them', async () => {
     const journal = new MemoryJournal();
     await using world = await program(journal, [durable(tally)]);
     for (let at = 0; at < 10; at++) {
@@ -241,7 +241,7 @@ describe('a snapshot that crashes whoever continues from it', () => {
     expect([contextOf(world), journal.quarantined()]).toEqual([{ count: 10 }, []]);
   });
 
-  it('is not given up over crashes long after it was continued from', async () => {
+  it('is not quarantined for crashes long after the resume', async () => {
     const journal = new MemoryJournal();
     journal.forge('root/a', record({}));
     await using it = await started(journal);

@@ -37,7 +37,7 @@ async function upgraded(before: AnyStateMachine, after: AnyStateMachine, events 
 }
 
 describe('a new release of a durable actor', () => {
-  it('gives new fields of the context their first values, and keeps the others', async () => {
+  it('initializes new context fields, and keeps the existing ones', async () => {
     const context = ({ input }: { input: object }) => ({ cents: 1, currency: 'EUR', input });
     await using same = await upgraded(order({}, { cents: 5 }), order({}, { cents: 1, tax: 7 }));
     expect(contextOf(same.world)).toEqual({ cents: 5, tax: 7 });
@@ -45,13 +45,13 @@ describe('a new release of a durable actor', () => {
     expect(contextOf(made.world)).toMatchObject({ cents: 5, currency: 'EUR' });
   });
 
-  it('does not give a field that was set to nothing its first value again', async () => {
+  it('does not reinitialize a context field that was set to undefined', async () => {
     const [before, after] = [{ note: 'gift' }, { note: 'gift', tax: 7 }];
     await using it = await upgraded(order({}, before), order({}, after), ['pay', 'forget']);
     expect(contextOf(it.world)).toEqual({ note: undefined, tax: 7 });
   });
 
-  it('begins a delayed transition that its state has got', async () => {
+  it('starts a delayed transition that was added to the current state', async () => {
     await using it = await upgraded(order({}), order({ after: { 1000: 'expired' } }));
     await it.world.clock.advance(999);
     expect(it.state()).toBe('waiting');
@@ -59,7 +59,7 @@ describe('a new release of a durable actor', () => {
     expect(it.state()).toBe('expired');
   });
 
-  it('begins an invocation that its state has got, and gets its end', async () => {
+  it('starts an invocation that was added to the current state, and receives its result', async () => {
     let invoked = 0;
     const check = fromPromise(async () => void invoked++);
     await using it = await upgraded(
@@ -70,7 +70,7 @@ describe('a new release of a durable actor', () => {
     expect([invoked, it.state()]).toEqual([1, 'checked']);
   });
 
-  it('does not repeat what its state had begun before', async () => {
+  it('does not repeat what the current state had already started', async () => {
     let reminded = 0;
     const after = { 1000: { actions: () => void reminded++ } };
     const journal = new MemoryJournal();
@@ -87,7 +87,7 @@ describe('a new release of a durable actor', () => {
     expect(world.tree.snapshotOf('root/a')).toMatchObject({ value: 'expired' });
   });
 
-  it('begins the same in a machine that the actor has invoked', async () => {
+  it('also starts additions in an invoked child machine', async () => {
     const outer = (inner: AnyStateMachine) =>
       createMachine({ id: 'outer', invoke: { id: 'order', src: 'order' } }).provide({
         actors: { order: inner },
@@ -105,7 +105,7 @@ describe('a new release of a durable actor', () => {
   });
 });
 
-describe('a stored actor whose waits or children change', () => {
+describe('a stored actor whose timers or children change', () => {
   const isHeld = ({ world }: Awaited<ReturnType<typeof upgraded>>) =>
     world.told('set_aside').length > 0;
   const withRenames = (machine: AnyStateMachine, renamed: object) =>
@@ -134,7 +134,7 @@ describe('a stored actor whose waits or children change', () => {
     expect(states).toEqual(['waiting', 'waiting', 'waiting', 'expired']);
   });
 
-  it('is held if a timer is replaced, unless the old one is declared as ended', async () => {
+  it('is suspended if a timer is replaced, unless meta.renamed declares the old one removed', async () => {
     const before = order({ after: { check: 'checked' } }).provide({ delays: { check: 1000 } });
     const after = order({ after: { grace: 'expired' } }).provide({ delays: { grace: 5000 } });
     await using undeclared = await upgraded(before, after);
@@ -156,7 +156,7 @@ describe('a stored actor whose waits or children change', () => {
     expect(it.state()).toBe('checked');
   });
 
-  it('runs each invocation once when another is put before it', async () => {
+  it('runs each invocation once when a new one is inserted before it', async () => {
     const calls: string[] = [];
     const called = (name: string) => fromPromise(() => new Promise(() => calls.push(name)));
     const release = (...names: string[]) =>
@@ -167,7 +167,7 @@ describe('a stored actor whose waits or children change', () => {
     expect(calls.slice(1).sort()).toEqual(['a', 'b']);
   });
 
-  it('begins an invocation again whose child `migrate` has removed', async () => {
+  it('restarts an invocation whose child `migrate` has removed', async () => {
     const release = (check: unknown) =>
       order({ invoke: { src: 'check', onDone: 'checked' } }).provide({
         actors: { check },
@@ -184,7 +184,7 @@ describe('a stored actor whose waits or children change', () => {
     expect(world.tree.snapshotOf('root/a')).toMatchObject({ value: 'checked' });
   });
 
-  it('is held if `migrate` is asynchronous and rejects', async () => {
+  it('is suspended if `migrate` is asynchronous and rejects', async () => {
     const journal = new MemoryJournal();
     await program(journal, [durable(order({}))]);
     const migrate = () => Promise.reject(new Error('too old'));
@@ -194,7 +194,7 @@ describe('a stored actor whose waits or children change', () => {
     expect(world.told('set_aside')).toEqual(['set_aside a']);
   });
 
-  it('follows the new id of a spawned machine in the context, and gives that machine its new fields', async () => {
+  it('updates the context ref of a renamed spawned machine, and initializes its new fields', async () => {
     const release = (id: string, more: object) =>
       createMachine({
         id: 'outer',
@@ -232,7 +232,7 @@ describe('a stored actor whose waits or children change', () => {
     expect(it.state()).toBe('settled');
   });
 
-  it('is not fitted if its machine has not changed', async () => {
+  it('skips migration if its machine has not changed', async () => {
     let computed = 0;
     const context = () => ({ computed: ++computed });
     await using _ = await upgraded(order({}, context), order({}, context));

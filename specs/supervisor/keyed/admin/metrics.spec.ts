@@ -11,7 +11,7 @@ const samplesOf = async (tree) =>
       .map(([, name, value]) => [name, Number(value)]),
   );
 
-it('reports states, suspensions, the backlog, timer lag, commits and dead letters, but no keys', async () => {
+it('metrics cover states, suspensions, backlog, timer lag, commits and dead letters, but no keys', async () => {
   await using tree = await startTestTree(shopOf());
   for (const key of ['ann', 'bob']) tree.send(`shop/order/${key}`, { type: 'wait' });
   tree.send('shop/order/cyd', add('tea'));
@@ -42,13 +42,13 @@ it('reports states, suspensions, the backlog, timer lag, commits and dead letter
   expect(await tree.metrics()).not.toMatch(/ann|bob|cyd/);
 });
 
-it('escapes label values', () => {
+it('metrics escape label values', () => {
   expect(formatMetric('a', 'gauge', 'A.', [[1, { state: '"\\\n' }]])).toContain(
     String.raw`a{state="\"\\\n"} 1`,
   );
 });
 
-it('reuses the counts of a large journal for a minute, or until a command', async () => {
+it('metrics cache the counts of a large journal for a minute, or until an admin command', async () => {
   await using tree = await startTestTree(shopOf());
   const totalAt = async (nowMs) => {
     tree.send(`shop/order/${nowMs}`, add('tea'));

@@ -22,7 +22,7 @@ async function waitingOrders(world) {
   return { cluster: web.tree.cluster, owner };
 }
 
-it('applies a command that timed out once another process takes over', async () => {
+it('an admin command that timed out is applied once another process takes over', async () => {
   await using world = clusterWorld();
   const { cluster, owner } = await waitingOrders(world);
   await world.start('b', () => shopOf());
@@ -35,7 +35,7 @@ it('applies a command that timed out once another process takes over', async () 
   ]);
 });
 
-it('refuses commands beside an earlier release, and indexes what that release wrote', async () => {
+it('admin commands are refused while an earlier release runs, and its records are indexed later', async () => {
   await using world = clusterWorld();
   const { store } = world;
   const { cluster, owner } = await waitingOrders(world);
@@ -78,7 +78,7 @@ it('refuses commands beside an earlier release, and indexes what that release wr
   ]);
 });
 
-it.each([-1, 1.5, 1001, '20'])('refuses a history of %j', async (history) => {
+it.each([-1, 1.5, 1001, '20'])('the invalid history option %j is refused', async (history) => {
   await using world = clusterWorld();
   const started = world.start('a', () =>
     shopOf({ child: { resume: { from: 'snapshot', history } } }),

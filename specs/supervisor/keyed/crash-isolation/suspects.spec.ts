@@ -9,16 +9,19 @@ const endless = () =>
 it.each([
   ['was killed', (process) => process.kill(), [{ path: ORDER, attempts: 1 }]],
   ['was stopped', (process) => void process.tree.stop(), []],
-])('suspects a busy actor for 30 s at most, if its last process %s', async (_, end, attempts) => {
-  await using world = clusterWorld();
-  const first = await world.start('a', endless);
-  first.tree.send(ORDER, { type: 'work' });
-  await world.run(500);
-  end(first);
-  await world.run(10 * LEASE_MS);
-  await world.start('b', endless);
-  await world.run(3 * LEASE_MS);
-  expect(await world.store.attempts()).toMatchObject(attempts);
-  await world.run(30_000);
-  expect(await world.store.attempts()).toEqual([]);
-});
+])(
+  'a busy actor is a crash suspect for at most 30 s if its last process %s',
+  async (_, end, attempts) => {
+    await using world = clusterWorld();
+    const first = await world.start('a', endless);
+    first.tree.send(ORDER, { type: 'work' });
+    await world.run(500);
+    end(first);
+    await world.run(10 * LEASE_MS);
+    await world.start('b', endless);
+    await world.run(3 * LEASE_MS);
+    expect(await world.store.attempts()).toMatchObject(attempts);
+    await world.run(30_000);
+    expect(await world.store.attempts()).toEqual([]);
+  },
+);

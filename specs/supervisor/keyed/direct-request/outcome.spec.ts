@@ -6,14 +6,21 @@ it.each([
   ['refused', false],
   ['evicted', false],
   ['stale', false],
-])('repeats an unanswered commit, and takes %s as applied: %s', async (result, isApplied) => {
-  const request = new DirectRequest('{}', 'caller', { path: 'shop/order/1', sender: 1, batch: 1 });
-  const send = vi
-    .fn()
-    .mockRejectedValueOnce(new Error('connection lost'))
-    .mockResolvedValue(result);
-  await expect(request.commit({ messages: [] }, send)).rejects.toThrow('connection lost');
-  request.done.resolve();
-  expect(await request.isApplied({ retry: (_, call) => call() })).toBe(isApplied);
-  expect(send).toHaveBeenCalledTimes(2);
-});
+])(
+  'a commit without a response is retried, and the result %s counts as applied: %s',
+  async (result, isApplied) => {
+    const request = new DirectRequest('{}', 'caller', {
+      path: 'shop/order/1',
+      sender: 1,
+      batch: 1,
+    });
+    const send = vi
+      .fn()
+      .mockRejectedValueOnce(new Error('connection lost'))
+      .mockResolvedValue(result);
+    await expect(request.commit({ messages: [] }, send)).rejects.toThrow('connection lost');
+    request.done.resolve();
+    expect(await request.isApplied({ retry: (_, call) => call() })).toBe(isApplied);
+    expect(send).toHaveBeenCalledTimes(2);
+  },
+);

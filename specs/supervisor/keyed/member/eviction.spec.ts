@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { shopOf, problemsOf } from '../../../support/keyed/shop.ts';
 import { LEASE_MS, clusterWorld } from '../../../support/keyed/world.ts';
 
-it('evicts no process after an outage that began between a heartbeat and the eviction', async () => {
+it('no process is evicted after an outage that began between a heartbeat and the eviction check', async () => {
   let afterBeat;
   await using world = clusterWorld({
     plant: (store) => ({

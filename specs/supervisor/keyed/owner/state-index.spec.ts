@@ -4,7 +4,7 @@ import { clusterWorld } from '../../../support/keyed/world.ts';
 
 const ORDER = 'shop/order/1';
 
-it('updates the state index if a repair changes only the expiry of a finished actor', async () => {
+it('the state index is updated if a repair changes only the expiry of a finished actor', async () => {
   await using world = clusterWorld();
   const { tree } = await world.start('a', () => shopOf({ keyed: { keepFinishedMs: 60_000 } }));
   const expiryIn = (table) => world.rows(`SELECT expires_at FROM ${table}`)[0].expires_at;

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { setup } from 'xstate';
 import { SupervisedWorld, child } from '../../../support/supervised.ts';
 
-it('fires a timer with a negative delay at once', async () => {
+it('a timer with a negative delay fires immediately', async () => {
   const logic = setup({ delays: { past: -5 } }).createMachine({
     initial: 'waiting',
     states: { waiting: { after: { past: 'expired' } }, expired: {} },

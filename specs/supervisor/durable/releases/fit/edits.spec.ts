@@ -33,33 +33,39 @@ it.each([
   ['shorter', 500, START_MS + 100, 400],
   ['longer while the clock was set back', 5_000, 0, 5_000],
   ['shorter while the clock was set back', 500, 0, 500],
-])('fires at the new time if a delay of 1 s became %s', async (_, ms, nowMs, leftMs) => {
-  await using actor = await upgraded(durable(waiting(1_000)), durable(waiting(ms)), { nowMs });
-  await actor.clock.advance(leftMs - 1);
-  expect(actor.state()).toBe('waiting');
-  await actor.clock.advance(1);
-  expect(actor.state()).toBe('expired');
-});
+])(
+  'a stored timer fires at the new time if its delay changes from 1 s to %s',
+  async (_, ms, nowMs, leftMs) => {
+    await using actor = await upgraded(durable(waiting(1_000)), durable(waiting(ms)), { nowMs });
+    await actor.clock.advance(leftMs - 1);
+    expect(actor.state()).toBe('waiting');
+    await actor.clock.advance(1);
+    expect(actor.state()).toBe('expired');
+  },
+);
 
 it.each([
   [30_000, 60_000],
   [60_000, 30_000],
-])('moves the wake time of a sleeping actor from %i to %i ms', async (before, after) => {
-  await using world = clusterWorld();
-  const wakeTimes = [];
-  for (const ms of [before, after]) {
-    const { tree } = await world.start('a', () => shopOf({ logic: waiting(ms) }));
-    if (ms === before) tree.send('shop/order/1', { type: 'hello' });
-    await world.run(500);
-    void tree.cluster.list('shop/order').then(([{ wakeAtMs }]) => wakeTimes.push(wakeAtMs));
-    await world.run(10);
-    void tree.stop();
-    await world.run(500);
-  }
-  expect(wakeTimes[1] - wakeTimes[0]).toBe(after - before);
-});
+])(
+  'a changed delay moves the wake time of a sleeping actor from %i to %i ms',
+  async (before, after) => {
+    await using world = clusterWorld();
+    const wakeTimes = [];
+    for (const ms of [before, after]) {
+      const { tree } = await world.start('a', () => shopOf({ logic: waiting(ms) }));
+      if (ms === before) tree.send('shop/order/1', { type: 'hello' });
+      await world.run(500);
+      void tree.cluster.list('shop/order').then(([{ wakeAtMs }]) => wakeTimes.push(wakeAtMs));
+      await world.run(10);
+      void tree.stop();
+      await world.run(500);
+    }
+    expect(wakeTimes[1] - wakeTimes[0]).toBe(after - before);
+  },
+);
 
-it('does not take a state for another one whose ID ends the same', async () => {
+it('a stored state is not confused with another state whose ID has the same suffix', async () => {
   const release = (ms) =>
     machineOf({
       waiting: { after: { [ms]: 'expired' } },
@@ -71,7 +77,7 @@ it('does not take a state for another one whose ID ends the same', async () => {
   expect(actor.state()).toBe('expired');
 });
 
-it('suspends an actor whose history remembers a state that has moved out of it', async () => {
+it('an actor is suspended if its history refers to a state that has moved to another parent', async () => {
   const release = (inside, outside) =>
     machineOf({
       open: {
@@ -89,7 +95,7 @@ it('suspends an actor whose history remembers a state that has moved out of it',
   expect(actor.state()).toBe('suspended');
 });
 
-it('suspends an actor if either of two new invocations may be its running one', async () => {
+it('an actor is suspended if its running invocation matches two new invocations', async () => {
   const release = (...ids) =>
     machineOf({ busy: { invoke: ids.map((id) => ({ id, src: 'call' })) } }).provide({
       actors: { call: never },
@@ -101,7 +107,7 @@ it('suspends an actor if either of two new invocations may be its running one', 
 it.each([
   ['value', { value: undefined }],
   ['context', { context: undefined }],
-])('suspends an actor if `migrate` loses its %s', async (_, lost) => {
+])('an actor is suspended if `migrate` loses its %s', async (_, lost) => {
   const resume = { from: 'snapshot', version: '2', migrate: (saved) => ({ ...saved, ...lost }) };
   await using actor = await upgraded(durable(orderOf()), durable(orderOf(), resume));
   expect(actor.state()).toBe('suspended');
@@ -111,21 +117,24 @@ it.each([
   ['1', ['1']],
   ['2', []],
   ['10', []],
-])('migrates only from an older version to version 2 (stored: %s)', async (stored, expected) => {
-  const from = [];
-  const migrate = (saved, version) => (from.push(version), saved);
-  await using _ = await upgraded(
-    durable(orderOf(), { from: 'snapshot', version: stored }),
-    durable(orderOf(), { from: 'snapshot', version: '2', migrate }),
-  );
-  expect(from).toEqual(expected);
-});
+])(
+  '`migrate` runs for version 2 only if the stored version is older (stored: %s)',
+  async (stored, expected) => {
+    const from = [];
+    const migrate = (saved, version) => (from.push(version), saved);
+    await using _ = await upgraded(
+      durable(orderOf(), { from: 'snapshot', version: stored }),
+      durable(orderOf(), { from: 'snapshot', version: '2', migrate }),
+    );
+    expect(from).toEqual(expected);
+  },
+);
 
 it.each([
   ['ids', 'resolved'],
   ['states', 'MESH_ERR_SUPERVISOR_SPEC_INVALID'],
 ])(
-  'decides on an unknown new name among the %s of a machine that spawns',
+  'an unknown target in meta.renamed.%s of a spawning machine is accepted only for ids',
   async (section, code) => {
     const meta = { renamed: { [section]: { old: 'unknown' } } };
     const logic = machineOf({ idle: {} }, { meta }).provide({ actors: { spawned: never } });

@@ -18,34 +18,37 @@ it.each(
     [command, 'awake', 3_600_000],
     [command, 'asleep', 10],
   ]),
-)('does not %s an actor that has left the state and is %s', async (command, _, sleepAfterMs) => {
-  const arrival = Promise.withResolvers();
-  await using world = clusterWorld({
-    plant: (store) => ({
-      ...store,
-      submit: (...all) => arrival.promise.then(() => store.submit(...all)),
-    }),
-  });
-  const { tree } = await world.start('a', () => shopOf({ keyed: { sleepAfterMs } }));
-  for (const path of [MOVES, STAYS]) tree.send(path, { type: 'hello' });
-  await world.run(200);
-  const report = tree.cluster[command]({ supervisor: POOL, state: 'open' });
-  await world.run(200);
-  tree.send(MOVES, { type: 'wait' });
-  await world.run(200);
-  arrival.resolve();
-  expect(await outcome(world, report)).toMatchObject({ applied: 1, skipped: 1 });
-  expect(await outcome(world, tree.cluster.get(MOVES))).toMatchObject({
-    state: 'waiting',
-    heldCode: null,
-  });
-});
+)(
+  'a group command does not %s an actor that has left the state and is %s',
+  async (command, _, sleepAfterMs) => {
+    const arrival = Promise.withResolvers();
+    await using world = clusterWorld({
+      plant: (store) => ({
+        ...store,
+        submit: (...all) => arrival.promise.then(() => store.submit(...all)),
+      }),
+    });
+    const { tree } = await world.start('a', () => shopOf({ keyed: { sleepAfterMs } }));
+    for (const path of [MOVES, STAYS]) tree.send(path, { type: 'hello' });
+    await world.run(200);
+    const report = tree.cluster[command]({ supervisor: POOL, state: 'open' });
+    await world.run(200);
+    tree.send(MOVES, { type: 'wait' });
+    await world.run(200);
+    arrival.resolve();
+    expect(await outcome(world, report)).toMatchObject({ applied: 1, skipped: 1 });
+    expect(await outcome(world, tree.cluster.get(MOVES))).toMatchObject({
+      state: 'waiting',
+      heldCode: null,
+    });
+  },
+);
 
 it.each([
   ['awake', 3_600_000],
   ['asleep', 10],
 ])(
-  'does not delete an old actor that has entered the state again and is %s',
+  'a group command does not delete an old actor that has re-entered the state and is %s',
   async (_, sleepAfterMs) => {
     const arrival = Promise.withResolvers();
     await using world = clusterWorld({
@@ -76,43 +79,49 @@ it.each([
 it.each([
   [true, 'resume'],
   [false, 'pause'],
-])('does not delete an actor for `isHeld: %s` after a %s', async (isHeld, change) => {
-  const arrival = Promise.withResolvers();
-  await using world = clusterWorld({
-    plant: (store) => ({
-      ...store,
-      async submit(targets, command) {
-        if (command.includes('delete')) await arrival.promise;
-        return store.submit(targets, command);
-      },
-    }),
-  });
-  const { tree } = await world.start('a', () => shopOf());
-  for (const path of [MOVES, STAYS]) tree.send(path, { type: 'hello' });
-  await world.run(200);
-  if (isHeld) await outcome(world, tree.cluster.pause({ supervisor: POOL, state: 'open' }));
-  const report = tree.cluster.delete({ supervisor: POOL, isHeld });
-  await world.run(200);
-  await outcome(world, tree.cluster[change](MOVES));
-  arrival.resolve();
-  expect(await outcome(world, report)).toMatchObject({ applied: 1, skipped: 1 });
-  expect(await outcome(world, tree.cluster.list(POOL))).toMatchObject([{ path: MOVES }]);
-});
+])(
+  'a group command with `isHeld: %s` does not delete an actor after a %s',
+  async (isHeld, change) => {
+    const arrival = Promise.withResolvers();
+    await using world = clusterWorld({
+      plant: (store) => ({
+        ...store,
+        async submit(targets, command) {
+          if (command.includes('delete')) await arrival.promise;
+          return store.submit(targets, command);
+        },
+      }),
+    });
+    const { tree } = await world.start('a', () => shopOf());
+    for (const path of [MOVES, STAYS]) tree.send(path, { type: 'hello' });
+    await world.run(200);
+    if (isHeld) await outcome(world, tree.cluster.pause({ supervisor: POOL, state: 'open' }));
+    const report = tree.cluster.delete({ supervisor: POOL, isHeld });
+    await world.run(200);
+    await outcome(world, tree.cluster[change](MOVES));
+    arrival.resolve();
+    expect(await outcome(world, report)).toMatchObject({ applied: 1, skipped: 1 });
+    expect(await outcome(world, tree.cluster.list(POOL))).toMatchObject([{ path: MOVES }]);
+  },
+);
 
 it.each([
   ['slot < 2048', ['MESH_ERR_CLUSTER_INDEX_INCOMPLETE', { queued: 1 }]],
   ['slot >= 2048', [{ queued: 1 }, 'MESH_ERR_CLUSTER_INDEX_INCOMPLETE']],
-])('needs the index of its own supervisor only (missing: %s)', async (slots, expected) => {
-  await using world = clusterWorld();
-  const pools = [POOL, 'shop/other'];
-  const specOf = () => shopOf({ others: shopOf({ id: 'other' }).children });
-  const web = await world.start('web', specOf, { owns: false });
-  const { tree } = await world.start('a', specOf);
-  for (const pool of pools) tree.send(`${pool}/1`, { type: 'hello' });
-  await world.run(500);
-  await outcome(world, tree.stop());
-  world.sql(`DELETE FROM mesh_indexed WHERE ${slots}`);
-  const pause = (supervisor) =>
-    outcome(world, web.tree.cluster.pause({ supervisor, state: 'open' }));
-  expect([await pause(pools[0]), await pause(pools[1])]).toMatchObject(expected);
-});
+])(
+  'a group command needs only the index of its own supervisor (missing: %s)',
+  async (slots, expected) => {
+    await using world = clusterWorld();
+    const pools = [POOL, 'shop/other'];
+    const specOf = () => shopOf({ others: shopOf({ id: 'other' }).children });
+    const web = await world.start('web', specOf, { owns: false });
+    const { tree } = await world.start('a', specOf);
+    for (const pool of pools) tree.send(`${pool}/1`, { type: 'hello' });
+    await world.run(500);
+    await outcome(world, tree.stop());
+    world.sql(`DELETE FROM mesh_indexed WHERE ${slots}`);
+    const pause = (supervisor) =>
+      outcome(world, web.tree.cluster.pause({ supervisor, state: 'open' }));
+    expect([await pause(pools[0]), await pause(pools[1])]).toMatchObject(expected);
+  },
+);
