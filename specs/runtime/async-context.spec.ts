@@ -62,7 +62,7 @@ const eachRequest = (send: (user: string) => unknown): void =>
 const each = (what: string, context = (user: string) => user): string[] =>
   USERS.map((user) => `${what} ${user} in ${context(user)}`);
 
-it('recognizes an unchanged context on this Node, so that events can share a scope', () => {
+it('nodeAttribution recognizes an unchanged async context, so that events can share a scope', () => {
   const [first, second] = request.run('ann', () => [
     nodeAttribution.current(),
     nodeAttribution.current(),
@@ -80,7 +80,7 @@ describe.each(['fresh', 'snapshot'])('a tree whose children resume: %s', (resume
     expect(await seenAll(3)).toEqual(each('promise'));
   });
 
-  it('passes the context on to other actors, or none if the event goes through the journal', async () => {
+  it('propagates the context to other actors, unless the event goes through the journal', async () => {
     const tree = await start(shop({ resume }), { journal: dir.file('journal.sqlite') });
     eachRequest((user) => tree.send(`shop/${user}`, { type: 'pass', user, to: 'shop/ann' }));
     expect(await seenAll(3)).toEqual(
@@ -89,7 +89,7 @@ describe.each(['fresh', 'snapshot'])('a tree whose children resume: %s', (resume
   });
 });
 
-it('starts a child in the context of its caller, and restarts it in none', async () => {
+it('a child starts in the async context of its caller, and restarts without a context', async () => {
   const starter = (id: string) => ({
     id,
     logic: createMachine({ entry: () => note(`start ${id}`) }),
@@ -103,7 +103,7 @@ it('starts a child in the context of its caller, and restarts it in none', async
   expect(await seenAll(4)).toEqual([...each('start'), 'start first in none']);
 });
 
-it('notifies a subscriber in the context of the sender, as createActor does', async () => {
+it('a subscriber is notified in the async context of the sender, as with createActor', async () => {
   const tree = await start(shop());
   for (const actor of [createActor(logic).start(), tree.actor('shop/ann')]) {
     request.run('subscriber', () => actor.subscribe(() => note('snapshot')));
@@ -112,7 +112,7 @@ it('notifies a subscriber in the context of the sender, as createActor does', as
   }
 });
 
-it('runs keyed actors in no context, even if a request started their tree', async () => {
+it('keyed actors run without an async context, even if a request started their tree', async () => {
   const template = { id: 'cart', logic, resume: 'snapshot' };
   const carts = {
     id: 'shop',
@@ -131,7 +131,7 @@ it('runs keyed actors in no context, even if a request started their tree', asyn
   }
 });
 
-it('lets an invoked actor handle its events to itself before subscribers are notified', async () => {
+it('an invoked actor handles events that it sends to itself before subscribers are notified', async () => {
   const steps = fromTransition(
     (count, { type }, { self }) => (type === 'first' && self.send({ type: 'second' }), count + 1),
     0,

@@ -77,7 +77,7 @@ describe('concurrent first use', () => {
   });
 });
 
-describe('isLiving', () => {
+describe('isListening', () => {
   it(
     'reports a missing socket even if the event loop is blocked beyond its timeout',
     { tags: ['slow'] },

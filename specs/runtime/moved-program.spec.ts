@@ -116,8 +116,8 @@ function linesOf(boss: ActorRefFrom<typeof bossMachine>): readonly string[] {
   return [...lines];
 }
 
-describe('a program that moved from createActor', () => {
-  it('sees the same in the same order', async () => {
+describe('a program that was migrated from createActor', () => {
+  it('observes the same events and snapshots in the same order', async () => {
     const plain = linesOf(createActor(bossMachine).start());
     const tree = await startTree({
       id: 'app',
@@ -189,7 +189,7 @@ describe.each(Object.entries(VARIANTS))('an actor of %s', (_, run) => {
     vi.useRealTimers();
   });
 
-  it('has changed as soon as a faked timer has fired', async () => {
+  it('updates its snapshot as soon as a fake timer fires', async () => {
     vi.useFakeTimers();
     const light = await run(lightMachine);
     vi.advanceTimersByTime(1_000);
@@ -199,7 +199,7 @@ describe.each(Object.entries(VARIANTS))('an actor of %s', (_, run) => {
     light.stop();
   });
 
-  it('has changed as soon as the world has told what it invoked', async () => {
+  it('updates its snapshot as soon as an invoked actor receives external input', async () => {
     const [world, reply] = [new EventTarget(), Promise.withResolvers<string>()];
     const actor = await run(listeningMachine(world, reply.promise));
     const { ticker, counter } = actor.getSnapshot().children;
@@ -214,7 +214,7 @@ describe.each(Object.entries(VARIANTS))('an actor of %s', (_, run) => {
     actor.stop();
   });
 
-  it('starts from a snapshot, and is written as JSON in one', async () => {
+  it('starts from a persisted snapshot, and serializes to JSON as an actor reference', async () => {
     vi.useFakeTimers();
     const light = await run(lightMachine);
     vi.advanceTimersByTime(1_000);
@@ -228,7 +228,7 @@ describe.each(Object.entries(VARIANTS))('an actor of %s', (_, run) => {
     next.stop();
   });
 
-  it('is warned of `assign` inside of an action', async () => {
+  it('warns if `assign` is called inside an action', async () => {
     const warn = vi.spyOn(console, 'warn').mockImplementation(() => {});
     const mistaken = () => void assign({ count: 1 });
     const actor = await run(createMachine({ on: { add: { actions: mistaken } } }));
@@ -247,7 +247,7 @@ describe.each(Object.entries(VARIANTS))('an actor of %s', (_, run) => {
     expect([handled, actor.getSnapshot().status]).toEqual([[], 'stopped']);
   });
 
-  it('is inspected in the words of XState, by a function or an observer', async () => {
+  it('emits XState inspection events to a function or an observer', async () => {
     const seen: string[] = [];
     const notify = ({ type, actorRef }: InspectionEvent): void => {
       if ((actorRef as { logic?: unknown } | undefined)?.logic) seen.push(type);

@@ -16,7 +16,7 @@ describe('scriptHint', () => {
       'Restore it with `mesh coordinator recover --history FOLDER`.',
       'Restore it with `recoverCoordinator` and the option `history`.',
     ],
-  ])('turns "%s" into the words of a script', (hint, expected) => {
+  ])('rewrites "%s" for the programmatic API', (hint, expected) => {
     expect(scriptHint({ code: 'MESH_ERR_X', hint })).toBe(expected);
   });
 

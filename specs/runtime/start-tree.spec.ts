@@ -35,7 +35,7 @@ const supervised = (logic: string, root = '') => `
 `;
 
 describe('startTree', () => {
-  it('warns of durable children where there is no journal', async () => {
+  it('warns about durable children if there is no journal', async () => {
     const { err } = await program(`
       const logic = setup({}).createMachine({});
       const shop = { id: 'shop', type: 'supervisor', children: [{ id: 'order', logic, resume: 'snapshot' }] };
@@ -46,7 +46,7 @@ describe('startTree', () => {
     expect(err).toMatch(/SupervisorWarning.*`resume`.*`journal`/);
   });
 
-  it('rejects a bad spec by code', async () => {
+  it('rejects an invalid spec with a coded error', async () => {
     const { out } = await program(`
       const error = await startTree({ id: '', type: 'supervisor' }).catch((error) => error);
       print(error.code);
@@ -59,7 +59,7 @@ describe('startTree', () => {
     ['a microtask', 'queueMicrotask(() => { throw new Error("late"); })'],
     ['a promise', 'Promise.reject(new Error("late"))'],
     ['an async function', '(async () => { await null; throw new Error("late"); })()'],
-  ])('gives an error thrown later, in %s, to the supervisor of the actor', async (_, throws) => {
+  ])("routes an error thrown later in %s to the actor's supervisor", async (_, throws) => {
     const { out, code } = await program(`
       ${supervised(`fromCallback(({ receive }) => receive(() => { ${throws}; }))`)}
       tree.send('root/a', { type: 'go' });
@@ -70,7 +70,7 @@ describe('startTree', () => {
     expect({ out, code }).toEqual({ out: [['late'], 2], code: 0 });
   });
 
-  it('tells apart actors that take turns, each in the context of who sent the first event', async () => {
+  it("attributes errors correctly when actors alternate, and preserves the first sender's context", async () => {
     const { out } = await program(`
       import { AsyncLocalStorage } from 'node:async_hooks';
       const request = new AsyncLocalStorage();
@@ -95,7 +95,7 @@ describe('startTree', () => {
     expect(out).toEqual([['a1', 'b1', 'a1', 'b1', 'a1', 'b2'], ['root/b']]);
   });
 
-  it('gives an error of a machine’s own callback to that callback first', async () => {
+  it('routes a late error of an invoked callback to its `onError` first', async () => {
     const { out } = await program(`
       ${supervised(`setup({
         actors: { late: fromCallback(() => { setTimeout(() => { throw new Error('late'); }, 1); }) },
@@ -110,7 +110,7 @@ describe('startTree', () => {
     expect(out).toEqual(['handled', [], 1]);
   });
 
-  it('leaves an error without an owner to Node, which ends the process', async () => {
+  it('leaves an error without an owner to Node, which exits the process', async () => {
     const { code, err } = await program(`
       ${supervised('fromCallback(() => {})')}
       setTimeout(() => { throw new Error('nobody’s'); }, 1);
@@ -120,7 +120,7 @@ describe('startTree', () => {
     expect(err).toContain('nobody’s');
   });
 
-  it('reports an error whose actor has ended, and lets the program live', async () => {
+  it('reports a late error of a stopped actor without exiting the process', async () => {
     const { out } = await program(`
       ${supervised('fromCallback(() => { setTimeout(() => { throw new Error("late"); }, 30); })')}
       const strays = [];
@@ -133,7 +133,7 @@ describe('startTree', () => {
     expect(out).toEqual([['root/a'], []]);
   });
 
-  it('logs what each kind of listener throws or rejects with, and keeps the actor', async () => {
+  it('logs the errors of every kind of listener, and keeps the actor running', async () => {
     const { out, code } = await program(`
       const logged = new Set();
       const logger = ({ details }) => logged.add(details?.message ?? details?.cause?.cause?.message);
@@ -231,7 +231,7 @@ describe('startTree', () => {
     ]);
   });
 
-  it('never throws globally when the root gives up, and hooks nothing afterwards', async () => {
+  it('never throws globally when the root gives up, and removes its process hooks', async () => {
     const { out, code } = await program(`
       ${supervised('fromPromise(() => Promise.reject(new Error("always")))')}
       const reason = await tree.ended;
@@ -256,7 +256,7 @@ const spec = {
 } as const;
 
 describe('startTree with inspect', () => {
-  it('shows the tree at an address that works once, until the tree ends', async () => {
+  it('serves the inspector with a single-use link until the tree stops', async () => {
     await using page = await plainPage();
     const tree = await startTree(spec, { inspect: { pageDir: page.folder, title: 'mine' } });
     const { url, port } = tree.inspector;
@@ -273,7 +273,7 @@ describe('startTree with inspect', () => {
     );
   });
 
-  it('has no inspector unless one is asked for', async () => {
+  it('starts no inspector by default', async () => {
     const tree = await startTree(spec);
     expect(tree).not.toHaveProperty('inspector');
     await tree.stop();
@@ -293,7 +293,7 @@ describe('a tree under fake timers', () => {
     vi.useRealTimers();
   });
 
-  it('delivers mail beyond one slice of its queue, and waits by the faked clock', async () => {
+  it('delivers more events than fit in one queue slice, and uses the fake clock for delays', async () => {
     vi.useFakeTimers();
     const tree = await startTree({
       id: 'top',

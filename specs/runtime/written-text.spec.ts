@@ -87,18 +87,18 @@ const PLACES: Record<string, (text: string) => unknown> = {
   'a notice in ntfy': (text) => inChat('ntfy', text).message.slice('c\n'.length),
 };
 
-describe('the text of a user', () => {
-  it.each(Object.entries(PLACES))('stays text in %s', (_, writeAndRead) => {
+describe('user-supplied text', () => {
+  it.each(Object.entries(PLACES))('is escaped correctly in %s', (_, writeAndRead) => {
     expect(TEXTS.map(writeAndRead)).toEqual(TEXTS);
   });
 
-  it.each(TEXTS)('stays text in authorized_keys, or is refused for its line end: %j', (home) => {
+  it.each(TEXTS)('is escaped in authorized_keys, or refused if it has a line break: %j', (home) => {
     const read = () => parseKeyLines(formatKeyLine(['mesh'], { home, name: 'alice', key: KEY }));
     if (/[\r\n]/.test(home)) expect(read).toThrow(errorWith('MESH_ERR_ACCESS_FILE', 'line'));
     else expect(read().map(({ managed }) => managed)).toEqual([{ home, name: 'alice' }]);
   });
 
-  it.each(TEXTS)('steers no terminal: %j', (text) => {
+  it.each(TEXTS)('cannot send control characters to a terminal: %j', (text) => {
     expect(plainText(text).replaceAll('\n', '')).not.toMatch(/[\p{Control}\p{Bidi_Control}]/u);
   });
 });

@@ -157,13 +157,13 @@ describe('parseProjectFile', () => {
     ['coordinator = "localhost"', 'coordinator.0: '],
     ['coordinator_key = "ab"', 'coordinator_key.0: '],
     ['port = ', 'TOML'],
-  ])('refuses %j and says where', (text, message) => {
+  ])('refuses %j and names the location of the error', (text, message) => {
     expect(() => parseProjectFile(text, 'mesh.toml')).toThrow(
       errorWith('MESH_ERR_CLI_CONFIG_INVALID', message),
     );
   });
 
-  it('says which file cannot be read', () => {
+  it('names the file that cannot be read', () => {
     using dir = scratch();
     expect(() => readProjectFile(dir.file('absent.toml'))).toThrow(
       errorWith('MESH_ERR_CLI_CONFIG_UNREADABLE', 'absent.toml'),
@@ -172,7 +172,7 @@ describe('parseProjectFile', () => {
 });
 
 describe('mergeSettings', () => {
-  it('has a default for everything', () => {
+  it('has a default for every setting', () => {
     expect(merge({})).toMatchObject({
       port: 8080,
       nodes: 3,
@@ -187,7 +187,7 @@ describe('mergeSettings', () => {
     });
   });
 
-  it('takes flags before variables before the project file', () => {
+  it('prefers flags to environment variables, and variables to the project file', () => {
     const project = { port: 1, nodes: 1, admin_port: 1 };
     const environment = { MESH_PORT: '2', MESH_NODES: '2' };
     const { port, nodes, adminPort, sources } = merge({
@@ -204,7 +204,7 @@ describe('mergeSettings', () => {
     });
   });
 
-  it('takes certificates as text, too, from where it is typed', () => {
+  it('parses CERT:KEY pairs from a flag or variable, relative to the working directory', () => {
     const [cert, key] = [resolve('a.pem'), resolve('a.key')];
     expect(merge({ flags: { certificate: 'a.pem:a.key' } }).edge.certificateFiles).toEqual([
       { cert, key },
@@ -219,18 +219,18 @@ describe('mergeSettings', () => {
     );
   });
 
-  it('takes a limit above a gigabyte from the command line', () => {
+  it('accepts a body size limit above 1 GB from the command line', () => {
     const { edge } = merge({ flags: { bodyBytesMax: '10737418240' } });
     expect(edge.limits).toEqual({ bodyBytesMax: 10_737_418_240 });
   });
 
-  it('trusts as many proxies as networks that deliver content have', () => {
+  it('accepts 200 trusted proxy ranges, as a CDN may need', () => {
     const ranges = Array.from({ length: 200 }, (_, at) => `10.${at}.0.0/16`);
     const { edge } = merge({ environment: { MESH_TRUSTED_PROXIES: ranges.join(',') } });
     expect(edge.trustedProxies).toEqual(ranges);
   });
 
-  it('takes a switch as a flag, and its words from a variable', () => {
+  it('reads a boolean setting from a flag, or from a word such as "yes" in a variable', () => {
     expect(merge({ flags: { announce: true } }).announce).toBe(true);
     const environment = {
       MESH_ANNOUNCE: 'yes',
@@ -251,7 +251,7 @@ describe('mergeSettings', () => {
     [{ environment: { MESH_LOG: 'loud' } }, /MESH_LOG.*"loud"/],
     [{ flags: { coordinator: 'c:1' } }, /coordinator\b.*coordinator_key/],
     [{ environment: { MESH_COORDINATOR_KEY: KEY } }, /coordinator_key.*coordinator\b/],
-  ])('names what cannot be used in %j', (inputs, message) => {
+  ])('names the invalid setting in %j', (inputs, message) => {
     expect(() => merge(inputs)).toThrow(errorWith('MESH_ERR_CLI_USAGE', message));
   });
 });

@@ -44,25 +44,25 @@ const unknownIn = (files: readonly string[]): string[] =>
   );
 
 describe('ERROR_CATALOG', () => {
-  it('has each code once, under the area of its table', () => {
+  it('has no duplicate or malformed code', () => {
     const all = Object.values(ERROR_TABLES).flatMap((table) => Object.keys(table));
     expect(all.filter((code, index) => all.indexOf(code) !== index)).toEqual([]);
     expect(codes.filter((code) => !/^MESH_ERR(_[A-Z0-9]+){2,}$/.test(code))).toEqual([]);
   });
 
-  it('has every code that a source names', () => {
+  it('has every code that the source mentions', () => {
     expect(unknownIn(sources)).toEqual([]);
   });
 
-  it('has every code that a document names', () => {
+  it('has every code that the docs mention', () => {
     expect(unknownIn(documents)).toEqual([]);
   });
 
-  it('has no code that nothing throws', () => {
+  it('has no code that is never thrown', () => {
     expect(codes.filter((code) => !thrown.has(code))).toEqual([]);
   });
 
-  it('has no code that no spec looks for', () => {
+  it('has no code that is missing from the specs', () => {
     const local = fileURLToPath(import.meta.url);
     const text = specs
       .filter((file) => join(ROOT, file) !== local)
@@ -72,7 +72,7 @@ describe('ERROR_CATALOG', () => {
     expect(codes.filter((code) => !lookedUp.has(code))).toEqual([]);
   });
 
-  it.each(codes)('says of %s what to do, and at length what it means', (code) => {
+  it.each(codes)('has a hint and an explanation for %s', (code) => {
     const { hint, explain } = ERROR_CATALOG.get(code) ?? { hint: '', explain: '' };
     expect(hint).toMatch(/^[A-Z`][^\n]{8,200}[.?!`)]$/);
     expect(explain.length).toBeGreaterThan(40);

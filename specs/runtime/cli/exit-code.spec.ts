@@ -7,7 +7,7 @@ const codesWith = (exitCode: number): string[] =>
   CODES.filter((code) => exitCodeOf({ code }) === exitCode).sort();
 
 describe('exitCodeOf', () => {
-  it('says failed of everything that has no better word', () => {
+  it('returns 1 for any error without a more specific exit code', () => {
     expect(exitCodeOf(new Error('no code'))).toBe(1);
     expect(exitCodeOf(undefined)).toBe(1);
     expect(exitCodeOf({ code: 'ENOENT' })).toBe(1);
@@ -60,7 +60,7 @@ describe('exitCodeOf', () => {
       ],
     ],
     [EXIT.interrupted, ['MESH_ERR_CLI_DETACHED']],
-  ])('says %i of exactly these', (exitCode, codes) => {
+  ])('returns %i for exactly the listed error codes', (exitCode, codes) => {
     expect(codesWith(exitCode)).toEqual(codes);
   });
 
@@ -80,7 +80,7 @@ describe('exitCodeOf', () => {
     [EXIT.conflict, 'MESH_ERR_COORDINATOR_PEER_AVAILABLE'],
     [EXIT.conflict, 'MESH_ERR_FABRIC_BUDGET_EXCEEDED'],
     [EXIT.conflict, 'MESH_ERR_KEY_EXISTS'],
-  ])('says %i of %s', (exitCode, code) => {
+  ])('returns %i for %s', (exitCode, code) => {
     expect(CODES).toContain(code);
     expect(exitCodeOf({ code })).toBe(exitCode);
   });

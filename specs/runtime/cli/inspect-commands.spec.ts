@@ -45,14 +45,14 @@ describe('mesh access link', () => {
     ],
     [['link', 'bob'], {}, { person: 'bob' }, 'This link logs bob in once, within 15 minutes.'],
     [['link'], ALICE, { person: 'alice' }, 'This link logs alice in once, within 15 minutes.'],
-  ])('%j prints the link alone on stdout', async (args, env, request, note) => {
+  ])('%j prints only the link on stdout', async (args, env, request, note) => {
     await using at = await world();
     const { exitCode, stdout, stderr } = await at.run(args, env);
     expect([exitCode, stdout, stderr]).toEqual([0, `${URL}\n`, `${note}\n`]);
     expect(at.asked).toEqual([request]);
   });
 
-  it('gives somebody without a shell no link for another', async () => {
+  it('refuses a limited user a link for another user', async () => {
     await using at = await world();
     const { exitCode, stderr } = await at.run(['link', 'bob'], ALICE);
     expect(exitCode).toBe(2);
@@ -60,7 +60,7 @@ describe('mesh access link', () => {
     expect(at.asked).toEqual([]);
   });
 
-  it('says why the page cannot be opened yet', async () => {
+  it('explains why the dashboard cannot be opened yet', async () => {
     await using at = await world('Its certificate is being ordered.');
     const { stderr } = await at.run(['link']);
     expect(stderr).toContain('Its certificate is being ordered.');
@@ -68,7 +68,7 @@ describe('mesh access link', () => {
 });
 
 describe('mesh access logout', () => {
-  it('says how much has ended', async () => {
+  it('prints how many logins and passkeys were revoked', async () => {
     await using at = await world();
     expect((await at.run(['logout', 'bob'])).stdout).toBe(
       'Revoked 2 logins and passkeys of bob.\n',

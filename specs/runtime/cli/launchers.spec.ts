@@ -6,7 +6,7 @@ import { describe, expect, it } from 'vitest';
 import { put, scratch } from '../../support/scratch.ts';
 
 describe('the command that npm links', { tags: ['slow'] }, () => {
-  it.each(['main.ts', 'mesh.mjs'])('keeps --env-file from Node: %s', async (name) => {
+  it.each(['main.ts', 'mesh.mjs'])('does not let Node interpret --env-file: %s', async (name) => {
     using folder = scratch();
     const script = fileURLToPath(new URL(`../../../runtime/cli/${name}`, import.meta.url));
     symlinkSync(script, folder.file('mesh'));

@@ -19,22 +19,29 @@ const runAs = (version: string) => {
   return execa(process.execPath, args, { reject: false });
 };
 
-it.each(['18.0.0', '24.18.9'])('names the Node that is needed where %s runs', async (version) => {
-  const { exitCode, stdout, stderr } = await runAs(version);
-  expect([exitCode, stdout]).toEqual([1, '']);
-  expect(stderr).toMatch(/^error: [^\n]+$/);
-  expect(stderr).toMatch(new RegExp(`Node ${needed}.* ${version}`));
-});
+it.each(['18.0.0', '24.18.9'])(
+  '`mesh` names the required Node version when it is run with Node %s',
+  async (version) => {
+    const { exitCode, stdout, stderr } = await runAs(version);
+    expect([exitCode, stdout]).toEqual([1, '']);
+    expect(stderr).toMatch(/^error: [^\n]+$/);
+    expect(stderr).toMatch(new RegExp(`Node ${needed}.* ${version}`));
+  },
+);
 
-it.each([`${needed}.0`, '25.0.0'])('runs with %s', async (version) => {
+it.each([`${needed}.0`, '25.0.0'])('`mesh` runs with Node %s', async (version) => {
   expect(await runAs(version)).toMatchObject({ exitCode: 0, stderr: '' });
 });
 
-it('does not take a path that the system refuses for a defect', { tags: ['slow'] }, async () => {
-  using folder = scratch();
-  writeFileSync(folder.file('index.html'), '');
-  symlinkSync('not-mounted/mesh.json', folder.file('mesh.json'));
-  const args = [`${root}runtime/cli/main.ts`, '--home', folder.path, 'init', folder.path];
-  const { stderr } = await execa(process.execPath, args, { reject: false });
-  expect(stderr).toMatch(/mesh\.json.*is mounted.*MESH_ERR_CLI_FILE_SYSTEM/s);
-});
+it(
+  '`mesh` reports an unusable path as a file system error, not as a bug',
+  { tags: ['slow'] },
+  async () => {
+    using folder = scratch();
+    writeFileSync(folder.file('index.html'), '');
+    symlinkSync('not-mounted/mesh.json', folder.file('mesh.json'));
+    const args = [`${root}runtime/cli/main.ts`, '--home', folder.path, 'init', folder.path];
+    const { stderr } = await execa(process.execPath, args, { reject: false });
+    expect(stderr).toMatch(/mesh\.json.*is mounted.*MESH_ERR_CLI_FILE_SYSTEM/s);
+  },
+);

@@ -9,7 +9,7 @@ import { scratch } from '../../support/scratch.ts';
 
 const USAGE = 'Usage: mesh run <app> <source>.';
 
-it('names the mesh that runs elsewhere where none answers', async () => {
+it('withBetterHint suggests --home if a mesh is running in another state directory', async () => {
   using folder = scratch();
   const home = folder.file('elsewhere');
   mkdirSync(home);
@@ -24,7 +24,7 @@ it('names the mesh that runs elsewhere where none answers', async () => {
   server.close();
 });
 
-it('shows how a command is typed, and keeps a hint that says more', () => {
+it('withBetterHint adds the usage line unless the error has its own hint', () => {
   const plain = cliError('MESH_ERR_CLI_USAGE', 'Wrong.');
   expect(withBetterHint(plain, USAGE)).toMatchObject({ message: 'Wrong.', hint: USAGE });
   const known = cliError('MESH_ERR_CLI_USAGE', 'Wrong.', { hint: 'Do this.' });

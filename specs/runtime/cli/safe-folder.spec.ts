@@ -26,14 +26,14 @@ describe('assertSafePath', () => {
     delete process.env['MESH_SAFE_HOME'];
   });
 
-  it('accepts what only this user can change, also before it exists and in a sticky folder', () => {
+  it('accepts a path that only this user can change, even if it is new or in a sticky directory', () => {
     expect(check(home)).not.toThrow();
     expect(check(dir.file('new/.mesh'))).not.toThrow();
     chmodSync(folder, 0o1777);
     expect(check(home)).not.toThrow();
   });
 
-  it('refuses what others can write to, or replace', () => {
+  it('refuses a path that other users can write to or replace', () => {
     chmodSync(folder, 0o777);
     for (const path of [home, dir.file('project/new')])
       expect(check(path)).toThrow(errorWithDetails(UNSAFE, { path, part: folder }));
@@ -43,7 +43,7 @@ describe('assertSafePath', () => {
     expect(check(dir.file('project/mesh.toml'))).toThrow(expect.objectContaining(refusal));
   });
 
-  it('follows links to where they lead', () => {
+  it('checks the target of a symlink', () => {
     mkdirSync(dir.file('open'));
     mkdirSync(dir.file('open/home'));
     chmodSync(dir.file('open'), 0o777);
@@ -51,7 +51,7 @@ describe('assertSafePath', () => {
     expect(check(dir.file('link'))).toThrow(errorWithDetails(UNSAFE, { part: dir.file('open') }));
   });
 
-  it('allows what MESH_SAFE_HOME names, and what is below it', () => {
+  it('allows the paths in MESH_SAFE_HOME and everything below them', () => {
     chmodSync(folder, 0o777);
     process.env['MESH_SAFE_HOME'] = `/elsewhere:${folder.slice(0, -1)}`;
     expect(check(home)).toThrow(expect.objectContaining(refusal));
@@ -61,7 +61,7 @@ describe('assertSafePath', () => {
     }
   });
 
-  it('refuses what belongs to somebody else, and links of theirs', needs('root'), () => {
+  it('refuses a directory or parent directory that another user owns', needs('root'), () => {
     chownSync(home, NOBODY, NOBODY);
     expect(check(home)).toThrow(errorWith(UNSAFE, 'uid 65534'));
     chownSync(home, 0, 0);
@@ -69,7 +69,7 @@ describe('assertSafePath', () => {
     expect(check(home)).toThrow(errorWithDetails(UNSAFE, { part: folder }));
   });
 
-  it('refuses a group with other members', needs('root'), () => {
+  it('refuses a directory that is writable by a group with other members', needs('root'), () => {
     chownSync(folder, 0, NOBODY);
     chmodSync(folder, 0o775);
     expect(check(home)).toThrow(errorWith(UNSAFE, 'mode 775'));
@@ -77,7 +77,7 @@ describe('assertSafePath', () => {
     expect(check(home)).not.toThrow();
   });
 
-  it('refuses a folder of apps that somebody else made first', needs('root'), async () => {
+  it('refuses an apps directory that another user created first', needs('root'), async () => {
     const apps = dir.file('apps');
     mkdirSync(apps);
     chownSync(apps, NOBODY, NOBODY);

@@ -13,7 +13,7 @@ describe('checkListen', () => {
     );
   });
 
-  it('allows the PROXY protocol for proxies on this machine, which are believed by default', () => {
+  it('allows the PROXY protocol for local proxies, which are trusted by default', () => {
     expect(() => checkListen({ edge: { proxyProtocol: true } } as Settings)).not.toThrow();
   });
 });

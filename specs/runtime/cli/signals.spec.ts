@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { onSignals } from '../../../runtime/cli/signals.ts';
 
-it('aborts what this process still does when it passes a signal on', () => {
+it('onSignals aborts the work of this process when it forwards a signal', () => {
   const signals = onSignals();
   const passedOn: string[] = [];
   signals.forward((name) => passedOn.push(name));

@@ -8,24 +8,29 @@ import { scratch } from '../../support/scratch.ts';
 
 const paste = (text) => `\u001B[200~${text}\u001B[201~`;
 
-describe('typed', () => {
+describe('parseKeys', () => {
   it.each([
     ['ends with Enter', 'secret\r', 'secret', 'entered'],
-    ['goes on without it', 'secr', 'secr', null],
+    ['keeps reading until Enter', 'secr', 'secr', null],
     ['ends with Ctrl-D', 'secret\n\u0004', 'secret\n', 'entered'],
-    ['is nothing after Ctrl-C', 'secr\u0003', '', 'cancelled'],
+    ['discards the input after Ctrl-C', 'secr\u0003', '', 'cancelled'],
     ['keeps newlines that are pasted', paste('a\r\nb\rc\n'), 'a\nb\nc\n', null],
     ['ends with Enter after a paste', `${paste('a\rb')}\r`, 'a\nb', 'entered'],
     ['waits for the end of a paste', '\u001B[200~a\r', 'a\n', null],
-    ['takes lines that come at once for a paste', 'a\rb', 'a\nb', null],
-    ['can be corrected', 'wrong\u0015sü\u007F\u007Fsecret\u001B[D\r', 'secret', 'entered'],
+    ['treats lines that arrive together as a paste', 'a\rb', 'a\nb', null],
+    [
+      'handles Backspace and Ctrl-U',
+      'wrong\u0015sü\u007F\u007Fsecret\u001B[D\r',
+      'secret',
+      'entered',
+    ],
   ])('%s', (_, keys, text, end) => {
     expect(parseKeys(keys)).toEqual({ text, end });
   });
 });
 
 describe('mesh secret set', () => {
-  it('does not show what is typed at a terminal', needs('script'), async () => {
+  it('does not echo the value that is typed at a terminal', needs('script'), async () => {
     using folder = scratch();
     const command = `'${process.execPath}' '${MESH_MAIN}' secret set shop KEY`;
     const child = spawn('script', ['-qec', command, '/dev/null'], { cwd: folder.path });

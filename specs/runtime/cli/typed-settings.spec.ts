@@ -11,7 +11,7 @@ import { scratchPerSpec } from '../../support/scratch-per-spec.ts';
 
 const folder = scratchPerSpec();
 
-describe('settings as people type them', () => {
+describe('user-written settings', () => {
   it.each(Object.entries(TEXT_ENCODINGS))(
     'are read from a mesh.toml saved as %s',
     async (_, save) => {
@@ -21,12 +21,12 @@ describe('settings as people type them', () => {
     },
   );
 
-  it("take ~ for the user's folder", async () => {
+  it('expand ~ to the home directory', async () => {
     expect(await findHome({ home: '~/mesh' })).toBe(join(homedir(), 'mesh'));
     expect((await loadSettings({ home: '~/mesh' })).home).toBe(join(homedir(), 'mesh'));
   });
 
-  it('have units in options and in a manifest', () => {
+  it('accept units in options and in a manifest', () => {
     const options = { timeout: '1h30m', memory: '2g' };
     const range = { min: 1, max: 86_400 };
     expect(Object.keys(options).map((name) => count({ options }, name, range))).toEqual([
@@ -36,7 +36,7 @@ describe('settings as people type them', () => {
     expect(parseManifestSource(written).drainTimeoutMs).toBe(60_000);
   });
 
-  it('are refused before anything is done', { tags: ['slow'] }, async () => {
+  it('are validated before the command does anything', { tags: ['slow'] }, async () => {
     const args = ['restart', 'shop', '--timeout', '5x', '--home', folder.file('home')];
     expect((await mesh(args, { cwd: folder.path })).stderr).toMatch(
       /--timeout.*"5x"[^]*MESH_ERR_CLI_USAGE/,

@@ -22,7 +22,7 @@ it.each([
   ['the app has the variable', { shop: { env: { DATABASE_URL: '' }, secrets: [] } }, CONFLICT],
   ['the app has the secret', { shop: { env: {}, secrets: ['DATABASE_URL'] } }, CONFLICT],
   ['its earlier database does not start', { apps: [stopped], own: OURS }, 'MESH_ERR_TEST'],
-])('changes nothing if %s', async (_, { apps = [], entries = [], own, shop }, code) => {
+])('addDatabase changes nothing if %s', async (_, { apps = [], entries = [], own, shop }, code) => {
   using home = scratch();
   const changes = [];
   const mesh = {

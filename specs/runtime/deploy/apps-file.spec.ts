@@ -30,7 +30,7 @@ describe('parseProject', () => {
     ['line 4', app('a') + app('a')],
     ['mesh convert', 'services:\n  a: {}'],
     ['[apps.shop]', ''],
-  ])('refuses a file with: %s', (message, text) => {
+  ])('refuses an invalid file with the message %s', (message, text) => {
     expect(() => parseProject(text, 'apps.toml')).toThrow(
       errorWith('MESH_ERR_CLI_PROJECT_INVALID', message),
     );
@@ -45,7 +45,7 @@ describe('parseProject', () => {
     });
   });
 
-  it('reads the example of the manual, and the same again from what is written of it', () => {
+  it('parses the example in the manual, and round-trips it through serializeProject', () => {
     const page = readFileSync(new URL('../../../docs/projects.md', import.meta.url), 'utf8');
     const project = parseProject(/toml apps.toml\n([^`]*)/.exec(page)[1], '');
     expect([...project.keys()]).toEqual(['db', 'shop', 'report']);

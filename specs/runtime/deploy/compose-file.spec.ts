@@ -28,8 +28,8 @@ const argumentsOf = (line, env = {}) =>
     .split('\0')
     .slice(0, -1);
 
-describe('draftOf', () => {
-  it('gives a project without values of secrets, and says what is left to do', () => {
+describe('draftProject', () => {
+  it('drafts a project without secret values, and lists the remaining manual steps', () => {
     const { apps, text, notes, secrets } = converted(`
 x-app: &app
   build: { context: ./shop }
@@ -119,13 +119,13 @@ services:
       ['a', "--url=it's:${PASSWORD}", '${MODE:-b c}'],
       ['a', "--url=it's:p w", 'b c'],
     ],
-  ])('gives the program the arguments of %j', (command, words) => {
+  ])('passes the arguments of the command %j to the program', (command, words) => {
     const { app, text } = one({ build: '.', command }, { '.env': 'PASSWORD=swordfish' });
     expect(argumentsOf(app.command, { PASSWORD: 'p w' })).toEqual(words);
     expect(text).not.toContain('swordfish');
   });
 
-  it('keeps the secret in the options of an image out of the file', () => {
+  it("does not write a secret from an image's command to the file", () => {
     const { app, secrets } = one({ image: 'redis', command: '--requirepass ${PASS:-swordfish}' });
     expect(argumentsOf(app.command)).toEqual(['--requirepass', '{secret:PASS}']);
     expect(secrets.get('a')).toEqual(new Map([['PASS', 'swordfish']]));
@@ -164,7 +164,7 @@ services:
     expect(converted(compose, files, { COMPOSE_PROFILES: 'debug' }).apps).toHaveProperty('debug');
   });
 
-  it('runs a service that others wait for once, before them', () => {
+  it('turns a service that must complete first into a release command', () => {
     const { apps } = converted(`services:
       migrate: { build: ., command: node migrate.js, restart: "no" }
       web: { build: ., depends_on: { migrate: { condition: service_completed_successfully } } }`);
@@ -174,7 +174,7 @@ services:
     });
   });
 
-  it('links names and aliases, also on a port that the app uses itself', () => {
+  it('links service names and aliases, even on a port that the app itself uses', () => {
     const { apps } = converted(`services:
       web:
         image: web
@@ -213,7 +213,7 @@ services:
     ]);
   });
 
-  it('keeps the address in a secret of an earlier draft that has no link for it', () => {
+  it('substitutes an address in a secret if an earlier draft has no link for it', () => {
     const compose =
       'services: { a: { image: a, environment: [URL=http://u:pw@b:80/] }, b: { image: b } }';
     const saved = parseProject('[apps.a]\nsource = "docker://a"', '');
@@ -254,7 +254,7 @@ services:
     [{ command: 'gunicorn --workers 4 shop' }, { command: 'celery -A shop' }],
     [{ command: 'server' }, {}],
     [{}, { command: 'php artisan horizon' }],
-  ])('serves %j, but not %j with the same image', (web, other) => {
+  ])('treats %j as a web app, and %j with the same image as a worker', (web, other) => {
     const services = { other: { image: 'a', ...other }, web: { image: 'a', ...web } };
     const { apps } = converted(JSON.stringify({ services }));
     expect([apps.web.type, apps.other.type]).toEqual([undefined, 'worker']);
@@ -289,7 +289,7 @@ services:
     expect(app.health.startTimeoutMs).toBe(startTimeoutMs);
   });
 
-  it('orders services that all name each other, and respects depends_on', () => {
+  it('orders services that all refer to each other, and respects depends_on', () => {
     const names = Array.from({ length: 66 }, (_, at) => `s${at}`);
     const service = { image: 'a', environment: { PEERS: names.map((name) => `${name}:1`).join() } };
     const services = Object.fromEntries(names.map((name) => [name, service]));
@@ -344,7 +344,7 @@ services:
     [{ [`${ROUTER}.rule`]: 'Host(`a.com`) && !PathPrefix(`/admin`)' }, []],
     [{ caddy: 'a.com', 'caddy.reverse_proxy': '{{upstreams 80}}' }, ['a.com']],
     [{ caddy: 'a.com', 'caddy.basicauth.bob': 'b' }, []],
-  ])('publishes no more than the labels %j', (labels, hosts, edge) => {
+  ])('exposes only the hosts that the labels %j safely allow', (labels, hosts, edge) => {
     const { app } = one({ image: 'a', labels });
     expect([app.hosts, app.edge]).toEqual([hosts, edge]);
   });
@@ -352,7 +352,7 @@ services:
   it.each([
     [[], ['a.com']],
     [['./users:/etc/nginx/htpasswd:ro'], []],
-  ])('leaves out the proxy, but minds its mounts %j', (volumes, hosts) => {
+  ])('omits the proxy service, but takes its mounts %j into account', (volumes, hosts) => {
     const services = {
       proxy: { image: 'nginxproxy/nginx-proxy', volumes },
       a: { image: 'a', environment: { VIRTUAL_HOST: 'a.com', VIRTUAL_PORT: '3000' } },

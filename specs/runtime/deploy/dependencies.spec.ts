@@ -30,7 +30,7 @@ function apply(
 const restarted = ({ steps }) => steps.filter((one) => one.request.restart).map(({ app }) => app);
 const OLD = { db: STARTED_MS - 1, 'db-admin': STARTED_MS - 1 };
 
-it('dates an address that one server assigned late from its deployment', () => {
+it('addressTimesOfMesh uses the deployment time for an address that one server assigned late', () => {
   const deployments = [
     { digest: 'db', startedAtMs: 20 },
     { digest: 'earlier', startedAtMs: 10 },
@@ -54,7 +54,7 @@ describe('stepsWithDependencies', () => {
     expect(restarted(apply(shop, times))).toEqual(apps);
   });
 
-  it('restarts an app for the sake of its Procfile process', () => {
+  it('restarts an app whose Procfile process needs a new address', () => {
     const process = { app: 'shop-work', plan: { ties: { partOf: 'shop' } }, instances };
     expect(restarted(apply('after = ["db"]', {}, process))).toEqual(['shop']);
   });

@@ -18,7 +18,7 @@ describe('hintFor an app that serves TLS', () => {
     ['connection reset during the TLS handshake', /TLSv1\.3/],
     ['no valid response (ERR_SSL_WRONG_VERSION_NUMBER)', /does not speak TLS/],
     ['no valid response (DEPTH_ZERO_SELF_SIGNED_CERT)', /MESH_CERT_FILE/],
-  ])('knows %s', (lastProbe, hint) => {
+  ])('has a hint for %s', (lastProbe, hint) => {
     const reason = { code: 'MESH_ERR_INSTANCE_NOT_HEALTHY', message: '', lastProbe } as const;
     expect(hintFor(reason).hint).toMatch(hint);
   });
@@ -60,7 +60,7 @@ describe('deploymentError', () => {
     ['Usage: shop [command]', /exited instead of serving/],
     ['TypeError: cannot read process.env.A', /Fix the error above/],
     ['no database', /Fix the error above/],
-  ])('says what to do about %s', (line, hint) => {
+  ])('has a hint for the log line %s', (line, hint) => {
     expect(hintOf('started', line)).toMatch(hint);
   });
 
@@ -74,7 +74,7 @@ describe('deploymentError', () => {
     // A running mesh may be an earlier release, which uses this wording.
     ['HTTP 200, and the body did not end within 2000 ms', /never finishes.*"type": "tcp"/],
     ['no valid answer (HPE_INVALID_CONSTANT)', /not speak plain HTTP.*"type": "tcp"/],
-  ])('says what to do about a health path that answers %s', (lastProbe, hint) => {
+  ])('has a hint for the health check result %s', (lastProbe, hint) => {
     const reason = { code: 'MESH_ERR_INSTANCE_NOT_HEALTHY', message: '', lastProbe };
     expect(hintFor(reason).hint).toMatch(hint);
   });
@@ -87,12 +87,12 @@ describe('deploymentError', () => {
     expect(hintFor({ code: 'MESH_ERR_INSTANCE_EXITED', message }).hint).toContain('passt');
   });
 
-  it('names no newer deployment where the app was removed', () => {
+  it('does not point to a newer deployment if the app was removed', () => {
     expect(hintAfter('stopped')).toContain('removed during the deployment');
     expect(hintAfter('superseded')).toContain('mesh history');
   });
 
-  it('says where a program has to listen that lives and does not', () => {
+  it('explains which port to use if a running program does not listen on PORT', () => {
     const reason = {
       code: 'MESH_ERR_INSTANCE_NOT_HEALTHY',
       message: 'It never answered.',
@@ -106,15 +106,18 @@ describe('deploymentError', () => {
   });
 });
 
-describe('evidence', () => {
+describe('failureDetails', () => {
   it.each([
     ['reverted', ['1'.repeat(64)], 'still serving: 111111111111'],
     ['reverted', [], 'rolling back to the previous version'],
     ['failed', [], 'no instance is serving'],
-  ] as const)('of a deployment that was %s with %j says: %s', (outcome, servingDigests, text) => {
-    const last = { deployment: { outcome }, servingDigests } as unknown as DeploymentProgress;
-    expect(failureDetails(last).at(-1)).toBe(text);
-  });
+  ] as const)(
+    'describes a deployment with the outcome %s and the serving digests %j as: %s',
+    (outcome, servingDigests, text) => {
+      const last = { deployment: { outcome }, servingDigests } as unknown as DeploymentProgress;
+      expect(failureDetails(last).at(-1)).toBe(text);
+    },
+  );
 });
 
 describe('the hints for an image', () => {
@@ -128,7 +131,7 @@ describe('the hints for an image', () => {
     [{ ...unhealthy, lastProbe: 'connection refused' }, 'port'],
     [{ ...unhealthy, lastProbe: 'HTTP 404' }, 'health.path'],
     [{ ...unhealthy, lastProbe: 'no valid response' }, 'type = "tcp"'],
-  ])('name apps.toml instead of the files of a folder, after %j', (reason, words) => {
+  ])('refer to apps.toml, not to Procfile or mesh.json, after %j', (reason, words) => {
     const last = { deployment: { outcome: 'failed' }, reason: { message: '', ...reason } };
     const { hint } = deploymentError({ app: 'a', generation: 1 }, { ...last, isImage: true });
     expect(hint).toContain(words);

@@ -9,7 +9,7 @@ const PLAN = { app: 'shop', generation: 1 };
 const PENDING = deploymentOf({ ...PLAN, digest: DIGEST_1 }, PLAN.generation, 'pending');
 const step = (serving: number) => progressOf(PENDING, serving);
 
-it('follows a deployment while the runtime is replaced', async () => {
+it('waitForDeployment keeps following a deployment while the runtime is replaced', async () => {
   const responses = [
     'MESH_ERR_CONTROL_DISCONNECTED',
     'MESH_ERR_CONTROL_UNREACHABLE',
@@ -27,7 +27,7 @@ it('follows a deployment while the runtime is replaced', async () => {
   expect([calls, last.serving]).toEqual([3, 1]);
 });
 
-it('rejects at once with what no other runtime would answer otherwise', async () => {
+it('waitForDeployment rejects immediately on an error that a reconnect cannot fix', async () => {
   const control = {
     async *follow() {
       yield step(0);
@@ -39,7 +39,7 @@ it('rejects at once with what no other runtime would answer otherwise', async ()
   });
 });
 
-it('stops waiting for a deployment that does not end in time', async () => {
+it('waitForDeployment times out if the deployment does not finish', async () => {
   const control = {
     async *follow(_app, _generation, signal) {
       yield step(0);

@@ -30,7 +30,7 @@ describe('parseEnvFile', () => {
     ['A="${EMPTY:-b} ${EMPTY-c} ${NONE:-${USER}} ${USER:+d}${NONE+e} ${USER:?}"', 'b  shop d shop'],
     [raw`A=\$USER costs 5$`, '$USER costs 5$'],
     ["B='$USER'\nA=$B", '$USER'],
-  ])('reads %j without a word', (lines, value) => {
+  ])('parses %j without a warning', (lines, value) => {
     expect(read(lines)).toMatchObject({ variables: { A: value }, notes: [] });
   });
 
@@ -51,7 +51,7 @@ describe('parseEnvFile', () => {
     ['hush', undefined, 'line 3 is skipped'],
     ['set A=hush', undefined, 'not of the form A=VALUE'],
     ['A-B=hush', undefined, 'A-B is skipped'],
-  ])('tells of %j by name, without its value', (lines, value, warning) => {
+  ])('warns about %j without printing the value', (lines, value, warning) => {
     const { variables, notes } = read(lines);
     expect(variables['A']).toBe(value);
     expect(notes.join('\n')).toContain(warning);
@@ -64,7 +64,7 @@ describe('parseEnvFile', () => {
     ['A="{"hush":1}"', 'A has text after its closing "'],
     ['A=${NONE:?hush}', 'A needs NONE'],
     [`A=hush\n${'A=$A$A\n'.repeat(40)}`, 'A is too long'],
-  ])('refuses a value whose end or content is not clear: %#', (lines, warning) => {
+  ])('refuses an ambiguous or invalid value (case %#)', (lines, warning) => {
     const error = thrownBy(() => read(lines));
     expect(error).toEqual(errorWith('MESH_ERR_CLI_INPUT', warning));
     expect(JSON.stringify(error)).not.toContain('hush');
@@ -85,7 +85,7 @@ describe('legacyDifferences', () => {
     expect(warningsFor(line).join()).not.toContain('hush');
   });
 
-  it('is silent if both readings agree', () => {
+  it('returns no warning if the old and new parsers agree', () => {
     expect(warningsFor(`A=b # c\nB='$USER#'\nC="d\\ne"`)).toEqual([]);
   });
 });

@@ -10,7 +10,7 @@ const empty = (paths) => Object.fromEntries(paths.map((path) => [path, '']));
 const many = (count, pathAt) => Array.from({ length: count }, (_, at) => pathAt(at));
 
 describe('formatExcluded', () => {
-  it('names every path that is not packed, and similar ones by a pattern', () => {
+  it('lists every excluded path, and groups similar paths into a pattern', () => {
     using folder = scratch();
     const single = [...many(12, (at) => `secret${at}`), 'api/.env', '.env.local'];
     put(folder.path, {
@@ -44,14 +44,17 @@ describe('a Procfile line that will not run', () => {
     ['own command', BOTH, {}, 'command = "true"'],
     ['web, release', `${BOTH}\nrelease: true`, {}, 'process = "mails"'],
     [undefined, `${BOTH}\nrelease: true`, {}, '[apps.b]\nsource = "."\ncommand = "true"'],
-  ])('is named by %s: %j, %j, %j', async (name, Procfile, manifest, fields) => {
-    using folder = scratch();
-    put(folder.path, { Procfile, 'mesh.json': JSON.stringify(manifest) });
-    const notes = [];
-    const project = parseProject(`[apps.a]\nsource = "."\n${fields}`, '');
-    await publishProject(project, folder.file('apps.toml'), ({ start }) =>
-      notes.push(...(start.notes ?? [])),
-    );
-    expect(notes).toEqual(name === undefined ? [] : [expect.stringContaining(name)]);
-  });
+  ])(
+    'is reported with a note that mentions %s: %j, %j, %j',
+    async (name, Procfile, manifest, fields) => {
+      using folder = scratch();
+      put(folder.path, { Procfile, 'mesh.json': JSON.stringify(manifest) });
+      const notes = [];
+      const project = parseProject(`[apps.a]\nsource = "."\n${fields}`, '');
+      await publishProject(project, folder.file('apps.toml'), ({ start }) =>
+        notes.push(...(start.notes ?? [])),
+      );
+      expect(notes).toEqual(name === undefined ? [] : [expect.stringContaining(name)]);
+    },
+  );
 });

@@ -13,7 +13,7 @@ const SKOPEO = `#!/bin/sh
 case "$*" in *" copy "*) exec /bin/cat ;; esac
 echo '{ "os": "linux", "architecture": "amd64" }'`;
 
-it('stops a download with the error that `onProgress` throws', async () => {
+it('an image download stops with the error that `onProgress` throws', async () => {
   using folder = scratch();
   writeFileSync(folder.file('skopeo'), SKOPEO, { mode: 0o755 });
   vi.stubEnv('PATH', folder.path);
@@ -27,7 +27,7 @@ it('stops a download with the error that `onProgress` throws', async () => {
   await expect(copy()).rejects.toBe(error);
 });
 
-it('explains a rate limit', async () => {
+it('an image download suggests `skopeo login` after a rate limit', async () => {
   using folder = scratch();
   const message = 'toomanyrequests: You have reached your unauthenticated pull rate limit.';
   writeFileSync(folder.file('skopeo'), `#!/bin/sh\necho '${message}' >&2; exit 1`, { mode: 0o755 });
@@ -40,43 +40,48 @@ it('explains a rate limit', async () => {
   });
 });
 
-it('retries a 503, and downloads only the layers that it lacks', needs('skopeo'), async () => {
-  using dir = scratch();
-  vi.stubEnv('XDG_CACHE_HOME', dir.file('cache'));
-  onTestFinished(() => void vi.unstubAllEnvs());
-  for (const tag of ['1', '2']) await buildImage(dir.file(tag), { layers: [{ version: tag }] });
-  const blob = (tag, digest) => readFileSync(dir.file(`${tag}/blobs/${digest.replace(':', '/')}`));
-  const indexOf = (tag) => JSON.parse(readFileSync(dir.file(`${tag}/index.json`))).manifests[0];
-  let [current, failures, sent] = ['1', 1, []];
-  await using registry = createServer(({ url }, response) => {
-    const { digest, mediaType } = indexOf(current);
-    const id = url.split('/').at(-1);
-    if (url.includes('/manifests/'))
-      return response.setHeader('content-type', mediaType).end(blob(current, digest));
-    if (id === '') return response.end('{}');
-    const layer = JSON.parse(blob(current, digest)).layers.findIndex((one) => one.digest === id);
-    if (layer === 1 && failures-- > 0) return response.writeHead(503).end();
-    if (layer >= 0) sent.push(layer);
-    return response.end(blob(current, id));
-  }).listen(0, '127.0.0.1');
-  await once(registry, 'listening');
-  let count = 0;
-  const fetched = async (tag) => {
-    [current, sent] = [tag, []];
-    const folder = dir.file(`to-${count++}`);
-    mkdirSync(folder);
-    const source = `docker://127.0.0.1:${registry.address().port}/a`;
-    await (await inspectImage({}, { source, architecture: architectureOf(), folder })).copy();
-    return {
-      layers: [...new Set(sent)].toSorted(),
-      index: readFileSync(`${folder}/oci/index.json`, 'utf8'),
+it(
+  'an image download retries a 503, and fetches only the missing layers',
+  needs('skopeo'),
+  async () => {
+    using dir = scratch();
+    vi.stubEnv('XDG_CACHE_HOME', dir.file('cache'));
+    onTestFinished(() => void vi.unstubAllEnvs());
+    for (const tag of ['1', '2']) await buildImage(dir.file(tag), { layers: [{ version: tag }] });
+    const blob = (tag, digest) =>
+      readFileSync(dir.file(`${tag}/blobs/${digest.replace(':', '/')}`));
+    const indexOf = (tag) => JSON.parse(readFileSync(dir.file(`${tag}/index.json`))).manifests[0];
+    let [current, failures, sent] = ['1', 1, []];
+    await using registry = createServer(({ url }, response) => {
+      const { digest, mediaType } = indexOf(current);
+      const id = url.split('/').at(-1);
+      if (url.includes('/manifests/'))
+        return response.setHeader('content-type', mediaType).end(blob(current, digest));
+      if (id === '') return response.end('{}');
+      const layer = JSON.parse(blob(current, digest)).layers.findIndex((one) => one.digest === id);
+      if (layer === 1 && failures-- > 0) return response.writeHead(503).end();
+      if (layer >= 0) sent.push(layer);
+      return response.end(blob(current, id));
+    }).listen(0, '127.0.0.1');
+    await once(registry, 'listening');
+    let count = 0;
+    const fetched = async (tag) => {
+      [current, sent] = [tag, []];
+      const folder = dir.file(`to-${count++}`);
+      mkdirSync(folder);
+      const source = `docker://127.0.0.1:${registry.address().port}/a`;
+      await (await inspectImage({}, { source, architecture: architectureOf(), folder })).copy();
+      return {
+        layers: [...new Set(sent)].toSorted(),
+        index: readFileSync(`${folder}/oci/index.json`, 'utf8'),
+      };
     };
-  };
-  const first = await fetched('1');
-  expect([first.layers, failures]).toEqual([[0, 1], -1]);
-  expect((await fetched('2')).layers).toEqual([1]);
-  expect(await fetched('1')).toEqual({ ...first, layers: [] });
-  const cache = dir.file('cache/mycelium-mesh/layers');
-  for (const name of readdirSync(cache)) writeFileSync(`${cache}/${name}`, 'damaged');
-  expect(await fetched('1')).toEqual(first);
-});
+    const first = await fetched('1');
+    expect([first.layers, failures]).toEqual([[0, 1], -1]);
+    expect((await fetched('2')).layers).toEqual([1]);
+    expect(await fetched('1')).toEqual({ ...first, layers: [] });
+    const cache = dir.file('cache/mycelium-mesh/layers');
+    for (const name of readdirSync(cache)) writeFileSync(`${cache}/${name}`, 'damaged');
+    expect(await fetched('1')).toEqual(first);
+  },
+);

@@ -60,7 +60,10 @@ describe('an imported archive', () => {
     [['dump.sql'], ['db'], ['dump.sql'], ['warning']],
     [['data/db'], [], ['data'], ['warning']],
     [['package.json'], [], ['package.json'], []],
-  ])('with %j replaces %j by %j', async ([paths, current, names, events]) => {
-    expect(await check(paths, current)).toEqual({ names, events });
-  });
+  ])(
+    'with the paths %j replaces the entries %j with %j',
+    async ([paths, current, names, events]) => {
+      expect(await check(paths, current)).toEqual({ names, events });
+    },
+  );
 });

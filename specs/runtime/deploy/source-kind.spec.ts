@@ -8,12 +8,15 @@ it.each([
   [['oci-layout', 'index.json', 'mesh.json'], undefined, 'oci-archive'],
   [['oci-layout', 'manifest.json'], undefined, 'docker-archive'],
   [['index.json', 'public/manifest.json', 'manifest.json5', 'oci-layouts'], undefined, undefined],
-])('takes %j for %s in a folder, and for %s in an archive', (names, inFolder, inArchive) => {
-  using dir = scratch();
-  put(dir.file('app'), Object.fromEntries(names.map((name) => [name, ''])));
-  execFileSync('tar', ['-cf', dir.file('app.tar'), '-C', dir.file('app'), '.']);
-  expect(['app', 'app.tar'].map((name) => imageTransport(dir.file(name)))).toEqual([
-    inFolder,
-    inArchive,
-  ]);
-});
+])(
+  'imageTransport detects %j as %s in a directory, and as %s in an archive',
+  (names, inFolder, inArchive) => {
+    using dir = scratch();
+    put(dir.file('app'), Object.fromEntries(names.map((name) => [name, ''])));
+    execFileSync('tar', ['-cf', dir.file('app.tar'), '-C', dir.file('app'), '.']);
+    expect(['app', 'app.tar'].map((name) => imageTransport(dir.file(name)))).toEqual([
+      inFolder,
+      inArchive,
+    ]);
+  },
+);

@@ -6,7 +6,7 @@ import { put, scratch } from '../../support/scratch.ts';
 import { errorWith } from '../../support/thrown-code.ts';
 
 describe('publishProject', () => {
-  it('takes from a compose file only the secrets that are not set yet', async () => {
+  it('imports from a compose file only the secrets that are not set yet', async () => {
     using dir = scratch();
     put(dir.path, { 'c.yaml': 'services: { b: { environment: { KEY: new, TOKEN: new } } }' });
     const text = `[apps.a]\nsource = "${'a'.repeat(64)}"\nsecrets = ["KEY", "TOKEN"]\nsecretsFrom = "c.yaml#b"`;
@@ -20,7 +20,7 @@ describe('publishProject', () => {
     ['/absent', 'source = "absent"'],
     ['apps.toml: data: ', 'source = ".", command = "true", data = "yes"'],
     [/data.* signed/, `source = "${'a'.repeat(64)}", data = true`],
-  ])('packs nothing where a later app is refused with: %s', async (message, fields) => {
+  ])('packs nothing if a later app is refused with %s', async (message, fields) => {
     using dir = scratch();
     const project = parseProject(
       `[apps]\na = { source = ".", command = "true" }\nb = { ${fields} }`,

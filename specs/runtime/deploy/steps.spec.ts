@@ -24,20 +24,20 @@ const MESH = {
 const steps = (...apps) => stepsOf(parseProject(`[apps]\n${apps.join('\n')}`, ''), MESH);
 
 describe('stepsOf', () => {
-  it('leaves an app alone whose files somebody else has packed', () => {
+  it('plans no change if the same files were packed with another key', () => {
     expect(steps('shop = { source = "again", hosts = ["x.example"], env.A = 1 }')).toMatchObject([
       { changes: [], request: { digest: 'one' } },
     ]);
   });
 
-  it('names each change, and no value of a variable', () => {
+  it('lists each change without printing the values of variables', () => {
     const [{ changes }] = steps('shop = { source = "two", instances = 2, env.B = "x" }');
     expect(changes.join(', ')).toBe(
       'change files, version 1.0.0 → 2.0.0, change data, instances 1 → 2, remove host x.example, add variable B, remove variable A',
     );
   });
 
-  it('puts an app after those that it needs, and after the one whose host it takes', () => {
+  it('orders an app after its dependencies, and after the app whose host it takes over', () => {
     const all = steps(
       'web = { source = "w", after = ["db"], hosts = ["x.example"] }',
       'shop.source = "one"',

@@ -45,29 +45,29 @@ function responseOf(texts: readonly string[], authority = authorityOf()) {
 }
 
 describe('checkHistory', () => {
-  it('takes a chain in which each transition is of its manifest and of the one before', () => {
+  it('accepts a chain in which each transition hashes its manifest and its predecessor', () => {
     expect(() => checkHistory(responseOf(['a', 'b', 'c']))).not.toThrow();
   });
 
   it.each([
     ['a manifest was replaced', (one) => one.manifests[0]?.fill(1)],
-    ['two were swapped', (one) => (one.manifests = one.manifests.toReversed())],
+    ['two manifests were swapped', (one) => (one.manifests = one.manifests.toReversed())],
     ['a transition is missing', (one) => one.transitionHashes.pop()],
-    ['the first was cut off', (one) => [one.manifests.shift(), one.transitionHashes.shift()]],
-    ['there is none', (one) => (one.manifests = one.transitionHashes = [])],
-  ])('refuses a history of which %s', (_, tamper) => {
+    ['the first entry was removed', (one) => [one.manifests.shift(), one.transitionHashes.shift()]],
+    ['there are no entries', (one) => (one.manifests = one.transitionHashes = [])],
+  ])('refuses a history in which %s', (_, tamper) => {
     const response = responseOf(['a', 'b', 'c']);
     tamper(response);
     expect(() => checkHistory(response)).toThrow(/different numbers|does not match/);
   });
 });
 
-describe('checkHistory, against what was kept earlier,', () => {
+describe('checkHistory with a saved history', () => {
   const ids = responseOf(['a', 'b', 'c']).transitionHashes.map((id) =>
     Buffer.from(id).toString('hex'),
   );
 
-  it('takes one that goes on from it, and refuses one that is older or another', () => {
+  it('accepts an extension, and refuses an older or diverging history', () => {
     expect(() => checkHistory(responseOf(['a', 'b', 'c']), ids.slice(0, 2))).not.toThrow();
     expect(() => checkHistory(responseOf(['a', 'b']), ids)).toThrow(ids[2]);
     expect(() => checkHistory(responseOf(['a', 'x', 'c']), ids)).toThrow(ids[1]);
@@ -75,7 +75,7 @@ describe('checkHistory, against what was kept earlier,', () => {
 });
 
 describe('checkManifest', () => {
-  it('takes the expected one in force, and says of another whether it was ever set', () => {
+  it('accepts the active manifest, and reports whether a different one was ever active', () => {
     const response = responseOf(['a', 'b']);
     expect(() => checkManifest(response, Buffer.from('b'))).not.toThrow();
     expect(() => checkManifest(response, Buffer.from('a'))).toThrow('generation 1');
@@ -84,7 +84,7 @@ describe('checkManifest', () => {
 });
 
 describe('checkAuthority', () => {
-  it('takes certificates of the profile that their own keys signed', () => {
+  it('accepts only self-signed CA certificates that match the profile', () => {
     const response = responseOf(['a']);
     expect(() => checkAuthority(response)).not.toThrow();
     const other = { ...response, rootCaCert: response.meshCaCert };
@@ -97,7 +97,7 @@ describe('checkAuthority', () => {
 });
 
 describe('checkRoot', () => {
-  it('takes any root the first time, and the same key from then on', () => {
+  it('accepts any root on first use, and only the same key afterwards', () => {
     using folder = scratch();
     const authority = authorityOf();
     const path = folder.file('root-ca.pem');
@@ -110,8 +110,8 @@ describe('checkRoot', () => {
   });
 });
 
-describe('checked', () => {
-  it('makes a finding of what is thrown', async () => {
+describe('runCheck', () => {
+  it('turns a thrown error into a failed check', async () => {
     expect(await runCheck('root', () => undefined)).toEqual({ name: 'root', ok: true });
     const error = coordinatorError('MESH_ERR_COORDINATOR_NOT_AUTHORISED', 'It has no policy.');
     expect(await runCheck('evidence', () => Promise.reject(error))).toEqual({

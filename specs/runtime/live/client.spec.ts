@@ -51,7 +51,7 @@ describe('connect', () => {
     expect(late.seen).toMatchObject([last]);
   });
 
-  it('applies events once and in order while requests and answers are lost', async () => {
+  it('applies events once and in order even if requests and responses are lost', async () => {
     await using rooms = await startRooms();
     const faults = [503, 'answer', 0, 429, 0, 408, 0, 'request', 0, 'answer'];
     const ref = connect('/1?user=ann', {
@@ -78,7 +78,7 @@ describe('connect', () => {
     expect(fetch).toHaveBeenCalledTimes(2);
   });
 
-  it('says that the outcome is unknown if the actor is paused, and the event stays queued', async () => {
+  it('reports an unknown outcome if the actor is paused, and the event stays queued', async () => {
     await using rooms = await startRooms();
     await rooms.post(1, add(1));
     await rooms.tree.cluster.pause('room/1');
@@ -90,7 +90,7 @@ describe('connect', () => {
     await until(async () => (await rooms.tree.read('room/1')).context.list.length === 2);
   });
 
-  it('repeats a silent request, gives up after a minute, and limits its queue', async () => {
+  it('retries an unanswered request, gives up after a minute, and limits its queue', async () => {
     fakeTimers();
     const fetch = vi.fn(hang);
     const ref = connect('/1', { fetch });

@@ -54,7 +54,7 @@ describe('expose', () => {
     expect(await rooms.tree.read('room/1')).toBeUndefined();
   });
 
-  it("takes any Standard Schema, and sends the schema's output", async () => {
+  it("accepts any Standard Schema, and sends the schema's output", async () => {
     const issue = { message: 'Too low.', path: [{ key: 'n', input: 'private' }] };
     const validate = async ({ n }) => (n > 0 ? { value: { n: n * 2 } } : { issues: [issue] });
     await using rooms = await startRooms({ events: { add: { '~standard': { validate } } } });
@@ -70,7 +70,7 @@ describe('expose', () => {
     expect(context.list).toEqual([{ ...add(1), user: 'ann' }]);
   });
 
-  it('gives a repeated key the first outcome, and keeps it apart from ids of the server', async () => {
+  it('returns the first outcome for a repeated idempotency key, separately from server-side IDs', async () => {
     await using rooms = await startRooms();
     await rooms.tree.sendDurably('room/1', add(0), { id: 'same' });
     const responses = await Promise.all(
@@ -83,7 +83,7 @@ describe('expose', () => {
     expect((await rooms.tree.read('room/1')).context.list.map(({ n }) => n)).toEqual([0, 1, 2]);
   });
 
-  it('reports a guard that says no, a crash, a finished actor and a stopped tree', async () => {
+  it('reports an event that a guard blocks, a crash, a finished actor and a stopped tree', async () => {
     await using rooms = await startRooms();
     expect(await rooms.post(1, { type: 'end' })).toMatchObject({ status: 200, isHandled: false });
     const crashed = await rooms.post(1, { type: 'boom' });
@@ -135,7 +135,7 @@ describe('expose', () => {
     expect(shown).toEqual([1, 2, 0].map((n) => [undefined, n]));
   });
 
-  it('ends only the stream of a user whose view fails, and logs why', async () => {
+  it('closes only the stream of a user whose view fails, and logs why', async () => {
     const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {});
     const view = ({ list }, user) => ({ list, odd: user === 'bob' && list.length > 0 ? 1n : 1 });
     await using rooms = await startRooms({ view });
@@ -150,7 +150,7 @@ describe('expose', () => {
     expect(ann.seen.map(({ connection }) => connection)).not.toContain('offline');
   });
 
-  it('skips a client that does not read, and later sends it one difference', async () => {
+  it('skips a slow client, and later sends it one combined diff', async () => {
     await using rooms = await startRooms();
     const slow = (await rooms.request('/1?user=ann')).body.getReader();
     const quick = rooms.follow('/1?user=bob');
@@ -164,7 +164,7 @@ describe('expose', () => {
     ]);
   });
 
-  it('sends heartbeats, and ends a stream within five minutes', async () => {
+  it('sends heartbeats, and closes a stream within five minutes', async () => {
     await using rooms = await startRooms();
     vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval', 'performance'] });
     const reader = (await rooms.request('/1?user=ann')).body.getReader();
@@ -211,7 +211,7 @@ describe('expose', () => {
 });
 
 describe('keyed', () => {
-  it("gives each field to the supervisor's options or to the template", () => {
+  it("assigns each field to the supervisor's options or to the child template", () => {
     const [logic, resume] = [listMachine, { from: 'snapshot', history: 5 }];
     expect(keyed({ id: 'a', logic, keepIdleMs: 7, shutdown: 9, resume })).toEqual({
       id: 'a',

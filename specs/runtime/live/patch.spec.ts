@@ -18,7 +18,7 @@ const { value } = fc.letrec((tie) => ({
 }));
 
 describe('diff', () => {
-  it('gives changes that turn the JSON of one value into the JSON of another', () => {
+  it('returns changes that turn the JSON of one value into the JSON of another', () => {
     const property = fc.property(value, value, (a, b) => {
       const [before, after] = [{ view: a }, { view: b }];
       for (const next of [after, reusing(before, after)]) {
@@ -50,7 +50,7 @@ it('`reusing` and `apply` keep the identity of unchanged parts', () => {
   }
 });
 
-it('`changeAlike` holds only for pairs that have the same changes', () => {
+it('`changeAlike` is true only for pairs that have the same changes', () => {
   const toJSON = function () {
     return [this.a + this.b];
   };

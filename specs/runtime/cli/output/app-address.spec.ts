@@ -24,17 +24,17 @@ describe('addressIn', () => {
     ['a failed renewal', 443, UNTIL, 'refused', 'https://shop.test/api'],
     ['another port', 8443, UNTIL, null, 'https://shop.test:8443/api'],
     ['no certificate', 443, null, 'no file', 'http://shop.test:8080/api'],
-  ])('tells the address of an app with %s', (_, httpsPort, validUntil, problem, address) => {
+  ])('returns the URL of an app with %s', (_, httpsPort, validUntil, problem, address) => {
     expect(addressIn({ edgeUrl, httpsPort }, statusOf(validUntil, problem))).toBe(address);
   });
 
-  it('says that a certificate is still being ordered', () => {
+  it('notes that the certificate is still being requested', () => {
     expect(addressIn({ edgeUrl, httpsPort: 443 }, statusOf(null, null))).toBe(
       'https://shop.test/api once it has its certificate: see mesh status shop',
     );
   });
 
-  it('is by HTTP where nothing is set up for HTTPS', () => {
+  it('returns an HTTP URL if HTTPS is not configured', () => {
     const { certificates: _, ...status } = statusOf(null, null);
     expect(addressIn({ edgeUrl }, status)).toBe('http://shop.test:8080/api');
     expect(addressIn({ edgeUrl, httpPort: 80 }, status)).toBe('http://shop.test/api');
@@ -42,7 +42,7 @@ describe('addressIn', () => {
 });
 
 describe('otherHosts', () => {
-  it('are those beside the first that is no wildcard', () => {
+  it('returns all hosts except the first non-wildcard host', () => {
     const hosts = ['*.shop.test', 'shop.test', 'a.test'].map((host) => ({ host, path: '/' }));
     expect(otherHosts({ hosts: [...hosts, { host: 'b.test', path: '/api' }] })).toEqual([
       '*.shop.test',
@@ -57,7 +57,7 @@ describe('addressLines', () => {
   const plain = (hosts) => ({ ...statusOf(null, null), plan: { hosts }, certificates: undefined });
   const shop = { host: 'shop.test', path: '/' };
 
-  it('says that a host is reached by nobody while the mesh listens on its machine only', () => {
+  it('warns that a host is unreachable while the mesh listens only on localhost', () => {
     const [local, others] = addressLines({ edgeUrl }, plain([shop]), false);
     expect(local).toBe('On this server it answers at http://shop.localhost:8080/');
     expect(others).toMatch(/listens on localhost only.*shop\.test.*--listen :80/);
@@ -66,12 +66,12 @@ describe('addressLines', () => {
     ]);
   });
 
-  it('says over SSH that an address is one of the server', () => {
+  it('adds a hint about --host when the command runs over SSH', () => {
     expect(addressLines({ edgeUrl }, plain(undefined), false)).toHaveLength(1);
     expect(addressLines({ edgeUrl }, plain(undefined), true)[1]).toContain('--host');
   });
 
-  it('says why there is no certificate', () => {
+  it('explains why there is no certificate', () => {
     const info = { edgeUrl, httpPort: 80, httpsPort: 443 };
     const [, why] = addressLines(info, statusOf(null, 'the authority refused'), false);
     expect(why).toContain('no HTTPS certificate yet: the authority refused.');
@@ -80,13 +80,18 @@ describe('addressLines', () => {
 
 describe('nameWarning', () => {
   it.each([
-    ['leads here', ['198.51.100.7'], ['127.0.0.1', '198.51.100.7'], undefined],
-    ['leads to a router in front', ['198.51.100.7'], ['127.0.0.1', '10.0.0.5'], undefined],
-    ['leads to another machine', ['198.51.100.7'], ['10.0.0.5', '203.0.113.4'], /203\.0\.113\.4/],
-    ['leads into another network', ['192.168.1.9'], ['10.0.0.5'], /10\.0\.0\.5/],
-    ['leads to IPv6 of another one', ['2001:db8::1'], ['2001:db8::2', 'fe80::1'], /2001:db8::2/],
-    ['was not found in time', [], ['203.0.113.4'], undefined],
-  ])('judges a name that %s', (_, found, own, warning) => {
+    ['resolves to this server', ['198.51.100.7'], ['127.0.0.1', '198.51.100.7'], undefined],
+    ['resolves to a NAT router', ['198.51.100.7'], ['127.0.0.1', '10.0.0.5'], undefined],
+    ['resolves to another server', ['198.51.100.7'], ['10.0.0.5', '203.0.113.4'], /203\.0\.113\.4/],
+    ['resolves to another private network', ['192.168.1.9'], ['10.0.0.5'], /10\.0\.0\.5/],
+    [
+      'resolves to the IPv6 address of another server',
+      ['2001:db8::1'],
+      ['2001:db8::2', 'fe80::1'],
+      /2001:db8::2/,
+    ],
+    ['was not resolved in time', [], ['203.0.113.4'], undefined],
+  ])('decides whether to warn about a host name that %s', (_, found, own, warning) => {
     const output = nameWarning('shop.test', found, own);
     if (warning === undefined) expect(output).toBeUndefined();
     else expect(output).toMatch(warning);

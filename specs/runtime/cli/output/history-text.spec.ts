@@ -6,7 +6,7 @@ const request = { app: 'shop', digest: DIGEST_1, min: 1, max: 1 };
 const row = (generation, over) => ({ ...deploymentOf(request, generation, 'succeeded'), ...over });
 
 describe('formatHistory', () => {
-  it('has a row for each deployment, and why one did not succeed', () => {
+  it('prints a row for each deployment, with the reason for a failure', () => {
     const origin = {
       by: 'ci',
       onBehalfOf: 'mona@github',
@@ -36,7 +36,7 @@ describe('formatHistory', () => {
     ]);
   });
 
-  it('fits 100 columns, whatever people write', () => {
+  it('fits in 100 columns, even with long versions, authors and messages', () => {
     const long = 'Say more\n\tthan fits 💥 '.repeat(20);
     const text = formatHistory(
       [
@@ -54,7 +54,7 @@ describe('formatHistory', () => {
 });
 
 describe('formatServing', () => {
-  it('says who deployed what serves, and what was changed since', () => {
+  it('shows who deployed the serving version, and the changes since then', () => {
     const version = {
       changes: [{ kind: 'version', from: null }],
       origin: { by: 'alice', commit: 'c0ffee1' },

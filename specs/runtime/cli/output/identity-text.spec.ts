@@ -23,7 +23,7 @@ describe('an instance that serves an earlier certificate', () => {
     served,
   };
 
-  it('is shown with the time that this one has left', () => {
+  it('is shown with the remaining lifetime of that certificate', () => {
     expect(formatIdentity({ identity }, 0)).toMatch(/^workload\/shop, serves an old one, 1h/);
     expect(formatCertificate({ identity }, 7_200_000)).toBe('expired (old)');
   });
@@ -37,7 +37,7 @@ describe('formatIdentity', () => {
     [{ spiffeId, notAfter, state: 'valid' }, 'workload/hello, 23h 50m'],
     [{ spiffeId, notAfter, state: 'renewing' }, 'workload/hello, 23h 50m, renewing'],
     [{ spiffeId, notAfter, state: 'expired' }, 'workload/hello, expired'],
-  ])('says of %j: %s', (identity, text) => {
+  ])('formats %j as %s', (identity, text) => {
     expect(formatIdentity(rowWith(identity), NOW_MS)).toBe(text);
   });
 });
@@ -48,13 +48,13 @@ describe('formatCertificate', () => {
     [{ spiffeId: null, notAfter: null, state: 'obtaining' }, 'obtaining'],
     [{ spiffeId, notAfter, state: 'renewing' }, '23h 50m'],
     [{ spiffeId, notAfter, state: 'expired' }, 'expired'],
-  ])('says of %j: %s', (identity, text) => {
+  ])('formats %j as %s', (identity, text) => {
     expect(formatCertificate(rowWith(identity), NOW_MS)).toBe(text);
   });
 });
 
 describe('hasIdentities', () => {
-  it('is so where one instance has a certificate, or is to have one', () => {
+  it('is true if any instance has or has requested a certificate', () => {
     expect(hasIdentities([plain])).toBe(false);
     const refused = { spiffeId: null, notAfter: null, state: 'refused' } as const;
     expect(hasIdentities([plain, rowWith(refused)])).toBe(true);

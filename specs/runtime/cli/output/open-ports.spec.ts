@@ -9,7 +9,7 @@ describe('noteOpenPorts', () => {
     ['active', 1],
     ['retired', 0],
   ])(
-    'of an instance that is %s and listens on all interfaces prints %i lines',
+    'for an instance that is %s and listens on all interfaces, prints %i lines',
     async (role, count) => {
       await using server = createServer().listen(0, '0.0.0.0');
       const child = spawn('/bin/cat', { env: { MESH_INSTANCE: 'shop-1' } });

@@ -8,7 +8,7 @@ const CONTROL = '\u001B]0;title\u0007\u009B2J';
 const ESCAPED = String.raw`\u001b]0;title\u0007\u009b2J`;
 
 describe('Output', () => {
-  it.each(['true', 'false'])('lets no text steer the terminal, with json: %s', async (json) => {
+  it.each(['true', 'false'])('escapes terminal control characters (json: %s)', async (json) => {
     const { code, stdout, stderr } = await runScript(`
       import { Output } from ${JSON.stringify(OUTPUT)};
       const text = ${JSON.stringify(CONTROL)};
@@ -27,7 +27,7 @@ describe('Output', () => {
 });
 
 describe('asCoded', () => {
-  it('takes an error without a code of ours for a defect', () => {
+  it('turns an error without a mesh code into MESH_ERR_CLI_DEFECT', () => {
     expect(asCoded(new TypeError('x is not a function'))).toMatchObject({
       code: 'MESH_ERR_CLI_DEFECT',
       message: expect.stringContaining('x is not a function'),
@@ -42,7 +42,7 @@ describe('asCoded', () => {
     expect(asCoded('thrown text').message).toContain('thrown text');
   });
 
-  it('leaves an error with one as it is', () => {
+  it('leaves a coded error unchanged', () => {
     const error = CodedError.fromJSON({ code: 'MESH_ERR_CLI_USAGE', message: 'No.', hint: 'Yes.' });
     expect(asCoded(error)).toBe(error);
     expect(asCoded(error.toJSON())).toMatchObject({ code: 'MESH_ERR_CLI_USAGE', message: 'No.' });
@@ -50,7 +50,7 @@ describe('asCoded', () => {
 });
 
 describe('CodedError', () => {
-  it('has a code for what lost its own on the way', () => {
+  it('falls back to MESH_ERR_KERNEL_UNKNOWN for JSON without a code', () => {
     expect(CodedError.fromJSON({ message: 'Half of it.' }).code).toBe('MESH_ERR_KERNEL_UNKNOWN');
     expect(CodedError.fromJSON(null).code).toBe('MESH_ERR_KERNEL_UNKNOWN');
   });

@@ -19,16 +19,21 @@ describe('throwWithPort', () => {
     ['127.0.0.1', us],
     ['0.0.0.0', us],
     ['127.0.0.2', {}],
-  ])('names a listener on %s only if it is in the way', async (host, holder) => {
-    await using server = createServer().listen(0, host);
-    await once(server, 'listening');
-    const { port } = server.address() as AddressInfo;
-    const error = thrownBy(() => throwWithPort(refused(port, 'EADDRINUSE')));
-    expect(error).toEqual(errorWith('MESH_ERR_EDGE_LISTEN', String(holder.pid ?? 'another user')));
-    expect(error.details).toEqual({ host: '127.0.0.1', port, reason: 'EADDRINUSE', ...holder });
-  });
+  ])(
+    'names the process that listens on %s only if it causes the conflict',
+    async (host, holder) => {
+      await using server = createServer().listen(0, host);
+      await once(server, 'listening');
+      const { port } = server.address() as AddressInfo;
+      const error = thrownBy(() => throwWithPort(refused(port, 'EADDRINUSE')));
+      expect(error).toEqual(
+        errorWith('MESH_ERR_EDGE_LISTEN', String(holder.pid ?? 'another user')),
+      );
+      expect(error.details).toEqual({ host: '127.0.0.1', port, reason: 'EADDRINUSE', ...holder });
+    },
+  );
 
-  it('says how a user gets a low port', () => {
+  it('explains how a non-root user can bind a privileged port', () => {
     expect(() => throwWithPort(refused(80, 'EACCES'))).toThrow(
       expect.objectContaining({
         code: 'MESH_ERR_EDGE_LISTEN',
@@ -39,7 +44,7 @@ describe('throwWithPort', () => {
     );
   });
 
-  it('says that an address is not one of this machine', () => {
+  it('suggests --listen if the address does not belong to this server', () => {
     expect(() => throwWithPort(refused(80, 'EADDRNOTAVAIL'))).toThrow(
       expect.objectContaining({
         code: 'MESH_ERR_EDGE_LISTEN',
@@ -49,7 +54,7 @@ describe('throwWithPort', () => {
     );
   });
 
-  it('leaves other errors as they are', () => {
+  it('rethrows other errors unchanged', () => {
     const error = new Error('Another.', { cause: new Error('Its cause.') });
     expect(() => throwWithPort(error)).toThrow(error);
   });

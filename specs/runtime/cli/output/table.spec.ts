@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { table } from '../../../../runtime/cli/output/table.ts';
 
 describe('table', () => {
-  it('aligns columns, whatever colours are in them, and keeps a row on its line', () => {
+  it('aligns columns despite colour codes, and prints each row on one line', () => {
     const rows = [
       ['shop', '\u001B[32mserving\u001B[39m', 3],
       ['blog', 'failed', 'exit code 1\nsee logs'],

@@ -30,7 +30,7 @@ describe('parseCommandLine', () => {
       ['config:set', 'shop', 'A=1'],
       ['env', 'set', '--', 'shop', 'A=1'],
     ],
-  ])('writes %j with the same meaning', (args, written) => {
+  ])('rewrites %j without changing its meaning', (args, written) => {
     const line = parseCommandLine(args, CLI);
     expect(line?.with(line.operands, {})).toEqual(written);
     const again = parseCommandLine(written, CLI);
@@ -41,7 +41,7 @@ describe('parseCommandLine', () => {
     ]);
   });
 
-  it('finds the files that it names, and writes others in their place', () => {
+  it('finds file arguments, and substitutes their remote paths', () => {
     const line = parseCommandLine(['trust', 'add', 'alice.pub', '--app', 'shop'], CLI);
     expect(line?.files).toEqual([{ path: 'alice.pub', at: 0 }]);
     expect(line?.with(['/there/alice.pub'], { app: undefined })).toEqual([
@@ -57,7 +57,7 @@ describe('parseCommandLine', () => {
     expect(secret?.files).toEqual([{ path: 'key.pem', at: 'fromFile' }]);
   });
 
-  it('leaves to the other machine what is unknown here, or asks for help', () => {
+  it('returns undefined for unknown commands and for help, so that the server handles them', () => {
     for (const args of [['fly'], ['ps', '--unheard-of'], ['run'], ['--version'], ['run', '--help']])
       expect(parseCommandLine(args, CLI)).toBeUndefined();
   });

@@ -25,7 +25,7 @@ describe('mesh --host', () => {
   const run = (...args: string[]): Promise<MeshRun> =>
     mesh(['--host', ...args], { cwd: folder.path, env: { PATH: `${folder.path}:/nowhere` } });
 
-  it('passes arguments, output and exit code on as they are', async () => {
+  it('forwards arguments, output and the exit code unchanged', async () => {
     put('ssh', SSH);
     put('mesh', REMOTE_MESH);
     const args = ['env', 'set', 'shop', "A=it's $HOME; `id`", '', '--json', 'a\nb', '*'];
@@ -43,7 +43,7 @@ describe('mesh --host', () => {
     expect(stdout).toBe('<node><drain><--json><--><server>');
   });
 
-  it('says what is missing', async () => {
+  it('reports a missing `ssh`, a failed connection and a missing remote `mesh`', async () => {
     const missing = async (...args: string[]) => {
       const { exitCode, stderr } = await run(...args);
       expect([exitCode, stderr]).toEqual([
@@ -58,7 +58,7 @@ describe('mesh --host', () => {
     expect(await missing('root@alpha', 'ps')).toMatch(/`mesh`.*not found on root@alpha/);
   });
 
-  it('takes no option of ssh for a host', async () => {
+  it('refuses a missing host or command, and an ssh option in place of the host', async () => {
     put('ssh', SSH);
     for (const args of [[], ['root@alpha'], ['-oProxyCommand=id', 'ps']])
       expect(await run(...args)).toMatchObject({ exitCode: EXIT.usage, stdout: '' });

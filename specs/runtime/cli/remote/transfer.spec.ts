@@ -50,7 +50,7 @@ function bytesOf(seed: number, length: number): Buffer {
   return Buffer.from(Uint8Array.from({ length }, () => next() * 256));
 }
 
-describe('a file that is sent', () => {
+describe('a file transfer', () => {
   const folder = scratchPerSpec();
 
   /** Both sides over two streams; how many bytes were sent. */
@@ -94,7 +94,7 @@ describe('a file that is sent', () => {
     return { sent, received, copy, sentBytes: sender.sentBytes };
   }
 
-  it('arrives as it is, whatever is known there', async () => {
+  it('delivers identical bytes, whichever older version the receiver has', async () => {
     await fc.assert(
       fc.asyncProperty(
         fc.nat(120_000),
@@ -121,7 +121,7 @@ describe('a file that is sent', () => {
     );
   });
 
-  it('costs a fraction where some bytes of it have changed', async () => {
+  it('sends only a fraction of a file in which a few bytes have changed', async () => {
     const before = bytesOf(1, 1_500_000);
     await writeFile(folder.file('before'), before);
     const content = Buffer.concat([
@@ -134,7 +134,7 @@ describe('a file that is sent', () => {
     expect(sentBytes).toBeLessThan(80_000);
   });
 
-  it('is never taken for whole after a cut or a changed byte', async () => {
+  it('never accepts a wrong copy after a truncation or a corrupted byte', async () => {
     const content = bytesOf(2, 90_000);
     await writeFile(folder.file('before'), content.subarray(40_000));
     const fault = fc.record({
@@ -154,7 +154,7 @@ describe('a file that is sent', () => {
     );
   });
 
-  it('is known by its SHA-256', async () => {
+  it('identifies a file by its SHA-256', async () => {
     await writeFile(folder.file('abc'), 'abc');
     expect(await digestOf(folder.file('abc'))).toBe(
       'ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad',
@@ -178,7 +178,7 @@ describe('Channel', () => {
     }
   };
 
-  it('refuses with a code whatever is no message', async () => {
+  it('rejects malformed frames with a coded error', async () => {
     const magic = Buffer.from('\nmesh-receive 1\n');
     const frames = fc.array(
       fc.tuple(fc.constantFrom('j', 'b', 'z', '.', 'x'), fc.nat(40), fc.uint8Array()),
@@ -195,13 +195,13 @@ describe('Channel', () => {
     );
   });
 
-  it('skips what a shell prints first, and says so where nobody greets', async () => {
+  it('skips a shell banner, and fails if no greeting follows', async () => {
     expect(await read(over(Buffer.from('Welcome!\nmesh-rec\nmesh-receive 1\n')))).toBe('the end');
     const other = read(over(Buffer.alloc(100_000, 'Welcome!\n')));
     await expect(other).rejects.toThrow(errorWith('MESH_ERR_CLI_TRANSFER', '`mesh`'));
   });
 
-  it('gives up on somebody who says nothing', async () => {
+  it('times out if the peer sends nothing', async () => {
     using channel = new Channel(new PassThrough(), new PassThrough(), {
       peer: 'somebody',
       idleTimeoutMs: 20,
@@ -211,7 +211,7 @@ describe('Channel', () => {
     );
   });
 
-  it('hands on the error of the other side with its code', async () => {
+  it("rethrows the peer's error with its code", async () => {
     const [remote, local] = [new PassThrough(), new PassThrough()];
     using one = new Channel(local, remote, { peer: 'a' });
     using other = new Channel(remote, local, { peer: 'b' });

@@ -20,7 +20,7 @@ describe('meshArgumentsOf', () => {
     expect(given('/new/node /new/main.js up --home /h', { PATH: '/usr/bin' })).toBe(before);
   });
 
-  it('differs by an option, and by a variable of the mesh', () => {
+  it('changes if an option or a MESH_ variable changes', () => {
     expect(given('/old/node /old/main.js up --home /h --admin-port 9000')).not.toBe(before);
     expect(given('/old/node /old/main.js up --home /h', { MESH_LOG: 'debug' })).not.toBe(before);
   });

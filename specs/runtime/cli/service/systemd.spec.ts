@@ -6,7 +6,7 @@ import { scratch } from '../../../support/scratch.ts';
 describe('notifyManager', () => {
   afterEach(() => void vi.unstubAllEnvs());
 
-  it('tells a service manager again that was busy', async () => {
+  it('retries the notification while systemd is busy', async () => {
     using folder = scratch();
     // As systemd-notify ends while systemd reads its units again.
     writeFileSync(

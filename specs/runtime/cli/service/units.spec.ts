@@ -28,8 +28,8 @@ const SETTINGS: ServiceSettings = {
 const linesOf = (unit: string, key: string): string[] =>
   unit.split('\n').filter((line) => line.startsWith(`${key}=`));
 
-describe('units of the service', () => {
-  it('have a socket for each address; one for all takes IPv4, too', () => {
+describe('the systemd units', () => {
+  it('have a socket for each address, and a dual-stack socket for the wildcard address', () => {
     expect(linesOf(socketUnit(SETTINGS), 'ListenStream')).toEqual([
       'ListenStream=127.0.0.1:8080',
       'ListenStream=443',
@@ -41,11 +41,11 @@ describe('units of the service', () => {
     expect(linesOf(socketUnit(SETTINGS), 'FreeBind')).toEqual(['FreeBind=yes']);
   });
 
-  it('start the service with its sockets, also when it alone is started', () => {
+  it('start the sockets whenever the service is started', () => {
     expect(linesOf(serviceUnit(SETTINGS), 'Requires')).toEqual(['Requires=mesh.socket']);
   });
 
-  it('keep each argument in one piece, whatever is in it', () => {
+  it('quote arguments that contain spaces or special characters', () => {
     const unit = serviceUnit(SETTINGS);
     expect(linesOf(unit, 'ExecStart')).toEqual([
       String.raw`ExecStart="/usr/bin/env" "up" "--name" "a \"b\" $$HOME 100%%"`,
@@ -54,7 +54,7 @@ describe('units of the service', () => {
     expect(linesOf(unit, 'User')).toEqual(['User=alice']);
   });
 
-  it('start another program after an upgrade, if they are for the same state folder', () => {
+  it('switch to the new program after an upgrade, if they use the same state directory', () => {
     const same = ['--home', '/srv/a "b"'];
     const unitOf = (...program: string[]): string =>
       serviceUnit({
@@ -68,7 +68,7 @@ describe('units of the service', () => {
     expect(withProgram(old, '/srv/a', program)).toBeNull();
   });
 
-  it('give another user a group that she may divide, beside the one of the service', () => {
+  it('delegate a cgroup slice to a non-root user', () => {
     const unit = serviceUnit(SETTINGS);
     expect(linesOf(unit, 'Slice')).toEqual(['Slice=mesh.slice']);
     expect(unit).toContain('\nRuntimeDirectory=mycelium-mesh\n');
@@ -104,7 +104,7 @@ describe('systemctl', () => {
     expect(lastErrorIn('Stopped.\n')).toBeNull();
   });
 
-  it('rejects where systemd does not run, or refuses', async () => {
+  it('rejects if systemd is not running or the command fails', async () => {
     await expect(systemctl('dance')).rejects.toMatchObject({
       code: 'MESH_ERR_CLI_SERVICE_MANAGER',
     });

@@ -10,26 +10,29 @@ it.each([
   ['run', { generation: 3, outcome: 'succeeded' }, [], 1],
   [undefined, { generation: 2, outcome: 'reverted' }, ['remove'], 0],
   [undefined, { generation: 3, outcome: 'pending' }, [], 1],
-])('with the earlier intent %s and %j, calls %j', async (intent, newest, expected, left) => {
-  const calls = [];
-  const control = {
-    run: async ({ app, digest }) => ({ app, generation: 1 + calls.push(`run ${digest}`) }),
-    async *follow(_, generation) {
-      if (generation === 2) throw new Error('It failed.');
-      yield { deployment: { outcome: 'succeeded' } };
-    },
-    status: async () => ({ plan: {}, deployments: [newest] }),
-    stopApp: async () => calls.push('stop'),
-    remove: async () => calls.push('remove'),
-    settings: async () => ({ env: {} }),
-    configure: async () => undefined,
-  };
-  const plans = new Map(intent ? [['db', { app: 'db', digest: 'old', intent }]] : []);
-  const before = { plans, settings: new Map(), manifests: new Map() };
-  const steps = [{ app: 'db', request: { app: 'db', digest: 'new' } }];
-  await expect(rollOut({ control, before }, steps)).rejects.toMatchObject({
-    code: 'MESH_ERR_CLI_PROJECT_FAILED',
-    details: { left: { length: left } },
-  });
-  expect(calls).toEqual(['run new', ...expected]);
-});
+])(
+  'the rollback of an app with the earlier intent %s and the deployment %j calls %j',
+  async (intent, newest, expected, left) => {
+    const calls = [];
+    const control = {
+      run: async ({ app, digest }) => ({ app, generation: 1 + calls.push(`run ${digest}`) }),
+      async *follow(_, generation) {
+        if (generation === 2) throw new Error('It failed.');
+        yield { deployment: { outcome: 'succeeded' } };
+      },
+      status: async () => ({ plan: {}, deployments: [newest] }),
+      stopApp: async () => calls.push('stop'),
+      remove: async () => calls.push('remove'),
+      settings: async () => ({ env: {} }),
+      configure: async () => undefined,
+    };
+    const plans = new Map(intent ? [['db', { app: 'db', digest: 'old', intent }]] : []);
+    const before = { plans, settings: new Map(), manifests: new Map() };
+    const steps = [{ app: 'db', request: { app: 'db', digest: 'new' } }];
+    await expect(rollOut({ control, before }, steps)).rejects.toMatchObject({
+      code: 'MESH_ERR_CLI_PROJECT_FAILED',
+      details: { left: { length: left } },
+    });
+    expect(calls).toEqual(['run new', ...expected]);
+  },
+);

@@ -19,7 +19,7 @@ it.each([
   ['/usr/x', false],
   ['/etcd', true],
   ['/library/x', true],
-])('turns the mount of %s into a volume: %s', (source, isVolume) => {
+])('draftProject turns the mount of %s into a volume: %s', (source, isVolume) => {
   const { volumes = [] } = appOf({ image: 'a', volumes: [`${source}:/x`] });
   expect(volumes).toEqual(isVolume ? ['/x'] : []);
 });
@@ -27,16 +27,19 @@ it.each([
 it.each([
   ['./data', true],
   ['./database', false],
-])('treats %s next to the build folder ./database as data: %s', (source, isData) => {
-  const app = appOf({ build: './database', volumes: [`${source}:/data`] });
-  expect(JSON.stringify(app).includes('"data":true')).toBe(isData);
-});
+])(
+  'draftProject treats %s next to the build directory ./database as data: %s',
+  (source, isData) => {
+    const app = appOf({ build: './database', volumes: [`${source}:/data`] });
+    expect(JSON.stringify(app).includes('"data":true')).toBe(isData);
+  },
+);
 
 it.each([
   ['gzip', ['a.example']],
   ['gz', []],
   ['gzip-auth', []],
-])('decides on the middleware %s by its own definition', (middleware, hosts) => {
+])('draftProject looks up the middleware %s by its exact name', (middleware, hosts) => {
   const labels = {
     'traefik.http.routers.a.rule': 'Host(`a.example`)',
     'traefik.http.routers.a.middlewares': middleware,
@@ -46,7 +49,7 @@ it.each([
   expect(appOf({ image: 'a', ports: ['80'], labels }).hosts).toEqual(hosts);
 });
 
-it('replaces only the whole host name of another service with its address', () => {
+it('draftProject replaces only the whole host name of another service with its address', () => {
   const environment = { HOSTS: 'db:5432,db2:5432,my-db:5432' };
   const { env } = appOf({ build: './database', environment }, { db: { image: 'postgres' } });
   expect(env.HOSTS).toBe('{address:db},db2:5432,my-db:5432');

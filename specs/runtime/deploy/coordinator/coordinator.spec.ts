@@ -77,7 +77,7 @@ describe('the owner of a Coordinator', { tags: ['slow'] }, () => {
     expect(await getManifest({ folder })).toMatchObject({ transition });
   });
 
-  it('repeats the first manifest only while exactly that manifest is active', async () => {
+  it('may set the first manifest again only while that exact manifest is active', async () => {
     const conflict = { code: 'MESH_ERR_COORDINATOR_MANIFEST_CONFLICT' };
     const owner = ownerWith(first);
     expect(await setManifest(owner)).toMatchObject({ generation: 1, shares: [] });
@@ -157,7 +157,7 @@ describe("the owner's manifest file", { tags: ['slow'] }, () => {
     expect(readFileSync(join(folder, 'verified/manifest-2.json'), 'utf8')).toContain('app-');
   });
 
-  it('follows a manifest that is set as an object, and its earlier text is kept', async () => {
+  it('is updated when a manifest is set as an object, and the old text is backed up', async () => {
     const { manifest, transition: previous } = await active();
     appendFileSync(path, '\n');
     const before = readFileSync(path, 'utf8');
@@ -184,7 +184,7 @@ describe("the owner's manifest file", { tags: ['slow'] }, () => {
     expect(await isVerified()).toBe(true);
   });
 
-  it('never takes over the change of another owner, so that verify still reports it', async () => {
+  it('never adopts the change of another owner, so that verify still reports it', async () => {
     const other = root.file('other');
     cpSync(folder, other, { recursive: true });
     await Promise.all([
@@ -249,7 +249,7 @@ describe('allowChange', () => {
 });
 
 describe('openCoordinator', { tags: ['slow'] }, () => {
-  it('completes a first run that ended before it had saved the history', async () => {
+  it('completes a first run that was interrupted before it saved the history', async () => {
     using root = scratch();
     const home = root.file('home');
     const { folder } = await initCoordinator({ home, port: 0 });

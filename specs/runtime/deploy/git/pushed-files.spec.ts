@@ -5,7 +5,7 @@ import { findLfsPointers, removeUnsafeFiles } from '../../../../runtime/deploy/g
 import { scratch } from '../../../support/scratch.ts';
 
 describe('removeUnsafeFiles', () => {
-  it('leaves nothing by which a file outside could be read, and no pipe', () => {
+  it('removes pipes, and symlinks that could expose a file outside the directory', () => {
     using folder = scratch();
     const root = folder.file('pushed');
     const at = (name: string): string => `${root}/${name}`;
@@ -36,7 +36,7 @@ describe('removeUnsafeFiles', () => {
 });
 
 describe('findLfsPointers', () => {
-  it('finds pointers of Git LFS, and follows no link', () => {
+  it('finds Git LFS pointers without following symlinks', () => {
     using folder = scratch();
     const text = 'version https://git-lfs.github.com/spec/v1\noid sha256:0\nsize 1\n';
     mkdirSync(folder.file('a'));

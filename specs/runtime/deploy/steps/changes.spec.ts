@@ -30,14 +30,17 @@ it.each([
   [3, 3, 1],
   [2, 2, 1],
   [2, 4, 1],
-])('compares %i to %i instances with 2 to 3', (min, max, changes) => {
-  for (const key of ['instances', 'processes.mail.instances']) {
-    const project = projectOf(
-      `shop = { source = "plain", ${key} = { min = ${min}, max = ${max} } }`,
-    );
-    expect(stepsOf(project, meshOf())[0].changes, key).toHaveLength(changes);
-  }
-});
+])(
+  'stepsOf compares a range of %i to %i instances with the running range of 2 to 3',
+  (min, max, changes) => {
+    for (const key of ['instances', 'processes.mail.instances']) {
+      const project = projectOf(
+        `shop = { source = "plain", ${key} = { min = ${min}, max = ${max} } }`,
+      );
+      expect(stepsOf(project, meshOf())[0].changes, key).toHaveLength(changes);
+    }
+  },
+);
 
 it.each([
   ['data', {}, ['change data']],
@@ -45,13 +48,13 @@ it.each([
   ['plain', { mail: { intent: 'stop' } }, ['start mail']],
   ['plain', { mail: { intent: 'stop', digest: 'data' } }, []],
   ['plain', { mail: { intent: 'stop', ties: { partOf: 'shop-2' } } }, []],
-])('compares the package %s with %j', (source, running, changes) => {
+])('stepsOf compares the package %s with the running apps %j', (source, running, changes) => {
   expect(stepsOf(projectOf(`shop.source = "${source}"`), meshOf(running))).toMatchObject([
     { changes },
   ]);
 });
 
-it('does not take a separate app for the process that would have its name', () => {
+it('stepsOf does not mistake a separate app for a Procfile process of the same name', () => {
   const project = projectOf('shop = { source = "plain", processes.mail.env.A = "b" }');
   expect(() => stepsOf(project, meshOf({ mail: { ties: undefined } }))).toThrow(
     errorWith('MESH_ERR_CLI_PROJECT_INVALID', 'shop-mail'),
@@ -63,14 +66,19 @@ it.each([
   ['db', { shop: [9, 1] }, true],
   ['db', { shop: [9], 'shop-mail': [1] }, true],
   ['job', { shop: [1] }, false],
-])('restarts for an address of %s from time 5 if %j started before', (source, starts, restarts) => {
-  const mesh = meshOf();
-  const statuses = Object.entries(starts).map(([app, times]) => ({
-    app,
-    plan: mesh.plans.get(app),
-    instances: times.map((ms) => ({ role: 'active', since: new Date(ms).toISOString() })),
-  }));
-  const project = projectOf(`shop = { source = "plain", after = ["db"] }\ndb.source = "${source}"`);
-  const { steps } = stepsWithDependencies(project, mesh, statuses, new Map([['db', 5]]));
-  expect(steps.at(-1).request.restart === true).toBe(restarts);
-});
+])(
+  'stepsWithDependencies compares the address time of %s with the instance start times %j',
+  (source, starts, restarts) => {
+    const mesh = meshOf();
+    const statuses = Object.entries(starts).map(([app, times]) => ({
+      app,
+      plan: mesh.plans.get(app),
+      instances: times.map((ms) => ({ role: 'active', since: new Date(ms).toISOString() })),
+    }));
+    const project = projectOf(
+      `shop = { source = "plain", after = ["db"] }\ndb.source = "${source}"`,
+    );
+    const { steps } = stepsWithDependencies(project, mesh, statuses, new Map([['db', 5]]));
+    expect(steps.at(-1).request.restart === true).toBe(restarts);
+  },
+);

@@ -34,7 +34,7 @@ describe('mesh access', needs('ssh-keygen'), () => {
     return JSON.parse(stdout).error;
   };
 
-  it('lets somebody in, changes what he may do, and lets him in no more', async () => {
+  it('adds a user, changes their role and apps, and removes them', async () => {
     const key = keyOf('id_ed25519', 'Alice.Smith@laptop');
     expect(await access('add', key, '--app', 'site')).toMatchObject({
       exitCode: EXIT.ok,
@@ -56,7 +56,7 @@ describe('mesh access', needs('ssh-keygen'), () => {
     expect(await failure('rm', 'alice-smith')).toMatchObject({ code: 'MESH_ERR_ACCESS_UNKNOWN' });
   });
 
-  it('never gives the rights of one to another of the same name', async () => {
+  it('refuses to add a user whose name or key is already taken', async () => {
     await access('add', keyOf('deploy'), '--app', 'site');
     const before = lines();
     const other = keyOf('other');
@@ -83,7 +83,7 @@ describe('mesh access', needs('ssh-keygen'), () => {
     expect(await readUsers(home())).toEqual([]);
   });
 
-  it('says whose line was changed, removed, or comes too late', async () => {
+  it('reports authorized_keys lines that are edited, missing or shadowed by an earlier line', async () => {
     for (const name of ['ann', 'ben', 'cem', 'dan']) await access('add', keyOf(name));
     const [ann, ben, , dan] = lines().split('\n');
     const open = readFileSync(folder.file('dan.pub'), 'utf8');
@@ -107,7 +107,7 @@ describe('mesh access', needs('ssh-keygen'), () => {
     expect(lines()).not.toContain('mesh:ann');
   });
 
-  it('loses nothing when several are added at once', async () => {
+  it('stores every user when several are added concurrently', async () => {
     const names = ['ann', 'ben', 'cem', 'dan', 'eve'];
     const keys = names.map((name) => keyOf(name));
     await Promise.all(keys.map((key) => access('add', key, '--app', 'site')));
@@ -115,7 +115,7 @@ describe('mesh access', needs('ssh-keygen'), () => {
     expect(lines().trim().split('\n')).toHaveLength(names.length);
   });
 
-  it('trusts keys on behalf of somebody for as long as he is there', async () => {
+  it("trusts a user's signing keys only while the user has access", async () => {
     await mesh(['keygen', 'alice'], { cwd: folder.path });
     const output = await access('add', 'alice.pub', '--app', 'site');
     expect(output.stderr).toContain('This key only signs packages.');
@@ -141,7 +141,7 @@ describe('mesh access', needs('ssh-keygen'), () => {
     expect(await distrustSigners(home(), ['alice'], null)).toEqual([]);
   });
 
-  it('refuses what is no key or no name, and lets nobody in by a damaged list', async () => {
+  it('refuses an invalid key or name, and denies access if the user list is damaged', async () => {
     writeFileSync(folder.file('note.pub'), 'hello');
     expect(await failure('add', 'note.pub')).toMatchObject({ code: 'MESH_ERR_ACCESS_KEY' });
     expect(await failure('add', '.')).toMatchObject({ code: 'MESH_ERR_ACCESS_KEY' });

@@ -37,7 +37,7 @@ const failure = (code: string, ...values: string[]) =>
 const refused = (...values: string[]) => failure('REFUSED', 'alice', ...values);
 const usage = (...values: string[]) => failure('USAGE', ...values);
 
-describe('what a person may type over SSH', () => {
+describe('the commands that a limited user may run over SSH', () => {
   it.each([
     // What most people need.
     [`mesh 'run' 'site' '${DIGEST}' '--detach'`, `run --detach -- site ${DIGEST}`],
@@ -159,14 +159,14 @@ describe('what a person may type over SSH', () => {
     expect(outcomeOf(ALICE, line)).toEqual(outcome);
   });
 
-  it('lets who may look change nothing', () => {
+  it('do not let a viewer change anything', () => {
     expect(outcomeOf(BOB, 'mesh status site')).toBe('status -- site');
     expect(outcomeOf(BOB, 'mesh restart site')).toEqual(failure('REFUSED', 'bob', 'only', 'site'));
     expect(outcomeOf(BOB, `git-upload-pack 'site'`)).toContain('REFUSED');
     expect(outcomeOf(BOB, 'mesh env ls site')).toEqual(failure('REFUSED', 'bob', 'only', 'site'));
   });
 
-  it('lets who may deploy all apps do no more than that', () => {
+  it('do not include `mesh access ls`, even for a deployer of all apps', () => {
     expect(outcomeOf(EVE, 'mesh restart anything')).toBe('restart -- anything');
     expect(outcomeOf(EVE, 'mesh access ls')).toEqual(failure('REFUSED', 'eve', '`mesh access ls`'));
   });
@@ -178,7 +178,7 @@ describe('splitShellWords', () => {
     Array.from({ length }, () => signs[Math.floor(next() * signs.length)]).join('');
   const SIGNS = [...`ab'"\\ \t\n$\`*?~!#&;|<>(){}[]=-/.,:%ü€`.split(''), `'\\''`, `''`, 'mesh'];
 
-  it('reads any words back that `mesh --host` has quoted', () => {
+  it('recovers any arguments that `mesh --host` has quoted', () => {
     for (let round = 0; round < 2_000; round++) {
       const words = Array.from({ length: Math.floor(next() * 4) }, () =>
         randomText(SIGNS, Math.floor(next() * 12)),
@@ -187,7 +187,7 @@ describe('splitShellWords', () => {
     }
   });
 
-  it('splits what it takes exactly as a POSIX shell does', () => {
+  it('splits every accepted line exactly as a POSIX shell does', () => {
     const lines = Array.from({ length: 60_000 }, () =>
       randomText(SIGNS, 1 + Math.floor(next() * 7)),
     );
@@ -200,10 +200,10 @@ describe('splitShellWords', () => {
   });
 });
 
-describe('authorizeRequest, with random words,', { tags: ['slow'] }, () => {
+describe('authorizeRequest with random arguments', { tags: ['slow'] }, () => {
   const alice = { name: 'alice', apps: ['site'], may: 'deploy' } as const;
 
-  it('checks the words that `mesh` then reads, in whatever order they come', () => {
+  it('authorizes the same arguments that `mesh` later parses, in any order', () => {
     const next = seeded(28);
     const pick = (list: readonly string[]): string => list[Math.floor(next() * list.length)] ?? '';
     const names = [...ALLOWED.keys(), 'rm', 'data export'].flatMap((name) => name.split(' '));

@@ -13,7 +13,7 @@ const alice = { home: HOME, name: 'alice' };
 const LINE = formatKeyLine(['/usr/bin/mesh'], { ...alice, key: KEY });
 
 describe('parseKeyLines', () => {
-  it('finds the keys of all lines, and whose ours are', () => {
+  it('parses the key of each line, and the user of each managed line', () => {
     const text = [
       '# a comment',
       KEY,
@@ -33,7 +33,7 @@ describe('parseKeyLines', () => {
 describe('replaceLines', () => {
   const OTHERS = Buffer.from(`# Jos\xE9\r\n\r\n${KEY}  r\xFCdiger\r\ncommand="x" ${KEY}`, 'latin1');
 
-  it('leaves all other lines as they are, byte for byte', async () => {
+  it('leaves all other lines unchanged, byte for byte', async () => {
     using folder = scratch();
     const file = folder.file('authorized_keys');
     writeFileSync(file, OTHERS);
@@ -51,14 +51,14 @@ describe('replaceLines', () => {
     expect(statSync(file).mode & 0o777).toBe(0o640);
   });
 
-  it('makes the file and its folder for their owner alone', async () => {
+  it('creates the file with mode 0600 and its directory with mode 0700', async () => {
     using folder = scratch();
     await replaceLines(folder.file('.ssh/authorized_keys'), alice, [LINE]);
     expect(statSync(folder.file('.ssh')).mode & 0o777).toBe(0o700);
     expect(statSync(folder.file('.ssh/authorized_keys')).mode & 0o777).toBe(0o600);
   });
 
-  it('follows a link, which stays one', async () => {
+  it('writes through a symlink without replacing it', async () => {
     using folder = scratch();
     writeFileSync(folder.file('keys'), '');
     symlinkSync('keys', folder.file('authorized_keys'));

@@ -4,7 +4,7 @@ import { serveControl } from '../../../../../runtime/mesh/control/server.ts';
 import { createFakeMesh } from '../../../../support/control/fake-mesh.ts';
 import { scratch } from '../../../../support/scratch.ts';
 
-it('`mesh data undo` does not guess between two IDs with the same beginning', async () => {
+it('`mesh data undo` refuses an ambiguous ID prefix', async () => {
   using dir = scratch();
   const at = '2026-01-01T00:00:00.000Z';
   const replaced = ['1', '2'].map((end) => ({ id: end.padStart(16, 'a'), at, expires: at }));

@@ -20,7 +20,7 @@ describe('hostsOf', () => {
     ['*.münchen.test', '/.well-known', [{ host: '*.xn--mnchen-3ya.test', path: '/.well-known' }]],
     ['a.test,A.test.', undefined, [{ host: 'a.test', path: '/' }]],
     ['none', undefined, []],
-  ])('takes --host %s --path %s', async (host, path, claims) => {
+  ])('accepts --host %s --path %s', async (host, path, claims) => {
     expect(await claimed(host, path)).toEqual(claims);
   });
 

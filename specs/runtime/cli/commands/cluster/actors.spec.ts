@@ -29,7 +29,7 @@ async function cluster(line) {
   return JSON.parse(printed);
 }
 
-it('pages through the actors of supervisors with similar names', async () => {
+it('`mesh cluster ls` paginates the actors of supervisors with similar names', async () => {
   const paths = [];
   for (let after = 'a'; after; after = paths.at(-1))
     paths.push((await cluster(`ls --state open --limit 1 --after ${after}`))[0]?.path);
@@ -42,7 +42,7 @@ it.each([
   ['resume shop/order --state open', '1 actor'],
   ['replay shop/order --all', '0 dead letters'],
   ['delete shop/order --older-than 1s --yes', '--state'],
-])('refuses %s, and mentions %s', async (line, term) => {
+])('`mesh cluster %s` is refused with a message that mentions %s', async (line, term) => {
   expect(await cluster(line)).toMatchObject({
     error: { code: 'MESH_ERR_CLI_USAGE', message: expect.stringContaining(term) },
   });
@@ -51,9 +51,12 @@ it.each([
 it.each([
   ['shop/order/1', 'MESH_ERR_CLUSTER_NOT_HOSTED'],
   ['shop/order/10', 'MESH_ERR_CLI_INPUT'],
-])('tries the snapshot of shop/order/1 as a repair of %s', async (path, code) => {
-  writeFileSync(folder.file('edited'), JSON.stringify(await cluster('show shop/order/1')));
-  expect(await cluster(`repair ${path} ${folder.file('edited')}`)).toMatchObject({
-    error: { code },
-  });
-});
+])(
+  '`mesh cluster repair %s` checks that the snapshot of shop/order/1 belongs to that actor',
+  async (path, code) => {
+    writeFileSync(folder.file('edited'), JSON.stringify(await cluster('show shop/order/1')));
+    expect(await cluster(`repair ${path} ${folder.file('edited')}`)).toMatchObject({
+      error: { code },
+    });
+  },
+);

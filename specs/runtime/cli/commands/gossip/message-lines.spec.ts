@@ -29,13 +29,13 @@ const row: MessageView = {
 };
 
 describe('formatMessage', () => {
-  it('says when, who and what, with further lines set in', () => {
+  it('prints the time, author and text, and indents continuation lines', () => {
     expect(formatMessage({ ...row, text: 'one\ntwo\n' })).toBe(
       `2026-11-21 10:11:12  ${row.id.slice(0, 8)}  bob  one\n    two`,
     );
   });
 
-  it('marks what is not verified, not public, one’s own, or not readable', () => {
+  it('marks unverified, direct, group, own, unread and unreadable messages', () => {
     expect(formatMessage({ ...row, isVerified: false, authorName: null })).toContain(
       'abababab?  hello',
     );
@@ -53,7 +53,7 @@ describe('formatMessage', () => {
 });
 
 describe('formatMessage of a reply', () => {
-  it('says what it answers, and that it came late', () => {
+  it('quotes the original message, and marks a late arrival', () => {
     const late = { isLate: true, createdAt: row.createdAt, storedAt: '2026-11-21T12:11:12.000Z' };
     const reply = {
       ...row,
@@ -68,7 +68,7 @@ describe('formatMessage of a reply', () => {
 });
 
 describe('serveUntilSignal', () => {
-  it('stops what ended by itself, and says so', async () => {
+  it('cleans up and rejects if the service exits by itself', async () => {
     let stops = 0;
     const service = {
       ended: Promise.resolve({ type: 'error' }),

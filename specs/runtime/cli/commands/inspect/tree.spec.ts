@@ -4,7 +4,7 @@ import { drawTree } from '../../../../../runtime/cli/commands/inspect/tree.ts';
 import { EPOCH_MS, treeOf } from '../../../../support/control/records.ts';
 
 describe('drawTree', () => {
-  it('draws what supervises what, with states and restarts', () => {
+  it('draws the supervision tree with states and restart counts', () => {
     const root = treeOf('mesh', [
       treeOf('mesh/edge', [{ ...treeOf('mesh/edge/listener'), lastRunAtMs: EPOCH_MS + 60_000 }]),
       treeOf('mesh/agents', [

@@ -12,7 +12,7 @@ const typed = (options: object) => ({ home: folder.path, options, out: { note: (
 const FIRST = { listen: ':80', port: '9000', certificate: 'a.crt:a.key', join: 'mesh1.secret' };
 
 describe('options of `mesh up`', () => {
-  it('are kept by one of several machines, until others are typed', async () => {
+  it('are remembered in a multi-server mesh until they are overridden or forgotten', async () => {
     mkdirSync(folder.file('machine'));
     await remember(typed(FIRST));
     const next = withRemembered(typed({ port: '9001' }));
@@ -23,17 +23,20 @@ describe('options of `mesh up`', () => {
     expect(withRemembered(typed({})).options).toEqual({});
   });
 
-  it.each([{ address: '10.0.0.1' }, { join: '-' }])('survive growing with %j', async (grow) => {
-    await remember(typed({ listen: ':80' }));
-    const grown = withRemembered(typed(grow));
-    expect(grown.options).toEqual({ ...grow, listen: ':80' });
-    mkdirSync(folder.file('machine'));
-    expect(withRemembered(typed({})).options).toEqual({ listen: ':80' });
-    await remember(typed({}), true);
-    expect(withRemembered(typed({})).options).toEqual({});
-  });
+  it.each([{ address: '10.0.0.1' }, { join: '-' }])(
+    'are preserved when a single server becomes a multi-server mesh with %j',
+    async (grow) => {
+      await remember(typed({ listen: ':80' }));
+      const grown = withRemembered(typed(grow));
+      expect(grown.options).toEqual({ ...grow, listen: ':80' });
+      mkdirSync(folder.file('machine'));
+      expect(withRemembered(typed({})).options).toEqual({ listen: ':80' });
+      await remember(typed({}), true);
+      expect(withRemembered(typed({})).options).toEqual({});
+    },
+  );
 
-  it('are not kept by a mesh on one machine', async () => {
+  it('are not remembered by a single-server mesh', async () => {
     await remember(typed(FIRST));
     expect(withRemembered(typed({})).options).toEqual({});
   });

@@ -9,7 +9,7 @@ afterEach(() => void vi.unstubAllEnvs());
 
 const withOptions = (options) => replacementOf('beta', { options, variables: {}, file: null });
 
-it('records options, variables and the file, but no invitation or comment', async () => {
+it('configurationOf records options, variables and mesh.toml, but no invitation or comment', async () => {
   using folder = scratch();
   put(folder.path, { 'mesh.toml': '# token: abc\nlisten = [":80"] # abc\n' });
   vi.stubEnv('MESH_ID', 'office');
@@ -28,14 +28,14 @@ it('records options, variables and the file, but no invitation or comment', asyn
   });
 });
 
-it('does not wait for a named pipe that has already delivered the configuration', () => {
+it('configurationOf does not block on a named pipe that was already read', () => {
   using folder = scratch();
   const projectFile = folder.file('pipe');
   execFileSync('mkfifo', [projectFile]);
   expect(configurationOf({ options: {} }, { sources: {}, projectFile }).file).toBeNull();
 });
 
-it('quotes options for the shell', () => {
+it('replacementOf quotes options for the shell', () => {
   expect(withOptions({ listen: '[::]:80, 127.0.0.2:81', email: "o'x@example.com" })).toEqual({
     words: ['--listen', "'[::]:80, 127.0.0.2:81'", '--email', `'o'\\''x@example.com'`],
     steps: [],
@@ -46,14 +46,14 @@ it.each([
   ['listen', ':80,10.0.0.2:443'],
   ['certificate', '/etc/site.crt:/etc/site.key'],
   ['acme-eab-key-file', '/etc/eab'],
-])('leaves all options to the operator if one is --%s %s', (flag, value) => {
+])('replacementOf leaves all options to the operator if one of them is --%s %s', (flag, value) => {
   expect(withOptions({ port: '81', [flag]: value })).toEqual({
     words: [],
     steps: [expect.stringContaining(`--port 81 --${flag} ${value}`)],
   });
 });
 
-it('reminds the operator of the options if an older release stored none', () => {
+it('replacementOf reminds the operator to set options if an older release stored none', () => {
   expect(replacementOf('beta', undefined)).toEqual({
     words: [],
     steps: [expect.stringContaining('--listen')],

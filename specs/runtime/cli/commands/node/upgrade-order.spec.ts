@@ -18,7 +18,7 @@ const server = (name: string, over: Partial<MachineView> = {}): MachineView => (
 });
 
 describe('upgradeOrder', () => {
-  it('leaves those that keep the plans for the end, and the one that leads for the very end', () => {
+  it('upgrades etcd members after the other servers, and the leader last', () => {
     const servers = [
       server('alpha', { isVoter: true, isLeading: true }),
       server('beta', { isVoter: true }),

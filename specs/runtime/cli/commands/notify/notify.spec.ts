@@ -73,7 +73,7 @@ async function world() {
 }
 
 describe('mesh notify add', () => {
-  it('takes an address from its argument or from stdin, and never prints it', async () => {
+  it('reads the address from the argument or stdin, and never prints it', async () => {
     await using at = await world();
     const runs = [
       await at.notify(['add', HOOK, '--only', 'disk', '--app', 'shop,blog']),
@@ -91,7 +91,7 @@ describe('mesh notify add', () => {
     }
   });
 
-  it('reads the password of a mail server from stdin or a file', async () => {
+  it('reads the SMTP password from stdin or a file', async () => {
     await using at = await world();
     writeFileSync(at.dir.file('password'), 'from a file\n');
     const mail = ['add', 'me@example.com', '--smtp', 'mail.example.com', '--smtp-user', 'me'];
@@ -104,7 +104,7 @@ describe('mesh notify add', () => {
     ]);
   });
 
-  it('names what can be told where it is given something else', async () => {
+  it('lists the valid alert kinds if --only has an unknown kind', async () => {
     await using at = await world();
     const { exitCode, stderr } = await at.notify(['add', HOOK, '--only', 'crashes']);
     expect([exitCode, at.added]).toEqual([2, []]);
@@ -113,7 +113,7 @@ describe('mesh notify add', () => {
 });
 
 describe('mesh notify ls', () => {
-  it('says who is not reached and why, and what fails now', async () => {
+  it('shows failing channels with the reason, and the open incidents', async () => {
     await using at = await world();
     const { stdout } = await at.notify(['ls']);
     expect(stdout).toMatch(

@@ -41,7 +41,7 @@ const running = (command, ...args) => ({ fields: () => ({ runtime: { command, ar
 
 describe('upgradeSteps', () => {
   it.for(['0.2.0', '0.3.0'])(
-    'names a hidden interpreter under %s, until visible_dirs has it',
+    'reports a hidden interpreter when upgrading from %s, until visible_dirs includes it',
     needs('bwrap'),
     async (version) => {
       const { dir, steps } = await deployed(version, {
@@ -57,22 +57,25 @@ describe('upgradeSteps', () => {
     ['0.3.0', '$MESH_SERVICE_DB', 1],
     ['0.3.0', '$MESH_SERVICE_UNKNOWN', 0],
     ['0.2.0', '$MESH_SERVICE_DB', 0],
-  ])('under %s, names a running instance with %s %i times', async (version, HOOK, count) => {
-    const { steps } = await deployed(version, { ...running('true'), env: { HOOK } });
-    expect(await steps()).toEqual(Array(count).fill(expect.stringContaining('HOOK')));
-  });
+  ])(
+    'when upgrading from %s, reports a running instance that uses %s %i times',
+    async (version, HOOK, count) => {
+      const { steps } = await deployed(version, { ...running('true'), env: { HOOK } });
+      expect(await steps()).toEqual(Array(count).fill(expect.stringContaining('HOOK')));
+    },
+  );
 
   it.each([
     ['0.2.0', 'exec next start -p 3000', 1],
     ['0.2.0', 'exec next start -p $PORT', 0],
     ['0.2.0', 'exec next start -p 3000 -H 0.0.0.0', 0],
     ['0.3.0', 'exec next start -p 3000', 0],
-  ])('under %s, names the command %s %i times', async (version, line, count) => {
+  ])('when upgrading from %s, reports the command %s %i times', async (version, line, count) => {
     const { steps } = await deployed(version, running('sh', '-c', line));
     expect(await steps()).toHaveLength(count);
   });
 
-  it('names the deployers who would lose an app that shares a volume', async () => {
+  it('lists the deployers who would lose access to an app that shares a volume', async () => {
     const { home, steps } = await deployed('0.2.0', {
       ...running('true'),
       ties: { dataName: 'db' },

@@ -60,7 +60,7 @@ const OPTIONS = {
 const whatOf = ({ changes }: ReturnType<typeof planSetup>) => changes.map(([what]) => what);
 
 describe('planSetup', () => {
-  it('brings everything to a fresh server', () => {
+  it('plans a full installation on a fresh server', () => {
     const plan = planSetup(FRESH, { ...OPTIONS, values: { acme_email: 'me@example.com' } });
     expect(plan).toMatchObject({
       platform: 'linux-x64',
@@ -84,14 +84,14 @@ describe('planSetup', () => {
     expect(() => parseTools('git,gti')).toThrow(errorWith('MESH_ERR_CLI_USAGE', 'gti'));
   });
 
-  it('names the tools that it cannot install without a package manager', () => {
+  it('lists the tools that it cannot install without a package manager', () => {
     const facts = { ...SET_UP, missingTools: TOOLS, packageManager: null };
     const plan = planSetup(facts, { ...OPTIONS, tools: parseTools('bubblewrap,npm') });
     expect(whatOf(plan)).toEqual(['npm']);
     expect(plan.notes).toContainEqual(expect.stringContaining('bubblewrap'));
   });
 
-  it('changes nothing on one that is set up', () => {
+  it('plans no changes on a server that is already set up', () => {
     expect(planSetup(SET_UP, OPTIONS)).toMatchObject({
       changes: [],
       platform: null,
@@ -150,11 +150,11 @@ describe('planSetup', () => {
       {},
       { platform: null, service: 'install' },
     ],
-  ] as const)('completes %s', (_, facts, options, expected) => {
+  ] as const)('plans only the missing steps for %s', (_, facts, options, expected) => {
     expect(planSetup(facts, { ...OPTIONS, ...options })).toMatchObject(expected);
   });
 
-  it('says that an address which is served no more takes a restart', () => {
+  it('announces a restart if a listen address is removed', () => {
     const plan = planSetup(SET_UP, { ...OPTIONS, isBehindProxy: true });
     expect(whatOf(plan)).toEqual(['/etc/mycelium-mesh/mesh.toml', 'mesh.service']);
     expect(plan.changes[1]?.[1]).toContain('restarts');
@@ -182,7 +182,7 @@ describe('planSetup', () => {
     );
   });
 
-  it('refuses to bring an older release', () => {
+  it('refuses to downgrade to an older release', () => {
     expect(() => planSetup(SET_UP, { ...OPTIONS, version: '1.1.9' })).toThrow(
       errorWith('MESH_ERR_CLI_SETUP', /me@server.*1\.2\.0.*1\.1\.9/),
     );
@@ -196,7 +196,7 @@ describe('a package that the distribution lacks', () => {
     unavailableTools: parseTools('passt'),
   };
 
-  it('is neither offered nor installed, and the plan says so', () => {
+  it('is neither offered nor installed, and the plan has a note about it', () => {
     expect(planSetup(facts, OPTIONS).offered).toEqual(parseTools('git'));
     const { tools, notes } = planSetup(facts, { ...OPTIONS, tools: TOOLS });
     expect(tools).toEqual(parseTools('git'));

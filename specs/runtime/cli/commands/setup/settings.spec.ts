@@ -6,7 +6,7 @@ const change = (before: string, values: Record<string, string | number | readonl
   changedSettings(before, { values, isBehindProxy: false });
 
 describe('changedSettings', () => {
-  it('keeps comments, order and what else is set', () => {
+  it('preserves comments, order and the other settings', () => {
     const before =
       '# ours\nport = 9000 # taken\nlisten = ":80"\n\n[node_capacity]\nmemory_mb = 100\n';
     expect(change(before, { port: 9001, access_log: 'off' })).toBe(
@@ -14,13 +14,13 @@ describe('changedSettings', () => {
     );
   });
 
-  it('replaces a value of several lines', () => {
+  it('replaces a multi-line value', () => {
     expect(change('listen = [\n  ":80",\n]\nport = 9000\n', { listen: [':81'] })).toBe(
       'port = 9000\nlisten = [ ":81" ]\n',
     );
   });
 
-  it('opens port 443 once there are certificates, but for who chose the addresses', () => {
+  it('adds port 443 when certificates are enabled, unless the listen addresses are custom', () => {
     expect(change('listen = [":80"]\n', { acme_email: 'a@example.com' })).toContain(
       '":80", ":443"',
     );

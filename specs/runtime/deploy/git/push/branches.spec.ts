@@ -7,7 +7,7 @@ import { needs } from '../../../../support/needs.ts';
 import { scratch } from '../../../../support/scratch.ts';
 
 describe('receivePush', needs('git'), () => {
-  it('deploys only the deployed branch, and only if nobody else has pushed to it', async () => {
+  it('deploys only the deployment branch, and only if no other push has moved it', async () => {
     using folder = scratch();
     const home = folder.file('home');
     const cwd = await openRepository(home, 'site');

@@ -41,7 +41,7 @@ async function run(command, args, options = {}, home = 'mesh') {
 const addUser = (name, seeds, home) =>
   run(add, { file: keyFile(...seeds) }, { name, look: true }, home);
 
-it('removes only the lines of that user in that mesh', async () => {
+it('`mesh access rm` removes only the authorized_keys lines of that user in that mesh', async () => {
   await addUser('ann', [1]);
   await addUser('anna', [2]);
   await addUser('ann', [3], 'mesh-2');
@@ -53,18 +53,18 @@ it('removes only the lines of that user in that mesh', async () => {
   ]);
 });
 
-it('refuses a key that logs in to another mesh under the same name', async () => {
+it('`mesh access add` refuses a key that logs in to another mesh under the same name', async () => {
   await addUser('ann', [1], 'mesh-2');
   await expect(addUser('ann', [1])).rejects.toMatchObject({ code: 'MESH_ERR_ACCESS_KEY_TAKEN' });
 });
 
-it('warns of a key that still logs in as another user', async () => {
+it('`mesh access ls` flags a key that still logs in as another user', async () => {
   await addUser('anna', [1]);
   await changeUsers(folder.file('mesh'), ([anna]) => [{ ...anna, name: 'ann' }]);
   expect(await run(ls, {})).toMatchObject([{ name: 'ann', login: 'open' }]);
 });
 
-it('ends the sessions of a user who loses one of two keys', async () => {
+it('`mesh access set` revokes the sessions of a user who loses one of two keys', async () => {
   await addUser('ann', [1, 2]);
   const since = '2026-01-01T00:00:00Z';
   await changeUsers(folder.file('mesh'), ([ann]) => [{ ...ann, since }]);
@@ -72,7 +72,7 @@ it('ends the sessions of a user who loses one of two keys', async () => {
   expect((await readUsers(folder.file('mesh')))[0].since).not.toBe(since);
 });
 
-it('trusts the signing key of a deployer, but not that of a viewer', async () => {
+it('`mesh access set` trusts the signing key of a deployer, but not of a viewer', async () => {
   const { publicKeyPath: key } = await generateKey({ name: 'ann', folder: folder.path });
   await addUser('ann', [1]);
   const trusted = () => createTrustStore(folder.file('mesh/trust.json')).list();
@@ -82,7 +82,7 @@ it('trusts the signing key of a deployer, but not that of a viewer', async () =>
   expect(await trusted()).toHaveLength(1);
 });
 
-it('blames a removed key only for running apps that no other entry trusts it for', async () => {
+it('appsSignedBy lists only the running apps for which a removed key is no longer trusted', async () => {
   const entry = { id: 'key', publicKey: 'aa' };
   const control = {
     ps: async () => ['shop', 'shop-eu', 'other'].map((app) => ({ app })),
