@@ -82,7 +82,7 @@ export function clusterOperationsSuite(start) {
     expect(await tree.cluster.resume({ supervisor: POOL, suspended: true })).toEqual(ONE);
   });
 
-  it('keeps an actor paused over a restart, and resumes its promise and its messages in order', async () => {
+  it('keeps an actor paused across a restart, and resumes its promise and its messages in order', async () => {
     let calls = 0;
     const spec = shopOf({ logic: orderOf({ work: () => new Promise(() => calls++) }) });
     const first = await start(spec);
@@ -143,7 +143,7 @@ export function clusterOperationsSuite(start) {
     expect(await itemsOf(tree, ORDER)).toEqual([2, 3]);
   });
 
-  it('deletes the event ids and quarantined snapshots of an actor, and tells its subscribers', async () => {
+  it('deletes the event ids and quarantined snapshots of an actor, and notifies its subscribers', async () => {
     const tree = await start(shopOf());
     const send = () => tree.sendDurably(ORDER, add(1), { ...WAIT, id: 'one' });
     const seen = [];
@@ -221,7 +221,7 @@ export function clusterOperationsSuite(start) {
     expect((await tree.read(ORDER)).context.events).toEqual([1, 2, 3].map(add));
   });
 
-  it('repairs a snapshot only at its current revision and only if it fits', async () => {
+  it('repairs a snapshot only at its current revision and only if it is compatible', async () => {
     let calls = 0;
     const tree = await start(
       shopOf({ logic: orderOf({ work: () => new Promise(() => calls++) }) }),
@@ -254,7 +254,7 @@ export function clusterOperationsSuite(start) {
     ]);
   });
 
-  it('suspends an actor again if it still does not fit when it is resumed', async () => {
+  it('suspends a resumed actor again if its snapshot is still incompatible', async () => {
     const first = await start(shopOf());
     await itemsOf(first, ORDER);
     await first.stop();
@@ -268,7 +268,7 @@ export function clusterOperationsSuite(start) {
     expect((await tree.cluster.overview()).mail.waiting).toBe(1);
   });
 
-  it('keeps the latest steps over a restart, without the step that crashed', async () => {
+  it('keeps the latest steps across a restart, except the step that crashed', async () => {
     const spec = shopOf({ child: { resume: { from: 'snapshot', history: 3 } } });
     const first = await start(spec);
     for (const type of ['hello', 'work']) await first.sendDurably(ORDER, { type }, WAIT);

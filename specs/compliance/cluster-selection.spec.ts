@@ -79,7 +79,7 @@ function selectionSuite(journalOf, openStore) {
     expect((await cluster.overview()).supervisors.map(({ actors }) => actors)).toEqual([2, 2, 2]);
   });
 
-  it('applies commands to no actor with a similar path', async () => {
+  it('does not apply commands to an actor with a similar path', async () => {
     const tree = await similarPools();
     const { cluster } = tree;
     const group = { supervisor: POOL, state: 'waiting' };

@@ -34,12 +34,12 @@ export function clusterStoreSuite(open) {
   });
   afterEach(() => store.close());
 
-  it('gives each supervisor its slots once', async () => {
+  it('allocates the slots of each supervisor once', async () => {
     expect(await store.register(['b', 'a'])).toEqual([2 * SLOT, SLOT]);
     expect((await store.layout()).slots).toHaveLength(2048);
   });
 
-  it('evicts by lease and by name, and uses no number again', async () => {
+  it('evicts processes by lease expiry and by name, and never reuses a process number', async () => {
     const late = await join('late', { leaseMs: -HOUR });
     expect(await store.evict()).toEqual(['late']);
     expect(await join('first', { replaces: true })).toBe(late + 1);
@@ -47,7 +47,7 @@ export function clusterStoreSuite(open) {
     expect(await store.heartbeat(beat)).toMatchObject([{ node: late + 1 }]);
   });
 
-  it('gives a slot to one of two that saw it free, and ignores a move that comes late', async () => {
+  it('gives a free slot to only one of two claimants, and ignores a stale move', async () => {
     const take = [await slot()];
     await store.move({ node, number: 2, take, give: [] });
     await store.move({ node: await join('second'), number: 1, take, give: [] });
@@ -55,14 +55,14 @@ export function clusterStoreSuite(open) {
     expect((await slot()).owner).toBe(node);
   });
 
-  it('keeps a slot from a process that has not seen its version', async () => {
+  it('refuses a slot to a process that has not seen the slot’s current version', async () => {
     const take = [await slot()];
     await store.commit(node, 1, changesOf({ versions: [{ slot: SLOT, version: '2' }] }));
     await store.move({ node, number: 1, take, give: [] });
     expect(await slot()).toEqual({ slot: SLOT, owner: null, version: '2' });
   });
 
-  it("refuses a conditional commit behind the actor's own message or a long backlog", async () => {
+  it('refuses a conditional commit if the actor has a queued message or the backlog is long', async () => {
     const commit = (number, key) =>
       store.commit(
         node,
@@ -101,7 +101,7 @@ export function clusterStoreSuite(open) {
     expect(await store.commit(node, 2, changesOf({ consumed: [other] }))).toBe('committed');
   });
 
-  it('stores a repeated batch once, and names the same duplicates', async () => {
+  it('stores a repeated batch once, and reports the same duplicates', async () => {
     for (const _ of [1, 2]) await store.post(7, 1, [message(0)]);
     await store.post(7, 2, [message(1, 'x')]);
     const batch = [message(3, 'x'), message(1, 'x'), message(2)];
@@ -110,7 +110,7 @@ export function clusterStoreSuite(open) {
     expect((await store.messages(ALL))[0].event).toBe(message(0).event);
   });
 
-  it('selects mail by slot, with exceptions, and answers by their address', async () => {
+  it('selects messages by slot, with exceptions, and replies by their address', async () => {
     const elsewhere = [3, 4].map((key) => ({ ...message(key), slot: 5000 }));
     await store.post(7, 1, [
       message(1),
@@ -124,7 +124,7 @@ export function clusterStoreSuite(open) {
     expect(await store.backlog()).toHaveLength(4);
   });
 
-  it('tells the age of letters', async () => {
+  it('reports the age of messages', async () => {
     await store.post(7, 1, [message(1), message(2)]);
     const [{ seq }] = await store.messages(ALL);
     const ages = await store.ages([seq]);
@@ -132,7 +132,7 @@ export function clusterStoreSuite(open) {
     expect(ages[0].ageMs).toBeGreaterThanOrEqual(0);
   });
 
-  it('commits state, consumed and sent mail once, and nothing for the dead', async () => {
+  it('commits state and messages once, and refuses the commit of an evicted process', async () => {
     await store.post(7, 1, [message(1), message(2)]);
     const [first, second] = await store.messages(ALL);
     const changes = changesOf({ consumed: [first.seq], messages: [message(3)] });
@@ -148,7 +148,7 @@ export function clusterStoreSuite(open) {
     expect(await store.load([{ path: 'a/1', rev: 1 }])).toEqual([]);
   });
 
-  it('refuses a whole commit that is based on an old revision or on consumed mail', async () => {
+  it('refuses a whole commit that is based on an old revision or on consumed messages', async () => {
     await store.post(7, 1, [message(1), message(2)]);
     const [first, second] = await store.messages(ALL);
     await store.commit(node, 1, changesOf({ consumed: [first.seq] }));
@@ -166,13 +166,13 @@ export function clusterStoreSuite(open) {
     expect(await commit(2, [second.seq])).toBe('committed');
   });
 
-  it('tells who is due, and when the next one is', async () => {
+  it('reports which actors are due, and the next due time', async () => {
     const rows = [0, 10, 20.5, 30, null].map((wakeAtMs) => row(wakeAtMs, { wakeAtMs }));
     await store.commit(node, 1, changesOf({ rows }));
     expect(await store.due(ALL, 10)).toEqual({ paths: ['a/0', 'a/10'], nextMs: 20.5 });
   });
 
-  it('keeps a held actor out of mail and timers until its slot is taken again', async () => {
+  it('excludes a suspended actor from messages and timers until its slot is claimed again', async () => {
     const suspension = { path: 'a/1', code: 'bad', reason: 'why' };
     await store.post(7, 1, [message(1), message(2), message(1)]);
     const seqs = (await store.messages(ALL)).map(({ seq }) => seq);
@@ -311,7 +311,7 @@ export function clusterStoreSuite(open) {
     expect(await store.attempts()).toEqual([other]);
   });
 
-  it('restores a record while nobody owns it, and sets the present one aside', async () => {
+  it('restores a record only while it has no owner, and quarantines the current record', async () => {
     await store.move({ node, number: 1, take: [await slot()], give: [] });
     const quarantined = [{ path: 'a/1', record: 'old', code: 'bad' }];
     await store.commit(node, 1, changesOf({ quarantined }));

@@ -29,7 +29,7 @@ const plan = (methods: FaultPlan<Fabric>['methods'], seed = 1): FaultPlan<Fabric
 const UNAVAILABLE = { code: 'MESH_ERR_FABRIC_UNAVAILABLE' };
 
 describe('faulty', () => {
-  it('refuses before anything is done, or after it was', async () => {
+  it('injects a failure before or after the call takes effect', async () => {
     await using world = inMemory();
     await join(world, 'node-1');
     const lost = faulty(world.fabric, plan({ publishPlan: { before: 1 } }));
@@ -48,7 +48,7 @@ describe('faulty', () => {
     await expect(port.apps()).rejects.toMatchObject(UNAVAILABLE);
   });
 
-  it('lets the first calls through, fails as often as it may, and heals', async () => {
+  it('lets the first calls through, fails up to its limit, and then heals', async () => {
     await using world = inMemory();
     const counted = faulty(world.fabric, plan({ apps: { before: 1, skip: 2, times: 2 } }));
     const results: string[] = [];
@@ -65,7 +65,7 @@ describe('faulty', () => {
     expect(await endless.port.apps()).toEqual([]);
   });
 
-  it('delays a call on the clock that it was given', async () => {
+  it('delays a call on the injected clock', async () => {
     await using world = inMemory();
     const methods = { apps: { delayMsMax: 1_000 } };
     const { port } = faulty(world.fabric, { ...plan(methods), clock: world.clock });
@@ -78,7 +78,7 @@ describe('faulty', () => {
     await call;
   });
 
-  it('does the same for the same seed, and another thing for another', async () => {
+  it('injects the same faults for the same seed, and different faults for another seed', async () => {
     const runs = [7, 7, 8].map(async (seed) => {
       await using world = inMemory();
       const { port, injected } = faulty(
@@ -96,43 +96,46 @@ describe('faulty', () => {
 });
 
 describe('a fabric with faults', () => {
-  it.each([1, 2, 3, 4, 5])('is where a caller who repeats wanted it (seed %i)', async (seed) => {
-    await using world = inMemory();
-    const faults = plan({ '*': { before: 0.3, after: 0.3 } }, seed);
-    const { port, injected } = faulty(world.fabric, faults);
-    const insist = async (call: () => Promise<unknown>): Promise<void> => {
-      for (let attempt = 0; attempt < 100; attempt++)
-        try {
-          await call();
-          return;
-        } catch (error) {
-          // It is repeated, whether it was done or not: that is what this spec is about.
-          expect(error).toMatchObject(UNAVAILABLE);
-        }
-      throw new Error('A hundred attempts failed.');
-    };
-    const node = { node: 'node-1', cpuMilli: 0, memoryMb: 0 };
-    const budget = { app: 'hello', maxInstances: 3, cpuMilli: 0, memoryMb: 0 };
-    await insist(() => port.registerAgent(node));
-    await insist(() => port.setBudget(budget));
-    await insist(() => port.publishPlan(planRequest()));
-    const { generation } = (await world.fabric.plan('hello')) ?? { generation: 0 };
-    const report = slotReport({ generation });
-    const record = instanceRecord({ instance: 'hello-1' });
-    await insist(() => port.recordInstance(record));
-    await insist(() => port.reportSlot(report));
-    await insist(() => port.promote(endpointOf(record), null));
-    await insist(() => port.endDeployment('hello', generation, 'succeeded', null));
-    expect(injected.length).toBeGreaterThan(0);
-    expect(await world.fabric.budget('hello')).toEqual(budget);
-    expect(await world.fabric.slotReports('hello')).toEqual([report]);
-    expect(await world.fabric.instances()).toMatchObject([{ role: 'active' }]);
-    expect((await world.fabric.history('hello'))[0]).toMatchObject({ outcome: 'succeeded' });
-    await insist(() => port.forgetInstance('hello-1'));
-    await insist(() => port.stopApp('hello'));
-    await insist(() => port.removeApp('hello'));
-    await insist(() => port.removeAgent('node-1'));
-    expect(await world.fabric.apps()).toEqual([]);
-    expect(await world.fabric.agents()).toEqual([]);
-  });
+  it.each([1, 2, 3, 4, 5])(
+    'reaches the intended state if the caller retries (seed %i)',
+    async (seed) => {
+      await using world = inMemory();
+      const faults = plan({ '*': { before: 0.3, after: 0.3 } }, seed);
+      const { port, injected } = faulty(world.fabric, faults);
+      const insist = async (call: () => Promise<unknown>): Promise<void> => {
+        for (let attempt = 0; attempt < 100; attempt++)
+          try {
+            await call();
+            return;
+          } catch (error) {
+            // It is repeated, whether it was done or not: that is what this spec is about.
+            expect(error).toMatchObject(UNAVAILABLE);
+          }
+        throw new Error('A hundred attempts failed.');
+      };
+      const node = { node: 'node-1', cpuMilli: 0, memoryMb: 0 };
+      const budget = { app: 'hello', maxInstances: 3, cpuMilli: 0, memoryMb: 0 };
+      await insist(() => port.registerAgent(node));
+      await insist(() => port.setBudget(budget));
+      await insist(() => port.publishPlan(planRequest()));
+      const { generation } = (await world.fabric.plan('hello')) ?? { generation: 0 };
+      const report = slotReport({ generation });
+      const record = instanceRecord({ instance: 'hello-1' });
+      await insist(() => port.recordInstance(record));
+      await insist(() => port.reportSlot(report));
+      await insist(() => port.promote(endpointOf(record), null));
+      await insist(() => port.endDeployment('hello', generation, 'succeeded', null));
+      expect(injected.length).toBeGreaterThan(0);
+      expect(await world.fabric.budget('hello')).toEqual(budget);
+      expect(await world.fabric.slotReports('hello')).toEqual([report]);
+      expect(await world.fabric.instances()).toMatchObject([{ role: 'active' }]);
+      expect((await world.fabric.history('hello'))[0]).toMatchObject({ outcome: 'succeeded' });
+      await insist(() => port.forgetInstance('hello-1'));
+      await insist(() => port.stopApp('hello'));
+      await insist(() => port.removeApp('hello'));
+      await insist(() => port.removeAgent('node-1'));
+      expect(await world.fabric.apps()).toEqual([]);
+      expect(await world.fabric.agents()).toEqual([]);
+    },
+  );
 });

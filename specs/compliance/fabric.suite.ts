@@ -88,7 +88,7 @@ function specify(make: MakeFabricWorld): void {
       ]);
     });
 
-    it('makes the next generation and supersedes what is pending', async () => {
+    it('creates the next generation and supersedes a pending deployment', async () => {
       await join(world, 'node-1');
       await publish();
       const plan = await publish({ digest: DIGEST_B });
@@ -99,7 +99,7 @@ function specify(make: MakeFabricWorld): void {
     it.each([
       ['blue_green', 'launch'],
       ['stop_first', 'hold'],
-    ] as const)('lets the slots of a %s plan %s', async (strategy, permission) => {
+    ] as const)('gives the slots of a %s plan the permission %s', async (strategy, permission) => {
       await join(world, 'node-1', 'node-2');
       await publish({ strategy });
       expect(await permissions(world)).toEqual([permission, permission]);
@@ -108,7 +108,7 @@ function specify(make: MakeFabricWorld): void {
       expect(await permissions(world)).toEqual([permission, permission]);
     });
 
-    it('keeps the revision of a scale and forces a new one on restart', async () => {
+    it('keeps the revision when scaling, and forces a new one on restart', async () => {
       await join(world, 'node-1', 'node-2');
       await publish({ max: 1 });
       expect(await publish({ max: 2 })).toMatchObject({ restart: 0 });
@@ -119,7 +119,7 @@ function specify(make: MakeFabricWorld): void {
       expect(await publish()).toMatchObject({ restart: 1 });
     });
 
-    it('does not use a restart count again that was reverted', async () => {
+    it('does not reuse the restart count of a reverted deployment', async () => {
       await join(world, 'node-1');
       await deploy();
       await publish({ restart: true });
@@ -130,7 +130,7 @@ function specify(make: MakeFabricWorld): void {
       expect(again).toMatchObject({ generation: 5, restart: 2 });
     });
 
-    it('refuses what the budget does not hold, and changes nothing', async () => {
+    it('refuses a plan that exceeds the budget, and changes nothing', async () => {
       await join(world, 'node-1', 'node-2');
       await fabric.setBudget({ app: 'hello', maxInstances: 0, cpuMilli: 150, memoryMb: 0 });
       await publish();
@@ -143,7 +143,7 @@ function specify(make: MakeFabricWorld): void {
       expect(await fabric.assignments('hello')).toHaveLength(1);
     });
 
-    it('sets the budget of a plan together with it, or not at all', async () => {
+    it('sets a plan and its budget atomically', async () => {
       await join(world, 'node-1', 'node-2');
       const budget = { maxInstances: 2, cpuMilli: 0, memoryMb: 0 };
       await publish({ min: 2, budget });
@@ -154,7 +154,7 @@ function specify(make: MakeFabricWorld): void {
       expect(await fabric.budget('hello')).toEqual({ app: 'hello', ...budget });
     });
 
-    it('gives a host and path to one app, and keeps it until it is told otherwise', async () => {
+    it('reserves a host and path for one app until a plan releases them', async () => {
       await join(world, 'node-1');
       const hosts = [{ host: 'shop.example', path: '/' }];
       await publish({ app: 'shop', hosts });
@@ -173,7 +173,7 @@ function specify(make: MakeFabricWorld): void {
         await expectRefusal(publish({ hosts: [{ host, path: '/' }] }), 'MESH_ERR_FABRIC_INVALID');
     });
 
-    it('changes the hosts of an app that serves once a deployment with others has succeeded', async () => {
+    it('changes the hosts of a serving app only after the deployment with new hosts succeeds', async () => {
       await join(world, 'node-1');
       const old = [{ host: 'old.example', path: '/' }];
       const hosts = [{ host: 'new.example', path: '/' }];
@@ -197,7 +197,7 @@ function specify(make: MakeFabricWorld): void {
       expect(await fabric.plan('shop')).not.toHaveProperty('hosts');
     });
 
-    it('moves a host to an app that takes it, once its deployment has succeeded', async () => {
+    it('moves a host to another app once that app’s deployment has succeeded', async () => {
       await join(world, 'node-1');
       const [moving, staying] = ['shop.example', 'old.example'].map((host) => ({
         host,
@@ -216,7 +216,7 @@ function specify(make: MakeFabricWorld): void {
       expect(await hosts()).toEqual([[staying], [moving]]);
     });
 
-    it('refuses what the nodes do not hold beside other apps', async () => {
+    it('refuses a plan that exceeds the capacity left by other apps', async () => {
       await fabric.registerAgent({ node: 'node-1', cpuMilli: 250, memoryMb: 0 });
       await publish({ app: 'other', min: 2, max: 2 });
       await expect(publish()).rejects.toMatchObject({
@@ -227,7 +227,7 @@ function specify(make: MakeFabricWorld): void {
       expect(await fabric.apps()).toEqual(['other']);
     });
 
-    it('refuses every plan while no node is known, but one for no instance', async () => {
+    it('accepts only plans with zero instances while no agent is registered', async () => {
       await expect(publish()).rejects.toMatchObject({
         code: 'MESH_ERR_FABRIC_CAPACITY_EXCEEDED',
         details: { limit: { field: 'nodes' } },
@@ -264,7 +264,7 @@ function specify(make: MakeFabricWorld): void {
       expect(await permissions(world)).toEqual(['serve', 'serve']);
     });
 
-    it('evens out an app that has lost a node, and takes nothing before the others serve', async () => {
+    it('rebalances an app onto a new agent, and removes old slots only after success', async () => {
       const nodes = async (): Promise<string[]> =>
         (await fabric.assignments('hello')).map(({ node }) => node).toSorted();
       await join(world, 'a', 'b');
@@ -279,7 +279,7 @@ function specify(make: MakeFabricWorld): void {
       expect(await nodes()).toEqual(['a', 'b', 'c']);
     });
 
-    it('publishes the last succeeded plan again when a later one is reverted', async () => {
+    it('republishes the last successful plan when a later one is reverted', async () => {
       await join(world, 'node-1', 'node-2');
       await deploy({ max: 1 });
       await publish({ digest: DIGEST_B, version: '2.0.0', max: 2 });
@@ -293,7 +293,7 @@ function specify(make: MakeFabricWorld): void {
       expect(await outcomes(world)).toEqual(['2 reverted', '1 succeeded']);
     });
 
-    it('passes over what was superseded or reverted before', async () => {
+    it('skips superseded and reverted plans when rolling back', async () => {
       await join(world, 'node-1');
       await deploy();
       await publish({ digest: DIGEST_B });
@@ -309,7 +309,7 @@ function specify(make: MakeFabricWorld): void {
       });
     });
 
-    it('stops the app and says failed where nothing ever succeeded', async () => {
+    it('stops the app and records a failure if no deployment ever succeeded', async () => {
       await join(world, 'node-1');
       await publish();
       const ended = await fabric.endDeployment('hello', 1, 'reverted', REASON);
@@ -330,7 +330,7 @@ function specify(make: MakeFabricWorld): void {
       expect(await fabric.plan('hello')).toMatchObject({ generation: 2, digest: DIGEST_B });
     });
 
-    it('reverts to less than the former number where room has gone meanwhile', async () => {
+    it('rolls back to fewer instances if capacity has shrunk meanwhile', async () => {
       await join(world, 'node-1', 'node-2');
       await deploy({ min: 2 });
       await publish({ digest: DIGEST_B });
@@ -340,13 +340,13 @@ function specify(make: MakeFabricWorld): void {
     });
   });
 
-  describe('who wanted a deployment, and what it changed', () => {
+  describe('the deployment history', () => {
     beforeEach(() => join(world, 'node-1'));
 
     const changesIn = async ({ fabric }: FabricWorld) =>
       (await fabric.history('hello')).map(({ origin, changes }) => [origin?.by, changes]);
 
-    it('says both, with names of settings alone, and who stopped the app', async () => {
+    it('records the requester and the changes, without variable values, and who stopped the app', async () => {
       const by = (name: string) => ({ origin: { by: name } });
       await deploy({ max: 1, ...by('alice') });
       const settings = { env: { MODE: 'a' }, secrets: { KEY: 'sealed' }, remove: [] };
@@ -370,7 +370,7 @@ function specify(make: MakeFabricWorld): void {
       ]);
     });
 
-    it('knows the commit of a digest that is deployed again, and cuts long texts', async () => {
+    it('remembers the commit of a redeployed digest, and truncates long texts', async () => {
       const subject = '\u001b]0;x\u0007 \0\ud800 "é" '.padEnd(300, '💥');
       const origin = { by: 'alice', commit: 'c0ffee', subject, isChanged: true };
       await publish({ origin });
@@ -383,7 +383,7 @@ function specify(make: MakeFabricWorld): void {
       expect(third?.origin).toEqual({ ...first?.origin, by: 'carol' });
     });
 
-    it('names the settings that a rollback leaves as they are', async () => {
+    it('lists the variables that a rollback leaves unchanged', async () => {
       await deploy();
       await deploy({ digest: DIGEST_B });
       await fabric.configure('hello', { env: { MODE: 'bad' }, secrets: {}, remove: [] });
@@ -393,7 +393,7 @@ function specify(make: MakeFabricWorld): void {
       expect(newest?.changes).toEqual([{ kind: 'rollback', generation: 1, kept: ['MODE'] }]);
     });
 
-    it('says who had the data of an app moved, once it is there', async () => {
+    it('records who moved the data of an app, once the move is complete', async () => {
       await deploy({ dataOn: 'local' });
       const [home] = await fabric.dataHomes();
       if (home === undefined) throw new Error('It keeps no data.');
@@ -414,7 +414,7 @@ function specify(make: MakeFabricWorld): void {
   });
 
   describe('stopApp and removeApp', () => {
-    it('wants no instance, ends what is pending, and keeps the app known', async () => {
+    it('requests zero instances, closes a pending deployment, and keeps the app registered', async () => {
       await join(world, 'node-1');
       await publish();
       const plan = await fabric.stopApp('hello');
@@ -425,22 +425,25 @@ function specify(make: MakeFabricWorld): void {
       expect(await fabric.stopApp('hello')).toEqual(plan);
     });
 
-    it.each(['stopApp', 'removeApp'] as const)('gives room to other apps by %s', async (end) => {
-      await fabric.registerAgent({ node: 'node-1', cpuMilli: 200, memoryMb: 0 });
-      await fabric.registerAgent({ node: 'node-2', cpuMilli: 100, memoryMb: 0 });
-      await publish({ app: 'other', min: 2, max: 2 });
-      await publish({ max: 2 });
-      expect(await fabric.assignments('hello')).toHaveLength(1);
-      await fabric[end]('other');
-      expect(await fabric.assignments('hello')).toHaveLength(2);
-    });
+    it.each(['stopApp', 'removeApp'] as const)(
+      'frees capacity for other apps with %s',
+      async (end) => {
+        await fabric.registerAgent({ node: 'node-1', cpuMilli: 200, memoryMb: 0 });
+        await fabric.registerAgent({ node: 'node-2', cpuMilli: 100, memoryMb: 0 });
+        await publish({ app: 'other', min: 2, max: 2 });
+        await publish({ max: 2 });
+        expect(await fabric.assignments('hello')).toHaveLength(1);
+        await fabric[end]('other');
+        expect(await fabric.assignments('hello')).toHaveLength(2);
+      },
+    );
 
-    it('refuses to stop what is not known', async () => {
+    it('refuses to stop an unknown app', async () => {
       const refusal = { code: 'MESH_ERR_FABRIC_UNKNOWN_APP' };
       await expect(fabric.stopApp('absent')).rejects.toMatchObject(refusal);
     });
 
-    it('forgets an app only when no instance of it is recorded', async () => {
+    it('removes an app only when it has no recorded instance', async () => {
       await join(world, 'node-1');
       await fabric.setBudget({ app: 'hello', maxInstances: 3, cpuMilli: 0, memoryMb: 0 });
       await publish();
@@ -463,7 +466,7 @@ function specify(make: MakeFabricWorld): void {
   });
 
   describe('history', () => {
-    it('keeps 100 per app, and always the newest that succeeded', async () => {
+    it('keeps 100 deployments per app, and always the newest successful one', async () => {
       await join(world, 'node-1');
       await deploy();
       for (let round = 0; round < 120; round++) await publish({ digest: DIGEST_B });
@@ -477,7 +480,7 @@ function specify(make: MakeFabricWorld): void {
   });
 
   describe('permit', () => {
-    it('changes the named slots of the current generation, and of no other', async () => {
+    it('changes only the specified slots of the current generation', async () => {
       await join(world, 'node-1', 'node-2');
       await publish({ strategy: 'stop_first' });
       const [first] = await fabric.assignments('hello');
@@ -492,7 +495,7 @@ function specify(make: MakeFabricWorld): void {
     });
   });
 
-  describe('nodes', () => {
+  describe('agents', () => {
     it('upserts, lists and removes', async () => {
       const record = { node: 'node-1', cpuMilli: 500, memoryMb: 0 };
       await fabric.registerAgent({ ...record, cpuMilli: 100 });
@@ -503,7 +506,7 @@ function specify(make: MakeFabricWorld): void {
       expect(await fabric.nodes()).toEqual([]);
     });
 
-    it('gives a late node the slots that there was no room for', async () => {
+    it('gives a newly joined agent the slots that did not fit before', async () => {
       await join(world, 'node-1');
       await deploy();
       await join(world, 'node-2');
@@ -513,7 +516,7 @@ function specify(make: MakeFabricWorld): void {
       expect(await fabric.plan('hello')).toMatchObject({ generation: 1 });
     });
 
-    it('serves apps below their min before those that could have more', async () => {
+    it('places apps that are below their min before apps that could scale further', async () => {
       const register = (node: string, cpuMilli: number) =>
         fabric.registerAgent({ node, cpuMilli, memoryMb: 0 });
       await register('lost', 100);
@@ -531,15 +534,18 @@ function specify(make: MakeFabricWorld): void {
     it.each([
       ['blue_green', 'launch'],
       ['stop_first', 'hold'],
-    ] as const)('lets a slot added during a %s deployment %s', async (strategy, permission) => {
-      await join(world, 'node-1');
-      await publish({ strategy });
-      await join(world, 'node-2');
-      const added = (await fabric.assignments('hello')).at(-1);
-      expect(added).toMatchObject({ node: 'node-2', permission });
-    });
+    ] as const)(
+      'gives a slot added during a %s deployment the permission %s',
+      async (strategy, permission) => {
+        await join(world, 'node-1');
+        await publish({ strategy });
+        await join(world, 'node-2');
+        const added = (await fabric.assignments('hello')).at(-1);
+        expect(added).toMatchObject({ node: 'node-2', permission });
+      },
+    );
 
-    it('places the slots of a removed node elsewhere and leaves the others', async () => {
+    it('moves the slots of a removed agent without moving the others', async () => {
       await join(world, 'node-1', 'node-2', 'node-3');
       await publish({ min: 3 });
       await fabric.removeAgent('node-2');
@@ -550,7 +556,7 @@ function specify(make: MakeFabricWorld): void {
   });
 
   describe('sweep', () => {
-    it('removes nodes without heartbeats, and places their slots elsewhere', async () => {
+    it('removes agents without heartbeats, and places their slots elsewhere', async () => {
       await join(world, 'node-1', 'node-2');
       await publish({ min: 2, max: 2 });
       const record = instanceRecord({ instance: 'hello-2', node: 'node-2', role: 'active' });
@@ -564,7 +570,7 @@ function specify(make: MakeFabricWorld): void {
       expect(await places(world)).toEqual(['node-1 0', 'node-1 1']);
     });
 
-    it('removes no node after a pause in which nobody could see heartbeats', async () => {
+    it('removes no agent after a pause during which heartbeats could not be observed', async () => {
       await join(world, 'node-1', 'node-2');
       await sweepFor(world, 5_000);
       await clock.advance(3_600_000);
@@ -572,7 +578,7 @@ function specify(make: MakeFabricWorld): void {
       expect(await sweepFor(world, 2_000, ['node-1'])).toEqual(['node-2']);
     });
 
-    it('keeps plans when the last node is lost, for the node that comes back', async () => {
+    it('keeps plans when the last agent is lost, for when an agent returns', async () => {
       await join(world, 'node-1');
       await publish();
       await sweepFor(world, LEASE_MS + 1_000);
@@ -584,12 +590,12 @@ function specify(make: MakeFabricWorld): void {
   });
 
   describe('renew', () => {
-    it('tells a node whose lease has ended to register again', async () => {
+    it('asks an agent whose lease has expired to register again', async () => {
       const beat = fabric.renew('node-1');
       await expectRefusal(beat, 'MESH_ERR_FABRIC_UNKNOWN_NODE');
     });
 
-    it('wakes nobody who watches endpoints', async () => {
+    it('does not notify endpoint watchers', async () => {
       await join(world, 'node-1');
       await serve(world, 'hello-1');
       let calls = 0;
@@ -600,7 +606,7 @@ function specify(make: MakeFabricWorld): void {
   });
 
   describe('switchEndpoints', () => {
-    it('adds and removes at once', async () => {
+    it('adds and removes endpoints atomically', async () => {
       await serve(world, 'old');
       const record = instanceRecord({ instance: 'new' });
       await fabric.recordInstance(record);
@@ -612,7 +618,7 @@ function specify(make: MakeFabricWorld): void {
       expect(await fabric.endpoints('other')).toEqual([]);
     });
 
-    it('changes nothing where an instance ended meanwhile', async () => {
+    it('changes nothing if an instance has exited meanwhile', async () => {
       await serve(world, 'old');
       const gone = endpointOf(instanceRecord({ instance: 'gone' }));
       await expectRefusal(
@@ -628,7 +634,7 @@ function specify(make: MakeFabricWorld): void {
       await expectRefusal(fabric.switchEndpoints([old], ['old']), 'MESH_ERR_FABRIC_INVALID');
     });
 
-    it('loses the endpoint with its instance', async () => {
+    it('drops an endpoint together with its instance', async () => {
       await serve(world, 'hello-1');
       await fabric.forgetInstance('hello-1');
       expect(await urlsOf(world)).toEqual([]);
@@ -636,7 +642,7 @@ function specify(make: MakeFabricWorld): void {
   });
 
   describe('promote', () => {
-    it('makes one the active one and retires the one before, at once', async () => {
+    it('activates an instance and retires its predecessor atomically', async () => {
       await serve(world, 'old');
       const record = instanceRecord({ instance: 'new' });
       await fabric.recordInstance(record);
@@ -647,7 +653,7 @@ function specify(make: MakeFabricWorld): void {
       expect(await rolesOf(world)).toEqual({ old: 'retired', new: 'active' });
     });
 
-    it('adds the first one of a slot', async () => {
+    it('adds the first instance of a slot', async () => {
       const record = instanceRecord({ instance: 'new' });
       await fabric.recordInstance(record);
       await fabric.promote(endpointOf(record), null);
@@ -655,7 +661,7 @@ function specify(make: MakeFabricWorld): void {
       expect(await rolesOf(world)).toEqual({ new: 'active' });
     });
 
-    it('changes nothing where the instance ended meanwhile', async () => {
+    it('changes nothing if the instance has exited meanwhile', async () => {
       await serve(world, 'old');
       const gone = endpointOf(instanceRecord({ instance: 'gone' }));
       await expectRefusal(fabric.promote(gone, 'old'), 'MESH_ERR_FABRIC_UNKNOWN_INSTANCE');
@@ -663,7 +669,7 @@ function specify(make: MakeFabricWorld): void {
       expect(await rolesOf(world)).toEqual({ old: 'active' });
     });
 
-    it('refuses an instance in place of itself', async () => {
+    it('refuses to replace an instance with itself', async () => {
       await serve(world, 'old');
       const old = endpointOf(instanceRecord({ instance: 'old' }));
       await expectRefusal(fabric.promote(old, 'old'), 'MESH_ERR_FABRIC_INVALID');
@@ -671,7 +677,7 @@ function specify(make: MakeFabricWorld): void {
   });
 
   describe('restoreEndpoints', () => {
-    it('adds what a lease took along, and nothing of instances that are not active', async () => {
+    it('restores endpoints lost to a lease expiry, but only for active instances', async () => {
       await serve(world, 'kept', 'lapsed');
       await fabric.switchEndpoints([], ['lapsed']);
       const ids = ['kept', 'lapsed', 'candidate', 'gone'];
@@ -708,7 +714,7 @@ function specify(make: MakeFabricWorld): void {
       expect(await fabric.slotReports('absent')).toEqual([]);
     });
 
-    it('keeps what still drains until it has stopped', async () => {
+    it('keeps the report of a draining slot until it has stopped', async () => {
       await publish();
       await fabric.reportSlot(slotReport());
       await fabric.stopApp('hello');
@@ -719,7 +725,7 @@ function specify(make: MakeFabricWorld): void {
       expect(await fabric.slotReports('hello')).toEqual([]);
     });
 
-    it('drops a stopped report with its slot, and those of a node with the node', async () => {
+    it('drops a stopped report with its slot, and an agent’s reports with the agent', async () => {
       await join(world, 'node-2');
       await publish();
       await fabric.reportSlot(slotReport({ state: 'stopped' }));
@@ -733,7 +739,7 @@ function specify(make: MakeFabricWorld): void {
       expect(await fabric.slotReports('hello')).toEqual([]);
     });
 
-    it('drops what an agent could not say before it was killed, once it is back', async () => {
+    it('drops the stale reports of a killed agent when it rejoins', async () => {
       await publish();
       await serve(world, 'hello-1');
       await fabric.reportSlot(slotReport());
@@ -745,7 +751,7 @@ function specify(make: MakeFabricWorld): void {
       expect(await fabric.slotReports('hello')).toEqual([]);
     });
 
-    it('cuts what a program wrote to a bounded size', async () => {
+    it('truncates program output to a size limit', async () => {
       await publish();
       const logTail = Array.from({ length: 30 }, (_, line) => `${line} `.padEnd(2_000, 'x'));
       const reason = { code: 'X', message: 'm'.repeat(20_000), logTail };
@@ -757,7 +763,7 @@ function specify(make: MakeFabricWorld): void {
   });
 
   describe('recordInstance', () => {
-    it('keeps the newest record, lists by app and node, and forgets', async () => {
+    it('keeps the newest record, lists records by app and agent, and deletes them', async () => {
       const first = instanceRecord({ instance: 'hello-1', createdAtMs: 1 });
       const process = { pid: 7, startTicks: 9, bootId: 'boot', token: first.token };
       const other = instanceRecord({
@@ -781,7 +787,7 @@ function specify(make: MakeFabricWorld): void {
   });
 
   describe('watches', () => {
-    it('give the current state at once, then each change when it is acknowledged', async () => {
+    it('deliver the current state immediately, and then each acknowledged change', async () => {
       await join(world, 'node-1');
       const seen: number[][] = [];
       const listener = (plans: readonly Plan[]): void =>
@@ -799,7 +805,7 @@ function specify(make: MakeFabricWorld): void {
       expect(seen).toHaveLength(4);
     });
 
-    it('tell a node of its slots, also of those that are gone, and of no others', async () => {
+    it('notify an agent only about its own slots, including removed ones', async () => {
       await join(world, 'node-1', 'node-2');
       const seen: string[] = [];
       fabric.watchAssignments('node-1', (all) =>
@@ -812,7 +818,7 @@ function specify(make: MakeFabricWorld): void {
       expect(seen).toEqual(['', 'hello 1 launch', 'hello 1 serve', '']);
     });
 
-    it('show everything of one app, and null while it is unknown', async () => {
+    it('deliver the full state of one app, or null while the app is unknown', async () => {
       await join(world, 'node-1');
       const seen: (string | null)[] = [];
       fabric.watchApp('hello', (view) =>
@@ -844,7 +850,7 @@ function specify(make: MakeFabricWorld): void {
       ]);
     });
 
-    it('say nothing where nothing changed for them', async () => {
+    it('do not fire if nothing that they watch has changed', async () => {
       await join(world, 'node-1');
       await publish();
       await fabric.reportSlot(slotReport());
@@ -858,14 +864,14 @@ function specify(make: MakeFabricWorld): void {
       expect(calls).toEqual(['plans', 'app', 'endpoints']);
     });
 
-    it('are not told of what was refused', async () => {
+    it('do not fire for a refused write', async () => {
       let calls = 0;
       fabric.watchPlans(() => calls++);
       await expect(publish()).rejects.toThrow('refused');
       expect(calls).toBe(1);
     });
 
-    it('report a listener that throws, and go on with it and with the others', async () => {
+    it('report a listener that throws, and keep notifying it and the others', async () => {
       await join(world, 'node-1');
       const seen: string[] = [];
       const failure = new Error('listener');
@@ -879,7 +885,7 @@ function specify(make: MakeFabricWorld): void {
       expect(world.reported).toEqual([failure, failure]);
     });
 
-    it('give each listener a state of its own', async () => {
+    it('give each listener its own copy of the state', async () => {
       await serve(world, 'hello-1');
       fabric.watchEndpoints((all) => {
         (all as unknown[]).length = 0;
@@ -891,7 +897,7 @@ function specify(make: MakeFabricWorld): void {
       expect(count).toBe(1);
     });
 
-    it('give a listener that writes the newest state, and none while it runs', async () => {
+    it('give a listener that writes the newest state, without calling it re-entrantly', async () => {
       await join(world, 'node-1');
       const seen: number[] = [];
       const writes: Promise<unknown>[] = [];
@@ -912,7 +918,7 @@ function specify(make: MakeFabricWorld): void {
       expect(seen).toEqual([...new Set(seen)].toSorted((a, b) => a - b));
     });
 
-    it('stop two listeners that undo each other from holding the turn for ever', async () => {
+    it('stop two listeners that undo each other from blocking the event loop', async () => {
       await join(world, 'node-1');
       await publish();
       let calls = 0;
@@ -928,7 +934,7 @@ function specify(make: MakeFabricWorld): void {
       expect(calls).toBe(settled);
     });
 
-    it('may be ended and begun by listeners', async () => {
+    it('can be cancelled and created from within a listener', async () => {
       await join(world, 'node-1');
       const seen: string[] = [];
       const ends: (() => void)[] = [];
@@ -944,7 +950,7 @@ function specify(make: MakeFabricWorld): void {
   });
 
   describe('close', () => {
-    it('ends watches, refuses later calls and may be repeated', async () => {
+    it('cancels watches, refuses later calls and is idempotent', async () => {
       let calls = 0;
       fabric.watchPlans(() => calls++);
       await fabric.close();

@@ -33,14 +33,14 @@ function specify(make: MakeHistoryWorld): void {
   });
 
   describe('content', () => {
-    it('is kept under its SHA-256, by kind, for every handle', async () => {
+    it('is stored by kind under its SHA-256, and is visible to every handle', async () => {
       const digest = await history.put('manifests', bytes('one'));
       expect(digest).toBe(sha256(bytes('one')));
       expect(Buffer.from(await other.get('manifests', digest)).toString()).toBe('one');
       await expectRefusal(history.get('policies', digest), 'MESH_ERR_HISTORY_MISSING');
     });
 
-    it('is put twice as once, also empty content', async () => {
+    it('is stored idempotently, even if it is empty', async () => {
       for (const content of [bytes(''), bytes('one')]) {
         const first = await history.put('policies', content);
         expect(await other.put('policies', content)).toBe(first);
@@ -55,13 +55,13 @@ function specify(make: MakeHistoryWorld): void {
       await expectRefusal(history.get('transitions', digest), 'MESH_ERR_HISTORY_CORRUPT');
     });
 
-    it('that was removed is missing', async () => {
+    it('is reported as missing after it is removed', async () => {
       const digest = await history.put('transitions', bytes('one'));
       await world.remove('transitions', digest);
       await expectRefusal(other.get('transitions', digest), 'MESH_ERR_HISTORY_MISSING');
     });
 
-    it('is bounded', async () => {
+    it('has a size limit', async () => {
       const largest = new Uint8Array(CONTENT_BYTES_MAX);
       const digest = await history.put('manifests', largest);
       expect(await history.get('manifests', digest)).toHaveLength(CONTENT_BYTES_MAX);
@@ -73,7 +73,7 @@ function specify(make: MakeHistoryWorld): void {
   });
 
   describe('latest', () => {
-    it('is null, then what was swapped in, for every handle', async () => {
+    it('is null at first, and then the swapped-in value for every handle', async () => {
       expect(await history.latest()).toBeNull();
       expect(await history.compareAndSwap(null, record('1'))).toEqual({ type: 'swapped' });
       expect(await other.latest()).toEqual(record('1'));
@@ -84,7 +84,7 @@ function specify(make: MakeHistoryWorld): void {
       expect(await history.latest()).toEqual(record('2'));
     });
 
-    it('is not swapped on another expectation, and says what it found', async () => {
+    it('is not swapped if the expected value differs, and the actual value is reported', async () => {
       await history.compareAndSwap(null, record('1'));
       for (const expected of [null, record('2').transition])
         expect(await other.compareAndSwap(expected, record('3'))).toEqual({
@@ -94,7 +94,7 @@ function specify(make: MakeHistoryWorld): void {
       expect(await history.latest()).toEqual(record('1'));
     });
 
-    it('tells apart two seeds that sign the same transition', async () => {
+    it('distinguishes two seeds that sign the same transition', async () => {
       await history.compareAndSwap(null, record('1', 'a'));
       expect(await other.compareAndSwap(null, record('1', 'b'))).toEqual({
         type: 'mismatch',
@@ -102,7 +102,7 @@ function specify(make: MakeHistoryWorld): void {
       });
     });
 
-    it('is swapped by exactly one of many', async () => {
+    it('is swapped by exactly one of many concurrent callers', async () => {
       const results = await Promise.all(
         Array.from({ length: 20 }, (_, index) =>
           (index % 2 ? history : other).compareAndSwap(null, record(`${index}`)),
@@ -112,7 +112,7 @@ function specify(make: MakeHistoryWorld): void {
       expect(results.filter(({ type }) => type === 'mismatch')).toHaveLength(19);
     });
 
-    it('of the wrong form is corrupt, and is not swapped', async () => {
+    it('is reported as corrupt and is not swapped if it is malformed', async () => {
       await history.compareAndSwap(null, record('1'));
       await world.damageLatest(new Uint8Array(127));
       await expectRefusal(history.latest(), 'MESH_ERR_HISTORY_CORRUPT');
@@ -130,7 +130,7 @@ function specify(make: MakeHistoryWorld): void {
   });
 
   describe('watch', () => {
-    it('tells of swaps by any handle, until it is stopped', async () => {
+    it('reports swaps by any handle until it is stopped', async () => {
       const events: HistoryEvent[] = [];
       const stop = history.watch((event) => events.push(event));
       await other.compareAndSwap(null, record('1'));
@@ -162,7 +162,7 @@ function specify(make: MakeHistoryWorld): void {
       expect(await texts()).toEqual(['two']);
     });
 
-    it('are bounded: the oldest go first', { tags: ['slow'] }, async () => {
+    it('are limited in number, and the oldest are dropped first', { tags: ['slow'] }, async () => {
       for (let index = 0; index < DELIVERIES_MAX + 3; index++)
         await history.saveDelivery(id(index), bytes(`${index}`));
       const kept = await history.deliveries();
@@ -173,7 +173,7 @@ function specify(make: MakeHistoryWorld): void {
   });
 
   describe('close', () => {
-    it('ends watches and refuses later calls, twice as once', async () => {
+    it('cancels watches, refuses later calls and is idempotent', async () => {
       const events: HistoryEvent[] = [];
       history.watch((event) => events.push(event));
       await history.close();

@@ -86,7 +86,7 @@ describe.each([
     return () => world[Symbol.dispose]();
   });
 
-  it('gives back the newest record, also to the next program', () => {
+  it('returns the newest record, even after a process restart', () => {
     journal.commit([write('a', '{"n":1}'), write('b', '{"n":1}')]);
     journal.commit([write('a', '{"n":2}')]);
     const found = [journal.load('a')?.record, journal.load('b')?.record, journal.load('c')];
@@ -95,7 +95,7 @@ describe.each([
     expect([next.load('a')?.record, next.load('b')?.record]).toEqual(['{"n":2}', '{"n":1}']);
   });
 
-  it('collects ids over commits, also when there is no record any more', () => {
+  it('accumulates ids across commits, even after the record is deleted', () => {
     journal.commit([write('a', '{}', 'one', 'two')]);
     journal.commit([write('a', null, 'three, "and"')]);
     const expected = { record: null, ids: ['one', 'two', 'three, "and"'], isSound: true };
@@ -103,7 +103,7 @@ describe.each([
     expect(world.open().load('a')).toEqual(expected);
   });
 
-  it('remembers the newest ids, and not every one that there ever was', () => {
+  it('remembers only the newest ids', () => {
     for (let batch = 0; batch < 12; batch++)
       journal.commit([
         write('a', '{}', ...Array.from({ length: 1000 }, (_, at) => `${batch * 1000 + at}`)),
@@ -115,21 +115,21 @@ describe.each([
     expect(ids.length).toBeLessThan(EVENT_IDS_MAX + 1000);
   });
 
-  it('forgets a path with its ids', () => {
+  it('deletes a path together with its ids', () => {
     journal.commit([write('a', '{}', 'one')]);
     journal.forget('a');
     journal.forget('never seen');
     expect([journal.load('a'), world.open().load('a')]).toEqual([undefined, undefined]);
   });
 
-  it('lists paths in the order of their first writes, and forgets within a commit', () => {
+  it('lists paths in order of their first write, and deletes paths within a commit', () => {
     journal.commit(['x/b', 'x/a', 'x/c', 'y/a'].map((path) => write(path, '{}', 'one')));
     journal.commit([write('x/b', '{}'), { ...write('x/a', null), isForgotten: true }]);
     expect(journal.paths('x/')).toEqual(['x/b', 'x/c']);
     expect(world.open().paths()).toEqual(['x/b', 'x/c', 'y/a']);
   });
 
-  it('writes all of a commit or none of it', () => {
+  it('writes a commit atomically', () => {
     journal.commit([write('a', '{"n":1}')]);
     journal = world.openOnFullDisk();
     const more = [write('b', '{"n":1}', 'x'), write('a', 'x'.repeat(300_000), 'y')];
@@ -141,14 +141,14 @@ describe.each([
     ]);
   });
 
-  it('notices a byte that changed on the disk', () => {
+  it('detects a byte that changed on disk', () => {
     journal.commit([write('a', '{"n":1}', 'one'), write('b', '{"n":1}')]);
     world.damage('a');
     const next = world.open();
     expect([next.load('a')?.isSound, next.load('b')?.isSound]).toEqual([false, true]);
   });
 
-  it('sets a record aside, and keeps the newest of those of each path', () => {
+  it('quarantines a record, and keeps the newest quarantined records of each path', () => {
     const count = QUARANTINED_MAX + 3;
     for (let at = 0; at < count; at++) {
       journal.commit([write('a', `{"n":${at}}`, `${at}`)]);
@@ -172,7 +172,7 @@ describe.each([
     );
   });
 
-  it('puts a record back with its ids, and keeps the one that it replaces', () => {
+  it('restores a quarantined record with its ids, and keeps the record that it replaces', () => {
     journal.commit([write('a', '{"n":1}', 'one')]);
     journal.quarantine('a', 'MESH_ERR_JOURNAL_SNAPSHOT_REFUSED', 1);
     journal.commit([write('a', '{"n":2}', 'two')]);
@@ -185,7 +185,7 @@ describe.each([
     expect(world.open().load('a')).toEqual({ record: '{"n":2}', ids: ['two'], isSound: true });
   });
 
-  it('refuses everything after its end', () => {
+  it('refuses all calls after it is closed', () => {
     journal.close();
     journal.close();
     const codes = [() => journal.load('a'), () => journal.commit([write('a', '{}')])];

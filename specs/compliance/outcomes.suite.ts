@@ -41,7 +41,7 @@ export function outcomesSuite(path, start) {
   const ask = (tree, type, id) => tree.ask(path, { type }, { ...LONG, id });
   const countIn = async (tree) => (await tree.read(path))?.context.count;
 
-  it('reports whether a transition took the event, and repeats that for its id after a restart', async () => {
+  it('reports whether an event caused a transition, and repeats that for its id after a restart', async () => {
     const first = await start();
     const taken = await apply(first, 'once', 'a');
     expect(taken).toMatchObject({ isDuplicate: false, isHandled: true });
@@ -111,7 +111,7 @@ export function outcomesSuite(path, start) {
     expect(await ask(tree, 'add', 'a')).toMatchObject({ count: 1 });
   });
 
-  it('does not invent an outcome for an id that was first sent in another way', async () => {
+  it('does not invent an outcome for an id that was first sent without requesting one', async () => {
     const tree = await start();
     await tree.sendDurably(path, { type: 'add' }, { ...LONG, id: 'a' });
     expect(await apply(tree, 'add', 'a')).toMatchObject({

@@ -50,8 +50,8 @@ function specify(create: MakePeerStoreWorld): void {
     return () => world[Symbol.asyncDispose]();
   });
 
-  describe('settles', () => {
-    it('stores a message once, with its author, also for the next program', async () => {
+  describe('settling messages', () => {
+    it('stores a message once, with its author, and keeps it across a restart', async () => {
       const [first, second] = messages(2);
       const batch = settlement({ keys, verified: [item(first), item(first)] });
       expect(await store.settle(batch)).toEqual({
@@ -67,7 +67,7 @@ function specify(create: MakePeerStoreWorld): void {
       expect((await next.counts()).messages).toBe(2);
     });
 
-    it('keeps the messages of strangers apart until their key is there', async () => {
+    it('quarantines messages from unknown authors until their key arrives', async () => {
       const letter = publicMessage(bob);
       const { quarantined } = await store.settle(
         settlement({ quarantined: [item(letter), item(letter)] }),
@@ -85,21 +85,21 @@ function specify(create: MakePeerStoreWorld): void {
       expect(await next.counts()).toMatchObject({ messages: 1, quarantined: 0, keys: 1 });
     });
 
-    it('finds what to backfill when the key comes by another settlement', async () => {
+    it('finds messages to backfill when the key arrives in another settlement', async () => {
       const letters = messages(3, bob);
       await store.settle(settlement({ quarantined: letters.map(item) }));
       await store.settle(settlement({ keys: { [bob.id]: hex(bob.publicKey) } }));
       expect(await store.backfillable(2)).toEqual(letters.slice(0, 2).map(item));
     });
 
-    it('gives one stranger no more room than one may have', async () => {
+    it('limits the quarantine space of each unknown author', async () => {
       const flood = messages(QUARANTINE_PER_AUTHOR_MAX + 1, bob).map(item);
       const stranger = item(publicMessage(samplePeer(3)));
       const { quarantined } = await store.settle(settlement({ quarantined: [...flood, stranger] }));
       expect(quarantined.slice(-3)).toEqual(['quarantined', 'quarantineFull', 'quarantined']);
     });
 
-    it('refuses a bad pair again, and takes the true message of that id', async () => {
+    it('remembers a rejected forgery, and accepts the genuine message with the same id', async () => {
       const [forgery, truth] = [forgeryOf(0), publicMessage(bob)];
       await store.settle(settlement({ quarantined: [item(forgery)] }));
       await store.settle(settlement({ rejected: [tombstoneOf(forgery)] }));
@@ -112,7 +112,7 @@ function specify(create: MakePeerStoreWorld): void {
       expect(verified).toEqual(['stored']);
     });
 
-    it('drops forgeries of an id from the quarantine when the true one is stored', async () => {
+    it('drops quarantined forgeries when the genuine message with their id is stored', async () => {
       const waiting = [item(forgeryOf(0)), item(publicMessage(bob))];
       const { quarantined } = await store.settle(settlement({ quarantined: waiting }));
       expect(quarantined).toEqual(['quarantined', 'quarantined']);
@@ -123,8 +123,8 @@ function specify(create: MakePeerStoreWorld): void {
     });
   });
 
-  describe('tells others', () => {
-    it('only what is public, verified and alive, in the order of storing', async () => {
+  describe('serving other peers', () => {
+    it('lists only public, verified, unexpired messages, in the order they were stored', async () => {
       const [first, second] = [publicMessage(ann, 9), publicMessage(ann, 1)];
       const short = publicMessage(ann, 2, { ttlSeconds: 60 });
       const direct = metaMessage(ann, bob, 3, { kind: 'direct' });
@@ -154,7 +154,7 @@ function specify(create: MakePeerStoreWorld): void {
       });
     });
 
-    it('as much as fits, and at least one', async () => {
+    it('returns as many messages as fit the size limit, and at least one', async () => {
       const three = messages(3);
       await store.settle(settlement({ keys, verified: three.map(item) }));
       const one = await store.publicEnvelopes(idsOf(three), { nowMs: NOW_MS, bytesMax: 1 });
@@ -164,7 +164,7 @@ function specify(create: MakePeerStoreWorld): void {
       expect([two.envelopes, two.left]).toEqual([three.slice(0, 2), idsOf(three.slice(2))]);
     });
 
-    it('page by page, with what is stored meanwhile, also to the next program', async () => {
+    it('paginates across new writes and across a restart', async () => {
       const five = messages(5);
       await store.settle(settlement({ verified: five.slice(0, 4).map(item) }));
       const one = await store.publicSince({ ...EVERYTHING, limit: 2 });
@@ -177,7 +177,7 @@ function specify(create: MakePeerStoreWorld): void {
       expect(three.next).toBe(null);
     });
 
-    it('what came late, also when it was made long before', async () => {
+    it('includes a message that arrived late, even if it was created long before', async () => {
       const old = publicMessage(ann, 0, { createdAtMs: NOW_MS - 60 * MINUTE_MS });
       const fresh = publicMessage(ann, 1, { createdAtMs: NOW_MS - 6 * MINUTE_MS });
       const ahead = publicMessage(ann, 2, { createdAtMs: NOW_MS + FUTURE_SKEW_MS });
@@ -197,7 +197,7 @@ function specify(create: MakePeerStoreWorld): void {
     });
 
     it.each(['', 'x', '0.1', `${'0'.repeat(12)}.1`, 'é'.repeat(200)])(
-      'nothing from %j, which is no cursor of it',
+      'returns nothing for the invalid cursor %j',
       async (cursor) => {
         const refused = store.publicSince({ ...EVERYTHING, cursor });
         expect(await refused.catch(codeOf)).toBe('MESH_ERR_GOSSIP_CURSOR');
@@ -206,7 +206,7 @@ function specify(create: MakePeerStoreWorld): void {
   });
 
   describe('feeds', () => {
-    it('finds messages of one kind behind any number of others, unverified ones too', async () => {
+    it('finds messages of one kind after any number of others, including unverified ones', async () => {
       const direct = (author: typeof ann) =>
         metaMessage(author, samplePeer(3), 9, { kind: 'direct' });
       const [mine, strange] = [direct(ann), direct(bob)];
@@ -220,7 +220,7 @@ function specify(create: MakePeerStoreWorld): void {
       expect(await store.feed(0, 10, [], 'group')).toEqual([]);
     });
 
-    it('gives each message a row that only grows, and a verified one a new row', async () => {
+    it('gives messages increasing row numbers, and a new row once they are verified', async () => {
       const told: number[] = [];
       const stop = store.onFeed((row) => told.push(row));
       const [mine, strange] = [publicMessage(ann), publicMessage(bob)];
@@ -243,7 +243,7 @@ function specify(create: MakePeerStoreWorld): void {
       expect(told.at(-1)).toBe(after.at(-1)?.row);
     });
 
-    it('uses no row twice, also when the newest was removed and the program died', async () => {
+    it('never reuses a row number, even if the newest was removed and the process died', async () => {
       await store.settle(settlement({ verified: [item(publicMessage(ann))] }));
       const [{ row } = { row: 0 }] = await store.feed(0, 10);
       await store.prune(expiresAt(publicMessage(ann).header), 10);
@@ -254,8 +254,8 @@ function specify(create: MakePeerStoreWorld): void {
     });
   });
 
-  describe('redates', () => {
-    it('own messages of a wrong clock, which nobody has taken', async () => {
+  describe('correcting timestamps', () => {
+    it('finds and replaces its own unsent messages that have a wrong timestamp', async () => {
       const old = publicMessage(ann, 1, { createdAtMs: 1_000 });
       const future = publicMessage(ann, 2, { createdAtMs: NOW_MS + TTL_SECONDS_MAX * 1_000 });
       const others = [publicMessage(ann, 3), publicMessage(bob, 1, { createdAtMs: 1_000 })];
@@ -283,21 +283,16 @@ function specify(create: MakePeerStoreWorld): void {
     });
   });
 
-  describe('tells the age of own messages', () => {
+  describe('detecting misdated messages', () => {
     const boot = { bootId: 'first', ms: 60_000 };
     const [dayMs, ttlSeconds] = [86_400_000, 3_600];
 
     it.each([
-      ['since the machine started', false, boot, true],
-      [
-        'before the machine started, as far as anybody knows',
-        false,
-        { ...boot, bootId: 'second' },
-        true,
-      ],
-      ['at a time that somebody had confirmed', true, { ...boot, bootId: 'second' }, false],
-      ['longer ago than they live', false, { bootId: 'second', ms: dayMs }, false],
-    ])('made %s', async (_, isTimeKnown, later, isMisdated) => {
+      ['since the last boot', false, boot, true],
+      ['before the last boot, at an unconfirmed time', false, { ...boot, bootId: 'second' }, true],
+      ['at a confirmed time', true, { ...boot, bootId: 'second' }, false],
+      ['longer ago than its lifetime', false, { bootId: 'second', ms: dayMs }, false],
+    ])('classifies a message created %s', async (_, isTimeKnown, later, isMisdated) => {
       store = await world.open({ boot: () => boot, isTimeKnown: () => isTimeKnown });
       const createdAtMs = NOW_MS - dayMs;
       const message = publicMessage(ann, await store.nextSeq(), { createdAtMs, ttlSeconds });
@@ -308,8 +303,8 @@ function specify(create: MakePeerStoreWorld): void {
     });
   });
 
-  describe('knows peers', () => {
-    it('adds, names, lists and removes them, and keeps their keys', async () => {
+  describe('contacts', () => {
+    it('adds, names, lists and removes peers, and keeps their keys', async () => {
       for (const peer of [peerOf(ann, 'Ann'), peerOf(bob), peerOf(ann)]) await store.addPeer(peer);
       const next = await world.open();
       const all = await next.peers();
@@ -323,7 +318,7 @@ function specify(create: MakePeerStoreWorld): void {
       expect(Object.keys(await next.keysOf([ann.id]))).toEqual([ann.id]);
     });
 
-    it('remembers the open session and how each one ended', async () => {
+    it('remembers the open session and the outcome of each session', async () => {
       await store.addPeer(peerOf(ann));
       await store.openSession(ann.id, SESSION);
       const next = await world.open();
@@ -345,15 +340,15 @@ function specify(create: MakePeerStoreWorld): void {
       });
     });
 
-    it('opens no session with one who was not added', async () => {
+    it('opens no session with a peer that is not a contact', async () => {
       await store.openSession(bob.id, SESSION);
       await store.closeSession(bob.id, SESSION.sessionId, 'done');
       expect(await store.peers()).toEqual([]);
     });
   });
 
-  describe('carries mail', () => {
-    it('keeps what is to be sent until it is, longest due first', async () => {
+  describe('outgoing messages', () => {
+    it('stores a message until it is sent, and lists the most overdue first', async () => {
       let told = 0;
       store.onOutgoing(() => told++);
       const mail = [1, 2, 3].map((seq) => metaMessage(ann, bob, seq));
@@ -389,7 +384,7 @@ function specify(create: MakePeerStoreWorld): void {
       expect(await next.dueOutgoing(NOW_MS + 9, 0)).toEqual([]);
     });
 
-    it('sends a message to each recipient on its own', async () => {
+    it('sends a message to each recipient separately', async () => {
       const post = publicMessage(ann);
       const [messageId = ''] = idsOf([post]);
       const cat = samplePeer(3);
@@ -408,7 +403,7 @@ function specify(create: MakePeerStoreWorld): void {
       expect(await next.resend(messageId)).toBe(1);
     });
 
-    it('sends again what the relay has, until the receipt of its recipient has come', async () => {
+    it('resends a message that the relay accepted until the recipient’s receipt arrives', async () => {
       const envelope = publicMessage(ann);
       const [messageId = ''] = idsOf([envelope]);
       const pair = { messageId, recipient: bob.id };
@@ -438,7 +433,7 @@ function specify(create: MakePeerStoreWorld): void {
       ]);
     });
 
-    it('keeps what nobody will take, with the reason, until it is sent again', async () => {
+    it('keeps an undeliverable message with the reason until it is resent', async () => {
       const mail = [1, 2].map((seq) => metaMessage(ann, bob, seq));
       for (const envelope of mail) await store.addOutgoing(envelope, [bob.id]);
       const dead = {
@@ -465,7 +460,7 @@ function specify(create: MakePeerStoreWorld): void {
       expect(await next.dueOutgoing(NOW_MS, 10)).toMatchObject([{ envelope: mail[1] }]);
     });
 
-    it('notes each handled id once, and never gives a number twice', async () => {
+    it('marks each id as seen once, and never reuses a sequence number', async () => {
       const [a, b] = idsOf([publicMessage(ann), publicMessage(bob)]);
       const entry = (messageId: string) => ({ messageId, expiresAtMs: NOW_MS });
       expect(await store.markSeen([entry(a), entry(a)])).toEqual([a]);
@@ -478,8 +473,8 @@ function specify(create: MakePeerStoreWorld): void {
     });
   });
 
-  describe('lets go', () => {
-    it('of all that has expired, in portions, and of nothing else', async () => {
+  describe('pruning', () => {
+    it('deletes all expired data in batches, and nothing else', async () => {
       const end = expiresAt(publicMessage(ann).header);
       const mine = [publicMessage(ann), publicMessage(ann, 1)];
       const lasting = publicMessage(ann, 2, { ttlSeconds: TTL_SECONDS_MAX });
@@ -505,7 +500,7 @@ function specify(create: MakePeerStoreWorld): void {
       expect((await store.feed(0, 10)).map(({ envelope }) => envelope)).toEqual([lasting]);
     });
 
-    it('and knows the ids of ended messages while a slow clock may offer them', async () => {
+    it('remembers the ids of expired messages while a peer with a slow clock may offer them', async () => {
       const ended = publicMessage(ann);
       await store.settle(settlement({ verified: [item(ended)] }));
       const end = expiresAt(ended.header);

@@ -40,7 +40,7 @@ describe.each([
     return () => world[Symbol.asyncDispose]();
   });
 
-  it('gives an identity that names a living process', async () => {
+  it('returns an identity that refers to a running process', async () => {
     const wanted = spec('no_listen');
     const identity = await processes.spawn(wanted);
     expect(identity.token).toBe(wanted.token);
@@ -49,21 +49,21 @@ describe.each([
   });
 
   it.each([
-    ['a program that is not there', () => '/missing/program', 'MESH_ERR_PROCESS_PROGRAM_MISSING'],
+    ['a missing program', () => '/missing/program', 'MESH_ERR_PROCESS_PROGRAM_MISSING'],
     ['a name that is not on PATH', () => 'no-such-program', 'MESH_ERR_PROCESS_PROGRAM_MISSING'],
     ['a plain file', () => world.unexecutable, 'MESH_ERR_PROCESS_NOT_EXECUTABLE'],
   ])('refuses %s', async (_, command, code) => {
     await expect(processes.spawn(spec('', { command: command() }))).rejects.toMatchObject({ code });
   });
 
-  it('starts nothing when it was aborted before', async () => {
+  it('starts nothing if the signal is already aborted', async () => {
     const reason = new Error('not any more');
     const spawned = processes.spawn(spec('no_listen'), AbortSignal.abort(reason));
     await expect(spawned).rejects.toBe(reason);
     expect(await processes.strays(homeId, new Set())).toEqual([]);
   });
 
-  it('tells every watcher the exit code of its own child, once', async () => {
+  it('reports the exit code of its own child to every watcher, once', async () => {
     const identity = await processes.spawn(spec('exit:3'));
     const first = watched(processes, identity);
     const second = watched(processes, identity);
@@ -74,7 +74,7 @@ describe.each([
     ]);
   });
 
-  it('tells the signal that ended its own child', async () => {
+  it('reports the signal that killed its own child', async () => {
     const identity = await processes.spawn(spec('no_listen'));
     const seen = watched(processes, identity);
     await processes.signal(identity, 'SIGKILL');
@@ -82,7 +82,7 @@ describe.each([
     expect(seen).toEqual([{ exitCode: null, signal: 'SIGKILL' }]);
   });
 
-  it('tells those who ask late', async () => {
+  it('reports an exit to watchers that subscribe afterwards', async () => {
     const identity = await processes.spawn(spec('exit:4'));
     const early = watched(processes, identity);
     await until(() => early.length > 0, 'the exit');
@@ -92,7 +92,7 @@ describe.each([
     expect(late).toEqual([{ exitCode: 4, signal: null }]);
   });
 
-  it('tells nobody who no longer watches', async () => {
+  it('does not notify a watcher that has unsubscribed', async () => {
     const identity = await processes.spawn(spec('no_listen'));
     const seen: ProcessExit[] = [];
     const unsubscribe = processes.watchExit(identity, (exit) => seen.push(exit));
@@ -104,7 +104,7 @@ describe.each([
     expect(seen).toEqual([]);
   });
 
-  it('ends a process by SIGTERM, and then says that it is gone', async () => {
+  it('stops a process with SIGTERM, and then reports it as gone', async () => {
     const identity = await started(world, '', await ports.pick());
     const seen = watched(processes, identity);
     expect(await processes.signal(identity, 'SIGTERM')).toBe(true);
@@ -114,7 +114,7 @@ describe.each([
     expect(await processes.isAlive(identity)).toBe(false);
   });
 
-  it('ends by SIGKILL what ignores SIGTERM', async () => {
+  it('kills a process that ignores SIGTERM with SIGKILL', async () => {
     const identity = await started(world, 'ignore_sigterm', await ports.pick());
     const port = await ports.pick();
     await processes.signal(identity, 'SIGTERM');
@@ -128,7 +128,7 @@ describe.each([
   it.each([
     ['start time', (identity: ProcessIdentity) => ({ startTicks: identity.startTicks - 1 })],
     ['boot', () => ({ bootId: '11111111-2222-4333-8444-555555555555' })],
-  ])('never touches a process of the same pid and another %s', async (_, change) => {
+  ])('never signals a process with the same pid but a different %s', async (_, change) => {
     const identity = await processes.spawn(spec('no_listen'));
     const other = { ...identity, ...change(identity) };
     expect(await processes.isAlive(other)).toBe(false);
@@ -141,7 +141,7 @@ describe.each([
   });
 
   it.each(['grandchild', 'escape', 'grandchild,escape'])(
-    'reaps what outlives its leader (%s)',
+    'reaps processes that outlive their group leader (%s)',
     async (mode) => {
       const identity = await started(world, mode, await ports.pick());
       await processes.signal(identity, 'SIGTERM');
@@ -153,7 +153,7 @@ describe.each([
     },
   );
 
-  it('reaps nothing while the leader lives', async () => {
+  it('reaps nothing while the group leader is running', async () => {
     const identity = await started(world, 'grandchild', await ports.pick());
     await processes.reap(identity);
     expect(await processes.strays(homeId, new Set())).toHaveLength(2);
@@ -168,14 +168,14 @@ describe.each([
     );
   });
 
-  it('says who listens: nobody, then the process itself', async () => {
+  it('reports no listener on a port at first, and then the process itself', async () => {
     const port = await ports.pick();
     const identity = await started(world, '', port);
     expect(await processes.listenerOf(identity, port)).toBe('own');
     expect(await processes.listenerOf(identity, await ports.pick())).toBe('none');
   });
 
-  it('says when somebody else has the port', async () => {
+  it('reports when another process is listening on the port', async () => {
     const taken = await ports.pick();
     await world.occupy(taken);
     const identity = await processes.spawn(spec('no_listen', { port: taken }));
@@ -185,7 +185,7 @@ describe.each([
     expect(await processes.listenerOf(identity, port)).toBe('foreign');
   });
 
-  it('sees a process that listens elsewhere than it was told', async () => {
+  it('detects a process that listens on a different port than the assigned one', async () => {
     const [wanted, actual] = [await ports.pick(), await ports.pick()];
     const mode = `other_port:${actual}`;
     const identity = await processes.spawn(spec(mode, { port: wanted }));
@@ -193,7 +193,7 @@ describe.each([
     expect(await processes.listenerOf(identity, wanted)).toBe('none');
   });
 
-  it('finds living processes of this home whose token is not known', async () => {
+  it('finds running processes of this mesh home that have an unknown token', async () => {
     const [known, stray] = [spec('no_listen'), spec('no_listen')];
     const env = { ...stray.env, MESH_HOME_ID: 'another home' };
     await processes.spawn(known);
@@ -205,7 +205,7 @@ describe.each([
     expect(found).toEqual([identity]);
   });
 
-  it('lets the next runtime watch and end what an earlier one started', async () => {
+  it('lets a restarted runtime watch and stop processes that the previous runtime started', async () => {
     const identity = await started(world, '', await ports.pick());
     const next = world.nextRuntime();
     expect(await next.isAlive(identity)).toBe(true);
@@ -215,7 +215,7 @@ describe.each([
     expect(seen).toEqual([{ exitCode: null, signal: null }]);
   });
 
-  it('tells the next runtime at once of what ended before', async () => {
+  it('immediately notifies a restarted runtime of a process that has already exited', async () => {
     const identity = await processes.spawn(spec('exit:1'));
     await ended(world, identity);
     const seen = watched(world.nextRuntime(), identity);
@@ -223,7 +223,7 @@ describe.each([
     expect(seen).toEqual([{ exitCode: null, signal: null }]);
   });
 
-  it('lets the next runtime reap what an ended leader left', async () => {
+  it('lets a restarted runtime reap the processes of a leader that has exited', async () => {
     const identity = await started(world, 'grandchild,escape', await ports.pick());
     await processes.signal(identity, 'SIGTERM');
     await ended(world, identity);
@@ -238,7 +238,7 @@ describe.each([
     expect(await world.health.probe({ ...PROBE, port }, NEVER)).toEqual({ ok: true, status: 200 });
   });
 
-  it('says why a service is not healthy', async () => {
+  it('reports why a service is unhealthy', async () => {
     const port = await ports.pick();
     const nobody = await world.health.probe({ ...PROBE, port }, NEVER);
     const refused = { ok: false, status: null, message: 'connection refused' };
@@ -248,7 +248,7 @@ describe.each([
     expect(unready).toEqual({ ok: false, status: 503, message: 'HTTP 503' });
   });
 
-  it('waits for a listener as long as it is told', async () => {
+  it('waits for a listener until the given timeout', async () => {
     const port = await ports.pick();
     await processes.spawn(spec('', { port }));
     const results: ProbeResult[] = [];

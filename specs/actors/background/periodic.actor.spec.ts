@@ -40,7 +40,7 @@ async function worldWith(task: Partial<PeriodicTask>) {
 }
 
 describe('periodic', () => {
-  it('runs after the first delay, and then at its interval or when the run asks', async () => {
+  it('runs after the initial delay, and then at its interval or at the time that a run requests', async () => {
     const delays = [undefined, 7];
     await using world = await worldWith({ firstDelayMs: 30, run: () => delays.shift() });
     await world.clock.advance(240);
@@ -48,7 +48,7 @@ describe('periodic', () => {
     expect(lastRunOf(world.tree.snapshotOf('root/task'))).toBe(world.startMs + 237);
   });
 
-  it('is restarted after a failed run, and does not wait for its first delay again', async () => {
+  it('is restarted after a failed run, without repeating the initial delay', async () => {
     const run = () => Promise.reject(new Error('The disk is full.'));
     await using world = await worldWith({ firstDelayMs: 60_000, run });
     await world.clock.advance(63_000);

@@ -74,8 +74,8 @@ const UNAVAILABLE = historyError('MESH_ERR_HISTORY_UNAVAILABLE', 'It was made to
 const started = ({ reports }: Member, child: string): number =>
   reports.filter(({ type, path }) => type === 'restart' && path.endsWith(child)).length;
 
-describe('the actors of a Coordinator, supervised,', () => {
-  it('watch again after five seconds when the watch fails', async () => {
+describe('the supervised actors of a Coordinator', () => {
+  it('retry a failed history watch after five seconds', async () => {
     await using world = new CoordinatorWorld();
     const history = createMemoryHistory(world.disk, { notifies: false });
     const listeners: ((event: HistoryEvent) => void)[] = [];
@@ -97,7 +97,7 @@ describe('the actors of a Coordinator, supervised,', () => {
     expect(started(member, 'history-watch')).toBe(0);
   });
 
-  it('set up a watch again that throws; the state survives, and so does a guard that crashed', async () => {
+  it('retry a watch that throws, and keep the state through that and through a guard crash', async () => {
     await using world = new CoordinatorWorld();
     const history = createMemoryHistory(world.disk);
     let isBroken = false;
@@ -127,7 +127,7 @@ describe('the actors of a Coordinator, supervised,', () => {
     expect([member.status, member.ports.cell.take()]).toEqual(['ready', state]);
   });
 
-  it('restart a recovery that panics, and it recovers', async () => {
+  it('restart a recovery that crashes, and then recover', async () => {
     await using world = new CoordinatorWorld();
     const peer = await world.add();
     await world.until(peer.set());
@@ -150,7 +150,7 @@ describe('the actors of a Coordinator, supervised,', () => {
     expect([started(member, 'stateguard'), started(member, 'history-watch')]).toEqual([0, 0]);
   });
 
-  it('give up a silent peer after ten seconds, and ask the next one', async () => {
+  it('give up on an unresponsive peer after ten seconds, and ask the next one', async () => {
     await using world = new CoordinatorWorld();
     const peer = await world.add();
     await world.until(peer.set());
@@ -174,7 +174,7 @@ describe('the actors of a Coordinator, supervised,', () => {
     expect([signals[0]?.aborted, member.status]).toEqual([true, 'ready']);
   });
 
-  it('say why a round failed: no peers, or a directory that does not answer', async () => {
+  it('report why a recovery round failed: no peers, or an unresponsive directory', async () => {
     await using world = new CoordinatorWorld();
     const peer = await world.add();
     await world.until(peer.set());
@@ -195,7 +195,7 @@ describe('the actors of a Coordinator, supervised,', () => {
     expect(await failureOf(() => new Promise(() => {}))).toMatchObject({ reason: 'no_peers' });
   });
 
-  it('say why the last round failed while the next one goes on', async () => {
+  it('report why the last recovery round failed while the next one runs', async () => {
     await using world = new CoordinatorWorld();
     const peer = await world.add();
     await world.until(peer.set());
@@ -224,7 +224,7 @@ describe('the actors of a Coordinator, supervised,', () => {
     ]);
   });
 
-  it('begin although the history cannot be read, and serve once it can', async () => {
+  it('start even if the history is unreadable, and serve once it is readable', async () => {
     await using world = new CoordinatorWorld();
     const history = createMemoryHistory(world.disk);
     let isBroken = true;

@@ -85,7 +85,7 @@ function frontWorld(gates: Gates) {
 modelWalk(coordinatorFrontMachine, { models: [coordinatorFrontModel], bind: frontWorld });
 
 describe('renewalDelayMs', () => {
-  it('is half of what is left, never negative, and never longer than a day', () => {
+  it('returns half of the remaining lifetime, between zero and one day', () => {
     expect(renewalDelayMs(10_000, 4_000)).toBe(3_000);
     expect(renewalDelayMs(1_000, 4_000)).toBe(0);
     expect(renewalDelayMs(10 * 365 * 86_400_000, 0)).toBe(86_400_000);

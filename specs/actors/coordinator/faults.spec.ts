@@ -63,9 +63,9 @@ async function insist(
   throw new Error('It was never answered.');
 }
 
-describe.each([1, 2, 3, 4, 5, 6])('Coordinators on a faulty history, seed %i,', (seed) => {
+describe.each([1, 2, 3, 4, 5, 6])('Coordinators with a faulty history store (seed %i)', (seed) => {
   const tags = seed > 2 ? ['slow'] : [];
-  it('end with one chain, which all of them hold, and shares that open it', { tags }, async () => {
+  it('converge on one chain of transitions, with valid seed shares', { tags }, async () => {
     await using world = new CoordinatorWorld(seed);
     const faults = [];
     for (let index = 0; index < COORDINATORS; index++) {

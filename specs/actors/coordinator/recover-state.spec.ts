@@ -52,7 +52,7 @@ const isIssuedBy = (leaf: X509Certificate, der: Uint8Array): boolean => {
 };
 
 describe('recoverFromPeer', () => {
-  it('takes over seed, mesh key and workload secrets, so old leaves still verify', async () => {
+  it('recovers the seed, mesh key and workload secrets, so old leaf certificates still verify', async () => {
     const { world, peer, member, recover, transition } = await setUp();
     await using _ = world;
     const leaf = leafOf(peer);
@@ -72,9 +72,9 @@ describe('recoverFromPeer', () => {
     ['another seed', (one) => ({ ...one, seed: other.seed, salt: other.salt }), 'WRONG_SEED'],
     ['another salt', (one) => ({ ...one, salt: other.salt }), 'WRONG_SEED'],
     ['half a seed', (one) => ({ ...one, seed: new Secret(new Uint8Array(32)) }), 'SEED_MALFORMED'],
-    ['a mesh key that is none', (one) => ({ ...one, meshKey: one.seed }), 'PEER_REFUSED'],
+    ['an invalid mesh key', (one) => ({ ...one, meshKey: one.seed }), 'PEER_REFUSED'],
     ['another generation', (one) => ({ ...one, generation: 2 }), 'STATE_CHANGED'],
-  ])('refuses %s and leaves memory as it was', async (_, tamper, reason) => {
+  ])('refuses %s and leaves the in-memory state unchanged', async (_, tamper, reason) => {
     const { world, member, recover } = await setUp();
     await using _world = world;
     world.tamper = tamper;
@@ -83,7 +83,7 @@ describe('recoverFromPeer', () => {
     expect(await member.minimum.read()).toBeNull();
   });
 
-  it('refuses a peer that serves an older transition than the history has', async () => {
+  it('refuses a peer whose transition is older than the latest in the history', async () => {
     const { world, peer, member, recover, transition } = await setUp();
     await using _ = world;
     const old = peer.serve(provenAs(COORDINATOR_IDENTITY));
@@ -93,7 +93,7 @@ describe('recoverFromPeer', () => {
     expect(member.ports.cell.current).toBeNull();
   });
 
-  it('refuses a state that moves on while the peer answers', async () => {
+  it('refuses a state that is superseded while the peer responds', async () => {
     const { world, peer, member, transition } = await setUp();
     await using _ = world;
     const transport: Member['ports']['transport'] = {
@@ -110,7 +110,7 @@ describe('recoverFromPeer', () => {
     expect(member.ports.cell.current).toBeNull();
   });
 
-  it('neither asks nor answers who is no coordinator by the manifest', async () => {
+  it('neither recovers from nor serves a peer that the manifest does not list as a Coordinator', async () => {
     const { world, peer, member, recover } = await setUp();
     await using _ = world;
     for (const identity of [WORKLOAD_IDENTITY, 'ee'.repeat(32), '__proto__'])
@@ -128,7 +128,7 @@ describe('recoverFromPeer', () => {
     world.members.push(peer);
   });
 
-  it('hands the seed over for a measurement that the policy names, never for host data alone', async () => {
+  it('releases the seed only for a measurement in the policy, never for host data alone', async () => {
     await using world = new CoordinatorWorld();
     const peer = await world.add();
     const mrs = '00'.repeat(48);
@@ -171,7 +171,7 @@ describe('recoverFromPeer', () => {
 describe('recoverByUser', () => {
   const asUser = { callerKey: SEED_OWNER_SPKI, isForced: false };
 
-  it('rotates the mesh key: old leaves verify by their chain to the root only', async () => {
+  it('rotates the mesh key, so old leaf certificates verify only through their chain to the root', async () => {
     const { world, peer, user, transition } = await setUp();
     await using _ = world;
     const leaf = leafOf(peer);
@@ -200,7 +200,7 @@ describe('recoverByUser', () => {
     expect((await recover(true)).generation).toBe(1);
   });
 
-  it('needs the key of a seed owner, a seed of its length, and the right one', async () => {
+  it('requires a seed owner’s key and the correct seed, with the correct length', async () => {
     const { world, peer, member, user } = await setUp();
     await using _ = world;
     await world.kill(peer);
@@ -224,7 +224,7 @@ describe('recoverByUser', () => {
     expect(member.ports.cell.current).toBeNull();
   });
 
-  it('is needless for a Coordinator that is ready or empty', async () => {
+  it('is refused as unnecessary if the Coordinator is ready or empty', async () => {
     const { world, peer, user } = await setUp();
     await using _ = world;
     await using fresh = new CoordinatorWorld();
@@ -236,7 +236,7 @@ describe('recoverByUser', () => {
 });
 
 describe('a history that was tampered with', () => {
-  it('is corrupt where a transition or a manifest has other bytes, or is gone', async () => {
+  it('is reported as corrupt if a transition or manifest was modified or is missing', async () => {
     for (const kind of ['transitions', 'manifests'])
       for (const damage of ['changed', 'gone']) {
         const { world, member, recover } = await setUp();
@@ -251,7 +251,7 @@ describe('a history that was tampered with', () => {
       }
   });
 
-  it('has a wrong seed where the signature of its latest transition was changed', async () => {
+  it('is reported as a wrong seed if the signature of the latest transition was modified', async () => {
     const { world, member, recover } = await setUp();
     await using _ = world;
     const latest = world.disk.latest ?? new Uint8Array();
@@ -260,7 +260,7 @@ describe('a history that was tampered with', () => {
     expect(member.ports.cell.current).toBeNull();
   });
 
-  it('is rolled back where it is older than the minimum, or another one, or empty', async () => {
+  it('is reported as rolled back if it is older than the minimum generation, or empty', async () => {
     const { world, peer, transition } = await setUp();
     await using _ = world;
     const old = world.disk.latest;
@@ -283,7 +283,7 @@ describe('a history that was tampered with', () => {
     expect(peer.ports.cell.take().generation).toBe(2);
   });
 
-  it('leaves a serving Coordinator serving, whichever byte of the latest transition is damaged', async () => {
+  it('does not stop a ready Coordinator, whichever byte of the latest transition is corrupt', async () => {
     const { world, peer, transition } = await setUp();
     await using _ = world;
     const whole = world.disk.latest ?? new Uint8Array();
@@ -306,7 +306,7 @@ describe('a history that was tampered with', () => {
   });
 });
 
-describe('a history on which another seed signed a newer transition', () => {
+describe('a history with a newer transition signed by another seed', () => {
   /** What somebody does who can write to the store: a sound transition, signed by his own seed. */
   async function forge({ disk }: CoordinatorWorld, previous: Digest | null) {
     const history = createMemoryHistory(disk);
@@ -317,7 +317,7 @@ describe('a history on which another seed signed a newer transition', () => {
     return { seed, next, swapped };
   }
 
-  it('is damage to a Coordinator that serves: it goes on with its own seed', async () => {
+  it('is treated as corrupt by a ready Coordinator, which keeps its own seed', async () => {
     const { world, peer, transition } = await setUp();
     await using _ = world;
     const { seed, next } = await forge(world, transition);
@@ -331,7 +331,7 @@ describe('a history on which another seed signed a newer transition', () => {
     expect(peer.ports.cell.take().engine.signingKey).not.toEqual(seed.signingKey);
   });
 
-  it('is refused after a restart, by peers and by whoever holds the other seed', async () => {
+  it('is refused after a restart, in recovery from a peer and by the holder of the other seed', async () => {
     const { world, peer, member, transition } = await setUp();
     await using _ = world;
     await world.until(recoverFromPeer(member.ports, peer.name, signal));

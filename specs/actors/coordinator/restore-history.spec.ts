@@ -35,7 +35,7 @@ const recover = ({ ports }: Member, { seed, salt }: Awaited<ReturnType<typeof se
   recoverByUser(ports, { seed, salt, callerKey: SEED_OWNER_SPKI, isForced: true }, signal);
 
 describe('restoreHistory', () => {
-  it('brings a mesh back whose history and Coordinators were all lost', async () => {
+  it('restores a mesh that lost its history and all its Coordinators', async () => {
     const { world, member, kept } = await setUp();
     await using _ = world;
     await world.kill(member);
@@ -47,7 +47,7 @@ describe('restoreHistory', () => {
     expect(await recover(fresh, kept)).toMatchObject({ generation: 2 });
   });
 
-  it('takes a long history in parts, and counts with the last one only', async () => {
+  it('accepts a long history in parts, and applies it only after the last part', async () => {
     const { world, member, transition, kept } = await setUp();
     await using _ = world;
     await world.kill(member);
@@ -63,7 +63,7 @@ describe('restoreHistory', () => {
     expect(await restoreHistory(fresh.ports, rest)).toMatchObject({ isComplete: true });
   });
 
-  it('repairs the history of a Coordinator that serves, whatever the damage', async () => {
+  it('repairs any corruption in the history of a ready Coordinator', async () => {
     const { world, member, kept } = await setUp();
     await using _ = world;
     const whole = world.disk.latest ?? new Uint8Array();
@@ -78,7 +78,7 @@ describe('restoreHistory', () => {
     }
   });
 
-  it('replaces nothing that is newer, and nothing of another mesh', async () => {
+  it('does not overwrite a newer history or the history of another mesh', async () => {
     const { world, member, kept } = await setUp();
     await using _ = world;
     const { record } = member.ports.cell.take();
@@ -103,7 +103,7 @@ describe('restoreHistory', () => {
 });
 
 describe('recoverByUser', () => {
-  it('refuses a history that lacks a transition which the owner knows', async () => {
+  it('refuses a history that lacks a transition known to the owner', async () => {
     const { world, member, transition, kept } = await setUp();
     await using _ = world;
     const { record } = member.ports.cell.take();

@@ -22,7 +22,7 @@ import { openShare } from '../../support/coordinator/shares.ts';
 const scalarIn = (pkcs8: Secret): Buffer => privatePartIn(pkcs8.reveal());
 
 describe('Secret', () => {
-  it('shows a word in JSON, text and inspection, also inside of errors', () => {
+  it('appears as [secret] in JSON, strings, inspection output and errors', () => {
     const bytes = Uint8Array.from({ length: 64 }, (_, at) => at * 3);
     const secret = new Secret(bytes);
     const error = new Error(`It has ${String(secret)}.`, { cause: { secret } });
@@ -34,7 +34,7 @@ describe('Secret', () => {
     expect(structuredClone({ length: secret.length })).toEqual({ length: 64 });
   });
 
-  it('keeps its own copy', () => {
+  it('keeps its own copy of the bytes', () => {
     const bytes = Uint8Array.of(1, 2, 3);
     const secret = new Secret(bytes);
     bytes.fill(0);
@@ -48,8 +48,8 @@ const partOf = (snapshot: unknown): unknown => {
   return { value, context, error };
 };
 
-describe('a mesh of Coordinators shows no secret', () => {
-  it('in logs, notices, errors, reports, snapshots, events, describe() or what it keeps', async () => {
+describe('a mesh of Coordinators', () => {
+  it('leaks no secret in logs, alerts, errors, reports, snapshots, events, describe() or storage', async () => {
     await using world = new CoordinatorWorld();
     const [first, second] = [await world.add(), await world.add()];
     const seen: unknown[] = [];

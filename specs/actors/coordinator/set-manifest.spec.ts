@@ -28,8 +28,8 @@ async function setUp() {
   return { world, member, request, response };
 }
 
-describe('setManifest, for the first time,', () => {
-  it('trusts whoever comes, and answers a share that opens to the seed', async () => {
+describe('the first setManifest call', () => {
+  it('trusts any caller, and returns a share that decrypts to the seed', async () => {
     await using world = new CoordinatorWorld();
     const member = await world.add();
     expect(() => member.ports.cell.take()).toThrow(
@@ -44,7 +44,7 @@ describe('setManifest, for the first time,', () => {
     expect(Buffer.from(salt.reveal()).equals(engine.salt.reveal())).toBe(true);
   });
 
-  it('answers the same to the same request until the shares are confirmed', async () => {
+  it('returns the same response to a repeated request until the shares are confirmed', async () => {
     const { world, member, request, response } = await setUp();
     await using _ = world;
     expect(await setManifest(member.ports, request)).toEqual(response);
@@ -60,7 +60,7 @@ describe('setManifest, for the first time,', () => {
     expect(await member.ports.history.deliveries()).toEqual([]);
   });
 
-  it('answers it also from a Coordinator without memory, and after later manifests', async () => {
+  it('repeats its response from a Coordinator that lost its state, and after later manifests', async () => {
     const { world, member, request, response } = await setUp();
     await using _ = world;
     await world.until(member.set({ previous: response.transition }));
@@ -69,7 +69,7 @@ describe('setManifest, for the first time,', () => {
     expect(await setManifest(other.ports, request)).toEqual(response);
   });
 
-  it('finds its shares among kept ones that are damaged', async () => {
+  it('finds its stored shares among corrupt entries', async () => {
     const { world, member, request, response } = await setUp();
     await using _ = world;
     for (const damaged of ['{"request":1}', '', 'null'])
@@ -89,8 +89,8 @@ describe('setManifest, for the first time,', () => {
   );
 });
 
-describe('setManifest, again,', () => {
-  it('replaces manifest and mesh key, keeps seed and root, and gives shares again', async () => {
+describe('a later setManifest call', () => {
+  it('replaces the manifest and mesh key, keeps the seed and root, and returns shares again', async () => {
     const { world, member, response } = await setUp();
     await using _ = world;
     const before = member.ports.cell.take();
@@ -109,7 +109,7 @@ describe('setManifest, again,', () => {
     );
   });
 
-  it('answers a repetition as it answered, and sets nothing', async () => {
+  it('returns the same response to a repeated request, and changes nothing', async () => {
     const { world, member, response } = await setUp();
     await using _ = world;
     const request = setRequest({ previous: response.transition });
@@ -122,7 +122,7 @@ describe('setManifest, again,', () => {
     });
   });
 
-  it('seals the seed for a new owner, also if the Coordinator dies before it has answered', async () => {
+  it('seals the seed for a new owner, even if the Coordinator dies before responding', async () => {
     const { world, member, response } = await setUp();
     await using _ = world;
     const next = generateKeyPairSync('rsa', { modulusLength: 2048 });
@@ -148,7 +148,7 @@ describe('setManifest, again,', () => {
     });
   });
 
-  it('needs an owner of the manifest in force, not of the one that is set', async () => {
+  it('requires an owner from the current manifest, not from the new one', async () => {
     const { world, member, response } = await setUp();
     await using _ = world;
     const previous = response.transition;
@@ -164,7 +164,7 @@ describe('setManifest, again,', () => {
     });
   });
 
-  it('is never possible where no owner is named', async () => {
+  it('is always refused if the current manifest has no owner', async () => {
     await using world = new CoordinatorWorld();
     const member = await world.add();
     const manifest = manifestBytes({ workloadOwnerKeyDigests: [] });
@@ -174,7 +174,7 @@ describe('setManifest, again,', () => {
     });
   });
 
-  it('needs the latest transition as the previous one', async () => {
+  it('must name the latest transition as its predecessor', async () => {
     const { world, member, response } = await setUp();
     await using _ = world;
     await world.until(member.set({ previous: response.transition }));
@@ -185,7 +185,7 @@ describe('setManifest, again,', () => {
   });
 });
 
-describe('setManifest refuses, and changes nothing:', () => {
+describe('setManifest refuses, without changing anything,', () => {
   const policies = manifestSource().policies;
   const [identity = '', policy] = Object.entries(policies)[0] ?? [];
   const withPolicy = (fields: object) => ({ policies: { [identity]: { ...policy, ...fields } } });
@@ -203,7 +203,7 @@ describe('setManifest refuses, and changes nothing:', () => {
     ['a SAN twice', manifestBytes(withPolicy({ san: ['a', 'a'] })), 'duplicate'],
     ['another role', manifestBytes(withPolicy({ role: 'root' })), 'role'],
     [
-      'a seed owner whose key is none',
+      'a seed owner with an invalid key',
       manifestBytes({ seedShareOwnerKeys: [Buffer.alloc(300).toString('base64')] }),
       'must be an RSA key',
     ],
@@ -243,7 +243,7 @@ describe('setManifest refuses, and changes nothing:', () => {
   });
 });
 
-describe('setManifest, when the answer of the history is lost,', () => {
+describe('setManifest, when the history store’s response is lost,', () => {
   const lost = (history: History, isDone: boolean, isReadable = true): History => ({
     ...history,
     compareAndSwap: async (expected, next) => {
@@ -257,7 +257,7 @@ describe('setManifest, when the answer of the history is lost,', () => {
     },
   });
 
-  it('looks, and has succeeded where it is done', async () => {
+  it('rereads the history, and succeeds if the write was applied', async () => {
     await using world = new CoordinatorWorld();
     const member = await world.add();
     const ports = { ...member.ports, history: lost(member.ports.history, true) };
@@ -265,7 +265,7 @@ describe('setManifest, when the answer of the history is lost,', () => {
     expect(member.status).toBe('ready');
   });
 
-  it('does not know where it is not done yet, keeps the shares, and adopts it if it comes', async () => {
+  it('fails as retryable and keeps the shares if the write is not visible yet', async () => {
     await using world = new CoordinatorWorld();
     const member = await world.add();
     const request = setRequest();
@@ -280,7 +280,7 @@ describe('setManifest, when the answer of the history is lost,', () => {
     expect(member.status).toBe('ready');
   });
 
-  it('is adopted by the watch where it was done and could not be read', async () => {
+  it('is adopted by the history watch if the write was applied but could not be read back', async () => {
     await using world = new CoordinatorWorld();
     const member = await world.add();
     const request = setRequest();
@@ -294,7 +294,7 @@ describe('setManifest, when the answer of the history is lost,', () => {
     expect(openShare(shares[0]).seed.length).toBe(64);
   });
 
-  it('takes up the attempt that was done, whose keys are nowhere else, when repeated', async () => {
+  it('completes the applied attempt on a retry, using the keys that only that attempt has', async () => {
     await using world = new CoordinatorWorld();
     const deaf = createMemoryHistory(world.disk, { notifies: false });
     const member = await world.add({ history: deaf });
@@ -309,7 +309,7 @@ describe('setManifest, when the answer of the history is lost,', () => {
     expect(member.ports.cell.take().record).toEqual(await deaf.latest());
   });
 
-  it('is set although the minimum cannot be raised, which the watch makes good', async () => {
+  it('succeeds even if the minimum generation cannot be raised, and the watch raises it later', async () => {
     await using world = new CoordinatorWorld();
     const member = await world.add();
     const minimum = {

@@ -40,7 +40,7 @@ async function changeAndRestart(world, writer, overrides) {
 }
 
 describe('a stale Coordinator', () => {
-  it('asks a ready peer at once, and takes its key', async () => {
+  it('immediately fetches the key from a ready peer', async () => {
     await using world = await readyWorld(3);
     await change(world, world.members[0]);
     await world.advance(100);
@@ -68,7 +68,7 @@ describe('a stale Coordinator', () => {
     }
   });
 
-  it('stays up if its recovery crashes again and again', async () => {
+  it('stays up if its recovery crashes repeatedly', async () => {
     await using world = await readyWorld(1);
     let crashes = 0;
     const recover =

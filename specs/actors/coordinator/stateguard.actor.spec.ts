@@ -23,8 +23,8 @@ async function killedWhenReady(world: CoordinatorWorld) {
   return { held: current, disk, minimum: first.minimum };
 }
 
-describe('a guard whose program was killed', () => {
-  it('is not ready, because memory is gone, and knows what it served last', async () => {
+describe('a state guard whose process was killed', () => {
+  it('is not ready after the restart, but remembers what it last served', async () => {
     await using world = new CoordinatorWorld();
     const { held: current, disk, minimum } = await killedWhenReady(world);
     expect(current).toMatchObject({ generation: 1 });

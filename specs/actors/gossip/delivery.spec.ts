@@ -35,7 +35,7 @@ describe('a public message', () => {
     expect(await world.timeUntil(() => ann.disk.messages.has(id), MINUTE_MS)).toBeLessThan(1000);
   });
 
-  it('is not taken from somebody who was not added', async () => {
+  it('is refused from a sender that is not a contact', async () => {
     using world = new SmallWorld();
     const [ann, bob] = [world.peer(1), world.peer(2)];
     for (const peer of [ann, bob]) peer.start();
@@ -46,7 +46,7 @@ describe('a public message', () => {
     expect(ann.ports?.counters.counts().refusals).toEqual({ MESH_ERR_GOSSIP_UNSOLICITED: 1 });
   });
 
-  it('that was missed offline comes within half a minute of the reconnect', async () => {
+  it('that was missed while offline arrives within 30 seconds of reconnecting', async () => {
     using world = new SmallWorld();
     const [ann, bob] = [world.peer(1), world.peer(2)];
     for (const peer of [ann, bob]) peer.start();
@@ -62,7 +62,7 @@ describe('a public message', () => {
 });
 
 describe('a peer with two relays', () => {
-  it('ends a session by the second one when the first dies in the middle of it', async () => {
+  it('completes a session through the second relay if the first dies mid-session', async () => {
     using world = new SmallWorld({ hasSecond: true });
     const [ann, bob] = [world.peer(1), world.peer(2)];
     for (const peer of [ann, bob]) peer.start();
@@ -77,7 +77,7 @@ describe('a peer with two relays', () => {
     expect(world.oracle.violations).toEqual([]);
   });
 
-  it('posts to the first again when it answers, and gets nothing twice', async () => {
+  it('posts to the first relay again once it responds, and receives no duplicates', async () => {
     using world = new SmallWorld({ hasSecond: true });
     const [ann, bob] = [world.peer(1), world.peer(2)];
     for (const peer of [ann, bob]) peer.start();
@@ -101,7 +101,7 @@ describe('a peer with two relays', () => {
 });
 
 describe('the sync loop', () => {
-  it('asks a contact that is there, however many are away', async () => {
+  it('queries an online contact, however many others are offline', async () => {
     using world = new SmallWorld();
     const [ann, bob] = [world.peer(1), world.peer(2)];
     for (const peer of [ann, bob]) peer.start();
@@ -116,7 +116,7 @@ describe('the sync loop', () => {
     expect(queried).toHaveLength(away.length + 1);
   });
 
-  it('asks a silent contact as soon as it is heard from', async () => {
+  it('queries an unreachable contact as soon as it is seen again', async () => {
     using world = new SmallWorld();
     const [ann, bob] = [world.peer(1), world.peer(2)];
     for (const peer of [ann, bob]) peer.start();

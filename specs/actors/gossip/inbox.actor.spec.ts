@@ -67,14 +67,14 @@ describe('the inbox', () => {
     expect(world.relay.waiting).toBe(0);
   });
 
-  it('refuses a meta body that is no JSON', async () => {
+  it('refuses a meta message whose body is not JSON', async () => {
     const world = await quietWorld();
     world.send({}, { body: Buffer.from('{"a":1,"a":2}') });
     await world.runFor(SECOND);
     expect(world.refusals).toEqual({ MESH_ERR_GOSSIP_META: 1 });
   });
 
-  it('refuses a question in the name of another', async () => {
+  it('refuses a request made in the name of another peer', async () => {
     const world = await quietWorld();
     world.send({ ...syncRequest(world), peer_id: stranger.id });
     await world.runFor(SECOND);
@@ -82,7 +82,7 @@ describe('the inbox', () => {
     expect(world.heard()).toEqual([]);
   });
 
-  it('answers a stranger whose key proves itself, and refuses one without a key', async () => {
+  it('responds to an unknown peer with a valid key, and refuses one without a key', async () => {
     const world = new PuppetWorld({ isKnown: false });
     world.send(syncRequest(world));
     await world.runFor(SECOND);
@@ -97,7 +97,7 @@ describe('the inbox', () => {
     expect(world.refusals).toEqual({ MESH_ERR_GOSSIP_UNKNOWN_SENDER: 1 });
   });
 
-  it('refuses mail for somebody else, which a relay gives it', async () => {
+  it('refuses a relayed message that is addressed to another peer', async () => {
     const world = await quietWorld();
     world.relay.lies = { ...world.relay.lies, misdelivers: 1 };
     for (let nth = 0; nth < 8; nth++)
@@ -108,7 +108,7 @@ describe('the inbox', () => {
     expect(world.peer.disk.messages.size).toBe(0);
   });
 
-  it('answers a question once, however often a relay repeats it', async () => {
+  it('responds to a request once, however often a relay repeats it', async () => {
     const world = await quietWorld();
     world.send(syncRequest(world));
     world.relay.lies = { ...world.relay.lies, replays: 0.7 };
@@ -117,7 +117,7 @@ describe('the inbox', () => {
     expect(world.peer.ports?.counters.counts().tallies.replays).toBeGreaterThan(1);
   });
 
-  it('refuses answers that nobody waits for', async () => {
+  it('refuses unsolicited responses', async () => {
     const world = await quietWorld();
     const response = { peer_id: world.puppet.id, session_id: '9'.repeat(32), cursor: null };
     const delivery = { ...response, type: 'mesh_delivery', envelopes: [world.make()] };
@@ -127,7 +127,7 @@ describe('the inbox', () => {
     expect(world.peer.disk.messages.size).toBe(0);
   });
 
-  it('keeps so many letters of a stranger and no more, and reads them when the key comes', async () => {
+  it('quarantines a limited number of messages per unknown author, until the key arrives', async () => {
     const world = new PuppetWorld({ isKnown: false });
     for (let nth = 0; nth < QUARANTINE_PER_AUTHOR_MAX + 6; nth++) {
       const envelope = world.make({ kind: 'direct', recipientId: world.peer.id }, stranger);
@@ -144,8 +144,8 @@ describe('the inbox', () => {
   });
 });
 
-describe('an inbox that crashes over one message', () => {
-  it('handles all the others, one by one, and then many at once again', async () => {
+describe('an inbox that crashes on one message', () => {
+  it('handles the other messages one at a time, and then returns to batches', async () => {
     let batches: number[] = [];
     const bug: PlantedBug = {
       name: 'cannot read poison',
@@ -186,7 +186,7 @@ describe('an inbox that crashes over one message', () => {
 const POISON = 'poison+body+';
 
 describe('a delivery', () => {
-  it('brings nothing that was not asked for, and nothing that is not public', async () => {
+  it('stores no unsolicited, non-public or malformed message', async () => {
     const world = await waitingWorld((own) => [own.make({ seq: 99 }).header.message_id]);
     const direct = world.make({ kind: 'direct', recipientId: world.peer.id });
     world.send(world.delivery({ envelopes: [world.make(), direct, { what: 'is this' }] }));
@@ -199,7 +199,7 @@ describe('a delivery', () => {
     expect(world.peer.disk.messages.size).toBe(0);
   });
 
-  it('with a forgery beside the true message brings the true one', async () => {
+  it('stores the genuine message if a forgery accompanies it', async () => {
     const envelope = { seq: 99 };
     const world = await waitingWorld((own) => [own.make(envelope).header.message_id]);
     const truth = world.oracle.genuine.values().find(({ header }) => header.seq === 99);
@@ -229,7 +229,7 @@ describe('a delivery', () => {
     expect(reports).toContainEqual(expect.objectContaining({ type: 'stored', backfilled: 1 }));
   });
 
-  it('with the key of another for an author brings nothing verified', async () => {
+  it('verifies nothing if it supplies the wrong key for an author', async () => {
     const world = await waitingWorld((own) => [own.make({ seq: 99 }, stranger).header.message_id]);
     const envelope = world.oracle.genuine.values().find(({ header }) => header.seq === 99);
     const wrong = { [stranger.id]: Buffer.from(world.puppet.publicKey).toString('hex') };
@@ -241,7 +241,7 @@ describe('a delivery', () => {
 });
 
 describe('a responder', () => {
-  it('gives nothing for ids that nobody announced, nor for what is not public', async () => {
+  it('returns nothing for unannounced ids or non-public messages', async () => {
     const world = await quietWorld();
     const direct = world.make({ kind: 'direct', recipientId: world.peer.id });
     world.post(direct);
@@ -259,14 +259,14 @@ describe('a responder', () => {
     expect(response?.type === 'mesh_delivery' && response.envelopes).toHaveLength(1);
   });
 
-  it('refuses a cursor that it has not given', async () => {
+  it('refuses a cursor that it did not issue', async () => {
     const world = await quietWorld();
     world.send({ ...syncRequest(world), cursor: 'm5.5' });
     await world.runFor(SECOND);
     expect(world.refusals).toEqual({ MESH_ERR_GOSSIP_CURSOR: 1 });
   });
 
-  it('begins no more sessions for one peer than an honest one could want', async () => {
+  it('limits the number of sessions per peer', async () => {
     const world = await quietWorld();
     for (let nth = 0; nth < SESSIONS_PER_INTERVAL_MAX + 3; nth++) {
       world.send(syncRequest(world, nth.toString(16).padStart(32, '0')));
@@ -280,7 +280,7 @@ describe('a responder', () => {
     expect(world.refusals['MESH_ERR_GOSSIP_SESSIONS']).toBeGreaterThan(0);
   });
 
-  it('gives one session no more answers than a whole store takes', async () => {
+  it('refuses further requests once a session has reached its response limit', async () => {
     const world = await quietWorld();
     const { ports } = world.peer;
     if (ports === undefined) throw new Error('The peer is down.');

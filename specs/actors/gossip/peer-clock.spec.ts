@@ -54,7 +54,7 @@ describe('PeerClock', () => {
 });
 
 describe('a peer whose clock is wrong', () => {
-  it.each([30 * DAY, -30 * DAY])('loses nothing over a jump of %d ms', async (jumpMs) => {
+  it.each([30 * DAY, -30 * DAY])('loses nothing when the clock jumps by %d ms', async (jumpMs) => {
     const world = new PuppetWorld();
     await world.runFor(3 * SECOND);
     const own = await world.posts('kept');
@@ -80,12 +80,10 @@ describe('a peer whose clock is wrong', () => {
 
   it.each(
     SKEWS.flatMap(([when, skewMs]) =>
-      (['', ', and its machine was started again'] as const).map(
-        (then) => [when, then, skewMs] as const,
-      ),
+      (['', ' before a reboot'] as const).map((then) => [when, then, skewMs] as const),
     ),
   )(
-    'sends what it posted in %s%s with the right time, once it is known',
+    'corrects the timestamp of a message posted in %s%s, once the time is known',
     async (_, then, skewMs) => {
       const world = new PuppetWorld();
       world.network.cut.add(world.peer.id);
@@ -113,7 +111,7 @@ describe('a peer whose clock is wrong', () => {
     },
   );
 
-  it('sends nothing whose life has ended', async () => {
+  it('sends no expired message', async () => {
     const world = new PuppetWorld();
     await world.runFor(120 * SECOND);
     world.network.cut.add(world.peer.id);

@@ -104,7 +104,7 @@ describe('createWorkerPoolLogic', () => {
   });
 });
 
-describe('workerPoolSpec, supervised,', () => {
+describe('a supervised workerPoolSpec', () => {
   it('is ready before its siblings start, and is restarted with its handle intact', async () => {
     const { pool, threads, notify } = createThreads();
     const tree = await startTree({
@@ -134,7 +134,7 @@ describe('workerPoolSpec, supervised,', () => {
     await pool.close();
   });
 
-  it('fails work that may not be repeated when its threads are replaced', async () => {
+  it('fails non-repeatable work when its threads are replaced', async () => {
     const { pool, threads, notify } = createThreads();
     const tree = await startTree({
       id: 'mesh',
@@ -151,7 +151,7 @@ describe('workerPoolSpec, supervised,', () => {
     await pool.close();
   });
 
-  it('stops within its drain deadline even when work does not end', async () => {
+  it('stops within its drain deadline even if work never finishes', async () => {
     const { pool, threads } = createThreads();
     const tree = await startTree({
       id: 'mesh',

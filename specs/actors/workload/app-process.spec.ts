@@ -19,8 +19,8 @@ const ports = {
   ports: {},
 } as unknown as WorkloadPorts;
 
-describe('what an app keeps in its own folder', () => {
-  it('comes to its data at the first start, and is found there by the next ones', async () => {
+describe('the `keep` paths of an app', () => {
+  it('move to its volume at the first start, and later starts find them there', async () => {
     using world = scratch();
     // Somebody ended the mesh while a large file was copied.
     mkdirSync(world.file('data/db'), { recursive: true });
@@ -77,13 +77,13 @@ async function ended(end: typeof endProcess | typeof killProcess, mode: string) 
 }
 
 describe('endProcesses', () => {
-  it('leaves it at SIGTERM where that is obeyed, and takes the group along', async () => {
+  it('sends only SIGTERM to a process that obeys it, and stops its process group too', async () => {
     const { tookMs, left } = await ended(endProcess, 'no_listen,grandchild');
     expect(tookMs).toBeLessThan(50);
     expect(left).toBe(0);
   });
 
-  it('kills what ignores SIGTERM, after the time that it is given', async () => {
+  it('kills a process that ignores SIGTERM after the grace period', async () => {
     const { tookMs, left, warnings } = await ended(endProcess, 'no_listen,ignore_sigterm');
     expect(tookMs).toBeGreaterThanOrEqual(DEFAULT_SETTINGS.stopTimeoutMs);
     expect(tookMs).toBeLessThan(DEFAULT_SETTINGS.stopTimeoutMs + 100);
@@ -92,13 +92,13 @@ describe('endProcesses', () => {
 });
 
 describe('killProcess', () => {
-  it('kills the living at once, with its group', async () => {
+  it('kills a running process and its group immediately', async () => {
     const { tookMs, left } = await ended(killProcess, 'no_listen,ignore_sigterm,grandchild');
     expect(tookMs).toBeLessThan(50);
     expect(left).toBe(0);
   });
 
-  it('leaves no process behind of which no record could be made', async () => {
+  it('leaves no process running that could not be recorded', async () => {
     const clock = new VirtualClock();
     const fabric = createFabric({ path: ':memory:', clock });
     const refusing: Fabric = Object.create(fabric, {

@@ -67,7 +67,7 @@ function world() {
 }
 
 describe('createCertificateLogic', () => {
-  it('renews at half life, again and again', async () => {
+  it('renews every certificate at half of its lifetime', async () => {
     const { clock, start, state } = world();
     const actor = start();
     await clock.advance(1);
@@ -82,7 +82,7 @@ describe('createCertificateLogic', () => {
     actor.stop();
   });
 
-  it('bears a Coordinator that is down, says so ever less often, and renews when it is back', async () => {
+  it('warns less and less often while the Coordinator is down, and renews when it is back', async () => {
     const { clock, warnings, start, state } = world();
     const actor = start();
     await clock.advance(1_700_000);
@@ -98,7 +98,7 @@ describe('createCertificateLogic', () => {
     actor.stop();
   });
 
-  it('says that it has expired, and goes on asking', async () => {
+  it('reports an expired certificate, and keeps requesting a new one', async () => {
     const { clock, warnings, start, state } = world();
     const actor = start();
     await clock.advance(1);
@@ -112,7 +112,7 @@ describe('createCertificateLogic', () => {
     actor.stop();
   });
 
-  it('renews within a minute where the trust domain of the mesh has changed, and once', async () => {
+  it('renews once, within a minute, if the trust domain of the mesh has changed', async () => {
     const { clock, change, start, state } = world();
     const actor = start();
     await clock.advance(60_000);
@@ -128,7 +128,7 @@ describe('createCertificateLogic', () => {
     actor.stop();
   });
 
-  it('goes on with what it finds, and renews it when that is due', async () => {
+  it('reuses an existing certificate, and renews it when due', async () => {
     const { clock, change, start, state } = world();
     state.found = {
       ...INSTALLED,

@@ -70,7 +70,7 @@ modelWalk(edgeMachine, {
   // Until it is told of plans it counts none; targets are counted in the turn before.
 });
 
-it('knows its routes before it listens, as requests may wait on a socket that was handed over', async () => {
+it('the edge loads its routes before it listens, as an inherited socket may have queued requests', async () => {
   const published = new Set<string>();
   const logic = createEdgeLogic({
     fabric: {
@@ -97,7 +97,7 @@ it('knows its routes before it listens, as requests may wait on a socket that wa
   edge.stop();
 });
 
-it('lets requests wait for an app that is to run, and for no other', async () => {
+it('the edge queues requests only for apps that should be running', async () => {
   const waits = new Map<string, number | undefined>();
   const plans = [
     { app: 'starting', digest: 'd', intent: 'run', max: 1 },
@@ -127,7 +127,7 @@ it('lets requests wait for an app that is to run, and for no other', async () =>
   edge.stop();
 });
 
-it('keeps routing the other apps if one exceeds a limit of the table', async () => {
+it('the edge keeps routing other apps if one app exceeds a limit of the routing table', async () => {
   const routes = new RoutingTable({ targetsMax: 1 });
   const endpoints = ['big', 'big', 'small'].map((app, at) => ({
     ...endpoint,

@@ -89,7 +89,7 @@ async function world(
 }
 
 describe('createInstanceCertificates', () => {
-  it('tells a process where its files are, once they are there', async () => {
+  it('gives a process the paths of its certificate files once they exist', async () => {
     await using at = await world((nowMs) => Promise.resolve(certificateAt(nowMs)));
     expect(await at.outcome(at.keeper.certify(RECORD, REQUIRED, going))).toEqual(FILES);
     expect(at.tree.snapshotOf(PATH)).toMatchObject({ value: { held: 'fresh' } });
@@ -98,7 +98,7 @@ describe('createInstanceCertificates', () => {
     await at.keeper.release(RECORD);
   });
 
-  it('lets go of an instance only when nothing is written for it any more', async () => {
+  it('releases an instance only after its pending file writes have finished', async () => {
     await using at = await world((nowMs) => Promise.resolve(certificateAt(nowMs)), true);
     await at.outcome(at.keeper.certify(RECORD, REQUIRED, going));
     let isReleased = false;
@@ -109,7 +109,7 @@ describe('createInstanceCertificates', () => {
     await released;
   });
 
-  it('does not start what requires a certificate that is refused', async () => {
+  it('does not start an instance whose required certificate is refused', async () => {
     await using at = await world(() => Promise.reject(REFUSED));
     expect(await at.outcome(at.keeper.certify(RECORD, REQUIRED, going))).toBe(
       'MESH_ERR_CERTIFICATE_REFUSED',
@@ -117,7 +117,7 @@ describe('createInstanceCertificates', () => {
     expect(at.tree.snapshotOf(PATH)).toBeUndefined();
   });
 
-  it('does not let a version without one replace a version that has one', async () => {
+  it('does not let a version without a certificate replace a version that has one', async () => {
     let respond = (nowMs) => Promise.resolve(certificateAt(nowMs));
     await using at = await world((nowMs) => respond(nowMs));
     await at.outcome(at.keeper.certify(RECORD, OPTIONAL, going));
@@ -131,7 +131,7 @@ describe('createInstanceCertificates', () => {
     expect(await certify(next)).toEqual({});
   });
 
-  it('tries again while nobody answers, and says in the end why', async () => {
+  it('retries while the Coordinator is unreachable, and finally reports the cause', async () => {
     let tries = 0;
     await using at = await world(() => {
       tries += 1;
@@ -142,13 +142,13 @@ describe('createInstanceCertificates', () => {
     expect(tries).toBeGreaterThan(3);
   });
 
-  it('says of a Coordinator that never answers that the time was up', async () => {
+  it('reports a timeout if the Coordinator never responds', async () => {
     await using at = await world(() => new Promise(() => undefined));
     const certified = at.keeper.certify(RECORD, REQUIRED, going);
     expect(await at.outcome(certified, REQUIRED_WAIT_MS)).toBe('MESH_ERR_CERTIFICATE_TIMEOUT');
   });
 
-  it('does without one where the manifest allows that, and says so', async () => {
+  it('starts without a certificate if the manifest allows it, and warns', async () => {
     await using at = await world(() => Promise.reject(REFUSED));
     expect(await at.outcome(at.keeper.certify(RECORD, OPTIONAL, going))).toEqual({});
     expect(at.warnings).toHaveLength(1);
@@ -160,7 +160,7 @@ describe('createInstanceCertificates', () => {
     expect(await unresponsive.outcome(certified, OPTIONAL_WAIT_MS)).toEqual({});
   });
 
-  it('refuses a name that the edge would never believe', async () => {
+  it('refuses a certificate whose name the edge would not trust', async () => {
     const spiffeId = 'spiffe://mesh.local/workload/other';
     await using at = await world((nowMs) => Promise.resolve({ ...certificateAt(nowMs), spiffeId }));
     const settings: LaunchSettings = { ...REQUIRED, tls: 'mesh' };
@@ -169,7 +169,7 @@ describe('createInstanceCertificates', () => {
     );
   });
 
-  it('ends with the launch that asked for it', async () => {
+  it('stops when the launch that requested the certificate is aborted', async () => {
     await using at = await world(() => new Promise(() => undefined));
     const ending = new AbortController();
     const certified = at.keeper.certify(RECORD, OPTIONAL, ending.signal);
@@ -178,21 +178,21 @@ describe('createInstanceCertificates', () => {
     expect(at.tree.snapshotOf(PATH)).toBeUndefined();
   });
 
-  it('goes on for an adopted instance, once', async () => {
+  it('resumes certificate management once for an adopted instance', async () => {
     await using at = await world((nowMs) => Promise.resolve(certificateAt(nowMs)));
     await at.outcome(at.keeper.keep(RECORD));
     await at.outcome(at.keeper.keep(RECORD));
     expect(at.tree.snapshotOf(PATH)).toMatchObject({ value: { held: 'fresh' } });
   });
 
-  it('asks for nothing where nothing is wanted', async () => {
+  it('requests no certificate for an app that does not use one', async () => {
     await using at = await world(() => Promise.reject(REFUSED));
     const settings: LaunchSettings = { ...DEFAULT_SETTINGS, identity: 'none' };
     expect(await at.outcome(at.keeper.certify(RECORD, settings, going))).toEqual({});
     expect(at.warnings).toEqual([]);
   });
 
-  it('refuses what requires one in a mesh without a Coordinator, and nothing else', async () => {
+  it('refuses only apps that require a certificate if the mesh has no Coordinator', async () => {
     await using at = await world(() => Promise.reject(REFUSED));
     const { clock } = at;
     const none = createInstanceCertificates({
@@ -216,7 +216,7 @@ describe('certifiedAppOf', () => {
     ['spiffe://mesh.local/edge/hello', ''],
     ['spiffe://mesh.local/workload/hello/more', ''],
     ['https://mesh.local/workload/hello', ''],
-  ])('finds in %s the app "%s"', (spiffeId, app) => {
+  ])('maps %s to the app "%s"', (spiffeId, app) => {
     expect(certifiedAppOf(spiffeId)).toBe(app);
   });
 });

@@ -132,7 +132,7 @@ modelWalk(instanceMachine, {
 const GONE = { pid: 1, startTicks: 1, bootId: 'another', token: '00'.repeat(16) };
 
 describe('instance', () => {
-  it('says of a recorded process that does not run any more that it is gone', async () => {
+  it('reports a recorded process as gone if it is no longer running', async () => {
     using dir = scratch();
     await using stack = new MeshResources();
     const { parts, buildTree } = await composeMesh({ home: dir.path, port: 0, nodes: 1 }, stack);
@@ -184,7 +184,7 @@ async function served(count: number) {
 }
 
 describe('an instance that becomes unhealthy', () => {
-  it('is out of the rotation while it is slow, keeps its requests, and comes back', async () => {
+  it('leaves the rotation while it is slow, keeps its in-flight requests, and then rejoins', async () => {
     await using at = await served(1);
     at.answerAll(SLOW);
     await at.world.clock.advance(FAILED_MS);
@@ -199,7 +199,7 @@ describe('an instance that becomes unhealthy', () => {
     expect(at.world.warnings).toEqual([]);
   });
 
-  it('is replaced when it has answered nothing for longer', async () => {
+  it('is replaced if it stays unresponsive', async () => {
     await using at = await served(1);
     at.answerAll(SLOW);
     await at.world.clock.advance(FAILED_MS + replaceAfterMs + 2_000);
@@ -207,7 +207,7 @@ describe('an instance that becomes unhealthy', () => {
     expect(await at.world.ports.fabric.endpoints('hello')).toHaveLength(1);
   });
 
-  it('comes back into the rotation although its actor crashed meanwhile', async () => {
+  it('rejoins the rotation even if its actor crashed meanwhile', async () => {
     await using at = await served(1);
     at.answerAll(SLOW);
     await at.world.clock.advance(FAILED_MS);
@@ -218,7 +218,7 @@ describe('an instance that becomes unhealthy', () => {
     expect([...at.preferred.values()]).toEqual([true]);
   });
 
-  it('is replaced although its actor crashed after it was given its turn', async () => {
+  it('is replaced even if its actor crashes after the replacement was approved', async () => {
     await using at = await served(1);
     const { requests } = at.world.ports;
     const { drain } = requests;
@@ -233,7 +233,7 @@ describe('an instance that becomes unhealthy', () => {
     expect(at.left()).toBe(0);
   });
 
-  it('has as long to open a port again that it closed', async () => {
+  it('gets the same grace period to reopen a port that it closed', async () => {
     await using at = await served(1);
     at.answerAll(REFUSED);
     await at.world.clock.advance(replaceAfterMs - FAILED_MS);
@@ -242,7 +242,7 @@ describe('an instance that becomes unhealthy', () => {
     expect(at.left()).toBe(0);
   });
 
-  it('leaves the others alone while its successor does not become healthy', async () => {
+  it('does not cause other replacements while its successor is unhealthy', async () => {
     const [count, isDown] = [3, { ...SLOW, message: 'HTTP 503', status: 503 }];
     await using at = await served(count);
     at.answerAll(isDown);
@@ -257,9 +257,9 @@ describe('an instance that becomes unhealthy', () => {
   });
 
   it.each<[string, 'own_identity' | 'identity', boolean, boolean]>([
-    ['stays while the asking side has no certificate', 'own_identity', true, true],
-    ['stays while nobody could renew its own', 'identity', false, true],
-    ['goes if it does not take up its renewal', 'identity', true, false],
+    ['is not replaced while the health checker has no certificate', 'own_identity', true, true],
+    ['is not replaced while its certificate cannot be renewed', 'identity', false, true],
+    ['is replaced if it does not load its renewed certificate', 'identity', true, false],
   ])('%s', async (_, fault, isRenewed, stays) => {
     let isProved = true;
     const health = {
@@ -287,7 +287,7 @@ describe('an instance that becomes unhealthy', () => {
   });
 });
 
-describe('an instance that gets no requests', () => {
+describe('an idle instance', () => {
   async function idle(settings = {}) {
     const seen = { probes: 0, requests: 0, answer: OK as ProbeResult, isAvailable: true };
     const world = await playedWorkload(['node-1'], {
@@ -307,15 +307,15 @@ describe('an instance that gets no requests', () => {
 
   it.each([
     ['four times a minute', {}, 4],
-    ['as often as its manifest says', { intervalMs: 2_000 }, 30],
-  ])('is asked %s', async (_, settings, probes) => {
+    ['at the interval set in its manifest', { intervalMs: 2_000 }, 30],
+  ])('is probed %s', async (_, settings, probes) => {
     const { world, seen } = await idle(settings);
     await using _world = world;
     await world.clock.advance(60_000);
     expect(seen.probes).toBe(probes);
   });
 
-  it('is found to hang as soon as ever after its next request', async () => {
+  it('is detected as hung at the normal probe rate after its next request', async () => {
     const { world, seen } = await idle();
     await using _ = world;
     while (seen.probes === 0) await world.clock.advance(intervalMs);
@@ -327,7 +327,7 @@ describe('an instance that gets no requests', () => {
 });
 
 describe('a TCP service', () => {
-  it('is watched without connections, which many databases log', async () => {
+  it('is monitored without opening connections, which many databases log', async () => {
     let [probes, owner] = [0, 'own' as Ownership];
     const files = playedFiles({ type: 'tcp' });
     const health = { probe: async () => (probes++, OK) };
@@ -362,7 +362,7 @@ describe('a health command', () => {
     return { world, commands };
   };
 
-  it.each(['tcp', 'worker'] as const)('has to succeed before a %s is healthy', async (type) => {
+  it.each(['tcp', 'worker'] as const)('must succeed before a %s is healthy', async (type) => {
     const codes = { health: 2 };
     const { world, commands } = await commanded(type, codes);
     await using _ = world;
@@ -375,7 +375,7 @@ describe('a health command', () => {
     expect(await world.ports.fabric.endpoints('hello')).toHaveLength(1);
   });
 
-  it('that fails for long has the instance replaced', async () => {
+  it('that keeps failing causes the instance to be replaced', async () => {
     const codes = { health: 0 };
     const { world } = await commanded('worker', codes);
     await using _ = world;
@@ -391,7 +391,7 @@ describe('a health command', () => {
     expect(next?.instance).not.toBe(first);
   });
 
-  it('names what it said where a deployment fails', async () => {
+  it('has its output included in the error of a failed deployment', async () => {
     const { world } = await commanded('tcp', { health: 2 });
     await using _ = world;
     await world.clock.advance(DEFAULT_SETTINGS.startTimeoutMs + 20_000);
@@ -400,8 +400,8 @@ describe('a health command', () => {
   });
 });
 
-describe('an instance that ended', () => {
-  it('is forgotten also where its folder cannot be removed', async () => {
+describe('an instance that has exited', () => {
+  it('is removed from the records even if its directory cannot be deleted', async () => {
     const files = playedFiles({}, () => ({ SAMPLE_MODE: 'exit:1' }));
     files.discard = () => Promise.reject(new Error('ENOTEMPTY'));
     await using world = await playedWorkload(['node-1'], { files });
@@ -413,8 +413,8 @@ describe('an instance that ended', () => {
   });
 });
 
-describe('a program that goes into the background', () => {
-  it('is named as such, and what it left is ended', async () => {
+describe('a program that daemonizes', () => {
+  it('is reported as such, and its leftover processes are stopped', async () => {
     const files = playedFiles({}, () => ({ SAMPLE_MODE: 'exit:0,grandchild' }));
     await using world = await playedWorkload(['node-1'], { files });
     await world.ports.fabric.publishPlan(planRequest({ max: 1 }));

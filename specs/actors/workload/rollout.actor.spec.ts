@@ -132,13 +132,13 @@ describe('a rollout whose server is removed', () => {
     },
   );
 
-  it('ends at once if the volume was on that server', async () => {
+  it('fails immediately if the volume was on that server', async () => {
     await using world = await start({ dataOn: 'local' });
     await world.fabric.removeServer('local');
     expect((await world.after(0)).reason).toMatchObject({ code: 'MESH_ERR_DATA_MISSING' });
   });
 
-  it('permits the slot that replaces one during the switch', async () => {
+  it('permits a replacement slot during the switch', async () => {
     await using world = await start();
     const { fabric } = world;
     await fabric.reportSlot(slotReport({ state: 'candidate_ready' }));
@@ -152,7 +152,7 @@ describe('a rollout whose server is removed', () => {
 });
 
 describe('a rollout', () => {
-  it('waits for silent slots no longer because its runtime was killed', async () => {
+  it('keeps its original timeout for unresponsive slots after its runtime is killed', async () => {
     await using world = inMemory();
     await join(world, 'node-1');
     await world.fabric.publishPlan(planRequest());
@@ -176,7 +176,7 @@ describe('a rollout', () => {
     expect(disk.recordOf('rollouts/hello@1')).toBeUndefined();
   });
 
-  it('reads the fabric anew when it fails after it was continued', async () => {
+  it('rereads the fabric if it crashes after resuming', async () => {
     await using world = inMemory();
     await join(world, 'node-1');
     await world.fabric.publishPlan(planRequest());

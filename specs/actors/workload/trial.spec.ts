@@ -83,17 +83,20 @@ describe('withTrial', () => {
 });
 
 describe('followTrial', () => {
-  it.each(['succeeded', 'reverted'])('waits for the last process, which has %s', async (last) => {
-    const { fabric, start, review } = await trialWorld();
-    const first = await start('hello-1');
-    await fabric.endDeployment('hello', 2, 'succeeded', null);
-    const files = [first, await start('hello-2')];
-    await review();
-    expect(files.map(existsSync)).toEqual([true, true]);
-    await fabric.endDeployment(WORKER.app, 2, last, null);
-    await review(last === 'succeeded' ? () => !files.some(existsSync) : undefined);
-    expect(files.map(existsSync)).toEqual(files.map(() => last === 'reverted'));
-  });
+  it.each(['succeeded', 'reverted'])(
+    'waits for the outcome of the last process (%s)',
+    async (last) => {
+      const { fabric, start, review } = await trialWorld();
+      const first = await start('hello-1');
+      await fabric.endDeployment('hello', 2, 'succeeded', null);
+      const files = [first, await start('hello-2')];
+      await review();
+      expect(files.map(existsSync)).toEqual([true, true]);
+      await fabric.endDeployment(WORKER.app, 2, last, null);
+      await review(last === 'succeeded' ? () => !files.some(existsSync) : undefined);
+      expect(files.map(existsSync)).toEqual(files.map(() => last === 'reverted'));
+    },
+  );
 });
 
 describe('untilSuccessorTakesOver', () => {
@@ -121,7 +124,7 @@ describe('untilSuccessorTakesOver', () => {
 });
 
 describe('the report of a trial', () => {
-  it('is ignored if it is malformed, too long, a link or a pipe', async () => {
+  it('is ignored if it is malformed, too long, a symlink or a pipe', async () => {
     const { trials, start } = await trialWorld();
     const file = await start('hello-1');
     const refusal = (message) => JSON.stringify({ state: 'refused', message });

@@ -36,11 +36,11 @@ const appraised = (changed: Partial<TdxClaims>, references: readonly Reference[]
 const refused = (code: string) => expect.objectContaining({ code });
 
 describe('appraise', () => {
-  it('gives the digest in MRCONFIGID as the identity of a trust domain', () => {
+  it('returns the MRCONFIGID digest as the identity of a trust domain', () => {
     expect(appraised({})).toMatchObject({ identity: hex('44', 32), isHardware: true });
   });
 
-  it('takes the statuses of every reference value that matches', () => {
+  it('accepts the TCB statuses of every matching reference value', () => {
     const lenient: Reference = { ...reference, tcbStatuses: ['SWHardeningNeeded'] };
     const foreign: Reference = { ...reference, mrTd: hex('00', 48), tcbStatuses: ['OutOfDate'] };
     const all = [reference, lenient, foreign];
@@ -82,14 +82,14 @@ describe('appraise', () => {
     expect(() => appraised(changed)).toThrow(refused(code));
   });
 
-  it('refuses another TDX module where the manifest names one', () => {
+  it('refuses a different TDX module if the manifest specifies one', () => {
     expect(appraised({}, [{ ...reference, mrSeam: claims.mrSeam }])).toBeDefined();
     expect(() => appraised({}, [{ ...reference, mrSeam: register }])).toThrow(
       refused('MESH_ERR_ATTEST_MEASUREMENT'),
     );
   });
 
-  it('accepts the attributes that the manifest names, and never a domain under debug', () => {
+  it('accepts the attributes in the manifest, but never a domain in debug mode', () => {
     const migratable: Reference = { ...reference, tdAttributes: '0000003000000000' };
     expect(appraised({ tdAttributes: '0000003000000000' }, [migratable])).toBeDefined();
     const debug: Reference = { ...reference, tdAttributes: '0100001000000000' };
@@ -98,13 +98,13 @@ describe('appraise', () => {
     );
   });
 
-  it('refuses collateral of an older evaluation than the manifest names', () => {
+  it('refuses collateral from an older evaluation than the manifest requires', () => {
     const due = (least: number) => [{ ...reference, minTcbEvaluationDataNumber: least }];
     expect(appraised({}, due(18))).toBeDefined();
     expect(() => appraised({}, due(19))).toThrow(refused('MESH_ERR_ATTEST_COLLATERAL'));
   });
 
-  it('names the reference values that were met in every point, and no other', () => {
+  it('lists only the reference values that match in every field', () => {
     const all: Reference[] = [
       { ...reference, name: 'app' },
       { ...reference, name: 'old', tcbStatuses: ['OutOfDate'] },
@@ -167,7 +167,7 @@ describe('appraise: sev-snp', () => {
     ['with CXL memory', { policy: '0000000000230000' }, {}, 'GUEST_POLICY'],
     ['with page swap', {}, { guestPolicy: { pageSwapDisabled: true } }, 'GUEST_POLICY'],
     ['with visible ciphertext', {}, { guestPolicy: { ciphertextHiding: true } }, 'GUEST_POLICY'],
-    ['with bits that nobody knows', { policy: '0000000004030000' }, {}, 'GUEST_POLICY'],
+    ['with unknown bits', { policy: '0000000004030000' }, {}, 'GUEST_POLICY'],
     ['on a host with multithreading', {}, { platformInfo: { smt: false } }, 'TCB'],
     ['on a host without a check for aliases', {}, { platformInfo: { aliasCheck: true } }, 'TCB'],
     ['that can be debugged', { policy: '00000000000b0000' }, {}, 'GUEST_POLICY'],

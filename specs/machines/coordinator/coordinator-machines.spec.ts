@@ -198,7 +198,7 @@ machineSuite(coordinatorFrontMachine, {
 });
 
 describe('jitteredMs', () => {
-  it('is 15 seconds, a fifth longer or shorter', () => {
+  it('returns 15 seconds with up to 20 percent jitter either way', () => {
     expect([0, 0.5, 1].map((jitter) => jitteredMs(jitter))).toEqual([12_000, 15_000, 18_000]);
     expect(jitteredMs(1, 1_000)).toBe(1_200);
   });

@@ -39,13 +39,13 @@ describe('checkManifestRules', () => {
 
   it.each<[string, object, object, string]>([
     [
-      'a Coordinator that any node could be',
+      'a Coordinator role that any agent could claim',
       { [COORDINATOR]: open },
       software,
       'any node could claim it',
     ],
     [
-      'an edge that any node could be',
+      'an edge role that any agent could claim',
       { [OTHER]: { ...open, role: 'edge' } },
       software,
       'any node could claim it',
@@ -69,7 +69,7 @@ describe('checkManifestRules', () => {
       'lists no measurement',
     ],
     [
-      'a measurement that nobody defines',
+      'an undefined measurement',
       { [APP]: { ...app, measurements: ['other'] } },
       hardware,
       'lists the measurement other',
@@ -96,7 +96,7 @@ describe('checkManifestRules', () => {
 describe('policyFor', () => {
   const claims = { nodeKey: NODE, spore: '', binary: '', instance: '', issuedAtMs: 0 };
 
-  it('gives a role to nobody where an earlier manifest names neither key nor measurement', () => {
+  it('grants no role if an earlier manifest specifies neither a key nor a measurement', () => {
     const manifest = parseMeshManifest(
       manifestSource({ policies: { [COORDINATOR]: open, [APP]: app } }),
     );
@@ -108,7 +108,7 @@ describe('policyFor', () => {
     expect(policyFor(manifest, proven(APP))).toMatchObject({ name: 'app' });
   });
 
-  it('takes the policy of an app where none names the version, and never another role by it', () => {
+  it('falls back to the app’s policy for an unlisted version, but never to another role', () => {
     const manifest = parseMeshManifest(
       manifestSource({
         policies: { [APP]: { ...app, nodeKeys: [NODE] }, [COORDINATOR]: coordinator },

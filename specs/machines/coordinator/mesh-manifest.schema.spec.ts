@@ -89,7 +89,7 @@ describe('policyFor', () => {
     ['a listed measurement', hardware('b'), { measurements: ['a', 'b'] }, true],
     ['another measurement', hardware('c'), { measurements: ['a', 'b'] }, false],
     ['hardware, if the policy lists no measurement', hardware('a'), {}, false],
-  ])('decides on %s', (_, proven, fields, isGranted) => {
+  ])('selects the correct policy, if any, for %s', (_, proven, fields, isGranted) => {
     const policies = { [APP]: { ...policy, ...fields } };
     const found = policyFor(
       { ...manifest, policies, revoked: ['app-0'] },

@@ -35,12 +35,12 @@ describe('the history format', () => {
     },
   );
 
-  it('signs a transition under a prefix of its own', () => {
+  it('signs a transition with a dedicated prefix', () => {
     const prefix = Buffer.from('mycelium-mesh/latest-transition/v1\0').toString('hex');
     expect(hexOf(latestMessage(A))).toBe(prefix + A);
   });
 
-  it('tells records apart by transition and by signature', () => {
+  it('distinguishes records by transition and by signature', () => {
     const others = [
       { ...latest },
       { ...latest, transition: B },

@@ -38,31 +38,27 @@ const POSTED = done('opening', { type: 'posted' });
 const NOTHING = done('deduplicating', { type: 'found', missing: [], frame: null });
 
 describe('requester', () => {
-  it(
-    'gives up a peer whose pages have no end, after as many as a million ids take twice',
-    { tags: ['slow'] },
-    () => {
-      const requester = createPure();
-      requester.notify({ type: 'xstate.after.spread.requester.idle' });
-      let pages = 0;
-      for (; requester.value === 'opening'; pages++) {
-        const answers = requester.context.cursor;
-        const response = available({ answers, cursor: `page-${pages}`, end: false });
-        requester.notify(
-          POSTED,
-          { type: 'available.received', answer: response } as SentEvent,
-          NOTHING,
-        );
-      }
-      expect([pages, requester.value]).toEqual([PAGES_MAX, 'closing']);
-      expect(requester.context).toMatchObject({
-        outcome: 'misbehaved',
-        code: 'MESH_ERR_GOSSIP_MISBEHAVED',
-      });
-    },
-  );
+  it('gives up on a peer that sends endless pages, at the page limit', { tags: ['slow'] }, () => {
+    const requester = createPure();
+    requester.notify({ type: 'xstate.after.spread.requester.idle' });
+    let pages = 0;
+    for (; requester.value === 'opening'; pages++) {
+      const answers = requester.context.cursor;
+      const response = available({ answers, cursor: `page-${pages}`, end: false });
+      requester.notify(
+        POSTED,
+        { type: 'available.received', answer: response } as SentEvent,
+        NOTHING,
+      );
+    }
+    expect([pages, requester.value]).toEqual([PAGES_MAX, 'closing']);
+    expect(requester.context).toMatchObject({
+      outcome: 'misbehaved',
+      code: 'MESH_ERR_GOSSIP_MISBEHAVED',
+    });
+  });
 
-  it('takes an answer once, and only the one to the question that it asked last', () => {
+  it('accepts only one response, and only to its latest request', () => {
     const requester = createPure();
     requester.notify({ type: 'xstate.after.spread.requester.idle' }, POSTED);
     const first = { type: 'available.received', answer: available({ cursor: '2', end: false }) };
@@ -72,7 +68,7 @@ describe('requester', () => {
     expect([requester.value, requester.context.pages]).toEqual(['awaitingAvailable', 1]);
   });
 
-  it('repeats a question that the relay has taken only where that may have lost it', () => {
+  it('repeats an accepted request only if the relay may have lost it', () => {
     const requester = createPure();
     requester.notify({ type: 'xstate.after.spread.requester.idle' }, POSTED, {
       type: 'relay.reached',
@@ -85,14 +81,14 @@ describe('requester', () => {
   it.each([
     ['leads back to itself', available({ answers: null, cursor: null, end: false })],
     ['is empty and not the last', available({ message_ids: [], cursor: '2', end: false })],
-  ])('gives up a peer whose page %s', (_, response) => {
+  ])('gives up on a peer whose page %s', (_, response) => {
     const requester = createPure();
     requester.notify({ type: 'xstate.after.spread.requester.idle' }, POSTED);
     requester.notify({ type: 'available.received', answer: response } as SentEvent);
     expect([requester.value, requester.context.outcome]).toEqual(['closing', 'misbehaved']);
   });
 
-  it('closes a session that it cannot continue, without asking anything', () => {
+  it('closes a session that it cannot resume, without sending a request', () => {
     const [snapshot] = initialTransition(requesterMachine, requesterInput({ isContinued: true }));
     expect(snapshot.value).toBe('closing');
     expect(snapshot.context).toMatchObject({
@@ -106,17 +102,17 @@ describe('progressOf', () => {
   const missing = [idOf('1'), idOf('2')];
   const asked = { missing, attempts: 0, requests: 0, tally: NO_TALLY };
 
-  it('asks for what is left with fresh attempts when something was learned', () => {
+  it('requests the remaining messages with fresh attempts after making progress', () => {
     const progress = progressOf({ ...asked, attempts: 3 }, [idOf('1')]);
     expect(progress).toEqual({ ...asked, missing: [idOf('2')], requests: 1 });
   });
 
-  it('gives up at most the 1,000 messages of one request', () => {
+  it('abandons at most the 1,000 messages of one request', () => {
     const many = { ...asked, missing: hexList(1_001), attempts: ATTEMPTS_MAX };
     expect(progressOf(many, []).missing).toEqual(many.missing.slice(-1));
   });
 
-  it('skips what is never delivered, so that it does not keep what follows from coming', () => {
+  it('skips messages that are never delivered, so that they do not block later ones', () => {
     const progress = progressOf({ ...asked, attempts: ATTEMPTS_MAX }, []);
     const tally = { ...NO_TALLY, skipped: 2 };
     expect(progress).toEqual({ missing: [], attempts: 0, requests: 1, tally });
@@ -124,7 +120,7 @@ describe('progressOf', () => {
 });
 
 describe('nextRequest', () => {
-  it('is a further page, or a round with a mark of its own', () => {
+  it('uses the next page’s cursor, or a separate marker for a reconciliation round', () => {
     const page = available({ cursor: '2', end: false });
     expect(nextRequest({ page, pages: 1, frame: null }).cursor).toBe('2');
     expect(nextRequest({ page, pages: 1, frame: '61' }).cursor).toBe('round-1');

@@ -87,7 +87,7 @@ const completes = {
     world.outcome === 'done' && actors[REQUESTER].status === 'done',
 };
 
-it('repeats no request if nothing is lost, however early a response arrives', async () => {
+it('a session repeats no request if nothing is lost, however early a response arrives', async () => {
   const result = await exploreTree(spec, {
     ...optionsFor(['m1', 'm2'], 0),
     crashes: 0,
@@ -102,7 +102,7 @@ it.each([
   { losses: 2, duplicates: 0, crashes: 0 },
   { losses: 0, duplicates: 1, crashes: 0 },
   { losses: 1, duplicates: 0, crashes: 1 },
-])('stores every message despite %o', async ({ losses, ...faults }) => {
+])('a session stores every message despite %o', async ({ losses, ...faults }) => {
   const ids = ['m1', 'm2'];
   const result = await exploreTree(spec, {
     ...optionsFor(ids, losses),

@@ -21,16 +21,20 @@ const HOUR = 3_600_000;
 
 describe('sinceOf', () => {
   it.each([
-    ['never completed: as far as a message lives', null, NOW - LOOK_BACK_MAX_MS],
-    ['completed an hour ago: a day', NOW - HOUR, NOW - LOOK_BACK_MIN_MS],
+    ['looks back a full message lifetime if no sync ever completed', null, NOW - LOOK_BACK_MAX_MS],
+    ['looks back a day if the last sync was an hour ago', NOW - HOUR, NOW - LOOK_BACK_MIN_MS],
     [
-      'completed two days ago: since then, and the skew of clocks',
+      'looks back to a sync two days ago, plus the clock skew',
       NOW - 48 * HOUR,
       NOW - 48 * HOUR - CLOCK_SKEW_MS,
     ],
-    ['completed a month ago: as far as a message lives', NOW - 720 * HOUR, NOW - LOOK_BACK_MAX_MS],
     [
-      'completed tomorrow, by a clock that was set back: a day',
+      'looks back a full message lifetime if the last sync was a month ago',
+      NOW - 720 * HOUR,
+      NOW - LOOK_BACK_MAX_MS,
+    ],
+    [
+      'looks back a day if the last sync is dated in the future',
       NOW + 24 * HOUR,
       NOW - LOOK_BACK_MIN_MS,
     ],
@@ -45,23 +49,23 @@ describe('sinceOf', () => {
 
 describe('restOfInterval', () => {
   it.each([
-    ['nothing, before the first query', null, 0],
-    ['what is left of it', NOW - 1000, QUERY_INTERVAL_MS - 1000],
-    ['nothing, after a clock jumped forward', NOW - HOUR, 0],
-    ['the whole and no more, after a clock jumped back', NOW + HOUR, QUERY_INTERVAL_MS],
+    ['is zero before the first query', null, 0],
+    ['is the remainder of the interval after a query', NOW - 1000, QUERY_INTERVAL_MS - 1000],
+    ['is zero after the clock jumped forward', NOW - HOUR, 0],
+    ['is at most one interval after the clock jumped back', NOW + HOUR, QUERY_INTERVAL_MS],
   ])('%s', (_, queriedAtMs, expected) => {
     expect(restOfInterval(NOW, queriedAtMs)).toBe(expected);
   });
 });
 
 describe('relayBackoffMs', () => {
-  it('doubles from a second to fifteen', () => {
+  it('doubles from 1 second up to 15 seconds', () => {
     expect([1, 2, 3, 7, 1000].map(relayBackoffMs)).toEqual([1000, 2000, 4000, 15_000, 15_000]);
   });
 });
 
-describe('hasAnswersLeft', () => {
-  it('allows exactly 16,384 answers in a session', () => {
+describe('canRespondAgain', () => {
+  it('allows exactly 16,384 responses in a session', () => {
     expect([16_383, 16_384].map(canRespondAgain)).toEqual([true, false]);
   });
 });
@@ -72,14 +76,14 @@ describe('isPageImplausible', () => {
     [{ cursor: null }, true],
     [{ cursor: '1' }, true],
     [{ cursor: null, reconcile: '61' }, false],
-  ])('of a page with %j that is not the last is %s', (fields, isAbsurd) => {
+  ])('for a non-final page with %j returns %s', (fields, isAbsurd) => {
     const page = { answers: '1', cursor: '2', end: false, message_ids: ['a'], ...fields };
     expect(isPageImplausible(page)).toBe(isAbsurd);
   });
 });
 
 describe('isDeliveryFor', () => {
-  it('refuses a delivery of another session', () => {
+  it('refuses a delivery from another session', () => {
     const delivery = { session_id: 'a', cursor: 'request-1' };
     expect(['a', 'b'].map((session) => isDeliveryFor(delivery, { session, requests: 1 }))).toEqual([
       true,
@@ -88,7 +92,7 @@ describe('isDeliveryFor', () => {
   });
 });
 
-describe('verdictOf', () => {
+describe('attemptOutcomeOf', () => {
   const state = { attempts: 0, nowMs: NOW };
   const refused = { type: 'refused', code: 'MESH_ERR_ENVELOPE_TOO_LARGE', message: 'No.' } as const;
 
@@ -98,7 +102,7 @@ describe('verdictOf', () => {
     ),
     'MESH_ERR_RELAY_SENDER',
     'MESH_ERR_RELAY_RECIPIENT',
-  ])('gives a message up after %s, a fault of its own', (code) => {
+  ])('abandons a message after the permanent error %s', (code) => {
     expect(attemptOutcomeOf({ ...refused, code }, state)).toEqual({
       type: 'dead',
       code,
@@ -112,16 +116,16 @@ describe('verdictOf', () => {
     'MESH_ERR_RELAY_PROOF',
     'MESH_ERR_RELAY_TOO_LARGE',
     'MESH_ERR_RELAY_INBOX_FULL',
-  ])('tries again after %s, which somebody can repair', (code) => {
+  ])('retries after the recoverable error %s', (code) => {
     const verdict = { type: 'retry', code, reason: 'No.', dueAtMs: NOW + 2000 };
     expect(attemptOutcomeOf({ ...refused, code }, state)).toEqual(verdict);
   });
 
-  it('takes a message that the relay has had before for sent', () => {
+  it('treats a message that the relay reports as a duplicate as sent', () => {
     expect(attemptOutcomeOf({ type: 'duplicate' }, state)).toEqual({ type: 'sent' });
   });
 
-  it('sends an accepted message again until its receipt comes', () => {
+  it('resends an accepted message until its receipt arrives', () => {
     const verdict = attemptOutcomeOf(
       { type: 'accepted' },
       { attempts: 1, nowMs: NOW, wantsReceipt: true },
@@ -129,7 +133,7 @@ describe('verdictOf', () => {
     expect(verdict).toEqual({ type: 'sent', dueAtMs: NOW + 120_000 });
   });
 
-  it('waits twice as long after each failure, up to a quarter of an hour', () => {
+  it('doubles the delay after each failure, up to 15 minutes', () => {
     const waits = [0, 1, 2, 40].map((attempts) => {
       const verdict = attemptOutcomeOf(
         { type: 'unreachable', code: 'MESH_ERR_RELAY_UNAVAILABLE', message: 'It is away.' },

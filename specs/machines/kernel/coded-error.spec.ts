@@ -24,7 +24,7 @@ describe('CodedError', () => {
   });
 
   it.each([null, 'text', { code: 7, hint: 7, message: 7 }])(
-    'takes %j for an unknown error',
+    'treats %j as an unknown error',
     (json) => {
       expect(codeOf(json)).toBeUndefined();
       expect(CodedError.fromJSON(json)).toMatchObject({
@@ -35,7 +35,7 @@ describe('CodedError', () => {
     },
   );
 
-  it('cuts a cycle of causes after eight', () => {
+  it('truncates a cycle of causes after eight levels', () => {
     const error = errorOf('BAD', 'm');
     error.cause = error;
     expect(JSON.stringify(error).match(/"cause"/g)).toHaveLength(8);

@@ -10,7 +10,7 @@ describe('nearest', () => {
     ['colour', ['port', 'home'], undefined],
     ['', ['port'], undefined],
     ['port', [], undefined],
-  ])('takes %j among %j for %j', (word, known, expected) => {
+  ])('for %j among %j suggests %j', (word, known, expected) => {
     expect(nearest(word, known)).toBe(expected);
   });
 });

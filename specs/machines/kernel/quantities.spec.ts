@@ -13,10 +13,10 @@ describe('durationMs', () => {
     ['7d', 604_800_000],
     ['7 days', 604_800_000],
     ['2w', 1_209_600_000],
-  ])('reads %j', (text, ms) => expect(durationMs(text)).toBe(ms));
+  ])('parses %j', (text, ms) => expect(durationMs(text)).toBe(ms));
 
   it.each(['', 'h', '-1s', '1h30', '30m1h', '1M', '1y', '1,5h', '1.000ms', '1e3', '5s ago'])(
-    'does not guess %j',
+    'refuses %j',
     (text) => expect(durationMs(text)).toBeUndefined(),
   );
 });
@@ -30,19 +30,19 @@ describe('sizeBytes', () => {
     ['512Mi', 2 ** 29],
     ['512 MB', 2 ** 29],
     ['0.5GiB', 2 ** 29],
-  ])('reads %j', (text, bytes) => expect(sizeBytes(text)).toBe(bytes));
+  ])('parses %j', (text, bytes) => expect(sizeBytes(text)).toBe(bytes));
 
-  it('counts a bare number in the unit of its setting', () => {
+  it('interprets a bare number in the unit of its setting', () => {
     expect([sizeBytes('2', 1024), sizeBytes('2b', 1024)]).toEqual([2048, 2]);
   });
 
-  it.each(['', 'm', '-1m', '1,5g', '1.024m', '5x', '1g512m'])('does not guess %j', (text) =>
+  it.each(['', 'm', '-1m', '1,5g', '1.024m', '5x', '1g512m'])('refuses %j', (text) =>
     expect(sizeBytes(text)).toBeUndefined(),
   );
 });
 
 describe('withUnits', () => {
-  it('counts each setting in the unit of its name, and leaves all else', () => {
+  it('converts each setting to the unit in its name, and leaves other values unchanged', () => {
     const others = { version: '1h', stopTimeoutMs: 'soon', runtime: { env: { waitMs: '1s' } } };
     const written = { health: { intervalMs: '2s' }, hsts_seconds: '1d', bodyBytesMax: '1k' };
     expect(withUnits({ ...others, ...written, nutrients: { memory_mb: '1.2g' } })).toEqual({

@@ -24,7 +24,7 @@ describe('withoutPasswords', () => {
       'jdbc:postgresql://db/shop?user=a&password=(secret)&ssl=true',
     ],
     ['{"url":"https://h/hook?access_token=pw"}', '{"url":"https://h/hook?access_token=(secret)"}'],
-  ])('replaces those of %s', (text, replaced) => {
+  ])('redacts the passwords in %s', (text, replaced) => {
     expect(withoutPasswords(text)).toBe(replaced);
   });
 
@@ -34,7 +34,7 @@ describe('withoutPasswords', () => {
     'http://localhost:4873/@scope/package',
     'http://127.0.0.1:8080/a:b?mail=me@example.org&page=2',
     'me@example.org says a:b@c',
-  ])('leaves %s as it is', (text) => {
+  ])('leaves %s unchanged', (text) => {
     expect(withoutPasswords(text)).toBe(text);
   });
 
@@ -52,7 +52,7 @@ describe('withoutValues', () => {
 });
 
 describe('withoutSecretParameters', () => {
-  it('replaces the secrets in a request target', () => {
+  it('redacts the secrets in a request target', () => {
     expect(withoutSecretParameters('/a?page=2&api_key=k')).toBe('/a?page=2&api_key=(secret)');
   });
 });

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { serializeByKey } from '../../../machines/kernel/serialize.ts';
 
-it('runs the tasks of one key in order, even after a failure, and does not hold up other keys', async () => {
+it('tasks with the same key run in order, even after a failure, and do not block other keys', async () => {
   const inTurn = serializeByKey();
   const first = Promise.withResolvers<void>();
   const ran: string[] = [];

@@ -20,17 +20,17 @@ const ATTACKS = [
 ] as const;
 
 describe('plainText, colouredText', () => {
-  it.each(ATTACKS)('write out %j', (text, expected) => {
+  it.each(ATTACKS)('escape the control sequences in %j', (text, expected) => {
     expect(plainText(text)).toBe(expected);
     expect(colouredText(text)).toBe(expected);
   });
 
-  it('leave lines, tabs and letters of any script', () => {
+  it('preserve newlines, tabs and letters of any script', () => {
     const text = 'a\tb\nš 你好 👩‍💻 مرحبا';
     expect([plainText(text), colouredText(text)]).toEqual([text, text]);
   });
 
-  it('differ in colours', () => {
+  it('differ in that only colouredText keeps colour codes', () => {
     const red = '\u001B[1;31mred\u001B[0m';
     expect(colouredText(red)).toBe(red);
     expect(plainText(red)).toBe(String.raw`\u001b[1;31mred\u001b[0m`);
@@ -38,14 +38,14 @@ describe('plainText, colouredText', () => {
 });
 
 describe('logLineText', () => {
-  it('ends colours with their line, and drops the return of CRLF', () => {
+  it('resets colours at the end of a line, and drops the CR of CRLF', () => {
     expect(logLineText('\u001B[8mhidden\r')).toBe('\u001B[8mhidden\u001B[0m');
     expect(logLineText('plain\r')).toBe('plain');
   });
 });
 
 describe('jsonText', () => {
-  it('escapes every control, and says the same', () => {
+  it('escapes every control character without changing the parsed value', () => {
     const value = { text: ATTACKS.map(([text]) => text).join('\n') };
     expect(jsonText(value)).toMatch(/^[\x20-\x7E]*$/);
     expect(JSON.parse(jsonText(value))).toEqual(value);
@@ -53,7 +53,7 @@ describe('jsonText', () => {
 });
 
 describe('plainValue', () => {
-  it('goes into lists, objects and their keys', () => {
+  it('recurses into arrays, objects and their keys', () => {
     expect(plainValue({ '\u0007': ['\u0007', { n: 1, none: null }] })).toEqual({
       [String.raw`\u0007`]: [String.raw`\u0007`, { n: 1, none: null }],
     });

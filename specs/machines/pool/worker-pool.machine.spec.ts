@@ -96,7 +96,7 @@ describe('worker-pool', () => {
     expect(actor.getSnapshot()).toMatchObject({ value: 'closed', status: 'done' });
   });
 
-  it('is degraded from the third death on, until a calm spell', async () => {
+  it('is degraded from the third thread death until a quiet period has passed', async () => {
     const { actor, clock, serve, told: emitted } = createWorld();
     serve();
     for (let death = 1; death < DEATHS_DEGRADED; death++) actor.send(died);
@@ -110,7 +110,7 @@ describe('worker-pool', () => {
     expect(emitted).toEqual([died, died, died]);
   });
 
-  it('forgets single deaths that lie a calm spell apart', async () => {
+  it('ignores thread deaths that are separated by a quiet period', async () => {
     const { actor, clock, serve } = createWorld();
     serve();
     for (let death = 0; death < 2 * DEATHS_MAX; death++) {
@@ -120,7 +120,7 @@ describe('worker-pool', () => {
     expect(actor.getSnapshot()).toMatchObject({ value: { serving: 'running' } });
   });
 
-  it('fails after too many deaths in a row', () => {
+  it('fails after too many consecutive thread deaths', () => {
     const { actor, serve } = createWorld();
     serve();
     for (let death = 0; death < DEATHS_MAX; death++) actor.send(died);

@@ -250,10 +250,15 @@ describe('isCrashLooping', () => {
   const reason = (code: string) => ({ code, message: 'It did not start.' });
 
   it.each([
-    ['a service that ended often enough', CRASH_LOOP_FAILURES, 'MESH_ERR_INSTANCE_EXITED', true],
-    ['one that ended less often', CRASH_LOOP_FAILURES - 1, 'MESH_ERR_INSTANCE_EXITED', false],
-    ['one that a full disk keeps from starting', 99, 'MESH_ERR_SPORE_NO_SPACE', false],
-  ])('of %s', (_, failures, code, expected) => {
+    [
+      'a service that reached the crash limit',
+      CRASH_LOOP_FAILURES,
+      'MESH_ERR_INSTANCE_EXITED',
+      true,
+    ],
+    ['a service below the crash limit', CRASH_LOOP_FAILURES - 1, 'MESH_ERR_INSTANCE_EXITED', false],
+    ['a service that cannot start on a full disk', 99, 'MESH_ERR_SPORE_NO_SPACE', false],
+  ])('classifies %s', (_, failures, code, expected) => {
     expect(isCrashLooping({ failures, reason: reason(code) })).toBe(expected);
   });
 });
@@ -334,7 +339,7 @@ describe('agent-app', () => {
     expect(context.active?.instance).toBe(retired ? undefined : found.instance);
   });
 
-  it('says of a candidate that tells nothing that it was silent', () => {
+  it('records MESH_ERR_INSTANCE_SILENT for a candidate that times out without reporting', () => {
     const context = contextAfter(
       agentAppMachine,
       { slot: SLOT, desired: assignment() },
@@ -352,11 +357,11 @@ describe('agent-app', () => {
 
 describe('stableAfterMs', () => {
   it.each([
-    ['could not start while its database was away', 7, false, 540_000, 10_000],
-    ['ended a second after each start', 7, true, 1_000, 10_000],
-    ['ends every two minutes', 3, true, 120_000, 360_000],
-    ['ends every nine minutes', 3, true, 540_000, 600_000],
-    ['has ended once', 1, true, 1_000, 600_000],
+    ['could not start while its database was down', 7, false, 540_000, 10_000],
+    ['exited a second after each start', 7, true, 1_000, 10_000],
+    ['exits every two minutes', 3, true, 120_000, 360_000],
+    ['exits every nine minutes', 3, true, 540_000, 600_000],
+    ['has exited once', 1, true, 1_000, 600_000],
   ])('forgets the failures of a service that %s', (_, failures, hadServed, livedMs, afterMs) => {
     expect(stableAfterMs({ failures, hadServed, livedMs, reason: null })).toBe(afterMs);
   });

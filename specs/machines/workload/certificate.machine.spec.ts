@@ -88,11 +88,11 @@ function walk(...events: EventObject[]) {
 }
 
 describe('certificate', () => {
-  it('uses what is there, and asks for nothing', () => {
+  it('uses an existing certificate without requesting a new one', () => {
     expect(walk(done('reading', INSTALLED)).value).toEqual({ held: 'fresh' });
   });
 
-  it('renews at half life, and stays valid while that fails', () => {
+  it('renews at half of the lifetime, and stays valid while renewal fails', () => {
     const due = walk(READ, OBTAINED, { type: 'renewal.due' });
     expect(due.value).toEqual({ held: 'renewing' });
     const waiting = walk(
@@ -109,7 +109,7 @@ describe('certificate', () => {
     });
   });
 
-  it('counts a renewal, and forgets the failures before it', () => {
+  it('counts a renewal, and resets the failure count', () => {
     const { value, context } = walk(
       READ,
       OBTAINED,
@@ -127,13 +127,13 @@ describe('certificate', () => {
     });
   });
 
-  it('keeps asking once it has expired, and still knows what it was', () => {
+  it('keeps requesting after expiry, and remembers the expired certificate', () => {
     const { value, context } = walk(READ, OBTAINED, { type: 'certificate.expired' });
     expect(value).toEqual({ missing: 'obtaining' });
     expect(context.certificate).toEqual(INSTALLED);
   });
 
-  it('waits for longer after a refusal', () => {
+  it('waits longer after a refusal', () => {
     const refused = walk(READ, failed('missing.obtaining', REFUSED));
     expect(refused.value).toEqual({ missing: 'refused' });
     expect(refused.context.failure).toEqual({
@@ -143,7 +143,7 @@ describe('certificate', () => {
     });
   });
 
-  it('says of a Coordinator that is silent that the time was up', () => {
+  it('reports a timeout if the Coordinator does not respond', () => {
     const { context } = walk(READ, after('OBTAIN_TIMEOUT_MS', 'missing.obtaining'));
     expect(context.failure?.code).toBe('MESH_ERR_CERTIFICATE_TIMEOUT');
     expect(CERTIFICATE_ERRORS).toHaveProperty('MESH_ERR_CERTIFICATE_TIMEOUT');
@@ -151,14 +151,14 @@ describe('certificate', () => {
 });
 
 describe('renewAtMs', () => {
-  it('is half of a life, and never less than a second away', () => {
+  it('is at half of the lifetime, and at least a second in the future', () => {
     expect(renewAtMs(INSTALLED)).toBe(1_800_000);
     expect(renewAtMs({ ...INSTALLED, notAfterMs: 100 })).toBe(RENEWAL_MS_MIN);
   });
 });
 
 describe('retryMs', () => {
-  it('doubles up to a minute, with a fifth of jitter either way', () => {
+  it('doubles up to a minute, with 20 percent jitter either way', () => {
     expect([1, 2, 3, 4, 9, 99].map((failures) => retryMs(failures, 0.5))).toEqual([
       250,
       500,
@@ -172,7 +172,7 @@ describe('retryMs', () => {
 });
 
 describe('failureOf', () => {
-  it('has a code for an error without one, which may pass', () => {
+  it('gives an uncoded error a default code, and treats it as retryable', () => {
     expect(failureOf(new Error('odd'))).toEqual({
       code: 'MESH_ERR_CERTIFICATE_FAILED',
       message: 'odd',

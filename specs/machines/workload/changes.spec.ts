@@ -52,11 +52,11 @@ describe('changesOf and formatChanges', () => {
       { last: plan, before: { ...none, once: { A: '1' } }, after: none },
       'A removed',
     ],
-  ])('say %s', (_, over, text) => {
+  ])('describe %s', (_, over, text) => {
     expect(textFor(over)).toBe(text);
   });
 
-  it('name what a rollback leaves, never what was set for one run', () => {
+  it('list the variables that a rollback keeps, except those set for one run', () => {
     const after = { env: { A: '2', B: '1' }, secrets: {}, once: { C: '1' } };
     const rollback = { generation: 3, settings: { env: { A: '1', B: '1' }, secrets: { D: 'x' } } };
     const changes = changesOf({
@@ -72,7 +72,7 @@ describe('changesOf and formatChanges', () => {
     expect(formatChanges(changes)).toBe('back to 3');
   });
 
-  it('say nothing of deployments of earlier releases', () => {
+  it('describe no changes for deployments made by earlier releases', () => {
     expect(formatChanges(undefined)).toBeUndefined();
   });
 });
@@ -84,7 +84,7 @@ describe('formatDeployer and formatCommit', () => {
     [{ commit: '0123456789', subject: 'Mend it' }, undefined, '0123456 Mend it'],
     [{ commit: '0123456789', isChanged: true }, undefined, '0123456+'],
     [undefined, undefined, undefined],
-  ])('read %j', (origin, by, commit) => {
+  ])('format %j', (origin, by, commit) => {
     expect([formatDeployer(origin), formatCommit(origin)]).toEqual([by, commit]);
   });
 });
@@ -108,7 +108,7 @@ describe('goodDeployments', () => {
     ['a b a<1?', [1]],
     ['a b a<1!', [2, 1]],
     ['a b a<1 b<2', [4, 2]],
-  ])('of %s are %j', (text, generations) => {
+  ])('for the history %s returns the generations %j', (text, generations) => {
     const good = goodDeployments(historyOf(text).toReversed());
     expect(good.map(({ generation }) => generation)).toEqual(generations);
   });

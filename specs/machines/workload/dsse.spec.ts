@@ -16,11 +16,11 @@ describe('preAuthEncoding', () => {
     expect(Buffer.from(encoded).toString('hex')).toBe(hex);
   });
 
-  it('keeps an empty body apart from an empty type', () => {
+  it('distinguishes an empty body from an empty type', () => {
     expect(Buffer.from(preAuthEncoding('', new Uint8Array())).toString()).toBe('DSSEv1 0  0 ');
   });
 
-  it('gives the vector of the DSSE protocol', needs('vectors'), () => {
+  it('matches the test vector of the DSSE protocol', needs('vectors'), () => {
     const vector = JSON.parse(readFileSync(VECTOR, 'utf8'));
     const encoded = preAuthEncoding(vector.payloadType, Buffer.from(vector.body));
     expect(Buffer.from(encoded).toString()).toBe(vector.pae);

@@ -240,7 +240,7 @@ describe('instance', () => {
       'MESH_ERR_INSTANCE_UNHEALTHY',
       [...started, { type: 'health.passed' }, failed, failed, failed],
     ],
-  ])('says of %s what it was', (_, adopt, code, steps) => {
+  ])('records the failure code for %s', (_, adopt, code, steps) => {
     expect(
       contextAfter(instanceMachine, { record: instanceRecord(), adopt }, ...steps),
     ).toMatchObject({
@@ -250,7 +250,7 @@ describe('instance', () => {
 });
 
 describe('reasonOf', () => {
-  it('keeps the code of an error, and has one for an error without', () => {
+  it('keeps the code of an error, and gives an uncoded error a default code', () => {
     expect(reasonOf({ code: 'MESH_ERR_REPO_UNKNOWN', message: 'Gone.' })).toEqual({
       code: 'MESH_ERR_REPO_UNKNOWN',
       message: 'Gone.',

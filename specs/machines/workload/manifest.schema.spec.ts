@@ -46,7 +46,7 @@ describe('parseManifestSource', () => {
       { cpu_milli: 100, memory_mb: 65 },
       { cpuMilli: 100, memoryMb: 65 },
     ],
-  ])('makes a limit of what the user wrote: %j', (nutrients, limits) => {
+  ])('derives resource limits only from the fields that the user set: %j', (nutrients, limits) => {
     const source = parseManifestSource({ name: 'a', version: '1.0.0', nutrients });
     expect(limitsOf(source.nutrients)).toEqual(limits);
   });
@@ -54,12 +54,12 @@ describe('parseManifestSource', () => {
   it.each([
     [{ command: ['pg_isready'] }, 10_000],
     [{ command: ['pg_isready'], intervalMs: 500 }, 500],
-  ])('asks a health command less often unless told otherwise: %j', (health, intervalMs) => {
+  ])('runs a health command less often unless an interval is set: %j', (health, intervalMs) => {
     const source = parseManifestSource({ name: 'a', version: '1.0.0', health });
     expect(source.health).toMatchObject({ ...health, intervalMs });
   });
 
-  it('keeps what the user wrote', () => {
+  it('keeps the values that the user set', () => {
     const source = {
       kind: 'Spore' as const,
       name: 'a',
@@ -86,7 +86,7 @@ describe('parseManifestSource', () => {
     ['a name with a capital', { name: 'Hello' }, 'name'],
     ['a name of 64 characters', { name: 'a'.repeat(64) }, 'name'],
     ['a name that is a path', { name: '../x' }, 'name'],
-    ['a version that is none', { version: '1.0' }, 'version'],
+    ['an invalid version', { version: '1.0' }, 'version'],
     ['a version with leading zeros', { version: '01.0.0' }, 'version'],
     ['a command that is a path', { runtime: { command: '/bin/sh' } }, 'runtime.command'],
     ['a command that is an option', { runtime: { command: '-x' } }, 'runtime.command'],
@@ -100,10 +100,10 @@ describe('parseManifestSource', () => {
       { runtime: { args: ['{socket}'], env: { PORT: '1' } } },
       'runtime.env.PORT',
     ],
-    ['what stays without data', { keep: ['db.sqlite3'] }, 'keep'],
+    ['keep without a volume', { keep: ['db.sqlite3'] }, 'keep'],
     ['a volume name without data', { dataName: 'shop' }, 'dataName'],
     ['a socket and a port', { port: 81, runtime: { args: ['{socket}'] } }, 'runtime'],
-    ['what lies elsewhere', { data: true, keep: ['uploads/../../x'] }, 'keep.0'],
+    ['a keep path outside the app directory', { data: true, keep: ['uploads/../../x'] }, 'keep.0'],
     ['a socket for TCP', { type: 'tcp', runtime: { args: ['{socket}'] } }, 'runtime'],
     [
       'a socket with TLS',
@@ -136,7 +136,7 @@ describe('parseManifestSource', () => {
     expect(refusedFields(() => parseManifestSource(source))).toContain(place);
   });
 
-  it('names every finding at once', () => {
+  it('reports all invalid fields at once', () => {
     expect(refusedFields(() => parseManifestSource({ name: 'X', version: 'y' }))).toEqual([
       'name',
       'version',
@@ -199,18 +199,18 @@ describe('parseManifestSource', () => {
 });
 
 describe('parseSporeManifest', () => {
-  it('takes a built manifest as it is', () => {
+  it('accepts a built manifest unchanged', () => {
     expect(parseSporeManifest(built)).toEqual(built);
   });
 
-  it('holds what is packed to the same rule of certificates', () => {
+  it('also requires an identity for mesh TLS in a built manifest', () => {
     const serve = { tls: 'mesh' };
     expect(refusedFields(() => parseSporeManifest({ ...built, serve }))).toEqual(['identity']);
     const certified = { ...built, identity: 'required', serve };
     expect(parseSporeManifest(certified)).toEqual(certified);
   });
 
-  it('fills in nothing: a field that is missing was not signed', () => {
+  it('adds no defaults, because a missing field was not signed', () => {
     for (const field of Object.keys(built)) {
       const { [field]: _, ...rest } = built as unknown as Record<string, unknown>;
       expect(refusedFields(() => parseSporeManifest(rest))).toEqual([field]);

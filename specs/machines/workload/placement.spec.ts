@@ -51,18 +51,18 @@ const byAgent = (slots: readonly Slot[]): Record<string, number[]> =>
   );
 
 describe('place', () => {
-  it('puts one slot on each node between min and max', () => {
+  it('puts one slot on each agent, between min and max', () => {
     const { slots, ...rest } = place(input());
     expect(byAgent(slots)).toEqual({ 'node-1': [0], 'node-2': [0], 'node-3': [0] });
     expect(rest).toEqual({ verdict: 'placed', wanted: 3, limit: null });
   });
 
-  it('puts several on a node where min asks for more than there are nodes', () => {
+  it('puts several slots on an agent if min exceeds the number of agents', () => {
     const { slots } = place(withPlan({ min: 4, max: 4 }, { agents: [agent('a'), agent('b')] }));
     expect(byAgent(slots)).toEqual({ a: [0, 1], b: [0, 1] });
   });
 
-  it('wants none of a stopped app', () => {
+  it('places no slots for a stopped app', () => {
     expect(place(withPlan({ intent: 'stop' }))).toEqual({
       verdict: 'placed',
       slots: [],
@@ -75,7 +75,7 @@ describe('place', () => {
     [{ maxInstances: 1 }, 'maxInstances', 1],
     [{ cpuMilli: 199 }, 'cpuMilli', 1],
     [{ memoryMb: 63 }, 'memoryMb', 0],
-  ])('names the tightest field of the budget %j', (limits, field, fits) => {
+  ])('reports the most restrictive field of the budget %j', (limits, field, fits) => {
     const placement = place(withPlan({ min: 2 }, { budget: budget(limits) }));
     expect(placement.verdict).toBe('short');
     expect(placement.limit).toEqual({ source: 'budget', field, fits });
@@ -86,7 +86,7 @@ describe('place', () => {
     ['nodes', []],
     ['cpuMilli', [agent('a', { cpuMilli: 1_000, usedCpuMilli: 850 })]],
     ['memoryMb', [agent('a', { memoryMb: 100, cpuMilli: 500 })]],
-  ] as const)('names %s as what the nodes lack', (field, agents) => {
+  ] as const)('reports %s as the resource that the agents lack', (field, agents) => {
     const placement = place(withPlan({ min: 2 }, { agents }));
     expect(placement.verdict).toBe('short');
     expect(placement.limit).toEqual({
@@ -96,14 +96,14 @@ describe('place', () => {
     });
   });
 
-  it('places what fits above min, and says what limits it', () => {
+  it('places as many slots above min as fit, and reports the limit', () => {
     const placement = place(input({ budget: budget({ maxInstances: 2 }) }));
     expect(placement.verdict).toBe('placed');
     expect(placement.slots).toHaveLength(2);
     expect(placement.limit).toEqual({ source: 'budget', field: 'maxInstances', fits: 2 });
   });
 
-  it('replaces the slots of a lost node and leaves the others where they are', () => {
+  it('replaces the slots of a lost agent without moving the others', () => {
     const current = ['node-1', 'node-2', 'lost'].map((name) => ({
       app: 'hello',
       node: name,
@@ -115,7 +115,7 @@ describe('place', () => {
     expect(slots).toEqual(expect.arrayContaining(current.slice(0, 2)));
   });
 
-  it('scales down on the fullest node', () => {
+  it('scales down on the fullest agent', () => {
     const current = [
       ['node-1', 0],
       ['node-2', 0],
@@ -134,13 +134,13 @@ describe('place', () => {
     [3, 3],
     [4, 4],
     [9, 5],
-  ])('evens out three slots on one node within a budget of %i', (maxInstances, count) => {
+  ])('rebalances three slots from one agent within a budget of %i', (maxInstances, count) => {
     const current = [0, 1, 2].map((ordinal) => ({ app: 'hello', node: 'node-1', ordinal }));
     const { slots } = place(input({ current, isNew: true, budget: budget({ maxInstances }) }));
     expect(slots).toHaveLength(count);
   });
 
-  it('spreads single instances of many apps over the nodes', () => {
+  it('spreads single instances of many apps across the agents', () => {
     const hosts = Array.from({ length: 300 }, (_, index) => {
       const { slots } = place(withPlan({ app: `app-${index}`, max: 1 }));
       return slots[0]?.node;
@@ -218,7 +218,7 @@ describe('place, for any input', () => {
     fc.assert(fc.property(anyInput, check), { numRuns: 1_000 });
   };
 
-  it('stays within max, the budget and the room of each node', () => {
+  it('stays within max, the budget and the capacity of each agent', () => {
     assertProperty((given) => {
       const { plan, agents } = given;
       const { slots } = place(given);
@@ -238,7 +238,7 @@ describe('place, for any input', () => {
     });
   });
 
-  it('reaches min or says which fact is in the way, and reaches the wanted number if it can', () => {
+  it('reaches min or reports the limiting factor, and reaches the desired count if possible', () => {
     assertProperty((given) => {
       const { verdict, slots, wanted, limit } = place(given);
       expect(verdict).toBe(slots.length < given.plan.min ? 'short' : 'placed');
@@ -248,7 +248,7 @@ describe('place, for any input', () => {
     });
   });
 
-  it('moves no slot that could stay', () => {
+  it('moves no slot unnecessarily', () => {
     assertProperty((given) => {
       const { slots } = place(given);
       const before = byAgent(given.current);
@@ -261,14 +261,14 @@ describe('place, for any input', () => {
     });
   });
 
-  it('numbers the slots of a node densely from 0', () => {
+  it('numbers the slots of an agent consecutively from 0', () => {
     assertProperty((given) => {
       for (const ordinals of Object.values(byAgent(place(given).slots)))
         expect(ordinals).toEqual(ordinals.map((_, index) => index));
     });
   });
 
-  it('is as even as the room allows where nothing runs yet', () => {
+  it('spreads a first placement as evenly as capacity allows', () => {
     assertProperty((given) => {
       const counts = byAgent(place({ ...given, current: [] }).slots);
       const own = given.agents.map((one) => ({
@@ -280,7 +280,7 @@ describe('place, for any input', () => {
     });
   });
 
-  it('depends on nothing but its input, and on no order in it', () => {
+  it('is deterministic, and independent of the order of its input', () => {
     assertProperty((given) => {
       const turned = { ...given, agents: given.agents.toReversed(), current: [...given.current] };
       turned.current.reverse();
@@ -288,7 +288,7 @@ describe('place, for any input', () => {
     });
   });
 
-  it('leaves its own result alone', () => {
+  it('is idempotent', () => {
     assertProperty((given) => {
       const { slots } = place(given);
       expect(place({ ...given, current: slots }).slots).toEqual(slots);
@@ -296,13 +296,13 @@ describe('place, for any input', () => {
   });
 });
 
-describe('place, where one machine has three nodes', () => {
+describe('place, when one server has three agents', () => {
   const agents = ['alpha', 'alpha-2', 'alpha-3', 'beta', 'gamma'].map((name) =>
     agent(name, { machine: name.split('-')[0] }),
   );
   const serversOf = (slots: readonly Slot[]) => slots.map(({ node: agent }) => agent.split('-')[0]);
 
-  it('puts no two instances on one machine while another has none', () => {
+  it('puts no two instances on one server while another server has none', () => {
     fc.assert(
       fc.property(fc.string(), fc.integer({ min: 2, max: 3 }), (app, count) => {
         const { slots } = place(withPlan({ app, min: count, max: count }, { agents }));
@@ -311,7 +311,7 @@ describe('place, where one machine has three nodes', () => {
     );
   });
 
-  it('spreads an app that runs on that machine alone with its next deployment', () => {
+  it('spreads an app that runs only on that server at its next deployment', () => {
     const current = ['alpha', 'alpha-2'].map((agent) => ({
       app: 'hello',
       node: agent,

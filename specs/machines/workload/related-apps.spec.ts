@@ -45,7 +45,7 @@ async function shopWorld() {
 }
 
 describe('an app with processes', () => {
-  it('goes back whole when one fails, also where the others had succeeded', async () => {
+  it('rolls back all processes if one fails, even if the others succeeded', async () => {
     await using shop = await shopWorld();
     const hosts = [{ host: 'shop.example.com', path: '/' }];
     await shop.deploy(DIGEST_B, ['mails', 'new'], { hosts });
@@ -61,7 +61,7 @@ describe('an app with processes', () => {
     });
   });
 
-  it('gets its hosts, and stops a process that it has no more, when all have succeeded', async () => {
+  it('applies its hosts and stops a removed process only after all processes have succeeded', async () => {
     await using shop = await shopWorld();
     const hosts = [{ host: 'shop.example.com', path: '/' }];
     await shop.deploy(DIGEST_B, ['mails'], { hosts });
@@ -73,7 +73,7 @@ describe('an app with processes', () => {
   });
 
   it.each(['shop', 'shop-clock'])(
-    'stays one version when %s is scaled during a deployment',
+    'stays on one version when %s is scaled during a deployment',
     async (app) => {
       await using shop = await shopWorld();
       await shop.deploy(DIGEST_B, ['mails', 'clock']);
@@ -85,7 +85,7 @@ describe('an app with processes', () => {
     },
   );
 
-  it('gives none of them more than its budget', async () => {
+  it('gives no process more than the app’s budget', async () => {
     await using shop = await shopWorld();
     const budget = { maxInstances: 1, cpuMilli: 0, memoryMb: 0 };
     const processes = [{ ...ONE, app: 'shop-mails', min: 2, max: 2 }];
@@ -95,7 +95,7 @@ describe('an app with processes', () => {
     expect(await shop.wanted()).toBe('shop a, shop-clock a, shop-mails a');
   });
 
-  it('is left alone when a change of one process fails', async () => {
+  it('is unaffected when a change to one process fails', async () => {
     await using shop = await shopWorld();
     await shop.fabric.configure('shop-mails', { env: { A: '1' }, secrets: {}, remove: [] });
     await shop.end('shop-mails', 'reverted');
@@ -103,7 +103,7 @@ describe('an app with processes', () => {
     expect(await shop.fabric.plan('shop-mails')).toMatchObject({ ties: { partOf: 'shop' } });
   });
 
-  it('gives its settings to all of them, also to one that is stopped, and stops with them', async () => {
+  it('applies its variables to all processes, even stopped ones, and stops them all with the app', async () => {
     await using shop = await shopWorld();
     const change = { env: { A: '1' }, secrets: { B: 'sealed' }, remove: [] };
     await shop.fabric.stopApp('shop-clock');
@@ -120,7 +120,7 @@ describe('an app with processes', () => {
 });
 
 describe('apps that share data', () => {
-  it('run only where it is, and none while it is moved', async () => {
+  it('run only on the server with the data, and not while the data is being moved', async () => {
     await using shop = await shopWorld();
     const { fabric } = shop;
     const shared = { dataOn: 'local', ties: { dataName: 'files' } };
@@ -133,8 +133,8 @@ describe('apps that share data', () => {
   });
 });
 
-describe('followed', () => {
-  it('keeps what was set for the process alone, unless the app changes that name', () => {
+describe('withParentChanges', () => {
+  it('keeps a variable set for the process, unless the app changes the same variable', () => {
     const before = { env: { GONE: '1', SAME: '1', HIDDEN: '1' }, secrets: {} };
     const after = { env: { SAME: '1', BOTH: 'app' }, secrets: { HIDDEN: 'sealed' } };
     const own = { env: { ...before.env, SAME: 'own', BOTH: 'own', OWN: '1' }, secrets: {} };
@@ -146,7 +146,7 @@ describe('followed', () => {
 });
 
 describe('manifestFor', () => {
-  it('gives a process its command and the data, and nothing of the server', () => {
+  it('gives a process its own command and the volume, but none of the web settings', () => {
     const shared = { data: true, keep: ['media/'] };
     const mails = { command: 'mails' };
     const web = {
@@ -173,7 +173,10 @@ describe('manifestFor, for a process that has become an app', () => {
     [{}, { dataName: 'shop' }, {}],
     [{}, { keep: ['db'] }, {}],
     [{ data: false }, { dataName: 'shop', keep: ['db'] }, { data: false }],
-  ])('gives %j with the ties %j its volume', (manifest, ties, expected) => {
-    expect(manifestFor('mails', manifest, ties)).toStrictEqual(expected);
-  });
+  ])(
+    'derives the volume settings from the manifest %j and the links %j',
+    (manifest, ties, expected) => {
+      expect(manifestFor('mails', manifest, ties)).toStrictEqual(expected);
+    },
+  );
 });

@@ -152,7 +152,7 @@ describe('rollout', () => {
   const assignments = [assignment({ permission: 'launch' })];
   const report = { ...SLOT, generation: 1, restarts: 0, updatedAtMs: 0, reason: null };
 
-  it('has a reason also for a slot that failed without one', () => {
+  it('supplies a reason for a slot that failed without one', () => {
     const reports = [{ ...report, state: 'failed' }];
     const seen = { type: 'slots.changed', assignments, reports };
     expect(contextAfter(rolloutMachine, input, seen)).toMatchObject({

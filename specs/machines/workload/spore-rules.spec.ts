@@ -10,12 +10,12 @@ const key = keyOf(1);
 const hex = Buffer.from(key.publicKey).toString('hex');
 
 describe('isTrustedBy', () => {
-  it('trusts nobody without an entry', () => {
+  it('trusts no key that has no entry', () => {
     expect(isTrustedBy([], hex, 'hello')).toBe(false);
     expect(isTrustedBy([trusting(keyOf(2))], hex, 'hello')).toBe(false);
   });
 
-  it('trusts a key for all apps, or for the one that is named', () => {
+  it('trusts a key for all apps, or only for the specified app', () => {
     expect(isTrustedBy([trusting(key)], hex, 'hello')).toBe(true);
     expect(isTrustedBy([trusting(key, 'hello')], hex, 'hello')).toBe(true);
     expect(isTrustedBy([trusting(key, 'other')], hex, 'hello')).toBe(false);
@@ -36,7 +36,7 @@ describe('policyViolations', () => {
     ['a program that may run', { runtime: node }, { commands: ['node'] }, 0],
     ['a program that may not', { runtime: node }, { commands: ['python3'] }, 1],
     ['the binary itself, where no program may run', {}, { commands: [] }, 0],
-    ['a profile that nobody enforces', { security: { lsm_profile: 'p' } }, {}, 1],
+    ['a profile that is not enforced', { security: { lsm_profile: 'p' } }, {}, 1],
     ['a profile that is enforced', { security: { lsm_profile: 'p' } }, { lsmProfiles: ['p'] }, 0],
     [
       'a profile, if any is accepted',
@@ -45,11 +45,16 @@ describe('policyViolations', () => {
       0,
     ],
     ['a read-only file system', { security: { read_only_fs: true } }, {}, 1],
-    ['one that is given', { security: { read_only_fs: true } }, { readOnlyFs: true }, 0],
+    [
+      'a read-only file system that is provided',
+      { security: { read_only_fs: true } },
+      { readOnlyFs: true },
+      0,
+    ],
     ['two faults', { security: { lsm_profile: 'p', read_only_fs: true } }, {}, 2],
-    ['root, without leave', { security: { root: true } }, {}, 1],
-    ['root, with it', { security: { root: true } }, { root: true }, 0],
-  ])('judges %s', (_, change, policy, objections) => {
+    ['root without permission', { security: { root: true } }, {}, 1],
+    ['root with permission', { security: { root: true } }, { root: true }, 0],
+  ])('checks %s', (_, change, policy, objections) => {
     expect(policyViolations(asking(change), policy)).toHaveLength(objections);
   });
 });

@@ -21,7 +21,7 @@ describe('parseStrictJson', () => {
     [' [ 1 , [ ] , {} ] ', [1, [], {}]],
     ['{"a":1,"b":{"c":[true]}}', { a: 1, b: { c: [true] } }],
     ['{"constructor":1,"toString":2}', { constructor: 1, toString: 2 }],
-  ])('reads %s', (text, value) => {
+  ])('parses %s', (text, value) => {
     expect(parseStrictJson(text)).toEqual(value);
   });
 
@@ -63,18 +63,18 @@ describe('parseStrictJson', () => {
     expect(codeOf(thrownBy(() => parseStrictJson(text)))).toBe('MESH_ERR_SPORE_JSON');
   });
 
-  it('takes 32 levels', () => {
+  it('accepts 32 levels of nesting', () => {
     expect(JSON.stringify(parseStrictJson(nested(32)))).toBe(nested(32));
   });
 
-  it('names line and column of the fault', () => {
+  it('reports the line and column of an error', () => {
     expect(thrownBy(() => parseStrictJson('{\n  "a": 1.5\n}'))).toMatchObject({
       code: 'MESH_ERR_SPORE_JSON',
       details: { line: 2, column: 8 },
     });
   });
 
-  it('gives what JSON.parse gives, whenever it gives anything', () => {
+  it('returns the same value as JSON.parse for any input that it accepts', () => {
     const json = fc.oneof(fc.json(), fc.string(), fc.json().map(spoil));
     fc.assert(
       fc.property(json, (text) => {

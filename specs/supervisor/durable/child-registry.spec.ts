@@ -315,9 +315,9 @@ describe('a resent event', () => {
   it.each([
     ['has finished', (world) => world.notify('pool/x', 'finish')],
     ['was terminated', (world) => world.tree.terminateChild('root/pool', 'x')],
-    ['was set aside', (world) => world.crash('pool/x').then(() => world.crash('pool/x'))],
+    ['was suspended', (world) => world.crash('pool/x').then(() => world.crash('pool/x'))],
     ['is down with its supervisor', (world) => world.tree.terminateChild('root', 'pool')],
-    ['has ended with its tree', (world) => world.tree.stop()],
+    ['has stopped with its tree', (world) => world.tree.stop()],
   ])('is reported as a duplicate if its actor %s, while a new event is refused', async (_, end) => {
     const { world, again } = await opened();
     await end(world);

@@ -58,10 +58,10 @@ const gotBy = (world, id = 's/b') => contextOf(world, id).got;
 
 describe('a message between durable actors', () => {
   it.each([
-    ['of a step', notes(1, new Date(2), 3), {}, 's/b', [1, new Date(2), 3]],
-    ['of the last step', notes(1, 2), { type: 'postAndFinish' }, 's/b', [1, 2]],
+    ['from a step', notes(1, new Date(2), 3), {}, 's/b', [1, new Date(2), 3]],
+    ['from the last step', notes(1, 2), { type: 'postAndFinish' }, 's/b', [1, 2]],
     ['with a delay', notes(1, 2), { delay: 50 }, 's/b', [1, 2]],
-    ['to oneself', notes(1, 2), { to: 'root/pool/x' }, 'pool/x', [1, 2]],
+    ['to the sender itself', notes(1, 2), { to: 'root/pool/x' }, 'pool/x', [1, 2]],
     ['to the ref in an event', [{ type: 'ping' }], {}, 'pool/x', ['pong']],
   ])(
     'arrives once and in order, whichever commit the process dies after (a message %s)',

@@ -93,7 +93,7 @@ describe('resume: snapshot', () => {
 
   it.each([
     ['its result', { sum: 7 }, { status: 'done', value: 'finished', output: { sum: 7 } }],
-    ['nothing of a result that JSON would not bring back', () => 7, undefined],
+    ['no result if the result is not serializable', () => 7, undefined],
   ])('after a process restart, a finished machine shows %s', async (_, sum, shown) => {
     const ending = createMachine({
       id: 'ending',

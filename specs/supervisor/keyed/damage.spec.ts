@@ -40,7 +40,7 @@ describe('a corrupt row', () => {
       'a timer without its delay',
       rewrite({ deadlines: [{ of: [], to: [], event: { type: 'x' }, dueAtMs: 1 }] }),
     ],
-    ['invalid mail', rewrite({ mail: [7] })],
+    ['an invalid message', rewrite({ mail: [7] })],
     ['an invalid history', rewrite({ history: 7 })],
   ])('with %s is quarantined, and other actors keep running', async (_, damage) => {
     await using world = clusterWorld();

@@ -54,7 +54,7 @@ const CHARTS: readonly (readonly [string, object, readonly Step[]])[] = [
     events('go go nobody'),
   ],
   [
-    'tells an inner transition from one that reenters',
+    'distinguishes an internal transition from one that reenters',
     {
       initial: 'a',
       states: {
@@ -214,7 +214,7 @@ const CHARTS: readonly (readonly [string, object, readonly Step[]])[] = [
     events('go go'),
   ],
   [
-    'tells apart the histories with which it takes one transition',
+    'distinguishes the histories with which it takes one transition',
     {
       initial: 'a',
       states: {

@@ -15,7 +15,7 @@ const stateOf = (world: PuppetWorld): unknown => {
 };
 
 describe('a session', () => {
-  it('asks, looks, asks for what is missing, and has it', async () => {
+  it('lists the peer’s messages, requests the missing ones and stores them', async () => {
     const world = new PuppetWorld();
     await world.runFor(3 * SECOND);
     const envelope = world.make();
@@ -28,7 +28,7 @@ describe('a session', () => {
     expect(world.oracle.violations).toEqual([]);
   });
 
-  it('asks for nothing when there is nothing', async () => {
+  it('requests no messages if none are missing', async () => {
     const world = new PuppetWorld();
     await world.runFor(3 * SECOND);
     world.send(world.page());
@@ -37,7 +37,7 @@ describe('a session', () => {
     expect(world.record?.outcome).toBe('done');
   });
 
-  it('goes on after kill -9, with what is left of its time', async () => {
+  it('resumes after kill -9 with its remaining timeout', async () => {
     const world = new PuppetWorld();
     await world.runFor(3 * SECOND);
     const envelope = world.make();
@@ -59,7 +59,7 @@ describe('a session', () => {
     expect(world.peer.ports?.counters.counts().tallies.sessionsStarted).toBeUndefined();
   });
 
-  it('closes after kill -9 when nothing is left to go on from, and asks nothing twice', async () => {
+  it('closes after kill -9 if it has no snapshot, and repeats no request', async () => {
     const world = new PuppetWorld();
     // Its session is noted, and its first snapshot is not.
     await world.runFor(10);
@@ -75,7 +75,7 @@ describe('a session', () => {
     expect(world.record?.outcome).toBe('done');
   });
 
-  it('is not mixed up with one that had ended when the program was killed', async () => {
+  it('is not confused with a session that had finished before the process was killed', async () => {
     const world = new PuppetWorld();
     await world.runFor(2 * SECOND);
     const before = world.page();
@@ -93,7 +93,7 @@ describe('a session', () => {
     expect(world.oracle.violations).toEqual([]);
   });
 
-  it('gives up a peer that never answers, visibly, and asks again at the next interval', async () => {
+  it('reports a peer that never responds, and retries at the next interval', async () => {
     const world = new PuppetWorld();
     await world.runFor(3 * SECOND + ATTEMPTS_MAX * (RESPONSE_TIMEOUT_MS + SECOND));
     const asked = world.heard();
@@ -104,7 +104,7 @@ describe('a session', () => {
     expect(world.heard().length).toBeGreaterThan(0);
   });
 
-  it('gives up a peer that announces what it never delivers, after all the rest', async () => {
+  it('fetches everything else before giving up on a peer that never delivers what it announced', async () => {
     const world = new PuppetWorld();
     await world.runFor(3 * SECOND);
     const [bogus, envelope] = ['f'.repeat(64), world.make()];
@@ -122,7 +122,7 @@ describe('a session', () => {
     expect(world.refusals['MESH_ERR_GOSSIP_MISBEHAVED']).toBe(1);
   });
 
-  it('takes no late answer to one request for the answer to the next', async () => {
+  it('does not mistake a late response for the response to the next request', async () => {
     const world = new PuppetWorld();
     await world.runFor(3 * SECOND);
     const envelopes = Array.from({ length: 501 }, () => world.make());
@@ -142,7 +142,7 @@ describe('a session', () => {
     expect(world.refusals).toEqual({});
   });
 
-  it('falls back to pages with a peer that cannot reconcile', async () => {
+  it('falls back to pagination with a peer that cannot reconcile', async () => {
     const world = new PuppetWorld({ reconciles: true });
     await world.runFor(3 * SECOND);
     const envelope = world.make();
@@ -153,7 +153,7 @@ describe('a session', () => {
     expect(world.record?.outcome).toBe('done');
   });
 
-  it('ends over a frame that is none', async () => {
+  it('closes on a malformed reconciliation frame', async () => {
     const world = new PuppetWorld({ reconciles: true });
     await world.runFor(3 * SECOND);
     world.send({ ...world.page(), reconcile: '00ff' });
@@ -164,7 +164,7 @@ describe('a session', () => {
 });
 
 describe('the query interval', () => {
-  it('holds over any number of restarts', async () => {
+  it('is respected across any number of restarts', async () => {
     const world = new PuppetWorld();
     await world.runFor(3 * SECOND);
     world.send(world.page());
@@ -180,7 +180,7 @@ describe('the query interval', () => {
     expect(world.oracle.violations).toEqual([]);
   });
 
-  it('is no longer than itself after the wall clock was set back', async () => {
+  it('is not extended when the wall clock is set back', async () => {
     const world = new PuppetWorld();
     await world.runFor(3 * SECOND);
     world.send(world.page());
@@ -194,7 +194,7 @@ describe('the query interval', () => {
     expect(world.heard()).toMatchObject([{ type: 'message_request' }]);
   });
 
-  it('does not mind a wall clock that jumps while the program runs', async () => {
+  it('is unaffected by a wall clock jump while the process runs', async () => {
     const world = new PuppetWorld();
     await world.runFor(3 * SECOND);
     world.send(world.page());

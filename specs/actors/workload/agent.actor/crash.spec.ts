@@ -35,8 +35,8 @@ function retiring({ tree, clock }: PlayedWorkload) {
   };
 }
 
-describe('a crash in the subtree of a node', () => {
-  it.each(PATHS)('at %s keeps the process, and supervises it again', async (path) => {
+describe('a crash in an agent’s subtree', () => {
+  it.each(PATHS)('at %s leaves the app process running, and supervision resumes', async (path) => {
     await using world = await deployed();
     const [pid] = pidsOf(world);
     await world.tree.kill(path);
@@ -49,7 +49,7 @@ describe('a crash in the subtree of a node', () => {
     expect(world.warnings).toEqual([]);
   });
 
-  it('ends no instance if the restarted agent crashes before it has read its assignments', async () => {
+  it('stops no instance if the restarted agent crashes before it has read its assignments', async () => {
     await using world = await deployed();
     const before = pidsOf(world);
     const { fabric } = world.ports;
@@ -65,7 +65,7 @@ describe('a crash in the subtree of a node', () => {
 });
 
 describe('retireAgents', () => {
-  it.each(PATHS)('ends the instances although %s crashes meanwhile', async (path) => {
+  it.each(PATHS)('stops the instances even if %s crashes meanwhile', async (path) => {
     await using world = await deployed();
     const isDoneAfter = retiring(world);
     await world.tree.kill(path);
@@ -87,7 +87,7 @@ describe('retireAgents', () => {
     expect(await retiring(world)(AGENT_DOWN_MS_MAX + 1)).toBe(true);
   });
 
-  it('returns when the tree ends', async () => {
+  it('returns when the tree stops', async () => {
     await using world = await deployed();
     await world.tree.kill(AGENT);
     const isDoneAfter = retiring(world);

@@ -33,8 +33,8 @@ async function deployed(world: PlayedWorkload): Promise<string> {
 const serving = async ({ ports }: PlayedWorkload): Promise<string[]> =>
   (await ports.fabric.endpoints('hello')).map(({ instance }) => instance);
 
-describe('createHeartbeats', () => {
-  it('brings back the endpoint of an instance that serves', async () => {
+describe('agent heartbeats', () => {
+  it('restore the missing endpoint of a serving instance', async () => {
     await using world = await playedWorkload(AGENTS);
     const instance = await deployed(world);
     const before = await world.ports.fabric.endpoints('hello');
@@ -44,7 +44,7 @@ describe('createHeartbeats', () => {
     expect(after).toMatchObject(before.map(({ url }) => ({ instance, url })));
   });
 
-  it('brings back none of an instance that drains', async () => {
+  it('do not restore the endpoint of a draining instance', async () => {
     const drain = () => new Promise<never>(() => {});
     await using world = await playedWorkload(AGENTS, {
       requests: { drain, setAvailable: () => undefined },
@@ -58,7 +58,7 @@ describe('createHeartbeats', () => {
     expect(await world.ports.fabric.instances()).toEqual([]);
   });
 
-  it('come at once when an agent is back from a crash', async () => {
+  it('resume immediately when an agent restarts after a crash', async () => {
     await using world = await playedWorkload(AGENTS);
     const instance = await deployed(world);
     await world.ports.fabric.switchEndpoints([], [instance]);
@@ -69,8 +69,8 @@ describe('createHeartbeats', () => {
   });
 });
 
-describe('a lease that ends', () => {
-  it('takes nothing along when the machine slept for longer than it', async () => {
+describe('lease expiry', () => {
+  it('removes no instance when the server sleeps for longer than the lease', async () => {
     const clock = new SleepyClock();
     await using world = await playedWorkload(AGENTS, {}, clock);
     const instance = await deployed(world);
@@ -86,7 +86,7 @@ describe('a lease that ends', () => {
     expect(world.machine.running).toHaveLength(1);
   });
 
-  it('makes its node join again, and its slots are served again', async () => {
+  it('makes the agent rejoin, and its slots are served again', async () => {
     await using world = await playedWorkload(AGENTS);
     const instance = await deployed(world);
     await world.ports.fabric.removeAgent('node-1');
@@ -99,7 +99,7 @@ describe('a lease that ends', () => {
     expect(world.machine.running).toHaveLength(1);
   });
 
-  it('takes reports along, which come again when the node has joined', async () => {
+  it('deletes the slot reports, which the agent resends after rejoining', async () => {
     await using world = await playedWorkload(AGENTS);
     const instance = await deployed(world);
     const { fabric } = world.ports;
@@ -113,7 +113,7 @@ describe('a lease that ends', () => {
     expect(await fabric.slotReports('hello')).toMatchObject([{ state: 'serving' }]);
   });
 
-  it('is ended for a node that is gone, and another one takes its slots', async () => {
+  it('moves the slots of a dead agent to other agents', async () => {
     await using world = await playedWorkload(['node-1', 'node-2']);
     await world.ports.fabric.registerAgent({ node: 'gone', cpuMilli: 0, memoryMb: 0 });
     await world.ports.fabric.publishPlan(planRequest({ min: 3 }));
@@ -127,8 +127,8 @@ describe('a lease that ends', () => {
   });
 });
 
-describe('the end of an instance', () => {
-  it('leaves logs of recorded instances, and lets the others be pruned', async () => {
+describe('the exit of an instance', () => {
+  it('prunes old logs, but keeps those of recorded instances', async () => {
     await using world = await playedWorkload(AGENTS);
     const instance = await deployed(world);
     const [running] = world.machine.running;

@@ -79,7 +79,7 @@ async function crashLooping() {
 }
 
 describe('an agent/app pair whose runtime was killed', () => {
-  it('ends what was starting of an app that is stopped since, and reports nothing', async () => {
+  it('reports nothing for a starting instance of an app that has since been stopped', async () => {
     const world = newWorld(null);
     world.records = [instanceRecord({ role: 'candidate', process: null, port: null })];
     const { tree } = await runtime(world);
@@ -88,7 +88,7 @@ describe('an agent/app pair whose runtime was killed', () => {
     await tree.stop();
   });
 
-  it('goes on in its crash loop and waits no more than what is left of its back-off', async () => {
+  it('resumes its crash loop, and waits only for the remaining backoff', async () => {
     const first = await crashLooping();
     const next = afterKill(first, 500);
     const { context } = await runtime(next);
@@ -103,13 +103,13 @@ describe('an agent/app pair whose runtime was killed', () => {
     expect(context()).toMatchObject({ failures: 8, waitMs: null });
   });
 
-  it('tries at once when its wait was over while nothing ran', async () => {
+  it('retries immediately if its backoff expired during the downtime', async () => {
     const next = afterKill(await crashLooping(), 60_000);
     await runtime(next);
     expect(next.tried).toHaveLength(1);
   });
 
-  it('begins with a clean slate when another revision is wanted by now', async () => {
+  it('resets its failure history if another revision is now assigned', async () => {
     const next = afterKill(await crashLooping());
     next.desired = assignment({ digest: DIGEST_B, generation: 2 });
     const { context } = await runtime(next);
@@ -117,7 +117,7 @@ describe('an agent/app pair whose runtime was killed', () => {
     expect(context()).toMatchObject({ failures: 1, generation: 2 });
   });
 
-  it('knows which revision it served, and brings it back while the next one is on hold', async () => {
+  it('restarts the revision that it last served while the next one is on hold', async () => {
     const served = instanceRecord({
       role: 'active',
       process: { pid: 7, startTicks: 7, bootId: 'b', token: '00'.repeat(16) },

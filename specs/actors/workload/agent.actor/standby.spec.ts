@@ -23,7 +23,7 @@ async function switched(settings = {}) {
 }
 
 describe('the instances that a new version has replaced', () => {
-  it('serve again when one of the new ones dies in its first seconds', async () => {
+  it('serve again if a new instance dies in its first seconds', async () => {
     await using at = await switched();
     const dying = at.machine.running.find(({ spec }) => spec.instance === at.fresh[0]);
     at.machine.end(dying.identity.pid);
@@ -40,28 +40,28 @@ describe('the instances that a new version has replaced', () => {
     expect(at.warnings).toEqual([]);
   });
 
-  it('end when it has proved itself', async () => {
+  it('stop once the new version is stable', async () => {
     await using at = await switched();
     expect(at.running()).toHaveLength(4);
     await at.clock.advance(stableMs);
     expect(at.running()).toEqual(at.fresh);
   });
 
-  it('end when the app is stopped', async () => {
+  it('stop when the app is stopped', async () => {
     await using at = await switched();
     await at.fabric.stopApp('hello');
     await at.clock.advance(100);
     expect(at.running()).toEqual([]);
   });
 
-  it('end at once where they are workers', async () => {
+  it('stop immediately if they are workers', async () => {
     await using at = await switched({ type: 'worker' });
     expect(at.running()).toEqual(at.fresh);
   });
 });
 
-describe('an instance with a port of its own, where the next cannot have a network of its own,', () => {
-  it('ends before that one starts', async () => {
+describe('an instance with a fixed port, if network isolation is unavailable,', () => {
+  it('stops before its replacement starts', async () => {
     const ownPorts = {
       of: () => 3000,
       keep: () => undefined,

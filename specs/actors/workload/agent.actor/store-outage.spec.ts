@@ -33,9 +33,9 @@ function outageOf(fabric: Fabric) {
 const where = async (fabric: Fabric): Promise<string[]> =>
   (await fabric.endpoints('hello')).map(({ node: agent, instance }) => `${agent} ${instance}`);
 
-describe('an outage of the store', () => {
+describe('a store outage', () => {
   it.each([12_000, 57_000, 600_000])(
-    'of %i ms ends no instance and moves none',
+    'of %i ms neither stops nor moves any instance',
     async (outageMs) => {
       const clock = new VirtualClock();
       const outage = outageOf(createFabric({ path: ':memory:', clock }));
@@ -54,7 +54,7 @@ describe('an outage of the store', () => {
     },
   );
 
-  it('lets a plan after it be carried out', async () => {
+  it('does not prevent a later plan from being deployed', async () => {
     const clock = new VirtualClock();
     const outage = outageOf(createFabric({ path: ':memory:', clock }));
     await using world = await playedWorkload(AGENTS, { fabric: outage.fabric }, clock);
@@ -70,7 +70,7 @@ describe('an outage of the store', () => {
     expect((await outage.fabric.history('hello'))[0]).toMatchObject({ outcome: 'succeeded' });
   });
 
-  it('at a start leaves no living instance unattended', async () => {
+  it('at startup leaves no running instance unsupervised', async () => {
     const clock = new VirtualClock();
     const fabric = createFabric({ path: ':memory:', clock });
     await using world = await playedWorkload(AGENTS, { fabric }, clock);

@@ -59,13 +59,13 @@ describe.each([
   });
 });
 
-describe('a stop_first rollout whose first slot was told to switch', () => {
+describe('a stop_first rollout whose first slot may switch', () => {
   it.each([
     [{ generation: 1, state: 'serving' }, 'replacing'],
     [{ generation: 2, state: 'draining' }, 'replacing'],
     [{ generation: 2, state: 'candidate_ready' }, 'replacing'],
     [{ generation: 2, state: 'serving' }, 'permittingNext'],
-  ])('after the report %j is in the state %s', (report, running) => {
+  ])('handles the report %j by moving to the state %s', (report, running) => {
     const input = { app: 'hello', generation: 2, strategy: 'stop_first', stableMs: 0 };
     const assignments = ['serve', 'hold'].map((permission, ordinal) => ({
       node: 'node-1',

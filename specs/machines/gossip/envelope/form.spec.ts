@@ -68,13 +68,13 @@ function changed(at: number, member: string, value: unknown, isRemoved: boolean)
 }
 
 describe('isEnvelope', () => {
-  it('takes what the schema takes', () => {
+  it('accepts what the schema accepts', () => {
     expect(samples.map((one) => [isEnvelope(one), envelopeSchema.safeParse(one).success])).toEqual(
       samples.map(() => [true, true]),
     );
   });
 
-  it('says the same as the schema of any change of one member', () => {
+  it('agrees with the schema on any change to one field', () => {
     fc.assert(
       fc.property(
         fc.nat(samples.length - 1),
@@ -90,7 +90,7 @@ describe('isEnvelope', () => {
     );
   });
 
-  it('says the same as the schema of any JSON', () => {
+  it('agrees with the schema on any JSON value', () => {
     fc.assert(
       fc.property(fc.jsonValue(), (value) => {
         expect(isEnvelope(value)).toBe(envelopeSchema.safeParse(value).success);

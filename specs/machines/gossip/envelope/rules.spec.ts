@@ -47,7 +47,7 @@ const changed = (change: Readonly<Record<string, unknown>>): unknown => ({
 });
 
 describe('checkEnvelope', () => {
-  it('takes every kind with the recipient that it needs', () => {
+  it('accepts every kind with its required recipient', () => {
     expect(checkEnvelope(changed({ kind: 'group', ttl_seconds: 1 })).header.kind).toBe('group');
     expect(checkEnvelope(envelope)).toEqual(envelope);
     for (const kind of ['direct', 'group', 'meta'])
@@ -90,11 +90,11 @@ describe('checkEnvelope', () => {
     ['MESH_ERR_ENVELOPE_VERSION', changed({ version: 2, hops: 1 })],
     ['MESH_ERR_ENVELOPE_KIND', changed({ kind: 'secret' })],
     ['MESH_ERR_ENVELOPE_KIND', changed({ kind: 'k'.repeat(100_000) })],
-  ])('says with %s that a newer program may know it', (code, value) => {
+  ])('throws %s for a value that a newer release may support', (code, value) => {
     expect(codeThrownBy(() => checkEnvelope(value))).toBe(code);
   });
 
-  it('takes a body of the greatest size and none that is one octet longer', () => {
+  it('accepts a body of the maximum size, and refuses one more byte', () => {
     const bodyOf = (bytes: number): string => Buffer.alloc(bytes).toString('base64');
     for (const [change, bytesMax] of [
       [direct, BODY_BYTES_MAX],
@@ -112,7 +112,7 @@ describe('checkEnvelope', () => {
     ]);
   });
 
-  it('answers any JSON value with a code', () => {
+  it('refuses arbitrary JSON values with a coded error', () => {
     fc.assert(
       fc.property(fc.jsonValue({ maxDepth: 6 }), (value) => {
         expect(codeThrownBy(() => checkEnvelope(value))).toMatch(/^MESH_ERR_ENVELOPE_/);
@@ -143,7 +143,7 @@ const anyHeader = fc
   }));
 
 describe('canonicalUnsignedHeader, canonicalEnvelope', () => {
-  it('are RFC 8785 of what they stand for', () => {
+  it('match the RFC 8785 canonical form', () => {
     fc.assert(
       fc.property(anyHeader, fc.base64String(), (some, body) => {
         const { message_id: _, ...unsigned } = some;
@@ -155,14 +155,14 @@ describe('canonicalUnsignedHeader, canonicalEnvelope', () => {
   });
 });
 
-describe('the time of an envelope', () => {
-  it('ends with its lifetime, to the millisecond', () => {
+describe('envelope timestamps', () => {
+  it('expire exactly at the end of the lifetime', () => {
     const end = expiresAt(header);
     expect(end).toBe(header.created_at + 60_000);
     expect([isAlive(header, end - 1), isAlive(header, end)]).toEqual([true, false]);
   });
 
-  it('may be ahead of ours by what clocks differ', () => {
+  it('may be ahead of the local clock by the allowed skew', () => {
     const now = header.created_at - FUTURE_SKEW_MS;
     expect([isFromFuture(header, now), isFromFuture(header, now - 1)]).toEqual([false, true]);
   });
@@ -188,7 +188,7 @@ describe('isCanonical', () => {
 });
 
 describe('wantsReceipt', () => {
-  it('holds for the kinds that no other peer passes on', () => {
+  it('is true for the kinds that other peers do not forward', () => {
     const kinds = ['public', 'direct', 'group', 'meta'];
     expect(kinds.filter((kind) => wantsReceipt({ kind }))).toEqual(['direct', 'group']);
   });

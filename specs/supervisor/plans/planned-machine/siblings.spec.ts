@@ -44,7 +44,7 @@ it.each([
     'resume x pause resume',
   ],
   [
-    'tells the states at positions 1 and 2 from the one at position 12',
+    'distinguishes the states at positions 1 and 2 from the one at position 12',
     {
       initial: 'a',
       states: { a: { initial: 'b', states: { b: {} } }, ...tenStates },
