@@ -1,5 +1,5 @@
 /**
- * The ledger connects a tree's durable actors to the journal, and commits their changes together.
+ * Connects a tree's durable actors to the journal, and commits their changes together.
  */
 import type { EventObject, Snapshot } from 'xstate';
 import type { Clock, TimerId } from '../../machines/kernel/clock.ts';
@@ -37,7 +37,7 @@ import {
 } from './record.ts';
 import { RESUME_FAILURES_MAX_DEFAULT, onMisfitOf, type ResumeOptions } from './resume-options.ts';
 
-/** The parts of the tree that a ledger uses. */
+/** The parts of the tree that `Persistence` uses. */
 export interface PersistenceHost {
   /** Fails the actor with an error that occurred outside its turn. */
   fail(cell: Cell, error: unknown): void;
@@ -48,8 +48,8 @@ export interface PersistenceHost {
   /** Reports that a record was quarantined. */
   reportQuarantine(path: string, error: CodedError): void;
   /**
-   * If set, the host fires all timers itself with `fireOverdue`, because older messages may still
-   * be in its store.
+   * Set only for keyed actors. Their owner fires all timers itself with `fireOverdue`, because
+   * older messages may still be in its store.
    */
   onOverdue?: ((path: string) => void) | undefined;
 }
@@ -72,6 +72,8 @@ type NoteKind = 'child' | 'ended' | 'mail';
 export class Persistence {
   readonly clock: Clock;
   readonly host: PersistenceHost;
+  /** Whether the actors are keyed. The store then keeps their messages, event IDs and outcomes. */
+  readonly isKeyed: boolean;
   readonly tracer: Tracer | undefined;
   readonly acknowledgements: Acknowledgements;
   /** `open` sets `registry` and `outbox` if the journal can list its paths. */
@@ -104,6 +106,7 @@ export class Persistence {
     this.clock = clock;
     this.#defer = defer;
     this.host = host;
+    this.isKeyed = host.onOverdue !== undefined;
     this.acknowledgements = new Acknowledgements(clock, (awaited, reason) =>
       this.#refuseEvent(awaited, reason),
     );
@@ -499,13 +502,13 @@ export class Persistence {
   /** Called when a child is removed permanently. Deletes its record unless `keepsRecord` is set. */
   removed(child: Child, keepsRecord: boolean): void {
     const { registry } = this;
-    const { path, durable, registryEntry: member } = child;
+    const { path, durable, registryEntry } = child;
     if (!registry) {
       if (!keepsRecord) this.forget(path);
       return;
     }
     this.#unload(path);
-    if (keepsRecord || member?.hasFailed) registry.failed(child);
+    if (keepsRecord || registryEntry?.hasFailed) registry.failed(child);
     else
       this.#reporting(path, () => {
         const ids = durable ? [...durable.ids] : this.#idsOf(path).slice(-EVENT_IDS_MAX);
@@ -533,10 +536,10 @@ export class Persistence {
    * Flushes so that an operation is on disk before it returns. Children that finish on their own
    * share a commit.
    */
-  #settle({ path, registryEntry: member, isSupervisor }: Child): void {
+  #settle({ path, registryEntry, isSupervisor }: Child): void {
     if (isSupervisor) this.outbox?.deliverAll();
     else this.outbox?.deliver(path);
-    if (this.#staged.size > 0 && !member?.isFinished) this.flush();
+    if (this.#staged.size > 0 && !registryEntry?.isFinished) this.flush();
   }
 
   /**
