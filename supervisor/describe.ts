@@ -84,8 +84,7 @@ export function suspensionOf({ suspension }: Child): Pick<TreeNode, 'suspended' 
   return suspended ? { suspended, setAside: suspended } : {};
 }
 
-const queuedCount = ({ cell, queued: held }: Child): number =>
-  (cell?.size ?? 0) + (held?.size ?? 0);
+const queuedCount = ({ cell, queued }: Child): number => (cell?.size ?? 0) + (queued?.size ?? 0);
 
 function stateOf(child: Child): string | undefined {
   const { snapshot } = child;

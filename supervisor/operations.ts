@@ -160,14 +160,14 @@ export const startChild = (
       reply(NOT_FOUND);
       return;
     }
-    const { children: table } = supervisor;
+    const { children } = supervisor;
     const spec = checkedSpec(supervisor, given);
     const { id } = given;
     supervisor.request(() => {
       if (id !== undefined && supervisor.scope.policy?.claim(supervisor, id, spec, reply)) return;
-      const present = id === undefined ? undefined : table.get(id);
+      const present = id === undefined ? undefined : children.get(id);
       if (present) reply(refused(present.isAlive ? 'already_started' : 'already_present'));
-      else if (table.size >= (supervisor.spec.maxChildren ?? Infinity))
+      else if (children.size >= (supervisor.spec.maxChildren ?? Infinity))
         reply(refused('max_children'));
       else {
         const child = supervisor.add(spec, id ?? supervisor.nextTemplateId(spec.id));
@@ -195,8 +195,8 @@ export const terminateChild = (at: Supervisor | undefined, id: string) =>
 
 /** Starts a child that was terminated or has exited, and resolves when it is ready. */
 export const restartChild = (at: Supervisor | undefined, id: string) =>
-  whenIdle<RestartChildResult>(at, ({ children: table }, reply) => {
-    const child = table.get(id);
+  whenIdle<RestartChildResult>(at, ({ children }, reply) => {
+    const child = children.get(id);
     if (child?.status === 'stopped') startAndReply(child, reply, false);
     else reply(notStopped(child));
   });
@@ -221,7 +221,7 @@ const notStopped = (child: Child | undefined) =>
  */
 export const changeFlags = (at: Supervisor | undefined, flags: ChangedFlags) =>
   whenIdle<ChangeResult>(at, (supervisor, reply) => {
-    const { path, spec, children: table, isSimple } = supervisor;
+    const { path, spec, children, isSimple } = supervisor;
     const changed: SupervisorSpec = { ...spec, ...flags };
     if ((changed.strategy === 'simple_one_for_one') !== isSimple)
       throw invalidSpec(
@@ -230,9 +230,9 @@ export const changeFlags = (at: Supervisor | undefined, flags: ChangedFlags) =>
         flags.strategy,
         'changed neither to nor from simple_one_for_one',
       );
-    const children = isSimple ? spec.children : [...table.values()].map((child) => child.spec);
+    const specs = isSimple ? spec.children : [...children.values()].map((child) => child.spec);
     const parentPath = path.slice(0, Math.max(0, path.lastIndexOf('/')));
-    checkSupervisorSpec({ ...changed, children: children ?? [] }, parentPath);
+    checkSupervisorSpec({ ...changed, children: specs ?? [] }, parentPath);
     supervisor.scope.unknownFields.inSpec({ ...changed, children: [] }, parentPath);
     supervisor.setSpec(changed);
     reply({ ok: true });

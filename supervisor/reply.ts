@@ -18,7 +18,7 @@ interface Directory {
  * against those that the machine's events declare with `Asked`.
  *
  * @example
- * actions: { tellCount: reply(({ context }) => ({ type: 'count.told', count: context.count })) }
+ * actions: { sendCount: reply(({ context }) => ({ type: 'counted', count: context.count })) }
  */
 export const reply = <Args extends ReplyArgs>(answer: (args: Args) => AnswerTo<Args['event']>) => {
   const action = anonymous((args: Args): void => {

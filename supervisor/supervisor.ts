@@ -212,13 +212,13 @@ export class Supervisor {
   }
 
   get snapshot(): SupervisorSnapshot {
-    const { status, path, strategy, children: table, counts } = this;
+    const { status, path, strategy, children, counts } = this;
     return {
       status: status === 'stopped' ? 'stopped' : 'active',
       output: undefined,
       error: undefined,
       value: status,
-      context: { path, strategy, children: table.size, active: counts.active },
+      context: { path, strategy, children: children.size, active: counts.active },
     };
   }
 

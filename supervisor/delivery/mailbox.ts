@@ -113,9 +113,9 @@ export function sendToChild(
  * Collects the unread events of an exited incarnation. Events that it sent to itself are discarded.
  */
 export function collectUnread(child: Child): void {
-  const { cell, threadProxy: placed } = child;
+  const { cell, threadProxy } = child;
   if (!cell) return;
-  for (const event of placed?.takeUnhandled() ?? []) applyRestartPolicy(child, event);
+  for (const event of threadProxy?.takeUnhandled() ?? []) applyRestartPolicy(child, event);
   for (let entry = cell.take(); entry; entry = cell.take())
     if (
       isForeign(child, entry) &&
@@ -126,17 +126,18 @@ export function collectUnread(child: Child): void {
 
 /** Turns the queued events of a child that will not be started into dead letters. */
 export function discardQueued(child: Child): void {
-  const { queued: held } = child;
+  const { queued } = child;
   child.queued = undefined;
-  for (let event = held?.shift(); event; event = held?.shift()) refuse(child, event, 'unhandled');
+  for (let event = queued?.shift(); event; event = queued?.shift())
+    refuse(child, event, 'unhandled');
 }
 
 /** Delivers the queued events to a new incarnation. */
 export function deliverQueued(child: Child): void {
-  const { queued: held, cell } = child;
+  const { queued, cell } = child;
   const { asks } = child.supervisor.scope;
   child.queued = undefined;
-  for (let event = held?.shift(); event; event = held?.shift()) {
+  for (let event = queued?.shift(); event; event = queued?.shift()) {
     asks.markQueued(event, false);
     cell?.post(undefined, event);
   }
@@ -163,13 +164,13 @@ function applyRestartPolicy(child: Child, event: EventObject): boolean {
 
 function enqueue(child: Child, event: EventObject): boolean {
   const { mailbox } = child;
-  const held = (child.queued ??= new Fifo());
+  const queued = (child.queued ??= new Fifo());
   const capacity = mailbox && mailbox.capacity < Infinity ? mailbox.capacity : RESTART_QUEUE_MAX;
-  if (held.size >= capacity) {
+  if (queued.size >= capacity) {
     if (!mailbox) return refuse(child, event, 'mailbox_full');
-    if (!isAdmitted(child, event, mailbox, () => held.shift())) return false;
+    if (!isAdmitted(child, event, mailbox, () => queued.shift())) return false;
   }
-  held.push(event);
+  queued.push(event);
   child.supervisor.scope.asks.markQueued(event, true);
   return true;
 }

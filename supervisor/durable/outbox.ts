@@ -69,10 +69,10 @@ interface StoredMessage {
 }
 
 /**
- * `later`: a durable child that does not exist right now. `nobody`: a durable pool has no such
+ * `later`: a durable child that does not exist right now. `missing`: a durable pool has no such
  * member.
  */
-type Recipient = Child | 'keyed' | 'later' | 'nobody' | undefined;
+type Recipient = Child | 'keyed' | 'later' | 'missing' | undefined;
 
 export class Outbox {
   readonly #persistence: Persistence;
@@ -234,7 +234,7 @@ export class Outbox {
   #route(message: StoredMessage, recipient: Recipient): void {
     if (recipient === 'later' || !this.#isOpen(recipient)) return;
     if (recipient === 'keyed') void this.#sendToKeyed(message);
-    else if (recipient === 'nobody' || !recipient) this.#toDeadLetter(message, 'not_found');
+    else if (recipient === 'missing' || !recipient) this.#toDeadLetter(message, 'not_found');
     else if (recipient.registryEntry?.isFinished) this.#toDeadLetter(message, 'not_running');
     else this.#sendToChild(message, recipient);
   }
@@ -345,7 +345,7 @@ export class Outbox {
     }
     if (!spec || isSupervisorSpec(spec) || !resumeOf(spec) || spec.placement === 'thread')
       return undefined;
-    return child ?? (isMissing ? 'nobody' : 'later');
+    return child ?? (isMissing ? 'missing' : 'later');
   }
 
   close(): void {

@@ -21,7 +21,7 @@ import { suspend } from './suspension.ts';
 /** The delay before restarting an actor whose state could not be written. */
 const JOURNAL_PAUSE_MS = 1000;
 
-/** It has no state. That is in `scope.persistence`, `child.durable` and `child.member`. */
+/** It has no state. That is in `scope.persistence`, `child.durable` and `child.registryEntry`. */
 export class DurablePolicy implements Policy {
   readonly hasFinished = hasFinished;
 
@@ -47,7 +47,7 @@ export class DurablePolicy implements Policy {
     const { spec, registryEntry: entry } = child;
     if (isSupervisorSpec(spec) || !(entry || resumeOf(spec))) return undefined;
     const cell = startDurable(child, spec, persistence) ?? child.spawn(spec, FRESH);
-    // Stored messages are older than queued events, and overdue timers fire after both.
+    // Stored messages are older than queued events, and the remaining overdue timers follow both.
     if (entry) persistence.outbox?.deliver(child.path);
     if (!child.mailbox?.isStash) deliverQueued(child);
     if (!persistence.outbox?.hasBacklog(child.path)) child.durable?.finishCatchingUp();
@@ -145,9 +145,9 @@ export class DurablePolicy implements Policy {
   }
 
   flagsChanged(supervisor: Supervisor): void {
-    const { intensity, periodMs, children: table } = supervisor;
+    const { intensity, periodMs, children } = supervisor;
     fillVacancies(supervisor);
-    for (const { registryEntry: entry } of table.values())
+    for (const { registryEntry: entry } of children.values())
       if (entry?.window) entry.window = entry.window.resized(intensity, periodMs);
   }
 
