@@ -51,7 +51,7 @@ export async function applyCommands(
     // The suspension of an actor that is still in memory may not be stored yet.
     const actor = host.runningAt(stored.path);
     const { result } = actor
-      ? decide(actor.pool.kind, { ...actor, suspensionCode: null }, command, clock.now())
+      ? decide(actor.pool.kind, subjectOf(actor), command, clock.now())
       : { result: APPLIED };
     if (result === APPLIED) accepted.set(stored.path, stored);
     else commits.next(result.length).results.push({ seq: stored.seq, result });
@@ -69,6 +69,13 @@ export async function applyCommands(
   await commits.settled;
   host.batchApplied();
 }
+
+const subjectOf = ({ path, record, rev }: LoadedActor) => ({
+  path,
+  record,
+  rev,
+  suspensionCode: null,
+});
 
 /** Returns undefined for a corrupt row, or a command that this release does not know. */
 function commandIn(text: string): Command | undefined {
