@@ -250,11 +250,11 @@ describe('the checks of documents', () => {
     ['no language', '```\nls\n```'],
     ['broken JSON', '```json\n{"a":}\n```'],
     ['broken TOML', '```toml\na =\n```'],
-    ['an example of no file', '```ts\nconst a = 1;\n```'],
+    ['an example without a source file', '```ts\nconst a = 1;\n```'],
     ['an example that differs', '```ts specs/examples/absent.ts\nconst a = 1;\n```'],
-    ['a script of no file', '```js\na();\n```'],
+    ['a script without a source file', '```js\na();\n```'],
     ['output before a command', '```console\nhello\n```'],
-    ['an excuse without words', '```sh norun=""\nls\n```'],
+    ['a norun without a reason', '```sh norun=""\nls\n```'],
   ])('detect %s', (_, markdown) => {
     expect(faultsOf(`\n${markdown}\n`)).toHaveLength(1);
   });
@@ -289,12 +289,12 @@ describe('runDocument', () => {
   });
 
   it.each([
-    ['another output', '```console\n$ echo hello\nhallo\n```', 'found:\nhello'],
+    ['different output', '```console\n$ echo hello\nhallo\n```', 'found:\nhello'],
     ['more output', '```console\n$ printf "a\\nb\\n"\na\n```', 'found:\na\nb'],
     ['less output', '```console\n$ echo a\na\nb\n```', 'found:\na'],
     ['a failing command', '```sh\nfalse\n```', 'exit code 1'],
     ['an unexpected success', '```sh exit=3\ntrue\n```', 'exit code 0'],
-    ['a program that does not stay', '```sh background="ready"\ntrue\n```', 'ended before'],
+    ['a background program that exits', '```sh background="ready"\ntrue\n```', 'ended before'],
   ])('reports %s', async (_, markdown, fault) => {
     expect(await run(markdown)).toEqual([expect.stringContaining(fault)]);
   });

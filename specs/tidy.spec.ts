@@ -1,4 +1,4 @@
-/** The style of the house as a table of rules. Each row also proves that it can fail. */
+/** The project's conventions as a table of rules. Each row also proves that it can fail. */
 import { fileURLToPath } from 'node:url';
 import { describe, expect, it } from 'vitest';
 import { projectOf, loadProject } from './support/tidy/project.ts';

@@ -36,7 +36,7 @@ async function pushWorld() {
   mkdirSync(world.file('ssh'));
   const sshd = stack.use(await startSshd(world.file('ssh')));
   writeFileSync(sshd.authorizedKeys, AS_SHELL + readFileSync(sshd.keyOf('root'), 'utf8'));
-  const machine = 'mesh.example';
+  const hostName = 'mesh.example';
   const clone = world.file('clone');
   mkdirSync(clone);
   const env = {
@@ -55,7 +55,7 @@ async function pushWorld() {
   const settings = { MESH_HOME: world.home, MESH_AUTHORIZED_KEYS: sshd.authorizedKeys };
   const here = (...args: readonly string[]) => mesh(args, { cwd: clone, env: settings });
   const create = async (...options: readonly string[]): Promise<{ readonly url: string }> => {
-    const args = ['git', 'create', 'shop', '--machine', machine, '--json', ...options];
+    const args = ['git', 'create', 'shop', '--machine', hostName, '--json', ...options];
     const { stdout, stderr } = await here(...args);
     expect(stderr).toContain('each push');
     return JSON.parse(stdout);

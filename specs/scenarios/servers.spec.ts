@@ -110,7 +110,7 @@ describe('a mesh on three servers', need, () => {
     alpha.mesh('scale', 'hello', '--min', '3');
   });
 
-  it("moves an app's data, whichever server is killed during the move", async () => {
+  it("moves an app's data, even if the source or the target is killed during the move", async () => {
     const folder = write(lab, 'shop');
     writeFileSync(
       join(folder, 'mesh.json'),

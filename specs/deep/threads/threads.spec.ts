@@ -109,7 +109,7 @@ describe('a fault in a thread', () => {
       'exit',
       { code: 'MESH_ERR_SUPERVISOR_THREAD_EXITED', message: expect.stringMatching(/code 3/) },
     ],
-    ['a snapshot that cannot leave', 'hide', { code: 'MESH_ERR_SUPERVISOR_THREAD_UNCLONABLE' }],
+    ['a snapshot that cannot be cloned', 'hide', { code: 'MESH_ERR_SUPERVISOR_THREAD_UNCLONABLE' }],
   ])('stops only its own child, with an error: %s', async (_, type, expected) => {
     await using world = await World.of([placed(), placed({ id: 'b' })]);
     world.send({ type: 'count' }, 'r/b');
@@ -225,7 +225,7 @@ describe('invalid use of threads', () => {
     ],
     ['a missing export', { export: 'absentMachine' }, 'MESH_ERR_SUPERVISOR_THREAD_EXPORT_MISSING'],
     [
-      'an export that is no logic',
+      'an export that is not actor logic',
       { export: 'notLogic' },
       'MESH_ERR_SUPERVISOR_THREAD_EXPORT_MISSING',
     ],

@@ -350,7 +350,7 @@ describe('an image', NEEDS_IMAGES, () => {
   });
 
   it.each<[string, string, Parameters<typeof buildImage>[1], ImageSettings?]>([
-    ['another processor', 'MESH_ERR_IMAGE_PLATFORM', { architecture: 's390x' }],
+    ['another CPU architecture', 'MESH_ERR_IMAGE_PLATFORM', { architecture: 's390x' }],
     ['an unknown user', 'MESH_ERR_IMAGE_USER', { config: { User: 'nobody' } }],
     [
       'a program that only the server has',

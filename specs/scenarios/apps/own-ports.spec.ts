@@ -86,16 +86,16 @@ describe('a program that listens on a fixed port', () => {
 
   it.each([
     [
-      'for its metrics, and is asked at PORT',
+      'for its metrics, and is served at PORT',
       (port) =>
         program(
           'mine',
           `http.createServer((_, response) => response.end('side')).listen(${port}, () => server.listen(process.env.PORT))`,
         ),
     ],
-    ['that it finds taken', (port) => program('mine', `server.listen(${port}, '127.0.0.1')`)],
+    ['that is already in use', (port) => program('mine', `server.listen(${port}, '127.0.0.1')`)],
     [
-      'of which it says nothing',
+      'that it does not declare',
       (port) => program('mine', `server.on('error', () => {}).listen(${port})`),
     ],
     ['that its manifest names', (port) => program('mine', `server.listen(${port})`, { port })],

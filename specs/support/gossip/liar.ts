@@ -49,8 +49,8 @@ export function createLiar({
   };
   const notify = async (message: object): Promise<void> => {
     const body = metaCodec.encode({ peer_id: key.id, ...message });
-    const said = envelope('', { kind: 'meta', recipientId: victim, body });
-    await client.post([addressed(said)], signal);
+    const metaEnvelope = envelope('', { kind: 'meta', recipientId: victim, body });
+    await client.post([addressed(metaEnvelope)], signal);
   };
   const unasked = envelope('nobody asked for this');
   return {

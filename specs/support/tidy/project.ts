@@ -98,7 +98,7 @@ export async function loadProject(root: string): Promise<Project> {
   };
 }
 
-/** A house of planted files, for the rules' self-tests. */
+/** A project of planted files, for the rules' self-tests. */
 export function projectOf(planted: Readonly<Record<string, string>>): Project {
   const paths = Object.keys(planted);
   const roots = new Set(paths.map((path) => path.replace(/\/.*$/, '/')));

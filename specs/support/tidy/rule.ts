@@ -16,7 +16,7 @@ export interface Rule {
   check(project: Project): readonly Violation[];
   /** Small houses that break the rule, each with the `path:line` that must be reported. */
   readonly planted: readonly Planted[];
-  /** A house that looks alike and is in order. */
+  /** A similar project that follows the rule. */
   readonly clean: Readonly<Record<string, string>>;
 }
 

@@ -77,7 +77,7 @@ const noSilencedTypes: Rule = {
   clean: { 'runtime/a.ts': `// oxlint-disable-next-line no-eval -- the plan is data\n` },
 };
 
-const saysWhy = (text: string): boolean => /\/\/|\/\*/.test(text);
+const containsComment = (text: string): boolean => /\/\/|\/\*/.test(text);
 const isNothing = (node: SyntaxNode | undefined): boolean =>
   node?.type === 'BlockStatement'
     ? nodesIn(node, 'body').length === 0
@@ -87,7 +87,7 @@ const isNothing = (node: SyntaxNode | undefined): boolean =>
 function hasComment(file: SourceFile, node: SyntaxNode): boolean {
   const line = file.lineAt(node.start);
   const last = file.lineAt(node.end);
-  return saysWhy(file.lines.slice(Math.max(0, line - 2), last).join('\n'));
+  return containsComment(file.lines.slice(Math.max(0, line - 2), last).join('\n'));
 }
 
 const noSilentCatch: Rule = {
