@@ -20,6 +20,8 @@ export interface QueuedEvent {
   next: QueuedEvent | undefined;
 }
 
+export type Deliver = (cell: Cell, entry: QueuedEvent) => void;
+
 /** A delayed event. */
 export interface Timer {
   /** Undefined once the timer is due. See `CellDurability.deferTimer`. */
@@ -80,11 +82,7 @@ export interface CellDurability {
   /** Returns true if a due timer must wait for older stored messages. It then calls `post` later. */
   deferTimer(timer: Timer, post: (event: EventObject) => void): boolean;
   /** Fires a deferred timer. Returns false if the event did not come from `deferTimer`. */
-  runTimer(
-    cell: Cell,
-    event: EventObject,
-    deliver: (cell: Cell, entry: QueuedEvent) => void,
-  ): boolean;
+  runTimer(cell: Cell, event: EventObject, deliver: Deliver): boolean;
   /** Called when something changes outside a turn. */
   changed(): void;
   readonly deadlines: {

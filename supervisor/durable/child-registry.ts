@@ -255,10 +255,8 @@ export class ChildRegistry {
   }
 
   /** Records that the child was removed. `ids` are the event IDs that it had applied. */
-  removed(
-    { id, path, spec, registryEntry: entry, supervisor }: Child,
-    ids: readonly string[],
-  ): void {
+  removed(child: Child, ids: readonly string[]): void {
+    const { id, path, spec, registryEntry: entry, supervisor } = child;
     const entries = this.#entries.get(supervisor.path);
     entries?.delete(id);
     if (entries?.size === 0) this.#entries.delete(supervisor.path);

@@ -4,11 +4,9 @@
  * of its parent's queued messages, whatever their stored times.
  */
 import type { EventObject } from 'xstate';
-import type { Cell, QueuedEvent } from '../delivery/cell.ts';
+import type { Cell, Deliver } from '../delivery/cell.ts';
 import { SLICE_EVENTS_MAX } from '../delivery/run-queue.ts';
 import { STOPPED, cellOf, internals, isOwn } from '../xstate/shape.ts';
-
-export type Deliver = (cell: Cell, entry: QueuedEvent) => void;
 
 /**
  * Holds a timer's place in the durable actor's mailbox. Its type marks it as internal, so it is

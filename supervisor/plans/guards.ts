@@ -90,7 +90,7 @@ export function isTaken(
 ): boolean {
   if (!guard) return true;
   try {
-    return evaluateGuard(guard, snapshot, event);
+    return passes(guard, snapshot, event);
   } catch (error) {
     const name = guard.name ? `'${guard.name}' ` : '';
     // oxlint-disable-next-line preserve-caught-error -- XState's own error has no cause either
@@ -101,11 +101,7 @@ export function isTaken(
   }
 }
 
-export function evaluateGuard(
-  guard: Guard,
-  snapshot: MachineSnapshot,
-  event: EventObject,
-): boolean {
+export function passes(guard: Guard, snapshot: MachineSnapshot, event: EventObject): boolean {
   const { implementation, params: given } = guard;
   const args = { context: snapshot.context, event };
   const params =

@@ -11,7 +11,7 @@ import {
   type Configurations,
   type Plan,
 } from './configurations.ts';
-import { evaluateGuard, isTaken } from './guards.ts';
+import { passes, isTaken } from './guards.ts';
 import type { MachineSnapshot, Scope, Transition } from './machine-shape.ts';
 import { Run, operationOf, snapshotAfter } from './operations.ts';
 
@@ -102,7 +102,7 @@ export class Macrostep {
     let enabled: Transition[] | undefined;
     for (const candidates of this.#configuration.eventless)
       for (const { guard, transition } of candidates) {
-        if (guard && !evaluateGuard(guard, this.snapshot, event)) continue;
+        if (guard && !passes(guard, this.snapshot, event)) continue;
         if (!enabled?.includes(transition)) (enabled ??= []).push(transition);
         break;
       }

@@ -24,13 +24,7 @@ import {
 import type { Clock } from '../../machines/kernel/clock.ts';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { guarded, listenerFailed } from '../callbacks.ts';
-import {
-  Cell,
-  type CellHost,
-  type CellOwner,
-  type QueuedEvent,
-  type Timer,
-} from '../delivery/cell.ts';
+import { Cell, type CellHost, type CellOwner, type Deliver, type Timer } from '../delivery/cell.ts';
 import { isCommand, isInternal } from '../delivery/commands.ts';
 import { supervisorError } from '../errors.ts';
 import { SLICE_EVENTS_MAX, type RunQueue, type SenderContext } from '../delivery/run-queue.ts';
@@ -328,7 +322,7 @@ export class ActorHost implements CellHost {
     return spent;
   }
 
-  readonly #deliverEntry = (cell: Cell, { source, event }: QueuedEvent): void =>
+  readonly #deliverEntry: Deliver = (cell, { source, event }) =>
     this.#deliver(cell, internals(cell.actor), source, event);
 
   #discard(cell: Cell): void {

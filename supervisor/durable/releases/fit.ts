@@ -156,14 +156,10 @@ export function fit(
     const to = typeof deadline.to === 'string' ? deadline.to : addresses.get(deadline.to.join('/'));
     return to === undefined ? [] : [{ ...deadline, to }];
   });
-  const { changes, mail: unread } = result;
+  const { changes, mail } = result;
   const waits = [...result.waits];
   const release = releaseOf(machine) as string;
-  return {
-    record: { ...stored, snapshot, release, waits, deadlines, mail: unread },
-    changes,
-    addresses,
-  };
+  return { record: { ...stored, snapshot, release, waits, deadlines, mail }, changes, addresses };
 }
 
 class MachineFit {
@@ -225,7 +221,7 @@ class MachineFit {
   }
 
   /** Refuses the record, unless the fit is lenient. */
-  #refuseUnlessLenient(reason: string): void {
+  #ambiguous(reason: string): void {
     if (!this.#result.isLenient) this.#refuse(reason);
   }
 
@@ -272,11 +268,11 @@ class MachineFit {
     const conflicting =
       lost?.parent ?? nodes.find((one) => one.type === 'compound' && activeIn(one)[1]);
     if (conflicting) {
-      this.#refuseUnlessLenient(`${conflicting.id} would be in two states at once`);
+      this.#ambiguous(`${conflicting.id} would be in two states at once`);
       return this.#states(isActive, leaves.slice(0, -1));
     }
     if (isActive && isFinished(configuration))
-      this.#refuseUnlessLenient(`state ${leavesOf(value).join(', ')} has become final`);
+      this.#ambiguous(`state ${leavesOf(value).join(', ')} has become final`);
     return { value, nodes };
   }
 
@@ -293,9 +289,7 @@ class MachineFit {
           if (one.node && isBelow(one.node, node.parent))
             (history[node.id] ??= []).push({ id: one.node.id });
           else
-            this.#refuseUnlessLenient(
-              `history ${id} remembers state ${one.id}, which does not exist there`,
-            );
+            this.#ambiguous(`history ${id} remembers state ${one.id}, which does not exist there`);
         continue;
       }
       const lookalike = nodesOf(this.#machine).find(
@@ -305,7 +299,7 @@ class MachineFit {
           kept.every((state) => !state.node || isBelow(state.node, one.parent)),
       );
       if (lookalike)
-        this.#refuseUnlessLenient(`history ${id} is gone, and ${lookalike.id} may be the same one`);
+        this.#ambiguous(`history ${id} is gone, and ${lookalike.id} may be the same one`);
     }
     return history;
   }
@@ -467,9 +461,7 @@ class MachineFit {
       const wait = [...fresh].find((one) => one.id === this.#idOf(id));
       if (!wait || all.some((one) => one.id === id)) continue;
       if (listsWaits && this.#srcOf(child) !== wait.invocation?.src)
-        this.#refuseUnlessLenient(
-          `the new ${describe(wait)} has the id of a spawned actor ${child.src}`,
-        );
+        this.#ambiguous(`the new ${describe(wait)} has the id of a spawned actor ${child.src}`);
       this.#pairs.set(id, { wait });
       fresh.delete(wait);
     }
@@ -481,7 +473,7 @@ class MachineFit {
         (wait) => mayBeSame(one, wait) && (!isKept || wait.invocation?.src === one.src),
       );
       if (lookalike)
-        this.#refuseUnlessLenient(
+        this.#ambiguous(
           `${describe(one, one.src)} is gone and ${describe(lookalike, lookalike.invocation?.src)} is new, ` +
             'and `meta.renamed` does not say whether they are the same',
         );
@@ -513,7 +505,7 @@ class MachineFit {
       evaluate(invocation ? invocation.input : delays[localName(id, node.id)], context);
       this.#note('begins', what);
     } catch (error) {
-      this.#refuseUnlessLenient(`the new ${what} cannot begin: ${errorMessage(error)}`);
+      this.#ambiguous(`the new ${what} cannot begin: ${errorMessage(error)}`);
       this.#result.waits.add(this.#addressOf(wait));
     }
   }
