@@ -78,13 +78,13 @@ const PLACES: Record<string, (text: string) => unknown> = {
     return shown(/<small>([^]*?)<br>/.exec(body)?.[1] ?? '');
   },
   // The zero-width spaces that break up mentions and links are invisible.
-  'a notice in Slack': (text) =>
+  'an alert in Slack': (text) =>
     shown(inChat('slack', text).text.replaceAll('\u200B', '').slice('[a] c\n'.length)),
-  'a notice in Discord': (text) =>
+  'an alert in Discord': (text) =>
     inChat('discord', text)
       .content.replace(/^.*\n/, '')
       .replaceAll(/\\([^])|[*_~`@[\]<>]/g, '$1'),
-  'a notice in ntfy': (text) => inChat('ntfy', text).message.slice('c\n'.length),
+  'an alert in ntfy': (text) => inChat('ntfy', text).message.slice('c\n'.length),
 };
 
 describe('user-supplied text', () => {

@@ -10,7 +10,7 @@ import { VirtualClock } from '../../support/virtual-clock.ts';
 
 const dir = scratchPerSpec();
 
-it('keeps a failing task apart, and shows it in the tree, the inspector and the doctor', async () => {
+it('a failing background task is isolated, and shown in the tree, the inspector and the doctor', async () => {
   const clock = new VirtualClock();
   await using stack = new AsyncDisposableStack();
   const mesh = await startMesh({ home: dir.path, port: 0, nodes: 1, clock });
@@ -53,7 +53,7 @@ it('keeps a failing task apart, and shows it in the tree, the inspector and the 
   expect(await findings()).toMatchObject([{ verdict: 'ok' }]);
 });
 
-it('closes everything else if one step of the shutdown fails', async () => {
+it('mesh.stop closes everything else if one step of the shutdown fails', async () => {
   const mesh = await startMesh({ home: dir.path, port: 0, nodes: 1 });
   const failure = new Error('The first step failed.');
   mesh.tree.terminateChild = () => Promise.reject(failure);
@@ -64,7 +64,7 @@ it('closes everything else if one step of the shutdown fails', async () => {
   await next.stop();
 });
 
-it('stops although the root never finishes a restart', async () => {
+it('mesh.stop completes even if the root never finishes a restart', async () => {
   const clock = new VirtualClock();
   const mesh = await startMesh({ home: dir.path, port: 0, nodes: 1, clock });
   await mesh.tree.changeChild('mesh', 'deployment-controller', {

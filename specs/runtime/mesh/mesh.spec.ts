@@ -41,7 +41,7 @@ const linesOf = async (mesh: Mesh, name: string): Promise<string[]> =>
   (await mesh.metrics()).split('\n').filter((line) => line.startsWith(`${name}{`));
 
 describe('startMesh', () => {
-  it('ends processes of its folder that nobody recorded, with their groups', async () => {
+  it('kills unrecorded processes of its state directory, with their process groups', async () => {
     const processes = createProcesses({ clock: systemClock });
     const spec: ProcessSpec = {
       instance: 'stray',
@@ -59,7 +59,7 @@ describe('startMesh', () => {
     expect(processesOf(homeIdOf(dir.path))).toEqual([]);
   });
 
-  it('gives metrics of its actors, of their restarts and of its edge', async () => {
+  it('exposes metrics for its actors, their restarts and the edge', async () => {
     const mesh = await start();
     expect(await linesOf(mesh, 'mesh_build_info')).toHaveLength(1);
     expect(await linesOf(mesh, 'mesh_actors')).toContain(
@@ -82,7 +82,7 @@ describe('startMesh', () => {
 const SEEN = { type: 'heartbeat.failed', message: 'as told' };
 
 describe('mesh.send', () => {
-  it('is refused, until an inspector that may send runs', async () => {
+  it('is refused until an inspector is started with allowSend', async () => {
     await using page = await plainPage();
     const lines: string[] = [];
     const mesh = await start({ logger: ({ message }) => void lines.push(message) });
@@ -102,7 +102,7 @@ describe('mesh.send', () => {
     expect(lines).toContain(`audit: ${AGENT}: heartbeat.failed was sent from the command line`);
   });
 
-  it('is allowed where the mesh was started so, and says that nobody is there', async () => {
+  it('is allowed if the mesh was started with allowSend, and rejects an unknown path', async () => {
     const mesh = await start({ allowSend: true });
     await mesh.send({ path: AGENT, event: SEEN });
     await expectRefusal(
@@ -113,7 +113,7 @@ describe('mesh.send', () => {
 });
 
 describe('mesh.record', () => {
-  it('writes down what happens for as long as was asked', async () => {
+  it('records events for the requested duration', async () => {
     const mesh = await start({ allowSend: true });
     const lines: string[] = [];
     for await (const line of mesh.record({ forMs: 300 })) {
@@ -129,7 +129,7 @@ describe('mesh.record', () => {
 });
 
 describe('startMesh with a peer', () => {
-  it('has it in its tree and in its metrics, at a relay of its own', async () => {
+  it('includes the peer in its tree and metrics, and starts a local relay', async () => {
     const mesh = await start({ peer: { meshId: 'home' } });
     await mesh.peer?.post({ text: 'here I am' });
     const info = await mesh.peer?.info();
@@ -149,7 +149,7 @@ describe('startMesh with a peer', () => {
     expect(lines).toContain('mesh_actors{machine="inbox",status="running"} 1');
   });
 
-  it.each(['mesh/gossip', 'mesh/edge'])('brings it back after a crash of %s', async (path) => {
+  it.each(['mesh/gossip', 'mesh/edge'])('restarts the peer after a crash of %s', async (path) => {
     const mesh = await start({ peer: { announce: true } });
     await mesh.tree.kill(path);
     const paths = ['mesh/gossip/inbox', 'mesh/background/announcer'];
@@ -158,7 +158,7 @@ describe('startMesh with a peer', () => {
     expect(mesh.tree.whichChildren('mesh').at(-1)).toMatchObject({ id: 'gossip', incarnation: 2 });
   });
 
-  it('does not start where its relay is none, and leaves nothing behind', async () => {
+  it('fails to start with an invalid relay, and leaves nothing behind', async () => {
     await expect(start({ peer: { relay: 'nowhere' } })).rejects.toMatchObject({
       code: 'MESH_ERR_PEER_RELAY',
     });

@@ -41,15 +41,18 @@ describe('authorize', () => {
       }
   });
 
-  it.each(['sho', 'shop-admin', 'my-shop'])('gives no rights on %s to the user of shop', (app) => {
-    expect([codeFor({ app }), codeFor({ app }, 'status')]).toEqual([REFUSED, REFUSED]);
-  });
+  it.each(['sho', 'shop-admin', 'my-shop'])(
+    'grants no permissions on %s to a deployer of shop',
+    (app) => {
+      expect([codeFor({ app }), codeFor({ app }, 'status')]).toEqual([REFUSED, REFUSED]);
+    },
+  );
 
   it.each([
     [['shop-admin', 'shop-web'], REFUSED],
     [['shop-web', 'shop-admin'], REFUSED],
     [['shop-worker', 'shop-stats', 'shop-admin2', 'shop-adm'], 'nothing'],
-  ])('decides on the new names %j', (names, code) => {
+  ])("checks the new app names %j against other users' apps", (names, code) => {
     expect(codeFor({ names })).toBe(code);
   });
 });
@@ -81,7 +84,7 @@ describe('authorizeChange', () => {
       { apps: ['shop', 'shop-admin'] },
       'resolved',
     ],
-  ])('decides on %s', async (_, current, next, outcome) => {
+  ])('allows or refuses %s', async (_, current, next, outcome) => {
     await using world = inMemory();
     await setUsers(USERS);
     const { ties, manifest, apps } = version(current);
@@ -102,19 +105,22 @@ describe('assertUnchanged', () => {
     [{ apps: ['shop'] }, REFUSED],
     [{ apps: null }, REFUSED],
     [{ hosts: [] }, REFUSED],
-  ])('decides on the change %j and on its reverse', async (change, outcome) => {
-    const changed = { ...ALICE, ...change };
-    for (const [before, now] of [
-      [ALICE, changed],
-      [changed, ALICE],
-    ]) {
-      await setUsers([now]);
-      expect(await outcomeOf(assertUnchanged(folder.file('home'), before))).toBe(outcome);
-    }
-  });
+  ])(
+    "detects whether the change %j, or its reverse, alters a user's access",
+    async (change, outcome) => {
+      const changed = { ...ALICE, ...change };
+      for (const [before, now] of [
+        [ALICE, changed],
+        [changed, ALICE],
+      ]) {
+        await setUsers([now]);
+        expect(await outcomeOf(assertUnchanged(folder.file('home'), before))).toBe(outcome);
+      }
+    },
+  );
 });
 
-it('watches access until a later check fails, or until it is disposed', async () => {
+it('watchAccess repeats its check until the check fails or the watch is disposed', async () => {
   const clock = new VirtualClock();
   const errors = [];
   const check = async () => errors[0] && Promise.reject(errors[0]);

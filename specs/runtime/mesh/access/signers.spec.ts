@@ -29,21 +29,25 @@ describe("a user's signing keys", () => {
     { change: 'set --deploy', run: set, options: { deploy: true }, apps: null, left: BOTH },
     { change: 'rm', run: rm, options: {}, apps: BOTH, left: [] },
     { change: 'rm', run: rm, options: {}, apps: null, left: [] },
-  ])('for $apps are trusted for $left after $change', async ({ run, options, apps, left }) => {
-    const home = folder.file('home');
-    const since = '2026-01-01T00:00:00Z';
-    await changeUsers(home, () => [
-      { name: 'alice', apps, may: 'deploy', since, keys: [], signers: [] },
-    ]);
-    for (const key of KEYS)
-      for (const app of apps ?? [null]) await trustSigner(home, 'alice', key, app);
+  ])(
+    'that were trusted for $apps stay trusted for $left after $change',
+    async ({ run, options, apps, left }) => {
+      const home = folder.file('home');
+      const since = '2026-01-01T00:00:00Z';
+      await changeUsers(home, () => [
+        { name: 'alice', apps, may: 'deploy', since, keys: [], signers: [] },
+      ]);
+      for (const key of KEYS)
+        for (const app of apps ?? [null]) await trustSigner(home, 'alice', key, app);
 
-    await run({ args: { name: 'alice' }, options, home, out: { data() {}, note() {} } });
+      await run({ args: { name: 'alice' }, options, home, out: { data() {}, note() {} } });
 
-    const trust = createTrustStore(homePaths(home).trust);
-    for (const key of KEYS)
-      for (const app of BOTH) expect(await trust.isTrusted(key, app), app).toBe(left.includes(app));
-  });
+      const trust = createTrustStore(homePaths(home).trust);
+      for (const key of KEYS)
+        for (const app of BOTH)
+          expect(await trust.isTrusted(key, app), app).toBe(left.includes(app));
+    },
+  );
 
   it.each([
     { change: 'replacing the SSH key', keys: [2], isKept: false },

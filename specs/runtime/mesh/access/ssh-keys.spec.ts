@@ -14,26 +14,22 @@ const KINDS = [
 ];
 
 describe('sshKeysIn', () => {
-  it.each(KINDS)(
-    'reads what ssh-keygen makes: %s of %s bits',
-    needs('ssh-keygen'),
-    (type, bits) => {
-      using folder = scratch();
-      const file = folder.file('key');
-      const args = ['-q', '-t', type, '-b', bits, '-N', '', '-C', 'alice smith@laptop', '-f', file];
-      execFileSync('ssh-keygen', args);
-      const text = readFileSync(`${file}.pub`, 'utf8');
-      const [type64, base64] = text.split(' ');
-      const found = sshKeysIn(`\uFEFF# mine\r\n\r\n${text}${text}`, 'it');
-      expect(found).toEqual([{ key: `${type64} ${base64}`, comment: 'alice smith@laptop' }]);
-      const listed = execFileSync('ssh-keygen', ['-lf', `${file}.pub`], { encoding: 'utf8' });
-      expect(listed.split(' ')[1]).toBe(fingerprintOf(found[0].key));
-      const private_ = readFileSync(file, 'utf8');
-      expect(() => sshKeysIn(private_, 'id_rsa')).toThrow(
-        errorWith('MESH_ERR_ACCESS_KEY', /id_rsa.*private/),
-      );
-    },
-  );
+  it.each(KINDS)('parses a key from ssh-keygen: %s, %s bits', needs('ssh-keygen'), (type, bits) => {
+    using folder = scratch();
+    const file = folder.file('key');
+    const args = ['-q', '-t', type, '-b', bits, '-N', '', '-C', 'alice smith@laptop', '-f', file];
+    execFileSync('ssh-keygen', args);
+    const text = readFileSync(`${file}.pub`, 'utf8');
+    const [type64, base64] = text.split(' ');
+    const found = sshKeysIn(`\uFEFF# mine\r\n\r\n${text}${text}`, 'it');
+    expect(found).toEqual([{ key: `${type64} ${base64}`, comment: 'alice smith@laptop' }]);
+    const listed = execFileSync('ssh-keygen', ['-lf', `${file}.pub`], { encoding: 'utf8' });
+    expect(listed.split(' ')[1]).toBe(fingerprintOf(found[0].key));
+    const private_ = readFileSync(file, 'utf8');
+    expect(() => sshKeysIn(private_, 'id_rsa')).toThrow(
+      errorWith('MESH_ERR_ACCESS_KEY', /id_rsa.*private/),
+    );
+  });
 
   /** As `ssh-keygen` writes them; `part` is a string of RFC 4251 §5. */
   const part = (bytes) => {
@@ -45,7 +41,7 @@ describe('sshKeysIn', () => {
     `${type} ${Buffer.concat([type, ...parts].map(part)).toString('base64')}`;
   const GOOD = keyOf('ssh-ed25519', Buffer.alloc(32, 7));
 
-  it('reads keys of security keys', () => {
+  it('parses the public key of a hardware security key', () => {
     const key = keyOf('sk-ssh-ed25519@openssh.com', Buffer.alloc(32, 7), 'ssh:');
     expect(sshKeysIn(`${key} alice`, 'it')).toEqual([{ key, comment: 'alice' }]);
   });

@@ -7,14 +7,14 @@ const folder = scratchPerSpec();
 const since = '2026-01-01T00:00:00Z';
 const user = (name) => ({ name, apps: null, may: 'look', since, keys: [], signers: [] });
 
-it('finds a user only by the whole name', async () => {
+it('readUser matches only the whole name', async () => {
   const home = folder.file('home');
   await changeUsers(home, () => [user('ann2'), user('ann')]);
   expect(await readUser(home, 'ann')).toEqual(user('ann'));
   await expectRefusal(readUser(home, 'an'), 'MESH_ERR_ACCESS_UNKNOWN');
 });
 
-it('keeps the list if a change has too many users, or if its last step fails', async () => {
+it('changeUsers leaves the list unchanged if there are too many users or the last step fails', async () => {
   const home = folder.file('home');
   const full = Array.from({ length: 1_000 }, (_, at) => user(`u${at}`));
   await changeUsers(home, () => full);

@@ -15,7 +15,7 @@ const never = (): never => {
 };
 
 describe('readAlertState', () => {
-  it('gives back what was written, and nothing where nothing was', async () => {
+  it('returns the stored state, or an empty state if there is no file', async () => {
     using dir = scratch();
     const paths = { home: dir.path };
     expect(readAlertState(paths, never)).toEqual(EMPTY_ALERT_STATE);
@@ -40,16 +40,19 @@ describe('readAlertState', () => {
     expect(readAlertState(paths, never)).toEqual(state);
   });
 
-  it.each(['', '{"format":1}', '{"format":99}'])('sets a file aside that has "%s"', (text) => {
-    using dir = scratch();
-    const file = dir.file('notices.json');
-    writeFileSync(file, text);
-    const warned: string[] = [];
-    expect(readAlertState({ home: dir.path }, (about) => warned.push(about))).toEqual(
-      EMPTY_ALERT_STATE,
-    );
-    expect(warned).toEqual([expect.stringContaining('notices.json.unreadable')]);
-    expect(existsSync(file)).toBe(false);
-    expect(readFileSync(`${file}.unreadable`, 'utf8')).toBe(text);
-  });
+  it.each(['', '{"format":1}', '{"format":99}'])(
+    'quarantines a file that contains "%s"',
+    (text) => {
+      using dir = scratch();
+      const file = dir.file('notices.json');
+      writeFileSync(file, text);
+      const warned: string[] = [];
+      expect(readAlertState({ home: dir.path }, (about) => warned.push(about))).toEqual(
+        EMPTY_ALERT_STATE,
+      );
+      expect(warned).toEqual([expect.stringContaining('notices.json.unreadable')]);
+      expect(existsSync(file)).toBe(false);
+      expect(readFileSync(`${file}.unreadable`, 'utf8')).toBe(text);
+    },
+  );
 });

@@ -104,8 +104,8 @@ function twoServers() {
   };
 }
 
-describe('Notices', () => {
-  it('sends an outage despite the hourly limit, but not each flap of it', async () => {
+describe('Alerts', () => {
+  it('alerts on an outage despite the hourly limit, but not on each flap', async () => {
     await using at = await world();
     await at.alerts.addReceiver({ address: at.hook.url });
     await at.report('serving');
@@ -169,7 +169,7 @@ describe('Notices', () => {
     },
   );
 
-  it('tells a crash loop once and its end once, also over restarts of the runtime', async () => {
+  it('sends one alert for a crash loop and one for the recovery, even across runtime restarts', async () => {
     await using at = await world();
     await at.alerts.addReceiver({ address: `${at.hook.url}/in/secret-token` });
     await at.report('crash_looping');
@@ -188,7 +188,7 @@ describe('Notices', () => {
     expect(statSync(at.file).mode & 0o777).toBe(0o600);
   });
 
-  it('tells of a deployment that succeeded only who asks for it, and as no trouble', async () => {
+  it('reports a successful deployment only to channels that opt in, and opens no incident', async () => {
     await using at = await world();
     await at.alerts.addReceiver({ address: `${at.hook.url}/failures` });
     await at.alerts.addReceiver({ address: at.hook.url, only: ['deployed'] });
@@ -206,7 +206,7 @@ describe('Notices', () => {
     ]);
   });
 
-  it('shows whom it cannot tell, and tells him later', async () => {
+  it('shows a failing channel, and delivers its alerts once it recovers', async () => {
     await using at = await world();
     await at.alerts.addReceiver({ address: at.hook.url, name: 'ops' });
     at.hook.answer = (response) => void response.writeHead(500).end();
@@ -223,7 +223,7 @@ describe('Notices', () => {
     expect(await channel()).toMatchObject({ waiting: 0, failingSince: null });
   });
 
-  it('adds nobody whom it cannot reach, and says what fails now to whom it can', async () => {
+  it('refuses an unreachable channel, and sends the open incidents to a new channel', async () => {
     await using at = await world();
     await at.report('crash_looping');
     await at.passUntil(async () => (await at.alerts.notices()).troubles.length === 1);

@@ -21,7 +21,7 @@ describe('targetOf', () => {
     ['https://example.com/in?key=1', 'json'],
     ['https://hooks.slack.com.example.com/services/T/B/x', 'json'],
     ['ops@example.com', 'mail'],
-  ])('sees the kind of %s', (address, kind) => {
+  ])('detects the channel kind of %s', (address, kind) => {
     expect(targetOf({ address: ` ${address}\n` }).kind).toBe(kind);
   });
 
@@ -48,7 +48,7 @@ describe('targetOf', () => {
       { user: 'me', password: 'x', from: 'a@b.example' },
       { from: 'a@b.example', user: 'me' },
     ],
-  ])('reads the mail server %j', (smtp, expected) => {
+  ])('parses the SMTP settings %j', (smtp, expected) => {
     expect(targetOf({ address, smtp })).toMatchObject({ to: address, ...expected });
   });
 
@@ -58,7 +58,7 @@ describe('targetOf', () => {
     [{ user: 'me' }, /password.*\bme\b/],
     [{ password: 'x' }, '--smtp-user'],
     [{ from: 'nobody' }, 'sender'],
-  ])('refuses the mail server %j', (smtp, message) => {
+  ])('refuses the SMTP settings %j', (smtp, message) => {
     expect(() => targetOf({ address, smtp })).toThrow(
       errorWith('MESH_ERR_NOTICE_INVALID', message),
     );
@@ -66,7 +66,7 @@ describe('targetOf', () => {
 });
 
 describe('redactedAddress', () => {
-  it('shows enough to know it, and not to use it', () => {
+  it('shows enough to recognize an address, but hides its secret', () => {
     expect(redactedAddress(targetOf({ address: SLACK }))).toBe('hooks.slack.com/…ijkl');
     expect(redactedAddress(targetOf({ address: 'https://ntfy.sh/abc' }))).toBe('ntfy.sh/…');
     expect(redactedAddress(targetOf({ address: 'https://me:secret@example.com' }))).toBe(
@@ -82,12 +82,12 @@ describe('redactedAddress', () => {
 describe('nameFor', () => {
   const target = targetOf({ address: SLACK });
 
-  it('takes the kind, with a number where that is taken', () => {
+  it('defaults to the channel kind, and adds a number if that name is taken', () => {
     expect(nameFor({}, target, [])).toBe('slack');
     expect(nameFor({}, target, ['slack', 'slack-2'])).toBe('slack-3');
   });
 
-  it('refuses a name that is taken or none, and more than anybody needs', () => {
+  it('refuses a duplicate or invalid name, and a channel beyond the limit', () => {
     expect(() => nameFor({ name: 'ops' }, target, ['ops'])).toThrow(
       errorWith('MESH_ERR_NOTICE_INVALID', 'ops'),
     );

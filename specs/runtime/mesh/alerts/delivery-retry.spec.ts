@@ -25,17 +25,17 @@ function pauses(failure: Parameters<typeof undelivered>[1], tries: number): numb
 }
 
 describe('undelivered', () => {
-  it('waits longer after each failure, an hour at most, and longer after a refusal', () => {
+  it('backs off up to an hour after failures, and longer after refusals', () => {
     expect(pauses(busy, 8)).toEqual([10, 30, 60, 300, 900, 3600, 3600, 3600]);
     expect(pauses({ ...busy, isRefused: true }, 4)).toEqual([900, 3600, 21_600, 21_600]);
   });
 
-  it('waits for as long as the receiver asks, within reason', () => {
+  it('honours Retry-After, up to six hours', () => {
     expect(pauses({ ...busy, retryAfterMs: 45_000 }, 3)).toEqual([45, 45, 60]);
     expect(pauses({ ...busy, retryAfterMs: 1e12 }, 1)).toEqual([21_600]);
   });
 
-  it('knows since when it goes on, until a message arrives', () => {
+  it('records the time of the first failure until a delivery succeeds', () => {
     const first = undelivered(NO_ATTEMPTS, busy, 5, 0);
     const second = undelivered(first, { ...busy, problem: 'it is gone' }, 10_005, 0);
     expect(second).toMatchObject({ failures: 2, problem: 'it is gone', failingSinceMs: 5 });
@@ -44,7 +44,7 @@ describe('undelivered', () => {
 });
 
 describe('delivered', () => {
-  it('lets some messages follow each other, then one in ten minutes', () => {
+  it('allows a burst of messages, then one every ten minutes', () => {
     let retry: RetryState = NO_ATTEMPTS;
     const sent: number[] = [];
     // Something happens in each second of two hours.
@@ -63,7 +63,7 @@ describe('delivered', () => {
 });
 
 describe('mayTry', () => {
-  it('does not wait for years where the clock was wrong', () => {
+  it('ignores a retry time that a wrong clock put years into the future', () => {
     const retry = undelivered(NO_ATTEMPTS, busy, 1e13, 0);
     expect(mayTry(retry, 1e12)).toBe(true);
     expect(mayTry(retry, 1e13)).toBe(false);

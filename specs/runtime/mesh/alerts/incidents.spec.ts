@@ -36,7 +36,7 @@ const whatOf = (incidents: readonly Incident[], nowMs: number, subscription = op
   );
 
 describe('applyObservation', () => {
-  it('tells each trouble once and each end once, whatever fails in between', () => {
+  it('reports each incident and each recovery once, even if deliveries fail', () => {
     for (let seed = 1; seed <= 30; seed++) {
       const random = seeded(seed);
       const apps = ['a', 'b', 'c', 'd'];
@@ -93,13 +93,13 @@ describe('applyObservation', () => {
     }
   });
 
-  it('leaves as it was what nothing can be said of, such as an app between two starts', () => {
+  it('leaves an incident unchanged if its state is unknown, such as between two starts of an app', () => {
     const begun = applyObservation([], found([crashOf('shop')]), 0);
     for (const unsure of ['crash shop', 'crash'])
       expect(applyObservation(begun, found([], [unsure]), 900_000)).toBe(begun);
   });
 
-  it('tells nothing of what may be over, until it is or comes back', () => {
+  it('withholds the alert for a problem that has disappeared, until it is resolved or returns', () => {
     const begun = applyObservation([], found([crashOf('shop')]), 0);
     const gone = applyObservation(begun, found([]), 10_000);
     expect(whatOf(gone, 10_000)).toEqual([]);
@@ -109,7 +109,7 @@ describe('applyObservation', () => {
     expect(whatOf(applyObservation(gone, found([]), 40_000), 40_000)).toEqual(['both crash shop']);
   });
 
-  it('tells again what has happened anew, and no end of what was before', () => {
+  it('alerts on a new occurrence without announcing a recovery from the previous one', () => {
     const deployment = { kind: 'deployment', key: 'deployment shop' } as const;
     const first = applyObservation(
       [],
@@ -126,7 +126,7 @@ describe('applyObservation', () => {
     expect(withoutFinished(second, [ops], POLL_MS)).toHaveLength(1);
   });
 
-  it('tells nothing of what went away by itself before it was worth a word', () => {
+  it('sends no alert for a problem that disappears within its grace period', () => {
     const unreachable = crashOf('beta', { kind: 'machine', key: 'machine beta', app: null });
     const begun = applyObservation([], found([unreachable]), 0);
     expect(whatOf(begun, 29_000)).toEqual([]);
@@ -135,14 +135,14 @@ describe('applyObservation', () => {
     expect(applyObservation(gone, found([]), 80_000)).toEqual([]);
   });
 
-  it('keeps a bounded number of them, the first ones', () => {
+  it('retains only the first INCIDENTS_MAX incidents', () => {
     const many = Array.from({ length: INCIDENTS_MAX + 10 }, (_, at) => crashOf(`app-${at}`));
     const noted = applyObservation([], found(many), 0);
     expect(noted).toHaveLength(INCIDENTS_MAX);
     expect(applyObservation(noted, found(many), POLL_MS)).toBe(noted);
   });
 
-  it('ends nothing sooner where the clock was set back', () => {
+  it('does not resolve an incident early if the clock is set back', () => {
     const begun = applyObservation([], found([crashOf('shop')]), 3_500_000);
     const gone = applyObservation(begun, found([]), 3_600_000);
     const back = applyObservation(gone, found([]), 0);
@@ -152,7 +152,7 @@ describe('applyObservation', () => {
 });
 
 describe('pendingAlerts', () => {
-  it('has only what somebody wants to be told of', () => {
+  it('returns only the alerts that the channel subscribes to', () => {
     const disk = crashOf('disk', { kind: 'disk', key: 'disk /', app: null });
     const unreached = crashOf('notice', { kind: 'notice', key: 'notice ops', app: null });
     const noted = applyObservation(
@@ -170,7 +170,7 @@ describe('pendingAlerts', () => {
     expect(whatOf(noted, late, { ...ops, name: 'others' })).toContain('begun notice ops');
   });
 
-  it('has nothing that was over before somebody was added', () => {
+  it('omits incidents that ended before the channel was added', () => {
     const begun = applyObservation([], found([crashOf('shop'), crashOf('blog')]), 0);
     const gone = applyObservation(begun, found([crashOf('blog')]), 10_000);
     const ended = applyObservation(gone, found([crashOf('blog')]), 60_000);
@@ -180,7 +180,7 @@ describe('pendingAlerts', () => {
 });
 
 describe('withoutChannel', () => {
-  it('lets another one have the name, and hear of all', () => {
+  it('lets a new channel with the same name receive all open incidents', () => {
     const begun = applyObservation([], found([crashOf('shop')]), 0);
     const notified = markNotified(begun, pendingAlerts(ops, begun, 0), ['ops']);
     expect(whatOf(notified, 0)).toEqual([]);

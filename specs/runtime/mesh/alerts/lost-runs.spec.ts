@@ -22,7 +22,7 @@ it.each([
   ['lost good', { end: expect.any(String) }],
   ['lost failed', { end: null }],
   ['lost good active', { end: null }],
-])('judges the runs: %s', async (history, expected) => {
+])('checkLostRun decides whether to alert for the run history "%s"', async (history, expected) => {
   const servers = {
     store: { etcd: etcdKey(), prefix: '/mesh' },
     controlPlane: { lacksQuorum: false },

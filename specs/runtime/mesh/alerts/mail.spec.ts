@@ -41,7 +41,7 @@ describe('sendMail', needs('openssl'), () => {
     certified = { key: readFileSync(dir.file('key')), cert: readFileSync(dir.file('cert')) };
   });
 
-  it('hands a mail to a relay on this machine, and no header of others', async () => {
+  it('sends an email through a local relay, and prevents header injection', async () => {
     await using server = await startMailServer({ authOptional: true, hideSTARTTLS: true });
     expect(await send(targetAt(server.port))).toBeUndefined();
     const [mail] = server.mails;
@@ -53,13 +53,13 @@ describe('sendMail', needs('openssl'), () => {
   it.each([
     ['STARTTLS', {}, {}],
     ['TLS from the first byte', { secure: true }, { isTls: true }],
-  ])('logs in by %s', async (_, options, more) => {
+  ])('logs in over %s', async (_, options, more) => {
     await using server = await startMailServer({ ...certified, ...options });
     expect(await send(targetAt(server.port, { ...login, ...more }))).toBeUndefined();
     expect(server.mails).toMatchObject([{ isSecure: true }]);
   });
 
-  it('says who is refused: the user, or the receiver', async () => {
+  it('reports whether the server rejected the login or the recipient', async () => {
     await using server = await startMailServer(certified);
     const { port } = server;
     expect(await send(targetAt(port, { ...login, password: 'wrong' }))).toEqual({
@@ -73,7 +73,7 @@ describe('sendMail', needs('openssl'), () => {
     expect(server.mails).toEqual([]);
   });
 
-  it('greets with a name, and reports which step the server rejected', async () => {
+  it('sends its greeting name, and reports which step the server rejected', async () => {
     const greetings = [];
     await using server = await startMailServer({
       authOptional: true,
@@ -103,11 +103,11 @@ describe('sendMail', needs('openssl'), () => {
     ['localhost.localdomain', 'a@bücher.de', 'xn--bcher-kva.de'],
     ['ip-1.ec2.internal', 'a@example.com', 'example.com'],
     ['web-1', 'a@localhost', 'web-1'],
-  ])('greets from the host %s for %s as %s', (own, from, name) => {
+  ])('on the host %s with the sender %s, greets as %s', (own, from, name) => {
     expect(greetingName(from, own)).toBe(name);
   });
 
-  it('says in words why there is no connection', async () => {
+  it('explains a connection failure in plain words', async () => {
     const server = await startMailServer({ authOptional: true });
     const { port } = server;
     expect(await send(targetAt(port, { isTls: true }))).toMatchObject({

@@ -43,9 +43,12 @@ describe('messageOf', () => {
       60 * MINUTE_MS,
       'shop fails: its process exited with code 1. This began at 2026-01-02 14:03 UTC and lasted 14 minutes. shop serves again.',
     ],
-  ] as const)('says that it has %s, %i ms later', (what, laterMs, line) => {
-    expect(messageOf([alertOf(what)], 'web-1', beganMs + laterMs).lines).toEqual([line]);
-  });
+  ] as const)(
+    'formats an alert of the type "%s" that is sent %i ms after the incident began',
+    (what, laterMs, line) => {
+      expect(messageOf([alertOf(what)], 'web-1', beganMs + laterMs).lines).toEqual([line]);
+    },
+  );
 
   it('does not announce a recovery in the message that reports the same problem again', () => {
     const again = alertOf('begun', { id: 'crash shop@2', sinceMs: beganMs + 15 * MINUTE_MS });
@@ -88,7 +91,7 @@ describe('messageOf', () => {
 });
 
 describe('testMessage', () => {
-  it('says what is told there, and what fails now', () => {
+  it('describes the channel, and lists the open incidents', () => {
     const about =
       'This channel will receive an alert when something fails on web-1, and when it recovers.';
     expect(testMessage([], 'web-1', beganMs).lines).toEqual([
@@ -102,20 +105,20 @@ describe('testMessage', () => {
 });
 
 describe('oneLine', () => {
-  it('leaves no control and no newline of others in a text', () => {
+  it('escapes control characters, joins lines and truncates long text', () => {
     expect(oneLine(' a\n b\u001B[31m\u202E ')).toBe(String.raw`a b\u001b[31m\u202e`);
     expect(oneLine('x'.repeat(20), 10)).toBe(`${'x'.repeat(9)}…`);
   });
 });
 
-describe('span', () => {
+describe('formatDuration', () => {
   it.each([
     [100, '1 second'],
     [90_000, '90 seconds'],
     [14 * MINUTE_MS, '14 minutes'],
     [47 * 60 * MINUTE_MS, '47 hours'],
     [5 * 24 * 60 * MINUTE_MS, '5 days'],
-  ])('reads %i ms as %s', (ms, text) => {
+  ])('formats %i ms as %s', (ms, text) => {
     expect(formatDuration(ms)).toBe(text);
   });
 });

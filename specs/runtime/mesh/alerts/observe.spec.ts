@@ -74,7 +74,7 @@ async function world(home?: string) {
 }
 
 describe('Observer', () => {
-  it('says why an app fails, without its secrets, and that it serves or was stopped', async () => {
+  it('reports why an app crashes with secrets redacted, and when it recovers or is stopped', async () => {
     await using at = await world();
     const reason = reasonOf('Error: s3cret-token is no password');
     await at.fabric.reportSlot(slotReport({ state: 'crash_looping', reason }));
@@ -92,7 +92,7 @@ describe('Observer', () => {
     expect((await at.check()).ends.get('crash hello')).toBe('hello was stopped');
   });
 
-  it('sees an app that cannot be started for what the machine lacks', async () => {
+  it('reports an app that cannot start because the server has no disk space', async () => {
     await using at = await world();
     const reason = { code: 'MESH_ERR_SPORE_NO_SPACE', message: 'There is no space left.' };
     await at.fabric.reportSlot(slotReport({ state: 'backing_off', reason }));
@@ -100,7 +100,7 @@ describe('Observer', () => {
     expect((await at.check(['crash hello'])).texts).toEqual([]);
   });
 
-  it('tells of each deployment that failed, by whom, until one succeeds', async () => {
+  it('reports each failed deployment with its author, until a deployment succeeds', async () => {
     await using at = await world();
     const origin = { by: 'alice', commit: '3f2a1bc0', subject: 'Mend the cart' };
     const plan = await at.fabric.publishPlan(
@@ -170,7 +170,7 @@ describe('Observer', () => {
     [{ signal: 'SIGKILL', isInterrupted: true }, undefined],
     [LOST, 'The job hello failed: the mesh could not record how this run ended (Error: no disk)'],
     [{ exitCode: 0, failure: 'It is late.' }, 'The job hello failed: it is late (Error: no disk)'],
-  ])('reads from the last run of a job %j how it is', async (end, text) => {
+  ])('decides whether a job has failed from its last run %j', async (end, text) => {
     await using at = await world();
     const time = '2026-01-01T00:00:00.000Z';
     const run = { instance: 'a', startedAt: time, endedAt: time, exitCode: null, signal: null };
@@ -203,7 +203,7 @@ describe('Observer', () => {
     expect(warnings).toEqual(['MESH_ERR_FABRIC_INVALID', 'MESH_ERR_FABRIC_JOB_HISTORY']);
   });
 
-  it('tells of certificates that are missing, not renewed, or near their end', async () => {
+  it('reports certificates that are missing, failed to renew or expire soon', async () => {
     await using at = await world();
     const day = 86_400_000;
     const hosts = ['a.test', 'b.test', 'c.test', 'd.test', 'e.test'];
@@ -240,7 +240,7 @@ describe('Observer', () => {
     ['gamma', ['beta'], false],
     ['alpha', [], false],
   ])(
-    'leaves a missing certificate to %s where %j lack it, too: %s',
+    'decides whether a missing certificate is shared, for the sender %s and the peers %j: %s',
     async (sender, alike, isShared) => {
       await using at = await world();
       at.parts.pageHost = 'mesh.test';
@@ -252,7 +252,7 @@ describe('Observer', () => {
     },
   );
 
-  it('names the machines that are silent, and a majority that is missing', async () => {
+  it('reports unreachable servers and a lost quorum', async () => {
     await using at = await world();
     const validTo = new Date(at.clock.now() + 30 * 86_400_000).toUTCString();
     const identity = { certificate: { validTo } };
@@ -278,7 +278,7 @@ describe('Observer', () => {
 
 describe('Observer on a small disk', () => {
   it(
-    'tells that it fills, then that it is full, and no end in between',
+    'reports low space and then a full disk, with no recovery in between',
     needs('mount'),
     async () => {
       using folder = scratch();
@@ -335,11 +335,11 @@ describe('errorLineOf', () => {
       'starting\nrun.sh: line 2: foo: command not found',
       'run.sh: line 2: foo: command not found',
     ],
-  ])('finds what %s says', (_, log, line) => {
+  ])('finds the error line in the log of %s', (_, log, line) => {
     expect(errorLineOf(log.split('\n'))).toBe(line);
   });
 
-  it('has no secret, no escape sequence, and no end that nobody reads', () => {
+  it('redacts secrets, strips escape sequences and truncates long lines', () => {
     const log = ['\u001B[31mError: login of s3cr3t at postgres://u:pass@db failed\u001B[0m'];
     expect(errorLineOf(log, ['s3cr3t', 'a'])).toBe(
       'Error: login of (secret) at postgres://u:(secret)@db failed',
@@ -350,7 +350,7 @@ describe('errorLineOf', () => {
 });
 
 describe('formatReason', () => {
-  it('reads as one sentence for an end of the process, and for others', () => {
+  it('formats a process exit or another failure as part of a sentence', () => {
     expect(
       formatReason({ message: 'The process exited with code 1.', logTail: ['Error: a'] }, []),
     ).toBe('its process exited with code 1 (Error: a)');

@@ -16,12 +16,15 @@ it.each([
   [{ key: 'machine b' }, ['b'], 5_000],
   [{ key: 'machine b', sinceMs: 2_000 }, [], 5_000],
   [{ key: 'machine b', sinceMs: 2_000 }, ['b'], null],
-])('decides whether %j ends if the other members are %j', (fields, names, endedMs) => {
-  const incident = { kind: 'machine', sinceMs: 500, endedMs: null, ...fields };
-  expect(closeRemoved([incident], {}, membersOf(...names), NOW)).toMatchObject([{ endedMs }]);
-});
+])(
+  'closeRemoved decides whether to close %j if the other members are %j',
+  (fields, names, endedMs) => {
+    const incident = { kind: 'machine', sinceMs: 500, endedMs: null, ...fields };
+    expect(closeRemoved([incident], {}, membersOf(...names), NOW)).toMatchObject([{ endedMs }]);
+  },
+);
 
-it("ends what a removed server reported, and keeps its successor's and the others' reports", () => {
+it('the incidents that a removed server reported are closed, but not those of other servers', () => {
   const report = (id, ms) => ({ id, machine: id[0], since: new Date(ms).toISOString() });
   const reported = { b: [report('b-old', 500), report('b-new', 2_000)], c: [report('c', 500)] };
   const members = membersOf('b', 'c');

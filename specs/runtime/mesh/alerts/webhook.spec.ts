@@ -16,7 +16,7 @@ const NASTY = 'shop fails (<!channel> @everyone *bold* `x` & <@U1>). See: mesh l
 const never = new AbortController().signal;
 
 describe('postOf', () => {
-  it('leaves text of others text, in the markup of each receiver', () => {
+  it('escapes user-supplied text in the markup of each channel kind', () => {
     const url = 'https://chat.example/hook';
     expect(postOf({ kind: 'slack', url }, messageWith(NASTY)).body).toEqual({
       text: '[web-1] shop fails (&lt;!channel&gt; @\u200Beveryone *bold* `x` &amp; &lt;@\u200BU1&gt;). See: mesh logs shop',
@@ -42,7 +42,7 @@ describe('postOf', () => {
     expect(text.replaceAll('\u200B', '')).toContain(line);
   });
 
-  it('posts to the server of an ntfy topic, with what follows the address', () => {
+  it('posts to the root of the ntfy server, and preserves the query string', () => {
     const target: WebhookTarget = { kind: 'ntfy', url: 'https://ntfy.sh/my-topic?auth=abc' };
     expect(postOf(target, messageWith('It fails.'))).toEqual({
       url: 'https://ntfy.sh/?auth=abc',
@@ -60,24 +60,27 @@ describe('postOf', () => {
     ['slack', 'text', 4_000],
     ['discord', 'content', 2_000],
     ['ntfy', 'message', 4_000],
-  ] as const)('leaves out what %s does not take, and says how much', (kind, field, max) => {
-    const lines = Array.from(
-      { length: 200 },
-      (_, at) => `${at} is <ünwell>: it fails. See: mesh logs`,
-    );
-    const { body } = postOf({ kind, url: 'https://chat.example/topic' }, messageWith(...lines));
-    const text = (body as Record<string, string>)[field] ?? '';
-    expect(Buffer.byteLength(text)).toBeGreaterThan(max / 2);
-    expect(kind === 'ntfy' ? Buffer.byteLength(text) : text.length).toBeLessThanOrEqual(max);
-    expect(text).toMatch(/\nAnd \d+ more\. See: mesh notify ls$/);
-  });
+  ] as const)(
+    'truncates a message to the limit of %s, and counts the omitted lines',
+    (kind, field, max) => {
+      const lines = Array.from(
+        { length: 200 },
+        (_, at) => `${at} is <ünwell>: it fails. See: mesh logs`,
+      );
+      const { body } = postOf({ kind, url: 'https://chat.example/topic' }, messageWith(...lines));
+      const text = (body as Record<string, string>)[field] ?? '';
+      expect(Buffer.byteLength(text)).toBeGreaterThan(max / 2);
+      expect(kind === 'ntfy' ? Buffer.byteLength(text) : text.length).toBeLessThanOrEqual(max);
+      expect(text).toMatch(/\nAnd \d+ more\. See: mesh notify ls$/);
+    },
+  );
 });
 
 describe('postWebhook', () => {
   const post = (url: string): ReturnType<typeof postWebhook> =>
     postWebhook({ kind: 'json', url }, messageWith('It fails.'), never);
 
-  it('sends the password of an address in a header alone', async () => {
+  it('sends the password of a URL only in the Authorization header', async () => {
     await using hook = await startHook();
     const url = hook.url.replace('://', '://me:p%40ss@');
     expect(await post(`${url}/in?key=1`)).toBeUndefined();
@@ -109,13 +112,13 @@ describe('postWebhook', () => {
     // Some frameworks repeat the path, which is the secret.
     [404, {}, 'Cannot POST /in/secret-token', { problem: '127.0.0.1 responded with status 404' }],
     [502, {}, '<html>bad gateway</html>', { problem: '127.0.0.1 responded with status 502' }],
-  ])('says what a status %i means', async (status, headers, text, expected) => {
+  ])('classifies a response with status %i', async (status, headers, text, expected) => {
     await using hook = await startHook();
     hook.answer = (response) => void response.writeHead(status, headers).end(text);
     expect(await post(`${hook.url}/in/secret-token`)).toMatchObject(expected);
   });
 
-  it('goes nowhere else, whatever the answer says', async () => {
+  it('does not follow redirects', async () => {
     await using hook = await startHook();
     await using other = await startHook();
     hook.answer = (response) => void response.writeHead(307, { location: `${other.url}/in` }).end();
@@ -126,7 +129,7 @@ describe('postWebhook', () => {
     expect(other.posted).toEqual([]);
   });
 
-  it('says in words why there is no connection', async () => {
+  it('explains a connection failure in plain words', async () => {
     const hook = await startHook();
     const secure = hook.url.replace('http:', 'https:');
     expect(await post(secure)).toEqual({
@@ -140,7 +143,7 @@ describe('postWebhook', () => {
     });
   });
 
-  it('ends with its signal where there is no answer', async () => {
+  it('stops waiting for a response when its signal is aborted', async () => {
     await using hook = await startHook();
     const ending = new AbortController();
     hook.answer = () => ending.abort();

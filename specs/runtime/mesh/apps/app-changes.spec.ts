@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { watchApps } from '../../../../runtime/mesh/apps/app-changes.ts';
 import { inMemory, join, planRequest, slotReport } from '../../../support/fabric-world.ts';
 
-it('reports each app once per change, and for as long as an instance is unhealthy', async () => {
+it('watchApps reports an app once per change, and repeatedly while an instance is unhealthy', async () => {
   await using world = inMemory();
   const { fabric } = world;
   await join(world, 'node-1');

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { deferrable } from '../../../../runtime/mesh/apps/deferrable-files.ts';
 import { settle } from '../../../support/virtual-clock.ts';
 
-it('prepares nothing while it is held, and nothing that was stopped in that time', async () => {
+it('deferrable prepares no files while deferred, and skips requests that were aborted meanwhile', async () => {
   const prepared = [];
   const files = deferrable({ prepare: async (record) => prepared.push(record) });
   const cleared = Promise.withResolvers();

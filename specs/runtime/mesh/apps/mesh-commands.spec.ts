@@ -6,15 +6,15 @@ const range = (min: number, max = min) => ({ min, max });
 
 describe('rangeOf', () => {
   it.each([
-    ['is one for a new app', {}, null, range(1)],
-    ['is what a new app is given', { min: 2 }, null, range(2)],
-    ['may be up to what a new app is given', { max: 3 }, null, range(1, 3)],
-    ['stays as it was scaled', {}, range(2, 6), range(2, 6)],
-    ['begins again with one after it was scaled to nothing', {}, range(0), range(1)],
-    ['keeps the most where the least is given', { min: 3 }, range(2, 6), range(3, 6)],
-    ['raises the most to the least', { min: 9 }, range(2, 6), range(9)],
-    ['lowers the least to the most', { max: 1 }, range(2, 6), range(1)],
-    ['is what is given', { min: 0, max: 0 }, range(2, 6), range(0)],
+    ['defaults to one instance for a new app', {}, null, range(1)],
+    ['uses min as both limits for a new app', { min: 2 }, null, range(2)],
+    ['ranges from 1 to max for a new app', { max: 3 }, null, range(1, 3)],
+    ['preserves the current range by default', {}, range(2, 6), range(2, 6)],
+    ['returns to one instance after a scale to zero', {}, range(0), range(1)],
+    ['preserves max if only min is set', { min: 3 }, range(2, 6), range(3, 6)],
+    ['raises max to a larger min', { min: 9 }, range(2, 6), range(9)],
+    ['lowers min to a smaller max', { max: 1 }, range(2, 6), range(1)],
+    ['uses an explicit min and max', { min: 0, max: 0 }, range(2, 6), range(0)],
   ])('%s', (_, request, last, expected) => {
     expect(rangeOf(request, last)).toEqual(expected);
   });
@@ -23,14 +23,14 @@ describe('rangeOf', () => {
 describe('refuseMissing', () => {
   const manifest = { needs: ['A', 'B'], runtime: { command: 'a', args: [], env: { A: '1' } } };
 
-  it('names the variables that are set nowhere', () => {
+  it('names the required variables that are not set', () => {
     const settings = { env: {}, secrets: { C: 'sealed' } };
     expect(() => refuseMissing('shop', manifest, settings)).toThrow(
       errorWithDetails('MESH_ERR_FABRIC_NEEDS', { app: 'shop', missing: ['B'] }),
     );
   });
 
-  it('takes a secret for a variable', () => {
+  it('accepts a secret as a required variable', () => {
     expect(() => refuseMissing('shop', manifest, { env: {}, secrets: { B: 'x' } })).not.toThrow();
   });
 });

@@ -8,7 +8,7 @@ import { inMemory, join, planRequest } from '../../../support/fabric-world.ts';
 import { scratch } from '../../../support/scratch.ts';
 
 describe('removeOrphans', () => {
-  it('removes nodes that this machine has no more, and none of another machine', async () => {
+  it('removes the obsolete agents of this server, but no agent of another server', async () => {
     using folder = scratch();
     const path = folder.file('fabric.sqlite');
     await using world = inMemory({ path });

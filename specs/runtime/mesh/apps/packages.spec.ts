@@ -76,7 +76,7 @@ async function world() {
 
 describe('Packages', () => {
   it(
-    'removes what leaves the history, and reads no other history for that',
+    "removes a package that drops out of an app's history, without reading other histories",
     { tags: ['slow'] },
     async () => {
       await using at = await world();
@@ -89,7 +89,7 @@ describe('Packages', () => {
     },
   );
 
-  it('removes those of a removed app that no other one names; the last goes with the data', async () => {
+  it("removes a removed app's unshared packages, and its last package only with its data", async () => {
     await using at = await world();
     for (const nth of [1, 2, 3, 3]) await at.deploy('shop', nth);
     await at.deploy('blog', 2);
@@ -112,7 +112,7 @@ describe('Packages', () => {
     expect(at.stored()).toEqual([]);
   });
 
-  it('keeps one that loses its last name while a start of it is under way', async () => {
+  it('retains a package that loses its last reference while it is being started', async () => {
     await using at = await world();
     for (const nth of [1, 2]) await at.deploy('shop', nth);
     const isRemoved = Promise.withResolvers();
@@ -128,7 +128,7 @@ describe('Packages', () => {
     expect(at.stored()).toEqual([1]);
   });
 
-  it('keeps one that a command has just found there, for an hour', async () => {
+  it('retains a package for an hour after a command found it already stored', async () => {
     await using at = await world();
     await at.deploy('shop', 1);
     await at.store(1);
@@ -142,7 +142,7 @@ describe('Packages', () => {
   it.each([
     ['is published', (at) => at.publish('blog', 1), [1]],
     ['is refused', async () => undefined, []],
-  ])('keeps one while it is being started, until its plan %s', async (_, end, left) => {
+  ])('retains a package that is being started until its plan %s', async (_, end, left) => {
     await using at = await world();
     await at.deploy('shop', 1);
     await at.packages.whileStarting(digestOf(1), async () => {
@@ -166,7 +166,7 @@ describe('Packages', () => {
     expect([at.stored(), at.logged]).toEqual([[], [expect.stringContaining(digestOf(1))]]);
   });
 
-  it('keeps one that was never deployed for 30 days, and one that is named for ever', async () => {
+  it('retains an undeployed package for 30 days, and a referenced package indefinitely', async () => {
     await using at = await world();
     await at.deploy('shop', 1);
     await at.store(2);

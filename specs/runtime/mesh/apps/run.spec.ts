@@ -6,7 +6,7 @@ import { deploy, meshWorld } from '../../../support/mesh/world.ts';
 import { expectRefusal } from '../../../support/thrown-code.ts';
 
 describe('run', () => {
-  it('replaces the processes of a stop_first app one at a time, and ends them before the proxy', async () => {
+  it('replaces the processes of a stop_first app one at a time, and stops them before the proxy', async () => {
     await using world = await meshWorld();
     const mesh = await world.start({ nodes: 2 });
     const options = { strategy: 'stop_first', min: 2, max: 2 };

@@ -26,7 +26,7 @@ describe('stopWaves', () => {
       ['a b', 'db'],
     ],
     [[], []],
-  ])('stops %j as %j', (apps, waves) => {
+  ])('stops %j in the waves %j', (apps, waves) => {
     expect(wavesOf(apps)).toEqual(waves);
   });
 });

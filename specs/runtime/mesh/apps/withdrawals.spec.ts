@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { withdrawable } from '../../../../runtime/mesh/apps/withdrawals.ts';
 
-it('hides the withdrawn apps from current and later assignments, and no others', () => {
+it('withdrawable hides only the withdrawn apps from current and later assignments', () => {
   let publish;
   const watchAssignments = (_, listener) => ((publish = listener), () => {});
   const { ports, withdraw } = withdrawable({ fabric: { watchAssignments } });

@@ -38,21 +38,21 @@ const meshOf = (actors: Readonly<Record<string, Seen>>) =>
 describe('certificateState', () => {
   it.each<[string, Seen['value'], Partial<CertificateContext>, string]>([
     ['reads its files', 'reading', {}, 'obtaining'],
-    ['asks', { missing: 'obtaining' }, {}, 'obtaining'],
-    ['waits to ask again', { missing: 'waiting' }, { failures: 2 }, 'obtaining'],
+    ['is requesting a certificate', { missing: 'obtaining' }, {}, 'obtaining'],
+    ['waits to retry', { missing: 'waiting' }, { failures: 2 }, 'obtaining'],
     ['was refused', { missing: 'refused' }, { failure: REFUSAL }, 'refused'],
-    ['asks after it was refused', { missing: 'obtaining' }, { failure: REFUSAL }, 'refused'],
-    ['holds one', { held: 'fresh' }, { certificate: INSTALLED }, 'valid'],
-    ['renews it', { held: 'renewing' }, { certificate: INSTALLED }, 'renewing'],
-    ['waits to renew it', { held: 'waiting' }, { certificate: INSTALLED }, 'renewing'],
-    ['held one', { missing: 'waiting' }, { certificate: INSTALLED }, 'expired'],
-  ])('of one that %s', (_, value, context, state) => {
+    ['retries after a refusal', { missing: 'obtaining' }, { failure: REFUSAL }, 'refused'],
+    ['has a certificate', { held: 'fresh' }, { certificate: INSTALLED }, 'valid'],
+    ['is renewing its certificate', { held: 'renewing' }, { certificate: INSTALLED }, 'renewing'],
+    ['waits to retry a renewal', { held: 'waiting' }, { certificate: INSTALLED }, 'renewing'],
+    ['has an expired certificate', { missing: 'waiting' }, { certificate: INSTALLED }, 'expired'],
+  ])('returns the state of a certificate actor that %s', (_, value, context, state) => {
     expect(certificateState({ value, context: { ...NONE, ...context } })).toBe(state);
   });
 });
 
 describe('certificateRows', () => {
-  it("gives the edge's first, then those that instances have", async () => {
+  it("lists the edge's certificate first, then the certificates of instances", async () => {
     const valid: Seen = { value: { held: 'fresh' }, context: { ...NONE, certificate: INSTALLED } };
     const refused: Seen = { value: { missing: 'refused' }, context: { ...NONE, failure: REFUSAL } };
     const rows = await certificateRows(
@@ -99,12 +99,12 @@ describe('certificateWarnings', () => {
   const commandsFor = (more: object): string[] =>
     certificateWarnings([{ ...row, ...more }], 0).map(({ command }) => command);
 
-  it('warn eight weeks before an authority ends', () => {
+  it('warns eight weeks before the CA certificate expires', () => {
     expect(commandsFor({ authorityNotAfter: inHours(57 * 24) })).toEqual([]);
     expect(commandsFor({ authorityNotAfter: inHours(55 * 24) })).toEqual(['mesh cert rotate']);
   });
 
-  it('warn of an old certificate that is still served hours after its renewal', () => {
+  it('warns about an old certificate that is still served hours after its renewal', () => {
     expect(commandsFor({ served: { notAfter: inHours(11) } })).toEqual([]);
     expect(commandsFor({ served: { notAfter: inHours(5) } })).toEqual(['mesh restart shop']);
   });

@@ -39,7 +39,7 @@ async function raw(socketPath: string, method: string, path: string, body = '') 
 }
 
 describe('serveControl', () => {
-  it('gives a recording line by line, and passes events on', async () => {
+  it('streams a recording line by line, and forwards events to actors', async () => {
     const mesh = createFakeMesh();
     await using at = await served(dir.path, mesh);
     expect(await Array.fromAsync(at.client.record())).toEqual(await Array.fromAsync(mesh.record()));
@@ -57,7 +57,7 @@ describe('serveControl', () => {
     );
   });
 
-  it('answers every question as the mesh itself does', async () => {
+  it('returns the same result as the mesh for every query', async () => {
     const mesh = createFakeMesh();
     await using at = await served(dir.path, mesh);
     expect(await at.client.info()).toEqual(await mesh.info());
@@ -70,7 +70,7 @@ describe('serveControl', () => {
     expect(await at.client.metrics()).toEqual(await mesh.metrics());
   });
 
-  it('hands every change to the mesh with its arguments', async () => {
+  it('forwards every change to the mesh with its arguments', async () => {
     const mesh: FakeMesh = createFakeMesh();
     await using at = await served(dir.path, mesh);
     const run = { app: 'hello', digest: DIGEST_2, min: 1, max: 3, strategy: 'stop_first' } as const;
@@ -92,7 +92,7 @@ describe('serveControl', () => {
     ]);
   });
 
-  it('streams a deployment until it ended', async () => {
+  it('streams a deployment until it finishes', async () => {
     await using at = await served(dir.path);
     const { generation } = await at.client.run({ app: 'hello', digest: DIGEST_2 });
     const seen = await Array.fromAsync(at.client.follow('hello', generation));
@@ -103,7 +103,7 @@ describe('serveControl', () => {
     ]);
   });
 
-  it('carries a coded error across, with its hint', async () => {
+  it('delivers a coded error to the client, with its hint', async () => {
     await using at = await served(dir.path);
     await expect(at.client.status('nobody')).rejects.toMatchObject({
       code: 'MESH_ERR_FABRIC_UNKNOWN_APP',
@@ -116,7 +116,7 @@ describe('serveControl', () => {
     );
   });
 
-  it('tells a defect from an answer', async () => {
+  it('reports an unexpected error as MESH_ERR_CONTROL_INTERNAL, and calls onDefect', async () => {
     const broken = { ...createFakeMesh(), ps: () => Promise.reject(new Error('no such column')) };
     const defects: unknown[] = [];
     const server = await serveControl(broken, {
@@ -138,7 +138,7 @@ describe('serveControl', () => {
     expect(statSync(join(home, 'mesh.sock')).mode & 0o777).toBe(0o600);
   });
 
-  it('works where the path of the socket is over 107 bytes', async () => {
+  it('works if the socket path is longer than 107 bytes', async () => {
     const home = dir.file('x'.repeat(200));
     await using at = await served(home);
     expect(await at.client.ps()).toHaveLength(2);
@@ -157,13 +157,13 @@ describe('serveControl', () => {
     expect(await at.client.ps()).toHaveLength(2);
   });
 
-  it('refuses to take the socket of a living mesh', async () => {
+  it('refuses to take the socket of a running mesh', async () => {
     await using at = await served(dir.path);
     await expectRefusal(served(dir.path), 'MESH_ERR_CONTROL_ALREADY_RUNNING');
     expect(await at.client.ps()).toHaveLength(2);
   });
 
-  it('refuses malformed requests and says which field', async () => {
+  it('refuses malformed requests, and names the invalid field', async () => {
     const mesh = createFakeMesh();
     await using _ = await served(dir.path, mesh);
     const socket = dir.file('mesh.sock');
@@ -197,7 +197,7 @@ describe('serveControl', () => {
     expect(mesh.calls).toEqual([]);
   });
 
-  it('ends the stream of a reader that left', async () => {
+  it('aborts a stream when its client disconnects', async () => {
     const mesh = createFakeMesh();
     const aborted = Promise.withResolvers<string>();
     const watched: MeshControl = {
@@ -217,7 +217,7 @@ describe('serveControl', () => {
     expect(await aborted.promise).toBe('aborted');
   });
 
-  it('cuts followers off when it closes, which is not the end of a deployment', async () => {
+  it('disconnects followers with an error when it closes during a deployment', async () => {
     const mesh = createFakeMesh();
     mesh.beforeEnd = () => new Promise(() => undefined);
     const at = await served(dir.path, mesh);
@@ -246,7 +246,7 @@ describe('MESH_API', () => {
 });
 
 describe('connectControl', () => {
-  it('says what the system answered where nobody serves', async () => {
+  it('reports the system error if no mesh is listening', async () => {
     await expect(connectControl(dir.path).ps()).rejects.toMatchObject({
       code: 'MESH_ERR_CONTROL_UNREACHABLE',
       message: expect.stringContaining(`${dir.file('mesh.sock')}: ENOENT`),
@@ -258,7 +258,7 @@ describe('connectControl', () => {
     );
   });
 
-  it('refuses what is no answer of this protocol', async () => {
+  it('rejects a response that does not follow the protocol', async () => {
     const server = createServer((socket) => {
       socket.end('HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nhello');
     }).listen(dir.file('mesh.sock'));
@@ -267,7 +267,7 @@ describe('connectControl', () => {
     server.close();
   });
 
-  it('tells a connection that broke from one that was never made', async () => {
+  it('distinguishes a broken connection from a failed connection attempt', async () => {
     const server = createServer((socket) => {
       socket.once('data', () => socket.destroy());
     }).listen(dir.file('mesh.sock'));
@@ -276,7 +276,7 @@ describe('connectControl', () => {
     server.close();
   });
 
-  it('is told of a state folder that is a file', async () => {
+  it('fails with MESH_ERR_CONTROL_HOME_UNUSABLE if the state directory is a file', async () => {
     writeFileSync(dir.file('home'), '');
     mkdirSync(dir.file('taken/mesh.sock'), { recursive: true });
     for (const name of ['home', 'taken'])

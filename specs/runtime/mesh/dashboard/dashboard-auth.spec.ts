@@ -43,7 +43,7 @@ const logIn = async (owner) => {
 };
 
 describe('DashboardAuth', () => {
-  it('gives a cookie that only this host gets, by HTTPS, and that no script reads', async () => {
+  it('sets a host-only, Secure and HttpOnly session cookie', async () => {
     const { response, cookie } = await logIn(ALICE);
     expect(await response.json()).toEqual({
       name: 'alice',
@@ -73,7 +73,7 @@ describe('DashboardAuth', () => {
     expect(logins.ownerOf(other.secret)).toMatchObject(root);
   });
 
-  it('says of a link that was used how to get another one', async () => {
+  it('explains how to get a new link if a link was already used', async () => {
     const { secret } = await logins.invite(ALICE);
     const body = JSON.stringify({ link: secret });
     await request('POST', '/api/session', { body });
@@ -94,7 +94,7 @@ describe('DashboardAuth', () => {
     [{ origin: `${ORIGIN}:8443` }],
     [{ origin: 'null' }],
     [{ origin: '' }],
-  ])('takes no change from a page of %j', async (headers) => {
+  ])('refuses a cross-origin change with %j', async (headers) => {
     const { cookie } = await logIn({ name: 'root', isOperator: true });
     for (const path of ['/api/workloads/shop/stop', '/api/session', '/api/passkeys/challenge']) {
       const response = await request('POST', path, {
@@ -107,13 +107,13 @@ describe('DashboardAuth', () => {
   });
 
   it.each(['shop.example.com', 'localhost', '127.0.0.1', 'mesh.example.com.evil.example'])(
-    'does not answer for %s',
+    'refuses the Host header %s',
     async (host) => {
       expect((await request('GET', '/', { headers: { host } })).status).toBe(403);
     },
   );
 
-  it('logs out, also whoever has the cookie elsewhere', async () => {
+  it('invalidates the session on logout, including copies of its cookie', async () => {
     const { cookie } = await logIn(ALICE);
     const out = await request('DELETE', '/api/session', { headers: { cookie } });
     expect(out.headers.get('set-cookie')).toContain('Max-Age=0');
@@ -123,14 +123,14 @@ describe('DashboardAuth', () => {
   });
 
   it.each(['', '{}', '{"link":5}', '{"passkey":{}}', `{"link":"${'a'.repeat(40_000)}"}`])(
-    'takes no login from %.20s',
+    'refuses a login with the body %.20s',
     async (body) => {
       const response = await request('POST', '/api/session', { body });
       expect(response.status).toBe(400);
     },
   );
 
-  it('lets in nobody by a passkey that it does not know', async () => {
+  it('refuses an unknown passkey', async () => {
     const passkey = { id: 'AAAA', rawId: 'AAAA', type: 'public-key', response: {} };
     const body = JSON.stringify({ passkey });
     expect((await request('POST', '/api/session', { body })).status).toBe(401);
@@ -139,7 +139,7 @@ describe('DashboardAuth', () => {
     expect(added.status).toBe(401);
   });
 
-  it('closes pages at once whose session is over, or whose rights are others', async () => {
+  it("closes a user's WebSockets immediately when the session ends or the permissions change", async () => {
     const codes = { alice: [], root: [] };
     for (const [name, isOperator] of [
       ['alice', false],

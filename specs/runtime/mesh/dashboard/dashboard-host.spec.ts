@@ -8,8 +8,8 @@ import { deploymentOf, meshWorld } from '../../../support/mesh/world.ts';
 const taken = { code: 'MESH_ERR_INSPECT_HOST_TAKEN' };
 const at = (host) => [{ host, path: '/' }];
 
-describe('the host of the page', () => {
-  it('is no app’s, whichever came first', async () => {
+describe('the dashboard host', () => {
+  it('cannot be shared with an app, whichever claimed it first', async () => {
     await using world = await meshWorld();
     const digest = await world.spore({ version: '1.0.0' });
     const start = (pageHost) => world.start({ nodes: 1, edge: pageHost ? { pageHost } : {} });

@@ -31,7 +31,7 @@ async function open() {
 }
 
 describe('Logins', () => {
-  it('lets in the first who brings a link, also after a restart', async () => {
+  it('redeems a link only once, even across a restart', async () => {
     const { secret } = await logins.invite(ALICE);
     const later = await open();
     const [first, second] = await Promise.all([later.redeem(secret), later.redeem(secret)]);
@@ -42,7 +42,7 @@ describe('Logins', () => {
     expect(await restarted.redeem(secret)).toBeUndefined();
   });
 
-  it('ends links after 15 minutes, and sessions after seven days', async () => {
+  it('expires links after 15 minutes, and sessions after seven days', async () => {
     const late = await logins.invite(ALICE);
     const soon = await logins.invite(ROOT);
     nowMs += 14 * MINUTE_MS;
@@ -55,7 +55,7 @@ describe('Logins', () => {
     expect(logins.ownerOf(found.session.secret)).toBeUndefined();
   });
 
-  it('lets a link be used again where the login could not be kept', async () => {
+  it('leaves a link valid if the login could not be stored', async () => {
     const { secret } = await logins.invite(ALICE);
     renameSync(folder.path, `${folder.path}-away`);
     await expect(logins.redeem(secret)).rejects.toMatchObject({
@@ -66,7 +66,7 @@ describe('Logins', () => {
     expect((await logins.redeem(secret))?.owner).toEqual(ALICE);
   });
 
-  it('keeps no secret, in a file that is private', async () => {
+  it('stores no plaintext secret, and creates its file with mode 0600', async () => {
     const link = await logins.invite(ALICE);
     const session = await logins.startSession(ROOT);
     const text = readFileSync(file, 'utf8');
@@ -76,9 +76,9 @@ describe('Logins', () => {
   });
 
   it.each([
-    ['is not among the people any more', []],
-    ['was let in anew under his name', [{ ...user, since: '2026-02-02T00:00:00.000Z' }]],
-  ])('ends all that leads in for somebody who %s', async (_, users) => {
+    ['was removed', []],
+    ['was added again under the same name', [{ ...user, since: '2026-02-02T00:00:00.000Z' }]],
+  ])('revokes the links, sessions and passkeys of a user who %s', async (_, users) => {
     const link = await logins.invite(ALICE);
     const session = await logins.startSession(ALICE);
     const other = await logins.startSession(ROOT);
@@ -93,7 +93,7 @@ describe('Logins', () => {
     expect(logins.ownerOf(session.secret)).toBeUndefined();
   });
 
-  it('lets in no people while it is not known who has access, and forgets nothing', async () => {
+  it('denies access while the user list is unknown, without deleting sessions', async () => {
     const session = await logins.startSession(ALICE);
     await logins.setUsers(null);
     expect(logins.ownerOf(session.secret)).toBeUndefined();
@@ -101,7 +101,7 @@ describe('Logins', () => {
     expect(logins.ownerOf(session.secret)).toMatchObject(ALICE);
   });
 
-  it('forgets one who logs out everywhere, and nobody of the same name', async () => {
+  it('deletes all sessions and passkeys of one user, and none of another', async () => {
     const [own, others] = [await logins.startSession(ALICE), await logins.startSession(ROOT)];
     await logins.putPasskey(passkey('his'));
     await logins.putPasskey(passkey('other', ROOT));

@@ -9,7 +9,7 @@ describe('nextBackupMs', () => {
     failure: null,
   };
 
-  it('is the first time after the last backup, or an hour after a failure', () => {
+  it('returns the first scheduled time after the last backup, or an hour after a failure', () => {
     expect(nextBackupMs(nightly)).toBe(Date.parse('2026-01-02T02:00Z'));
     expect(nextBackupMs({ ...nightly, failure: { at: '2026-01-02T02:01Z' } })).toBe(
       Date.parse('2026-01-02T03:01Z'),

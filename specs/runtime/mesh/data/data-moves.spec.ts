@@ -38,13 +38,16 @@ it.each([
   ['POST', ['a', 'b'], {}],
   ['POST', ['c'], {}],
   ['POST', ['b', 'a'], {}],
-])('refuses %s from server b for a volume on %j with %j', async (method, place, users) => {
-  await using a = await source(place, users);
-  expect(await outcomeOf(a.askedByB(method, '/data/hello'))).toBe('MESH_ERR_MACHINE_DATA');
-  expect(a.volumes()).toEqual(['hello', 'hello-2']);
-});
+])(
+  'a data move refuses a %s request from server b for a volume on %j with %j',
+  async (method, place, users) => {
+    await using a = await source(place, users);
+    expect(await outcomeOf(a.askedByB(method, '/data/hello'))).toBe('MESH_ERR_MACHINE_DATA');
+    expect(a.volumes()).toEqual(['hello', 'hello-2']);
+  },
+);
 
-it('moves a volume once all its apps have stopped, and only then deletes it', async () => {
+it('a data move copies a volume once all its apps have stopped, and only then deletes it', async () => {
   await using a = await source(['a', 'b'], { running: ['hello-2'] });
   await placeVolume(a.fabric, 'hello-2', 'a', 'c');
   await using server = createServer(({ url }, response) => void a.askedByB('GET', url, response));

@@ -5,7 +5,7 @@ import { put, scratch } from '../../../support/scratch.ts';
 import { codeThrownBy } from '../../../support/thrown-code.ts';
 
 it.each(['/data', '/my data', '/srv/@app', '/données', '/a%2Fb'])(
-  'accepts a new version only if it keeps the volume %s',
+  'refuseLostVolumes accepts a new version only if it still has the volume %s',
   (volume) => {
     using data = scratch();
     put(data.path, { [`${volumeFolder(volume)}/row`]: '', '@%2F%': '' });
@@ -26,12 +26,15 @@ it.each([
   [{ data: true }, image('/data'), true],
   [{ data: true }, { data: true }, false],
   [{ data: false }, image('/data'), false],
-])('decides on a change from %j to %j, wherever the data is', (before, next, isRefused) => {
-  using data = scratch();
-  const folders = before.image?.volumes.map(volumeFolder) ?? (before.data ? ['files'] : []);
-  put(data.path, Object.fromEntries([...folders, '.hidden'].map((name) => [`${name}/row`, ''])));
-  for (const earlier of [before, data.path])
-    expect(codeThrownBy(() => refuseLostVolumes('db', next, earlier))).toBe(
-      isRefused ? 'MESH_ERR_DATA_MISSING' : 'nothing',
-    );
-});
+])(
+  'refuseLostVolumes checks a change from %j to %j, whether the data is local or remote',
+  (before, next, isRefused) => {
+    using data = scratch();
+    const folders = before.image?.volumes.map(volumeFolder) ?? (before.data ? ['files'] : []);
+    put(data.path, Object.fromEntries([...folders, '.hidden'].map((name) => [`${name}/row`, ''])));
+    for (const earlier of [before, data.path])
+      expect(codeThrownBy(() => refuseLostVolumes('db', next, earlier))).toBe(
+        isRefused ? 'MESH_ERR_DATA_MISSING' : 'nothing',
+      );
+  },
+);

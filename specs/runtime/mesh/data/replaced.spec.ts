@@ -12,7 +12,7 @@ import { appWorld } from '../../../support/apps/app-world.ts';
 import { put, scratch } from '../../../support/scratch.ts';
 
 describe('replaced data', () => {
-  it('can be brought back until it is deleted', { tags: ['slow'] }, async () => {
+  it('can be restored until it is deleted', { tags: ['slow'] }, async () => {
     await using world = await appWorld();
     const mesh = world.mesh().control;
     await world.deploy('hello', {
@@ -63,7 +63,7 @@ describe('replaced data', () => {
   it.each([
     ['first', `.import-${id}`, ['old', 'new']],
     ['second', 'shop', ['new', 'old']],
-  ])('is put in place if the mesh was killed after the %s rename', async (_, place, expected) => {
+  ])('is recovered if the mesh was killed after the %s rename', async (_, place, expected) => {
     using dir = scratch();
     const data = dir.file('data');
     put(data, { [`.import-${id}-last/orders`]: 'old', [`${place}/orders`]: 'new' });

@@ -57,7 +57,7 @@ async function threeServers() {
 }
 
 describe('the backup settings of a server', () => {
-  it('are usable on the others, which do not schedule them', async () => {
+  it('are usable on the other servers, which do not schedule them', async () => {
     const { b } = await threeServers();
     expect(b.elsewhere()).toMatchObject([{ machine: 'a', isUnreachable: false }]);
     expect([b.own(), usableBackupSettings(b.home)]).toEqual([undefined, NIGHTLY]);
@@ -74,7 +74,7 @@ describe('the backup settings of a server', () => {
     expect([a.own(), b.elsewhere()[0].settings]).toEqual([merged, merged]);
   });
 
-  it('are adopted by one server once it is removed, even if a successor has its name', async () => {
+  it('are adopted by exactly one server after their owner is removed, even if its name is reused', async () => {
     const { b, c, join } = await threeServers();
     await join('a', folder.file('successor'));
     await b.sync();
@@ -99,7 +99,7 @@ describe('the backup settings of a server', () => {
     expect([b.own(), c.own()]).toEqual([other, NIGHTLY]);
   });
 
-  it('get a result that was reached without a quorum', async () => {
+  it('receive the result of a backup that ran without a quorum', async () => {
     const { a, b, etcd } = await threeServers();
     etcd.hasQuorum = false;
     await a.save({ ...NIGHTLY, lastGood: good(2) }, false);
@@ -109,7 +109,7 @@ describe('the backup settings of a server', () => {
   });
 });
 
-it('treats a host name as removed only if no member has used it', async () => {
+it('removedHosts lists a host name only if no current member has used it', async () => {
   const { a, b, c, members } = await threeServers();
   await a.announceHost();
   expect(b.removedHosts()).toEqual([]);
@@ -119,7 +119,7 @@ it('treats a host name as removed only if no member has used it', async () => {
   expect(b.removedHosts()).toEqual([]);
 });
 
-describe('the results of a server and of its stand-in', () => {
+describe('the backup results of a server and of its stand-in', () => {
   const failed = (day) => ({ at: good(day).at, message: `day ${day}` });
   const OTHER = { ...NIGHTLY, target: `${NIGHTLY.target}-2` };
 
@@ -128,7 +128,7 @@ describe('the results of a server and of its stand-in', () => {
     [{ failure: failed(2) }, { lastGood: good(3) }, { lastGood: good(3), failure: null }],
     [{ failure: failed(3) }, { lastGood: good(2) }, { lastGood: good(2), failure: failed(3) }],
     [{ failure: failed(2) }, { failure: failed(3) }, { lastGood: good(1), failure: failed(3) }],
-  ])('are merged by time, whoever has %j and %j', async (one, other, merged) => {
+  ])('are merged by time, whichever server has %j and %j', async (one, other, merged) => {
     const { a, b } = await threeServers();
     const [{ owner }] = b.elsewhere();
     for (const [own, standIn] of [
@@ -163,7 +163,7 @@ describe('the results of a server and of its stand-in', () => {
   });
 });
 
-it("drops a removed server's settings if another server backs up to the same target", async () => {
+it("a removed server's backup settings are dropped if another server uses the same target", async () => {
   const { b, c, members } = await threeServers();
   await b.save(NIGHTLY, true);
   members.delete('a');

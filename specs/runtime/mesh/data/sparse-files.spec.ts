@@ -5,7 +5,7 @@ import { put, scratch } from '../../../support/scratch.ts';
 
 const BYTES = 2 ** 28;
 
-it('packs the sparse files of each volume, and puts them back with their holes', async () => {
+it('the sparse files of each volume are packed for a backup, and restored with their holes', async () => {
   using backup = scratch();
   put(backup.file('data'), { 'a/small': 'x', 'db/disk': 'x', 'db/small': 'x', 'db-2/disk': 'x' });
   const disks = ['db', 'db-2'].map((name) => backup.file(`data/${name}/disk`));

@@ -21,7 +21,7 @@ async function fetchFrom(respond, to: string): Promise<void> {
 }
 
 describe('fetchFolder', () => {
-  it('waits for a checksum that comes when all files are there', async () => {
+  it('waits for a checksum that arrives after all files', async () => {
     using folder = scratch();
     put(folder.path, { 'from/orders': 'one' });
     const orders = () =>
@@ -39,7 +39,7 @@ describe('fetchFolder', () => {
     expect(orders()).toBe('one');
   });
 
-  it('names the machine whose answer breaks off', async () => {
+  it('names the server whose response is truncated', async () => {
     using folder = scratch();
     const cut = (response) => response.write('\0', () => response.socket.end());
     await expect(fetchFrom(cut, folder.file('to'))).rejects.toThrow(

@@ -52,24 +52,24 @@ async function rollout({ lost = '' } = {}) {
   return { fabric, deploy, restart, versionFor };
 }
 
-it('switches the settings together with the traffic, in both directions', async () => {
+it("an app's edge settings switch together with its traffic, in both directions", async () => {
   const { versionFor } = await rollout();
   expect([await versionFor(1), await versionFor(1, 2), await versionFor(1)]).toEqual([1, 2, 1]);
 });
 
-it('gives queued requests the settings of the version that they wait for', async () => {
+it('queued requests get the edge settings of the version that they wait for', async () => {
   const { versionFor } = await rollout();
   expect(await versionFor()).toBe(2);
 });
 
-it('finds the serving version after a restart, even if its deployment was superseded', async () => {
+it("the serving version's settings are found after a restart, even if it was superseded", async () => {
   const { deploy, restart, versionFor } = await rollout();
   await deploy(2, 3);
   restart();
   expect([await versionFor(1), await versionFor(2)]).toEqual([1, 2]);
 });
 
-it('counts the instances of a revert as the previous version', async () => {
+it('the instances of a reverted deployment get the settings of the previous version', async () => {
   const { fabric, deploy, versionFor } = await rollout();
   await fabric.endDeployment('hello', 2, 'reverted', {
     code: 'MESH_ERR_TEST',
@@ -80,7 +80,7 @@ it('counts the instances of a revert as the previous version', async () => {
   expect([await versionFor(3), await versionFor(4)]).toEqual([1, 3]);
 });
 
-it('uses the new settings if the previous package is lost', async () => {
+it('the new edge settings apply if the previous package is lost', async () => {
   const { versionFor } = await rollout({ lost: '1' });
   expect(await versionFor(1)).toBe(2);
 });
@@ -90,14 +90,17 @@ it.each([
   [{}, true, true],
   [{ drainTimeoutMs: 60_000 }, false, true],
   [{ drainTimeoutMs: '10s' }, false, true],
-])('with %j, and from 0.2.0: %s, drains streams: %s', async (fields, isFrom020, drains) => {
-  const manifest = async () => parseManifestSource({ name: 'a', version: '1.0.0', ...fields });
-  const fabric = { history: async () => [] };
-  const settingsFor = await readAppSettings(
-    fabric,
-    { manifest },
-    {},
-    { isFrom020: () => isFrom020 },
-  );
-  expect(settingsFor([]).drainsStreams).toBe(drains);
-});
+])(
+  'readAppSettings with %j (deployed by 0.2.0: %s) sets drainsStreams to %s',
+  async (fields, isFrom020, drains) => {
+    const manifest = async () => parseManifestSource({ name: 'a', version: '1.0.0', ...fields });
+    const fabric = { history: async () => [] };
+    const settingsFor = await readAppSettings(
+      fabric,
+      { manifest },
+      {},
+      { isFrom020: () => isFrom020 },
+    );
+    expect(settingsFor([]).drainsStreams).toBe(drains);
+  },
+);

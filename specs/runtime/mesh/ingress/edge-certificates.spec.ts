@@ -6,7 +6,7 @@ it.each([
   ['token', 'answer'],
   ['host', 'proof'],
 ])(
-  "withdraws another server's challenge by %s ten minutes after its renewal",
+  "shareCertificates withdraws a peer's challenge by %s ten minutes after its last refresh",
   async (key, field) => {
     const clock = new VirtualClock();
     const applied = new Map();
@@ -29,7 +29,7 @@ it.each([
   },
 );
 
-it('waits until every live server knows every host that is due', async () => {
+it('shareCertificates waits until every live server knows every host that is due', async () => {
   const clock = new VirtualClock();
   const orders = { report: () => ({ hosts: { a: { isDue: true }, b: { isDue: true }, c: {} } }) };
   const reports = { quick: { hosts: { a: {}, b: {} } }, slow: { hosts: { a: {} } }, plain: null };

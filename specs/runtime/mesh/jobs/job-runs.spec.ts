@@ -8,16 +8,19 @@ import { scratch } from '../../../support/scratch.ts';
 import { until } from '../../../support/until.ts';
 import { placeVolume } from '../../../support/volume-world.ts';
 
-it.each([true, false])('records nothing if it is stopped during its admission (%s)', async (is) => {
-  await using world = await jobsWorld();
-  const stop = new AbortController();
-  const request = { command: { app: 'hello' }, instance: 'a', due: null, missed: 0 };
-  const admit = async () => (stop.abort(), is);
-  expect(await world.runs.start({ ...request, signal: stop.signal }, admit)).toBeUndefined();
-  expect(world.history()).toEqual([]);
-});
+it.each([true, false])(
+  'a run that is stopped during admission is not recorded (admitted: %s)',
+  async (is) => {
+    await using world = await jobsWorld();
+    const stop = new AbortController();
+    const request = { command: { app: 'hello' }, instance: 'a', due: null, missed: 0 };
+    const admit = async () => (stop.abort(), is);
+    expect(await world.runs.start({ ...request, signal: stop.signal }, admit)).toBeUndefined();
+    expect(world.history()).toEqual([]);
+  },
+);
 
-it('does not time out a run that is already being stopped', async () => {
+it('a run that is already being stopped does not time out', async () => {
   const manifest = { jobTimeoutMs: 5_000 };
   await using world = await jobsWorld({ manifest, mode: 'no_listen,ignore_sigterm' });
   await world.runByHand();
@@ -27,7 +30,7 @@ it('does not time out a run that is already being stopped', async () => {
   expect(world.history()).toMatchObject([{ isInterrupted: true, failure: null }]);
 });
 
-it('keeps the runs of an app apart from those of an app with a similar name', async () => {
+it('the runs of apps with similar names stay separate', async () => {
   await using world = await jobsWorld();
   await world.runByHand();
   for (const other of ['hell', 'hello-2']) {
@@ -53,7 +56,7 @@ it.each([
   [{ drained: 'b', full: 'a' }, 'a'],
   [{ volume: ['b'], drained: 'b' }, 'b'],
   [{ volume: ['a', 'b'] }, undefined],
-])('with %j, runs a scheduled job on %s', async ({ drained, full, volume }, chosen) => {
+])('with %j, a scheduled job runs on server %s', async ({ drained, full, volume }, chosen) => {
   await using world = await jobsWorld({ names: ['a', 'b'] });
   world.fabric.agents = async () => [{ machine: 'b' }, { machine: 'a' }];
   world.full.add(full);
@@ -65,7 +68,7 @@ it.each([
   expect(active.map(({ node: agent }) => agent)).toEqual(chosen ? [chosen] : []);
 });
 
-it('starts no run by hand while its volume is being moved away', async () => {
+it('a manual run is refused while its volume is being moved away', async () => {
   await using world = await jobsWorld({ names: ['a', 'b'] });
   await placeVolume(world.fabric, 'hello', 'a', 'b');
   await expect(world.jobs.run('hello').next()).rejects.toMatchObject({
@@ -82,7 +85,7 @@ it.each([
   [{ exitCode: 1, isInterrupted: true }, false],
   ...[130, 143].map((exitCode) => [{ exitCode }, false]),
   ...['SIGINT', 'SIGTERM'].map((signal) => [{ signal }, false]),
-])('decides whether a run with %j has failed', async (end, hasFailed) => {
+])('lastFailedRun decides whether a run with %j has failed', async (end, hasFailed) => {
   using folder = scratch();
   const run = { instance: 'a', endedAt: new Date(5).toISOString(), exitCode: null, signal: null };
   await writeHistory(folder.path, 'hello', [{ ...run, failure: null, ...end }]);

@@ -17,7 +17,7 @@ async function crashTree(world) {
 }
 
 describe('a scheduled job', () => {
-  it('runs at its time, skips the next time while it runs, and records its end', async () => {
+  it('runs on schedule, skips the next run while it is active, and records its exit', async () => {
     await using world = await jobsWorld();
     const [{ due, startedAt }] = await world.nextMinute();
     expect(world.host.running).toMatchObject([{ spec: { env: { MESH_JOB_DUE: due } } }]);
@@ -28,7 +28,7 @@ describe('a scheduled job', () => {
     expect(await world.nextMinute()).toMatchObject([STARTED]);
   });
 
-  it('has a child only while it is deployed, and an app without a schedule has none', async () => {
+  it('has a child actor only while it is deployed with a schedule', async () => {
     await using world = await jobsWorld();
     await world.fabric.stopApp('hello');
     await until(() => childrenOf(world).length === 1);
@@ -42,7 +42,7 @@ describe('a scheduled job', () => {
     expect(world.tree.snapshotOf(`${JOBS}/hello`).context.lastRunAtMs).toBeUndefined();
   });
 
-  it('keeps its run through a restart of the tree, and does not repeat the time', async () => {
+  it('keeps running through a restart of the tree, and does not repeat the scheduled run', async () => {
     await using world = await jobsWorld({ manifest: { overlap: true } });
     await world.nextMinute();
     await crashTree(world);
@@ -52,16 +52,19 @@ describe('a scheduled job', () => {
     expect(await world.nextMinute()).toMatchObject([STARTED]);
   });
 
-  it.each([1, 100])('does not repeat a time after %i manual runs and a restart', async (count) => {
-    await using world = await jobsWorld({ manifest: { overlap: true } });
-    const [run] = await world.nextMinute();
-    await world.stop();
-    const manual = Array.from({ length: count }, () => ({ ...world.history()[0], due: null }));
-    const runs = [...manual, run].slice(0, 100);
-    writeFileSync(world.folder.file('a/hello.json'), JSON.stringify(runs));
-    const restarted = await world.start('a');
-    expect(restarted.runs.rows()).toEqual([]);
-  });
+  it.each([1, 100])(
+    'does not repeat a scheduled run after %i manual runs and a restart',
+    async (count) => {
+      await using world = await jobsWorld({ manifest: { overlap: true } });
+      const [run] = await world.nextMinute();
+      await world.stop();
+      const manual = Array.from({ length: count }, () => ({ ...world.history()[0], due: null }));
+      const runs = [...manual, run].slice(0, 100);
+      writeFileSync(world.folder.file('a/hello.json'), JSON.stringify(runs));
+      const restarted = await world.start('a');
+      expect(restarted.runs.rows()).toEqual([]);
+    },
+  );
 
   it('closes the record of a run that a killed mesh left open', async () => {
     await using world = await jobsWorld();
@@ -105,7 +108,7 @@ describe('a scheduled job', () => {
 });
 
 describe('a job run', () => {
-  it('is listed as a process, and ends when its app is stopped', async () => {
+  it('is listed as a process, and is stopped with its app', async () => {
     await using world = await jobsWorld({ manifest: { stopSignal: 'SIGQUIT' } });
     const [{ instance }] = await world.nextMinute();
     const [{ pid }] = world.host.running.map(({ identity }) => identity);
@@ -143,7 +146,7 @@ describe('a job run', () => {
     expect([world.host.running, world.history()]).toEqual([[], []]);
   });
 
-  it('is ended at its time limit, and counts as failed', async () => {
+  it('is stopped at its timeout, and counts as failed', async () => {
     await using world = await jobsWorld({ manifest: { jobTimeoutMs: 5_000 } });
     const { steps } = await world.runByHand();
     await world.clock.advance(4_999);
@@ -156,7 +159,7 @@ describe('a job run', () => {
     expect([wasInterrupted(run), failureOf(run)]).toEqual([false, expect.any(String)]);
   });
 
-  it('is not started by hand while another run is active', async () => {
+  it('cannot be started manually while another run is active', async () => {
     await using world = await jobsWorld();
     const both = await Promise.allSettled([0, 1].map(() => world.jobs.run('hello').next()));
     expect(both).toMatchObject([
@@ -169,7 +172,7 @@ describe('a job run', () => {
   it.each([
     ['the manifest allows overlap', { manifest: { overlap: true } }],
     ['0.2.0 deployed it', { isFrom020: true }],
-  ])('is started by hand beside another run if %s', async (_, options) => {
+  ])('can be started manually during another run if %s', async (_, options) => {
     await using world = await jobsWorld(options);
     await world.nextMinute();
     await world.runByHand();

@@ -28,7 +28,7 @@ describe('a job on several servers', () => {
     expect(await world.nextMinute()).toMatchObject([STARTED]);
   });
 
-  it('keeps the runs of a server that is lost, including the active one', async () => {
+  it('retains the runs of a lost server, including the active run', async () => {
     await using world = await threeServers();
     await world.runByHand(world.servers[1]);
     await world.exit(3);
@@ -70,7 +70,7 @@ describe('a job on several servers', () => {
     },
   );
 
-  it('starts only once a majority has confirmed its claim', async () => {
+  it('starts only once a quorum has confirmed its claim', async () => {
     await using world = await threeServers();
     world.claims.take = noQuorum;
     await world.toNextMinute();
@@ -83,13 +83,13 @@ describe('a job on several servers', () => {
     );
   });
 
-  it('starts without a majority if its manifest allows it', async () => {
+  it('starts without a quorum if its manifest allows it', async () => {
     await using world = await threeServers({ withoutMajority: 'run' });
     world.claims.take = noQuorum;
     expect(await world.nextMinute()).toMatchObject([STARTED]);
   });
 
-  it('runs a time that was claimed while the tree restarted, and runs it once', async () => {
+  it('runs exactly once for a scheduled time that was claimed while the tree restarted', async () => {
     await using world = await threeServers({ overlap: true, withoutMajority: 'run' });
     const responses = [];
     world.claims.take = () => new Promise((_, reject) => responses.push(reject));
@@ -108,7 +108,7 @@ describe('a job on several servers', () => {
   });
 });
 
-it('keeps only the newest runs of all servers in etcd', async () => {
+it('SharedRuns retains only the newest 100 runs of all servers in etcd', async () => {
   const etcd = etcdKey();
   const [a, b] = ['a', 'b'].map((server) => new SharedRuns(etcd, '/runs/', server));
   const runsFrom = (first) =>
@@ -123,7 +123,7 @@ it('keeps only the newest runs of all servers in etcd', async () => {
 });
 
 describe('JobClaims', () => {
-  it('gives a time to only one of two servers that race for it', async () => {
+  it('grants a scheduled time to only one of two racing servers', async () => {
     const claims = new JobClaims(etcdKey(), '/mesh', { records: new Map() });
     const take = (server, dueMs) =>
       claims.take('hello', { dueMs, machine: server, instance: server });

@@ -23,7 +23,7 @@ it.each([
   [{ full: ['c'], drained: ['c'] }, 'resolved'],
   [{ full: ['c'], volume: 'b' }, 'resolved'],
   [{ full: ['c'], drained: ['c'], volume: 'c' }, REFUSED],
-])('decides on a deployment with %j', async (servers, outcome) => {
+])('refuseFullDisks allows or refuses a deployment with %j', async (servers, outcome) => {
   await using mesh = await withFullDisks(servers);
   expect(await outcomeOf(refuseFullDisks(mesh, { app: 'hello', max: 1 }))).toBe(outcome);
 });
@@ -33,11 +33,14 @@ it.each([
   [['c'], 'succeeded', 0],
   [['b'], 'pending', 0],
   [['a', 'c'], 'pending', 0],
-])('with full disks on %j, decides on a deployment that is %s', async (full, outcome, reverts) => {
-  await using mesh = await withFullDisks({ full });
-  const ended = [];
-  mesh.fabric.history = async () => [{ generation: 1, outcome }];
-  mesh.fabric.endDeployment = async (...all) => ended.push(all);
-  await revertOnFullDisks(mesh);
-  expect(ended).toHaveLength(reverts);
-});
+])(
+  'with full disks on %j, revertOnFullDisks decides whether to revert a %s deployment',
+  async (full, outcome, reverts) => {
+    await using mesh = await withFullDisks({ full });
+    const ended = [];
+    mesh.fabric.history = async () => [{ generation: 1, outcome }];
+    mesh.fabric.endDeployment = async (...all) => ended.push(all);
+    await revertOnFullDisks(mesh);
+    expect(ended).toHaveLength(reverts);
+  },
+);

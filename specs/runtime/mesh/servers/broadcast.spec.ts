@@ -5,7 +5,7 @@ it.each([
   [false, ['a2', 'joining'], ['back', 'failing']],
   [true, ['a2', 'back', 'joining'], ['failing']],
 ])(
-  'with queriesAll %s, gets answers from %j and none from %j',
+  'broadcast with queriesAll %s gets responses from %j, and reports %j as unreachable',
   async (queriesAll, responding, unreachable) => {
     const servers = {
       view: () => ['a', 'a2', 'back', 'failing'].map((name) => ({ name })),

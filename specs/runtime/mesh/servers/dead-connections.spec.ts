@@ -21,15 +21,18 @@ it.each([
   ['sssssrsss', true],
   ['sssssdssss', false],
   ['sssssdsssss', true],
-])('after the rounds %s, has closed the connection: %s', async (rounds, isClosed) => {
-  let round;
-  const [direct, relayed] = [socketFrom('127.0.0.2'), socketFrom('127.0.0.3')];
-  const probe = async (host) => (round === 'r' || host !== '127.0.0.2' ? 'refused' : 'silent');
-  const connections = new DeadConnections(probe);
-  for (const socket of [direct, relayed]) connections.watch('b', socket);
-  for (round of rounds) {
-    if (round === 'd') direct.bytesRead++;
-    await connections.round();
-  }
-  expect([direct.destroyed, relayed.destroyed]).toEqual([isClosed, false]);
-});
+])(
+  'after the probe rounds %s, DeadConnections has closed the connection: %s',
+  async (rounds, isClosed) => {
+    let round;
+    const [direct, relayed] = [socketFrom('127.0.0.2'), socketFrom('127.0.0.3')];
+    const probe = async (host) => (round === 'r' || host !== '127.0.0.2' ? 'refused' : 'silent');
+    const connections = new DeadConnections(probe);
+    for (const socket of [direct, relayed]) connections.watch('b', socket);
+    for (round of rounds) {
+      if (round === 'd') direct.bytesRead++;
+      await connections.round();
+    }
+    expect([direct.destroyed, relayed.destroyed]).toEqual([isClosed, false]);
+  },
+);

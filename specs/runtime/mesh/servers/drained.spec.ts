@@ -9,7 +9,7 @@ it.each([
   [{ drained: ['a', 'b'] }, 'c'],
   [{ drained: ['a'], unreachable: ['b'] }, 'c'],
   [{ drained: ['a', 'b'], unreachable: ['c'] }, 'a'],
-])('with %j, puts a new volume on %s', async (servers, chosen) => {
+])('with %j, serverForVolume puts a new volume on server %s', async (servers, chosen) => {
   await using mesh = await volumeWorld(servers);
   expect(await serverForVolume(mesh)).toBe(chosen);
   expect(await outcomeOf(refuseDrained(mesh, 'a', 'hello'))).toBe(

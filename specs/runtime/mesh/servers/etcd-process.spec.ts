@@ -14,18 +14,18 @@ const START = { members: [], isNew: true };
 const found = (advertise?: string) =>
   foundMesh({ home: folder.path, name: 'a', advertise, agentsOf: () => ['a'] }, '127.0.0.1');
 
-describe('etcd of a machine', () => {
+describe("a server's etcd", () => {
   it.each([
     ['3.4.23', '--experimental-initial-corrupt-check=true'],
     ['3.5.26', '--experimental-initial-corrupt-check=true'],
     ['3.6.0', '--feature-gates=InitialCorruptCheck=true'],
     ['3.7.1', '--feature-gates=InitialCorruptCheck=true'],
-  ])('gets the flags that %s knows', async (version, flag) => {
+  ])('gets the flags that version %s supports', async (version, flag) => {
     const flags = argumentsOf(await found(), START, version);
     expect(flags.filter((one) => /experimental|feature-gates/.test(one))).toEqual([flag]);
   });
 
-  it('listens at its own address behind NAT, and tells the other', async () => {
+  it('listens on its local address behind NAT, and advertises the public address', async () => {
     const identity = await found('203.0.113.7');
     expect(argumentsOf(identity, START, '3.5.0')).toEqual(
       expect.arrayContaining([
@@ -79,7 +79,7 @@ async function supervised(script = 'exec sleep 600', beforeSpawn?) {
 }
 
 describe('a supervised etcd', () => {
-  it('is restarted after it exits, and does not found a second cluster', async () => {
+  it('is restarted after it exits, and does not bootstrap a second cluster', async () => {
     const { world, etcd, spawned, reaches, alive } = await supervised();
     await etcd.start(START);
     await reaches('running');
@@ -136,7 +136,7 @@ describe('a supervised etcd', () => {
     expect(await alive()).toEqual([false]);
   });
 
-  it('reports damaged data until it is set aside', async () => {
+  it('reports damaged data until the data is quarantined', async () => {
     const { world, etcd, reaches, file } = await supervised('echo "panic: bolt: bad page"; exit 2');
     mkdirSync(file('etcd/member/wal'), { recursive: true });
     writeFileSync(file('etcd/member/wal/0.wal'), '');

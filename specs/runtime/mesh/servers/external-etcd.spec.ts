@@ -19,8 +19,8 @@ const ask = (client: EtcdClient, path: string, body: object): Promise<void> =>
     });
   });
 
-describe('an etcd of the user', needs('etcd'), () => {
-  it('is used with a user and a password, also when its token has ended', async () => {
+describe('an external etcd', needs('etcd'), () => {
+  it('is accessed with a user name and password, even after the token has expired', async () => {
     using folder = scratch();
     await using etcd = await startEtcd(1, { 'bcrypt-cost': '4' });
     const { urls } = etcd;
@@ -53,7 +53,7 @@ describe('an etcd of the user', needs('etcd'), () => {
     await eventually(async () => expect((await client.read('/mesh/x')).records).toEqual([]));
   });
 
-  it('is called full when it is, at the start and later', async () => {
+  it('is reported as full after a NOSPACE alarm, at startup and later', async () => {
     await using etcd = await startEtcd(1);
     const fabric = await openEtcdFabric(etcd, '/mesh/m', 'a', { cpuMilli: 0, memoryMb: 0 });
     const alarm = { action: 'ACTIVATE', alarm: 'NOSPACE', memberID: '1' };

@@ -14,7 +14,7 @@ const APPS = {
   keeper: [{ type: 'worker' }, { dataOn: 'local' }],
 };
 
-it('takes from a machine without a majority the workers that others would start', async () => {
+it('fenceWorkers stops the workers of a server without a quorum if other servers would start them', async () => {
   await using world = inMemory();
   const { fabric } = world;
   await fabric.registerAgent({ node: 'a', cpuMilli: 0, memoryMb: 0 });
@@ -42,7 +42,7 @@ it('takes from a machine without a majority the workers that others would start'
 });
 
 it(
-  'watches and fences a worker while its next package is downloading',
+  'fenceWorkers watches and fences a worker while its next package is downloading',
   { tags: ['slow'] },
   async () => {
     await using world = inMemory();

@@ -3,7 +3,7 @@ import { serverError } from '../../../../runtime/mesh/servers/errors.ts';
 import { Heartbeats } from '../../../../runtime/mesh/servers/heartbeats.ts';
 import { until } from '../../../support/until.ts';
 
-it('knows who has heard a machine that it cannot reach, and that an earlier release is there', async () => {
+it('Heartbeats tracks which peer last saw an unreachable server, and counts an older release as up', async () => {
   const own = () => ({ hasMajority: true, freeBytes: 7, storeTrouble: null });
   const others = () => ['b', 'c', 'gone', 'old'];
   const b = new Heartbeats({ name: 'b', address: '', own, others, links: {} });

@@ -7,7 +7,7 @@ import { needs } from '../../../support/needs.ts';
 import { until } from '../../../support/until.ts';
 
 describe('JobClaims', needs('etcd'), () => {
-  it('gives each time to one machine, and none without etcd', async () => {
+  it('grants each scheduled time to one server, and none without etcd', async () => {
     await using etcd = await startEtcd(1);
     const claims = new JobClaims(new EtcdClient(etcd), '/mesh/m', { records: new Map() });
     /** A busy etcd may answer late, and the call may be repeated. */

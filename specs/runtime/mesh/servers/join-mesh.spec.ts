@@ -27,8 +27,8 @@ const serverAt = (home: string, name = 'alpha') => ({
   agentsOf: (server: string) => [server],
 });
 
-describe('a machine', () => {
-  it('has a certificate of its mesh, and finds itself again', async () => {
+describe('a server', () => {
+  it('gets a certificate from its mesh, and reads its stored identity back', async () => {
     const { settings, certificate, tls } = await foundMesh(serverAt(folder.path), '127.0.0.1');
     expect(serverNameIn(certificate, settings.mesh)).toBe('alpha');
     expect(serverNameIn(certificate, 'mesh-other')).toBeUndefined();
@@ -36,7 +36,7 @@ describe('a machine', () => {
     expect(ServerIdentity.read(folder.path)?.settings).toEqual(settings);
   });
 
-  it('refuses an address that is not its own, and a name that cannot be one', async () => {
+  it('refuses an address that is not its own, and an invalid name', async () => {
     await expectRefusal(foundMesh(serverAt(folder.path), '192.0.2.1'), 'MESH_ERR_MACHINE_ADDRESS');
     await expectRefusal(
       foundMesh(serverAt(folder.path, 'A b'), '127.0.0.1'),
@@ -45,7 +45,7 @@ describe('a machine', () => {
     expect(ServerIdentity.read(folder.path)).toBeUndefined();
   });
 
-  it('says why another machine refuses', async () => {
+  it('reports why another server refused a request', async () => {
     // The port is fixed, so each run has an address of its own.
     const address = `127.${100 + (process.pid >> 16)}.${(process.pid >> 8) & 255}.${process.pid & 255}`;
     const identity = await foundMesh(serverAt(folder.path), address);
@@ -65,7 +65,7 @@ describe('a machine', () => {
     });
   });
 
-  it('says which other machine does not answer', async () => {
+  it('fails with MESH_ERR_MACHINE_SILENT if another server is unreachable', async () => {
     const identity = await foundMesh(serverAt(folder.path), '127.0.0.1');
     const links = new ServerLinks(identity, () => '127.0.0.99');
     await expectRefusal(links.call('beta', '/instances'), 'MESH_ERR_MACHINE_SILENT');
@@ -73,13 +73,13 @@ describe('a machine', () => {
 });
 
 describe('an invitation', () => {
-  it('is read as it was made', async () => {
+  it('round-trips through its token', async () => {
     const { certificate } = await foundMesh(serverAt(folder.path), '127.0.0.1');
     const { token, ...invitation } = createInvitation(['10.0.0.1'], keyHashOf(certificate));
     expect(readInvitation(token)).toEqual(invitation);
   });
 
-  it('is presented to the next server only if one has left the quorum', async () => {
+  it('is presented to the next server only if the previous server has left the quorum', async () => {
     const { tls } = await foundMesh(serverAt(folder.path), '127.0.0.1');
     const [own, ...hosts] = [110, 120, 130, 140].map((first) =>
       [first + ((process.pid >> 16) % 10), (process.pid >> 8) & 255, process.pid & 255].reduce(
@@ -114,7 +114,7 @@ describe('an invitation', () => {
 });
 
 describe('openExternalEtcd', () => {
-  it('refuses an etcd that is too old, or that does not answer', async () => {
+  it('refuses an etcd that is too old or unreachable', async () => {
     const listener = createServer((_, response) => {
       response.end('{"etcdserver":"3.3.27","etcdcluster":"3.3.0"}');
     }).listen(0, '127.0.0.1');
@@ -138,7 +138,7 @@ describe('openExternalEtcd', () => {
 describe('findEtcd', () => {
   afterEach(() => vi.unstubAllEnvs());
 
-  it('says how to install what is missing', async () => {
+  it('explains how to install etcd if it is missing', async () => {
     vi.stubEnv('PATH', '/nowhere');
     await expect(findEtcd()).rejects.toMatchObject({
       code: 'MESH_ERR_MACHINE_STORE',

@@ -4,7 +4,7 @@ import { certifyServer } from '../../../../runtime/mesh/servers/ca.ts';
 import { foundMesh } from '../../../../runtime/mesh/servers/join-mesh.ts';
 import { scratch } from '../../../support/scratch.ts';
 
-describe('MachineIdentity', () => {
+describe('ServerIdentity', () => {
   it('parses its certificate once, and again after a renewal', async () => {
     using folder = scratch();
     const first = { home: folder.path, name: 'first', secrets: '', agentsOf: () => [] };

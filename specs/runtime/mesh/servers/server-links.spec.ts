@@ -133,7 +133,7 @@ describe('a connection to a service on another server', () => {
     ['is gone', 'gone', 'c'],
     ['no longer holds its port', 'crashed', 'c'],
     ['is gone, behind a broken link', 'gone', 'b'],
-  ])('goes to the next instance if the first one %s', async (_, instance, agent) => {
+  ])('fails over to the next instance if the first instance %s', async (_, instance, agent) => {
     await using stack = new AsyncDisposableStack();
     const { links } = await threeServers(stack);
     await until(() => links.relayOf('b') === 'c');
@@ -153,9 +153,14 @@ describe('a connection to a service on another server', () => {
 describe('DeadConnections', () => {
   it.each([
     ['closes the connection of a quiet server that is unreachable', 'silent', false, true],
-    ['keeps it if the server is reachable', 'open', false, false],
-    ['keeps it if only the mesh is not running there', 'refused', false, false],
-    ['keeps it if data arrives although the server is unreachable', 'silent', true, false],
+    ['keeps the connection if the server is reachable', 'open', false, false],
+    ['keeps the connection if the server is up but its mesh is not', 'refused', false, false],
+    [
+      'keeps the connection if data arrives although the server is unreachable',
+      'silent',
+      true,
+      false,
+    ],
   ])('%s', async (_, reach, isSending, isClosed) => {
     await using stack = new AsyncDisposableStack();
     const socket = connect((await echoServer(stack)).port, '127.0.0.1');

@@ -26,37 +26,37 @@ function problemsWith(...changes: object[]): string[] {
 
 describe('serverProblems', () => {
   it.each([
-    ['nothing of machines that are well', [{}, { clockOffsetMs: 900 }], []],
+    ['nothing for healthy servers', [{}, { clockOffsetMs: 900 }], []],
     [
-      'who heard a silent one last, and nothing of how it was then',
+      'which peer last saw an unreachable server, without its stale state',
       [{}, { ...UNREACHABLE, heardAt: '2027-03-01T09:14:07.123Z', heardBy: 'c', freeBytes: 0 }],
       ['b is unreachable. It was last seen by c at 2027-03-01T09:14:07Z.'],
     ],
     [
-      'that a machine is alone',
+      'an isolated server',
       [{ hasMajority: false }, UNREACHABLE, UNREACHABLE],
       ['a is isolated', 'b has not been seen', 'c has not been seen'],
     ],
-    ['that one answers without a majority', [{}, { hasMajority: false }], ['b is reachable, but']],
+    ['a reachable server without a quorum', [{}, { hasMajority: false }], ['b is reachable, but']],
     ['which disks are full', [{ freeBytes: 0 }, { freeBytes: 2 ** 26 }], ['a is full', '64 MiB']],
     [
-      'whose etcd has lost its data',
+      'a server that has lost its etcd data',
       [{}, {}, { storeTrouble: 'lost' }],
       ['c has lost its etcd data'],
     ],
     ['which link is broken', [{}, { brokenLinks: [{ to: 'a', via: 'c' }] }], ['through c']],
     [
-      'nothing of the link to a server that is down',
+      'no broken link to a server that is down',
       [{ brokenLinks: [{ to: 'b', via: null }] }, UNREACHABLE],
       ['b has not been seen'],
     ],
-    ['whose clock is off', [{}, { clockOffsetMs: HOUR_MS }], ['b is 60 minutes ahead']],
+    ['a server with clock skew', [{}, { clockOffsetMs: HOUR_MS }], ['b is 60 minutes ahead']],
     [
-      'that it is its own clock where the others agree',
+      'its own clock as wrong if the other clocks agree',
       [{}, { clockOffsetMs: HOUR_MS }, { clockOffsetMs: HOUR_MS + 300 }],
       ['a is 60 minutes behind'],
     ],
-  ])('says %s', (_, changes, problems) => {
+  ])('reports %s', (_, changes, problems) => {
     expect(problemsWith(...changes)).toEqual(
       problems.map((problem) => expect.stringContaining(problem)),
     );

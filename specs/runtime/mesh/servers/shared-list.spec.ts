@@ -9,24 +9,24 @@ const cem = user('cem');
 
 describe('mergeLists', () => {
   it.each([
-    ['somebody added here', [alice], [alice, bob], [alice], [alice, bob]],
-    ['somebody added there', [alice], [alice], [alice, bob], [alice, bob]],
-    ['one on each side', [], [alice], [bob], [bob, alice]],
-    ['removed here, added there', [alice], [], [alice, bob], [bob]],
-    ['removed there, added here', [alice], [alice, cem], [], [cem]],
-    ['changed here', [alice], [user('alice', 'shop')], [alice], [user('alice', 'shop')]],
-    ['changed there', [alice], [alice], [user('alice', 'shop')], [user('alice', 'shop')]],
-    ['changed here, removed there', [alice], [user('alice', 'shop')], [], []],
-    ['removed here, changed there', [alice], [], [user('alice', 'shop')], []],
+    ['a user added locally', [alice], [alice, bob], [alice], [alice, bob]],
+    ['a user added remotely', [alice], [alice], [alice, bob], [alice, bob]],
+    ['a user added on each side', [], [alice], [bob], [bob, alice]],
+    ['one user removed locally, another added remotely', [alice], [], [alice, bob], [bob]],
+    ['one user removed remotely, another added locally', [alice], [alice, cem], [], [cem]],
+    ['a user changed locally', [alice], [user('alice', 'shop')], [alice], [user('alice', 'shop')]],
+    ['a user changed remotely', [alice], [alice], [user('alice', 'shop')], [user('alice', 'shop')]],
+    ['a user changed locally and removed remotely', [alice], [user('alice', 'shop')], [], []],
+    ['a user removed locally and changed remotely', [alice], [], [user('alice', 'shop')], []],
     [
-      'removed and added again there',
+      'a user removed and added again remotely',
       [alice],
       [alice],
       [user('alice', 'site', '2')],
       [user('alice', 'site', '2')],
     ],
-    ['two of one name', [], [user('alice', 'shop', '2')], [alice], [alice]],
-  ])('%s', (_, base, own, theirs, merged) => {
+    ['two users with the same name', [], [user('alice', 'shop', '2')], [alice], [alice]],
+  ])('merges: %s', (_, base, own, theirs, merged) => {
     expect(mergeLists({ base, own, theirs }, USER_IDENTITY)).toEqual(merged);
   });
 });

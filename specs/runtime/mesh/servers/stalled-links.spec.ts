@@ -42,7 +42,7 @@ it.each([
   ['a server that restarts', [CLOSES, WORKS], ['suspect', 'cleared']],
   ['a link that closes every connection', [CLOSES, CLOSES], ['suspect', 'stalled']],
   ['a stalled link whose server becomes busy', [HANGS, DOWN], ['stalled', 'stalled']],
-])('judges %s', async (_, rounds, expected) => {
+])('the stalled-link check classifies %s', async (_, rounds, expected) => {
   const { signals, test } = suspectLink();
   const found = [];
   for (const routes of rounds) found.push(await test(routes));
@@ -50,7 +50,7 @@ it.each([
   expect(signals.filter(({ aborted }) => !aborted)).toEqual([]);
 });
 
-it('discards the running test of a link that it forgets', async () => {
+it('forgetting a suspect link aborts its running test', async () => {
   const { links, signals, test } = suspectLink();
   const found = test(HANGS);
   links.forget('b');
@@ -58,7 +58,7 @@ it('discards the running test of a link that it forgets', async () => {
   expect(signals.map(({ aborted }) => aborted)).toEqual([true]);
 });
 
-it('keeps a new suspicion when the test of an earlier one ends', async () => {
+it('a link that is suspected again stays suspect when an earlier test finishes', async () => {
   const { links, test } = suspectLink();
   const found = test(WORKS);
   links.forget('b');

@@ -5,7 +5,7 @@ import { expect, it } from 'vitest';
 import { feedWatchdog } from '../../../../runtime/mesh/servers/watchdog.ts';
 import { scratch } from '../../../support/scratch.ts';
 
-it('kills the processes that it was told of last, when nobody feeds it', async () => {
+it('the watchdog kills the most recently registered processes if it is not fed in time', async () => {
   using folder = scratch();
   const [first, last] = [1, 2].map(() => spawn('sleep', ['infinity'], { detached: true }));
   feedWatchdog(folder.file('pipe'), [first.pid], 3_600_000);

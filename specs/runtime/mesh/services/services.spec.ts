@@ -46,7 +46,7 @@ describe('Services during a handover', () => {
     await once(connect(world.port, '127.0.0.1').end(), 'connect');
   });
 
-  it("gives up on a package before the edge's own start times out", async () => {
+  it("stops waiting for a package before the edge's own start times out", async () => {
     await using world = await takeOver();
     let isOpen = false;
     void world.opened.then(() => (isOpen = true));

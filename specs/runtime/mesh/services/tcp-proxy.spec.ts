@@ -56,14 +56,14 @@ describe('draining a TCP connection', () => {
     expect(await one.isOpenAfter(100)).toBe(false);
   });
 
-  it('closes it at the deadline if no response arrives', async () => {
+  it('closes the connection at the deadline if no response arrives', async () => {
     using one = await connectedTo(createServer());
     await send(one.client, one.served);
     one.drain();
     expect(await one.isOpenAfter(DEADLINE_MS)).toBe(false);
   });
 
-  it('leaves it open if it leads to another instance', async () => {
+  it('leaves a connection to another instance open', async () => {
     using one = await connectedTo(createServer());
     for (const instance of ['db', 'db-10']) one.drain(instance);
     expect(await one.isOpenAfter(DEADLINE_MS)).toBe(true);
@@ -93,7 +93,7 @@ describe.each(['TLSv1.2', 'TLSv1.3'])('draining a %s connection', (maxVersion) =
     expect(isOpen).toBe(true);
   });
 
-  it('does not take the end of the handshake for the first response', async () => {
+  it('does not mistake the end of the handshake for the first response', async () => {
     const app = await tlsApp({ maxVersion });
     using one = await connectedTo(app);
     const client = connectTls({ socket: one.client, rejectUnauthorized: false });

@@ -26,7 +26,7 @@ describe('serveAdmin', () => {
     await admin.close();
   });
 
-  it('refuses a Host that leads here and is not allowed', async () => {
+  it('refuses a Host header that is not on the allowlist', async () => {
     const source = { metrics: async () => 'm 1\n', notReady: async () => null };
     const admin = await serveAdmin(source, 0, ['mesh.example']);
     const statusFor = async (host: string) => {
@@ -40,7 +40,7 @@ describe('serveAdmin', () => {
     await admin.close();
   });
 
-  it('answers 500 where the mesh cannot be asked', async () => {
+  it('responds with 500 if the mesh cannot be queried', async () => {
     const broken = () => Promise.reject(new Error('closed'));
     const admin = await serveAdmin({ metrics: broken, notReady: broken }, 0);
     expect(await get(`${admin.url}/metrics`)).toEqual([500, 'Error: closed\n']);

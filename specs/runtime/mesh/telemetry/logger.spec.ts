@@ -13,7 +13,7 @@ function written(level?: LogLevel) {
 }
 
 describe('createLogger', () => {
-  it('writes one JSON object a line, with a level and a time', () => {
+  it('writes one JSON object per line, with a level and a time', () => {
     const { logger, lines } = written();
     logger.line({ level: 'info', message: 'The edge listens.', details: { port: 8080 } });
     expect(lines).toMatchObject([
@@ -33,7 +33,7 @@ describe('createLogger', () => {
     });
   });
 
-  it('writes an error with its code, and where it was thrown', () => {
+  it('writes an error with its code and stack trace', () => {
     const { logger, lines } = written();
     logger.defect(controlError('MESH_ERR_CONTROL_INTERNAL', 'It broke.'));
     logger.line({ level: 'error', message: 'Odd.', details: new Error('plain') });
@@ -44,14 +44,14 @@ describe('createLogger', () => {
     expect(JSON.stringify(lines[0])).toContain('logger.spec.ts');
   });
 
-  it('leaves out what is below its level', () => {
+  it('omits entries below its level', () => {
     const { logger, lines } = written('warn');
     logger.line({ level: 'info', message: 'Quiet.' });
     logger.line({ level: 'warn', message: 'Loud.' });
     expect(lines.map(({ message }) => message)).toEqual(['Loud.']);
   });
 
-  it('writes of reports what a tree does not log by itself', () => {
+  it('logs only the reports that the tree does not log itself', () => {
     const { logger, lines } = written('debug');
     const at = { atMs: 0, path: 'mesh/edge', incarnation: 1 };
     const cause = { code: 'X', message: 'x', hint: '' };

@@ -37,7 +37,7 @@ const linesOf = (text: string, name: string): string[] =>
   text.split('\n').filter((line) => line.startsWith(name));
 
 describe('createMetrics', () => {
-  it('has the names that the manual lists, and that its alerts use', async () => {
+  it('exposes exactly the metrics that the manual lists, including those in its alert rules', async () => {
     const mesh = createFakeMesh();
     const tree = await mesh.describe();
     const nothing = async () => [];
@@ -72,7 +72,7 @@ describe('createMetrics', () => {
       expect(text).toContain(`# TYPE ${name} `);
   });
 
-  it('says what runs', async () => {
+  it('reports the build, the actors and the running instances', async () => {
     const text = await (await metricsOf(0)).text();
     expect(linesOf(text, 'mesh_build_info')).toEqual([
       `mesh_build_info{version="0.1.0",node="${process.version}"} 1`,
@@ -86,7 +86,7 @@ describe('createMetrics', () => {
     ]);
   });
 
-  it('says which certificates there are, and when the first of an app ends', async () => {
+  it('reports certificates by state, and the earliest expiry for each app', async () => {
     const text = await (await metricsOf(0)).text();
     expect(linesOf(text, 'mesh_certificate')).toEqual([
       'mesh_certificates{app="@edge",state="valid"} 1',
@@ -95,7 +95,7 @@ describe('createMetrics', () => {
     ]);
   });
 
-  it('says what the edge counted, with cumulative buckets in seconds', async () => {
+  it("reports the edge's counters, with cumulative buckets in seconds", async () => {
     const metrics = await metricsOf(0);
     await metrics.text();
     const text = await metrics.text();
@@ -111,7 +111,7 @@ describe('createMetrics', () => {
     ]);
   });
 
-  it('counts restarts by machine, never by path', async () => {
+  it('counts restarts by state machine, never by actor path', async () => {
     const metrics = await metricsOf(0);
     const at = { atMs: 0, incarnation: 2, restarts: 1 };
     metrics.report({ ...at, type: 'restart', path: 'mesh/agents/node-1/hello' });
@@ -122,7 +122,7 @@ describe('createMetrics', () => {
     ]);
   });
 
-  it('observes each deployment once, and none of an earlier mesh', async () => {
+  it('observes each deployment once, and ignores deployments from before the mesh started', async () => {
     const count = async (startedAtMs: number) => {
       const metrics = await metricsOf(startedAtMs);
       await metrics.text();
@@ -152,13 +152,13 @@ describe('machineOf', () => {
     ['mesh/gossip/inbox', 'worker', 'inbox'],
     ['mesh/gossip/sync', 'worker', 'sync'],
     ['mesh/mine', 'worker', 'other'],
-  ] as const)('knows %s', (path, kind, machine) => {
+  ] as const)('maps %s to its state machine', (path, kind, machine) => {
     expect(machineOf(path, kind)).toBe(machine);
   });
 });
 
 describe('the metrics of a mesh', () => {
-  it('reads the tree of a real mesh, with a machine for every actor', async () => {
+  it('label every actor of a real mesh with its state machine', async () => {
     using dir = scratch();
     const mesh = await startMesh({ home: dir.path, port: 0, nodes: 2 });
     const text = await mesh.metrics().finally(() => mesh.stop());

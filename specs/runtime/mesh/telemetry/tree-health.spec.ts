@@ -25,11 +25,11 @@ it.each([
   [{ crashesAgoS: [3_600, 100, 59] }, undefined],
   [{ crashesAgoS: [2, 1] }, undefined],
   [{ crashesAgoS: [3, 2, 1], path: 'a/b' }, undefined],
-])('decides whether %j is a crash loop', (history, isCrashLooping) => {
+])('tree health decides whether %j is a crash loop', (history, isCrashLooping) => {
   expect(healthOf(history).isCrashLooping).toBe(isCrashLooping);
 });
 
-it('shows the later of a crash and a failed run', () => {
+it('tree health shows the later of a crash and a failed run as lastError', () => {
   const [earlier, later] = [{ atMs: 1 }, { atMs: 2 }];
   expect(healthOf({ lastError: earlier, failure: later }).lastError).toBe(later);
   expect(healthOf({ lastError: later, failure: earlier }).lastError).toBe(later);

@@ -28,7 +28,7 @@ function open(options = {}) {
 }
 
 describe('Tallies', () => {
-  it('adds up what an app did in each period, also after it was opened again', () => {
+  it("sums an app's usage for each period, even after the database is reopened", () => {
     {
       using before = open();
       before.note(2 * HOUR_MS, { requests: 1 });
@@ -41,7 +41,7 @@ describe('Tallies', () => {
     expect(tallies.read('shop', [NOW_MS - 1], NOW_MS)[0].visitors).toEqual([7, 2 ** 32 - 1]);
   });
 
-  it('joins to hours what is two days old, and loses nothing by it', () => {
+  it('merges data that is two days old into hourly rows without loss', () => {
     using tallies = open();
     const agoMs = [
       3 * DAY_MS,
@@ -62,14 +62,14 @@ describe('Tallies', () => {
     expect(tallies.requests(...starts)).toEqual([2, 0, 1, 0, 1]);
   });
 
-  it('keeps five weeks', () => {
+  it('retains five weeks of data', () => {
     using tallies = open();
     for (const days of [36, 34]) tallies.note(days * DAY_MS, { requests: days });
     tallies.prune(NOW_MS);
     expect(tallies.requests(40 * DAY_MS)).toEqual([34]);
   });
 
-  it('gives up the oldest days where the file is too large', () => {
+  it('drops the oldest days if the file is too large', () => {
     using tallies = open({ bytesMax: 64 * 1024 });
     const visitors = Array.from({ length: 1_024 }, (_, at) => at);
     for (let days = 30; days > 0; days--) tallies.note(days * DAY_MS, { requests: 1, visitors });
@@ -77,7 +77,7 @@ describe('Tallies', () => {
     expect(tallies.requests(35 * DAY_MS, 16 * DAY_MS, 5 * DAY_MS)).toMatchObject({ 0: 0, 2: 5 });
   });
 
-  it('forgets an app, or what it did before it was made anew', () => {
+  it('deletes all data of an app, or only the data from before it was recreated', () => {
     using tallies = open();
     for (const hours of [3, 1]) tallies.note(hours * HOUR_MS, { requests: hours });
     tallies.forget('shop', NOW_MS - HOUR_MS + 1);
@@ -86,7 +86,7 @@ describe('Tallies', () => {
     expect(tallies.apps()).toEqual([]);
   });
 
-  it('begins anew beside a damaged file, and says so', () => {
+  it('starts a new database if the file is damaged, and warns about it', () => {
     writeFileSync(join(dir.path, 'usage.sqlite'), 'no database'.repeat(1_000));
     const warnings = [];
     using tallies = open({ onCorrupt: ({ message }) => warnings.push(message) });

@@ -43,18 +43,18 @@ describe('visitsIn', () => {
     [{ uri: '/.well-known/acme-challenge/a1' }, 0, 0],
     [{ uri: '/wp-login.php', status: 404 }, 0, 0],
     [{ uri: '/","status":200}', status: 500 }, 0, 0],
-  ])('finds in %j %i pages and %i visitors', (request, pages, visitors) => {
+  ])('counts the request %j as %i page views and %i visitors', (request, pages, visitors) => {
     expect(visitsIn(line(request))).toMatchObject({ pages, visitors: { length: visitors } });
   });
 
-  it('tells apart programs at one address, also by what follows a quote', () => {
+  it('distinguishes user agents at one address, even if they differ only after a quote', () => {
     const agents = ['a"1', 'a"2', 'a"1', undefined];
     expect(visitorsOf(visitsIn(agents.map((agent) => line({ agent })).join('')))).toBe(3);
   });
 });
 
 describe('sumOf', () => {
-  it('counts once who came at two times', () => {
+  it('counts a visitor of two periods once', () => {
     expect(visitorsOf(crowd(0, 600), crowd(300, 600))).toBe(900);
   });
 
@@ -64,7 +64,7 @@ describe('sumOf', () => {
     expect(Math.abs(visitorsOf(sum) / 30_000 - 1)).toBeLessThan(0.1);
   });
 
-  it('takes the mean of two times, and the sum of two machines', () => {
+  it('averages CPU and memory across periods, and adds them across servers', () => {
     const one = sumOf([{ measuredMs: 10_000, cpuMs: 5_000, memoryByteSeconds: 1_000 }]);
     expect(periodOf(0, sumOf([one, one]))).toMatchObject({ cpuPercent: 50, memoryBytes: 100 });
     expect(periodOf(0, combine(one, one))).toMatchObject({
@@ -75,7 +75,7 @@ describe('sumOf', () => {
 });
 
 describe('trafficSince', () => {
-  it('gives what is new, and all of counters that have begun anew', () => {
+  it('returns the increase of the counters, or their full values after a reset', () => {
     const counters = new AppCounters();
     counters.recordResponse(200, 1);
     const first = counters.snapshot();

@@ -103,19 +103,19 @@ describe('planSetup', () => {
 
   it.each([
     [
-      'a newer release here',
+      'an upgrade to a newer release',
       SET_UP,
       { version: '1.3.0' },
       { platform: 'linux-x64', service: 'renew' },
     ],
     [
-      'a release that was sent before',
+      'a release that is already uploaded',
       { ...SET_UP, releases: [RELEASE, 'mycelium-mesh-1.3.0-00000000'] },
       { version: '1.3.0' },
       { platform: null, switchTo: 'mycelium-mesh-1.3.0-00000000' },
     ],
     [
-      'one that was interrupted',
+      'an interrupted setup',
       { ...SET_UP, isPending: true },
       {},
       { platform: null, service: 'renew' },
@@ -127,19 +127,19 @@ describe('planSetup', () => {
       { service: 'install' },
     ],
     [
-      'another setting',
+      'a changed setting',
       SET_UP,
       { values: { hsts_seconds: 60 } },
       { platform: null, service: 'renew', settings: 'listen = [ ":80" ]\nhsts_seconds = 60\n' },
     ],
     [
-      'the same release once more',
+      'a reinstall of the same release',
       SET_UP,
       { isReplaced: true },
       { platform: 'linux-x64', service: 'renew' },
     ],
     [
-      'a user whom sudo asks',
+      'a user who needs a sudo password',
       { ...SET_UP, user: 'ada', root: 'password' },
       { canPrompt: true },
       { rule: true, service: null },

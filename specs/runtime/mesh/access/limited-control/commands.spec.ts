@@ -9,7 +9,7 @@ import { createFakeMesh } from '../../../../support/control/fake-mesh.ts';
 import { mesh } from '../../../../support/mesh/command.ts';
 import { scratch } from '../../../../support/scratch.ts';
 
-describe('a command of a person', () => {
+describe('a limited user', () => {
   it.each([
     'status',
     'status hello',
@@ -24,7 +24,7 @@ describe('a command of a person', () => {
     'env ls hello',
     'env set hello A=B --detach',
     'job ls hello',
-  ])('mesh %s', async (line) => {
+  ])('may run `mesh %s`', async (line) => {
     using folder = scratch();
     const server = await serveControl(createFakeMesh(), { home: folder.file('.mesh') });
     await using _ = { [Symbol.asyncDispose]: () => server.close() };

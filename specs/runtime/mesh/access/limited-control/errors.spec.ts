@@ -10,11 +10,14 @@ it.each([
   ['MESH_ERR_FABRIC_NAME_MISMATCH', 'name', 'blog', true],
   ['MESH_ERR_FABRIC_NAME_MISMATCH', 'name', 'blog-2', false],
   ['MESH_ERR_FABRIC_INVALID', 'name', 'blog-2', true],
-])('decides whether %s may show the %s %s', async (code, field, value, isShown) => {
-  const error = new TerminalError(code, `It is ${value}.`, {
-    details: { app: 'site', [field]: value },
-  });
-  const control = limitedControl({ history: () => Promise.reject(error) }, ALICE);
-  const seen = await control.history('site').catch((thrown) => thrown);
-  expect([seen.code, JSON.stringify(seen).includes(value)]).toEqual([code, isShown]);
-});
+])(
+  'limitedControl decides whether the error %s may reveal its field %s = %s',
+  async (code, field, value, isShown) => {
+    const error = new TerminalError(code, `It is ${value}.`, {
+      details: { app: 'site', [field]: value },
+    });
+    const control = limitedControl({ history: () => Promise.reject(error) }, ALICE);
+    const seen = await control.history('site').catch((thrown) => thrown);
+    expect([seen.code, JSON.stringify(seen).includes(value)]).toEqual([code, isShown]);
+  },
+);

@@ -45,7 +45,7 @@ const attempt = async (act) => act();
 describe('limitedControl', () => {
   const control = limitedControl(meshWithTwoApps(), ALICE);
 
-  it('lists the apps of that person alone', async () => {
+  it("lists only the user's apps", async () => {
     const [row] = await control.ps();
     expect(row).toMatchObject({ app: 'site' });
     expect(await control.ps()).toHaveLength(1);
@@ -59,7 +59,7 @@ describe('limitedControl', () => {
     expect(results[0].answer.instances).toEqual({ 'site-1': 1 });
   });
 
-  it('gives log lines of those apps alone', async () => {
+  it("returns log lines only for the user's apps", async () => {
     const linesOf = async (request) =>
       (await Array.fromAsync(control.logs(request))).flatMap(({ lines }) => lines);
     expect(await linesOf({ isAccess: true, lines: 1 })).toEqual([{ instance: 'site' }]);
@@ -67,7 +67,7 @@ describe('limitedControl', () => {
     await expect(linesOf({ app: 'shop', lines: 1 })).rejects.toEqual(REFUSED);
   });
 
-  it('passes on what is about his apps, with all arguments', async () => {
+  it("forwards operations on the user's apps with all arguments, and refuses the others", async () => {
     expect(await control.status('site')).toMatchObject({ app: 'site' });
     expect(await control.scale({ app: 'site', min: 1 })).toEqual([
       'scale',
@@ -78,7 +78,7 @@ describe('limitedControl', () => {
     await expect(attempt(() => control.scale({ app: 'shop', min: 1 }))).rejects.toEqual(REFUSED);
   });
 
-  it('says who it was, whatever the person calls himself', async () => {
+  it('records the authenticated user as the origin, whatever name the client sends', async () => {
     const [output, known] = ['bob', 'alice'].map((by) => ({ by, commit: '3f2a' }));
     expect(await control.restart('site', output)).toEqual(['restart', 'site', known]);
     expect(await control.rollback('site', 3, true, output)).toEqual([
@@ -101,12 +101,12 @@ describe('limitedControl', () => {
     await expect(limited.pageLink({})).rejects.toThrow('replaced');
   });
 
-  it('lets nobody log in to the page as somebody else', async () => {
+  it('does not let a user log in to the dashboard as another user', async () => {
     expect(await control.pageLink({ person: 'bob' })).toEqual(['pageLink', { person: 'alice' }]);
     expect(await control.pageLogOut({})).toEqual(['pageLogOut', { person: 'alice' }]);
   });
 
-  it('deploys to hosts that the app has, or that the person may give it', async () => {
+  it('deploys only to hosts that the app already has or that the user was granted', async () => {
     const run = (user, more) =>
       attempt(() => limitedControl(meshWithTwoApps(), user).run({ app: 'site', ...more }));
     const shop = { host: 'shop.example.com', path: '/' };

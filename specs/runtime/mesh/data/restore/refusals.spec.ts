@@ -29,7 +29,7 @@ it.each([
   [SPARSE_FORMAT + 1, FORMATS.fabric, REFUSED],
   [SPARSE_FORMAT, FORMATS.fabric + 1, REFUSED],
 ])(
-  'decides on a backup of format %i with a database of version %i',
+  'findBackup checks whether backup format %i with database version %i is supported',
   async (format, fabric, outcome) => {
     const backup = {
       short_id: 'a',
@@ -45,20 +45,23 @@ it.each([
   ['logs', 'resolved'],
   ['data/shop', REFUSED],
   ['machine', REFUSED],
-])('decides on a restore if %s appears during the download', async (path, outcome) => {
-  const [home, saved] = [folder.file('home'), folder.file('saved')];
-  for (const one of [home, `${saved}/state`, `${saved}/data/db`])
-    mkdirSync(one, { recursive: true, mode: 0o700 });
-  await inMemory({ path: `${saved}/state/fabric.sqlite` }).fabric.close();
-  const settings = { target: 'a', schedule: null, timeZone: 'UTC', sealed: '' };
-  await writeBackupSettings(`${saved}/state`, { ...settings, lastGood: null, failure: null });
-  restic(`cp -aT ${saved} ${home}/data/.restoring; mkdir ${home}/${path}`);
-  const backup = { id: 'a', at: '2026-01-01T00:00:00Z' };
-  expect(await outcomeOf(restoreMesh({ home, access: accessOf(), backup }))).toBe(outcome);
-  expect(existsSync(`${home}/data/db`)).toBe(outcome === 'resolved');
-});
+])(
+  'restoreMesh checks whether it may continue if %s appears during the download',
+  async (path, outcome) => {
+    const [home, saved] = [folder.file('home'), folder.file('saved')];
+    for (const one of [home, `${saved}/state`, `${saved}/data/db`])
+      mkdirSync(one, { recursive: true, mode: 0o700 });
+    await inMemory({ path: `${saved}/state/fabric.sqlite` }).fabric.close();
+    const settings = { target: 'a', schedule: null, timeZone: 'UTC', sealed: '' };
+    await writeBackupSettings(`${saved}/state`, { ...settings, lastGood: null, failure: null });
+    restic(`cp -aT ${saved} ${home}/data/.restoring; mkdir ${home}/${path}`);
+    const backup = { id: 'a', at: '2026-01-01T00:00:00Z' };
+    expect(await outcomeOf(restoreMesh({ home, access: accessOf(), backup }))).toBe(outcome);
+    expect(existsSync(`${home}/data/db`)).toBe(outcome === 'resolved');
+  },
+);
 
-it("does not restore an app's data from the backup of another mesh", async () => {
+it('withAppData refuses the backup of another mesh', async () => {
   const source = { home: folder.file('.'), access: accessOf(), backup: { id: 'a', mesh: 'other' } };
   expect(await outcomeOf(withAppData(source, 'db', async () => {}))).toBe(REFUSED);
 });

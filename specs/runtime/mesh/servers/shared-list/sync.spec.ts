@@ -41,7 +41,7 @@ function twoServers(older = []) {
 
 describe('SharedList', () => {
   it.each([[[]], [['a']]])(
-    'brings a demotion and a removal to the other server, across restarts (older: %j)',
+    'replicates a demotion and a removal across restarts (servers on an older release: %j)',
     async (older) => {
       const { lists, sync, publish } = twoServers(older);
       for (const [from, to, list] of [
@@ -91,7 +91,7 @@ describe('SharedList', () => {
   });
 });
 
-it('publishes no copy whose parts another server has removed in the meantime', async () => {
+it('ListCopy does not publish a copy whose parts another server has removed meanwhile', async () => {
   const etcd = etcdKey();
   const secrets = createSecrets(folder.file('key'));
   const other = new ListCopy(etcd, '/copies/', secrets);
