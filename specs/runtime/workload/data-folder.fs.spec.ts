@@ -31,21 +31,21 @@ function putOldData({ data }: { readonly data: string }): void {
 const notesOf = ({ data }: { readonly data: string }): string =>
   readFileSync(join(data, 'shop/notes'), 'utf8');
 
-describe('the folder for data of apps', () => {
-  it('lies beside the folders of instances', () => {
+describe('the app data directory', () => {
+  it('is created next to the instance directories', () => {
     using paths = folders();
     ensureDataFolder(paths);
     expect(dirname(realpathSync(paths.data))).toBe(paths.instances);
   });
 
-  it('is not made anew when it is gone', () => {
+  it('is not recreated if it has disappeared', () => {
     using paths = folders();
     ensureDataFolder(paths);
     rmSync(realpathSync(paths.data), { recursive: true });
     expect(() => ensureDataFolder(paths)).toThrow(errorWith('MESH_ERR_DATA_MISSING', '@data-'));
   });
 
-  it('takes what an earlier release put into the state folder', () => {
+  it('receives the data that an earlier release stored in the state directory', () => {
     using paths = folders();
     putOldData(paths);
     ensureDataFolder(paths);
@@ -57,20 +57,23 @@ describe('the folder for data of apps', () => {
     expect(notesOf(paths)).toBe('kept');
   });
 
-  it.each(['before', 'after'])('completes a move that ended %s the data was renamed', (when) => {
-    using paths = folders();
-    putOldData(paths);
-    const target = join(paths.instances, '@data-1');
-    mkdirSync(paths.instances, { recursive: true });
-    symlinkSync(target, `${paths.data}.next`);
-    if (when === 'after') renameSync(paths.data, target);
-    moveDataOutside(paths);
-    expect(realpathSync(paths.data)).toBe(target);
-    expect(notesOf(paths)).toBe('kept');
-    expect(existsSync(`${paths.data}.next`)).toBe(false);
-  });
+  it.each(['before', 'after'])(
+    'completes a move that was interrupted %s the data was renamed',
+    (when) => {
+      using paths = folders();
+      putOldData(paths);
+      const target = join(paths.instances, '@data-1');
+      mkdirSync(paths.instances, { recursive: true });
+      symlinkSync(target, `${paths.data}.next`);
+      if (when === 'after') renameSync(paths.data, target);
+      moveDataOutside(paths);
+      expect(realpathSync(paths.data)).toBe(target);
+      expect(notesOf(paths)).toBe('kept');
+      expect(existsSync(`${paths.data}.next`)).toBe(false);
+    },
+  );
 
-  it('stays in the state folder where the other place is temporary', () => {
+  it('stays in the state directory if the new location is temporary', () => {
     using paths = folders();
     using temporary = scratch();
     putOldData(paths);

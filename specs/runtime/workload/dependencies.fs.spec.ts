@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { readDependencies, recordDependencies } from '../../../runtime/workload/dependencies.fs.ts';
 import { scratch } from '../../support/scratch.ts';
 
-it("adds, replaces and removes an app's dependencies, and keeps those of other apps", async () => {
+it("recordDependencies adds, replaces and removes one app's dependencies without affecting others", async () => {
   using home = scratch();
   await recordDependencies(home.path, new Map([['web-2', ['db']]]));
   for (const after of [['db'], ['cache'], []]) {

@@ -59,21 +59,24 @@ describe('the values that an earlier release stored', () => {
     ['0.2.0 (495ea170)', TEXT, TEXT],
     [undefined, TEXT, TEXT],
     ['0.3.0 (0f76b489)', BY_030, '$MESH_SERVICE_DB db:1 $${MESH_SERVICE_DB} {db:1}'],
-  ])('keep the meaning of %s until they are replaced', async (release, value, file) => {
-    const { upgradeFrom, valuesOf, set, seal } = await state();
-    await upgradeFrom(release);
-    await set({ V: TEXT, OTHER: TEXT });
-    await set({ V: TEXT }, {}, 'hello-2');
-    await upgradeFrom('0.4.0');
-    expect(await valuesOf()).toMatchObject({ V: value, S: value, F: file, OTHER: TODAY });
-    expect(await valuesOf('hello-2')).toMatchObject({ V: TODAY });
+  ])(
+    'keep the meaning that they had in %s until they are replaced',
+    async (release, value, file) => {
+      const { upgradeFrom, valuesOf, set, seal } = await state();
+      await upgradeFrom(release);
+      await set({ V: TEXT, OTHER: TEXT });
+      await set({ V: TEXT }, {}, 'hello-2');
+      await upgradeFrom('0.4.0');
+      expect(await valuesOf()).toMatchObject({ V: value, S: value, F: file, OTHER: TODAY });
+      expect(await valuesOf('hello-2')).toMatchObject({ V: TODAY });
 
-    await set({ V: `${TEXT}.` }, await seal());
-    const F = '$MESH_SERVICE_DB db:1 $${MESH_SERVICE_DB} {address:db}';
-    expect(await valuesOf()).toMatchObject({ V: `${TODAY}.`, S: TODAY, F });
-  });
+      await set({ V: `${TEXT}.` }, await seal());
+      const F = '$MESH_SERVICE_DB db:1 $${MESH_SERVICE_DB} {address:db}';
+      expect(await valuesOf()).toMatchObject({ V: `${TODAY}.`, S: TODAY, F });
+    },
+  );
 
-  it('keep their bytes in a Procfile process that a later version adds', async () => {
+  it('stay literal in a Procfile process that a later version adds', async () => {
     const { upgradeFrom, valuesOf, fabric } = await state();
     await upgradeFrom('0.2.0');
     const processes = [{ app: 'hello-work', min: 1, max: 1, strategy: 'blue_green' }];
@@ -84,7 +87,7 @@ describe('the values that an earlier release stored', () => {
   it.each([
     ['0.2.0', 'repo/.swept-since'],
     [undefined, 'services/.proxied-db'],
-  ])('count as those of 0.3.0 if the release is %s but %s exists', async (release, mark) => {
+  ])('are treated as values of 0.3.0 if the release is %s but %s exists', async (release, mark) => {
     const { dir, upgradeFrom, valuesOf } = await state();
     put(dir.path, { [mark]: '' });
     await upgradeFrom(release);
@@ -101,7 +104,7 @@ describe('the values that an earlier release stored', () => {
     expect(await valuesOf()).toMatchObject({ LATER: TEXT });
   });
 
-  it('are those that the first of several servers listed', async () => {
+  it('follow the list of the first server that recorded them', async () => {
     const [first, second] = [await state(), await state()];
     await first.upgradeFrom('0.2.0');
     await second.set({ LATER: TEXT });
@@ -113,7 +116,7 @@ describe('the values that an earlier release stored', () => {
     expect(await second.valuesOf()).toMatchObject({ V: TEXT, LATER: TODAY });
   });
 
-  it('do not keep an app from starting if their list is damaged', async () => {
+  it('do not prevent an app from starting if their list is damaged', async () => {
     const { dir, valuesOf, warnings } = await state();
     writeFileSync(dir.file('earlier-release.json'), '{');
     expect([(await valuesOf()).V, warnings.length]).toEqual([TODAY, 1]);

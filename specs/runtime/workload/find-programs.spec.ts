@@ -29,7 +29,7 @@ describe('withPrograms', () => {
   });
 
   it.each(['own-tool serve', 'cd public && own-tool', 'A=1 own-tool'])(
-    'finds %s on the PATH of the user',
+    "finds the program of `%s` on the user's PATH",
     (line) => {
       put('app/Procfile', `web: ${line}`);
       put('tools/own-tool', '#!/bin/sh\n', 0o755);
@@ -39,7 +39,7 @@ describe('withPrograms', () => {
     },
   );
 
-  it('leaves what is found anyway, and says what is nowhere', () => {
+  it('leaves PATH unchanged for a system program, and reports a missing program', () => {
     put('app/Procfile', 'web: sh serve.sh');
     expect(pathOf()).toBe(USUAL);
     put('app/Procfile', 'web: no-such-tool');
@@ -48,14 +48,14 @@ describe('withPrograms', () => {
     );
   });
 
-  it('names the tool of the project where its script start lacks a program', () => {
+  it("suggests the project's package manager if the start script needs a missing program", () => {
     put('app/package.json', '{"scripts":{"start":"no-such-tool -v"}}');
     put('app/yarn.lock', '');
     const hint = expect.stringMatching(/provides no-such-tool .*yarn add/);
     expect(() => start()).toThrow(expect.objectContaining({ hint }));
   });
 
-  it('does not ask to add a package manager to the project', () => {
+  it('suggests a global install for a missing package manager', () => {
     put('app/package.json', JSON.stringify({ scripts: { start: 'pnpm tsx a.ts' } }));
     const runtime = { command: 'pnpm', env: { PATH: '/nowhere' } };
     put('app/mesh.json', JSON.stringify({ name: 'shop', version: '1.0.0', runtime }));
@@ -65,7 +65,7 @@ describe('withPrograms', () => {
     );
   });
 
-  it('refuses nothing that another machine may have', () => {
+  it('does not refuse a missing program that the target server may have', () => {
     put('app/Procfile', 'web: own-tool');
     const found = findStart(folder.file('app'), 'shop');
     expect(withLikelyPrograms(folder.file('app'), found)).toBe(found);
@@ -74,7 +74,7 @@ describe('withPrograms', () => {
     expect(withLikelyPrograms(folder.file('app'), found).from).toContain(folder.file('tools'));
   });
 
-  it('runs nothing that an app brings itself', () => {
+  it('never executes a program that the app ships', () => {
     const node = `#!/bin/sh\necho ran >> ${folder.file('ran')}\necho v99.0.0\n`;
     put('app/package.json', '{"engines":{"node":">=99"},"scripts":{"start":"node a.js"}}');
     put('app/venv/pyvenv.cfg', `home = ${folder.file('app/bin')}\n`);
@@ -85,7 +85,7 @@ describe('withPrograms', () => {
     expect(existsSync(folder.file('ran'))).toBe(false);
   });
 
-  it('takes the Python that a virtual environment was made with', () => {
+  it('uses the Python that the virtual environment was created with', () => {
     put('app/app.py', '');
     put('app/.venv/lib/python3.99/site-packages/a.py', '');
     expect(() => start()).toThrow(errorWith('MESH_ERR_PROCESS_PROGRAM_MISSING', 'python3.99'));
@@ -94,7 +94,7 @@ describe('withPrograms', () => {
     expect(pathOf()).toBe(`${folder.file('python')}:/usr/local/bin:/usr/bin:/bin`);
   });
 
-  it('takes a Node that the package is made for', () => {
+  it("picks a Node that satisfies the package's engines field", () => {
     const packageWith = (node: string) => {
       const about = { scripts: { start: 'node server.js' }, engines: { node } };
       put('app/package.json', JSON.stringify(about));
@@ -108,7 +108,7 @@ describe('withPrograms', () => {
     expect(pathOf()).toBe(`${folder.file('nodes')}:${USUAL}`);
   });
 
-  it('takes a Node that the dependencies are made for, if there is one', () => {
+  it('picks a Node that satisfies the engines of the dependencies, if one is installed', () => {
     const about = { scripts: { start: 'tool serve' }, dependencies: { tool: '^1' } };
     put('app/package.json', JSON.stringify({ ...about, scripts: { start: 'node a.js' } }));
     put('app/node_modules/tool/package.json', '{"engines":{"node":">=98"}}');
@@ -123,7 +123,7 @@ describe('withPrograms', () => {
   });
 });
 
-describe('the Node of an app', () => {
+describe('the Node version of an app', () => {
   afterEach(() => {
     vi.unstubAllEnvs();
   });
@@ -136,7 +136,7 @@ describe('the Node of an app', () => {
     put(`${place}/package.json`, JSON.stringify({ scripts: { start: 'node a.js' }, ...more }));
 
   it.each([withPrograms, withLikelyPrograms])(
-    'is the next newer one, and no older, by $name',
+    'falls back to the next newer version, never to an older one, in $name',
     (find) => {
       const found = () => find(folder.file('app'), findStart(folder.file('app'), 'shop'));
       withNodes(99, 98);
@@ -148,7 +148,7 @@ describe('the Node of an app', () => {
     },
   );
 
-  it('is that of .nvmrc, if there is one', () => {
+  it('follows .nvmrc if that version is installed', () => {
     packageWith({});
     put('app/.nvmrc', 'v98.0.3\r\n');
     expect(pathOf()).toBe(USUAL);
@@ -156,7 +156,7 @@ describe('the Node of an app', () => {
     expect(pathOf()).toBe(`${folder.file('v98')}:${USUAL}`);
   });
 
-  it('suits a tool that pnpm has installed for all workspaces, also in their package', () => {
+  it('satisfies a tool that pnpm installed at the workspace root, even in the packed workspace', () => {
     withNodes(98);
     put('pnpm-workspace.yaml', 'packages: [app]');
     packageWith({ scripts: { start: 'tool' }, devDependencies: { tool: '1' } });
@@ -167,7 +167,7 @@ describe('the Node of an app', () => {
     expect(withPrograms(folder.path, { from: '', manifest }).from).toContain(folder.file('v98'));
   });
 
-  it('is looked for again by the machine that starts it', () => {
+  it('is resolved again on the server that starts the app', () => {
     packageWith({ engines: { node: '98' } });
     const runtime = { command: 'node', args: ['a.js'], env: { PATH: '/elsewhere:/usr/bin' } };
     withNodes(98);

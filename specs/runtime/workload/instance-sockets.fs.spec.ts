@@ -5,7 +5,7 @@ import { createInstanceSockets } from '../../../runtime/workload/instance-socket
 import { scratch } from '../../support/scratch.ts';
 
 describe('createInstanceSockets', () => {
-  it('gives each instance a folder that nobody else can enter, with a short path', async () => {
+  it('gives each instance a private directory with a short path', async () => {
     using folder = scratch();
     const sockets = createInstanceSockets(folder.path);
     const instance = `${'a'.repeat(63)}-0123abcd`;
@@ -18,7 +18,7 @@ describe('createInstanceSockets', () => {
     expect(readdirSync(folder.file('@s'))).toEqual([]);
   });
 
-  it('removes what belongs to no instance any more', async () => {
+  it('removes the directories of instances that no longer exist', async () => {
     using folder = scratch();
     const sockets = createInstanceSockets(folder.path);
     await sockets.sweep(new Set());
@@ -28,7 +28,7 @@ describe('createInstanceSockets', () => {
     expect(readdirSync(folder.file('@s'))).toEqual([kept.split('/').at(-2)]);
   });
 
-  it('refuses a folder whose path is too long, and says what to do', () => {
+  it('refuses a directory whose path is too long, and suggests MESH_APPS_DIR', () => {
     using folder = scratch();
     const deep = folder.file('d'.repeat(100));
     mkdirSync(deep);

@@ -20,18 +20,18 @@ describe('nextRunMs', () => {
       '2026-01-01T00:00:00Z',
       '2026-01-01T08:00:00Z',
     ],
-  ])('%j in %j', (schedule, timeZone, after, expected) => {
+  ])('finds the next run of %j in %j', (schedule, timeZone, after, expected) => {
     expect(nextRunMs({ schedule, timeZone }, at(after))).toBe(at(expected));
   });
 
-  it('takes an empty time zone for UTC, whatever that of the machine is', () => {
+  it("treats an empty time zone as UTC, whatever the server's time zone is", () => {
     vi.stubEnv('TZ', 'Asia/Tokyo');
     onTestFinished(() => void vi.unstubAllEnvs());
     expect(nextRunMs({ schedule: '0 9 * * *', timeZone: '' }, 1)).toBe(9 * 3_600_000);
   });
 });
 
-describe('faultOf', () => {
+describe('scheduleProblem', () => {
   it.each([
     ['* * * *', 'UTC', 'five-field'],
     ['* * * * * *', 'UTC', 'five-field'],
@@ -45,7 +45,7 @@ describe('faultOf', () => {
     expect(scheduleProblem({ schedule, timeZone })).toContain(message);
   });
 
-  it('takes a good one', () => {
+  it('accepts a valid schedule', () => {
     expect(scheduleProblem({ schedule: '0 0 * * *' })).toBeUndefined();
   });
 });

@@ -6,7 +6,7 @@ import { inMemory, join, planRequest } from '../../support/fabric-world.ts';
 import { scratch } from '../../support/scratch.ts';
 
 describe('createSecrets', () => {
-  it('opens what it sealed, with a key that only its user can read', async () => {
+  it('decrypts what it encrypted, with a key file of mode 0600', async () => {
     using dir = scratch();
     const secrets = createSecrets(dir.file('keys/secrets'));
     const [one, two] = [await secrets.seal('swordfish'), await secrets.seal('swordfish')];
@@ -16,7 +16,7 @@ describe('createSecrets', () => {
     expect(statSync(dir.file('keys/secrets')).mode & 0o777).toBe(0o600);
   });
 
-  it('says when the key is another one', async () => {
+  it('fails with MESH_ERR_FABRIC_SECRET if the key is missing or different', async () => {
     using dir = scratch();
     const path = dir.file('keys/secrets');
     const sealed = await createSecrets(path).seal('swordfish');
@@ -36,7 +36,7 @@ describe('the configuration of an app', () => {
     remove,
   });
 
-  it('is deployed as a revision, and comes back when that is reverted', async () => {
+  it('is deployed as a revision, and is restored if that deployment is reverted', async () => {
     using dir = scratch();
     await using world = inMemory();
     const { fabric } = world;
@@ -60,7 +60,7 @@ describe('the configuration of an app', () => {
     expect(await of(restarted)).toEqual({ LOG: 'info' });
   });
 
-  it('waits for the next start of a stopped app', async () => {
+  it('applies at the next start if the app is stopped', async () => {
     await using world = inMemory();
     const { fabric } = world;
     await join(world, 'node-1');
@@ -72,7 +72,7 @@ describe('the configuration of an app', () => {
     expect(await fabric.configuration('hello', restart)).toMatchObject({ env: { LOG: 'debug' } });
   });
 
-  it('keeps a secret of 64 KiB', async () => {
+  it('stores a secret of 64 KiB', async () => {
     using dir = scratch();
     await using world = inMemory();
     const secrets = createSecrets(dir.file('secrets'));
@@ -83,7 +83,7 @@ describe('the configuration of an app', () => {
     expect(secrets.open(kept?.secrets['KEYS'] ?? '')).toBe(text);
   });
 
-  it('refuses what the mesh sets itself, and to remove what is not set', async () => {
+  it('refuses to set a reserved variable, or to remove a variable that is not set', async () => {
     await using world = inMemory();
     const refused = { code: 'MESH_ERR_FABRIC_INVALID' };
     const { fabric } = world;

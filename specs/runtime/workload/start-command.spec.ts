@@ -214,7 +214,7 @@ describe('findStart', () => {
       },
       site('{dir}/dist'),
     ],
-  ])('finds %s', (_, files, runtime) => {
+  ])('finds the start command for %s', (_, files, runtime) => {
     put(folder.path, files as Record<string, string>);
     const { manifest } = findStart(folder.path, 'shop');
     expect(manifest).toMatchObject({ name: 'shop', runtime });
@@ -222,18 +222,18 @@ describe('findStart', () => {
     expect(() => parseManifestSource(manifest, 'folder')).not.toThrow();
   });
 
-  it.each(['worker.py', 'worker.js'])('takes %s for one without a port', (name) => {
+  it.each(['worker.py', 'worker.js'])('treats %s as a worker without a port', (name) => {
     put(folder.path, { [name]: '' });
     expect(findStart(folder.path, 'shop').manifest.type).toBe('worker');
   });
 
-  it('takes mesh.json before anything else', () => {
+  it('prefers mesh.json to any detection', () => {
     const own = { version: '2.0.0', runtime: { command: 'ruby', args: ['shop.rb'] } };
     put(folder.path, { 'mesh.json': JSON.stringify(own), Procfile: 'web: node a.js' });
     expect(findStart(folder.path, 'shop').manifest).toEqual({ name: 'shop', ...own });
   });
 
-  it('finds what mesh.json leaves out', () => {
+  it('detects the fields that mesh.json omits', () => {
     const own = { data: true, runtime: { env: { LOG: 'debug' } }, health: { path: '/up' } };
     put(folder.path, { 'mesh.json': JSON.stringify(own), Procfile: 'web: node a.js' });
     expect(findStart(folder.path, 'shop')).toEqual({
@@ -254,7 +254,7 @@ describe('findStart', () => {
     [{ 'pyproject.toml': '\uFEFF[tool.poetry]\r\nversion = "0.3.0"' }, '0.3.0'],
     [{ 'package.json': '{"version":"1.4"}', 'pyproject.toml': '[' }, '0.0.0'],
     [{ 'package.json': '{"version":"1.4.0"}', 'mesh.json': '{"version":"3.0.0"}' }, '3.0.0'],
-  ])('takes the version of %j', (files, version) => {
+  ])('reads the version from %j', (files, version) => {
     put(folder.path, { 'server.js': '', ...files } as Record<string, string>);
     expect(findStart(folder.path, 'shop').manifest.version).toBe(version);
   });
@@ -303,14 +303,14 @@ describe('findStart', () => {
       { 'package.json': '{' },
       errorWith('MESH_ERR_SPORE_JSON', 'package.json'),
     ],
-  ])('says what is wrong with %s', (_, files, error) => {
+  ])('explains the error for %s', (_, files, error) => {
     put(folder.path, files as Record<string, string>);
     expect(() => findStart(folder.path, 'shop')).toThrow(error);
   });
 });
 
 describe('findStartOfFile', () => {
-  it('starts scripts by their kind, and what may be executed by itself', () => {
+  it('picks an interpreter by file extension, and runs an executable directly', () => {
     for (const name of ['a.mjs', 'a.py', 'run', 'a.txt']) writeFileSync(folder.file(name), '');
     chmodSync(folder.file('run'), 0o755);
     const runtimeOf = (name: string) =>
@@ -325,7 +325,7 @@ describe('findStartOfFile', () => {
 });
 
 describe('a Procfile', () => {
-  it('has a release command, and lines that run as workers', () => {
+  it('provides a release command and worker processes', () => {
     put(folder.path, { Procfile: 'web: node a.js\nrelease: node migrate.js\nmails: ./mails $A' });
     expect(findStart(folder.path, 'shop').manifest.release).toEqual(['node', 'migrate.js']);
     expect(findStart(folder.path, 'shop').manifest.type).toBeUndefined();
@@ -344,7 +344,7 @@ describe('appNameOf', () => {
     ['/srv/My Shop_2', 'my-shop-2'],
     ['notes.mjs', 'notes'],
     ['/srv/___', undefined],
-  ])('of %s is %s', (path, name) => {
+  ])('turns %s into %s', (path, name) => {
     expect(appNameOf(path)).toBe(name);
   });
 });

@@ -40,8 +40,8 @@ async function site(files: Record<string, string>, ...flags: string[]) {
   };
 }
 
-describe('the server of static files', () => {
-  it('reads paths as GitHub Pages does', async () => {
+describe('the static file server', () => {
+  it('resolves paths as GitHub Pages does', async () => {
     using pages = await site({
       'index.html': 'home <script></script>',
       'about.html': 'about',
@@ -104,7 +104,7 @@ describe('the server of static files', () => {
     expect(await pages.short('/gone.js')).toMatch(/^404/);
   });
 
-  it('has a tag that stays while the file does, and continues no other file (RFC 9110 §13.1.5)', async () => {
+  it('derives the ETag from the content, and honours If-Range and If-Match (RFC 9110 §13.1.5)', async () => {
     using one = await site({ 'same.txt': 'abcd', 'changed.txt': 'abcd' });
     using two = await site({ 'same.txt': 'abcd', 'changed.txt': 'efgh' });
     const { etag } = await one.ask('/same.txt');

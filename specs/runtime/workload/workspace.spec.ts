@@ -21,13 +21,17 @@ describe('workspaceRoot', () => {
     ['a slash at the end', { 'package.json': '{"workspaces":["apps/*/"]}' }, true],
     ['braces', { 'package.json': '{"workspaces":["{apps,libs}/**"]}' }, true],
     ['an exception', { 'pnpm-workspace.yaml': 'packages: [apps/*, "!./apps/web"]' }, false],
-    ['YAML that is none', { 'pnpm-workspace.yaml': 'packages: [apps/*' }, false],
-    ['others', { 'package.json': '{"workspaces":["packages/*","!apps/web"]}' }, false],
-    ['a folder around', { 'package.json': '{}' }, false],
+    ['invalid YAML', { 'pnpm-workspace.yaml': 'packages: [apps/*' }, false],
+    [
+      'patterns that do not match',
+      { 'package.json': '{"workspaces":["packages/*","!apps/web"]}' },
+      false,
+    ],
+    ['a parent without workspaces', { 'package.json': '{}' }, false],
     ['no list', { 'package.json': '{"workspaces":"apps/*"}' }, false],
     ['null', { 'package.json': '{"workspaces":null}' }, false],
-    ['a package.json that is none', { 'package.json': '{workspaces' }, false],
-  ])('finds the one of %s', (_, files, isOne) => {
+    ['an invalid package.json', { 'package.json': '{workspaces' }, false],
+  ])('decides whether there is a workspace root for: %s', (_, files, isOne) => {
     using folder = scratch();
     put(folder.path, files);
     put(folder.file('apps/web'), MAIN);
@@ -36,7 +40,7 @@ describe('workspaceRoot', () => {
 });
 
 describe('startedIn', () => {
-  it('starts a package in its own folder, with packages that are installed for all', () => {
+  it("starts a workspace package in its own directory, with the root's node_modules", () => {
     using folder = scratch();
     put(folder.path, { 'package.json': '{"workspaces":["apps/*"]}', 'node_modules/a/b.js': '' });
     put(folder.file('apps/web'), MAIN);

@@ -99,7 +99,7 @@ describe('an import', () => {
     await fromArchive(dir.file('data.tar.gz'))(dir.file('to'), 'shop');
   };
 
-  it('leaves the volume at 0700 and drops setuid bits', async () => {
+  it('sets the volume to mode 0700 and drops setuid bits', async () => {
     using dir = scratch();
     put(dir.file('from'), { tool: '' });
     fs.chmodSync(dir.file('from'), 0o755);
@@ -133,7 +133,7 @@ describe('an import', () => {
 });
 
 describe('other files of an app', () => {
-  it('are not read if they are devices', () => {
+  it('are not read if they are special files, such as pipes', () => {
     using dir = scratch();
     execFileSync('mknod', [dir.file('pipe'), 'p']);
     using _writer = spawn('sh', ['-c', 'echo endless > pipe'], { cwd: dir.path });
@@ -228,7 +228,7 @@ describe('removeAppFiles', () => {
     },
   );
 
-  it("keeps another user's file in a directory of root", needs('root'), async () => {
+  it("does not delete another user's file in a root-owned directory", needs('root'), async () => {
     using dir = scratch();
     put(dir.file('app'), { 'old/foreign': '' });
     const user = appUser('spec', 'shop');
@@ -243,7 +243,7 @@ describe('removeAppFiles', () => {
   it.each([
     ['a large file', 'large', 2 ** 21],
     ['a name that is not UTF-8', Buffer.from([0xff]), 0],
-  ])('leaves %s to another process', async (_, name, size) => {
+  ])('delegates the removal of %s to a child process', async (_, name, size) => {
     using dir = scratch();
     fs.mkdirSync(dir.file('app'), { mode: 0o700 });
     const path = Buffer.concat([`${dir.file('app')}/`, name].map((part) => Buffer.from(part)));

@@ -15,7 +15,7 @@ const give = (paths, app) => ensureData(paths, app, appUser(homeIdOf(paths.home)
 
 describe('ensureData', () => {
   it(
-    'leaves an app of an earlier release its path, also on another mesh',
+    'preserves the data path of an app from an earlier release, even on another mesh',
     needs('root', 'bwrap'),
     async () => {
       using dir = scratch();
@@ -31,7 +31,7 @@ describe('ensureData', () => {
     },
   );
 
-  it('refuses an app whose data was gone before there were records', async () => {
+  it('refuses an app whose data was already missing when volumes were first recorded', async () => {
     using dir = scratch();
     const paths = pathsOf(dir, 'one');
     await recordEarlierData(paths, ['shop']);

@@ -16,7 +16,7 @@ it.each([
   ['second', { [LAST]: 'old', db: 'new' }, { db: 'new', [IMPORT]: 'old' }],
   ['first, if the volume is back', { [LAST]: 'old', [IMPORT]: 'new', db: 'own' }],
 ])(
-  'loses no data of a swap that was killed after its rename: %s',
+  'recoverSwaps loses no data if a swap was killed after a rename: %s',
   async (_, found, settled = found) => {
     using data = scratch();
     for (const [name, text] of Object.entries(found)) put(data.file(name), { rows: text });
@@ -31,7 +31,7 @@ it.each([
 it.each([
   [false, ['d', 'db-2']],
   [true, ['d', 'db', 'db-2']],
-])("removes only a volume's own replaced data (moved: %s)", async (isMoved, kept) => {
+])("removeData removes only the volume's own replaced data (moved: %s)", async (isMoved, kept) => {
   using home = scratch();
   const data = home.file('data');
   for (const [at, app] of ['d', 'db', 'db-2'].entries()) {

@@ -20,7 +20,7 @@ import { nextOutput, until } from '../../../support/until.ts';
 import { readStat } from '../../../../runtime/workload/process/proc.ts';
 
 describe('snapshot', () => {
-  it('copies a SQLite database with what its log holds, and without the log', async () => {
+  it('copies a SQLite database with its committed WAL content, and without the WAL file', async () => {
     using dir = scratch();
     const from = dir.file('data');
     mkdirSync(join(from, 'inner'), { recursive: true });
@@ -54,7 +54,7 @@ describe('snapshot', () => {
     expect(copy.prepare('PRAGMA quick_check').get()).toEqual({ quick_check: 'ok' });
   });
 
-  it.for(['with', 'without'])('keeps the holes of a sparse file %s GNU cp', async (how) => {
+  it.for(['with', 'without'])('preserves the holes of a sparse file %s GNU cp', async (how) => {
     using dir = scratch();
     mkdirSync(dir.file('data'));
     const content = Buffer.concat([Buffer.from('head'), Buffer.alloc(8e6)]);
@@ -75,7 +75,7 @@ describe('snapshot', () => {
     ).toBe(true);
   });
 
-  it('copies other files and links as they are', async () => {
+  it('copies other files and symlinks unchanged', async () => {
     using dir = scratch();
     mkdirSync(dir.file('data'));
     writeFileSync(dir.file('data/a-wal'), 'not of SQLite');
@@ -109,7 +109,7 @@ describe('snapshot', () => {
     expect(readFileSync(dir.file('copy/state.json'), 'utf8')).toBe('whole');
   });
 
-  it('does not copy a file that a program has emptied in order to write it anew', async () => {
+  it('never captures a file while it is truncated for a rewrite', async () => {
     using dir = scratch();
     mkdirSync(dir.file('data'));
     const program = `const fs = require('node:fs');
@@ -130,7 +130,7 @@ describe('snapshot', () => {
     }
   });
 
-  it('fails where somebody writes who cannot be paused', async () => {
+  it('fails if a writer cannot be paused', async () => {
     using dir = scratch();
     mkdirSync(dir.file('data'));
     const writers = async () => {
@@ -143,7 +143,7 @@ describe('snapshot', () => {
   });
 
   it(
-    'copies files that are written through memory, and a database, at one moment',
+    'copies memory-mapped files and a database at a single point in time',
     { ...needs('python3'), tags: ['slow'] },
     async () => {
       using dir = scratch();
@@ -172,23 +172,19 @@ for n in range(1, 10**8):
     },
   );
 
-  it(
-    'lets the writers go on when it is killed during their pause',
-    { tags: ['slow'] },
-    async () => {
-      using dir = scratch();
-      mkdirSync(dir.file('data'));
-      using writer = spawn('cat');
-      const module = new URL('../../../../runtime/workload/data/snapshot.ts', import.meta.url);
-      const program = `import('${module.href}').then(({ snapshot }) => snapshot('data', 'copy', { async writers() {
+  it('resumes the paused writers if it is killed', { tags: ['slow'] }, async () => {
+    using dir = scratch();
+    mkdirSync(dir.file('data'));
+    using writer = spawn('cat');
+    const module = new URL('../../../../runtime/workload/data/snapshot.ts', import.meta.url);
+    const program = `import('${module.href}').then(({ snapshot }) => snapshot('data', 'copy', { async writers() {
       fs.appendFileSync('data/log', 'more');
       if (fs.readFileSync('/proc/${writer.pid}/stat', 'utf8').includes(') T')) process.kill(process.pid, 'SIGKILL');
       return [${writer.pid}];
     } }))`;
-      expect(
-        await once(spawn(process.execPath, ['-e', program], { cwd: dir.path }), 'exit'),
-      ).toEqual([null, 'SIGKILL']);
-      await until(() => readStat(writer.pid).state === 'S', 'the writer goes on');
-    },
-  );
+    expect(await once(spawn(process.execPath, ['-e', program], { cwd: dir.path }), 'exit')).toEqual(
+      [null, 'SIGKILL'],
+    );
+    await until(() => readStat(writer.pid).state === 'S', 'the writer goes on');
+  });
 });

@@ -35,7 +35,7 @@ beforeEach(() => {
 });
 
 describe('createFabric', () => {
-  it('keeps its state in a file that only its owner can read', async () => {
+  it('stores its state in a file that only the owner can read', async () => {
     {
       await using world = inMemory({ path });
       await join(world, 'node-1');
@@ -49,23 +49,23 @@ describe('createFabric', () => {
     expect(await again.fabric.assignments('hello')).toHaveLength(1);
   });
 
-  it('takes the rights of others from a file that it finds', async () => {
+  it('restricts an existing file to mode 0600', async () => {
     writeFileSync(path, '', { mode: 0o644 });
     await using _world = inMemory({ path });
     expect(statSync(path).mode & 0o777).toBe(0o600);
   });
 
-  it('says unavailable where the folder is missing', () => {
+  it('fails with MESH_ERR_FABRIC_UNAVAILABLE if the directory is missing', () => {
     path = folder.file('absent/fabric.sqlite');
     const open = () => createFabric({ path, clock: new VirtualClock() });
     expect(codeOf(thrownBy(open))).toBe('MESH_ERR_FABRIC_UNAVAILABLE');
   });
 
   it.each([
-    ['no database', () => writeFileSync(path, 'x'.repeat(8_192))],
-    ['a cut one', () => truncateSync(path, 12_288)],
-    ['one with a page of noise', () => overwritePage(path, 3)],
-  ])('keeps %s aside and says corrupt', async (_, damage) => {
+    ['a file that is not a database', () => writeFileSync(path, 'x'.repeat(8_192))],
+    ['a truncated database', () => truncateSync(path, 12_288)],
+    ['a database with a corrupt page', () => overwritePage(path, 3)],
+  ])('quarantines %s, and fails with MESH_ERR_FABRIC_CORRUPT', async (_, damage) => {
     await inMemory({ path }).fabric.close();
     damage(path);
     const bytes = readFileSync(path);
@@ -93,35 +93,32 @@ describe('createFabric', () => {
     expect(readdirSync(folder.path)).toEqual(['fabric.sqlite']);
   });
 
-  it.each([1, 7])(
-    'opens a file of format %s, whose deployments say nothing of who',
-    async (format) => {
-      const before = new DatabaseSync(path);
-      for (const step of MIGRATIONS.slice(0, format)) before.exec(step);
-      before.exec(`PRAGMA application_id = ${APPLICATION_ID}; PRAGMA user_version = ${format}`);
-      const columns =
-        'app, generation, digest, restart, version, min, max, strategy, cpuMilli, memoryMb';
-      const values = `'hello', 1, '${DIGEST_A}', 0, '1.0.0', 1, 1, 'blue_green', 100, 64`;
-      before.exec(`INSERT INTO deployments (${columns}, outcome, startedAtMs, endedAtMs)
+  it.each([1, 7])('opens a file of format %s, whose deployments have no origin', async (format) => {
+    const before = new DatabaseSync(path);
+    for (const step of MIGRATIONS.slice(0, format)) before.exec(step);
+    before.exec(`PRAGMA application_id = ${APPLICATION_ID}; PRAGMA user_version = ${format}`);
+    const columns =
+      'app, generation, digest, restart, version, min, max, strategy, cpuMilli, memoryMb';
+    const values = `'hello', 1, '${DIGEST_A}', 0, '1.0.0', 1, 1, 'blue_green', 100, 64`;
+    before.exec(`INSERT INTO deployments (${columns}, outcome, startedAtMs, endedAtMs)
         VALUES (${values}, 'succeeded', 1, 2);
       INSERT INTO plans (${columns}, intent, publishedAtMs, restartsIssued) VALUES (${values}, 'run', 1, 0);`);
-      before.close();
-      await using world = inMemory({ path });
-      await join(world, 'node-1');
-      const [first] = await world.fabric.history('hello');
-      expect(first).toMatchObject({ generation: 1, outcome: 'succeeded' });
-      expect(first).not.toHaveProperty('origin');
-      expect(first).not.toHaveProperty('changes');
-      await world.fabric.publishPlan(planRequest({ digest: DIGEST_B, origin: { by: 'alice' } }));
-      expect((await world.fabric.history('hello'))[0]).toMatchObject({
-        origin: { by: 'alice' },
-        changes: [{ kind: 'version', from: '1.0.0' }, { kind: 'scale' }],
-      });
-    },
-  );
+    before.close();
+    await using world = inMemory({ path });
+    await join(world, 'node-1');
+    const [first] = await world.fabric.history('hello');
+    expect(first).toMatchObject({ generation: 1, outcome: 'succeeded' });
+    expect(first).not.toHaveProperty('origin');
+    expect(first).not.toHaveProperty('changes');
+    await world.fabric.publishPlan(planRequest({ digest: DIGEST_B, origin: { by: 'alice' } }));
+    expect((await world.fabric.history('hello'))[0]).toMatchObject({
+      origin: { by: 'alice' },
+      changes: [{ kind: 'version', from: '1.0.0' }, { kind: 'scale' }],
+    });
+  });
 
   it(
-    'says unavailable, and keeps nothing, while another process holds the lock',
+    'rejects a write as unavailable while another process holds the lock',
     { tags: ['slow'] },
     async () => {
       await using world = inMemory({ path });
@@ -140,7 +137,7 @@ describe('createFabric', () => {
     },
   );
 
-  it('syncs the disk where a write shall survive a loss of power, and only there', () => {
+  it('syncs to disk only for writes that must survive a power loss', () => {
     const db = new Database(folder.file('fabric.sqlite'), new VirtualClock());
     const level = (): unknown => db.get<{ synchronous: number }>('PRAGMA synchronous');
     // 1 is NORMAL, 2 is FULL.
@@ -150,7 +147,7 @@ describe('createFabric', () => {
     db.close();
   });
 
-  it('warns of a listener that throws where nobody asked to be told', async () => {
+  it('emits a process warning if a listener throws and no error handler is set', async () => {
     const fabric = createFabric({ path: ':memory:', clock: new VirtualClock() });
     const warned = new Promise<Error>((resolve) => process.once('warning', resolve));
     fabric.watchPlans(() => {
@@ -168,8 +165,8 @@ function overwritePage(path: string, page: number): void {
   writeFileSync(path, bytes);
 }
 
-describe('a fabric between processes', () => {
-  it('tells watches of what another process committed, at its next look', async () => {
+describe('a fabric that several processes share', () => {
+  it("notifies watchers of another process's commit at the next poll", async () => {
     await using world = inMemory({ path });
     await using other = inMemory({ path });
     const seen: string[] = [];
@@ -184,7 +181,7 @@ describe('a fabric between processes', () => {
     expect(seen).toHaveLength(4);
   });
 
-  it('looks only while somebody watches', async () => {
+  it('polls only while there are watchers', async () => {
     await using world = inMemory();
     expect(world.clock.pending).toBe(0);
     const ends = [world.fabric.watchPlans(() => {}), world.fabric.watchEndpoints(() => {})];
@@ -193,7 +190,7 @@ describe('a fabric between processes', () => {
     expect(world.clock.pending).toBe(0);
   });
 
-  it('reports a look that failed, and looks again', async () => {
+  it('reports a failed poll, and polls again', async () => {
     await using world = inMemory({ path });
     let count = 0;
     world.fabric.watchPlans((plans) => {
@@ -232,8 +229,8 @@ const instancesOf = (count: number): string =>
   `${numbers(count)} INSERT INTO instances SELECT 'i-' || i, 'hello', 'node-1', 0, 1,
      '${'a'.repeat(64)}', 0, '1.0.0', 'active', 'token', NULL, NULL, 0 FROM n`;
 
-describe('the bounds of the fabric', () => {
-  it('hold for apps', async () => {
+describe('the limits of the fabric', () => {
+  it('are enforced for apps', async () => {
     await using world = filled(
       `${numbers(APPS_MAX)} INSERT INTO budgets SELECT 'app-' || i, 0, 0, 0 FROM n`,
     );
@@ -248,7 +245,7 @@ describe('the bounds of the fabric', () => {
     await world.fabric.publishPlan(planRequest());
   });
 
-  it('hold for nodes', async () => {
+  it('are enforced for agents', async () => {
     await using world = filled(
       `${numbers(AGENTS_MAX)} INSERT INTO nodes SELECT 'node-' || i, 0, 0, 'local' FROM n`,
     );
@@ -257,7 +254,7 @@ describe('the bounds of the fabric', () => {
   });
 
   it(
-    'hold for slots over all apps, and what fits is placed anew all the same',
+    'are enforced for the slots of all apps, and freed slots are reassigned',
     { tags: ['slow'] },
     async () => {
       await using world = inMemory();
@@ -277,7 +274,7 @@ describe('the bounds of the fabric', () => {
     },
   );
 
-  it('hold for instances', async () => {
+  it('are enforced for instances', async () => {
     await using world = filled(instancesOf(INSTANCES_MAX));
     const late = instanceRecord({ instance: 'late' });
     await expect(world.fabric.recordInstance(late)).rejects.toMatchObject(FULL);
@@ -286,7 +283,7 @@ describe('the bounds of the fabric', () => {
     await world.fabric.recordInstance(late);
   });
 
-  it('hold for endpoints', async () => {
+  it('are enforced for endpoints', async () => {
     await using world = filled(
       `${numbers(ENDPOINTS_MAX)} INSERT INTO endpoints
          SELECT 'e-' || i, 'hello', 'http://127.0.0.1:1', 'node-1', 1 FROM n`,
@@ -298,7 +295,7 @@ describe('the bounds of the fabric', () => {
     await world.fabric.switchEndpoints([endpointOf(record)], ['e-1']);
   });
 
-  it('hold for watches', async () => {
+  it('are enforced for watches', async () => {
     await using world = inMemory();
     const ends = Array.from({ length: WATCHES_MAX }, () => world.fabric.watchPlans(() => {}));
     expect(thrownBy(() => world.fabric.watchPlans(() => {}))).toMatchObject(FULL);

@@ -5,7 +5,7 @@ import { inMemory, join, planRequest } from '../../../support/fabric-world.ts';
 import { DIGEST_B } from '../../../../runtime/charts/models/workload-samples.ts';
 
 it(
-  'keeps the versions of an app over months of restarts for its certificate',
+  "an app's history retains its versions through months of restarts for certificate renewals",
   { tags: ['slow'] },
   async () => {
     const world = inMemory();

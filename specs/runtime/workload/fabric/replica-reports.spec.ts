@@ -3,7 +3,7 @@ import { systemClock } from '../../../../runtime/system/clock.system.ts';
 import { Database } from '../../../../runtime/workload/fabric/database.ts';
 import { Replica } from '../../../../runtime/workload/fabric/replica.ts';
 
-it('keeps what its own slots have reported when the others took its node for lost', () => {
+it('Replica retains its own slot reports after other servers have removed its agent as lost', () => {
   const db = new Database(':memory:', systemClock);
   const replica = new Replica(db, ['here']);
   const agents = ['here', 'there'];

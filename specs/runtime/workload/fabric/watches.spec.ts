@@ -3,7 +3,7 @@ import { POLL_INTERVAL_MS } from '../../../../runtime/workload/fabric/limits.ts'
 import { Watches } from '../../../../runtime/workload/fabric/watches.ts';
 import { VirtualClock } from '../../../support/virtual-clock.ts';
 
-it('calls a listener as soon as the store can be read, and reports why it was late', async () => {
+it('Watches calls a listener as soon as the store is readable, and reports the read error', async () => {
   const clock = new VirtualClock();
   const reported: unknown[] = [];
   const watches = new Watches({
@@ -33,7 +33,7 @@ it('calls a listener as soon as the store can be read, and reports why it was la
   watches.clear();
 });
 
-it('reads only the apps that have changed, and all after a commit of another process', async () => {
+it('Watches rereads only changed apps, or all apps after a commit by another process', async () => {
   const clock = new VirtualClock();
   let commits = 0;
   const watches = new Watches({ clock, foreignCommits: () => commits, onListenerError: () => {} });

@@ -3,7 +3,7 @@ import { expect, it, onTestFinished, vi } from 'vitest';
 import { outwardOf, resolveLinks } from '../../../../runtime/workload/image/links.ts';
 import { scratch } from '../../../support/scratch.ts';
 
-it('keeps links on 127.0.0.1 if iptables does not work, and refuses only a clash', async () => {
+it('resolveLinks uses 127.0.0.1 if iptables does not work, and refuses only port conflicts', async () => {
   using folder = scratch();
   writeFileSync(folder.file('iptables-restore'), '#!/bin/sh\nexit 1', { mode: 0o755 });
   vi.stubEnv('PATH', `${folder.path}:${process.env.PATH}`);

@@ -16,7 +16,7 @@ const folder = scratchPerSpec();
 it.each([
   ['db', ['a1-db-2', 'a1-my-db', 'named-db', 'used-db']],
   [undefined, ['named-db', 'used-db']],
-])('removes the unused images of %s', async (app, kept) => {
+])('removeUnusedImages removes the unused images of the app %s', async (app, kept) => {
   for (const name of ['a1-db', 'a1-db-2', 'a1-my-db', 'named-db', 'used-db'])
     mkdirSync(folder.file(`@images/${name}`), { recursive: true });
   mkdirSync(folder.file('db-1'));
@@ -25,7 +25,7 @@ it.each([
   expect(readdirSync(folder.file('@images'))).toEqual(kept);
 });
 
-it('resolves symlinks inside the image', () => {
+it('findIn resolves symlinks inside the image', () => {
   put(folder.file('root'), { 'run/pid': '', 'var/log': '' });
   const links = { absolute: '/run', relative: '../run', above: '../../../run', loop: 'loop' };
   for (const [name, target] of Object.entries(links))
@@ -42,7 +42,7 @@ it.each([
   ['app:mail', { uid: 7, gid: 21, additionalGids: [], home: '/home/app' }],
   ['65535:65535', { uid: 65_535, gid: 65_535, additionalGids: [], home: '/' }],
   ...['ap', '65536', 'app:65536', 'app:mai'].map((written) => [written, undefined]),
-])('resolves the user "%s"', (written, expected) => {
+])('userIn resolves or refuses the user "%s"', (written, expected) => {
   put(folder.file('root'), {
     'etc/passwd': 'app2:x:70:80::/:\napp:x:7:8::/home/app:\n',
     'etc/group': 'web:x:20:app2,app\nmail:x:21:app2\nhuge:x:70000:app\n',
@@ -52,7 +52,7 @@ it.each([
   else expect(codeThrownBy(resolved)).toBe('MESH_ERR_IMAGE_USER');
 });
 
-it("takes an image's variables, except for those of the mesh", () => {
+it("readLayout returns an image's variables, except those that start with MESH_", () => {
   const [manifest, config] = ['a', 'b'].map((digit) => digit.repeat(64));
   put(folder.file(IMAGE_LAYOUT.folder), {
     'index.json': JSON.stringify({ manifests: [{ digest: `sha256:${manifest}` }] }),

@@ -50,7 +50,7 @@ describe('imageSteps', needs('skopeo'), () => {
     ]);
   });
 
-  it.each([true, false])('follows a read-only setting of %s', async (isReadOnly) => {
+  it.each([true, false])('applies the read-only setting %s', async (isReadOnly) => {
     const { root, mounts } = await configOf({ isReadOnly });
     const hasOwnTmp = mounts.some(({ destination }) => destination === '/tmp');
     expect([root.readonly, hasOwnTmp]).toEqual([isReadOnly, isReadOnly]);
@@ -75,7 +75,7 @@ describe('imageSteps', needs('skopeo'), () => {
   });
 });
 
-it("points a second program at the running instance's credentials, and at no other path", async () => {
+it("a command that joins an instance uses that instance's credential paths, and no other path changes", async () => {
   const env = { KEY: 'secrets/web-1/KEY', CERT: 'web-1/identity', OTHER: 'web-10/identity' };
   expect((await configOf({ env, joins: { instance: 'web-0', pid: process.pid } })).env).toEqual([
     'KEY=/secrets/web-0/KEY',
@@ -85,7 +85,7 @@ it("points a second program at the running instance's credentials, and at no oth
   ]);
 });
 
-it("forwards links and service addresses, except for the instance's own ports", () => {
+it("outwardOf forwards links and service addresses, except for the instance's own ports", () => {
   const env = { MESH_SERVICE_A: '127.0.0.1:7001', MESH_SERVICES: '127.0.0.1:7002' };
   const links = { 'db:5432': 7003, 'web:80': 7004 };
   expect(outwardOf({ env, network: { inward: [[7005, 80]] } }, { links }).outward).toEqual([

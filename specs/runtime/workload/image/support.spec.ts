@@ -8,7 +8,7 @@ import { scratch } from '../../../support/scratch.ts';
 afterEach(() => void vi.unstubAllEnvs());
 
 describe('whyNoImages', NEEDS_IMAGES, () => {
-  it("does not pass the mesh's environment to the user of images", async () => {
+  it("does not pass the mesh's environment to the user that runs images", async () => {
     using folder = scratch();
     const script = `#!/bin/sh\n[ -z "$OF_THE_MESH" ] && exec ${programOnPath('unshare')} "$@"\n`;
     writeFileSync(folder.file('unshare'), script, { mode: 0o755 });

@@ -8,7 +8,7 @@ const folder = scratchPerSpec();
 const BUDGET_MS = 300;
 
 it.each(['imageProgram', 'program'] as const)(
-  'stops no other app with a PATH of circular symlinks (%s)',
+  'inspecting a PATH of circular symlinks does not block other apps (%s)',
   async (name) => {
     symlinkSync(`${'./'.repeat(2_000)}loop`, folder.file('loop'));
     put(folder.path, { Procfile: 'web: serve' });

@@ -22,7 +22,7 @@ describe('AccessFiles', () => {
     errors.length = 0;
   });
 
-  it('writes a file for each app and one for the rest, for its owner only', async () => {
+  it('writes a private log file for each app, and one for requests without an app', async () => {
     const files = filesIn(folder.file('access'));
     files.write('shop', '{"a":"é"}');
     files.write(null, '{}');
@@ -36,7 +36,7 @@ describe('AccessFiles', () => {
     expect(readdirSync(folder.file('access'))).toEqual(['no.app.log']);
   });
 
-  it('keeps four files of the size that is allowed, without losing a line between them', async () => {
+  it('rotates at the size limit without losing a line between files', async () => {
     const files = filesIn(folder.path);
     for (let line = 0; line < 100; line++) {
       files.write('shop', `line ${line} `.padEnd(99, '.'));
@@ -52,7 +52,7 @@ describe('AccessFiles', () => {
     expect(numbers).toEqual(Array.from({ length: 30 }, (_, index) => 70 + index));
   });
 
-  it('loses no line for who follows it, also while there is no file but rotated ones', async () => {
+  it('loses no line for a follower, even while only rotated files exist', async () => {
     const files = filesIn(folder.file('access'));
     const write = async (line: string): Promise<void> => {
       files.write('shop', line);
@@ -74,7 +74,7 @@ describe('AccessFiles', () => {
   });
 
   it(
-    'goes on when the disk is full, and says later how much is missing',
+    'survives a full disk, and later logs how many requests are missing',
     needs('mount'),
     async () => {
       using disk = tmpfs(folder, 'size=64k');
@@ -95,7 +95,7 @@ describe('AccessFiles', () => {
     },
   );
 
-  it('holds little for a disk that is slower than requests are', async () => {
+  it('limits its backlog if the disk is slower than the requests', async () => {
     const files = filesIn(folder.path, 1e9);
     const line = 'x'.repeat(1_000_000);
     for (let count = 0; count < 20; count++) files.write('shop', line);

@@ -38,7 +38,7 @@ async function world() {
 }
 
 describe('AppLog', () => {
-  it('gives what every instance writes, each line once', async () => {
+  it('returns each line of every instance once', async () => {
     using at = await world();
     expect(await at.log.lines()).toEqual([]);
     at.write('shop-1', 'one\ntwo\n');
@@ -52,7 +52,7 @@ describe('AppLog', () => {
     expect(at.errors).toEqual([]);
   });
 
-  it('keeps the newest of what is written too fast to be read', async () => {
+  it('retains the newest 1,000 lines of a burst', async () => {
     using at = await world();
     const many = Array.from({ length: 5_000 }, (_, index) => `${index}\n`).join('');
     at.write('shop-1', many);
@@ -60,13 +60,13 @@ describe('AppLog', () => {
     expect(texts).toHaveLength(1_000);
   });
 
-  it('shows commands to a terminal as text', async () => {
+  it('strips or escapes terminal control sequences', async () => {
     using at = await world();
     at.write('shop-1', '\u001B[31mred\u001B[0m \u202Eevil\n');
     expect(await at.texts(String.raw`red \u202eevil`)).toHaveLength(1);
   });
 
-  it('answers after its end, too', async () => {
+  it('still returns its lines after it is closed', async () => {
     using at = await world();
     at.write('shop-1', 'one\n');
     await at.texts('one');

@@ -16,7 +16,7 @@ describe('lineTimeMs', () => {
     ['{"time":"soon"}', undefined],
     ['{ not JSON', undefined],
     ['2026-99-99T99:99:99Z', undefined],
-  ])('reads %s', (line, expected) => {
+  ])('parses the timestamp, if any, in %s', (line, expected) => {
     expect(lineTimeMs(line)).toBe(expected);
   });
 });
@@ -24,18 +24,18 @@ describe('lineTimeMs', () => {
 describe('withTimes', () => {
   const unseen = (line: string) => ({ line, seenMs: undefined });
 
-  it('gives a line without a time that of its neighbour', () => {
+  it('gives a line without a timestamp the time of its neighbour', () => {
     const lines = ['banner', '2026-01-02T03:04:05Z Error', '  at x', '2026-01-02T03:04:06Z on'];
     const times = withTimes(lines.map(unseen), AT_MS + 9_000);
     expect(times.map(({ atMs }) => atMs - AT_MS)).toEqual([0, 0, 0, 1_000]);
   });
 
-  it('takes when the log was changed where nothing else is known', () => {
+  it('falls back to the modification time of the log', () => {
     const times = withTimes(['a', 'b'].map(unseen), AT_MS);
     expect(times.map(({ atMs }) => atMs)).toEqual([AT_MS, AT_MS]);
   });
 
-  it('believes a line that was seen soon after, and keeps the order', () => {
+  it('trusts a timestamp that is close to the time the line was read, and preserves the order', () => {
     const seen = (line: string, ms: number) => ({ line, seenMs: AT_MS + ms });
     const lines = [
       seen('2026-01-02T03:04:05Z start', 250),

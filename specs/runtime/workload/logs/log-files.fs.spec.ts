@@ -50,25 +50,25 @@ describe('LogFiles', () => {
   };
 
   describe('prepare', () => {
-    it('makes a folder for its owner only, and names the file', async () => {
+    it('creates a private directory, and returns the path of the log', async () => {
       expect(await logs.prepare(APP, 'shop-1')).toBe(folder.file('logs/shop/shop-1.log'));
       expect(statSync(folder.file('logs/shop')).mode & 0o777).toBe(0o700);
       expect(await logs.prepare(APP, 'shop-1')).toBe(folder.file('logs/shop/shop-1.log'));
     });
 
-    it.each(['../x', 'a/b', '', '.hidden'])('takes %j for no instance', async (instance) => {
+    it.each(['../x', 'a/b', '', '.hidden'])('refuses %j as an instance name', async (instance) => {
       await expect(logs.prepare(APP, instance)).rejects.toThrow(
         errorWith('ERR_ASSERTION', 'instance'),
       );
     });
 
-    it('takes a path for no app', async () => {
+    it('refuses a path as an app name', async () => {
       await expect(logs.prepare('../x', 'shop-1')).rejects.toThrow(
         errorWith('ERR_ASSERTION', 'app'),
       );
     });
 
-    it('says when the folder cannot be made', async () => {
+    it('fails with MESH_ERR_LOGS_FAILED if the directory cannot be created', async () => {
       writeFileSync(folder.file('logs'), 'a file');
       const code = 'MESH_ERR_LOGS_FAILED';
       const refused = { code, details: { errno: 'ENOTDIR' } };
@@ -77,7 +77,7 @@ describe('LogFiles', () => {
   });
 
   describe('tail', () => {
-    it('gives nothing of a log that is not there, or empty', async () => {
+    it('returns nothing for a missing or empty log', async () => {
       expect(await logs.tail(APP, 'shop-1', 5)).toEqual([]);
       await logWith('');
       expect(await logs.tail(APP, 'shop-1', 5)).toEqual([]);
@@ -88,18 +88,18 @@ describe('LogFiles', () => {
       [1, ['unfinished']],
       [3, ['two', '', 'unfinished']],
       [9, ['one', 'two', '', 'unfinished']],
-    ])('gives the last %i lines', async (count, expected) => {
+    ])('returns the last %i lines', async (count, expected) => {
       await logWith('one\r\ntwo\n\nunfinished');
       expect(await logs.tail(APP, 'shop-1', count)).toEqual(expected);
     });
 
-    it('cuts long lines at 1,000 characters, none of them in half', async () => {
+    it('truncates lines at 1,000 characters without splitting a character', async () => {
       await logWith(`${'😀'.repeat(2_000)}\n${'x'.repeat(200_000)}\nend\n`);
       const expected = ['😀'.repeat(1_000), 'x'.repeat(1_000), 'end'];
       expect(await logs.tail(APP, 'shop-1', 3)).toEqual(expected);
     });
 
-    it('reads on in the copies, also in the middle of a line', async () => {
+    it('reads across rotated files, even if a line spans two files', async () => {
       const path = await logs.prepare(APP, 'shop-1');
       writeFileSync(`${path}.2`, textOf(lines(0, 20_000)));
       writeFileSync(`${path}.1`, `${textOf(lines(20_000, 20_010))}line `);
@@ -107,21 +107,21 @@ describe('LogFiles', () => {
       expect(await logs.tail(APP, 'shop-1', 9_000)).toEqual(lines(11_015, 20_015));
     });
 
-    it('never gives more than 10,000 lines', async () => {
+    it('never returns more than 10,000 lines', async () => {
       await logWith(textOf(lines(0, 12_000)));
       expect(await logs.tail(APP, 'shop-1', 1e9)).toEqual(lines(2_000, 12_000));
     });
   });
 
   describe('limit', () => {
-    it('leaves alone what is not there or small', async () => {
+    it('does not rotate a missing or small log', async () => {
       await rotate();
       await logWith('x'.repeat(999));
       await rotate();
       expect(readdirSync(folder.file('logs/shop'))).not.toContain('shop-1.log.1');
     });
 
-    it('keeps three copies for their owner only', async () => {
+    it('retains three rotated files with mode 0600', async () => {
       const path = await logs.prepare(APP, 'shop-1');
       for (let round = 0; round < 5; round++) {
         appendFileSync(path, `${String(round).repeat(1_200)}\n`);
@@ -136,7 +136,7 @@ describe('LogFiles', () => {
       expect(statSync(`${path}.1`).mode & 0o777).toBe(0o600);
     });
 
-    it('leaves out the beginning of what came faster than it looked, and says so', async () => {
+    it('drops the start of a burst that exceeded the limit between checks, and notes the gap', async () => {
       const path = await logs.prepare(APP, 'shop-1');
       const all = lines(0, 10_000);
       writeFileSync(path, textOf(all));
@@ -168,19 +168,23 @@ describe('LogFiles', () => {
       expect(errors).toEqual([]);
     });
 
-    it('empties a log that has filled its disk, and says so once', needs('mount'), async () => {
-      using disk = tmpfs(folder, 'size=64k');
-      logs = createLogFiles({ folder: disk.path, clock: systemClock, bytesMax: 1_000 });
-      const path = await logs.prepare(APP, 'shop-1');
-      expect(() => writeFileSync(path, 'x'.repeat(100_000))).toThrow(/ENOSPC/);
-      logs.limit(APP, 'shop-1', (error) => errors.push(error))();
-      await logs.tail(APP, 'shop-1', 0);
-      expect(errors.splice(0)).toMatchObject([{ code: 'MESH_ERR_LOGS_FAILED' }]);
-      expect(statSync(path).size).toBe(0);
-      writeFileSync(path, 'it goes on\n');
-    });
+    it(
+      'truncates a log that has filled the disk, and reports the error once',
+      needs('mount'),
+      async () => {
+        using disk = tmpfs(folder, 'size=64k');
+        logs = createLogFiles({ folder: disk.path, clock: systemClock, bytesMax: 1_000 });
+        const path = await logs.prepare(APP, 'shop-1');
+        expect(() => writeFileSync(path, 'x'.repeat(100_000))).toThrow(/ENOSPC/);
+        logs.limit(APP, 'shop-1', (error) => errors.push(error))();
+        await logs.tail(APP, 'shop-1', 0);
+        expect(errors.splice(0)).toMatchObject([{ code: 'MESH_ERR_LOGS_FAILED' }]);
+        expect(statSync(path).size).toBe(0);
+        writeFileSync(path, 'it goes on\n');
+      },
+    );
 
-    it('keeps the order of a process that writes all the time', async () => {
+    it('preserves the line order of a process that writes continuously', async () => {
       const path = await logs.prepare(APP, 'shop-1');
       const script = 'i=0; while [ $i -lt 20000 ]; do echo "line $i"; i=$((i+1)); done';
       const writer = spawn('/bin/sh', ['-c', `exec >>"${path}"; ${script}`], { stdio: 'ignore' });
@@ -219,7 +223,7 @@ describe('LogFiles', () => {
       };
     }
 
-    it('gives the last lines that were there, then what comes', async () => {
+    it('yields the last existing lines, then new lines', async () => {
       const path = await logWith('one\ntwo\nunfin');
       await using follow = following({ lines: 2 });
       await until(() => follow.seen.length === 1, 'the old line');
@@ -228,7 +232,7 @@ describe('LogFiles', () => {
       expect(follow.seen).toEqual(['shop-1 two', 'shop-1 unfinished', 'shop-1 three']);
     });
 
-    it('gives instances that come later from their first line', async () => {
+    it('follows a new instance from its first line', async () => {
       const old = await logs.prepare(APP, 'shop-1');
       writeFileSync(old, 'old\n');
       await using follow = following({ lines: 1 });
@@ -238,7 +242,7 @@ describe('LogFiles', () => {
       expect(follow.seen).toEqual(['shop-1 old', 'shop-2 first', 'shop-2 second']);
     });
 
-    it('loses no line by rotations between two looks', async () => {
+    it('loses no line if the log is rotated between two polls', async () => {
       const path = await logWith('start\n');
       await using follow = following({ lines: 1 });
       await until(() => follow.seen.length === 1, 'the start');
@@ -252,7 +256,7 @@ describe('LogFiles', () => {
       expect(follow.seen).toEqual(expected);
     });
 
-    it('goes on behind what was left out of a copy', async () => {
+    it('continues after a gap in a rotated file', async () => {
       const path = await logWith('start\n');
       await using follow = following({ lines: 1 });
       await until(() => follow.seen.length === 1, 'the start');
@@ -269,7 +273,7 @@ describe('LogFiles', () => {
       expect(read).toEqual(all.slice(-read.length));
     });
 
-    it('knows when lines were written that do not say it, also after rotations', async () => {
+    it('estimates the time of lines without a timestamp, even after rotations', async () => {
       const path = await logs.prepare(APP, 'shop-1');
       const write = async (text: string, seconds: number) => {
         appendFileSync(path, text);
@@ -301,7 +305,7 @@ describe('LogFiles', () => {
       ]);
     });
 
-    it('goes on after somebody emptied the file', async () => {
+    it('continues after the file is truncated', async () => {
       const path = await logWith('a longer start\n');
       await using follow = following({ lines: 1 });
       await until(() => follow.seen.length === 1, 'the start');
@@ -310,7 +314,7 @@ describe('LogFiles', () => {
       expect(follow.seen).toEqual(['shop-1 a longer start', 'shop-1 short']);
     });
 
-    it('says when the folder cannot be read', async () => {
+    it('fails with MESH_ERR_LOGS_FAILED if the directory cannot be read', async () => {
       writeFileSync(folder.file('logs'), 'a file');
       const { signal } = new AbortController();
       const first = logs.follow(APP, { signal })[Symbol.asyncIterator]().next();
@@ -319,7 +323,7 @@ describe('LogFiles', () => {
   });
 
   describe('prune', () => {
-    it('removes the oldest logs of ended instances with their copies', async () => {
+    it('removes the oldest logs of exited instances, with their rotated files', async () => {
       for (let index = 0; index < LOGS_RETAINED + 3; index++) {
         const path = await logs.prepare(APP, `shop-${index}`);
         for (const name of [path, `${path}.1`]) {
@@ -335,7 +339,7 @@ describe('LogFiles', () => {
       for (const name of ['shop-0.log', 'shop-3.log', 'shop-3.log.1']) expect(left).toContain(name);
     });
 
-    it('has nothing to do for an app without logs', async () => {
+    it('does nothing for an app without logs', async () => {
       await logs.prune(APP, new Set());
       await logs.discard(APP);
       expect(() => statSync(join(folder.path, 'logs'))).toThrow(/ENOENT/);

@@ -36,7 +36,7 @@ describe('control groups', () => {
     expect(read(folder)).toEqual(WRITTEN);
   });
 
-  it('leave out what the kernel does not offer', () => {
+  it('skip controllers that the kernel does not offer', () => {
     using base = scratch();
     writeFileSync(base.file('cgroup.subtree_control'), 'pids\n');
     const groups = groupsIn(base.path);
@@ -45,7 +45,7 @@ describe('control groups', () => {
     expect(groups.limitsMemory('token')).toBe(false);
   });
 
-  it('are made above the group of a service, so that systemd can start it again', () => {
+  it("are created above the service's cgroup, so that systemd can restart the service", () => {
     using base = scratch();
     const groups = ['', 'user', 'user/app', 'user/app/mesh'].map((path) => base.file(path));
     for (const folder of groups) mkdirSync(folder, { recursive: true });
@@ -59,7 +59,7 @@ describe('control groups', () => {
     expect(divisibleGroup(base.path, base.file('user/app/mesh'))).toBe(base.file('user/app'));
   });
 
-  it('have these limits taken by the kernel', needs('controllers'), () => {
+  it('write limits that the real kernel accepts', needs('controllers'), () => {
     const groups = findControlGroups();
     const folder = dirname(groups?.create('spec', LIMITS) ?? '');
     try {

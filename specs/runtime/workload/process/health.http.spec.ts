@@ -47,7 +47,7 @@ async function probeOf(
 const PASSED = { ok: true, status: 200 };
 
 describe('HealthProbe', () => {
-  it('asks for the path on a connection of its own', async () => {
+  it('requests the path on a new connection', async () => {
     using server = await responding((socket) => socket.end('HTTP/1.1 200 OK\r\n\r\n'));
     await health.probe({ port: server.port, path: '/ready?deep=1', timeoutMs: 2_000 }, NEVER);
     expect(server.requests).toHaveLength(1);
@@ -59,11 +59,11 @@ describe('HealthProbe', () => {
     ['a body of known length', 'HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok'],
     ['chunks', 'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n'],
     ['an early hint before', 'HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 200 OK\r\n\r\n'],
-  ])('takes 200 with %s', async (_, respond) => {
+  ])('accepts status 200 with %s', async (_, respond) => {
     expect(await probeOf((socket) => socket.end(respond))).toEqual(PASSED);
   });
 
-  it('takes any 2xx, and any answer below 500 of the root', async () => {
+  it('accepts any 2xx, and any status below 500 for the root path', async () => {
     const created = 'HTTP/1.1 204 No Content\r\n\r\n';
     expect(await probeOf((socket) => socket.end(created))).toEqual({ ok: true, status: 204 });
     const found = 'HTTP/1.1 302 Found\r\nLocation: /login\r\n\r\n';
@@ -73,7 +73,7 @@ describe('HealthProbe', () => {
     });
   });
 
-  it('only connects to a TCP service, and leaves it in order', async () => {
+  it('only connects to a TCP service, and closes the connection cleanly', async () => {
     const server = createServer();
     const left = once(server, 'connection').then(async ([socket]: Socket[]) => {
       socket?.write('hello');
@@ -115,12 +115,12 @@ describe('HealthProbe', () => {
     ['', null, 'no response within 30 ms'],
     ['HTTP/1.1 200 OK\r\n', null, 'no response within 30 ms'],
     ['HTTP/1.1 200 OK\r\n\r\nx', 200, 'HTTP 200, but the body was not complete within 30 ms'],
-  ])('fails in time when %j is all that comes', async (respond, status, message) => {
+  ])('times out if the response stops after %j', async (respond, status, message) => {
     const result = await probeOf((socket) => socket.write(respond), { timeoutMs: 30 });
     expect(result).toEqual({ ok: false, status, message });
   });
 
-  it('says that nobody listens when all its wait was for that', async () => {
+  it('reports "connection refused" if nothing listens before the timeout', async () => {
     using server = await responding(() => {});
     const { port } = server;
     server[Symbol.dispose]();
@@ -132,7 +132,7 @@ describe('HealthProbe', () => {
     }
   });
 
-  it('ends at once when it is aborted', async () => {
+  it('rejects immediately when it is aborted', async () => {
     const abort = new AbortController();
     using server = await responding(() => abort.abort(new Error('enough')));
     const request = { port: server.port, path: '/', timeoutMs: 60_000 };

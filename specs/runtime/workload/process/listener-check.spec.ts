@@ -11,7 +11,7 @@ process.on('SIGUSR2', () => server.close(() => console.log('closed')));
 server.listen(0, '127.0.0.1', () => console.log(server.address().port));`;
 
 describe('createListenerCheck', () => {
-  it('knows the socket of an instance from that of whoever comes after it', async () => {
+  it("distinguishes an instance's socket from a later listener on the same port", async () => {
     const child = spawn(process.execPath, ['-e', LISTEN], { stdio: ['ignore', 'pipe', 'inherit'] });
     const ended = once(child, 'exit');
     try {

@@ -13,18 +13,22 @@ describe('instancePorts', () => {
   it.each([
     ['below the ephemeral ports', { from: 32_768, to: 60_999 }, { from: 10_240, to: 32_767 }],
     [
-      'above them where there are few below',
+      'above the ephemeral ports if few are below',
       { from: 11_000, to: 60_999 },
       { from: 61_000, to: 65_535 },
     ],
-    ['anywhere where they take all', { from: 1_024, to: 65_535 }, { from: 10_240, to: 65_535 }],
+    [
+      'anywhere if the ephemeral range covers all ports',
+      { from: 1_024, to: 65_535 },
+      { from: 10_240, to: 65_535 },
+    ],
   ])('are %s', (_, ephemeral, expected) => {
     expect(instancePorts(ephemeral)).toEqual(expected);
   });
 });
 
 describe('PortPicker', () => {
-  it('gives a port again only after its rest', async () => {
+  it('reuses a port only after PORT_REST_MS', async () => {
     const clock = new VirtualClock();
     let fraction = systemRandom.fraction();
     const random = { ...systemRandom, fraction: () => fraction };
@@ -43,7 +47,7 @@ describe('PortPicker', () => {
   });
 
   it.each(['127.0.0.1', '0.0.0.0', '127.0.0.2'])(
-    'leaves out a port on which somebody listens on %s',
+    'skips a port that is in use on %s',
     async (host) => {
       const server = createServer().listen({ host, port: 0 });
       await once(server, 'listening');

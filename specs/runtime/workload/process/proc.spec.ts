@@ -23,7 +23,7 @@ function running(command: string, args: string[]): ChildProcess & Disposable {
 }
 
 describe('parseStat', () => {
-  it('reads the fields after a name that holds spaces and parentheses', () => {
+  it('parses the fields after a name that contains spaces and parentheses', () => {
     const numbers = Array.from({ length: 49 }, (_, index) => index + 4).join(' ');
     expect(parseStat(`42 (a) R (b c) S ${numbers}\n`)).toEqual({
       pid: 42,
@@ -35,20 +35,20 @@ describe('parseStat', () => {
     });
   });
 
-  it('gives null for what is no such line', () => {
+  it('returns null for an invalid line', () => {
     expect(parseStat('')).toBe(null);
   });
 });
 
 describe('readStat', () => {
-  it('reads this process, which started before now', () => {
+  it('reads the pid and start time of this process', () => {
     const stat = readStat(process.pid);
     expect(stat).toMatchObject({ pid: process.pid });
     expect(stat?.startTicks).toBeLessThanOrEqual(uptimeTicks());
     expect(listPids()).toContain(process.pid);
   });
 
-  it('gives null for a process that is gone', () => {
+  it('returns null for a process that does not exist', () => {
     expect(readStat(GONE)).toBe(null);
     expect(readEnvironment(GONE)).toBe(null);
   });
@@ -65,7 +65,7 @@ describe('isRunning', () => {
     expect(stat !== null && isRunning(stat)).toBe(false);
   });
 
-  it('is true for a process whose first thread ended', needs('x64', 'python3'), async () => {
+  it('is true for a process whose main thread has exited', needs('x64', 'python3'), async () => {
     const script = [
       'import ctypes, threading, time',
       'threading.Thread(target=lambda: time.sleep(1000)).start()',
@@ -80,7 +80,7 @@ describe('isRunning', () => {
 });
 
 describe('orNull', () => {
-  it('passes on what is not about the process', () => {
+  it('rethrows an error that is unrelated to the process, such as EMFILE', () => {
     const error = Object.assign(new Error('too many'), { code: 'EMFILE' });
     const read = (): never => {
       throw error;

@@ -67,7 +67,7 @@ const exitOf = async (identity: ProcessIdentity) => {
   return exits[0];
 };
 
-describe('Processes by execa', () => {
+describe('Processes (execa)', () => {
   describe.each(MODES)('onRuntimeDeath %j', (onRuntimeDeath) => {
     it('gives the process the declared environment and its token, and nothing else', async () => {
       process.env['MESH_SPEC_SECRET'] = 'of the runtime';
@@ -79,7 +79,7 @@ describe('Processes by execa', () => {
       await world.processes.signal(identity, 'SIGKILL');
     });
 
-    it('gives it its three streams and a session of its own', async () => {
+    it('gives the process only its three standard streams, and its own session', async () => {
       const spec: ProcessSpec = { ...program('sleep', '1000'), onRuntimeDeath };
       const { pid } = await world.processes.spawn(spec);
       const targets = (): string[] =>
@@ -97,14 +97,14 @@ describe('Processes by execa', () => {
       expect(readStat(pid)).toMatchObject({ pid, group: pid, session: pid });
     });
 
-    it('resolves when the program itself runs', async () => {
+    it('resolves only once the program itself is running', async () => {
       const spec: ProcessSpec = { ...program('sleep', '1000'), onRuntimeDeath };
       const { pid } = await world.processes.spawn(spec);
       expect(readFileSync(`/proc/${pid}/cmdline`, 'latin1')).toMatch(/sleep\0{1}1000\0$/);
       expect(readlinkSync(`/proc/${pid}/cwd`)).toBe(world.folder);
     });
 
-    it('says when the loader of a program is missing', async () => {
+    it('reports a program whose dynamic loader is missing', async () => {
       const file = join(world.folder, 'unloadable');
       const bytes = readFileSync('/bin/true').toString('latin1');
       writeFileSync(file, bytes.replace(/\/ld-[lm]/, '/ld-!'), 'latin1');
@@ -114,7 +114,7 @@ describe('Processes by execa', () => {
       await expect(spawned).rejects.toMatchObject({ code, details: { errno: 'ENOENT' } });
     });
 
-    it('waits for a program file that is still written', async () => {
+    it('waits for a program file that is still being written', async () => {
       const file = join(world.folder, 'busy');
       copyFileSync('/bin/true', file);
       chmodSync(file, 0o755);
@@ -125,7 +125,7 @@ describe('Processes by execa', () => {
     });
   });
 
-  it('writes both streams to the end of the log, which only its owner reads', async () => {
+  it('appends stdout and stderr to a log with mode 0600', async () => {
     const spec = shell('echo out; echo err >&2');
     await exitOf(await world.processes.spawn(spec));
     await exitOf(await world.processes.spawn(spec));
@@ -133,7 +133,7 @@ describe('Processes by execa', () => {
     expect(statSync(spec.logPath).mode & 0o777).toBe(0o600);
   });
 
-  it('runs an executable script by its own interpreter', async () => {
+  it('runs an executable script with the interpreter in its shebang', async () => {
     const file = join(world.folder, 'script');
     writeFileSync(file, `#!${process.execPath}\nconsole.log(process.argv.length);\n`);
     chmodSync(file, 0o755);
@@ -153,7 +153,7 @@ describe('Processes by execa', () => {
     await expect(spawned).rejects.toMatchObject({ code });
   });
 
-  it('starts without a log where there can be none, and says so', async () => {
+  it('starts without a log if the log cannot be opened, and calls onNoLog', async () => {
     const without: string[] = [];
     const processes = createProcesses({
       clock: systemClock,
@@ -164,7 +164,7 @@ describe('Processes by execa', () => {
     expect(without).toEqual([spec.instance]);
   });
 
-  it('refuses to end an instance with the runtime where setpriv is missing', async () => {
+  it('refuses onRuntimeDeath "kill" if setpriv is missing', async () => {
     const path = process.env['PATH'];
     process.env['PATH'] = world.folder;
     const spawned = world.processes.spawn({ ...program('/bin/true'), onRuntimeDeath: 'kill' });
@@ -173,7 +173,7 @@ describe('Processes by execa', () => {
     process.env['PATH'] = path;
   });
 
-  it('reports what it may not signal', needs('root'), async () => {
+  it('reports a process that it has no permission to signal', needs('root'), async () => {
     // As nobody, this process itself cannot be signalled; it must first be readable at all.
     const { processes } = world;
     const spec = program('sleep', '1000');
@@ -193,7 +193,7 @@ describe('Processes by execa', () => {
     expect(await processes.isAlive(identity)).toBe(true);
   });
 
-  it('says when members of a group outlast the deadline', async () => {
+  it('reports group members that outlive the reap deadline', async () => {
     const hasty = createProcesses({ clock: systemClock, reapTimeoutMs: 0, groups: null });
     const identity = await world.processes.spawn(shell('sleep 1000 & exit 0'));
     await exitOf(identity);
@@ -202,7 +202,7 @@ describe('Processes by execa', () => {
     await world.processes.reap(identity);
   });
 
-  it('reaps members that dropped the token, if it saw their leader end', async () => {
+  it('reaps group members that dropped the token, if it saw their leader exit', async () => {
     const spec = shell('env -i sleep 1000 & echo $!; sleep 0.1');
     const identity = await world.processes.spawn(spec);
     await exitOf(identity);
@@ -258,7 +258,7 @@ describe('a confined process', () => {
   });
 
   it(
-    'sees a system that is read-only, its own /tmp and its own processes',
+    'sees a read-only system, a private /tmp and only its own processes',
     needs('bwrap'),
     async () => {
       const spec = confined(
@@ -303,7 +303,7 @@ describe('a confined process', () => {
   });
 
   it(
-    'is the process that is known, signalled and adopted, not its sandbox',
+    'is tracked, signalled and adopted directly, not through its sandbox',
     needs('bwrap'),
     async () => {
       const script = 'trap "exit 3" TERM; echo ready; while :; do sleep 0.05; done';
@@ -337,20 +337,20 @@ describe('a confined process', () => {
     const strays = () => world.processes.strays(world.homeId, new Set());
     const SAVE = 'sleep 0.3 && echo saved; exit';
 
-    it.for(['', 'setsid'])('gets its stop time (wrapper %j)', need, async (wrapper) => {
+    it.for(['', 'setsid'])('gets its grace period to stop (wrapper %j)', need, async (wrapper) => {
       const { spec, identity } = await start(wrapper, SAVE);
       await world.processes.signal(identity, 'SIGTERM');
       expect(await exitOf(identity)).toEqual({ exitCode: null, signal: 'SIGTERM' });
       expect(logOf(spec)).toContain('saved');
     });
 
-    it('gets its stop time as a stray', need, async () => {
+    it('gets its grace period to stop as a stray process', need, async () => {
       const { spec } = await start('', SAVE);
       await endProcesses(ports(), await strays());
       expect(logOf(spec)).toContain('saved');
     });
 
-    it('is killed after its stop time', need, async () => {
+    it('is killed after its grace period', need, async () => {
       const { identity } = await start('', ':');
       await endProcesses(ports(), [identity], { stopTimeoutMs: 100 });
       await exitOf(identity);
@@ -358,29 +358,25 @@ describe('a confined process', () => {
     });
   });
 
-  it('says by which signal it was ended', needs('bwrap'), async () => {
+  it('reports the signal that killed it', needs('bwrap'), async () => {
     const identity = await world.processes.spawn(confined('sleep 1000; :'));
     await world.processes.signal(identity, 'SIGKILL');
     expect(await exitOf(identity)).toEqual({ exitCode: null, signal: 'SIGKILL' });
   });
 
-  it(
-    'runs as a user of its own, who gets no rights of others',
-    needs('root', 'setpriv'),
-    async () => {
-      const user = appUser(world.homeId, 'shop') ?? 0;
-      expect(user).toBeGreaterThan(60_000);
-      expect(appUser(world.homeId, 'blog')).not.toBe(user);
-      const given = { ...confinement(), user, data: null };
-      const spec = confined('id -u; id -G; cat /etc/shadow', given);
-      await exitOf(await world.processes.spawn(spec));
-      const log = logOf(spec);
-      expect(log).toMatch(new RegExp(`^${user}\n${user}\n`));
-      expect(log).toMatch(/Permission denied/);
-    },
-  );
+  it('runs as a dedicated user without other privileges', needs('root', 'setpriv'), async () => {
+    const user = appUser(world.homeId, 'shop') ?? 0;
+    expect(user).toBeGreaterThan(60_000);
+    expect(appUser(world.homeId, 'blog')).not.toBe(user);
+    const given = { ...confinement(), user, data: null };
+    const spec = confined('id -u; id -G; cat /etc/shadow', given);
+    await exitOf(await world.processes.spawn(spec));
+    const log = logOf(spec);
+    expect(log).toMatch(new RegExp(`^${user}\n${user}\n`));
+    expect(log).toMatch(/Permission denied/);
+  });
 
-  it('is ended when it takes more memory than it may, and its exit says so', async () => {
+  it('is killed if it exceeds its memory limit, and its exit has isOverMemory', async () => {
     const processes = createProcesses({ clock: systemClock, groups: null });
     const hog = 'const all = []; setInterval(() => all.push(Buffer.alloc(20e6, 1)), 20)';
     const spec = world.spec('', { command: process.execPath, args: ['-e', hog] });
@@ -394,7 +390,7 @@ describe('a confined process', () => {
   });
 
   it(
-    'takes all that it started with it, whatever that did to hide',
+    'has all its descendants killed through its cgroup, even detached ones',
     needs('control groups'),
     async () => {
       const spec = shell('setsid env -i sleep 1000 & echo $!; sleep 0.1');
@@ -435,7 +431,7 @@ async function runtimeOf(modes: readonly ('keep' | 'kill')[], stays: boolean) {
 }
 
 describe('Processes that an earlier runtime started', () => {
-  it('outlive it, and their ends are seen', async () => {
+  it('outlive that runtime, and their exits are detected', async () => {
     const { runtime, identities } = await runtimeOf(['keep', 'keep'], false);
     if (runtime.exitCode === null) await once(runtime, 'exit');
     for (const identity of identities) {
@@ -450,20 +446,24 @@ describe('Processes that an earlier runtime started', () => {
     expect(EXIT_POLL_MS).toBeLessThanOrEqual(25);
   });
 
-  it('have none of the descriptors that it was given', async () => {
+  it("inherit none of that runtime's file descriptors", async () => {
     const { identities } = await runtimeOf(['keep'], false);
     const folder = `/proc/${identities[0]?.pid}/fd`;
     const targets = readdirSync(folder).map((fd) => readlinkSync(`${folder}/${fd}`));
     expect(targets.filter((target) => /^(?:pipe|socket):/.test(target))).toEqual([]);
   });
 
-  it('end with it where that was wanted, even if it is killed', needs('setpriv'), async () => {
-    const { runtime, identities } = await runtimeOf(['kill', 'keep'], true);
-    const [killed, kept] = identities;
-    if (!killed || !kept) throw new Error('The runtime started too little.');
-    expect(await world.processes.isAlive(killed)).toBe(true);
-    runtime.kill('SIGKILL');
-    await until(async () => !(await world.processes.isAlive(killed)), 'its end');
-    expect(await world.processes.isAlive(kept)).toBe(true);
-  });
+  it(
+    'exit with that runtime if onRuntimeDeath is "kill", even after SIGKILL',
+    needs('setpriv'),
+    async () => {
+      const { runtime, identities } = await runtimeOf(['kill', 'keep'], true);
+      const [killed, kept] = identities;
+      if (!killed || !kept) throw new Error('The runtime started too little.');
+      expect(await world.processes.isAlive(killed)).toBe(true);
+      runtime.kill('SIGKILL');
+      await until(async () => !(await world.processes.isAlive(killed)), 'its end');
+      expect(await world.processes.isAlive(kept)).toBe(true);
+    },
+  );
 });

@@ -20,13 +20,13 @@ describe('resolveProgram', () => {
   const resolve = (command: string, path?: string): string =>
     resolveProgram({ instance: 'i-1', command, path, cwd: folder.path });
 
-  it('takes a path relative to the working folder', () => {
+  it('resolves a path relative to the working directory', () => {
     const file = write('serve', '#!/bin/sh\n');
     expect(resolve('./serve')).toBe(file);
     expect(resolve(file)).toBe(file);
   });
 
-  it('searches the folders of the PATH given, in their order', () => {
+  it('searches the given PATH in order', () => {
     mkdirSync(folder.file('a'));
     mkdirSync(folder.file('b'));
     write('a/serve', '#!/bin/sh\n', 0o644);
@@ -35,31 +35,35 @@ describe('resolveProgram', () => {
     expect(resolve('serve', path)).toBe(file);
   });
 
-  it('searches a small default PATH, and never that of the runtime', () => {
+  it("searches a small default PATH, and never the runtime's PATH", () => {
     expect(resolve('sh')).toMatch(/^\/(?:usr\/)?bin\/sh$/);
     const code = 'MESH_ERR_PROCESS_PROGRAM_MISSING';
     expect(() => resolve('vitest')).toThrow(expect.objectContaining({ code }));
   });
 
-  it('follows symbolic links without resolving their names', () => {
+  it('accepts a symlink, and returns the path of the link', () => {
     symlinkSync('/bin/sh', folder.file('shell'));
     expect(resolve('./shell')).toBe(folder.file('shell'));
   });
 
-  it.each(['', './missing', 'a\0b', '/dev/null/x'])('knows %j to be missing', (command) => {
+  it.each(['', './missing', 'a\0b', '/dev/null/x'])('reports %j as missing', (command) => {
     const code = 'MESH_ERR_PROCESS_PROGRAM_MISSING';
     expect(() => resolve(command)).toThrow(expect.objectContaining({ code }));
   });
 
   it.each([
     ['a folder', () => folder.path, 'regular file'],
-    ['no permission', () => write('a', '#!/bin/sh\n', 0o644), 'is not executable'],
+    [
+      'a file without execute permission',
+      () => write('a', '#!/bin/sh\n', 0o644),
+      'is not executable',
+    ],
     ['plain text', () => write('b', 'echo hello\n'), 'ELF'],
     ['an empty file', () => write('c', ''), 'ELF'],
     ['a missing interpreter', () => write('d', '#!/missing/sh -e\n'), '"/missing/sh"'],
     ['an interpreter without permission', () => write('e', '#! /etc/passwd\n'), '"/etc/passwd"'],
-    ['no interpreter', () => write('f', '#!\n'), 'without an interpreter'],
-    ['another machine', () => write('g', elfFor(EM_SPARC)), '(2)'],
+    ['an empty shebang', () => write('f', '#!\n'), 'without an interpreter'],
+    ['a binary for another architecture', () => write('g', elfFor(EM_SPARC)), '(2)'],
     ['a link to itself', () => looping(folder), 'ELOOP'],
   ])('refuses %s', (_, make, message) => {
     expect(() => resolve(make())).toThrow(errorWith('MESH_ERR_PROCESS_NOT_EXECUTABLE', message));

@@ -93,7 +93,7 @@ describe('findSandbox', needs('bwrap'), () => {
     },
   );
 
-  it('does without one that refuses what an instance needs, and says why', async () => {
+  it('does not use a bubblewrap that rejects a required option, and reports why', async () => {
     using dir = scratch();
     withoutOption(dir.path, '--remount-ro');
     expect(await findSandbox()).toMatchObject({
@@ -109,7 +109,7 @@ describe('hintFor', () => {
     ['user.max_user_namespaces', '0', 'user.max_user_namespaces=15000'],
     ['kernel.unprivileged_userns_clone', '0', 'kernel.unprivileged_userns_clone=1'],
     ['kernel.apparmor_restrict_unprivileged_userns', '0', 'run the mesh as root'],
-  ])('knows %s = %s', (name, value, hint) => {
+  ])('has a hint for %s = %s', (name, value, hint) => {
     const setting = (asked: string) => (asked === name ? value : null);
     expect(hintFor('/bin/sh', { isRoot: false, setting })).toContain(hint);
   });

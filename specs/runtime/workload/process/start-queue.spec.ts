@@ -24,7 +24,7 @@ function queued(isBusy: boolean, isBehind = false) {
 }
 
 describe('createStartQueue', () => {
-  it('lets the next one start when one is up', async () => {
+  it('starts the next instance when one is up', async () => {
     const { clock, queue, started } = queued(true);
     await clock.advance(START_TURN_MS.busy / 2);
     expect(started).toEqual(['a', 'b']);
@@ -34,15 +34,15 @@ describe('createStartQueue', () => {
   });
 
   it.each([
-    ['soon where processors are idle', false, START_TURN_MS.idle],
-    ['in the end where they are not', true, START_TURN_MS.busy],
-  ])('goes on without those that take long: %s', async (_, isBusy, ms) => {
+    ['soon if the CPUs are idle', false, START_TURN_MS.idle],
+    ['eventually if the CPUs are busy', true, START_TURN_MS.busy],
+  ])('stops waiting for slow starts %s', async (_, isBusy, ms) => {
     const { clock, started } = queued(isBusy);
     await clock.advance(ms);
     expect(started).toEqual(['a', 'b', 'c', 'd']);
   });
 
-  it('lets no more start while the mesh itself is behind, but not for ever', async () => {
+  it('delays further starts for a limited time while the mesh itself is overloaded', async () => {
     const { clock, started } = queued(false, true);
     await clock.advance(START_TURN_MS.behind / 2);
     expect(started).toEqual(['a', 'b']);
@@ -50,7 +50,7 @@ describe('createStartQueue', () => {
     expect(started).toEqual(['a', 'b', 'c', 'd']);
   });
 
-  it('gives no place to one that is not wanted any more', async () => {
+  it('skips a start that was aborted', async () => {
     const { clock, queue, started, ends } = queued(true);
     ends.get('c').abort();
     queue.leave('a');

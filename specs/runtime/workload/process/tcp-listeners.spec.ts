@@ -44,7 +44,7 @@ async function listening(host: string, port = 0) {
   };
 }
 
-it('finds a listener although sockets were opened after the kernel counted them', async () => {
+it('a listener is found even if sockets were opened after the kernel counted them', async () => {
   await using server = await listening('0.0.0.0');
   const { port } = server;
   using _stale = staleCount();
@@ -57,13 +57,13 @@ it.each([
   ['127.0.0.1', false],
   ['127.0.0.2', false],
   ['0.0.0.0', true],
-])('says whether others reach a port at %s: %s', async (host, isOpen) => {
+])('isOpenToOthers for a listener on %s is %s', async (host, isOpen) => {
   await using server = await listening(host);
   expect(isOpenToOthers(server.port)).toBe(isOpen);
 });
 
 describe('loopbackListeners', () => {
-  it.each(['127.0.0.1', '0.0.0.0'])('finds who listens on %s', async (host) => {
+  it.each(['127.0.0.1', '0.0.0.0'])('finds a listener on %s', async (host) => {
     await using server = await listening(host);
     const inodes = new Set(loopbackListeners(server.port));
     expect(inodes.size).toBe(1);
@@ -72,23 +72,23 @@ describe('loopbackListeners', () => {
     expect(inodes.size).toBe(0);
   });
 
-  it('finds who listens on every address of both families', needs('ipv6'), async () => {
+  it('finds a dual-stack wildcard listener', needs('ipv6'), async () => {
     await using server = await listening('::');
     expect(loopbackListeners(server.port)).toHaveLength(1);
   });
 
-  it('leaves out who listens on the IPv6 loopback only', needs('ipv6'), async () => {
+  it('ignores a listener that is only on the IPv6 loopback', needs('ipv6'), async () => {
     await using server = await listening('::1');
     expect(loopbackListeners(server.port)).toEqual([]);
     expect(listeningPorts()).toContain(server.port);
   });
 
-  it('leaves out another address of the loopback network', async () => {
+  it('ignores a listener on another loopback address', async () => {
     await using server = await listening('127.0.0.2');
     expect(loopbackListeners(server.port)).toEqual([]);
   });
 
-  it('leaves out connections', async () => {
+  it('ignores established connections', async () => {
     await using server = await listening('127.0.0.1');
     const client = connect(server.port, '127.0.0.1');
     await once(client, 'connect');
@@ -99,7 +99,7 @@ describe('loopbackListeners', () => {
 });
 
 describe('dropOwned', () => {
-  it('leaves sockets of others alone', async () => {
+  it('does not drop the sockets of other processes', async () => {
     await using server = await listening('127.0.0.1');
     const inodes = new Set(loopbackListeners(server.port));
     dropOwned(1, inodes);

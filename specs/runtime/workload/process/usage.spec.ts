@@ -5,7 +5,7 @@ import { usageOf } from '../../../../runtime/workload/process/usage.ts';
 import { nextOutput, until } from '../../../support/until.ts';
 
 describe('usageOf', () => {
-  it('adds up the processes of a group, and leaves out what has ended', async () => {
+  it('sums the usage of a process group, and omits exited processes', async () => {
     const program = `
       const { spawn } = require('node:child_process');
       spawn(process.execPath, ['-e', 'setInterval(() => {}, 1e6); console.log()'], { stdio: 'inherit' });

@@ -8,12 +8,21 @@ it.each([
   ['home', false],
   ['home/state-2', true],
   ['home/sta', true],
-])('shows the allowed directory %s beside the hidden home/state: %s', (allowed, isShown) => {
-  using dir = scratch();
-  put(dir.file('home'), { 'state/keys/a': '', 'state-2/a': '', 'sta/a': '' });
-  const hidden = [dir.file('home/state')];
-  // A sandbox covers a directory that its user cannot enter, wherever that directory is.
-  const confinement = { user: 1, hidden, readable: [], writable: [], visible: [dir.file(allowed)] };
-  const { needed } = visiblePrograms('/bin/sh', '', confinement);
-  expect(needed).toEqual(isShown ? [dir.file(allowed)] : []);
-});
+])(
+  'if home/state is hidden, visiblePrograms exposes the allowed directory %s: %s',
+  (allowed, isShown) => {
+    using dir = scratch();
+    put(dir.file('home'), { 'state/keys/a': '', 'state-2/a': '', 'sta/a': '' });
+    const hidden = [dir.file('home/state')];
+    // A sandbox covers a directory that its user cannot enter, wherever that directory is.
+    const confinement = {
+      user: 1,
+      hidden,
+      readable: [],
+      writable: [],
+      visible: [dir.file(allowed)],
+    };
+    const { needed } = visiblePrograms('/bin/sh', '', confinement);
+    expect(needed).toEqual(isShown ? [dir.file(allowed)] : []);
+  },
+);

@@ -48,12 +48,12 @@ describe('notASpore', () => {
       Buffer.from([0, 1, 2, 255]),
       'a file of an unknown kind; `mesh build` creates a spore.',
     ],
-  ])('names %s by what it is', (name, content, expected) => {
+  ])('identifies the file type of %s', (name, content, expected) => {
     const start = typeof content === 'string' ? Buffer.from(content) : content;
     expect(notASpore(`/some/where/${name}`, start)).toBe(`${name} is ${expected}`);
   });
 
-  it('leaves a spore that was damaged to the check of its container', () => {
+  it('leaves a damaged spore to the container check', () => {
     const damaged = zip('manifest.json', `${'x'.repeat(30)}binary`);
     expect([notASpore('a.spore', damaged), describeFile('a.spore', damaged)]).toEqual([
       undefined,
@@ -61,7 +61,7 @@ describe('notASpore', () => {
     ]);
   });
 
-  it('takes a text that is cut within a letter for text', () => {
+  it('recognizes text that is truncated inside a UTF-8 character', () => {
     expect(describeFile('notes', Buffer.from('naïve').subarray(0, 3))).toBe('a text file');
   });
 });

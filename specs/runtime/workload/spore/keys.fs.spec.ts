@@ -14,7 +14,7 @@ const folder = scratchPerSpec();
 const MESSAGE = Buffer.from('message');
 
 describe('generateKey', () => {
-  it('writes a pair that is read back the same', async () => {
+  it('writes a key pair that can be read back', async () => {
     const made = await generateKey('ci', folder.path);
     expect(made.id).toBe(createHash('sha256').update(made.publicKey).digest('hex'));
     const key = readKey(made.keyPath);
@@ -41,12 +41,12 @@ describe('generateKey', () => {
     expect(readPublicKey(publicKeyPath).id).toBe(id);
   });
 
-  it('keeps the private key to its owner', async () => {
+  it('creates the private key with mode 0600', async () => {
     const { keyPath } = await generateKey('ci', folder.path);
     expect(statSync(keyPath).mode & 0o7777).toBe(0o600);
   });
 
-  it('makes another key each time', async () => {
+  it('generates a different key each time', async () => {
     const a = await generateKey('a', folder.path);
     const b = await generateKey('b', folder.path);
     expect(a.id).not.toBe(b.id);
@@ -63,21 +63,25 @@ describe('generateKey', () => {
     await expectRefusal(generateKey(name, folder.path), 'MESH_ERR_KEY_NAME');
   });
 
-  it('says where it cannot write', async () => {
+  it('fails with a coded error if it cannot write to the directory', async () => {
     await expectRefusal(generateKey('ci', folder.file('none')), 'MESH_ERR_KEY_UNREADABLE');
   });
 
-  it('writes what OpenSSL reads, and reads what it writes', needs('openssl'), async () => {
-    const run = (...args: string[]): string => execFileSync('openssl', args).toString();
-    const { keyPath, publicKeyPath } = await generateKey('ci', folder.path);
-    expect(run('pkey', '-in', keyPath, '-pubout')).toBe(readFileSync(publicKeyPath, 'utf8'));
+  it(
+    'writes keys that OpenSSL can read, and reads keys from OpenSSL',
+    needs('openssl'),
+    async () => {
+      const run = (...args: string[]): string => execFileSync('openssl', args).toString();
+      const { keyPath, publicKeyPath } = await generateKey('ci', folder.path);
+      expect(run('pkey', '-in', keyPath, '-pubout')).toBe(readFileSync(publicKeyPath, 'utf8'));
 
-    const theirs = folder.file('theirs.key');
-    run('genpkey', '-algorithm', 'ed25519', '-out', theirs);
-    chmodSync(theirs, 0o600);
-    const signature = sign(null, MESSAGE, createPrivateKey(readFileSync(theirs)));
-    expect(verifyEd25519(readKey(theirs).publicKey, MESSAGE, signature)).toBe(true);
-  });
+      const theirs = folder.file('theirs.key');
+      run('genpkey', '-algorithm', 'ed25519', '-out', theirs);
+      chmodSync(theirs, 0o600);
+      const signature = sign(null, MESSAGE, createPrivateKey(readFileSync(theirs)));
+      expect(verifyEd25519(readKey(theirs).publicKey, MESSAGE, signature)).toBe(true);
+    },
+  );
 });
 
 describe('readKey', () => {
@@ -88,8 +92,8 @@ describe('readKey', () => {
   });
 
   it.each<[string, (pem: string) => string]>([
-    ['nothing', () => ''],
-    ['a truncated one', (pem) => pem.slice(0, -30)],
+    ['an empty file', () => ''],
+    ['a truncated key', (pem) => pem.slice(0, -30)],
     ['two keys', (pem) => pem + pem],
     ['another algorithm', (pem) => pem.replace('DK2Vw', 'DK2Vu')],
     ['base64 that is not canonical', (pem) => pem.replace(/.\n-----END/, '=\n-----END')],
@@ -102,7 +106,7 @@ describe('readKey', () => {
   });
 
   it.each(Object.entries(TEXT_ENCODINGS))(
-    'reads a key from a mail, saved as %s',
+    'reads a key that was pasted from an email and saved as %s',
     async (_, save) => {
       const { keyPath, id } = await generateKey('ci', folder.path);
       const pem = readFileSync(keyPath, 'utf8').replaceAll('\n', ' \n\n').replace('DK2', '\n  DK2');
@@ -111,22 +115,26 @@ describe('readKey', () => {
     },
   );
 
-  it('reads an Ed25519 key of OpenSSH, and none that has a passphrase', needs('ssh-keygen'), () => {
-    const make = (name: string, type: string, passphrase: string): string => {
-      const path = folder.file(name);
-      execFileSync('ssh-keygen', ['-q', '-t', type, '-N', passphrase, '-f', path]);
-      return path;
-    };
-    const path = make('id_ed25519', 'ed25519', '');
-    const [, base64 = ''] = readFileSync(`${path}.pub`, 'utf8').split(' ');
-    const { publicKey, secretKey } = readKey(path);
-    expect(Buffer.from(publicKey)).toEqual(Buffer.from(base64, 'base64').subarray(-32));
-    expect(verifyEd25519(publicKey, MESSAGE, nacl.sign.detached(MESSAGE, secretKey))).toBe(true);
-    for (const other of [make('locked', 'ed25519', 'swordfish'), make('id_ecdsa', 'ecdsa', '')])
-      expect(codeThrownBy(() => readKey(other))).toBe('MESH_ERR_KEY_MALFORMED');
-  });
+  it(
+    'reads an OpenSSH Ed25519 key, but refuses a key with a passphrase',
+    needs('ssh-keygen'),
+    () => {
+      const make = (name: string, type: string, passphrase: string): string => {
+        const path = folder.file(name);
+        execFileSync('ssh-keygen', ['-q', '-t', type, '-N', passphrase, '-f', path]);
+        return path;
+      };
+      const path = make('id_ed25519', 'ed25519', '');
+      const [, base64 = ''] = readFileSync(`${path}.pub`, 'utf8').split(' ');
+      const { publicKey, secretKey } = readKey(path);
+      expect(Buffer.from(publicKey)).toEqual(Buffer.from(base64, 'base64').subarray(-32));
+      expect(verifyEd25519(publicKey, MESSAGE, nacl.sign.detached(MESSAGE, secretKey))).toBe(true);
+      for (const other of [make('locked', 'ed25519', 'swordfish'), make('id_ecdsa', 'ecdsa', '')])
+        expect(codeThrownBy(() => readKey(other))).toBe('MESH_ERR_KEY_MALFORMED');
+    },
+  );
 
-  it('refuses a private key where a public one is due', async () => {
+  it('refuses a private key if a public key is expected', async () => {
     const { keyPath } = await generateKey('ci', folder.path);
     expect(codeThrownBy(() => readPublicKey(keyPath))).toBe('MESH_ERR_KEY_MALFORMED');
   });

@@ -58,7 +58,7 @@ function randomTree(seed: number): Record<string, string> {
 
 describe('scanFolder', () => {
   it(
-    'has the files that `git ls-files` has, in random trees',
+    'lists the same files as `git ls-files` in random trees',
     { ...needs('git'), tags: ['slow'] },
     () => {
       let ignored = 0;
@@ -82,7 +82,7 @@ describe('scanFolder', () => {
     },
   );
 
-  it('obeys the folders above, up to the top of the repository', () => {
+  it('applies the ignore files of parent directories, up to the repository root', () => {
     put(folder.path, empty('top/apps/shop/a.js', 'top/apps/shop/tls.pem', 'top/apps/shop/notes'));
     put(folder.path, {
       '.gitignore': '*.js',
@@ -92,22 +92,25 @@ describe('scanFolder', () => {
     expect(listed('top/apps/shop')).toEqual(['a.js']);
   });
 
-  it.each(['site', 'site/*', '*'])('packs a folder that is named, though %s ignores it', (line) => {
-    put(folder.path, { '.git/HEAD': '', '.gitignore': line, 'site/index.html': '' });
-    expect(listed('site')).toEqual(['index.html']);
-  });
+  it.each(['site', 'site/*', '*'])(
+    'packs an explicitly chosen directory even if the pattern %s ignores it',
+    (line) => {
+      put(folder.path, { '.git/HEAD': '', '.gitignore': line, 'site/index.html': '' });
+      expect(listed('site')).toEqual(['index.html']);
+    },
+  );
 
   it.each(Object.entries(TEXT_ENCODINGS))('reads an ignore file saved as %s', (_, save) => {
     put(folder.path, { '.meshignore': save('clé\nb \n'), ...empty('clé', 'b', 'c') });
     expect(listed()).toEqual(['c']);
   });
 
-  it('takes the line for icons of macOS for no folder Icon', () => {
+  it('does not apply the macOS ignore pattern for icon files to a directory named Icon', () => {
     put(folder.path, { '.gitignore': 'Icon\r\r\n', ...empty('Icon\r', 'Icon/a.jsx') });
     expect(listed()).toEqual(['Icon/a.jsx']);
   });
 
-  it('packs what was built, but no key in it, and of a folder target only what is needed', () => {
+  it('packs build output without ignored keys, and only the needed files of target/', () => {
     const built = [
       'collected/staticfiles.json',
       'dist/a.js',
@@ -120,12 +123,12 @@ describe('scanFolder', () => {
     expect(listed('', { only: 'dist' })).toEqual(['dist/a.js']);
   });
 
-  it('packs nothing whose name only resembles that of a folder target', () => {
+  it('does not pack paths that only resemble the `only` directory', () => {
     put(folder.path, empty('we', 'web/dis', 'web/dist/a.js', 'web/dist2/b.js', 'web/dist.js'));
     expect(listed('', { only: 'web/dist' })).toEqual(['web/dist/a.js']);
   });
 
-  it('names what is left out, and what Git has not fetched', () => {
+  it('reports ignored paths, and submodules and LFS files that Git has not fetched', () => {
     put(folder.path, {
       '.gitignore': '*.log\ncache\n',
       '.gitmodules': '[submodule "theme"]\n\tpath = theme\n',
@@ -144,7 +147,7 @@ describe('scanFolder', () => {
     });
   });
 
-  it('says that a name is not UTF-8, with a line that leaves it out', () => {
+  it('reports a name that is not UTF-8, and suggests an ignore pattern for it', () => {
     writeFileSync(Buffer.from(folder.file('caf\u00E9.txt'), 'latin1'), '');
     const error = thrownBy(listed) as { hint: string };
     expect(error).toEqual(errorWith('MESH_ERR_SPORE_UNREADABLE', 'UTF-8'));

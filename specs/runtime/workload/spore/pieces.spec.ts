@@ -74,13 +74,13 @@ describe('pieces', () => {
     expect(position).toBe(1_200_000);
   });
 
-  it('are cut as in every release, as two of them compare theirs', async () => {
+  it('have the same boundaries in every release, because releases compare them', async () => {
     writeFileSync(folder.file('file'), random(7, 60_000));
     const lengths = (await piecesIn(folder.file('file'))).map((piece) => piece.split(' ')[1]);
     expect(lengths.join(' ')).toBe('6460 20394 13808 9334 2634 7370');
   });
 
-  it('stay the same where a file of the package gets longer, but for a few', async () => {
+  it('mostly stay the same if one file of the package grows', async () => {
     mkdirSync(folder.file('app'));
     for (let nth = 0; nth < 300; nth++)
       writeFileSync(folder.file(`app/${nth}.js`), random(nth, 5_000));
@@ -91,7 +91,7 @@ describe('pieces', () => {
     expect(after.filter((piece) => !before.has(piece)).length).toBeLessThan(10);
   });
 
-  it('leave out where files lie in a package, which is put back', async () => {
+  it('omit the file offsets of a package, which restoreOffsets puts back', async () => {
     mkdirSync(folder.file('app'));
     for (const name of ['a', 'b', 'ü']) writeFileSync(folder.file(`app/${name}`), random(1, 3_000));
     const path = await pack('one');
@@ -108,7 +108,7 @@ describe('pieces', () => {
     expect(Buffer.concat(parts).equals(bytes)).toBe(true);
   });
 
-  it('take anything else as it is', async () => {
+  it('leave a file that is not a valid package unchanged', async () => {
     mkdirSync(folder.file('app'));
     writeFileSync(folder.file('app/a'), 'a');
     const path = folder.file('other');
@@ -124,7 +124,7 @@ describe('pieces', () => {
     }
   });
 
-  it('are looked for in packages of the same name', async () => {
+  it('are matched by the package name, which is read without verification', async () => {
     mkdirSync(folder.file('app'));
     writeFileSync(folder.file('app/a'), 'a');
     expect(readUnverifiedManifest(await pack('one'))?.name).toBe(SOURCE.name);

@@ -35,7 +35,7 @@ const EXTRA = Buffer.from('feca0000', 'hex');
 const DESCRIPTOR = Buffer.alloc(16);
 
 describe('openContainer', () => {
-  it('accepts what another writer of the same layout made', async () => {
+  it('accepts a container from another writer with the same layout', async () => {
     expect(await codeOfDraft(() => undefined)).toBe('ok');
   });
 
@@ -106,7 +106,7 @@ describe('openContainer', () => {
     ['less than declared', (draft) => Object.assign(entry(draft, 1), bigger(1))],
     ['more than declared', (draft) => Object.assign(entry(draft, 1), bigger(-1))],
     ['a bomb', (draft) => (entry(draft, 1).packed = deflateRawSync(Buffer.alloc(2 ** 24)))],
-  ])('refuses %s once it inflates', async (_, spoil) => {
+  ])('refuses %s during decompression', async (_, spoil) => {
     const code = await codeOfDraft((draft) => {
       const binary = draft.entries[1]!;
       spoil(draft);
@@ -118,7 +118,7 @@ describe('openContainer', () => {
     expect(code).toBe('MESH_ERR_SPORE_DATA');
   });
 
-  it('refuses a binary over the limit before it inflates', async () => {
+  it('refuses a binary over the limit before decompressing it', async () => {
     using folder = scratch();
     const limits = { trusted, binaryBytesMax: BINARY.length - 1 };
     const report = await examine(folder.file('a'), zipOf(draftOf(manifest)), limits);
@@ -138,7 +138,7 @@ describe('openContainer', () => {
     ).rejects.toMatchObject({ code: 'MESH_ERR_SPORE_TOO_LARGE' });
   });
 
-  it('refuses every truncation and every byte too many', { tags: ['slow'] }, async () => {
+  it('refuses every truncation, and a trailing byte', { tags: ['slow'] }, async () => {
     using folder = scratch();
     const whole = zipOf(draftOf(manifest));
     for (let length = 0; length < whole.length; length++) {
@@ -152,7 +152,7 @@ describe('openContainer', () => {
   describe('with a corpus of broken zips', needs('vectors'), () => {
     const names = hasVectors ? readdirSync(CORPUS).filter((name) => name !== 'LICENSE') : [];
 
-    it('has all 24 of them', () => {
+    it('finds all 24 files of the corpus', () => {
       expect(names.filter((name) => name.endsWith('.zip'))).toHaveLength(24);
     });
 

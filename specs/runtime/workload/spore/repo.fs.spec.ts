@@ -60,7 +60,7 @@ function counting(): { pool: WorkerPool; hashes: () => number } {
 }
 
 describe('createRepo', () => {
-  it('stores a spore under its digest, and gives it back', async () => {
+  it('stores a spore under its digest, and returns it', async () => {
     expect(await repo.put(packed.path)).toBe(packed.digest);
     const path = folder.file(`repo/${packed.digest}.spore`);
     expect(await repo.path(packed.digest)).toBe(path);
@@ -76,7 +76,7 @@ describe('createRepo', () => {
     expect(readdirSync(folder.file('repo'))).toEqual([`${packed.digest}.spore`]);
   });
 
-  it('stores the same spore again without harm, also at the same time', async () => {
+  it('stores the same spore only once, even for concurrent calls', async () => {
     const digests = await Promise.all([1, 2, 3].map(() => repo.put(packed.path)));
     expect(new Set(digests)).toEqual(new Set([packed.digest]));
     const names = readdirSync(folder.file('repo')).filter((name) => !name.endsWith('.wanted'));
@@ -108,7 +108,7 @@ describe('createRepo', () => {
     expect(await repo.manifest(packed.digest)).toEqual(packed.manifest);
   });
 
-  it.each(['none', '.'])('says that it cannot read "%s"', async (name) => {
+  it.each(['none', '.'])('fails with MESH_ERR_SPORE_UNREADABLE for the path "%s"', async (name) => {
     await expectRefusal(repo.put(folder.file(name)), 'MESH_ERR_SPORE_UNREADABLE');
   });
 
@@ -145,7 +145,7 @@ describe('createRepo', () => {
     expect(await repo.manifest(packed.digest)).toEqual(packed.manifest);
   });
 
-  it('does not know what was never stored, was removed, or is no digest', async () => {
+  it('rejects a digest that is unknown, removed or malformed', async () => {
     await repo.put(packed.path);
     await repo.rm(packed.digest);
     const unknown = { code: 'MESH_ERR_REPO_UNKNOWN' };
@@ -156,7 +156,7 @@ describe('createRepo', () => {
     }
   });
 
-  it('collects what nothing names, and spares what is new', async () => {
+  it('garbage-collects unreferenced spores, except recent ones', async () => {
     const digests: Digest[] = [];
     for (const version of ['1.0.0', '2.0.0', '3.0.0'])
       digests.push(await repo.put((await pack(version)).path));
@@ -168,7 +168,7 @@ describe('createRepo', () => {
     expect((await repo.ls()).map(({ digest }) => digest)).toEqual([second]);
   });
 
-  it('removes what a process that died left half-stored, and nothing else', async () => {
+  it('removes only the partial files of a process that died', async () => {
     const dir = folder.file('repo');
     const end = await runScript(`
       import { createRepo } from ${address('runtime/workload/spore/repo.fs.ts')};
@@ -192,18 +192,18 @@ describe('createRepo', () => {
     expect(readdirSync(dir).toSorted()).toEqual([living, 'notes.txt']);
   });
 
-  it('says that its folder is a file', async () => {
+  it('fails with MESH_ERR_REPO_IO if its directory is a file', async () => {
     await expectRefusal(createRepo(packed.path, pool), 'MESH_ERR_REPO_IO');
   });
 
-  it('says that its folder went away', async () => {
+  it('fails with MESH_ERR_REPO_IO if its directory has disappeared', async () => {
     rmSync(folder.file('repo'), { recursive: true });
     await expectRefusal(repo.put(packed.path), 'MESH_ERR_REPO_IO');
     await expectRefusal(repo.ls(), 'MESH_ERR_REPO_IO');
   });
 
   describe('on a file system of its own', needs('mount'), () => {
-    it('keeps nothing half-written when there is no space', async () => {
+    it('leaves no partial file if the disk is full', async () => {
       packed = await pack('1.0.0', randomBytes(600_000));
       using disk = tmpfs(folder, 'size=256k');
       repo = await createRepo(disk.path, pool);
@@ -221,7 +221,7 @@ describe('createRepo', () => {
       expect(readdirSync(disk.path)).toEqual([]);
     });
 
-    it('says that it may not write', async () => {
+    it('fails with MESH_ERR_REPO_DENIED if the file system is read-only', async () => {
       using disk = tmpfs(folder, 'size=1m');
       repo = await createRepo(disk.path, pool);
       const digest = await repo.put(packed.path);
@@ -244,7 +244,7 @@ describe('storedManifests', () => {
     expect(await manifests.manifest(packed.digest)).toEqual(packed.manifest);
   });
 
-  it('leaves a missing or damaged package to the repository', async () => {
+  it('falls back to the repository for a missing or damaged package', async () => {
     const manifests = storedManifests(folder.file('repo'), repo);
     for (const digest of [UNKNOWN, '../1.0.0'])
       await expectRefusal(manifests.manifest(digest), 'MESH_ERR_REPO_UNKNOWN');

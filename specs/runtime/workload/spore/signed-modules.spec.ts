@@ -24,7 +24,7 @@ const look = async (find) => { try { return (await find()).said; } catch (error)
 })();`;
 
 describe.each(NODES)('signed-modules.cjs in %s', (node) => {
-  it('lets a program find its own modules, and none above', () => {
+  it('lets a program load its own modules, but none from parent directories', () => {
     using folder = scratch();
     const write = (path: string, text: string): string => {
       mkdirSync(dirname(folder.file(path)), { recursive: true });

@@ -31,7 +31,7 @@ async function check(given: unknown, request: VerifyFields = { trusted }, binary
   return codesOf(await examine(folder.file('a'), zipOf(draftOf(given, binary)), request));
 }
 
-describe('the five checks', () => {
+describe('spore verification', () => {
   it('reports all five checks in their order', async () => {
     using folder = scratch();
     const report = await examine(folder.file('a'), zipOf(draftOf(manifest)), { trusted });
@@ -40,11 +40,21 @@ describe('the five checks', () => {
   });
 
   it.each<[string, unknown, VerifyFields, object]>([
-    ['nothing wrong', manifest, { trusted }, {}],
-    ['its digest', manifest, { trusted, expectedDigest: OTHER_DIGEST }, { digest: 'DIGEST' }],
-    ['a key that nobody trusts', manifest, { trusted: [] }, { trust: 'UNTRUSTED' }],
+    ['a valid spore', manifest, { trusted }, {}],
+    [
+      'an unexpected digest',
+      manifest,
+      { trusted, expectedDigest: OTHER_DIGEST },
+      { digest: 'DIGEST' },
+    ],
+    ['an untrusted key', manifest, { trusted: [] }, { trust: 'UNTRUSTED' }],
     ['a key of another app', manifest, { trusted: [trusting(key, 'x')] }, { trust: 'UNTRUSTED' }],
-    ['the app it runs as', manifest, { trusted: [trusting(key, 'x')], app: 'x' }, {}],
+    [
+      'a key trusted for the app that it runs as',
+      manifest,
+      { trusted: [trusting(key, 'x')], app: 'x' },
+      {},
+    ],
     [
       'a key trusted for its name, run as another app',
       manifest,
@@ -65,7 +75,7 @@ describe('the five checks', () => {
     ],
     ['a changed field', { ...manifest, version: '6.6.6' }, { trusted }, { signature: 'SIGNATURE' }],
     [
-      'its key swapped for a trusted one',
+      'a key that was swapped for a trusted key',
       {
         ...manifestFor(BINARY, keyOf(2)),
         integrity: {
@@ -77,12 +87,12 @@ describe('the five checks', () => {
       { signature: 'SIGNATURE' },
     ],
     [
-      'a request that is not enforced',
+      'a security setting that is not enforced',
       manifestFor(BINARY, key, { ...SOURCE, security: { read_only_fs: true } }),
       { trusted },
       { policy: 'POLICY' },
     ],
-  ])('judges %s', async (_, given, request, failures) => {
+  ])('reports the result of each check for %s', async (_, given, request, failures) => {
     const codes = Object.entries(failures).map(([name, reason]) => [
       name,
       `MESH_ERR_SPORE_${reason}`,
@@ -124,7 +134,7 @@ describe('the five checks', () => {
     });
   });
 
-  it('accepts a manifest in any spelling, since the signature covers its canonical form', async () => {
+  it('accepts a manifest in any formatting, since the signature covers its canonical form', async () => {
     expect(await check(JSON.stringify(manifest, undefined, 2))).toEqual(ALL_OK);
   });
 
@@ -146,7 +156,7 @@ const whole = zipOf(draftOf(manifestFor(BINARY, key)));
 const expectedDigest = createHash('sha256').update(whole).digest('hex') as Digest;
 
 describe('a spore with random faults', () => {
-  it('never accepts a mutated spore, never fails without a code, never hangs', async () => {
+  it('is always refused with a coded error, and never hangs the verifier', async () => {
     using folder = scratch();
     const mutations = fc.array(mutation, { minLength: 1, maxLength: 4 });
     await fc.assert(
@@ -162,7 +172,7 @@ describe('a spore with random faults', () => {
     );
   });
 
-  it('never accepts arbitrary bytes', async () => {
+  it('is refused if it consists of arbitrary bytes', async () => {
     using folder = scratch();
     await fc.assert(
       fc.asyncProperty(fc.uint8Array({ maxLength: 600 }), async (bytes) => {

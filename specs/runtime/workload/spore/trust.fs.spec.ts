@@ -22,13 +22,13 @@ beforeEach(() => {
 });
 
 describe('createTrustStore', () => {
-  it('trusts nobody before anybody is added, and makes no file for that', async () => {
+  it('trusts no key and creates no file until a key is added', async () => {
     expect(await store.list()).toEqual([]);
     expect(await store.isTrusted(one.publicKey, 'hello')).toBe(false);
     expect(readdirSync(folder.path)).toEqual([]);
   });
 
-  it('keeps keys for one app or for all, in a file that only its owner reads', async () => {
+  it('stores keys for one app or all apps, in a file that only the owner can read', async () => {
     file = folder.file('deep/trust.json');
     store = createTrustStore(file);
     await store.add(one.publicKey, { name: 'ci' });
@@ -44,14 +44,14 @@ describe('createTrustStore', () => {
       expect(statSync(folder.file(`deep/${name}`)).mode & 0o7777, name).toBe(0o600);
   });
 
-  it('adds the same entry once, and renames one', async () => {
+  it('ignores a duplicate entry, and renames an entry that is added under a new name', async () => {
     const added = await store.add(one.publicKey, { name: 'ci' });
     expect(await store.add(one.publicKey, { name: 'ci' })).toEqual(added);
     await store.add(one.publicKey, { name: 'builder' });
     expect((await store.list()).map(({ name }) => name)).toEqual(['builder']);
   });
 
-  it('takes one key for several apps', async () => {
+  it('trusts one key for several apps', async () => {
     await store.add(one.publicKey, { name: 'ci', app: 'a' });
     await store.add(one.publicKey, { name: 'ci', app: 'b' });
     expect((await store.list()).map(({ app }) => app)).toEqual(['a', 'b']);
@@ -67,7 +67,7 @@ describe('createTrustStore', () => {
     await expectRefusal(store.remove('dev'), 'MESH_ERR_TRUST_UNKNOWN');
   });
 
-  it('refuses a name that means another key', async () => {
+  it('refuses a name that belongs to another key', async () => {
     await store.add(one.publicKey, { name: 'ci' });
     await expectRefusal(store.add(two.publicKey, { name: 'ci' }), 'MESH_ERR_TRUST_CONFLICT');
   });
@@ -80,7 +80,7 @@ describe('createTrustStore', () => {
     await expectRefusal(store.add(publicKey, about), 'MESH_ERR_TRUST_ENTRY');
   });
 
-  it('has a limit', async () => {
+  it('refuses more than TRUST_ENTRIES_MAX entries', async () => {
     const keys = Array.from({ length: TRUST_ENTRIES_MAX }, (_, index) => ({
       ...trusting(one, `app-${index}`),
       name: 'ci',
@@ -106,7 +106,7 @@ describe('createTrustStore', () => {
         keys: [{ ...trusting(one), id: two.id, name: 'ci' }],
       }),
     ],
-  ])('trusts nobody and changes nothing when it finds %s', async (_, text) => {
+  ])('trusts no key and changes nothing if it finds %s', async (_, text) => {
     writeFileSync(file, text);
     const malformed = { code: 'MESH_ERR_TRUST_MALFORMED' };
     await expect(store.list()).rejects.toMatchObject(malformed);
@@ -115,7 +115,7 @@ describe('createTrustStore', () => {
     expect(readFileSync(file, 'utf8')).toBe(text);
   });
 
-  it('says what the disk refuses', async () => {
+  it('reports a file system error as MESH_ERR_TRUST_IO', async () => {
     mkdirSync(folder.file('trust.json'));
     await expectRefusal(store.list(), 'MESH_ERR_TRUST_IO');
     await expectRefusal(store.add(one.publicKey, { name: 'ci' }), 'MESH_ERR_TRUST_IO');
@@ -138,7 +138,7 @@ describe('createTrustStore', () => {
     expect(readdirSync(folder.path).toSorted()).toEqual(['trust.json', 'trust.json.lock']);
   });
 
-  it('goes on after a process died with the lock', async () => {
+  it('recovers after a process died while holding the lock', async () => {
     const end = await runScript(`
       import { withFileLock } from ${JSON.stringify(LOCK)};
       await withFileLock(${JSON.stringify(file)}, 0, async () => process.kill(process.pid, 9));
@@ -150,7 +150,7 @@ describe('createTrustStore', () => {
 });
 
 describe('withFileLock', () => {
-  it('makes a change of the store wait, and fail when it waits too long', async () => {
+  it('blocks a change to the trust store, which fails after its lock timeout', async () => {
     store = createTrustStore(file, { lockTimeoutMs: 20 });
     await withFileLock(file, 0, () =>
       expect(store.add(one.publicKey, { name: 'ci' })).rejects.toMatchObject({
@@ -170,7 +170,7 @@ describe('withFileLock', () => {
     expect(await withFileLock(file, 0, () => Promise.resolve('free'))).toEqual({ result: 'free' });
   });
 
-  it('frees the lock when the work fails', async () => {
+  it('releases the lock if the callback fails', async () => {
     const failing = withFileLock(file, 0, () => Promise.reject(new Error('no')));
     await expect(failing).rejects.toThrow('no');
     expect(await withFileLock(file, 0, () => Promise.resolve(1))).toEqual({ result: 1 });

@@ -85,7 +85,7 @@ describe('extractSpore', () => {
   it.each([
     ['lsm_profile', { lsm_profile: 'strict' }],
     ['read_only_fs', { read_only_fs: true }],
-  ])('refuses security.%s, which nothing here enforces', async (field, security) => {
+  ])('refuses security.%s, which the mesh does not enforce', async (field, security) => {
     const { packed, options } = await world(BINARY, { ...SOURCE, security });
     await expect(extractSpore(pool, packed.path, options)).rejects.toMatchObject({
       code: 'MESH_ERR_SPORE_POLICY',
@@ -93,7 +93,7 @@ describe('extractSpore', () => {
     });
   });
 
-  it('leaves nothing of a binary that is damaged far into it', async () => {
+  it('leaves no partial binary if the spore is damaged near its end', async () => {
     const { packed, options } = await world(Buffer.alloc(8_000_000, 'mycelium'));
     const bytes = readFileSync(packed.path);
     bytes[bytes.length - 400] = (bytes[bytes.length - 400] ?? 0) ^ 0xff;
@@ -104,7 +104,7 @@ describe('extractSpore', () => {
     expect(existsSync(options.destDir)).toBe(false);
   });
 
-  it('takes an existing private folder, and never a binary that is there', async () => {
+  it('accepts an existing private directory, but never overwrites a binary', async () => {
     const { packed, options } = await world();
     mkdirSync(options.destDir, { mode: 0o700 });
     await extractSpore(pool, packed.path, options);
@@ -125,7 +125,7 @@ describe('extractSpore', () => {
     expect(readdirSync(folder.file('open'))).toEqual([]);
   });
 
-  it('extracts what it verified, whatever is put in its place meanwhile', async () => {
+  it('extracts the verified file even if it is replaced meanwhile', async () => {
     const older = await world(Buffer.alloc(6_000_000, 'old '));
     renameSync(older.packed.path, folder.file('old.spore'));
     const { packed, options } = await world(Buffer.alloc(6_000_000, 'new '));
@@ -141,7 +141,7 @@ describe('extractSpore', () => {
     expect(readFileSync(binaryPath).subarray(0, 4).toString()).toBe('new ');
   });
 
-  it('gives the signed bytes or none when the file is rewritten in place meanwhile', async () => {
+  it('extracts the signed bytes or fails if the file is rewritten in place meanwhile', async () => {
     const binary = randomBytes(6_000_000);
     const { packed, options } = await world(binary);
     const noise = randomBytes(packed.bytes);
@@ -164,7 +164,7 @@ describe('extractSpore', () => {
     }
   });
 
-  it('keeps nothing half-written when there is no space', needs('mount'), async () => {
+  it('leaves no partial file if the disk is full', needs('mount'), async () => {
     const { packed, options } = await world(Buffer.alloc(3_000_000, 'mycelium'));
     using disk = tmpfs(folder, 'size=1m');
     const destDir = `${disk.path}/instance`;
@@ -175,7 +175,7 @@ describe('extractSpore', () => {
     expect(readdirSync(disk.path)).toEqual([]);
   });
 
-  it('stops when it is cancelled, and tidies up', async () => {
+  it('stops and cleans up when it is cancelled', async () => {
     const { packed, options } = await world(Buffer.alloc(200_000_000));
     const controller = new AbortController();
     const extracting = extractSpore(pool, packed.path, { ...options, signal: controller.signal });
@@ -187,7 +187,7 @@ describe('extractSpore', () => {
 });
 
 describe('verifySpore', () => {
-  it('reports a good spore, and writes nothing', async () => {
+  it('reports a valid spore, and writes nothing', async () => {
     const { packed, trust } = await world();
     const report = await verifySpore(pool, packed.path, { trust });
     expect(report).toMatchObject({ ok: true, digest: packed.digest, manifest: packed.manifest });
@@ -199,7 +199,7 @@ describe('verifySpore', () => {
     ]);
   });
 
-  it('reports a bad one instead of throwing', async () => {
+  it('reports an invalid spore instead of throwing', async () => {
     const { packed, trust } = await world();
     const [entry] = await trust.list();
     await trust.remove(entry?.id ?? '');

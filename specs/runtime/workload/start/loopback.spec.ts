@@ -35,19 +35,22 @@ describe('a server that would listen on all addresses', () => {
     ['env GUNICORN_CMD_ARGS="-w 2" gunicorn a', '', '--bind 127.0.0.1:80 a'],
     ['uv run gunicorn a', '--workers=2 --bind=0.0.0.0:8000', 'run gunicorn a'],
     ['gunicorn a', '-b :8000', 'a'],
-  ])('is bound by %s unless GUNICORN_CMD_ARGS=%j has an address', (line, variable, args) => {
-    for (const program of ['gunicorn', 'python3', 'uv'])
-      writeFileSync(folder.file(program), '#!/bin/sh\necho "$@"', { mode: 0o755 });
-    const env = { PATH: `${folder.path}:/usr/bin:/bin`, PORT: '80', GUNICORN_CMD_ARGS: variable };
-    expect(execFileSync('sh', ['-c', lineOf(line)], { env, encoding: 'utf8' })).toBe(`${args}\n`);
-  });
+  ])(
+    'is bound to loopback in `%s` unless GUNICORN_CMD_ARGS=%j has an address',
+    (line, variable, args) => {
+      for (const program of ['gunicorn', 'python3', 'uv'])
+        writeFileSync(folder.file(program), '#!/bin/sh\necho "$@"', { mode: 0o755 });
+      const env = { PATH: `${folder.path}:/usr/bin:/bin`, PORT: '80', GUNICORN_CMD_ARGS: variable };
+      expect(execFileSync('sh', ['-c', lineOf(line)], { env, encoding: 'utf8' })).toBe(`${args}\n`);
+    },
+  );
 
   it('is bound to loopback behind npm', () => {
     const files = { 'package.json': '{ "scripts": { "start": "true && next start" } }' };
     expect(lineOf('npm start', files)).toBe('npm start -- --hostname 127.0.0.1');
   });
 
-  it('is bound to loopback by its variable', () => {
+  it('is bound to loopback through an environment variable', () => {
     expect(runtimeOf({ Procfile: 'web: node .next/standalone/server.js' }).env).toMatchObject({
       HOSTNAME: '127.0.0.1',
     });
@@ -69,7 +72,7 @@ describe('a server that would listen on all addresses', () => {
     'gunicorn -c own.py a:b',
     'echo next start',
     'node server.js --peer 0.0.0.0:$PORT',
-  ])('keeps an address that was chosen, and other programs: %s', (line) => {
+  ])('is left unchanged if it has an explicit address or is not recognized: %s', (line) => {
     expect(lineOf(line, { 'own.py': 'bind = "10.1.1.1:80"' })).toBe(line);
   });
 
@@ -81,7 +84,7 @@ describe('a server that would listen on all addresses', () => {
     ['puma -C "$PWD/own.rb"', 'own.rb', 'bind "tcp://0.0.0.0:3000"'],
     ['puma -p $PORT', 'config/puma.rb', 'bind "tcp://0.0.0.0:#{ENV["PORT"]}"'],
     ['streamlit run a.py', '.streamlit/config.toml', '[server]\naddress = "0.0.0.0"'],
-  ])('keeps %s if %s has an address', (line, file, text) => {
+  ])('is left unchanged in `%s` if %s has an address', (line, file, text) => {
     expect(lineOf(line, { [file]: text })).toBe(line);
   });
 
@@ -89,12 +92,12 @@ describe('a server that would listen on all addresses', () => {
     ['application.properties', 'server.address=0.0.0.0', undefined],
     ['src/main/resources/application.yml', 'server:\n  port: 1\n  address: 0.0.0.0', undefined],
     ['application.yml', 'server:\n  port: 1\nredis:\n  host: cache', '127.0.0.1'],
-  ])('lets the address in %s win over the variable: %j', (file, text, address) => {
+  ])('gets SERVER_ADDRESS only if %s has no address: %j', (file, text, address) => {
     const { env } = runtimeOf({ Procfile: 'web: java -jar a.jar', [file]: text });
     expect(env.SERVER_ADDRESS).toBe(address);
   });
 
-  it('keeps the command of mesh.json', () => {
+  it('is left unchanged if mesh.json sets the command', () => {
     const manifest = JSON.stringify({ runtime: { command: 'next', args: ['start'] } });
     expect(runtimeOf({ 'mesh.json': manifest }).line).toBe('next start');
   });

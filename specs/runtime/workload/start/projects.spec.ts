@@ -266,17 +266,17 @@ describe('findStart', () => {
     [/it is empty/, { 'package.json': '' }],
     [/arguments belong in "args"/, { 'mesh.json': '{"runtime": {"command": "node a.js"}}' }],
     [/UTF-16/, { Procfile: 'web: sh a.sh', 'a.sh': Buffer.from('\uFEFFecho', 'utf16le') }],
-  ])('refuses with %s', (words, files) => {
+  ])('refuses a project with the message %s', (words, files) => {
     expect(refusalOf(files)).toMatch(words);
   });
 
-  it('says that a development server runs, and does not tell it otherwise', () => {
+  it('warns about a development server, and does not set NODE_ENV for it', () => {
     const { notes, manifest } = found(scripts({ start: 'ng serve', build: 'ng build' }));
     expect(notes).toEqual([expect.stringMatching(/development server.*npm run build/)]);
     expect(manifest.runtime?.env).not.toHaveProperty('NODE_ENV');
   });
 
-  it('names the line that would run migrations, unless its author has said how it starts', () => {
+  it('suggests a Procfile line for migrations, unless the start is configured explicitly', () => {
     expect(found({ 'main.py': 'app = FastAPI()', 'alembic/env.py': '' }).notes).toEqual([
       expect.stringContaining(
         'web: alembic upgrade head && exec python3 -m uvicorn main:app --port $PORT',
@@ -285,12 +285,12 @@ describe('findStart', () => {
     expect(found({ 'mesh.json': '{}' }).notes).toBeUndefined();
   });
 
-  it('warns that the server of PHP gives out what .htaccess keeps closed', () => {
+  it("warns that PHP's built-in server exposes files that .htaccess protects", () => {
     const { notes } = found({ 'index.php': '', 'data/.htaccess': 'Require all denied' });
     expect(notes).toEqual([expect.stringContaining('data/.htaccess')]);
   });
 
-  it(`loads the table of Yarn's Plug'n'Play, and finds programs in its archives`, () => {
+  it("loads Yarn's Plug'n'Play map, and finds programs in its archives", () => {
     const { manifest, needed } = found({
       ...scripts({ start: 'tool serve' }, { dependencies: { '@a/b': '1' } }),
       '.pnp.cjs': '',
@@ -321,7 +321,7 @@ describe('findStart', () => {
   });
 });
 
-describe('a script without its x bit', () => {
+describe('a script without the executable bit', () => {
   const SCRIPT = '#!/usr/bin/env sh\nif true; then\n  echo "up $1"\nfi\n';
   const run = ({ manifest: { runtime } }): string =>
     execFileSync(
@@ -334,7 +334,7 @@ describe('a script without its x bit', () => {
     ['line ends of two kinds', '#!/bin/sh\nif true; then\r\n  echo up\r\nfi\n'],
     ['a space behind a backslash', '#!/bin/sh\necho \\ \n  up\n'],
     ['a space behind the end of a here-document', '#!/bin/sh\ncat <<END\nup\nEND \ntrue\n'],
-  ])('runs with %s, and that is said', (_, text) => {
+  ])('runs despite %s, with a note', (_, text) => {
     const start = found({ 'start.SH': text });
     expect([run(start), start.notes?.length]).toEqual(['up\n', 1]);
   });
@@ -344,11 +344,11 @@ describe('a script without its x bit', () => {
     [/line 1; the line has curly quotes/, 'echo “up”'],
     [/line 2 is not UTF-8/, Buffer.from('# é\necho é', 'latin1')],
     [/^$/, 'echo "it’s\u00A0up" # it’s\ncut -d\\ \n  cat'],
-  ])('is doubted with %s', (words, text) => {
+  ])('gets a note that matches %s', (words, text) => {
     expect(found({ 'start.sh': text }).notes?.join() ?? '').toMatch(words);
   });
 
-  it.each(['UTF-8', 'UTF-8 with a mark', 'CRLF', 'CR'])('runs, saved as %s', (way) => {
+  it.each(['UTF-8', 'UTF-8 with a mark', 'CRLF', 'CR'])('runs if it is saved as %s', (way) => {
     const scriptOnly = found({ 'start.sh': TEXT_ENCODINGS[way]?.(SCRIPT) ?? '' });
     expect(run(scriptOnly)).toBe('up \n');
     expect(scriptOnly.notes?.length).toBe(way === 'UTF-8' ? undefined : 1);

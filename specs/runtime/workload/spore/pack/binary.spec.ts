@@ -58,19 +58,19 @@ describe('packSpore', () => {
     expect(report).toMatchObject({ ok: true, digest: packed.digest, manifest: packed.manifest });
   });
 
-  it('packs what does not compress at all', async () => {
+  it('packs incompressible data', async () => {
     const packed = await packSpore(pool, optionsFor(randomBytes(5 * MEBIBYTE)));
     const report = await examine(folder.file('copy'), readFileSync(packed.path), { trusted });
     expect(report.ok).toBe(true);
   });
 
-  it('writes the layout that the format describes, to the byte', async () => {
+  it('writes the documented layout, byte for byte', async () => {
     const packed = await packSpore(pool, optionsFor(Buffer.of(7)));
     const draft = draftOf(manifestFor(Buffer.of(7), key), Buffer.of(7));
     expect(readFileSync(packed.path).toString('hex')).toBe(zipOf(draft).toString('hex'));
   });
 
-  it('gives the same bytes again, in one worker as in many', async () => {
+  it('produces the same bytes with any number of workers', async () => {
     const options = optionsFor(mixed(5 * MEBIBYTE + 5));
     const files = await Promise.all(
       [1, 2, 7].map(async (parallel) => {
@@ -83,7 +83,7 @@ describe('packSpore', () => {
     expect(files[2]).toEqual(files[0]);
   });
 
-  it('gives other bytes for another time, key or manifest', async () => {
+  it('produces different bytes for a different time, key or manifest', async () => {
     const options = optionsFor(BINARY);
     const changes = [
       {},
@@ -114,7 +114,7 @@ describe('packSpore', () => {
     expect(readdirSync(folder.path)).toEqual(['program']);
   });
 
-  it('notices that the binary changes while it is packed', async () => {
+  it('detects that the binary changes while it is packed', async () => {
     const options = optionsFor(mixed(6 * MEBIBYTE));
     const meddling = poolWith(pool, {
       run: (task, payload, runOptions) => {
@@ -129,7 +129,7 @@ describe('packSpore', () => {
     expect(readdirSync(folder.path)).toEqual(['program']);
   });
 
-  it('replaces an older spore only when the new one is whole', async () => {
+  it('replaces an existing spore only when the new spore is complete', async () => {
     const options = optionsFor(BINARY);
     await packSpore(pool, options);
     const before = readFileSync(options.outPath);
@@ -150,7 +150,7 @@ describe('packSpore', () => {
     expect(readdirSync(folder.path)).toEqual(['program']);
   });
 
-  it('tells how far it is', async () => {
+  it('reports its progress', async () => {
     const seen: number[] = [];
     const options = optionsFor(mixed(9 * MEBIBYTE));
     await packSpore(pool, { ...options, onProgress: (done) => seen.push(done) });
@@ -158,7 +158,7 @@ describe('packSpore', () => {
     expect(seen).toEqual(seen.toSorted((a, b) => a - b));
   });
 
-  it('follows a link to the binary, as a command line user expects', async () => {
+  it('follows a symlink to the binary', async () => {
     const options = optionsFor(BINARY);
     symlinkSync(options.binaryPath, folder.file('link'));
     const packed = await packSpore(pool, { ...options, binaryPath: folder.file('link') });
@@ -169,7 +169,7 @@ describe('packSpore', () => {
     ['unzip', '-tqq'],
     ['python3', '-m', 'zipfile', '-t'],
   ] as const)
-    it(`is a zip that ${program} can read`, needs(program), async () => {
+    it(`writes a zip that ${program} can read`, needs(program), async () => {
       const packed = await packSpore(pool, optionsFor(mixed(6 * MEBIBYTE)));
       execFileSync(program, [...args, packed.path], { stdio: 'pipe' });
     });

@@ -96,7 +96,7 @@ async function world(files: Readonly<Record<string, string | Buffer>> = FILES) {
 }
 
 describe('a spore of a folder', () => {
-  it('gives every file back, with its mode and its links, and nothing to write to', async () => {
+  it('unpacks every file read-only, with its executable bit and symlinks', async () => {
     const { app, trust, pack } = await world();
     writeFileSync(join(app, 'start.sh'), '#!/bin/sh\n', { mode: 0o755 });
     mkdirSync(join(app, 'node_modules/.bin'));
@@ -136,28 +136,32 @@ describe('a spore of a folder', () => {
       { 'server.js': FILES['server.js'].repeat(9), 'empty.txt': '', 'c:/ä b.html': '<h1>' },
     ],
     ['a large one', { ...FILES, 'huge.bin': Buffer.alloc(17 * 1024 * 1024, 'on all threads ') }],
-  ])('may be unpacked while it is packed or published, and not again: %s', async (_, files) => {
-    const { app, trust, pack } = await world(files);
-    writeFileSync(join(app, 'start.sh'), '#!/bin/sh\n', { mode: 0o755 });
-    if ('huge.bin' in files) symlinkSync('a/index.js', join(app, 'node_modules/b'));
-    const partial = partialIn(folder.path);
-    mkdirSync(partial);
-    const { path, digest } = await pack(folder.file('a.spore'), partial);
-    const [existing, fresh] = [folder.file('there'), folder.file('anew')];
-    moveInPlace(partial, existing);
-    const published = folder.file('published');
-    mkdirSync(published);
-    const repo = await createRepo(folder.file('repo'), pool, { trust });
-    expect(await repo.put(path, { unpackTo: published })).toBe(digest);
-    const inodes = () => [existing, published].map((it) => statSync(join(it, 'app/server.js')).ino);
-    const before = inodes();
-    for (const destDir of [existing, published, fresh])
-      await unpackSpore(pool, path, { trust, expectedDigest: digest, destDir });
-    expect(inodes()).toEqual(before);
-    expect(treeOf(existing)).toEqual(treeOf(fresh));
-    expect(treeOf(published)).toEqual(treeOf(fresh));
-    await removeTree(folder.path);
-  });
+  ])(
+    'can be unpacked during packing or publishing, and is not unpacked again: %s',
+    async (_, files) => {
+      const { app, trust, pack } = await world(files);
+      writeFileSync(join(app, 'start.sh'), '#!/bin/sh\n', { mode: 0o755 });
+      if ('huge.bin' in files) symlinkSync('a/index.js', join(app, 'node_modules/b'));
+      const partial = partialIn(folder.path);
+      mkdirSync(partial);
+      const { path, digest } = await pack(folder.file('a.spore'), partial);
+      const [existing, fresh] = [folder.file('there'), folder.file('anew')];
+      moveInPlace(partial, existing);
+      const published = folder.file('published');
+      mkdirSync(published);
+      const repo = await createRepo(folder.file('repo'), pool, { trust });
+      expect(await repo.put(path, { unpackTo: published })).toBe(digest);
+      const inodes = () =>
+        [existing, published].map((it) => statSync(join(it, 'app/server.js')).ino);
+      const before = inodes();
+      for (const destDir of [existing, published, fresh])
+        await unpackSpore(pool, path, { trust, expectedDigest: digest, destDir });
+      expect(inodes()).toEqual(before);
+      expect(treeOf(existing)).toEqual(treeOf(fresh));
+      expect(treeOf(published)).toEqual(treeOf(fresh));
+      await removeTree(folder.path);
+    },
+  );
 
   it('needs no second signature check once it is unpacked, but must still be trusted and allowed', async () => {
     const { trust, pack } = await world({ 'server.js': FILES['server.js'] });
@@ -179,7 +183,7 @@ describe('a spore of a folder', () => {
     await removeTree(options.destDir);
   });
 
-  it('is unpacked anew when somebody changed what was unpacked', async () => {
+  it('is unpacked again if the unpacked files were modified', async () => {
     const { trust, pack } = await world();
     const { path, digest } = await pack(folder.file('a.spore'));
     const options = { trust, expectedDigest: digest, destDir: folder.file('unpacked') };
@@ -195,7 +199,7 @@ describe('a spore of a folder', () => {
     await removeTree(folder.path);
   });
 
-  it('is unpacked once for all who ask at the same time', async () => {
+  it('is unpacked once for concurrent callers', async () => {
     const { trust, pack } = await world();
     const { path, digest } = await pack(folder.file('a.spore'));
     const options = { trust, expectedDigest: digest, destDir: folder.file('unpacked/it') };
@@ -211,7 +215,7 @@ describe('a spore of a folder', () => {
     await removeTree(folder.path);
   });
 
-  it('leaves nothing unpacked of files that are others than the signed ones', async () => {
+  it('leaves nothing unpacked if the files differ from the signed files', async () => {
     const { trust, pack } = await world({ 'a.js': 'a();', 'b.js': 'b();' });
     const { path } = await pack(folder.file('a.spore'));
     const bytes = readFileSync(path);
@@ -237,7 +241,7 @@ describe('a spore of a folder', () => {
     expect(await repo.ls()).toEqual([]);
   });
 
-  it('passes no check when any byte is another one', async () => {
+  it('fails verification if any byte is changed', async () => {
     const { trust, pack } = await world({ 'a.js': 'a();', 'b/c.txt': 'c'.repeat(200) });
     const { path } = await pack(folder.file('a.spore'));
     const good = readFileSync(path);
@@ -264,7 +268,7 @@ describe('a spore of a folder', () => {
     ['server.js', 'longer than before'.repeat(100)],
     ['server.js', FILES['server.js'].replace('hello', 'other')],
     ['large.bin', 'shorter than before'],
-  ])('is not made of files that change meanwhile: %s', async (name, content) => {
+  ])('is not created if a file changes during packing: %s', async (name, content) => {
     const { app, pack } = await world();
     const files = listFolder(app);
     writeFileSync(join(app, name), content);
@@ -277,7 +281,7 @@ describe('a spore of a folder', () => {
 });
 
 describe('unpacked folders', () => {
-  it('go when no instance uses them, and no plan or process wants them', async () => {
+  it('are removed when no instance, plan or process uses them', async () => {
     const unpacked = unpackedIn(folder.path);
     const [old, used, last] = ['a', 'b', 'c'].map((digit) => digit.repeat(64)) as string[];
     const of = (digest = '', app = 'shop') => unpackedName(digest, app);
@@ -295,7 +299,7 @@ describe('unpacked folders', () => {
     expect(readdirSync(unpacked).toSorted()).toEqual([filling, of(used)].toSorted());
   });
 
-  it('are removed with their state folder, but not data beside them', async () => {
+  it('are removed with their state directory, but the data next to them is not', async () => {
     const homes = ['own', 'gone', 'with-data', 'in-use'];
     for (const name of homes) {
       mkdirSync(folder.file(`home-${name}`));
@@ -315,7 +319,7 @@ describe('unpacked folders', () => {
 });
 
 describe('copyFiles', () => {
-  it('gives an instance files that it may write to, and the packages of all', () => {
+  it('gives an instance writable copies of its files, and links to the shared packages', () => {
     const [from, to] = [folder.file('from'), folder.file('to')];
     put(from, { 'run.sh': '', 'db/notes.db': 'old', 'node_modules/x/index.js': '' });
     truncateSync(join(from, 'run.sh'), 65 * 1024 * 1024);
@@ -331,7 +335,7 @@ describe('copyFiles', () => {
       expect(readlinkSync(join(to, shared))).toBe(join(from, shared));
   });
 
-  it('lets it write caches among the packages', () => {
+  it('lets an instance write caches inside node_modules', () => {
     const [from, to] = [folder.file('from'), folder.file('to')];
     put(from, { 'node_modules/.vite/deps': 'old', 'node_modules/.pnpm/x/index.js': 'x' });
     symlinkSync('.pnpm/x', join(from, 'node_modules/x'));
@@ -343,7 +347,7 @@ describe('copyFiles', () => {
     expect(lstatSync(join(to, 'node_modules/.pnpm')).isSymbolicLink()).toBe(true);
   });
 
-  it('copies no more than a start can wait for', () => {
+  it('links files instead of copying them once the size limit is reached', () => {
     const [from, to] = [folder.file('from'), folder.file('to')];
     put(from, { 'one.mp4': '12345', 'two.mp4': '12345', 'server.js': '1' });
     copyFiles({ from, to, user: null, bytesMax: 7 });
@@ -354,7 +358,7 @@ describe('copyFiles', () => {
 });
 
 describe('a folder that is too large', () => {
-  it('is refused with the name of what has most of it', async () => {
+  it('is refused with a hint that names its largest part', async () => {
     const { app, pack } = await world({ 'server.js': '', 'uploads/film': '' });
     truncateSync(join(app, 'uploads/film'), 2 * 1024 ** 3 + 1);
     await expect(pack(folder.file('a.spore'))).rejects.toMatchObject({
@@ -377,7 +381,7 @@ describe('the paths of a folder', () => {
     'a\0b',
     'a\nb',
     `a${'b'.repeat(1024)}`,
-  ])('are not %j', (path) => {
+  ])('must not be %j', (path) => {
     expect(pathProblem(path)).toBeDefined();
   });
 
@@ -387,11 +391,14 @@ describe('the paths of a folder', () => {
     ['b', 'a/../../c', false],
     ['b', '/etc/passwd', false],
     ['b', '', false],
-  ])('link from %s to %s only within it', (path, target, isInner) => {
-    expect(isInnerTarget(path, target)).toBe(isInner);
-  });
+  ])(
+    'allow a symlink from %s to %s only if it stays inside the folder',
+    (path, target, isInner) => {
+      expect(isInnerTarget(path, target)).toBe(isInner);
+    },
+  );
 
-  it('may be more than a zip counts without ZIP64', () => {
+  it('may exceed the entry limit of a zip without ZIP64', () => {
     for (const entries of [3, 65_534, 65_535, 100_001]) {
       const end = endBytes(entries, 4_000, 90_000);
       const read = Buffer.concat([Buffer.alloc(100), end]).subarray(-98);
@@ -403,7 +410,7 @@ describe('the paths of a folder', () => {
 describe('listFolder', () => {
   const listed = (folder: string): string[] => listFolder(folder).map(({ path }) => path);
 
-  it('obeys .gitignore, but packs installed packages, and never secrets or history', () => {
+  it('obeys .gitignore, includes installed packages, and never includes .env or .git', () => {
     put(folder.path, {
       '.gitignore': 'node_modules\n*.log\n!keep.log\n/tmp\n',
       'sub/.gitignore': 'only-here\n',
@@ -430,7 +437,7 @@ describe('listFolder', () => {
     expect(listed(folder.path)).toEqual(['node_modules/x/index.js']);
   });
 
-  it('packs what was built, and what the command names, though .gitignore names it', () => {
+  it("includes build output and the command's files even if .gitignore lists them", () => {
     put(folder.path, {
       '.gitignore': 'dist\nlib\nshop\nnotes\n',
       'dist/a.js': '',
@@ -460,7 +467,7 @@ describe('listFolder', () => {
     expect(listed).toEqual(['server.js']);
   });
 
-  it('names a link that leads out', () => {
+  it('refuses a symlink that points outside the folder', () => {
     symlinkSync('/etc/passwd', folder.file('users'));
     expect(() => listFolder(folder.path)).toThrow(
       errorWith('MESH_ERR_SPORE_UNREADABLE', /users.*link/),

@@ -8,6 +8,6 @@ it.each([
   ['my-rackup', false],
   ['rails server', true],
   ['rails secret', false],
-])('adds an address to `%s`: %s', (command, isServer) => {
+])('loopbackOptions adds an address to `%s`: %s', (command, isServer) => {
   expect(loopbackOptions('.', command) !== undefined).toBe(isServer);
 });
