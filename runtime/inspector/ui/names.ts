@@ -119,4 +119,6 @@ export function day(ms: number): string {
   return `${days} ${two(date.getHours())}:${two(date.getMinutes())}`;
 }
 
-export { counted } from '../../../machines/kernel/quantities.ts';
+/** Formats a count with its noun: `1 row`, `2 rows`. */
+export const counted = (count: number, noun: string): string =>
+  `${count} ${noun}${count === 1 ? '' : 's'}`;
