@@ -8,7 +8,7 @@ import {
 } from '../../support/coordinator/real-coordinators.ts';
 
 describe('coordinatorMetrics', () => {
-  it('tells state, generation, certificates and refusals by reason', async () => {
+  it('reports state, generation, issued certificates and refusals by reason', async () => {
     await using farm = new CoordinatorFarm();
     const coordinator = await farm.start({ name: 'one' });
     const registry = new Registry();

@@ -109,7 +109,7 @@ const STALLS = {
 };
 
 describe('NewMeshCert', () => {
-  it('answers with leaf, chain, roots and secret for the proven identity and TLS key', async () => {
+  it('returns the leaf, chain, roots and secret for the attested identity and TLS key', async () => {
     await using at = await front();
     await using client = await connectMeshApi(at.as());
     const response = await client.meshApi.newMeshCert({});
@@ -152,7 +152,7 @@ describe('NewMeshCert', () => {
     });
   });
 
-  it.each(Object.keys(STALLS))('gives a slow %s ten seconds', async (step) => {
+  it.each(Object.keys(STALLS))('times out a slow %s after ten seconds', async (step) => {
     await using at = await front();
     await STALLS[step](at);
     await at.world.advance(9_999);
@@ -161,7 +161,7 @@ describe('NewMeshCert', () => {
     expect(at.counts().refusals).toEqual({ [`slow_${step}`]: 1 });
   });
 
-  it.each(['replaced', 'stale'])('issues nothing from a state that is %s', async (how) => {
+  it.each(['replaced', 'stale'])('issues no certificate if the state is %s', async (how) => {
     await using at = await front();
     const setter = how === 'stale' ? await at.world.add() : at.member;
     await at.world.advance(20_000);
@@ -183,7 +183,7 @@ describe('Recover', () => {
       aborted,
     );
 
-  it('hands the state to a Coordinator, and to nobody else', async () => {
+  it('sends the state only to another Coordinator', async () => {
     await using at = await front();
     const seen = [];
     const given = await recover(at.as(COORDINATOR_IDENTITY), ({ identity }) => seen.push(identity));
@@ -196,7 +196,7 @@ describe('Recover', () => {
     expect(at.counts().refusals).toEqual({});
   });
 
-  it('asks nothing of a peer that is not authorised, and takes nothing that is no state', async () => {
+  it('sends no request to an unauthorized peer, and rejects an invalid state', async () => {
     let asked = 0;
     await using rpc = await rpcWorld({ meshApi: { recover: async () => (asked++, {}) } });
     const from = { ...own, ...rpc.world.listener, issuer: issuerOf(CLIENT_SPORE) };
@@ -218,7 +218,7 @@ describe('a front with a call in flight', () => {
     return { ...at, outcome, answer: () => response.resolve({ state: 'ready' }) };
   }
 
-  it('closes idle plain connections for new ones, never one with a call', async () => {
+  it('evicts idle unattested connections for new ones, but never one with an active call', async () => {
     await using at = await calling({ plainConnectionsMax: 2 });
     for (let idle = 0; idle < 5; idle++) await at.user();
     await until(() => at.counts().open === 2);
@@ -228,7 +228,7 @@ describe('a front with a call in flight', () => {
     expect(await at.outcome).toMatchObject({ state: 'ready' });
   });
 
-  it('answers it while it drains, and takes no new connection', async () => {
+  it('finishes the call during a drain, and accepts no new connections', async () => {
     await using at = await calling();
     const drained = at.drain(10_000);
     await expect(at.user()).rejects.toMatchObject(coded('TRANSPORT_CONNECT'));
@@ -237,7 +237,7 @@ describe('a front with a call in flight', () => {
     await drained;
   });
 
-  it('ends it at the deadline of a drain', async () => {
+  it('cancels the call at the drain deadline', async () => {
     await using at = await calling();
     await Promise.all([at.drain(50), at.world.advance(50)]);
     expect(await at.outcome).toMatchObject(coded('RPC_UNAVAILABLE'));

@@ -19,7 +19,7 @@ const template = {
 const version = (number: number) => number.toString(16).padStart(64, '0');
 
 describe('amended', () => {
-  it('names the newest versions of an app, however many there were, and every other app', () => {
+  it('lists only the newest versions of an app, and keeps every other app', () => {
     let manifest = manifestOf({
       ...template,
       workloads: [{ digest: 'cc'.repeat(32), app: 'shop' }],
@@ -37,7 +37,7 @@ describe('amended', () => {
 });
 
 describe('withCoordinator', () => {
-  it('names one more node key, where it counts, and only once', () => {
+  it('adds a node key to the policy and the reference values, but only once', () => {
     const key = 'dd'.repeat(32);
     const next = withCoordinator(manifestOf(template), key);
     expect(next?.policies[COORDINATOR_IDENTITY]?.nodeKeys).toEqual(['aa'.repeat(32), key]);

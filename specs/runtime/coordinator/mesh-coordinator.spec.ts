@@ -11,7 +11,7 @@ import { scratch } from '../../support/scratch.ts';
 import { eventually } from '../../support/until.ts';
 
 describe('startMesh({ ownCoordinator })', () => {
-  it('runs it in its own tree, asks it for certificates, and shows it over its socket', async () => {
+  it("runs the Coordinator in the mesh's tree, gets certificates, and reports it on the control socket", async () => {
     using dir = scratch();
     const home = dir.file('home');
     const folder = join(home, 'coordinator');
@@ -47,7 +47,7 @@ describe('startMesh({ ownCoordinator })', () => {
     expect(await runningIn(folder)).toBeUndefined();
   });
 
-  it('says over its socket that a mesh has none', async () => {
+  it('reports on the control socket that a mesh has no Coordinator', async () => {
     using dir = scratch();
     const mesh = await startMesh({ home: dir.path, port: 0, nodes: 1 });
     const server = await serveControl(mesh, { home: dir.path });

@@ -35,8 +35,8 @@ async function world() {
   return { farm, nodeKeys, previous, upload };
 }
 
-describe('a manifest that its owner signed elsewhere', () => {
-  it('is set by whoever brings it, once, and as it was signed', async () => {
+describe('a manifest that its owner signed offline', () => {
+  it('can be uploaded by any client, but only once and unmodified', async () => {
     const { farm, nodeKeys, previous, upload } = await world();
     await using _ = farm;
     const manifest = bytesOfManifest(manifestFor(nodeKeys, { trustDomain: 'next.local' }));
@@ -53,7 +53,7 @@ describe('a manifest that its owner signed elsewhere', () => {
     await expect(upload(manifest, transitionHash, signature)).rejects.toMatchObject(NOT_OWNER);
   });
 
-  it('cannot replace one that names no owner', async () => {
+  it('cannot replace a manifest that has no owner keys', async () => {
     const { farm, nodeKeys, previous, upload } = await world();
     await using _ = farm;
     const last = bytesOfManifest(manifestFor(nodeKeys, { workloadOwnerKeyDigests: [] }));

@@ -8,7 +8,7 @@ const KEYS = ['cd'.repeat(32)];
 const identityOf = (number: number): string => number.toString(16).padStart(64, '0');
 
 describe('policiesOf', () => {
-  it('gives the policies by role, by name, and by the spore where two share a name', () => {
+  it('sorts policies by role, then by name, then by spore', () => {
     const san = ['localhost'];
     const manifest = manifestFor(KEYS, {
       trustDomain: 'shop.example',
@@ -34,7 +34,7 @@ describe('policiesOf', () => {
     ]);
   });
 
-  it('gives no more than are shown', () => {
+  it('returns at most POLICIES_SHOWN_MAX policies', () => {
     const many = Array.from({ length: POLICIES_SHOWN_MAX + 1 }, (_, number) => [
       identityOf(number),
       { name: `app-${String(number)}`, role: 'workload', san: ['localhost'] },

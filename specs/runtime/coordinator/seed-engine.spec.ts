@@ -45,7 +45,7 @@ const SCALARS: readonly (readonly [bytes: number, scalar: string])[] = [
 ];
 
 describe('deterministicKey', () => {
-  it.each(SCALARS)('gives the published key for a seed of %i bytes', (bytes, scalar) => {
+  it.each(SCALARS)('derives the published key for a seed of %i bytes', (bytes, scalar) => {
     const seed = new Uint8Array(bytes).fill(0x42);
     expect(scalarOf(seed).toString('hex')).toBe(scalar);
     const key = deterministicKey(seed);
@@ -55,7 +55,7 @@ describe('deterministicKey', () => {
     );
   });
 
-  it('refuses a seed below 16 bytes, and takes any above', () => {
+  it('requires a seed of at least 16 bytes', () => {
     for (const length of [0, 1, 15])
       expect(() => deterministicKey(new Uint8Array(length))).toThrow(RangeError);
     for (const length of [16, 17, 72, 128])
@@ -64,7 +64,7 @@ describe('deterministicKey', () => {
 });
 
 describe('seedLabel', () => {
-  it('is another one for every other purpose or id', { tags: ['slow'] }, () => {
+  it('differs for every purpose and id', { tags: ['slow'] }, () => {
     const one = fc.tuple(
       fc.constantFrom(...SEED_PURPOSES),
       fc.string({ unit: 'binary', maxLength: 20 }),
@@ -80,7 +80,7 @@ describe('seedLabel', () => {
     );
   });
 
-  it('keeps apart what simple joining would mix', () => {
+  it('distinguishes inputs that plain concatenation would confuse', () => {
     const joined = ['workload-secret', 'transit-key'].flatMap((purpose) =>
       ['', 'a', 'root-ca-key', '/transit-key', '\0'].map((id) =>
         seedLabel(purpose as 'transit-key', id).toString('hex'),
@@ -90,7 +90,7 @@ describe('seedLabel', () => {
     expect(() => seedLabel('transit-key', 'x'.repeat(1_025))).toThrow(RangeError);
   });
 
-  it('is written as version 1 is: changing it would change every key', () => {
+  it('keeps the version 1 format, on which every derived key depends', () => {
     expect(seedLabel('workload-secret', 'hello').toString('latin1')).toBe(
       'mycelium-mesh/seed/v1\0\x0fworkload-secret\0\x05hello',
     );
@@ -103,7 +103,7 @@ const sha256 = (bytes: Uint8Array): string => createHash('sha256').update(bytes)
 const transition = 'ab'.repeat(32) as Digest;
 
 describe('createSeedEngine', () => {
-  it('gives the same of everything for the same seed and salt, and keeps it so', () => {
+  it('derives the same, stable keys and secrets from the same seed and salt', () => {
     const [one, two] = [createSeedEngine(seed, salt), createSeedEngine(seed, salt)];
     const all = (engine: typeof one) => [
       sha256(engine.signingKey),
@@ -116,7 +116,7 @@ describe('createSeedEngine', () => {
     expect(Buffer.from(one.workloadSecret('hello').reveal())).toEqual(derived);
   });
 
-  it('gives another for every other seed, salt, purpose and id', () => {
+  it('derives different values for each seed, salt, purpose and id', () => {
     const other = new Secret(seed.reveal().toReversed());
     const engines = [createSeedEngine(seed, salt), createSeedEngine(other, salt)];
     engines.push(createSeedEngine(seed, new Secret(salt.reveal().toReversed())));
@@ -154,7 +154,7 @@ describe('createSeedEngine', () => {
 });
 
 describe('nodeKeyring', () => {
-  it('verifies what the engine signs, and nothing else', () => {
+  it('verifies only records that the engine signed', () => {
     const engine = createSeedEngine(seed, salt);
     const record = engine.sign(transition);
     const { signingKey } = engine;
@@ -180,7 +180,7 @@ describe('nodeKeyring', () => {
     expect(new Set(keys.map((key) => sha256(key.reveal()))).size).toBe(2);
   });
 
-  it('seals a share that its owner alone opens', () => {
+  it('seals a seed share that only its owner can open', () => {
     const engine = createSeedEngine(seed, salt);
     const owner = Buffer.from(SEED_OWNER_SPKI).toString('base64');
     const [share] = nodeKeyring.sealShares(engine, [owner]);
@@ -202,8 +202,8 @@ interface HkdfCase {
   readonly result: 'valid' | 'invalid';
 }
 
-describe('the platform, by Wycheproof,', needs('vectors'), () => {
-  it('derives by HKDF-SHA-256 as RFC 5869 says', () => {
+describe('node:crypto against the Wycheproof vectors', needs('vectors'), () => {
+  it('implements HKDF-SHA-256 as in RFC 5869', () => {
     const { testGroups } = JSON.parse(readFileSync(file, 'utf8')) as {
       testGroups: { tests: HkdfCase[] }[];
     };

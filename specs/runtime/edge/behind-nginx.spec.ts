@@ -18,14 +18,14 @@ const linesIn = (page: string): string =>
 const wordsOf = (lines: string): string[] => lines.replaceAll(/#.*/g, '').trim().split(/\s+/);
 
 describe('the edge behind nginx', () => {
-  it('has the same lines in the manual, in its README and from `mesh setup`', () => {
+  it('has the same nginx configuration in the manual, its README and `mesh setup`', () => {
     const ofManual = wordsOf(linesIn('docs/domains.md'));
     expect(wordsOf(linesIn('runtime/edge/README.md'))).toEqual(ofManual);
     expect(wordsOf(nginxConfig(8080).replace(/^.*\n/, ''))).toEqual(ofManual);
   });
 
   it(
-    'finds the app and its client, and takes uploads and WebSockets, with what the manual says',
+    'routes requests, uploads and WebSockets, and finds the client, with the documented configuration',
     needs('nginx'),
     async () => {
       using dir = scratch();

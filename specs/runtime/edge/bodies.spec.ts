@@ -20,9 +20,12 @@ describe('SpoolRoom', () => {
 });
 
 describe('StreamBuffers', () => {
-  it.each([true, false])('keeps lending if buffers are returned (reusable: %s)', (isFree) => {
-    const buffers = new StreamBuffers();
-    for (let round = 0; round < 100; round++) buffers.release(buffers.take(), isFree);
-    expect(buffers.take()).not.toBeNull();
-  });
+  it.each([true, false])(
+    'keeps handing out buffers as long as they are released (reusable: %s)',
+    (isFree) => {
+      const buffers = new StreamBuffers();
+      for (let round = 0; round < 100; round++) buffers.release(buffers.take(), isFree);
+      expect(buffers.take()).not.toBeNull();
+    },
+  );
 });

@@ -7,7 +7,7 @@ import { systemClock } from '../../../runtime/system/clock.system.ts';
 import { listeningPorts } from '../../../runtime/workload/process/tcp-listeners.ts';
 import { eventually, until } from '../../support/until.ts';
 
-it('leaves no port open if the edge is closed while it begins to listen', async () => {
+it('the edge leaves no port open if it is closed while it starts listening', async () => {
   const edge = createEdge({
     port: 0,
     listen: ['127.0.0.2', '127.0.0.3'].map((host) => ({ host, port: 0 })),
@@ -25,7 +25,7 @@ it('leaves no port open if the edge is closed while it begins to listen', async 
   });
 });
 
-it('gives a new connection its whole grace period if the process stalled before the close', async () => {
+it('the edge gives a new connection its full grace period if the process stalled before closing', async () => {
   let [stalledMs, ticks] = [0, 0];
   const clock = {
     ...systemClock,

@@ -16,7 +16,7 @@ const UPGRADE =
 const SWITCHED =
   'HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n';
 
-describe('an edge that closes', () => {
+describe('a closing edge', () => {
   it('closes a WebSocket whose handshake ends after the others were closed', async () => {
     const asked = Promise.withResolvers<Socket>();
     await using world = await startRawEdge((socket) =>
@@ -32,7 +32,7 @@ describe('an edge that closes', () => {
     expect(await closed).toEqual({ cancelled: 0 });
   });
 
-  it('does not wait for WebSockets to leave by themselves', async () => {
+  it('does not wait for WebSockets to close by themselves', async () => {
     await using world = await startRawEdge((socket) =>
       socket.once('data', () => socket.write(SWITCHED)),
     );
@@ -43,7 +43,7 @@ describe('an edge that closes', () => {
     client.socket.destroy();
   });
 
-  it('ends a connection to a port with TLS that has said nothing', needs('openssl'), async () => {
+  it('closes a connection to a TLS port that has sent nothing', needs('openssl'), async () => {
     await using world = await startPublic({ limits: PATIENT });
     const client = new RawClient(world.port);
     await until(() => world.edge.counters().connections === 1);
@@ -52,7 +52,7 @@ describe('an edge that closes', () => {
   });
 
   it.each(['http/1.1', 'h2'])(
-    'ends one that agrees on %s meanwhile, and asks nothing',
+    'closes a connection that negotiates %s meanwhile but sends no request',
     { ...needs('openssl'), tags: ['slow'] },
     async (protocol) => {
       await using world = await startPublic({ limits: PATIENT });

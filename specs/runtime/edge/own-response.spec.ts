@@ -41,7 +41,7 @@ describe('the list of apps', () => {
     ]);
   });
 
-  it('says how to deploy where there is none, and sends no body to HEAD', async () => {
+  it('explains how to deploy if there are no apps, and sends no body for HEAD', async () => {
     await using world = await startEdge();
     const client = world
       .client()
@@ -58,14 +58,14 @@ describe('the list of apps', () => {
     ['a proxy', ask('127.0.0.1', `${PAGE}X-Forwarded-For: 192.0.2.1\r\n`)],
     ['another method', ask('127.0.0.1', 'Content-Length: 0\r\n', 'POST')],
     ['an unknown app', ask('127.0.0.1', '', 'GET', '/nobody')],
-  ])('is not given to %s', async (_, request) => {
+  ])('is not served for %s', async (_, request) => {
     await using world = await startWithApps();
     const reply = await world.client().send(request).receives('MESH_ERR_EDGE_APP_UNKNOWN');
     expect(statusesOf(reply)).toEqual([404]);
     expect(reply).not.toContain('blog');
   });
 
-  it('is not given at an address that other machines can reach', async () => {
+  it('is not served at a public address', async () => {
     await using world = await startEdge({}, { listen: [{ host: '127.0.0.1', port: 0 }] });
     const { port: local, ports } = world;
     const statuses = await Promise.all(
@@ -75,8 +75,8 @@ describe('the list of apps', () => {
   });
 });
 
-describe('an error of the edge', () => {
-  it('is a page for browsers, which runs nothing, and JSON for programs', async () => {
+describe('an edge error response', () => {
+  it('is a script-free page for browsers, and JSON for programs', async () => {
     await using world = await startEdge();
     const accept = 'Accept: text/html,application/xhtml+xml,*/*;q=0.8\r\n';
     const page = await world.ask(getAt('a', '/<b>/', accept));
@@ -90,7 +90,7 @@ describe('an error of the edge', () => {
     expect(await world.ask(unclaimed)).toContain('has not been assigned to an app yet');
   });
 
-  it('is a page of the operator where there is one, for as long as it is there', async () => {
+  it("uses the operator's custom error page as long as the file exists", async () => {
     using folder = scratch();
     await using world = await startEdge({}, { pagesFolder: folder.path });
     writeFileSync(folder.file('app.html'), 'Back at nine. é');

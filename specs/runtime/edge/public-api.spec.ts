@@ -12,7 +12,7 @@ afterAll(() => {
   api.isPublic = false;
 });
 
-describe('by the public API', { tags: ['slow'] }, async () => {
+describe('the edge through the public API', { tags: ['slow'] }, async () => {
   // The query makes them modules of their own: the process may have run those files already.
   await import('./limits.spec.ts?public-api');
   await import('./client-connection/smuggling.spec.ts?public-api');

@@ -35,13 +35,13 @@ function picks(table: RoutingTable, times: number): string {
 }
 
 describe('RoutingTable', () => {
-  it('rounds over the targets of an app', () => {
+  it("picks an app's targets round-robin", () => {
     const table = new RoutingTable();
     table.publish('app', [target('a'), target('b'), target('c')]);
     expect(picks(table, 7)).toBe('bcabcab');
   });
 
-  it('tells unknown apps from those without a target', () => {
+  it('distinguishes unknown apps from apps without a target', () => {
     const table = new RoutingTable();
     expect(table.routeOf('app')).toBeUndefined();
     table.publish('app', []);
@@ -51,7 +51,7 @@ describe('RoutingTable', () => {
     expect(table.snapshot()).toEqual([]);
   });
 
-  it('skips ejected targets, and tries them anyway when all are', () => {
+  it('skips ejected targets unless all targets are ejected', () => {
     const table = new RoutingTable();
     table.publish('app', [target('a'), target('b'), target('c')]);
     table.setAvailable('a', false);
@@ -98,7 +98,7 @@ describe('RoutingTable', () => {
 
   it.each([
     ['was taken out and published again', [[], [target('a')]]],
-    ['has another port since', [[target('a', 2)]]],
+    ['moved to another port', [[target('a', 2)]]],
   ])('drains the earlier requests of an instance that %s', async (_, lists) => {
     const clock = new VirtualClock();
     const table = new RoutingTable();
@@ -114,7 +114,7 @@ describe('RoutingTable', () => {
     expect(table.inFlight('a')).toBe(0);
   });
 
-  it('cancels at the deadline of a drain what is left, and says how much that was', async () => {
+  it('cancels the remaining requests at the drain deadline, and reports how many', async () => {
     const clock = new VirtualClock();
     const table = new RoutingTable();
     table.publish('app', [target('a')]);
@@ -128,7 +128,7 @@ describe('RoutingTable', () => {
     expect(await draining).toEqual({ cancelled: 3 });
   });
 
-  it('gives up a drain that is aborted, and leaves its requests alone', async () => {
+  it('stops an aborted drain without cancelling its requests', async () => {
     const clock = new VirtualClock();
     const table = new RoutingTable();
     table.publish('app', [target('a')]);
@@ -150,13 +150,13 @@ describe('RoutingTable', () => {
     expect(cancelled).toBe(0);
   });
 
-  it('has nothing to drain of an unknown instance', async () => {
+  it('drains an unknown instance without cancelling anything', async () => {
     const table = new RoutingTable();
     const options = { deadlineMs: 1, clock: new VirtualClock() };
     expect(await table.drain('nobody', options)).toEqual({ cancelled: 0 });
   });
 
-  it('takes an instance at another address for another target', () => {
+  it('treats an instance at a new address as a new target', () => {
     const table = new RoutingTable();
     table.publish('app', [target('a', 1)]);
     const route = table.routeOf('app');
@@ -170,7 +170,7 @@ describe('RoutingTable', () => {
     expect(table.inFlight('a')).toBe(1);
   });
 
-  it('ejects a target whose connections fail in a row, longer each time, until it responds', async () => {
+  it('ejects a target after consecutive connection failures, with backoff, until it responds', async () => {
     const clock = new VirtualClock();
     const table = new RoutingTable({ clock });
     table.publish('app', [target('a'), target('b')]);
@@ -199,7 +199,7 @@ describe('RoutingTable', () => {
     expect(routeIn(table).counters.snapshot().ejections).toBe(4);
   });
 
-  it('has a limit of apps and of targets', () => {
+  it('limits the number of apps and targets', () => {
     const table = new RoutingTable({ appsMax: 1, targetsMax: 2 });
     table.publish('app', [target('a'), target('b')]);
     const code = 'MESH_ERR_EDGE_APPS_LIMIT';

@@ -13,7 +13,7 @@ async function entries(world: EdgeWorld, count = 1): Promise<Record<string, unkn
 }
 
 describe('the access log', () => {
-  it("has a line for each request, with the fields of Caddy's", async () => {
+  it("has one line per request, with Caddy's field names", async () => {
     await using world = await startEdgeFor((request, response) => {
       request.resume().on('end', () => response.writeHead(201).end('hello'));
     });
@@ -48,7 +48,7 @@ describe('the access log', () => {
     ]);
   });
 
-  it('has times with a fraction, also of a full second: GoAccess takes no others', async () => {
+  it('writes a fraction even for whole seconds, as GoAccess requires', async () => {
     vi.useFakeTimers({ now: 1_700_000_000_000, toFake: ['Date'] });
     try {
       await using world = await startEdgeFor((_, response) => response.end());
@@ -60,7 +60,7 @@ describe('the access log', () => {
     }
   });
 
-  it('says why a 502 was one, and of which instance', async () => {
+  it('records the cause and the instance of a 502', async () => {
     await using world = await startEdge();
     const { target } = await world.net((socket) => {
       socket.once('data', () => socket.end('HTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n'));
@@ -81,7 +81,7 @@ describe('the access log', () => {
     });
   });
 
-  it('has those that reach no app, and those that cannot be read', async () => {
+  it('includes requests that match no app or cannot be parsed', async () => {
     await using world = await startEdge();
     await world.ask(get('/none/'));
     await world.ask('get / HTTP/1.1\r\n\r\n');
@@ -91,7 +91,7 @@ describe('the access log', () => {
     expect(world.accesses.map(({ app }) => app)).toEqual([null, null]);
   });
 
-  it('says that a client left, and that a response broke off', async () => {
+  it('records client disconnects and truncated responses', async () => {
     await using world = await startEdge();
     const { target, received } = await world.net((socket) => {
       socket.on('data', (chunk) => {

@@ -8,7 +8,7 @@ import { startEdge, statusesOf } from './edge-world.ts';
 const REQUEST = 'GET /app/x HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n';
 
 describe('an instance that listens on a Unix socket', () => {
-  it('is asked there, also by more clients at once than its queue takes', async () => {
+  it('is reached through the socket, even by more concurrent clients than its backlog', async () => {
     using folder = scratch();
     await using world = await startEdge({ connectTimeoutMs: 60_000 });
     const socket = folder.file('http');
@@ -29,7 +29,7 @@ describe('an instance that listens on a Unix socket', () => {
     server.close();
   });
 
-  it('gets many uploads on one connection, as one at a port does', async () => {
+  it('receives many uploads on one connection, as over TCP', async () => {
     using folder = scratch();
     await using world = await startEdge({ connectTimeoutMs: 60_000 });
     const socket = folder.file('http');
@@ -42,7 +42,7 @@ describe('an instance that listens on a Unix socket', () => {
     }, 'a connection that is kept');
   });
 
-  it('gets a 502 answered where it does not listen any more', async () => {
+  it('causes a 502 if it no longer listens', async () => {
     using folder = scratch();
     await using world = await startEdge();
     const socket = folder.file('http');

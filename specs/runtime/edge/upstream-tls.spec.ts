@@ -64,8 +64,8 @@ async function world(
 const codeOf = async (response: Response): Promise<unknown> =>
   ((await response.json()) as { error: { code: string } }).error.code;
 
-describe('an edge before instances that speak TLS', () => {
-  it('passes requests and their bodies, and goes on with sessions', async () => {
+describe('an edge in front of TLS instances', () => {
+  it('forwards requests with their bodies, and resumes TLS sessions', async () => {
     const served = await instance(mesh.issue('workload/hello'));
     await using at = await world(served);
     at.tls?.setIdentity(edgeIdentity.pem, edgeIdentity.spiffeId);
@@ -77,7 +77,7 @@ describe('an edge before instances that speak TLS', () => {
     expect(served.seen).toEqual({ handshakes: 1, resumed: 5, requests: 6 });
   });
 
-  it('begins new sessions with another certificate of its own', async () => {
+  it('starts new TLS sessions after its own certificate changes', async () => {
     const served = await instance(mesh.issue('workload/hello'));
     await using at = await world(served);
     for (let times = 0; times < 2; times++) {
@@ -91,7 +91,7 @@ describe('an edge before instances that speak TLS', () => {
     ['another app', () => instance(mesh.issue('workload/other'))],
     ['an edge, which is no app', () => instance(mesh.issue('edge/hello'))],
     ['the same app of another mesh', () => instance(stranger.issue('workload/hello'))],
-  ])('sends nothing to %s, and says so', async (_, make) => {
+  ])('sends nothing to %s, and responds with 502', async (_, make) => {
     const served = await make();
     await using at = await world(served);
     at.tls?.setIdentity(edgeIdentity.pem, edgeIdentity.spiffeId);
@@ -102,7 +102,7 @@ describe('an edge before instances that speak TLS', () => {
     expect(served.seen.requests).toBe(0);
   });
 
-  it('has its request handled by nobody who does not accept its certificate', async () => {
+  it('gets no request handled by an instance that rejects its certificate', async () => {
     const { authorities } = stranger.issue('edge/edge').pem;
     const served = await instance(mesh.issue('workload/hello'), authorities);
     await using at = await world(served);
@@ -116,7 +116,7 @@ describe('an edge before instances that speak TLS', () => {
   it.each<[string, MeshTls | undefined]>([
     ['no certificate yet', new MeshTls(systemClock)],
     ['no Coordinator', undefined],
-  ])('meets none of them with %s', async (_, tls) => {
+  ])('connects to no instance if it has %s', async (_, tls) => {
     const served = await instance(mesh.issue('workload/hello'));
     await using at = await world(served, tls);
     const response = await fetch(at.url);
@@ -124,7 +124,7 @@ describe('an edge before instances that speak TLS', () => {
     expect(served.seen).toEqual({ handshakes: 0, resumed: 0, requests: 0 });
   });
 
-  it('shows nothing that has expired', async () => {
+  it('never presents an expired certificate', async () => {
     const served = await instance(mesh.issue('workload/hello'));
     const now = systemClock.now() + 25 * 3_600_000;
     await using at = await world(served, new MeshTls({ now: () => now }));
@@ -133,7 +133,7 @@ describe('an edge before instances that speak TLS', () => {
     expect(served.seen.handshakes).toBe(0);
   });
 
-  it('meets them through the runtime, if it is another process', async () => {
+  it("connects through the runtime's relay if it runs in a separate process", async () => {
     const tls = new MeshTls(systemClock);
     tls.setIdentity(edgeIdentity.pem, edgeIdentity.spiffeId);
     const served = await instance(mesh.issue('workload/hello'));
@@ -169,7 +169,7 @@ describe('createHealthProbe', () => {
       new AbortController().signal,
     );
 
-  it('asks as the edge would', async () => {
+  it("probes over mutual TLS with the edge's identity", async () => {
     const tls = new MeshTls(systemClock);
     tls.setIdentity(edgeIdentity.pem, edgeIdentity.spiffeId);
     const own = await instance(mesh.issue('workload/hello'));

@@ -27,7 +27,7 @@ async function withoutInstance(settings: AppSettings = EXPECTED, limits: Partial
 
 describe('requests to an app without an instance', () => {
   it.each([false, true])(
-    'wait for the next one, with their bodies (streamed: %s)',
+    'wait for the next instance, with their bodies (streamed: %s)',
     async (streamsRequests) => {
       await using world = await withoutInstance({ ...EXPECTED, streamsRequests });
       const bodies = ['', 'one', 'two', 'x'.repeat(3_000_000)];
@@ -51,7 +51,7 @@ describe('requests to an app without an instance', () => {
     expect(upstream.received().match(/order/g)).toHaveLength(1);
   });
 
-  it('wait if another machine says that nobody listens there', async () => {
+  it('wait if another server reports that its instance is not listening', async () => {
     const tunnels = {
       connect: ({ port }: { port: number }, onread: object) => {
         const socket = connect({ port, host: '127.0.0.1', onread } as { port: number });
@@ -67,7 +67,7 @@ describe('requests to an app without an instance', () => {
     expect(await reply).toMatch(/got order$/);
   });
 
-  it('get a 503 after their time, and later ones do not wait until the app is deployed again', async () => {
+  it('get a 503 after waitMs, and later requests do not wait until the next deployment', async () => {
     await using world = await withoutInstance({ waitMs: 30, generation: 1 });
     expect(codeIn(await world.ask(GET))).toBe('MESH_ERR_EDGE_NO_TARGET');
     const room = world.routes.routeOf('app')?.waiting;
@@ -92,7 +92,7 @@ describe('requests to an app without an instance', () => {
   it.each([
     ['number', { connectionsMax: 8 }],
     ['bytes', { spoolMemoryBytesMax: 4 * 25_000 }],
-  ])('are bounded in %s, and one that leaves makes room', async (_, limits) => {
+  ])('are limited in %s, and a disconnect frees a slot', async (_, limits) => {
     await using world = await withoutInstance(EXPECTED, limits);
     const large = getAt('a', '/app/', `Cookie: ${'c'.repeat(10_000)}\r\n`);
     const [first] = [world.client().send(large), world.client().send(large)];
@@ -105,7 +105,7 @@ describe('requests to an app without an instance', () => {
   });
 });
 
-describe('a GET that ends its instance', () => {
+describe('a GET that crashes its instance', () => {
   /** It reads that many requests, and ends as a process does. */
   async function doomed(world: EdgeWorld, requests = 1) {
     const read = new Set<Socket>();
@@ -115,7 +115,7 @@ describe('a GET that ends its instance', () => {
     return upstream;
   }
 
-  it('never gets the last other one, but the one that takes the place of the first', async () => {
+  it('is retried on the replacement instance, never on the only remaining one', async () => {
     await using world = await withoutInstance();
     const [first, last] = [await doomed(world), await world.http(echo)];
     world.routes.publish('app', [last.target, first.target]);
@@ -128,7 +128,7 @@ describe('a GET that ends its instance', () => {
     expect(last.received()).toBe('');
   });
 
-  it('is not repeated where the instance crashed over it alone', async () => {
+  it('is not retried if it was the only request in flight at the crash', async () => {
     await using world = await withoutInstance();
     const { target } = await doomed(world);
     world.routes.publish('app', [target]);
@@ -138,7 +138,7 @@ describe('a GET that ends its instance', () => {
     expect(codeIn(await reply)).toBe('MESH_ERR_EDGE_UPSTREAM_CLOSED');
   });
 
-  it('costs the requests beside it nothing', async () => {
+  it('does not fail the requests that were in flight with it', async () => {
     await using world = await withoutInstance();
     const { target } = await doomed(world, 3);
     world.routes.publish('app', [target]);
@@ -150,7 +150,7 @@ describe('a GET that ends its instance', () => {
     expect((await replies).flatMap(statusesOf)).toEqual([200, 200, 200]);
   });
 
-  it('is told from an instance that lives and closes one connection', async () => {
+  it('is not assumed if a live instance only closes one connection', async () => {
     await using world = await withoutInstance();
     let requests = 0;
     const odd = await world.http((request, response) =>

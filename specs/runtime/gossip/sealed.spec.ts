@@ -30,7 +30,7 @@ const text = Buffer.from('the door code is 4711');
 describe('sealDirect', () => {
   const body = sealDirect(text, { secretKey: alice.secretKey, otherKey: bob.publicKey });
 
-  it('is opened by its recipient and by its author, and by nobody else', () => {
+  it('can be opened only by its recipient and its author', () => {
     const atBob = { secretKey: bob.secretKey, otherKey: alice.publicKey };
     const atAlice = { secretKey: alice.secretKey, otherKey: bob.publicKey };
     const atEve = { secretKey: eve.secretKey, otherKey: alice.publicKey };
@@ -39,14 +39,14 @@ describe('sealDirect', () => {
     expect(() => openDirect(body, atEve)).toThrow(refusal('MESH_ERR_SEALED_OPEN'));
   });
 
-  it('shows nothing of the text and is different each time', () => {
+  it('hides the plaintext, and produces different output each time', () => {
     const again = sealDirect(text, { secretKey: alice.secretKey, otherKey: bob.publicKey });
     expect(body).toHaveLength(text.length + SEALED_OVERHEAD_BYTES);
     expect(hex(body)).not.toContain(hex(text));
     expect(hex(again)).not.toBe(hex(body));
   });
 
-  it('does not open with any bit changed, nor cut off', () => {
+  it('cannot be opened if it is modified or truncated', () => {
     const atBob = { secretKey: bob.secretKey, otherKey: alice.publicKey };
     for (let bit = 0; bit < body.length * 8; bit += 7) {
       const changed = Uint8Array.from(body);
@@ -77,7 +77,7 @@ describe('sealDirect', () => {
 describe('sealGroup', () => {
   const key = new Uint8Array(32).fill(7);
 
-  it('is opened with the same key alone', () => {
+  it('can be opened only with the same key', () => {
     const body = sealGroup(text, key);
     expect(Buffer.from(openGroup(body, key))).toEqual(text);
     expect(() => openGroup(body, new Uint8Array(32).fill(8))).toThrow(
@@ -85,7 +85,7 @@ describe('sealGroup', () => {
     );
   });
 
-  it('is not taken for a direct one', () => {
+  it('cannot be opened as a direct message', () => {
     const atBob = { secretKey: bob.secretKey, otherKey: alice.publicKey };
     expect(() => openDirect(sealGroup(text, key), atBob)).toThrow(refusal('MESH_ERR_SEALED_OPEN'));
   });
@@ -99,7 +99,7 @@ describe('readGroupKeys', () => {
     expect(readGroupKeys(path).map(hex)).toEqual(['0f'.repeat(32)]);
   });
 
-  it('refuses a file that others may read, that is none, or that holds something else', () => {
+  it('rejects a file that is missing, malformed or readable by other users', () => {
     using folder = scratch();
     const path = folder.file('group.key');
     const refused = (at = path): void => {
@@ -119,7 +119,7 @@ describe('readGroupKeys', () => {
 });
 
 describe('toCurve25519', () => {
-  it('gives what libsodium gives', () => {
+  it('matches libsodium', () => {
     const sodium = createRequire(import.meta.url)('sodium-native') as {
       crypto_sign_ed25519_pk_to_curve25519(out: Uint8Array, key: Uint8Array): void;
     };

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { SyncFlows } from '../../../runtime/gossip/sync-flow.ts';
 import { listFlows } from '../../../runtime/inspector/flows.ts';
 
-it('marks the arrows of a peer in another process as inferred, and ignores an unsolicited response', () => {
+it("SyncFlows marks a remote peer's steps as inferred, and ignores an unsolicited response", () => {
   const { report } = new SyncFlows({ snapshotOf: () => undefined }, 'gossip', { peerId: 'alice' });
   const message = (type: string, session = 'asked') => ({
     type,

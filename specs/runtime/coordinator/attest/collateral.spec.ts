@@ -39,7 +39,7 @@ function world(folder: string, respond: (url: URL) => Uint8Array<ArrayBuffer> | 
 }
 
 describe('createCollateral', () => {
-  it('fetches a document once a day, and does with the old one while its vendor is away', async () => {
+  it('fetches a document once a day, and uses the cached copy while the vendor is unreachable', async () => {
     using folder = scratch();
     let edition = 1;
     const { state, collateral } = world(folder.file('c'), () => Uint8Array.of(edition));
@@ -59,7 +59,7 @@ describe('createCollateral', () => {
     expect(collateral.states()).toMatchObject([{ failure: null }]);
   });
 
-  it('says which file is missing, and takes one that is put there', async () => {
+  it('names the missing file, and uses it once it is supplied', async () => {
     using folder = scratch();
     const { state, collateral } = world(folder.path, () => undefined);
     await expect(collateral.amdRevocationList('Genoa')).rejects.toMatchObject({
@@ -74,7 +74,7 @@ describe('createCollateral', () => {
     expect(readdirSync(folder.path)).toEqual(['amd-Genoa.crl']);
   });
 
-  it('warns of a list that nobody has renewed for a week', () => {
+  it('warns about a revocation list that is more than a week old', () => {
     const state = { name: 'amd-Milan.crl', fetchedAtMs: 0, failure: 'it is away' };
     const day = 24 * 3_600_000;
     expect(collateralWarnings([state], 6 * day)).toEqual([]);
@@ -103,14 +103,14 @@ describe('a validator with collateral', () => {
     );
   };
 
-  it('checks the revocation of AMD keys, and accepts none that it cannot check', async () => {
+  it('rejects an AMD key that is revoked or whose revocation cannot be checked', async () => {
     await expect(validate(new Uint8Array(revocationList(amd.root, [])))).resolves.toBeDefined();
     const revoked = new Uint8Array(revocationList(amd.root, [amd.intermediate]));
     await expect(validate(revoked)).rejects.toEqual(refused('MESH_ERR_ATTEST_REVOKED'));
     await expect(validate(undefined)).rejects.toEqual(refused('MESH_ERR_ATTEST_COLLATERAL'));
   });
 
-  it('judges a quote by what Intel publishes now, not by what it brings along', async () => {
+  it("checks a quote against Intel's current collateral, not the collateral sent with it", async () => {
     const intel = syntheticIntel();
     const quote = tdxQuote(intel);
     const mr = '00'.repeat(48);
@@ -149,7 +149,7 @@ describe('signedDocument', needs('vectors'), () => {
   it.each([
     ['sample_tcbInfo_response', 'tcbInfo'],
     ['sample_qeIdentity_response', 'enclaveIdentity'],
-  ])('takes the exact text out of an answer of Intel: %s', (name, field) => {
+  ])('extracts the exact signed text from an Intel response: %s', (name, field) => {
     const { text, signature } = signedDocument(vector(`tdx/${name}`), field);
     expect(JSON.parse(text)).toMatchObject({ tcbEvaluationDataNumber: 15 });
     expect(signature).toHaveLength(128);

@@ -23,7 +23,7 @@ const echo = (bytes: Uint8Array): Uint8Array => Buffer.concat([Buffer.from('repo
 const hardwareError = expect.objectContaining({ code: 'MESH_ERR_ATTEST_HARDWARE' });
 
 describe('readTsmReport', () => {
-  it('gives a report over these bytes, and removes its request', async () => {
+  it('returns a report for the given report data, and removes its request', async () => {
     const files = fakeTsm('tdx_guest', echo);
     const report = await readTsmReport(reportData, signal, { files });
     expect(report).toEqual({
@@ -34,14 +34,14 @@ describe('readTsmReport', () => {
     expect(files.open.size).toBe(0);
   });
 
-  it('serves several at once, each over its own bytes', async () => {
+  it('serves concurrent requests, each with its own report data', async () => {
     const files = fakeTsm('sev_guest', echo, Buffer.of());
     const inputs = Array.from({ length: 8 }, () => randomBytes(64));
     const reports = await Promise.all(inputs.map((one) => readTsmReport(one, signal, { files })));
     expect(reports.map(({ report }) => report)).toEqual(inputs.map(echo));
   });
 
-  it('waits for hardware that is busy, and gives up on what stays', async () => {
+  it('retries after EBUSY and EINTR, and fails on EIO', async () => {
     const files = fakeTsm('sev_guest', echo, Buffer.of());
     files.faults.push('EBUSY', 'EINTR');
     expect((await readTsmReport(reportData, signal, { files })).report).toEqual(echo(reportData));
@@ -50,7 +50,7 @@ describe('readTsmReport', () => {
     expect(files.open.size).toBe(0);
   });
 
-  it('refuses a report that somebody else may have asked for', async () => {
+  it('rejects a report if another writer may have changed the request', async () => {
     const files = fakeTsm('sev_guest', echo, Buffer.of());
     files.intrude = true;
     await expect(readTsmReport(reportData, signal, { files })).rejects.toEqual(hardwareError);
@@ -62,11 +62,11 @@ describe('tsmProvider', () => {
     ['sev_guest', 'sev_guest'],
     ['arm_cca_guest', undefined],
     [undefined, undefined],
-  ])('of a machine with %s is %s', async (provider, found) => {
+  ])('maps the kernel provider %s to %s', async (provider, found) => {
     expect(await tsmProvider({ files: fakeTsm(provider, echo) })).toBe(found);
   });
 
-  it('is none where the kernel has no such folder', async () => {
+  it('returns undefined if the kernel has no TSM directory', async () => {
     expect(await tsmProvider({ folder: '/nowhere/tsm' })).toBeUndefined();
   });
 });
@@ -109,7 +109,7 @@ describe('createHardwareIssuer', () => {
     expect(asked).toMatchObject([['Milan', amd.chipId.toString('hex'), { snp: 22 }]]);
   });
 
-  it('makes TDX evidence with what Intel publishes', async () => {
+  it("creates TDX evidence with Intel's collateral", async () => {
     const intel = syntheticIntel();
     const files = fakeTsm('tdx_guest', (bound) => tdxQuote(intel, { reportData: bound }));
     const tdx = async () => published(intel);
@@ -128,7 +128,7 @@ describe('createHardwareIssuer', () => {
     });
   });
 
-  it('is none on a machine without the hardware', async () => {
+  it('returns undefined on a server without attestation hardware', async () => {
     const sources = { amdChipKey: unused, amdAuthorities: unused, tdx: unused };
     const files = fakeTsm(undefined, echo);
     expect(await createHardwareIssuer(sources, { files })).toBeUndefined();
@@ -136,7 +136,7 @@ describe('createHardwareIssuer', () => {
 });
 
 describe('evidence of real hardware', needs('vectors'), () => {
-  it('is passed on as the kernel gives it: a quote, with the platform that it names', async () => {
+  it("contains the kernel's quote unchanged, and fetches collateral for its platform", async () => {
     const quote = vector('dcap-qvl/tdx_quote');
     const asked: string[] = [];
     const issuer = await createHardwareIssuer(
@@ -158,7 +158,7 @@ describe('evidence of real hardware', needs('vectors'), () => {
 });
 
 describe('certificateTable', () => {
-  it('finds the keys of a host, and leaves out what points nowhere', () => {
+  it("finds the host's keys, and skips entries that point outside the table", () => {
     const entry = (guid: string, from: number, length: number): Buffer => {
       const bytes = Buffer.alloc(24);
       bytes.write(guid, 'hex');
@@ -186,7 +186,7 @@ describe('chooseIssuer', () => {
     return [type, probes];
   };
 
-  it('takes the hardware where it is there and accepted', async () => {
+  it('chooses hardware attestation if it is available and the manifest accepts it', async () => {
     expect(await typeOf(['software', 'tdx'], 'tdx')).toEqual(['tdx', 1]);
     expect(await typeOf(['sev'], 'tdx')).toEqual(['software', 1]);
     expect(await typeOf(['tdx'])).toEqual(['software', 1]);

@@ -28,7 +28,7 @@ const rewritten = ({ type, bytes }: Evidence, edit: (text: string) => string): E
 });
 
 describe('createProcessIssuer', () => {
-  it('proves the spore of an instance, and says that it is software only', async () => {
+  it("attests an instance's spore, and marks the evidence as software-only", async () => {
     await expect(validate(await issue())).resolves.toEqual({
       identity: spore,
       isHardware: false,
@@ -40,14 +40,14 @@ describe('createProcessIssuer', () => {
     });
   });
 
-  it('is refused where the manifest requires hardware', async () => {
+  it('has its evidence rejected if the manifest requires hardware', async () => {
     const references: ReferenceValues = { ...accepting, hardware: 'required' };
     await expect(validate(await issue(), references)).rejects.toEqual(
       refused('MESH_ERR_ATTEST_SOFTWARE_ONLY'),
     );
   });
 
-  it('is refused where the manifest names no node key, or another one', async () => {
+  it('has its evidence rejected if the manifest does not list its node key', async () => {
     const evidence = await issue();
     await expect(validate(evidence, { hardware: 'optional' })).rejects.toEqual(
       refused('MESH_ERR_ATTEST_TYPE'),
@@ -59,7 +59,7 @@ describe('createProcessIssuer', () => {
     await expect(validate(evidence, other)).rejects.toEqual(refused('MESH_ERR_ATTEST_UNKNOWN_KEY'));
   });
 
-  it('is refused for the report data of another session', async () => {
+  it("has its evidence rejected for another session's report data", async () => {
     await expect(validate(await issue(), accepting, randomBytes(64))).rejects.toEqual(
       refused('MESH_ERR_ATTEST_REPORT_DATA'),
     );
@@ -71,18 +71,15 @@ describe('createProcessIssuer', () => {
   it.each([
     ['behind', -EVIDENCE_SKEW_MS - 1],
     ['ahead', EVIDENCE_SKEW_MS + 1],
-  ])(
-    'is refused where the clock of its node is an hour %s, and not before',
-    async (_, offsetMs) => {
-      await expect(validate(await issue(NOW_MS + offsetMs))).rejects.toEqual(
-        refused('MESH_ERR_ATTEST_CLOCK'),
-      );
-      const within = offsetMs - Math.sign(offsetMs);
-      await expect(validate(await issue(NOW_MS + within))).resolves.toBeDefined();
-    },
-  );
+  ])('has its evidence rejected only if its clock is more than an hour %s', async (_, offsetMs) => {
+    await expect(validate(await issue(NOW_MS + offsetMs))).rejects.toEqual(
+      refused('MESH_ERR_ATTEST_CLOCK'),
+    );
+    const within = offsetMs - Math.sign(offsetMs);
+    await expect(validate(await issue(NOW_MS + within))).resolves.toBeDefined();
+  });
 
-  it('is refused when its statement was changed', async () => {
+  it('has its evidence rejected if the statement was modified', async () => {
     const evidence = await issue();
     const envelope = JSON.parse(Buffer.from(evidence.bytes).toString()) as { payload: string };
     const statement = Buffer.from(envelope.payload, 'base64').toString();
@@ -101,13 +98,13 @@ describe('createProcessIssuer', () => {
     ['too many bytes', (text) => text.padEnd(5000)],
     ['its end cut off', (text) => text.slice(0, -1)],
     ['no bytes', () => ''],
-  ])('is refused with %s', async (_, edit) => {
+  ])('has its evidence rejected if it has %s', async (_, edit) => {
     await expect(validate(rewritten(await issue(), edit))).rejects.toEqual(
       refused('MESH_ERR_ATTEST_MALFORMED'),
     );
   });
 
-  it('is refused as evidence of a type that nobody knows', async () => {
+  it('has its evidence rejected if the type is unknown or the size is too large', async () => {
     const { bytes } = await issue();
     await expect(validate({ type: '1.2.3', bytes })).rejects.toEqual(
       refused('MESH_ERR_ATTEST_TYPE'),

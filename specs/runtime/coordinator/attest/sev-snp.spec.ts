@@ -25,7 +25,7 @@ const verifyWith = async (
 const refused = (code: string) => expect.objectContaining({ code });
 
 describe('verifySnpReport', () => {
-  it('reads a sound report', async () => {
+  it('returns the claims of a valid report', async () => {
     const reportData = randomBytes(64);
     const verified = await verifyWith(snpReport(amd, { reportData }));
     expect(verified).toEqual({
@@ -44,7 +44,7 @@ describe('verifySnpReport', () => {
     });
   });
 
-  it('moves the components of Turin, and fills up its short chip id', async () => {
+  it("reads Turin's TCB layout, and pads its short chip id", async () => {
     const tcb = { ...TCB, fmc: 3 };
     const turin = syntheticAmd({ product: 'Turin', tcb });
     const report = snpReport(turin, {
@@ -106,13 +106,13 @@ describe('verifySnpReport', () => {
     ['of two certificates', { chain: amd.chain.slice(1) }, 'MESH_ERR_ATTEST_MALFORMED'],
     ['with bytes after one', { chain: withTail(amd.chain) }, 'MESH_ERR_ATTEST_MALFORMED'],
     ['of noise', { chain: amd.chain.map(() => Buffer.from('noise')) }, 'MESH_ERR_ATTEST_MALFORMED'],
-    ['after its time', { nowMs: TO_MS + 1 }, 'MESH_ERR_ATTEST_EXPIRED'],
-    ['before its time', { nowMs: 0 }, 'MESH_ERR_ATTEST_EXPIRED'],
+    ['that has expired', { nowMs: TO_MS + 1 }, 'MESH_ERR_ATTEST_EXPIRED'],
+    ['that is not valid yet', { nowMs: 0 }, 'MESH_ERR_ATTEST_EXPIRED'],
   ] as const)('refuses a chain %s', async (_, options, code) => {
     await expect(verifyWith(snpReport(amd), amd, options)).rejects.toEqual(refused(code));
   });
 
-  it('refuses a key whose product is not that of its root, or is none', async () => {
+  it("rejects a key whose product is unknown or differs from its root's product", async () => {
     const liar = syntheticAmd({ named: 'Genoa-B1' });
     await expect(verifyWith(snpReport(liar), liar)).rejects.toEqual(
       refused('MESH_ERR_ATTEST_CHAIN'),
@@ -123,7 +123,7 @@ describe('verifySnpReport', () => {
     );
   });
 
-  it('heeds the revocation list of the root', async () => {
+  it("applies the root's revocation list", async () => {
     const lists = (list: Buffer) => ({ revocationLists: { Milan: list } });
     const verify = async (list: Buffer) => verifyWith(snpReport(amd), amd, lists(list));
     await expect(verify(revocationList(amd.root, []))).resolves.toBeDefined();
@@ -142,7 +142,7 @@ describe('verifySnpReport', () => {
 });
 
 describe('parseSnpReport', () => {
-  it('refuses random bytes and every truncation with a code', () => {
+  it('rejects random bytes and every truncated report with an error code', () => {
     const report = snpReport(amd);
     const inputs = [
       ...Array.from({ length: 500 }, () => randomBytes(1184)),

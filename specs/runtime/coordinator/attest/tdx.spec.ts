@@ -23,7 +23,7 @@ const verify = (quote: QuoteOptions = {}, collateral: PublishedOptions = {}, now
   });
 
 describe('verifyTdxQuote', () => {
-  it('reads a sound quote of a platform that is up to date', async () => {
+  it('returns the claims of a valid quote from an up-to-date platform', async () => {
     const reportData = randomBytes(64);
     const verified = await verify({ reportData });
     expect(verified.reportData).toEqual(reportData);
@@ -51,7 +51,7 @@ describe('verifyTdxQuote', () => {
       { qeStatus: 'OutOfDate', platformStatus: 'OutOfDate' },
       'OutOfDate',
     ],
-  ])('takes the worst of the ratings: %s', async (_, collateral, status) => {
+  ])('reports the worst TCB status: %s', async (_, collateral, status) => {
     const { claims } = await verify({}, collateral);
     expect(claims).toMatchObject({ tcbStatus: status, advisories: ['INTEL-SA-00001'] });
   });
@@ -108,7 +108,7 @@ describe('verifyTdxQuote', () => {
     );
   });
 
-  it('refuses a foreign root, a foreign signer, and everything after its time', async () => {
+  it('rejects an untrusted root, an untrusted signer and expired collateral', async () => {
     const roots = { nowMs: NOW_MS, roots: other.roots };
     await expect(verifyTdxQuote(tdxQuote(intel), published(intel), roots)).rejects.toEqual(
       refused('MESH_ERR_ATTEST_CHAIN'),
@@ -126,14 +126,14 @@ describe('verifyTdxQuote', () => {
 });
 
 describe('parseTdxQuote', () => {
-  it('ignores what follows the declared length, and nothing else', () => {
+  it('ignores bytes after the declared length', () => {
     const quote = tdxQuote(intel);
     expect(parseTdxQuote(Buffer.concat([quote, Buffer.alloc(70, 1)]))).toEqual(
       parseTdxQuote(quote),
     );
   });
 
-  it('refuses random bytes and every truncation with a code', () => {
+  it('rejects random bytes and every truncated quote with an error code', () => {
     const quote = tdxQuote(intel);
     const inputs = [
       ...Array.from({ length: 300 }, () => randomBytes(5000)),

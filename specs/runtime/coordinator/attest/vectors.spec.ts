@@ -49,7 +49,7 @@ describe('SEV-SNP samples', needs('vectors'), () => {
     ['ask_ark_turin_vcek.pem', 'Turin'],
     ['ask_ark_turin_vlek.pem', 'Turin'],
     ['virtee_cert_chain_turin.pem', 'Turin'],
-  ])('%s leads to the pinned root of %s', (name, product) => {
+  ])('%s chains to the pinned %s root', (name, product) => {
     const chain = vectorCertificates(`sev-snp/${name}`).map((der) => new X509Certificate(der));
     const roots = new Set(AMD_ROOTS.keys());
     verifyChain(chain, { roots, nowMs: at('2026-01-01'), what: name });
@@ -58,7 +58,7 @@ describe('SEV-SNP samples', needs('vectors'), () => {
   });
 
   it.each(['ask_ark_milan.pem', 'milan_ask_ark_testcer.pem'])(
-    'the debug report of Milan is signed (%s), and its policy is refused',
+    'the Milan debug report has a valid signature (%s), but its policy is rejected',
     async (authorities) => {
       const { report, chain } = snpSample(
         'milan_report_go-sev-guest.bin',
@@ -75,7 +75,7 @@ describe('SEV-SNP samples', needs('vectors'), () => {
     },
   );
 
-  it('the second report of Milan is accepted, and not a day after its key', async () => {
+  it('the second Milan report is accepted until its key expires', async () => {
     const { report, chain } = snpSample(
       'virtee_report_milan.hex',
       'virtee_vcek_milan.der',
@@ -103,7 +103,7 @@ describe('SEV-SNP samples', needs('vectors'), () => {
     );
   });
 
-  it('the key of Turin is read, with its short chip id and its own component', async () => {
+  it('the Turin key is parsed, including its short chip id', async () => {
     const der = vector('sev-snp/virtee_vcek_turin.der');
     const chain = [der, ...vectorCertificates('sev-snp/virtee_cert_chain_turin.pem')].map(
       (one) => new X509Certificate(one),
@@ -121,7 +121,7 @@ describe('SEV-SNP samples', needs('vectors'), () => {
 });
 
 describe('TDX samples', needs('vectors'), () => {
-  it('the quote with its collateral is up to date, without advisories', async () => {
+  it('the quote is rated UpToDate by its collateral, without advisories', async () => {
     const options = { nowMs: at('2025-06-25') };
     const quote = vector('dcap-qvl/tdx_quote');
     const { claims } = await verifyTdxQuote(quote, tdxSampleCollateral(), options);
@@ -130,9 +130,9 @@ describe('TDX samples', needs('vectors'), () => {
   });
 
   it.each([
-    ['before its collateral', '2025-06-01'],
-    ['after its collateral', '2025-07-20'],
-    ['before its certificates', '2024-01-01'],
+    ['before its collateral is valid', '2025-06-01'],
+    ['after its collateral expires', '2025-07-20'],
+    ['before its certificates are valid', '2024-01-01'],
   ])('the quote is refused %s', async (_, iso) => {
     const verdict = verifyTdxQuote(vector('dcap-qvl/tdx_quote'), tdxSampleCollateral(), {
       nowMs: at(iso),
@@ -143,7 +143,7 @@ describe('TDX samples', needs('vectors'), () => {
   it.each([
     ['tcbInfo', 'MESH_ERR_ATTEST_SIGNATURE'],
     ['qeIdentity', 'MESH_ERR_ATTEST_SIGNATURE'],
-  ] as const)('the quote is refused when a digit of %s differs', async (field, code) => {
+  ] as const)('the quote is rejected if the signed text of %s is modified', async (field, code) => {
     const collateral = tdxSampleCollateral();
     const changed = {
       ...collateral,
@@ -158,7 +158,7 @@ describe('TDX samples', needs('vectors'), () => {
   it.each([
     ['version 5', 'tdx/quote_v5_sample.dat', '2026-02-03', '90c06f000000'],
     ['version 4', 'tdx/tdx_prod_quote_SPR_E4.dat', '2023-07-01', '50806f000000'],
-  ])('the quote of %s has sound signatures', async (_, name, iso, fmspc) => {
+  ])('the %s quote has valid signatures', async (_, name, iso, fmspc) => {
     const { platform } = await verifyTdxSignatures(vector(name), { nowMs: at(iso) });
     expect(platform.fmspc).toBe(fmspc);
   });
@@ -169,7 +169,7 @@ describe('TDX samples', needs('vectors'), () => {
     await expect(verdict).rejects.toEqual(refused('MESH_ERR_ATTEST_COLLATERAL'));
   });
 
-  it('Intel signed the separate documents, and they rate the quotes they are for', async () => {
+  it('the separate collateral documents are signed by Intel and rate their quotes', async () => {
     const v5 = signedDocument('tdx/sample_tcbinfo_response_v5', 'tcbInfo');
     const { quote, platform } = await verifyTdxSignatures(vector('tdx/quote_v5_sample.dat'), {
       nowMs: at('2026-02-03'),
@@ -194,7 +194,7 @@ describe('TDX samples', needs('vectors'), () => {
     expect(() => rateTdx(parts, documents)).toThrow(refused('MESH_ERR_ATTEST_TCB'));
   });
 
-  it('the revocation lists are those of their issuers, and have none of the sample keys', async () => {
+  it('the revocation lists are signed by their issuers and revoke no sample key', async () => {
     const { chain } = await verifyTdxSignatures(vector('tdx/tdx_prod_quote_SPR_E4.dat'), {
       nowMs: at('2023-07-01'),
     });
@@ -210,12 +210,12 @@ describe('TDX samples', needs('vectors'), () => {
     ).toThrow(refused('MESH_ERR_ATTEST_EXPIRED'));
   });
 
-  it('the root is the one that is pinned', () => {
+  it('the sample root is a pinned Intel root', () => {
     const [der] = vectorCertificates('tdx/intel_sgx_root_ca.pem');
     expect(INTEL_ROOTS).toContain(fingerprintOf(new X509Certificate(der as Buffer)));
   });
 
-  it('a report that never left its platform is no quote', () => {
+  it('a local TD report is rejected as a malformed quote', () => {
     expect(() => parseTdxQuote(vector('tdx/report.dat'))).toThrow(
       refused('MESH_ERR_ATTEST_MALFORMED'),
     );

@@ -37,7 +37,7 @@ async function received(socket: TLSSocket): Promise<string> {
 }
 
 describe('attestedConnect', () => {
-  it('attests both ends, and leaves the socket to HTTP/2', async () => {
+  it('attests both ends, then hands the socket over to HTTP/2', async () => {
     const http = http2.createServer((request, response) => response.end(`at ${request.url}`));
     const proven: unknown[] = [];
     await using world = await attestedWorld({
@@ -63,7 +63,7 @@ describe('attestedConnect', () => {
     session.close();
   });
 
-  it('takes a TLS key of P-384, which a leaf may be issued for', async () => {
+  it('accepts a P-384 TLS key', async () => {
     const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-384' });
     const identity = createTlsIdentity(Date.now(), privateKey);
     await using world = await attestedWorld();
@@ -71,7 +71,7 @@ describe('attestedConnect', () => {
     expect(await world.outcome()).toMatchObject({ publicKey: identity.publicKey });
   });
 
-  it('resumes no session', async () => {
+  it('never resumes a TLS session', async () => {
     await using world = await attestedWorld();
     const first = await world.tls();
     const [session] = (await once(first, 'session')) as [Buffer];
@@ -80,7 +80,7 @@ describe('attestedConnect', () => {
     expect(second.getPeerCertificate().raw).toBeDefined();
   });
 
-  it('is refused, with the code, when its evidence is', async () => {
+  it("fails with the server's error code if its evidence is rejected", async () => {
     const refusal = Object.assign(new Error('no'), { code: 'MESH_ERR_ATTEST_TCB' });
     await using world = await attestedWorld({
       validator: { validate: async () => Promise.reject(refusal) },
@@ -92,7 +92,7 @@ describe('attestedConnect', () => {
     expect(await world.outcome()).toBe(refusal);
   });
 
-  it('refuses a server whose evidence it does not accept, and tells it', async () => {
+  it('rejects a server with unacceptable evidence, and sends it the error code', async () => {
     await using world = await attestedWorld({ issuer: issuerOf('not a digest') });
     await expect(world.connect()).rejects.toMatchObject({ code: 'MESH_ERR_TRANSPORT_CLOSED' });
     await using other = await attestedWorld();
@@ -109,7 +109,7 @@ describe('attestedConnect', () => {
     });
   });
 
-  it('says when nobody listens, when nobody attests, and when nobody answers', async () => {
+  it('fails with an error code if the server is down, does not attest or does not respond', async () => {
     await using world = await attestedWorld();
     const { port } = world.listener;
     await world.listener.close();
@@ -204,7 +204,7 @@ describe('exchangeEvidence', () => {
     expect(await world.outcome()).toEqual(coded('MESH_ERR_ATTEST_REPORT_DATA'));
   });
 
-  it('refuses its own nonce', async () => {
+  it('rejects its own nonce if the peer reflects it', async () => {
     await using world = await attestedWorld();
     const socket = await world.tls();
     const [first] = (await once(socket, 'data')) as [Buffer];
@@ -213,24 +213,27 @@ describe('exchangeEvidence', () => {
     expect(await world.outcome()).toEqual(coded('MESH_ERR_TRANSPORT_NONCE'));
   });
 
-  it.each(['client', 'server'] as const)('takes evidence of a client only: %s', async (role) => {
-    await using world = await attestedWorld();
-    const socket = await world.tls();
-    const [peerHello] = (await once(socket, 'data')) as [Buffer];
-    const ownNonce = randomBytes(32);
-    const { publicKey } = clientIdentity;
-    const end = { role, ownNonce, peerNonce: peerHello.subarray(6), ownPublicKey: publicKey };
-    const { signal } = new AbortController();
-    const evidence = await issuerOf(CLIENT_SPORE).issue(
-      reportDataOf(exportedKeysOf(socket), end),
-      signal,
-    );
-    const oid = Buffer.from(evidence.type, 'latin1');
-    const payload = Buffer.concat([Buffer.of(oid.length), oid, evidence.bytes]);
-    socket.write(Buffer.concat([hello(ownNonce), encodeFrame('evidence', payload)]));
-    socket.write(encodeFrame('accepted'));
-    const outcome = await world.outcome();
-    if (role === 'client') expect(outcome).toMatchObject({ identity: CLIENT_SPORE });
-    else expect(outcome).toEqual(coded('MESH_ERR_ATTEST_REPORT_DATA'));
-  });
+  it.each(['client', 'server'] as const)(
+    'accepts evidence only if it was made for the client role: %s',
+    async (role) => {
+      await using world = await attestedWorld();
+      const socket = await world.tls();
+      const [peerHello] = (await once(socket, 'data')) as [Buffer];
+      const ownNonce = randomBytes(32);
+      const { publicKey } = clientIdentity;
+      const end = { role, ownNonce, peerNonce: peerHello.subarray(6), ownPublicKey: publicKey };
+      const { signal } = new AbortController();
+      const evidence = await issuerOf(CLIENT_SPORE).issue(
+        reportDataOf(exportedKeysOf(socket), end),
+        signal,
+      );
+      const oid = Buffer.from(evidence.type, 'latin1');
+      const payload = Buffer.concat([Buffer.of(oid.length), oid, evidence.bytes]);
+      socket.write(Buffer.concat([hello(ownNonce), encodeFrame('evidence', payload)]));
+      socket.write(encodeFrame('accepted'));
+      const outcome = await world.outcome();
+      if (role === 'client') expect(outcome).toMatchObject({ identity: CLIENT_SPORE });
+      else expect(outcome).toEqual(coded('MESH_ERR_ATTEST_REPORT_DATA'));
+    },
+  );
 });

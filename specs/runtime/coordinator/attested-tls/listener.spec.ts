@@ -41,7 +41,7 @@ describe('listenTls', () => {
     ['no application protocol', { ALPNProtocols: [] }],
     ['an unknown application protocol', { ALPNProtocols: ['http/1.1'] }],
     ['one that is not attested', { ALPNProtocols: ['h2'] }],
-  ])('refuses a client that names %s', async (_, options) => {
+  ])('rejects a client that offers %s', async (_, options) => {
     await using world = await attestedWorld();
     // Some stacks fail the handshake, some are closed after it: what the server makes of it counts.
     await world.tls(options).catch(() => undefined);
@@ -63,7 +63,7 @@ describe('listenTls', () => {
 
   it.each<[string, Buffer]>([
     ['of an unknown type', header(9, 0)],
-    ['that is not due', encodeFrame('accepted')],
+    ['that is out of order', encodeFrame('accepted')],
     ['longer than a hello', header(1, 34)],
     ['shorter than a hello', Buffer.concat([header(1, 2), Buffer.of(1, 1)])],
     ['of another version', Buffer.concat([header(1, 33), Buffer.alloc(33, 7)])],
@@ -81,7 +81,7 @@ describe('listenTls', () => {
     await until(() => socket.closed);
   });
 
-  it('understands a refusal without a code that means anything', async () => {
+  it('reports a refusal with an invalid error code as having no code', async () => {
     await using world = await attestedWorld();
     const socket = await world.tls();
     socket.write(encodeFrame('refused', Buffer.from('<script>')));
@@ -91,14 +91,14 @@ describe('listenTls', () => {
     });
   });
 
-  it('notices a client that closes half-way', async () => {
+  it('reports a client that closes during the attestation', async () => {
     await using world = await attestedWorld();
     const socket = await world.tls();
     socket.end(hello);
     expect(await world.outcome()).toEqual(coded('MESH_ERR_TRANSPORT_CLOSED'));
   });
 
-  it('gives up a slow handshake at its deadline, at whichever step it is slow', async () => {
+  it('times out a slow handshake at any step', async () => {
     await using world = await attestedWorld({ limits: { handshakeTimeoutMs: 500 } });
     const idle = await world.tcp();
     const secure = await world.tls();
@@ -111,7 +111,7 @@ describe('listenTls', () => {
     expect(world.listener.counts.pending).toBe(0);
   });
 
-  it('serves while a thousand connections are half-open, and keeps no more than its limit', async () => {
+  it('serves a client during 1,000 half-open connections, and keeps at most pendingMax of them', async () => {
     const pendingMax = 64;
     await using world = await attestedWorld({ limits: { pendingMax } });
     const flood = [];
@@ -127,13 +127,13 @@ describe('listenTls', () => {
     expect(flood.filter(({ closed }) => !closed).length).toBeLessThanOrEqual(pendingMax);
   });
 
-  it('says when it cannot listen', async () => {
+  it('fails with MESH_ERR_TRANSPORT_LISTEN if the port is in use', async () => {
     await using world = await attestedWorld();
     const { port } = world.listener;
     await expect(attestedWorld({ port })).rejects.toEqual(coded('MESH_ERR_TRANSPORT_LISTEN'));
   });
 
-  it('shows its new key to the next client after a renewal', async () => {
+  it('presents the new key to the next client after a renewal', async () => {
     await using world = await attestedWorld();
     const before = await world.connect();
     world.listener.renew(clientIdentity);

@@ -68,7 +68,7 @@ function builtIn(home: string, more = {}) {
 }
 
 describe('BuiltInCoordinator', { tags: ['slow'] }, () => {
-  it('names all apps that are to run in its first manifest', async () => {
+  it('lists all planned apps in its first manifest', async () => {
     using home = scratch();
     const apps = ['shop', 'wiki', 'chat'];
     const planned = async () => apps.map((app) => [app, factsOf(app).signer]);
@@ -94,7 +94,7 @@ describe('BuiltInCoordinator', { tags: ['slow'] }, () => {
     expect(actors()).toEqual([]);
   });
 
-  it('issues to apps of any name, and at its port to no node', async () => {
+  it('issues certificates to apps of any name, but not to an agent that connects to its port', async () => {
     using home = scratch();
     await using at = builtIn(home.path);
     const apps = ['shop', 'edge', 'localhost', '2048'];
@@ -118,7 +118,7 @@ describe('BuiltInCoordinator', { tags: ['slow'] }, () => {
     );
   });
 
-  it('needs one private file to go on under the same root, here or elsewhere', async () => {
+  it('needs only one private file to keep its root CA, even in another state directory', async () => {
     using home = scratch();
     using other = scratch();
     await using first = builtIn(home.path);
@@ -136,7 +136,7 @@ describe('BuiltInCoordinator', { tags: ['slow'] }, () => {
     });
   });
 
-  it('replaces its root so that each step accepts the next, and nobody a revoked one in the end', async () => {
+  it('rotates its root in overlapping steps, and finally rejects a revoked certificate', async () => {
     using home = scratch();
     await using at = builtIn(home.path);
     const stolen = await at.ask('shop');
@@ -156,7 +156,7 @@ describe('BuiltInCoordinator', { tags: ['slow'] }, () => {
     expect(at.accepts(last, [stolen.chain[0], last.chain[1]])).toBe(false);
   });
 
-  it('issues what is valid after the clock was set, back or years ahead', async () => {
+  it('issues valid certificates after the clock jumps back or years ahead', async () => {
     using home = scratch();
     await using at = builtIn(home.path);
     await at.ask('shop');

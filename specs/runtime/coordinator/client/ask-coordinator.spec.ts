@@ -66,7 +66,7 @@ const outcome = (...given: Parameters<typeof ask>): Promise<unknown> =>
   );
 
 describe('askCoordinator', () => {
-  it('gives what the Coordinator issued for its key', async () => {
+  it('returns the certificate that the Coordinator issued for its key', async () => {
     await using at = await front(give);
     const given = await ask([at.address]);
     expect(checkIssued(given, key, Date.now())).toMatchObject({
@@ -75,7 +75,7 @@ describe('askCoordinator', () => {
     expect(given.secret).toBeUndefined();
   });
 
-  it('asks the next where one does not answer, or is not able to', async () => {
+  it('tries the next Coordinator if one is unreachable or not ready', async () => {
     await using down = await front(give, COORDINATOR_IDENTITY, {
       onConnection: ({ socket }) => refuse(socket, { code: 'MESH_ERR_COORDINATOR_NO_MANIFEST' }),
     });
@@ -86,7 +86,7 @@ describe('askCoordinator', () => {
     expect(await outcome([])).toBe('MESH_ERR_CERTIFICATE_UNAVAILABLE');
   });
 
-  it('asks once more when the manifest changed while it was asking, and not again', async () => {
+  it('retries once if the manifest changed during the request', async () => {
     let asked = 0;
     const closing = refuseWith('MESH_ERR_RPC_UNAVAILABLE');
     await using once = await front(() => (asked++ === 0 ? closing : give)());
@@ -100,7 +100,7 @@ describe('askCoordinator', () => {
     expect(asked).toBe(2);
   });
 
-  it('says which clock is ahead, and does not blame the key', { tags: ['slow'] }, async () => {
+  it('reports clock skew as a clock error, not as a key error', { tags: ['slow'] }, async () => {
     await using world = await certifiedWorld();
     await world.certify([]);
     const clock = { ...systemClock, now: () => Date.now() + 3 * 3_600_000 };
@@ -113,7 +113,7 @@ describe('askCoordinator', () => {
     });
   });
 
-  it('asks nobody else for what was refused', async () => {
+  it('does not try another Coordinator after a refusal', async () => {
     let asked = 0;
     await using strict = await front(refuseWith('MESH_ERR_COORDINATOR_NOT_AUTHORISED'));
     await using other = await front(() => asked++);
@@ -129,8 +129,8 @@ describe('askCoordinator', () => {
 
   it.each([
     ['has another key', COORDINATOR_IDENTITY, ['ee'.repeat(32)]],
-    ['proves to be something else', WORKLOAD, [KEY_HEX]],
-  ])('asks nothing of who %s', async (_, identity, keys) => {
+    ['attests another identity', WORKLOAD, [KEY_HEX]],
+  ])('sends no request to a server that %s', async (_, identity, keys) => {
     let requests = 0;
     await using at = await front(() => requests++, identity);
     expect(await outcome([at.address], keys)).toBe('MESH_ERR_CERTIFICATE_UNTRUSTED');
@@ -141,7 +141,7 @@ describe('askCoordinator', () => {
 describe('addressesOf', () => {
   const keys = ['ab'.repeat(32)];
 
-  it('takes hosts, IPv4 and IPv6 with a port', () => {
+  it('parses host names, IPv4 and IPv6 addresses with a port', () => {
     expect(addressesOf({ addresses: ['c.example:7443', '127.0.0.1:1', '[::1]:2'], keys })).toEqual([
       { host: 'c.example', port: 7443 },
       { host: '127.0.0.1', port: 1 },
@@ -152,8 +152,8 @@ describe('addressesOf', () => {
   it.each<[string, readonly string[], readonly string[]]>([
     ['no address', [], keys],
     ['an address without a port', ['c.example'], keys],
-    ['a port that is none', ['c.example:0'], keys],
-    ['a port beyond all', ['c.example:65536'], keys],
+    ['port 0', ['c.example:0'], keys],
+    ['a port above 65535', ['c.example:65536'], keys],
     ['an address with a scheme', ['https://c.example:1'], keys],
     ['a bare IPv6 address', ['::1:1'], keys],
     ['no key', ['c.example:1'], []],
@@ -167,7 +167,7 @@ describe('addressesOf', () => {
 });
 
 describe('nodeKeyOf', () => {
-  it('makes one key for a state folder, private, and keeps it', async () => {
+  it('creates one private key per state directory, and reuses it', async () => {
     using folder = scratch();
     const { id } = await nodeKeyOf(folder.path);
     expect((await nodeKeyOf(folder.path)).id).toBe(id);

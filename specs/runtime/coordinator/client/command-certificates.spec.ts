@@ -46,7 +46,7 @@ function world() {
 }
 
 describe('CommandCertificates', () => {
-  it('asks once for the commands of one version', async () => {
+  it('requests one certificate for all commands of a version', async () => {
     using one = world();
     const [a, b, other] = await Promise.all([one.lend('a'), one.lend('b'), one.lend('c', 'two')]);
     expect(a()).toEqual(b());
@@ -54,7 +54,7 @@ describe('CommandCertificates', () => {
     expect(one.state.asked).toBe(2);
   });
 
-  it('renews the files of what runs for long, with another key only for other roots', async () => {
+  it('renews the files of a long-running command, and changes the key only if the roots change', async () => {
     using one = world();
     const files = await one.lend('a');
     const renewed = async (ms) => {
@@ -70,7 +70,7 @@ describe('CommandCertificates', () => {
     expect([one.clock.pending, one.commands.running]).toEqual([0, []]);
   });
 
-  it('gives the last one while no other can be had, and none that has expired', async () => {
+  it('reuses the last certificate if renewal fails, unless it has expired', async () => {
     using one = world();
     const before = (await one.lend('a'))();
     await one.commands.release('a');

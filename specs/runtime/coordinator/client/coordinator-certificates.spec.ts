@@ -15,7 +15,7 @@ function work(name: string, begun: string[]) {
 }
 
 describe('Semaphore', () => {
-  it('lets so many through at a time, in their order, also past failures', async () => {
+  it('limits concurrency, runs tasks in order, and continues after a failure', async () => {
     const begun: string[] = [];
     const semaphore = new Semaphore(2);
     const [a, b, c, d] = ['a', 'b', 'c', 'd'].map((name) => work(name, begun));
@@ -35,7 +35,7 @@ describe('Semaphore', () => {
     await expect(semaphore.run(() => Promise.resolve(1), going)).resolves.toBe(1);
   });
 
-  it('forgets who gives up waiting', async () => {
+  it('drops a waiting task that is aborted', async () => {
     const begun: string[] = [];
     const semaphore = new Semaphore(1);
     const first = work('first', begun);

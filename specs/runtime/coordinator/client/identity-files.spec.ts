@@ -39,7 +39,7 @@ const READER = `
 `;
 
 describe('writeIdentity', () => {
-  it('makes a private folder of private files, and leaves nothing else in it', async () => {
+  it('creates a 0700 directory that contains only the 0600 identity files', async () => {
     using at = await written(Buffer.alloc(32, 7));
     expect(mode(at.folder)).toBe(0o700);
     const names = readdirSync(at.folder).toSorted();
@@ -48,7 +48,7 @@ describe('writeIdentity', () => {
     expect(readFileSync(at.file('secret'))).toEqual(Buffer.alloc(32, 7));
   });
 
-  it('renews in place, for the same key', async () => {
+  it('renews the certificate in place, and keeps the key', async () => {
     using at = await written();
     const before = readFileSync(at.file('key.pem'), 'utf8');
     const own = await keyIn(at.folder);
@@ -61,7 +61,7 @@ describe('writeIdentity', () => {
     expect(found?.info.serialNumber).toMatch(/^[0-9a-f]{32}$/);
   });
 
-  it('shows whoever reads at any moment a certificate that fits its key', async () => {
+  it('never exposes a certificate that does not match the key to a concurrent reader', async () => {
     using at = await written();
     const own = await keyIn(at.folder);
     // In a thread of its own, as all is written in one turn of this one.
@@ -77,7 +77,7 @@ describe('writeIdentity', () => {
     for (const text of seen) expect(new X509Certificate(text).checkPrivateKey(own.key)).toBe(true);
   });
 
-  it('writes nothing once it is given up', async () => {
+  it('writes nothing after it is aborted', async () => {
     using root = scratch();
     const { issued, key } = mesh.issue('workload/hello');
     const folder = root.file('identity');
@@ -86,7 +86,7 @@ describe('writeIdentity', () => {
     expect(readdirSync(root.path)).toEqual([]);
   });
 
-  it('says when it cannot write', async () => {
+  it('fails with MESH_ERR_CERTIFICATE_IO if it cannot write', async () => {
     using root = scratch();
     const { issued, key } = mesh.issue('workload/hello');
     writeFileSync(root.file('identity'), 'a file');
@@ -99,7 +99,7 @@ describe('writeIdentity', () => {
 });
 
 describe('readIdentity', () => {
-  it('gives what is there, and from when it counts', async () => {
+  it('returns the stored identity and its issue time', async () => {
     using at = await written();
     const { info } = (await readIdentity(at.folder, Date.now())) ?? {};
     expect(info).toMatchObject({ spiffeId: at.spiffeId });
@@ -120,19 +120,19 @@ describe('readIdentity', () => {
       (at) =>
         writeFileSync(at.file('ca.pem'), createMeshAuthority().issue('edge/e').pem.authorities),
     ],
-  ])('takes %s for nothing', async (_, spoil) => {
+  ])('returns null for %s', async (_, spoil) => {
     using at = await written();
     expect(await readIdentity(at.folder, Date.now())).not.toBeNull();
     spoil(at);
     expect(await readIdentity(at.folder, Date.now())).toBeNull();
   });
 
-  it('takes what has expired for nothing', async () => {
+  it('returns null for an expired certificate', async () => {
     using at = await written();
     expect(await readIdentity(at.folder, Date.now() + 2 * HOUR_MS)).toBeNull();
   });
 
-  it('finds nothing in an empty place', async () => {
+  it('returns null for a missing directory', async () => {
     using root = scratch();
     expect(await readIdentity(root.file('none'), Date.now())).toBeNull();
     expect(environmentOf(root.file('none'))).toEqual({});
@@ -140,7 +140,7 @@ describe('readIdentity', () => {
 });
 
 describe('keyIn', () => {
-  it('replaces a key that others could read, and a file that is none', async () => {
+  it('replaces a key file that is invalid or readable by other users', async () => {
     using at = await written();
     const spki = createPublicKey(at.key).export({ type: 'spki', format: 'der' });
     chmodSync(at.file('key.pem'), 0o644);
@@ -156,12 +156,12 @@ describe('keyIn', () => {
 describe('checkIssued', () => {
   const unsound = expect.objectContaining({ code: 'MESH_ERR_CERTIFICATE_UNSOUND' });
 
-  it('believes what leads to its root and to the authority of its manifest', () => {
+  it('accepts a certificate that chains to its root CA and its mesh CA', () => {
     const { issued, key, spiffeId } = mesh.issue('workload/hello');
     expect(checkIssued(issued, key, Date.now())).toMatchObject({ spiffeId });
   });
 
-  it('refuses an answer for another key, of another mesh, or out of its time', () => {
+  it('rejects a certificate that is for another key, from another mesh or expired', () => {
     const { issued, key } = mesh.issue('workload/hello');
     const other = createMeshAuthority().issue('workload/hello', key).issued;
     expect(() => checkIssued(issued, newKey(), Date.now())).toThrow(unsound);
@@ -175,7 +175,7 @@ describe('checkIssued', () => {
 });
 
 describe('environmentOf', () => {
-  it('names the files, and the secret only where there is one', async () => {
+  it('sets a variable for each file, and for the workload secret only if it exists', async () => {
     using bare = await written();
     expect(environmentOf(bare.folder)).toEqual({
       MESH_CERT_FILE: bare.file('cert.pem'),

@@ -16,7 +16,7 @@ const issued = (serialNumber: string, spiffeId = '') => ({
 });
 
 describe('recordIssued', () => {
-  it('loses no entry to a line that was cut short, and keeps the newest in two files', async () => {
+  it('loses no entry after a truncated line, and keeps the newest entries in two files', async () => {
     using home = scratch();
     const serials = async () => (await readIssued(home.path)).map((one) => one.serialNumber);
     expect(await serials()).toEqual([]);

@@ -9,13 +9,13 @@ describe('spiffeIdIn', () => {
     ['URI:spiffe://m/workload/a, URI:spiffe://m/workload/b', undefined],
     ['DNS:"a, URI:spiffe://m/workload/b", URI:spiffe://m/workload/a', undefined],
     ['DNS:"a, URI:spiffe://m/workload/b, c"', undefined],
-  ])('finds in %s the one %s', (subjectaltname, found) => {
+  ])('parses %s as %s', (subjectaltname, found) => {
     expect(spiffeIdIn({ subjectaltname })).toBe(found);
   });
 });
 
 describe('spiffeIdOfApp', () => {
-  it('is below the trust domain of the caller', () => {
+  it("returns an id in the caller's trust domain", () => {
     expect(spiffeIdOfApp('spiffe://mesh.local/edge/edge', 'hello')).toBe(
       'spiffe://mesh.local/workload/hello',
     );

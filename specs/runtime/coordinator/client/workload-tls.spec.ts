@@ -65,7 +65,7 @@ async function ask(options: RequestOptions): Promise<string> {
 }
 
 describe('workloadTls', () => {
-  it('connects to the app that is asked for, and to no other at its address', async () => {
+  it('connects to the requested app, and rejects another app at the same address', async () => {
     using folder = scratch();
     using server = await serverOf('hello');
     const own = identityOf('shop');
@@ -82,18 +82,18 @@ describe('workloadTls', () => {
     });
   });
 
-  it('says so where the process has no certificate', () => {
+  it('throws if the process has no certificate', () => {
     expect(() => workloadTls('hello', {})).toThrow(
       expect.objectContaining({ code: 'MESH_ERR_CERTIFICATE_NO_COORDINATOR' }),
     );
   });
 });
 
-describe('a client that knows nothing but HTTPS', () => {
+describe('a plain HTTPS client', () => {
   const { ca } = identityOf('hello');
 
   it.each(['hello', 'shop', 'edge', 'coordinator'])(
-    'takes the certificate of %s for no other workload',
+    "does not accept the certificate of %s for another workload's host name",
     async (app) => {
       using server = await serverOf(app);
       const own = policies.find(({ role, name }) => role === 'workload' && name === app)?.san ?? [];

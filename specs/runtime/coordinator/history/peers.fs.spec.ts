@@ -30,7 +30,7 @@ function world() {
 }
 
 describe('createPeerFolder', () => {
-  it('finds others that say they are ready, and not itself', async () => {
+  it('lists the other peers that announced that they are ready', async () => {
     using one = world();
     const [a, b, c] = [one.as('a'), one.as('b'), one.as('c')];
     expect(await a.peers(signal)).toEqual([]);
@@ -47,7 +47,7 @@ describe('createPeerFolder', () => {
     expect(readdirSync(one.path)).toEqual(['a.json', 'b.json', 'c.json']);
   });
 
-  it('believes an entry for as long as it lasts, and forgets one that was withdrawn', async () => {
+  it('trusts an announcement until it expires or is withdrawn', async () => {
     using one = world();
     const [a, b] = [one.as('a'), one.as('b')];
     await a.announce({ ...AT, state: 'ready' });
@@ -63,7 +63,7 @@ describe('createPeerFolder', () => {
     expect(await b.list()).toEqual([]);
   });
 
-  it('makes the folder again when it was removed', async () => {
+  it('recreates the directory if it was removed', async () => {
     using one = world();
     const [a, b] = [one.as('a'), one.as('b')];
     await a.announce({ ...AT, state: 'ready' });
@@ -72,7 +72,7 @@ describe('createPeerFolder', () => {
     expect(await b.peers(signal)).toEqual(['a']);
   });
 
-  it('asks peers that are only configured, and believes what they announce here', async () => {
+  it('includes configured peers, and prefers their announcements to the configuration', async () => {
     using one = world();
     const far = { name: 'far', host: 'far.example', port: 7443 };
     const near = { name: 'near', host: 'old.example', port: 1 };
@@ -94,7 +94,7 @@ describe('createPeerFolder', () => {
       JSON.stringify({ name: 'y', ...AT, state: 'ready', announcedAtMs: 0 }),
     ],
     ['over a kilobyte', JSON.stringify({ name: 'x'.repeat(1_100) })],
-  ])('takes a file with %s for nobody', async (_, text) => {
+  ])('ignores a file with %s', async (_, text) => {
     using one = world();
     const a = one.as('a');
     await one.as('b').announce({ ...AT, state: 'ready' });
@@ -102,7 +102,7 @@ describe('createPeerFolder', () => {
     expect((await a.list()).map(({ name }) => name)).toEqual(['b']);
   });
 
-  it('removes what has been gone for an hour, when it starts', async () => {
+  it('removes announcements older than an hour at startup', async () => {
     using one = world();
     await one.as('old').announce({ ...AT, state: 'ready' });
     await one.clock.advance(3_600_001);

@@ -14,16 +14,20 @@ const textsOf = (folder: string): Record<string, string> =>
   );
 
 describe('runtime/coordinator/rpc/generated', () => {
-  it('has a file for each contract, and no other', () => {
+  it('has exactly one file for each .proto file', () => {
     const stems = (names: string[]): string[] => names.map((name) => name.replace(/\.\w+$/, ''));
     expect(stems(readdirSync(generated))).toEqual(
       stems(readdirSync(path('runtime/coordinator/rpc/proto'))),
     );
   });
 
-  it('is what the contracts give', { ...needs('protoc'), tags: ['slow'] }, () => {
-    using folder = scratch();
-    execFileSync(process.execPath, [path('.ci/protos.ts'), folder.path], { stdio: 'ignore' });
-    expect(textsOf(folder.path)).toEqual(textsOf(generated));
-  });
+  it(
+    'matches the code generated from the .proto files',
+    { ...needs('protoc'), tags: ['slow'] },
+    () => {
+      using folder = scratch();
+      execFileSync(process.execPath, [path('.ci/protos.ts'), folder.path], { stdio: 'ignore' });
+      expect(textsOf(folder.path)).toEqual(textsOf(generated));
+    },
+  );
 });

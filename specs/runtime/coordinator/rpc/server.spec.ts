@@ -55,7 +55,7 @@ describe('connectMeshApi', () => {
     expect((await client.userApi.getManifests({})).manifests).toEqual([new Uint8Array(3).fill(5)]);
   });
 
-  it('rejects with the error that the server threw: code, hint and whether to retry', async () => {
+  it("rejects with the server's error, including its code, hint and retry fields", async () => {
     await using rpc = await rpcWorld({
       meshApi: {
         newMeshCert: async () => {
@@ -75,7 +75,7 @@ describe('connectMeshApi', () => {
     });
   });
 
-  it('tells nothing of a failure that has no code', async () => {
+  it('hides the details of a server error that has no code', async () => {
     await using rpc = await rpcWorld({
       meshApi: {
         recover: async () => {
@@ -90,7 +90,7 @@ describe('connectMeshApi', () => {
     expect(rpc.refused).toEqual([['meshapi.MeshAPI/Recover', expect.any(Error)]]);
   });
 
-  it('gives a call up at its own deadline, at that of the server, and on request', async () => {
+  it("cancels a call at the client's deadline, at the server's deadline, or on abort", async () => {
     const signals: AbortSignal[] = [];
     const never = async (_: unknown, { signal }: { signal: AbortSignal }): Promise<never> => {
       signals.push(signal);
@@ -112,7 +112,7 @@ describe('connectMeshApi', () => {
     await until(() => signals.every(({ aborted }) => aborted));
   });
 
-  it('says that the connection has ended', async () => {
+  it('rejects with MESH_ERR_RPC_UNAVAILABLE after the connection closes', async () => {
     await using rpc = await rpcWorld();
     await using client = await meshClient(rpc);
     await client.meshApi.newMeshCert({});
@@ -121,7 +121,7 @@ describe('connectMeshApi', () => {
     await expect(client.meshApi.newMeshCert({})).rejects.toEqual(coded('MESH_ERR_RPC_UNAVAILABLE'));
   });
 
-  it('serves no more calls at once than its limit, and the others after', async () => {
+  it('queues calls beyond concurrentCallsMax', async () => {
     let running = 0;
     let most = 0;
     const gate = Promise.withResolvers<void>();
@@ -147,7 +147,7 @@ describe('connectMeshApi', () => {
 });
 
 describe('connectUserApi', () => {
-  it('has the Coordinator prove what it is, over this very session', async () => {
+  it('attests the Coordinator with evidence that is bound to this TLS session', async () => {
     const identity = createTlsIdentity(Date.now());
     await using rpc = await rpcWorld({ listen: { identity } });
     await using client = await userClient(rpc);
@@ -167,7 +167,7 @@ describe('connectUserApi', () => {
     await expect(replay).rejects.toEqual(coded('MESH_ERR_ATTEST_REPORT_DATA'));
   });
 
-  it('proves an RSA key, as seed share owners have, and no key that it does not hold', async () => {
+  it("authenticates with a seed share owner's RSA key, but only if it has the private key", async () => {
     await using rpc = await rpcWorld();
     const owner = generateKeyPairSync('rsa', { modulusLength: 2048 });
     const identity = createTlsIdentity(Date.now(), owner.privateKey);
@@ -188,7 +188,7 @@ describe('connectUserApi', () => {
     expect(response.transitionHash).toHaveLength(0);
   });
 
-  it('is told apart by the key of its certificate', async () => {
+  it('is identified by the key of its client certificate', async () => {
     await using rpc = await rpcWorld();
     await using client = await userClient(rpc, { identity: clientIdentity });
     const { transitionHash } = await client.userApi.setManifest({ manifest: Buffer.from('{}') });
@@ -199,7 +199,7 @@ describe('connectUserApi', () => {
     expect(response.transitionHash).toHaveLength(0);
   });
 
-  it('refuses a message that is too large, either way', async () => {
+  it('rejects an oversized request or response', async () => {
     await using rpc = await rpcWorld({
       limits: { messageBytesMax: 1000 },
       userApi: { getManifests: async () => ({ manifests: [Buffer.alloc(2000)] }) },
@@ -235,7 +235,7 @@ describe('connectUserApi', () => {
     session.destroy();
   });
 
-  it('trusts the roots that it is given, and no others', async () => {
+  it('trusts only the given roots', async () => {
     await using rpc = await rpcWorld({ listen: { identity: clientIdentity } });
     await expect(userClient(rpc, { roots: otherRoot })).rejects.toEqual(
       coded('MESH_ERR_TRANSPORT_TLS'),
@@ -243,7 +243,7 @@ describe('connectUserApi', () => {
     await expect(userClient(rpc, { port: 1 })).rejects.toEqual(coded('MESH_ERR_TRANSPORT_CONNECT'));
   });
 
-  it('says when who answers speaks no gRPC', async () => {
+  it('fails with MESH_ERR_RPC_PROTOCOL if the server does not speak gRPC', async () => {
     const http = http2.createServer((_, response) => response.end('hello'));
     await using rpc = await rpcWorld({
       listen: { onPlain: ({ socket }) => void http.emit('connection', socket) },
@@ -268,7 +268,7 @@ describe('connectUserApi', () => {
     session.destroy();
   });
 
-  it('closes a connection on which nothing happens', async () => {
+  it('closes an idle connection', async () => {
     await using rpc = await rpcWorld({ limits: { idleTimeoutMs: 50 } });
     const socket = await rpc.world.tls({ ALPNProtocols: ['h2'] });
     const session = http2.connect('https://mesh', { createConnection: () => socket });
@@ -313,7 +313,7 @@ describe('guardedBody', () => {
   };
   const limits = { bytesMax: 10, fieldsMax: 10 };
 
-  it('frees what it held, whether the request is read or refused', async () => {
+  it('frees its memory whether the request is read or rejected', async () => {
     const memory = new RequestMemory(20);
     expect(await read(guardedBody(pieces(5), limits, memory))).toBe(5);
     const refusal = (body) =>

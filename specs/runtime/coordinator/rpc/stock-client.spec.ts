@@ -54,7 +54,7 @@ describe('UserAPI', () => {
     expect(Buffer.from(rootCaCert).toString()).toBe('{"a":1}');
   });
 
-  it('refuses it with a status, and with the code in the details', async () => {
+  it('returns a gRPC status to a stock client, with the error code in the details', async () => {
     await using rpc = await world({
       setManifest: async () => {
         throw coordinatorError('MESH_ERR_COORDINATOR_MANIFEST_CONFLICT', 'Setting: lost the race.');
@@ -72,7 +72,7 @@ describe('UserAPI', () => {
     expect(String(binary)).toContain(ErrorDetailSchema.typeName);
   });
 
-  it('refuses what is no message of it', async () => {
+  it('rejects a malformed message, and keeps serving', async () => {
     await using rpc = await world();
     using client = stockClient(rpc.world.listener.port);
     const garbage = call(client, UserAPI.method.setManifest, Buffer.alloc(64, 0xff));
@@ -82,7 +82,7 @@ describe('UserAPI', () => {
 });
 
 describe('MeshAPI', () => {
-  it('is not served to a client that attests nothing', async () => {
+  it('rejects a client that is not attested', async () => {
     await using rpc = await world();
     using client = stockClient(rpc.world.listener.port);
     for (const method of MeshAPI.methods) {

@@ -65,7 +65,7 @@ describe('createAuthorities', () => {
     ['P-384', () => ofCurve('P-384').publicKey],
     ['Ed25519', () => generateKeyPairSync('ed25519').publicKey],
   ])(
-    'issues leaves for %s that openssl verifies, to the root and to the mesh',
+    'issues %s leaves that openssl verifies against the root CA and the mesh CA',
     needs('openssl'),
     async (_, make) => {
       const ca = createAuthority();
@@ -82,7 +82,7 @@ describe('createAuthorities', () => {
     },
   );
 
-  it('has every extension of the closed profile, and no other', needs('openssl'), async () => {
+  it('sets exactly the extensions of the certificate profile', needs('openssl'), async () => {
     using folder = scratch();
     const ca = createAuthority();
     const { certificate } = ca.issue(request());
@@ -121,7 +121,7 @@ describe('createAuthorities', () => {
     expect(leaf.checkHost('other.mesh.local')).toBeUndefined();
   });
 
-  it('gives leaves of 24 hours, valid neither before nor after', needs('openssl'), async () => {
+  it('issues leaves that are valid for 24 hours', needs('openssl'), async () => {
     const ca = createAuthority();
     const nowMs = Date.now();
     const { certificate, notAfterMs, serialNumber } = ca.issue(request());
@@ -138,7 +138,7 @@ describe('createAuthorities', () => {
     expect(await opensslVerify(certificate, root)).toContain('not yet valid');
   });
 
-  it('says the same of the root on every Coordinator of a seed', () => {
+  it('creates a root with the same fields on every Coordinator that shares a seed', () => {
     const engine = nodeKeyring.createSeed();
     const roots = [1, 2].map(() => new X509Certificate(createAuthority(engine).rootCertificate));
     const facts = roots.map(({ serialNumber, subject, validFrom, validTo, publicKey }) => [
@@ -153,7 +153,7 @@ describe('createAuthorities', () => {
   });
 
   it(
-    'links leaves of one Coordinator to the root that another made of the same seed',
+    'issues leaves that chain to the root of another Coordinator with the same seed',
     needs('openssl'),
     async () => {
       const engine = nodeKeyring.createSeed();
@@ -166,7 +166,7 @@ describe('createAuthorities', () => {
     },
   );
 
-  it('certifies the very key, whatever its bits look like', () => {
+  it('certifies exactly the requested key, for any key bytes', () => {
     for (let round = 0; round < 150; round++) {
       const ca = createAuthority();
       const key = ofCurve(round % 2 ? 'P-256' : 'P-384').publicKey;
@@ -203,7 +203,7 @@ describe('createAuthorities', () => {
     );
   });
 
-  it('refuses a mesh key that is no P-384 key, without quoting it', () => {
+  it('rejects a mesh key that is not P-384, without printing the key', () => {
     const other = ofCurve('P-256').privateKey.export({ type: 'pkcs8', format: 'der' });
     for (const bytes of [other, new Uint8Array(), randomBytes(185)])
       expect(() => authorities.create(nodeKeyring.createSeed(), new Secret(bytes))).toThrow(
@@ -249,13 +249,13 @@ describe('a leaf in TLS', () => {
     }
   }
 
-  it('authenticates client and server, to the root and to the mesh certificate', async () => {
+  it('authenticates client and server against the root CA and the mesh CA', async () => {
     const ca = createAuthority();
     expect(await handshake(ca, ca.rootCertificate)).toBe('welcome authenticated');
     expect(await handshake(ca, ca.meshCertificate)).toBe('welcome authenticated');
   });
 
-  it('authenticates nobody to another mesh', async () => {
+  it('is rejected by another mesh', async () => {
     const other = createAuthority();
     expect(await handshake(createAuthority(), other.rootCertificate)).toMatch(
       /UNABLE_TO_GET_ISSUER_CERT|SELF_SIGNED_CERT_IN_CHAIN|UNABLE_TO_VERIFY/,

@@ -51,7 +51,7 @@ const mesh = { certificate: ca.meshCertificate, kind: 'mesh' } as const;
 const chain = [leaf, ca.intermediateCertificate];
 
 describe('readCertificate', () => {
-  it('reads what the authority writes, each as what it is', () => {
+  it('accepts each certificate of the CA only as its own kind: root, mesh or leaf', () => {
     const own = [
       [ca.rootCertificate, 'root'],
       [ca.meshCertificate, 'mesh'],
@@ -102,7 +102,7 @@ describe('readCertificate', () => {
     value: sequence(...names.map(([tag, text]) => tagged(tag, text))),
   });
 
-  it('reads a leaf that is put together by hand like those of the authority', () => {
+  it('accepts a leaf from another encoder if it follows the profile', () => {
     expect(readCertificate(sign(usual()), 'leaf').serialNumber).toBe('07');
   });
 
@@ -128,13 +128,13 @@ describe('readCertificate', () => {
     ['a URI that is no SPIFFE ID', instead(3, ofNames([2, 'a'], [6, 'https://a/b']))],
     ['only a URI', instead(3, ofNames([6, spiffeId]))],
     ['a mail address', instead(3, ofNames([1, 'a@b'], [2, 'a'], [6, spiffeId]))],
-  ])('refuses a leaf whose extensions are %s', (_, extensions) => {
+  ])('rejects a leaf with invalid extensions: %s', (_, extensions) => {
     expect(() => readCertificate(sign(extensions), 'leaf')).toThrow(REFUSED);
   });
 });
 
 describe('verifyLeaf', () => {
-  it('verifies to the root by the chain, and to the mesh certificate at once', () => {
+  it('verifies a leaf through its chain to the root CA, or directly against the mesh CA', () => {
     const expected = {
       spiffeId,
       hosts: ['hello.local'],
@@ -146,14 +146,14 @@ describe('verifyLeaf', () => {
     expect(verifyLeaf([leaf], mesh, clock.now())).toEqual(expected);
   });
 
-  it('refuses one that is expired or not valid yet', () => {
+  it('rejects a leaf that is expired or not valid yet', () => {
     const notAfterMs = clock.now() + LEAF_LIFETIME_MS;
     expect(verifyLeaf(chain, root, notAfterMs).spiffeId).toBe(spiffeId);
     for (const atMs of [notAfterMs + 1_000, clock.now() - LEAF_LIFETIME_MS])
       expect(() => verifyLeaf(chain, root, atMs)).toThrow(REFUSED);
   });
 
-  it('refuses chains of another mesh, of another length, or in another order', () => {
+  it('rejects a chain from another mesh, of the wrong length or in the wrong order', () => {
     const other = createMesh();
     const bad: readonly (readonly Uint8Array[])[] = [
       [],
@@ -168,7 +168,7 @@ describe('verifyLeaf', () => {
     expect(() => verifyLeaf([other.leaf], mesh, clock.now())).toThrow(REFUSED);
   });
 
-  it('accepts no leaf in which a single byte is another one', () => {
+  it('rejects a leaf with any single byte changed', () => {
     const accepted: number[] = [];
     for (let at = 0; at < leaf.length; at++) {
       const flipped = Uint8Array.from(leaf);

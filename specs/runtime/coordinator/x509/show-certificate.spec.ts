@@ -31,7 +31,7 @@ const show = (text: string | Uint8Array, nowMs = Date.now()) =>
   showCertificates(certificatesIn(Buffer.from(text as string)), nowMs);
 
 describe('showCertificates', () => {
-  it('shows each certificate of a chain, and that the next one signed it', () => {
+  it('shows each certificate of a chain, and that the next certificate signed it', () => {
     const shown = show(chain.map(pemOf).join('some text between\n'));
     expect(shown.map(({ kind, isSignedByNext }) => [kind, isSignedByNext])).toEqual([
       ['leaf', true],
@@ -54,14 +54,14 @@ describe('showCertificates', () => {
     expect(shown[1]).toMatchObject({ key: 'P-384', isAuthority: true, spiffeId: null });
   });
 
-  it('says when one is not valid, and when the next one did not sign it', () => {
+  it('flags a certificate that is expired or not signed by the next certificate', () => {
     const [first] = show(pemOf(leaf.certificate), leaf.notAfterMs + 1);
     expect(first).toMatchObject({ isValidNow: false, isSignedByNext: null });
     const shown = show([leaf.certificate, authority.rootCertificate].map(pemOf).join(''));
     expect(shown[0]?.isSignedByNext).toBe(false);
   });
 
-  it('reads one in DER, and refuses what is none', () => {
+  it('reads DER, and rejects input that is not a certificate', () => {
     expect(show(leaf.certificate)).toHaveLength(1);
     expect(() => show('-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----')).toThrow(
       expect.objectContaining({ code: expect.stringMatching(/^ERR_OSSL_/) }),
@@ -71,7 +71,7 @@ describe('showCertificates', () => {
     );
   });
 
-  it('shows one of another program', needs('openssl'), () => {
+  it('shows a certificate that openssl created', needs('openssl'), () => {
     using folder = scratch();
     const [key, cert] = [folder.file('key.pem'), folder.file('cert.pem')];
     const ask = `req -x509 -newkey rsa:2048 -nodes -subj /CN=foreign -keyout ${key} -out ${cert}`;

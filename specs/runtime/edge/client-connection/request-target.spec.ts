@@ -16,11 +16,11 @@ describe('leadsAboveRoot', () => {
       'with what readers drop',
       ['/..;/x', '/..;a=b/x', '/..%00/x', '/.%09./x', '/..%3f', '/..%23/x'],
     ],
-  ])('finds a way up that is %s', (_, paths) => {
+  ])('detects path traversal that is %s', (_, paths) => {
     expect(paths.filter((path) => !leadsAboveRoot(path))).toEqual([]);
   });
 
-  it('leaves all other paths alone', () => {
+  it('accepts paths that stay below the root', () => {
     const paths = ['/', '/a/../b', '/a/b/../../c', '/a..b/', '/...', '/..a/', '/v1..v2', '/a%20b'];
     const odd = ['/x?f=../../y', '/%2', '/100%', '/100%25', '/caf%c3%a9/..', '/%e2%80%a6/', '/%ff'];
     expect([...paths, ...odd].filter(leadsAboveRoot)).toEqual([]);

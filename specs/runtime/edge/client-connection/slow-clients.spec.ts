@@ -29,7 +29,7 @@ describe('a slow client', () => {
     expect(world.upstream.received()).toContain('xyzdefghij');
   });
 
-  it('is told to go on where it asks, and its chunks arrive with a length', async () => {
+  it('gets 100 Continue on request, and its chunked body is forwarded with a length', async () => {
     await using world = await startEdgeFor((incoming, response) => void incoming.pipe(response));
     const client = world
       .client()
@@ -48,7 +48,7 @@ describe('a slow client', () => {
     ['memory and disk', {}],
     ['memory alone', { spoolDiskBytesMax: 0 }],
     ['less than there is room for', { spoolMemoryBytesMax: 2 * MIB, spoolDiskBytesMax: 4 * MIB }],
-  ])('has its bodies kept whole in %s', async (_, limits) => {
+  ])('has its bodies buffered intact: %s', async (_, limits) => {
     await using world = await startEdgeFor((incoming, response) => {
       const chunks: Buffer[] = [];
       incoming.on('data', (chunk: Buffer) => chunks.push(chunk));
@@ -66,7 +66,7 @@ describe('a slow client', () => {
       }
   });
 
-  it('goes on where others have taken all the room', async () => {
+  it('is still served if other clients have filled the buffer space', async () => {
     const limits = { spoolMemoryBytesMax: 50_000, spoolDiskBytesMax: 0 };
     const timeouts = { bodyIdleTimeoutMs: 9_000, streamIdleTimeoutMs: 9_000 };
     await using world = await startEdgeFor(
@@ -87,7 +87,7 @@ describe('a slow client', () => {
     expect(new Set(await Promise.all(uploads))).toEqual(new Set([true]));
   });
 
-  it('does not hold an instance that has answered', async () => {
+  it('does not block an instance that has sent its response', async () => {
     const body = randomBytes(32 * MIB);
     let isSent = false;
     await using world = await startEdgeFor((_, response) => {
@@ -110,7 +110,7 @@ describe('a slow client', () => {
     expect(world.edge.counters().apps['app']).toMatchObject({ requests: 1, bytesOut: body.length });
   });
 
-  it('gets its own bytes, while many share the same memory', async () => {
+  it('gets only its own bytes while many clients share the buffer memory', async () => {
     let responded = 0;
     await using world = await startEdgeFor(
       (incoming, response) => {
@@ -136,7 +136,7 @@ describe('a slow client', () => {
     }
   });
 
-  it('gets a second try with its whole body', async () => {
+  it('has its request retried with the whole body', async () => {
     await using world = await startEdge();
     const dying = await world.net((socket) => socket.once('data', () => socket.destroy()));
     const steady = await world.http((incoming, response) => void incoming.pipe(response));
@@ -151,7 +151,7 @@ describe('a slow client', () => {
   });
 });
 
-describe('what an instance leaves in a connection', () => {
+describe('leftover data on a connection to an instance', () => {
   const NEXT =
     'GET /app/next HTTP/1.1\r\nHost: localhost\r\nCookie: secret\r\nConnection: close\r\n\r\n';
 
@@ -163,7 +163,7 @@ describe('what an instance leaves in a connection', () => {
     ],
     ['an unread body of a GET', 'GET', 'Content-Length: 3\r\n\r\nabc'],
     ['an unread chunk', 'POST', 'Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n'],
-  ])('never meets the next request: %s', async (_, method, rest) => {
+  ])('never mixes with the next request: %s', async (_, method, rest) => {
     const connections: string[] = [];
     await using world = await startRawEdge((socket) => {
       const at = connections.push('') - 1;
@@ -193,7 +193,7 @@ describe('what an instance leaves in a connection', () => {
     return connections;
   };
 
-  it('is nothing where a service skips it, so its connections carry many uploads', async () => {
+  it('does not prevent connection reuse if the app discards unread bodies', async () => {
     await using world = await startEdgeFor((incoming, response) => response.end(incoming.method), {
       connectTimeoutMs: 60_000,
     });
@@ -203,7 +203,7 @@ describe('what an instance leaves in a connection', () => {
     );
   });
 
-  it('is not taken for nothing where a service answers what is hidden in a body', async () => {
+  it('prevents connection reuse if the app responds to a request hidden in a body', async () => {
     await using world = await startRawEdge((socket) => {
       let text = '';
       socket.on('data', (chunk: Buffer) => {
@@ -231,7 +231,7 @@ describe('what an instance leaves in a connection', () => {
     ['HEAD', 'HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n'],
     ['GET', 'HTTP/1.1 304 Not Modified\r\n\r\n'],
     ['GET', 'HTTP/1.1 204 No Content\r\n\r\n'],
-  ])('never answers the next request: a late body to %s after %s', async (method, head) => {
+  ])('never becomes the next response: a late body for %s after %s', async (method, head) => {
     await using world = await startRawEdge((socket) =>
       socket.on('data', (chunk: Buffer) => {
         if (chunk.includes('/next'))
@@ -250,7 +250,7 @@ describe('what an instance leaves in a connection', () => {
     }
   });
 
-  it('never answers the next request: more than it said, behind a read that was full', async () => {
+  it('never becomes the next response: excess bytes after a full read buffer', async () => {
     const evil = 'HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nevil';
     await using world = await startRawEdge((socket) =>
       socket.on('data', (chunk: Buffer) => {

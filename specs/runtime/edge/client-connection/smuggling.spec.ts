@@ -112,7 +112,7 @@ const CORPUS: readonly (readonly [string, string, string])[] = [
 ];
 
 describe('an ambiguous or malformed request', () => {
-  it('is refused with its code, ends its connection, and nothing of it reaches an instance', async () => {
+  it('is rejected with an error code, closes its connection, and never reaches an instance', async () => {
     await using world = await startRawEdge((socket) => socket.end('HTTP/1.1 200 OK\r\n\r\n'));
     for (const [name, bytes, code] of CORPUS) {
       const reply = await world.ask(bytes + HIDDEN);
@@ -124,7 +124,7 @@ describe('an ambiguous or malformed request', () => {
     expect(world.upstream.received()).toBe('');
   });
 
-  it('is refused as well when it comes behind a good one, or cut into pieces', async () => {
+  it('is also rejected after a valid request, or if it arrives in fragments', async () => {
     await using world = await startRawEdge((socket) =>
       socket.on('data', () => socket.write('HTTP/1.1 204 No Content\r\n\r\n')),
     );

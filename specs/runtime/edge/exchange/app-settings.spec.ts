@@ -6,7 +6,7 @@ const get = (path: string, fields = '', last = true): string =>
   `GET ${path} HTTP/1.1\r\nHost: a.test\r\n${fields}${last ? 'Connection: close\r\n' : ''}\r\n`;
 
 describe('requestsPerSecond', () => {
-  it('refuses a client beyond its burst, and no other', async () => {
+  it('rejects only the client that exceeds its burst', async () => {
     await using world = await startEdgeFor(
       (_, response) => response.end('ok'),
       {},
@@ -21,8 +21,8 @@ describe('requestsPerSecond', () => {
   });
 });
 
-describe('sessions by cookie', () => {
-  it('keep a browser with its instance until that is gone', async () => {
+describe('sticky sessions', () => {
+  it('route a browser to the same instance until that instance is removed', async () => {
     await using world = await startEdge();
     const instances = [
       await world.http((_, response) => response.end('first')),
@@ -68,7 +68,7 @@ describe('compression', () => {
     ['zstd', 'gzip, deflate, br, zstd', zstdDecompressSync],
     ['gzip', 'zstd;q=0, gzip;q=0.5', gunzipSync],
     ['gzip', 'br\r\nAccept-Encoding: gzip', gunzipSync],
-  ])('by %s for a client that takes %s', async (encoding, accepted, decode) => {
+  ])('uses %s for a client that accepts %s', async (encoding, accepted, decode) => {
     await using world = await startEdgeFor((request, response) => {
       response.setHeader('Content-Type', 'text/html').setHeader('ETag', '"a"');
       if (request.url === '/sized') response.setHeader('Content-Length', text.length);
@@ -84,7 +84,7 @@ describe('compression', () => {
     }
   });
 
-  it('gives an app its own tag back, with which If-Match works, but not for a part', async () => {
+  it("restores the app's own ETag in conditional requests, except for ranges", async () => {
     await using world = await startEdgeFor(({ headers }, response) => {
       if (headers['if-none-match'] === '"a"') response.statusCode = 304;
       response.setHeader('Content-Type', 'text/html').setHeader('ETag', '"a"');
@@ -102,13 +102,13 @@ describe('compression', () => {
   });
 
   it.each([
-    ['an app that has compressed', { 'Content-Encoding': 'br' }],
+    ['an already compressed response', { 'Content-Encoding': 'br' }],
     ['an image', { 'Content-Type': 'image/png' }],
     ['events', { 'Content-Type': 'text/event-stream' }],
-    ['a response that nobody may change', { 'Cache-Control': 'public, no-transform' }],
+    ['a no-transform response', { 'Cache-Control': 'public, no-transform' }],
     ['a response with a digest', { 'Content-Digest': 'sha-256=:AA==:' }],
-    ['what the client wants as it is', {}, 'Cache-Control: no-transform\r\n'],
-  ])('leaves %s alone', async (_, headers, fields = '') => {
+    ['the response to a no-transform request', {}, 'Cache-Control: no-transform\r\n'],
+  ])('does not compress %s', async (_, headers, fields = '') => {
     await using world = await startEdgeFor((__, response) => {
       response.writeHead(200, { 'Content-Type': 'text/plain', ...headers }).end(text);
     });
@@ -117,7 +117,7 @@ describe('compression', () => {
     expect(reply).toContain(text.slice(0, 100));
   });
 
-  it('sends each piece of a page as it comes, and goes on with the connection', async () => {
+  it('streams each piece of a page immediately, and keeps the connection open', async () => {
     const rest = Promise.withResolvers<void>();
     await using world = await startEdgeFor((_, response) => {
       response.setHeader('Content-Type', 'text/html').write('<p>first</p>');
@@ -131,7 +131,7 @@ describe('compression', () => {
     expect(statusesOf(await client.closed())).toEqual([200, 200]);
   });
 
-  it('gives a HEAD the fields of the compressed response', async () => {
+  it('gives a HEAD request the headers of the compressed response', async () => {
     await using world = await startEdgeFor((_, response) => {
       response.writeHead(200, { 'Content-Type': 'text/plain', 'Content-Length': 5_000 }).end();
     });

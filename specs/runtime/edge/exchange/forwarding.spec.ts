@@ -19,7 +19,7 @@ const mirrored = (received: string) =>
 
 const CLOSE = 'Connection: close\r\n\r\n';
 
-describe('forwarding of requests', () => {
+describe('request forwarding', () => {
   it.each([
     ['/app/', '/'],
     ['/app/rest', '/rest'],
@@ -31,14 +31,14 @@ describe('forwarding of requests', () => {
     ['HTTPS://b.test/app/', '/'],
     ['/app/app/x', '/app/x'],
     ['/app/"|<>\\^`{}', '/"|<>\\^`{}'],
-  ])('asks the instance for the rest of %s', async (target, expected) => {
+  ])('strips the app prefix from %s', async (target, expected) => {
     await using world = await startEdgeFor(mirror);
     const reply = await world.ask(`GET ${target} HTTP/1.1\r\nHost: a.test:80\r\n${CLOSE}`);
     expect(mirrored(reply).url).toBe(expected);
   });
 
   it.each(['/', '/other/x', '/ap', '/appp/', '//app/x', '/App/x', '/%61pp/x', '/app\\x', '/?app'])(
-    'knows no app for %s',
+    'responds with 404 for %s',
     async (target) => {
       await using world = await startEdgeFor(mirror);
       const reply = await world.ask(`GET ${target} HTTP/1.1\r\nHost: a\r\n${CLOSE}`);
@@ -48,14 +48,14 @@ describe('forwarding of requests', () => {
     },
   );
 
-  it('takes the host of a URL for that of the request', async () => {
+  it('uses the host of an absolute URL instead of the Host header', async () => {
     await using world = await startEdgeFor(mirror);
     const reply = await world.ask(`GET http://b.test:81/app/ HTTP/1.1\r\nHost: a\r\n${CLOSE}`);
     expect(mirrored(reply).rawHeaders.slice(0, 2)).toEqual(['Host', 'b.test:81']);
     expect(mirrored(reply).rawHeaders.slice(-4, -2)).toEqual(['X-Forwarded-Host', 'b.test:81']);
   });
 
-  it('drops hop-by-hop fields, also those that Connection names, and writes its own', async () => {
+  it('drops hop-by-hop headers, including those listed in Connection, and adds its own', async () => {
     await using world = await startEdgeFor(mirror);
     const reply = await world.ask(
       'POST /app/x HTTP/1.1\r\nHost: a.test\r\nX-Keep:   kept \t\r\nX-Hop: 1\r\nx-hop: 2\r\n' +
@@ -82,7 +82,7 @@ describe('forwarding of requests', () => {
     });
   });
 
-  it('does not let Connection take away what frames the message', async () => {
+  it('does not let the Connection header remove framing headers', async () => {
     await using world = await startEdgeFor(mirror);
     const reply = await world.ask(
       'POST /app/ HTTP/1.1\r\nHost: a\r\nConnection: close, content-length, host\r\n' +
@@ -101,7 +101,7 @@ describe('forwarding of requests', () => {
     expect(world.upstream.received()).toMatch(/\r\n\r\n3\r\nabc\r\n2\r\nde\r\n0\r\n\r\n/);
   });
 
-  it('gives an HTTP/1.0 client without Host an answer that it understands', async () => {
+  it('sends an HTTP/1.0 client without a Host header a compatible response', async () => {
     await using world = await startEdgeFor((_, response) => {
       response.write('one ');
       response.end('two');
@@ -115,7 +115,7 @@ describe('forwarding of requests', () => {
     expect(world.upstream.received()).not.toContain('Expect');
   });
 
-  it('keeps an HTTP/1.0 connection that asks for it', async () => {
+  it('keeps an HTTP/1.0 connection open on Connection: keep-alive', async () => {
     await using world = await startEdgeFor((_, response) => response.end('ok'));
     const client = world.client();
     client.send('GET /app/ HTTP/1.0\r\nConnection: keep-alive\r\n\r\n');
@@ -124,7 +124,7 @@ describe('forwarding of requests', () => {
     expect(statusesOf(await client.closed())).toEqual([200, 200]);
   });
 
-  it('answers pipelined requests in order, whatever they take', async () => {
+  it('responds to pipelined requests in order, however long each takes', async () => {
     await using world = await startEdgeFor((incoming, response) => {
       const wait = incoming.url === '/0' ? 30 : 0;
       setTimeout(() => response.end(`<${incoming.url}>`), wait);
@@ -137,7 +137,7 @@ describe('forwarding of requests', () => {
     expect(reply.match(/Connection: close/g)).toHaveLength(1);
   });
 
-  it('goes on with a connection after its own answers', async () => {
+  it("keeps the connection open after the edge's own error responses", async () => {
     await using world = await startEdgeFor((_, response) => response.end('ok'));
     world.routes.publish('empty', []);
     const reply = await world.ask(
@@ -151,7 +151,7 @@ describe('forwarding of requests', () => {
     expect(reply.match(/"code"/g)).toHaveLength(2);
   });
 
-  it('rounds over the targets', async () => {
+  it('balances requests round-robin', async () => {
     await using world = await startEdge();
     const named =
       (name: string): RequestListener =>
@@ -167,7 +167,7 @@ describe('forwarding of requests', () => {
     expect('abcabcabcabc').toContain(order);
   });
 
-  it('counts what it did', async () => {
+  it('counts requests, bytes, latencies and refusals', async () => {
     await using world = await startEdgeFor(mirror);
     await world.ask(
       `POST /app/ HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\n\r\nhello` +
@@ -185,7 +185,7 @@ describe('forwarding of requests', () => {
     expect(apps['app']?.latency.counts.reduce((sum, count) => sum + count)).toBe(1);
   });
 
-  it('serves a keep-alive agent of Node', async () => {
+  it("serves concurrent requests from Node's keep-alive client", async () => {
     await using world = await startEdgeFor(mirror);
     const replies = await Promise.all(
       Array.from({ length: 20 }, async (_, index) => {

@@ -16,8 +16,8 @@ async function relay(response: string, request: string): Promise<string> {
   return await world.ask(request);
 }
 
-describe('a response of an instance', () => {
-  it('is passed with its fields renewed', async () => {
+describe("an instance's response", () => {
+  it('is forwarded with its hop-by-hop headers replaced', async () => {
     const reply = await relay(
       'HTTP/1.1 299 Most fine\r\nX-A:  b\t \r\nX-Hop: 1\r\nConnection: x-hop\r\nVia: 1.1 inner\r\n' +
         'Keep-Alive: timeout=5\r\nProxy-Authenticate: basic\r\nX-Mycelium-Edge: forged\r\n' +
@@ -34,7 +34,7 @@ describe('a response of an instance', () => {
     expect(stamp).not.toBe('');
   });
 
-  it('gets a Date if it has none', async () => {
+  it('gets a Date header if it has none', async () => {
     const reply = await relay('HTTP/1.1 200\r\nContent-Length: 0\r\n\r\n', LAST);
     expect(reply).toMatch(/\r\nDate: \w{3}, \d\d \w{3} \d{4} \d\d:\d\d:\d\d GMT\r\n/);
   });
@@ -42,13 +42,13 @@ describe('a response of an instance', () => {
   it.each([
     ['204', 'HTTP/1.1 204 No Content\r\nContent-Length: 0\r\n\r\n', false],
     ['304', 'HTTP/1.1 304 Not Modified\r\nContent-Length: 7\r\n\r\n', true],
-  ])('without a body ends at its head: %s', async (status, response, hasLength) => {
+  ])('with status %s ends after its headers', async (status, response, hasLength) => {
     const reply = await relay(response, GET + LAST);
     expect(statusesOf(reply)).toEqual([Number(status), Number(status)]);
     expect(reply.includes('Content-Length')).toBe(hasLength);
   });
 
-  it('to HEAD ends at its head, whatever it announces', async () => {
+  it('to HEAD ends after its headers, whatever body they announce', async () => {
     const head = GET.replace('GET', 'HEAD');
     const sized = await relay(
       'HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n',
@@ -63,7 +63,7 @@ describe('a response of an instance', () => {
     expect(statusesOf(chunked)).toEqual([200, 200]);
   });
 
-  it('may be preceded by interim ones', async () => {
+  it('may be preceded by 1xx responses', async () => {
     const reply = await relay(
       'HTTP/1.1 103 Early Hints\r\nLink: </x>\r\n\r\nHTTP/1.1 102 Processing\r\n\r\n' +
         'HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok',
@@ -73,7 +73,7 @@ describe('a response of an instance', () => {
     expect(reply).toContain('103 Early Hints\r\nLink: </x>\r\n\r\n');
   });
 
-  it('loses chunk extensions and trailers on the way', async () => {
+  it('is forwarded without chunk extensions and trailers', async () => {
     const reply = await relay(
       'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nTrailer: X-T\r\n\r\n' +
         '2;x=y\r\nok\r\n0\r\nX-T: t\r\n\r\n',
@@ -83,7 +83,7 @@ describe('a response of an instance', () => {
     expect(reply).not.toContain('X-T');
   });
 
-  it('without a length ends with its connection, and so does the client’s', async () => {
+  it("without a length ends when the connection closes, and closes the client's connection", async () => {
     await using world = await startRawEdge((socket) =>
       socket.once('data', () => socket.end('HTTP/1.1 200 OK\r\nX-A: b\r\n\r\nall of it')),
     );
@@ -106,13 +106,13 @@ describe('a response of an instance', () => {
     ],
     ['a list of equal lengths', 'HTTP/1.1 200 OK\r\nX: a\r\nContent-Length: 2, 2\r\n\r\nok'],
     ['a wide status line', 'HTTP/1.1  200  OK\r\nX: a\r\nContent-Length: 2\r\n\r\nok'],
-  ])('with %s is put right', async (_, response) => {
+  ])('with %s is normalized', async (_, response) => {
     const reply = await relay(response, GET + LAST);
     expect(reply.match(/HTTP\/1\.1 200 OK\r\nX: a\r\nContent-Length: 2\r\n/g)).toHaveLength(2);
     expect(reply.match(/\r\n\r\nok/g)).toHaveLength(2);
   });
 
-  it('is put right wherever it is cut', async () => {
+  it('is normalized however it is fragmented', async () => {
     const odd = 'HTTP/1.1 200 OK\nX : a\nY:\n b\nContent-Length: 2\n\nok';
     await using world = await startRawEdge((socket) =>
       socket.once('data', () => {
@@ -136,7 +136,7 @@ describe('a response of an instance', () => {
       'coding in HTTP/1.0',
       'HTTP/1.0 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n',
     ],
-  ])('with %s is read by its chunks', async (_, response) => {
+  ])('with %s is read as chunked', async (_, response) => {
     const reply = await relay(response, GET + LAST);
     expect(reply.match(/Transfer-Encoding: chunked\r\n/g)).toHaveLength(2);
     expect(reply).not.toContain('Content-Length');
@@ -147,13 +147,13 @@ describe('a response of an instance', () => {
     ['a body in a 204', 'HTTP/1.1 204 No Content\r\nContent-Length: 2\r\n\r\nok'],
     ['a chunked 204', 'HTTP/1.1 204 No Content\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n'],
     ['a chunked 304', 'HTTP/1.1 304 No\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n'],
-  ])('with %s ends at its head', async (_, response) => {
+  ])('with %s ends after its headers', async (_, response) => {
     const reply = await relay(response, GET + LAST);
     expect(statusesOf(reply)).toHaveLength(2);
     expect(reply).not.toMatch(/ok|Transfer-Encoding|Content-Length/);
   });
 
-  it('with a status of nobody is passed as it is', async () => {
+  it('with an unknown status code is forwarded unchanged', async () => {
     const reply = await relay('HTTP/1.1 999 Denied\r\nContent-Length: 0\r\n\r\n', LAST);
     expect(statusesOf(reply)).toEqual([999]);
   });
@@ -170,14 +170,14 @@ describe('a response of an instance', () => {
     ['a short status', 'HTTP/1.1 20 OK\r\n\r\n'],
     ['endless interim ones', 'HTTP/1.1 100 Continue\r\n\r\n'.repeat(99)],
     ['a huge head', `HTTP/1.1 200 OK\r\nX: ${'a'.repeat(300_000)}\r\n\r\n`],
-  ])('with %s becomes a 502, and nothing of it is passed', async (_, response) => {
+  ])('with %s is replaced by a 502', async (_, response) => {
     const reply = await relay(response, LAST);
     expect(statusesOf(reply).at(-1)).toBe(502);
     expect(codeIn(reply)).toBe('MESH_ERR_EDGE_RESPONSE_MALFORMED');
     expect(statusesOf(reply).filter((status) => status >= 200)).toEqual([502]);
   });
 
-  it('never reaches another request when more came than was announced', async () => {
+  it("never leaks bytes beyond its length into another request's response", async () => {
     const reply = await relay(
       'HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nokHTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nevil',
       GET + GET + LAST,
@@ -186,7 +186,7 @@ describe('a response of an instance', () => {
     expect(reply).not.toContain('evil');
   });
 
-  it('that was not asked for closes the connection that brought it', async () => {
+  it('that is unsolicited closes the connection to the instance', async () => {
     await using world = await startRawEdge((socket) =>
       socket.on('data', () => {
         socket.write('HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok');

@@ -17,9 +17,9 @@ async function deadTarget(world: Awaited<ReturnType<typeof startEdge>>): Promise
   return upstream.target;
 }
 
-describe('a second try', () => {
+describe('a retry', () => {
   it.each(['GET', 'HEAD', 'OPTIONS', 'PUT', 'DELETE'])(
-    'is made elsewhere for %s when the connection broke before a response',
+    'goes to another instance for %s if the connection broke before a response',
     async (method) => {
       await using world = await startEdge();
       const [bad, good] = [await world.net(die), await world.net(serve)];
@@ -31,7 +31,7 @@ describe('a second try', () => {
     },
   );
 
-  it('repeats a body that is still at hand', async () => {
+  it('resends a body that is still buffered', async () => {
     await using world = await startEdge();
     const [bad, good] = [await world.net(die), await world.net(serve)];
     world.routes.publish('app', [good.target, bad.target]);
@@ -42,7 +42,7 @@ describe('a second try', () => {
     expect(good.received().match(/PUT/g)).toHaveLength(2);
   });
 
-  it('is not made for a POST that an instance may have begun', async () => {
+  it('is not made for a POST that an instance may have started to handle', async () => {
     await using world = await startEdge();
     const bad = await world.net(die);
     const good = await world.net(serve);
@@ -64,7 +64,7 @@ describe('a second try', () => {
       }
   });
 
-  it('is not made once a byte of the response came', async () => {
+  it('is not made after the first byte of the response', async () => {
     await using world = await startEdge();
     const halfDead = await world.net((socket) =>
       socket.once('data', () => socket.end('HTTP/1.1 200 OK\r\nContent-')),
@@ -75,7 +75,7 @@ describe('a second try', () => {
     expect(new Set(replies.flatMap(statusesOf))).toEqual(new Set([200, 502]));
   });
 
-  it('is made only once', async () => {
+  it('is made only once for a request that reached an instance', async () => {
     await using world = await startEdge();
     const upstreams = [await world.net(die), await world.net(die), await world.net(die)];
     world.routes.publish(
@@ -87,7 +87,7 @@ describe('a second try', () => {
     expect(upstreams.filter((upstream) => upstream.received() !== '')).toHaveLength(2);
   });
 
-  it('is made until somebody accepts the request, and at most three times', async () => {
+  it('is made up to three times if connections are refused', async () => {
     await using world = await startEdge();
     const dead = [await deadTarget(world), await deadTarget(world), await deadTarget(world)];
     const good = await world.net(serve);
@@ -99,7 +99,7 @@ describe('a second try', () => {
     expect(world.edge.counters().apps['app']?.retries).toBeLessThanOrEqual(9);
   });
 
-  it('is not made when nobody listens anywhere', async () => {
+  it('is not made if the only instance refuses connections', async () => {
     await using world = await startEdge();
     world.routes.publish('app', [await deadTarget(world)]);
     const reply = await world.ask(ask('GET'));
@@ -107,7 +107,7 @@ describe('a second try', () => {
     expect(codeIn(reply)).toBe('MESH_ERR_EDGE_UPSTREAM_UNREACHABLE');
   });
 
-  it('goes to the same instance over a new connection when an idle one had been closed', async () => {
+  it('goes to the same instance on a new connection if an idle connection was closed', async () => {
     await using world = await startRawEdge((socket) => {
       socket.once('data', () => {
         socket.write(OK);
@@ -125,9 +125,12 @@ describe('a second try', () => {
 
 describe('connections to instances', () => {
   it.each([
-    ['says close', 'HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok'],
+    [
+      'has Connection: close',
+      'HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok',
+    ],
     ['is HTTP/1.0', 'HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\nok'],
-    ['is longer than it says', 'HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok!'],
+    ['exceeds its Content-Length', 'HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok!'],
   ])('are closed after a response that %s', async (_, response) => {
     await using world = await startRawEdge((socket) =>
       socket.on('data', () => socket.write(response)),
@@ -136,7 +139,7 @@ describe('connections to instances', () => {
     await until(() => world.upstream.sockets.size === 0, 'the end of the connection');
   });
 
-  it('are used again, but not while the instance fails its health checks, which may wait for them', async () => {
+  it('are reused, except while the instance fails its health checks', async () => {
     await using world = await startRawEdge(serve);
     const count = async (): Promise<number> => {
       for (let round = 0; round < 3; round++)
@@ -150,14 +153,14 @@ describe('connections to instances', () => {
     expect(await count()).toBe(5);
   });
 
-  it('are closed when idle for longer than the instance promises', async () => {
+  it('are closed after the idle timeout', async () => {
     await using world = await startRawEdge(serve, { upstreamIdleTimeoutMs: 40 });
     await world.ask(ask('GET'));
     await until(() => world.upstream.sockets.size === 0, 'the end of the idle connection');
     expect(world.routes.snapshot()[0]?.targets[0]?.idleConnections).toBe(0);
   });
 
-  it('are not kept to an instance that promises less than a moment', async () => {
+  it("are not reused if the instance's Keep-Alive timeout is only one second", async () => {
     await using world = await startRawEdge((socket) => {
       socket.on('data', () =>
         socket.write(OK.replace('\r\n\r\n', '\r\nKeep-Alive: timeout=1\r\n\r\n')),

@@ -16,7 +16,7 @@ const STREAMS = { streamsRequests: true };
 const sha256 = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex');
 
 describe('streaming', () => {
-  it('does not take more of a response than the client does', async () => {
+  it('applies backpressure to a response if the client reads slowly', async () => {
     const total = 64 * MIB;
     let written = 0;
     await using world = await startEdgeFor((_, response) => {
@@ -50,7 +50,7 @@ describe('streaming', () => {
     expect(world.edge.counters().apps['app']).toMatchObject({ requests: 1, bytesOut: total });
   });
 
-  it('does not take more of a request than the instance does', async () => {
+  it('applies backpressure to a request if the instance reads slowly', async () => {
     const total = 64 * MIB;
     let read = 0;
     let start = (): void => {};
@@ -90,7 +90,7 @@ describe('streaming', () => {
     expect(world.edge.counters().apps['app']?.bytesIn).toBe(total);
   });
 
-  it('passes bytes of every value both ways', async () => {
+  it('passes binary bodies unchanged in both directions', async () => {
     await using world = await startEdgeFor((incoming, response) => void incoming.pipe(response));
     for (const size of [1, 255, 5_000, 16_384, 70_000, 3_000_000]) {
       const body = randomBytes(size);
@@ -120,7 +120,7 @@ describe('streaming', () => {
     }
   });
 
-  it('lets both sides talk at once', async () => {
+  it('streams the request and the response at the same time', async () => {
     const echo: RequestListener = (incoming, response) => void incoming.pipe(response);
     await using world = await startEdgeFor(echo, {}, STREAMS);
     const client = world.client();
@@ -135,7 +135,7 @@ describe('streaming', () => {
   });
 
   it.each(['before the head', 'within the body'])(
-    'ends the instance’s work when the client leaves %s',
+    'aborts the request to the instance if the client disconnects %s',
     async (when) => {
       let hasLeft = false;
       await using world = await startEdgeFor((_, response) => {
@@ -158,7 +158,7 @@ describe('streaming', () => {
     ['a length', 'Content-Length: 100\r\n\r\nsome', false],
     ['chunks', 'Transfer-Encoding: chunked\r\n\r\n4\r\nsome\r\n', false],
     ['neither', '\r\nsome', true],
-  ])('never makes a broken body with %s look whole', async (_, rest, isReset) => {
+  ])('never makes a truncated body look complete (framing: %s)', async (_, rest, isReset) => {
     await using world = await startRawEdge((socket) =>
       socket.once('data', () => {
         socket.write(`HTTP/1.1 200 OK\r\n${rest}`);
@@ -176,7 +176,7 @@ describe('streaming', () => {
     if (isReset) expect(wasReset).toBe(true);
   });
 
-  it('passes a response that comes before the request’s end, and then closes', async () => {
+  it('forwards a response that arrives before the request ends, then closes', async () => {
     const refuse: RequestListener = (_, response) => {
       response.statusCode = 413;
       response.end('too much');
@@ -188,7 +188,7 @@ describe('streaming', () => {
     expect(reply).toMatch(/^HTTP\/1\.1 413 [^]*\r\nConnection: close\r\n[^]*too much$/);
   });
 
-  it('passes the answer of an instance that has closed without reading the request', async () => {
+  it('forwards the response of an instance that closed without reading the request', async () => {
     await using world = await startRawEdge(
       (socket) => {
         socket.pause();
@@ -210,7 +210,7 @@ describe('streaming', () => {
 });
 
 describe('an instance that is being replaced', () => {
-  it('loses its open streams early, but only while the app has no other instance and no drain time of its own', async () => {
+  it('has its streams closed early only if the app has no other instance and no drain time', async () => {
     const serve: RequestListener = ({ url = '', headers }, response) => {
       if (headers.upgrade) response.writeHead(101, { Connection: 'Upgrade', Upgrade: 'websocket' });
       else response.writeHead(200, { 'Content-Type': url.slice(1) });

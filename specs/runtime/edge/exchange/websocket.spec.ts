@@ -73,7 +73,7 @@ describe('a WebSocket', () => {
     await until(() => statusesOf(client.received).length === 2, 'the second response');
   });
 
-  it('is asked for only as the standard says, and nothing else is upgraded', async () => {
+  it('is upgraded only for a valid handshake, and no other protocol is upgraded', async () => {
     await using world = await startEdgeFor((_, response) => response.end('plain'));
     for (const text of [
       UPGRADE.replace('WebSocket\r\n', 'h2c\r\n'),
@@ -88,7 +88,7 @@ describe('a WebSocket', () => {
     expect(world.upstream.received()).not.toMatch(/upgrade/i);
   });
 
-  it('ends for the instance when the client leaves, and the other way round', async () => {
+  it('closes at the instance if the client disconnects, and vice versa', async () => {
     await using world = await startEdge();
     const ends: number[] = [];
     const { client, upstream } = await connected(world, (socket) =>
@@ -120,7 +120,7 @@ describe('a WebSocket', () => {
     expect(ends).toEqual([1001]);
   });
 
-  it('that is drained passes the answer to what was asked, then 1001', async () => {
+  it('that is drained delivers a pending reply before the 1001 close frame', async () => {
     await using world = await startEdge();
     const upstream = await world.net((socket) => {
       socket.write(SWITCHED);
@@ -143,7 +143,7 @@ describe('a WebSocket', () => {
     expect(await drained).toEqual({ cancelled: 1 });
   });
 
-  it('that is drained ends after a grace, however much both ends go on to say', async () => {
+  it('that is drained closes after the grace period, even if both ends keep sending', async () => {
     await using world = await startEdge({ closeGraceMs: 50 });
     const talk = (socket: Socket, frame: Buffer): void => {
       const timer = setInterval(() => socket.write(frame), 5);
@@ -163,7 +163,7 @@ describe('a WebSocket', () => {
     expect(client.received.endsWith(CLOSE_FROM_SERVER.toString('latin1'))).toBe(true);
   });
 
-  it('whose client does not answer the close frame ends after a grace', async () => {
+  it('closes after the grace period if the client ignores the close frame', async () => {
     await using world = await startEdge({ closeGraceMs: 50 });
     const upstream = await world.http(() => {});
     const server = new WebSocketServer({ server: upstream.server as HttpServer });
@@ -190,7 +190,7 @@ describe('FrameFollower', () => {
     return Buffer.concat([Buffer.from([0x82]), head, mask, Buffer.alloc(size, 0x88)]);
   };
 
-  it('finds the end of every frame, however the bytes are cut', () => {
+  it('finds the end of every frame, however the bytes are fragmented', () => {
     const fraction = seeded(5);
     for (const isMasked of [false, true]) {
       const frames = [0, 1, 125, 126, 300, 65_535, 65_536, 70_000].map((n) => frame(n, isMasked));
@@ -212,7 +212,7 @@ describe('FrameFollower', () => {
     }
   });
 
-  it('sees a close frame', () => {
+  it('detects a close frame', () => {
     for (const close of [CLOSE_FROM_CLIENT, CLOSE_FROM_SERVER]) {
       const follower = new FrameFollower();
       follower.feed(close, 0, close.length, false);

@@ -93,7 +93,7 @@ async function start() {
 }
 
 describe('a gRPC service behind the edge', needs('openssl'), () => {
-  it('answers calls, large ones too, one after another by one connection', async () => {
+  it('serves consecutive calls, including large ones, over one connection', async () => {
     await using world = await start();
     for (const size of [0, 5, 1_000_000]) {
       const message = Buffer.alloc(size, 'x');
@@ -103,7 +103,7 @@ describe('a gRPC service behind the edge', needs('openssl'), () => {
     expect(route?.targets[0]).toMatchObject({ inFlight: 0, idleConnections: 1 });
   });
 
-  it('says how a call failed, in trailers', async () => {
+  it("reports a failed call's status in trailers", async () => {
     await using world = await start();
     await expect(world.call(ECHO.fails.path, Buffer.from('x'))).rejects.toMatchObject({
       code: status.NOT_FOUND,
@@ -128,7 +128,7 @@ describe('a gRPC service behind the edge', needs('openssl'), () => {
     expect([received, end.code]).toEqual([['1', '2', '3'], status.OK]);
   });
 
-  it('learns that a client has cancelled, and the client that the service is gone', async () => {
+  it("sees a client's cancellation, and the client sees the service's shutdown", async () => {
     await using world = await start();
     const open = () => {
       const call = world.client.makeBidiStreamRequest(ECHO.both.path, same, same);

@@ -53,7 +53,7 @@ describe('FieldDecoder', () => {
       for (const [hex, fields] of lists) expect(decoded(decoder, hex)).toEqual(fields);
     });
 
-  it('refuses what is no list of fields', () => {
+  it('rejects malformed header blocks', () => {
     const bad = {
       'an index of 0': '80',
       'an index behind the tables': 'be',
@@ -70,7 +70,7 @@ describe('FieldDecoder', () => {
       expect([about, decoded(new FieldDecoder(Infinity), hex)]).toEqual([about, undefined]);
   });
 
-  it('keeps no more of a list than its limit, and its table all the same', () => {
+  it('truncates a header list at its limit, but still updates its dynamic table', () => {
     const decoder = new FieldDecoder(1_000);
     const long = `40016b7f8107${'78'.repeat(1_024)}`;
     expect(decoded(decoder, long)).toHaveLength(1);
@@ -79,7 +79,7 @@ describe('FieldDecoder', () => {
 });
 
 describe('FieldEncoder', () => {
-  it('is understood, also by who keeps no table', () => {
+  it('produces blocks that decode correctly, even after the table is resized', () => {
     const [encoder, decoder] = [new FieldEncoder(), new FieldDecoder(Infinity)];
     for (let count = 0; count < 2_000; count++) {
       if (count === 1_500) encoder.resize(100);

@@ -11,8 +11,8 @@ const PAGE = { hosts: [{ host: HOST, path: '/' }], isOwnPage: true };
 const mirror = ({ url, headers }, response) =>
   void response.end(`page ${headers['x-forwarded-proto']} ${url}`);
 
-describe('the page of the mesh', () => {
-  it.each([HOST, 'A.Test.:8080'])('answers at %s on this machine, without HTTPS', async (host) => {
+describe('the dashboard', () => {
+  it.each([HOST, 'A.Test.:8080'])('is served locally at %s without HTTPS', async (host) => {
     await using world = await startEdgeFor(mirror, {}, PAGE);
     expect(await world.ask(getAt(host))).toContain('page http /x');
   });
@@ -22,14 +22,14 @@ describe('the page of the mesh', () => {
     ['app.localhost', '/x'],
     ['127.0.0.1', '/app/'],
     ['eu.a.test', '/x'],
-  ])('is not at %s%s', async (host, path) => {
+  ])('is not served at %s%s', async (host, path) => {
     await using world = await startEdgeFor(mirror, {}, PAGE);
     const reply = await world.ask(getAt(host, path));
     expect(statusesOf(reply)[0]).toBeGreaterThanOrEqual(400);
     expect(reply).not.toContain('page http');
   });
 
-  it('has its host alone, whatever an app claims', async () => {
+  it('keeps its host even if an app claims it', async () => {
     await using world = await startEdgeFor(mirror, {}, PAGE);
     const thief = await world.http((_, response) => void response.end('thief'));
     const hosts = [HOST, '*.test', 'b.test'].flatMap((host) => [
@@ -44,8 +44,8 @@ describe('the page of the mesh', () => {
   });
 });
 
-describe('the page of the mesh at a public address', needs('openssl'), () => {
-  it('is served by HTTPS, where clients of plain HTTP are led', async () => {
+describe('the dashboard at a public address', needs('openssl'), () => {
+  it('is served over HTTPS, and redirects plain HTTP', async () => {
     await using world = await startPublic({}, mirror, PAGE);
     const socket = await world.secure(HOST);
     socket.write(getAt(HOST));
@@ -60,7 +60,7 @@ describe('the page of the mesh at a public address', needs('openssl'), () => {
     ['X-Forwarded-For: 192.0.2.1\r\nX-Forwarded-Proto: https\r\n', 200],
     ['X-Forwarded-For: 192.0.2.1\r\nX-Forwarded-Proto: http\r\n', 403],
     ['X-Forwarded-For: 192.0.2.1\r\n', 403],
-  ])('is behind a proxy only where that speaks HTTPS: %j', async (fields, status) => {
+  ])('is served behind a proxy only if the client used HTTPS: %j', async (fields, status) => {
     const trustedProxies = addressList(LOOPBACK);
     await using world = await startPublic({ trustedProxies }, mirror, PAGE);
     const client = new RawClient(world.localPort);

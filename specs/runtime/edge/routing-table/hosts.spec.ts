@@ -19,7 +19,7 @@ const HOSTS: AppSettings = {
 const locationIn = (reply: string) => /^HTTP\/1.1 308 [^]*?Location: (\S+)/.exec(reply)?.[1];
 
 describe('an app at a path', () => {
-  it('sees the whole of it if it says so, and still nothing above it', async () => {
+  it('receives the full path with keepPath, but no path above its prefix', async () => {
     await using world = await startEdgeFor(mirror, {}, { ...HOSTS, keepPath: true });
     for (const path of ['/api/x?y', '/api']) {
       const reply = await world.ask(getAt('all.example', path));
@@ -31,7 +31,7 @@ describe('an app at a path', () => {
   });
 });
 
-describe('another name of an app', () => {
+describe("an app's alternative host name", () => {
   const at = (...names: string[]) => ({ hosts: names.map((host) => ({ host, path: '/' })) });
 
   it.each([
@@ -51,7 +51,7 @@ describe('another name of an app', () => {
     ],
     [{ ...at('*.a.example', 'a.example'), redirectToFirstHost: true }, 'eu.a.example', undefined],
     [{ ...at('*.a.example', 'a.example'), redirectToFirstHost: true }, 'a.example', undefined],
-  ])('with %j leads from %s to %s', async (settings, host, location) => {
+  ])('with %j redirects %s to %s', async (settings, host, location) => {
     await using world = await startEdgeFor(mirror, {}, settings);
     const reply = await world.ask(getAt(host, '/x?y'));
     expect([statusesOf(reply), locationIn(reply)]).toEqual([[location ? 308 : 200], location]);
@@ -89,14 +89,14 @@ describe('the host of a request', () => {
     expect(codeIn(reply)).toBe(code);
   });
 
-  it('of a request without an app is told what is missing', async () => {
+  it('is explained in the error if no app matches', async () => {
     await using world = await startEdge();
     const get10 = 'GET / HTTP/1.0\r\n\r\n';
     expect(await world.ask(get10)).toContain('/shop/');
     expect(await world.ask(getAt('localhost', '/other/'))).toMatch(/app.*other/);
   });
 
-  it('gives the longest path to its app, and tells it the prefix', async () => {
+  it('routes to the app with the longest matching path, and sets X-Forwarded-Prefix', async () => {
     await using world = await startEdge();
     const [whole, part] = [await world.http(mirror, 'whole'), await world.http(mirror, 'part')];
     const host = 'all.example';
@@ -108,8 +108,8 @@ describe('the host of a request', () => {
   });
 });
 
-describe('a host below a wildcard', () => {
-  it('gives up only the paths that another app has claimed by its name', async () => {
+describe('a host that matches a wildcard', () => {
+  it("routes to the wildcard's app, except for paths that another app claims on that host", async () => {
     await using world = await startEdge();
     const [all, part] = [await world.http(mirror, 'all'), await world.http(mirror, 'part')];
     const claims = [
@@ -128,7 +128,7 @@ describe('a host below a wildcard', () => {
   });
 });
 
-describe('a path that begins with an app', () => {
+describe('a path that starts with an app name', () => {
   const BROWSER =
     'User-Agent: Mozilla/5.0\r\nSec-Fetch-Mode: navigate\r\nConnection: keep-alive\r\n';
   const navigate = (host: string, path: string, fields = ''): string =>
@@ -137,7 +137,7 @@ describe('a path that begins with an app', () => {
   it.each([
     ['/app', '/app/'],
     ['/app?q=1', '/app/?q=1'],
-  ])('leads from %s to %s', async (path, expected) => {
+  ])('redirects from %s to %s', async (path, expected) => {
     await using world = await startEdgeFor(mirror);
     const reply = await world.ask(getAt('localhost', path));
     expect(statusesOf(reply)).toEqual([308]);
@@ -145,7 +145,7 @@ describe('a path that begins with an app', () => {
     expect(reply).toContain(`\r\nLocation: ${expected}\r\n`);
   });
 
-  it('leads browsers to the host of the app', async () => {
+  it("redirects browsers to the app's own host", async () => {
     await using world = await startEdgeFor(mirror, {}, HOSTS);
     for (const [host, location] of [
       ['127.0.0.1:8080', 'http://app.localhost:8080/x?y'],
@@ -157,7 +157,7 @@ describe('a path that begins with an app', () => {
     }
   });
 
-  it('leads browsers that name no mode of the request, as by plain HTTP from another machine', async () => {
+  it('redirects browsers that send no Sec-Fetch-Mode, as over remote plain HTTP', async () => {
     await using world = await startEdgeFor(mirror, {}, HOSTS);
     const plain = navigate('10.0.0.1', '/app/x').replace(
       'Sec-Fetch-Mode: navigate',
@@ -189,7 +189,7 @@ describe('a path that begins with an app', () => {
   });
 });
 
-describe('what an instance is told of the client', () => {
+describe('the client information forwarded to an instance', () => {
   const FORWARDED =
     'X-Forwarded-For: 6.6.6.6, 203.0.113.9, 10.0.0.7\r\nX-Forwarded-Proto: https\r\n' +
     'X-Forwarded-Host: shop.test\r\nX-Forwarded-Prefix: /front\r\nX-Forwarded-User: ann\r\n' +
@@ -203,13 +203,13 @@ describe('what an instance is told of the client', () => {
     return await world.ask(getAt('localhost', path, fields));
   };
 
-  it('comes from nobody but the edge', async () => {
+  it('is set only by the edge if no proxy is trusted', async () => {
     const reply = await asked([], FORWARDED);
     expect(reply).toContain('"X-Forwarded-For","127.0.0.1","X-Forwarded-Proto","http"');
     expect(reply).not.toMatch(/6\.6\.6\.6|ann|front|shop\.test/);
   });
 
-  it('comes from a trusted proxy, without what that one was told', async () => {
+  it('is taken from a trusted proxy, without the addresses that its client claimed', async () => {
     const reply = await asked([...LOOPBACK, '10.0.0.0/8'], FORWARDED);
     expect(reply).toContain(
       '"X-Forwarded-For","203.0.113.9","X-Forwarded-Proto","https",' +
@@ -218,7 +218,7 @@ describe('what an instance is told of the client', () => {
     expect(reply).not.toContain('6.6.6.6');
   });
 
-  it('counts for what browsers shall send to the app', async () => {
+  it('applies a trusted prefix to cookie paths and Service-Worker-Allowed', async () => {
     const prefixLine = 'X-Forwarded-Prefix: /front\r\n';
     const reply = await asked(LOOPBACK, prefixLine);
     expect(reply).toContain('; Path=/front/app;');
@@ -228,7 +228,7 @@ describe('what an instance is told of the client', () => {
     expect(untrusted).not.toContain('Service-Worker-Allowed');
   });
 
-  it('counts where a path is led to the one with a slash', async () => {
+  it('applies a trusted prefix to trailing-slash redirects', async () => {
     const prefixLine = 'X-Forwarded-Prefix: /front\r\n';
     expect(await asked(LOOPBACK, prefixLine, '/app?q')).toContain(
       '\r\nLocation: /front/app/?q\r\n',
@@ -236,7 +236,7 @@ describe('what an instance is told of the client', () => {
     expect(await asked([], prefixLine, '/app?q')).toContain('\r\nLocation: /app/?q\r\n');
   });
 
-  it('may come as Forwarded, and goes on as both', async () => {
+  it('is read from Forwarded, and sent as both Forwarded and X-Forwarded-For', async () => {
     const prefixLine = 'Forwarded: for=6.6.6.6, for="[2001:db8::1]:99";proto=http\r\n';
     const reply = await asked(LOOPBACK, `${prefixLine}Forwarded: for=127.0.0.9;proto=https\r\n`);
     expect(JSON.stringify(reply)).toContain('[2001:db8::1]');
@@ -255,11 +255,11 @@ describe('readProxyHeader', () => {
 
   it.each([
     ['version 1', Buffer.from('PROXY TCP4 203.0.113.9 10.0.0.1 5 80\r\n'), '203.0.113.9'],
-    ['version 1 of nobody', Buffer.from('PROXY UNKNOWN\r\n'), null],
+    ['version 1 with UNKNOWN', Buffer.from('PROXY UNKNOWN\r\n'), null],
     ['version 2', binary(1, 0x11, [203, 0, 113, 9, 10, 0, 0, 1, 0, 5, 0, 80]), '203.0.113.9'],
     ['version 2 over IPv6', binary(1, 0x21, [...six, ...six, 0, 5, 0, 80]), '2001:db8::1'],
     ['version 2 of a health check', binary(0, 0, []), null],
-  ])('reads %s, however it is cut', (_, bytes, address) => {
+  ])('reads %s, however it is fragmented', (_, bytes, address) => {
     for (let length = 0; length < bytes.length; length++)
       expect(readProxyHeader(bytes.subarray(0, length))).toBe('more');
     const more = Buffer.concat([bytes, Buffer.from('GET /')]);
@@ -275,7 +275,7 @@ describe('readProxyHeader', () => {
     expect(readProxyHeader(Buffer.from(text, 'latin1'))).toBe('none');
   });
 
-  it('tells the edge who asks', async () => {
+  it("gives the edge the client's address", async () => {
     const options = { trustedProxies: addressList(LOOPBACK), proxyProtocol: true };
     await using world = await startEdgeFor(mirror, {}, {}, options);
     const asked = getAt('localhost', '/app/', 'X-Forwarded-For: 6.6.6.6\r\n');
@@ -285,8 +285,8 @@ describe('readProxyHeader', () => {
   });
 });
 
-describe('limits of one app', () => {
-  it('count instead of those of the edge, both ways', async () => {
+describe('per-app limits', () => {
+  it("override the edge's limits for requests and responses", async () => {
     await using world = await startEdgeFor(mirror, { headBytesMax: 2_048, bodyBytesMax: 10 });
     const wide = await world.http((_, response) => {
       response.setHeader('X', 'a'.repeat(9_000)).end('ok');

@@ -57,13 +57,13 @@ class Pair {
 }
 
 describe('BareSocket', () => {
-  it('is what this version of Node accepts', async () => {
+  it('is supported by this Node version', async () => {
     await using pair = await new Pair().open();
     expect(pair.bare).toBeInstanceOf(BareSocket);
     expect(pair.bare.remoteAddress).toBe('127.0.0.1');
   });
 
-  it('reads into the given buffer, stops when told to, and goes on', async () => {
+  it('reads into the given buffer, pauses and resumes', async () => {
     await using pair = await new Pair().open();
     pair.bare.unshift(Buffer.from('before '));
     pair.bare.readBy(pair.onread(11));
@@ -77,7 +77,7 @@ describe('BareSocket', () => {
     expect(pair.events).toEqual(['end', 'close']);
   });
 
-  it('hands on what was read before only as it is wanted', async () => {
+  it('delivers unshifted bytes only while it is not paused', async () => {
     await using pair = await new Pair().open();
     pair.bare.unshift(Buffer.from('before '));
     pair.bare.readBy(pair.onread(4));
@@ -88,7 +88,7 @@ describe('BareSocket', () => {
     await until(() => pair.read === 'before hello');
   });
 
-  it('counts what the client has not taken, and tells when it has', async () => {
+  it('counts unsent bytes, and emits drain when they are sent', async () => {
     await using pair = await new Pair().open();
     const piece = Buffer.alloc(1024 * 1024, 'x');
     let written = 0;
@@ -102,7 +102,7 @@ describe('BareSocket', () => {
     await until(() => pair.received === written + 4);
   });
 
-  it('sends all that was written before its end', async () => {
+  it('flushes all writes before it ends', async () => {
     await using pair = await new Pair().open();
     pair.bare.readBy(pair.onread());
     const piece = Buffer.alloc(8 * 1024 * 1024, 'x');
@@ -113,7 +113,7 @@ describe('BareSocket', () => {
     expect(pair.received).toBe(piece.length);
   });
 
-  it('keeps the order of texts, which wait for the end of the turn, and bytes, which do not', async () => {
+  it('keeps deferred string writes and immediate buffer writes in order', async () => {
     await using pair = await new Pair().open();
     let received = '';
     pair.client.on('data', (bytes) => (received += bytes.toString()));
@@ -125,7 +125,7 @@ describe('BareSocket', () => {
     expect(received).toBe(all);
   });
 
-  it('closes after what was written, and does not wait for the other end', async () => {
+  it('flushes and closes on destroySoon, without waiting for the other end', async () => {
     await using pair = await new Pair().open();
     pair.client.on('data', ({ length }) => (pair.received += length));
     const piece = Buffer.alloc(8 * 1024 * 1024, 'x');
@@ -163,7 +163,7 @@ describe('BareSocket', () => {
     await until(() => isClosed);
   });
 
-  it('accepts by two handles of one socket, and closes both', async () => {
+  it('accepts connections on two handles of one socket, and closes both', async () => {
     await using pair = await new Pair().open();
     const { port } = pair.server.address() as AddressInfo;
     const handles = (): number => ownListeners().filter((one) => one.port === port).length;
@@ -180,7 +180,7 @@ describe('BareSocket', () => {
     expect(handles()).toBe(0);
   });
 
-  it('has no second handle where its server closes at once', async () => {
+  it('leaks no second handle if its server closes immediately', async () => {
     const server = createServer().listen(0, '127.0.0.1');
     await once(server, 'listening');
     const { port } = server.address() as AddressInfo;
@@ -206,7 +206,7 @@ describe('BareSocket', () => {
     server.close();
   });
 
-  it('tells why it could not connect', async () => {
+  it('reports why it could not connect', async () => {
     const onread = { buffer: Buffer.alloc(4), callback: () => true };
     const errors: unknown[] = [];
     connectBare({ host: '', port: 0, path: '/nowhere/at/all' }, onread)?.on('error', (error) =>

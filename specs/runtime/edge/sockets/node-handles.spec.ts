@@ -10,12 +10,16 @@ console.log((await world.ask(getAt('a', '/app/'))).slice(-6));
 const WITHOUT_METHODS = `process.noDeprecation = true; const { binding } = process;
 process.binding = (name) => ({ ...binding(name), TCP: class {} })`;
 
-describe('the edge on a Node', { tags: ['slow'] }, () => {
+describe('the edge on a Node version', { tags: ['slow'] }, () => {
   it.each([
-    ['that warns of its handles', '', /^served$/],
-    ['that gives none', 'delete process.binding', /has no binding\.TCP\..*node:net.*\nserved$/],
-    ['that has other ones', WITHOUT_METHODS, /has no TCP\.onread\..*\nserved$/],
-  ])('%s serves, and tells only what it lacks', async (_, change, expected) => {
+    ['that deprecates process.binding', '', /^served$/],
+    [
+      'without process.binding',
+      'delete process.binding',
+      /has no binding\.TCP\..*node:net.*\nserved$/,
+    ],
+    ['with different TCP handles', WITHOUT_METHODS, /has no TCP\.onread\..*\nserved$/],
+  ])('%s still serves, and warns only about missing features', async (_, change, expected) => {
     const flags = ['--pending-deprecation', '--input-type=module', '--eval'];
     const { stdout, stderr } = await execa(process.execPath, [...flags, change + SERVES]);
     expect(stdout).toMatch(expected);

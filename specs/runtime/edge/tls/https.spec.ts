@@ -31,7 +31,7 @@ async function responseTo(socket: TLSSocket, request: string): Promise<string> {
 }
 
 describe('a public address of the edge', needs('openssl'), () => {
-  it('serves by TLS with the certificate of the host', async () => {
+  it("serves TLS with the requested host's certificate", async () => {
     await using world = await startPublic({ hstsSeconds: 60 });
     const socket = await world.secure('a.test');
     expect(socket.getProtocol()).toBe('TLSv1.3');
@@ -43,7 +43,7 @@ describe('a public address of the edge', needs('openssl'), () => {
     other.destroy();
   });
 
-  it('shows its only certificate to all, and agrees on a protocol after a second hello', async () => {
+  it('presents its only certificate for any name, and negotiates ALPN after a HelloRetryRequest', async () => {
     await using world = await startPublic();
     world.certificates.drop('b');
     // The key that the client sends at first is of a group that the edge does not take.
@@ -56,7 +56,7 @@ describe('a public address of the edge', needs('openssl'), () => {
     }
   });
 
-  it('shows a new certificate from the next connection on', async () => {
+  it('presents a new certificate from the next connection on', async () => {
     await using world = await startPublic();
     const serial = async (): Promise<string> => {
       const socket = await world.secure('a.test');
@@ -69,7 +69,7 @@ describe('a public address of the edge', needs('openssl'), () => {
     expect(await serial()).not.toBe(before);
   });
 
-  it('sends no body ahead of its head while it still connects to the instance', async () => {
+  it('does not send a body before its headers while it connects to the instance', async () => {
     const isListening = () => new Promise<boolean>((resolve) => void setTimeout(resolve, 20, true));
     await using world = await startPublic(
       { isListening },
@@ -84,7 +84,7 @@ describe('a public address of the edge', needs('openssl'), () => {
     expect(world.upstream.received()).toMatch(/^POST /);
   });
 
-  it('leads who comes without TLS to the same address with it', async () => {
+  it('redirects plain HTTP to HTTPS', async () => {
     await using world = await startPublic({
       listen: [{ host: '127.0.0.1', port: 0 }],
     });
@@ -93,13 +93,13 @@ describe('a public address of the edge', needs('openssl'), () => {
     expect(reply).toMatch(/\r\nLocation: https:\/\/a\.test(:\d+)?\/x\?y=1\r\n/);
   });
 
-  it('serves nobody who only says that he asks for this machine', async () => {
+  it('rejects local and unknown host names', async () => {
     await using world = await startPublic();
     for (const host of ['localhost', 'app.localhost', '127.0.0.1', 'app', 'c.example'])
       expect(codeIn(await world.ask(getAt(host, '/app/')))).toBe('MESH_ERR_EDGE_HOST_UNKNOWN');
   });
 
-  it('leads from the name with www to HTTPS at the one without, in one step', async () => {
+  it('redirects a www host to HTTPS on the bare host in one step', async () => {
     await using world = await startPublic();
     world.certificates.use('c', checked(world.issue('DNS:c.example')));
     world.routes.publish('app', [], { hosts: [{ host: 'c.example', path: '/' }] });
@@ -108,7 +108,7 @@ describe('a public address of the edge', needs('openssl'), () => {
     );
   });
 
-  it('tells a load balancer whether to come, for any host and for that of an app', async () => {
+  it("reports health to a load balancer, for the server and for an app's host", async () => {
     await using world = await startPublic();
     const ask = async (host: string) =>
       statusesOf(await world.ask(getAt(host, '/.well-known/mesh-health')))[0];
@@ -121,7 +121,7 @@ describe('a public address of the edge', needs('openssl'), () => {
     expect([await ask('10.0.0.1'), await ask('a.test')]).toEqual([503, 503]);
   });
 
-  it('answers the challenges of an ACME server before anything else', async () => {
+  it('responds to ACME HTTP challenges before routing', async () => {
     await using world = await startPublic();
     world.certificates.httpChallenges.set('token', 'token.thumbprint');
     const path = '/.well-known/acme-challenge/token';
@@ -166,7 +166,7 @@ describe('a public address of the edge', needs('openssl'), () => {
     expect(await responseTo(socket, getAt('a.test'))).toMatch(/https \/x$/);
   });
 
-  it('closes a connection that does not begin, or begins with nonsense', async () => {
+  it('closes a connection that sends nothing or an invalid handshake', async () => {
     await using world = await startPublic({ limits: { headTimeoutMs: 50 } });
     await new RawClient(world.port).closed();
     await new RawClient(world.port).send('\x16\x03\x01nonsense, and much of it'.repeat(9)).closed();
@@ -182,16 +182,16 @@ describe('a certificate', needs('openssl'), () => {
     ['is not PEM', () => ({ cert: 'x' }), /no PEM certificate/],
     ['has a damaged key', () => ({ key: 'x' }), /no PEM private key/],
     ['lacks its chain', () => ({}), /"between".*fullchain\.pem/],
-    ['stands behind its chain', behindItsChain, /chain.*first/],
+    ['comes after its chain', behindItsChain, /chain.*first/],
     ['has the key of another one', (one: Issued) => ({ key: one.key }), /match.*key/],
-  ])('that %s is refused by name', (_, change, message) => {
+  ])('that %s is rejected with a specific error', (_, change, message) => {
     const authority = theAuthority();
     const own = authority.issue('DNS:a.test');
     const given = { ...own, ...change(authority.issue('DNS:b.test'), own) };
     expect(() => checked(given)).toThrow(errorWith('MESH_ERR_EDGE_CERTIFICATE', message));
   });
 
-  it('that has ended, or has yet to begin, is refused', () => {
+  it('that is expired or not valid yet is rejected', () => {
     const authority = theAuthority();
     const { cert, key } = authority.issue('DNS:a.test, IP:127.0.0.1');
     const whole = { cert: cert + authority.intermediate + authority.root, key };
@@ -205,7 +205,7 @@ describe('a certificate', needs('openssl'), () => {
     );
   });
 
-  it('is handed on as it was checked, however it was saved or joined', () => {
+  it('is loaded in normalized form, however its file was saved or concatenated', () => {
     using folder = scratch();
     const { intermediate, issue } = theAuthority();
     const { cert, key } = issue('DNS:a.test');
@@ -231,7 +231,7 @@ describe('a certificate', needs('openssl'), () => {
     }
   });
 
-  it('that has ended, is broken or is missing is warned of, and the others are shown', () => {
+  it('that is expired, damaged or missing causes a warning, and the others are still served', () => {
     using folder = scratch();
     const { intermediate, issue } = theAuthority();
     const files = ['cut', 'binary', 'absent', 'old'].map((name) => {

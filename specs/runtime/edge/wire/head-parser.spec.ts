@@ -46,8 +46,8 @@ const PIECES = [
   '\0',
 ];
 
-describe('reading of requests', () => {
-  it('finds the fields and the body of any well-formed request, however it is cut', () => {
+describe('request parsing', () => {
+  it('finds the headers and body of any well-formed request, however it is fragmented', () => {
     const request = fc.record({
       fields: fc.array(field, { maxLength: 8 }),
       body: fc.uint8Array({ maxLength: 200 }),
@@ -76,7 +76,7 @@ describe('reading of requests', () => {
     );
   });
 
-  it('makes the same of arbitrary bytes, whole, byte by byte or cut at random', () => {
+  it('gives the same result for arbitrary bytes, however they are fragmented', () => {
     const piece = fc.oneof(fc.constantFrom(...PIECES), latin1(0, 3));
     fc.assert(
       fc.property(fc.array(piece, { maxLength: 14 }), fc.integer(), (pieces, seed) => {
@@ -91,7 +91,7 @@ describe('reading of requests', () => {
 });
 
 describe('HeadParser', () => {
-  it('says what it found', () => {
+  it('describes the fault in a rejected request', () => {
     const found = (text: string): string | undefined => {
       const parser = new HeadParser('request', DEFAULT_LIMITS);
       const bytes = Buffer.from(text, 'latin1');
@@ -107,7 +107,7 @@ describe('HeadParser', () => {
     expect(found('GET / HTTP/1.1\r\nX: a\r\n\r\n')).toBeUndefined();
   });
 
-  it('reads heads that repeat fields of the one before as any other', () => {
+  it("parses requests correctly if they repeat the previous request's headers", () => {
     const fields = fc.constantFrom(
       '',
       'A: b\r\n',
@@ -129,7 +129,7 @@ describe('HeadParser', () => {
     );
   });
 
-  it('does the same with responses', () => {
+  it("parses responses correctly if they repeat the previous response's headers", () => {
     const line = fc.constantFrom('200 OK', '200 Fine', '404 Not Found', '103 Early');
     const fields = fc.constantFrom('', 'A: b\r\n', 'A: c\r\n', 'Content-Length: 0\r\n');
     const asked = { method: 'GET', upgrade: false };
@@ -157,7 +157,7 @@ describe('HeadParser', () => {
     );
   });
 
-  it('is under way only between a head’s first and last byte', () => {
+  it('is in progress only between the first and last byte of a head', () => {
     const parser = new HeadParser('request', DEFAULT_LIMITS);
     const states: boolean[] = [];
     for (const byte of 'GET / HTTP/1.1\r\n\r\n') {
@@ -182,7 +182,7 @@ describe('BodyReader', () => {
     return [out, reader];
   };
 
-  it('hands on chunks of any sizes without extensions and trailers, however they are cut', () => {
+  it('forwards chunks of any size without extensions and trailers, however they are fragmented', () => {
     const chunk = fc.tuple(
       latin1(1, 40),
       fc.constantFrom('', ';a', ';a=b', ';a="\\";b"', ';a=b;c="d e"'),
@@ -212,7 +212,7 @@ describe('BodyReader', () => {
     );
   });
 
-  it('leaves what follows the body', () => {
+  it('does not consume bytes after the body', () => {
     const reader = new BodyReader();
     const bytes = Buffer.from('0\r\n\r\nGET');
     reader.begin('chunked');
@@ -224,7 +224,7 @@ describe('BodyReader', () => {
 });
 
 describe('connectionOptions', () => {
-  it('gathers options of several fields, in any case', () => {
+  it('merges the options of several Connection headers, ignoring case', () => {
     const first = connectionOptions('Keep-Alive, X-One', NO_OPTIONS);
     expect(connectionOptions(' UPGRADE ,,close, x-two', first)).toEqual({
       close: true,

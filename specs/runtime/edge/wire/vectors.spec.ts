@@ -97,7 +97,7 @@ describe('request cases of llhttp', needs('vectors'), () => {
     }
   });
 
-  it.each(mustParse)('reads $name, or says why it is stricter', (one) => {
+  it.each(mustParse)('parses $name, or rejects it for a listed reason', (one) => {
     const text = bytesOf(one.input);
     if (text !== withHost(text)) {
       const refused = read(text).refused ?? 'MESH_ERR_EDGE_ incomplete';
@@ -108,7 +108,7 @@ describe('request cases of llhttp', needs('vectors'), () => {
     else if (refused !== null) expect(refused).toMatch(REFUSED);
   });
 
-  it('reads every case the same in one piece, byte by byte and cut at random', () => {
+  it('parses every case the same way, however it is fragmented', () => {
     const fraction = seeded(20_261_121);
     for (const one of cases)
       for (const text of [bytesOf(one.input), withHost(bytesOf(one.input))]) {

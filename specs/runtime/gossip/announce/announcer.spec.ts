@@ -76,7 +76,7 @@ async function announcing() {
 }
 
 describe('Announcer', () => {
-  it('posts a restart for a certificate only where it fails', async () => {
+  it('announces a restart for certificate renewal only if it fails', async () => {
     await using world = await announcing();
     for (const [at, outcome] of ['succeeded', 'reverted'].entries()) {
       await world.fabric.publishPlan(planRequest({ restart: true, origin: { by: BY_RENEWAL } }));
@@ -85,7 +85,7 @@ describe('Announcer', () => {
     expect(await world.said()).toEqual([expect.stringMatching(/^reverted .*generation 2/)]);
   });
 
-  it('posts nothing that ended before it began', async () => {
+  it('does not announce events from before it started', async () => {
     await using world = await announcing();
     await world.stop();
     await world.fabric.publishPlan(planRequest());
@@ -98,7 +98,7 @@ describe('Announcer', () => {
     expect(await world.said()).toEqual([]);
   });
 
-  it('posts failed jobs and lost machines once, and their end, without what a job printed', async () => {
+  it('announces failed jobs, unreachable servers and their recovery once, without job output', async () => {
     await using world = await announcing();
     const since = new Date(world.clock.now()).toISOString();
     const poll = async () => {
@@ -120,7 +120,7 @@ describe('Announcer', () => {
     ]);
   });
 
-  it('posts a deployment when it has ended, once, also over a restart', async () => {
+  it('announces a finished deployment once, even across a restart', async () => {
     await using world = await announcing();
     await world.fabric.publishPlan(planRequest());
     await world.fabric.reportSlot(slotReport());
@@ -135,7 +135,7 @@ describe('Announcer', () => {
     expect(await world.said()).toEqual([text]);
   });
 
-  it('says of a revert and of a failure why, by its code, and nothing that a program printed', async () => {
+  it('announces the error code of a revert or failure, but no program output', async () => {
     await using world = await announcing();
     await world.fabric.publishPlan(planRequest());
     await world.fabric.endDeployment('hello', 1, 'reverted', reason);
@@ -152,7 +152,7 @@ describe('Announcer', () => {
     expect(announced.join('\n')).not.toContain('hunter2');
   });
 
-  it('posts a crash loop once an hour, and its end', async () => {
+  it('announces a crash loop once an hour, and the recovery', async () => {
     await using world = await announcing();
     await world.fabric.publishPlan(planRequest());
     const loop = slotReport({ state: 'crash_looping', reason, restarts: 5 });
@@ -169,7 +169,7 @@ describe('Announcer', () => {
     ]);
   });
 
-  it('withholds what is over its rate, and says how much that was', async () => {
+  it('drops announcements over its rate limit, and reports how many', async () => {
     await using world = await announcing();
     for (let app = 0; app < BURST_MAX + 4; app++) {
       await world.fabric.publishPlan(planRequest({ app: `app-${String(app)}` }));
@@ -184,7 +184,7 @@ describe('Announcer', () => {
     expect(last).toMatch(/^deployed last .*\n\(4 further events were not posted\)$/);
   });
 
-  it('forgets an app that was removed, and hears nothing after its stop', async () => {
+  it('forgets a removed app, and ignores events after it stops', async () => {
     await using world = await announcing();
     await world.fabric.publishPlan(planRequest());
     await world.fabric.stopApp('hello');

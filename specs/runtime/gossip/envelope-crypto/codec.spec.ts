@@ -37,7 +37,7 @@ const decodeText = (text: string): string | undefined =>
   codeThrownBy(() => decodeForm(Buffer.from(text)));
 
 describe('makeEnvelope', () => {
-  it('gives an envelope that its bytes give back and its author proves', () => {
+  it("creates an envelope that survives encoding and verifies with its author's key", () => {
     const sealed = metaMessage(ann, bob, 3, { replyTo: message.header.message_id });
     for (const envelope of [message, sealed]) {
       const again = decodeForm(encodeEnvelope(envelope));
@@ -47,7 +47,7 @@ describe('makeEnvelope', () => {
     expect(bodyOf(message).toString()).toBe('message 0');
   });
 
-  it('signs as tweetnacl does, over the encoding of DSSE', () => {
+  it('signs the DSSE encoding with the same result as tweetnacl', () => {
     const { message_id: _, ...unsigned } = message.header;
     const canonical = Buffer.from(canonicalize(unsigned) ?? '');
     const signed = preAuthEncoding(ENVELOPE_PAYLOAD_TYPE, canonical);
@@ -57,14 +57,14 @@ describe('makeEnvelope', () => {
     expect(Buffer.from(signedText(message.header))).toEqual(Buffer.from(signed));
   });
 
-  it('gives other content another id, and the same content the same envelope', () => {
+  it('is deterministic, and gives different content different ids', () => {
     expect(publicMessage(ann)).toEqual(message);
     const others = [publicMessage(ann, 1), publicMessage(bob), metaMessage(ann, bob)];
     const ids = new Set([message, ...others].map(({ header }) => header.message_id));
     expect(ids.size).toBe(4);
   });
 
-  it('makes nothing that no peer would take', () => {
+  it('refuses to create an envelope that peers would reject', () => {
     const make = (change: object) => codeThrownBy(() => publicMessage(ann, 0, change));
     expect(make({ ttlSeconds: 0 })).toBe('MESH_ERR_ENVELOPE_MALFORMED');
     expect(make({ body: Buffer.alloc(65 * 1024) })).toBe('MESH_ERR_ENVELOPE_TOO_LARGE');
@@ -81,7 +81,7 @@ describe('makeEnvelope', () => {
     );
   });
 
-  it('takes no key pair whose public key counts for nobody', () => {
+  it('rejects a key pair with an invalid public key', () => {
     const pair = new Uint8Array(64);
     expect(codeThrownBy(() => createPeerKey(pair))).toBe('MESH_ERR_ENVELOPE_KEY');
   });
@@ -111,7 +111,7 @@ describe('decodeForm', () => {
     expect(decodeText(other)).toBe('MESH_ERR_ENVELOPE_MALFORMED');
   });
 
-  it('reads nothing that is longer than its kind may be', () => {
+  it('rejects an envelope over the size limit of its kind', () => {
     const longer = Buffer.alloc(META_ENVELOPE_BYTES_MAX + 1, ' ');
     expect(codeThrownBy(() => decodeForm(longer))).toBe('MESH_ERR_ENVELOPE_TOO_LARGE');
     const padded = `${text}${' '.repeat(100 * 1024)}`;
@@ -121,11 +121,11 @@ describe('decodeForm', () => {
   it.each([
     ['MESH_ERR_ENVELOPE_VERSION', text.replace('"version":1', '"version":2')],
     ['MESH_ERR_ENVELOPE_KIND', text.replace('"public"', '"poison"')],
-  ])('says %s', (code, other) => {
+  ])('throws %s', (code, other) => {
     expect(decodeText(other)).toBe(code);
   });
 
-  it('answers any octets, and any single changed one, with a code', () => {
+  it('rejects arbitrary bytes and any single changed byte with an error code', () => {
     const code = /^MESH_ERR_ENVELOPE_/;
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 400 }), (bytes) => {
@@ -155,11 +155,11 @@ describe('proveEnvelope', () => {
       { ...message, signature: publicMessage(ann, 1).signature },
       ann,
     ],
-  ])('says %s', (code, envelope, peer) => {
+  ])('throws %s', (code, envelope, peer) => {
     expect(codeThrownBy(() => proveEnvelope(envelope, peer.publicKey))).toBe(code);
   });
 
-  it('refuses a message in the name of another, whoever signed it', () => {
+  it('rejects a message with a forged sender id', () => {
     const forged = withHeader(publicMessage(bob), { sender_id: ann.id });
     const named = withHeader(forged, { message_id: messageIdOf(forged.header) });
     for (const [peer, code] of [
@@ -175,7 +175,7 @@ interface Case {
 }
 
 describe('against vectors', needs('vectors'), () => {
-  it('takes none of the 196 small-order and non-canonical pairs as a peer that signed', () => {
+  it('rejects the keys of all 196 small-order and non-canonical cases', () => {
     const cases = read('ed25519/zip215.json') as readonly Case[];
     const keys = cases.map((one) => Buffer.from(one.vk_bytes, 'hex'));
     expect(keys.length).toBe(196);
@@ -183,13 +183,13 @@ describe('against vectors', needs('vectors'), () => {
     expect(accepted).toEqual([]);
   });
 
-  it('encodes as the example of DSSE does', () => {
+  it('matches the DSSE example encoding', () => {
     const { body, payloadType, pae } = read('gossip/dsse-vector.json') as Record<string, string>;
     const encoded = preAuthEncoding(payloadType ?? '', Buffer.from(body ?? ''));
     expect(Buffer.from(encoded).toString()).toBe(pae);
   });
 
-  it('stands on a canonical form that passes the cases of RFC 8785', () => {
+  it('uses a canonical JSON form that passes the RFC 8785 cases', () => {
     for (const name of readdirSync(new URL('jcs/input/', VECTORS))) {
       const output = readFileSync(new URL(`jcs/output/${name}`, VECTORS), 'utf8');
       expect(canonicalize(read(`jcs/input/${name}`))).toBe(output);

@@ -24,7 +24,7 @@ const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 const [annKey, bobKey] = [hex(ann.publicKey), hex(bob.publicKey)];
 
 describe('EnvelopeVerifier', () => {
-  it('opens each item on its own, with the code of its fault', async () => {
+  it('opens each item independently, and returns an error code for each invalid item', async () => {
     const good = publicMessage(ann);
     const id = good.header.message_id;
     const foreign = publicMessage(ann, 1, { meshId: 'office' });
@@ -78,7 +78,7 @@ describe('EnvelopeVerifier', () => {
     expect(verdicts).toEqual(envelopes.map((_, seq) => seq % 7 !== 0 && seq % 5 !== 0));
   });
 
-  it('takes no key that is malformed or not the one of its sender', async () => {
+  it('rejects a key that is malformed or does not belong to the sender', async () => {
     const envelope = publicMessage(ann);
     const keys = [annKey, annKey.toUpperCase(), annKey.slice(2), '', 'é', `${annKey}00`, bobKey];
     const verdicts = await verifier.verify(keys.map((publicKey) => ({ envelope, publicKey })));
@@ -89,7 +89,7 @@ describe('EnvelopeVerifier', () => {
     );
   });
 
-  it('has no peer for a key of small order or another encoding', needs('vectors'), () => {
+  it('returns no peer id for a small-order or non-canonical key', needs('vectors'), () => {
     const cases = JSON.parse(readFileSync(new URL('ed25519/zip215.json', VECTORS), 'utf8')) as {
       vk_bytes: string;
     }[];
@@ -97,7 +97,7 @@ describe('EnvelopeVerifier', () => {
     expect(peers).toEqual(Array.from({ length: 196 }, () => undefined));
   });
 
-  it('gives up when its caller does', async () => {
+  it('stops when its signal is aborted', async () => {
     const envelope = publicMessage(ann);
     const asked = verifier.verify([{ envelope, publicKey: annKey }], AbortSignal.abort());
     expect(await asked.catch(codeOf)).toBe('MESH_ERR_POOL_CANCELLED');
@@ -105,7 +105,7 @@ describe('EnvelopeVerifier', () => {
 });
 
 describe('createSigner', () => {
-  it('signs what everybody can prove', async () => {
+  it('signs envelopes that pass verification', async () => {
     const signer = createSigner(MESH, ann);
     const draft = {
       kind: 'public',
@@ -130,7 +130,7 @@ describe('createSigner', () => {
 describe('metaCodec', () => {
   const base64 = (text: string | Buffer): string => Buffer.from(text).toString('base64');
 
-  it('gives back what it wrote', () => {
+  it('decodes what it encoded', () => {
     const message = { type: 'x', list: [1, null, true, 'ü'], envelope: publicMessage(ann) };
     const bytes = metaCodec.encode(message);
     expect(metaCodec.decode(base64(Buffer.from(bytes)))).toEqual(message);

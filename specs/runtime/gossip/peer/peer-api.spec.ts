@@ -36,7 +36,7 @@ async function peerApiWorld(pair = ownKeys) {
 }
 
 describe('createPeerApi', () => {
-  it('posts what it then shows as its own, verified', async () => {
+  it('lists a posted message as its own and verified', async () => {
     await using at = await peerApiWorld();
     const { id } = await at.api.post({ text: 'hello', ttlSeconds: 60 });
     const reply = await at.api.post({ text: 'yes?', replyTo: id });
@@ -59,9 +59,9 @@ describe('createPeerApi', () => {
   });
 
   it.each([
-    ['nothing', { text: '' }],
+    ['an empty text', { text: '' }],
     ['more than 64 KiB', { text: 'x'.repeat(65_537) }],
-    ['half a character', { text: '\ud800' }],
+    ['a lone surrogate', { text: '\ud800' }],
     ['a lifetime over seven days', { text: 'a', ttlSeconds: 604_801 }],
     ['no lifetime', { text: 'a', ttlSeconds: 0 }],
   ])('refuses to post %s', async (_, request) => {
@@ -70,7 +70,7 @@ describe('createPeerApi', () => {
     expect(await at.api.messages()).toEqual([]);
   });
 
-  it('gives the newest messages, or those after a row', async () => {
+  it('returns the newest messages, or those after a given row', async () => {
     await using at = await peerApiWorld();
     for (const text of ['a', 'b', 'c', 'd']) await at.api.post({ text });
     const newest = await at.api.messages({ limit: 2 });
@@ -79,7 +79,7 @@ describe('createPeerApi', () => {
     expect(after.map(({ text }) => text)).toEqual(['d']);
   });
 
-  it('adds a peer by its key, names it anew, and removes it by name or beginning', async () => {
+  it('adds a peer by key, renames it, and removes it by name or id prefix', async () => {
     await using at = await peerApiWorld();
     const { peerId } = await at.api.addPeer({ publicKey: bob, name: 'bob' });
     await at.api.addPeer({ publicKey: bob, name: 'robert' });
@@ -93,8 +93,8 @@ describe('createPeerApi', () => {
   });
 
   it.each([
-    ['no hex', 'zz'.repeat(32)],
-    ['too short', '00'],
+    ['a key that is not hex', 'zz'.repeat(32)],
+    ['a key that is too short', '00'],
     ['a key of small order', `01${'00'.repeat(31)}`],
     ['its own key', hex(ownKeys.publicKey)],
   ])('refuses to add %s', async (_, publicKey) => {
@@ -111,7 +111,7 @@ describe('createPeerApi', () => {
     );
   });
 
-  it('sends sealed to one peer: it waits to be sent, and both ends can read it', async () => {
+  it('queues a sealed direct message that both sender and recipient can read', async () => {
     await using at = await peerApiWorld();
     await using remote = await peerApiWorld(bobKeys);
     await at.api.addPeer({ publicKey: bob, name: 'bob' });
@@ -135,7 +135,7 @@ describe('createPeerApi', () => {
     });
   });
 
-  it('seals with the key of a group, and shows nothing to who has none', async () => {
+  it('seals a message with a group key, and shows no text without that key', async () => {
     await using at = await peerApiWorld();
     await at.api.addPeer({ publicKey: bob, name: 'bob' });
     const request = { to: 'bob', text: 'for us', group: 'family' };
@@ -156,7 +156,7 @@ describe('createPeerApi', () => {
     expect((await at.api.messages())[0]).toMatchObject({ kind: 'group', text: null });
   });
 
-  it('shows why a message was not delivered, and sends it again when asked', async () => {
+  it('shows why a message was not delivered, and resends it on request', async () => {
     await using at = await peerApiWorld();
     const { peerId: recipient } = await at.api.addPeer({ publicKey: bob, name: 'bob' });
     const { id } = await at.api.send({ to: 'bob', text: 'hello' });
@@ -180,7 +180,7 @@ describe('createPeerApi', () => {
 });
 
 describe('tailOf', () => {
-  it('gives each row once, from the row asked for, and ends with its signal', async () => {
+  it('yields each row once, from the requested row until its signal aborts', async () => {
     await using at = await peerApiWorld();
     for (const text of ['a', 'b']) await at.api.post({ text });
     const end = new AbortController();

@@ -8,7 +8,7 @@ import {
 import { scratch } from '../../../support/scratch.ts';
 
 describe('ensurePeerKey', () => {
-  it('makes one private key, also where several ask at once', async () => {
+  it('creates one private key, even for concurrent callers', async () => {
     using folder = scratch();
     const home = folder.file('home');
     const keys = await Promise.all(Array.from({ length: 8 }, () => ensurePeerKey(home)));
@@ -20,7 +20,7 @@ describe('ensurePeerKey', () => {
     expect((await ensurePeerKey(home)).id).toBe(keys[0]?.id);
   });
 
-  it('makes one where an earlier start died over it, and leaves what it left', async () => {
+  it('creates a key despite files left by an interrupted start', async () => {
     using folder = scratch();
     const home = folder.file('home');
     const paths = ensurePeerFolder(home);
@@ -32,7 +32,7 @@ describe('ensurePeerKey', () => {
     expect(readFileSync(paths.publicKey, 'utf8')).toContain('BEGIN PUBLIC KEY');
   });
 
-  it('refuses a key that others may read', async () => {
+  it('rejects a key that other users can read', async () => {
     using folder = scratch();
     const home = folder.file('home');
     await ensurePeerKey(home);
@@ -42,7 +42,7 @@ describe('ensurePeerKey', () => {
 });
 
 describe('ensurePeerFolder', () => {
-  it('says that it cannot be made', () => {
+  it('throws MESH_ERR_PEER_HOME if it cannot create the directory', () => {
     using folder = scratch();
     const home = folder.file('home');
     mkdirSync(home);

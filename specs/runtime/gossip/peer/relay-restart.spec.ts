@@ -9,7 +9,7 @@ import { systemClock } from '../../../../runtime/system/clock.system.ts';
 import { scratch } from '../../../support/scratch.ts';
 import { until } from '../../../support/until.ts';
 
-it('hands a message over again as soon as its relay is back without its disk', async () => {
+it('a peer resends a message as soon as its relay restarts with an empty store', async () => {
   using folder = scratch();
   // What waits for long never comes: neither a look into the inbox nor a message that is due again.
   const clock = {

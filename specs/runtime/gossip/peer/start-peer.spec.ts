@@ -46,7 +46,7 @@ async function lastOf<Value>(values: AsyncIterable<Value>): Promise<Value | unde
 }
 
 describe('startPeer', () => {
-  it('asks at once for a person, again and again', async () => {
+  it('syncs immediately on each repeated syncNow call', async () => {
     await using at = await peers();
     await at.bob.addPeer({ publicKey: (await at.alice.info()).publicKey });
     await lastOf(at.bob.sync({}));
@@ -57,7 +57,7 @@ describe('startPeer', () => {
     }
   });
 
-  it('asks at once for a person who did not answer the last time', async () => {
+  it('syncs immediately on syncNow, even with a contact that timed out last time', async () => {
     await using at = await peers();
     const { peerId } = await at.bob.addPeer({ publicKey: (await at.alice.info()).publicKey });
     await lastOf(at.bob.sync({}));
@@ -68,7 +68,7 @@ describe('startPeer', () => {
     expect(await lastOf(at.bob.syncNow({}))).toMatchObject({ received: 1 });
   });
 
-  it('brings what another has said, and says how that went', async () => {
+  it("fetches another peer's messages, and reports the outcome of the sync", async () => {
     await using at = await peers();
     for (const text of ['one', 'two']) await at.alice.post({ text });
     const { publicKey, peerId } = await at.alice.info();
@@ -96,7 +96,7 @@ describe('startPeer', () => {
     expect(await at.bob.peers()).toMatchObject([{ name: 'alice', outcome: 'done' }]);
   });
 
-  it('answers on its socket as it does in its process, for its owner only', async () => {
+  it('serves its API on a socket that only its owner can access', async () => {
     await using at = await peers();
     const { socket } = peerPaths(at.folder.file('alice'));
     expect(statSync(socket).mode & 0o777).toBe(0o600);
@@ -127,7 +127,7 @@ describe('startPeer', () => {
     }
   });
 
-  it('keeps its store to itself, and its API open to commands', async () => {
+  it('locks its store, but lets commands use its API', async () => {
     await using at = await peers();
     const home = at.folder.file('alice');
     await expect(at.start('alice')).rejects.toMatchObject({ code: 'MESH_ERR_DATABASE_LOCKED' });
@@ -148,7 +148,7 @@ describe('startPeer', () => {
     await again.stop();
   });
 
-  it('lets a page that is open look again after a restart', async () => {
+  it('keeps a browser session of its feed valid across a restart', async () => {
     await using at = await peers();
     const { url } = await at.alice.feed();
     const headers = bearer(await sessionOf(url));
@@ -171,13 +171,13 @@ describe('startPeer', () => {
     }
   });
 
-  it('refuses an address that is no relay', async () => {
+  it('rejects an invalid relay URL', async () => {
     using folder = scratch();
     const options = { home: folder.file('home'), relay: 'somewhere' };
     await expect(startPeer(options)).rejects.toMatchObject({ code: 'MESH_ERR_PEER_RELAY' });
   });
 
-  it('says that a relay is away, and when it is back', async () => {
+  it('reports when a relay becomes unreachable and reachable again', async () => {
     using folder = scratch();
     const clock = fastClock(Date.now(), 10);
     await using relay = await relayWorld({ clock });

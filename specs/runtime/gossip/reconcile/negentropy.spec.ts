@@ -77,7 +77,7 @@ const worlds = fc
 
 describe('negentropy', () => {
   it(
-    'finds the difference of any two sets, with any splitting and any room in a frame',
+    'finds the difference of any two sets, for any splitting and frame size',
     { tags: ['slow'] },
     () => {
       const splittings = fc.record({
@@ -97,7 +97,7 @@ describe('negentropy', () => {
     },
   );
 
-  it('sends a list of thousands in several frames to who has nothing', () => {
+  it('sends thousands of ids in several frames to a peer with an empty set', () => {
     const theirs = Array.from({ length: 2_000 }, (_, index) => itemOf(index, 5));
     const { found, frames } = run([], theirs, { ...SPLITTING, frameBytesMax: 8_192 });
     expect(new Set(found.need).size).toBe(2_000);
@@ -105,7 +105,7 @@ describe('negentropy', () => {
   });
 
   it(
-    'speaks with an implementation of other hands, byte by byte the same',
+    'exchanges byte-identical frames with a third-party implementation',
     { tags: ['slow'] },
     () => {
       fc.assert(
@@ -153,12 +153,12 @@ describe('negentropy', () => {
     },
   );
 
-  it('needs one small frame each way where nothing is missing', () => {
+  it('needs one small frame each way if the sets are equal', () => {
     const items = Array.from({ length: 5_000 }, (_, index) => itemOf(index));
     expect(run(items, items, SPLITTING).bytes).toBeLessThan(200);
   });
 
-  it('counts a message once that is given twice', () => {
+  it('counts a duplicate message once', () => {
     expect(new SealedSet([itemOf(1), itemOf(1), itemOf(2)]).size).toBe(2);
   });
 });
@@ -171,7 +171,7 @@ describe('reconcile', () => {
     reconcile(set, bytesOf(frame), { ...SPLITTING, role: 'responder' });
 
   it.each([
-    ['nothing', ''],
+    ['an empty frame', ''],
     ['an end within a number', '6181'],
     ['a number with a leading zero', '61800000'],
     ['a number beyond 2^49', '61ffffffffffffffff7f0000'],
@@ -186,14 +186,14 @@ describe('reconcile', () => {
     );
   });
 
-  it('answers another version with its own, and nothing else', () => {
+  it('replies to another protocol version with only its own version', () => {
     for (const frame of ['60', '62', '6200000002ff', 'ff'])
       expect(hex(refuse(frame)() ?? new Uint8Array())).toBe('61');
     const ask = () => reconcile(set, bytesOf('62'), { ...SPLITTING, role: 'requester' });
     expect(ask).toThrow(expect.objectContaining({ code: 'MESH_ERR_RECONCILE_FRAME' }) as Error);
   });
 
-  it('takes a frame that the reference filled exactly: it ends with a range beyond the last', () => {
+  it('accepts an exactly full frame from the reference implementation, with its extra range', () => {
     const ids = [itemOf(1), itemOf(2)].map(({ id }) => id).join('');
     const rest = hex(set.fingerprint(2, 2));
     const full = bytesOf(`6100000202${ids}000001${rest}`);
@@ -202,14 +202,14 @@ describe('reconcile', () => {
     expect(found).toEqual(empty());
   });
 
-  it('refuses a frame that is longer than agreed', () => {
+  it('rejects a frame longer than frameBytesMax', () => {
     const frame = new Uint8Array(SPLITTING.frameBytesMax + 1).fill(0x61);
     expect(() => reconcile(set, frame, { ...SPLITTING, role: 'responder' })).toThrow(
       expect.objectContaining({ code: 'MESH_ERR_RECONCILE_FRAME' }) as Error,
     );
   });
 
-  it('ends at every damaged frame in bounded time, with an answer or a refusal', () => {
+  it('replies to or rejects every damaged frame in bounded time', () => {
     const big = new SealedSet(Array.from({ length: 3_000 }, (_, index) => itemOf(index)));
     const good = Buffer.from(initiate(new SealedSet([itemOf(5_000)]), SPLITTING));
     const whole = Buffer.from(initiate(big, SPLITTING));
@@ -234,8 +234,8 @@ describe('reconcile', () => {
   });
 });
 
-describe('protocol text', needs('vectors'), () => {
-  it('names the version, the modes and the fingerprint that are used', () => {
+describe('the protocol specification', needs('vectors'), () => {
+  it('matches the implemented version, modes and fingerprint', () => {
     const text = readFileSync(TEXT, 'utf8');
     expect(text).toContain('represented by the byte `0x61`');
     expect(text).toContain('If `mode = 2`, the payload is `IdList`');

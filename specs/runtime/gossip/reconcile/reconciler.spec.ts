@@ -50,7 +50,7 @@ async function missing(
 }
 
 describe('createReconciler', () => {
-  it('tells the requester what only the responder has', async () => {
+  it('finds the messages that only the responder has', async () => {
     const [mine, theirs] = [peerWith(rows(0, 900)), peerWith(rows(100, 1_000))];
     const need = await missing(mine, theirs);
     expect(need.toSorted()).toEqual(
@@ -67,7 +67,7 @@ describe('createReconciler', () => {
     expect([mine.reads(), theirs.reads()]).toEqual([1, 1]);
   });
 
-  it('finds in the next session what was stored a moment before', async () => {
+  it('includes newly stored messages in the next session', async () => {
     const [mine, theirs] = [peerWith(rows(0, 10)), peerWith(rows(0, 10))];
     expect(await missing(mine, theirs, 'a')).toEqual([]);
     theirs.messages.push(...rows(10, 12));
@@ -80,7 +80,7 @@ describe('createReconciler', () => {
     expect(theirs.reads()).toBe(2);
   });
 
-  it('goes on with a session whose set it no longer has', async () => {
+  it('continues a session whose cached set was evicted', async () => {
     const [mine, theirs] = [peerWith(rows(0, 300)), peerWith(rows(0, 600))];
     const frame = await mine.reconciler.initiate('a');
     const response = await theirs.reconciler.respond('a', frame);
@@ -99,7 +99,7 @@ describe('createReconciler', () => {
     expect(new Set(need).size).toBe(300);
   });
 
-  it('keeps no set of a session that has not been heard of for long', async () => {
+  it('drops the cached set of an idle session', async () => {
     const theirs = peerWith(rows(0, 50));
     const frame = await peerWith(rows(0, 10)).reconciler.initiate('a');
     await theirs.reconciler.respond('a', frame);
@@ -112,7 +112,7 @@ describe('createReconciler', () => {
     expect(theirs.reads()).toBe(2);
   });
 
-  it('refuses a frame that is none', async () => {
+  it('rejects a malformed frame', async () => {
     const { reconciler } = peerWith(rows(0, 3));
     for (const frame of ['', 'xyz', '6', '6100', 'AA'])
       await expect(reconciler.respond('a', frame)).rejects.toMatchObject({

@@ -26,14 +26,14 @@ describe('a request', () => {
     expect([response.status, response.code]).toEqual([401, 'MESH_ERR_RELAY_PROOF']);
   });
 
-  it('is heard under each name of the loopback, and under those that the operator gives', async () => {
+  it('is accepted for every loopback name and for the configured public URLs', async () => {
     await using world = await relayWorld({ publicUrls: ['https://relay.example'] });
     const { port } = world.relay;
     const names = [`http://localhost:${port}`, `http://[::1]:${port}`, 'https://relay.example'];
     for (const relay of names) expect((await world.ask(bob, inbox, { relay })).status).toBe(200);
   });
 
-  it('to another address is heard under that, and under none of the others', async () => {
+  it("is accepted only for the relay's own address if it listens on another one", async () => {
     await using world = await relayWorld({ host: '127.0.0.2' });
     const { port, url } = world.relay;
     expect(url).toBe(`http://127.0.0.2:${port}`);
@@ -45,7 +45,7 @@ describe('a request', () => {
     expect((await second.ask(bob, inbox)).status).toBe(200);
   });
 
-  it('counts once', async () => {
+  it('is rejected if it is replayed', async () => {
     await using world = await relayWorld();
     const [nonce, timeMs] = ['ab'.repeat(16), Date.now()];
     expect((await world.ask(bob, inbox, { nonce, timeMs })).status).toBe(200);
@@ -54,7 +54,7 @@ describe('a request', () => {
     expect((await world.ask(ann, `/inbox/${ann.id}`, { nonce })).status).toBe(200);
   });
 
-  it('that is a replay uses up nothing of what its victim may ask', async () => {
+  it("that is replayed does not count against the original sender's rate limit", async () => {
     await using world = await relayWorld({
       limits: { requestsBurst: 2, requestsPerSecond: 0.001 },
     });
@@ -65,7 +65,7 @@ describe('a request', () => {
     expect((await world.ask(bob, inbox)).status).toBe(200);
   });
 
-  it('of a moment that is not now is refused, with the time of the relay', async () => {
+  it("with a timestamp outside the window is rejected with the relay's time", async () => {
     await using world = await relayWorld();
     for (const timeMs of [0, Date.now() - 61_000, Date.now() + 60_000]) {
       const askedMs = Date.now();
@@ -77,7 +77,7 @@ describe('a request', () => {
     }
   });
 
-  it('of a relay that was started again does not count once more', async () => {
+  it('cannot be replayed after the relay restarts', async () => {
     await using world = await relayWorld();
     const [nonce, timeMs] = ['cd'.repeat(16), Date.now()];
     expect((await world.ask(bob, inbox, { nonce, timeMs })).status).toBe(200);
@@ -85,7 +85,7 @@ describe('a request', () => {
     expect((await world.ask(bob, inbox, { nonce, timeMs })).code).toBe('MESH_ERR_RELAY_CLOCK');
   });
 
-  it('more often than a peer may ask is refused, with the time to wait', async () => {
+  it("over the peer's rate limit is rejected with the time to wait", async () => {
     await using world = await relayWorld({
       limits: { requestsBurst: 2, requestsPerSecond: 0.001 },
     });
@@ -127,19 +127,19 @@ describe('a request', () => {
       '/envelopes',
       { body: Buffer.alloc(RELAY_LIMITS.bodyBytesMax + 1) },
     ],
-  ] as const)('is %s (%i) for %s', async (code, status, path, change) => {
+  ] as const)('fails with %s (%i) for %s', async (code, status, path, change) => {
     await using world = await relayWorld();
     const response = await world.ask(bob, path, change);
     expect([response.status, response.code]).toEqual([status, code]);
   });
 
-  it('whose body has no room beside others is asked to come again', async () => {
+  it('gets a 503 if there is no buffer space for its body', async () => {
     await using world = await relayWorld({ limits: { bodiesBytesMax: 100, bodyWaitMs: 0 } });
     const response = await world.ask(ann, '/envelopes', { body: lines(sampleEnvelope(ann, bob)) });
     expect([response.status, response.code]).toEqual([503, 'MESH_ERR_RELAY_BUSY']);
   });
 
-  it('whose body has no room yet is answered when others are done', async () => {
+  it('waits for buffer space until other requests finish', async () => {
     const bodies = [0, 1, 2, 3].map((seq) => lines(sampleEnvelope(ann, bob, seq)));
     const bodiesBytesMax = Math.max(...bodies.map((body) => Buffer.byteLength(body)));
     await using world = await relayWorld({ limits: { bodiesBytesMax } });
@@ -147,13 +147,13 @@ describe('a request', () => {
     expect(all.map(({ status }) => status)).toEqual([202, 202, 202, 202]);
   });
 
-  it('for mail is put off while too much is on its way to others', async () => {
+  it('for an inbox gets a 503 while too many response bytes are in flight', async () => {
     await using world = await relayWorld({ limits: { answersBytesMax: 0 } });
     const response = await world.ask(bob, `/inbox/${bob.id}`);
     expect([response.status, response.code]).toEqual([503, 'MESH_ERR_RELAY_BUSY']);
   });
 
-  it('with more envelopes than one may post at once is put off, the next one not', async () => {
+  it('over the envelope rate limit fails with MESH_ERR_RELAY_RATE', async () => {
     await using world = await relayWorld({
       limits: { envelopesBurst: 2, envelopesPerSecond: 0.1 },
     });
@@ -165,7 +165,7 @@ describe('a request', () => {
 });
 
 describe('a connection', () => {
-  it('that is slow with its head or its body is ended', async () => {
+  it('is closed if its headers or body arrive too slowly', async () => {
     const limits = { headTimeoutMs: 100, requestTimeoutMs: 200, idleTimeoutMs: 400 };
     await using world = await relayWorld({ limits });
     const slow = [
@@ -189,7 +189,7 @@ describe('a connection', () => {
     await eventually(async () => expect((await world.ask(bob, inbox)).status).toBe(200));
   });
 
-  it('beyond as many as there may be is closed unheard', async () => {
+  it('beyond connectionsMax is closed without a response', async () => {
     await using world = await relayWorld({ limits: { connectionsMax: 2 } });
     const open = [1, 2].map(() => connect(world.relay.port, '127.0.0.1'));
     await Promise.all(
@@ -209,7 +209,7 @@ describe('ReplayGuard', () => {
     timeMs,
   });
 
-  it('takes what is of its window, to the millisecond', () => {
+  it('accepts timestamps within its window, to the millisecond', () => {
     const guard = new ReplayGuard(limits, 0);
     for (const timeMs of [NOW_MS - 60_000, NOW_MS, NOW_MS + 10_000])
       expect(codeThrownBy(() => guard.checkTime(timeMs, NOW_MS))).toBe('nothing');
@@ -217,7 +217,7 @@ describe('ReplayGuard', () => {
       expect(codeThrownBy(() => guard.checkTime(timeMs, NOW_MS))).toBe('MESH_ERR_RELAY_CLOCK');
   });
 
-  it('forgets a nonce only together with the moment in which it would count', () => {
+  it('forgets a nonce only when its timestamp is no longer accepted', () => {
     const guard = new ReplayGuard(limits, 0);
     guard.admit(request(1));
     expect(codeThrownBy(() => guard.admit(request(1)))).toBe('MESH_ERR_RELAY_REPLAYED');
@@ -226,7 +226,7 @@ describe('ReplayGuard', () => {
     expect(codeThrownBy(() => guard.checkTime(NOW_MS, NOW_MS))).toBe('MESH_ERR_RELAY_CLOCK');
   });
 
-  it('makes the window shorter in a flood, and lets no replay in', () => {
+  it('shortens its window during a flood, and still accepts no replay', () => {
     const guard = new ReplayGuard(limits, 0);
     for (const nonce of [1, 2]) guard.admit(request(nonce, NOW_MS - 5000));
     for (const nonce of [3, 4]) guard.admit(request(nonce));
@@ -238,7 +238,7 @@ describe('ReplayGuard', () => {
 });
 
 describe('Rates', () => {
-  it('lets through a burst and then as much as the time brings', () => {
+  it('allows a burst, then refills at the configured rate', () => {
     const rates = new Rates({ perSecond: 10, burst: 5, peersMax: 2 });
     const take = (count: number, nowMs: number, peer = 'a') =>
       codeThrownBy(() => rates.take(peer, count, nowMs));
@@ -252,7 +252,7 @@ describe('Rates', () => {
     expect([take(6, 10_000), take(5, 10_000)]).toEqual(['nothing', 'MESH_ERR_RELAY_RATE']);
   });
 
-  it('remembers as many peers as it may', () => {
+  it('tracks at most peersMax peers', () => {
     const rates = new Rates({ perSecond: 0.001, burst: 1, peersMax: 2 });
     for (const peer of ['a', 'b', 'c']) rates.take(peer, 1, 0);
     expect(codeThrownBy(() => rates.take('c', 1, 0))).toBe('MESH_ERR_RELAY_RATE');

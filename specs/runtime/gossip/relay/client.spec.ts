@@ -21,7 +21,7 @@ const clientOf = (url: string, change: object = {}) =>
 const codeFrom = async (work: Promise<unknown>): Promise<unknown> =>
   work.then(() => 'nothing', codeOf);
 
-describe('a client of a relay', () => {
+describe('a relay client', () => {
   it('posts, leases and acknowledges', async () => {
     await using world = await relayWorld();
     const [from, to] = [world.client(ann), world.client(bob)];
@@ -52,7 +52,7 @@ describe('a client of a relay', () => {
     expect((await to.lease(9, ALWAYS)).map(({ envelope }) => envelope)).toEqual(sent.slice(2));
   });
 
-  it('reaches a relay that listens everywhere by each address of the machine', async () => {
+  it('reaches a relay that listens on 0.0.0.0 at its reported URL and at loopback', async () => {
     await using world = await relayWorld({ host: '0.0.0.0' });
     const { url, port } = world.relay;
     expect(url).not.toContain('0.0.0.0');
@@ -63,7 +63,7 @@ describe('a client of a relay', () => {
     }
   });
 
-  it('splits what is more than a relay takes at once', async () => {
+  it("splits a post that exceeds the relay's batch limits", async () => {
     await using world = await relayWorld();
     const body = 'x'.repeat(600_000);
     const many = Array.from({ length: RELAY_LIMITS.batchMax + 6 }, (_, seq) =>
@@ -73,7 +73,7 @@ describe('a client of a relay', () => {
     expect(results).toEqual(many.map(() => ({ type: 'accepted' })));
   });
 
-  it('signs again with the time of a relay whose clock is another', async () => {
+  it("signs again with the relay's time if the clocks differ", async () => {
     const behindMs = 86_400_000;
     const clock = { ...systemClock, now: () => Date.now() - behindMs };
     await using world = await relayWorld();
@@ -84,7 +84,7 @@ describe('a client of a relay', () => {
     client.close();
   });
 
-  it('takes the time of a relay that says it only as any server does', async () => {
+  it("reads the relay's time from the standard Date header", async () => {
     // As one of an earlier release.
     const server = createServer((_, response) => response.end()).listen(0, '127.0.0.1');
     await once(server, 'listening');
@@ -99,7 +99,7 @@ describe('a client of a relay', () => {
     server.close();
   });
 
-  it('says of each message why a whole post was refused', async () => {
+  it('reports the error for each message if a whole post is rejected', async () => {
     await using world = await relayWorld({ limits: { bodiesBytesMax: 10, bodyWaitMs: 0 } });
     const results = await world
       .client(ann)
@@ -110,7 +110,7 @@ describe('a client of a relay', () => {
     ]);
   });
 
-  it('rejects with the code of the relay where it reads', async () => {
+  it("rejects with the relay's error code if a lease fails", async () => {
     await using world = await relayWorld({ limits: { requestsBurst: 1, requestsPerSecond: 0.1 } });
     const client = world.client(bob);
     await client.lease(1, ALWAYS);
@@ -120,7 +120,7 @@ describe('a client of a relay', () => {
   it.each([
     ['keeps the path', ''],
     ['cuts the path off', '/mesh'],
-  ])('finds a relay below a path, where the proxy before it %s', async (_, cut) => {
+  ])('reaches a relay under a path prefix if the reverse proxy %s', async (_, cut) => {
     const publicUrls: string[] = [];
     const proxy = createServer((from, to) => {
       const path = from.url?.slice(cut.length) ?? '';
@@ -145,13 +145,13 @@ describe('a client of a relay', () => {
     proxy.closeAllConnections();
   });
 
-  it.each(['ftp://relay', 'relay', 'http://relay/?path', ''])('takes no address like %j', (url) => {
+  it.each(['ftp://relay', 'relay', 'http://relay/?path', ''])('rejects the URL %j', (url) => {
     expect(() => clientOf(url)).toThrow(
       expect.objectContaining({ code: 'MESH_ERR_RELAY_REQUEST' }),
     );
   });
 
-  it('says that nobody is there, or that nobody answers in time', async () => {
+  it('reports a relay that is down or does not respond in time', async () => {
     const gone = await relayWorld();
     const { url } = gone.relay;
     await gone[Symbol.asyncDispose]();
@@ -173,7 +173,7 @@ describe('a client of a relay', () => {
   });
 });
 
-describe('a relay that lies', () => {
+describe('a client of a dishonest relay', () => {
   const item = JSON.stringify({ lease: '1', envelope: sampleEnvelope(ann, bob) });
   const accepted = '{"result":"accepted"}\n';
 
@@ -186,7 +186,7 @@ describe('a relay that lies', () => {
     ['an error page', { status: 500, body: '<html>' }],
     ['a code that nobody knows', { status: 400, body: refusalOf('MESH_ERR_RELAY_INVENTED') }],
     ['a code that is none of a relay', { status: 400, body: refusalOf('MESH_ERR_CLI_USAGE') }],
-  ])('about a post with %s is not believed', async (_, lie) => {
+  ])('rejects a post response with %s', async (_, lie) => {
     await using relay = await lyingRelay(() => lie);
     const client = clientOf(relay.url);
     expect(await codeFrom(client.post([sampleEnvelope(bob, ann)].map(addressed), ALWAYS))).toBe(
@@ -200,14 +200,14 @@ describe('a relay that lies', () => {
     ['a message of another form', { body: '{"lease":1}' }],
     ['a sender key of another form', { body: '{"lease":"1","sender_key":"x","envelope":{}}' }],
     ['an answer without end', { body: Buffer.alloc(8 * 1024 * 1024, 'x') }],
-  ])('about an inbox with %s is not believed', async (_, lie) => {
+  ])('rejects an inbox response with %s', async (_, lie) => {
     await using relay = await lyingRelay(() => lie);
     const client = clientOf(relay.url);
     expect(await codeFrom(client.lease(1, ALWAYS))).toBe('MESH_ERR_RELAY_ANSWER');
     client.close();
   });
 
-  it('gives through what it invents, for the peer to prove, and breaks off without a loss', async () => {
+  it('passes invented messages on for verification, and fails on a truncated response', async () => {
     await using relay = await lyingRelay((request) =>
       request.includes('max=1')
         ? { body: '{"lease":"1","envelope":{"header":"invented"}}\n' }
@@ -221,7 +221,7 @@ describe('a relay that lies', () => {
     client.close();
   });
 
-  it('about its time is believed once for each request', async () => {
+  it('corrects its time only once per request', async () => {
     const nowMs = 5;
     const body = JSON.stringify({ code: 'MESH_ERR_RELAY_CLOCK', message: '', details: { nowMs } });
     await using relay = await lyingRelay(() => ({ status: 401, body }));
@@ -233,7 +233,7 @@ describe('a relay that lies', () => {
 });
 
 describe('onWake', () => {
-  it('tells when something is there, comes, and after the relay was away', async () => {
+  it('fires for waiting messages, for new messages and after a relay restart', async () => {
     await using world = await relayWorld();
     const from = world.client(ann);
     await from.post([sampleEnvelope(ann, bob)].map(addressed), ALWAYS);
@@ -254,7 +254,7 @@ describe('onWake', () => {
     expect(wakeCount).toBe(last);
   });
 
-  it('comes back after its socket was lost', async () => {
+  it('reconnects after its socket is lost', async () => {
     await using relay = await lyingRelay(() => ({}));
     const client = clientOf(relay.url);
     client.onWake(() => {});
@@ -264,7 +264,7 @@ describe('onWake', () => {
     client.close();
   });
 
-  it('is for the owner of an inbox, and for a few at once', async () => {
+  it('is limited to the inbox owner and to wakesOfPeerMax sockets', async () => {
     await using world = await relayWorld({ limits: { wakesOfPeerMax: 1 } });
     const stolen = await world.ask(ann, `/inbox/${bob.id}/wake`, { headers: UPGRADE });
     expect([stolen.status, stolen.code]).toEqual([403, 'MESH_ERR_RELAY_FORBIDDEN']);

@@ -33,7 +33,7 @@ const textOf = ({ envelope }: Pick<RelayMessage, 'envelope'>): string =>
   Buffer.from(envelope).toString();
 
 describe('openRelayStore', () => {
-  it('lets one relay in at a time, and only its user read the file', async () => {
+  it('locks the file for one relay, and makes it readable only by its owner', async () => {
     using folder = scratch();
     const path = folder.file('relay.sqlite');
     const store = openRelayStore({ path, clock });
@@ -44,7 +44,7 @@ describe('openRelayStore', () => {
     store.close();
   });
 
-  it('keeps a damaged file aside and begins anew', () => {
+  it('quarantines a corrupt file and starts an empty store', () => {
     using folder = scratch();
     const path = folder.file('relay.sqlite');
     writeFileSync(path, 'This is no database, and it is long enough to be looked at.'.repeat(99));
@@ -57,7 +57,7 @@ describe('openRelayStore', () => {
 });
 
 describe('a relay store', () => {
-  it('accepts nothing that does not fit into its file, and says so', async () => {
+  it('rejects a batch that does not fit into its file with an error code', async () => {
     using folder = scratch();
     const store = openRelayStore({
       path: folder.file('relay.sqlite'),
@@ -76,7 +76,7 @@ describe('a relay store', () => {
     expect(codeThrownBy(() => store.counts())).toBe('MESH_ERR_DATABASE_UNAVAILABLE');
   });
 
-  it('shares a commit among those who ask at once, and keeps their order', async () => {
+  it('commits concurrent writes together, in order', async () => {
     const store = openRelayStore({ path: ':memory:', clock });
     const twenty = Array.from({ length: 20 }, (_, seq) => relayMessage(seq));
     await Promise.all(twenty.map((one) => store.accept([one], RELAY_LIMITS)));
@@ -85,7 +85,7 @@ describe('a relay store', () => {
     store.close();
   });
 
-  it('removes what has expired in portions, with what it remembers of it', async () => {
+  it('prunes expired messages and their records in batches', async () => {
     const store = openRelayStore({ path: ':memory:', clock });
     await store.accept(
       [relayMessage(0), relayMessage(1), relayMessage(2, 120), relayMessage(3)],

@@ -27,7 +27,7 @@ const acks = (...leases: string[]) => ({ body: JSON.stringify({ leases }) });
 const leasesIn = (response: RelayResponse) => linesIn(response).map(({ lease }) => String(lease));
 
 describe('POST /envelopes', () => {
-  it('answers each of a batch on its own, in order, also beside broken ones', async () => {
+  it('returns one result per envelope, in order, even if some are invalid', async () => {
     await using world = await relayWorld({ meshId: 'home' });
     const good = sampleEnvelope(ann, bob);
     const forged = withHeader(sampleEnvelope(ann, bob, 2), { seq: 9 });
@@ -57,13 +57,13 @@ describe('POST /envelopes', () => {
     expect(world.relay.refusals()).toMatchObject({ MESH_ERR_RELAY_SENDER: 1 });
   });
 
-  it('refuses what is of another mesh where it is of one', async () => {
+  it('rejects envelopes from another mesh if it has a mesh id', async () => {
     await using world = await relayWorld({ meshId: 'office' });
     const response = await world.ask(ann, '/envelopes', { body: lines(sampleEnvelope(ann, bob)) });
     expect(linesIn(response)).toMatchObject([{ code: 'MESH_ERR_ENVELOPE_FOREIGN_MESH' }]);
   });
 
-  it('keeps each message once for each recipient, also after it was acknowledged', async () => {
+  it('stores each message once per recipient, even after it was acknowledged', async () => {
     await using world = await relayWorld();
     const body = lines(sampleEnvelope(ann, bob));
     await world.ask(ann, '/envelopes', { body });
@@ -74,7 +74,7 @@ describe('POST /envelopes', () => {
     expect(world.relay.counts()).toMatchObject({ items: 0, bytes: 0, inboxes: 0, settled: 1 });
   });
 
-  it('loses nothing that it answered when it is started again', async () => {
+  it('loses no confirmed write across a restart', async () => {
     await using world = await relayWorld();
     await world.ask(ann, '/envelopes', {
       body: lines(sampleEnvelope(ann, bob), sampleEnvelope(ann, bob, 1)),
@@ -91,7 +91,7 @@ const withOld = (seq: number) =>
   metaMessage(ann, bob, seq, { createdAtMs: Date.now() - 2000, ttlSeconds: 1 });
 
 describe('a relay whose disk is full', () => {
-  it('answers 503 without saying where its file is, and loses nothing that it has', async () => {
+  it('responds with 503 without revealing its file path, and keeps its messages', async () => {
     await using world = await relayWorld({ bytesMax: 200 * 1024 });
     await world.ask(ann, '/envelopes', { body: lines(sampleEnvelope(ann, bob)) });
     const large = [1, 2, 3, 4].map((seq) => sampleEnvelope(ann, bob, seq, 'x'.repeat(60_000)));
@@ -103,8 +103,8 @@ describe('a relay whose disk is full', () => {
   });
 });
 
-describe('any octets as a post', () => {
-  it('are answered line by line, with a code each, and take nothing else along', async () => {
+describe('a post of arbitrary bytes', () => {
+  it('gets an error code for each invalid line, and its valid lines are still accepted', async () => {
     await using world = await relayWorld();
     const good = sampleEnvelope(ann, bob);
     const line = fc
@@ -142,7 +142,7 @@ describe('quotas', () => {
       ({ result, code }) => code ?? result,
     );
 
-  it('keep one sender from filling an inbox, and an inbox from growing for ever', async () => {
+  it("limit both an inbox's size and one sender's share of it", async () => {
     await using world = await relayWorld({ limits });
     const four = [0, 1, 2, 3].map((seq) => sampleEnvelope(ann, bob, seq));
     expect(await results(world, ...four)).toEqual([
@@ -159,7 +159,7 @@ describe('quotas', () => {
     ]);
   });
 
-  it('bound what waits of one sender, and let more in as it is read', async () => {
+  it("limit a sender's waiting messages, and accept more once they are acknowledged", async () => {
     await using world = await relayWorld({ limits });
     const to = [bob, eve, samplePeer(4)].flatMap((peer) =>
       [0, 1].map((seq) => sampleEnvelope(ann, peer, seq)),
@@ -172,7 +172,7 @@ describe('quotas', () => {
     expect(await results(world, ...to.slice(-1))).toEqual(['accepted']);
   });
 
-  it('count octets as well', async () => {
+  it('also limit bytes', async () => {
     await using world = await relayWorld({ limits });
     const large = [0, 1].map((seq) => sampleEnvelope(ann, bob, seq, 'x'.repeat(60_000)));
     expect(await results(world, ...large)).toEqual(['accepted', 'MESH_ERR_RELAY_INBOX_FULL']);
@@ -180,7 +180,7 @@ describe('quotas', () => {
 });
 
 describe('GET /inbox/PEER', () => {
-  it('leases what waits, oldest first, and gives it again when the lease has ended', async () => {
+  it('leases waiting messages oldest first, and again after the lease expires', async () => {
     let nowMs = Date.now();
     await using world = await relayWorld({ clock: { ...systemClock, now: () => nowMs } });
     await world.ask(ann, '/envelopes', {
@@ -196,7 +196,7 @@ describe('GET /inbox/PEER', () => {
     expect(idsIn(await ask(''))).toEqual([0, 1, 2]);
   });
 
-  it('gives what was handed out least first, so that poison blocks nothing', async () => {
+  it('leases the least delivered messages first, so a poison message blocks nothing', async () => {
     await using world = await relayWorld({ limits: { leaseMs: 0 } });
     await world.ask(ann, '/envelopes', {
       body: lines(sampleEnvelope(ann, bob, 0), sampleEnvelope(ann, bob, 1)),
@@ -207,7 +207,7 @@ describe('GET /inbox/PEER', () => {
     expect(seen).toEqual([0, 1, 0, 1]);
   });
 
-  it('gives as much as fits, and at least one', async () => {
+  it('leases up to leaseBytesMax, but at least one message', async () => {
     await using world = await relayWorld({ limits: { leaseBytesMax: 1 } });
     await world.ask(ann, '/envelopes', {
       body: lines(sampleEnvelope(ann, bob, 0), sampleEnvelope(ann, bob, 1)),
@@ -215,7 +215,7 @@ describe('GET /inbox/PEER', () => {
     expect(idsIn(await world.ask(bob, inbox))).toEqual([0]);
   });
 
-  it('waits for the first message when asked to, and no longer', async () => {
+  it('long-polls until the first message arrives or the wait expires', async () => {
     await using world = await relayWorld();
     const waiting = world.ask(bob, `${inbox}?wait=20000`);
     const [response] = await Promise.all([
@@ -226,7 +226,7 @@ describe('GET /inbox/PEER', () => {
     expect(idsIn(await world.ask(bob, `${inbox}?wait=1`))).toEqual([]);
   });
 
-  it('shows headers without bodies, and leases nothing by it', async () => {
+  it('lists headers without bodies, and leases nothing', async () => {
     await using world = await relayWorld();
     const sent = sampleEnvelope(ann, bob);
     await world.ask(ann, '/envelopes', { body: lines(sent) });
@@ -234,7 +234,7 @@ describe('GET /inbox/PEER', () => {
     expect(idsIn(await world.ask(bob, inbox))).toEqual([0]);
   });
 
-  it('lets nobody read, acknowledge or list the mail of another', async () => {
+  it("does not let a peer read, acknowledge or list another peer's messages", async () => {
     await using world = await relayWorld();
     await world.ask(ann, '/envelopes', { body: lines(sampleEnvelope(ann, bob)) });
     const [lease] = leasesIn(await world.ask(bob, inbox));
@@ -248,8 +248,8 @@ describe('GET /inbox/PEER', () => {
   });
 });
 
-describe('the life of a relay', () => {
-  it('removes what has expired by itself', async () => {
+describe('the relay lifecycle', () => {
+  it('prunes expired messages automatically', async () => {
     let nowMs = Date.now();
     const clock = { ...systemClock, now: () => nowMs };
     await using world = await relayWorld({ clock, limits: { pruneIntervalMs: 5 } });
@@ -261,7 +261,7 @@ describe('the life of a relay', () => {
     expect(world.relay.counts()).toMatchObject({ items: 0, bytes: 0, inboxes: 0 });
   });
 
-  it('is a tree, says that it lives and what it did', async () => {
+  it('runs as a supervision tree, and reports health and metrics', async () => {
     await using world = await relayWorld();
     const { children } = world.relay.describe();
     expect(children.map(({ path }) => path)).toEqual(['relay/listener', 'relay/pruner']);
@@ -275,7 +275,7 @@ describe('the life of a relay', () => {
     expect(text).toContain('mesh_relay_waiting_messages 1');
   });
 
-  it('refuses a port that is taken, and lets its file go', async () => {
+  it('fails if the port is in use, and releases its file', async () => {
     await using world = await relayWorld();
     using folder = scratch();
     const path = folder.file('relay.sqlite');

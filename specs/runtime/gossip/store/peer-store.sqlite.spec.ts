@@ -23,7 +23,7 @@ const codeFrom = async (work: Promise<unknown>): Promise<string | undefined> =>
   work.then(() => 'nothing', codeOf);
 
 describe('openPeerStore', () => {
-  it('lets only its owner read the file, from its first byte', async () => {
+  it('creates files that only their owner can read', async () => {
     using folder = scratch();
     const store = await openPeerStore({ path: folder.file('peer.sqlite'), clock });
     await store.nextSeq();
@@ -32,7 +32,7 @@ describe('openPeerStore', () => {
     expect(new Set(modes)).toEqual(new Set([0o600]));
   });
 
-  it('lets one program in at a time', async () => {
+  it('locks the file for one process', async () => {
     using folder = scratch();
     const path = folder.file('peer.sqlite');
     const store = await openPeerStore({ path, clock });
@@ -45,7 +45,7 @@ describe('openPeerStore', () => {
   it.each([
     ['of a later version', 'PRAGMA user_version = 99'],
     ['of another program', 'PRAGMA application_id = 7'],
-  ])('leaves a file %s as it is', async (_, sql) => {
+  ])('rejects a file %s', async (_, sql) => {
     using folder = scratch();
     const path = folder.file('peer.sqlite');
     await (await openPeerStore({ path, clock })).close();
@@ -56,7 +56,7 @@ describe('openPeerStore', () => {
     expect(refused).toBe('MESH_ERR_DATABASE_SCHEMA_NEWER');
   });
 
-  it('keeps a damaged file aside and begins anew', async () => {
+  it('quarantines a corrupt file and starts an empty store', async () => {
     using folder = scratch();
     const path = folder.file('peer.sqlite');
     writeFileSync(path, 'This is no database, and it is long enough to be looked at.'.repeat(99));
@@ -68,7 +68,7 @@ describe('openPeerStore', () => {
     await store.close();
   });
 
-  it('says that a folder is not there', async () => {
+  it('fails if the directory does not exist', async () => {
     using folder = scratch();
     const path = folder.file('missing/peer.sqlite');
     expect(await codeFrom(openPeerStore({ path, clock }))).toBe('MESH_ERR_DATABASE_UNAVAILABLE');
@@ -77,7 +77,7 @@ describe('openPeerStore', () => {
 });
 
 describe('a store in SQLite', () => {
-  it('refuses what does not fit into its file, whole, and goes on', async () => {
+  it('rejects a whole write that does not fit into its file, and stays usable', async () => {
     using folder = scratch();
     const path = folder.file('peer.sqlite');
     const store = await openPeerStore({ path, clock, bytesMax: 512 * 1024 });
@@ -91,7 +91,7 @@ describe('a store in SQLite', () => {
     await store.close();
   });
 
-  it('says after its end that it has ended, and commits before what was asked for', async () => {
+  it('commits pending writes when it closes, and rejects later calls', async () => {
     using folder = scratch();
     const path = folder.file('peer.sqlite');
     const store = await openPeerStore({ path, clock });
@@ -106,7 +106,7 @@ describe('a store in SQLite', () => {
     await next.close();
   });
 
-  it('fails one write of a group alone', async () => {
+  it('fails only the invalid write of a group commit', async () => {
     const store = await openPeerStore({ path: ':memory:', clock });
     const meta = metaMessage(ann, bob);
     const results = await Promise.allSettled([
@@ -124,7 +124,7 @@ describe('a store in SQLite', () => {
     await store.close();
   });
 
-  it('tells ids apart that begin alike, which its index does not', async () => {
+  it('distinguishes ids that share the indexed prefix', async () => {
     using folder = scratch();
     const path = folder.file('peer.sqlite');
     const [first, second] = [publicMessage(ann), publicMessage(ann, 1)];
@@ -144,7 +144,7 @@ describe('a store in SQLite', () => {
     await store.close();
   });
 
-  it('gives a fresh file cursors of its own', async () => {
+  it('rejects a cursor from another store', async () => {
     const [one, two] = await Promise.all(
       [1, 2].map(async () => openPeerStore({ path: ':memory:', clock })),
     );
@@ -158,7 +158,7 @@ describe('a store in SQLite', () => {
     await Promise.all([one.close(), two.close()]);
   });
 
-  it('is bounded in mail and tombstones', async () => {
+  it('limits the size of its outbox and its tombstones', async () => {
     using folder = scratch();
     const path = folder.file('peer.sqlite');
     await (await openPeerStore({ path, clock })).close();

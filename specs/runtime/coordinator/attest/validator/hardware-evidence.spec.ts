@@ -44,7 +44,7 @@ const appraised = (options: ReportOptions, changes: Partial<SnpReference> = {}) 
   });
 
 describe('createValidatorSource: sev-snp', () => {
-  it('gives the host data as the identity, proved by hardware', async () => {
+  it('returns the host data as a hardware-attested identity', async () => {
     await expect(appraised({})).resolves.toMatchObject({
       identity: HOST_DATA.toString('hex'),
       isHardware: true,
@@ -83,7 +83,7 @@ describe('createValidatorSource: sev-snp', () => {
     await expect(appraised(options, changes)).rejects.toEqual(refused(code));
   });
 
-  it('refuses a report where the manifest has no reference value for it', async () => {
+  it('rejects a report if the manifest has no SEV-SNP reference values', async () => {
     const evidence = snpEvidence(snpReport(amd, { reportData }), amd.chain);
     await expect(validate(evidence, { hardware: 'required' })).rejects.toEqual(
       refused('MESH_ERR_ATTEST_TYPE'),
@@ -91,7 +91,7 @@ describe('createValidatorSource: sev-snp', () => {
   });
 
   it.each(['', 'x', '[]', '{}', '{"report":"AAAA","x5c":[]}', '{"report":1,"x5c":1}'])(
-    'refuses evidence that is %j',
+    'rejects the malformed evidence %j',
     async (text) => {
       const evidence = { type: EVIDENCE_TYPES['sev-snp'], bytes: Buffer.from(text) };
       const references = { hardware: 'required' as const, sevSnp: [reference] };
@@ -126,7 +126,7 @@ describe('createValidatorSource: tdx', needs('vectors'), () => {
     tdx: [{ ...tdx, ...changes }],
   });
 
-  it('gives the configuration id as the identity, proved by hardware', async () => {
+  it('returns the configuration id as a hardware-attested identity', async () => {
     const evidence = evidenceOf({ collateral: tdxSampleCollateral() });
     await expect(validateAt(evidence, references({}))).resolves.toMatchObject({
       identity: '00'.repeat(32),
@@ -138,8 +138,8 @@ describe('createValidatorSource: tdx', needs('vectors'), () => {
   it.each([
     ['another launch', { mrTd: '00'.repeat(48) }, 'MESH_ERR_ATTEST_MEASUREMENT'],
     ['other features', { xfam: '00'.repeat(8) }, 'MESH_ERR_ATTEST_MEASUREMENT'],
-    ['no status that counts', { tcbStatuses: [] }, 'MESH_ERR_ATTEST_TCB'],
-  ])('refuses a quote where the manifest wants %s', async (_, changes, code) => {
+    ['a status from an empty list', { tcbStatuses: [] }, 'MESH_ERR_ATTEST_TCB'],
+  ])('rejects a quote if the manifest requires %s', async (_, changes, code) => {
     const evidence = evidenceOf({ collateral: tdxSampleCollateral() });
     await expect(validateAt(evidence, references(changes))).rejects.toEqual(refused(code));
   });

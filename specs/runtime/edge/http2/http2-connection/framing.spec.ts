@@ -115,7 +115,7 @@ const BREAKS_STREAM: Record<string, readonly [number, ...Buffer[]]> = {
 };
 
 describe('frames that RFC 9113 does not allow', () => {
-  it('end the connection', async () => {
+  it('close the connection with GOAWAY on a connection error', async () => {
     await using world = await start();
     for (const [about, [code, ...frames]] of Object.entries(BREAKS_CONNECTION)) {
       const client = open(world);
@@ -129,7 +129,7 @@ describe('frames that RFC 9113 does not allow', () => {
     expect((await noHttp2.receives(FRAME.goaway)).payload.readUInt32BE(4)).toBe(PROTOCOL);
   });
 
-  it('end their stream, and no other', async () => {
+  it('reset only their own stream on a stream error', async () => {
     await using world = await start();
     for (const [about, [code, ...frames]] of Object.entries(BREAKS_STREAM)) {
       const client = open(world);
@@ -142,8 +142,8 @@ describe('frames that RFC 9113 does not allow', () => {
   });
 });
 
-describe('a client that was told to ask no more', () => {
-  it('may have sent a body before it knew, which harms no other request', async () => {
+describe('a client that was sent GOAWAY', () => {
+  it('can have a body in flight without harming other requests', async () => {
     let reply: (() => void) | undefined;
     await using world = await startEdgeFor((_, response) => {
       reply = () => void response.end('done');
@@ -163,7 +163,7 @@ describe('a client that was told to ask no more', () => {
 });
 
 describe('frames that RFC 9113 allows', () => {
-  it('are understood however they are cut, padded and mixed with unknown ones', async () => {
+  it('are parsed however they are fragmented, padded and mixed with unknown frames', async () => {
     await using world = await start();
     const block = fields(request('/app/', [['x', 'y'.repeat(100)]]));
     const priority = Buffer.alloc(5);
@@ -193,7 +193,7 @@ describe('frames that RFC 9113 allows', () => {
     expect(world.upstream.received()).toContain('\r\nContent-Length: 1\r\n');
   });
 
-  it('may end a body later than its last byte, and the response before', async () => {
+  it('may end a request stream after its response has finished', async () => {
     await using world = await start();
     const client = open(world);
     client.send(head(END_HEADERS, 1, request('/app/', [['content-length', '1']])), data(0, 1));
@@ -203,7 +203,7 @@ describe('frames that RFC 9113 allows', () => {
     expect(client.frames.filter(({ type }) => type === FRAME.reset)).toEqual([]);
   });
 
-  it('may follow a response that came early, until the client is told to stop, in a later read', async () => {
+  it('may follow an early response until a later RST_STREAM stops the client', async () => {
     await using world = await start({ bodyBytesMax: 9 });
     const client = open(world);
     client.send(head(END_HEADERS, 1, request('/app/', [['content-length', '99']])), data(0, 1));
@@ -212,7 +212,7 @@ describe('frames that RFC 9113 allows', () => {
     expect(reset.read).toBeGreaterThan((await client.receives(FRAME.data, 1, END_STREAM)).read);
   });
 
-  it('get no more than the windows take, even if these become negative', async () => {
+  it('get responses within the flow control windows, even if a window becomes negative', async () => {
     await using world = await start();
     const client = open(world);
     client.send(setting(4, 3), get(1));
@@ -225,7 +225,7 @@ describe('frames that RFC 9113 allows', () => {
   });
 });
 
-describe('frames of any kind', () => {
+describe('random frames', () => {
   it('harm no other connection', async () => {
     await using world = await start();
     const random = seededRandom(7);

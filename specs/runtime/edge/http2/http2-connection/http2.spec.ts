@@ -11,7 +11,7 @@ import { FRAME, FrameClient, frame, request } from '../frames.ts';
 import { ask, start, echoRequest } from '../http2-world.ts';
 
 describe('HTTP/2 at a public address', needs('openssl'), () => {
-  it('passes a request as any other, and its response', async () => {
+  it('forwards a request and its response', async () => {
     const lines: string[] = [];
     const accessLog = { write: (_: string | null, line: string) => void lines.push(line) };
     await using world = await start({ accessLog, hstsSeconds: 60 }, echoRequest);
@@ -48,7 +48,7 @@ describe('HTTP/2 at a public address', needs('openssl'), () => {
     });
   });
 
-  it('refuses what it refuses in HTTP/1.1', async () => {
+  it('rejects the same requests as HTTP/1.1', async () => {
     await using world = await start(
       { limits: { bodyBytesMax: 10, headBytesMax: 2_000 } },
       echoRequest,
@@ -72,7 +72,7 @@ describe('HTTP/2 at a public address', needs('openssl'), () => {
     expect(paths.map(([, path]) => path)).toEqual(codes.map(() => '/good'));
   });
 
-  it('shows no broken response as a whole one', async () => {
+  it('resets the stream of a truncated response', async () => {
     await using world = await start({}, (_, response) => {
       response.write('half', () => response.destroy());
     });
@@ -80,7 +80,7 @@ describe('HTTP/2 at a public address', needs('openssl'), () => {
     expect({ body, code }).toEqual({ body: 'half', code: 2 });
   });
 
-  it('passes hints, and each event as it comes', async () => {
+  it('forwards early hints and each server-sent event immediately', async () => {
     await using world = await start({}, (_, response) => {
       response.writeEarlyHints({ link: '</a.css>; rel=preload' });
       response.writeHead(200, { 'Content-Type': 'text/event-stream' });
@@ -136,7 +136,7 @@ describe('HTTP/2 at a public address', needs('openssl'), () => {
     expect(await closed).toEqual({ cancelled: 1 });
   });
 
-  it('ends a WebSocket when both sides have said so, and goes on with requests', async () => {
+  it('ends a WebSocket stream after both close frames, and keeps serving requests', async () => {
     await using world = await start({});
     const close = Buffer.from([0x88, 2, 3, 0xe8]);
     world.upstream.server.on('upgrade', (_, socket) => {
@@ -158,7 +158,7 @@ describe('HTTP/2 at a public address', needs('openssl'), () => {
     }
   });
 
-  it('ends requests under way before it closes, and takes no more', async () => {
+  it('finishes in-flight requests before it closes, and accepts no new ones', async () => {
     let reply: (() => void) | undefined;
     await using world = await start({}, (_, response) => {
       reply = () => void response.end('done');
@@ -174,7 +174,7 @@ describe('HTTP/2 at a public address', needs('openssl'), () => {
     expect(await closed).toEqual({ cancelled: 0 });
   });
 
-  it('answers all that comes at once on a connection from before it closed', async () => {
+  it('serves the first concurrent requests of a connection that was opened before closing', async () => {
     await using world = await start();
     const socket = connectTcp({ port: world.port, host: '127.0.0.1' });
     await until(() => world.edge.counters().accepted === 1, 'the connection');
@@ -187,7 +187,7 @@ describe('HTTP/2 at a public address', needs('openssl'), () => {
     expect(await closed).toEqual({ cancelled: 0 });
   });
 
-  it('is spoken without TLS on this machine, by who begins with it', async () => {
+  it('works without TLS on the local port for a client with prior knowledge', async () => {
     await using world = await start({}, echoRequest);
     const session = connect(`http://127.0.0.1:${world.localPort}`);
     const asked = { ':path': '/app/x', ':method': 'POST' };
@@ -200,7 +200,7 @@ describe('HTTP/2 at a public address', needs('openssl'), () => {
     session.close();
   });
 
-  it('is refused behind a request of HTTP/1.1', async () => {
+  it('is rejected after an HTTP/1.1 request on the same connection', async () => {
     await using world = await start();
     const client = new RawClient(world.localPort).send(
       'GET /app/x HTTP/1.1\r\nHost: localhost\r\n\r\n',
@@ -210,7 +210,7 @@ describe('HTTP/2 at a public address', needs('openssl'), () => {
     expect(codeIn(reply)).toBe('MESH_ERR_EDGE_VERSION');
   });
 
-  it('ends a connection on which nobody asks, or that takes nothing', async () => {
+  it('closes a connection that is idle or whose client does not read', async () => {
     const limits = { keepAliveTimeoutMs: 500, streamIdleTimeoutMs: 500, lingerTimeoutMs: 50 };
     await using world = await start({ limits }, (_, response) => {
       response.end(Buffer.alloc(50_000_000));
@@ -232,7 +232,7 @@ describe('HTTP/2 at a public address', needs('openssl'), () => {
     );
   });
 
-  it('counts each request as a connection of its client', async () => {
+  it("counts each request against the client's connection limit", async () => {
     await using world = await start({ limits: { connectionsMax: 8 } }, () => {});
     const session = await world.session();
     const codes: (number | undefined)[] = [];

@@ -28,7 +28,7 @@ describe('a request that RFC 9113 does not allow', needs('openssl'), () => {
     'a length without a body': request('/', [['content-length', '5']]),
   };
 
-  it('reaches no instance, and others of its connection do', async () => {
+  it('reaches no instance, while other requests on its connection do', async () => {
     await using world = await start();
     const client = await world.frames();
     let id = 1;
@@ -43,7 +43,7 @@ describe('a request that RFC 9113 does not allow', needs('openssl'), () => {
     expect(world.upstream.received().match(/ HTTP\/1.1\r\n/g)).toHaveLength(1);
   });
 
-  it('ends where its body is longer or shorter than it said', async () => {
+  it('is reset if its body does not match its Content-Length', async () => {
     await using world = await start({}, echoRequest, { streamsRequests: true });
     const post = (length: string): Buffer[] => [
       frame(FRAME.headers, END_HEADERS, 1, fields(request('/', [['content-length', length]]))),
@@ -58,7 +58,7 @@ describe('a request that RFC 9113 does not allow', needs('openssl'), () => {
   });
 });
 
-describe('an upload by HTTP/2', needs('openssl'), () => {
+describe('an HTTP/2 upload', needs('openssl'), () => {
   const piece = frame(FRAME.data, 0, 1, Buffer.alloc(16_384));
   const post = frame(
     FRAME.headers,
@@ -71,7 +71,7 @@ describe('an upload by HTTP/2', needs('openssl'), () => {
       .filter(({ type, stream }) => type === FRAME.windowUpdate && stream === 1)
       .reduce((sum, { payload }) => sum + payload.readUInt32BE(), 256 * 1024);
 
-  it('may come further ahead the longer it is taken as it comes', async () => {
+  it('gets a growing flow control window while its data is consumed promptly', async () => {
     await using world = await start({}, echoRequest);
     const client = await world.frames();
     client.send(post);
@@ -90,7 +90,7 @@ describe('an upload by HTTP/2', needs('openssl'), () => {
     expect(ahead()).toBeLessThanOrEqual(8 * 1024 * 1024);
   });
 
-  it('comes whole, in pieces of all sizes, to an app that is slower', async () => {
+  it('reaches a slow app intact, in pieces of any size', async () => {
     const sizes = [1, 2, 1, 100, 16_384, 3_000, 7, 40_000];
     const pieces = Array.from({ length: 1_600 }, (_, at) =>
       Buffer.alloc(sizes[at % sizes.length] ?? 0, `${at} `),
@@ -135,7 +135,7 @@ describe('a flood of frames', needs('openssl'), () => {
     continuations: [[started], () => [frame(FRAME.continuation, 0, 1, fields([['x', 'y']]))]],
   };
 
-  it('ends the connection that it came by, and no other', async () => {
+  it('closes only its own connection', async () => {
     await using world = await start();
     const session = await world.session();
     for (const [about, [before, next]] of Object.entries(floods)) {
@@ -153,7 +153,7 @@ describe('a flood of frames', needs('openssl'), () => {
     }
   });
 
-  it('is not what was on its way when a stream was reset', async () => {
+  it('is not assumed for frames that were in flight when a stream was reset', async () => {
     await using world = await start();
     const client = await world.frames();
     const late = frame(FRAME.data, 0, 1, Buffer.alloc(1_024));
@@ -164,7 +164,7 @@ describe('a flood of frames', needs('openssl'), () => {
     await client.receives(FRAME.headers, 3);
   });
 
-  it('of pings is none while a response goes on', async () => {
+  it('is not assumed for pings while a response is streaming', async () => {
     await using world = await start({}, (_, response) => {
       const timer = setInterval(() => response.write('x'.repeat(1_000)), 1);
       response.on('close', () => clearInterval(timer));

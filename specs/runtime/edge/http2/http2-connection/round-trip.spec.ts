@@ -8,8 +8,8 @@ import { startEdgeFor } from '../../edge-world.ts';
 const SIZES = [0, 1, 1_000, 16_384, 65_535, 70_000, 300_000];
 const REQUESTS = 60;
 
-describe('an HTTP/2 connection to a client of another make', () => {
-  it('carries fields and bodies of all sizes as they are, many at once', async () => {
+describe("an HTTP/2 connection from Node's client", () => {
+  it('carries concurrent headers and bodies of all sizes unchanged', async () => {
     const random = seededRandom(1);
     const below = (end: number): number => Math.floor(random.fraction() * end);
     const pick = <One>(from: readonly One[]): One => from[below(from.length)] as One;

@@ -53,7 +53,7 @@ describe('PeerApi.rotateKey', () => {
     await at.hears(bob, 'so you are');
   });
 
-  it('reaches a contact together with what follows it', { tags: ['slow'] }, async () => {
+  it('reaches an offline contact, along with later messages', { tags: ['slow'] }, async () => {
     await using at = await contactsWorld();
     const { alice, bob } = at;
     await at.hears(bob, await postedBy(alice, 'before'));
@@ -74,7 +74,7 @@ describe('PeerApi.rotateKey', () => {
   });
 
   // The inbox of a former key is looked into now and then: nobody wakes its owner.
-  it('tells whoever asks for the former one', { tags: ['slow'] }, async () => {
+  it('announces the new key to a peer that adds the former key', { tags: ['slow'] }, async () => {
     await using at = await contactsWorld();
     const { publicKey } = await at.carol.info();
     await at.alice.removePeer('carol');
@@ -85,7 +85,7 @@ describe('PeerApi.rotateKey', () => {
     expect(received).toMatchObject({ author: peerId, authorName: 'carol' });
   });
 
-  it('is finished by the next program where one was killed over it', async () => {
+  it('is completed by the next process if it was interrupted', async () => {
     using folder = scratch();
     const home = folder.file('home');
     const first = await openPeerApi(home, 'mesh');
@@ -103,7 +103,7 @@ describe('PeerApi.rotateKey', () => {
 });
 
 describe('PeerApi.replacePeer', () => {
-  it('gives the name and the groups of a contact to another key', async () => {
+  it("moves a contact's name and groups to another key", async () => {
     await using at = await contactsWorld();
     const { alice, bob, carol } = at;
     await alice.group({ name: 'ops', change: 'create' });
@@ -128,7 +128,7 @@ describe('newKeyIn', () => {
   const [ann, bob, eve] = [samplePeer(1), samplePeer(2), samplePeer(3)];
   const newKeyFrom = (body: Buffer) => newKeyIn(publicMessage(ann, 1, { body }));
 
-  it('takes a change that both keys have signed, and nothing else', () => {
+  it('accepts only a key change that both keys signed', () => {
     expect(newKeyFrom(keyChangeBody(ann.id, bob))).toBe(Buffer.from(bob.publicKey).toString('hex'));
     // Of the change of somebody else, or of a key that somebody else has.
     expect(newKeyFrom(keyChangeBody(eve.id, bob))).toBeUndefined();

@@ -67,8 +67,8 @@ async function contacts() {
   return { ann, bob, folder, reports, open, due, give, read, pass, [Symbol.asyncDispose]: dispose };
 }
 
-describe('the id of a request', () => {
-  it('sends once, also concurrently, after a restart and after the message expired', async () => {
+describe('a request id', () => {
+  it('deduplicates sends, even concurrently, after a restart and after the message expired', async () => {
     await using at = await contacts();
     const [post, send] = [
       { text: 'a', id: 'p', ttlSeconds: 1 },
@@ -90,7 +90,7 @@ describe('the id of a request', () => {
 });
 
 describe('direct messages', () => {
-  it('wait for an earlier one until it arrives or expires', async () => {
+  it('wait for an earlier message until it arrives or expires', async () => {
     await using at = await contacts();
     await at.ann.send({ to: 'bob', text: '\uFEFFa' });
     for (const text of ['b', 'c']) await at.ann.send({ to: 'bob', text, ttlSeconds: 60 });
@@ -107,7 +107,7 @@ describe('direct messages', () => {
     expect(await at.read()).toEqual([['d', 4, 1]]);
   });
 
-  it('wait only briefly for one that a restore lost, and then as long as before', async () => {
+  it('wait only briefly for a message lost in a restore, then use the normal wait again', async () => {
     await using at = await contacts();
     const { clock } = at.ann;
     await at.ann.send({ to: 'bob', text: 'lost' });
@@ -142,7 +142,7 @@ describe('direct messages', () => {
     expect((await at.due(ann)).map(({ header }) => header.message_id)).toEqual([old.id, id]);
   });
 
-  it('are confirmed with the key that they were sent to', async () => {
+  it('are acknowledged with the key that they were sent to', async () => {
     await using at = await contacts();
     const formerId = at.bob.own.peerId;
     await at.ann.send({ to: 'bob', text: 'a' });
@@ -157,7 +157,7 @@ describe('direct messages', () => {
     ]);
   });
 
-  it('keep their numbers and their author through a key change that arrives late', async () => {
+  it('keep their sequence numbers and author if a key change arrives late', async () => {
     await using at = await contacts();
     await at.ann.send({ to: 'bob', text: 'a' });
     await at.ann.rotateKey();
@@ -196,7 +196,7 @@ describe('direct messages', () => {
     expect([await listed(), await at.ann.deadLetters()]).toEqual([[], []]);
   });
 
-  it('go before posts, even if posts fill the outbox', async () => {
+  it('are sent before posts, even if posts fill the outbox', async () => {
     await using at = await contacts();
     const absent = Array.from({ length: OUTBOX_MAX }, (_, n) => n.toString(16).padStart(64, '0'));
     await at.ann.store.addOutgoing(
@@ -241,7 +241,7 @@ describe('a group update', () => {
   });
 });
 
-describe('a saved row', () => {
+describe('a saved row cursor', () => {
   it.each(['ann', 'ann/peer/peer.sqlite'])('skips nothing after %s was restored', async (path) => {
     await using at = await contacts();
     const session = async (...texts: string[]) => {
