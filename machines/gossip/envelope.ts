@@ -30,7 +30,7 @@ export const ENVELOPE_VERSION = 1;
 /** The DSSE payload type, which keeps a header signature from being valid for anything else. */
 export const ENVELOPE_PAYLOAD_TYPE = 'application/vnd.mycelium-mesh.envelope.v1+json';
 /** The recipient of public messages and of messages to a whole group. */
-export const BROADCAST = '*';
+export const EVERYBODY = '*';
 /**
  * `public`: readable by all. `direct`: encrypted for one peer. `group`: encrypted with a group key.
  * `meta`: a protocol message to one peer.
@@ -76,7 +76,7 @@ const envelopeHeaderSchema = z
     mesh_id: z.string().refine(isName, 'must be a lower-case DNS label'),
     message_id: messageIdSchema,
     sender_id: peerIdSchema,
-    recipient_id: z.union([z.literal(BROADCAST), peerIdSchema]),
+    recipient_id: z.union([z.literal(EVERYBODY), peerIdSchema]),
     kind: z.enum(ENVELOPE_KINDS),
     /** Milliseconds since the epoch on the author's clock. */
     created_at: count,
@@ -90,7 +90,7 @@ const envelopeHeaderSchema = z
   })
   .refine(
     ({ kind, recipient_id: recipient }) =>
-      kind === 'group' || (kind === 'public') === (recipient === BROADCAST),
+      kind === 'group' || (kind === 'public') === (recipient === EVERYBODY),
     {
       message: 'must be "*" for a public message, and a peer ID for a direct or meta message',
       path: ['recipient_id'],
@@ -184,7 +184,7 @@ function isHeader(header: JsonRecord): boolean {
 }
 
 const isRecipient = (kind: unknown, recipient: unknown): boolean =>
-  recipient === BROADCAST
+  recipient === EVERYBODY
     ? kind === 'public' || kind === 'group'
     : kind !== 'public' && isSha256(recipient);
 

@@ -1,6 +1,6 @@
 import { z } from 'zod';
 import type { EnvelopeDraft, Signer } from '../../actors/gossip/ports/envelopes.ts';
-import { BROADCAST, signingKeySchema, type Envelope } from '../../machines/gossip/envelope.ts';
+import { EVERYBODY, signingKeySchema, type Envelope } from '../../machines/gossip/envelope.ts';
 import { TTL_SECONDS_MAX } from '../../machines/gossip/limits.ts';
 import { isAcceptableKey, verifyEd25519 } from '../system/ed25519.ts';
 import { createPeerKey, makeEnvelope, bodyOf, peerIdOf, type PeerKey } from './envelope-crypto.ts';
@@ -17,7 +17,7 @@ export function createSigner(meshId: string, key: PeerKey): Signer {
     },
     sign: ({ recipientId, ...draft }) =>
       makeEnvelope(
-        { ...draft, meshId, ...(recipientId === BROADCAST ? {} : { recipientId }) },
+        { ...draft, meshId, ...(recipientId === EVERYBODY ? {} : { recipientId }) },
         key,
       ),
   };
@@ -75,7 +75,7 @@ export class OwnKeys implements Signer {
     if (former === undefined) throw new TypeError(`This peer never had the id ${formerId}.`);
     return former.sign({
       kind: 'public',
-      recipientId: BROADCAST,
+      recipientId: EVERYBODY,
       body: keyChangeBody(formerId, this.#newest.key),
       createdAtMs,
       seq: 0,

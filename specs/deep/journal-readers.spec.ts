@@ -93,7 +93,7 @@ it("connects to PostgreSQL although the app's user cannot read the mesh's code",
   const unreadable = `import { registerHooks } from 'node:module';
     registerHooks({ resolve: (name, context, next) => next(process.stdin.bytesRead ? '/' + name : name, context) });`;
   const url = `postgres://shop@127.0.0.1:${await freePort()}/shop`;
-  const reader = join(import.meta.dirname, '../../runtime/cli/commands/cluster/reader.ts');
+  const reader = join(import.meta.dirname, '../../runtime/cli/commands/inspect/cluster-reader.ts');
   const answer = execFileSync(
     process.execPath,
     ['--import', `data:text/javascript,${encodeURIComponent(unreadable)}`, reader],

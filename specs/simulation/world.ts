@@ -1,7 +1,7 @@
 /** Peers, a relay, a network and a history of bad luck: all of it follows from one seed. */
 import { createHash } from 'node:crypto';
 import type { Random } from '../../machines/kernel/random.ts';
-import { BROADCAST, type Envelope } from '../../machines/gossip/envelope.ts';
+import { EVERYBODY, type Envelope } from '../../machines/gossip/envelope.ts';
 import { REQUESTERS_MAX, RESPONDERS_MAX } from '../../machines/gossip/session-limits.ts';
 import { createPublisher } from '../support/gossip/publisher.ts';
 import { createPeerKey, makeEnvelope, type PeerKey } from '../../runtime/gossip/envelope-crypto.ts';
@@ -352,7 +352,7 @@ export class World {
         {
           meshId: MESH,
           kind: 'public',
-          recipientId: BROADCAST,
+          recipientId: EVERYBODY,
           body: Buffer.from(`strange ${seq}`),
           createdAtMs: this.clock.now(),
           seq,

@@ -8,7 +8,7 @@
  *     old: named          the service manager knows the new runtime as the main process
  *     old: (end)          it has answered its last request
  *
- * Older releases send only `handOver`, and never `named`.
+ * Older releases send only `go`, and never `named`.
  *
  * Without a service manager, the very first process stays alive until the last runtime exits, so
  * that a terminal or container sees a single program. A second pipe, which each runtime passes to

@@ -6,7 +6,7 @@ import { hash } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { sendReceipts } from '../../../actors/gossip/inbox.actor.ts';
-import { BROADCAST, type Envelope } from '../../../machines/gossip/envelope.ts';
+import { EVERYBODY, type Envelope } from '../../../machines/gossip/envelope.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { peerIdOf } from '../envelope-crypto.ts';
 import { peerError } from '../errors.ts';
@@ -327,7 +327,7 @@ async function sendSince(
   const { store, own } = parts;
   for await (const { envelope } of sealedMessages(parts, 'group')) {
     const { sender_id: sender, recipient_id: to, created_at: atMs } = envelope.header;
-    if (!own.isOwn(sender) || to !== BROADCAST || atMs < sinceMs) continue;
+    if (!own.isOwn(sender) || to !== EVERYBODY || atMs < sinceMs) continue;
     if (decodeText(envelope, {}, { own, groups: [group] }).group !== null)
       await store.addOutgoing(envelope, members.map(memberId));
   }

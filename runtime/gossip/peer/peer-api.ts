@@ -2,7 +2,7 @@
 import { hash } from 'node:crypto';
 import type { EnvelopeDraft } from '../../../actors/gossip/ports/envelopes.ts';
 import type { PeerRecord, PeerStore } from '../../../actors/gossip/ports/peer-store.ts';
-import { BROADCAST } from '../../../machines/gossip/envelope.ts';
+import { EVERYBODY } from '../../../machines/gossip/envelope.ts';
 import { BODY_BYTES_MAX, TTL_SECONDS_MAX } from '../../../machines/gossip/limits.ts';
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import { isAcceptableKey } from '../../system/ed25519.ts';
@@ -70,7 +70,7 @@ export function createPeerApi(parts: PeerApiParts): PeerApi {
     },
     post: async (request) => {
       const body = bytesOf(request.text, BODY_BYTES_MAX);
-      const to = { kind: 'public', recipientId: BROADCAST } as const;
+      const to = { kind: 'public', recipientId: EVERYBODY } as const;
       return publish(parts, request, to, () => body, await contactsOf(store));
     },
     send,
@@ -156,7 +156,7 @@ async function sendSealed(
   const seal = (at?: Position): Uint8Array =>
     group ? sealGroup(text, group.key) : sealDirect(text, directKeys(), at && positionBytes(at));
   const recipients = peerId === undefined ? (group?.members ?? []).map(memberId) : [peerId];
-  const to = { kind: group ? 'group' : 'direct', recipientId: peerId ?? BROADCAST } as const;
+  const to = { kind: group ? 'group' : 'direct', recipientId: peerId ?? EVERYBODY } as const;
   return publish(parts, request, to, seal, isNote ? [] : recipients);
 }
 

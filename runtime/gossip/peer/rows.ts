@@ -5,7 +5,7 @@ import type {
   PeerRecord,
   PeerStore,
 } from '../../../actors/gossip/ports/peer-store.ts';
-import { BROADCAST, expiresAt, type Envelope } from '../../../machines/gossip/envelope.ts';
+import { EVERYBODY, expiresAt, type Envelope } from '../../../machines/gossip/envelope.ts';
 import { gossipError } from '../../../machines/gossip/gossip-errors.ts';
 import { bodyOf } from '../envelope-crypto.ts';
 import type { DeliveryView, MessageView, PeerView } from '../message-view.ts';
@@ -82,7 +82,7 @@ export async function rowsOf(
       kind: header.kind === 'meta' ? 'public' : header.kind,
       author: idOf(header.sender_id),
       authorName: name !== null && isSuspect ? `${name} (former key)` : name,
-      recipient: header.recipient_id === BROADCAST ? null : idOf(header.recipient_id),
+      recipient: header.recipient_id === EVERYBODY ? null : idOf(header.recipient_id),
       recipientName: names.get(header.recipient_id) ?? null,
       group,
       text: newKeyIn(envelope) === undefined ? textLine(text) : '(has a new key)',

@@ -23,7 +23,7 @@ import {
   expiresAt,
   isOptional,
   assertTimely,
-  BROADCAST,
+  EVERYBODY,
 } from '../../../machines/gossip/envelope.ts';
 import { relayError } from '../../../machines/gossip/relay-errors.ts';
 import type { Clock, TimerId } from '../../../machines/kernel/clock.ts';
@@ -179,7 +179,7 @@ function validateLine(
         'MESH_ERR_RELAY_SENDER',
         `Message ${header.message_id} is from ${header.sender_id}, but was posted by ${sender.peer}.`,
       );
-    const isPublic = header.recipient_id === BROADCAST;
+    const isPublic = header.recipient_id === EVERYBODY;
     if (isPublic !== (addressed !== undefined))
       throw relayError(
         'MESH_ERR_RELAY_RECIPIENT',

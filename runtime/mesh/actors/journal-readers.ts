@@ -10,7 +10,9 @@ import { CodedError } from '../../../machines/kernel/coded-error.ts';
 import { clusterError } from '../../../supervisor/keyed/errors.ts';
 import { confine, type AppPermissions } from '../../workload/data/app-permissions.ts';
 
-const PROGRAM = fileURLToPath(new URL('../../cli/commands/cluster/reader.ts', import.meta.url));
+const PROGRAM = fileURLToPath(
+  new URL('../../cli/commands/inspect/cluster-reader.ts', import.meta.url),
+);
 /** This package and its dependencies, in case they are in a folder that apps cannot see. */
 const CODE = /^.*?\/node_modules\/|^.*\/(?=runtime\/cli\/)/.exec(PROGRAM)?.[0] ?? PROGRAM;
 const HEAP_MB = 256;

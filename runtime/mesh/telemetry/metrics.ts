@@ -35,7 +35,7 @@ export interface MetricsSource {
   /** Present if the Coordinator runs inside the mesh. */
   coordinator?(): Promise<CoordinatorView>;
   /** The open incidents and alert channels, or undefined while they are not monitored. */
-  alerts?(): NoticesView | undefined;
+  notices?(): NoticesView | undefined;
 }
 
 /**
@@ -72,7 +72,7 @@ export function meshMetrics(
     edge: () => edge()?.counters().apps,
     pool: () => parts.pool.stats(),
     ...(peer && { peer }),
-    ...(alerts && { alerts }),
+    ...(alerts && { notices: alerts }),
     ...(parts.coordinator && { coordinator: parts.coordinator.view }),
     ...(parts.ports.certificates && { certificates: () => certificateRows(parts) }),
   });

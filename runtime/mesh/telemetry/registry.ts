@@ -41,7 +41,7 @@ export function registryOf(
     ...(source.peer === undefined ? [] : peerMetrics(source.peer)),
     ...(source.certificates === undefined ? [] : certificateMetrics(source.certificates)),
     ...(source.coordinator === undefined ? [] : coordinatorMetrics(source.coordinator)),
-    ...(source.alerts === undefined ? [] : alertMetrics(source.alerts)),
+    ...(source.notices === undefined ? [] : alertMetrics(source.notices)),
     latencyHistogram(source),
   ])
     registry.registerMetric(metric);

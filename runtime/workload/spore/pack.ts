@@ -225,7 +225,7 @@ function packOnThreads(
     const [name, fullPath] = isProgram
       ? [BINARY_NAME, file.path]
       : [APP_PREFIX + file.path, join(folder, file.path)];
-    const input = { fullPath, file, identity: identify(fullPath, isProgram).identity };
+    const input = { place: fullPath, file, identity: identify(fullPath, isProgram).identity };
     const digest = start({ ...digestTask, idempotent: !into }, { task: 'digest', ...input, into });
     const crcs: number[] = [];
     let packedBytes = 0;

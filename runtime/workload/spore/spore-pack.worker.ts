@@ -49,13 +49,14 @@ export interface FilesPayload {
 
 export interface DigestPayload {
   readonly task: 'digest';
-  readonly fullPath: string;
+  /** The full path of the file. A running process of an earlier release sends this key. */
+  readonly place: string;
   readonly identity: FileIdentity;
   readonly file: ListedFile;
   readonly into: string | undefined;
 }
 
-export interface DeflatePayload extends Pick<DigestPayload, 'fullPath' | 'identity' | 'file'> {
+export interface DeflatePayload extends Pick<DigestPayload, 'place' | 'identity' | 'file'> {
   readonly task: 'deflate';
   /** The offset of the segment. */
   readonly offset: number;
@@ -67,10 +68,10 @@ export interface DeflatePayload extends Pick<DigestPayload, 'fullPath' | 'identi
  */
 export function run(payload: FilesPayload | DigestPayload | DeflatePayload, progress: Progress) {
   if (payload.task === 'files') return packFiles(payload);
-  const { fd, identity, bytes } = openRegular(payload.fullPath, { followLink: true });
+  const { fd, identity, bytes } = openRegular(payload.place, { followLink: true });
   try {
     if (identity !== payload.identity || bytes !== payload.file.bytes)
-      throw changedError(payload.fullPath);
+      throw changedError(payload.place);
     return payload.task === 'digest'
       ? digestFile(fd, payload, progress)
       : deflateSegment(fd, payload);
@@ -122,11 +123,7 @@ function deflate(bytes: Buffer): Buffer {
   return deflateRawSync(bytes, { level: LEVEL, windowBits, memLevel, chunkSize });
 }
 
-export function digestFile(
-  fd: number,
-  { fullPath, file, into }: DigestPayload,
-  progress: Progress,
-) {
+export function digestFile(fd: number, { place, file, into }: DigestPayload, progress: Progress) {
   const buffer = Buffer.allocUnsafeSlow(BLOCK_BYTES);
   const sha256 = createHash('sha256');
   const segmentCrcs: number[] = [];
@@ -134,7 +131,7 @@ export function digestFile(
   const read = (copyFd?: number): void => {
     for (let at = 0; at < file.bytes; at += BLOCK_BYTES) {
       const block = buffer.subarray(0, file.bytes - at);
-      if (!readFully(fd, block, at)) throw changedError(fullPath);
+      if (!readFully(fd, block, at)) throw changedError(place);
       sha256.update(block);
       crc = crc32(block, crc);
       segmentCrcs.push(crc32(block, at % SEGMENT_BYTES === 0 ? 0 : segmentCrcs.pop()));
@@ -153,12 +150,12 @@ export function digestFile(
  * a byte boundary, so consecutive segments form one deflate stream.
  */
 export function deflateSegment(fd: number, payload: DeflatePayload) {
-  const { fullPath, file, offset } = payload;
+  const { place, file, offset } = payload;
   const length = Math.min(SEGMENT_BYTES, file.bytes - offset);
   const isLast = offset + length === file.bytes;
   const window = Math.min(offset, WINDOW_BYTES);
   const input = Buffer.allocUnsafeSlow(window + length);
-  if (!readFully(fd, input, offset - window)) throw changedError(fullPath);
+  if (!readFully(fd, input, offset - window)) throw changedError(place);
   const out = Buffer.from(payload.out);
   let deflatedBytes = 0;
   for (let start = window; start < input.length; start += BLOCK_BYTES) {

@@ -1,6 +1,6 @@
 /** Posts through the ports of a simulated peer, in separate commits between which it can be killed. */
 import type { GossipPorts } from '../../../actors/gossip/ports/services.ts';
-import { BROADCAST, type Envelope } from '../../../machines/gossip/envelope.ts';
+import { EVERYBODY, type Envelope } from '../../../machines/gossip/envelope.ts';
 import { TTL_SECONDS_MAX } from '../../../machines/gossip/limits.ts';
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
@@ -17,7 +17,7 @@ export function createPublisher({
     async post(body, { ttlSeconds = TTL_SECONDS_MAX, replyTo } = {}) {
       const envelope = signer.sign({
         kind: 'public',
-        recipientId: BROADCAST,
+        recipientId: EVERYBODY,
         body,
         createdAtMs: clock.now(),
         seq: await store.nextSeq(),

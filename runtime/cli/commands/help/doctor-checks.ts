@@ -30,7 +30,7 @@ import { assertSafePath } from '../../safe-folder.ts';
 
 export interface Finding {
   readonly check: string;
-  /** `warning` means that the mesh works, but the user should know about the finding. */
+  /** `notice` means that the mesh works, but the user should know about the finding. */
   readonly verdict: 'ok' | 'notice' | 'failed';
   readonly found: string;
   /** Null if no action is needed. */

@@ -50,7 +50,7 @@ describe('createMetrics', () => {
       certificates: nothing,
       serving: async () => new Map([['shop', 0]]),
       edge: () => undefined,
-      alerts: () => undefined,
+      notices: () => undefined,
       pool: () => ({ tasks: {}, waitingTasks: 0, running: 0, refusals: 0 }),
       peer: async () => undefined,
       coordinator: async () => ({

@@ -1,7 +1,7 @@
 /**
  * The program with which the mesh opens an app's journal; see `mesh/actors/journal-readers.ts`. It
  * answers each line of input with one line. It loads all its code first, because the app's user may
- * not be able to read it.
+ * not be able to read it. A running mesh of an earlier release starts it by this path.
  */
 import { existsSync, lstatSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
@@ -17,8 +17,8 @@ import { requestClient, type ClusterClient } from '../../../system/keyed-store/f
 import type { Invocation } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { counted } from '../../output/format.ts';
-import { withCluster } from './open-journal.ts';
-import { importInto, restoreIn } from './cluster.ts';
+import { withCluster } from '../cluster/open-journal.ts';
+import { importInto, restoreIn } from '../cluster/cluster.ts';
 
 /** The app answers for its SQLite file, so the numbers may be anything. */
 async function problemsOf(cluster: ClusterClient): Promise<string[][]> {
