@@ -35,7 +35,7 @@ describe('chartOf', () => {
     expect(c).not.toHaveProperty('guardSource');
   });
 
-  it('has every state, parents before their children', () => {
+  it('lists every state, parents before their children', () => {
     expect([...byId.keys()]).toEqual([
       '',
       'idle',
@@ -63,12 +63,12 @@ describe('chartOf', () => {
     expect(state('both.left').initial).toBe('both.left.a');
   });
 
-  it('names what a state does, without what XState adds for its timers', () => {
+  it("lists a state's tags, actions and invokes, without XState's timer actions", () => {
     expect(state('idle')).toMatchObject({ tags: ['quiet'], entry: ['remember'], exit: ['shout'] });
     expect(state('both').invokes).toEqual(['fetchIt']);
   });
 
-  it('says how each transition is triggered, guarded and where it leads', () => {
+  it("describes each transition's trigger, guard and target", () => {
     expect(labels('')).toEqual(['log.<all>', 'stop > ended']);
     expect(labels('idle')).toEqual([
       'go [and(isReady, not(isLate))] > both',
@@ -85,7 +85,7 @@ describe('chartOf', () => {
     expect(labels('both.left.a')).toEqual(['always > both.left.b']);
   });
 
-  it('gives every transition an id of its own', () => {
+  it('gives every transition a unique id', () => {
     const ids = [...byId.values()].flatMap(({ transitions }) => transitions.map(({ id }) => id));
     expect(new Set(ids).size).toBe(ids.length);
     expect(ids).toContain('idle|go|1');

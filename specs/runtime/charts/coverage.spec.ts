@@ -30,7 +30,7 @@ describe('chartHash', () => {
 });
 
 describe('coverage files', () => {
-  it('come back as they were written, and are told from all else', async () => {
+  it('are read back unchanged, and other files are rejected', async () => {
     const folder = await mkdtemp(join(tmpdir(), 'coverage-'));
     try {
       const coverage = coverageOf(door('', 'open'), new Map([['closed|open|0', 3]]));

@@ -11,7 +11,7 @@ import { mermaidOf } from '../../../runtime/charts/mermaid.ts';
 const SOURCES = ['machines/**/*.machine.ts', 'supervisor/*.machine.ts'];
 
 describe('MACHINES', () => {
-  it('has every machine of the project, by its id', async () => {
+  it('lists every machine of the project by its id', async () => {
     const files = execFileSync('git', ['ls-files', ...SOURCES], { encoding: 'utf8' });
     const ids = await Promise.all(
       Object.values(MACHINES).map(async ({ load }) => (await load()).id),
@@ -22,7 +22,7 @@ describe('MACHINES', () => {
 });
 
 describe.each(Object.entries(MACHINES))('the chart of %s', (name, { load }) => {
-  it('says the same as before', async () => {
+  it('matches its golden Mermaid file', async () => {
     await expect(mermaidOf(chartOf(await load()))).toMatchFileSnapshot(`golden/${name}.mmd`);
   });
 });

@@ -27,7 +27,7 @@ export const doorMachine = createMachine({
   },
 });`;
 
-it('lcovOf gives each transition as a branch, on the line that names its event', () => {
+it('lcovOf reports each transition as a branch, on the line of its event', () => {
   const chart = chartOf(doorMachine);
   const taken = new Map([['closed|open|0', 3]]);
   const lines = lcovOf(chart, coverageOf(chart, taken), '/door.ts', TEXT).split('\n');

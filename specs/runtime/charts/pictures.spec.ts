@@ -10,7 +10,7 @@ import { sampleMachine } from './sample-machine.ts';
 const chart = chartOf(sampleMachine);
 
 describe('mermaidOf', () => {
-  it('draws nested, parallel, first and last states, and what is done in them', () => {
+  it('draws nested, parallel, initial and final states with their actions', () => {
     expect(mermaidOf(chart)).toMatchInlineSnapshot(`
       "---
       title: sample
@@ -63,7 +63,7 @@ describe('mermaidOf', () => {
     expect(text).toContain('note right of root_ : mute\n');
   });
 
-  it('escapes what would end a statement', () => {
+  it('escapes characters that would end a Mermaid statement', () => {
     const odd = setup({}).createMachine({ id: 'odd', on: { 'a;b#c': { actions: [] } } });
     expect(mermaidOf(chartOf(odd))).toContain('root_ : a#59;b#35;c');
   });
@@ -79,14 +79,14 @@ describe('svgOf', () => {
     expect(svg).toContain('<title id="chart-title">State chart of sample</title>');
   });
 
-  it('loads and runs nothing', () => {
+  it('contains no scripts or external resources', () => {
     const svg = svgOf(chart, pictureOf(chart));
     expect(svg).not.toMatch(/<script|<foreignObject|@import|url\((?!#)|href=/);
   });
 });
 
 describe('jsonLayoutOf', () => {
-  it('has an edge to every target and initial state, also where the picture has no arrow', () => {
+  it('has an edge to every target and initial state, even if the picture has no arrow', () => {
     const machine = createMachine({
       initial: 'a',
       on: { down: '.a' },

@@ -5,7 +5,7 @@ import { laneGroups } from '../../../runtime/inspector/ui/flows/flow-diagram.ts'
 import { flowsView } from '../../../runtime/inspector/views/flows-view.ts';
 import { FlowRecord } from '../../../runtime/system/flows/flow-log.ts';
 
-it('shows a tree only its own flows, and finds the newest of two that match', async () => {
+it("flowsView shows only a tree's own flows, and waitForFlow finds the newest match", async () => {
   const spec = { id: 'root', type: 'supervisor', children: [] };
   await using tree = await startTestTree(spec);
   await using other = await startTestTree(spec);
@@ -21,7 +21,7 @@ it('shows a tree only its own flows, and finds the newest of two that match', as
   expect(await waitForFlow(({ title }) => title === 'one of two')).toMatchObject({ id: foreign });
 });
 
-it('keeps the lanes of adjacent groups with similar names apart', () => {
+it('laneGroups separates adjacent groups with similar names', () => {
   const lanes = ['web', 'web', 'web-2', undefined, undefined].map((group) => ({ group }));
   expect(laneGroups(lanes).map(({ first }) => first)).toEqual([0, 2, 3, 4]);
 });

@@ -5,14 +5,14 @@ import { pageDir } from '../../../runtime/inspector/page-dir.ts';
 import { scratch } from '../../support/scratch.ts';
 
 describe('pageDir', () => {
-  it('is where the package has the built page', async () => {
+  it("returns the package's prebuilt UI directory", async () => {
     using dir = scratch();
     writeFileSync(dir.file('index.html'), '');
     const absent = pathToFileURL(dir.file('no-builder.mjs'));
     expect(await pageDir(`${dir.path}/`, absent)).toBe(`${dir.path}/`);
   });
 
-  it('says that there is none, or that it cannot be built', async () => {
+  it('fails if the UI is missing or cannot be built', async () => {
     using dir = scratch();
     const builder = dir.file('builder.mjs');
     const refused = { code: 'MESH_ERR_INSPECT_PAGE' };

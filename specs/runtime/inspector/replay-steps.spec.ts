@@ -44,7 +44,7 @@ describe('replaySteps', () => {
     expect(ran).toEqual([]);
   });
 
-  it('takes the clicked transition against its guard and its rivals, and says so', () => {
+  it('forces the clicked transition over its guard and competing transitions, and reports that', () => {
     expect(walk(order, START, PAY).guards[0]).toMatchObject({
       result: true,
       actual: expect.stringMatching(/^threw/),

@@ -46,7 +46,7 @@ const of = <Type extends StatelyInspectionEvent['type']>(
 ): Seen<Type>[] => seen.filter((one): one is Seen<Type> => one.type === type);
 
 describe('the socket for Stately', () => {
-  it('shows every living actor to a receiver that comes late, then what happens', async () => {
+  it('sends a late client every running actor, then live events', async () => {
     await using at = await inspectorWorld();
     await at.tree.startChild('house', { id: 'bell', logic: bellMachine });
     await at.tree.startChild('house', { id: 'attic', type: 'supervisor', children: [] });
@@ -86,7 +86,7 @@ describe('the socket for Stately', () => {
     expect(JSON.stringify(seen)).not.toContain('quasimodo');
   });
 
-  it('is not there unless it was asked for, and lets each address in once', async () => {
+  it('exists only if it is enabled, and accepts each invitation URL once', async () => {
     await using at = await inspectorWorld();
     const { port } = at.inspector;
     expect(await upgrade(port, offered(await at.join()), '/stately')).toBe(404);

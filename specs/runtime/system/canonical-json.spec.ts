@@ -12,7 +12,7 @@ describe('canonicalJson', () => {
     );
   });
 
-  it('refuses what JSON cannot say', () => {
+  it('rejects values that JSON cannot represent', () => {
     expect(() => canonicalJson(undefined)).toThrow(TypeError);
     expect(() => canonicalJson({ a: Number.NaN })).toThrow(/NaN/);
     expect(() => canonicalJson('\ud800')).toThrow(/surrogate/i);

@@ -7,7 +7,7 @@ describe('systemClock.setTimeout', () => {
   beforeEach(() => void vi.useFakeTimers());
   afterEach(() => void vi.useRealTimers());
 
-  it('waits longer than the 24.8 days that a timer of Node can', () => {
+  it("supports delays beyond Node's limit of 24.8 days", () => {
     const fired = vi.fn<() => void>();
     systemClock.setTimeout(fired, 60 * DAY_MS);
     vi.advanceTimersByTime(60 * DAY_MS - 1);
@@ -16,7 +16,7 @@ describe('systemClock.setTimeout', () => {
     expect(fired).toHaveBeenCalledOnce();
   });
 
-  it('can be cleared at any time of so long a wait', () => {
+  it('can be cleared at any point of such a long delay', () => {
     const fired = vi.fn<() => void>();
     for (const days of [0, 30, 50]) {
       const timer = systemClock.setTimeout(fired, 60 * DAY_MS);

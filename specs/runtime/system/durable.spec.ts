@@ -7,11 +7,14 @@ it.each([
   ['EIO', undefined, 'MESH_ERR_FILE_WRITE'],
   ['ENOSPC', undefined, 'MESH_ERR_FILE_NO_SPACE'],
   ['ENOSPC', 'MESH_ERR_SPORE_WRITE', 'MESH_ERR_SPORE_NO_SPACE'],
-])('keeps the old file after %s, and with the code %s says %s', async (errno, code, expected) => {
-  using folder = scratch();
-  const path = folder.file('ops.key');
-  writeFileSync(path, 'old');
-  const fail = () => Promise.reject(Object.assign(new Error(errno), { code: errno }));
-  await expect(writeAtomically(path, fail, { code })).rejects.toMatchObject({ code: expected });
-  expect([readdirSync(folder.path), readFileSync(path, 'utf8')]).toEqual([['ops.key'], 'old']);
-});
+])(
+  'a write that fails with %s keeps the old file, and maps the code %s to %s',
+  async (errno, code, expected) => {
+    using folder = scratch();
+    const path = folder.file('ops.key');
+    writeFileSync(path, 'old');
+    const fail = () => Promise.reject(Object.assign(new Error(errno), { code: errno }));
+    await expect(writeAtomically(path, fail, { code })).rejects.toMatchObject({ code: expected });
+    expect([readdirSync(folder.path), readFileSync(path, 'utf8')]).toEqual([['ops.key'], 'old']);
+  },
+);

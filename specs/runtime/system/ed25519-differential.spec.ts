@@ -27,7 +27,7 @@ const message = fc.uint8Array({ maxLength: 300 });
 const scalar = fc.bigInt({ min: 1n, max: GROUP_ORDER - 1n });
 
 describe('verifyEd25519, one engine against the other', () => {
-  it('agrees on honest signatures, which tweetnacl accepts too', { tags: ['slow'] }, () => {
+  it('agrees on valid signatures, which tweetnacl accepts too', { tags: ['slow'] }, () => {
     fc.assert(
       fc.property(seed, message, (seed, message) => {
         const { publicKey, secretKey } = nacl.sign.keyPair.fromSeed(seed);

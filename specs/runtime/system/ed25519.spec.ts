@@ -27,12 +27,12 @@ function signed(message = 'a message') {
   return { publicKey, message: bytes, signature: nacl.sign.detached(bytes, secretKey) };
 }
 
-it('runs on libsodium by default, for which a prebuilt library comes along', () => {
+it('verifyEd25519 uses the prebuilt libsodium by default', () => {
   expect(defaultEngine).toBe('sodium');
 });
 
-describe.each(ENGINES)('verifyEd25519 by %s', (engine) => {
-  it('accepts what tweetnacl signs, also the empty message', () => {
+describe.each(ENGINES)('verifyEd25519 with the %s engine', (engine) => {
+  it("accepts tweetnacl's signatures, including one of the empty message", () => {
     for (const text of ['', 'x', 'a longer message '.repeat(1000)]) {
       const { publicKey, message, signature } = signed(text);
       expect(verifyEd25519(publicKey, message, signature, engine)).toBe(true);
@@ -67,7 +67,7 @@ describe.each(ENGINES)('verifyEd25519 by %s', (engine) => {
     expect(verifyEd25519(publicKey, message, twin, engine)).toBe(false);
   });
 
-  it('takes bytes in shared memory', () => {
+  it('accepts bytes in shared memory', () => {
     const { publicKey, message, signature } = signed();
     const [key, text, sig] = [publicKey, message, signature].map((bytes) => {
       const shared = new Uint8Array(new SharedArrayBuffer(bytes.length));
@@ -83,7 +83,7 @@ describe('isWellFormed', () => {
   const { publicKey, signature } = signed();
   const withR = (r: Uint8Array): Buffer => Buffer.concat([r, signature.subarray(32)]);
 
-  it('takes an honest key and signature', () => {
+  it('accepts a valid key and signature', () => {
     expect(isWellFormed(publicKey, signature)).toBe(true);
   });
 
@@ -114,13 +114,13 @@ describe('isWellFormed', () => {
     ['L', GROUP_ORDER, false],
     ['L + 1', GROUP_ORDER + 1n, false],
     ['2^256 - 1', 2n ** 256n - 1n, false],
-  ])('judges S = %s', (_, scalar, isGood) => {
+  ])('requires S < L, for S = %s', (_, scalar, isGood) => {
     const changed = Buffer.concat([signature.subarray(0, 32), toBytes(scalar)]);
     expect(isWellFormed(publicKey, changed)).toBe(isGood);
   });
 });
 
-describe.each(ENGINES)('public vectors by %s', needs('vectors'), (engine) => {
+describe.each(ENGINES)('public vectors with the %s engine', needs('vectors'), (engine) => {
   it('accepts the vectors of RFC 8032 §7.1', () => {
     const rows = read('ed25519/rfc8032-ed25519.json') as Record<'pub' | 'msg' | 'sig', string>[];
     expect(rows.length).toBeGreaterThanOrEqual(4);
@@ -137,7 +137,7 @@ describe.each(ENGINES)('public vectors by %s', needs('vectors'), (engine) => {
     expect(verdicts).toEqual(Array.from({ length: 196 }, () => false));
   });
 
-  it('gives the verdicts of Wycheproof', () => {
+  it('matches the Wycheproof results', () => {
     const file = read('wycheproof/ed25519_test.json') as {
       testGroups: {
         publicKey: { pk: string };

@@ -26,7 +26,7 @@ async function holder(home: string) {
 }
 
 describe('lockHome', () => {
-  it('lets one of several starters in, and names it to the others', async () => {
+  it('grants the lock to one of several processes, and reports its pid to the others', async () => {
     using dir = scratch();
     const starters = await Promise.all(Array.from({ length: 4 }, () => holder(dir.path)));
     const output = starters.map((starter) => starter.said).sort();
@@ -42,7 +42,7 @@ describe('lockHome', () => {
     await Promise.all(starters.map((starter) => starter.ended));
   });
 
-  it('is free again as soon as its holder was killed', async () => {
+  it('is released as soon as its holder is killed', async () => {
     using dir = scratch();
     const { child, said: output, ended } = await holder(dir.path);
     expect(output).toBe('held');
@@ -51,7 +51,7 @@ describe('lockHome', () => {
     lockHome(dir.path).release();
   });
 
-  it('holds against the same process, and stays held after such a refusal', async () => {
+  it('refuses a second lock in the same process, and keeps the first lock', async () => {
     using dir = scratch();
     const lock = lockHome(dir.path);
     expect(() => lockHome(dir.path)).toThrow(
@@ -63,7 +63,7 @@ describe('lockHome', () => {
     lockHome(dir.path).release();
   });
 
-  it('makes a lock file of its owner alone', () => {
+  it('creates the lock file with mode 0600', () => {
     using dir = scratch();
     const lock = lockHome(dir.file('home'));
     expect(statSync(dir.file('home/mesh.lock')).mode & 0o777).toBe(0o600);

@@ -36,7 +36,7 @@ describe('releaseMemoryWhenIdle', () => {
   });
 
   it.for([0, 0.4])(
-    'shrinks the heap after a burst beside an upkeep of %f, leaves no flag set, and keeps no process alive',
+    'shrinks the heap after a burst at a background load of %f, resets its flags, and lets Node exit',
     { tags: ['slow'] },
     async (upkeep, { signal }) => {
       const args = ['--no-memory-reducer', '--input-type=module', '-e', programWith(upkeep)];

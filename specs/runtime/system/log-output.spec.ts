@@ -19,7 +19,7 @@ function unreadPipe(path: string) {
 }
 
 describe('createLogOutput', () => {
-  it('counts the lines that a full disk takes, and throws nothing', () => {
+  it('counts the lines lost to a full disk, and does not throw', () => {
     const fd = openSync('/dev/full', 'w');
     const output = createLogOutput(fd);
     output.write('one\n');
@@ -44,7 +44,7 @@ describe('createLogOutput', () => {
     closeSync(fd);
   });
 
-  it('keeps lines for a slow reader up to a bound, and never waits for it', () => {
+  it('buffers lines for a slow reader up to a limit, and never blocks', () => {
     using dir = scratch();
     using pipe = unreadPipe(dir.file('pipe'));
     const output = createLogOutput(pipe.fd);

@@ -24,9 +24,9 @@ const program = (body: string) =>
     ${body}`,
   ]);
 
-describe.concurrent('the process of a tree', { tags: ['slow'] }, () => {
+describe.concurrent('a process that runs a tree', { tags: ['slow'] }, () => {
   it.each(['SIGINT', 'SIGTERM'])(
-    'waits for %s, stops the tree in order, and goes on',
+    'stops the tree in order on %s, and continues the program',
     async (signal) => {
       const end = await program(`
       const tree = await start([child('first'), child('second')]);
@@ -36,7 +36,7 @@ describe.concurrent('the process of a tree', { tags: ['slow'] }, () => {
     },
   );
 
-  it('is ended by the signal if it stays after all its trees have stopped', async () => {
+  it('is terminated by the signal if it keeps running after all its trees have stopped', async () => {
     const end = await program(`
       import { mock } from 'node:test';
       const trees = [await start([child('a')]), await start([child('a')])];
@@ -46,7 +46,7 @@ describe.concurrent('the process of a tree', { tags: ['slow'] }, () => {
     expect(end).toMatchObject({ signal: 'SIGTERM', stdout: 'a\na\n' });
   });
 
-  it('is ended by a further signal if the tree does not stop', async () => {
+  it('is terminated by a second signal if the tree does not stop', async () => {
     const end = await program(`
       const tree = await start([child('first', 'stuck'), child('second')]);
       process.kill(process.pid, 'SIGINT');
@@ -55,7 +55,7 @@ describe.concurrent('the process of a tree', { tags: ['slow'] }, () => {
     expect(end).toMatchObject({ signal: 'SIGINT', stdout: 'second\n' });
   });
 
-  it('keeps no listener for a tree that has ended, and ends if nobody waits', async () => {
+  it("removes a stopped tree's signal listeners, and exits if nothing awaits the tree", async () => {
     const end = await program(`
       await (await start([])).stop();
       await start([{}]).catch(() => {});
@@ -64,7 +64,7 @@ describe.concurrent('the process of a tree', { tags: ['slow'] }, () => {
     expect(end).toMatchObject({ exitCode: 0, stdout: '0\n' });
   });
 
-  it('stays for as long as the tree is inspected', async () => {
+  it('keeps running while the tree is inspected', async () => {
     await using page = await plainPage();
     const end = await program(`
       const tree = await start([child('a')], { inspect: { pageDir: '${page.folder}' } });

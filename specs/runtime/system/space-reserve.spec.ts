@@ -8,7 +8,7 @@ import { scratch } from '../../support/scratch.ts';
 import { tmpfs } from '../../support/tmpfs.ts';
 
 describe('keepReserve', () => {
-  it('takes room while there is some, and gives it back on a full disk', () => {
+  it('reserves disk space while there is some, and frees it on a full disk', () => {
     using folder = scratch();
     const path = folder.file('reserve');
     keepReserve(path);

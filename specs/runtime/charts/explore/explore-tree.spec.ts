@@ -58,7 +58,7 @@ describe('a saga', () => {
     await run(exploreTree, assert, ...saga('none', ["o'hara;"]));
   });
 
-  it('reports progress, and says when it was cut off', async () => {
+  it('reports progress, and marks a truncated search as incomplete', async () => {
     const [spec, options] = saga('none', ['ann', 'bob', 'cy']);
     const onProgress = vi.fn();
     const result = await exploreTree(spec, { ...options, statesMax: 10_001, onProgress });
@@ -79,7 +79,7 @@ describe('the search varies', () => {
     expect(await endings(spec)).toEqual(['12x', '1x2', 'x12']);
   });
 
-  it('outside events, as their options allow', async () => {
+  it('external events, as their options allow', async () => {
     const spec = treeOf(durable('a', logger));
     const of = (...events) => endings(spec, { events, duplicates: 1 });
     expect(await of(to('a', 'x'))).toEqual(['x', 'xx']);
@@ -93,7 +93,7 @@ describe('the search varies', () => {
     [3, 2, 2],
     [2, 3, 4],
     [4, 1, 1],
-  ])('timers of %i, %i and %i s exactly as real time can', async (...delays) => {
+  ])('timers of %i, %i and %i s in exactly the orders that real time allows', async (...delays) => {
     const after = (type, at) => raise({ type }, { delay: delays[at] * 1000 });
     const on = {
       a: { actions: append },
@@ -118,7 +118,7 @@ describe('the search varies', () => {
     expect(await endings(spec, { events: [to('a', 'go')] })).toEqual([...real].toSorted());
   });
 
-  it('whether a call that timed out still takes effect, up to the limit of early timers', async () => {
+  it('whether a timed-out call still takes effect, up to the earlyTimers limit', async () => {
     const logic = setup({ actors: { call: fromPromise(async () => {}) } }).createMachine({
       initial: 'calling',
       states: {
@@ -139,7 +139,7 @@ describe('the search varies', () => {
     expect(await of({ earlyTimers: 0, crashes: 1 })).toEqual(['answered 1', 'answered 2']);
   });
 
-  it('crashes: only they send mesh.resume, and they reset an actor that is not durable', async () => {
+  it('crashes, which send mesh.resume to a durable actor and reset other actors', async () => {
     const on = { 'mesh.resume': { actions: assign({ log: ({ context }) => `${context.log}!` }) } };
     const logic = createMachine({ context: { log: '' }, on: { ...on, x: { actions: append } } });
     const events = [to('a', 'x')];
@@ -149,7 +149,7 @@ describe('the search varies', () => {
     expect(await endings(treeOf({ id: 'a', logic }), crashing)).toEqual(['', 'x']);
   });
 
-  it('replies to a ref in a message', async () => {
+  it('replies to an actor ref that was sent in a message', async () => {
     const asking = sendTo(
       ({ system }) => system.get('t/b'),
       ({ self }) => ({ type: 'ask', self }),
@@ -186,7 +186,7 @@ describe('the search reports', () => {
     expect((await exploreTree(spec, { always })).violation).toBe('sound (bang)');
   });
 
-  it('what it cannot model, and runs none of it', async () => {
+  it('logic that it cannot model, without running that logic', async () => {
     const real = vi.fn();
     const logic = setup({
       actors: { watch: fromCallback(real) },

@@ -24,7 +24,7 @@ describe('exploreTree', () => {
   const spec = treeOf({ order, stock: createMachine({ id: 'stock', on: { reserve: {} } }) });
   const sending = (type) => exploreTree(spec, { events: [{ to: 'shop/order', event: { type } }] });
 
-  it('lists a misspelt event, and the transitions that it leaves out', async () => {
+  it('lists a misspelled event, and the transitions that it leaves uncovered', async () => {
     expect(await sending('plcae')).toMatchObject({
       unhandled: ['shop/order: plcae'],
       uncovered: [

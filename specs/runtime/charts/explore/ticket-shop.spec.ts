@@ -13,7 +13,7 @@ const NAMES = ['ann', 'bob'];
 const seats = 200;
 const cents = seats * SEAT_CENTS;
 
-it('keeps seats, takings and tickets consistent in every interleaving', async () => {
+it('the ticket shop keeps seats, revenue and tickets consistent in every interleaving', async () => {
   const children = [keyed('stock', stockMachine), keyed('order', orderMachine)];
   const events = NAMES.flatMap((name) => {
     const to = `shop/order/${name}`;

@@ -32,7 +32,7 @@ const wizard = (length: number) =>
 
 describe('planOf', () => {
   it.each(['most', 'main'] as const)(
-    'keeps the main path and an arrow into every state with %s',
+    'keeps the main path and an arrow into every state in the mode %s',
     (arrows) => {
       expect(
         planOf(wizard(6).root, arrows)
@@ -46,7 +46,7 @@ describe('planOf', () => {
     },
   );
 
-  it('does not take a key with a dot for a nested state', () => {
+  it('does not mistake a key with a dot for a nested state', () => {
     const chart = chartFrom({
       initial: 'a',
       states: { a: { on: { go: '#b' } }, 'a.b': { id: 'b', on: { back: 'a' } } },
@@ -56,7 +56,7 @@ describe('planOf', () => {
 });
 
 describe('layoutsOf', () => {
-  it('folds a long path until it is readable, and keeps every arrow of it', () => {
+  it('wraps a long path until it is readable, and keeps all its arrows', () => {
     const chart = wizard(20);
     const layout = layoutsOf(chart)(ROOM).layout();
     expect(scaleIn(ROOM, layout)).toBeGreaterThanOrEqual(READABLE);
@@ -64,7 +64,7 @@ describe('layoutsOf', () => {
     expect(faultsIn(chart, layout)).toEqual([]);
   });
 
-  it('lists the transitions of a machine that is too large for the engine', () => {
+  it('lists the transitions of a machine that is too large for the layout engine', () => {
     const chart = wizard(300);
     const { isLarge, layout } = layoutsOf(chart)(ROOM);
     expect(isLarge).toBe(true);
@@ -95,7 +95,7 @@ describe('overviewsOf', () => {
 });
 
 describe('focusOf', () => {
-  it('fills the spare room with the states that follow', () => {
+  it('fills spare space with the following states', () => {
     const room = { width: 940, height: 270 };
     const layout = focusOf(wizard(120), ['step50'], room);
     const listed = layout.states.filter((one) => one.isNeighbour && one.lines.length > 0);
@@ -131,7 +131,7 @@ describe('focusOf', () => {
 });
 
 describe('pathOf', () => {
-  it('rounds its corners, and a short leg by half of it', () => {
+  it('rounds corners, using at most half of a short segment', () => {
     const points = [
       { x: 0, y: 0 },
       { x: 100, y: 0 },

@@ -90,7 +90,7 @@ describe('checkRelease', () => {
     ]);
   });
 
-  it('accepts only the changes that are named, and asks for a new version', async () => {
+  it('accepts only the listed kinds of change, and reports that a new version is needed', async () => {
     const outcomes = [];
     for (const [version, accepted] of [
       ['1', 'shifts'],
@@ -111,7 +111,7 @@ describe('checkRelease', () => {
     ]);
   });
 
-  it('does not migrate if the version was not raised, and holds what a newer version wrote', async () => {
+  it('migrates only if the version was raised, and suspends actors saved by a newer version', async () => {
     const fail = (): never => {
       throw new Error('migrated');
     };
@@ -131,7 +131,7 @@ describe('checkRelease', () => {
       expect((await checkRelease(old, plan(release))).findings).toMatchObject([{ type: 'held' }]);
   });
 
-  it('finds the one stored row on which `migrate` throws, beside a running program, and changes no file', async () => {
+  it('finds the stored row on which `migrate` throws, read-only and while the journal is in use', async () => {
     using dir = scratch();
     const file = dir.file('shop.sqlite');
     const journal = openJournal({ path: file, clock: new VirtualClock() });
@@ -208,7 +208,7 @@ const refused = async (...args: Parameters<typeof statesOf>) =>
   (await statesOf(...args)).filter(({ canContinue }) => !canContinue);
 
 describe('checkRelease of a chart without records', () => {
-  it('looks at each state in which an actor can have been saved', async () => {
+  it('checks each state in which an actor could have been saved', async () => {
     expect(await statesOf(order('taped'))).toEqual(
       [
         'open',
@@ -220,7 +220,7 @@ describe('checkRelease of a chart without records', () => {
     );
   });
 
-  it('tells the states that are gone, and why', async () => {
+  it('lists the states that no longer exist, with a reason', async () => {
     expect(await refused(order('glued'))).toEqual([
       {
         state: 'closing.pack.taped',
@@ -230,7 +230,7 @@ describe('checkRelease of a chart without records', () => {
     ]);
   });
 
-  it('asks the migration first, and takes what it throws for a refusal', async () => {
+  it('runs the migration first, and treats a migration error as a refusal', async () => {
     const migrate = (snapshot: unknown): unknown =>
       JSON.parse(JSON.stringify(snapshot).replace('taped', 'glued'));
     expect(await refused(order('glued'), migrate)).toEqual([]);
@@ -240,7 +240,7 @@ describe('checkRelease of a chart without records', () => {
     expect(await refused(order('taped'), failing)).toHaveLength(5);
   });
 
-  it('refuses what is no chart', () => {
+  it('rejects a file that is not a chart', () => {
     expect(() => readChart('a.json', '{}')).toThrow(errorWith('MESH_ERR_CHART_OLD', 'a.json'));
   });
 });

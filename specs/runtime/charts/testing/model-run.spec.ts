@@ -191,7 +191,7 @@ describe('checkSent', () => {
     expect(await failuresOf(orderTests(order(bug)))).toContain(failure);
   });
 
-  it('names the parent, a child and the sender of a request', async () => {
+  it('identifies the recipient as the parent, a child or the sender of a request', async () => {
     const machine = createMachine({
       invoke: { id: 'kid', src: fromCallback(() => {}) },
       entry: sendTo('kid', { type: 'a' }),

@@ -66,7 +66,7 @@ describe('modelTests without a system under test', () => {
     expect(await failuresOf(signUp, { durable: true })).toEqual({});
   });
 
-  it('keeps the data that it is given, and explains each transition that it misses', () => {
+  it('uses the supplied data, and explains each uncovered transition', () => {
     const { whyUncovered } = modelTests(signUp, { outputs: { load: [{ status: 'no' }] } });
     expect(whyUncovered).toEqual({
       'saving: done(load)': expect.stringMatching(/status === .ok.` was never true.*`outputs`/),
@@ -105,7 +105,7 @@ describe('modelTests without a system under test', () => {
     expect(modelTests(machine).uncovered).toEqual([]);
   });
 
-  it('tries both results of a guard that is left to provide', () => {
+  it('tries both results of a guard that is not implemented', () => {
     const isOpen = () => {
       throw new Error('Not implemented');
     };
@@ -113,7 +113,7 @@ describe('modelTests without a system under test', () => {
     expect(modelTests(machine).uncovered).toEqual([]);
   });
 
-  it('shows a shortest path, marks the guesses, and says how to replace them', async () => {
+  it('shows a shortest path, marks guessed values, and explains how to replace them', async () => {
     const till = createMachine({
       context: { cents: 0 },
       initial: 'shut',
@@ -236,7 +236,7 @@ If a guessed value cannot occur, replace it in these options:
     expect([await failuresOf(machine), modelTests(machine).uncovered]).toEqual([{}, []]);
   });
 
-  it('ends a timer or a promise once each time that it starts', async () => {
+  it('completes a timer or a promise once each time that it starts', async () => {
     const count = (name) => ({ actions: assign(({ context }) => ({ [name]: context[name] + 1 })) });
     const b = {
       entry: assign({ timers: 0, results: 0 }),
@@ -271,7 +271,7 @@ If a guessed value cannot occur, replace it in these options:
     expect([await failuresOf(machine, { always }), context]).toEqual([{}, { items: [] }]);
   });
 
-  it('repeats exactly although the machine reads the time and random numbers', async () => {
+  it('is deterministic even if the machine reads the time and random numbers', async () => {
     const real = [Date, Math.random, crypto.randomUUID, randomUUID];
     const machine = storing(() => [
       Date.now(),
@@ -287,7 +287,7 @@ If a guessed value cannot occur, replace it in these options:
     expect([Date, Math.random, crypto.randomUUID, randomUUID]).toEqual(real);
   });
 
-  it('stops the clock at the present if a sample holds a time', () => {
+  it('freezes the clock at the current time if a sample contains a timestamp', () => {
     const machine = going({
       guard: ({ event }) => Math.abs(event.at - Date.now()) < 6e5,
       target: 'b',
@@ -330,7 +330,7 @@ If a guessed value cannot occur, replace it in these options:
     expect(onResume.mock.calls.length).toBeGreaterThanOrEqual(2);
   });
 
-  it('lists the cases that a timer keeps from running in a tree', () => {
+  it('lists the cases that a timer prevents from running in a tree', () => {
     const machine = going('b', {}, { after: { 10: 'a', 20: 'a' } });
     expect(modelTests(machine, { durable: true }).skipped).toEqual(['b: after 20 ms → a']);
   });

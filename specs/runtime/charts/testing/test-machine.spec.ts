@@ -40,7 +40,7 @@ const model = {
 };
 
 describe('testMachine', () => {
-  it('counts each transition, raised ones and those without an event included', () => {
+  it('counts each transition, including raised and eventless ones', () => {
     const { steps, uncovered, failures, coverage } = testMachine(tillMachine, model);
     expect([steps, uncovered, failures]).toEqual([4, [], []]);
     expect(
@@ -55,7 +55,7 @@ describe('testMachine', () => {
     ]);
   });
 
-  it('goes on after what throws, and shows the way there', () => {
+  it('continues after a step throws, and shows the path to that step', () => {
     const { failures, uncovered } = testMachine(tillMachine, { serialize: () => null });
     expect(uncovered).toEqual(['ready: sell', 'asking: settled', 'passing: always']);
     expect(failures).toMatchObject([
@@ -68,11 +68,15 @@ describe('testMachine', () => {
     ]);
   });
 
-  it('stops on a counter, with few steps and each failure once', { tags: ['slow'] }, () => {
-    const tested = testMachine(tillMachine, { samples: [...model.samples, { type: 'sell' }] });
-    expect(tested).toMatchObject({ isComplete: false, uncovered: [], steps: 8 });
-    expect(tested.failures).toHaveLength(1);
-  });
+  it(
+    'stops early on an unbounded counter, and reports each failure once',
+    { tags: ['slow'] },
+    () => {
+      const tested = testMachine(tillMachine, { samples: [...model.samples, { type: 'sell' }] });
+      expect(tested).toMatchObject({ isComplete: false, uncovered: [], steps: 8 });
+      expect(tested.failures).toHaveLength(1);
+    },
+  );
 
   it(
     'finds a guard that is 30 steps away while a list multiplies the states',
@@ -99,7 +103,7 @@ describe('testMachine', () => {
     },
   );
 
-  it('sends the snapshots of a child as XState does, and those that it is given', () => {
+  it("sends a child's snapshots as XState does, plus the supplied ones", () => {
     const seen = new Set();
     const guard = ({ event }) => seen.add(event.snapshot.context).has(7);
     const watcher = createMachine(
@@ -138,7 +142,7 @@ describe('testMachine', () => {
     expect(testMachine(machine)).toMatchObject({ failures: [], uncovered: [] });
   });
 
-  it('walks a machine that has a parent, and a child with a systemId', () => {
+  it('explores a machine that has a parent, and a child with a systemId', () => {
     const child = createMachine({
       entry: sendParent({ type: 'hello' }),
       initial: 'off',
@@ -156,7 +160,7 @@ describe('testMachine', () => {
 
   it.each([
     [
-      'passes its statesMax',
+      'exceeds statesMax',
       tillMachine,
       { ...model, serialize: ({ sold }: { sold: number }) => sold, statesMax: 50 },
     ],
@@ -165,7 +169,7 @@ describe('testMachine', () => {
       createMachine({ context: ({ input }) => ({ at: (input as { at: number }).at }) }),
       {},
     ],
-  ])('refuses a walk that %s by code', (_, machine, given) => {
+  ])('throws MESH_ERR_CHART_MODEL if the exploration %s', (_, machine, given) => {
     expect(() => testMachine(machine, given)).toThrow(
       expect.objectContaining({ code: 'MESH_ERR_CHART_MODEL' }) as Error,
     );
@@ -173,7 +177,7 @@ describe('testMachine', () => {
 });
 
 describe('exploreMachine', () => {
-  it('names the way where something throws and nobody takes it', () => {
+  it('shows the path to an unhandled error', () => {
     const options = { input: undefined, samples: [{ type: 'open' }, { type: 'sell' }] };
     expect(() => exploreMachine(tillMachine, { ...options, serialize: () => null })).toThrow(
       /isDear[^]*s1 --> s1 : 2 sell ✗/,

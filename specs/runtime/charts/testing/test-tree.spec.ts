@@ -39,7 +39,7 @@ async function shop() {
 }
 
 describe('startTestTree', () => {
-  it('moves time, and ends whatever does not stop in order', async () => {
+  it('advances virtual time, and shuts the tree down on disposal', async () => {
     const { tree } = await shop();
     await tree.advance(59_999);
     expect(tree.snapshotOf('shop/order')?.value).toBe('open');
@@ -67,7 +67,7 @@ describe('startTestTree', () => {
 });
 
 describe('createProbe', () => {
-  it('gives the events of an actor that it stands in for, in their order', async () => {
+  it('returns the events sent to the actor that it replaces, in order', async () => {
     await using it = await shop();
     await it.bank.expectNothing();
     it.tree.send('shop/order', { type: 'pay' });

@@ -67,7 +67,7 @@ async function failuresWith(state, change) {
 }
 
 describe('generated tests of the ticket shop', () => {
-  it('pass the shop as it is', async () => {
+  it('pass for the unmodified shop', async () => {
     expect(await failuresWith('new', {})).toEqual([]);
   });
 
@@ -88,7 +88,7 @@ describe('generated tests of the ticket shop', () => {
     );
   });
 
-  it('find that a payment counts twice when its mail fails', async () => {
+  it('find that a payment counts twice when its email fails', async () => {
     const failures = await failuresWith('mailFailed', {
       exit: { type: 'tellStock', params: 'sell' },
     });

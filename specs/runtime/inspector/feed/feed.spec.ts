@@ -52,7 +52,7 @@ function hearing(socket: WebSocket): FeedEvent[] {
 }
 
 describe('serveFeed', () => {
-  it('shows the page to everybody, and messages with a session only', async () => {
+  it('serves the page without a session, but requires a session for the API', async () => {
     await using w = await world();
     expect((await w.get('/api/peer', {})).status).toBe(401);
     const page = await w.get('/', {});
@@ -61,7 +61,7 @@ describe('serveFeed', () => {
     expect(await (await w.get('/api/peer')).json()).toMatchObject({ meshId: 'mesh', relay: null });
   });
 
-  it('posts as its peer, and refuses what is no message or comes from elsewhere', async () => {
+  it('posts as its peer, and rejects invalid or cross-origin posts', async () => {
     await using w = await world();
     const posted = await w.post({ text: 'hello' });
     expect(posted.status).toBe(201);
@@ -75,7 +75,7 @@ describe('serveFeed', () => {
     expect((await w.get('/api/nothing')).status).toBe(404);
   });
 
-  it('tells each message once with its number, also to one that comes back', async () => {
+  it('streams each message once with its sequence number, even after a reconnect', async () => {
     await using w = await world();
     await w.at.source.post({ text: 'one' });
     const first = w.live(0);
@@ -98,7 +98,7 @@ describe('serveFeed', () => {
     second.close();
   });
 
-  it('tells a message again when its author becomes known', async () => {
+  it('streams a message again when its author is verified', async () => {
     await using w = await world();
     const received = await w.at.hear('who am I?');
     const socket = w.live(0);
@@ -112,7 +112,7 @@ describe('serveFeed', () => {
     socket.close();
   });
 
-  it('refuses a socket without the session, of another origin, or for a row that is none', async () => {
+  it('rejects a WebSocket without a session, from another origin or with an invalid cursor', async () => {
     await using w = await world();
     const refusalOf = async (socket: WebSocket): Promise<string> => {
       const [error] = (await once(socket, 'error')) as [Error];
@@ -125,7 +125,7 @@ describe('serveFeed', () => {
     expect(await refusalOf(w.live(-1))).toContain('404');
   });
 
-  it('says that a port is taken', async () => {
+  it('fails with MESH_ERR_INSPECT_PORT if the port is in use', async () => {
     await using w = await world();
     await expect(feedWorld({ port: w.at.feed.port, pageDir: '/nowhere' })).rejects.toMatchObject({
       code: 'MESH_ERR_INSPECT_PORT',

@@ -73,7 +73,7 @@ describe('budgetOf', () => {
     expect(eventsIn(at.recorder)).toBe(2_000);
   });
 
-  it('takes a busy tree off the inspected path, and shows a late viewer the present state', async () => {
+  it('stops recording a busy tree, and shows a late viewer the current state', async () => {
     await using at = await world();
     await at.flood();
     await at.send('gate', 'open');
@@ -124,7 +124,7 @@ describe('budgetOf', () => {
     expect(crash).toMatchObject({ message: 'It snapped.', state: 'down' });
   });
 
-  it('forgets a callback whose exit was skipped, even if nobody ever looks', async () => {
+  it('forgets a callback actor whose exit was skipped, even without a viewer', async () => {
     await using at = await world();
     await at.send('door', 'watch');
     await at.flood();

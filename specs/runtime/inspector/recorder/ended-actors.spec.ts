@@ -87,7 +87,7 @@ describe('EndedActors', () => {
       expect(at.recorder.endedDetailsOf(path).crash.frames[0]).toContain('dropParcel');
   });
 
-  it('keeps 100, and evicts neither the watched actor nor a crash for those that finish', async () => {
+  it('keeps 100 actors, and evicts finished ones before watched or crashed ones', async () => {
     await using at = await shop();
     at.recorder.watch(new Set(['shop/watched']));
     await at.run('watched', 'deliver');
@@ -98,7 +98,7 @@ describe('EndedActors', () => {
     expect(ended.slice(0, 3)).toEqual(['watched done', 'broken crashed', 'n202 done']);
   });
 
-  it("counts a child's restarts as its supervisor does, also after that was restarted", async () => {
+  it("counts a child's restarts as its supervisor does, even after the supervisor restarts", async () => {
     const inner = { id: 'b', type: 'supervisor', children: [{ id: 'c', logic: order }] } as const;
     await using tree = await startTestTree({ id: 'a', type: 'supervisor', children: [inner] });
     const recorder = new Recorder(tree);

@@ -52,7 +52,7 @@ async function world() {
 }
 
 describe('Recorder', () => {
-  it('knows actors that started long before it, with their machines and states', async () => {
+  it('lists actors that started before it, with their machines and states', async () => {
     await using at = await world();
     expect(at.recorder.all().actors).toMatchObject([
       { path: 'house', parent: null, kind: 'supervisor', machine: null },
@@ -61,7 +61,7 @@ describe('Recorder', () => {
     ]);
   });
 
-  it('writes a line for each event with the state that came of it, and counts it', async () => {
+  it('logs and counts each event with the resulting state', async () => {
     await using at = await world();
     at.recorder.all();
     await at.send('open', 'close');
@@ -75,7 +75,7 @@ describe('Recorder', () => {
     expect(at.recorder.delta()).toBeUndefined();
   });
 
-  it('keeps the last steps of an actor that nobody watched, however much it then ignores', async () => {
+  it('keeps the last steps of an unwatched actor, however many events it then ignores', async () => {
     await using at = await world();
     for (let round = 0; round < 10; round++) await at.send('open', 'close');
     await at.send('lock', ...Array.from({ length: 20 }, () => 'open'));
@@ -88,7 +88,7 @@ describe('Recorder', () => {
     expect(JSON.stringify(steps)).not.toContain('under the mat');
   });
 
-  it('shows timers, also those set before it came, with payloads, reasons and names', async () => {
+  it('shows timers, including earlier ones, and payloads, error reasons and names', async () => {
     const sendMail = fromPromise(() => Promise.reject(new Error('no SMTP')));
     const logic = setup({ actors: { sendMail, guest: doorMachine } }).createMachine({
       context: ({ spawn }) => ({ guests: [spawn('guest', { id: 'ann' }), spawn('guest')] }),
@@ -153,7 +153,7 @@ describe('Recorder', () => {
     );
   });
 
-  it('names the very transition where two lead alike, and the guard that refused', async () => {
+  it('identifies the exact transition if two have the same target, and the guard that blocked', async () => {
     const gateMachine = setup({
       guards: { isThird: ({ context }) => context.tries >= 2 },
       actions: { count: assign({ tries: ({ context }) => context.tries + 1 }) },
@@ -198,7 +198,7 @@ describe('Recorder', () => {
     expect(steps?.map(({ seq }) => seq)).toEqual(log?.map(({ seq }) => seq));
   });
 
-  it('calls what a machine invoked by the name of its effect', async () => {
+  it('labels an invoked actor with the name of its effect', async () => {
     const bellMachine = setup({ actors: { ring: fromPromise(() => new Promise(() => {})) } });
     const logic = bellMachine.createMachine({
       id: 'bell',
@@ -217,7 +217,7 @@ describe('Recorder', () => {
     ]);
   });
 
-  it('bounds the steps', async () => {
+  it('limits the number of stored steps', async () => {
     await using at = await world();
     at.recorder.watch(new Set(['house/door']));
     for (let round = 0; round < STEPS_MAX; round++) await at.send('open', 'close');
@@ -226,7 +226,7 @@ describe('Recorder', () => {
     expect(at.recorder.detailsOf('house/door')?.steps).toHaveLength(10);
   });
 
-  it('says which events would be taken now, and which guard is false', async () => {
+  it('lists the events that are enabled now, and the guards that block the others', async () => {
     await using at = await world();
     expect(at.recorder.detailsOf('house/door')?.accepts).toEqual([
       { event: 'open', isEnabled: true },
@@ -239,7 +239,7 @@ describe('Recorder', () => {
     ]);
   });
 
-  it('keeps the line of a child that crashed, with its restarts and the crash in the log', async () => {
+  it("keeps a crashed child's row with its restart count, and logs the crash", async () => {
     await using at = await world();
     at.recorder.all();
     await at.send('open', 'slam');
@@ -259,7 +259,7 @@ describe('Recorder', () => {
     });
   });
 
-  it('takes the line of a child that was deleted away', async () => {
+  it('removes the row of a deleted child', async () => {
     await using at = await world();
     const lamp = createMachine({ id: 'lamp' });
     await at.tree.startChild('house/hall', { id: 'lamp', logic: lamp, restart: 'temporary' });
@@ -270,14 +270,14 @@ describe('Recorder', () => {
     expect(at.recorder.delta()?.gone).toEqual(['house/hall/lamp']);
   });
 
-  it('lists the machines with how many actors stand where', async () => {
+  it('lists each machine with the number of actors in each state', async () => {
     await using at = await world();
     expect(at.recorder.machines()).toEqual([
       { key: 'door', name: 'door', actors: 1, standing: { closed: 1 } },
     ]);
   });
 
-  it('says what got lost', async () => {
+  it('logs an undeliverable event as lost', async () => {
     await using at = await world();
     at.recorder.all();
     at.tree.send('house/nobody', { type: 'hello' });
@@ -290,7 +290,7 @@ describe('Recorder', () => {
 /** Everything of `r/a` that a page shows. */
 const shown = (recorder: Recorder) => recorder.detailsOf('r/a');
 
-describe('Recorder, of an actor in a thread', () => {
+describe('Recorder with an actor in a worker thread', () => {
   it('shows its chart, its states and the transitions that it took', async () => {
     await using world = await World.of([placed()]);
     const recorder = new Recorder(world.tree);

@@ -14,7 +14,7 @@ describe('shown', () => {
     },
   );
 
-  it('shows what a process is given and writes by name and number alone', () => {
+  it("hides a process's arguments, variable values and output", () => {
     const given = { args: ['--key', 'canary'], env: { STRIPE: 'canary', MODE: 'test' } };
     expect(shown({ runtime: given, logTail: ['the key canary is wrong'] })).toEqual({
       runtime: { args: [SECRET, SECRET], env: { STRIPE: SECRET, MODE: SECRET } },
@@ -22,13 +22,13 @@ describe('shown', () => {
     });
   });
 
-  it('replaces passwords in addresses, also where the text is cut', () => {
+  it('hides passwords in URLs, even if the text is truncated', () => {
     expect(shown({ db: 'postgres://u:canary@db' })).toEqual({ db: `postgres://u:${SECRET}@db` });
     expect(shown(`${'x'.repeat(480)} postgres://u:canary-canary@db`)).not.toContain('canary');
     expect(shown(new Error('no redis://:canary@cache'))).toBe(`Error: no redis://:${SECRET}@cache`);
   });
 
-  it('shows that there is no secret where there is none', () => {
+  it('shows harmless values under secret-sounding keys', () => {
     const harmless = { token: null, isPrivate: true, tokensLeft: 3, shares: 100, seed: 7 };
     expect(shown({ ...harmless, password: 1234 })).toEqual({ ...harmless, password: SECRET });
   });
@@ -40,15 +40,15 @@ describe('shown', () => {
     [createActor(createMachine({}), { id: 'ann' }), '(actor ann)'],
     [createActor(createMachine({})).getSnapshot(), { value: {}, context: {} }],
     ['-----BEGIN PRIVATE KEY-----', SECRET],
-  ])('shows what is no plain data by its kind: %#', (value, json) => {
+  ])('describes a value that is not plain data: %#', (value, json) => {
     expect(shown(value)).toEqual(json);
   });
 
-  it('outlives a getter that throws', () => {
+  it('survives a getter that throws', () => {
     expect(shown(new Proxy({ a: 1 }, { get: () => expect.fail() }))).toBe('(unreadable)');
   });
 
-  it('names bytes, functions and what is too deep instead of showing it', () => {
+  it('replaces bytes, functions and deeply nested values with placeholders', () => {
     const deep = { a: { a: { a: { a: { a: { a: { a: 1 } } } } } } };
     expect(shown({ bytes: new Uint8Array(32), call: () => 1 })).toEqual({
       bytes: '(32 bytes)',
@@ -57,14 +57,14 @@ describe('shown', () => {
     expect(JSON.stringify(shown(deep))).toContain('(deeper)');
   });
 
-  it('shows maps and sets as what they hold', () => {
+  it('shows the contents of maps and sets', () => {
     expect(shown({ map: new Map([['a', 1]]), set: new Set([1, 2]) })).toEqual({
       map: { a: 1 },
       set: [1, 2],
     });
   });
 
-  it('ends on circles, and cuts what is long', () => {
+  it('handles circular references, and truncates long values', () => {
     const circle: { self?: unknown } = {};
     circle.self = circle;
     expect(JSON.stringify(shown(circle)).length).toBeLessThan(1_000);
@@ -74,7 +74,7 @@ describe('shown', () => {
     expect(shown('x'.repeat(501))).toBe(`${'x'.repeat(500)}…`);
   });
 
-  it('gives plain JSON for what JSON has no words for', () => {
+  it('converts values that JSON cannot represent to strings', () => {
     expect(shown([undefined, Number.NaN, 1n, Symbol('s'), new Error('e')])).toEqual([
       '(undefined)',
       'NaN',

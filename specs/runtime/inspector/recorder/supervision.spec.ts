@@ -43,7 +43,7 @@ const exit = (id, reason, outcome) => ({
 });
 
 describe("a supervisor's details", () => {
-  it('have the strategy, the restart types, and a budget that refills', async () => {
+  it('include the strategy, the restart types and a restart budget that refills', async () => {
     await using at = await world({ intensity: 3, periodMs: 10_000 });
     const details = await at.record();
     await at.fail('pump', 'dry');

@@ -35,7 +35,7 @@ async function doorOpens(types = ['open', 'close', 'lock', 'open'], options = {}
 }
 
 describe('recordTree', () => {
-  it('writes what was there and what happened, without secrets, and says why it ended', async () => {
+  it('writes the initial state, the events and the end reason, without secrets', async () => {
     const text = await doorOpens();
     expect(text).not.toContain('under the mat');
     const lines = text
@@ -59,7 +59,7 @@ describe('recordTree', () => {
     expect(lines.at(-1)).toMatchObject({ type: 'end', why: 'asked' });
   });
 
-  it('ends in order when it is full', async () => {
+  it('ends cleanly at bytesMax', async () => {
     const text = await doorOpens(Array(50).fill('open'), { bytesMax: 4_000 });
     expect(text.length).toBeLessThan(4_400);
     expect((await readRecording(text)).info.end).toBe('full');
@@ -67,28 +67,28 @@ describe('recordTree', () => {
 });
 
 describe('readRecording', () => {
-  it('takes one that is torn, up to its last whole line', async () => {
+  it('reads a truncated recording up to its last complete line', async () => {
     const text = await doorOpens();
     const torn = text.slice(0, text.lastIndexOf('"rows"') + 3);
     const { info } = await readRecording(torn);
     expect(info).toMatchObject({ end: 'torn', firstSeq: 1, lastSeq: 4 });
   });
 
-  it('takes fields that it does not know', async () => {
+  it('accepts unknown fields', async () => {
     const text = (await doorOpens()).replace('"version":1', '"version":1,"colour":"red"');
     expect((await readRecording(text)).info.end).toBe('asked');
   });
 
   it.each([
-    ['nothing', () => ''],
-    ['something else', () => 'no recording\n'],
+    ['an empty file', () => ''],
+    ['plain text', () => 'no recording\n'],
     ['a log', () => '{"seq":1}\n{"seq":2}\n'],
     [
-      'one that is damaged in its middle',
+      'a recording that is damaged in the middle',
       (text: string) => text.replace('"type":"chart"', '"type":"chair"'),
     ],
     [
-      'one with a path that is too long',
+      'a recording with a path that is too long',
       (text: string) => text.replaceAll('house/door', 'x'.repeat(2_000)),
     ],
   ])('refuses %s', async (_, change) => {
@@ -96,7 +96,7 @@ describe('readRecording', () => {
     await expect(readRecording(text)).rejects.toMatchObject({ code: 'MESH_ERR_INSPECT_RECORDING' });
   });
 
-  it('refuses what is nested without end', async () => {
+  it('rejects excessively nested JSON', async () => {
     const text = await doorOpens();
     const deep = `${'{"a":'.repeat(50_000)}1${'}'.repeat(50_000)}`;
     const actor = `{"type":"actor","path":"x","incarnation":1,"active":[],"tags":[],"context":${deep}}`;
@@ -106,7 +106,7 @@ describe('readRecording', () => {
     });
   });
 
-  it('refuses a line that would take more memory than it may', async () => {
+  it('rejects a line that exceeds the memory limit', async () => {
     const text = await doorOpens();
     const context = `[${'{},'.repeat(2_000_000)}0]`;
     const actor = `{"type":"actor","path":"x","incarnation":1,"active":[],"tags":[],"context":${context}}`;
@@ -116,13 +116,13 @@ describe('readRecording', () => {
     });
   });
 
-  it('keeps a context that is too long by saying so', async () => {
+  it('replaces an oversized context with a placeholder', async () => {
     const text = (await doorOpens()).replaceAll('{"opened":0,', `{"a":[${'{},'.repeat(20_000)}0],`);
     const replay = new Replay(await readRecording(text));
     expect(replay.detailsAt(replay.moment(), 'house/gate')?.context).toBe('(too long)');
   });
 
-  it('refuses or takes whatever has become of one, and fails in no other way', async () => {
+  it('either reads a corrupted recording or rejects it with an error code', async () => {
     const text = await doorOpens();
     const change = fc.tuple(fc.nat(text.length - 1), fc.string({ maxLength: 3 }), fc.nat(3));
     await fc.assert(
@@ -139,7 +139,7 @@ describe('readRecording', () => {
     );
   });
 
-  it('refuses one of a later version by a code of its own', async () => {
+  it('rejects a newer format version with MESH_ERR_INSPECT_RECORDING_NEWER', async () => {
     const text = (await doorOpens()).replace('"version":1', '"version":2');
     await expect(readRecording(text)).rejects.toMatchObject({
       code: 'MESH_ERR_INSPECT_RECORDING_NEWER',
@@ -148,7 +148,7 @@ describe('readRecording', () => {
 });
 
 describe('Replay', () => {
-  it('shows each moment as it was: rows, details, and what came before', async () => {
+  it('shows the rows, details and earlier steps of each moment', async () => {
     const replay = new Replay(await readRecording(await doorOpens()));
     const moment = replay.moment();
     const seen = (): unknown[] => {
@@ -170,7 +170,7 @@ describe('Replay', () => {
     expect(replay.detailsAt(moment, 'house/nobody')).toBeUndefined();
   });
 
-  it('answers as the tree would have', async () => {
+  it('replies to inspector requests like a live tree', async () => {
     const replay = new Replay(await readRecording(await doorOpens()));
     expect(await replay.reply({ what: 'machines' })).toEqual([
       { key: 'door', name: 'door', actors: 2, standing: { open: 1, closed: 1 } },

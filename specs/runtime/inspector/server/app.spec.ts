@@ -129,7 +129,7 @@ const REQUESTS = [
 ];
 
 describe('createApp', () => {
-  it.each(REQUESTS)('%s %s: who gets %s', async (method, _, path, body, gets) => {
+  it.each(REQUESTS)('%s %s: authorizes %s by role', async (method, _, path, body, gets) => {
     const { request, asked } = world();
     expect((await request(undefined, method, path, body)).status).toBe(401);
     for (const who of ['alice', 'bob']) {
@@ -140,7 +140,7 @@ describe('createApp', () => {
     expect((await request('operator', method, path, body)).status).toBe(gets.operator ?? 200);
   });
 
-  it('has no other requests', () => {
+  it('has no routes besides those in the authorization table', () => {
     const known = Map.groupBy(REQUESTS, ([method, route]) => JSON.stringify([method, route]));
     const { app } = world();
     const routes = app.routes.filter(({ method, path }) => method !== 'ALL' && path !== '/*');
@@ -149,7 +149,7 @@ describe('createApp', () => {
     );
   });
 
-  it('shows people their apps without actors, settings and the nodes of others', async () => {
+  it("shows limited users their apps without actors, variables or other users' agents", async () => {
     const { request } = world();
     const shop = { ...line('shop'), instances: [{ ...instance('shop'), path: '' }] };
     expect(await (await request('alice', 'GET', '/api/workloads')).json()).toEqual({
@@ -167,20 +167,20 @@ describe('createApp', () => {
     expect(await (await request('operator', 'GET', '/api/workloads')).json()).toEqual(WORKLOADS);
   });
 
-  it('answers with an error if the files of the page are missing', async () => {
+  it('responds with an error if the UI files are missing', async () => {
     const response = await world().request('operator', 'GET', '/');
     expect(response.status).toBe(500);
     expect((await response.json()).error.code).toBe('MESH_ERR_INSPECT_PAGE');
   });
 
-  it('says who wants a change', async () => {
+  it('passes on the user who requested a change', async () => {
     const { request, asked } = world();
     await request('bob', 'POST', '/api/workloads/shop/scale', '{"instances":3}');
     expect(asked).toEqual([{ what: 'scale', app: 'shop', instances: 3, by: 'bob' }]);
   });
 
   it.each(['{"instances":0}', '{"instances":1.5}', '{}', '[', '{"instances":2,"app":"blog"}'])(
-    'refuses to scale by %s',
+    'rejects a scale request with the body %s',
     async (body) => {
       const { request, asked } = world();
       const response = await request('bob', 'POST', '/api/workloads/shop/scale', body);
@@ -227,7 +227,7 @@ async function pageOf(who) {
 }
 
 describe('Viewers', () => {
-  it('shows no actor to people, and does not make rows for them', async () => {
+  it('shows limited users no actors, and builds no rows for them', async () => {
     await using page = await pageOf('bob');
     const all = await page.ask({ type: 'resume', cursor: 0 });
     expect(all).toMatchObject({ actors: [], log: [], seesAll: false, canChange: true });
@@ -245,7 +245,7 @@ describe('Viewers', () => {
     { type: 'follow', view: 'app/blog' },
     { type: 'send', path: 'mesh', event: { type: 'stop' } },
     { type: 'at', seq: 1 },
-  ])('refuses %j to people', async (message) => {
+  ])('rejects %j from a limited user', async (message) => {
     await using page = await pageOf('bob');
     expect(await page.ask(message)).toMatchObject({
       type: 'refused',
@@ -254,7 +254,7 @@ describe('Viewers', () => {
     expect(page.told).toEqual([]);
   });
 
-  it('tells a page of the actors that it shows, and makes no rows while it shows none', async () => {
+  it('sends a browser only the actors that it displays, and builds no rows if it displays none', async () => {
     await using page = await pageOf('operator');
     expect(await page.ask({ type: 'resume', cursor: 0, only: [] })).toMatchObject({ actors: [] });
     expect(page.told).toEqual([]);
@@ -272,7 +272,7 @@ describe('Viewers', () => {
     expect((await next).actors.map(({ path }) => path)).toEqual([paths[1]]);
   });
 
-  it('tells the list of apps once, and then what has changed in it', async () => {
+  it('sends the list of apps once, and then only its changes', async () => {
     await using page = await pageOf('operator');
     await page.send({ type: 'follow', view: 'workloads', takesChanges: true });
     const sendApps = (apps) => {
@@ -292,7 +292,7 @@ describe('Viewers', () => {
     expect(withChanges(body, changes).apps[0]).toBe(body.apps[0]);
   });
 
-  it('tells people what has changed of theirs, and nothing else', async () => {
+  it('sends limited users only the changes to their own apps', async () => {
     await using page = await pageOf('alice');
     await page.send({ type: 'follow', view: 'workloads' });
     expect(page.told).toEqual([{ type: 'following', views: ['workloads'] }]);

@@ -3,8 +3,8 @@ import { inspectorWorld, is, viewer } from '../../../support/inspector/inspector
 import { sampleMesh } from '../../../support/inspector/sample-mesh.ts';
 import { errorWith } from '../../../support/thrown-code.ts';
 
-describe('the inspector of another machine', { tags: ['slow'] }, () => {
-  it('is looked at through this one, and only looked at', async () => {
+describe("another server's inspector", { tags: ['slow'] }, () => {
+  it("is available read-only through this server's inspector", async () => {
     await using beta = await inspectorWorld({ title: 'beta' });
     const mesh = { ...sampleMesh(), inspectorOf: async () => beta.inspector.invite() };
     await using alpha = await inspectorWorld({ allowSend: true }, { mesh });
@@ -21,7 +21,7 @@ describe('the inspector of another machine', { tags: ['slow'] }, () => {
     expect(await page.first(is('refused'))).toMatchObject({ code: 'MESH_ERR_INSPECT_READ_ONLY' });
   });
 
-  it('is said to be gone, and is found again when it is a new one', async () => {
+  it('is reported as unavailable, and is found again after it is replaced', async () => {
     await using first = await inspectorWorld();
     await using second = await inspectorWorld();
     let beta = first;

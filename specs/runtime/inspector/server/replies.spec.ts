@@ -10,7 +10,7 @@ import { actorRow } from '../ui/actor-row.ts';
 const busy = { type: 'busy' } as const;
 
 describe('PendingRequests', () => {
-  it('gives each answer to the one who asked', async () => {
+  it('matches each reply to its request', async () => {
     const asked: number[] = [];
     const pending = new PendingRequests((id) => asked.push(id));
     const replies = [pending.ask({ what: 'tree' }), pending.ask({ what: 'machines' })];
@@ -19,7 +19,7 @@ describe('PendingRequests', () => {
     pending.settle(99, { type: 'body', body: 'nobody asked' });
   });
 
-  it('is busy when too many wait', async () => {
+  it('reports busy if too many requests are pending', async () => {
     const pending = new PendingRequests(() => undefined);
     for (let count = 0; count < 64; count++) void pending.ask({ what: 'tree' });
     expect(await pending.ask({ what: 'tree' })).toEqual(busy);
@@ -27,7 +27,7 @@ describe('PendingRequests', () => {
 });
 
 describe('createApp', () => {
-  it('shows the rows that it has while the runtime is busy, and says so of all else', async () => {
+  it('serves cached rows while the runtime is busy, and 503 for other requests', async () => {
     const sessions = new Sessions();
     const authorization = `Bearer ${'a'.repeat(64)}`;
     sessions.invite('token');

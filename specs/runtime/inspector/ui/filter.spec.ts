@@ -29,7 +29,7 @@ describe('filterOf', () => {
     ['-kind:supervisor', ['mesh/edge', 'mesh/agents/hello']],
     ['kind:agent-app', ['mesh/agents/hello']],
     ['-restarts>0 -kind:supervisor', ['mesh/edge']],
-  ])('finds by %j', (text, paths) => {
+  ])('filters actors by %j', (text, paths) => {
     expect(found(text)).toEqual(paths);
   });
 });
@@ -66,7 +66,7 @@ describe('logFilterOf', () => {
     ['path:agents -event:health', [2]],
     ['status:running', [1, 2, 3]],
     ['DATABASE', [2]],
-  ])('finds by %j', (text, seqs) => {
+  ])('filters log rows by %j', (text, seqs) => {
     expect(found(text)).toEqual(seqs);
   });
 });
@@ -78,27 +78,27 @@ describe('treeRows', () => {
       ({ row, depth }) => `${'  '.repeat(depth)}${row.id}`,
     );
 
-  it('has children below their parents', () => {
+  it('lists children below their parents', () => {
     expect(drawn([])).toEqual(['mesh', '  edge', '  agents', '    hello']);
   });
 
-  it('leaves out what is below a closed one', () => {
+  it('hides the descendants of a collapsed row', () => {
     expect(drawn(['mesh/agents'])).toEqual(['mesh', '  edge', '  agents']);
   });
 
-  it('shows under a filter what passes and all above it, also below a closed one', () => {
+  it('shows filter matches and their ancestors, even below a collapsed row', () => {
     expect(drawn(['mesh/agents'], 'restarts>0')).toEqual(['mesh', '  agents', '    hello']);
     expect(drawn([], 'restarts>9')).toEqual([]);
   });
 
-  it('tells the place of each among its siblings', () => {
+  it("gives each row's position among its siblings", () => {
     const all = treeRows(children, new Set(), undefined);
     expect(
       all.map(({ row, position: place, siblings }) => `${row.id} ${place}/${siblings}`),
     ).toEqual(['mesh 1/1', 'edge 1/2', 'agents 2/2', 'hello 1/1']);
   });
 
-  it('puts at the top what has lost its parent', () => {
+  it('puts a row whose parent is missing at the top level', () => {
     const orphan = actorRow('gone/child');
     expect(treeRows(childrenOf(new Map([['gone/child', orphan]])), new Set(), undefined)).toEqual([
       { row: orphan, depth: 0, isOpen: true, isLeaf: true, position: 1, siblings: 1 },

@@ -27,7 +27,7 @@ describe('eventName', () => {
     ['xstate.init', 'start'],
     ['xstate.promise.resolve', 'promise.resolve'],
     ['timer.fired xstate.after.60000.kettle.heating', 'after 1 min fired'],
-  ])('calls %s %s', (type, name) => {
+  ])('formats %s as %s', (type, name) => {
     expect(eventName(type)).toBe(name);
   });
 });
@@ -40,7 +40,7 @@ describe('lineText', () => {
     ['crash', 'crash: {"type":"error","cause":{"message":"no \\"db\\""}}', 'crash: no "db"'],
     ['crash', 'crash: {"type":"error","cause":{"mess', 'crash: {"type":"error","cause":{"mess'],
     ['event', 'xstate.done.actor.unpack', 'done(unpack)'],
-  ] as const)('tells %s %s as %s', (kind, text, expected) => {
+  ] as const)('formats the %s line %s as %s', (kind, text, expected) => {
     expect(line(kind, text)).toBe(expected);
   });
 });
@@ -53,18 +53,18 @@ describe('duration', () => {
     [119_000, '1 min'],
     [7_200_000, '2 h'],
     [90_000_000, '1 d'],
-  ])('tells %i ms as %s', (ms, text) => {
+  ])('formats %i ms as %s', (ms, text) => {
     expect(duration(ms)).toBe(text);
   });
 });
 
 describe('names', () => {
-  it('prefers what people call an actor', () => {
+  it("prefers an actor's label to its id", () => {
     expect(nameOf(actorRow('mesh/a/0.a.running', { label: 'watchProcess' }))).toBe('watchProcess');
     expect(nameOf(actorRow('mesh/a'))).toBe('a');
   });
 
-  it('shortens what a line has no room for', () => {
+  it('shortens paths, digests and states', () => {
     expect(shortPath('mesh/edge')).toBe('mesh/edge');
     expect(shortPath('mesh/agents/node-1/hello')).toBe('…/node-1/hello');
     expect(shortPath('mesh/agents/node-1/hello/0.agent-app.launching.promoting')).toBe(
@@ -74,13 +74,13 @@ describe('names', () => {
     expect(shortState('running.up.healthy, route.green')).toBe('healthy, green');
   });
 
-  it("tells times in the reader's time zone", () => {
+  it('formats times in the local time zone', () => {
     const atMs = new Date(2026, 10, 21, 7, 4, 5, 6).getTime();
     expect(clock(atMs)).toBe('07:04:05.006');
     expect(day(atMs)).toBe('2026-11-21 07:04');
   });
 
-  it('tells when a timer fires', () => {
+  it("formats a timer's due time", () => {
     const atMs = new Date(2026, 10, 21, 7, 4, 5).getTime();
     expect([899_500, 1_200, 90_000_000, -1].map((ms) => due(atMs, atMs - ms))).toEqual([
       'in 14 min 59 s, at 07:04:05',
@@ -90,7 +90,7 @@ describe('names', () => {
     ]);
   });
 
-  it('tells how long ago that was', () => {
+  it('formats elapsed time', () => {
     expect([1_500, 10_000, 99_000].map((ms) => ago(ms, 10_500))).toEqual([
       '9 s ago',
       'just now',
@@ -98,7 +98,7 @@ describe('names', () => {
     ]);
   });
 
-  it('counts in words', () => {
+  it('pluralizes counts', () => {
     expect([0, 1, 2].map((count) => counted(count, 'row'))).toEqual(['0 rows', '1 row', '2 rows']);
   });
 });

@@ -9,7 +9,7 @@ const rows = (...steps: readonly string[]): LogRow[] =>
   });
 
 describe('presentStates', () => {
-  it('has the outer states and what led from one to the next', () => {
+  it('lists the top-level states and the events between them', () => {
     const seen = rows('start>launching.probing', 'tick', 'ready>ready.steady', 'ended>backingOff');
     expect(presentStates([...seen, ...rows('after>launching')], 'launching.probing')).toEqual({
       states: ['launching', 'ready', 'backingOff'],
@@ -21,11 +21,11 @@ describe('presentStates', () => {
     });
   });
 
-  it('has the present one where nothing was seen yet', () => {
+  it('lists only the current state if no step was recorded', () => {
     expect(presentStates([], 'ready.steady')).toEqual({ states: ['ready'], moves: [] });
   });
 
-  it('leaves out the oldest of more than five', () => {
+  it('keeps only the five newest states', () => {
     const seen = rows('1>a', '2>b', '3>c', '4>d', '5>e', '6>f');
     const { states, moves } = presentStates(seen, 'f');
     expect(states).toEqual(['b', 'c', 'd', 'e', 'f']);

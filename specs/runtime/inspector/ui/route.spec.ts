@@ -17,23 +17,26 @@ describe('routeOf', () => {
     expect(hashOf(routeOf(hash))).toBe(hash);
   });
 
-  it('leaves the at sign of a path as it is', () => {
+  it('does not encode @ in a path', () => {
     const hash = '#/actors/mesh/agents/node-1/@agent';
     expect(hashOf(routeOf(hash))).toBe(hash);
   });
 
-  it('takes a percent sign that encodes nothing for itself', () => {
+  it('treats an invalid percent escape as literal text', () => {
     expect(routeOf('#/actors/a%/b').subject).toBe('a%/b');
   });
 
-  it('takes three pinned actors, each of them once', () => {
+  it('keeps at most three distinct pinned actors', () => {
     expect(routeOf('#/actors?pin=a&pin=b&pin=a&pin=c&pin=d').pins).toEqual(['a', 'b', 'c']);
   });
 
-  it.each(['', '#', '#/', '#/nowhere/else', '#/actors?at=soon'])('takes %j for home', (hash) => {
-    const home = { subject: null, at: null, filter: '', pins: [], recording: null };
-    expect(routeOf(hash)).toEqual({ page: 'actors', ...home });
-  });
+  it.each(['', '#', '#/', '#/nowhere/else', '#/actors?at=soon'])(
+    'treats %j as the home route',
+    (hash) => {
+      const home = { subject: null, at: null, filter: '', pins: [], recording: null };
+      expect(routeOf(hash)).toEqual({ page: 'actors', ...home });
+    },
+  );
 
   it('reads back every address that hashOf writes', () => {
     const part = fc.string({ minLength: 1 }).filter((text) => !text.includes('/'));

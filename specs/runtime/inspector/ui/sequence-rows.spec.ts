@@ -19,7 +19,7 @@ const drawn = (rows: readonly LogRow[], paths: readonly string[]) => {
 };
 
 describe('sequenceOf', () => {
-  it('has a lane for each actor, and none for others where none takes part', () => {
+  it('has a lane for each actor, and omits an unused "others" lane', () => {
     expect(drawn([row(1, 'b', { source: 'a' }), row(2, 'a', { source: 'b' })], ['a', 'b'])).toEqual(
       {
         lanes: ['a', 'b'],
@@ -28,7 +28,7 @@ describe('sequenceOf', () => {
     );
   });
 
-  it('gives senders and receivers a lane, and draws only unknown senders from others', () => {
+  it('gives senders and receivers a lane, and uses "others" only for unknown senders', () => {
     const rows = [row(1, 'a', { source: 'x' }), row(2, 'y', { source: 'a' }), row(3, 'a')];
     expect(drawn(rows, ['a'])).toEqual({
       lanes: ['others', 'a', 'x', 'y'],
@@ -45,7 +45,7 @@ describe('sequenceOf', () => {
     expect(drawn(rows, ['a']).lanes).toEqual(['others', 'a', 'c', 'd', 'e', 'f']);
   });
 
-  it('marks what happens to an actor on its own lane, and leaves out timers and strangers', () => {
+  it("marks a crash on the actor's own lane, and omits timers and unrelated actors", () => {
     const rows = [
       row(1, 'a', { kind: 'crash' }),
       row(2, 'a', { kind: 'timer' }),
@@ -54,7 +54,7 @@ describe('sequenceOf', () => {
     expect(drawn(rows, ['a'])).toEqual({ lanes: ['a'], messages: ['1: a → a'] });
   });
 
-  it('keeps the newest', () => {
+  it('keeps the newest MESSAGES_MAX messages', () => {
     const rows = Array.from({ length: MESSAGES_MAX + 5 }, (_, index) =>
       row(index + 1, 'a', { source: 'a' }),
     );

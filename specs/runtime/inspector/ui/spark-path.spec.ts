@@ -17,7 +17,7 @@ describe('sparkPaths', () => {
     expect(sparkPaths([5, 10], { ...BOX, max: 20 }).line).toBe('M50 18L100 13');
   });
 
-  it('has a gap where nothing is known, and draws what stands alone', () => {
+  it('leaves a gap for missing values, and draws isolated points', () => {
     expect(sparkPaths([10, null, 10], BOX)).toEqual({
       line: 'M0 3L0 3M50 3L100 3',
       area: 'M0 23L0 3L0 3L0 23ZM50 23L50 3L100 3L100 23Z',
@@ -28,8 +28,8 @@ describe('sparkPaths', () => {
   });
 });
 
-describe('placeOf', () => {
-  it('says how far to the right a moment stands, as long as it is in sight', () => {
+describe('positionOf', () => {
+  it("returns a time's horizontal position, or null if it is out of range", () => {
     expect(positionOf(0, 0)).toBe(100);
     expect(positionOf(0, 15 * MINUTE_MS)).toBe(50);
     expect(positionOf(0, 31 * MINUTE_MS)).toBeNull();
@@ -39,7 +39,7 @@ describe('placeOf', () => {
 });
 
 describe('perMinute', () => {
-  it('counts moments, the newest at the right', () => {
+  it('counts timestamps per minute, with the newest minute last', () => {
     const counts = perMinute([0, 1, 29 * MINUTE_MS, 40 * MINUTE_MS], 30 * MINUTE_MS - 1);
     expect(counts).toHaveLength(30);
     expect([counts[0], counts[28], counts[29]]).toEqual([2, 0, 2]);

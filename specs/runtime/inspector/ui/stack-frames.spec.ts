@@ -13,10 +13,10 @@ it.each([
   ['run (node:internal/timers:1:2)', 'node:internal/timers:1:2', undefined],
   ['Array.map (<anonymous>)', '<anonymous>', undefined],
   ['a (javascript:alert(1):1:2)', 'javascript:alert(1):1:2', undefined],
-])("links only the user's own files: %s", (text, place, href) => {
+])("frameOf links only to the user's own files: %s", (text, place, href) => {
   expect([frameOf(text).location, frameOf(text).href]).toEqual([place, href]);
 });
 
-it('uses the prefix of another editor', () => {
+it('frameOf uses a custom editor URL prefix', () => {
   expect(frameOf('/a.ts:1:2', 'zed://file/').href).toBe('zed://file/a.ts:1:2');
 });

@@ -22,7 +22,7 @@ describe('overviewOf', () => {
     });
   });
 
-  it('names the busiest and the most restarted, the largest first', () => {
+  it('lists the busiest and the most restarted actors in descending order', () => {
     const counts = [3, 9, 1, 7, 9, 2, 8, 4];
     const rows = counts.map((count, index) =>
       actorRow(`mesh/${index}`, { machine: 'm', events: count, restarts: count > 7 ? count : 0 }),
@@ -51,7 +51,7 @@ describe('isInternal', () => {
     'mesh/rollouts/hello@4',
     'mesh/my-worker/child',
     'crossing/edge',
-  ])('is false of %s', (path) => {
+  ])('is false for %s', (path) => {
     expect(isInternal(path)).toBe(false);
   });
 
@@ -63,7 +63,7 @@ describe('isInternal', () => {
     'mesh/agents/node-1/@instances/hello-9f3c21aa/watchHealth',
     'mesh/agents/node-1/hello/launching.promoting',
     'mesh/gossip/sync',
-  ])('is true of %s', (path) => {
+  ])('is true for %s', (path) => {
     expect(isInternal(path)).toBe(true);
   });
 });

@@ -55,7 +55,7 @@ const coordinator = (changes: Partial<CoordinatorView> = {}): CoordinatorView =>
 });
 
 describe('accessLines', () => {
-  it('says of a mesh without anything that anybody may ask the edge', () => {
+  it('shows only open access to the edge for an empty mesh', () => {
     expect(accessLines(BARE)).toEqual([
       {
         from: { name: 'clients', spiffeId: null },
@@ -72,13 +72,13 @@ describe('accessLines', () => {
     ['http://[::1]:8080', 'Any process on this server'],
     ['http://0.0.0.0:8080', 'Anyone who can reach 0.0.0.0:8080'],
     ['http://mesh.example:8080', 'Anyone who can reach mesh.example:8080'],
-  ])('says who reaches an edge at %s', (edgeUrl, who) => {
+  ])('describes who can reach an edge at %s', (edgeUrl, who) => {
     expect(summaryOf({ edgeUrl })['clients → edge']?.[2]).toBe(
       `${who} can send requests to every app.`,
     );
   });
 
-  it('says by their endpoints how the edge speaks to apps, by name', () => {
+  it("derives each app's protocol from its endpoints, and sorts apps by name", () => {
     const apps = [app('plain', 'http'), app('idle'), app('hello', 'https', 'https')];
     const lines = accessLines({ ...BARE, apps, certificates: [EDGE, CERTIFICATE] });
     expect(lines.slice(1, 4)).toEqual([
@@ -104,7 +104,7 @@ describe('accessLines', () => {
     ]);
   });
 
-  it('calls an app open for as long as one of its instances serves in the clear', () => {
+  it('marks an app as open while any instance serves plain HTTP', () => {
     const apps = [app('hello', 'https', 'http', 'http')];
     expect(summaryOf({ apps, certificates: [EDGE] })['edge → hello']).toEqual([
       'mutual TLS, plain HTTP',
@@ -116,7 +116,7 @@ describe('accessLines', () => {
   it.each([
     ['expired', [{ ...EDGE, state: 'expired' as const }]],
     ['none', []],
-  ])('says that TLS is broken where the certificate of the edge is: %s', (word, certificates) => {
+  ])("marks TLS as broken if the edge's certificate is: %s", (word, certificates) => {
     expect(summaryOf({ apps: [app('hello', 'https')], certificates })['edge → hello']).toEqual([
       'mutual TLS',
       'broken',
@@ -124,7 +124,7 @@ describe('accessLines', () => {
     ]);
   });
 
-  it('counts who holds a certificate, and names who holds none', () => {
+  it('counts instances with a certificate, and lists those without one', () => {
     const shop = { ...CERTIFICATE, app: 'shop', instance: 'shop-1' };
     const certificates = [
       EDGE,
@@ -153,7 +153,7 @@ describe('accessLines', () => {
     ]);
   });
 
-  it('says whom the manifest in force lets in, and which running spore it does not name', () => {
+  it('describes what the current manifest admits, and the running apps that it omits', () => {
     const other = app('docs', 'http');
     const docs = { ...other, plan: { ...other.plan, digest: 'ee'.repeat(32) as typeof DIGEST_1 } };
     const lines = summaryOf({ coordinator: coordinator(), apps: [app('hello', 'http'), docs] });
@@ -177,7 +177,7 @@ describe('accessLines', () => {
     });
   });
 
-  it('names no spore where policies are hidden or name none', () => {
+  it('lists no package if the policies are hidden or empty', () => {
     const apps = [app('hello')];
     const asking = (changes: Partial<CoordinatorView>) =>
       summaryOf({ coordinator: coordinator(changes), apps })['instances, edge → Coordinator']?.[2];
@@ -189,7 +189,7 @@ describe('accessLines', () => {
     );
   });
 
-  it('calls a Coordinator open whose policy names no node keys', () => {
+  it('marks Coordinator access as open if its policy lists no node keys', () => {
     const policies = coordinator().policies.map((one) => ({ ...one, nodeKeys: null }));
     expect(summaryOf({ coordinator: coordinator({ policies }) })).toMatchObject({
       'Coordinators → Coordinators': [
@@ -200,7 +200,7 @@ describe('accessLines', () => {
     });
   });
 
-  it('says of a Coordinator without a state that it certifies nobody, and nothing of owners', () => {
+  it('shows that a Coordinator without state issues no certificates, and omits owners', () => {
     const empty = { generation: null, policies: [], policyCount: 0, owners: null, address: null };
     expect(summaryOf({ coordinator: coordinator(empty) })).toEqual({
       'clients → edge': expect.anything(),
@@ -214,13 +214,13 @@ describe('accessLines', () => {
 });
 
 describe('meshView', () => {
-  it('tells access from one look at each part', async () => {
+  it("builds the access rows from the mesh's parts", async () => {
     const { access } = await meshView(guardedMesh());
     expect(access).toMatchObject({ available: true, hiddenApps: 0 });
     expect(access.rows.map(({ guard }) => guard)).toContain('proven');
   });
 
-  it('guesses no access where a part fails, and shows the others', async () => {
+  it('marks access as unavailable if one part fails, and still shows the other parts', async () => {
     const failed = () => Promise.reject(new Error('it does not answer'));
     const page = await meshView({ ...createFakeMesh(), certificates: failed });
     expect(page).toMatchObject({

@@ -5,7 +5,7 @@ import { AppUsage } from '../../../../runtime/inspector/views/app-usage.ts';
 const MB = 1_048_576;
 
 describe('AppUsage', () => {
-  it('gives rates since the oldest look of the last ten seconds', () => {
+  it('computes rates since the oldest sample of the last ten seconds', () => {
     const usage = new AppUsage();
     const counters = new AppCounters();
     const sampleAt = (atMs: number, cpuMs: number) => {
@@ -32,7 +32,7 @@ describe('AppUsage', () => {
     expect(sampleAt(15_000, 600).get('shop')).toMatchObject({ requestsPerSecond: 0, p95Ms: null });
   });
 
-  it('does not count a new process as a burst of the old one, and leaves out what does not apply', () => {
+  it('does not count a new process as a CPU spike, and returns null for missing metrics', () => {
     const usage = new AppUsage();
     const sampleAt = (atMs: number, pid: number | null) => {
       const group = { cpuMs: 5_000, memoryBytes: MB };

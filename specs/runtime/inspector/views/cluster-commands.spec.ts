@@ -8,7 +8,7 @@ import {
 import { masked, unmasked } from '../../../../runtime/inspector/views/masked-snapshot.ts';
 import { add, shopOf } from '../../../support/keyed/shop.ts';
 
-it('counts before a command, applies it to the selected state only, and audits it', async () => {
+it('a cluster command is previewed with a count, affects only the selected state, and is audited', async () => {
   await using tree = await startTestTree(shopOf());
   const audited = [];
   const run = (command, target) =>
@@ -33,7 +33,7 @@ it('counts before a command, applies it to the selected state only, and audits i
   expect(audited.slice(1)).toEqual(['shop/order/3', 'shop/order', 'shop/order']);
 });
 
-it('keeps the values that it hides from the editor, and does not reveal them under another name', () => {
+it('the snapshot editor preserves hidden values, and does not reveal them under another key', () => {
   const stored = {
     cards: [{ token: 'canary-1' }, { token: 'canary-2' }],
     url: 'postgres://ann:canary@db/shop',

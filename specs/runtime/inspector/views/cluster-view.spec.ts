@@ -4,7 +4,7 @@ import { Recorder } from '../../../../runtime/inspector/recorder/recorder.ts';
 import { clusterView, savedDetails } from '../../../../runtime/inspector/views/cluster-view.ts';
 import { add, faultyShopOf, journalInMemory, shopOf } from '../../../support/keyed/shop.ts';
 
-it('shows a keyed actor that has gone to sleep by its last commit, and lets it sleep', async () => {
+it("the cluster view shows a sleeping keyed actor's last commit without waking it", async () => {
   await using tree = await startTestTree(shopOf({ keyed: { sleepAfterMs: 1_000 } }));
   const recorder = new Recorder(tree);
   const awake = () =>
@@ -26,7 +26,7 @@ it('shows a keyed actor that has gone to sleep by its last commit, and lets it s
   expect(awake()).toEqual([]);
 });
 
-it('shows why an actor is held, although its record cannot be read', async () => {
+it('the cluster view shows why an actor is suspended, even if its record cannot be read', async () => {
   using journal = journalInMemory();
   const path = 'shop/order/42';
   for (const spec of [shopOf(), faultyShopOf()]) {

@@ -11,7 +11,7 @@ const RELAY = 'http://127.0.0.1:9';
 const KEY = `d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a`;
 
 describe('gossipOf', () => {
-  it('shows nothing where no peer runs', async () => {
+  it('shows nothing if there is no peer', async () => {
     using dir = scratch();
     const source = gossipOf(dir.path);
     const seen = await Promise.all([source.messages(), source.peers(), source.relay()]);
@@ -29,7 +29,7 @@ describe('gossipOf', () => {
     expect(await source.messages()).toMatchObject([{ text: 'second' }, { text: 'first' }]);
   });
 
-  it('shows all messages newest first, peers and the relay of one that runs', async () => {
+  it("shows a running peer's messages (newest first), contacts and relay", async () => {
     using dir = scratch();
     const peer = await startPeer({ home: dir.path, relay: RELAY });
     try {

@@ -16,7 +16,7 @@ const USAGE = {
 };
 
 describe('SampleRing', () => {
-  it('has a gap where nobody measured, and half an hour at most', () => {
+  it('has gaps for missed samples, and holds at most half an hour', () => {
     const ring = new SampleRing();
     ring.add(0, 1);
     ring.add(SAMPLE_MS * 1.1, 2);
@@ -29,7 +29,7 @@ describe('SampleRing', () => {
 });
 
 describe('UsageHistory', () => {
-  it('keeps three digits of each value, and forgets apps that are gone', () => {
+  it('keeps three significant digits, and forgets removed apps', () => {
     const history = new UsageHistory();
     history.add(0, new Map([['shop', USAGE]]));
     expect(history.of('shop')).toMatchObject({ cpuPercent: [1.23], failuresPerSecond: [null] });
@@ -39,7 +39,7 @@ describe('UsageHistory', () => {
 });
 
 describe('byMinute', () => {
-  it('counts back from now, without what is not known', () => {
+  it('averages each minute back from now, ignoring missing samples', () => {
     expect(byMinute([100, null, 1, 2, 3, 4, 5])).toEqual([100, 3]);
     expect(byMinute([null, null])).toEqual([null]);
     expect(byMinute([])).toEqual([]);
@@ -47,7 +47,7 @@ describe('byMinute', () => {
 });
 
 describe('usageOfAll', () => {
-  it('adds what machines take, and names the slowest', () => {
+  it('sums the usage of all servers, and takes the highest latency', () => {
     expect(usageOfAll([USAGE, { ...USAGE, p95Ms: 90, memoryBytes: null }])).toEqual({
       requestsPerSecond: 20,
       failuresPerSecond: null,

@@ -36,13 +36,13 @@ describe('FollowedViews', () => {
     [49, 13],
     [100, 5],
     [300, 3],
-  ])('tells the figures of %i apps %i times in twelve looks', async (count, times) => {
+  ])('sends the metrics of %i apps %i times in twelve polls', async (count, times) => {
     const { told: sent, look: poll } = await followed(count);
     await poll(12);
     expect(sent).toHaveLength(times);
   });
 
-  it('tells at the next look that one of many apps fails', async () => {
+  it('reports at the next poll that one of many apps is failing', async () => {
     const { apps, told: sent, look: poll } = await followed(300);
     apps[0] = { ...apps[0], state: 'crash_looping' };
     await poll(1);
@@ -52,7 +52,7 @@ describe('FollowedViews', () => {
     ]);
   });
 
-  it('reads only the changed apps of a long list, and three others in turn', async () => {
+  it('reads only the changed apps of a long list, plus three others in rotation', async () => {
     const names = Array.from({ length: 100 }, (_, at) => `app-${at}`);
     const changed = new Set();
     const read = [];

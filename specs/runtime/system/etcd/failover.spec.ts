@@ -3,7 +3,7 @@ import { createServer } from 'node:http';
 import { expect, it } from 'vitest';
 import { EtcdClient } from '../../../../runtime/system/etcd/etcd-client.ts';
 
-it('finds the one working member although concurrent calls fail together', async () => {
+it('the etcd client finds the only working member even if concurrent calls fail together', async () => {
   await using stack = new AsyncDisposableStack();
   const members = [503, 503, 200].map(async (status) => {
     const server = createServer((_, response) => response.writeHead(status).end('{"ID":"7"}'));

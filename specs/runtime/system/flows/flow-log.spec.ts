@@ -25,7 +25,7 @@ describe('the flow log', () => {
 });
 
 describe('waitForFlow', () => {
-  it('resolves when a flow comes to match', async () => {
+  it('resolves when a flow starts to match', async () => {
     const record = new FlowRecord().open('recovery', 'awaited');
     const waiting = waitForFlow(({ id, outcome }) => id === record.id && outcome === 'succeeded');
     record.step(source, ping);

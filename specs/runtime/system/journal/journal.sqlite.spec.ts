@@ -11,7 +11,7 @@ import { VirtualClock } from '../../../support/virtual-clock.ts';
 const clock = new VirtualClock();
 
 describe('openJournal', () => {
-  it('makes a file that nobody else can read', () => {
+  it('creates files that only their owner can read', () => {
     using folder = scratch();
     const path = folder.file('j.sqlite');
     const journal = openJournal({ path, clock });
@@ -21,7 +21,7 @@ describe('openJournal', () => {
     journal.close();
   });
 
-  it('refuses a file that another one has open', () => {
+  it('rejects a file that another journal has open', () => {
     using folder = scratch();
     const path = folder.file('j.sqlite');
     const first = openJournal({ path, clock });
@@ -30,7 +30,7 @@ describe('openJournal', () => {
     openJournal({ path, clock }).close();
   });
 
-  it('keeps a damaged file aside, says so, and begins a new one', () => {
+  it('quarantines a corrupt file, reports it, and starts a new journal', () => {
     using folder = scratch();
     const path = folder.file('j.sqlite');
     writeFileSync(path, 'This is no database, and long enough to be taken for one.'.repeat(100));
@@ -55,13 +55,13 @@ describe('openJournal', () => {
     expect(readdirSync(folder.path)).toEqual(['j.sqlite']);
   });
 
-  it('cannot be made where there is no folder', () => {
+  it('fails if the directory does not exist', () => {
     const path = '/nonexistent/j.sqlite';
     expect(codeThrownBy(() => openJournal({ path, clock }))).toBe('MESH_ERR_JOURNAL_UNAVAILABLE');
   });
 });
 
-describe('the file of a journal', () => {
+describe('a journal file', () => {
   it(
     'does not grow with its commits, and loses nothing when it is swept',
     { tags: ['slow'] },
@@ -108,7 +108,7 @@ describe('startTree with a journal', () => {
     expect(readdirSync(folder.path)).toEqual(['j.sqlite']);
   });
 
-  it('lets go of the file when its tree does not start', async () => {
+  it('releases the file if its tree fails to start', async () => {
     using folder = scratch();
     const journal = folder.file('j.sqlite');
     const bad = { ...spec, intensity: -1 };

@@ -15,7 +15,7 @@ function skipAnHour(): void {
   vi.useFakeTimers({ toFake: ['Date'], now: Date.now() + 3_600_000 });
 }
 
-describe('a request next to a locked journal', () => {
+describe('a request file next to a locked journal', () => {
   afterEach(() => void vi.useRealTimers());
 
   it('is answered if it was placed while the program was starting', async () => {
@@ -40,7 +40,7 @@ describe('a request next to a locked journal', () => {
     expect(fs.readFileSync(dir.file('journal-request'), 'utf8')).toBe('another');
   });
 
-  it("gives the journal's owner no file behind a symlink", needs('root'), async () => {
+  it("does not chown a symlink's target to the journal's owner", needs('root'), async () => {
     using dir = scratch();
     put(dir.path, { journal: '', private: '' });
     fs.chownSync(dir.file('journal'), 1234, 1234);

@@ -10,7 +10,7 @@ const url = 'postgres://shop:hunter2@db.invalid/shop';
 describe('postgresJournal', () => {
   afterEach(() => void vi.unstubAllEnvs());
 
-  it('takes its name from the slot that a mesh gives its instance', () => {
+  it('takes its name from MESH_SLOT', () => {
     vi.stubEnv('MESH_SLOT', 'shop/node-1/0');
     expect(postgresJournal({ url })).toMatchObject({ name: 'shop/node-1/0', leaseMs: 10_000 });
   });
@@ -23,7 +23,7 @@ describe('postgresJournal', () => {
     { name: '' },
     { owns: 'no' },
     { lease: 1000 },
-  ])('refuses %o by its name', (wrong) => {
+  ])('rejects %o, and names the option', (wrong) => {
     expect(() => postgresJournal({ url, ...wrong })).toThrow(
       errorWith('MESH_ERR_CLUSTER_SETUP', Object.keys(wrong)[0]),
     );

@@ -55,18 +55,23 @@ it.each([
   ['has a migration that throws', { version: '2', resume: { migrate: broken } }, /no such field/],
   ['has another machine id', { id: 'purchase' }, /belongs to order/],
   ['has a lower version', { version: '0.9' }, /version 1 has written/],
-])('refuses a release that %s, with an example key', async (_, change, reason) => {
-  await placeOrder();
-  const before = ['actor', 'slot', 'release', 'node'].map((of) => rows(`SELECT * FROM mesh_${of}`));
-  const { code, message } = await outcomeOf(shop(change));
-  expect(code).toBe(REFUSED);
-  expect(message).toMatch(reason);
-  expect(message).toContain(ORDER);
-  expect(
-    ['actor', 'slot', 'release', 'node'].map((of) => rows(`SELECT * FROM mesh_${of}`)),
-  ).toEqual(before);
-  expect(await outcomeOf(shop(change), { checkRelease: false })).toBe('started');
-});
+])(
+  'the release check refuses a release that %s, with an example key',
+  async (_, change, reason) => {
+    await placeOrder();
+    const before = ['actor', 'slot', 'release', 'node'].map((of) =>
+      rows(`SELECT * FROM mesh_${of}`),
+    );
+    const { code, message } = await outcomeOf(shop(change));
+    expect(code).toBe(REFUSED);
+    expect(message).toMatch(reason);
+    expect(message).toContain(ORDER);
+    expect(
+      ['actor', 'slot', 'release', 'node'].map((of) => rows(`SELECT * FROM mesh_${of}`)),
+    ).toEqual(before);
+    expect(await outcomeOf(shop(change), { checkRelease: false })).toBe('started');
+  },
+);
 
 it.each([
   [
@@ -75,12 +80,12 @@ it.each([
   ],
   ['restarts actors that do not fit', { state: 'review', resume: { onMisfit: 'fresh' } }],
   ['adds a timer', { version: '2', after: { 3_600_000: '.sent' } }],
-])('starts a release that %s', async (_, change) => {
+])('the release check starts a release that %s', async (_, change) => {
   await placeOrder();
   expect(await outcomeOf(shop(change))).toBe('started');
 });
 
-it('remembers the findings that were accepted, but no others', async () => {
+it('the release check remembers only the accepted findings', async () => {
   await placeOrder();
   vi.stubEnv('MESH_ACCEPT', 'misfits');
   expect(await outcomeOf(shop({ state: 'review' }))).toBe('started');
@@ -93,7 +98,7 @@ it('remembers the findings that were accepted, but no others', async () => {
   expect(await outcomeOf(shop({ state: 'review' }))).toMatchObject({ code: REFUSED });
 });
 
-it('finds a rare state among more actors than it has time to check', async () => {
+it('the release check finds a rare state among more actors than it has time to check', async () => {
   await placeOrder();
   const tree = await start(shop());
   const keys = Array.from({ length: 300 }, (_, at) => `shop/order/1-${at}`);
@@ -110,7 +115,7 @@ it('finds a rare state among more actors than it has time to check', async () =>
   expect(log.join()).toContain('time limit');
 });
 
-it('follows the trial file, and reports to the file next to it', async () => {
+it('a release follows its trial file, and writes its report next to that file', async () => {
   using folder = scratch();
   const file = folder.file('trial');
   const report = () => JSON.parse(readFileSync(`${file}.report`, 'utf8'));

@@ -10,7 +10,7 @@ const check = fc.record({
 });
 
 describe('packChecks', () => {
-  it('gives back every check, in order', () => {
+  it('round-trips every check, in order', () => {
     fc.assert(
       fc.property(fc.array(check, { maxLength: 70 }), (checks) => {
         expect(unpackChecks(packChecks(checks))).toEqual(checks);
@@ -26,7 +26,7 @@ describe('packChecks', () => {
     );
   });
 
-  it('leaves out keys and signatures of a wrong size', () => {
+  it('replaces keys and signatures of the wrong size with empty ones', () => {
     const message = new Uint8Array([1]);
     const odd = { publicKey: new Uint8Array(1_000_000), signature: new Uint8Array(63), message };
     const packed = packChecks([odd]);

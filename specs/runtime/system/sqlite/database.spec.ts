@@ -7,7 +7,7 @@ const STEPS = ['CREATE TABLE notes (text TEXT) STRICT', 'ALTER TABLE notes ADD C
 const opened = (path, migrations) =>
   new Database({ path, applicationId: 1, migrations, error: (_, text) => new Error(text) });
 
-it('keeps a file as it was before it is migrated', () => {
+it('a database file is backed up before it is migrated', () => {
   using folder = scratch();
   const path = folder.file('notes.sqlite');
   const before = opened(path, STEPS.slice(0, 1));

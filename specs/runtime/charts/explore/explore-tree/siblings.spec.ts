@@ -96,11 +96,11 @@ it.each([
     [to('a', 'x'), to('a', 'x')],
     ['1 2 3', '1 3', '1 3 2', '2 1 3', '2 3', '2 3 1', '3', '3 1', '3 1 2', '3 2', '3 2 1'],
   ],
-])('finds exactly the possible outcomes of %s', async (_, machines, events, logs) => {
+])('exploreTree finds exactly the possible outcomes of %s', async (_, machines, events, logs) => {
   expect(await logsOf(machines, events)).toEqual(logs);
 });
 
-it('tells apart two keyed actors that have swapped states', async () => {
+it('exploreTree distinguishes two keyed actors that have swapped states', async () => {
   const logic = createMachine({
     context: {},
     on: { '*': { actions: assign({ last: ({ event }) => event.type }) } },
@@ -118,7 +118,7 @@ it('tells apart two keyed actors that have swapped states', async () => {
   expect([...found].toSorted()).toEqual(['xx', 'xy', 'yx', 'yy']);
 });
 
-it('runs no inline action, wherever it is', async () => {
+it('exploreTree never runs an inline action', async () => {
   const real = vi.fn();
   const a = createMachine({
     initial: { target: 'first', actions: real },

@@ -6,7 +6,7 @@ import { shopOf } from '../../../../support/keyed/shop.ts';
 import { scratch } from '../../../../support/scratch.ts';
 import { until } from '../../../../support/until.ts';
 
-it('checks the stored actors at or below a path, and none with a similar path', async () => {
+it('checkRelease checks the stored actors at or below a path, but not at similar paths', async () => {
   using folder = scratch();
   const journal = folder.file('journal');
   const logic = createMachine({ id: 'order' });

@@ -12,7 +12,7 @@ describe('peerSeverity', () => {
     ['idle, last done', 'good'],
     ['requesting, last timedOut', 'bad'],
     ['idle, last misbehaved', 'bad'],
-  ])('takes %j for %s', (line, severity) => {
+  ])('rates %j as %s', (line, severity) => {
     expect(peerSeverity(line)).toBe(severity);
   });
 });
@@ -23,7 +23,7 @@ describe('relaySeverity', () => {
     ['unreachable', 'bad'],
     ['unknown', 'idle'],
     ['dialling', 'busy'],
-  ])('takes %j for %s', (state, severity) => {
+  ])('rates %j as %s', (state, severity) => {
     expect(relaySeverity(state)).toBe(severity);
   });
 });
@@ -35,11 +35,11 @@ describe('isNearEnd', () => {
     ['2026-01-01T17:59:59Z', false],
     ['2026-01-01T18:00:01Z', true],
     ['2026-01-02T00:00:01Z', true],
-  ])('of a day from midnight is, at %s, %s', (at, isLate) => {
+  ])('at %s returns %s for a one-day certificate', (at, isLate) => {
     expect(isNearEnd(renewAt, notAfter, Date.parse(at))).toBe(isLate);
   });
 
-  it('says nothing of one that nobody renews', () => {
+  it('returns false for a certificate without a renewal time', () => {
     expect(isNearEnd(null, notAfter, Date.parse('2026-01-01T23:59:59Z'))).toBe(false);
   });
 });

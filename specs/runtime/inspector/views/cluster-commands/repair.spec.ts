@@ -3,7 +3,7 @@ import { startTestTree } from '../../../../../runtime/charts/testing/index.ts';
 import { previewOf, runCommand } from '../../../../../runtime/inspector/views/cluster-commands.ts';
 import { add, shopOf } from '../../../../support/keyed/shop.ts';
 
-it('refuses to repair an actor that has changed since the editor was opened', async () => {
+it('repair is refused if the actor changed after the editor was opened', async () => {
   await using tree = await startTestTree(shopOf());
   const target = 'shop/order/1';
   const edit = async () => {

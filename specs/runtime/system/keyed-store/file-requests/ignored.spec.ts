@@ -14,7 +14,7 @@ it.each([
   ['is a minute old', REQUEST, 60],
   ['has an invalid ID', { ...REQUEST, id: `${REQUEST.id}.x` }, 0],
   ['names a method that is not for operators', { ...REQUEST, method: 'logicOf' }, 0],
-])('discards a request that %s', async (_, request, ageSeconds) => {
+])("the journal's process discards a request file that %s", async (_, request, ageSeconds) => {
   using dir = scratch();
   put(dir.path, { journal: '', 'journal-request': JSON.stringify(request) });
   const written = Date.now() / 1_000 - ageSeconds;
@@ -27,7 +27,7 @@ it.each([
   expect(calls).toEqual(['answered']);
 });
 
-it("does not answer another user's request", needs('root'), async () => {
+it("the journal's process ignores another user's request file", needs('root'), async () => {
   using dir = scratch();
   put(dir.path, { own: '', 'foreign-request': JSON.stringify(REQUEST) });
   chownSync(dir.file('foreign-request'), 1234, 1234);
