@@ -89,7 +89,7 @@ describe('an edge in front of TLS instances', () => {
 
   it.each([
     ['another app', () => instance(mesh.issue('workload/other'))],
-    ['an edge, which is no app', () => instance(mesh.issue('edge/hello'))],
+    ['a peer with an edge certificate', () => instance(mesh.issue('edge/hello'))],
     ['the same app of another mesh', () => instance(stranger.issue('workload/hello'))],
   ])('sends nothing to %s, and responds with 502', async (_, make) => {
     const served = await make();

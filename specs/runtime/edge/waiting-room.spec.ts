@@ -150,7 +150,7 @@ describe('a GET that crashes its instance', () => {
     expect((await replies).flatMap(statusesOf)).toEqual([200, 200, 200]);
   });
 
-  it('is not assumed if a live instance only closes one connection', async () => {
+  it('is distinguished from a GET whose live instance only closes the connection', async () => {
     await using world = await withoutInstance();
     let requests = 0;
     const odd = await world.http((request, response) =>

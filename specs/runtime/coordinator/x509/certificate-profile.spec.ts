@@ -107,13 +107,13 @@ describe('readCertificate', () => {
   });
 
   it.each<[string, readonly Extension[]]>([
-    ['none of them', []],
+    ['all missing', []],
     [
-      'one more',
+      'an extra extension',
       [...usual(), { id: '1.3.6.1.4.1.1', isCritical: false, value: extKeyUsage().value }],
     ],
-    ['one twice', [...usual(), extKeyUsage()]],
-    ['one fewer', usual().slice(1)],
+    ['a duplicate', [...usual(), extKeyUsage()]],
+    ['one missing', usual().slice(1)],
     ['another order', usual().toReversed()],
     ['the right to sign others', instead(0, basicConstraints(0))],
     ['the usage of an authority', instead(1, keyUsage('authority'))],
@@ -125,7 +125,7 @@ describe('readCertificate', () => {
     ],
     ['no URI', instead(3, ofNames([2, 'hello.local'], [2, 'b.local']))],
     ['two URIs', instead(3, ofNames([2, 'a'], [6, spiffeId], [6, spiffeId]))],
-    ['a URI that is no SPIFFE ID', instead(3, ofNames([2, 'a'], [6, 'https://a/b']))],
+    ['a URI that is not a SPIFFE ID', instead(3, ofNames([2, 'a'], [6, 'https://a/b']))],
     ['only a URI', instead(3, ofNames([6, spiffeId]))],
     ['a mail address', instead(3, ofNames([1, 'a@b'], [2, 'a'], [6, spiffeId]))],
   ])('rejects a leaf with invalid extensions: %s', (_, extensions) => {

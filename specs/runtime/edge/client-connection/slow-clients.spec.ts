@@ -46,8 +46,8 @@ describe('a slow client', () => {
 
   it.each([
     ['memory and disk', {}],
-    ['memory alone', { spoolDiskBytesMax: 0 }],
-    ['less than there is room for', { spoolMemoryBytesMax: 2 * MIB, spoolDiskBytesMax: 4 * MIB }],
+    ['memory only', { spoolDiskBytesMax: 0 }],
+    ['buffers smaller than the body', { spoolMemoryBytesMax: 2 * MIB, spoolDiskBytesMax: 4 * MIB }],
   ])('has its bodies buffered intact: %s', async (_, limits) => {
     await using world = await startEdgeFor((incoming, response) => {
       const chunks: Buffer[] = [];

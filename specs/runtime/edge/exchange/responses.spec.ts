@@ -99,7 +99,10 @@ describe("an instance's response", () => {
     ['spaces before a colon', 'HTTP/1.1 200 OK\r\nX : a\r\nContent-Length \t: 2\r\n\r\nok'],
     ['a folded field', 'HTTP/1.1 200 OK\r\nX:\r\n a\r\nContent-Length: 2\r\n\r\nok'],
     ['control characters', 'HTTP/1.1 200 OK\r\nX: \0\x1ba\x7f\r\nContent-Length: 2\r\n\r\nok'],
-    ['a name that is none', 'HTTP/1.1 200 OK\r\nX: a\r\nY [0]: b\r\nContent-Length: 2\r\n\r\nok'],
+    [
+      'an invalid header name',
+      'HTTP/1.1 200 OK\r\nX: a\r\nY [0]: b\r\nContent-Length: 2\r\n\r\nok',
+    ],
     [
       'equal lengths',
       'HTTP/1.1 200 OK\r\nX: a\r\nContent-Length: 2\r\nContent-Length: 2\r\n\r\nok',
@@ -129,11 +132,11 @@ describe("an instance's response", () => {
 
   it.each([
     [
-      'length and coding',
+      'both Content-Length and Transfer-Encoding',
       'HTTP/1.1 200 OK\r\nContent-Length: 9\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n',
     ],
     [
-      'coding in HTTP/1.0',
+      'Transfer-Encoding in HTTP/1.0',
       'HTTP/1.0 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n',
     ],
   ])('with %s is read as chunked', async (_, response) => {
@@ -162,13 +165,16 @@ describe("an instance's response", () => {
     ['two lengths', 'HTTP/1.1 200 OK\r\nContent-Length: 2\r\nContent-Length: 3\r\n\r\nok'],
     ['a length list', 'HTTP/1.1 200 OK\r\nContent-Length: 2, 3\r\n\r\nok'],
     ['a negative length', 'HTTP/1.1 200 OK\r\nContent-Length: -2\r\n\r\nok'],
-    ['another coding', 'HTTP/1.1 200 OK\r\nTransfer-Encoding: gzip, chunked\r\n\r\n0\r\n\r\n'],
+    [
+      'an unsupported transfer coding',
+      'HTTP/1.1 200 OK\r\nTransfer-Encoding: gzip, chunked\r\n\r\n0\r\n\r\n',
+    ],
     ['an unasked switch', 'HTTP/1.1 101 Switching\r\nUpgrade: x\r\nConnection: upgrade\r\n\r\n'],
     ['a line without a colon', 'HTTP/1.1 200 OK\r\nX\r\nContent-Length: 0\r\n\r\n'],
     ['another protocol', 'SSH-2.0-OpenSSH_9\r\n\r\n'],
     ['a strange version', 'HTTP/2.0 200 OK\r\n\r\n'],
     ['a short status', 'HTTP/1.1 20 OK\r\n\r\n'],
-    ['endless interim ones', 'HTTP/1.1 100 Continue\r\n\r\n'.repeat(99)],
+    ['endless 1xx responses', 'HTTP/1.1 100 Continue\r\n\r\n'.repeat(99)],
     ['a huge head', `HTTP/1.1 200 OK\r\nX: ${'a'.repeat(300_000)}\r\n\r\n`],
   ])('with %s is replaced by a 502', async (_, response) => {
     const reply = await relay(response, LAST);

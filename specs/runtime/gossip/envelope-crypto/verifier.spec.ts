@@ -146,7 +146,7 @@ describe('metaCodec', () => {
     ['no UTF-8', base64(Buffer.of(0x22, 0xff, 0x22))],
     ['no base64', '{}'],
     ['base64 of another form', 'e30'],
-    ['more levels than there is room for', base64('['.repeat(200_000) + ']'.repeat(200_000))],
+    ['excessive nesting', base64('['.repeat(200_000) + ']'.repeat(200_000))],
   ])('refuses %s', (_, body) => {
     expect(codeThrownBy(() => metaCodec.decode(body))).toBe('MESH_ERR_ENVELOPE_MALFORMED');
   });

@@ -18,7 +18,7 @@ describe('a request', () => {
     ['was signed for another relay', { relay: 'http://127.0.0.1:1' }],
     ['was signed for another path', { signedPath: `/inbox/${ann.id}` }],
     ['was signed for another query', { signedPath: `${inbox}?max=1` }],
-    ['brings another body than it says', { body: '{"leases":[]}', signedBody: '{"leases":["1"]}' }],
+    ['was signed for another body', { body: '{"leases":[]}', signedBody: '{"leases":["1"]}' }],
   ])('is refused when it %s', async (_, change) => {
     await using world = await relayWorld();
     const path = 'body' in change ? `${inbox}/ack` : inbox;

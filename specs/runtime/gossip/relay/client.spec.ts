@@ -184,8 +184,11 @@ describe('a client of a dishonest relay', () => {
     ['a result of another form', { status: 202, body: '{"result":"sold"}' }],
     ['no JSON', { status: 202, body: '<html>' }],
     ['an error page', { status: 500, body: '<html>' }],
-    ['a code that nobody knows', { status: 400, body: refusalOf('MESH_ERR_RELAY_INVENTED') }],
-    ['a code that is none of a relay', { status: 400, body: refusalOf('MESH_ERR_CLI_USAGE') }],
+    ['an unknown error code', { status: 400, body: refusalOf('MESH_ERR_RELAY_INVENTED') }],
+    [
+      'an error code that relays do not use',
+      { status: 400, body: refusalOf('MESH_ERR_CLI_USAGE') },
+    ],
   ])('rejects a post response with %s', async (_, lie) => {
     await using relay = await lyingRelay(() => lie);
     const client = clientOf(relay.url);
@@ -199,7 +202,7 @@ describe('a client of a dishonest relay', () => {
     ['more messages than were asked for', { body: `${item}\n`.repeat(2) }],
     ['a message of another form', { body: '{"lease":1}' }],
     ['a sender key of another form', { body: '{"lease":"1","sender_key":"x","envelope":{}}' }],
-    ['an answer without end', { body: Buffer.alloc(8 * 1024 * 1024, 'x') }],
+    ['an oversized body', { body: Buffer.alloc(8 * 1024 * 1024, 'x') }],
   ])('rejects an inbox response with %s', async (_, lie) => {
     await using relay = await lyingRelay(() => lie);
     const client = clientOf(relay.url);

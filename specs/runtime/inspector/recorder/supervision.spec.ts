@@ -81,7 +81,7 @@ describe("a supervisor's details", () => {
     expect(details('plant').exits).toMatchObject([exit('line', 'dry', 'restarted')]);
   });
 
-  it('include a restart from before the recorder, and keep the last 50', async () => {
+  it('include a restart from before recording started, and keep the last 50 exits', async () => {
     await using at = await world({ intensity: Infinity });
     await at.fail('valve', 'stuck');
     const details = await at.record();

@@ -101,7 +101,7 @@ describe('parseYaml', () => {
 });
 
 describe('startOrder', () => {
-  it('puts each app after all that it waits for', () => {
+  it('orders each app after its dependencies', () => {
     const isOrdered = fc.property(fc.array(fc.array(fc.nat())), (lists) => {
       const waits = lists.map((list, at) => [
         `${at}`,

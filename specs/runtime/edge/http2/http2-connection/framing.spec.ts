@@ -203,7 +203,7 @@ describe('frames that RFC 9113 allows', () => {
     expect(client.frames.filter(({ type }) => type === FRAME.reset)).toEqual([]);
   });
 
-  it('may follow an early response until a later RST_STREAM stops the client', async () => {
+  it('may carry a body after an early response, which is sent before RST_STREAM', async () => {
     await using world = await start({ bodyBytesMax: 9 });
     const client = open(world);
     client.send(head(END_HEADERS, 1, request('/app/', [['content-length', '99']])), data(0, 1));

@@ -116,7 +116,7 @@ describe('an HTTP/2 upload', needs('openssl'), () => {
   });
 });
 
-describe('a flood of frames', needs('openssl'), () => {
+describe('frame flood protection', needs('openssl'), () => {
   const entries = fields(request('/'));
   const open = frame(FRAME.headers, END_HEADERS, 1, entries);
   const started = frame(FRAME.headers, END_STREAM, 1, entries);
@@ -135,7 +135,7 @@ describe('a flood of frames', needs('openssl'), () => {
     continuations: [[started], () => [frame(FRAME.continuation, 0, 1, fields([['x', 'y']]))]],
   };
 
-  it('closes only its own connection', async () => {
+  it('closes only the flooding connection', async () => {
     await using world = await start();
     const session = await world.session();
     for (const [about, [before, next]] of Object.entries(floods)) {
@@ -153,7 +153,7 @@ describe('a flood of frames', needs('openssl'), () => {
     }
   });
 
-  it('is not assumed for frames that were in flight when a stream was reset', async () => {
+  it('tolerates frames that were in flight when a stream was reset', async () => {
     await using world = await start();
     const client = await world.frames();
     const late = frame(FRAME.data, 0, 1, Buffer.alloc(1_024));
@@ -164,7 +164,7 @@ describe('a flood of frames', needs('openssl'), () => {
     await client.receives(FRAME.headers, 3);
   });
 
-  it('is not assumed for pings while a response is streaming', async () => {
+  it('tolerates pings while a response is streaming', async () => {
     await using world = await start({}, (_, response) => {
       const timer = setInterval(() => response.write('x'.repeat(1_000)), 1);
       response.on('close', () => clearInterval(timer));
