@@ -6,7 +6,7 @@
  * `hash` identifies the tested definition. Every transition has a row, even if it was never taken.
  * A test run replaces its file, and the counts of all files in a folder are summed.
  */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { mkdir, readFile, readdir, stat, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
@@ -51,7 +51,7 @@ const transitionsOf = (chart: Chart): readonly ChartTransition[] =>
 /** The hash depends on the transitions, not on the machine's descriptions. */
 export function chartHash(chart: Chart): string {
   const facts = transitionsOf(chart).map(({ id, targets, guard }) => [id, targets, guard ?? null]);
-  return createHash('sha256').update(JSON.stringify(facts)).digest('hex');
+  return hash('sha256', JSON.stringify(facts));
 }
 
 /** `counts` is keyed by transition id. */

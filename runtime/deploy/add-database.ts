@@ -2,13 +2,12 @@
  * `mesh db add`: deploys a database, and then gives an app its URL. A failure removes a database
  * that is new, and a repeated call finishes what a killed one began.
  */
-import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import type { CommandLine } from '../../actors/workload/ports/process.ts';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
+import { execute } from '../system/execute.ts';
 import { homePaths } from '../system/home.ts';
 import { tryLock } from '../system/sqlite/file-lock.sqlite.ts';
 import { variables } from '../workload/fabric/arguments.schema.ts';
@@ -207,7 +206,7 @@ async function passwordOf(mesh: DeployTarget, { name, preset }: Wanted): Promise
   // Never run a command line from another user's runtime as root.
   const user = process.getuid?.() === 0 && uid !== 0 && { uid, gid };
   const outputOf = ({ file, args, env, cwd }: CommandLine) =>
-    promisify(execFile)(file, args, { env, cwd, timeout: EXEC_TIMEOUT_MS, ...user }).then(
+    execute(file, args, { env, cwd, timeout: EXEC_TIMEOUT_MS, ...user }).then(
       ({ stdout }) => stdout,
       // The error would quote the output.
       () => '',

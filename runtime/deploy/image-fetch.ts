@@ -1,11 +1,9 @@
 /** Reads and copies images with skopeo, which finds the credentials for a registry by itself. */
-import { execFile } from 'node:child_process';
 import { hash } from 'node:crypto';
 import { existsSync, readdirSync, statSync, symlinkSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
-import { promisify } from 'node:util';
 import { z } from 'zod';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { byteCount } from '../../machines/kernel/quantities.ts';
@@ -16,6 +14,7 @@ import { IMAGE_LAYOUT } from '../../machines/workload/image.schema.ts';
 import { FOLDER_BYTES_MAX } from '../../machines/workload/spore-limits.ts';
 import { guarded } from '../../supervisor/callbacks.ts';
 import { writeFailure } from '../system/durable.ts';
+import { execute } from '../system/execute.ts';
 import { orNull } from '../workload/process/proc.ts';
 import { note, type ProgressOptions } from './deploy-context.ts';
 import { assertUnpackable } from './image-size.ts';
@@ -120,7 +119,7 @@ async function skopeo(request: ImageRequest, args: readonly string[], context: P
   const env = { ...process.env, ...(auth && { REGISTRY_AUTH_FILE: resolve(auth) }) };
   for (const waits = [...RETRY_MS]; ;) {
     try {
-      return (await promisify(execFile)('skopeo', all, { ...options, cwd, env })).stdout;
+      return (await execute('skopeo', all, { ...options, cwd, env })).stdout;
     } catch (cause) {
       signal?.throwIfAborted();
       const error = fetchError(request, cause);

@@ -1,13 +1,12 @@
 /** Determines who deploys and from which commit, for the app's deployment history. */
-import { execFile } from 'node:child_process';
 import { statSync } from 'node:fs';
 import { hostname, userInfo } from 'node:os';
 import { dirname } from 'node:path';
-import { promisify } from 'node:util';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { type Origin } from '../../machines/workload/plan.ts';
 import { type User } from '../mesh/access/permissions.ts';
 import { restrictedUser } from '../mesh/access/current-user.ts';
+import { execute } from '../system/execute.ts';
 
 const GIT_TIMEOUT_MS = 5_000;
 
@@ -44,7 +43,7 @@ export async function originOf(source: string): Promise<Origin> {
     Object.entries(process.env).filter(([name]) => !name.startsWith('GIT_')),
   );
   const git = async (...args: string[]): Promise<string> =>
-    (await promisify(execFile)('git', args, { cwd, env, timeout: GIT_TIMEOUT_MS })).stdout;
+    (await execute('git', args, { cwd, env, timeout: GIT_TIMEOUT_MS })).stdout;
   let commit: Origin;
   try {
     const [id = '', subject = ''] = (await git('log', '-1', '--format=%H%n%s')).split('\n');

@@ -1,5 +1,5 @@
 /** The layout of the state directory (MESH_HOME). */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import {
   accessSync,
   chmodSync,
@@ -139,8 +139,7 @@ export function instanceFolder(
 }
 
 /** Returns 16 hex digits that identify a state directory in the environment of its processes. */
-export const homeIdOf = (home: string): string =>
-  createHash('sha256').update(realPath(home)).digest('hex').slice(0, 16);
+export const homeIdOf = (home: string): string => hash('sha256', realPath(home)).slice(0, 16);
 
 /** Resolves symlinks, even if the directory does not exist yet. */
 function realPath(path: string): string {

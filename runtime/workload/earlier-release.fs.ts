@@ -4,7 +4,7 @@
  * changes anything. It is a separate file because those releases reject unknown fields in the fabric,
  * which they still use during the upgrade of several servers and after a downgrade.
  */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { existsSync, readFileSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
@@ -43,7 +43,7 @@ const read = (home: string): Stored =>
     ? recordSchema.parse(JSON.parse(readFileSync(fileIn(home), 'utf8')))
     : NOTHING;
 const hashOf = (name: string, stored: string): string =>
-  createHash('sha256').update(`${name}=${stored}`).digest('base64url');
+  hash('sha256', `${name}=${stored}`, 'base64url');
 
 /** Whether a version, or a release as in `0.2.0 (495ea170)`, is older than 0.3.0. */
 export const isBefore030 = (release: string): boolean => /^0\.[12]\./.test(release);

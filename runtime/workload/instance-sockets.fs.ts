@@ -1,5 +1,5 @@
 /** Unix sockets for instances whose manifest uses `{socket}`. */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { chownSync, existsSync, mkdirSync, readdirSync } from 'node:fs';
 import { unlink } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -13,8 +13,7 @@ import { removeAppFiles } from './remove-app-files.ts';
  */
 export function createInstanceSockets(instances: string) {
   const all = join(instances, '@s');
-  const nameOf = (instance: string): string =>
-    createHash('sha256').update(instance).digest('hex').slice(0, 12);
+  const nameOf = (instance: string): string => hash('sha256', instance).slice(0, 12);
   const pathOf = (instance: string): string => join(all, nameOf(instance), 'http');
   return {
     pathOf,

@@ -2,7 +2,7 @@
  * Tracks remote deployments whose result was not seen because the connection closed or the command
  * exited first.
  */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { mkdirSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
@@ -35,7 +35,7 @@ function folder(): string {
 }
 
 const pathOf = ({ host, app }: Pick<PendingDeployment, 'host' | 'app'>): string =>
-  join(folder(), createHash('sha256').update(`${host} ${app}`).digest('hex').slice(0, 32));
+  join(folder(), hash('sha256', `${host} ${app}`).slice(0, 32));
 
 /** Records a deployment before it starts. */
 export const recordPending = (pending: Omit<PendingDeployment, 'pid'>): void =>

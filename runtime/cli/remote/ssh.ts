@@ -2,19 +2,19 @@
  * Runs OpenSSH's `ssh` as a child process, shares one connection between commands, and turns its
  * failures into short errors.
  */
-import { execFile, spawn, type ChildProcess, type StdioOptions } from 'node:child_process';
+import { spawn, type ChildProcess, type StdioOptions } from 'node:child_process';
 import { hash } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync, lstatSync, mkdirSync, readFileSync } from 'node:fs';
 import { homedir, tmpdir, userInfo } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { promisify } from 'node:util';
 import { shellWord } from '../../../machines/kernel/shell-word.ts';
 import { withTimeout } from '../../../machines/kernel/clock.ts';
 import type { CodedError } from '../../../machines/kernel/coded-error.ts';
 import { systemClock } from '../../system/clock.system.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
+import { execute } from '../../system/execute.ts';
 import { programOnPath } from '../../workload/process/program.ts';
 import { cliError } from '../errors.ts';
 import { quoted } from '../output/format.ts';
@@ -187,7 +187,7 @@ function sshLine(host: string, options: readonly string[]) {
 /** Runs an ssh command that opens no connection, such as `-G` or `-O`. Returns null if it fails. */
 export async function querySsh(host: string, options: readonly string[]): Promise<string | null> {
   const { ssh, args, env } = sshLine(host, options);
-  return promisify(execFile)(ssh, args, { env, timeout: LOCAL_MS }).then(
+  return execute(ssh, args, { env, timeout: LOCAL_MS }).then(
     ({ stdout }) => stdout,
     () => null,
   );

@@ -1,7 +1,6 @@
-import { execFile } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
+import { execute } from '../../system/execute.ts';
 import { cliError } from '../errors.ts';
 import {
   SERVICE_UNIT,
@@ -42,7 +41,7 @@ export function lastErrorIn(journal: string): string | null {
  */
 async function lastError(): Promise<string | null> {
   const args = [...(isSystem() ? [] : ['--user']), '-u', SERVICE_UNIT, '-n', '50', '-o', 'cat'];
-  const { stdout } = await promisify(execFile)('journalctl', args).catch(() => ({ stdout: '' }));
+  const { stdout } = await execute('journalctl', args).catch(() => ({ stdout: '' }));
   return lastErrorIn(stdout);
 }
 
@@ -184,7 +183,7 @@ export async function systemctl(...args: readonly string[]): Promise<string> {
     throw cliError('MESH_ERR_CLI_SERVICE_MANAGER', 'systemd is not running on this server.');
   try {
     const all = [...(isSystem() ? [] : ['--user']), ...args];
-    const { stdout } = await promisify(execFile)('systemctl', all, { timeout: TIMEOUT_MS });
+    const { stdout } = await execute('systemctl', all, { timeout: TIMEOUT_MS });
     return stdout;
   } catch (cause) {
     const { stderr = '' } = cause as { readonly stderr?: string };

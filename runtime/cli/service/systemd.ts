@@ -3,8 +3,8 @@
  * sd_listen_fds(3), sd_notify(3).
  */
 import { execFile } from 'node:child_process';
-import { promisify } from 'node:util';
 import type { ListenAddress } from '../../edge/listen-address.ts';
+import { execute } from '../../system/execute.ts';
 import { ownListeners } from '../../workload/process/tcp-listeners.ts';
 import { cliError } from '../errors.ts';
 
@@ -68,7 +68,7 @@ export async function notifyManager(...states: readonly string[]): Promise<void>
   for (let tries = 0; tries < NOTIFY_TRIES; tries++)
     try {
       // Node has no Unix datagram sockets, so use this program, which ships with systemd.
-      await promisify(execFile)('systemd-notify', [...states], { timeout: NOTIFY_TIMEOUT_MS });
+      await execute('systemd-notify', [...states], { timeout: NOTIFY_TIMEOUT_MS });
       return;
     } catch {
       // The timer must not keep the runtime from exiting.

@@ -9,7 +9,7 @@
  * Together with a seed share, this copy can restore a lost history. It also detects a history that
  * was rolled back.
  */
-import { X509Certificate, createHash } from 'node:crypto';
+import { X509Certificate, hash } from 'node:crypto';
 import { existsSync, readFileSync, readdirSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
@@ -149,7 +149,6 @@ export function checkRoot(
 
 const SUFFIX = '.share';
 const ID_CHARS = 16;
-const sha256 = (bytes: Uint8Array): string => createHash('sha256').update(bytes).digest('hex');
 
 /** Returns the paths of the shares in a folder, or an empty list if the folder does not exist. */
 export const sharesIn = (folder: string): readonly string[] =>
@@ -163,7 +162,7 @@ export const sharesIn = (folder: string): readonly string[] =>
  * Returns the share encrypted for this key (SubjectPublicKeyInfo), if the folder has exactly one.
  */
 export function shareFor(folder: string, owner: Uint8Array): string | undefined {
-  const id = sha256(owner).slice(0, ID_CHARS);
+  const id = hash('sha256', owner).slice(0, ID_CHARS);
   const found = sharesIn(folder).filter((path) => path.startsWith(join(folder, id)));
   return found.length === 1 ? found[0] : undefined;
 }
@@ -197,10 +196,10 @@ export async function saveShares(
   response: Pick<SetManifestResponse, 'seedShares' | 'rootCaCert'>,
 ) {
   const isSameMesh = isRootOf(folder, response.rootCaCert);
-  const mesh = isSameMesh ? '' : `-${sha256(response.rootCaCert).slice(0, 8)}`;
+  const mesh = isSameMesh ? '' : `-${hash('sha256', response.rootCaCert).slice(0, 8)}`;
   const saved: { readonly owner: string; readonly path: string }[] = [];
   for (const { ownerKey, ciphertext } of response.seedShares) {
-    const owner = sha256(ownerKey);
+    const owner = hash('sha256', ownerKey);
     const name = `${owner.slice(0, ID_CHARS)}${mesh}${SUFFIX}`;
     const path = join(folder, name);
     if (!existsSync(path)) await writeTo(folder, name, ciphertext, 0o600);

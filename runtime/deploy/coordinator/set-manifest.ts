@@ -1,5 +1,5 @@
 /** Sets and reads a Coordinator's manifest. Documented in `runtime/coordinator-calls.ts`. */
-import { createHash, randomBytes } from 'node:crypto';
+import { hash, randomBytes } from 'node:crypto';
 import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { readManifest } from '../../../actors/coordinator/read-history.ts';
@@ -154,8 +154,6 @@ export async function resolveTransition(given: string, client: UserApiClient): P
   throw deployError('MESH_ERR_CLI_USAGE', `No transition hash starts with ${given}.`);
 }
 
-const sha256 = (bytes: Uint8Array): string => createHash('sha256').update(bytes).digest('hex');
-
 /** A manifest to set, and the folders in which to save the response. */
 interface ManifestToSet extends ProgressOptions {
   /** The folder of the Coordinator or its owner. */
@@ -181,7 +179,7 @@ export async function setAndSave(
   makeFolder(shares);
   if (previous === '' && !existsSync(join(shares, PENDING_FILE)))
     await assertNoEarlierMesh(shares, client);
-  const idempotencyKey = await idempotencyKeyOf(shares, sha256(manifest), previous);
+  const idempotencyKey = await idempotencyKeyOf(shares, hash('sha256', manifest), previous);
   const response = await client.userApi.setManifest({
     manifest,
     policies,
@@ -231,7 +229,9 @@ const IDEMPOTENCY_BYTES = 32;
 export function isFirstManifestPending(folder: string): boolean {
   const path = join(folder, 'seed-shares', PENDING_FILE);
   if (!existsSync(path)) return false;
-  return readFileSync(path, 'utf8').startsWith(`${sha256(manifestFor(folder, undefined).bytes)}::`);
+  return readFileSync(path, 'utf8').startsWith(
+    `${hash('sha256', manifestFor(folder, undefined).bytes)}::`,
+  );
 }
 
 /**

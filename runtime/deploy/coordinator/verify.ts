@@ -1,5 +1,5 @@
 /** Checks a Coordinator against its owner's expected manifest. Documented in `runtime/coordinator-calls.ts`. */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { join, resolve } from 'node:path';
 import { encodeTransition } from '../../../machines/coordinator/transition.ts';
 import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
@@ -68,8 +68,7 @@ export interface MeshCheck {
   readonly code?: string;
 }
 
-const sha256 = (bytes: Uint8Array): Digest =>
-  createHash('sha256').update(bytes).digest('hex') as Digest;
+const sha256 = (bytes: Uint8Array): Digest => hash('sha256', bytes) as Digest;
 
 /** Runs one check and turns an error into a failed result. */
 export async function runCheck(name: MeshCheck['name'], check: () => unknown): Promise<MeshCheck> {

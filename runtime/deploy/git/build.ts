@@ -3,15 +3,15 @@
  * pusher controls the commands, so they run like apps: as a dedicated user, and in a sandbox if the
  * server supports one.
  */
-import { execFile, spawn } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { chmod } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { promisify } from 'node:util';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { logLineText } from '../../../machines/kernel/terminal-text.ts';
+import { execute } from '../../system/execute.ts';
 import { homeIdOf, homePaths } from '../../system/home.ts';
 import { openCopier } from '../../workload/data/copier.ts';
 import { appUser } from '../../workload/process/app-user.ts';
@@ -190,7 +190,7 @@ async function replaceWithCopy({ app, files, staging, user, hidden }: BuildDirs)
 }
 
 const chownTree = (user: number, folders: readonly string[]) =>
-  promisify(execFile)('chown', ['-hR', `${user}:${user}`, '--', ...folders]);
+  execute('chown', ['-hR', `${user}:${user}`, '--', ...folders]);
 
 async function runIn(options: ProgressOptions, dirs: BuildDirs, command: string): Promise<void> {
   const { app, files, home, temp, passwd, user, hidden, readable } = dirs;

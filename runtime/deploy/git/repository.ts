@@ -2,13 +2,12 @@
  * Bare repositories in the state directory, one for each app deployed with `git push`. HEAD points
  * to the deployed branch, which is also the branch that a clone checks out.
  */
-import { execFile } from 'node:child_process';
 import { chmodSync, existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { promisify } from 'node:util';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { isName } from '../../../machines/kernel/ids.ts';
 import { processError } from '../../../machines/workload/process-errors.ts';
+import { execute } from '../../system/execute.ts';
 import { ensureHome } from '../../system/home.ts';
 import { withFileLock } from '../../system/sqlite/file-lock.sqlite.ts';
 import { programOnPath } from '../../workload/process/program.ts';
@@ -85,7 +84,7 @@ export async function git(repository: string, ...args: readonly string[]): Promi
     timeout: GIT_TIMEOUT_MS,
     maxBuffer: OUTPUT_BYTES_MAX,
   };
-  return (await promisify(execFile)(gitProgram(), args, options)).stdout.trimEnd();
+  return (await execute(gitProgram(), args, options)).stdout.trimEnd();
 }
 
 /**

@@ -2,7 +2,7 @@
  * Parses OpenSSH public keys: RFC 4253 §6.6, RFC 5656 §3.1, RFC 8709 §4, and OpenSSH's
  * PROTOCOL.u2f.
  */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { trimmedLines } from '../../system/saved-text.ts';
 import { accessError } from './errors.ts';
 
@@ -115,5 +115,5 @@ const bitsOf = (number: Buffer): number =>
 /** The key's fingerprint in the format of `ssh-keygen -l`. */
 export const fingerprintOf = (key: string): string => {
   const blob = Buffer.from(key.split(' ')[1] ?? '', 'base64');
-  return `SHA256:${createHash('sha256').update(blob).digest('base64').replaceAll('=', '')}`;
+  return `SHA256:${hash('sha256', blob, 'base64').replaceAll('=', '')}`;
 };

@@ -3,9 +3,9 @@
  * other.
  */
 import {
-  createHash,
   createPrivateKey,
   generateKeyPairSync,
+  hash,
   randomBytes,
   X509Certificate,
   type KeyObject,
@@ -59,7 +59,7 @@ function serialNumber(bytes: Buffer): Buffer {
  * server's certificates.
  */
 const serialOn = (keyHash: string, day: number): Buffer =>
-  serialNumber(createHash('sha256').update(`${keyHash} ${day}`).digest().subarray(0, 16));
+  serialNumber(hash('sha256', `${keyHash} ${day}`, 'buffer').subarray(0, 16));
 
 const issuerOf = (mesh: string): string => `Mesh ${mesh} machines`;
 
@@ -151,9 +151,7 @@ export function revokeServers(
 }
 
 const hashOf = (key: KeyObject): string =>
-  createHash('sha256')
-    .update(key.export({ type: 'spki', format: 'der' }))
-    .digest('base64url');
+  hash('sha256', key.export({ type: 'spki', format: 'der' }), 'base64url');
 
 const keyHashes = new WeakMap<X509Certificate, string>();
 

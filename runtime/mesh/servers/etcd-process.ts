@@ -1,9 +1,7 @@
 /** This server's etcd process and its files. Like an instance, etcd outlives the runtime and is adopted by the next one. */
-import { execFile } from 'node:child_process';
 import { existsSync, readFileSync, readdirSync, statSync, truncateSync } from 'node:fs';
 import { rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import { randomBytes } from 'node:crypto';
 import type { EtcdPort } from '../../../actors/servers/etcd.actor.ts';
 import type { Processes } from '../../../actors/workload/ports/process.ts';
@@ -12,6 +10,7 @@ import { serialize } from '../../../machines/kernel/serialize.ts';
 import type { EtcdExit, EtcdHealth, EtcdLaunch } from '../../../machines/servers/etcd.machine.ts';
 import type { ProcessIdentity } from '../../../machines/workload/instance-record.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
+import { execute } from '../../system/execute.ts';
 import { programOnPath } from '../../workload/process/program.ts';
 import { orNull } from '../../workload/process/proc.ts';
 import { portHolder } from '../../workload/process/tcp-listeners.ts';
@@ -56,7 +55,7 @@ export async function findEtcd(): Promise<{ program: string; version: string }> 
       'MESH_ERR_MACHINE_STORE',
       'A multi-server mesh requires etcd, which is not installed.',
     );
-  const { stdout } = await promisify(execFile)(program, ['--version'], { timeout: 10_000 });
+  const { stdout } = await execute(program, ['--version'], { timeout: 10_000 });
   const version = /etcd Version: (\S+)/.exec(stdout)?.[1] ?? '';
   refuseOldEtcd(program, version);
   return { program, version };

@@ -1,4 +1,4 @@
-import { createHash, randomBytes } from 'node:crypto';
+import { hash, randomBytes } from 'node:crypto';
 import { z } from 'zod';
 import { trimmed } from '../../system/saved-text.ts';
 import { serverError } from './errors.ts';
@@ -30,8 +30,7 @@ export interface Invitation {
 }
 
 /** etcd stores only this hash, so read access to etcd is not enough to use an invitation. */
-export const secretHash = (secret: string): string =>
-  createHash('sha256').update(secret).digest('hex');
+export const secretHash = (secret: string): string => hash('sha256', secret);
 
 /** Creates an invitation and its token. */
 export function createInvitation(

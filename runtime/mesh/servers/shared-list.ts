@@ -5,7 +5,7 @@
  * Each server also stores the last agreed version, so that an item removed on one server is not
  * restored by another.
  */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { serialize } from '../../../machines/kernel/serialize.ts';
@@ -42,8 +42,7 @@ export interface Identify<Item> {
 /** How often a change is merged again after another server has published first. */
 const RACES_MAX = 5;
 
-const hashOf = (list: readonly unknown[]): string =>
-  createHash('sha256').update(JSON.stringify(list)).digest('hex');
+const hashOf = (list: readonly unknown[]): string => hash('sha256', JSON.stringify(list));
 
 /** A three-way merge against `base`. An item removed on either side stays removed. */
 export function mergeLists<Item>(

@@ -1,7 +1,6 @@
 /** Unpacks and sanitizes data that arrives from an archive, a backup or another server. */
-import { execFile } from 'node:child_process';
 import { chmod, chown, mkdir } from 'node:fs/promises';
-import { promisify } from 'node:util';
+import { execute } from '../../system/execute.ts';
 import { homeIdOf } from '../../system/home.ts';
 import { appUser } from '../process/app-user.ts';
 import { toolIn } from './app-permissions.ts';
@@ -12,7 +11,7 @@ const TOOL_TIMEOUT_MS = 3_600_000;
 const SPECIAL = ['!', '-type', 'f', '!', '-type', 'd', '!', '-type', 'l'];
 
 const run = (file: string, ...args: readonly string[]) =>
-  promisify(execFile)(file, args, { timeout: TOOL_TIMEOUT_MS });
+  execute(file, args, { timeout: TOOL_TIMEOUT_MS });
 
 /**
  * Creates `folder`, and returns the tar command that unpacks its standard input there. Under root,

@@ -2,13 +2,12 @@
  * Gives each host name in an image's links its own address. pasta can listen only on 127.0.0.1, so
  * NAT rules in the instance's network namespace lead from that address to a port of pasta.
  */
-import { execFile } from 'node:child_process';
-import { promisify } from 'node:util';
 import type { ProcessSpec } from '../../../actors/workload/ports/process.ts';
 import type { InstanceImage } from '../../../machines/workload/confinement.ts';
 import { imageError } from '../../../machines/workload/image-errors.ts';
 import { linkPort } from '../../../machines/workload/image.schema.ts';
 import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
+import { execute } from '../../system/execute.ts';
 import { systemProgram } from './support.ts';
 
 /** Next to the source address of incoming connections; see routes.ts. */
@@ -35,7 +34,7 @@ let hasNat = false;
 async function canTranslate(): Promise<boolean> {
   if (hasNat || systemProgram('iptables-restore') === null) return hasNat;
   const args = ['--map-root-user', '--net', natProgram()];
-  const trial = promisify(execFile)('unshare', args, { timeout: TRIAL_TIMEOUT_MS });
+  const trial = execute('unshare', args, { timeout: TRIAL_TIMEOUT_MS });
   trial.child.stdin?.on('error', () => undefined).end(table([]));
   return (hasNat = await trial.then(Boolean, () => false));
 }

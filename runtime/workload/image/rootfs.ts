@@ -2,12 +2,10 @@
  * Unpacks an image with umoci, once for all instances of a version. Anyone who may deploy can
  * craft a package, so nothing in an image is trusted.
  */
-import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { chmod, chown, mkdir, readdir, readlink, rename, statfs } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
-import { promisify } from 'node:util';
 import type { WorkerPool } from '../../../actors/pool/ports.ts';
 import { attemptAll } from '../../../machines/kernel/attempt-all.ts';
 import { byteCount } from '../../../machines/kernel/quantities.ts';
@@ -17,6 +15,7 @@ import { IMAGE_LIMITS, imageTooLarge } from '../../../machines/workload/image-li
 import { IMAGE_LAYOUT } from '../../../machines/workload/image.schema.ts';
 import { sporeError } from '../../../machines/workload/spore-errors.ts';
 import { writeFailure } from '../../system/durable.ts';
+import { execute } from '../../system/execute.ts';
 import { inspect } from '../inspection/inspect.ts';
 import { removeAppFiles } from '../remove-app-files.ts';
 import { isLeftover } from '../spore/repo-temp.fs.ts';
@@ -44,7 +43,7 @@ export async function imageTool(
   const [file = '', ...args] = [...asImageRoot(), 'setpriv', '--pdeathsig', 'KILL', ...line];
   const env = { PATH: process.env['PATH'] ?? '' };
   const options = { cwd, env, timeout: TOOL_TIMEOUT_MS, killSignal: 'SIGKILL', signal } as const;
-  return (await promisify(execFile)(file, args, options)).stdout;
+  return (await execute(file, args, options)).stdout;
 }
 
 /** Rejects with MESH_ERR_SPORE_NO_SPACE unless `bytes` fit on the disk of `folder`. */

@@ -1,10 +1,9 @@
 /** Checks whether this server can run images. Nothing else needs these tools. */
-import { execFile } from 'node:child_process';
 import { accessSync, constants, existsSync, statfsSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { promisify } from 'node:util';
 import { shellWord } from '../../../machines/kernel/shell-word.ts';
 import { imageError } from '../../../machines/workload/image-errors.ts';
+import { execute } from '../../system/execute.ts';
 import { closedFolder } from '../process/app-user.ts';
 import { orNull } from '../process/proc.ts';
 import { programOnPath } from '../process/program.ts';
@@ -67,7 +66,7 @@ export async function whyNoImages(): Promise<Obstacle | null> {
   // Like a container, the trial runs as another user and without the mesh's environment.
   const env = { PATH: process.env['PATH'] ?? '' };
   try {
-    await promisify(execFile)(file, args, { cwd: '/', env, timeout: TRIAL_TIMEOUT_MS });
+    await execute(file, args, { cwd: '/', env, timeout: TRIAL_TIMEOUT_MS });
     hasNamespaces = true;
     return null;
   } catch (error) {

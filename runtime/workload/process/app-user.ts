@@ -3,7 +3,7 @@
  * copy of /etc/passwd. The uid is derived from the state directory and the app name, so it is
  * stable across restarts without being stored.
  */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { constants, copyFileSync, lstatSync, readFileSync, realpathSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { ProcessSpec } from '../../../actors/workload/ports/process.ts';
@@ -34,7 +34,7 @@ export function appUser(homeId: string, app: string): number | null {
   if (process.getuid?.() !== 0) return null;
   const range = appUserRange();
   if (range === undefined) return null;
-  const number = createHash('sha256').update(`${homeId}/${app}`).digest().readUInt32BE();
+  const number = hash('sha256', `${homeId}/${app}`, 'buffer').readUInt32BE();
   return range.first + (number % range.count);
 }
 

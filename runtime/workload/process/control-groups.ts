@@ -2,7 +2,7 @@
  * Creates one cgroup (v2) per instance, so that the kernel enforces resource limits and every
  * process of the instance can be killed. https://docs.kernel.org/admin-guide/cgroup-v2.html
  */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import {
   accessSync,
   constants,
@@ -155,8 +155,7 @@ const linesOf = (path: string): string[] =>
 export function groupsIn(base: string): ControlGroups {
   const given = linesOf(join(base, 'cgroup.subtree_control')).join(' ').split(' ');
   const controllers = new Set(CONTROLLERS.filter((name) => given.includes(name)));
-  const folderOf = (token: string): string =>
-    join(base, createHash('sha256').update(token).digest('hex').slice(0, 32));
+  const folderOf = (token: string): string => join(base, hash('sha256', token).slice(0, 32));
   return {
     controllers,
     create(token, { memoryMb, cpuMilli, processes }) {

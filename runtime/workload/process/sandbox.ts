@@ -2,7 +2,6 @@
  * Sandboxes processes with bubblewrap. A sandboxed process gets its own pid namespace and /tmp, and
  * sees the rest of the file system read-only, except for the hidden directories.
  */
-import { execFile } from 'node:child_process';
 import {
   existsSync,
   readFileSync,
@@ -12,8 +11,8 @@ import {
   statSync,
 } from 'node:fs';
 import { dirname } from 'node:path';
-import { promisify } from 'node:util';
 import { DATA_PATH, type Confinement } from '../../../machines/workload/confinement.ts';
+import { execute } from '../../system/execute.ts';
 import { SERVICE_RUNTIME } from '../../system/home.ts';
 import { isLauncher } from '../image/first-process.ts';
 import { TEMPORARY, appUser, closedFolder, userFlags } from './app-user.ts';
@@ -21,7 +20,6 @@ import { orNull } from './proc.ts';
 import { PATH_DEFAULT, isIn, programOnPath } from './program.ts';
 import { visiblePrograms, type VisiblePrograms } from './visible-programs.ts';
 
-const execute = promisify(execFile);
 const TRIAL_TIMEOUT_MS = 10_000;
 const SHARED_MEMORY = '/dev/shm';
 

@@ -2,16 +2,15 @@
  * Starts a sandboxed program and a container for `mesh doctor`, through the code that starts
  * instances. Each resolves a host name and exits.
  */
-import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import * as fs from 'node:fs';
 import { dirname, join } from 'node:path';
-import { promisify } from 'node:util';
 import type { Processes } from '../../../actors/workload/ports/process.ts';
 import { withTimeout } from '../../../machines/kernel/clock.ts';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import type { Confinement } from '../../../machines/workload/confinement.ts';
 import { systemClock } from '../../system/clock.system.ts';
+import { execute } from '../../system/execute.ts';
 import type { HomePaths } from '../../system/home.ts';
 import { hiddenFromApps } from '../data/app-permissions.ts';
 import { LOWER } from '../image/rootfs.ts';
@@ -39,7 +38,7 @@ export interface SelfTest {
 
 /** Resolves to the kernel's AppArmor denials, as far as this user may read them. */
 const denials = (): Promise<readonly string[]> =>
-  promisify(execFile)('dmesg', { timeout: KERNEL_LOG_TIMEOUT_MS, maxBuffer: 2 ** 26 }).then(
+  execute('dmesg', { timeout: KERNEL_LOG_TIMEOUT_MS, maxBuffer: 2 ** 26 }).then(
     ({ stdout }) => stdout.match(/audit\(.*apparmor="DENIED".*/g) ?? [],
     () => [],
   );

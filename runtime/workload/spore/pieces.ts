@@ -4,7 +4,7 @@
  * two computers can compare a few groups first, and then only the pieces of groups that differ. The
  * chunking rules and the digest length are part of the `mesh receive` protocol.
  */
-import { createHash, hash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { open, type FileHandle } from 'node:fs/promises';
 import { MANIFEST_BYTES_MAX } from '../../../machines/workload/spore-limits.ts';
 import { readStart } from './file-identity.ts';
@@ -152,7 +152,7 @@ export interface Group extends Piece {
 
 /** 256 deterministic pseudorandom 32-bit numbers. */
 const GEAR = Uint32Array.from({ length: 256 }, (_, byte) =>
-  createHash('sha256').update(`mesh receive ${byte}`).digest().readUInt32LE(),
+  hash('sha256', `mesh receive ${byte}`, 'buffer').readUInt32LE(),
 );
 
 /** Yields a file's groups of pieces in order. */

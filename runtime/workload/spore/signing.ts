@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import nacl from 'tweetnacl';
 import { preAuthEncoding } from '../../../machines/workload/dsse.ts';
 import {
@@ -20,8 +20,7 @@ export interface KeyFile {
 }
 
 /** The id of a key: SHA-256 of the raw public key, lower-case hex. */
-export const keyId = (publicKey: Uint8Array): string =>
-  createHash('sha256').update(publicKey).digest('hex');
+export const keyId = (publicKey: Uint8Array): string => hash('sha256', publicKey);
 
 /** The bytes that a spore's signature covers: DSSE over the canonical manifest without it. */
 export function signedBytes(manifest: UnsignedSporeManifest | SporeManifest): Uint8Array {

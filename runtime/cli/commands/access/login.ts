@@ -2,17 +2,15 @@
  * Finds out how users reach this mesh over SSH: where sshd(8) looks for keys, what it runs, and
  * which settings get in the way.
  */
-import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { userInfo, type UserInfo } from 'node:os';
 import { join, resolve } from 'node:path';
-import { promisify } from 'node:util';
+import { execute } from '../../../system/execute.ts';
 import { nameMatcher } from '../../../system/patterns/name-glob.ts';
 import { accessError } from '../../../mesh/access/errors.ts';
 import { PATH_DEFAULT } from '../../../workload/process/program.ts';
 import { VERSION } from '../../../system/version.ts';
 
-const execute = promisify(execFile);
 const COMMAND_TIMEOUT_MS = 5_000;
 const SSHD = '/usr/sbin/sshd';
 /** Overrides the authorized_keys path, for an sshd that does not use the system configuration. */

@@ -1,5 +1,5 @@
 /** Commands that add one entry to the manifest file and, with `--set`, to the active manifest. */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
@@ -105,7 +105,7 @@ export const addOwner: Run = async (invocation) => {
 function withOwner(owner: Owner, publicKey: Uint8Array): Change {
   const [field, entry] =
     owner === 'workload-owner'
-      ? (['workloadOwnerKeyDigests', createHash('sha256').update(publicKey).digest('hex')] as const)
+      ? (['workloadOwnerKeyDigests', hash('sha256', publicKey)] as const)
       : (['seedShareOwnerKeys', Buffer.from(publicKey).toString('base64')] as const);
   return (manifest) =>
     manifest[field].includes(entry)

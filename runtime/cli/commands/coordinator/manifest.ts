@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { resolve, dirname, basename } from 'node:path';
 import { readManifest } from '../../../../actors/coordinator/read-history.ts';
 import { coordinatorPaths } from '../../../coordinator/coordinator-identity.ts';
@@ -42,7 +42,7 @@ export const sign: Run = async (invocation) => {
   };
   const name = `${basename(file)}.sig`;
   const path = await writeTo(dirname(file), name, `${JSON.stringify(signature, null, 2)}\n`);
-  const digest = createHash('sha256').update(manifest).digest('hex');
+  const digest = hash('sha256', manifest);
   out.data({ signature: path, manifest: digest, previous: previous || null }, () => path);
   const replaced =
     previous === '' ? 'as the first manifest' : `to replace ${shortDigest(previous)}`;
