@@ -1,42 +1,11 @@
 import type { Registry } from 'prom-client';
-import type { WorkerPoolStats } from '../../../actors/pool/ports.ts';
-import type { Deployment } from '../../../machines/workload/plan.ts';
-import type { SupervisorReport, TreeNode } from '../../../supervisor/index.ts';
-import type { CoordinatorView } from '../../coordinator/coordinator-view.ts';
-import type { AppCountersSnapshot } from '../../edge/telemetry.ts';
-import type { PeerInfo } from '../../gossip/message-view.ts';
+import type { SupervisorReport } from '../../../supervisor/index.ts';
 import { VERSION } from '../../system/version.ts';
-import type { CertificateView, InstanceView } from '../../workload/mesh-status.ts';
 import { certificateRows } from '../certificates/certificate-view.ts';
 import type { MeshParts } from '../compose.ts';
 import { instanceRows, isReachable } from '../apps/mesh-view.ts';
 import type { NoticesView } from '../alerts/alert-control.ts';
-
-/** The data that metrics are read from on every scrape. */
-export interface MetricsSource {
-  readonly version: string;
-  describe(): TreeNode;
-  instances(): Promise<readonly InstanceView[]>;
-  /** The number of healthy instances of each long-running app. */
-  serving?(): Promise<ReadonlyMap<string, number>>;
-  /** All known deployments, in any order. */
-  deployments(): Promise<readonly Deployment[]>;
-  /**
-   * When this mesh started (wall clock). Deployments that finished earlier are not counted again.
-   */
-  readonly startedAtMs: number;
-  /** The edge's counters by app, or undefined until it is listening. */
-  edge(): Readonly<Record<string, AppCountersSnapshot>> | undefined;
-  pool?(): WorkerPoolStats;
-  /** The gossip peer's counters, if there is a peer. */
-  peer?(): Promise<PeerCounts | undefined>;
-  /** Present if the mesh has a Coordinator. */
-  certificates?(): Promise<readonly CertificateView[]>;
-  /** Present if the Coordinator runs inside the mesh. */
-  coordinator?(): Promise<CoordinatorView>;
-  /** The open incidents and alert channels, or undefined while they are not monitored. */
-  notices?(): NoticesView | undefined;
-}
+import type { MetricsSource, PeerCounts } from './registry.ts';
 
 /**
  * The metrics of one mesh. Label cardinality is bounded: state machines, roles, apps and outcomes,
@@ -107,9 +76,6 @@ async function servingOf(parts: MeshParts): Promise<ReadonlyMap<string, number>>
   }
   return serving;
 }
-
-/** The gossip peer's data used for metrics. */
-export type PeerCounts = Pick<PeerInfo, 'counts' | 'tallies' | 'refusals'>;
 
 /**
  * Maps actor paths to state machine names. Paths contain app and instance names, so they are not

@@ -1,12 +1,44 @@
 /** The Prometheus metric definitions of a mesh. */
 import { Counter, Gauge, Histogram, Registry, type Metric } from 'prom-client';
 import type { TaskStats, WorkerPoolStats } from '../../../actors/pool/ports.ts';
+import type { Deployment } from '../../../machines/workload/plan.ts';
 import type { TreeNode } from '../../../supervisor/index.ts';
 import { coordinatorMetrics } from '../../coordinator/coordinator-metrics.ts';
-import type { CertificateView } from '../../workload/mesh-status.ts';
+import type { CoordinatorView } from '../../coordinator/coordinator-view.ts';
+import type { AppCountersSnapshot } from '../../edge/telemetry.ts';
+import type { PeerInfo } from '../../gossip/message-view.ts';
+import type { CertificateView, InstanceView } from '../../workload/mesh-status.ts';
 import type { NoticesView } from '../alerts/alert-control.ts';
 import { ALERT_KINDS } from '../alerts/incidents.ts';
-import type { MetricsSource, PeerCounts } from './metrics.ts';
+
+/** The data that metrics are read from on every scrape. */
+export interface MetricsSource {
+  readonly version: string;
+  describe(): TreeNode;
+  instances(): Promise<readonly InstanceView[]>;
+  /** The number of healthy instances of each long-running app. */
+  serving?(): Promise<ReadonlyMap<string, number>>;
+  /** All known deployments, in any order. */
+  deployments(): Promise<readonly Deployment[]>;
+  /**
+   * When this mesh started (wall clock). Deployments that finished earlier are not counted again.
+   */
+  readonly startedAtMs: number;
+  /** The edge's counters by app, or undefined until it is listening. */
+  edge(): Readonly<Record<string, AppCountersSnapshot>> | undefined;
+  pool?(): WorkerPoolStats;
+  /** The gossip peer's counters, if there is a peer. */
+  peer?(): Promise<PeerCounts | undefined>;
+  /** Present if the mesh has a Coordinator. */
+  certificates?(): Promise<readonly CertificateView[]>;
+  /** Present if the Coordinator runs inside the mesh. */
+  coordinator?(): Promise<CoordinatorView>;
+  /** The open incidents and alert channels, or undefined while they are not monitored. */
+  notices?(): NoticesView | undefined;
+}
+
+/** The gossip peer's data used for metrics. */
+export type PeerCounts = Pick<PeerInfo, 'counts' | 'tallies' | 'refusals'>;
 
 type MachineOf = (path: string, kind: TreeNode['kind']) => string;
 

@@ -1,12 +1,16 @@
 /** Checks a release against the stored actors of one keyed supervisor, within a time limit. */
+import type { Clock } from '../../../machines/kernel/clock.ts';
+import type { Logger } from '../../../supervisor/index.ts';
 import { PAUSED } from '../../../supervisor/keyed/admin/operations-store.ts';
+import type { Kind } from '../../../supervisor/keyed/kind.ts';
 import { pagesOf } from '../../../supervisor/keyed/pages.ts';
 import { inputOf } from '../../../supervisor/keyed/records.ts';
 import type { ClusterStore, StoredRelease } from '../../../supervisor/keyed/store.ts';
 import { onMisfitOf } from '../../../supervisor/durable/resume-options.ts';
 import { isMachine } from '../../../supervisor/xstate/shape.ts';
 import { Check, type Finding } from '../../charts/releases/check-release.ts';
-import type { Candidate, AdmitOptions } from './release.ts';
+
+export type Candidate = Omit<Kind, 'firstSlot'>;
 
 /** This many actors of each state are checked before all the others. */
 const SAMPLES = 20;
@@ -16,11 +20,7 @@ export async function checkStored(
   store: ClusterStore,
   kind: Candidate,
   old: StoredRelease | undefined,
-  {
-    clock,
-    logger,
-    budgetMs,
-  }: Pick<AdmitOptions, 'clock' | 'logger'> & { readonly budgetMs: number },
+  { clock, logger, budgetMs }: { clock: Clock; logger: Logger | undefined; budgetMs: number },
 ): Promise<Finding[]> {
   const { logic, resume } = kind.template;
   const { version } = kind.tag;

@@ -7,7 +7,7 @@ import { crc32 } from 'node:zlib';
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { clusterError } from '../../../supervisor/keyed/errors.ts';
-import { slotOf, type Kind } from '../../../supervisor/keyed/kind.ts';
+import { slotOf } from '../../../supervisor/keyed/kind.ts';
 import { SLOTS, type ClusterStore, type StoredRelease } from '../../../supervisor/keyed/store.ts';
 import type { Admission } from '../../../supervisor/keyed/trial.ts';
 import { isNewer } from '../../../supervisor/durable/record.ts';
@@ -15,6 +15,7 @@ import type { Logger } from '../../../supervisor/index.ts';
 import { isMachine } from '../../../supervisor/xstate/shape.ts';
 import { chartOf } from '../../charts/chart.ts';
 import { finishingStates } from '../../charts/releases/finishing.ts';
+import type { Candidate } from './release-check.ts';
 
 /** The check stops after this long, so that a start with any number of actors takes under 10 s. */
 const CHECK_MS = 7000;
@@ -22,9 +23,7 @@ const CHECK_MS = 7000;
 const MESSAGE_CHARS_MAX = 900;
 const REFUSED = 'MESH_ERR_CLUSTER_RELEASE_REFUSED';
 
-export type Candidate = Omit<Kind, 'firstSlot'>;
-
-export interface AdmitOptions {
+interface AdmitOptions {
   readonly clock: Clock;
   readonly logger: Logger | undefined;
   readonly owns: boolean;
