@@ -14,6 +14,7 @@
 import { z } from 'zod';
 import type { CodedError } from '../kernel/coded-error.ts';
 import { isName } from '../kernel/ids.ts';
+import { isRecord } from '../kernel/json.ts';
 import { envelopeError } from './envelope-errors.ts';
 import {
   BODY_BYTES_MAX,
@@ -155,9 +156,6 @@ export function isEnvelope(value: unknown): value is Envelope {
 }
 
 type JsonRecord = Readonly<Record<string, unknown>>;
-
-const isRecord = (value: unknown): value is JsonRecord =>
-  typeof value === 'object' && value !== null && !Array.isArray(value);
 
 function isHeader(header: JsonRecord): boolean {
   const isReply = Object.hasOwn(header, 'reply_to');

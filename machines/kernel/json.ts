@@ -8,6 +8,10 @@ export function jsonIn(text: string): unknown {
   }
 }
 
+/** Whether a value is an object other than an array. */
+export const isRecord = (value: unknown): value is Readonly<Record<string, unknown>> =>
+  typeof value === 'object' && value !== null && !Array.isArray(value);
+
 /** Deeper than any real data, and far below the depth at which recursion overflows the stack. */
 const LEVELS_MAX = 250;
 

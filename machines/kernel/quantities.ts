@@ -107,3 +107,6 @@ export function byteCount(bytes: number): string {
 /** `1 instance`, `2 instances`. */
 export const counted = (count: number, noun: string): string =>
   `${String(count)} ${noun}${count === 1 ? '' : 's'}`;
+
+/** Formats an RFC 3339 timestamp in UTC as `2026-01-02 14:03 UTC`. */
+export const formatMinute = (time: string): string => `${time.slice(0, 16).replace('T', ' ')} UTC`;

@@ -2,6 +2,7 @@
  * Describes what a deployment changes, for the history. Records the names of environment variables,
  * never their values.
  */
+import { counted } from '../kernel/quantities.ts';
 import type { Change, Configuration, Deployment, HostClaim, Origin, Plan } from './plan.ts';
 
 const NOTHING: Configuration = { env: {}, secrets: {} };
@@ -138,7 +139,7 @@ function formatChange(change: Change): string {
         .join(', ');
     case 'scale':
       return change.min === change.max
-        ? `${String(change.min)} instance${change.min === 1 ? '' : 's'}`
+        ? counted(change.min, 'instance')
         : `${String(change.min)} to ${String(change.max)} instances`;
     case 'hosts':
       return change.hosts.length === 0

@@ -111,9 +111,9 @@ export async function coverageIn(folder: string, machine: string): Promise<Cover
 
 /** Sums the counts by transition id. Coverage of other definitions is ignored. */
 export function countsOf(chart: Chart, coverages: readonly Coverage[]): Map<string, number> {
-  const hash = chartHash(chart);
+  const wanted = chartHash(chart);
   const counts = new Map<string, number>();
-  for (const { transitions } of coverages.filter((one) => one.hash === hash))
+  for (const { transitions } of coverages.filter((one) => one.hash === wanted))
     for (const { source, event, index, count } of transitions) {
       const id = `${source}|${event}|${index}`;
       counts.set(id, (counts.get(id) ?? 0) + count);

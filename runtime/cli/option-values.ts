@@ -1,3 +1,4 @@
+import { isRecord } from '../../machines/kernel/json.ts';
 import {
   DURATION_EXAMPLES,
   durationMs,
@@ -74,7 +75,7 @@ export function originOption({ options }: Pick<Invocation, 'options'>): Origin |
   if (given === undefined) return undefined;
   try {
     const found: unknown = JSON.parse(given);
-    if (typeof found === 'object' && found !== null && !Array.isArray(found)) return found;
+    if (isRecord(found)) return found;
   } catch {
     // Invalid JSON gets the same error as JSON of another type.
   }

@@ -45,8 +45,7 @@ export function readListenAddress(text: string): ListenAddress | null {
   return digits !== '' && port <= 65_535 && isIP(host) !== 0 ? { host, port } : null;
 }
 
-export const addressText = ({ host, port }: ListenAddress): string =>
-  `${host.includes(':') ? `[${host}]` : host}:${port}`;
+export const addressText = ({ host, port }: ListenAddress): string => `${urlHost(host)}:${port}`;
 
 /** Whether listening on `address` includes `other`. `::` includes all IPv6 and IPv4 addresses. */
 export const coversAddress = (address: ListenAddress, other: ListenAddress): boolean =>
@@ -105,3 +104,6 @@ export async function tryAddress(address: ListenAddress): Promise<void> {
   await listenOn(server, address);
   await new Promise((resolve) => void server.close(resolve));
 }
+
+/** Puts an IPv6 address in brackets, as a URL requires. */
+export const urlHost = (host: string): string => (host.includes(':') ? `[${host}]` : host);

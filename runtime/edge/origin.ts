@@ -4,6 +4,7 @@
  */
 import { randomBytes } from 'node:crypto';
 import { BlockList, isIP } from 'node:net';
+import { urlHost } from './listen-address.ts';
 import { flatten, isHost } from './wire/fields.ts';
 import type { RequestHead } from './wire/request-head.ts';
 
@@ -157,7 +158,7 @@ export class Origin {
     const outerHost = info.host ?? host;
     const outerPrefix = info.prefix + prefix;
     // RFC 7239 §6.
-    const node = info.address.includes(':') ? `[${info.address}]` : info.address;
+    const node = urlHost(info.address);
     const forwarded = `for="${node}";proto=${info.scheme};host="${outerHost ?? ''}"`;
     return (
       `X-Forwarded-For: ${info.address}\r\nX-Forwarded-Proto: ${info.scheme}\r\n` +

@@ -5,6 +5,7 @@ import valid from 'semver/functions/valid.js';
 import { parse as parseToml } from 'smol-toml';
 import { CodedError } from '../../machines/kernel/coded-error.ts';
 import { isName } from '../../machines/kernel/ids.ts';
+import { isRecord } from '../../machines/kernel/json.ts';
 import {
   parseManifestSource,
   type SporeManifestSource,
@@ -42,7 +43,7 @@ export function versionOf(folder: string): string {
     try {
       const text = readSavedText(join(folder, name), { isLenient: true });
       const all: unknown = name.endsWith('.toml') ? parseToml(text) : JSON.parse(plainJson(text));
-      const version = field.split('.').reduce((value, key) => isFields(value) && value[key], all);
+      const version = field.split('.').reduce((value, key) => isRecord(value) && value[key], all);
       if (typeof version === 'string' && valid(version) !== null) return valid(version) as string;
     } catch {
       // The file is missing or malformed. Code that needs more than the version reports that.
@@ -55,7 +56,7 @@ export function readManifest(folder: string): Partial<SporeManifestSource> | und
   if (!existsSync(path)) return undefined;
   const text = plainJson(readSavedText(path));
   const value = inFile(path, () => parseStrictJson(text));
-  if (isFields(value)) return value;
+  if (isRecord(value)) return value;
   throw sporeError('MESH_ERR_SPORE_MANIFEST', `Reading ${path}: expected a JSON object.`);
 }
 
@@ -82,12 +83,9 @@ function inFile<Value>(path: string, read: () => Value): Value {
   }
 }
 
-const isFields = (value: unknown): value is Readonly<Record<string, unknown>> =>
-  typeof value === 'object' && value !== null && !Array.isArray(value);
-
 /** Deep-merges objects. Fields in `patch` take precedence. */
 export function patched<Value>(value: Value, patch: unknown): Value {
-  if (!isFields(value) || !isFields(patch)) return patch as Value;
+  if (!isRecord(value) || !isRecord(patch)) return patch as Value;
   const fields = Object.entries(patch).map(([name, field]) => [name, patched(value[name], field)]);
   return { ...value, ...Object.fromEntries(fields) } as Value;
 }

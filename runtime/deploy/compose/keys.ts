@@ -1,11 +1,9 @@
 /** Reads the keys of a compose file and remembers them, so that all others can be reported. */
 import { z } from 'zod';
+import { isRecord } from '../../../machines/kernel/json.ts';
 import { projectError } from '../apps-file.ts';
 
 export type Fields = Readonly<Record<string, unknown>>;
-
-export const isMap = (value: unknown): value is Fields =>
-  typeof value === 'object' && value !== null && !Array.isArray(value);
 
 /** One item, or a list of them. */
 export const listOf = <Item extends z.ZodType>(item: Item) =>
@@ -73,7 +71,7 @@ export class Keys {
   /** The paths of all values that were not converted. Values are never included. */
   rest(value: unknown = this.#fields, path: readonly string[] = []): string[] {
     if (value === null || this.#taken.has(path.join('\0'))) return [];
-    const isNested = isMap(value) || (Array.isArray(value) && value.some(isMap));
+    const isNested = isRecord(value) || (Array.isArray(value) && value.some(isRecord));
     if (!isNested) return Array.isArray(value) && value.length === 0 ? [] : [path.join('.')];
     return Object.entries(value as Fields).flatMap(([key, one]) =>
       key.startsWith('x-') || one === undefined ? [] : this.rest(one, [...path, key]),

@@ -6,13 +6,14 @@ import { existsSync, statSync } from 'node:fs';
 import { basename, dirname, isAbsolute, join, relative, resolve } from 'node:path';
 import type { YAMLError } from 'yaml';
 import { z } from 'zod';
+import { isRecord } from '../../../machines/kernel/json.ts';
 import { pasteHintFor } from '../../../machines/kernel/pasted.ts';
 import { readSavedText } from '../../system/saved-text.ts';
 import { parseYaml } from '../../system/yaml-text.ts';
 import { APPS_MAX } from '../../workload/fabric/limits.ts';
 import { assertLimit } from '../apps-file.ts';
 import { parseEnvFile } from '../env-file.ts';
-import { composeError, isMap, Keys, listOf, type Fields } from './keys.ts';
+import { composeError, Keys, listOf, type Fields } from './keys.ts';
 import { Hidden, interpolate, looksSecret, type Reference, type Scope } from './variables.ts';
 
 /** For all files of a project together, and again for what `extends` and variables add to them. */
@@ -149,7 +150,7 @@ function documentOf(loading: Loading, source: string, { file }: FileContext): Fi
   }
   if (/: +!(?:reset|override)\b/.test(source))
     loading.notes.add(`The tags !reset and !override in ${file} are not applied.`);
-  if (!isMap(document) || !isMap(document['services'] ?? (document['include'] && {})))
+  if (!isRecord(document) || !isRecord(document['services'] ?? (document['include'] && {})))
     throw composeError(file, 'services: must be a map of services');
   return document;
 }
@@ -210,7 +211,7 @@ function withValues(
 ): Fields {
   const visit = (one: unknown, keys: readonly string[]): unknown => {
     if (Array.isArray(one)) return one.map((item) => visit(item, keys));
-    if (isMap(one))
+    if (isRecord(one))
       return Object.fromEntries(Object.entries(one).map(([k, v]) => [k, visit(v, [...keys, k])]));
     if (typeof one !== 'string') return one;
     const hides = /^(?:environment|command|entrypoint|healthcheck)$/.test(keys[path.length] ?? '');
@@ -254,7 +255,7 @@ function rebased(loading: Loading, { folder }: FileContext, path: string): strin
 function serviceIn(loading: Loading, document: Fields, name: string, context: FileContext): Fields {
   const services = document['services'] as Fields;
   const written = Object.hasOwn(services, name) ? services[name] : undefined;
-  if (!isMap(written)) throw composeError(context.file, `services.${name}: must be a service`);
+  if (!isRecord(written)) throw composeError(context.file, `services.${name}: must be a service`);
   loading.count(JSON.stringify(written).length / 4, 'added');
   const { extends: base, ...own } = withValues(loading, written, context, ['services', name]);
   const service = longForm(own, context, (path) => rebased(loading, context, path));
@@ -283,7 +284,7 @@ const mapOf = (list: unknown, absent: (name: string) => unknown): unknown =>
 function longForm(service: Fields, context: FileContext, rebase: (path: string) => string): Fields {
   const { build, volumes, env_file: files, environment, labels, depends_on, networks } = service;
   const withPath = (one: unknown, key: string, isPath?: (path: string) => boolean): unknown =>
-    isMap(one) && typeof one[key] === 'string' && (isPath?.(one[key]) ?? true)
+    isRecord(one) && typeof one[key] === 'string' && (isPath?.(one[key]) ?? true)
       ? { ...one, [key]: rebase(one[key]) }
       : one;
   const mount = (one: unknown): unknown => {
@@ -297,7 +298,7 @@ function longForm(service: Fields, context: FileContext, rebase: (path: string) 
     build: withPath(typeof build === 'string' ? { context: build } : build, 'context'),
     volumes: Array.isArray(volumes)
       ? volumes.map(mount).map((one) => {
-          const isBind = isMap(one) && one['type'] === 'bind';
+          const isBind = isRecord(one) && one['type'] === 'bind';
           return withPath(one, 'source', (path) => isBind || path.startsWith('.'));
         })
       : volumes,
@@ -305,7 +306,7 @@ function longForm(service: Fields, context: FileContext, rebase: (path: string) 
       files &&
       [files].flat().map((one) => withPath(typeof one === 'string' ? { path: one } : one, 'path')),
     // A variable without a value gets it from the shell or `.env`.
-    environment: isMap(variables)
+    environment: isRecord(variables)
       ? Object.fromEntries(
           Object.entries(variables).map(([name, value]) => [
             name,
@@ -317,20 +318,20 @@ function longForm(service: Fields, context: FileContext, rebase: (path: string) 
     depends_on: mapOf(depends_on, () => ({})),
     networks: mapOf(networks, () => null),
   };
-  if (isMap(long.build)) long.build = { context: rebase('.'), ...long.build };
+  if (isRecord(long.build)) long.build = { context: rebase('.'), ...long.build };
   return { ...service, ...Object.fromEntries(Object.entries(long).filter(([, one]) => one)) };
 }
 
 /** Maps are merged and lists are joined, except commands. A later mount replaces an earlier one. */
 function merge(base: unknown, own: unknown, key = ''): unknown {
-  if (isMap(base) && isMap(own)) {
+  if (isRecord(base) && isRecord(own)) {
     const both = Object.entries(own).map(([name, one]) => [name, merge(base[name], one, name)]);
     return { ...base, ...Object.fromEntries(both) };
   }
   if (!Array.isArray(base) || !Array.isArray(own) || /^(?:command|entrypoint|test)$/.test(key))
     return own;
   const idOf = (one: unknown): string =>
-    JSON.stringify(key === 'volumes' && isMap(one) ? one['target'] : one);
+    JSON.stringify(key === 'volumes' && isRecord(one) ? one['target'] : one);
   return [...new Map([...base, ...own].map((one) => [idOf(one), one])).values()];
 }
 
@@ -350,7 +351,7 @@ function withEnvironment(loading: Loading, service: Fields, context: FileContext
     return Array.from(lines, ([, name, value]) => [name, value]);
   });
   const all = merge(Object.fromEntries(variables), environment ?? {});
-  if (!isMap(all) || !context.hasEnvFile) return { ...rest, environment: all };
+  if (!isRecord(all) || !context.hasEnvFile) return { ...rest, environment: all };
   const unset = Object.keys(all).filter((name) => all[name] === null);
   if (unset.length > 0) loading.notes.add(`Not set in .env, so left out: ${unset.join(', ')}.`);
   const set = Object.entries(all).filter(([, value]) => value !== null);

@@ -1,6 +1,7 @@
 import { connect, type ClientHttp2Session, type ClientHttp2Stream } from 'node:http2';
 import type { OnReadOpts } from 'node:net';
 import { Duplex } from 'node:stream';
+import { urlHost } from '../listen-address.ts';
 import { BodyReader } from '../wire/body.ts';
 import { END_STREAM } from './frames.ts';
 import { LAST_CHUNK, chunkOf, requestFields, responseText, type FieldList } from './heads.ts';
@@ -25,8 +26,7 @@ export class H2cSocket extends Duplex {
   ) {
     super();
     this.#onread = onread;
-    const name = host.includes(':') ? `[${host}]` : host;
-    this.#session = connect(`http://${name}:${port}`)
+    this.#session = connect(`http://${urlHost(host)}:${port}`)
       .on('connect', () => this.emit('connect'))
       .on('goaway', () => {
         if (this.#stream === null) this.destroy();

@@ -5,6 +5,7 @@
  */
 import { appIdentity } from '../../coordinator/app-identity.ts';
 import type { CoordinatorView, PolicyEntry } from '../../coordinator/coordinator-view.ts';
+import { addressText } from '../../edge/listen-address.ts';
 import type { AppStatus, CertificateView } from '../../workload/mesh-status.ts';
 import type { AccessLine } from '../ui/views.types.ts';
 
@@ -160,15 +161,12 @@ function coordinatorLines(
     to,
     over: 'TLS' as const,
     guard: 'open' as const,
-    meaning: `Anyone who can reach ${addressOf(coordinator.address)} can read the Coordinator's status and manifests, which are not secret.`,
+    meaning: `Anyone who can reach ${addressText(coordinator.address)} can read the Coordinator's status and manifests, which are not secret.`,
   };
   const assurance =
     coordinator.generation === null ? [] : [peersLine(coordinator), ownersLine(to, coordinator)];
   return [requestLine, ...assurance.flat(), ...(publicLine ? [publicLine] : [])];
 }
-
-const addressOf = ({ host, port }: { readonly host: string; readonly port: number }): string =>
-  `${host.includes(':') ? `[${host}]` : host}:${port}`;
 
 /** Describes which identities get a certificate and which running apps do not. */
 function certificatesFor(

@@ -2,6 +2,7 @@
  * Formats alert messages: a few short lines that are readable on a phone, and the same content as
  * structured data.
  */
+import { counted, formatMinute } from '../../../machines/kernel/quantities.ts';
 import { plainText } from '../../../machines/kernel/terminal-text.ts';
 import { rankOf, type Alert, type TroubleKind } from './incidents.ts';
 
@@ -59,13 +60,11 @@ const UNITS: readonly (readonly [string, number])[] = [
  */
 export function formatDuration(ms: number): string {
   const [unit, unitMs] = UNITS.find(([, one]) => ms >= 2 * one) ?? ['second', 1_000];
-  const count = Math.max(1, Math.round(ms / unitMs));
-  return `${count} ${unit}${count === 1 ? '' : 's'}`;
+  return counted(Math.max(1, Math.round(ms / unitMs)), unit);
 }
 
 const timeOf = (ms: number): string => new Date(ms).toISOString();
-/** Formats a time as `2026-01-02 14:03 UTC`. */
-const clockTime = (ms: number): string => `${timeOf(ms).slice(0, 16).replace('T', ' ')} UTC`;
+const clockTime = (ms: number): string => formatMinute(timeOf(ms));
 
 const sentence = (text: string): string => (/[.!?…]$/.test(text) ? text : `${text}.`);
 

@@ -1,6 +1,7 @@
 /** The backup target, schedule and last result, stored as `backup.json` in the state directory. */
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { formatMinute } from '../../../machines/kernel/quantities.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
 import type { Secrets } from '../../workload/secrets.fs.ts';
 import type { BackupStatus } from './data-control.ts';
@@ -62,4 +63,4 @@ export const accessOf = ({ sealed }: BackupSettings, secrets: Secrets): TargetAc
 export const formatLastGood = ({ lastGood }: Pick<BackupStatus, 'lastGood'>): string =>
   lastGood === null
     ? 'There is no good backup yet'
-    : `The last good backup is ${lastGood.id} from ${lastGood.at.slice(0, 16).replace('T', ' ')} UTC`;
+    : `The last good backup is ${lastGood.id} from ${formatMinute(lastGood.at)}`;

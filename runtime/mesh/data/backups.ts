@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { withTimeout } from '../../../machines/kernel/clock.ts';
 import { CodedError, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { VERSION } from '../../system/version.ts';
-import { dataError } from '../../workload/data/errors.ts';
+import { backupRefused, dataError } from '../../workload/data/errors.ts';
 import { usersOf } from '../../workload/data/names.ts';
 import { isIn } from '../../workload/process/program.ts';
 import { scheduleProblem, nextRunMs } from '../../workload/schedule.ts';
@@ -39,9 +39,6 @@ import { callServer } from './transfer.ts';
 const RETRY_MS = 3_600_000;
 const STATUS_TIMEOUT_MS = 1_000;
 const SYNC_TIMEOUT_MS = 3_000;
-
-const refused = (message: string, hint: string): Error =>
-  dataError('MESH_ERR_BACKUP_REFUSED', message, { hint });
 
 /** Keeps the code and the hint of the first failure. */
 function incomplete(id: string, skipped: ReadonlyMap<string, unknown>): Error {
@@ -165,7 +162,7 @@ export class Backups {
   /** `other` holds the settings of a server for which this one stands in. */
   async runHere(request: BackupRequest, other?: SharedBackup): Promise<BackupResult> {
     if (this.#running)
-      throw refused(
+      throw backupRefused(
         'Another backup is in progress.',
         'Wait for it to finish. It then appears in `mesh backup ls`.',
       );
@@ -194,7 +191,7 @@ export class Backups {
       // not mounted.
       const earlier = await restic.list(isNew);
       if (earlier.some(({ mesh }) => mesh !== meshIdOf(paths)))
-        throw refused(
+        throw backupRefused(
           `${restic.target} contains backups of another mesh.`,
           'Choose another directory or bucket, or restore that mesh with `mesh restore`.',
         );
@@ -227,18 +224,18 @@ export class Backups {
     const { target = known?.target, variables = known?.variables ?? {} } = request;
     const { schedule = before?.schedule ?? null, timeZone = before?.timeZone ?? 'UTC' } = request;
     if (target === undefined)
-      throw refused(
+      throw backupRefused(
         'No backup target is configured.',
         'Specify one: mesh backup /mnt/backup, or USER@SERVER:DIRECTORY, or s3:HOST/BUCKET.',
       );
     if ([paths.home, paths.instances].some((folder) => isIn(folder, target)))
-      throw refused(
+      throw backupRefused(
         `${target} is inside a directory that is being backed up.`,
         'Choose a directory on another disk.',
       );
     const fault = scheduleProblem({ schedule: schedule ?? '0 0 * * *', timeZone });
     if (fault !== undefined)
-      throw refused(
+      throw backupRefused(
         `The schedule ${fault}.`,
         'For example, --schedule "0 3 * * *" runs every night at 03:00.',
       );

@@ -13,7 +13,7 @@ import { homePaths, type HomePaths } from '../../system/home.ts';
 import { isListening } from '../../system/socket/is-listening.ts';
 import { tryLock } from '../../system/sqlite/file-lock.sqlite.ts';
 import { renewDataFolder } from '../../workload/data-folder.fs.ts';
-import { dataError } from '../../workload/data/errors.ts';
+import { backupRefused, dataError } from '../../workload/data/errors.ts';
 import { recordEarlierRelease } from '../../workload/earlier-release.fs.ts';
 import { readSingleServerState } from '../../workload/fabric/own-agents.ts';
 import type { AppStatus } from '../../workload/mesh-status.ts';
@@ -61,9 +61,6 @@ export interface RestoredMesh {
   readonly schedule: string | null;
 }
 
-const refused = (message: string, hint: string): Error =>
-  dataError('MESH_ERR_BACKUP_REFUSED', message, { hint });
-
 const stagingIn = ({ data }: HomePaths): string => join(data, '.restoring');
 
 /** The backup with this id, or the newest complete one. Rejects with MESH_ERR_BACKUP_REFUSED or MESH_ERR_BACKUP_TARGET. */
@@ -81,7 +78,7 @@ export async function findBackup(
       `${restic.target} has no ${id === undefined ? 'complete backup of a mesh' : `backup ${id}`}.`,
     );
   if (found.format <= SPARSE_FORMAT && found.fabric <= FORMATS.fabric) return found;
-  throw refused(
+  throw backupRefused(
     `The backup ${found.id} was made by a newer release, ${found.release}.`,
     'Install that release or a later one, and try again.',
   );
@@ -97,12 +94,12 @@ export async function assertEmpty(paths: HomePaths): Promise<void> {
     ...(existsSync(paths.data) ? readdirSync(paths.data).filter(isName) : []),
   ]);
   if (apps.size > 0)
-    throw refused(
+    throw backupRefused(
       `The mesh in ${paths.home} is not empty: it has ${[...apps].join(', ')}.`,
       "Restore a single app's data with --app APP, or restore everything into another state directory (--home).",
     );
   if (existsSync(paths.server))
-    throw refused(
+    throw backupRefused(
       `${paths.home} belongs to a multi-server mesh.`,
       'Restore into an empty state directory, start it with `mesh up --address ADDRESS`, and then join the other servers.',
     );
@@ -116,7 +113,7 @@ export async function withAppData<Result>(
 ): Promise<Result> {
   const { id, mesh } = source.backup;
   if (mesh !== meshIdOf(homePaths(source.home)))
-    throw refused(
+    throw backupRefused(
       `The backup ${id} belongs to another mesh.`,
       'Restore it into an empty state directory (--home), and export the data from there with `mesh data export`.',
     );
@@ -125,7 +122,7 @@ export async function withAppData<Result>(
       await restic.restore(id, folder, [`/data/${name}`, `/sparse/${name}.tar`], source.onWritten);
       await unpackSparseFiles(folder);
       if (!existsSync(join(folder, 'data', name)))
-        throw refused(
+        throw backupRefused(
           `The backup ${id} contains no data for ${app}.`,
           'Choose another backup with --id (see `mesh backup ls`).',
         );
@@ -156,7 +153,7 @@ async function withStaging<Result>(
   const paths = homePaths(home);
   const lock = tryLock(join(home, 'restore.lock'));
   if (lock === undefined)
-    throw refused('Another restore is in progress.', 'Wait for it to finish.');
+    throw backupRefused('Another restore is in progress.', 'Wait for it to finish.');
   const folder = stagingIn(paths);
   try {
     renewDataFolder(paths);
@@ -224,7 +221,7 @@ async function restartMesh(
   const control = connectControl(paths.home);
   const { pid } = await control.upgrade(upgrade).catch(async (cause: unknown) => {
     await rename(restoredIn(paths), stagingIn(paths));
-    throw refused(
+    throw backupRefused(
       `The running mesh could not be restarted: ${errorMessage(cause)}`,
       'Stop the mesh and run the restore again.',
     );

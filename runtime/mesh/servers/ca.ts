@@ -157,9 +157,9 @@ const keyHashes = new WeakMap<X509Certificate, string>();
 
 /** The SHA-256 hash of the public key. Invitations identify the CA by it. */
 export function keyHashOf(certificate: X509Certificate): string {
-  const hash = keyHashes.get(certificate) ?? hashOf(certificate.publicKey);
-  keyHashes.set(certificate, hash);
-  return hash;
+  const keyHash = keyHashes.get(certificate) ?? hashOf(certificate.publicKey);
+  keyHashes.set(certificate, keyHash);
+  return keyHash;
 }
 
 /** The server name in a verified certificate of this mesh. */

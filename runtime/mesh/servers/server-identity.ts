@@ -11,6 +11,7 @@ import {
 import { existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import { urlHost } from '../../edge/listen-address.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
 import { keyHashOf, type Authority } from './ca.ts';
 import type { Invitation } from './invitation.ts';
@@ -52,7 +53,7 @@ export interface ServerRecord {
 }
 
 export const urlOf = (address: string, port: number): string =>
-  `https://${address.includes(':') ? `[${address}]` : address}:${port}`;
+  `https://${urlHost(address)}:${port}`;
 
 /** An external etcd. The certificates and key are in PEM, and absent without TLS. */
 export interface GivenStore {

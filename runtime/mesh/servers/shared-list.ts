@@ -120,15 +120,15 @@ export class SharedList<Item> {
     return isCopied;
   }
 
-  async #fetch(hash: string): Promise<readonly Item[]> {
+  async #fetch(listHash: string): Promise<readonly Item[]> {
     const { name, others, links, parse, copy } = this.#parts;
-    const copied = await copy.read(hash);
+    const copied = await copy.read(listHash);
     if (copied !== undefined) return parse(copied);
     let failure: unknown = new Error(`No other server has the latest version of the ${name} list.`);
     for (const server of others())
       try {
         const list = parse(await links.json(server, `/${name}`));
-        if (hashOf(list) === hash) return list;
+        if (hashOf(list) === listHash) return list;
       } catch (error) {
         failure = error;
       }

@@ -36,6 +36,9 @@ export const DATA_ERRORS = {
 
 export const dataError = errorsOf(DATA_ERRORS);
 
+export const backupRefused = (message: string, hint: string): Error =>
+  dataError('MESH_ERR_BACKUP_REFUSED', message, { hint });
+
 export const missingDataHint = (app: string): string =>
   `Restore it with mesh restore --app ${app}, or with mesh data import ${app} FILE. ` +
   `To start with an empty volume, run mesh data init ${app}.`;

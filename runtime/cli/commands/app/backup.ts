@@ -19,7 +19,7 @@ import {
 import { ensureHome, homePaths } from '../../../system/home.ts';
 import { savedText } from '../../../system/saved-text.ts';
 import { isListening } from '../../../system/socket/is-listening.ts';
-import { dataError } from '../../../workload/data/errors.ts';
+import { backupRefused } from '../../../workload/data/errors.ts';
 import { createSecrets } from '../../../workload/secrets.fs.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { legacyDifferences, parseEnvFile } from '../../../deploy/env-file.ts';
@@ -35,9 +35,6 @@ import { importWith, noteSaved } from './data.ts';
 const INPUT_BYTES_MAX = 16 * 1024;
 /** Without a terminal, each progress update is a new line. */
 const PLAIN_PROGRESS_MS = 5_000;
-
-const backupError = (message: string, hint: string): Error =>
-  dataError('MESH_ERR_BACKUP_REFUSED', message, { hint });
 
 /**
  * Converts a target to restic's syntax. A bare word is rejected: it is more likely a mistyped
@@ -118,11 +115,11 @@ async function accessFor(invocation: Invocation): Promise<TargetAccess> {
     ? await connectControl(home).backupStatus()
     : undefined;
   throw status === undefined
-    ? backupError(
+    ? backupRefused(
         'No backup target is configured.',
         'Pass the target as an argument, such as /mnt/backup.',
       )
-    : backupError(
+    : backupRefused(
         `Backups are made by the server ${status.machine}. ${formatLastGood(status)}.`,
         `Run this command on ${status.machine}, or specify the target: ${status.target}`,
       );

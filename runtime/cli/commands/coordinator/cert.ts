@@ -10,7 +10,7 @@ import {
   type Replacement,
   type Root,
 } from '../../../../machines/coordinator/roots.ts';
-import { durationMs } from '../../../../machines/kernel/quantities.ts';
+import { durationMs, formatMinute } from '../../../../machines/kernel/quantities.ts';
 import { newRootId } from '../../../coordinator/built-in/roots.fs.ts';
 import type { IssuedCertificate } from '../../../coordinator/client/issued.fs.ts';
 import {
@@ -29,8 +29,6 @@ import { builtInAddress, folderOf } from './target.ts';
 
 /** Length of a serial number in the list, and the shortest prefix that `revoke` accepts. */
 const SERIAL_CHARS = 12;
-
-const formatMinute = (time: string): string => `${time.slice(0, 16).replace('T', ' ')} UTC`;
 
 /** Returns the certificates issued on all servers, newest first. */
 async function listIssued({ home, out }: Invocation) {
