@@ -35,7 +35,9 @@ const notify = (message: ToMain): void => parentPort?.postMessage(message, []);
 export async function serveInspector(options: InspectorServerOptions): Promise<void> {
   const { authenticator, listen, onInvite } = options;
   const rows = new Rows();
-  const pending = new PendingRequests((id, question) => notify({ type: 'question', id, question }));
+  const pending = new PendingRequests((id, request) =>
+    notify({ type: 'question', id, question: request }),
+  );
   const viewers = new Viewers({ ...options, rows, notify });
   const recordings = new Recordings();
   const stately = new StatelyRoute();

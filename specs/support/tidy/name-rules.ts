@@ -6,6 +6,7 @@ const FOLDERS = ['machines/', 'supervisor/', 'actors/', 'runtime/', 'specs/'];
 /** Beside the sources: the manual, and what builds and checks. */
 const OTHER_FOLDERS = ['docs/', '.ci/', '.github/'];
 const ROOT_FILES = [
+  '.git-blame-ignore-revs',
   '.gitignore',
   '.knip.jsonc',
   '.node-version',

@@ -141,7 +141,87 @@ const noFocus: Rule = {
   clean: { 'specs/a.spec.ts': "it('a', needs('openssl'), b);\nit.each([1])('b', c);\n" },
 };
 
+/** Words that the manual does not use, each with the term that it uses instead. */
+const TERMS: Readonly<Record<string, string>> = {
+  anew: 'fresh',
+  aside: 'suspended or quarantined',
+  door: 'authenticator',
+  episode: 'incident',
+  heard: 'last seen',
+  keeper: 'parent or manager',
+  ledger: 'persistence',
+  neighbour: 'server or peer',
+  notice: 'alert',
+  people: 'users',
+  person: 'user',
+  probation: 'crash isolation',
+  question: 'request',
+  roster: 'registry',
+  said: 'input or output',
+  silent: 'unreachable',
+  teller: 'sender',
+  told: 'notified',
+  trouble: 'problem',
+  wish: 'options',
+};
+/** In these files, "machine" can mean neither a state machine nor a field of an ELF header. */
+const WITHOUT_MACHINES =
+  /^runtime\/(deploy|edge|mesh(?!\/telemetry)|workload(?!\/process\/program))\//;
+/** The types that programs can see keep their names. */
+const ALLOWED_NAMES = new Set([
+  'QUESTION_MARK',
+  'FromMachines',
+  'MachineInspector',
+  'MachineOptions',
+  'MachineUsage',
+  'StoreTrouble',
+  'MachineView',
+  'NoticeControl',
+  'NoticesView',
+  'TroubleKind',
+  'TroubleView',
+]);
+
+/** The names that a node declares. Keys are left out, because they may be stored or public. */
+function declaredBy(node: SyntaxNode): readonly (SyntaxNode | undefined)[] {
+  if (isFunction(node)) return [nodeIn(node, 'id'), ...nodesIn(node, 'params')];
+  const key = nodeIn(node, 'key');
+  return [key?.type === 'PrivateIdentifier' ? key : nodeIn(node, 'id')];
+}
+
+const standardTerms: Rule = {
+  name: 'names use the terms of the manual',
+  reason: 'A search for a term from the manual must find its code.',
+  check: perFile(
+    (file) => file.isTypeScript && /^(machines|supervisor|actors|runtime)\//.test(file.path),
+    (file, report) => {
+      const terms = WITHOUT_MACHINES.test(file.path) ? { ...TERMS, machine: 'server' } : TERMS;
+      walk(file.program, (node) => {
+        for (const declared of declaredBy(node)) {
+          const name = declared?.['name'];
+          if (typeof name !== 'string' || ALLOWED_NAMES.has(name)) continue;
+          const words = name.split(/_|(?<=[a-z\d])(?=[A-Z])/).map((word) => word.toLowerCase());
+          const old = words
+            .map((word) => word.replace(/s$/, ''))
+            .find((word) => Object.hasOwn(terms, word));
+          if (old)
+            report(file.lineAt(declared.start), `Use "${terms[old]}" for "${old}" in ${name}.`);
+        }
+      });
+    },
+  ),
+  planted: [
+    { files: { 'runtime/a.ts': '\nconst openEpisodes = [];\n' }, at: 'runtime/a.ts:2' },
+    { files: { 'actors/a.ts': 'class A {\n  #keeper = 1;\n}\n' }, at: 'actors/a.ts:2' },
+    { files: { 'runtime/mesh/a.ts': 'const a = (machine) => 1;\n' }, at: 'runtime/mesh/a.ts:1' },
+  ],
+  clean: {
+    'runtime/a.ts': 'const { told: notified, heard } = stored;\nconst machine = { person: 1 };\n',
+  },
+};
+
 export const WORD_RULES: readonly Rule[] = [
+  standardTerms,
   noTickets,
   noLocalPaths,
   noSilencedTypes,
