@@ -257,7 +257,7 @@ export function clusterStoreSuite(open) {
     expect((await store.deadLetters({ paths: ['a', 'b'], after: 0, limit: 9 })).length).toBe(2);
   });
 
-  it('counts a bounded range of the queue, with parked messages in their place', async () => {
+  it('counts a bounded range of the queue, including the messages of a suspended actor in order', async () => {
     await store.post(7, 1, [message(1), ...Array(COUNTED_MAX).fill(message(2)), message(1)]);
     const seqs = (await store.messages(ALL)).map(({ seq }) => seq);
     const suspensions = [{ path: 'a/1', slot: SLOT, code: 'bad', reason: 'why' }];

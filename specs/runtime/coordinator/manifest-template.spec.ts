@@ -18,7 +18,7 @@ const template = {
 };
 const version = (number: number) => number.toString(16).padStart(64, '0');
 
-describe('amended', () => {
+describe('amend', () => {
   it('lists only the newest versions of an app, and keeps every other app', () => {
     let manifest = manifestOf({
       ...template,

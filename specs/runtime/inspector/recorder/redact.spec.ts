@@ -3,7 +3,7 @@ import { createActor, createMachine } from 'xstate';
 import { SECRET } from '../../../../machines/kernel/secrets.ts';
 import { payloadOf, shown } from '../../../../runtime/inspector/recorder/redact.ts';
 
-describe('shown', () => {
+describe('shown, which converts a value to redacted JSON', () => {
   it.each(['token', 'privateKey', 'meshKey', 'password', 'seedShares', 'clientSecret', 'key'])(
     'hides %s, at any depth',
     (name) => {

@@ -119,7 +119,7 @@ it('removedHosts lists a host name only if no current member has used it', async
   expect(b.removedHosts()).toEqual([]);
 });
 
-describe('the backup results of a server and of its stand-in', () => {
+describe('the results of backups that a server ran, and that another server ran for it', () => {
   const failed = (day) => ({ at: good(day).at, message: `day ${day}` });
   const OTHER = { ...NIGHTLY, target: `${NIGHTLY.target}-2` };
 
@@ -128,19 +128,22 @@ describe('the backup results of a server and of its stand-in', () => {
     [{ failure: failed(2) }, { lastGood: good(3) }, { lastGood: good(3), failure: null }],
     [{ failure: failed(3) }, { lastGood: good(2) }, { lastGood: good(2), failure: failed(3) }],
     [{ failure: failed(2) }, { failure: failed(3) }, { lastGood: good(1), failure: failed(3) }],
-  ])('are merged by time, whichever server has %j and %j', async (one, other, merged) => {
-    const { a, b } = await threeServers();
-    const [{ owner }] = b.elsewhere();
-    for (const [own, standIn] of [
-      [one, other],
-      [other, one],
-    ]) {
-      await a.save(NIGHTLY, true);
-      await b.saveFor(owner, { ...NIGHTLY, ...standIn }, false);
-      await a.save({ ...NIGHTLY, ...own }, false);
-      expect(a.own()).toEqual({ ...NIGHTLY, ...merged });
-    }
-  });
+  ])(
+    'are merged so that the newest wins, for %j and %j in either order',
+    async (one, other, merged) => {
+      const { a, b } = await threeServers();
+      const [{ owner }] = b.elsewhere();
+      for (const [own, standIn] of [
+        [one, other],
+        [other, one],
+      ]) {
+        await a.save(NIGHTLY, true);
+        await b.saveFor(owner, { ...NIGHTLY, ...standIn }, false);
+        await a.save({ ...NIGHTLY, ...own }, false);
+        expect(a.own()).toEqual({ ...NIGHTLY, ...merged });
+      }
+    },
+  );
 
   it('do not count for a target that was changed during the backup', async () => {
     const { a, b } = await threeServers();

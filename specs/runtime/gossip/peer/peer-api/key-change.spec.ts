@@ -74,16 +74,20 @@ describe('PeerApi.rotateKey', () => {
   });
 
   // The inbox of a former key is looked into now and then: nobody wakes its owner.
-  it('announces the new key to a peer that adds the former key', { tags: ['slow'] }, async () => {
-    await using at = await contactsWorld();
-    const { publicKey } = await at.carol.info();
-    await at.alice.removePeer('carol');
-    const { peerId } = await at.carol.rotateKey();
-    await at.carol.post({ text: 'where I am now' });
-    await at.alice.addPeer({ publicKey, name: 'carol' });
-    const received = await at.hears(at.alice, 'where I am now');
-    expect(received).toMatchObject({ author: peerId, authorName: 'carol' });
-  });
+  it(
+    'tells a peer the new key if that peer adds the contact by its old key',
+    { tags: ['slow'] },
+    async () => {
+      await using at = await contactsWorld();
+      const { publicKey } = await at.carol.info();
+      await at.alice.removePeer('carol');
+      const { peerId } = await at.carol.rotateKey();
+      await at.carol.post({ text: 'where I am now' });
+      await at.alice.addPeer({ publicKey, name: 'carol' });
+      const received = await at.hears(at.alice, 'where I am now');
+      expect(received).toMatchObject({ author: peerId, authorName: 'carol' });
+    },
+  );
 
   it('is completed by the next process if it was interrupted', async () => {
     using folder = scratch();
