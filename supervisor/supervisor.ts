@@ -4,7 +4,7 @@
  *
  * The code for a restart reads from top to bottom: `childExited` records the exit, `#decide` applies
  * the restart type, `#restart` the backoff and strategy, `#admit` the intensity limit, and
- * `Child.launch` starts the child.
+ * `Child.launch` starts the child. Over the limit, `shutdown` escalates to the parent supervisor.
  *
  * It is a class instead of a state machine so that the cost per child is the same for 100,000
  * children as for ten. `supervisor.machine.ts` has its statechart.
@@ -198,6 +198,7 @@ export class Supervisor {
     return this.strategy === 'one_for_all' || this.strategy === 'rest_for_one';
   }
 
+  /** Whether the supervisor is a pool, whose children all start from one template. */
   get isSimple(): boolean {
     return this.strategy === 'simple_one_for_one';
   }
@@ -234,7 +235,7 @@ export class Supervisor {
     });
   }
 
-  /** Applies new flags. Restarts that were already counted still count. */
+  /** Applies a changed spec. Restarts that were already counted still count. */
   setSpec(spec: SupervisorSpec): void {
     this.spec = spec;
     this.#window = this.#window.resized(this.intensity, this.periodMs);
@@ -313,6 +314,7 @@ export class Supervisor {
     return isRestarted(child.restart, reason) || !!this.scope.policy?.forcesRestart(child, reason);
   }
 
+  /** Queues the decision about an exit. It is made at once, unless a sequence is in progress. */
   decideLater(child: Child, reason: ExitReason): void {
     child.pendingExit = reason;
     this.#pendingExits.push(child);
@@ -394,7 +396,7 @@ export class Supervisor {
     if (!this.isEnding && this.#admit(child, reason)) child.relaunch();
   }
 
-  /** Counts a restart. Over the limit, the supervisor gives up. */
+  /** Counts a restart. Over the limit, the supervisor gives up and escalates. */
   #admit(child: Child, reason: ExitReason): boolean {
     const { intensity, periodMs, scope } = this;
     const isAdmitted = scope.policy?.admitRestart(child, reason);
@@ -469,7 +471,7 @@ export class Supervisor {
 
   /**
    * Stops the children in reverse order, each within its shutdown timeout, and then exits with
-   * `reason`.
+   * `reason`. An exit with a cause is an escalation, which the parent handles in `childExited`.
    */
   shutdown(reason: ExitReason): void {
     if (this.isEnding) return;

@@ -155,7 +155,7 @@ const onRestartOf = ({ mailbox, spec }: Child): MailboxOnRestart => {
   return !isSupervisorSpec(spec) && typeof spec.mailbox === 'string' ? spec.mailbox : 'keep';
 };
 
-/** Applies the restart policy to an event for the next incarnation. */
+/** Keeps, drops or refuses an event for the next incarnation, as `mailbox.onRestart` says. */
 function applyRestartPolicy(child: Child, event: EventObject): boolean {
   const policy = onRestartOf(child);
   if (policy === 'dead_letter') return refuse(child, event, 'unhandled');

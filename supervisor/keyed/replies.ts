@@ -1,7 +1,8 @@
 /**
- * Receives the replies to this process's requests. Except for that of a `DirectRequest`, a reply is stored with the step that sent it,
- * so it survives a commit whose outcome the process never learns. A reply from this process's own
- * commit is delivered without reading it back, and a later commit deletes it.
+ * Receives the replies to this process's requests. A reply is stored with the step that sent it, so
+ * it survives a commit whose outcome the process never learns. A reply from this process's own
+ * commit is delivered without reading it back, and a later commit deletes it. Only the reply to a
+ * `DirectRequest` is never stored.
  */
 import type { EventObject } from 'xstate';
 import type { Asks } from '../delivery/asks.ts';

@@ -1,4 +1,4 @@
-/** Formats the access log lines that `runtime/edge/access-log.ts` writes. */
+/** Formats the access log lines that `runtime/edge/telemetry.ts` writes. */
 import { byteCount } from './format.ts';
 
 export interface AccessEntry {

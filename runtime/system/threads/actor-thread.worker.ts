@@ -175,14 +175,14 @@ async function fitted(logic: AnyActorLogic): Promise<unknown> {
   const { snapshot, onMisfit } = order;
   if (onMisfit === undefined || !isMachine(logic)) return snapshot;
   // Most threads are not durable, and start faster without these modules.
-  const { fitSnapshot, suspendedError: held } =
+  const { fitSnapshot, suspendedError } =
     await import('../../../supervisor/durable/releases/fit-record.ts');
   const { checkRenamed } = await import('../../../supervisor/durable/releases/renamed.ts');
   try {
     checkRenamed(path, logic);
     return fitSnapshot(path, logic, snapshot, order.isLenient);
   } catch (error) {
-    throw onMisfit === 'hold' ? held(path, error as CodedError) : error;
+    throw onMisfit === 'hold' ? suspendedError(path, error as CodedError) : error;
   }
 }
 
