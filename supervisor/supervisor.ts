@@ -248,11 +248,11 @@ export class Supervisor {
   }
 
   /** Handles the exit of an incarnation, for any reason. */
-  childExited(child: Child, found: ExitReason): void {
+  childExited(child: Child, reported: ExitReason): void {
     const previous = child.status;
     // Reaching a final state after the stop command is a normal shutdown.
     const reason: ExitReason =
-      previous === 'stopping' && found.type === 'normal' ? { type: 'shutdown' } : found;
+      previous === 'stopping' && reported.type === 'normal' ? { type: 'shutdown' } : reported;
     child.detach(reason);
     if (previous === 'stopping') this.#handleStop(child, reason);
     else if (previous === 'starting') this.#handleStartFailure(child, reason);
@@ -614,8 +614,8 @@ export class Supervisor {
    */
   add(spec: AnyChildSpec, id = spec.id): Child {
     const past = this.#past.size > 0 ? this.#past.get(id) : undefined;
-    const own = isSupervisorSpec(spec) && spec.id !== id ? { ...spec, id } : spec;
-    const child = new Child(this, own, id, this.#order++, past);
+    const childSpec = isSupervisorSpec(spec) && spec.id !== id ? { ...spec, id } : spec;
+    const child = new Child(this, childSpec, id, this.#order++, past);
     this.children.set(id, child);
     if (child.isSupervisor) this.counts.supervisors++;
     return child;

@@ -105,7 +105,7 @@ export function sendToChild(
     cell.post(source, event, undefined, caller);
     return true;
   }
-  if (cell || child.status === 'restarting') return applyRestartPolicy(child, event);
+  if (cell || child.status === 'restarting') return applyOnRestart(child, event);
   return refuse(child, event, 'not_running');
 }
 
@@ -115,13 +115,13 @@ export function sendToChild(
 export function collectUnread(child: Child): void {
   const { cell, threadProxy } = child;
   if (!cell) return;
-  for (const event of threadProxy?.takeUnhandled() ?? []) applyRestartPolicy(child, event);
+  for (const event of threadProxy?.takeUnhandled() ?? []) applyOnRestart(child, event);
   for (let entry = cell.take(); entry; entry = cell.take())
     if (
       isForeign(child, entry) &&
       !child.supervisor.scope.policy?.unhandled(child, entry.event, 'unread')
     )
-      applyRestartPolicy(child, entry.event);
+      applyOnRestart(child, entry.event);
 }
 
 /** Turns the queued events of a child that will not be started into dead letters. */
@@ -156,10 +156,10 @@ const onRestartOf = ({ mailbox, spec }: Child): MailboxOnRestart => {
 };
 
 /** Keeps, drops or refuses an event for the next incarnation, as `mailbox.onRestart` says. */
-function applyRestartPolicy(child: Child, event: EventObject): boolean {
-  const policy = onRestartOf(child);
-  if (policy === 'dead_letter') return refuse(child, event, 'unhandled');
-  return policy === 'drop' ? drop(child, event) : enqueue(child, event);
+function applyOnRestart(child: Child, event: EventObject): boolean {
+  const onRestart = onRestartOf(child);
+  if (onRestart === 'dead_letter') return refuse(child, event, 'unhandled');
+  return onRestart === 'drop' ? drop(child, event) : enqueue(child, event);
 }
 
 function enqueue(child: Child, event: EventObject): boolean {

@@ -26,8 +26,8 @@ const REFUSALS = {
 
 /** Tells the caller at this address that its event was not applied. */
 export function refuse(asks: Asks, address: string, reason: keyof typeof REFUSALS): void {
-  const [by, found] = REFUSALS[reason];
-  if (!address.endsWith(RECEIPT_SUFFIX)) asks.fail(address, by, found);
+  const [code, detail] = REFUSALS[reason];
+  if (!address.endsWith(RECEIPT_SUFFIX)) asks.fail(address, code, detail);
   else asks.resolve(address, { type: 'mesh.refused', reason } as EventObject);
 }
 

@@ -69,9 +69,9 @@ export function positionOf(atMs: number, nowMs: number): number | null {
 }
 
 /** Counts the timestamps in each minute of the chart. */
-export function perMinute(moments: readonly number[], nowMs: number): readonly number[] {
+export function perMinute(timestamps: readonly number[], nowMs: number): readonly number[] {
   const minutes = Array.from({ length: CHART_MS / 60_000 }, () => 0);
-  for (const atMs of moments) {
+  for (const atMs of timestamps) {
     const index = minutes.length - 1 - Math.floor(Math.max(0, nowMs - atMs) / 60_000);
     if (index >= 0) minutes[index] = (minutes[index] ?? 0) + 1;
   }

@@ -345,7 +345,7 @@ function outcomeText(app: WorkloadLine, row: DeploymentLine): string {
     case 'pending':
       return 'deploying';
     case 'succeeded': {
-      if (generation === app.generation) return presentText(app);
+      if (generation === app.generation) return formatCurrentState(app);
       // Find the next successful deployment, or the stop that ended this one.
       const next = app.deployments.findLast(
         (one) => one.generation > generation && ['succeeded', 'stopped'].includes(one.outcome),
@@ -365,7 +365,7 @@ function outcomeText(app: WorkloadLine, row: DeploymentLine): string {
   }
 }
 
-function presentText({ state, failure }: WorkloadLine): string {
+function formatCurrentState({ state, failure }: WorkloadLine): string {
   if (state === 'crash_looping' && failure)
     return `crash looping for ${duration(Math.max(1_000, now.value - failure.firstMs))}`;
   if (state === 'stopped') return 'stopped';
