@@ -500,10 +500,10 @@ function specify(make: MakeFabricWorld): void {
       const record = { node: 'node-1', cpuMilli: 500, memoryMb: 0 };
       await fabric.registerAgent({ ...record, cpuMilli: 100 });
       await fabric.registerAgent(record);
-      expect(await fabric.nodes()).toEqual([{ ...record, machine: ONLY_SERVER }]);
+      expect(await fabric.agents()).toEqual([{ ...record, machine: ONLY_SERVER }]);
       await fabric.removeAgent('node-1');
       await fabric.removeAgent('node-1');
-      expect(await fabric.nodes()).toEqual([]);
+      expect(await fabric.agents()).toEqual([]);
     });
 
     it('gives a newly joined agent the slots that did not fit before', async () => {
@@ -565,7 +565,7 @@ function specify(make: MakeFabricWorld): void {
       await serve(world, 'hello-1');
       expect(await sweepFor(world, LEASE_MS, ['node-1'])).toEqual([]);
       expect(await sweepFor(world, 1_000, ['node-1'])).toEqual(['node-2']);
-      expect((await fabric.nodes()).map(({ node }) => node)).toEqual(['node-1']);
+      expect((await fabric.agents()).map(({ node }) => node)).toEqual(['node-1']);
       expect(await urlsOf(world)).toEqual(['hello-1']);
       expect(await places(world)).toEqual(['node-1 0', 'node-1 1']);
     });

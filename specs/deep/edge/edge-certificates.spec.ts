@@ -65,7 +65,7 @@ async function startServers() {
           isHere: one === name,
           state: alive.has(one) ? 'alive' : 'silent',
         })),
-    } as unknown as SharingParts['machines'];
+    } as unknown as SharingParts['servers'];
     stack.use(shareCertificates({ servers, https, isPublic: true, secrets, clock: systemClock }));
     void https.start(
       () => ['shop.test'],

@@ -69,9 +69,9 @@ export async function rpcWorld(
     },
     onPlain: ({ socket, publicKey }) => {
       const own = options.listen?.identity?.publicKey;
-      const answer =
+      const answerer =
         own && createAnswerer(socket, { issuer: issuerOf(SERVER_SPORE), publicKey: own });
-      const peer = { ...(publicKey && { publicKey }), ...(answer && { answer }) };
+      const peer = { ...(publicKey && { publicKey }), ...(answerer && { answerer }) };
       sessions.push(server.serve(socket, peer));
     },
     ...options.listen,
