@@ -308,6 +308,7 @@ export abstract class RootedTree implements Tree {
   }
 
   inspect(observer: (seen: TreeInspection) => void, options: InspectOptions = {}): () => void {
+    if ('throttle' in options) this.#scope.host.expectThrottling();
     return this.#scope.inspection.observe(observer, options);
   }
 

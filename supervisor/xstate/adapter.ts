@@ -53,13 +53,6 @@ import {
   type Target,
 } from './shape.ts';
 
-/**
- * V8 does not inline a call to a proxy. Otherwise, one burst of inspected steps would use up the
- * inlining budget of the hot path, and later steps would be about 15 % slower without an observer.
- */
-const neverInlined = <Fn extends object>(fn: Fn): Fn =>
-  new Proxy(fn, Object.create(null) as object);
-
 /** The callbacks from the host to its tree. */
 interface HostListener {
   /** Reports an event that no actor will handle. */
@@ -198,13 +191,13 @@ export class ActorHost implements CellHost {
       const next = typeof observer === 'function' ? observer : observer.next?.bind(observer);
       return observe(guarded((seen) => next?.(seen), listenerFailed(logger)));
     };
-    system._sendInspectionEvent = neverInlined((seen) => {
+    system._sendInspectionEvent = (seen) => {
       // XState names the parent as the sender of `xstate.init`, but a supervisor's port is not an actor.
       if (this.#hasObservers)
         inspect(seen.sourceRef instanceof ParentPort ? { ...seen, sourceRef: undefined } : seen);
       this.#inspected(seen);
       limitMicrosteps(seen);
-    });
+    };
     system.scheduler = {
       schedule: (...timer) => this.#setTimer(...timer),
       cancel: (source, id) => this.#cancelTimer(source[CELL], id),
@@ -344,7 +337,7 @@ export class ActorHost implements CellHost {
     event: EventObject,
     caller?: Cell,
   ): void {
-    if (this.#isInspected) this.#inspectEventOutOfLine(actor, source, event, caller);
+    if (this.#isInspected) this.#onEvent(actor, source, event, caller);
     // This is the hot path. A closure here or in `#handle` would cost an allocation for every event.
     const isSystemEvent = isInternal(event.type) ? isLifecycle(event) : isCommand(event);
     if (isSystemEvent && isMachine(actor.logic))
@@ -567,7 +560,20 @@ export class ActorHost implements CellHost {
     }
   }
 
-  readonly #inspectEventOutOfLine = neverInlined(this.#inspectEvent.bind(this));
+  #onEvent = this.#inspectEvent.bind(this);
+  #isThrottled = false;
+
+  /**
+   * Prepares for an observer that skips most steps. V8 would inline the inspection code during the
+   * observer's first burst, and have no budget left for the step itself. It never inlines a proxy.
+   */
+  expectThrottling(): void {
+    if (this.#isThrottled) return;
+    this.#isThrottled = true;
+    const system = this.system as SystemInternals;
+    system._sendInspectionEvent = new Proxy(system._sendInspectionEvent, {});
+    this.#onEvent = new Proxy(this.#onEvent, {});
+  }
 
   #inspectEvent(actor: ActorInternals, source: unknown, event: EventObject, caller?: Cell): void {
     if (this.#hasObservers) {

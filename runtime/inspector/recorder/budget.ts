@@ -1,7 +1,7 @@
 import type { Throttle } from '../../../supervisor/inspection/inspection.ts';
 
-/** A step has about two entries, and an entry takes up to 15 µs, so this is under 1 % of a core. */
-const ENTRIES_PER_MS = 0.5;
+/** A step has two or three entries, and an entry takes up to 15 µs, so this is under 0.5 % of a core. */
+const ENTRIES_PER_MS = 0.2;
 /** A burst of this many entries is recorded in full. It fits the buffer of `tree.inspect`. */
 const BURST_MAX = 2_000;
 /** How long a tree runs unobserved after the budget is spent. */
