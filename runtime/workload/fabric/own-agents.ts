@@ -41,9 +41,9 @@ export function renameAgents(
         if (name === undefined) continue;
         for (const table of TABLES)
           db.run(`UPDATE ${table} SET node = :name WHERE node = :before`, { name, before });
-        db.run('UPDATE nodes SET machine = :machine WHERE node = :name', { server, name });
+        db.run('UPDATE nodes SET machine = :server WHERE node = :name', { server, name });
       }
-      db.run('UPDATE homes SET machine = :machine WHERE machine = :before', {
+      db.run('UPDATE homes SET machine = :server WHERE machine = :before', {
         server,
         before: ONLY_SERVER,
       });
