@@ -173,50 +173,75 @@ export class PathRef {
   }
 }
 
-type SystemClass = new () => SystemInternals;
+/** The property that holds the tree's system. It is not private, so that derived objects work. */
+const TREE = Symbol('tree');
 
-/** One class per tree, so that a system costs only one object until an ID is registered. */
-const classes = new WeakMap<SystemInternals, SystemClass>();
+/**
+ * Forwards to the tree's system. If it inherited from it instead, each tree would have its own
+ * hidden classes, and V8 would discard the optimized code of every step whenever a tree starts.
+ */
+class OwnSystem {
+  readonly [TREE]: SystemInternals;
+  #actors: Map<string, ActorInternals> | undefined = undefined;
+
+  constructor(tree: SystemInternals) {
+    this[TREE] = tree;
+  }
+
+  get get() {
+    return (id: string): unknown => this.#actors?.get(id) ?? this[TREE].get(id);
+  }
+
+  get getAll() {
+    return (): Record<string, unknown> => Object.fromEntries(this.#actors ?? []);
+  }
+
+  // Every step reads these two, and a getter with a fixed name is faster than `forward`.
+  get _isInspected() {
+    return this[TREE]._isInspected;
+  }
+
+  get _relay() {
+    return this[TREE]._relay;
+  }
+
+  _set(id: string, actor: ActorInternals): void {
+    this.#actors ??= new Map();
+    const existing = this.#actors.get(id);
+    if (existing && existing !== actor)
+      throw new Error(`Actor with system ID '${id}' already exists.`);
+    this.#actors.set(id, actor);
+  }
+
+  _unregister(actor: ActorInternals): void {
+    const { systemId } = actor;
+    if (systemId !== undefined && this.#actors?.get(systemId) === actor)
+      this.#actors.delete(systemId);
+    this[TREE]._unregister(actor);
+  }
+}
+
+/** Forwards a member that `OwnSystem` does not define. An assignment affects only one system. */
+function forward(key: string): void {
+  if (key in OwnSystem.prototype) return;
+  Object.defineProperty(OwnSystem.prototype, key, {
+    get(this: OwnSystem) {
+      return this[TREE][key as keyof SystemInternals];
+    },
+    set(this: OwnSystem, value: unknown) {
+      Object.defineProperty(this, key, { value, writable: true, configurable: true });
+    },
+  });
+}
 
 /**
  * Creates the XState system seen by one supervised actor and its descendants. Their `systemId`s are
  * private, as with separate `createActor` calls. Everything else is shared with the tree.
  */
 export function createOwnSystem(tree: SystemInternals): SystemInternals {
-  let OwnSystem = classes.get(tree);
-  if (!OwnSystem) classes.set(tree, (OwnSystem = classFor(tree)));
-  return new OwnSystem();
-}
-
-function classFor(tree: SystemInternals): SystemClass {
-  class OwnSystem {
-    #actors: Map<string, ActorInternals> | undefined = undefined;
-
-    get get() {
-      return (id: string): unknown => this.#actors?.get(id) ?? tree.get(id);
-    }
-
-    get getAll() {
-      return (): Record<string, unknown> => Object.fromEntries(this.#actors ?? []);
-    }
-
-    _set(id: string, actor: ActorInternals): void {
-      this.#actors ??= new Map();
-      const existing = this.#actors.get(id);
-      if (existing && existing !== actor)
-        throw new Error(`Actor with system ID '${id}' already exists.`);
-      this.#actors.set(id, actor);
-    }
-
-    _unregister(actor: ActorInternals): void {
-      const { systemId } = actor;
-      if (systemId !== undefined && this.#actors?.get(systemId) === actor)
-        this.#actors.delete(systemId);
-      tree._unregister(actor);
-    }
-  }
-  Object.setPrototypeOf(OwnSystem.prototype, tree);
-  return OwnSystem as unknown as SystemClass;
+  // The members depend on XState's version, so they are taken from the first tree.
+  if (!('scheduler' in OwnSystem.prototype)) for (const key of Object.keys(tree)) forward(key);
+  return new OwnSystem(tree) as unknown as SystemInternals;
 }
 
 /**

@@ -10,7 +10,7 @@ import {
   setup,
 } from 'xstate';
 import { describe, expect, it } from 'vitest';
-import { stopCommandOf } from '../../../supervisor/xstate/shape.ts';
+import { createOwnSystem, internals, stopCommandOf } from '../../../supervisor/xstate/shape.ts';
 import {
   SupervisedWorld,
   child,
@@ -45,6 +45,20 @@ function nestedMachine(gone: string[], systemId?: string) {
     states: { up: {}, done: { type: 'final' } },
   });
 }
+
+describe('createOwnSystem', () => {
+  it('shares the members of its own tree, and keeps an assignment to itself', () => {
+    const trees = [1, 2].map(() => internals(createActor(deafMachine)).system);
+    for (const tree of trees) {
+      const own = createOwnSystem(tree);
+      const different = Object.keys(tree).filter((key) => own[key] !== tree[key]);
+      expect(different.toSorted()).toEqual(['_set', '_unregister', 'get', 'getAll']);
+      own.inspect = boom;
+      expect(own.inspect).toBe(boom);
+      expect(createOwnSystem(tree).inspect).not.toBe(boom);
+    }
+  });
+});
 
 describe('the pinned XState', () => {
   it('has every internal that the adapter replaces or calls', () => {
