@@ -177,8 +177,8 @@ export class Cell implements Lane {
     };
     if (timer !== undefined) this.#timerEvents++;
     this.size++;
-    if (this.#tail) this.#tail.next = entry;
-    else this.#head = entry;
+    if (this.#tail === undefined) this.#head = entry;
+    else this.#tail.next = entry;
     this.#tail = entry;
     if (this.#isQueued) return;
     this.#isQueued = true;
@@ -188,11 +188,11 @@ export class Cell implements Lane {
   /** Removes and returns the oldest event. */
   take(): QueuedEvent | undefined {
     const entry = this.#head;
-    if (!entry) return undefined;
+    if (entry === undefined) return undefined;
     if (entry.timer !== undefined) this.#timerEvents--;
     this.size--;
     this.#head = entry.next;
-    if (!this.#head) this.#tail = undefined;
+    if (this.#head === undefined) this.#tail = undefined;
     return entry;
   }
 

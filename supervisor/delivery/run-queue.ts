@@ -100,7 +100,10 @@ export class RunQueue {
    * event.
    */
   get isLate(): boolean {
-    if (--this.#eventsToClockRead > 0) return this.#isOver;
+    return --this.#eventsToClockRead > 0 ? this.#isOver : this.#checkTime();
+  }
+
+  #checkTime(): boolean {
     if (this.#isYielding) {
       this.#isYielding = false;
       return true;
@@ -223,12 +226,12 @@ export class RunQueue {
     try {
       while (this.#spent < SLICE_EVENTS_MAX) {
         const job = this.#jobs.shift();
-        if (job) this.#spent += this.#runJob(job);
+        if (job !== undefined) this.#spent += this.#runJob(job);
         const lane = this.#lanes.shift();
-        if (lane) this.#turn(lane);
-        else if (!job) break;
+        if (lane !== undefined) this.#turn(lane);
+        else if (job === undefined) break;
         // A lane has already checked the time after each of its events.
-        if (job ? this.isLate : this.#isOver) break;
+        if (job === undefined ? this.#isOver : this.isLate) break;
       }
     } finally {
       this.#isRunning = false;

@@ -66,6 +66,8 @@ export class Configurations {
   readonly #byNodes = new WeakMap<readonly StateNode[], Configuration>();
   readonly #byKey = new Map<string, Configuration>();
   #plans = 0;
+  /** The last result of `at`. Many events leave the state as it is. */
+  #last: Configuration | undefined;
 
   constructor(machine: Machine, skeleton: Skeleton) {
     this.#machine = machine;
@@ -79,7 +81,8 @@ export class Configurations {
   isFull = false;
 
   at(_nodes: readonly StateNode[], value: unknown): Configuration {
-    return this.#byNodes.get(_nodes) ?? this.#find(_nodes, value);
+    if (this.#last?._nodes === _nodes) return this.#last;
+    return (this.#last = this.#byNodes.get(_nodes) ?? this.#find(_nodes, value));
   }
 
   #find(_nodes: readonly StateNode[], value: unknown): Configuration {

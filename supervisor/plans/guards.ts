@@ -88,7 +88,7 @@ export function isTaken(
   snapshot: MachineSnapshot,
   event: EventObject,
 ): boolean {
-  if (!guard) return true;
+  if (guard === undefined) return true;
   try {
     return passes(guard, snapshot, event);
   } catch (error) {

@@ -191,7 +191,7 @@ class LeanActor {
     this[MICROSTEPS] = 0;
     try {
       const tasks = this.used?.tasks;
-      if (tasks) for (let task = tasks.shift(); task; task = tasks.shift()) task();
+      while (tasks?.isEmpty === false) tasks.shift()?.();
     } catch (error) {
       // As in XState, the actor fails and the remaining tasks are dropped.
       usedOf(this).tasks = undefined;
@@ -363,7 +363,7 @@ class LeanMailbox implements Waiting {
   }
 
   enqueue(value: EventObject): void {
-    if (this._current && this._last) {
+    if (this._current !== null && this._last !== null) {
       const waiting: Waiting = { value, next: null };
       this._last.next = waiting;
       this._last = waiting;
@@ -377,7 +377,7 @@ class LeanMailbox implements Waiting {
   }
 
   flush(): void {
-    for (let waiting = this._current; waiting; waiting = this._current) {
+    for (let waiting = this._current; waiting !== null; waiting = this._current) {
       inherited._process.call(this.#actor, waiting.value);
       this._current = waiting.next;
     }

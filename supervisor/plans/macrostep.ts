@@ -1,6 +1,8 @@
 /**
  * Handles one event as XState does: the event's microstep, and then eventless transitions and raised
  * events until the machine is stable. Each microstep follows a cached plan.
+ *
+ * The loops around actions use an index, because `for…of` catches and rethrows an action's error.
  */
 import type { EventObject } from 'xstate';
 import { MICROSTEPS_MAX, assertOwnLimit } from '../xstate/microstep-limit.ts';
@@ -9,11 +11,12 @@ import {
   readsHistory,
   type Configuration,
   type Configurations,
+  type Option,
   type Plan,
 } from './configurations.ts';
 import { passes, isTaken } from './guards.ts';
 import type { MachineSnapshot, Scope, Transition } from './machine-shape.ts';
-import { Run, operationOf, snapshotAfter } from './operations.ts';
+import { Run, operationOf, snapshotAfter, type Operation } from './operations.ts';
 
 const NO_TRANSITIONS: readonly Transition[] = [];
 
@@ -47,12 +50,13 @@ export class Macrostep {
     let hasChanged = true;
     while (this.snapshot.status === 'active') {
       const before = this.snapshot;
-      let transitions: readonly Transition[] | undefined = hasChanged
-        ? this.#takeEventless(event)
-        : undefined;
+      let transitions: readonly Transition[] | undefined =
+        hasChanged && this.#configuration.eventless.length > 0
+          ? this.#takeEventless(event)
+          : undefined;
       hasChanged = transitions === undefined || this.snapshot !== before;
-      if (!transitions) {
-        if (!this.#raised?.length) return before;
+      if (transitions === undefined) {
+        if (this.#raised === undefined || this.#raised.length === 0) return before;
         event = this.#raised.shift() as EventObject;
         transitions = this.#takeEvent(event);
       }
@@ -68,14 +72,16 @@ export class Macrostep {
     let after = before;
     if (operations.length > 0) {
       const run = new Run(before, event, this.#scope, this.#raised);
-      for (const operation of operations) run.perform(operation);
+      for (let at = 0; at < operations.length; at++) run.perform(operations[at] as Operation);
       after = run.end(target);
       this.#raised = run.raised;
-    } else if (target) after = snapshotAfter(before, before.context, before.children, target);
-    this.snapshot = history
-      ? { ...after, historyValue: { ...before.historyValue, ...history } }
-      : after;
-    if (target) this.#configuration = target;
+    } else if (target !== undefined)
+      after = snapshotAfter(before, before.context, before.children, target);
+    this.snapshot =
+      history === undefined
+        ? after
+        : { ...after, historyValue: { ...before.historyValue, ...history } };
+    if (target !== undefined) this.#configuration = target;
   }
 
   #takeEvent(event: EventObject): readonly Transition[] {
@@ -86,15 +92,19 @@ export class Macrostep {
       if (transitions.length > 0) this.follow(this.#planOf(transitions), event);
       return transitions;
     }
-    for (const option of options) {
-      if (option.candidate && !isTaken(option.candidate, snapshot, event)) continue;
-      const { transitions } = option;
-      const plan = option.plan ?? this.#planOf(transitions);
-      if (!option.plan && !readsHistory(transitions)) option.plan = plan;
-      this.follow(plan, event);
-      return transitions;
+    for (let at = 0; at < options.length; at++) {
+      const option = options[at] as Option;
+      if (option.candidate !== undefined && !isTaken(option.candidate, snapshot, event)) continue;
+      this.follow(option.plan ?? this.#learn(option), event);
+      return option.transitions;
     }
     return NO_TRANSITIONS;
+  }
+
+  #learn(option: Option): Plan {
+    const plan = this.#planOf(option.transitions);
+    if (!readsHistory(option.transitions)) option.plan = plan;
+    return plan;
   }
 
   /** Returns undefined if no eventless transition is enabled. */

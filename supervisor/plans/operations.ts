@@ -116,10 +116,10 @@ export class Run {
 
   /** Returns the resulting snapshot. It is the original one if nothing has changed. */
   end(target: Pick<MachineSnapshot, '_nodes' | 'value' | 'tags'> | undefined): MachineSnapshot {
-    if (this.#retries) this.#retry();
-    return target
-      ? snapshotAfter(this.#before, this.context, this.children, target)
-      : this.#between();
+    if (this.#retries !== undefined) this.#retry();
+    return target === undefined
+      ? this.#between()
+      : snapshotAfter(this.#before, this.context, this.children, target);
   }
 
   #retry(): void {
@@ -175,7 +175,7 @@ export class Run {
     const { event, to } = action;
     const sent = (typeof event === 'function' ? event(info, given) : event) as EventObject;
     const target = typeof to === 'function' ? (to as Callable)(info, given) : to;
-    if (typeof target === 'object' && target && sent && !isXstateOwn(sent.type))
+    if (typeof target === 'object' && target !== null && sent && !isXstateOwn(sent.type))
       defer(() => system._relay(self, target, sent));
     else this.#resolve({ ...action, event: () => sent, to: () => target } as never, info, given);
   }

@@ -309,10 +309,10 @@ export class ActorHost implements CellHost {
     let spent = 0;
     while (spent < quantum && actor._processingStatus !== STOPPED && cell.nextContext === context) {
       const entry = cell.take();
-      if (!entry) return spent;
+      if (entry === undefined) return spent;
       spent++;
       this.#unknownId = undefined;
-      if (!cell.durability?.runTimer(cell, entry.event, this.#deliverEntry))
+      if (cell.durability?.runTimer(cell, entry.event, this.#deliverEntry) !== true)
         this.#deliver(cell, actor, entry.source, entry.event, entry.caller);
       if (this.#queue.isLate) break;
     }
@@ -363,8 +363,7 @@ export class ActorHost implements CellHost {
       return;
     }
     if (source === target) this.#sendsToItself(source, event);
-    const durability = source?.[CELL]?.durability;
-    if (source && durability && !isOwn(target, source[CELL]?.top.actor))
+    if (source?.[CELL]?.durability !== undefined && !isOwn(target, source[CELL].top.actor))
       this.#passDurably(source, target, event);
     else this.#pass(source, target, event);
     // As in XState, a sender outside the tree sees the result immediately. But a machine that
@@ -410,7 +409,7 @@ export class ActorHost implements CellHost {
       const wasIdle = cell.size === 0;
       this.#deliver(cell, target, source, event);
       if (wasIdle) this.#drain(cell, target);
-    } else if (cell.owner?.mailbox && !isOwn(source, target))
+    } else if (cell.owner?.mailbox !== undefined && !isOwn(source, target))
       cell.owner.receive?.(event, source as AnyActorRef | undefined);
     else cell.post(source as AnyActorRef | undefined, event);
   }

@@ -285,15 +285,14 @@ export function resumeCommandOf(logic: AnyActorLogic): EventObject | undefined {
 }
 
 /** Returns an actor's cell. A spawned or invoked actor gets one on first use. */
-export function cellOf(host: CellHost, actor: ActorInternals): Cell {
-  let cell = actor[CELL];
-  if (!cell) {
-    const parent = actor._parent;
-    const parentCell = parent && !(parent instanceof ParentPort) ? cellOf(host, parent) : undefined;
-    cell = new Cell(parentCell?.host ?? host, undefined, parentCell, parentCell?.incarnation ?? 0);
-    cell.actor = actor as unknown as AnyActorRef;
-    actor[CELL] = cell;
-  }
+export const cellOf = (host: CellHost, actor: ActorInternals): Cell =>
+  (actor[CELL] ??= createCell(host, actor));
+
+function createCell(host: CellHost, actor: ActorInternals): Cell {
+  const { _parent: above } = actor;
+  const parent = above && !(above instanceof ParentPort) ? cellOf(host, above) : undefined;
+  const cell = new Cell(parent?.host ?? host, undefined, parent, parent?.incarnation ?? 0);
+  cell.actor = actor as unknown as AnyActorRef;
   return cell;
 }
 
