@@ -22,8 +22,10 @@ async function call(method: string, params: object) {
 
 /** Finds the tree among all objects by its methods, so that it does not matter how the package is bundled. */
 const KILL = `async function (paths) {
-  const has = (one, name) => Object.hasOwn(Object.getPrototypeOf(one), name);
-  const trees = this.filter((one) => has(one, 'kill') && has(one, 'whichChildren'));
+  const inherits = (one, name) => name in one && !Object.hasOwn(one, name);
+  // The prototype of a subclass also inherits these methods, but has its own constructor.
+  const trees = this.filter((one) =>
+    ['kill', 'whichChildren', 'constructor'].every((name) => inherits(one, name)));
   const killed = await Promise.all(trees.flatMap((tree) => paths.map((path) => tree.kill(path))));
   return killed.filter(Boolean).length;
 }`;
