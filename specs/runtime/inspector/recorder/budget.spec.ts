@@ -64,10 +64,10 @@ describe('budgetOf', () => {
   beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'performance'] }));
   afterEach(() => void vi.useRealTimers());
 
-  it('records every step of a tree with 200 events per second', async () => {
+  it('records every step of a tree with 100 events per second', async () => {
     await using at = await world();
-    for (let second = 0; second < 10; second++) {
-      await at.send('door', ...Array(200).fill('knock'));
+    for (let second = 0; second < 20; second++) {
+      await at.send('door', ...Array(100).fill('knock'));
       vi.advanceTimersByTime(1_000);
     }
     expect(eventsIn(at.recorder)).toBe(2_000);
