@@ -48,7 +48,7 @@ import {
 } from './process-group.ts';
 import { canMark, markText } from './process-mark.ts';
 import { programOnPath, resolveProgram } from './program.ts';
-import { findSandbox, sandboxSteps, sandboxedPid, toolInside } from './sandbox.ts';
+import { findSandbox, hasLostMount, sandboxSteps, sandboxedPid, toolInside } from './sandbox.ts';
 import { createStartQueue } from './start-queue.ts';
 import { dropOwned, loopbackListeners, portsOf } from './tcp-listeners.ts';
 import { usageOf } from './usage.ts';
@@ -181,7 +181,7 @@ async function ownerOf(
 
 /**
  * Executing a file that a worker just wrote fails with ETXTBSY while a concurrent fork still has
- * the file open.
+ * the file open. A sandbox that lost a mount is retried in the same way.
  */
 const BUSY_RETRIES = 20;
 const BUSY_PAUSE_MS = 5;
@@ -297,6 +297,7 @@ async function launchOnce(
   options: LaunchOptions,
   execa: typeof Execa,
 ): Promise<ProcessIdentity> {
+  const logBytes = command.isSandboxed ? sizeOf(spec.logPath) : null;
   const child = start(spec, command, options, execa);
   const { pid } = child.process;
   const { clock, onStarted } = options;
@@ -309,6 +310,13 @@ async function launchOnce(
   onStarted(identity, child.process);
   if (command.tools.length === 0) return identity;
   const program = await executed(spec, command, child, clock);
+  const mayNotHaveRun = logBytes !== null && program === pid && child.process.exitCode === 1;
+  if (mayNotHaveRun && hasLostMount(spec.logPath, logBytes))
+    throw processError(
+      'MESH_ERR_PROCESS_SPAWN_FAILED',
+      `Starting ${spec.instance} failed: bubblewrap could not copy a mount of the server. See the log for details.`,
+      { details: { instance: spec.instance, errno: 'EAGAIN' } },
+    );
   const hasEnded = child.process.exitCode !== null || child.process.signalCode !== null;
   const stat = program === pid || hasEnded ? null : readStat(program);
   if (stat === null) return identity;
@@ -318,7 +326,16 @@ async function launchOnce(
 }
 
 const isBusy = (error: unknown): boolean =>
-  error instanceof CodedError && error.details?.['errno'] === 'ETXTBSY';
+  error instanceof CodedError && ['ETXTBSY', 'EAGAIN'].includes(String(error.details?.['errno']));
+
+function sizeOf(path: string): number {
+  try {
+    return statSync(path).size;
+  } catch {
+    // `openStreams` creates the log, or reports why it cannot.
+    return 0;
+  }
+}
 
 function start(
   spec: ProcessSpec,

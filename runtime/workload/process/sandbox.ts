@@ -3,8 +3,12 @@
  * sees the rest of the file system read-only, except for the hidden directories.
  */
 import {
+  closeSync,
+  constants,
   existsSync,
+  openSync,
   readFileSync,
+  readSync,
   readdirSync,
   readlinkSync,
   realpathSync,
@@ -22,6 +26,11 @@ import { visiblePrograms, type VisiblePrograms } from './visible-programs.ts';
 
 const TRIAL_TIMEOUT_MS = 10_000;
 const SHARED_MEMORY = '/dev/shm';
+/**
+ * Bubblewrap fails like this if a mount disappears while it copies the server's mounts, for example
+ * because a user logs out. The program has not run, so it is safe to retry.
+ */
+const LOST_MOUNT = /^bwrap: Can't bind mount .*: (?:No such file or directory|Invalid argument)$/m;
 
 const ROOT = ['--ro-bind', '/', '/'];
 const OWN = ['--unshare-pid', '--unshare-ipc', '--dev-bind', '/dev', '/dev', '--proc', '/proc'];
@@ -149,7 +158,7 @@ const TRIAL: Confinement = {
 
 type SandboxVariant = Pick<Sandbox, 'hasPerms' | 'switchesUserFirst'> & { readonly bwrap: string };
 
-async function failureOf(variant: SandboxVariant): Promise<string | null> {
+async function failureOf(variant: SandboxVariant, retries = 2): Promise<string | null> {
   if (programOnPath('setsid') === null) return 'setsid is not installed';
   if (childrenOf(process.pid) === null) return 'the kernel does not list child processes in /proc';
   try {
@@ -163,6 +172,7 @@ async function failureOf(variant: SandboxVariant): Promise<string | null> {
     return null;
   } catch (error) {
     const { stderr = '' } = error as { readonly stderr?: string };
+    if (retries > 0 && LOST_MOUNT.test(stderr)) return failureOf(variant, retries - 1);
     const [why = ''] = (stderr || String(error)).trim().split('\n');
     return `bubblewrap does not work here (${why})`;
   }
@@ -286,6 +296,22 @@ function sandboxArgs(
     cwd,
     '--',
   ];
+}
+
+/** Whether bubblewrap reported a lost mount in the part of a log that begins at `offset`. */
+export function hasLostMount(logPath: string, offset: number): boolean {
+  using opened = new DisposableStack();
+  const text = Buffer.alloc(1024);
+  try {
+    const log = opened.adopt(
+      openSync(logPath, constants.O_RDONLY | constants.O_NOFOLLOW),
+      closeSync,
+    );
+    return LOST_MOUNT.test(text.toString('latin1', 0, readSync(log, text, 0, text.length, offset)));
+  } catch {
+    // Without a log, the exit counts as the program's own.
+    return false;
+  }
 }
 
 /** Returns null if the process is gone or the kernel does not list children. */

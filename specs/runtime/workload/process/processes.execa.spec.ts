@@ -16,7 +16,7 @@ import { join } from 'node:path';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import type { Readable } from 'node:stream';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { endProcesses } from '../../../../actors/workload/app-process.ts';
 import type { ProcessSpec } from '../../../../actors/workload/ports/process.ts';
 import type {
@@ -355,6 +355,39 @@ describe('a confined process', () => {
       await endProcesses(ports(), [identity], { stopTimeoutMs: 100 });
       await exitOf(identity);
       expect(await strays()).toEqual([]);
+    });
+  });
+
+  /** Puts a bubblewrap on the PATH whose first starts fail as they do when a mount disappears. */
+  function losingMounts(times: number): void {
+    const [tools, bwrap] = [`${world.folder}/tools`, programOnPath('bwrap')];
+    const message = `bwrap: Can't bind mount / on /: Unable to apply mount flags: remount /mnt: No such file or directory`;
+    const fail = `read -r n <$0.tries; echo $((n + 1)) >$0.tries; [ $n -ge ${times} ] || { echo "${message}" >&2; exit 1; }`;
+    mkdirSync(tools);
+    writeFileSync(`${tools}/bwrap.tries`, '0\n');
+    const script = `#!/bin/sh\ncase "$*" in *"echo ran"*) ${fail};; esac\nexec ${bwrap} "$@"\n`;
+    writeFileSync(`${tools}/bwrap`, script, { mode: 0o755 });
+    vi.stubEnv('PATH', `${tools}:${process.env['PATH']}`);
+    onTestFinished(() => void vi.unstubAllEnvs());
+  }
+
+  it(
+    'runs exactly once if a mount disappears while its sandbox starts',
+    needs('bwrap'),
+    async () => {
+      losingMounts(2);
+      // The program fails with the same exit code as bubblewrap, and so quickly that it is never seen.
+      const spec = confined('echo ran; exit 1');
+      expect(await exitOf(await world.processes.spawn(spec))).toMatchObject({ exitCode: 1 });
+      expect(logOf(spec)).toMatch(/^(?:bwrap: .*\n){2}ran\n$/);
+    },
+  );
+
+  it('fails to start if its sandbox keeps losing mounts', needs('bwrap'), async () => {
+    losingMounts(1_000);
+    await expect(world.processes.spawn(confined('echo ran'))).rejects.toMatchObject({
+      code: SPAWN_FAILED,
+      message: expect.stringContaining('could not copy a mount'),
     });
   });
 

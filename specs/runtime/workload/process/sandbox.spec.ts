@@ -93,6 +93,16 @@ describe('findSandbox', needs('bwrap'), () => {
     },
   );
 
+  it('keeps the sandbox if a mount disappears while it tests bubblewrap', async () => {
+    using dir = scratch();
+    const message = "bwrap: Can't bind mount / on /: No such file or directory";
+    const failOnce = `[ -e $0.failed ] || { : >$0.failed; echo "${message}" >&2; exit 1; }`;
+    const script = `#!/bin/sh\n${failOnce}\nexec ${programOnPath('bwrap')} "$@"\n`;
+    writeFileSync(dir.file('bwrap'), script, { mode: 0o755 });
+    vi.stubEnv('PATH', `${dir.path}:${process.env['PATH']}`);
+    expect(await findSandbox()).toMatchObject({ bwrap: dir.file('bwrap'), missing: null });
+  });
+
   it('does not use a bubblewrap that rejects a required option, and reports why', async () => {
     using dir = scratch();
     withoutOption(dir.path, '--remount-ro');
