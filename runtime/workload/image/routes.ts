@@ -8,7 +8,7 @@ import type { Address } from '../../../actors/workload/ports/process.ts';
  * The source address of connections into an image. Images that trust a reverse proxy on Docker's
  * bridge trust 172.16.0.0/12. Docker's own networks start at 172.17.0.0, so none is shadowed.
  */
-const OUTSIDE = { '127.0.0.1': '172.16.255.1', '::1': 'fd00:ac10:ff::1' } as const;
+export const SOURCE_ADDRESSES = { '127.0.0.1': '172.16.255.1', '::1': 'fd00:ac10:ff::1' } as const;
 const TABLE = 100;
 
 /**
@@ -17,7 +17,7 @@ const TABLE = 100;
  * pasta's user and the forwarded ports. The destination remains the loopback address.
  */
 export function inwardRoutes(host: Address['host'], ports: readonly number[]): string[] {
-  const from = OUTSIDE[host];
+  const from = SOURCE_ADDRESSES[host];
   return [
     // For IPv4 a route is enough, so the image does not count the address among its own.
     host === '::1' ? `address add ${from} dev lo nodad` : `route add local ${from} dev lo`,

@@ -1,4 +1,4 @@
-/** Finds the deployed apps for which the user must do something because of an upgrade. */
+/** Finds what the user must do because of an upgrade. */
 import { existsSync, readFileSync, readlinkSync, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
@@ -10,6 +10,8 @@ import type { AppSettings, MeshControl } from '../../../mesh/control/mesh-contro
 import { homePaths } from '../../../system/home.ts';
 import { hiddenFromApps } from '../../../workload/data/app-permissions.ts';
 import { earlierRelease, isBefore030 } from '../../../workload/earlier-release.fs.ts';
+import { SOURCE_ADDRESSES } from '../../../workload/image/routes.ts';
+import { systemProgram } from '../../../workload/image/support.ts';
 import type { AppStatus, MeshInfo } from '../../../workload/mesh-status.ts';
 import { readEnvironment } from '../../../workload/process/proc.ts';
 import { PATH_DEFAULT, programOnPath } from '../../../workload/process/program.ts';
@@ -76,13 +78,18 @@ async function privatePrograms({ mesh, manifest, settings, isFrom020 }: Deployed
   );
 }
 
-/** An instance that 0.2.0 started and 0.3.0 adopted still has text that its successor will not get. */
-function unexpandedValues({ app, mesh, instances, settings }: Deployed): string[] {
-  if (!mesh.version.startsWith('0.3.')) return [];
-  const environments = instances.flatMap(({ instance, pid }) => {
+const is030 = ({ version }: MeshInfo): boolean => version.startsWith('0.3.');
+
+const environmentsOf = (instances: AppStatus['instances']) =>
+  instances.flatMap(({ instance, pid }) => {
     const found = pid === null ? null : readEnvironment(pid);
     return found?.get('MESH_INSTANCE') === instance ? [Object.fromEntries(found)] : [];
   });
+
+/** An instance that 0.2.0 started and 0.3.0 adopted still has text that its successor will not get. */
+function unexpandedValues({ app, mesh, instances, settings }: Deployed): string[] {
+  if (!is030(mesh)) return [];
+  const environments = environmentsOf(instances);
   return [...Object.keys(settings.env), ...settings.secrets]
     .filter((name) =>
       environments.some(
@@ -120,7 +127,65 @@ async function missingPermissions({ app, mesh, plan: { ties } }: Deployed): Prom
   });
 }
 
-const CHECKS = [privatePrograms, unexpandedValues, openPort, missingPermissions];
+/** The package does not show whether 0.3.0 added its loopback address or replaced 0.0.0.0 with it. */
+function replacedAddress({ mesh, manifest, isFrom020 }: Deployed): string[] {
+  if (!is030(mesh) || isFrom020 || manifest === undefined || manifest.image) return [];
+  if (!manifest.runtime.args.some((word) => word.includes('127.0.0.1'))) return [];
+  return [
+    "If the start command or the server's configuration file has the address 0.0.0.0, the next version will listen on all addresses. Unless a firewall protects the app, change the address to 127.0.0.1.",
+  ];
+}
+
+function imageNetwork({ app, mesh, manifest }: Deployed): string[] {
+  if (!is030(mesh) || !manifest?.image) return [];
+  const hasLinks = Object.keys(manifest.image.links).length > 0;
+  const packages = [
+    ...(systemProgram('ip') === null ? ['iproute2'] : []),
+    ...(hasLinks && systemProgram('iptables') === null ? ['iptables'] : []),
+  ];
+  return [
+    ...packages.map(
+      (name) => `The next instance needs ${name}. To install it: apt-get install ${name}`,
+    ),
+    `The next instance gets its requests from ${SOURCE_ADDRESSES['127.0.0.1']}. If the app trusts 127.0.0.1 as its proxy, make it trust the new address. To start that instance after the upgrade: mesh restart ${app}`,
+  ];
+}
+
+/** The unit that `mesh service install --run-as` wrote before 0.4.0 has no runtime directory. */
+function secretsLostAtLogout({ app, mesh: { pid }, manifest, instances }: Deployed): string[] {
+  const unit = readEnvironment(pid);
+  if (!unit?.has('INVOCATION_ID') || unit.has('RUNTIME_DIRECTORY')) return [];
+  const isUserService = readFileSync(`/proc/${pid}/cgroup`, 'utf8').includes('/user.slice/');
+  if (statSync(`/proc/${pid}`).uid === 0 || isUserService) return [];
+  const values = environmentsOf(instances).flatMap(Object.values<string>);
+  if (!manifest?.image && !values.some((value) => value.startsWith('/dev/shm/mycelium-mesh-')))
+    return [];
+  return [
+    `A logout of the service's user deletes the app's secret files. After the upgrade, repeat your \`mesh service install\` command, and run: systemctl restart mesh && mesh restart ${app}`,
+  ];
+}
+
+const CHECKS = [
+  privatePrograms,
+  unexpandedValues,
+  openPort,
+  missingPermissions,
+  replacedAddress,
+  imageNetwork,
+  secretsLostAtLogout,
+];
+
+/** The steps for the user's scripts, libraries and other computers, which the mesh cannot inspect. */
+export const stepsOutsideMesh = (mesh: MeshInfo): readonly string[] =>
+  is030(mesh) || isBefore030(mesh.version)
+    ? [
+        'If you run keyed actors, upgrade the library in every process. On PostgreSQL, start the app once with the role that owns the schema.',
+        'If you use gossip, upgrade all relays and peers.',
+        'If a script sets values with $$MESH_SERVICE_… or {{address:APP}}, check them, because these forms are now escapes.',
+        'If you convert a Compose project again, apply the original project before any copy of it.',
+        'If you use modelTests or testMachine in TypeScript, correct the outputs, errors and snapshots that no longer compile.',
+      ]
+    : [];
 
 /** Works against a running mesh of any release. Never rejects, because the upgrade may be the repair. */
 export async function upgradeSteps(

@@ -10,7 +10,7 @@ import { cliError } from '../../errors.ts';
 import type { Output } from '../../output/output.ts';
 import { renewService } from '../../service/systemctl.ts';
 import { upgradeOrder } from '../node/upgrade-order.ts';
-import { upgradeSteps } from './upgrade-steps.ts';
+import { stepsOutsideMesh, upgradeSteps } from './upgrade-steps.ts';
 
 /** Time allowed for the new runtime to open its databases and adopt the instances. */
 const SERVING_MS = 90_000;
@@ -22,6 +22,7 @@ export const run: Run = async ({ home, out, options }) => {
   const before = await client.info();
   const steps = await upgradeSteps(client, before, (text) => out.warn(text));
   for (const { app, step } of steps) out.warn(`${app}: ${step}`);
+  for (const step of stepsOutsideMesh(before)) out.note(step);
   if (options['plan'] === true) return printOrder(out, before, await client.machines());
   const [node = process.execPath, script = ''] = process.argv;
   const program = [node, script] as const;

@@ -1,8 +1,11 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { chmodSync, mkdirSync, writeFileSync } from 'node:fs';
+import { chmodSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { upgradeSteps } from '../../../../../runtime/cli/commands/service/upgrade-steps.ts';
+import {
+  stepsOutsideMesh,
+  upgradeSteps,
+} from '../../../../../runtime/cli/commands/service/upgrade-steps.ts';
 import { changeUsers } from '../../../../../runtime/mesh/access/users.ts';
 import { needs } from '../../../../support/needs.ts';
 import { put, scratch } from '../../../../support/scratch.ts';
@@ -11,8 +14,9 @@ import { BINARY, draftOf, keyOf, manifestFor, zipOf } from '../../../../support/
 const DIGEST = 'a'.repeat(64);
 
 /** The app `hello` in a mesh of that version. One idle process is both the mesh and the app's instance. */
-async function deployed(version: string, { fields = () => ({}), env = {}, ties } = {}) {
+async function deployed(version: string, { fields = () => ({}), env = {}, ties, uid } = {}) {
   const dir = scratch();
+  chmodSync(dir.path, 0o711);
   const home = dir.file('home');
   mkdirSync(`${home}/repo`, { recursive: true, mode: 0o700 });
   put(dir.path, { 'lang/bin/lang': '#!/bin/sh' });
@@ -22,7 +26,7 @@ async function deployed(version: string, { fields = () => ({}), env = {}, ties }
   manifest.integrity = { ...manifest.integrity, files: 1 };
   writeFileSync(`${home}/repo/${DIGEST}.spore`, zipOf(draftOf(manifest)));
   const environment = { ...env, MESH_INSTANCE: 'hello-1', MESH_SERVICE_DB: 'db:1' };
-  const child = spawn('/bin/cat', { cwd: dir.path, env: environment });
+  const child = spawn('/bin/cat', { cwd: dir.path, env: environment, uid });
   // Its environment can be read only once it runs.
   child.stdin.write('\n');
   await once(child.stdout, 'data');
@@ -73,6 +77,67 @@ describe('upgradeSteps', () => {
   ])('when upgrading from %s, reports the command %s %i times', async (version, line, count) => {
     const { steps } = await deployed(version, running('sh', '-c', line));
     expect(await steps()).toHaveLength(count);
+  });
+
+  it.each([
+    ['0.3.0', 'exec uvicorn app --host 127.0.0.1 --port $PORT', 1],
+    ['0.3.0', 'exec node server.js', 0],
+    ['0.4.0', 'exec uvicorn app --host 127.0.0.1 --port $PORT', 0],
+  ])(
+    'when upgrading from %s, asks to check the address of %s %i times',
+    async (version, line, count) => {
+      const { steps } = await deployed(version, running('sh', '-c', line));
+      expect(await steps()).toEqual(Array(count).fill(expect.stringContaining('0.0.0.0')));
+    },
+  );
+
+  it.for([
+    ['0.3.0', 1],
+    ['0.4.0', 0],
+  ])(
+    'when upgrading from %s, asks to restart an image %i times',
+    needs('ip'),
+    async ([version, count]) => {
+      const image = {
+        architecture: 'amd64',
+        entrypoint: [],
+        user: '',
+        volumes: [],
+        files: [],
+        links: {},
+      };
+      const { steps } = await deployed(version, {
+        fields: () => ({ image, runtime: { command: 'serve' } }),
+      });
+      const step = expect.stringMatching(/172\.16\.255\.1.*mesh restart hello$/);
+      expect(await steps()).toEqual(Array(count).fill(step));
+    },
+  );
+
+  const unit = { INVOCATION_ID: '1', KEY: '/dev/shm/mycelium-mesh-1/hello-1/KEY' };
+  it.for([
+    ['an old unit with another user', 65_534, unit, 1],
+    ['a current unit', 65_534, { ...unit, RUNTIME_DIRECTORY: '/run/mycelium-mesh' }, 0],
+    ['an app without secret files', 65_534, { INVOCATION_ID: '1' }, 0],
+    ['a unit that runs as root', 0, unit, 0],
+  ])(
+    'checks whether a logout deletes secret files: %s',
+    needs('root'),
+    async ([, uid, env, count], { skip }) => {
+      skip(
+        readFileSync('/proc/self/cgroup', 'utf8').includes('/user.slice/'),
+        'it needs a system service',
+      );
+      const { steps } = await deployed('0.3.0', { ...running('true'), env, uid });
+      expect(await steps()).toEqual(
+        Array(count).fill(expect.stringContaining('mesh service install')),
+      );
+    },
+  );
+
+  it('names the steps outside the mesh only when upgrading from a release before 0.4.0', () => {
+    const hasSteps = (version) => stepsOutsideMesh({ version }).length > 0;
+    expect(['0.2.0', '0.3.0', '0.4.0', '0.30.0'].filter(hasSteps)).toEqual(['0.2.0', '0.3.0']);
   });
 
   it('lists the deployers who would lose access to an app that shares a volume', async () => {
