@@ -3,23 +3,19 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { cpSync, existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { freePort } from '../../runtime/system/free-port.ts';
-import { listFolder } from '../../runtime/workload/spore/list-folder.ts';
 import { appWorld } from '../support/apps/app-world.ts';
 import { scratch } from '../support/scratch.ts';
 import { until } from '../support/until.ts';
 import type { BenchPlan } from './harness.ts';
+import { MODULES, moduleFiles } from './module-files.ts';
 
-/** Packages of this repository. */
-const MODULES = fileURLToPath(new URL('../../node_modules', import.meta.url));
 /** The first port that is tried. */
 const PORT = 30_000;
 const FILES = 10_000;
-const FILE_BYTES_MAX = 10_000_000;
 
-/** What the app loads. */
-const LOADED = ['axios', 'bluebird', 'node-forge'];
+/** The packages that the app loads. They have no dependencies, which might not be among the files. */
+const LOADED = ['bluebird', 'node-forge', 'ws'];
 
 const SERVER = `for (const name of ${JSON.stringify(LOADED)}) require(name);
 require('node:http')
@@ -29,8 +25,7 @@ require('node:http')
 
 function makeApp(folder: string): void {
   const rank = ({ path }): number => (LOADED.includes(path.split('/')[0]) ? 0 : 1);
-  const files = listFolder(MODULES)
-    .filter(({ path, bytes }) => !path.startsWith('.') && bytes < FILE_BYTES_MAX)
+  const files = moduleFiles()
     .toSorted((a, b) => rank(a) - rank(b))
     .slice(0, FILES);
   for (const { path } of files)

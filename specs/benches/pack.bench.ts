@@ -2,11 +2,9 @@
 import { execFileSync } from 'node:child_process';
 import { closeSync, createReadStream, createWriteStream, openSync, rmSync } from 'node:fs';
 import { pipeline } from 'node:stream/promises';
-import { fileURLToPath } from 'node:url';
 import { ZipArchive } from 'archiver';
 import type { WorkerPool } from '../../actors/pool/ports.ts';
 import { createWorkerPool } from '../../runtime/system/pool/worker-pool.piscina.ts';
-import { listFolder } from '../../runtime/workload/spore/list-folder.ts';
 import { packFolder, packSpore } from '../../runtime/workload/spore/pack.ts';
 import { scratch } from '../support/scratch.ts';
 import { CREATED_AT, SOURCE, keyOf } from '../support/spore-kit.ts';
@@ -20,9 +18,7 @@ import {
   type Measure,
   type Missing,
 } from './harness.ts';
-
-/** Packages of this repository. */
-const MODULES = fileURLToPath(new URL('../../node_modules', import.meta.url));
+import { MODULES, moduleFiles } from './module-files.ts';
 
 /** The bench `pack`. */
 export function bench(): BenchPlan {
@@ -75,9 +71,7 @@ interface Tools {
 }
 
 function folderRow(pool: WorkerPool, { out, timed, peer }: Tools): BenchRow {
-  const files = listFolder(MODULES)
-    .filter(({ path, bytes }) => !path.startsWith('.') && bytes < 10_000_000)
-    .slice(0, 10_000);
+  const files = moduleFiles().slice(0, 10_000);
   const names = files.map(({ path }) => `${path}\n`).join('');
   const manifest = { ...SOURCE, runtime: { command: 'node' } };
   const what = { folder: MODULES, files, manifest, key: keyOf(1), createdAt: CREATED_AT };
