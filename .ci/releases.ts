@@ -232,9 +232,10 @@ Depends: libc6 (>= 2.28), libstdc++6 (>= 7)
 Suggests: bubblewrap, iptables, passt, restic
 Section: admin
 Priority: optional
-Description: runs services on your own servers
- One command deploys signed services, supervises them, updates them with zero
- downtime, and serves them over HTTPS. Node is included.
+Description: actor runtime and app platform for your own servers
+ Mycelium Mesh runs XState machines under OTP-style supervisors. The platform
+ built on it deploys signed apps, updates them without downtime, and serves
+ them over HTTPS. Node is included.
 `;
   const sums = contents.map(
     ([path, data]) => `${createHash('md5').update(data).digest('hex')}  ${path}\n`,
