@@ -1,4 +1,3 @@
-import { checkSupervisorSpec } from '../../supervisor/check-spec.ts';
 import { hasKeyed } from '../../supervisor/child-spec.ts';
 import { FEATURES } from '../../supervisor/create-tree.ts';
 import { DurableTree } from '../../supervisor/durable/durable-tree.ts';
@@ -14,6 +13,7 @@ const nextTurn = setImmediate;
 
 /**
  * Starts a tree with this process's clock, randomness and threads, unless `options` overrides them.
+ * The caller must have validated `spec`.
  */
 export async function startSystemTree(
   spec: SupervisorSpec,
@@ -30,7 +30,6 @@ export async function startSystemTree(
     threads: createThreads(),
     ...options,
   };
-  checkSupervisorSpec(spec);
   const started = async (tree: Tree): Promise<Tree> => (await tree.start(), tree);
   if (!postgres && !hasKeyed(spec)) return started(new DurableTree(spec, all, FEATURES));
   // Keyed actors are woken for many callers, so none of them may inherit the context of the one that started the tree.
