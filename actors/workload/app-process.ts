@@ -10,7 +10,8 @@ import {
   type LaunchSettings,
   type PreparedFiles,
 } from '../../machines/workload/instance-rules.ts';
-import { PORT_PLACEHOLDER, type StopSignal } from '../../machines/workload/manifest.schema.ts';
+import type { StopSignal } from '../../machines/workload/manifest.schema.ts';
+import { PORT_PLACEHOLDER } from '../../machines/workload/placeholders.ts';
 import type { Revision } from '../../machines/workload/plan.ts';
 import type { WorkloadPorts } from './ports/instance.ts';
 import type { ProcessSpec } from './ports/process.ts';

@@ -9,6 +9,7 @@ import { orWithUnit, withUnits } from '../kernel/quantities.ts';
 import type { CodedError } from '../kernel/coded-error.ts';
 import { withoutValues } from '../kernel/secrets.ts';
 import { checkImage, imageSchema } from './image.schema.ts';
+import { BINARY_PLACEHOLDER, SOCKET_PLACEHOLDER } from './placeholders.ts';
 import { builtLimitsSchema, sourceLimitsSchema } from './resource-limits.schema.ts';
 import { sporeError } from './spore-errors.ts';
 import { BINARY_BYTES_FORMAT_MAX, FILES_MAX } from './spore-limits.ts';
@@ -66,27 +67,6 @@ const health = {
 
 /** DSSE payload type of a signed manifest. */
 export const SPORE_PAYLOAD_TYPE = 'application/vnd.mycelium.spore.v1+json';
-
-/** Placeholder for the extracted binary's path in `runtime.command`, `args` and `env` values. */
-export const BINARY_PLACEHOLDER = '{binary}';
-
-/** Placeholder for the spore's unpacked directory, in the same fields. */
-export const FOLDER_PLACEHOLDER = '{dir}';
-
-/** Placeholder for the instance's port in `runtime.args` and `env` values. */
-export const PORT_PLACEHOLDER = '{port}';
-
-/**
- * Placeholder for a Unix socket path, in the same fields. The instance listens there instead of on
- * a port.
- */
-export const SOCKET_PLACEHOLDER = '{socket}';
-
-/** Placeholder for the volume of an app with `"data": true`, in the same fields as `{dir}`. */
-export const DATA_PLACEHOLDER = '{data}';
-
-/** Placeholder for the built-in static file server, which takes a directory as its argument. */
-export const SITE_PLACEHOLDER = '{static_site}';
 
 /** Findings listed in one error; the rest are counted. */
 const FINDINGS_MAX = 20;

@@ -4,11 +4,8 @@ import { basename, dirname, join, relative, resolve } from 'node:path';
 import type { Digest } from '../../machines/kernel/ids.ts';
 import { byteCount, counted } from '../../machines/kernel/quantities.ts';
 import { shellWord } from '../../machines/kernel/shell-word.ts';
-import {
-  FOLDER_PLACEHOLDER,
-  SITE_PLACEHOLDER,
-  type SporeManifestSource,
-} from '../../machines/workload/manifest.schema.ts';
+import type { SporeManifestSource } from '../../machines/workload/manifest.schema.ts';
+import { FOLDER_PLACEHOLDER, SITE_PLACEHOLDER } from '../../machines/workload/placeholders.ts';
 import { ensureHome, homePaths, type HomePaths } from '../system/home.ts';
 import { readSavedText } from '../system/saved-text.ts';
 import { withLikelyPrograms, withPrograms } from '../workload/find-programs.ts';

@@ -5,7 +5,7 @@ import type { AppManifest, MeshSource } from '../inspector/views/mesh-source.typ
 import type { JobLine, ServerList, ProblemLine } from '../inspector/ui/views.types.ts';
 import type { Digest } from '../../machines/kernel/ids.ts';
 import type { Origin } from '../../machines/workload/plan.ts';
-import { FOLDER_PLACEHOLDER, SITE_PLACEHOLDER } from '../../machines/workload/manifest.schema.ts';
+import { FOLDER_PLACEHOLDER, SITE_PLACEHOLDER } from '../../machines/workload/placeholders.ts';
 import { AppLog } from '../workload/logs/app-log.ts';
 import { limitedControl } from './access/limited-control.ts';
 import { readUsers } from './access/users.ts';

@@ -7,7 +7,7 @@ import type { Fabric } from '../../actors/workload/ports/fabric.ts';
 import type { SporeFiles } from '../../actors/workload/ports/instance.ts';
 import type { Repo } from '../../actors/workload/ports/spore.ts';
 import type { PreparedFiles } from '../../machines/workload/instance-rules.ts';
-import { SITE_PLACEHOLDER } from '../../machines/workload/manifest.schema.ts';
+import { SITE_PLACEHOLDER } from '../../machines/workload/placeholders.ts';
 import type { EarlierRelease } from './earlier-release.fs.ts';
 
 interface Parts {

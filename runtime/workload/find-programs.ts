@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { CodedError, codeOf } from '../../machines/kernel/coded-error.ts';
 import { processError } from '../../machines/workload/process-errors.ts';
-import { FOLDER_PLACEHOLDER, SITE_PLACEHOLDER } from '../../machines/workload/manifest.schema.ts';
+import { FOLDER_PLACEHOLDER, SITE_PLACEHOLDER } from '../../machines/workload/placeholders.ts';
 import { PATH_DEFAULT, resolveProgram } from './process/program.ts';
 import { readStart } from './spore/file-identity.ts';
 import { BEFORE_PROGRAM } from './start-line.ts';

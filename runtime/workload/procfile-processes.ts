@@ -1,6 +1,6 @@
 /** Converts the Procfile lines other than `web:` to a manifest's `processes`. */
 import type { SporeManifestSource } from '../../machines/workload/manifest.schema.ts';
-import { SOCKET_PLACEHOLDER } from '../../machines/workload/manifest.schema.ts';
+import { SOCKET_PLACEHOLDER } from '../../machines/workload/placeholders.ts';
 import { readManifest } from './folder-manifest.ts';
 import { readProcfile } from './procfile.ts';
 import { findStart, type FoundStart } from './start-command.ts';

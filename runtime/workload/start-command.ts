@@ -4,11 +4,11 @@ import { basename, dirname, extname, join } from 'node:path';
 import type { CodedError } from '../../machines/kernel/coded-error.ts';
 import { shellWord } from '../../machines/kernel/shell-word.ts';
 import { plainText } from '../../machines/kernel/terminal-text.ts';
+import type { SporeManifestSource } from '../../machines/workload/manifest.schema.ts';
 import {
   FOLDER_PLACEHOLDER as DIR,
   PORT_PLACEHOLDER as PORT,
-  type SporeManifestSource,
-} from '../../machines/workload/manifest.schema.ts';
+} from '../../machines/workload/placeholders.ts';
 import { sporeError } from '../../machines/workload/spore-errors.ts';
 import {
   FOLDER_MANIFEST,

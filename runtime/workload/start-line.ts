@@ -8,7 +8,7 @@ import { shellWord } from '../../machines/kernel/shell-word.ts';
 import {
   FOLDER_PLACEHOLDER as DIR,
   PORT_PLACEHOLDER as PORT,
-} from '../../machines/workload/manifest.schema.ts';
+} from '../../machines/workload/placeholders.ts';
 import { PATH_DEFAULT } from './process/program.ts';
 import { has, matches, textIn, type Found, type Runtime } from './start/found.ts';
 import { loopbackOptions, onLoopback } from './start/loopback.ts';

@@ -1,9 +1,7 @@
 /** Supports npm, Yarn, pnpm and Bun workspaces, whose packages share installed dependencies. */
 import { dirname, normalize, relative } from 'node:path';
-import {
-  FOLDER_PLACEHOLDER as DIR,
-  type SporeManifestSource,
-} from '../../machines/workload/manifest.schema.ts';
+import type { SporeManifestSource } from '../../machines/workload/manifest.schema.ts';
+import { FOLDER_PLACEHOLDER as DIR } from '../../machines/workload/placeholders.ts';
 import { covers, globsOf } from '../system/patterns/glob.ts';
 import { plainJson } from '../system/saved-text.ts';
 import { parseYaml } from '../system/yaml-text.ts';

@@ -1,5 +1,5 @@
 /** Runs the inspections of inspect.ts. Each is synchronous, so that it can be interrupted. */
-import { runInNewContext } from 'node:vm';
+import { Script, createContext } from 'node:vm';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { sporeError } from '../../../machines/workload/spore-errors.ts';
 
@@ -25,10 +25,15 @@ export interface InspectionRequest {
   readonly budgetMs: number;
 }
 
+/** Only a script can have a timeout. The context is reused, because it costs more than an inspection. */
+const CALL = new Script('inspect()');
+const context = createContext();
+
 export async function run({ app, name, args, budgetMs }: InspectionRequest): Promise<unknown> {
   const inspection = await LOADERS[name]();
+  context['inspect'] = (): unknown => Reflect.apply(inspection, undefined, args);
   try {
-    return runInNewContext('look(...args)', { look: inspection, args }, { timeout: budgetMs });
+    return CALL.runInContext(context, { timeout: budgetMs });
   } catch (error) {
     if (codeOf(error) !== 'ERR_SCRIPT_EXECUTION_TIMEOUT') throw error;
     throw sporeError(

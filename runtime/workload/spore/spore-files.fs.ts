@@ -18,15 +18,14 @@ import type { Repo, TrustStore } from '../../../actors/workload/ports/spore.ts';
 import type { Digest } from '../../../machines/kernel/ids.ts';
 import type { Confinement } from '../../../machines/workload/confinement.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
+import { usesSocket, type SporeManifest } from '../../../machines/workload/manifest.schema.ts';
 import {
   BINARY_PLACEHOLDER,
   DATA_PLACEHOLDER,
   FOLDER_PLACEHOLDER,
   SITE_PLACEHOLDER,
   SOCKET_PLACEHOLDER,
-  usesSocket,
-  type SporeManifest,
-} from '../../../machines/workload/manifest.schema.ts';
+} from '../../../machines/workload/placeholders.ts';
 import type { Ties } from '../../../machines/workload/plan.ts';
 import { manifestFor } from '../../../machines/workload/related-apps.ts';
 import { writeFileAtomic } from '../../system/durable.ts';

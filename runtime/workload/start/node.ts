@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import {
   FOLDER_PLACEHOLDER as DIR,
   PORT_PLACEHOLDER as PORT,
-} from '../../../machines/workload/manifest.schema.ts';
+} from '../../../machines/workload/placeholders.ts';
 import { nodeEnv, startedBy, withScriptsOf } from '../start-line.ts';
 import { packageIn, scriptOf, type Package } from '../workspace.ts';
 import {

@@ -2,7 +2,7 @@
 import { readdirSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import type { CodedError } from '../../../machines/kernel/coded-error.ts';
-import { FOLDER_PLACEHOLDER as DIR } from '../../../machines/workload/manifest.schema.ts';
+import { FOLDER_PLACEHOLDER as DIR } from '../../../machines/workload/placeholders.ts';
 import { packageIn, scriptOf, workspaceRoot, yamlIn } from '../workspace.ts';
 import { cannotStart, has, inFolder, matches, textIn } from './found.ts';
 

@@ -7,7 +7,7 @@ import { shellWord } from '../../../machines/kernel/shell-word.ts';
 import {
   FOLDER_PLACEHOLDER as DIR,
   PORT_PLACEHOLDER as PORT,
-} from '../../../machines/workload/manifest.schema.ts';
+} from '../../../machines/workload/placeholders.ts';
 import { pythonEnv, pythonFor } from '../start-line.ts';
 import { has, kindOf, matches, only, textIn, type Found } from './found.ts';
 import { checkInstalled, sitePackagesOf } from './packages.ts';

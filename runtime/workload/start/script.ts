@@ -6,7 +6,7 @@ import { isUtf8 } from 'node:buffer';
 import { statSync } from 'node:fs';
 import { basename, isAbsolute, join } from 'node:path';
 import { pasteHintFor } from '../../../machines/kernel/pasted.ts';
-import { FOLDER_PLACEHOLDER as DIR } from '../../../machines/workload/manifest.schema.ts';
+import { FOLDER_PLACEHOLDER as DIR } from '../../../machines/workload/placeholders.ts';
 import { sporeError } from '../../../machines/workload/spore-errors.ts';
 import { readStart } from '../spore/file-identity.ts';
 

@@ -5,7 +5,7 @@ import { dirname } from 'node:path';
 import {
   FOLDER_PLACEHOLDER as DIR,
   SITE_PLACEHOLDER,
-} from '../../../machines/workload/manifest.schema.ts';
+} from '../../../machines/workload/placeholders.ts';
 import { packageIn, scriptOf } from '../workspace.ts';
 import { has, matches, notBuilt, textIn, type Found } from './found.ts';
 import { checkInstalled, nodeBuildOf } from './packages.ts';
