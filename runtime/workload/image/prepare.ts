@@ -10,7 +10,7 @@ import type { PreparedFiles } from '../../../machines/workload/instance-rules.ts
 import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
 import type { HomePaths } from '../../system/home.ts';
 import { ensureData } from '../data/mount.ts';
-import { inspect } from '../inspection/inspect.ts';
+import { inspectImage } from '../inspection/inspect.ts';
 import { removeAppFiles } from '../remove-app-files.ts';
 import { serialized, unpackedName } from '../spore/unpacked.fs.ts';
 import { createDumps } from './dumps.ts';
@@ -94,7 +94,7 @@ export async function prepareImage(
   // Create the link first, so that the image is not pruned as unused.
   await symlink(rootfs, join(folder, LOWER));
   await unpackImage(pool, { app, files, folder: unpacked }, signal);
-  const { env, cwd, seeds, ...contents } = await inspect(app, 'image', [files, rootfs, image]);
+  const { env, cwd, seeds, ...contents } = await inspectImage(app, 'image', [files, rootfs, image]);
   const { home: HOME, ...user } = contents.user;
   const root = imageRoot();
   if (root === null && user.uid !== 0 && manifest.identity === 'required')

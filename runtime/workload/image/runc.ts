@@ -8,7 +8,7 @@ import { basename, dirname, join } from 'node:path';
 import type { ProcessSpec } from '../../../actors/workload/ports/process.ts';
 import type { InstanceImage, Mount } from '../../../machines/workload/confinement.ts';
 import { secretFolders } from '../../system/home.ts';
-import { inspect } from '../inspection/inspect.ts';
+import { inspectImage } from '../inspection/inspect.ts';
 import { parentOf } from '../process/proc.ts';
 import { LOWER } from './rootfs.ts';
 import { containerConfig, processConfig } from './runc-config.ts';
@@ -133,7 +133,9 @@ function execSteps(
  * with MESH_ERR_IMAGE_PROGRAM.
  */
 export async function imageSteps(spec: ProcessSpec, image: InstanceImage): Promise<string[]> {
-  if (!image.joins) await inspect(spec.env['MESH_APP'] ?? '', 'imageProgram', [spec, image]);
+  const { MESH_APP: app = '', PATH } = spec.env;
+  const inputs = [spec.command, PATH, image.rootfs, image.cwd, image.volumes, image.files];
+  if (!image.joins) await inspectImage(app, 'imageProgram', [spec, image], inputs);
   const bundle = join(spec.cwd, BUNDLE);
   makeFolder(bundle, 0o700);
   fs.rmSync(join(bundle, SECRETS), { force: true });

@@ -21,7 +21,8 @@ export type Inspections = {
 export interface InspectionRequest {
   readonly app: string;
   readonly name: keyof Inspections;
-  readonly args: readonly unknown[];
+  /** Null only loads the inspection's modules. */
+  readonly args: readonly unknown[] | null;
   readonly budgetMs: number;
 }
 
@@ -31,6 +32,7 @@ const context = createContext();
 
 export async function run({ app, name, args, budgetMs }: InspectionRequest): Promise<unknown> {
   const inspection = await LOADERS[name]();
+  if (args === null) return undefined;
   context['inspect'] = (): unknown => Reflect.apply(inspection, undefined, args);
   try {
     return CALL.runInContext(context, { timeout: budgetMs });

@@ -39,7 +39,7 @@ import { prepareImage } from '../image/prepare.ts';
 import { imagesIn, removeUnusedImages } from '../image/rootfs.ts';
 import { RUNC_CONFIG } from '../image/runc.ts';
 import { imageRoot } from '../image/users.ts';
-import { inspect } from '../inspection/inspect.ts';
+import { inspect, preloadInspection } from '../inspection/inspect.ts';
 import { createInstanceSockets } from '../instance-sockets.fs.ts';
 import { createLaunchSettings } from '../launch-settings.fs.ts';
 import { TEMPORARY, appUser, whyUnreachable } from '../process/app-user.ts';
@@ -297,7 +297,9 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
       const ties = (await options.tiesOf?.(app, restart)) ?? {};
       // A Procfile process uses its app's package, and apps that share data run as one user.
       const version = { digest, app: ties.partOf ?? app };
-      const { dataName = version.app, image } = manifestFor(app, await repo.manifest(digest), ties);
+      const stored = manifestFor(app, await repo.manifest(digest), ties);
+      const { dataName = version.app, image } = stored;
+      if (!image) preloadInspection(app, stored.integrity.files ? 'pathWithNode' : 'program');
       const ofApp = image ? imageRoot() : appUser(homeId, dataName);
       const installed = await installFiles(options, version, { destDir, user: ofApp, signal });
       const { cwd, names, files, own } = installed;
