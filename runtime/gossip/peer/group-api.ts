@@ -5,7 +5,7 @@
 import { hash } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { sendReceipts } from '../../../actors/gossip/inbox.actor.ts';
+import { sendReceipts } from '../../../actors/gossip/receipts.ts';
 import { EVERYBODY, type Envelope } from '../../../machines/gossip/envelope.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { peerIdOf } from '../envelope-crypto.ts';

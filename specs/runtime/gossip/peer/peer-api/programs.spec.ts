@@ -2,7 +2,7 @@
 import { cpSync, rmSync, truncateSync } from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
 import { describe, expect, it } from 'vitest';
-import { sendReceipts } from '../../../../../actors/gossip/inbox.actor.ts';
+import { sendReceipts } from '../../../../../actors/gossip/receipts.ts';
 import { metaCodec } from '../../../../../runtime/gossip/meta-codec.ts';
 import { progressOf } from '../../../../../runtime/gossip/message-view.ts';
 import { withCheckedArguments } from '../../../../../runtime/gossip/peer/arguments.ts';
