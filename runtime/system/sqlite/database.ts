@@ -142,9 +142,9 @@ export class Database {
   /**
    * Registers `listener` as a SQL function for this connection's statements and temporary triggers.
    */
-  define(name: string, listener: (text: string) => void): void {
-    this.#connection.function(name, (value) => {
-      listener(String(value));
+  define(name: string, listener: (...texts: string[]) => void): void {
+    this.#connection.function(name, { varargs: true }, (...values) => {
+      listener(...values.map(String));
       return null;
     });
   }

@@ -107,13 +107,13 @@ export class Database extends SqliteDatabase {
    * Calls `listener` for each app whose rows in these tables are changed by this connection, even
    * if the change is rolled back.
    */
-  onAppChanged(tables: readonly string[], listener: (app: string) => void): void {
+  onAppChanged(tables: readonly string[], listener: (app: string, table: string) => void): void {
     this.use(() => {
       this.define('appChanged', listener);
       for (const table of tables)
         for (const [event, rows] of Object.entries(CHANGED_ROWS))
           this.exec(`CREATE TEMP TRIGGER tell${event}${table} AFTER ${event} ON main.${table}
-            BEGIN SELECT ${rows.map((row) => `appChanged(${row}.app)`).join()}; END`);
+            BEGIN SELECT ${rows.map((row) => `appChanged(${row}.app, '${table}')`).join()}; END`);
     });
   }
 

@@ -44,6 +44,7 @@ import type { EtcdControlPlane } from './control-plane.etcd.ts';
 import * as schema from './arguments.schema.ts';
 import { checked } from './arguments.schema.ts';
 import { Database } from './database.ts';
+import { HistoryCache } from './history-cache.ts';
 import { SLOTS_MAX } from './limits.ts';
 import * as rows from './records.ts';
 import type { DeploymentRow, PlanRow } from './records.ts';
@@ -82,13 +83,13 @@ const PLACING: readonly Topic[] = ['plans', 'apps', 'assignments'];
 /** The tables that `viewOf` reads. */
 const TABLES_OF_VIEW = ['plans', 'configurations', 'deployments', 'slots', 'slotReports'];
 
-function viewOf(db: Database, app: string): AppView | null {
+function viewOf(db: Database, app: string, histories: HistoryCache): AppView | null {
   return db.read(() => {
     const row = rows.planRow(db, app);
     if (!row) return null;
     return {
       plan: rows.asPlan(row),
-      deployments: rows.deploymentRows(db, app).map(rows.asDeployment),
+      deployments: histories.read(db, app),
       assignments: rows.assignmentsOfApp(db, app),
       reports: rows.reportsOf(db, app),
     };
@@ -99,6 +100,7 @@ class SqliteFabric implements Fabric {
   readonly #db: Database;
   readonly #clock: Clock;
   readonly #watches: Watches;
+  readonly #histories = new HistoryCache();
   readonly #server: string;
   readonly #leases: Leases;
   readonly #controlPlane: EtcdControlPlane | undefined;
@@ -112,7 +114,10 @@ class SqliteFabric implements Fabric {
     this.#leases = new Leases(clock);
     const foreignCommits = (): number => db.foreignCommits();
     this.#watches = new Watches({ clock, foreignCommits, onListenerError });
-    db.onAppChanged(TABLES_OF_VIEW, (app) => this.#watches.noteChanged(app));
+    db.onAppChanged(TABLES_OF_VIEW, (app, table) => {
+      this.#watches.noteChanged(app);
+      if (table === 'deployments') this.#histories.clear();
+    });
     this.#controlPlane = controlPlane;
     controlPlane?.start(db, (what) => this.#watches.refresh(what === 'all' ? TOPICS : ['apps']));
   }
@@ -184,7 +189,7 @@ class SqliteFabric implements Fabric {
     this.#watch('plans', '', (db) => rows.planRows(db).map(rows.asPlan), listener);
 
   history: Fabric['history'] = async (app) =>
-    this.#ofApp(app, (db, name) => rows.deploymentRows(db, name).map(rows.asDeployment));
+    this.#ofApp(app, (db, name) => this.#histories.read(db, name));
 
   endDeployment: Fabric['endDeployment'] = async (app, generation, outcome, reason) => {
     const result = { app, generation, outcome, reason };
@@ -222,7 +227,7 @@ class SqliteFabric implements Fabric {
 
   watchApp: Fabric['watchApp'] = (app, listener) => {
     const name = checked('Watching an app', schema.nameSchema, app);
-    return this.#watch('apps', name, (db) => viewOf(db, name), listener);
+    return this.#watch('apps', name, (db) => viewOf(db, name, this.#histories), listener);
   };
 
   registerAgent: Fabric['registerAgent'] = async (agent) => {

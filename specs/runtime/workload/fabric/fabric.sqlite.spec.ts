@@ -181,6 +181,20 @@ describe('a fabric that several processes share', () => {
     expect(seen).toHaveLength(4);
   });
 
+  it("shows each process's commits in the history at once", async () => {
+    await using world = inMemory({ path });
+    await using other = inMemory({ path });
+    await join(world, 'node-1');
+    const { app, generation } = await world.fabric.publishPlan(planRequest());
+    const outcomes = async () => (await world.fabric.history(app)).map(({ outcome }) => outcome);
+    expect(await outcomes()).toEqual(['pending']);
+    await other.fabric.endDeployment(app, generation, 'succeeded', null);
+    expect(await outcomes()).toEqual(['succeeded']);
+    await world.fabric.publishPlan(planRequest({ version: '2.0.0', digest: 'f'.repeat(64) }));
+    expect(await outcomes()).toEqual(['pending', 'succeeded']);
+    expect(await world.fabric.history('other')).toEqual([]);
+  });
+
   it('polls only while there are watchers', async () => {
     await using world = inMemory();
     expect(world.clock.pending).toBe(0);
