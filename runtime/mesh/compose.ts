@@ -218,7 +218,8 @@ async function createPorts(
   const { clock = systemClock, random = systemRandom, rootApps = [], visibleDirs = [] } = options;
   const { allowedHosts = [], coordinator: link, logger, builtInCoordinator = false } = options;
   const warn = warnOf(options);
-  const { pool, threads } = createSupervisedWorkerPool({ clock });
+  // A crash of the pool restarts the proxy, and does not help while an install replaces the threads' files.
+  const { pool, threads } = createSupervisedWorkerPool({ clock, replacesBrokenThreads: true });
   stack.defer(() => pool.close());
   const trust = createTrustStore(paths.trust);
   const ownRepo = await createRepo(paths.repo, pool, { trust });

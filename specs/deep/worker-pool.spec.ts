@@ -1,6 +1,7 @@
 import { execFileSync, execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { mkdir, writeFile } from 'node:fs/promises';
+import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
 import { statSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
@@ -504,6 +505,22 @@ describe('threads that exit or break', () => {
     ]);
     const broken = { code: 'MESH_ERR_POOL_BROKEN', retryable: true };
     await expect(threads.start(never)).rejects.toMatchObject(broken);
+    await pool.close();
+  });
+
+  it('can fail only the tasks while no worker can start, and then run the next ones', async () => {
+    const entry = pathToFileURL(folder.file('installed-later.mjs'));
+    const { pool, threads } = createSupervisedWorkerPool({ entry, replacesBrokenThreads: true });
+    const reported: WorkerPoolFact[] = [];
+    threads.watch((fact) => reported.push(fact));
+    await threads.start(never);
+    const cause = { message: expect.stringContaining('installed-later.mjs') };
+    await expect(pool.hashFile(import.meta.filename)).rejects.toMatchObject({ cause });
+    await expect(pool.verifySignatures(checksOf(1))).rejects.toMatchObject({ cause });
+    const worker = import.meta.resolve('../../runtime/system/pool/task.worker.ts');
+    await writeFile(entry, `export { default } from '${worker}';`);
+    expect(await pool.verifySignatures(checksOf(1))).toEqual([true]);
+    expect(reported).toEqual([]);
     await pool.close();
   });
 });

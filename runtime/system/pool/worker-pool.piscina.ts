@@ -39,6 +39,11 @@ export interface WorkerPoolOptions extends ThreadLimits, BacklogLimits {
    * requests meanwhile. Default: false.
    */
   readonly runsSmallTasksInline?: boolean;
+  /**
+   * If no thread can start, replaces the threads instead of reporting `pool.broken` to watchers.
+   * Tasks then fail with the cause until threads can start again. Default: false.
+   */
+  readonly replacesBrokenThreads?: boolean;
   /** Receives every pool event, for logs and metrics. */
   readonly onFact?: (fact: WorkerPoolFact) => void;
 }
@@ -69,10 +74,7 @@ export function createSupervisedWorkerPool(options: WorkerPoolOptions = {}): {
 
 /** Creates a pool that manages its own threads. A broken set is replaced immediately. */
 export function createWorkerPool(options: WorkerPoolOptions = {}): WorkerPool {
-  const pool = new Pool(options);
-  pool.threads.watch((fact) => {
-    if (fact.type === 'pool.broken') pool.replaceThreads();
-  });
+  const pool = new Pool({ ...options, replacesBrokenThreads: true });
   pool.replaceThreads();
   return pool;
 }
@@ -234,7 +236,9 @@ class Pool implements WorkerPool {
     // Fail over the work stranded in a broken set now, even if no replacement set arrives.
     if (fact.type === 'pool.broken') {
       this.#break = fact.cause;
+      const isReplaced = this.#options.replacesBrokenThreads && this.#backlog.isAttached;
       void this.#end();
+      if (isReplaced) return this.replaceThreads();
     }
     for (const report of this.#watchers) report(fact);
   }

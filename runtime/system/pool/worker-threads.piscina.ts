@@ -99,6 +99,8 @@ class ThreadLane {
   /** Threads that are being terminated deliberately. */
   readonly #dismissed = new WeakSet<Worker>();
   #lastFailure: Error | undefined;
+  /** Why no worker could start. It explains a failed task better than the termination that follows. */
+  #startFailure: Error | undefined;
   #given = 0;
   #isEnding = false;
 
@@ -152,7 +154,9 @@ class ThreadLane {
       if (reply.ok) return reply.value;
       throw CodedError.fromJSON(reply.error);
     } catch (thrown) {
-      throw thrown instanceof CodedError ? thrown : failureOf(thrown, request);
+      throw thrown instanceof CodedError
+        ? thrown
+        : failureOf(this.#startFailure ?? thrown, request);
     } finally {
       this.#given--;
     }
@@ -198,6 +202,7 @@ class ThreadLane {
     setImmediate(() => {
       if (this.#isEnding || this.#given === 0 || this.#piscina.threads.length > 0) return;
       const cause = this.#lastFailure ?? new Error('The last worker exited before it was ready.');
+      this.#startFailure = cause;
       const attempt = `No worker thread is left to run ${this.#given} pending tasks.`;
       const broken = poolError('MESH_ERR_POOL_BROKEN', attempt, { cause });
       this.#report({ type: 'pool.broken', cause: broken.toJSON() });
