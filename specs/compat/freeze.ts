@@ -4,7 +4,7 @@
  */
 import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { setup } from '../support/run-folder.ts';
 import { put } from '../support/scratch.ts';
@@ -24,6 +24,7 @@ const run = (program, ...args) => execFileSync(program, args, { cwd: ROOT, stdio
 /** The parts of an example's output that differ between runs, or that are the library's prose. */
 const VARYING = [
   [/127\.0\.0\.1:\d+\/\?token=\S+/g, '127.0.0.1:…/?token=…'],
+  [/127\.0\.0\.1:\d+\//g, '127.0.0.1:…/'],
   [/node-\d/g, 'node-…'],
   [/^(pending: .*\n)+/g, '…\n'],
   [/^Found .*/gm, '…'],
@@ -33,13 +34,16 @@ const VARYING = [
 const codeOf = (file: string) =>
   existsSync(file) && readFileSync(file, 'utf8').replaceAll(/^\s*(\/\/|\/?\*).*\n| \/\/ .*/gm, '');
 
-/** Saves the examples whose code has changed, and the output of those that are programs. */
+/** Saves the example programs whose code has changed, with their output and the modules that they load. */
 async function examples(): Promise<void> {
   const folder = join(checkout, 'specs/examples');
   using before = projectOf(checkout, 'programs', earlier);
-  const changed = filesIn(folder, '**/*.ts').filter(
-    (name) => codeOf(join(folder, name)) !== codeOf(before.file(name)),
-  );
+  const sources = filesIn(folder, '*.ts').map((name) => codeOf(join(folder, name)));
+  const changed = filesIn(folder, '**/*.ts')
+    .filter(
+      (name) => !name.includes('/') || sources.some((code) => code.includes(`./${dirname(name)}/`)),
+    )
+    .filter((name) => codeOf(join(folder, name)) !== codeOf(before.file(name)));
   for (const name of changed)
     put(frozen(release, 'programs'), { [name]: readFileSync(join(folder, name)) });
   using project = projectOf(checkout, 'programs', [...earlier, release]);

@@ -40,7 +40,11 @@ export function common(one, other, key = ''): unknown {
   if (!isObject(one))
     return one === null || (one === other && !VARYING.test(key)) ? one : typeOf(one);
   const shared = Object.keys(one).filter((name) => name in other);
-  return Object.fromEntries(shared.map((name) => [name, common(one[name], other[name], name)]));
+  // The keys of `whyUncovered` are transitions, and its values are prose.
+  const keyOf = (name) => (key === 'whyUncovered' ? 'message' : name);
+  return Object.fromEntries(
+    shared.map((name) => [name, common(one[name], other[name], keyOf(name))]),
+  );
 }
 
 /** Prose, paths, digests, dates, and the names and versions of this computer and release. */
