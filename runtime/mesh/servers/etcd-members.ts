@@ -43,7 +43,7 @@ export class EtcdMembers {
     const isOwn = ({ peerURLs }: Member): boolean => peerURLs.includes(peerUrlOf(address));
     let own = (await this.#list()).find(isOwn);
     if (own !== undefined && process.hasLostData) {
-      await etcd.admin('cluster/member/remove', { ID: own.ID });
+      await this.#removeMember(own);
       own = undefined;
     }
     if (own === undefined) {
@@ -103,11 +103,17 @@ export class EtcdMembers {
   }
 
   async remove(address: string): Promise<void> {
-    const { identity, etcd } = this.#parts;
-    if (identity.store !== undefined) return;
+    if (this.#parts.identity.store !== undefined) return;
     const url = peerUrlOf(address);
     const member = (await this.#list()).find(({ peerURLs }) => peerURLs.includes(url));
-    if (member !== undefined) await etcd.admin('cluster/member/remove', { ID: member.ID });
+    if (member !== undefined) await this.#removeMember(member);
+  }
+
+  /** The client retries a slow request, and etcd refuses the retry if the first attempt succeeded. */
+  async #removeMember({ ID }: Member): Promise<void> {
+    await this.#parts.etcd.admin('cluster/member/remove', { ID }).catch(async (error: unknown) => {
+      if ((await this.#list()).some((member) => member.ID === ID)) throw error;
+    });
   }
 
   /**
