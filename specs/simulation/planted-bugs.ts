@@ -135,7 +135,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'drops all messages of an author for one forgery',
-    seed: 21,
+    seed: 11,
     plant: (ports, disk) => {
       const authors = new Map<string, string>();
       const { store, verifier } = ports;

@@ -163,7 +163,7 @@ export const PLANTED_LOSSES: readonly PlantedBug[] = [
   },
   {
     name: 'believes what waited for a key as soon as the key comes',
-    seed: 2,
+    seed: 9,
     plant: (ports, disk) =>
       inVerifier((verifier) => ({
         verify: async (checks, signal) => {
