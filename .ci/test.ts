@@ -12,7 +12,7 @@ import { summarize, type StepResult } from './summary.ts';
 // These specs spend half of their time waiting for processes, leases and timeouts, so two workers
 // per core keep all cores busy.
 const PROOF = `vitest run --maxWorkers=${2 * availableParallelism()}`;
-const SCENARIOS = `${PROOF} --project proof --tagsFilter=!nightly`;
+const SCENARIOS = `${PROOF} --project proof --project costly --tagsFilter=!nightly`;
 const CHECKS = {
   // With several checkers, each one checks the same library types again.
   types: 'tsc --checkers 1 --incremental --tsBuildInfoFile node_modules/.cache/types.json',
@@ -40,12 +40,14 @@ const SUITES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
     // The extra worker uses the time that the others spend waiting.
     specs: `vitest run --maxWorkers=${availableParallelism() + 1} --project core --project readme`,
   },
-  proof: { specs: `${PROOF} --project proof --project month --tagsFilter=!nightly` },
+  proof: {
+    specs: `${PROOF} --project proof --project costly --project month --tagsFilter=!nightly`,
+  },
   'proof scenarios': { specs: SCENARIOS },
   'proof scenarios 1/2': { specs: `${SCENARIOS} --shard=1/2` },
   'proof scenarios 2/2': { specs: `${SCENARIOS} --shard=2/2` },
   'proof month': { specs: `${PROOF} --project month` },
-  'proof nightly': { specs: `${PROOF} --project proof --project month` },
+  'proof nightly': { specs: `${PROOF} --project proof --project costly --project month` },
   'proof bundle': { specs: `${PROOF} --project proof ${ON_BUNDLE}` },
 };
 const PROGRESS_MS = 30_000;
