@@ -287,6 +287,7 @@ async function createPorts(
     warn,
     processes: createProcesses({
       clock,
+      pool,
       onNoLog: (instance, error) => warn(`starting ${instance} without a log`, error),
     }),
     ports: services,

@@ -94,7 +94,12 @@ export async function prepareImage(
   // Create the link first, so that the image is not pruned as unused.
   await symlink(rootfs, join(folder, LOWER));
   await unpackImage(pool, { app, files, folder: unpacked }, signal);
-  const { env, cwd, seeds, ...contents } = await inspectImage(app, 'image', [files, rootfs, image]);
+  const { env, cwd, seeds, ...contents } = await inspectImage(
+    app,
+    'image',
+    [files, rootfs, image],
+    { pool },
+  );
   const { home: HOME, ...user } = contents.user;
   const root = imageRoot();
   if (root === null && user.uid !== 0 && manifest.identity === 'required')

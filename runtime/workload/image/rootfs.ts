@@ -125,7 +125,7 @@ export const unpackImage = (
   serialized(folder, async () => {
     if (existsSync(folder)) return;
     let packedBytes = 0;
-    for (const path of await inspect(app, 'blobs', [files])) {
+    for (const path of await inspect(app, 'blobs', [files], { pool })) {
       const { digest, bytes } = await pool.hashFile(path, { signal });
       if (digest !== basename(path))
         throw damagedImage(`the blob ${basename(path)} does not match its digest`);

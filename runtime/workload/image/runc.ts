@@ -5,6 +5,7 @@
  */
 import * as fs from 'node:fs';
 import { basename, dirname, join } from 'node:path';
+import type { WorkerPool } from '../../../actors/pool/ports.ts';
 import type { ProcessSpec } from '../../../actors/workload/ports/process.ts';
 import type { InstanceImage, Mount } from '../../../machines/workload/confinement.ts';
 import { secretFolders } from '../../system/home.ts';
@@ -132,10 +133,14 @@ function execSteps(
  * Writes runc's bundle and returns the command that starts the program as its grandchild. Rejects
  * with MESH_ERR_IMAGE_PROGRAM.
  */
-export async function imageSteps(spec: ProcessSpec, image: InstanceImage): Promise<string[]> {
+export async function imageSteps(
+  spec: ProcessSpec,
+  image: InstanceImage,
+  pool?: WorkerPool,
+): Promise<string[]> {
   const { MESH_APP: app = '', PATH } = spec.env;
   const inputs = [spec.command, PATH, image.rootfs, image.cwd, image.volumes, image.files];
-  if (!image.joins) await inspectImage(app, 'imageProgram', [spec, image], inputs);
+  if (!image.joins) await inspectImage(app, 'imageProgram', [spec, image], { inputs, pool });
   const bundle = join(spec.cwd, BUNDLE);
   makeFolder(bundle, 0o700);
   fs.rmSync(join(bundle, SECRETS), { force: true });

@@ -21,8 +21,7 @@ export type Inspections = {
 export interface InspectionRequest {
   readonly app: string;
   readonly name: keyof Inspections;
-  /** Null only loads the inspection's modules. */
-  readonly args: readonly unknown[] | null;
+  readonly args: readonly unknown[];
   readonly budgetMs: number;
 }
 
@@ -32,7 +31,6 @@ const context = createContext();
 
 export async function run({ app, name, args, budgetMs }: InspectionRequest): Promise<unknown> {
   const inspection = await LOADERS[name]();
-  if (args === null) return undefined;
   context['inspect'] = (): unknown => Reflect.apply(inspection, undefined, args);
   try {
     return CALL.runInContext(context, { timeout: budgetMs });

@@ -142,8 +142,8 @@ const enterOf = (pid: number): [string, ...string[]] => [
   ...(isRoot() ? [] : ['--user', '--preserve-credentials']),
 ];
 
-async function addRoutes(pid: number, lines: readonly string[], family: string[] = []) {
-  const ip = [systemProgram('ip') ?? 'ip', ...family, '-force', '-batch', '-'];
+async function addRoutes(pid: number, lines: readonly string[], family: string) {
+  const ip = [systemProgram('ip') ?? 'ip', family, '-force', '-batch', '-'];
   const tool = startTool([...enterOf(pid), ...ip], 'pipe');
   tool.stdin?.on('error', () => undefined).end(`${lines.join('\n')}\n`);
   // A port may be forwarded a second time.
@@ -205,7 +205,7 @@ export async function forward(pid: number, mark: string, forwards: Forwards): Pr
     outermost = parentOf(outermost);
   // The rules come first, so that no connection arrives without them.
   for (const { host, to } of isStartedByRunc(pid) ? forwards.inward : [])
-    await addRoutes(outermost, inwardRoutes(host, [to]), [host === '::1' ? '-6' : '-4']);
+    await addRoutes(outermost, inwardRoutes(host, [to]), host === '::1' ? '-6' : '-4');
   // Without a route, pasta disables IPv6 unless it is given an interface that has an IPv6 address.
   const variants = Object.entries(networkInterfaces())
     .filter(([, all = []]) => all.some(({ family }) => family === 'IPv6'))
@@ -221,11 +221,13 @@ export async function forward(pid: number, mark: string, forwards: Forwards): Pr
 
 /**
  * Keeps the namespaces alive until stdin closes. As in a container, privileged ports can be bound
- * inside.
+ * inside. A line on stdin holds the routes of an image. This shell applies them, because starting
+ * another process costs the runtime far more. It prints a line after each step.
  */
 const HOLD =
   '{ echo 0 >/proc/sys/net/ipv4/ip_unprivileged_port_start; } 2>/dev/null; ' +
-  '{ [ -z "$0" ] || mount --bind "$0" /etc/resolv.conf; } && echo && read -r _';
+  '{ [ -z "$0" ] || mount --bind "$0" /etc/resolv.conf; } && echo && ' +
+  'read -r routes && printf %b "$routes" | "$1" -batch - && echo && read -r _';
 
 /**
  * Returns a resolv.conf for a host whose name server is on its loopback, or else null. Like Docker,
@@ -277,7 +279,7 @@ export async function openNetwork(
       [unshare, '--net'],
       isRoot() ? [] : ['--user', ...(isForImage ? SUB_IDS : ['--map-current-user']), '--keep-caps'],
       settings === null ? [] : ['--mount', '--propagation', 'slave'],
-      ['sh', '-c', HOLD, file],
+      ['sh', '-c', HOLD, file, isForImage ? (systemProgram('ip') ?? 'ip') : ''],
     ].flat(),
     'pipe',
     'pipe',
@@ -285,10 +287,13 @@ export async function openNetwork(
   );
   using cleanup = new DisposableStack();
   cleanup.defer(() => void holder.stdin?.destroy());
-  const isReady = new Promise<null>(
-    (resolve) => void holder.stdout?.once('data', () => resolve(null)),
-  );
-  const reason = await Promise.race([isReady, failureOf(holder)]);
+  const failed = failureOf(holder);
+  const nextStep = (): Promise<string | null> =>
+    Promise.race([
+      new Promise<null>((resolve) => void holder.stdout?.once('data', () => resolve(null))),
+      failed,
+    ]);
+  const reason = await nextStep();
   const { pid } = holder;
   if (reason !== null || pid === undefined) throw failure(reason ?? 'unshare did not start');
   const names = settings?.includes(NAME_SERVER) ? ['--dns-forward', NAME_SERVER] : [];
@@ -297,11 +302,14 @@ export async function openNetwork(
   if (isForImage) {
     const ports = forwards.inward.map(({ to }) => to);
     const hasIpv6 = orNull(() => readFileSync(`/proc/${pid}/net/if_inet6`))?.includes(' lo');
-    await addRoutes(pid, [
+    const routes = [
       ...outwardRoutes(device, hasIpv6 === true),
       ...inwardRoutes('127.0.0.1', ports),
       ...(forwards.nat === undefined ? [] : [LINK_ROUTE]),
-    ]);
+    ];
+    holder.stdin?.on('error', () => undefined).write(`${routes.join('\\n')}\\n\n`);
+    const stderr = await nextStep();
+    if (stderr !== null) throw failure(`ip reported: ${stderr}`);
   }
   if (forwards.nat !== undefined) {
     const iptables = startTool([...enterOf(pid), natProgram()], 'pipe');

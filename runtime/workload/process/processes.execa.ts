@@ -13,6 +13,7 @@ import {
 } from 'node:fs';
 import { dirname } from 'node:path';
 import type { execa as Execa } from 'execa';
+import type { WorkerPool } from '../../../actors/pool/ports.ts';
 import type { Unsubscribe } from '../../../actors/workload/ports/fabric.ts';
 import type {
   Address,
@@ -29,6 +30,7 @@ import { processError } from '../../../machines/workload/process-errors.ts';
 import { isStartedByRunc } from '../image/first-process.ts';
 import { outwardOf } from '../image/links.ts';
 import { imageSteps } from '../image/runc.ts';
+import { findServerProgram } from '../inspection/app-program.ts';
 import { inspect } from '../inspection/inspect.ts';
 import { userFlags } from './app-user.ts';
 import { findControlGroups, type ControlGroups } from './control-groups.ts';
@@ -71,6 +73,8 @@ interface ProcessesOptions {
   readonly onNoLog?: (instance: string, error: unknown) => void;
   /** Default: this server's cgroups, if they are usable. */
   readonly groups?: ControlGroups | null;
+  /** See `inspect`. */
+  readonly pool?: WorkerPool;
 }
 
 /**
@@ -90,7 +94,7 @@ export function createProcesses(options: ProcessesOptions): Processes {
   const stops = new GracefulStops(clock, exits);
   const prlimit = canMark() ? programOnPath('prlimit') : null;
   const memory = new MemoryWatch(clock);
-  const { groups = findControlGroups() } = options;
+  const { groups = findControlGroups(), pool } = options;
   const isOver = (identity: ProcessIdentity): boolean =>
     memory.isOver(identity) || (groups?.isOverMemory(identity.token) ?? false);
   const reap = async (identity: ProcessIdentity): Promise<number> => {
@@ -127,6 +131,7 @@ export function createProcesses(options: ProcessesOptions): Processes {
         onNoLog,
         prlimit,
         groups,
+        pool,
         onStarted: (identity, child) => exits.own(identity, child, spec.onRuntimeDeath === 'kill'),
       }),
     isAlive: (identity) => Promise.resolve(confirm(identity) !== null),
@@ -201,10 +206,10 @@ const TOOL_EXITS: ReadonlyMap<number | undefined, string> = new Map([
 ]);
 
 /**
- * execa compares every descriptor with every other one, which takes seconds for thousands of
- * descriptors.
+ * execa compares every descriptor with every other one, which takes as long as the spawn for 250
+ * descriptors, and seconds for thousands.
  */
-const EXECA_FDS_MAX = 256;
+const EXECA_FDS_MAX = 32;
 
 const LOG_FLAGS =
   constants.O_WRONLY | constants.O_APPEND | constants.O_CREAT | constants.O_NOFOLLOW;
@@ -574,6 +579,7 @@ interface Tools {
   readonly prlimit: string | null;
   /** Null if cgroups are unavailable. */
   readonly groups: ControlGroups | null;
+  readonly pool?: WorkerPool | undefined;
 }
 
 /** The command that `launch` executes. */
@@ -613,10 +619,10 @@ export async function commandLineOf(
   const { bwrap = null, canMount = false } = sandbox ?? {};
   const isSandboxed = bwrap !== null && confinement !== undefined;
   const app = spec.env['MESH_APP'] ?? instance;
-  const { file, programs } = await inspect(app, 'program', [
-    spec,
-    isSandboxed ? pathOfMesh() : null,
-  ]);
+  const ofMesh = isSandboxed ? pathOfMesh() : null;
+  const { file, programs } =
+    findServerProgram(spec, ofMesh) ??
+    (await inspect(app, 'program', [spec, ofMesh], { pool: tools.pool }));
   const refused = programs?.refused;
   if (refused?.program !== undefined)
     throw processError(
@@ -665,7 +671,7 @@ async function imageCommandOf(
     tools.prlimit === null ? [] : [tools.prlimit, `--locks=${markOf(spec)}`, '--'],
     network?.enter(cwd).flat() ?? [],
     [shell(), '-c', PREPARE, groupOf(spec, tools), '', ''],
-    await imageSteps(spec, image),
+    await imageSteps(spec, image, tools.pool),
   ].flat();
   const env = { PATH: process.env['PATH'] ?? '', MESH_HOME_ID, MESH_TOKEN };
   return { file, args, env, cwd, tools: [shell()], isSandboxed: true, invisible: [] };

@@ -39,7 +39,7 @@ import { prepareImage } from '../image/prepare.ts';
 import { imagesIn, removeUnusedImages } from '../image/rootfs.ts';
 import { RUNC_CONFIG } from '../image/runc.ts';
 import { imageRoot } from '../image/users.ts';
-import { inspect, preloadInspection } from '../inspection/inspect.ts';
+import { inspect } from '../inspection/inspect.ts';
 import { createInstanceSockets } from '../instance-sockets.fs.ts';
 import { createLaunchSettings } from '../launch-settings.fs.ts';
 import { TEMPORARY, appUser, whyUnreachable } from '../process/app-user.ts';
@@ -275,7 +275,7 @@ function confinementOf(
 }
 
 export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
-  const { paths, homeId, repo, secretFiles, visibleDirs: visible = [] } = options;
+  const { paths, homeId, repo, pool, secretFiles, visibleDirs: visible = [] } = options;
   const { instances, oldInstances } = paths;
   const sockets = createInstanceSockets(instances);
   const launchSettings = createLaunchSettings({
@@ -299,7 +299,6 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
       const version = { digest, app: ties.partOf ?? app };
       const stored = manifestFor(app, await repo.manifest(digest), ties);
       const { dataName = version.app, image } = stored;
-      if (!image) preloadInspection(app, stored.integrity.files ? 'pathWithNode' : 'program');
       const ofApp = image ? imageRoot() : appUser(homeId, dataName);
       const installed = await installFiles(options, version, { destDir, user: ofApp, signal });
       const { cwd, names, files, own } = installed;
@@ -313,7 +312,7 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
           manifest,
           image,
           files,
-          pool: options.pool,
+          pool,
           portOf,
         };
         const prepared = await prepareImage(paths, wanted, signal);
@@ -339,7 +338,8 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
         );
       const { command, args } = manifest.runtime;
       const PATH =
-        manifest.integrity.files && (await inspect(app, 'pathWithNode', [files, manifest.runtime]));
+        manifest.integrity.files &&
+        (await inspect(app, 'pathWithNode', [files, manifest.runtime], { pool }));
       const env: Record<string, string> = { ...manifest.runtime.env, ...(PATH && { PATH }) };
       return {
         settings: await launchSettings.keep(instance, digest, manifest),

@@ -1,6 +1,7 @@
 /** Programs that listen at a port of their own, whatever PORT says. */
 import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { listeningPorts } from '../../../runtime/workload/process/tcp-listeners.ts';
@@ -177,6 +178,18 @@ it('reports why pasta failed on a server without a default route', needs('root',
   expect(spawnSync('unshare', limited, { encoding: 'utf8' }).stdout).toMatch(
     /^MESH_ERR_PROCESS_SPAWN_FAILED .*\b(tun|TUNSETIFF)\b/,
   );
+});
+
+it("reports why the routes of an image's network failed", needs('root', 'pasta'), () => {
+  using folder = scratch();
+  writeFileSync(folder.file('ip'), '#!/bin/sh\necho No such table >&2; exit 1', { mode: 0o755 });
+  const module = import.meta.resolve('../../../runtime/workload/process/own-network.ts');
+  const code = `const { openNetwork } = await import('${module}');
+    await openNetwork('1000', { inward: [], outward: [] }, null, true).catch(({ message }) => console.log(message));`;
+  const apart = ['--net', '--pid', '--fork', '--mount-proc', process.execPath, '-e', code];
+  const env = { PATH: `${folder.path}:${process.env.PATH}` };
+  const { stdout, stderr } = spawnSync('unshare', apart, { encoding: 'utf8', env });
+  expect(stdout, stderr).toMatch(/ip reported: No such table$/m);
 });
 
 it(

@@ -301,7 +301,7 @@ const READERS =
   /^runtime\/workload\/(inspection\/(?!inspect\.ts)|start\/|spore\/(reader|list-folder|ignore-rules|checkout|pack)\.ts|(find-programs|folder-manifest|procfile|procfile-processes|start-command|start-line|workspace)\.ts)/;
 /** The same kind of function, in modules that have other exports too. */
 const READING = new Set(['visiblePrograms', 'reachable']);
-const NOT_READING = new Set(['processName']);
+const NOT_READING = new Set(['processName', 'findServerProgram']);
 const IN_MESH_PROCESS = /^runtime\/(mesh|inspector|coordinator|gossip|workload|edge)\//;
 
 const inspectedOnly: Rule = {
