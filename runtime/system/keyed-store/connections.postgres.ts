@@ -3,7 +3,6 @@
  * session state only if no pooler is in between.
  */
 import { Socket } from 'node:net';
-import tls from 'node:tls';
 import type Pg from 'pg';
 import type { ClientConfig, Pool, PoolClient } from 'pg';
 import { pause, withTimeout } from '../../../machines/kernel/clock.ts';
@@ -109,10 +108,9 @@ export async function connectTo(
       return socket;
     },
   };
-  const ca = trustsSystem && [
-    ...tls.getCACertificates('default'),
-    ...tls.getCACertificates('system'),
-  ];
+  // An import would load all of Node's root certificates into every process.
+  const tls = trustsSystem && process.getBuiltinModule('node:tls');
+  const ca = tls && [...tls.getCACertificates('default'), ...tls.getCACertificates('system')];
   /** The index of the server that new connections go to. */
   let current = 0;
   class Client extends pg.Client {
