@@ -109,8 +109,9 @@ export function createProcesses(options: ProcessesOptions): Processes {
       await pause(clock, REMOVE_PAUSE_MS);
     return Math.max(killed, others);
   };
+  const starts = createStartQueue(clock);
   return {
-    starts: createStartQueue(clock),
+    starts: { ...starts, enter: (...all) => (preloadExeca(), starts.enter(...all)) },
     commandLine: (spec) => commandLineOf(spec, { prlimit, groups }),
     async endAll(token) {
       const noLeader = { pid: -1, startTicks: 0, bootId: readBootId(), token };
@@ -210,6 +211,15 @@ const TOOL_EXITS: ReadonlyMap<number | undefined, string> = new Map([
  * descriptors, and seconds for thousands.
  */
 const EXECA_FDS_MAX = 32;
+
+/** By then a worker thread is checking the instance's files, and this thread is idle. */
+const PRELOAD_DELAY_MS = 50;
+let preload: NodeJS.Timeout | undefined;
+
+/** Loading execa takes a tenth of a first start. If it fails, the spawn reports the error. */
+function preloadExeca(): void {
+  preload ??= setTimeout(() => import('execa').catch(() => undefined), PRELOAD_DELAY_MS).unref();
+}
 
 const LOG_FLAGS =
   constants.O_WRONLY | constants.O_APPEND | constants.O_CREAT | constants.O_NOFOLLOW;
