@@ -250,7 +250,7 @@ export class Persistence {
     // A retrying caller may start a finished child again before it resends its event.
     const end = this.registry?.endOf(actor.path);
     const ids = [...(end?.isFinished ? end.ids : []), ...(entry?.isSound ? entry.ids : [])];
-    actor.ids = new Set(ids.slice(-EVENT_IDS_MAX));
+    if (ids.length + actor.ids.size > 0) actor.ids = new Set(ids.slice(-EVENT_IDS_MAX));
     if (!entry) return undefined;
     if (!entry.isSound)
       return this.quarantine(actor, damaged(actor.path, 'its checksum does not match'));
