@@ -56,7 +56,8 @@ export class Cleaner {
 
   async #turn(): Promise<number> {
     const { store, clock } = this.#scope;
-    if (this.#trial?.isOver() === false) return Infinity;
+    // A loop takes its first turn without being woken.
+    if (this.#cleanedMs === -Infinity || this.#trial?.isOver() === false) return Infinity;
     const rules = [...this.#dropped.keys()];
     const { hasMore } = await this.#loop.retry('Cleaning up', async () => {
       const cleaned = await store.cleanUp(clock.now(), rules);

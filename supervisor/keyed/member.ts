@@ -28,6 +28,7 @@ export class Member {
   readonly #joinOptions: JoinOptions;
   readonly #loop: Loop;
   readonly #restarts = new RestartBackoff();
+  readonly #startedMs: number;
   /** After a crash of the owner, the process does not rejoin before this monotonic time. */
   #rejoinMs = -Infinity;
   #processNumber: number;
@@ -46,7 +47,7 @@ export class Member {
     // Two live processes with the same name must not keep evicting each other.
     this.#joinOptions = { ...joinOptions, replaces: false };
     this.#processNumber = scope.inbox;
-    this.#steadySinceMs = this.#lastHeartbeatMs = scope.clock.monotonicNow();
+    this.#startedMs = this.#steadySinceMs = this.#lastHeartbeatMs = scope.clock.monotonicNow();
     this.#loop = new Loop(scope, 'heartbeat', () => this.#heartbeat());
     this.cleaner = new Cleaner(scope, trial);
     this.#createOwner();
@@ -132,12 +133,14 @@ export class Member {
     const seen = JSON.stringify(processes);
     if (seen !== this.#lastProcesses) owner.slots.rebalance();
     this.#lastProcesses = seen;
+    const nowMs = clock.monotonicNow();
+    const intervalMs = Math.min(leaseMs / 4, HEARTBEAT_MS_MAX);
+    // A cleanup at the start would compete with taking over the actors of another process.
+    if (leaseMs === Infinity || nowMs - this.#startedMs >= intervalMs) this.cleaner.runIfDue();
     if (leaseMs === Infinity) return Infinity;
 
-    this.cleaner.runIfDue();
     // After a database outage, all leases have expired. A process therefore evicts others only
     // after it has been connected for a whole lease.
-    const nowMs = clock.monotonicNow();
     if (nowMs - this.#lastHeartbeatMs > leaseMs * 0.75) this.#steadySinceMs = nowMs;
     this.#lastHeartbeatMs = nowMs;
     if (nowMs - this.#steadySinceMs >= leaseMs && (await this.#evict(() => store.evict())))
@@ -151,7 +154,7 @@ export class Member {
       this.#hasStarted ||= running.length > 0;
       if (await this.#evict(() => store.evictDisconnected?.(), DISCONNECTED_HINT)) return 0;
     }
-    return Math.min(leaseMs / 4, HEARTBEAT_MS_MAX);
+    return intervalMs;
   }
 
   async #evict(

@@ -73,7 +73,9 @@ export class ReleaseScan {
   async step(isAwake: (path: string) => boolean): Promise<void> {
     const { store, loop, commits } = this.#scope;
     const kind = this.#kind;
-    const pass = (this.#pass ??= await this.#begin());
+    const pass = this.#pass;
+    // The messages that waited for these slots are delivered before the first page is read.
+    if (!pass) return void (this.#pass = await this.#begin());
     const page = () => store.paths(kind.path, pass.lastPath);
     const paths = pass.slots.size > 0 ? await loop.retry('Surveying actors', page) : [];
     const asleep = paths

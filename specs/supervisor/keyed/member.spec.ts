@@ -42,6 +42,21 @@ describe('processes that share keyed actors', () => {
     await expectAnswers(world, b, [1]);
   });
 
+  it('read waiting messages before they scan the stored actors or clean up', async () => {
+    const calls = new Set();
+    const spied = (store, name) => [name, (...args) => (calls.add(name), store[name](...args))];
+    const names = ['messages', 'paths', 'cleanUp'];
+    await using world = clusterWorld({
+      plant: (store) => ({
+        ...store,
+        ...Object.fromEntries(names.map((one) => spied(store, one))),
+      }),
+    });
+    await world.start('a', shop);
+    await world.run(LEASE_MS);
+    expect([...calls]).toEqual(names);
+  });
+
   it('restart the promises of a dead process after its lease expires, without a new message', async () => {
     await using world = clusterWorld();
     const runs = [];
