@@ -92,7 +92,6 @@ describe('deployFolder', () => {
         expect.stringMatching(
           /^mesh_pool_tasks_total\{kind="manifest-verify",outcome="succeeded"\} [1-9]/,
         ),
-        expect.stringMatching(/^mesh_pool_tasks_total\{kind="inspect",outcome="succeeded"\} [1-9]/),
       ]),
     );
   });

@@ -52,6 +52,10 @@ describe('processes that share keyed actors', () => {
         ...Object.fromEntries(names.map((one) => spied(store, one))),
       }),
     });
+    const first = await world.start('a', shop);
+    await world.run(LEASE_MS);
+    first.kill();
+    calls.clear();
     await world.start('a', shop);
     await world.run(LEASE_MS);
     expect([...calls]).toEqual(names);

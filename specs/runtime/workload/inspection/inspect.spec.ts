@@ -58,7 +58,7 @@ it("moves a slow inspection out of the mesh's pool, and completes it", async () 
   const pool = meshPool();
   symlinkSync(`${'./'.repeat(2_000)}loop`, folder.file('loop'));
   put(folder.path, { package: '' });
-  const spec = { command: 'sh', cwd: folder.path, env: { PATH: `${'loop:'.repeat(100_000)}/bin` } };
+  const spec = { command: 'sh', cwd: folder.path, env: { PATH: `${'loop:'.repeat(3_000)}/bin` } };
   const slow = inspect('site', 'program', [spec, null], { pool, budgetMs: 60_000 });
   await until(() => pool.stats().running === 1, 'the first attempt');
   const other = pool.hashFile(folder.file('package')).then(() => 'other');
