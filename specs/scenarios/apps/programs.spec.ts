@@ -335,5 +335,7 @@ describe('a checkout from Windows, installed by Yarn', () => {
     expect(exitCode, stderr).toBe(0);
     expect(stderr).toContain('Windows line endings');
     expect(await world.ask('shop', '/')).toBe('loaded production');
+    // The mesh found the app's program on its own pool, without starting another thread.
+    expect(await world.mesh().control.metrics()).toMatch(/"inspect",outcome="succeeded"\} [1-9]/);
   });
 });
