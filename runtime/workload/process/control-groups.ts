@@ -17,6 +17,7 @@ import {
 import { basename, dirname, join } from 'node:path';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { ResourceLimits } from '../../../machines/workload/confinement.ts';
+import { forwardsOf } from './own-network.ts';
 import { orNull, parentOf } from './proc.ts';
 import { isSandbox } from './sandbox.ts';
 
@@ -37,7 +38,7 @@ export interface ControlGroups {
   readonly controllers: ReadonlySet<Controller>;
   /** Creates a group and returns the file that a process writes to in order to join it. */
   create(token: string, limits: ResourceLimits): string;
-  /** Kills every process in the group and returns their count. */
+  /** Kills every process in the group and returns how many were the app's own. */
   kill(token: string): number;
   /** Whether the kernel enforces the instance's memory limit. */
   limitsMemory(token: string): boolean;
@@ -182,7 +183,7 @@ export function groupsIn(base: string): ControlGroups {
     kill(token) {
       const folder = folderOf(token);
       const pids = linesOf(join(folder, 'cgroup.procs')).map(Number);
-      const killed = pids.filter((pid) => !isSandbox(pid)).length;
+      const killed = pids.filter((pid) => !isSandbox(pid) && forwardsOf(pid) === null).length;
       // cgroup.kill requires Linux 5.14. On older kernels the caller kills the processes
       // individually.
       const file = join(folder, 'cgroup.kill');

@@ -3,6 +3,7 @@
  * member is alive, but the pid of a dead leader can, so the target's identity is verified before
  * every signal.
  */
+import { readFileSync } from 'node:fs';
 import { pause, type Clock } from '../../../machines/kernel/clock.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { serialize } from '../../../machines/kernel/serialize.ts';
@@ -13,6 +14,7 @@ import { forwardsOf } from './own-network.ts';
 import {
   isRunning,
   listPids,
+  orNull,
   readBootId,
   readEnvironment,
   readStat,
@@ -175,12 +177,16 @@ export async function reapGroup(leader: ProcessIdentity, options: ReapOptions): 
   for (;;) {
     const left = await membersOf(leader, endedAtTicks);
     if (left.length === 0) return [...seen.values()].filter(Boolean).length;
-    for (const { pid } of left) if (!seen.has(pid)) seen.set(pid, forwardsOf(pid) === null);
+    for (const { pid } of left) if (!seen.has(pid)) seen.set(pid, isOfApp(pid));
     for (const member of left) killMember(member, leader);
     if (clock.monotonicNow() >= deadline) throw groupRemains(leader, left);
     await pause(clock, REAP_PAUSE_MS);
   }
 }
+
+/** A process that its cgroup has just killed has no command line, and may have been a forwarder. */
+const isOfApp = (pid: number): boolean =>
+  forwardsOf(pid) === null && Boolean(orNull(() => readFileSync(`/proc/${pid}/cmdline`, 'latin1')));
 
 function killMember(member: ProcStat, leader: ProcessIdentity): void {
   // Signal the whole group at once, so that no member can escape by forking.

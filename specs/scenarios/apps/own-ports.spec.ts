@@ -70,6 +70,18 @@ describe('a program that listens on a fixed port', () => {
     await world.run('stop', 'sick');
   });
 
+  it(
+    'is not mistaken for a daemon when it exits in a network namespace',
+    NEEDS_NETWORK,
+    async () => {
+      world.put('quit', program('', ''));
+      const { stderr } = await world.run('run', 'quit', 'quit');
+      expect(stderr).toContain('retrying in its own network namespace');
+      expect(stderr).toContain('failed: The process exited with code 0.');
+      await world.run('stop', 'quit');
+    },
+  );
+
   it('is served on ::1', needs('ipv6'), async () => {
     await world.deploy('six', program('six', `server.listen(process.env.PORT, '::1')`));
     expect(await world.ask('six')).toBe('six');
