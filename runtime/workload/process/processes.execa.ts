@@ -218,7 +218,8 @@ let preload: NodeJS.Timeout | undefined;
 
 /** Loading execa takes a tenth of a first start. If it fails, the spawn reports the error. */
 function preloadExeca(): void {
-  preload ??= setTimeout(() => import('execa').catch(() => undefined), PRELOAD_DELAY_MS).unref();
+  const load = (): void => void import('execa').catch(() => undefined);
+  preload ??= setTimeout(load, PRELOAD_DELAY_MS).unref();
 }
 
 const LOG_FLAGS =
