@@ -216,8 +216,9 @@ const EXECA_FDS_MAX = 32;
 const PRELOAD_DELAY_MS = 50;
 let preload: NodeJS.Timeout | undefined;
 
-/** Loading execa takes a tenth of a first start. If it fails, the spawn reports the error. */
+/** Loading execa takes a tenth of a first start. */
 function preloadExeca(): void {
+  // If this fails, the spawn reports the error.
   const load = (): void => void import('execa').catch(() => undefined);
   preload ??= setTimeout(load, PRELOAD_DELAY_MS).unref();
 }
