@@ -15,6 +15,19 @@ require('node:http').createServer((request, response) => {
 const rootsAt = async ({ start }: LabServer): Promise<string[]> =>
   JSON.parse(await start('coordinator', 'status', '--json')).roots.map((one) => one.serialNumber);
 
+/**
+ * A server collects garbage when it first becomes idle. On a busy host, that pause can outlast the two
+ * seconds for which `cert ls` waits, so this retries for as long as the command reports an incomplete list.
+ */
+async function certificatesAt({ said }: LabServer): Promise<unknown> {
+  let output = '';
+  await until(
+    async () => !(output = await said('cert', 'ls', '--json')).includes('Cannot reach'),
+    () => `all servers respond: ${output}`,
+  );
+  return JSON.parse(output);
+}
+
 it(
   'servers share one root certificate, even with a server that had its own',
   needs('root', 'ip', 'etcd'),
@@ -39,7 +52,7 @@ it(
     const shop = writeApp(lab.folder, 'shop', { 'server.js': SHOP }, { data: true });
     await beta.start('run', 'shop', shop);
     expect(beta.get('/shop/prices')).toBe('spiffe://mesh.local/workload/shop');
-    expect(JSON.parse(await alpha.start('cert', 'ls', '--json'))).toEqual(
+    expect(await certificatesAt(alpha)).toEqual(
       expect.arrayContaining([
         expect.objectContaining({ app: 'prices', machine: 'alpha', root: first[0] }),
         expect.objectContaining({ app: 'shop', machine: 'beta', root: first[0] }),
