@@ -518,6 +518,8 @@ export class ActorHost implements CellHost {
     if (cell?.timers?.has(id)) {
       this.#clock.clearTimeout(cell.timers.get(id)?.handle);
       cell.timers.delete(id);
+      // V8 reallocates a map that becomes empty. For a long-lived map, that causes major collections.
+      if (cell.timers.size === 0) cell.timers = undefined;
       this.inspection?.timed(cell, 'timer.cancelled', id, undefined);
     } else cell?.removeTimerEvent(id);
     cell?.durability?.deadlines.clear(cell, id);
