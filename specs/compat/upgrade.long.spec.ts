@@ -5,6 +5,7 @@
 import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { chmodSync, mkdirSync, symlinkSync } from 'node:fs';
+import { hostname } from 'node:os';
 import { join } from 'node:path';
 import { execa } from 'execa';
 import { build } from 'rolldown';
@@ -94,11 +95,12 @@ it.for(RELEASES.slice(RELEASES.indexOf('495ea170')))(
     const { url: database } = stack.use(await startPostgres());
     const earlier = checkOut(release, folder.file('earlier'));
     const env = { MESH_HOME: folder.file('home'), MESH_APPS_DIR: folder.file('apps') };
-    const mesh = (checkout, ...args) =>
-      execa(process.execPath, [join(checkout, 'runtime/cli/main.ts'), '--json', ...args], {
+    const plain = (checkout, ...args) =>
+      execa(process.execPath, [join(checkout, 'runtime/cli/main.ts'), ...args], {
         cwd: folder.path,
         env,
       });
+    const mesh = (checkout, ...args) => plain(checkout, '--json', ...args);
     const json = async (...args) => JSON.parse((await mesh(ROOT, ...args)).stdout);
     const port = String(await freePort());
     const app = `http://127.0.0.1:${port}/bank`;
@@ -125,6 +127,12 @@ it.for(RELEASES.slice(RELEASES.indexOf('495ea170')))(
     await moreEvents();
     const pids = async () => (await json('ps')).map(({ pid }) => pid);
     const before = await pids();
+    if (release === '0f76b489') {
+      // Scripts read the servers from stdout, so the headings go to stderr.
+      const { stdout, stderr } = await plain(ROOT, 'upgrade', '--plan');
+      expect(stdout).toBe(hostname());
+      expect(stderr).toMatch(/install\.md:\n(- .*\n)+Servers to upgrade:/);
+    }
     expect((await json('upgrade')).steps ?? []).toEqual([]);
     await moreEvents();
     expect([await get('/library'), await pids()]).toEqual([release, before]);

@@ -22,7 +22,9 @@ export const run: Run = async ({ home, out, options }) => {
   const before = await client.info();
   const steps = await upgradeSteps(client, before, (text) => out.warn(text));
   for (const { app, step } of steps) out.warn(`${app}: ${step}`);
-  for (const step of stepsOutsideMesh(before)) out.note(step);
+  const otherSteps = stepsOutsideMesh(before);
+  if (otherSteps.length > 0) out.note('The mesh cannot check these steps from docs/install.md:');
+  for (const step of otherSteps) out.note(`- ${step}`);
   if (options['plan'] === true) return printOrder(out, before, await client.machines());
   const [node = process.execPath, script = ''] = process.argv;
   const program = [node, script] as const;
@@ -59,6 +61,7 @@ function printOrder(out: Output, { version }: MeshInfo, servers: readonly Machin
   const singleServer = version === VERSION ? [] : [hostname()];
   const order = servers.length === 0 ? singleServer : upgradeOrder(servers, VERSION);
   const unknown = servers.filter((one) => one.version === null).map(({ name }) => name);
+  if (order.length > 0 && !out.json) out.note('Servers to upgrade:');
   out.data(order, (names) => names.join('\n'));
   if (version !== VERSION)
     out.note(`This server runs version ${version}. \`mesh upgrade\` replaces it with ${VERSION}.`);
