@@ -185,7 +185,8 @@ async function filled(world: World, fill: (store: PeerStore) => Promise<void>): 
     if (messages !== MESSAGES) throw new Error(`${messages} messages were stored.`);
   } finally {
     await store.close();
-    rmSync(path);
+    // With the stamp file still there, the next round's store would count as a damaged one.
+    for (const file of [path, `${path}.stamp`]) rmSync(file);
   }
 }
 
