@@ -198,7 +198,14 @@ const apps: Session = {
     ({ variables }) =>
       fetch(`http://127.0.0.1:${variables.PORT}/site/`).then((answer) => answer.text()),
     ['logs site --access', { until: (lines) => [lines].flat().length > 0, ...first }],
-    ['traffic site', { pick: (json) => numbersIn({ ...json, periods: [MORE] }) }],
+    [
+      'traffic site',
+      {
+        // Memory is null until the mesh has sampled the app's usage.
+        until: ({ total }) => total.memoryBytes !== null,
+        pick: (json) => numbersIn({ ...json, periods: [MORE] }),
+      },
+    ],
     ['env set site B=2 C=3', last],
     ['secret set site TOKEN', { input: 'sesame', ...last }],
     ['env rm site C', last],
