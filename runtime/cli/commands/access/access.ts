@@ -228,12 +228,14 @@ export const add: Run = async (invocation) => {
       `User ${name} already exists and may ${formatPermissions(known)}${facts({ ...created, keys: known.keys }) === facts(known) ? ' with a different key' : ''}.`,
     );
   });
-  if (signing !== null)
+  if (signing !== null && record.may === 'deploy')
     for (const app of record.apps ?? [null]) await trustSigner(home, name, signing, app);
   await replicateUser(invocation, record);
   out.data(userView(record), () => name);
   out.note(`Added user ${name}, who may ${formatPermissions(record)}, and nothing else.`);
-  if (signing !== null)
+  if (signing !== null && record.may !== 'deploy')
+    out.warn('Ignored the signing key, because a viewer cannot deploy packages.');
+  else if (signing !== null)
     out.note('This key only signs packages. To log in, the user also needs an SSH key.');
   else if (record.may === 'deploy')
     out.note(

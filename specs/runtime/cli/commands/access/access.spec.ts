@@ -8,6 +8,7 @@ import { describe, expect, it } from 'vitest';
 import { EXIT } from '../../../../../runtime/cli/exit-code.ts';
 import { readUsers } from '../../../../../runtime/mesh/access/users.ts';
 import { distrustSigners, trustSigner } from '../../../../../runtime/mesh/access/signers.ts';
+import { readPublicKey } from '../../../../../runtime/workload/spore/keys.fs.ts';
 import { createTrustStore } from '../../../../../runtime/workload/spore/trust.fs.ts';
 import { mesh } from '../../../../support/mesh/command.ts';
 import { needs } from '../../../../support/needs.ts';
@@ -113,6 +114,17 @@ describe('mesh access', needs('ssh-keygen'), () => {
     await Promise.all(keys.map((key) => access('add', key, '--app', 'site')));
     expect((await readUsers(home())).map(({ name }) => name).toSorted()).toEqual(names);
     expect(lines().trim().split('\n')).toHaveLength(names.length);
+  });
+
+  it("does not trust a viewer's signing key, and revokes one that is already trusted", async () => {
+    await mesh(['keygen', 'alice'], { cwd: folder.path });
+    const trust = createTrustStore(folder.file('home/trust.json'));
+    expect(await access('add', 'alice.pub', '--look')).toMatchObject({ exitCode: EXIT.ok });
+    expect(await trust.list()).toEqual([]);
+    await trustSigner(home(), 'alice', readPublicKey(folder.file('alice.pub')).publicKey, null);
+    expect(await trust.list()).toHaveLength(1);
+    await access('set', 'alice', '--look');
+    expect(await trust.list()).toEqual([]);
   });
 
   it("trusts a user's signing keys only while the user has access", async () => {
