@@ -76,7 +76,7 @@ export interface ExploreOptions<World> {
    * search also reports states from which the tree can never come to rest.
    */
   readonly atRest?: Invariants<World>;
-  /** The maximum number of process crashes in one run. Default: 1. */
+  /** The maximum number of actor crashes in one run. Default: 1. */
   readonly crashes?: number;
   /** The maximum number of repeated outside events in one run. Default: 1. */
   readonly duplicates?: number;
