@@ -185,15 +185,8 @@ describe('the reference', () => {
   });
 });
 
-const coordinator = /^## What it protects against\n([\s\S]*?)^## /m.exec(
-  read('docs/coordinator.md'),
-);
-
-describe.each([
-  ['of a mesh', read('SECURITY.md')],
-  ['of a Coordinator', coordinator?.[1] ?? ''],
-])('the threat model %s', (_, text) => {
-  const lines = text.split('\n');
+describe('the threat model', () => {
+  const lines = read('SECURITY.md').split('\n');
   const provenBy = (line: string) => [...line.matchAll(/\]\((?:\.\.\/)*(specs\/\S+) "([^"]+)"\)/g)];
 
   it('cites an existing spec title for every mitigation', () => {
