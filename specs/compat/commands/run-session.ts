@@ -111,7 +111,13 @@ export async function runSession(checkout: string, session: Session) {
   const counts = new Map<string, number>();
   for (const entry of session.steps) {
     if (typeof entry === 'function') {
-      await entry({ ...options, has, stack, variables, stop: (name) => stop(services.get(name)) });
+      const stopService = (name) => stop(services.get(name));
+      try {
+        await entry({ ...options, has, stack, variables, stop: stopService });
+      } catch (cause) {
+        // A command that failed earlier is the likely reason.
+        throw new Error([cause.message, ...problems].join('\n'), { cause });
+      }
       continue;
     }
     const [line, step = {}] = [entry].flat() as [string, Step?];
