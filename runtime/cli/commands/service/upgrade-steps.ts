@@ -180,6 +180,7 @@ export const stepsOutsideMesh = (mesh: MeshInfo): readonly string[] =>
   is030(mesh) || isBefore030(mesh.version)
     ? [
         'If you run keyed actors, upgrade the library in every process. On PostgreSQL, start the app once with the role that owns the schema.',
+        'If you added a viewer with a key from `mesh keygen`, that key can still sign packages. To revoke it: mesh access set NAME --look',
         'If you use gossip, upgrade all relays and peers.',
         'If a script sets values with $$MESH_SERVICE_… or {{address:APP}}, check them, because these forms are now escapes.',
         'If you convert a Compose project again, apply the original project before any copy of it.',
