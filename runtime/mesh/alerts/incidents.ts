@@ -31,6 +31,11 @@ export interface Problem {
    * alert.
    */
   readonly occurrence?: string;
+  /**
+   * Why an app has no server. A new cause needs a different repair, so the alert is sent again once
+   * that cause has lasted for the grace period.
+   */
+  readonly cause?: string;
   /** One sentence that includes the reason. */
   readonly text: string;
   /** The suggested next command. */
@@ -67,6 +72,8 @@ export interface Incident extends Problem {
    * present.
    */
   readonly goneMs: number | null;
+  /** When a cause other than `cause` appeared. Present until the grace period has passed. */
+  readonly changedMs?: number;
   /** Null while the incident is open. */
   readonly endedMs: number | null;
   /** The recovery message, or null to send none. */
@@ -140,9 +147,12 @@ export function rankOf({ key, kind }: Pick<Problem, 'key' | 'kind'>): number {
   return ranks.find((rank) => rank >= 0) ?? WORST.length;
 }
 
+const hasNewCause = (problem: Problem, before: Problem): problem is Problem & { cause: string } =>
+  problem.cause !== undefined && problem.cause !== before.cause;
+
 /**
  * Whether the alerts include an outage that the channel does not know about. If the end of the
- * previous outage is still unsent, the channel knows, so that flapping cannot flood it.
+ * same outage is still unsent, the channel knows, so that flapping cannot flood it.
  */
 export const hasOutage = (alerts: readonly Alert[]): boolean =>
   alerts.some(
@@ -150,13 +160,35 @@ export const hasOutage = (alerts: readonly Alert[]): boolean =>
       what === 'begun' &&
       incident.endedMs === null &&
       rankOf(incident) <= OUTAGE &&
-      !alerts.some((other) => other.what === 'ended' && other.incident.key === incident.key),
+      !alerts.some(
+        (other) =>
+          other.what === 'ended' &&
+          other.incident.key === incident.key &&
+          !hasNewCause(incident, other.incident),
+      ),
   );
 
 /**
  * More simultaneous incidents almost certainly share one cause, so only the worst ones are tracked.
  */
 export const INCIDENTS_MAX = 500;
+
+/** Updates the incident of an app that is down for a new reason, such as another lost server. */
+function withNewReason(before: Incident, problem: Problem, nowMs: number): Incident {
+  const { changedMs, ...rest } = before;
+  const incident = { ...rest, text: problem.text, goneMs: null };
+  if (!hasNewCause(problem, before)) return incident;
+  const { cause, graceMs = 0 } = problem;
+  const isSameText = problem.text === before.text;
+  // No channel has an outdated alert: none was sent, or an older release stored only its text.
+  if (Object.keys(before.told).length === 0 || (isSameText && changedMs === undefined))
+    return { ...incident, cause };
+  const isLasting = isSameText && before.goneMs === null;
+  const sinceMs = isLasting ? Math.min(changedMs ?? nowMs, nowMs) : nowMs;
+  return nowMs - sinceMs < graceMs
+    ? { ...incident, changedMs: sinceMs }
+    : { ...incident, cause, told: {} };
+}
 
 /** Applies an observation to the ledger. Returns the same array if nothing changed. */
 export function applyObservation(
@@ -174,9 +206,9 @@ export function applyObservation(
     if (problem !== undefined && problem.occurrence !== occurrence)
       return [{ ...incident, endedMs: nowMs, end: null }];
     found.delete(key);
-    // An app can stay down for a new reason, such as the removal of its server.
-    if (problem !== undefined && key.startsWith('down ') && problem.text !== incident.text)
-      return [{ ...incident, text: problem.text, goneMs: null }];
+    const isDown = problem !== undefined && key.startsWith('down ');
+    if (isDown && (problem.text !== incident.text || hasNewCause(problem, incident)))
+      return [withNewReason(incident, problem, nowMs)];
     if (problem !== undefined || unsure.has(key) || unsure.has(kind))
       return [goneMs === null ? incident : { ...incident, goneMs: null }];
     const sinceMs = Math.min(goneMs ?? nowMs, nowMs);

@@ -203,6 +203,7 @@ export class Observer {
       key: `down ${app}`,
       kind: 'crash',
       app,
+      cause: blocker.cause,
       text: `${app} is down: ${blocker.cause}`,
       command: `mesh status ${app}`,
       isShared: true,

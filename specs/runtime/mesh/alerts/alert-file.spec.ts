@@ -27,13 +27,14 @@ describe('readAlertState', () => {
       command: 'mesh status shop',
       isShared: true,
       graceMs: 60_000,
+      cause: 'no reachable server has room for it',
     } as const;
     const found = { problems: [problem], unsure: new Set<string>(), ends: new Map() };
     const state: AlertState = {
       channels: [
         { name: 'ops', kind: 'json', address: 'a', sealed: 'b', only: ['disk'], addedMs: 1 },
       ],
-      incidents: applyObservation([], found, 0),
+      incidents: applyObservation([], found, 0).map((one) => ({ ...one, changedMs: 5 })),
       retries: { ops: NO_ATTEMPTS },
     };
     await writeAlertState(paths, state);

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import {
   INCIDENTS_MAX,
+  hasOutage,
   pendingAlerts,
   markNotified,
   applyObservation,
@@ -185,5 +186,58 @@ describe('withoutChannel', () => {
     const notified = markNotified(begun, pendingAlerts(ops, begun, 0), ['ops']);
     expect(whatOf(notified, 0)).toEqual([]);
     expect(whatOf(withoutChannel(notified, 'ops'), 0)).toEqual(['begun crash shop']);
+  });
+});
+
+describe('an outage whose cause changes', () => {
+  const downOn = (cause: string) =>
+    crashOf('shop', { key: 'down shop', text: `is down: ${cause}`, cause, graceMs: 30_000 });
+  const [alpha, gamma] = [downOn('alpha'), downOn('gamma')];
+  const starting = crashOf('shop', { key: 'down shop', text: 'is not running', graceMs: 60_000 });
+
+  /** Polls through phases of `[seconds, problem]`, and returns what the channel receives. */
+  function received(...phases) {
+    const polls = phases.flatMap(([seconds, ...problems]) =>
+      Array((seconds * 1_000) / POLL_MS).fill(found(problems)),
+    );
+    let incidents = [];
+    return polls.flatMap((observation, at) => {
+      const nowMs = at * POLL_MS;
+      incidents = applyObservation(incidents, observation, nowMs);
+      const alerts = pendingAlerts(ops, incidents, nowMs);
+      incidents = markNotified(incidents, alerts, ['ops']);
+      return alerts.map(({ incident: { id, text }, what }) => [nowMs / 1_000, what, id, text]);
+    });
+  }
+
+  it('is reported again if another server fails before the recovery is announced', () => {
+    expect(received([45, alpha], [25], [180, gamma], [60])).toEqual([
+      [30, 'begun', 'down shop@0', 'is down: alpha'],
+      [100, 'begun', 'down shop@0', 'is down: gamma'],
+      [280, 'ended', 'down shop@0', 'is down: gamma'],
+    ]);
+  });
+
+  it('is reported again if an app that cannot start loses its server', () => {
+    expect(received([70, starting], [90, gamma]).map(([seconds]) => seconds)).toEqual([60, 100]);
+  });
+
+  it.each([
+    ['the same server fails again', [45, alpha], [5, starting], [10], [90, alpha]],
+    ['the new cause is brief', [45, alpha], [20, gamma], [90, alpha]],
+    ['the new cause is interrupted', [45, alpha], [20, gamma], [20], [20, gamma]],
+    ['the first alert names the new cause', [20, alpha], [90, gamma]],
+    ['an earlier release stored no cause', [45, { ...alpha, cause: undefined }], [90, alpha]],
+  ])('is reported only once if %s', (_, ...phases) => {
+    expect(received(...phases)).toHaveLength(1);
+  });
+
+  it('bypasses the hourly limit although the previous recovery is unsent', () => {
+    const isUrgent = (next) =>
+      hasOutage([
+        { what: 'ended', incident: { ...alpha, endedMs: 1 } },
+        { what: 'begun', incident: { ...next, endedMs: null } },
+      ]);
+    expect([alpha, starting, gamma].filter(isUrgent)).toEqual([gamma]);
   });
 });

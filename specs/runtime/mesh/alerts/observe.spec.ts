@@ -100,6 +100,17 @@ describe('Observer', () => {
     expect((await at.check(['crash hello'])).texts).toEqual([]);
   });
 
+  it('reports an app whose server is unreachable, with that server as the cause', async () => {
+    await using at = await world();
+    Object.assign(at.fabric, {
+      dataHomes: async () => [{ app: 'hello', machine: 'gamma', next: null }],
+    });
+    const cause = 'its data is on gamma, which is unreachable';
+    expect((await at.check()).problems).toMatchObject([
+      { key: 'down hello', text: `hello is down: ${cause}`, cause },
+    ]);
+  });
+
   it('reports each failed deployment with its author, until a deployment succeeds', async () => {
     await using at = await world();
     const origin = { by: 'alice', commit: '3f2a1bc0', subject: 'Mend the cart' };
