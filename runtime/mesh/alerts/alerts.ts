@@ -34,6 +34,7 @@ import {
   type Target,
 } from './channels.ts';
 import { closeRemoved, latestReports } from './removed-servers.ts';
+import { SentAlerts } from './sent-alerts.ts';
 import { SharedChannels } from './shared-channels.ts';
 import {
   hasOutage,
@@ -82,6 +83,7 @@ export class Alerts implements NoticeControl {
   readonly #serverName: string;
   readonly #observer: Observer;
   readonly #shared: SharedChannels;
+  readonly #sent: SentAlerts | undefined;
   /** The server that sends mesh-wide alerts, or null if that is unknown. */
   #sender: string | null = null;
   #reachable: readonly string[] = [];
@@ -95,6 +97,7 @@ export class Alerts implements NoticeControl {
   #saved: AlertState;
   #isDiskFailing = false;
   readonly #write = serialize();
+  readonly #share = serialize();
   /** Serializes changes to the channel list. */
   readonly #change = serialize();
   #warned = '';
@@ -113,6 +116,7 @@ export class Alerts implements NoticeControl {
     this.#saved = this.#state;
     this.#observer = new Observer(parts, actors);
     this.#shared = new SharedChannels(parts);
+    this.#sent = parts.servers && new SentAlerts(parts.servers);
   }
 
   /** Undelivered alerts are retried after a restart. */
@@ -146,8 +150,25 @@ export class Alerts implements NoticeControl {
     const keys = new Set(open.map(({ key }) => key));
     const withDeployed = this.#state.channels.some(({ only }) => only?.includes('deployed'));
     this.#recordObservation(await this.#observer.check(keys, contact, withDeployed));
+    this.#followSent();
     if (!signal.aborted) this.#notify();
     await this.#save();
+    await this.#shareSent();
+  }
+
+  #followSent(): void {
+    const { clock, server } = this.#parts;
+    // A delivery in flight finds its incidents by ID, so no ID may change.
+    if (this.#sent === undefined || this.#sending.size > 0) return;
+    this.#setIncidents(this.#sent.applyTo(this.#state.incidents));
+    if (this.#sender === server) this.#sent.endMissing(this.#state.incidents, clock.now());
+  }
+
+  /** Tells the other servers what this one has sent. Never rejects. */
+  #shareSent(): Promise<void> {
+    return this.#share(async () => {
+      if (!this.#closing.signal.aborted) await this.#sent?.save();
+    }).catch((error: unknown) => this.#warnOnce('sharing the sent alerts', error));
   }
 
   /** Skips a repeated warning, because the next poll may fail for the same reason. */
@@ -281,6 +302,9 @@ export class Alerts implements NoticeControl {
       if (before.problem !== null)
         warn(`alerts to ${name} (${address})`, 'Delivery has recovered.');
       this.#setRetryState(name, delivered(before, clock.now()));
+      this.#sent?.add(name, alerts);
+      // A slow etcd must not delay the next alert, or shutdown.
+      void this.#shareSent();
       this.#setIncidents(markNotified(this.#state.incidents, alerts, [name], this.#parts.server));
     } else {
       if (before.problem !== failure.problem)
@@ -541,7 +565,10 @@ export class Alerts implements NoticeControl {
     const where = this.#parts.servers && 'any server of the mesh';
     const message = testMessage(alerts, this.#serverName, nowMs, where);
     const failure = await this.#deliver(channel, message);
-    if (failure === undefined) return alerts;
+    if (failure === undefined) {
+      this.#sent?.add(channel.name, alerts);
+      return alerts;
+    }
     throw alertError(
       'MESH_ERR_NOTICE_UNDELIVERED',
       `A message to ${channel.address} was not delivered: ${failure.problem}.`,

@@ -9,6 +9,7 @@ import { InstanceEvents } from '../../../../runtime/workload/instance-events.ts'
 import { createSecrets } from '../../../../runtime/workload/secrets.fs.ts';
 import { inMemory, join, planRequest, slotReport } from '../../../support/fabric-world.ts';
 import { startHook } from '../../../support/alerts/channels.ts';
+import { etcdKey } from '../../../support/etcd-key.ts';
 import { scratch } from '../../../support/scratch.ts';
 
 const POLL_MS = 5_000;
@@ -81,7 +82,7 @@ async function world(servers?: object, elsewhere = new Map()) {
 }
 
 /** The servers `local` and `beta`, as the alerts see them. */
-function twoServers() {
+function twoServers(etcd = etcdKey()) {
   const records = new Map([['leader', 'local']]);
   const states = new Map([
     ['local', 'alive'],
@@ -90,6 +91,7 @@ function twoServers() {
   return {
     states,
     records,
+    store: { etcd, prefix: '/mesh' },
     identity: { certificate: { validTo: '2999-01-01' } },
     controlPlane: { lacksQuorum: false, liveServers: { records, alive: [] } },
     view: () =>
@@ -251,5 +253,74 @@ describe('Alerts', () => {
     await expect(at.alerts.testReceiver('ops')).rejects.toMatchObject({
       code: 'MESH_ERR_NOTICE_UNKNOWN',
     });
+  });
+});
+
+/** Two servers that share etcd and a channel, and whose polls are a second apart. */
+async function failoverWorld() {
+  const stack = new AsyncDisposableStack();
+  const etcd = etcdKey();
+  const hook = stack.use(await startHook());
+  const all = [];
+  for (const offsetMs of [0, 1_000]) {
+    const servers = twoServers(etcd);
+    const at = stack.use(await world(servers));
+    const sealed = await at.seal(JSON.stringify({ kind: 'json', url: hook.url }));
+    const receivers = [{ name: 'ops', kind: 'json', address: '', addedMs: 0, sealed }];
+    servers.records.set('notices', JSON.stringify({ version: 1, receivers }));
+    await at.clock.advance(offsetMs);
+    all.push({ at, servers });
+  }
+  return {
+    etcd,
+    /** Lets 80 seconds pass with the app in `state`. The first of the `running` servers leads. */
+    async pass(state, running) {
+      for (let polls = 0; polls < 16; polls++)
+        for (const [index, { at, servers }] of all.entries()) {
+          for (const [key, value] of etcd.watched()) servers.records.set(key, value);
+          servers.records.set('leader', index === running[0] ? 'local' : 'beta');
+          await at.report(state);
+          await (running.includes(index) ? at.passUntil(() => true) : at.clock.advance(POLL_MS));
+        }
+    },
+    /** The states that the channel received, for each incident ID. */
+    received: () =>
+      Object.values(
+        Object.groupBy(
+          hook.posted.flatMap(({ body }) => body.notices),
+          ({ id }) => id,
+        ),
+      ).map((items) => items.map(({ state }) => state).join()),
+    [Symbol.asyncDispose]: () => stack.disposeAsync(),
+  };
+}
+
+describe('Alerts after a change of leader', () => {
+  it('resolves an incident once, with the ID that the previous leader sent', async () => {
+    await using mesh = await failoverWorld();
+    await mesh.pass('crash_looping', [0, 1]);
+    await mesh.pass('serving', [1]);
+    expect(mesh.received()).toEqual(['failing,ended']);
+    await mesh.pass('serving', [0, 1]);
+    await mesh.pass('crash_looping', [0, 1]);
+    expect(mesh.received()).toEqual(['failing,ended', 'failing']);
+  });
+
+  it('sends an alert while etcd refuses writes, and shares its ID afterwards', async () => {
+    await using mesh = await failoverWorld();
+    mesh.etcd.hasQuorum = false;
+    await mesh.pass('crash_looping', [0, 1]);
+    expect(mesh.received()).toEqual(['failing']);
+    mesh.etcd.hasQuorum = true;
+    await mesh.pass('crash_looping', [0, 1]);
+    await mesh.pass('serving', [1]);
+    expect(mesh.received()).toEqual(['failing,ended']);
+  });
+
+  it('does not reuse the ID of an incident that a crash loop replaced', async () => {
+    await using mesh = await failoverWorld();
+    for (const state of ['backing_off', 'crash_looping', 'serving']) await mesh.pass(state, [0, 1]);
+    await mesh.pass('backing_off', [1]);
+    expect(mesh.received()).toEqual(['failing', 'failing,ended', 'failing']);
   });
 });
