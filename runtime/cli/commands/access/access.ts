@@ -279,7 +279,11 @@ export const set: Run = async (invocation) => {
       ...(isReplaced && { since: new Date().toISOString() }),
     };
   });
-  const { apps: signed } = await revokeTrust(home, record.signers, isReplaced ? null : record);
+  const { removed, apps: signed } = await revokeTrust(
+    home,
+    record.signers,
+    isReplaced ? null : record,
+  );
   if (given?.signing && record.may === 'deploy')
     for (const app of record.apps ?? [null]) await trustSigner(home, name, given.signing, app);
   noteSigned(out, signed);
@@ -288,6 +292,8 @@ export const set: Run = async (invocation) => {
   out.note(`Updated user ${name}, who may ${formatPermissions(record)}, and nothing else.`);
   if (isReplaced)
     out.note(`Revoked the sessions, dashboard logins, passkeys and signing keys of ${name}.`);
+  else if (removed.length > 0 && record.may === 'look')
+    out.note(`Revoked the signing keys of ${name}.`);
   if (isReplaced) noteDeployed(out, name, await appsDeployedBy(home, name));
 };
 

@@ -123,7 +123,7 @@ describe('mesh access', needs('ssh-keygen'), () => {
     expect(await trust.list()).toEqual([]);
     await trustSigner(home(), 'alice', readPublicKey(folder.file('alice.pub')).publicKey, null);
     expect(await trust.list()).toHaveLength(1);
-    await access('set', 'alice', '--look');
+    expect((await access('set', 'alice', '--look')).stderr).toContain('Revoked the signing keys');
     expect(await trust.list()).toEqual([]);
   });
 
