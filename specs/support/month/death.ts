@@ -26,7 +26,7 @@ async function heldBackOn(server: Computer) {
 
 /** `isReplaced`: the successor gets its name, after the alerts. Otherwise it is removed at once. */
 export async function serverDies(tools: Tools, isReplaced: boolean): Promise<void> {
-  const { office, books, pick, nameOf, outage, isTold: isAlerted } = tools;
+  const { office, books, pick, nameOf, outage } = tools;
   const { members, laptop, starting, away, spare: successor } = office;
   const old = isReplaced ? books.keeper : tools.any();
   const name = nameOf(old);
@@ -70,7 +70,14 @@ export async function serverDies(tools: Tools, isReplaced: boolean): Promise<voi
   await books.keeper.ok(`systemd-run -u backups -G -p Restart=always mesh backup`);
   await until(() => vaultLocks().length > 0, 'a backup holds its lock');
 
-  const { notices: alerts } = await office.tell();
+  // If the server dies soon after a power cut, its incidents continue and are not sent again.
+  const isFailing = (kind: string, start: string) =>
+    pollUntil(async () => {
+      const latest = new Map((await office.tell()).notices.map((one) => [one.id, one]));
+      return [...latest.values()].some(
+        (one) => one.kind === kind && one.state === 'failing' && one.text.startsWith(start),
+      );
+    }, `an open alert of the kind ${kind}: ${start}`);
   const diedMs = Date.now();
   await outage([old], await tools.appsOn(old), async () => {
     await tools.powerOff(old);
@@ -79,9 +86,8 @@ export async function serverDies(tools: Tools, isReplaced: boolean): Promise<voi
     await eventually(async () => expect(await other.ok('mesh node ls')).toMatch(/silent/));
     await deployed;
     if (isReplaced) {
-      await isAlerted('machine', new RegExp(`^${name} is unreachable`), alerts.length);
-      for (const app of lost)
-        await isAlerted('crash', new RegExp(`^${app} is down`), alerts.length);
+      await isFailing('machine', `${name} is unreachable`);
+      for (const app of lost) await isFailing('crash', `${app} is down: its data is on ${name},`);
     }
     await pollUntil(async () => (await locks()) === '0', "the dead server's connection is closed");
 
