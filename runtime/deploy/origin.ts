@@ -1,12 +1,13 @@
 /** Determines who deploys and from which commit, for the app's deployment history. */
 import { statSync } from 'node:fs';
-import { hostname, userInfo } from 'node:os';
+import { hostname } from 'node:os';
 import { dirname } from 'node:path';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { type Origin } from '../../machines/workload/plan.ts';
 import { type User } from '../mesh/access/permissions.ts';
 import { restrictedUser } from '../mesh/access/current-user.ts';
 import { execute } from '../system/execute.ts';
+import { userName } from '../system/user-name.ts';
 
 const GIT_TIMEOUT_MS = 5_000;
 
@@ -22,15 +23,6 @@ function currentUser(environment: NodeJS.ProcessEnv = process.env): string {
   const user = SUDO_USER || userName();
   const [address] = SSH_CONNECTION?.split(' ') ?? [];
   return address ? `${user} from ${address}` : `${user}@${hostname()}`;
-}
-
-function userName(): string {
-  try {
-    return userInfo().username;
-  } catch {
-    // A container may run as a user that has no name.
-    return String(process.getuid?.() ?? 'somebody');
-  }
 }
 
 /** Returns the origin of a local folder or file. The commit is omitted if Git finds none. */

@@ -1,6 +1,6 @@
 /** Packages and signs local files, and publishes the package on a server. */
 import { existsSync, mkdirSync, rmSync, statSync } from 'node:fs';
-import { homedir, hostname, userInfo } from 'node:os';
+import { homedir, hostname } from 'node:os';
 import { basename, join } from 'node:path';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { readStart } from '../../workload/spore/file-identity.ts';
@@ -15,6 +15,7 @@ import { eventPrinter } from '../output/deploy-events.ts';
 import { byteCount } from '../output/format.ts';
 import { Output } from '../output/output.ts';
 import { packSource, type SourceOptions } from '../../deploy/publish.ts';
+import { userName } from '../../system/user-name.ts';
 import { withPool } from '../worker-pool.ts';
 import type { CommandLine } from './command-line.ts';
 import { RemoteFiles } from './files.ts';
@@ -120,7 +121,7 @@ async function packAndUpload(
  * Names this user and computer in a form that is valid for keys and apps, such as `alice-macbook`.
  */
 function ownName(): string {
-  const name = `${userInfo().username}-${hostname().split('.')[0] ?? ''}`
+  const name = `${userName()}-${hostname().split('.')[0] ?? ''}`
     .toLowerCase()
     .replace(/[^a-z0-9]+/g, '-')
     .slice(0, 50)

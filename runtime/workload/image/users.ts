@@ -3,8 +3,8 @@
  * apps. Otherwise they are the mesh's user and its range in /etc/subuid, as with Podman.
  */
 import { lstatSync, readFileSync, readdirSync } from 'node:fs';
-import { userInfo } from 'node:os';
 import { volumesAmong } from '../../../machines/workload/image.schema.ts';
+import { userName } from '../../system/user-name.ts';
 import { orNull } from '../process/proc.ts';
 
 export const IMAGE_USERS = 65_536;
@@ -17,7 +17,7 @@ export const SUB_IDS = ['--map-root-user', '--map-auto'];
 
 /** Whether /etc/subuid and /etc/subgid give this user enough IDs. */
 export function hasSubIds(): boolean {
-  const names = [String(process.getuid?.()), orNull(() => userInfo().username)];
+  const names = [String(process.getuid?.()), userName()];
   return ['/etc/subuid', '/etc/subgid'].every((file) =>
     (orNull(() => readFileSync(file, 'utf8')) ?? '').split('\n').some((line) => {
       const [name = '', , count] = line.split(':');

@@ -1,6 +1,6 @@
 /** `mesh git create`, `ls` and `rm`, and the server side of a push. */
 import { isIPv6 } from 'node:net';
-import { hostname, userInfo } from 'node:os';
+import { hostname } from 'node:os';
 import { shellWord } from '../../../../machines/kernel/shell-word.ts';
 import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
 import type { Run } from '../../command.ts';
@@ -15,6 +15,7 @@ import {
   repositoriesIn,
   repositoryOf,
 } from '../../../deploy/git/repository.ts';
+import { userName } from '../../../system/user-name.ts';
 import { openWithHook, serveGit } from './hook.ts';
 
 const SSH_PORT = '22';
@@ -32,7 +33,7 @@ function sshAddressOf(input: string | undefined): string {
   const { SUDO_USER, SSH_CONNECTION = '' } = process.env;
   const [, , address = hostname(), port = SSH_PORT] = SSH_CONNECTION.split(' ');
   const host = isIPv6(address) ? `[${address}]` : address;
-  return `${SUDO_USER ?? userInfo().username}@${host}${port === SSH_PORT ? '' : `:${port}`}`;
+  return `${SUDO_USER ?? userName()}@${host}${port === SSH_PORT ? '' : `:${port}`}`;
 }
 
 export const create: Run = async ({ args, options, home, out }) => {

@@ -1,5 +1,4 @@
 import { open, readFile, stat, type FileHandle } from 'node:fs/promises';
-import { userInfo } from 'node:os';
 import { shellWord } from '../../../../machines/kernel/shell-word.ts';
 import { inspectError } from '../../../inspector/errors.ts';
 import { startReplay } from '../../../inspector/inspector.ts';
@@ -7,6 +6,7 @@ import { RECORDING_BYTES_MAX } from '../../../inspector/recording/bounds.ts';
 import { restrictedUser } from '../../../mesh/access/current-user.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
 import type { PageLinkRequest } from '../../../mesh/dashboard/dashboard-control.ts';
+import { userName } from '../../../system/user-name.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { count, milliseconds, text } from '../../option-values.ts';
@@ -47,7 +47,7 @@ function loginOf({ args }: Invocation): PageLinkRequest {
         hint: 'Omit the name.',
       },
     );
-  return user === undefined ? { operator: userInfo().username } : { person: user };
+  return user === undefined ? { operator: userName() } : { person: user };
 }
 
 /** Prints a login link for a dashboard that is served on its own domain. */

@@ -1,5 +1,4 @@
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
-import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { shellWord } from '../../../../machines/kernel/shell-word.ts';
 import { tryAddress } from '../../../edge/listen-address.ts';
@@ -7,6 +6,7 @@ import { checkCertificateFiles } from '../../../edge/tls/certificate-files.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
 import { homePaths } from '../../../system/home.ts';
 import { isListening } from '../../../system/socket/is-listening.ts';
+import { userName } from '../../../system/user-name.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { SYSTEM_CONFIG, SYSTEM_HOME, findHome, type Settings } from '../../config.ts';
 import { cliError } from '../../errors.ts';
@@ -164,7 +164,7 @@ export const install: Run = async (given) => {
     await startUnits(folder, first);
   }
   const info = await connectControl(home).info();
-  const isAtBoot = service.isSystem || existsSync(join(LINGER, userInfo().username));
+  const isAtBoot = service.isSystem || existsSync(join(LINGER, userName()));
   out.data(
     { ...info, units: Object.keys(units).map((name) => join(folder, name)) },
     () =>
