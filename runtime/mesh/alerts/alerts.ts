@@ -264,7 +264,8 @@ export class Alerts implements NoticeControl {
         ({ incident: { sinceMs, endedMs } }) => Math.abs(nowMs - (endedMs ?? sinceMs)) >= BATCH_MS,
       );
       if (!isBatchDue) continue;
-      const sent = this.#send(channel, alerts).finally(() => this.#sending.delete(name));
+      const due = this.#sent?.withStartTimes(alerts) ?? alerts;
+      const sent = this.#send(channel, due).finally(() => this.#sending.delete(name));
       this.#sending.set(name, sent);
     }
   }
@@ -272,12 +273,14 @@ export class Alerts implements NoticeControl {
   /**
    * The server that should send an incident's alerts, or null if unknown. A server's recovery is
    * announced by whichever server reported the outage, because the recovered one may now be the
-   * leader and know nothing about it.
+   * leader and know nothing about it. If the reporter is gone too, a third server announces it.
    */
-  #senderOf({ isShared, kind, endedMs, by }: Incident): string | null {
+  #senderOf({ isShared, key, kind, endedMs, by }: Incident): string | null {
     if (!isShared) return this.#parts.server;
-    const isEnd = kind === 'machine' && endedMs !== null;
-    return isEnd && by !== undefined && this.#reachable.includes(by) ? by : this.#sender;
+    if (kind !== 'machine' || endedMs === null) return this.#sender;
+    if (by !== undefined && this.#reachable.includes(by)) return by;
+    if (key !== `machine ${this.#sender}`) return this.#sender;
+    return this.#reachable.toSorted().find((name) => name !== this.#sender) ?? null;
   }
 
   /** Delivers alerts to one channel and records the result. Never rejects. */
@@ -561,7 +564,8 @@ export class Alerts implements NoticeControl {
     const nowMs = this.#parts.clock.now();
     const open = this.#state.incidents.filter((one) => isFiring(one, nowMs));
     const unnotified = open.map((incident) => ({ ...incident, told: {} }));
-    const alerts = pendingAlerts(channel, unnotified, nowMs);
+    const pending = pendingAlerts(channel, unnotified, nowMs);
+    const alerts = this.#sent?.withStartTimes(pending) ?? pending;
     const where = this.#parts.servers && 'any server of the mesh';
     const message = testMessage(alerts, this.#serverName, nowMs, where);
     const failure = await this.#deliver(channel, message);

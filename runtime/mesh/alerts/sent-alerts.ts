@@ -67,6 +67,15 @@ export class SentAlerts {
     return next.every((one, at) => one === incidents[at]) ? incidents : next;
   }
 
+  /** Uses the start times that were sent first. The ledger keeps its own, for the grace periods. */
+  withStartTimes(alerts: readonly Alert[]): readonly Alert[] {
+    const starts = new Map(this.#list().map(({ id, sinceMs }) => [id, sinceMs]));
+    return alerts.map(({ incident, what }) => ({
+      incident: { ...incident, sinceMs: starts.get(incident.id) ?? incident.sinceMs },
+      what,
+    }));
+  }
+
   /** Adds the alerts that this server has delivered to a channel. */
   add(channel: string, alerts: readonly Alert[]): void {
     const list = this.#list();

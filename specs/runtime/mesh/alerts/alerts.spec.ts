@@ -283,12 +283,12 @@ async function failoverWorld() {
           await (running.includes(index) ? at.passUntil(() => true) : at.clock.advance(POLL_MS));
         }
     },
-    /** The states that the channel received, for each incident ID. */
+    /** The states that the channel received, for each incident ID and start time. */
     received: () =>
       Object.values(
         Object.groupBy(
           hook.posted.flatMap(({ body }) => body.notices),
-          ({ id }) => id,
+          ({ id, since }) => `${id} ${since}`,
         ),
       ).map((items) => items.map(({ state }) => state).join()),
     [Symbol.asyncDispose]: () => stack.disposeAsync(),
@@ -304,6 +304,21 @@ describe('Alerts after a change of leader', () => {
     await mesh.pass('serving', [0, 1]);
     await mesh.pass('crash_looping', [0, 1]);
     expect(mesh.received()).toEqual(['failing,ended', 'failing']);
+  });
+
+  it('announces the recovery of the new leader, if the server that reported it is dead', async () => {
+    const servers = twoServers();
+    await using at = await world(servers);
+    await at.alerts.addReceiver({ address: at.hook.url });
+    await at.fabric.stopApp('hello');
+    servers.records.set('leader', 'gamma');
+    servers.states.set('beta', 'silent');
+    await at.passUntil(() => at.alerts.own().troubles.some(({ kind }) => kind === 'machine'));
+    servers.records.set('leader', 'beta');
+    servers.states.set('beta', 'alive');
+    servers.controlPlane.liveServers.alive.push({ server: 'beta' });
+    await at.passUntil(() => at.texts().length > 0);
+    expect(at.texts()).toEqual([expect.stringContaining('beta is reachable again')]);
   });
 
   it('sends an alert while etcd refuses writes, and shares its ID afterwards', async () => {
