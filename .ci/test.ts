@@ -1,13 +1,13 @@
 // Runs a test suite: `node .ci/test.ts check|test|proof [scenarios|month|nightly|bundle] [VITEST ARGUMENTS]`. The steps
 // of a suite run at the same time, because specs wait for processes and disks while the compiler works.
-import { execFileSync, spawn, type ChildProcess } from 'node:child_process';
+import { execFileSync } from 'node:child_process';
 import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { Readable } from 'node:stream';
-import { text } from 'node:stream/consumers';
+import { saveDurations } from './durations.ts';
 import { ROOT, readManifest } from './manifest.ts';
-import { summarize, type StepResult } from './summary.ts';
+import { runStep, runStepWithRetry, stopSteps } from './step.ts';
+import { fileDurations, summarize } from './summary.ts';
 
 // These specs spend half of their time waiting for processes, leases and timeouts, so two workers
 // per core keep all cores busy.
@@ -50,7 +50,8 @@ const SUITES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   'proof nightly': { specs: `${PROOF} --project proof --project costly --project month` },
   'proof bundle': { specs: `${PROOF} --project proof ${ON_BUNDLE}` },
 };
-const PROGRESS_MS = 30_000;
+/** The proof continues after a few failed specs, because their files get a second run at its end. */
+const PROOF_FAILURES_MAX = 10;
 
 const words = process.argv.slice(2);
 const suite = Object.keys(SUITES).findLast((name) => `${words.join(' ')} `.startsWith(`${name} `));
@@ -58,43 +59,16 @@ if (suite === undefined)
   throw new Error(`Expected one of ${Object.keys(SUITES).join(', ')}; got "${words.join(' ')}".`);
 /** The remaining words are for Vitest, such as parts of the paths of the files to run. */
 const vitestArgs = words.slice(suite.split(' ').length);
-if (!vitestArgs.some((word) => word.startsWith('--bail'))) vitestArgs.push('--bail=1');
+const isProof = suite.startsWith('proof');
+if (!vitestArgs.some((word) => word.startsWith('--bail')))
+  vitestArgs.push(`--bail=${isProof ? PROOF_FAILURES_MAX : 1}`);
 
-const running = new Set<ChildProcess>();
 // npm forwards a signal only to this process, so it has to stop the steps itself.
 for (const signal of ['SIGINT', 'SIGTERM'] as const)
   process.once(signal, () => {
-    for (const child of running) child.kill(signal);
+    stopSteps(signal);
     process.kill(process.pid, signal);
   });
-
-const after = (): string => `after ${Math.round(performance.now() / 1000)} s`;
-
-/** Runs one command and prints its output if it fails. Vitest sends its results over IPC. */
-async function run(name: string, line: string): Promise<StepResult> {
-  const [command = '', ...args] = line.split(' ');
-  if (command === 'vitest') args.push(...vitestArgs);
-  const child = spawn(command, args, { stdio: ['ignore', 'pipe', 'pipe', 'ipc'] });
-  running.add(child);
-  let result: StepResult = { passed: 0, failed: 0, failures: [], skipped: {} };
-  child.on('message', (message: StepResult) => (result = message));
-  const progress = setInterval(() => {
-    if (result.passed > 0) console.log(`      ${name}: ${result.passed} passed ${after()}`);
-  }, PROGRESS_MS);
-  const code = new Promise((resolve) => {
-    child.once('error', () => resolve(127)).once('close', resolve);
-  });
-  const output = await Promise.all(
-    [child.stdout, child.stderr].map((one) => text(one as Readable)),
-  );
-  const isOk = (await code) === 0;
-  running.delete(child);
-  clearInterval(progress);
-  console.log(isOk ? `ok    ${name}, ${after()}` : `${output.join('')}\nFAIL  ${name}, ${after()}`);
-  return isOk || result.failed > 0
-    ? result
-    : { ...result, failed: 1, failures: [`\`${line}\` failed`] };
-}
 
 /** Builds the release archive, and unpacks it into a temporary folder that it returns. */
 function unpackRelease(): string {
@@ -116,10 +90,16 @@ if (suite === 'proof bundle') process.env['MESH_SPEC_RELEASE'] = unpackRelease()
 // `specs/support/repetitions.ts` reads this variable.
 if (suite === 'proof nightly') process.env['MESH_SOAK'] = '1';
 // Vitest would otherwise store its API token in the home directory.
-if (!suite.startsWith('proof'))
-  process.env['XDG_DATA_HOME'] = join(ROOT, 'node_modules/.cache/data');
-const steps = SUITES[suite] ?? {};
-const results = await Promise.all(Object.entries(steps).map(([name, line]) => run(name, line)));
+if (!isProof) process.env['XDG_DATA_HOME'] = join(ROOT, 'node_modules/.cache/data');
+
+const run = isProof ? runStepWithRetry : runStep;
+const steps = Object.entries(SUITES[suite] ?? {}).map(([name, line]) =>
+  run(name, [...line.split(' '), ...(line.startsWith('vitest ') ? vitestArgs : [])]),
+);
+const results = (await Promise.all(steps)).flatMap((step) => step.results);
+
+if (process.env['MESH_SAVE_DURATIONS'] === '1')
+  saveDurations(ROOT, fileDurations(results.filter(({ failed }) => failed === 0)));
 const { lines, isOk } = summarize(results, process.env['MESH_REQUIRE_PACKAGES'] === '1');
 console.log(lines.join('\n'));
 process.exitCode = isOk ? 0 : 1;

@@ -1,4 +1,4 @@
-/** Says what failed, what was skipped and why, and ends a run that hangs. */
+/** Reports each file's duration, failures and skipped specs, and ends a run that hangs. */
 import { stripVTControlCharacters } from 'node:util';
 import type {
   Reporter,
@@ -8,6 +8,7 @@ import type {
   TestSuite,
   Vitest,
 } from 'vitest/node';
+import { countSkips } from '../../.ci/summary.ts';
 import { startDeadline } from './deadline.ts';
 import { repetitions } from './repetitions.ts';
 
@@ -16,8 +17,6 @@ const HANG_MS = repetitions(5, 30) * 60_000;
 /** With `--bail`, the time that the other running files get to clean up after a failure. */
 const CLEANUP_MS = 3_000;
 const POLL_MS = 1_000;
-/** Of the summary; vitest prints them all, and whole. */
-const FAILURES_MAX = 20;
 const REASON_CHARS_MAX = 1_000;
 
 const nameOf = ({ module, fullName }: TestCase) => `${module.relativeModuleId} > ${fullName}`;
@@ -38,19 +37,19 @@ export default class RunReporter implements Reporter {
   /** What each running file is doing. */
   readonly #running = new Map<string, { readonly name: string; readonly isOver: () => boolean }>();
   #isCleanupOver: (() => boolean) | undefined;
-  #passed = 0;
+  readonly #startedMs = new Map<string, number>();
+  /** A `StepResult` for each file. The key `undefined` has the errors that belong to no file. */
+  readonly #results = new Map();
   #failed = 0;
-  readonly #failures: string[] = [];
-  readonly #skipped: Record<string, number> = {};
 
   onInit(vitest: Vitest): void {
     this.#vitest = vitest;
     setInterval(() => {
-      for (const { name, isOver } of this.#running.values())
+      for (const [file, { name, isOver }] of this.#running)
         if (isOver()) {
-          this.#fail(name, [{ message: `It has not finished after ${HANG_MS / 60_000} minutes.` }]);
-          this.#notify();
-          console.error(this.#failures.join('\n'));
+          const message = `It has not finished after ${HANG_MS / 60_000} minutes.`;
+          this.#fail(file, name, [{ message }]);
+          console.error([...this.#results.values()].flatMap(({ failures }) => failures).join('\n'));
           process.exit(1);
         }
       // The second cancellation kills the workers, and Vitest still prints the failure.
@@ -58,70 +57,95 @@ export default class RunReporter implements Reporter {
     }, POLL_MS).unref();
   }
 
-  onTestModuleQueued(module: TestModule): void {
-    this.#watch(module, module.relativeModuleId);
+  onTestModuleQueued({ relativeModuleId: file }: TestModule): void {
+    this.#startedMs.set(file, performance.now());
+    this.#watch(file, file);
   }
 
   onTestModuleEnd(module: TestModule): void {
-    this.#running.delete(module.id);
-    // Vitest's `bail` ignores files that fail to load and hooks that throw.
-    if (module.state() === 'failed' && this.#beginCleanup())
-      void this.#vitest?.cancelCurrentRun('test-failure');
+    const file = module.relativeModuleId;
+    this.#running.delete(file);
+    // A file that was cut short has no meaningful duration.
+    if (!this.#isCleanupOver)
+      this.#update(file, (result) => {
+        result.seconds = (performance.now() - this.#startedMs.get(file)) / 1000;
+      });
+
+    // These are files that failed to load and hooks that threw. Vitest reports their specs as skipped, if at all,
+    // and its `bail` ignores them.
+    for (const group of [module, ...module.children.allSuites()])
+      if (group.errors().length > 0) this.#fail(file, file, group.errors());
+    if (this.#beginCleanup()) void this.#vitest?.cancelCurrentRun('test-failure');
   }
 
   onTestCaseReady(spec: TestCase): void {
-    this.#watch(spec.module, nameOf(spec));
+    this.#watch(spec.module.relativeModuleId, nameOf(spec));
   }
 
   onTestCaseResult(spec: TestCase): void {
-    if (this.#running.has(spec.module.id)) this.#watch(spec.module, spec.module.relativeModuleId);
-    const { state } = spec.result();
-    if (state === 'passed') this.#passed += 1;
-    else if (state === 'failed') this.#fail(nameOf(spec), spec.result().errors);
-    const why = state === 'skipped' ? reasonOf(spec) : undefined;
-    if (state === 'failed') this.#beginCleanup();
-    if (why !== undefined && !this.#isCleanupOver)
-      this.#skipped[why] = (this.#skipped[why] ?? 0) + 1;
-    this.#notify();
+    const file = spec.module.relativeModuleId;
+    if (this.#running.has(file)) this.#watch(file, file);
+
+    const { state, errors } = spec.result();
+    if (state === 'failed') {
+      this.#fail(file, nameOf(spec), errors);
+      this.#beginCleanup();
+    }
+
+    const why = state === 'skipped' && !this.#isCleanupOver ? reasonOf(spec) : undefined;
+    this.#update(file, (result) => {
+      if (state !== 'skipped') result.started += 1;
+      if (state === 'passed') result.passed += 1;
+      if (why !== undefined) result.skipped[why] = (result.skipped[why] ?? 0) + 1;
+    });
   }
 
-  onTestRunEnd(modules: readonly TestModule[], errors: readonly SerializedError[]): void {
-    // These are files that failed to load and hooks that threw. Vitest reports their specs as skipped, if at all.
-    for (const module of modules)
-      for (const group of [module, ...module.children.allSuites()])
-        if (group.errors().length > 0) this.#fail(module.relativeModuleId, group.errors());
-    for (const error of errors) this.#fail('outside of a spec', [error]);
-    this.#notify();
+  onTestRunEnd(_: readonly TestModule[], errors: readonly SerializedError[], reason: string): void {
+    for (const error of errors) this.#fail(undefined, 'outside of a spec', [error]);
+    if (reason !== 'interrupted' && !this.#isCleanupOver) process.send?.('complete');
+
     if (process.send === undefined)
-      for (const [why, count] of Object.entries(this.#skipped))
+      for (const [why, count] of countSkips([...this.#results.values()]))
         console.log(`Skipped ${count}: ${why}`);
   }
 
-  #watch(module: TestModule, name: string): void {
-    this.#running.set(module.id, { name, isOver: startDeadline(HANG_MS) });
+  #watch(file: string, name: string): void {
+    this.#running.set(file, { name, isOver: startDeadline(HANG_MS) });
   }
 
-  /** Returns true for the failure that ends the run. */
+  /** Returns true once, when enough specs have failed to end the run. */
   #beginCleanup(): boolean {
-    if (this.#vitest?.config.bail !== 1 || this.#isCleanupOver) return false;
+    const bail = this.#vitest?.config.bail;
+    if (!bail || this.#failed < bail || this.#isCleanupOver) return false;
     this.#isCleanupOver = startDeadline(CLEANUP_MS);
     return true;
   }
 
-  #fail(name: string, errors: readonly { readonly message?: string }[] = []): void {
-    this.#failed += 1;
-    if (this.#failed > FAILURES_MAX) return;
+  #fail(
+    file: string | undefined,
+    name: string,
+    errors: readonly { message?: string }[] = [],
+  ): void {
     const why = stripVTControlCharacters(errors[0]?.message ?? 'no reason was given').trim();
-    this.#failures.push(`${name}: ${why.slice(0, REASON_CHARS_MAX).replaceAll('\n', '\n    ')}`);
+    this.#failed += 1;
+    this.#update(file, (result) => {
+      result.failed += 1;
+      result.failures.push(`${name}: ${why.slice(0, REASON_CHARS_MAX).replaceAll('\n', '\n    ')}`);
+    });
   }
 
-  /** Tells `.ci/test.ts`, if that runs it. */
-  #notify(): void {
-    process.send?.({
-      passed: this.#passed,
-      failed: this.#failed,
-      failures: this.#failures,
-      skipped: this.#skipped,
-    });
+  /** Changes a file's result, and sends it to `.ci/step.ts` if that has started Vitest. */
+  #update(file: string | undefined, change: (result) => void): void {
+    if (!this.#results.has(file))
+      this.#results.set(file, {
+        file,
+        started: 0,
+        passed: 0,
+        failed: 0,
+        failures: [],
+        skipped: {},
+      });
+    change(this.#results.get(file));
+    process.send?.(this.#results.get(file));
   }
 }
