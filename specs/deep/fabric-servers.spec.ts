@@ -171,7 +171,7 @@ describe('servers that share a control plane', needs('etcd'), () => {
       'alpha',
       'beta',
     ]);
-    expect(alpha.contacts.slice(-2)).toEqual(['lost', 'back']);
+    await eventually(() => expect(alpha.contacts.slice(-2)).toEqual(['lost', 'back']));
   });
 
   it('replace the instances of a lost server, except singletons', async () => {
@@ -194,7 +194,7 @@ describe('servers that share a control plane', needs('etcd'), () => {
       }
       expect(lost).toEqual(['gamma']);
     });
-    expect(await served(alpha)).toEqual([]);
+    await eventually(async () => expect(await served(alpha)).toEqual([]));
     const places = async (): Promise<string[]> =>
       (await beta.fabric.assignments('hello')).map(({ node }) => node);
     await eventually(async () => {
@@ -316,6 +316,7 @@ describe('servers that share a control plane', needs('etcd'), () => {
     }
     // What was true once is so no more.
     await alpha.fabric.publishPlan(planRequest({ version: '2.0.0' }));
+    await eventually(async () => expect((await beta.fabric.plan('hello'))?.version).toBe('2.0.0'));
     await write('wanted/plans/hello', plan);
     await eventually(async () => expect(await read('wanted/plans/hello')).toContain('2.0.0'));
     expect((await beta.fabric.plan('hello'))?.version).toBe('2.0.0');

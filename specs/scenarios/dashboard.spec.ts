@@ -170,7 +170,14 @@ describe('the team dashboard in Chromium', needs('chromium', 'openssl'), () => {
     await page.getByText(`${HOST} is not responding.`).waitFor({ state: 'detached' });
     await eventually(async () => expect(await page.locator('.pulse.live').count()).toBe(1));
     const used = await again.pageLink({ person: 'bob' });
-    await page.goto(used.url);
+    // Only the fragment changes, so the old page stays visible until it reloads and uses the link.
+    await Promise.all([
+      page.waitForResponse(
+        (response) =>
+          response.url().endsWith('/api/session') && response.request().method() === 'POST',
+      ),
+      page.goto(used.url),
+    ]);
     await appIn(page).waitFor();
     const context = await browser.newContext({ ignoreHTTPSErrors: true });
     const stranger = await context.newPage();

@@ -1,13 +1,17 @@
 /** The feed as a person uses it: real Chromium, a peer's real store. */
-import type { Browser, Page, WebSocketRoute } from 'playwright-core';
+import type { Browser, Locator, Page, WebSocketRoute } from 'playwright-core';
 import { beforeAll, describe, expect, it } from 'vitest';
 import { launchBrowser, openPage } from '../support/browser.ts';
 import { feedWorld } from '../support/gossip/feed-world.ts';
 import { faultsOf } from '../support/inspector/page-world.ts';
 import { needs } from '../support/needs.ts';
-import { until } from '../support/until.ts';
+import { eventually, until } from '../support/until.ts';
 
 const shown = (page: Page): Promise<string[]> => page.locator('li .text').allInnerTexts();
+
+/** The stream can show a message before the response to its post clears the draft. */
+const untilPosted = (box: Locator): Promise<void> =>
+  eventually(async () => expect(await box.inputValue()).toBe(''));
 
 describe('the feed in Chromium', needs('chromium'), () => {
   let browser: Browser;
@@ -40,10 +44,11 @@ describe('the feed in Chromium', needs('chromium'), () => {
     await box.fill('hello');
     await page.getByRole('button', { name: 'Post' }).click();
     await page.locator('li .text', { hasText: 'hello' }).waitFor();
+    await untilPosted(box);
     await box.fill('by keyboard');
     await box.press('Control+Enter');
     await page.locator('li .text', { hasText: 'by keyboard' }).waitFor();
-    expect(await box.inputValue()).toBe('');
+    await untilPosted(box);
     await at.hear('<img src=x onerror="document.title=1"> \u202Eesrever');
     const strange = page.locator('li.unverified');
     await strange.waitFor();
@@ -98,6 +103,7 @@ describe('the feed in Chromium', needs('chromium'), () => {
     await page.getByRole('button', { name: 'Post' }).click();
     const sent = page.locator('li', { hasText: 'for your eyes' });
     await sent.getByText('to ann').waitFor();
+    await untilPosted(page.getByLabel('Send a message'));
     await at.source.group({ name: 'family', change: 'create' });
     await whom.getByRole('option', { name: 'group family' }).waitFor({ state: 'attached' });
     await whom.selectOption('group family');
@@ -157,6 +163,7 @@ describe('the feed in Chromium', needs('chromium'), () => {
     await dialog.getByText('rejects new ones').waitFor();
     await dialog.getByRole('button', { name: 'Block' }).click();
     await page.getByText('is blocked').waitFor();
+    await advert.waitFor({ state: 'detached' });
     expect(await shown(page)).toEqual(['hello']);
     await page.getByRole('button', { name: 'Unblock' }).click();
     await page.getByText('is blocked').waitFor({ state: 'detached' });

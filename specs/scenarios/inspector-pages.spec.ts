@@ -434,6 +434,7 @@ describe('the dashboard and the inspector in Chromium', needs('chromium'), () =>
       await at.page.locator('.edge.taken').waitFor();
       expect(await faultsOf(at.page)).toEqual([]);
       await at.page.getByRole('button', { name: 'close', exact: true }).click();
+      await at.page.getByRole('dialog', { name: 'Send close' }).waitFor();
       expect(await faultsOf(at.page)).toEqual([]);
       await at.page.keyboard.press('Escape');
       for (const name of PAGES) {

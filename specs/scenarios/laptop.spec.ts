@@ -14,7 +14,7 @@ import { startAcme } from '../support/laptop/acme.ts';
 import { SERVER, addUser, openWorld, type System } from '../support/laptop/laptop.ts';
 import { needs } from '../support/needs.ts';
 import { scratch } from '../support/scratch.ts';
-import { until } from '../support/until.ts';
+import { eventually, until } from '../support/until.ts';
 
 const HOST = 'shop.example.com';
 const folder = scratch();
@@ -71,16 +71,19 @@ describe('a laptop and a server', here, () => {
       expect(await laptop.ok(setup)).toContain('has mesh');
       await laptop.ok(`${mesh} run shop ./shop --host ${HOST}`);
       const root = join(laptop.root, acme.root);
-      expect(
-        await curl(
-          laptop,
-          '--cacert',
-          root,
-          '--resolve',
-          `${HOST}:443:${SERVER}`,
-          `https://${HOST}/`,
-        ),
-      ).toBe(`hello ${HOST}`);
+      // `mesh run` does not wait for the certificate.
+      await eventually(async () =>
+        expect(
+          await curl(
+            laptop,
+            '--cacert',
+            root,
+            '--resolve',
+            `${HOST}:443:${SERVER}`,
+            `https://${HOST}/`,
+          ),
+        ).toBe(`hello ${HOST}`),
+      );
       const link = await laptop.firstLine(`${mesh} inspect`);
       const cookies = folder.file(`cookies-${user}`);
       expect(

@@ -102,7 +102,9 @@ it(
     await control.drainMachine('alpha', true);
     successor.mesh('run', 'blog', writeApp(lab, 'blog', {}));
     successor.mesh('restart', 'single');
-    expect((await control.status('single')).slots).toMatchObject([{ node: 'beta' }]);
+    await eventually(async () =>
+      expect((await control.status('single')).slots).toMatchObject([{ node: 'beta' }]),
+    );
   },
 );
 

@@ -96,6 +96,10 @@ describe('an office', needs('restic', 'postgres', 'bwrap'), () => {
   });
 
   it('survives a kill of each of its processes', async () => {
+    // Replaced instances exit by themselves, some time after their deployment has succeeded.
+    await eventually(async () =>
+      expect((await control().ps()).filter(({ role }) => role === 'retired')).toEqual([]),
+    );
     // Between two requests: one that an instance is working on may be the cause, and is not always repeated.
     for (const { app, instance, pid } of await control().ps()) {
       process.kill(pid, 'SIGKILL');

@@ -7,7 +7,7 @@ import { EXIT } from '../../runtime/cli/exit-code.ts';
 import { startMeshCommand } from '../support/mesh/command.ts';
 import { seeded } from '../support/seeded.ts';
 import { needsSshd, startSshServer, type SshServer } from '../support/ssh-server.ts';
-import { nextOutput, until } from '../support/until.ts';
+import { eventually, nextOutput, until } from '../support/until.ts';
 
 const SERVICE = (text: string): string =>
   `require('http').createServer((_, answer) => answer.end('${text}')).listen(process.env.PORT, '127.0.0.1');`;
@@ -135,7 +135,9 @@ describe('mesh --host', needsSshd, () => {
     );
     server.cut();
     expect(await ended).toEqual([EXIT.unreachable, null]);
-    expect(output).toContain('The connection to server closed while shop was being deployed.');
+    await eventually(() =>
+      expect(output).toContain('The connection to server closed while shop was being deployed.'),
+    );
     await until(async () => (await answerOf('shop')) === 'third');
     await until(
       async () =>

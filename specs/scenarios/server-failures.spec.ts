@@ -132,7 +132,8 @@ describe('a mesh on three servers, when', need, () => {
       for (const server of lab.machines) expect(statesOn(server)).toEqual(ALIVE);
     });
     for (const end of loads) expect((await end()).failures).toEqual([]);
-    expect(nodesOn(alpha)).toEqual(ALL);
+    // A listing omits a server that takes two seconds to respond.
+    await eventually(() => expect(nodesOn(alpha)).toEqual(ALL));
   });
 
   it('all lose power and only one returns: it runs its previous instances', async () => {
@@ -172,7 +173,7 @@ describe('a mesh on three servers, when', need, () => {
 
   it('one is renamed: its instances keep running under the new name', async () => {
     await spread(alpha);
-    const { pid } = instancesOn(alpha, 'hello').find(({ node }) => node === 'beta');
+    const { pid } = instancesOn(beta, 'hello').find(({ node }) => node === 'beta');
     expect(() => alpha.mesh('node', 'rename', 'beta', 'gamma')).toThrow('MESH_ERR_MACHINE_NAME');
     const end = gamma.load('/hello/');
     for (const [name, to] of [
@@ -218,7 +219,11 @@ describe('a mesh on three servers, when', need, () => {
   });
 
   it('one is permanently lost: its singleton waits for `mesh node replace`', async () => {
-    const [home = ''] = nodesOn(alpha, 'once');
+    let home = '';
+    await until(() => {
+      [home = ''] = nodesOn(alpha, 'once');
+      return home !== '';
+    }, 'the singleton to be listed');
     const victim = lab.machines[ALL.indexOf(home)] as LabServer;
     const [other] = lab.machines.filter((server) => server !== victim) as [LabServer];
     victim.kill('');

@@ -54,29 +54,41 @@ describe('one of two servers', need, () => {
         const found = linesOn(server, '--since', '10m').filter((line) => lines.includes(line));
         expect([...new Set(found)]).toEqual(lines);
       });
-    const requests = JSON.parse(alpha.mesh('logs', '--access', 'hello', '--json')) as object[];
-    expect(JSON.stringify(requests)).toContain('/hello/first');
-    expect(JSON.stringify(requests)).toContain('/hello/third');
+    await eventually(() => {
+      const requests = JSON.parse(alpha.mesh('logs', '--access', 'hello', '--json')) as object[];
+      expect(JSON.stringify(requests)).toContain('/hello/first');
+      expect(JSON.stringify(requests)).toContain('/hello/third');
+    });
   });
 
-  it('shows the resource usage and the supervision trees of both', () => {
-    const usage = JSON.parse(beta.mesh('top', '--json')) as {
-      node: string;
-      memoryBytes: number | null;
-    }[];
-    expect(usage.map(({ node }) => node).toSorted()).toEqual(['alpha', 'beta']);
-    for (const { memoryBytes } of usage) expect(memoryBytes).toBeGreaterThan(1e6);
-    const trees = JSON.parse(beta.mesh('tree', '--json')) as { machine: string; tree: TreeNode }[];
-    expect(trees.map(({ machine: server, tree }) => [server, tree.status])).toEqual([
-      ['alpha', 'running'],
-      ['beta', 'running'],
-    ]);
+  it('shows the resource usage and the supervision trees of both', async () => {
+    // A listing omits a server that takes two seconds to respond.
+    await eventually(() => {
+      const usage = JSON.parse(beta.mesh('top', '--json')) as {
+        node: string;
+        memoryBytes: number | null;
+      }[];
+      expect(usage.map(({ node }) => node).toSorted()).toEqual(['alpha', 'beta']);
+      for (const { memoryBytes } of usage) expect(memoryBytes).toBeGreaterThan(1e6);
+    });
+    await eventually(() => {
+      const trees = JSON.parse(beta.mesh('tree', '--json')) as {
+        machine: string;
+        tree: TreeNode;
+      }[];
+      expect(trees.map(({ machine: server, tree }) => [server, tree.status])).toEqual([
+        ['alpha', 'running'],
+        ['beta', 'running'],
+      ]);
+    });
   });
 
-  it('shows the actors of both', () => {
-    const { machines: servers = [] } = JSON.parse(
-      alpha.mesh('inspect', '--json'),
-    ) as MeshInvitation;
+  it('shows the actors of both', async () => {
+    let servers: MeshInvitation['machines'];
+    await eventually(() => {
+      servers = JSON.parse(alpha.mesh('inspect', '--json')).machines;
+      expect(servers).toHaveLength(2);
+    });
     const trees = servers.map(({ machine: server, url }) => {
       const { origin, searchParams } = new URL(url);
       const session = ['-H', `authorization: Bearer ${randomBytes(32).toString('hex')}`];
@@ -132,7 +144,7 @@ describe('one of two servers', need, () => {
   });
 
   it('runs nothing that an intruder wrote to etcd, and reports those records', async () => {
-    const before = alpha.mesh('ps', '--json');
+    await eventually(() => expect(JSON.parse(alpha.mesh('ps', '--json'))).toHaveLength(2));
     const file = (name: string): string => join(alpha.home, 'machine', name);
     const shown = ['--cert', file('machine.crt'), '--key', file('machine.key')];
     const url = `https://${alpha.address}:7401/v3/kv`;
@@ -169,7 +181,6 @@ describe('one of two servers', need, () => {
       });
     // A deployment does not wait for anybody who looks into it.
     beta.mesh('restart', 'hello');
-    expect(JSON.parse(before)).toHaveLength(2);
     await eventually(() => expect(JSON.parse(alpha.mesh('ps', '--json'))).toHaveLength(2));
     expect(alpha.mesh('node', 'ls')).not.toContain('mallory');
     for (const key of keys) ask('/deleterange', { key: base64(key) });

@@ -86,9 +86,15 @@ describe('a mesh on three servers', need, () => {
   it('switches to a new version on all servers without a failed request', async () => {
     beta.mesh('scale', 'hello', '--min', '3');
     for (const server of lab.machines)
-      expect(nodesOf(instancesOn(server))).toEqual(['alpha', 'beta', 'gamma']);
+      await eventually(() =>
+        expect(nodesOf(instancesOn(server))).toEqual(['alpha', 'beta', 'gamma']),
+      );
     const loads = lab.machines.map((server) => server.load('/hello/', 3_400));
     gamma.mesh('run', 'hello', write(lab, 'two'));
+    // The other servers learn of the new instances through etcd.
+    for (const server of lab.machines)
+      for (const name of ['alpha', 'beta', 'gamma'])
+        await eventually(() => expect(server.get('/hello/')).toBe(`two ${name}`));
     const results = await Promise.all(loads.map((end) => end()));
     for (const { answers, failures } of results) {
       expect(failures).toEqual([]);
@@ -145,7 +151,9 @@ describe('a mesh on three servers', need, () => {
     const end = alpha.load('/hello/');
     beta.mesh('leave');
     await until(() => !beta.has(MESH_MAIN), 'the mesh of beta has ended');
-    expect(serversOn(alpha).map(({ name }) => name)).toEqual(['alpha', 'gamma']);
+    await eventually(() =>
+      expect(serversOn(alpha).map(({ name }) => name)).toEqual(['alpha', 'gamma']),
+    );
     const joinAgain = async (): Promise<void> => {
       const [, ...command] = alpha.mesh('invite').trim().split(' ');
       await beta.up(...command, '--name', 'beta');
@@ -185,7 +193,11 @@ describe('a mesh on three servers', need, () => {
   });
 
   it('keeps serving when the leader is lost, and replaces its instance', async () => {
-    const { name: lost = '' } = serversOn(alpha).find(({ isLeading }) => isLeading) ?? {};
+    let lost = '';
+    await until(() => {
+      lost = serversOn(alpha).find(({ isLeading }) => isLeading)?.name ?? '';
+      return lost !== '';
+    }, 'a leader');
     const victim = lab.machines.find((_, at) => ['alpha', 'beta', 'gamma'][at] === lost);
     const others = lab.machines.filter((server) => server !== victim);
     const [other] = others as [LabServer];

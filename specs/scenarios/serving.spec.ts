@@ -12,7 +12,7 @@ import { end, mesh, meshUp, startMeshCommand, watchStderr } from '../support/mes
 import { processesOf } from '../support/mesh/processes-of.ts';
 import { SERVICE } from '../support/mesh/world.ts';
 import { scratch, type Scratch } from '../support/scratch.ts';
-import { nextOutput, until } from '../support/until.ts';
+import { eventually, nextOutput, until } from '../support/until.ts';
 
 /** A shell in a folder of its own, with MESH_HOME at its default. */
 function shell(dir: Scratch) {
@@ -147,9 +147,12 @@ describe('mesh up', () => {
     expect(failed.exitCode).toBe(1);
     expect(failed.stderr).toMatch(/still serving: [0-9a-f]{12}/);
     expect(failed.stderr).toContain('MESH_ERR_CLI_DEPLOYMENT_REVERTED');
-    const status = JSON.parse(await at.ok('status', 'hello', '--json'));
-    expect(status.state).toBe('running');
-    expect(status.deployments.map(({ outcome }) => outcome)).toContain('reverted');
+    // The slots report again only after the deployment has ended.
+    await eventually(async () => {
+      const status = JSON.parse(await at.ok('status', 'hello', '--json'));
+      expect(status.state).toBe('running');
+      expect(status.deployments.map(({ outcome }) => outcome)).toContain('reverted');
+    });
 
     await at.ok('run', 'hello', await published(at, '3.0.0'), '--max', '2');
     await at.ok('rollback', 'hello');
@@ -161,7 +164,8 @@ describe('mesh up', () => {
     expect(metrics).toMatch(/^mesh_workload_up\{app="hello",role="active"\} 1$/m);
     expect(metrics).toMatch(/^mesh_deploy_seconds_count\{outcome="reverted"\} 1$/m);
     expect(await at.ok('logs', 'hello', '--lines', '5')).not.toBe('');
-    expect(JSON.parse(await at.ok('ps', '--json'))).toHaveLength(1);
+    // The replaced instance may still be stopping.
+    await eventually(async () => expect(JSON.parse(await at.ok('ps', '--json'))).toHaveLength(1));
 
     const homeId = homeIdOf(at.home);
     expect(await end(child, 'SIGTERM')).toBe(0);

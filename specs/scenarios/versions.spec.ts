@@ -68,12 +68,14 @@ it('deploys across servers of two versions, and upgrades them one at a time', ne
       await eventually(() => expect(one.get('/hello/')).toContain(text));
   }
   // The machine of the release before carried it out, and does not know who wanted it.
-  const [newest, own] = JSON.parse(beta.mesh('history', 'hello', '--json')) as Deployment[];
-  expect(newest).toMatchObject({ generation: 3, outcome: 'succeeded' });
-  expect(newest).not.toHaveProperty('changes');
-  expect(own).toMatchObject({ generation: 2, outcome: 'succeeded' });
-  expect(own?.origin?.by).toMatch(/@/);
-  expect(own?.changes).toEqual([{ kind: 'version', from: '0.0.0' }]);
+  await eventually(() => {
+    const [newest, own] = JSON.parse(beta.mesh('history', 'hello', '--json')) as Deployment[];
+    expect(newest).toMatchObject({ generation: 3, outcome: 'succeeded' });
+    expect(newest).not.toHaveProperty('changes');
+    expect(own).toMatchObject({ generation: 2, outcome: 'succeeded' });
+    expect(own?.origin?.by).toMatch(/@/);
+    expect(own?.changes).toEqual([{ kind: 'version', from: '0.0.0' }]);
+  });
   for (const end of loads) expect((await end()).failures).toEqual([]);
   await upgrade(alpha);
   alpha.mesh('restart', 'hello');

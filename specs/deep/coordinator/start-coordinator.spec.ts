@@ -215,8 +215,10 @@ describe('startCoordinator', () => {
     await eventually(async () =>
       expect(await second.view()).toMatchObject({ state: 'ready', transition }),
     );
-    const { peers } = await second.view();
-    expect(peers).toMatchObject([{ name: 'one', state: 'ready', isLive: true }]);
+    await eventually(async () => {
+      const { peers } = await second.view();
+      expect(peers).toMatchObject([{ name: 'one', state: 'ready', isLive: true }]);
+    });
     await first.stop();
     await until(async () => (await second.view()).peers.length === 0);
   });

@@ -20,8 +20,8 @@ async function holder(home: string) {
   const child = spawn(process.execPath, ['--input-type=module', '-e', HOLDER, MODULE, home], {
     stdio: ['ignore', 'pipe', 'inherit'],
   });
-  const [output] = (await nextOutput(child.stdout)) as [Buffer];
   const ended = once(child, 'exit');
+  const [output] = (await nextOutput(child.stdout)) as [Buffer];
   return { child, said: output.toString().trim(), ended };
 }
 

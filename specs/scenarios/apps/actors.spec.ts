@@ -93,7 +93,9 @@ describe('the keyed actors of an app', needs('postgres', 'chromium', 'bwrap'), (
     await eventually(async () =>
       expect(await ok('status', 'shop')).toContain('1 suspended actor, such as shop/order/1'),
     );
-    expect((await world.run('doctor')).stdout).toContain('shop: 1 suspended actor');
+    await eventually(async () =>
+      expect((await world.run('doctor')).stdout).toContain('shop: 1 suspended actor'),
+    );
     await eventually(async () =>
       expect((await world.mesh().control.notices()).troubles).toMatchObject([
         { app: 'shop', command: 'mesh cluster ls --app shop' },
@@ -208,7 +210,9 @@ describe('the keyed actors of an app', needs('postgres', 'chromium', 'bwrap'), (
 
     await ok('env', 'set', 'shop', 'OWNS=no');
     await eventually(async () => expect(await problems()).toEqual(['unowned']));
-    expect(await ok('status')).toMatch(/running .*slots without an owner, in shop\/order/);
+    await eventually(async () =>
+      expect(await ok('status')).toMatch(/running .*slots without an owner, in shop\/order/),
+    );
 
     await postgres.crash();
     const { stdout, stderr } = await world.run('cluster', 'ls', '--app', 'shop');

@@ -17,7 +17,7 @@ import { createWorkerPool } from '../../../runtime/system/pool/worker-pool.pisci
 import { imagesIn, unpackImage } from '../../../runtime/workload/image/rootfs.ts';
 import { architectureOf, assertImageRuns } from '../../../runtime/workload/image/support.ts';
 import { forwardsOf } from '../../../runtime/workload/process/own-network.ts';
-import { parentOf } from '../../../runtime/workload/process/proc.ts';
+import { parentOf, readStat } from '../../../runtime/workload/process/proc.ts';
 import { appWorld, type AppWorld } from '../../support/apps/app-world.ts';
 import { keyValueImage } from '../../support/debian-images.ts';
 import { LOGIN, NEEDS_IMAGES, buildImage, perl, startRegistry } from '../../support/images.ts';
@@ -543,7 +543,9 @@ describe('an image', NEEDS_IMAGES, () => {
       async () => (await world.pidOf('tough').catch(() => second)) !== second,
       'a new instance',
     );
-    expect([await world.ask('tough'), fs.existsSync(`/proc/${second}`)]).toEqual(['hello', false]);
+    expect(await world.ask('tough')).toBe('hello');
+    // Without runc, the killed process stays a zombie until init reaps it.
+    expect(readStat(second)?.state).toBeOneOf([undefined, 'Z']);
     await ok('stop', 'tough');
     await until(() => !launchers().some((line) => line.includes('/tough-')), 'runc to exit');
     await ok('rm', 'tough');

@@ -26,7 +26,7 @@ import {
   userApiOf,
 } from '../../support/coordinator/real-coordinators.ts';
 import { openShare } from '../../../runtime/coordinator/keyring.ts';
-import { until } from '../../support/until.ts';
+import { eventually, until } from '../../support/until.ts';
 import { needs } from '../../support/needs.ts';
 
 const KILLS = 6;
@@ -77,6 +77,7 @@ describe('two Coordinators on one history', () => {
     // What it had to go through, in this order.
     expect(second.text).toMatch(/empty: [^]*recovering: [^]*ready: generation 1/);
     expect(first.text).not.toContain('recovering');
+    await Promise.all([first.says('recover: serving.answered'), second.says('recover: swapped')]);
     expect(second.recoverSteps).toEqual(RECOVER_FLOW);
     expect(first.recoverSteps).toEqual([
       'serving.requested',
@@ -148,10 +149,13 @@ describe('three Coordinators', () => {
     isOver.value = true;
     await setting;
     await serving(all, share, tally);
-    await until(() => all.members.every(({ state }) => state === 'ready'), 'all to be ready');
-    const histories = await Promise.all(all.members.map(historyOf));
-    expect(new Set(histories.map((one) => JSON.stringify(one))).size).toBe(1);
-    const chain = histories[0]?.chain ?? [];
+    // A Coordinator reports that it is ready until it has noticed the last manifest.
+    await eventually(async () => {
+      const histories = await Promise.all(all.members.map(historyOf));
+      expect(new Set(histories.map((one) => JSON.stringify(one))).size).toBe(1);
+      expect(all.members.map(({ state }) => state)).toEqual(['ready', 'ready', 'ready']);
+    });
+    const { chain } = await historyOf(begin);
     expect(chain.filter((one) => acknowledged.includes(one))).toEqual(acknowledged);
     console.log(
       `${tally.kills} kills: ${tally.sets} manifests set, ${tally.refused} refused, ` +

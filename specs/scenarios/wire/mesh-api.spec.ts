@@ -141,6 +141,7 @@ it('Recover: both ends attest, then one request, then seed and mesh key, which o
   for (const secret of [answer.seed, answer.meshCaKey])
     expect(captured.includes(Buffer.from(secret))).toBe(false);
   // The arrows inside of each of the two.
+  await Promise.all([ready.says('recover: serving.answered'), asking.says('recover: swapped')]);
   expect(asking.recoverSteps.join(' ')).toBe(
     'reset unverified connecting attested authorised requested answered engine keyed reread verified swapped',
   );

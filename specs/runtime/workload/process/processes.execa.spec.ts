@@ -482,7 +482,10 @@ describe('Processes that an earlier runtime started', () => {
   it("inherit none of that runtime's file descriptors", async () => {
     const { identities } = await runtimeOf(['keep'], false);
     const folder = `/proc/${identities[0]?.pid}/fd`;
-    const targets = readdirSync(folder).map((fd) => readlinkSync(`${folder}/${fd}`));
+    // The program's loader may close a file between the listing and the lookup.
+    const targets = readdirSync(folder).flatMap(
+      (fd) => orNull(() => readlinkSync(`${folder}/${fd}`)) ?? [],
+    );
     expect(targets.filter((target) => /^(?:pipe|socket):/.test(target))).toEqual([]);
   });
 
