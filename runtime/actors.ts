@@ -44,7 +44,8 @@ export { CodedError, codeOf } from '../machines/kernel/coded-error.ts';
 
 /**
  * Serves the inspector for running trees on 127.0.0.1, on the same page as the other inspected trees
- * of this process. Their behaviour is unchanged, and recording adds a constant cost per event.
+ * of this process that have the same `allowSend`. Their behaviour is unchanged, and recording adds
+ * a constant cost per event.
  *
  * Rejects with MESH_ERR_INSPECT_PORT if the port cannot be opened, and with MESH_ERR_INSPECT_PAGE
  * if the inspector's files are unavailable.

@@ -20,18 +20,18 @@ export interface Followed {
 export const isWatchMode = (): boolean => process.env['WATCH_REPORT_DEPENDENCIES'] !== undefined;
 
 /** Returns what the previous run left for this page of the process. */
-export const previousRun = (instance: number): Followed | undefined =>
-  withFile(instance, (file) => {
+export const previousRun = (page: string): Followed | undefined =>
+  withFile(page, (file) => {
     if (!lstatSync(file, { throwIfNoEntry: false })) return undefined;
     const { port, key } = (jsonIn(readFileSync(file, 'utf8')) ?? {}) as Partial<Followed>;
     return typeof port === 'number' && typeof key === 'string' ? { port, key } : undefined;
   });
 
-export const leaveForNextRun = (instance: number, followed: Followed): void =>
-  withFile(instance, (file) => writeFileSync(file, JSON.stringify(followed), { mode: 0o600 }));
+export const leaveForNextRun = (page: string, followed: Followed): void =>
+  withFile(page, (file) => writeFileSync(file, JSON.stringify(followed), { mode: 0o600 }));
 
 /** The inspector also works without the file, so a failure is only a warning. */
-function withFile<Result>(instance: number, use: (file: string) => Result): Result | undefined {
+function withFile<Result>(page: string, use: (file: string) => Result): Result | undefined {
   const uid = process.getuid?.();
   const folder = join(tmpdir(), `mycelium-inspector-${uid ?? 'user'}`);
   try {
@@ -42,7 +42,7 @@ function withFile<Result>(instance: number, use: (file: string) => Result): Resu
     for (const name of readdirSync(folder))
       if (hasExited(Number.parseInt(name))) rmSync(join(folder, name), { force: true });
     const script = hash('sha256', `${process.cwd()}\0${process.argv[1]}`).slice(0, 16);
-    return use(join(folder, `${process.ppid}-${script}-${instance}.json`));
+    return use(join(folder, `${process.ppid}-${script}-${page}.json`));
   } catch (error) {
     process.emitWarning(`The inspector cannot follow restarts: ${errorMessage(error)}.`);
     return undefined;

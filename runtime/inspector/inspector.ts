@@ -22,8 +22,8 @@ interface Instance {
   readonly server: Promise<ServerThread & { readonly ended: Promise<void> }>;
 }
 
-/** The pages that later trees of this process may join, each with the lowest free number. */
-const sharedInstances = new Map<number, Instance>();
+/** The pages that later trees of this process may join, by their rights and the lowest free number. */
+const sharedInstances = new Map<string, Instance>();
 
 /**
  * Starts the web inspector for a running tree, on a server of its own on 127.0.0.1. Recording adds a
@@ -40,8 +40,9 @@ export function startInspector(
 }
 
 /**
- * Like `startInspector`, but the tree joins the page of the other trees in this process, unless its
- * options ask for a server of its own. Of several trees, `title` applies to the first.
+ * Like `startInspector`, but the tree joins the page of this process's other trees with the same
+ * `allowSend`, unless its options ask for a server of its own. Of several trees, `title` applies to
+ * the first.
  */
 export async function joinInspector(
   trees: Tree | readonly Tree[],
@@ -62,23 +63,33 @@ export async function joinInspector(
   return inspectorOf(instance, [name, ...names], tree);
 }
 
-/** A tree that asks for a port, or for other server settings, gets a server of its own. */
+const rightsOf = ({ allowSend }: InspectorOptions): string => (allowSend ? 'send' : 'read');
+
+/**
+ * A link opens the whole page, so only trees with equal rights share one. A tree that asks for a
+ * port, or for other server settings, gets a server of its own.
+ */
 const isCompatible = ({ options, follows }: Instance, wanted: InspectorOptions): boolean =>
+  rightsOf(wanted) === rightsOf(options) &&
   !wanted.port &&
   wanted.pageDir === options.pageDir &&
   String(wanted.allowedHosts ?? '') === String(options.allowedHosts ?? '') &&
   (wanted.follow ?? follows) === follows;
 
 function openSharedInstance(first: Member, options: InspectorOptions): Instance {
+  // With the rights in its name, a read-only page cannot follow a restart to a page that sends.
+  const rights = rightsOf(options);
   let number = 0;
-  while (sharedInstances.has(number)) number++;
+  while (sharedInstances.has(`${rights}-${number}`)) number++;
+  const page = `${rights}-${number}`;
+
   const instance = openInstance(
     first,
     options,
-    (options.follow ?? isWatchMode()) ? number : undefined,
+    (options.follow ?? isWatchMode()) ? page : undefined,
   );
-  sharedInstances.set(number, instance);
-  const forget = (): boolean => sharedInstances.delete(number);
+  sharedInstances.set(page, instance);
+  const forget = (): boolean => sharedInstances.delete(page);
   void instance.server.then(({ ended }) => ended.then(forget), forget);
   return instance;
 }
@@ -90,13 +101,13 @@ const memberOf = (tree: Tree, options: InspectorOptions, sources: InspectorSourc
   allowSend: options.allowSend ?? false,
 });
 
-/** With `followedAs`, the page takes over from the page of that number in the previous run. */
-function openInstance(first: Member, options: InspectorOptions, followedAs?: number): Instance {
+/** With `followedAs`, the page takes over from the page of that name in the previous run. */
+function openInstance(first: Member, options: InspectorOptions, followedAs?: string): Instance {
   const session = new Session(first.tree, undefined, first);
   const serve = (port: number | undefined, followKey?: string) =>
     serveLocally({ ...options, port: port ?? 0 }, { title: '', hasMesh: false, followKey });
-  const follow = async (number: number): Promise<ServerThread> => {
-    const before = previousRun(number);
+  const follow = async (page: string): Promise<ServerThread> => {
+    const before = previousRun(page);
     try {
       if (before && (options.port || before.port) === before.port)
         return await serve(before.port, before.key);
@@ -105,7 +116,7 @@ function openInstance(first: Member, options: InspectorOptions, followedAs?: num
     }
     const key = newToken();
     const thread = await serve(options.port, key);
-    leaveForNextRun(number, { port: thread.port, key });
+    leaveForNextRun(page, { port: thread.port, key });
     return thread;
   };
   const server = (followedAs === undefined ? serve(options.port) : follow(followedAs)).then(

@@ -3,7 +3,7 @@
 export interface InspectorOptions {
   /**
    * The port on 127.0.0.1. Default 0, which joins the page of the other inspected trees in this
-   * process, or picks a free port.
+   * process that have the same `allowSend`, or picks a free port.
    */
   readonly port?: number;
   /** Whether the UI may send events to actors. Each sent event is logged. Default false. */

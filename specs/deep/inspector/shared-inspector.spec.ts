@@ -2,6 +2,7 @@
 import { describe, expect, it, vi } from 'vitest';
 import { modelTests } from '../../../runtime/charts/testing/index.ts';
 import { startInspector, startTree } from '../../../runtime/index.ts';
+import { FOLLOW_KEY_HEADER } from '../../../runtime/inspector/ui/session-protocols.ts';
 import { doorMachine, is, plainPage, viewer } from '../../support/inspector/inspector-world.ts';
 import { bearer, redeem, sessionOf } from '../../support/inspector/session.ts';
 import { scratch } from '../../support/scratch.ts';
@@ -12,8 +13,8 @@ const spec = {
   children: [{ id: 'door', logic: doorMachine }],
 } as const;
 
-const start = async (stack: AsyncDisposableStack, options = {}) =>
-  stack.adopt(await startTree(spec, options), (tree) => tree.stop());
+const start = async (stack: AsyncDisposableStack, options = {}, id = 'house') =>
+  stack.adopt(await startTree({ ...spec, id }, options), (tree) => tree.stop());
 
 async function getter(url: string) {
   const headers = bearer(await sessionOf(url));
@@ -21,18 +22,20 @@ async function getter(url: string) {
 }
 
 describe('the inspected trees of a process', () => {
-  it('share one inspector, each with its own link and allowSend, until the last one stops', async () => {
+  it('share one inspector if their rights are equal, each with its own link, until the last one stops', async () => {
     await using ui = await plainPage();
     const pageDir = ui.folder;
     await using stack = new AsyncDisposableStack();
-    const one = await start(stack, { inspect: { pageDir } });
+    const one = await start(stack, { inspect: { pageDir, allowSend: true } });
     const two = await start(stack, { inspect: { pageDir, allowSend: true }, logger() {} });
     const get = await getter(one.inspector.url);
     using page = await viewer(one.inspector.port, await sessionOf(two.inspector.url));
     page.send({ type: 'resume', cursor: 0 });
-    expect(await page.first(is('all'))).toMatchObject({ canSend: true, sendsTo: ['house~2'] });
-    for (const path of ['house/door', 'house~2/door'])
-      page.send({ type: 'send', path, event: { type: 'open' } });
+    expect(await page.first(is('all'))).toMatchObject({
+      canSend: true,
+      sendsTo: ['house', 'house~2'],
+    });
+    page.send({ type: 'send', path: 'house~2/door', event: { type: 'open' } });
     await page.first(is('delta', ({ actors }) => actors.some(({ state }) => state === 'open')));
     expect(await get('/api/tree')).toMatchObject([
       { path: 'house' },
@@ -49,6 +52,61 @@ describe('the inspected trees of a process', () => {
     expect((await redeem(unused)).status).toBe(401);
     await two.stop();
     await page.closed;
+  });
+
+  it.each([
+    ['before', ['demo', 'shop', 'blog']],
+    ['after', ['shop', 'demo', 'blog']],
+  ])('are hidden by allowSend from a read-only link that was made %s them', async (_, ids) => {
+    await using stack = new AsyncDisposableStack();
+    const pageDir = stack.use(await plainPage()).folder;
+    const rights = { demo: {}, shop: { allowSend: true }, blog: { allowSend: false } };
+    const trees = {};
+    for (const id of ids)
+      trees[id] = await start(stack, { inspect: { pageDir, ...rights[id] } }, id);
+    const { demo, shop } = trees;
+
+    const session = await sessionOf(demo.inspector.url);
+    using page = await viewer(demo.inspector.port, session);
+    page.send({ type: 'resume', cursor: 0 });
+    const { canSend, actors } = await page.first(is('all'));
+    expect(canSend).toBe(false);
+    expect(actors.map(({ path }) => path)).toEqual(['demo', 'demo/door', 'blog', 'blog/door']);
+
+    page.send({ type: 'send', path: 'shop/door', event: { type: 'open' } });
+    page.send({ type: 'ping' });
+    await page.first(is('pong'));
+    expect(shop.snapshotOf('shop/door').value).toBe('closed');
+    const response = await fetch(new URL('/api/tree', shop.inspector.url), {
+      headers: bearer(session),
+    });
+    expect(response.status).toBe(401);
+  });
+
+  it('follow a restart only to a page with the same rights', async () => {
+    using temporary = scratch();
+    await using stack = new AsyncDisposableStack();
+    const pageDir = stack.use(await plainPage()).folder;
+    vi.stubEnv('TMPDIR', temporary.path);
+    stack.defer(() => void vi.unstubAllEnvs());
+    const followKeyOfRun = async (allowSend: boolean) => {
+      await using run = new AsyncDisposableStack();
+      const inspector = await startInspector(await start(run), {
+        pageDir,
+        follow: true,
+        allowSend,
+      });
+      run.defer(() => inspector.close());
+      const url = inspector.invite();
+      const headers = bearer(await sessionOf(url));
+      const response = await fetch(new URL('/api/session', url), { headers });
+      return response.headers.get(FOLLOW_KEY_HEADER);
+    };
+
+    const readOnlyKey = await followKeyOfRun(false);
+
+    expect(await followKeyOfRun(false)).toBe(readOnlyKey);
+    expect(await followKeyOfRun(true)).not.toBe(readOnlyKey);
   });
 
   it('show the coverage in MESH_HOME, also if they were given as a list', async () => {
