@@ -26,8 +26,8 @@ import type { MachineInspector } from './stepper.types.ts';
 
 const STEPS_MAX = 1_000;
 const BODY_BYTES_MAX = 1024 * 1024;
-/** The page's number in `follow.ts`, where the pages of trees count up from 0. */
-const INSTANCE = -1;
+/** The page's name in `follow.ts`. */
+const INSTANCE = 'stepper';
 
 const step = z.object({
   transition: z.string(),
