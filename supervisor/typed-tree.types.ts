@@ -8,9 +8,13 @@ import type {
   AnyActor,
   AnyActorLogic,
   AnyEventObject,
+  DoneActorEvent,
+  ErrorActorEvent,
   EventFromLogic,
   InputFrom,
+  ProvidedActor,
   SnapshotFrom,
+  StateMachine,
 } from 'xstate';
 import type {
   AnyChildSpec,
@@ -89,6 +93,38 @@ export type EventAt<Root extends TreeSpec, Path extends string> = EventFromLogic
   LogicAt<Root, Path>
 >;
 
+// oxlint-disable-next-line typescript/no-explicit-any -- Matches any of XState's type parameters.
+type _ = any;
+
+/** The actors in `setup`, or `never` if the machine's type does not name any. */
+export type ActorsOf<TMachine> =
+  TMachine extends StateMachine<
+    _,
+    _,
+    _,
+    infer Actor extends ProvidedActor,
+    _,
+    _,
+    _,
+    _,
+    _,
+    _,
+    _,
+    _,
+    _,
+    _,
+    _
+  >
+    ? string extends Actor['src']
+      ? never
+      : Actor
+    : never;
+
+/** A machine that invokes actors also accepts their results, which a model-based test passes on. */
+type SendableAt<Root extends TreeSpec, Path extends string> =
+  | EventAt<Root, Path>
+  | ([ActorsOf<LogicAt<Root, Path>>] extends [never] ? never : DoneActorEvent | ErrorActorEvent);
+
 /** The snapshot type of the child at a path. */
 export type SnapshotAt<Root extends TreeSpec, Path extends string> = SnapshotFrom<
   LogicAt<Root, Path>
@@ -137,21 +173,21 @@ export interface TypedTree<Root extends TreeSpec> extends Omit<
   readonly '~spec'?: Root | TreeSpec;
   send<Path extends WorkerPathOf<Root> | DynamicPath>(
     path: Path,
-    event: Path extends DynamicPath ? AnyEventObject : EventAt<Root, Path>,
+    event: Path extends DynamicPath ? AnyEventObject : SendableAt<Root, Path>,
   ): boolean;
   sendDurably<Path extends WorkerPathOf<Root> | DynamicPath>(
     path: Path,
-    event: Path extends DynamicPath ? AnyEventObject : EventAt<Root, Path>,
+    event: Path extends DynamicPath ? AnyEventObject : SendableAt<Root, Path>,
     options?: SendDurably,
   ): Promise<DurableReceipt>;
   ask<
     Path extends WorkerPathOf<Root> | DynamicPath,
-    Type extends (Path extends DynamicPath ? string : EventAt<Root, Path>['type']),
+    Type extends (Path extends DynamicPath ? string : SendableAt<Root, Path>['type']),
   >(
     path: Path,
     event: { readonly type: Type } & (Path extends DynamicPath
       ? AnyEventObject
-      : EventAt<Root, Path>),
+      : SendableAt<Root, Path>),
     options?: AskOptions,
   ): Promise<AnswerTo<Extract<EventAt<Root, Path>, { readonly type: Type }>>>;
   actor<Path extends WorkerPathOf<Root> | DynamicPath>(

@@ -7,6 +7,7 @@ import type {
   ProvidedActor,
   StateMachine,
 } from 'xstate';
+import type { ActorsOf } from '../../../supervisor/typed-tree.types.ts';
 
 /** One test: `it(name, run)`. */
 export interface ModelTest {
@@ -34,32 +35,8 @@ export interface ModelTests {
   readonly isComplete: boolean;
 }
 
-// oxlint-disable-next-line typescript/no-explicit-any -- Matches any of XState's type parameters.
+// oxlint-disable-next-line typescript/no-explicit-any -- Matches any type, whether it is read or written.
 type _ = any;
-
-/** The actors in `setup`, or `never` if the machine's type does not name any. */
-type ActorsOf<TMachine> =
-  TMachine extends StateMachine<
-    _,
-    _,
-    _,
-    infer Actor extends ProvidedActor,
-    _,
-    _,
-    _,
-    _,
-    _,
-    _,
-    _,
-    _,
-    _,
-    _,
-    _
-  >
-    ? string extends Actor['src']
-      ? never
-      : Actor
-    : never;
 
 type KeysOf<Schema> = Schema extends { readonly states: infer States }
   ? { [Key in keyof States]: Key | KeysOf<States[Key]> }[keyof States]
@@ -86,29 +63,46 @@ type Widened<Value> = Value extends string
             ? { readonly [Key in keyof Value]: Widened<Value[Key]> }
             : Value;
 
+/** Editors suggest the fields of `Output`, but a sample needs only those that the machine reads. */
+type SampleList<Output> = readonly Widened<Output>[] | readonly _[];
+
+/** The function is a method, so that it may declare a narrower input. */
 type Samples<Input, Output> =
-  | readonly Widened<Output>[]
-  | ((input: Input) => readonly Widened<Output>[]);
+  | SampleList<Output>
+  | { compute(input: Input): SampleList<Output> }['compute'];
+
+type ByName<Value> = { readonly [name: string]: Value };
+
+/**
+ * Editors suggest the names in `Known`. Any other name is allowed, because types do not know an
+ * `invoke`'s id. `ByName<_>` is there for interfaces, which have no index signature.
+ */
+type Suggested<Known, Value> = Known & (ByName<Value> | ByName<_>);
 
 /** One `Value` for each invoked actor, by name. */
 export type ByActor<TMachine, Value> = [ActorsOf<TMachine>] extends [never]
-  ? { readonly [name: string]: Value }
-  : { readonly [Name in ActorsOf<TMachine>['src'] | StateKeysOf<TMachine>]?: Value };
+  ? ByName<Value>
+  : Suggested<
+      { readonly [Name in ActorsOf<TMachine>['src'] | StateKeysOf<TMachine>]?: Value },
+      Value
+    >;
+
+type KnownOutputs<TMachine> = {
+  readonly [Actor in ActorsOf<TMachine> as Actor['src']]?: Samples<
+    InputFrom<Actor['logic']>,
+    OutputFrom<Actor['logic']>
+  >;
+} & {
+  readonly [Key in Exclude<StateKeysOf<TMachine>, ActorsOf<TMachine>['src']>]?: Samples<
+    never,
+    unknown
+  >;
+};
 
 /** Sample outputs for each invoked actor, by name. */
 export type OutputsOf<TMachine> = [ActorsOf<TMachine>] extends [never]
-  ? { readonly [name: string]: Samples<never, unknown> }
-  : {
-      readonly [Actor in ActorsOf<TMachine> as Actor['src']]?: Samples<
-        InputFrom<Actor['logic']>,
-        OutputFrom<Actor['logic']>
-      >;
-    } & {
-      readonly [Key in Exclude<StateKeysOf<TMachine>, ActorsOf<TMachine>['src']>]?: Samples<
-        never,
-        unknown
-      >;
-    };
+  ? ByName<Samples<never, unknown>>
+  : Suggested<KnownOutputs<TMachine>, Samples<never, unknown>>;
 
 type DoneOf<Actor> = Actor extends ProvidedActor
   ? DoneActorEvent<OutputFrom<Actor['logic']>, Actor['src'] | `${number}.${string}`>

@@ -184,7 +184,7 @@ export const stepsOutsideMesh = (mesh: MeshInfo): readonly string[] =>
         'If you use gossip, upgrade all relays and peers.',
         'If a script sets values with $$MESH_SERVICE_… or {{address:APP}}, check them, because these forms are now escapes.',
         'If you convert a Compose project again, apply the original project before any copy of it.',
-        'If you use modelTests or testMachine in TypeScript, correct the outputs, errors and snapshots that no longer compile.',
+        'If you use the library in TypeScript, compile your code again, because a few types have changed.',
       ]
     : [];
 
