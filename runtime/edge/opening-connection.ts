@@ -105,11 +105,22 @@ export class OpeningConnection {
     const { secure } = this.#opening;
     if (secure !== null && !hasFirstRecord(this.#bytes)) return undefined;
     const isSecure = secure !== null && this.#bytes[0] === HANDSHAKE;
+    if (isSecure) this.#renewDeadline();
     return this.#handOver(() => {
       if (isSecure) secure(nodeSocket(this.#socket), (socket) => this.#opened(socket, true));
       else this.#opened(this.#socket, false);
     });
   };
+
+  /**
+   * A stalled edge reads the ClientHello late, and the client cannot continue before the reply. Its
+   * time for the handshake therefore starts now.
+   */
+  #renewDeadline(): void {
+    const { clock, limits, firstRequestMs } = this.#context;
+    const renewedMs = clock.monotonicNow() + Math.min(limits.headTimeoutMs, firstRequestMs);
+    this.deadlineMs = Math.max(this.deadlineMs, renewedMs);
+  }
 
   #opened(socket: AcceptedSocket, isSecure: boolean): void {
     const { trustedProxies } = this.#context;
