@@ -64,7 +64,7 @@ export async function startPebble(folder: Scratch, port: number, more: object = 
   // The client of the edge trusts what this process trusts.
   const before = globalAgent.options.ca;
   globalAgent.options.ca = authority.root;
-  await until(async () => (await isOpen(api)) && (await isOpen(names)), 'pebble');
+  for (const listening of [api, management, names]) await until(() => isOpen(listening), 'pebble');
   return {
     directoryUrl: `https://127.0.0.1:${api}/dir`,
     /** PEM file of the authority that its own API is served with. */
