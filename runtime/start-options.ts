@@ -45,11 +45,17 @@ export interface StartTreeOptions extends Omit<
    */
   readonly tracing?: boolean;
   /**
-   * Checks the machines of keyed actors against the stored actors first, and rejects with
+   * Checks the tree and its machines against the stored actors first, and rejects with
    * MESH_ERR_CLUSTER_RELEASE_REFUSED if they cannot continue. A deployment with `mesh` always
    * checks. Default: `false`.
    */
   readonly checkRelease?: boolean;
+  /**
+   * The stored paths of supervisors or children that you have removed from the tree. Their actors,
+   * messages and dead letters are deleted for good, once the deployment has succeeded and no process
+   * runs them. Default: none.
+   */
+  readonly drop?: readonly string[];
 }
 
 export const START_FIELDS = {
@@ -57,6 +63,7 @@ export const START_FIELDS = {
   stopOnSignals: true,
   tracing: true,
   checkRelease: true,
+  drop: true,
   inspect: {
     port: true,
     allowSend: true,

@@ -10,6 +10,8 @@ import {
   type TreeSpec,
 } from './child-spec.ts';
 import { invalidSpec as invalid, supervisorError } from './errors.ts';
+import { fixedChildren } from './former-paths.ts';
+import { ERROR_CLASSES_WANTED, areErrorClasses } from './durable/error-classes.ts';
 import type { ResumeOptions } from './durable/resume-options.ts';
 import { assertClonable, isThreadLogic, type ThreadPlace } from './threads/thread-logic.ts';
 
@@ -71,6 +73,14 @@ export function checkSupervisorSpec(
   if (isSimple && templates.length > 0)
     throw invalid(path, 'templates', templates.length, 'empty with simple_one_for_one');
   checkChildren(path, spec, children.concat(templates), [...above, spec]);
+  for (const template of isSimple ? children : templates) checkNotMoved(template, path);
+}
+
+/** Rejects `formerPath` in a template or an added child. Throws `MESH_ERR_SUPERVISOR_SPEC_INVALID`. */
+export function checkNotMoved(spec: AnyChildSpec, parent: string): void {
+  for (const [path, { formerPath }] of fixedChildren(spec, `${parent}/${spec.id}`))
+    if (formerPath !== undefined)
+      throw invalid(path, 'formerPath', formerPath, 'set only on a child with a fixed path');
 }
 
 function checkChildren(
@@ -169,6 +179,8 @@ function checkResume(path: string, { resume, placement, logic }: ChildSpec): voi
     throw invalid(path, 'resume.history', history, `an integer from 0 to ${HISTORY_MAX}`);
   if (remember !== undefined && typeof remember !== 'boolean')
     throw invalid(path, 'resume.remember', remember, 'true or false');
+  if (resume.errors !== undefined && !areErrorClasses(resume.errors))
+    throw invalid(path, 'resume.errors', resume.errors, ERROR_CLASSES_WANTED);
   if (resume.onMisfit !== 'hold')
     oneOf(path, 'resume.onMisfit', resume.onMisfit, ['suspend', 'fresh']);
   checkDurability(path, durability, placement === 'thread');

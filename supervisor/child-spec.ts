@@ -90,6 +90,8 @@ export interface ChildSpec {
    * child's path.
    */
   readonly id: string;
+  /** The path at which a durable child was first stored, if it has moved. See `SupervisorSpec`. */
+  readonly formerPath?: string;
   /** Any XState actor logic: a machine, promise, callback, observable or transition function. */
   readonly logic: AnyActorLogic;
   /** The actor's input. A function is called on every start to produce the input. */
@@ -155,6 +157,11 @@ export interface ChildSpec {
 export interface SupervisorSpec {
   readonly id: string;
   readonly type: 'supervisor';
+  /**
+   * The full path at which this supervisor first stored actors, if it was moved or renamed since.
+   * That path stays its name in the journal, so keep this field, also after another move.
+   */
+  readonly formerPath?: string;
   /** The restart strategy. Default: `one_for_one`. */
   readonly strategy?: Strategy;
   /**

@@ -2,6 +2,7 @@
 import { checkNotKeyed, checkedRoot } from './check-spec.ts';
 import type { SupervisorSpec, TreeSpec } from './child-spec.ts';
 import { DurableTree } from './durable/durable-tree.ts';
+import { checkFormerPaths } from './durable/moved-journal.ts';
 import { DurablePolicy } from './durable/policy.ts';
 import { checkRenamedIn } from './durable/releases/renamed.ts';
 import { loadPlans } from './plans/self-test.ts';
@@ -15,6 +16,7 @@ export const FEATURES: Features = { policy: new DurablePolicy(), loadPlans };
 export function checkedTree(spec: TreeSpec): SupervisorSpec {
   const root = checkedRoot(spec);
   checkRenamedIn(root);
+  checkFormerPaths(root);
   return root;
 }
 

@@ -9,6 +9,7 @@ import { DeliveryWarnings } from './delivery/warnings.ts';
 import { describeTree, type TreeNode } from './describe.ts';
 import { supervisorError } from './errors.ts';
 import { codedCause, exitReasonJson, type ExitReason } from './exit-reason.ts';
+import { FormerPaths } from './former-paths.ts';
 import { assertEvent, sendToChild } from './delivery/mailbox.ts';
 import { Watchers, type DownEvent, type WatchEvent } from './watchers.ts';
 import { actorsOf, cellsOf } from './inspection/actors-of.ts';
@@ -71,7 +72,7 @@ export abstract class RootedTree implements Tree {
   constructor(spec: SupervisorSpec, options: TreeOptions, features: Features) {
     this.path = spec.id;
     this.#options = options;
-    this.#scope = this.#createScope(options, features);
+    this.#scope = this.#createScope(spec, options, features);
     this.ended = this.#end.promise;
     const owner = {
       ready: () => this.rootReady(),
@@ -81,11 +82,19 @@ export abstract class RootedTree implements Tree {
     this.#scope.unknownFields.inSpec(spec, '');
   }
 
+  get formerPaths(): FormerPaths {
+    return this.#scope.host.formerPaths;
+  }
+
   protected get scope(): TreeScope {
     return this.#scope;
   }
 
-  #createScope(options: TreeOptions, { policy, loadPlans }: Features): TreeScope {
+  #createScope(
+    spec: SupervisorSpec,
+    options: TreeOptions,
+    { policy, loadPlans }: Features,
+  ): TreeScope {
     const { clock, random, defer, attribute, threads, inspect, onReport } = options;
     let hasLoggerFailed = false;
     const logger =
@@ -129,8 +138,10 @@ export abstract class RootedTree implements Tree {
         sendToPath: (...args) => this.sendToPath(...args),
       },
       root: this.path,
+      formerPaths: FormerPaths.in(spec),
     });
     if (inspect) (host.system as AnyActor['system']).inspect(inspect);
+    if (options.warnsOfDeadLetters) this.deadLetters.onStored = warnings.stored.bind(warnings);
     this.deadLetters.onDeadLetter = (lost) => {
       if (options.warnsOfDeadLetters && !this.#root.isEnding) warnings.lost(lost);
     };

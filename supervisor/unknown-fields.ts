@@ -36,7 +36,14 @@ export const OPTION_FIELDS = {
   tracer: true,
 } satisfies FieldsOf<TreeOptions>;
 
-const SHARED = { id: true, type: true, restart: true, shutdown: true, significant: true } as const;
+const SHARED = {
+  id: true,
+  formerPath: true,
+  type: true,
+  restart: true,
+  shutdown: true,
+  significant: true,
+} as const;
 
 const WORKER_FIELDS = {
   ...SHARED,
@@ -70,6 +77,7 @@ const WORKER_FIELDS = {
     failuresMax: true,
     remember: true,
     history: true,
+    errors: true,
   } satisfies FieldsOf<ResumeOptions>,
 } satisfies FieldsOf<ChildSpec>;
 

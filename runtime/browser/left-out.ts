@@ -14,4 +14,9 @@ export const unavailable = (what: string, advice = 'Run this tree on a server.')
 const unreachable = unavailable('This feature');
 const no = (): false => false;
 
-export { unreachable as Persistence, unreachable as ThreadActor, no as isThreadLogic };
+export {
+  unreachable as Persistence,
+  unreachable as ThreadActor,
+  unreachable as movedJournal,
+  no as isThreadLogic,
+};

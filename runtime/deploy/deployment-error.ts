@@ -197,7 +197,7 @@ const hasExited = (reason: Reason | null): boolean => reason?.code === 'MESH_ERR
 const SEARCHED_LENGTH_MAX = 1_000;
 
 const REFUSED =
-  'Declare renamed states in `meta.renamed`, or add `migrate`. To deploy it anyway and suspend the actors that do not fit, add to `mesh run`: --env MESH_ACCEPT=misfits';
+  'Declare renamed states in `meta.renamed` and moved supervisors with `formerPath`, or add `migrate`. To deploy it anyway and suspend the actors that do not fit, add to `mesh run`: --env MESH_ACCEPT=misfits';
 
 const IMAGE_EXITED =
   'Fix the error above. Set variables with `mesh secret set APP NAME`, and the command, user and volumes in apps.toml. For a command that is meant to exit, set there: mayExit = true';

@@ -5,6 +5,8 @@ import type { SupervisorSpec, Tree, TreeOptions } from '../../supervisor/index.t
 import { nodeAttribution } from './attribution.node.ts';
 import { systemClock } from './clock.system.ts';
 import type { PostgresJournal } from './keyed-store/postgres-journal.ts';
+import type { CheckOptions } from './orphans/report.ts';
+import type { Create } from './orphans/start.ts';
 import { systemRandom } from './random.system.ts';
 import { createThreads } from './threads/threads.node.ts';
 
@@ -17,7 +19,11 @@ const nextTurn = setImmediate;
  */
 export async function startSystemTree(
   spec: SupervisorSpec,
-  options: Partial<TreeOptions>,
+  {
+    checkRelease,
+    drop,
+    ...options
+  }: Partial<TreeOptions> & Pick<CheckOptions, 'checkRelease' | 'drop'>,
   postgres?: PostgresJournal,
 ): Promise<Tree> {
   const all: TreeOptions = {
@@ -30,11 +36,22 @@ export async function startSystemTree(
     threads: createThreads(),
     ...options,
   };
+  const { journal, clock, logger } = all;
+  const isKeyed = postgres !== undefined || hasKeyed(spec);
   const started = async (tree: Tree): Promise<Tree> => (await tree.start(), tree);
-  if (!postgres && !hasKeyed(spec)) return started(new DurableTree(spec, all, FEATURES));
-  // Keyed actors are woken for many callers, so none of them may inherit the context of the one that started the tree.
-  return nodeAttribution.detached.runInAsyncScope(async () => {
+  if (!isKeyed && !journal) return started(new DurableTree(spec, all, FEATURES));
+
+  const create: Create = async (reported, check) => {
+    if (!isKeyed) return new DurableTree(spec, all, FEATURES);
     const { openKeyedTree } = await import('./keyed-store/keyed-tree.ts');
-    return started(await openKeyedTree(spec, all, postgres));
-  });
+    return openKeyedTree(spec, all, postgres, { logger: reported, checkRelease, check });
+  };
+  const start = async (): Promise<Tree> => {
+    const { startOnJournal, startOnPostgres } = await import('./orphans/start.ts');
+    const terms = { clock, logger, checkRelease, drop };
+    if (postgres) return startOnPostgres(spec, postgres, terms, create);
+    return journal ? startOnJournal(spec, journal, terms, create) : started(await create(logger));
+  };
+  // Keyed actors are woken for many callers, so none of them may inherit the context of the one that started the tree.
+  return isKeyed ? nodeAttribution.detached.runInAsyncScope(start) : start();
 }

@@ -5,6 +5,7 @@
 import type { AnyActorRef, EventObject } from 'xstate';
 import type { TimerId } from '../../machines/kernel/clock.ts';
 import type { ExitReason } from '../exit-reason.ts';
+import type { FormerPaths } from '../former-paths.ts';
 import type { AsyncScope } from '../ports.ts';
 import type { Lane, LaneScope, SenderContext } from './run-queue.ts';
 
@@ -51,6 +52,7 @@ export interface CellOwner {
 
 /** The XState adapter's interface for delivering a cell's events to its actor. */
 export interface CellHost {
+  readonly formerPaths: FormerPaths;
   turn(cell: Cell, quantum: number): number;
   schedule(cell: Cell): void;
   senderContext(): SenderContext | undefined;

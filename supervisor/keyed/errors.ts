@@ -48,8 +48,16 @@ export const CLUSTER_ERRORS = {
   MESH_ERR_CLUSTER_RELEASE_REFUSED: {
     hint: 'Declare renames in `meta.renamed`, add `migrate` or raise `version`. To start anyway, set MESH_ACCEPT=misfits.',
     explain:
-      'The release would suspend stored actors or keep them from finishing, or a higher version of ' +
-      'its machine has written to them. The tree did not start, and no actor was changed.',
+      'The release would suspend stored actors, keep them from finishing, make finished ones ' +
+      'unreadable or leave them without their supervisor, or a higher version of its machine has ' +
+      'written to them. The tree did not start, and no actor was changed.',
+  },
+  MESH_ERR_CLUSTER_ACTORS_ORPHANED: {
+    hint: 'Set `formerPath` in the spec that has moved, or delete the actors with the option `drop`.',
+    explain:
+      'The journal has actors at a path that the tree lacks, usually because a supervisor was moved, ' +
+      'renamed or removed. They keep their state, timers and messages, but do not run. ' +
+      '`details.path` is their stored path.',
   },
   MESH_ERR_CLUSTER_RECORDS_MISFIT: {
     hint: 'Roll back, or release a compatible machine. `mesh machine check --journal` tests every stored actor.',

@@ -27,11 +27,13 @@ const OPTIONS = {
 export function keyed<const Id extends string, Logic extends AnyActorLogic>(
   spec: ChildSpecFor<Id, Logic> & KeyedOptions,
 ): KeyedSpec<Id, Logic> {
+  const { formerPath, ...fields } = spec;
   const pick = (isOption: boolean) =>
-    Object.fromEntries(Object.entries(spec).filter(([field]) => field in OPTIONS === isOption));
+    Object.fromEntries(Object.entries(fields).filter(([field]) => field in OPTIONS === isOption));
   const { id, logic, resume = 'snapshot' } = spec;
   return {
     id,
+    ...(formerPath !== undefined && { formerPath }),
     type: 'supervisor',
     strategy: 'simple_one_for_one',
     keyed: pick(true),

@@ -107,7 +107,7 @@ export function kindsOf(spec: SupervisorSpec, path = spec.id): Omit<Kind, 'first
       found,
       allowed.join(' or '),
     );
-  const tag = tagOf(child.logic, resume?.version);
+  const { tag, events, release } = releaseIdentity(child);
   const isOrdered = /^\d+(\.\d+)*$/.test(tag.version ?? '0');
   check(isOrdered, 'the version of its keyed child', tag.version, 'numbers and dots, such as 2.1');
 
@@ -131,9 +131,14 @@ export function kindsOf(spec: SupervisorSpec, path = spec.id): Omit<Kind, 'first
     keepIdleMs,
     deadLetters: { keepMs: keepDeadLettersMs, min, max },
   };
+  return [{ path, template, tag, events, release, graceMs, awakeMax, capacity, ...limits }];
+}
+
+export function releaseIdentity(child: ChildSpec): Pick<Kind, 'tag' | 'events' | 'release'> {
+  const tag = tagOf(child.logic, resumeOf(child)?.version);
   const events = isMachine(child.logic) ? child.logic.events : undefined;
   const release = hashOf(JSON.stringify([tag, releaseOf(child.logic), events])).toString(36);
-  return [{ path, template, tag, events, release, graceMs, awakeMax, capacity, ...limits }];
+  return { tag, events, release };
 }
 
 export const keyOf = (kind: Pick<Kind, 'path'>, path: string): string =>

@@ -31,6 +31,7 @@ import { SLICE_EVENTS_MAX, type RunQueue, type SenderContext } from '../delivery
 import type { Inspection } from '../inspection/inspection.ts';
 import { isThreadEvent } from '../threads/thread-actor.ts';
 import type { createLeanActor } from '../plans/lean-actor.ts';
+import { FormerPaths, rootOf } from '../former-paths.ts';
 import type { AsyncScope, Logger } from '../ports.ts';
 import { limitMicrosteps } from './microstep-limit.ts';
 import { assertXstateHas, fromTransition } from './five.ts';
@@ -96,6 +97,7 @@ interface HostOptions {
   readonly plans: Plans | undefined;
   /** The ID of the tree's root, which is the first segment of every path. */
   readonly root: string;
+  readonly formerPaths?: FormerPaths;
 }
 
 /** The options for creating an incarnation. */
@@ -117,6 +119,7 @@ export interface SpawnOptions {
 /** Creates, runs and stops the actors of one tree, all in one XState system. */
 export class ActorHost implements CellHost {
   readonly system: unknown;
+  readonly formerPaths: FormerPaths;
   /** Set once an observer has skipped steps. */
   skipping: Pick<Inspection, 'catchUp'> | undefined = undefined;
   readonly #clock: Clock;
@@ -137,6 +140,7 @@ export class ActorHost implements CellHost {
 
   constructor(options: HostOptions) {
     const { clock, queue, listener, logger, root: rootId } = options;
+    this.formerPaths = options.formerPaths ?? new FormerPaths();
     this.#clock = clock;
     this.#queue = queue;
     this.#listener = listener;
@@ -169,11 +173,18 @@ export class ActorHost implements CellHost {
     (this.system as SystemInternals)._isInspected = this.#isInspected;
   }
 
+  /** Stored refs and reply addresses may begin with a former root. */
+  #refAt(id: string, rootPrefix: string): PathRef | undefined {
+    const { roots, toCurrent } = this.formerPaths;
+    const isPath = id.startsWith(rootPrefix) || (id.includes('/') && roots.includes(rootOf(id)));
+    return isPath ? new PathRef(toCurrent(id), this) : undefined;
+  }
+
   #adopt(system: SystemInternals, rootPrefix: string, logger: Logger | undefined): void {
     const { _unregister: unregister, _sendInspectionEvent: inspect } = system;
     const { get, inspect: observe } = system;
     system.get = (id) => {
-      const found = get(id) ?? (id.startsWith(rootPrefix) ? new PathRef(id, this) : undefined);
+      const found = get(id) ?? this.#refAt(id, rootPrefix);
       if (!found) this.#unknownId = id;
       return found;
     };

@@ -41,7 +41,8 @@ export type Migrate = (snapshot: unknown, version: string | undefined) => unknow
 /** An effect that the new release has on some records. */
 export interface Finding {
   /**
-   * `held`: the records are incompatible. `stranded`: they can no longer reach a final state.
+   * `held`: the records are incompatible, which suspends an actor or makes a finished one
+   * unreadable. `stranded`: they can no longer reach a final state.
    * `ends`: a running timer or invocation is cancelled. `begins`: a new one starts. `shifts`: a
    * timer's due time changes.
    */
@@ -71,7 +72,7 @@ export interface CheckReleaseOptions {
   /** The input of a fresh actor, used to initialize new context fields. */
   readonly input?: unknown;
   /** The kinds of change that are intended. */
-  readonly accept?: readonly Acceptable[] | undefined;
+  readonly accept?: readonly (Acceptable | 'stranded')[] | undefined;
   /**
    * Also checks every actor of this machine that is stored in this journal. The journal is not
    * modified.
@@ -85,6 +86,8 @@ export interface ReleaseCheck {
   /** Whether every finding is accepted. */
   readonly isOk: boolean;
   readonly findings: readonly Finding[];
+  /** The context fields that stored actors have and a new actor lacks. They do not affect `isOk`. */
+  readonly warnings: readonly Pick<Finding, 'what' | 'stored' | 'sample'>[];
   /** The leaf states of the old machine that the records are in. */
   readonly states: readonly SavedState[];
   /** How many records were checked. */
@@ -146,6 +149,7 @@ export class Check {
   readonly #version: string | undefined;
   readonly #finishing: ReadonlySet<string>;
   readonly #findings = new Map<string, Finding>();
+  readonly #warnings = new Map<string, ReleaseCheck['warnings'][number]>();
   readonly #states = new Map<string, SavedState>();
   readonly #counts = { reachable: 0, stored: 0 };
   #needsNewVersion = false;
@@ -166,33 +170,44 @@ export class Check {
     return {
       isOk,
       findings,
+      warnings: [...this.#warnings.values()],
       states: [...this.#states.values()],
       ...this.#counts,
       needsNewVersion: this.#needsNewVersion,
     };
   }
 
-  /** `path` is undefined for a record that is not stored. */
+  /** Returns the record's findings that are not accepted. `path` is undefined if it is not stored. */
   record(
     path: string | undefined,
     text: string,
     input = (): unknown => this.#options.input ?? {},
-  ): void {
+  ): string[] {
     const { migrate } = this.#options;
     const machine = this.#machine;
     const { machine: id, snapshot, version } = headOf(text);
-    // A damaged record is quarantined by any release.
-    if ((id !== (this.#old.name ?? id) && id !== machine.id) || snapshot?.status !== 'active')
-      return;
+    if (id !== (this.#old.name ?? id) && id !== machine.id) return [];
+    // No release can use a damaged record.
+    if (snapshot?.status !== 'active' && snapshot?.status !== 'done') return [];
+
+    const isFinished = snapshot.status === 'done';
     const states = leavesOf(snapshot.value);
     const resume = { version: this.#version ?? (migrate ? NEWEST : version), migrate } as object;
     try {
       const record = readRecord('a record', text, {
         machine: machine.id,
-        version: this.#version ?? version,
+        // Like `read`, which also shows the result of a higher version.
+        version: isFinished ? version : (this.#version ?? version),
       });
       if (record instanceof CodedError) throw record;
       const fitted = fitRecord('a record', { record, text }, { logic: machine, resume, input });
+      if (path !== undefined)
+        this.#warnOfFields(path, machine, fitted.record.snapshot as SavedMachine, input);
+      if (isFinished) {
+        this.#counts[path === undefined ? 'reachable' : 'stored']++;
+        return [];
+      }
+
       const changes = fitted.changes.filter(
         (change): change is Problem & typeof change => change.type !== 'evaluates',
       );
@@ -201,12 +216,36 @@ export class Check {
         type: 'stranded',
         what,
       }));
-      this.#add(path, states, [...stranded, ...changes]);
+      return this.#add(path, states, [...stranded, ...changes]);
     } catch (error) {
       const { code, message, details } = error as CodedError;
       const what =
         code === 'MESH_ERR_JOURNAL_SNAPSHOT_REFUSED' ? String(details?.['found']) : message;
-      this.#add(path, states, [{ type: 'held', what }]);
+      const prefix = isFinished ? 'finished actors cannot be read: ' : '';
+      return this.#add(path, states, [{ type: 'held', what: prefix + what }]);
+    }
+  }
+
+  /** A renamed field keeps its stored value under the old name, where the new code does not look. */
+  #warnOfFields(
+    path: string,
+    machine: AnyStateMachine,
+    saved: SavedMachine,
+    input: () => unknown,
+  ): void {
+    const initial = initialContext(machine, input);
+    for (const field of Object.keys(saved.context ?? {})) {
+      if (!initial || Object.hasOwn(initial, field)) continue;
+      const what = `machine ${machine.id}: the stored context field ${field} is not in its initial context`;
+      const { stored = 0, sample = path } = this.#warnings.get(what) ?? {};
+      if (stored > 0 || this.#warnings.size < FINDINGS_MAX)
+        this.#warnings.set(what, { what, stored: stored + 1, sample });
+    }
+
+    for (const { src, snapshot } of Object.values(saved.children ?? {})) {
+      const logic = logicOf(machine, src);
+      // A child's input is not stored. Its context usually has the same fields.
+      if (isMachine(logic)) this.#warnOfFields(path, logic, snapshot, () => snapshot.context);
     }
   }
 
@@ -274,7 +313,14 @@ export class Check {
     return visit(stored, [], []);
   }
 
-  #add(path: string | undefined, states: readonly string[], problems: readonly Problem[]): void {
+  #add(
+    path: string | undefined,
+    states: readonly string[],
+    problems: readonly Problem[],
+  ): string[] {
+    const accepts = (type: Problem['type']): boolean =>
+      type !== 'held' && (this.#options.accept?.includes(type) ?? false);
+    const unaccepted: string[] = [];
     const source = path === undefined ? 'reachable' : 'stored';
     this.#counts[source]++;
     for (const { type, what: exact } of new Map(
@@ -282,8 +328,8 @@ export class Check {
     ).values()) {
       const hasRoom = this.#findings.size < FINDINGS_MAX || this.#findings.has(type + exact);
       const what = hasRoom ? exact : 'other reasons';
-      const isAccepted =
-        type !== 'held' && type !== 'stranded' && (this.#options.accept?.includes(type) ?? false);
+      const isAccepted = accepts(type);
+      if (!isAccepted) unaccepted.push(what);
       const known = this.#findings.get(type + what) ?? {
         type,
         what,
@@ -295,7 +341,10 @@ export class Check {
       const sample = known.stored === 0 ? (path ?? known.sample) : known.sample;
       this.#findings.set(type + what, { ...known, sample, [source]: known[source] + 1 });
     }
-    const reason = problems.find(({ type }) => type === 'held' || type === 'stranded')?.what;
+
+    const reason = problems.find(
+      ({ type }) => type === 'held' || (type === 'stranded' && !accepts(type)),
+    )?.what;
     for (const state of states.length > 0 ? states : [''])
       if (this.#states.get(state)?.canContinue !== false)
         this.#states.set(
@@ -304,6 +353,18 @@ export class Check {
             ? { state, canContinue: true }
             : { state, canContinue: false, reason },
         );
+    return unaccepted;
+  }
+}
+
+/** Returns undefined if the context cannot be built from this input alone. */
+function initialContext(machine: AnyStateMachine, input: () => unknown): object | undefined {
+  const { context } = machine.config as { readonly context?: unknown };
+  try {
+    const scope = () => ({ input: input() ?? {}, spawn: () => {}, self: { id: '' } });
+    return { ...((typeof context === 'function' ? context(scope()) : context) as object) };
+  } catch {
+    return undefined;
   }
 }
 

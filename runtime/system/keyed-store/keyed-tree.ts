@@ -2,15 +2,25 @@
 import { hostname } from 'node:os';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { createKeyedTree, type Membership } from '../../../supervisor/keyed/keyed-tree.ts';
+import { movedStore } from '../../../supervisor/keyed/moved-store.ts';
 import type { ClusterStore } from '../../../supervisor/keyed/store.ts';
-import type { SupervisorSpec, Tree, TreeOptions } from '../../../supervisor/index.ts';
+import { FormerPaths } from '../../../supervisor/former-paths.ts';
+import type { Logger, SupervisorSpec, Tree, TreeOptions } from '../../../supervisor/index.ts';
 import { databaseOf } from '../journal/journal.sqlite.ts';
 import { systemRandom } from '../random.system.ts';
 import { announceJournal } from './announce.ts';
 import { watchExit } from './clean-exit.ts';
 import { serveRequests } from './file-requests.ts';
 import type { PostgresJournal } from './postgres-journal.ts';
-import { admit, reportedToMesh } from './release.ts';
+import { admit } from './release.ts';
+
+interface Checks {
+  /** Receives the warnings of the release check. */
+  readonly logger?: Logger | undefined;
+  readonly checkRelease?: boolean | undefined;
+  /** Runs first, on the store with its stored names. It rejects to refuse the release. */
+  readonly check?: ((store: ClusterStore) => Promise<void>) | undefined;
+}
 
 /**
  * Stores keyed actors in PostgreSQL if it is configured, otherwise in the journal file, otherwise
@@ -18,21 +28,26 @@ import { admit, reportedToMesh } from './release.ts';
  */
 export async function openKeyedTree(
   spec: SupervisorSpec,
-  { checkRelease = false, ...options }: TreeOptions & { readonly checkRelease?: boolean },
+  options: TreeOptions,
   postgres?: PostgresJournal,
+  { logger: reported = options.logger, checkRelease = false, check }: Checks = {},
 ): Promise<Tree> {
   const { journal, clock, logger } = options;
+  const formerPaths = FormerPaths.in(spec);
+  let store: ClusterStore;
   const join = (membership: Membership): Promise<Tree> => {
     // Actors in memory have no earlier release.
     if (!postgres && !journal) return createKeyedTree(spec, options, membership);
-    const terms = { clock, checkRelease, owns: membership.owns };
-    return reportedToMesh(logger, (reported) =>
-      createKeyedTree(spec, options, {
-        ...membership,
-        admit: (store, kinds) => admit(store, kinds, { ...terms, logger: reported }),
-      }),
-    );
+    const terms = { clock, logger: reported, checkRelease, formerPaths, owns: membership.owns };
+    return createKeyedTree(spec, options, {
+      ...membership,
+      async admit(translated, kinds) {
+        await check?.(store);
+        return admit(translated, kinds, terms);
+      },
+    });
   };
+
   if (postgres) {
     const { name, leaseMs, owns } = postgres;
     const shared = await join({
@@ -41,12 +56,13 @@ export async function openKeyedTree(
       owns,
       watchExit,
       replaces: owns && name !== undefined,
-      open: async () => (await import('./store.postgres.ts')).openPostgresStore(postgres),
+      open: async () =>
+        (store = await (await import('./store.postgres.ts')).openPostgresStore(postgres)),
     });
     announceJournal(postgres);
     return shared;
   }
-  let store: ClusterStore;
+
   const tree = await join({
     name: 'local',
     leaseMs: Infinity,
@@ -59,7 +75,7 @@ export async function openKeyedTree(
   const file = db?.use(() => db.statement('PRAGMA database_list').get()?.['file']);
   if (file && tree.cluster) {
     announceJournal({ file: String(file) });
-    const served = { ...tree.cluster, releases: () => store.releases() };
+    const served = { ...tree.cluster, releases: () => movedStore(store, formerPaths).releases() };
     const stop = serveRequests(String(file), served, (error) => {
       const message = `Answering a request from \`mesh cluster\` failed: ${errorMessage(error)}`;
       logger?.({ level: 'warn', message });

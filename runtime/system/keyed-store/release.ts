@@ -2,30 +2,25 @@
  * Admits a release of the program to its journal. It checks the release against the stored actors,
  * and connects the trial in `supervisor/keyed/trial.ts` to the files with which `mesh` controls it.
  */
-import { readFileSync, writeFileSync } from 'node:fs';
 import { crc32 } from 'node:zlib';
 import type { Clock } from '../../../machines/kernel/clock.ts';
-import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
-import { clusterError } from '../../../supervisor/keyed/errors.ts';
 import { slotOf } from '../../../supervisor/keyed/kind.ts';
 import { SLOTS, type ClusterStore, type StoredRelease } from '../../../supervisor/keyed/store.ts';
 import type { Admission } from '../../../supervisor/keyed/trial.ts';
 import { isNewer } from '../../../supervisor/durable/record.ts';
+import { renamedOf } from '../../../supervisor/durable/releases/renamed.ts';
+import type { FormerPaths } from '../../../supervisor/former-paths.ts';
 import type { Logger } from '../../../supervisor/index.ts';
 import { isMachine } from '../../../supervisor/xstate/shape.ts';
 import { chartOf } from '../../charts/chart.ts';
 import { finishingStates } from '../../charts/releases/finishing.ts';
+import { CHECK_MS, contentOf } from './admission.ts';
 import type { Candidate } from './release-check.ts';
-
-/** The check stops after this long, so that a start with any number of actors takes under 10 s. */
-const CHECK_MS = 7000;
-/** `mesh` shows a refusal of up to this length. */
-const MESSAGE_CHARS_MAX = 900;
-const REFUSED = 'MESH_ERR_CLUSTER_RELEASE_REFUSED';
 
 interface AdmitOptions {
   readonly clock: Clock;
   readonly logger: Logger | undefined;
+  readonly formerPaths: FormerPaths;
   readonly owns: boolean;
   readonly checkRelease: boolean;
 }
@@ -57,59 +52,33 @@ export async function admit(
   return { releases, trial };
 }
 
-/**
- * Tells `mesh` how the admission goes, because the program may catch the error. The deployment shows
- * the first warning that `start` logs.
- */
-export async function reportedToMesh<Result>(
-  logger: AdmitOptions['logger'],
-  start: (logger: AdmitOptions['logger']) => Promise<Result>,
-): Promise<Result> {
-  const file = process.env['MESH_TRIAL_FILE'];
-  if (!file) return start(logger);
-  let warning: string | undefined;
-  const report = (state: string, message?: string): void => {
-    try {
-      // The refusal of another tree in this process stands.
-      if (contentOf(`${file}.report`)?.includes('"refused"') !== true)
-        writeFileSync(`${file}.report`, JSON.stringify({ state, message }));
-    } catch {
-      // A refusal still rejects `startTree`.
-    }
-  };
-  report('checking');
-  try {
-    return await start((entry) => {
-      warning ??= entry.message;
-      return logger?.(entry);
-    });
-  } catch (error) {
-    if (codeOf(error) === REFUSED) report('refused', errorMessage(error));
-    throw error;
-  } finally {
-    report('passed', warning);
-  }
-}
+const structures = new WeakMap<object, Pick<StoredRelease, 'chart' | 'finishing' | 'renamed'>>();
 
-/** Returns undefined only for a file that does not exist. */
-function contentOf(file: string): string | undefined {
-  try {
-    return readFileSync(file, 'utf8');
-  } catch (error) {
-    return codeOf(error) === 'ENOENT' ? undefined : '';
-  }
-}
-
-function describe({ path, release: id, tag, events, template }: Candidate): StoredRelease {
+export function describeRelease(candidate: Candidate): StoredRelease {
+  const { path, release: id, tag, events, template } = candidate;
   const { logic, resume } = template;
+  if (isMachine(logic) && !structures.has(logic))
+    structures.set(logic, {
+      chart: chartOf(logic),
+      finishing: finishingStates(logic),
+      renamed: Object.keys(renamedOf(logic)?.states ?? {}),
+    });
+
   const migrate = resume.migrate && crc32(String(resume.migrate));
-  const outline = isMachine(logic) && { chart: chartOf(logic), finishing: finishingStates(logic) };
-  return { path, id, version: tag.version, events, migrate, ...outline };
+  return { path, id, version: tag.version, events, migrate, ...structures.get(logic) };
 }
 
-/** The parts of a release on which the result of the check depends. */
-const checkedIn = (release: StoredRelease | undefined): string =>
-  JSON.stringify([release?.id, release?.finishing, release?.migrate]);
+const differIn = (
+  fields: readonly (keyof StoredRelease)[],
+  old: StoredRelease | undefined,
+  release: StoredRelease,
+): boolean =>
+  fields.some((field) => JSON.stringify(old?.[field]) !== JSON.stringify(release[field]));
+
+/** Compares the parts of a release on which the result of the check depends. */
+export const isChanged = (old: StoredRelease | undefined, release: StoredRelease): boolean =>
+  differIn(['id', 'finishing', 'migrate'], old, release) ||
+  (old?.renamed !== undefined && differIn(['renamed'], old, release));
 
 /** Returns the releases to store, after checking those that differ from the running ones. */
 async function changedReleases(
@@ -117,38 +86,36 @@ async function changedReleases(
   kinds: readonly Candidate[],
   running: readonly StoredRelease[],
   isChecked: boolean,
-  { clock, logger }: AdmitOptions,
+  { clock, logger, formerPaths }: AdmitOptions,
 ): Promise<StoredRelease[]> {
   const endMs = clock.monotonicNow() + CHECK_MS;
+  const names = kinds.map(({ path }) => formerPaths.toStored(path));
   const releases: StoredRelease[] = [];
+
   for (const [at, kind] of kinds.entries()) {
     const old = running.find(({ path }) => path === kind.path);
-    const release = describe(kind);
-    let accepted = old?.accepted ?? [];
-    const isChanged = checkedIn(old) !== checkedIn(release);
-    if (!isChanged && JSON.stringify(old?.chart) === JSON.stringify(release.chart)) continue;
+    const movedTo = names[at] === kind.path ? undefined : kind.path;
+    const release = { ...describeRelease(kind), kinds: names, movedTo };
+    const hasChanged = isChanged(old, release);
+    if (!hasChanged && !differIn(['chart', 'kinds', 'movedTo'], old, release)) continue;
+
     const newer = await newerVersion(store, kind);
-    const problems = newer ? [newer] : [];
-    if (isChecked && isChanged && !newer) {
-      const { checkStored } = await import('./release-check.ts');
-      const budgetMs = (endMs - clock.monotonicNow()) / (kinds.length - at);
-      const found = await checkStored(store, kind, old, { clock, logger, budgetMs });
-      for (const { what, stored, sample } of found)
-        if (!accepted.includes(what))
-          problems.push(`${what} (${stored} stored, such as ${sample})`);
-      // A finding that no longer occurs is forgotten, so that it is refused if it comes back.
-      accepted = found.map(({ what }) => what);
+    if (newer) {
+      if (isChecked) (await import('./release-check.ts')).refuse(kind, [newer], 'misfits', logger);
+      // The newer release still has the actors.
+      continue;
     }
-    if (isChecked && problems.length > 0) {
-      const all = `This release cannot run the actors of ${kind.path}: ${problems.join('; ')}.`;
-      const message =
-        all.length > MESSAGE_CHARS_MAX ? `${all.slice(0, MESSAGE_CHARS_MAX - 1)}…` : all;
-      if (process.env['MESH_ACCEPT'] !== 'misfits')
-        throw clusterError(REFUSED, message, { details: { path: kind.path, problems } });
-      logger?.({ level: 'warn', message: `${message} It starts because MESH_ACCEPT is set.` });
+
+    let accepted = old?.accepted ?? [];
+    // An earlier library stored no `kinds`, and its check did not look at finished actors.
+    if (isChecked && (hasChanged || !old?.kinds)) {
+      const { checkActors, keyedActors } = await import('./release-check.ts');
+      const nowMs = clock.monotonicNow();
+      const shareMs = (endMs - nowMs) / (kinds.length - at);
+      const terms = { clock, logger, endMs: nowMs + shareMs, onlyWarns: !hasChanged };
+      accepted = await checkActors(keyedActors(store, kind.path), kind, old, terms);
     }
-    // The newer release still has the actors.
-    if (!newer) releases.push({ ...release, accepted });
+    releases.push({ ...release, accepted });
   }
   return releases;
 }

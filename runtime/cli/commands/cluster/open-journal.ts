@@ -1,6 +1,8 @@
 /** Opens the journal that a `mesh cluster` command names. */
 import { codeOf } from '../../../../machines/kernel/coded-error.ts';
 import { createOperations } from '../../../../supervisor/keyed/admin/operations.ts';
+import { FormerPaths } from '../../../../supervisor/former-paths.ts';
+import { movedStore } from '../../../../supervisor/keyed/moved-store.ts';
 import { findActors, overviewOf } from '../../../../supervisor/keyed/records.ts';
 import type { ClusterStore } from '../../../../supervisor/keyed/store.ts';
 import type { Journal } from '../../../../supervisor/index.ts';
@@ -77,9 +79,29 @@ export async function withStore(
   use: (store: ClusterStore) => Promise<void>,
 ): Promise<void> {
   const location = locationOf(invocation);
-  if (!location.includes('://')) return withFile(location, access, use);
+  const useMoved = async (opened: ClusterStore) => use(await withCurrentPaths(opened));
+  if (!location.includes('://')) return withFile(location, access, useMoved);
   const store = await openPostgresStore(postgresOf(invocation), { creates: false });
-  return use(store).finally(() => store.close());
+  return useMoved(store).finally(() => store.close());
+}
+
+/**
+ * Shows a supervisor with `formerPath` at its path in the program. If the store also has a supervisor
+ * of that name, only the running processes can tell which of the two is meant.
+ */
+async function withCurrentPaths(store: ClusterStore): Promise<ClusterStore> {
+  const moves = (await store.releases()).flatMap(({ path, movedTo }) =>
+    typeof movedTo === 'string' ? { path: movedTo, formerPath: path } : [],
+  );
+  if (moves.length === 0) return store;
+
+  const stored = (await store.supervisors()).map(({ path }) => path);
+  const hosted = (await store.hosts()).flatMap(({ versions }) => Object.keys({ ...versions }));
+  const certain = moves.filter(
+    ({ path, formerPath }) =>
+      !stored.includes(path) || (hosted.includes(formerPath) && !hosted.includes(path)),
+  );
+  return movedStore(store, new FormerPaths(certain));
 }
 
 export const withFile = (
