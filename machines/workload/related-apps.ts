@@ -67,3 +67,9 @@ export function withParentChanges(
     ...(after.once && { once: after.once }),
   };
 }
+
+/** A name without the prefix of its project: `db` for `blog-db`. Undefined if it has no such prefix. */
+export const shortNameOf = (name: string, project: string | undefined): string | undefined =>
+  project !== undefined && name.startsWith(`${project}-`)
+    ? name.slice(project.length + 1)
+    : undefined;

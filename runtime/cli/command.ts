@@ -55,6 +55,8 @@ export interface Invocation {
   /** All positional arguments in order, for variadic commands. */
   readonly operands: readonly string[];
   readonly options: Readonly<Record<string, OptionValue>>;
+  /** The app's name as it was typed, which may lack its project. Default names derive from it. */
+  readonly typedApp?: string | undefined;
   readonly out: Output;
   readonly cli: Cli;
   /**

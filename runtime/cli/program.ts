@@ -11,6 +11,7 @@ import { isName } from '../../machines/kernel/ids.ts';
 import { fileError } from '../deploy/errors.ts';
 import { homePaths } from '../system/home.ts';
 import { release } from '../system/version.ts';
+import { withFullNames } from './app-names.ts';
 import { COMMANDS, GLOBAL_OPTIONS, GROUPS, topicOf } from './command-table.ts';
 import type { Cli, CommandSpec, Invocation } from './command.ts';
 import { findHome, loadSettings } from './config.ts';
@@ -206,7 +207,7 @@ function addCommand(program: Command, spec: CommandSpec, options: ProgramOptions
     const run = await spec.load();
     // Defer any error, so that only commands that use the state directory fail because of it.
     const [home] = await Promise.allSettled([findHome(flags, spec.name)]);
-    const running = run({
+    const invocation: Invocation = {
       args: Object.fromEntries(
         command.registeredArguments.flatMap((argument, index) => {
           const value = command.args[index];
@@ -227,7 +228,8 @@ function addCommand(program: Command, spec: CommandSpec, options: ProgramOptions
         return home.value;
       },
       settings: () => loadSettings(flags, spec.name),
-    });
+    };
+    const running = run(withFullNames(ALIASES[spec.name] ?? spec.name, invocation));
     const exitCode = await running.catch((error: unknown) => {
       throw withBetterHint(error, usageOf(command));
     });

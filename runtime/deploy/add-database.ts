@@ -36,6 +36,8 @@ export interface DatabaseOptions extends WaitOptions {
   readonly app: string;
   /** The name of the database's app. */
   readonly name?: string | undefined;
+  /** The first part of the default `name`. Default: `app`. */
+  readonly namePrefix?: string | undefined;
   /** The secret that gets the URL. */
   readonly variable?: string | undefined;
   /** An image that starts like the official one. */
@@ -61,7 +63,8 @@ function parseRequest({ kind: written, ...options }: DatabaseOptions): Wanted {
   if (version !== undefined && options.image !== undefined)
     throw usage('Specify either a version or --image.');
   const official = version ? preset.image.replace(/[^:]+$/, version) : preset.image;
-  const { app, name = `${app}-${preset.suffix}`, variable = preset.variable } = options;
+  const { app, namePrefix = app } = options;
+  const { name = `${namePrefix}-${preset.suffix}`, variable = preset.variable } = options;
   const { image = `docker://${official}` } = options;
   [app, name].forEach(assertAppName);
   if (name === app) throw usage(`The database needs a different name than ${app}.`);

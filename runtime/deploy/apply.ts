@@ -3,8 +3,9 @@ import { existsSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
+import { isName } from '../../machines/kernel/ids.ts';
 import type { Origin, Plan } from '../../machines/workload/plan.ts';
-import { dataNameOf } from '../../machines/workload/related-apps.ts';
+import { dataNameOf, shortNameOf } from '../../machines/workload/related-apps.ts';
 import type { MeshControl } from '../mesh/control/mesh-control.ts';
 import { homePaths } from '../system/home.ts';
 import { recordDependencies } from '../workload/dependencies.fs.ts';
@@ -95,6 +96,7 @@ export function applyProject(
     );
     for (const one of warnings) warn(context, one);
     await reportDrift(control, context, project);
+    await reportUnusedSecrets(control, context, project, before);
     const apps = steps.map(({ app, changes }) => ({ app, changes }));
     const others = [...before.plans.values()]
       .filter(({ app, ties }) => !project.has(app) && ties?.partOf === undefined)
@@ -140,6 +142,25 @@ async function reportDrift(control: MeshControl, options: WaitOptions, project: 
       // A mesh of an earlier release cannot compare secrets.
       warn(options, `The secrets of ${app} were not compared: ${asCoded(error).message}`);
     }
+}
+
+/** Before an app exists, `mesh secret set` cannot know that a short name refers to it. */
+async function reportUnusedSecrets(
+  control: MeshControl,
+  options: WaitOptions,
+  project: Project,
+  { plans }: MeshState,
+) {
+  for (const [app, entry] of project) {
+    const shortName = shortNameOf(app, entry.project) ?? '';
+    if (!isName(shortName) || plans.has(app) || plans.has(shortName) || project.has(shortName))
+      continue;
+    for (const name of (await control.settings(shortName)).secrets)
+      warn(
+        options,
+        `The secret ${name} was set for ${shortName}, so ${app} does not get it. To set it: mesh secret set ${app} ${name}`,
+      );
+  }
 }
 
 /** A rollout has no signal, because rolling back must not be interrupted. */

@@ -1,7 +1,7 @@
 /** Makes sure that each app of a project gets the current addresses of the apps that it needs. */
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { processApp } from '../../machines/workload/related-apps.ts';
+import { processApp, shortNameOf } from '../../machines/workload/related-apps.ts';
 import { portService } from '../mesh/services/services.ts';
 import type { Dependencies } from '../workload/dependencies.fs.ts';
 import type { EarlierRelease } from '../workload/earlier-release.fs.ts';
@@ -77,6 +77,13 @@ export function stepsWithDependencies(
   for (const owner of project.keys())
     for (const name of servicesOf(owner, project, mesh))
       known.set(serviceVariable(name), { name, owner });
+  const findByShortName = (variable: string, projectName: string | undefined) =>
+    known.values().find(({ name, owner }) => {
+      const isSameProject = project.get(owner)?.project === projectName;
+      const shortName = shortNameOf(name, projectName);
+      return isSameProject && shortName !== undefined && serviceVariable(shortName) === variable;
+    });
+
   const problems: string[] = [];
   const warnings: string[] = [];
   const ordered = new Map(project);
@@ -96,7 +103,7 @@ export function stepsWithDependencies(
           `${name} of ${app} has shell syntax for an address, which the mesh does not expand. Write \${MESH_SERVICE_NAME} to get the address, or start with $$ to keep the text.`,
         );
       return references.flatMap(({ variable, isOptional }) => {
-        const service = known.get(variable);
+        const service = known.get(variable) ?? findByShortName(variable, entry.project);
         if (service === undefined && !isOptional)
           problems.push(
             `${name} of ${app} uses ${variable}, but no app has that address (write $$ for a literal $ before it)`,

@@ -1,5 +1,7 @@
 /** Decides which apps of a mesh belong to a project. */
 import { isDigest } from '../../machines/kernel/ids.ts';
+import { shortNameOf } from '../../machines/workload/related-apps.ts';
+import type { AppStatus } from '../workload/mesh-status.ts';
 import { serviceVariable } from '../workload/services.fs.ts';
 import { projectError, type Project, type ProjectApp } from './apps-file.ts';
 import type { DeployTarget } from './deploy-context.ts';
@@ -7,16 +9,151 @@ import { ownersIn } from './mesh-state.ts';
 import { runningImage } from './running-image.ts';
 import { hostsIn } from './steps.ts';
 
+const CANNOT_APPLY = 'The project cannot be applied';
+const IF_NOT = 'If not, delete the formerName lines from the file';
+
 const repository = (source = '') => /^docker:.*?(?=(?::[\w.-]+)?(?:@.*)?$)/.exec(source)?.[0];
+
+/** Such as `12`, `r12` or `release-2025-01-31`. */
+const RELEASE_NUMBER = /^(?:(?:r|v|rel|release|build|deploy)-?)?\d[\d-]*$/;
+/** A version, timestamp or commit at the end of a name. `shop-2` is more likely a second shop. */
+const RELEASE_SUFFIX = /(?:^|-)(?:v?\d+(?:-\d+)+|\d{8}t[\d-]+z?|[\da-f]{7,})$/;
+
+/** If a project is named like the folder of a release, returns the part that all releases share. */
+function seriesOf(project = ''): string | undefined {
+  if (RELEASE_NUMBER.test(project)) return '';
+  const suffix = RELEASE_SUFFIX.exec(project);
+  return suffix ? project.slice(0, suffix.index) : undefined;
+}
+
+const isRelease = ({ project, projectFromFolder }: ProjectApp): boolean =>
+  projectFromFolder === true && seriesOf(project) !== undefined;
+
+const isReleaseOf = (entry: ProjectApp, owner: string | undefined): boolean =>
+  isRelease(entry) && owner !== entry.project && seriesOf(owner) === seriesOf(entry.project);
+
+const hasVolume = ({ data, volumes = [] }: ProjectApp): boolean =>
+  data === true || volumes.length > 0;
+
+/** A service of the project, compared with an app that may be an earlier deployment of it. */
+interface Match {
+  readonly app: string;
+  readonly entry: ProjectApp;
+  readonly existing: string;
+  readonly owner: string | undefined;
+  readonly sharesHost: boolean;
+  readonly differences: readonly string[];
+  /** Whether the image's name, a secret or all domains differ, which a new release rarely causes. */
+  readonly isDistinct: boolean;
+}
+
+async function compare(
+  control: DeployTarget,
+  app: string,
+  entry: ProjectApp,
+  { app: existing, plan, deployments }: AppStatus,
+): Promise<Match> {
+  const { source, env, initialSecrets = {} } = entry;
+  const image = isDigest(source) ? undefined : await runningImage(control, control.home, existing);
+  const isSameImage = isDigest(source) || repository(image?.source) === repository(source);
+  const secrets = await control.differingSecrets({ app: existing, secrets: initialSecrets });
+  const variables = Object.entries((await control.settings(existing)).env).flatMap(
+    ([name, value]) => ((env[name] ?? value) === value || value.includes('{address:') ? [] : name),
+  );
+
+  const hosts = hostsIn(plan);
+  const sharesHost = hosts.some((host) => entry.hosts.includes(host));
+  const hasOtherHosts = hosts.length > 0 && entry.hosts.length > 0 && !sharesHost;
+
+  return {
+    app,
+    entry,
+    existing,
+    owner: deployments[0]?.origin?.project,
+    sharesHost,
+    differences: [...(isSameImage ? [] : ['image']), ...hosts, ...variables, ...secrets],
+    isDistinct: !isSameImage || secrets.length > 0 || hasOtherHosts,
+  };
+}
+
+/** Whether the matches, which have one owner, may be this project as applied from another folder. */
+function mayHaveMoved(matches: readonly Match[], project: Project): boolean {
+  if (!matches.some(({ entry }) => entry.projectFromFolder)) return false;
+  if (matches.some(({ entry, existing }) => isRelease(entry) && existing === entry.formerName))
+    return true;
+  if (matches.some(({ isDistinct }) => isDistinct)) return false;
+  return matches.length === project.size || matches.some(({ entry }) => hasVolume(entry));
+}
+
+/** Whether a service may have been deployed as this app of another project, from another folder. */
+function mayBeSameService(entry: ProjectApp, app: string, owner: string): boolean {
+  const { formerName, projectFromFolder } = entry;
+  if (!projectFromFolder || formerName === undefined) return false;
+  // A service that is named like its project never had a prefix.
+  if (app === formerName) return app !== owner || isRelease(entry);
+  return shortNameOf(app, owner) === formerName && hasVolume(entry) && isReleaseOf(entry, owner);
+}
+
+/** Throws if the project would get a second set of apps only because its folder has changed. */
+async function assertNotMoved(
+  control: DeployTarget,
+  project: Project,
+  statuses: readonly AppStatus[],
+  names: ReadonlyMap<string, string>,
+): Promise<void> {
+  const owners = ownersIn(statuses);
+  const matches: Match[] = [];
+  for (const [app, entry] of project) {
+    if (names.has(app) || owners.has(app)) continue;
+    for (const status of statuses) {
+      const owner = owners.get(status.app);
+      if (owner !== undefined && mayBeSameService(entry, status.app, owner))
+        matches.push(await compare(control, app, entry, status));
+    }
+  }
+
+  for (const [owner, owned] of Map.groupBy(matches, (match) => match.owner))
+    if (mayHaveMoved(owned, project))
+      throw projectError(
+        CANNOT_APPLY,
+        owned.map(
+          ({ app, existing }) =>
+            `${app} would start without data next to ${existing} of the project ${owner}`,
+        ),
+        `The project is named after its folder. To update the existing apps, convert it with COMPOSE_PROJECT_NAME=${owner}. To deploy separate apps, convert it with COMPOSE_PROJECT_NAME=${owned[0]?.entry.project}.`,
+      );
+}
+
+/** Whether a secret that a new app needs was set under its former name only. */
+async function hasFormerSecrets(
+  control: DeployTarget,
+  app: string,
+  former: string,
+  { secrets }: ProjectApp,
+): Promise<boolean> {
+  if (secrets.length === 0 || (await control.settings(app)).secrets.length > 0) return false;
+  return (await control.settings(former)).secrets.some((name) => secrets.includes(name));
+}
+
+/** Whether a removed app left data under the former name only. */
+async function hasFormerVolume(
+  control: DeployTarget,
+  app: string,
+  former: string,
+): Promise<boolean> {
+  const hasData = async (name: string) => (await control.describeData(name)).entries.length > 0;
+  return (await hasData(former)) && !(await hasData(app));
+}
 
 /**
  * Maps the apps that keep their `formerName` to that name. Earlier releases recorded no project, so
- * their apps are recognized by their settings. Throws MESH_ERR_CLI_PROJECT_INVALID if that fails, or
- * if the project would change an app that it did not make.
+ * their apps are recognized by their settings, as are those that the folder of another release took
+ * over. Throws MESH_ERR_CLI_PROJECT_INVALID if that fails, or if the project would change an app that
+ * it did not make.
  *
  * The apps keep their names if one has a domain of its service, or if all services exist with the
  * same image names, variables and secrets. If some services are missing and all the others differ,
- * the apps belong to another project. In any other case, the user must decide.
+ * the apps belong to another project, unless `mayHaveMoved`. In any other case, the user must decide.
  */
 export async function namesInMesh(control: DeployTarget, project: Project, adopt = false) {
   const statuses = await control.apps();
@@ -25,39 +162,54 @@ export async function namesInMesh(control: DeployTarget, project: Project, adopt
     ([app, entry]) =>
       entry.project && app !== entry.formerName && owners.get(app) === entry.project,
   );
+
   const names = new Map<string, string>();
-  const differences = new Map<string, readonly string[]>();
-  let [hasNew, sharesHost] = [false, false];
+  const matches: Match[] = [];
+  const added: { app: string; entry: ProjectApp; former: string }[] = [];
   for (const [app, entry] of project) {
-    const { formerName: former = '', source, env, initialSecrets: secrets = {} } = entry;
-    const plan = statuses.find((one) => one.app === former)?.plan;
-    hasNew ||= plan === undefined;
-    if (!plan || (app !== former && (owners.has(app) || project.has(former)))) continue;
-    if (owners.get(former) === entry.project) names.set(app, former);
-    if (owners.get(former) !== undefined || isScoped) continue;
-    sharesHost ||= hostsIn(plan).some((host) => entry.hosts.includes(host));
-    const image = isDigest(source) ? undefined : await runningImage(control, control.home, former);
-    const variables = Object.entries((await control.settings(former)).env);
-    differences.set(app, [
-      ...(isDigest(source) || repository(image?.source) === repository(source) ? [] : ['image']),
-      ...hostsIn(plan),
-      ...variables.flatMap(([name, value]) =>
-        (env[name] ?? value) === value || value.includes('{address:') ? [] : name,
-      ),
-      ...(await control.differingSecrets({ app: former, secrets })),
-    ]);
+    const { formerName: former } = entry;
+    if (!former || (app !== former && (owners.has(app) || project.has(former)))) continue;
+    const status = statuses.find((one) => one.app === former);
+    const owner = owners.get(former);
+    if (status === undefined) added.push({ app, entry, former });
+    else if (owner === entry.project) names.set(app, former);
+    if (status && !isScoped && (owner === undefined || isReleaseOf(entry, owner)))
+      matches.push(await compare(control, app, entry, status));
   }
-  const differing = [...differences.values()].filter(({ length }) => length > 0);
-  const formers = [...differences.keys()].map(
-    (app) => [app, project.get(app)?.formerName ?? app] as const,
-  );
+  const isFirstApply = !isScoped && names.size === 0;
+
   const problems: string[] = [];
-  if (adopt || sharesHost || (!hasNew && differing.length === 0))
-    for (const [app, former] of formers) names.set(app, former);
-  else if (!hasNew || differing.length < differences.size)
+  const hasNew = project.values().some(({ formerName = '' }) => !owners.has(formerName));
+  const differences = matches.flatMap((match) => match.differences);
+  const hasTwin = matches.some((match) => match.differences.length === 0);
+  if (
+    adopt ||
+    matches.some(({ sharesHost }) => sharesHost) ||
+    (!hasNew && differences.length === 0)
+  )
+    for (const { app, existing } of matches) names.set(app, existing);
+  else if (!hasNew || hasTwin || mayHaveMoved(matches, project))
     problems.push(
-      `it is unclear whether the existing ${formers.map(([, one]) => one).join(', ')} came from this project (differences: ${differing.flat().join(', ') || 'new services'}). If not, delete the formerName lines from the file`,
+      `it is unclear whether the existing ${matches.map(({ existing }) => existing).join(', ')} came from this project (differences: ${differences.join(', ') || 'new services'}). ${IF_NOT}`,
     );
+  if (isFirstApply && problems.length === 0)
+    await assertNotMoved(control, project, statuses, names);
+
+  const keepsNames = names.size > 0;
+  for (const { app, entry, former } of added) {
+    const mayOwnVolume = isFirstApply && entry.projectFromFolder === true && hasVolume(entry);
+    if (mayOwnVolume && (await hasFormerVolume(control, app, former))) {
+      if (adopt) names.set(app, former);
+      else
+        problems.push(
+          `it is unclear whether the volume ${former} came from this project. ${IF_NOT}`,
+        );
+    }
+    // The next release would not find an app that has this release's prefix.
+    if (keepsNames && isRelease(entry)) names.set(app, former);
+    if (await hasFormerSecrets(control, app, former, entry)) names.set(app, former);
+  }
+
   for (const [app, entry] of project)
     if (owners.has(app) && owners.get(app) !== entry.project && !names.has(app) && !adopt)
       problems.push(
@@ -65,7 +217,7 @@ export async function namesInMesh(control: DeployTarget, project: Project, adopt
       );
   if (problems.length === 0) return names;
   const hint = 'Use other names. To take over these apps with their data, run: mesh apply --adopt';
-  throw projectError('The project cannot be applied', problems, hint);
+  throw projectError(CANNOT_APPLY, problems, hint);
 }
 
 /** Renames apps, and every reference to them or to one of their ports. */

@@ -23,7 +23,7 @@ import type { RunningImage } from './running-image.ts';
 import { isImageSource, isSource } from './source-kind.ts';
 
 const OUTSIDE_PACKAGE =
-  'project formerName once after hosts instances processes strategy env secrets initialSecrets'.split(
+  'project projectFromFolder formerName once after hosts instances processes strategy env secrets initialSecrets'.split(
     ' ',
   );
 

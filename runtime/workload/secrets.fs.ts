@@ -138,14 +138,17 @@ export const createVariables = (
   }: {
     readonly files?: Pick<SecretFiles, 'write'>;
     readonly services?: {
-      environment(instance: string): Promise<Record<string, string>> | Record<string, string>;
+      environment(
+        instance: string,
+        app: string,
+      ): Promise<Record<string, string>> | Record<string, string>;
     };
     readonly earlier?: Pick<EarlierRelease, 'expansionOf'>;
   } = {},
 ): Variables => ({
   async of(record, configuration) {
     const found = configuration ?? (await fabric.configuration(record.app, record.restart));
-    const addresses = (await services?.environment(record.instance)) ?? {};
+    const addresses = (await services?.environment(record.instance, record.app)) ?? {};
     // A Procfile process inherits the values of its app.
     const { partOf = record.app } = await fabric.ties(record.app, record.restart);
     const expanded = (name: string, stored: string, text: string, kind?: 'file'): string =>

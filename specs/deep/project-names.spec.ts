@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { applyProject } from '../../runtime/index.ts';
 import { parseProject } from '../../runtime/deploy/apps-file.ts';
 import { renameApps } from '../../runtime/deploy/project-names.ts';
+import { homePaths } from '../../runtime/system/home.ts';
 import { deploy, meshWorld } from '../support/mesh/world.ts';
 import { put } from '../support/scratch.ts';
 import { errorWith } from '../support/thrown-code.ts';
@@ -62,6 +63,50 @@ describe('applyProject', () => {
     const differing = (URL) => mesh.differingSecrets({ app: 'a', secrets: { URL } });
     expect(await differing('db://me:pw@db:5432/x')).toEqual([]);
     expect(await differing('db://me:new@db:5432/x')).toEqual(['URL']);
+  });
+
+  const IN_FOLDER = 'projectFromFolder = true\n';
+  const STORE = `${IN_FOLDER}data = true\n`;
+  const DRY = { dryRun: true };
+
+  it('updates the same apps from the folder of each release, or refuses', async () => {
+    await using world = await startWorld();
+    const { apply } = world;
+    const db = (version, password = 'one') =>
+      `${STORE}env.V = ${version}\ninitialSecrets.PASSWORD = "${password}"`;
+    await apply('', { db: db(1) });
+    const changed = { db: db(2), cache: IN_FOLDER };
+    for (const folder of ['r2', 'green'])
+      await expect(apply(folder, changed)).rejects.toThrow(refusal('unclear'));
+
+    for (const folder of ['r2', '20250131120000', 'a1b2c3d', 'v1-2-3', 'r3', 'r3'])
+      expect(await apply(folder, { db: db(1) })).toEqual(['db']);
+    await expect(apply('r4', { ...changed, db: db(2, 'two') })).rejects.toThrow(refusal('unclear'));
+    for (const folder of ['green', 'wiki-1-2'])
+      await expect(apply(folder, changed)).rejects.toThrow(refusal('db of the project r3'));
+
+    expect(await apply('wiki', { db: db(1, 'two') }, DRY)).toEqual(['wiki-db']);
+    expect(await apply('r4', { db: 'data = true' }, DRY)).toEqual(['r4-db']);
+    expect(await apply('r4', changed, { adopt: true })).toEqual(['db', 'cache']);
+  });
+
+  it('deploys copies of a project with prefixed names, but not a second release', async () => {
+    await using world = await startWorld();
+    for (const folder of ['shop-1', 'shop-2', 'r1'])
+      expect(await world.apply(folder, { db: STORE })).toEqual([`${folder}-db`]);
+    await expect(world.apply('r2', { db: STORE })).rejects.toThrow(refusal('r1-db'));
+  });
+
+  it('does not overlook the secrets or the volume under a former name', async () => {
+    await using world = await startWorld();
+    const { apply, mesh, warnings } = world;
+    for (const app of ['web', 'api']) await mesh.configure({ app, secrets: { KEY: 'k' } });
+    expect(await apply('blog', { web: 'secrets = ["KEY"]', api: '' })).toEqual(['web', 'blog-api']);
+    expect(warnings.join()).toContain('mesh secret set blog-api KEY');
+
+    put(homePaths(mesh.home).data, { 'db/rows': '' });
+    await expect(apply('wiki', { db: STORE })).rejects.toThrow(refusal('the volume db'));
+    expect(await apply('wiki', { db: STORE }, { adopt: true, ...DRY })).toEqual(['db']);
   });
 
   it('deletes a volume that a failed first deployment created, and no other', async () => {

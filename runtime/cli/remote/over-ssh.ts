@@ -10,7 +10,7 @@ import { shellWord } from '../../../machines/kernel/shell-word.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { Project } from '../../deploy/apps-file.ts';
 import type { Preview } from '../../deploy/dry-run.ts';
-import type { Cli } from '../command.ts';
+import type { Cli, OptionValue } from '../command.ts';
 import { cliError } from '../errors.ts';
 import { EXIT, type ExitCode } from '../exit-code.ts';
 import { imageOptions } from '../option-values.ts';
@@ -129,13 +129,24 @@ async function apply(host: string, line: CommandLine): Promise<ExitCode> {
     serializeProject([...apps].map(([app, fields]) => ({ app, fields })));
   let written = await withSecrets(parseProject(await readText(file, readStdin), file), file);
   // Packages contain the names of apps, so the server has to choose the names first.
-  if (written.values().some(({ formerName }) => formerName !== undefined)) {
-    const command = meshCommand(line.with(['-'], { names: true }));
-    const { output, status, flushStderr } = await outputOf(host, command, serialize(written));
+  if (written.values().some((entry) => entry.formerName ?? entry.projectFromFolder)) {
+    const askForNames = (json: OptionValue) =>
+      outputOf(host, meshCommand(line.with(['-'], { names: true, json })), serialize(written));
+    let reply = await askForNames(true);
+    if (reply.status !== EXIT.ok) {
+      // A server with release 0.4.0 rejects this key. Other errors are repeated in the user's format.
+      if (/unknown key \W+projectFromFolder/.test(reply.output))
+        written = withoutKey(written, 'projectFromFolder');
+      reply = await askForNames(line.options['json']);
+    }
+    const { output, status, flushStderr } = reply;
     if (status !== EXIT.ok)
       return (flushStderr(), process.stdout.write(output), status as ExitCode);
+
     const names = JSON.parse(output.slice(output.lastIndexOf('{'))) as Record<string, string>;
-    written = renameApps(written, new Map(Object.entries(names)));
+    // The server must not decide again, because it cannot compare images once they are digests.
+    const decided = withoutKey(written, 'formerName', Object.keys(names));
+    written = renameApps(decided, new Map(Object.entries(names)));
   }
   const runningOf = async (app: string) => {
     const { RemoteFiles } = await import('./files.ts');
@@ -167,6 +178,14 @@ async function apply(host: string, line: CommandLine): Promise<ExitCode> {
     );
   return exitCode;
 }
+
+const withoutKey = (project: Project, key: string, exceptApps: readonly string[] = []): Project =>
+  new Map(
+    [...project].map(([app, entry]) => [
+      app,
+      exceptApps.includes(app) ? entry : { ...entry, [key]: undefined },
+    ]),
+  );
 
 /** Exit codes of a command that exited while its deployment was still running. */
 const DETACHED_EXIT_CODES: ReadonlySet<ExitCode> = new Set([

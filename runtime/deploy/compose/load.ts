@@ -25,6 +25,8 @@ export interface Compose {
   readonly folder: string;
   /** The project's name, as Docker Compose determines it. */
   readonly name: string;
+  /** Whether nothing specified a name, so that the folder's name is used. */
+  readonly isNamedByFolder: boolean;
   readonly services: ReadonlyMap<string, Keys>;
   /** The top-level `configs` and `secrets` that are files, by `KIND.NAME`. */
   readonly files: ReadonlyMap<string, string>;
@@ -33,7 +35,7 @@ export interface Compose {
   readonly notes: ReadonlySet<string>;
 }
 
-interface Loading extends Omit<Compose, 'name'> {
+interface Loading extends Omit<Compose, 'name' | 'isNamedByFolder'> {
   readonly services: Map<string, Keys>;
   readonly files: Map<string, string>;
   readonly notes: Set<string>;
@@ -84,10 +86,7 @@ export function loadCompose(source: string, file: string, env: NodeJS.ProcessEnv
   loading.count(Buffer.byteLength(source));
   const document = documentOf(loading, source, context);
   const own = new Keys(withValues(loading, { name: document['name'] }, context, []), file);
-  const project =
-    context.scope('COMPOSE_PROJECT_NAME') ??
-    own.peek('name', text) ??
-    basename(resolve(dirname(file)));
+  const project = context.scope('COMPOSE_PROJECT_NAME') ?? own.peek('name', text);
   addProject(loading, [document], context);
   const override = file.replace(/\.(ya?ml)$/, '.override.$1');
   if (override !== file && existsSync(override))
@@ -103,7 +102,11 @@ export function loadCompose(source: string, file: string, env: NodeJS.ProcessEnv
       `The service ${name} is left out, because its profile is not active. To include it, set COMPOSE_PROFILES=${profiles[0]}.`,
     );
   }
-  return { ...loading, name: project };
+  return {
+    ...loading,
+    name: project ?? basename(resolve(dirname(file))),
+    isNamedByFolder: project === undefined,
+  };
 }
 
 function read(loading: Loading, path: string, { file }: FileContext): string {

@@ -114,8 +114,12 @@ function withAuthor(
   { name, since }: User,
 ): readonly unknown[] {
   const author: UserOrigin = { by: name, ...(since !== undefined && { userSince: since }) };
-  const by = (origin: unknown): unknown =>
-    typeof origin === 'object' && origin !== null ? { ...origin, ...author } : origin;
+  const by = (origin: unknown): unknown => {
+    if (typeof origin !== 'object' || origin === null) return origin;
+    // A project would give the app a short name, which others may use for a different app.
+    const { project: _project, ...claimed } = origin as UserOrigin;
+    return { ...claimed, ...author };
+  };
   if (at !== undefined) return given.map((one, index) => (index === at ? by(one) : one));
   const [first, ...rest] = given;
   const hasOrigin = typeof first === 'object' && first !== null && 'origin' in first;

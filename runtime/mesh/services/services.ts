@@ -21,7 +21,7 @@ import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
 import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
 import type { Endpoint, Plan, PlanRequest } from '../../../machines/workload/plan.ts';
-import { manifestFor } from '../../../machines/workload/related-apps.ts';
+import { manifestFor, shortNameOf } from '../../../machines/workload/related-apps.ts';
 import type { AddressTls } from '../../coordinator/client/address-tls.ts';
 import type { RoutingTable } from '../../edge/routing-table.ts';
 import type { HomePaths } from '../../system/home.ts';
@@ -99,6 +99,8 @@ export class Services implements PortPicker, Routes {
   readonly #reading = new Map<string, Promise<void>>();
   /** The last routes published for each app, and the additional ports that have routes. */
   readonly #published = new Map<string, { args: Parameters<Routes['publish']>; ports: string[] }>();
+  /** The project of each app, and the generation for which it was read. */
+  readonly #projects = new Map<string, { generation: number; project: string | undefined }>();
   /** Clean-up functions that run when the edge closes. */
   readonly #cleanups: (() => void)[] = [];
   #adopt: ((socket: Socket, app: string) => void) | undefined;
@@ -210,16 +212,51 @@ export class Services implements PortPicker, Routes {
     clock.clearTimeout(timer);
   }
 
-  /** The MESH_SERVICE_NAME variables of an instance, with values such as `127.0.0.1:10300`. */
-  async environment(instance: string): Promise<Record<string, string>> {
+  /**
+   * The MESH_SERVICE_NAME variables of an instance, with values such as `127.0.0.1:10300`. The
+   * services of its app's project also appear under their short names.
+   */
+  async environment(instance: string, app: string): Promise<Record<string, string>> {
     await this.#reconcileAll(PACKAGES_WAIT_MS);
     this.#given.add(instance, [...this.#modes.keys()]);
-    return Object.fromEntries(
-      [...this.#modes.keys()].flatMap((name) => {
-        const port = this.#ports.get(name);
-        return port === undefined ? [] : [[serviceVariable(name), `127.0.0.1:${port}`]];
-      }),
+
+    const variables: Record<string, string> = {};
+    for (const [name, { plan }] of this.#modes) {
+      const port = this.#ports.get(name);
+      if (port === undefined) continue;
+      const address = `127.0.0.1:${port}`;
+      variables[serviceVariable(name)] = address;
+
+      const project = this.#projectOf(plan.app);
+      const shortName = shortNameOf(name, project);
+      // An app's first release command runs before its project is recorded.
+      const isSameProject = this.#projects.has(app)
+        ? this.#projectOf(app) === project
+        : app === project || shortNameOf(app, project) !== undefined;
+      if (shortName && isSameProject) variables[serviceVariable(shortName)] ??= address;
+    }
+    return variables;
+  }
+
+  #projectOf(app: string): string | undefined {
+    return this.#projects.get(app)?.project;
+  }
+
+  /** Synchronous, so that a route has its short name from the first request. */
+  #readProject(app: string, generation: number | undefined): void {
+    if (generation === undefined || this.#projects.get(app)?.generation === generation) return;
+    const unwatch = this.#options.fabric.watchApp(app, (view) => {
+      this.#projects.set(app, { generation, project: view?.deployments[0]?.origin?.project });
+    });
+    unwatch();
+  }
+
+  /** The names of all services, and their short names. */
+  #hostNames(): string[] {
+    const shortNames = [...this.#modes].flatMap(
+      ([name, { plan }]) => shortNameOf(name, this.#projectOf(plan.app)) ?? [],
     );
+    return [...new Set([...this.#modes.keys(), ...shortNames])];
   }
 
   /** Gives an instance the port of an app's address, and holds one if the app is not deployed yet. */
@@ -286,8 +323,15 @@ export class Services implements PortPicker, Routes {
     const before = this.#published.get(app)?.ports ?? [];
     const manifest = plan && this.#manifests.get(plan.digest);
     const ports = plan && !manifest ? before : Object.keys(manifest?.ports ?? {});
-    const settingsAt = (port?: string) =>
-      settings && { ...settings, hosts: settings.hosts?.filter((one) => one.port === port) ?? [] };
+
+    if (targets === null) this.#projects.delete(app);
+    else this.#readProject(app, settings?.generation);
+    const settingsAt = (port?: string) => {
+      const hosts = settings?.hosts?.filter((one) => one.port === port) ?? [];
+      const shortName = shortNameOf(port ? portService(app, port) : app, this.#projectOf(app));
+      return settings && { ...settings, hosts, ...(shortName && { shortName }) };
+    };
+
     routes.publish(app, targets, settingsAt());
     for (const name of before.filter((one) => !ports.includes(one)))
       routes.publish(portService(app, name), null);
@@ -428,7 +472,7 @@ export class Services implements PortPicker, Routes {
       try {
         for (const [app, { args, ports }] of this.#published)
           if (ports.length > 0 || this.#manifestOf(app)?.ports) this.publish(...args);
-        if (this.#plans.size > 0) await writeHosts(paths.instances, [...this.#modes.keys()]);
+        if (this.#plans.size > 0) await writeHosts(paths.instances, this.#hostNames());
       } catch (error) {
         warn('publishing the names of apps', error);
       }

@@ -28,6 +28,7 @@ const OPENS_DATABASES: Readonly<Record<string, string>> = {
   'mesh/data/backup-format.ts': OWN_STATE,
   'mesh/servers/rename-server.ts': OWN_STATE,
   'mesh/usage/tallies.sqlite.ts': OWN_STATE,
+  'workload/fabric/app-names.sqlite.ts': OWN_STATE,
   'workload/fabric/database.ts': OWN_STATE,
   'workload/fabric/fabric.sqlite.ts': OWN_STATE,
 };

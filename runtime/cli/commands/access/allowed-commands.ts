@@ -87,6 +87,9 @@ type UserRequest =
   | { readonly kind: 'mesh'; readonly argv: readonly string[] }
   | { readonly kind: 'git'; readonly service: GitRequest['service']; readonly app: string };
 
+/** Returns the app that a name refers to in a command. */
+type FindApp = (command: string, name: string) => string;
+
 /**
  * Parses and authorizes a request. `words` is undefined if the line uses shell features other than
  * word splitting. Throws MESH_ERR_ACCESS_REFUSED for a forbidden command and MESH_ERR_CLI_USAGE for
@@ -96,6 +99,7 @@ export function authorizeRequest(
   user: User,
   words: readonly string[] | undefined,
   cli: Cli,
+  findApp: FindApp = (_, name) => name,
 ): UserRequest {
   if (words === undefined)
     throw accessError(
@@ -113,10 +117,18 @@ export function authorizeRequest(
     return { kind: 'help' };
   if (program !== 'mesh') throw refusedError(user, `run ${program} here, only \`mesh\``);
   const isVersion = /^(?:--version|-V)$/.test(given.join(' '));
-  return { kind: 'mesh', argv: isVersion ? ['version'] : authorizeArguments(user, given, cli) };
+  return {
+    kind: 'mesh',
+    argv: isVersion ? ['version'] : authorizeArguments(user, given, cli, findApp),
+  };
 }
 
-function authorizeArguments(user: User, words: readonly string[], cli: Cli): readonly string[] {
+function authorizeArguments(
+  user: User,
+  words: readonly string[],
+  cli: Cli,
+  findApp: FindApp,
+): readonly string[] {
   // `mesh --json ps` is `mesh ps --json`.
   let at = 0;
   while (words[at]?.startsWith('-') === true) at += words[at] === '--progress' ? 2 : 1;
@@ -131,6 +143,7 @@ function authorizeArguments(user: User, words: readonly string[], cli: Cli): rea
     if (!OUTPUT_OPTIONS.has(name) && allowed.options?.includes(name) !== true)
       throw refusedError(user, `use --${name} with \`mesh ${spec.name}\``);
   if (allowed.needs !== null) {
+    if (positionals[0] !== undefined) positionals[0] = findApp(spec.name, positionals[0]);
     const [app, ...operands] = positionals;
     if (app !== undefined) assertAppAllowed(user, app, allowed.needs);
     else if (allowed.isForAll !== true)

@@ -8,6 +8,7 @@ import { assertUnchanged, watchAccess } from '../../../mesh/access/revocation.ts
 import { formatPermissions, type User } from '../../../mesh/access/permissions.ts';
 import { fingerprintOf } from '../../../mesh/access/ssh-keys.ts';
 import { systemClock } from '../../../system/clock.system.ts';
+import { findApp } from '../../app-names.ts';
 import type { Cli, Run } from '../../command.ts';
 import { asUser } from '../../../mesh/access/current-user.ts';
 import { exitCodeOf } from '../../exit-code.ts';
@@ -32,7 +33,9 @@ export const run: Run = async ({ args, options, home, cli }) => {
     if (!keys.some((key) => fingerprintOf(key) === args['key']))
       throw accessError('MESH_ERR_ACCESS_REFUSED', `This key no longer belongs to ${name}.`);
     const user: User = { name, apps, may, since, ...(hosts && { hosts }) };
-    const request = authorizeRequest(user, words, cli);
+    const request = authorizeRequest(user, words, cli, (command, app) =>
+      findApp({ home, out }, command, app, user),
+    );
     if (request.kind === 'help') {
       out.text(helpFor(user, cli));
       return;

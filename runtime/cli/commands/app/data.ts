@@ -23,9 +23,9 @@ import type { Output } from '../../output/output.ts';
 import { createProgress } from '../../output/progress.ts';
 import { table } from '../../output/table.ts';
 
-export const exportData: Run = async ({ args, options, home, out }) => {
+export const exportData: Run = async ({ args, options, typedApp, home, out }) => {
   const app = args['app'] ?? '';
-  const path = text(options['out']) ?? `${app}-data.tar.gz`;
+  const path = text(options['out']) ?? `${typedApp ?? app}-data.tar.gz`;
   noteSaved(out, await exportAppData(home, app, path));
   const { size } = statSync(path);
   out.data({ app, path, bytes: size }, () => path);

@@ -16,6 +16,7 @@ export const add: Run = async (invocation) => {
     app,
     kind: args['kind'] ?? '',
     name: text(options['name']),
+    namePrefix: invocation.typedApp,
     variable: text(options['variable']),
     image: text(options['image']),
     timeoutMs: timeoutMsOf(invocation),
