@@ -1,4 +1,3 @@
-import type { CodedError } from '../machines/kernel/coded-error.ts';
 import { checkedTree } from '../supervisor/create-tree.ts';
 import type {
   CheckedSpec,
@@ -17,6 +16,7 @@ import type { InspectorOptions } from './inspector/inspector.types.ts';
 import { START_FIELDS, isObserver, warnIfDurable, type StartTreeOptions } from './start-options.ts';
 import { systemClock } from './system/clock.system.ts';
 import { openJournal } from './system/journal/journal.sqlite.ts';
+import { warnIfTemporary } from './system/keyed-store/announce.ts';
 import { postgresJournal } from './system/keyed-store/postgres-journal.ts';
 import { stayAliveUntil, stopAtSignals } from './system/process-lifetime.ts';
 import { processLogger, withFallback } from './system/process-logger.ts';
@@ -144,14 +144,21 @@ async function startWithJournal(
   // password.
   if (typeof journal === 'string' && journal.includes('://'))
     return startSystemTree(spec, options, postgresJournal({ url: journal }));
-  if (typeof journal !== 'string') return startSystemTree(spec, { ...options, journal });
+
   const { clock = systemClock, logger } = options;
-  const onCorrupt = (error: CodedError): void =>
-    logger({ level: 'error', message: error.message, details: error });
-  const own = openJournal({ path: journal, clock, onCorrupt });
+  const startOn = async (opened: Journal): Promise<Tree> => {
+    const { serveJournal } = await import('./system/journal/operations.ts');
+    const tree = await startSystemTree(spec, { ...options, journal: opened });
+    serveJournal(tree, spec, { journal: opened, clock, logger });
+    return tree;
+  };
+  if (typeof journal !== 'string') return startOn(journal);
+
+  const own = openJournal({ path: journal, clock });
   try {
-    const tree = await startSystemTree(spec, { ...options, journal: own });
+    const tree = await startOn(own);
     void closeAfter(tree, own);
+    warnIfTemporary(journal, logger);
     return tree;
   } catch (error) {
     own.close();

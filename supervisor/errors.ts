@@ -43,10 +43,10 @@ export const SUPERVISOR_ERRORS = {
       'root, the whole tree has stopped.',
   },
   MESH_ERR_SUPERVISOR_CHILD_SET_ASIDE: {
-    hint: 'Fix the error shown in the cause, then call `restartChild` or restart the program.',
+    hint: 'Fix the error shown in the cause, then run `mesh journal retry`, call `restartChild` or restart the program.',
     explain:
       'A durable child needed more than `intensity` restarts within `periodMs`, crashed every time it ' +
-      'resumed, or has a saved state that is incompatible with its machine. Only this child was ' +
+      'resumed, or has a saved state that is damaged or incompatible with its machine. Only this child was ' +
       'suspended. Its state and its messages from other durable actors stay in the journal. A child ' +
       "that is listed in its supervisor's `children` is retried with a backoff of up to a minute.",
   },

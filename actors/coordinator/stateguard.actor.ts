@@ -49,6 +49,7 @@ export const stateguardChildSpec = (logic: ReturnType<typeof createStateguardLog
       from: 'snapshot',
       remember: false,
       durability: { everyMs: 1_000, everyEvents: 100 },
+      failuresMax: 3,
       beginAnew: ({ snapshot }): StateguardInput => ({
         served: (snapshot as { readonly context: StateguardContext }).context.served,
       }),

@@ -43,7 +43,7 @@ export const GROUPS: Readonly<Record<string, string>> = {
   db: 'add databases for apps',
   env: 'manage environment variables',
   job: 'run cron jobs and show their schedules',
-  journal: 'list and restore quarantined actor snapshots',
+  journal: 'recover non-keyed durable actors',
   machine: 'list, draw and test state machines',
   git: 'deploy with git push',
   node: 'manage the servers of the mesh',

@@ -30,7 +30,7 @@ function openError(path: string, why: string): Error {
   });
 }
 
-/** Returns a descriptor. `openJournal` would treat a file that is not a database as corrupt, and rename it. */
+/** Returns a descriptor. `openJournal` would create a missing file, and call any other file corrupt. */
 function openChecked(path: string, shownPath: string, opened: DisposableStack): number {
   let fd;
   try {
@@ -114,12 +114,8 @@ export async function withJournalFile<Result>(
       ? copyJournal(shownPath, cleanup, { ifUnlocked: true })
       : cleanup.use(actAsOwner(shownPath)).path;
   if (access === 'write') openChecked(path, shownPath, cleanup);
-  const onCorrupt = (cause: CodedError): never => {
-    if (access === 'write') throw cause;
-    throw journalError('MESH_ERR_JOURNAL_CORRUPT', `The database ${shownPath} is damaged.`);
-  };
   try {
-    const journal = openJournal({ path, clock: systemClock, onCorrupt });
+    const journal = openJournal({ path, clock: systemClock });
     cleanup.defer(() => journal.close());
     return await use(journal);
   } catch (error) {

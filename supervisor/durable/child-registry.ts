@@ -51,6 +51,7 @@ interface ChildNote {
 interface EndedNote {
   readonly atMs: number;
   readonly ids: readonly string[];
+  readonly typeHashes?: readonly number[] | undefined;
   /**
    * Whether the child reached its final state, as opposed to being removed by an operation or a
    * crash.
@@ -108,8 +109,15 @@ export class ChildRegistry {
   /** A record without a note belongs to a static child, or was written by an older release. */
   constructor(persistence: Persistence, recorded: readonly string[]) {
     this.#persistence = persistence;
-    for (const path of persistence.notes('child'))
-      this.#entryAt(path).note = persistence.readNote('child', path, isChildNote);
+    for (const path of persistence.notes('child')) {
+      let note = persistence.readNote('child', path, isChildNote);
+      if (!note && !persistence.isAbsent(path)) {
+        // The note was damaged, but the child can still resume from its record and a template.
+        note = { lacksInput: true };
+        persistence.writeNote('child', path, note);
+      }
+      this.#entryAt(path).note = note;
+    }
     for (const path of recorded) this.#entryAt(path);
     this.#ended = new Set(persistence.notes('ended'));
     this.#expire();
@@ -173,6 +181,7 @@ export class ChildRegistry {
       const next = waiting?.shift();
       if (!next) break;
       const { id, entry, spec } = next;
+      if (!this.has(supervisor.path, id)) continue;
       const child = supervisor.add(spec, id);
       child.isAdded = true;
       child.registryEntry = Object.assign(entry, {
@@ -266,12 +275,19 @@ export class ChildRegistry {
     const note: EndedNote = {
       atMs: this.#persistence.clock.now(),
       ids,
+      typeHashes: child.durable?.typeHashesOf(ids),
       isFinished: entry?.isFinished ?? false,
     };
     this.#persistence.writeNote('ended', path, note);
     this.#ended.delete(path);
     this.#ended.add(path);
     this.#expire();
+  }
+
+  /** Forgets a child that an operator has discarded while it was not in its supervisor. */
+  discarded(path: string): void {
+    const at = path.lastIndexOf('/');
+    this.#entries.get(path.slice(0, at))?.delete(path.slice(at + 1));
   }
 
   hasEnded(path: string): boolean {

@@ -1,5 +1,6 @@
 /** Adds the journal to a tree, and with it `sendDurably` and `ask` with an ID. */
 import type { EventObject } from 'xstate';
+import type { CodedError } from '../../machines/kernel/coded-error.ts';
 import type { SupervisorSpec } from '../child-spec.ts';
 import type { AskOptions } from '../delivery/asks.ts';
 import type { DeadLetterReason } from '../delivery/dead-letters.ts';
@@ -7,18 +8,31 @@ import { assertEvent } from '../delivery/mailbox.ts';
 import { microtask } from '../delivery/run-queue.ts';
 import { supervisorError } from '../errors.ts';
 import { codedCause, type ExitReason } from '../exit-reason.ts';
+import { startAndReply, type ReplyToStart } from '../operations.ts';
 import type { TreeOptions } from '../ports.ts';
 import { Supervisor } from '../supervisor.ts';
 import { RootedTree, type Features } from '../tree.ts';
 import { eventRefused, type DurableReceipt, type SendDurably } from './acknowledgements.ts';
+import { operationRefused } from './errors.ts';
+import { checkCallOptions } from './call-options.ts';
 import type { Journal } from './journal.ts';
+import { movedJournal } from './moved-journal.ts';
 import { askOnce, replyOnce } from './outcomes.ts';
 import { Persistence, refusalReasonOf } from './persistence.ts';
+import { StorageWarnings } from './storage-warnings.ts';
+import { restoreClasses } from './stored-errors.ts';
 
 export class DurableTree extends RootedTree {
+  protected readonly warnings: StorageWarnings = new StorageWarnings(
+    this.scope.logger,
+    this.scope.clock,
+  );
+
   constructor(spec: SupervisorSpec, options: TreeOptions, features: Features) {
     super(spec, options, features);
-    const persistence = options.journal && this.createPersistence(options, options.journal);
+    const { formerPaths } = this.scope.host;
+    const journal = options.journal && movedJournal(options.journal, spec.id, formerPaths);
+    const persistence = journal && this.createPersistence(options, journal);
     this.scope.persistence = persistence;
     const { onDeadLetter } = this.deadLetters;
     this.deadLetters.onDeadLetter = (lost) => {
@@ -49,6 +63,7 @@ export class DurableTree extends RootedTree {
         reportStrayError: (path, error) => report('stray_error', path, error),
         reportQuarantine: (path, error) => report('quarantine', path, error),
         onOverdue,
+        warnings: this.warnings,
       },
     });
   }
@@ -56,7 +71,7 @@ export class DurableTree extends RootedTree {
   protected override startRoot(root: Supervisor): void {
     const { path } = this;
     try {
-      this.scope.persistence?.open(root, (...args) => this.sendDurably(...args));
+      this.scope.persistence?.open(root, (...args) => this.sendStored(...args));
     } catch (cause) {
       const message = `Supervisor ${path} did not start: its journal could not be read.`;
       const error = supervisorError('MESH_ERR_SUPERVISOR_START_FAILED', message, {
@@ -89,7 +104,22 @@ export class DurableTree extends RootedTree {
     return replyOnce(this.scope, address, reply) || super.deliverReply(address, reply);
   }
 
+  /** Passes on a message for a keyed actor that its sender has already committed. */
+  protected sendStored(path: string, event: EventObject, options: SendDurably): Promise<unknown> {
+    return this.sendDurably(path, event, options);
+  }
+
+  override send(path: string, event: EventObject, options?: unknown): boolean {
+    if (options !== undefined) checkCallOptions('send', path, options, this.scope.unknownFields);
+    return super.send(path, event);
+  }
+
   override ask(path: string, event: EventObject, options?: AskOptions): Promise<EventObject> {
+    try {
+      checkCallOptions('ask', path, options, this.scope.unknownFields);
+    } catch (error) {
+      return Promise.reject(error);
+    }
     if (options?.id === undefined) return super.ask(path, event, options);
     return this.#askOnce(path, event, options, options.id);
   }
@@ -97,7 +127,45 @@ export class DurableTree extends RootedTree {
   async #askOnce(path: string, event: EventObject, options: AskOptions, id: string) {
     assertEvent(path, event);
     const send = (asked: EventObject) => this.sendDurably(path, asked, { id });
-    return askOnce(this.scope, path, event, { ...options, id }, send);
+    const child = this.find(path);
+    const policy = child instanceof Supervisor ? undefined : child?.durable?.lossPolicy;
+    const reply = await askOnce(this.scope, path, event, { ...options, id }, send);
+    return restoreClasses(reply, policy ?? this.warnings.policyFor(path));
+  }
+
+  /** Returns the reason why a non-keyed child is suspended, if it is. */
+  suspensionAt(path: string): CodedError | undefined {
+    const child = this.find(path);
+    return child instanceof Supervisor ? undefined : child?.suspension;
+  }
+
+  /**
+   * Lets `edit` change the journal entry of a child that is not running, and then starts the child.
+   * A discarded dynamic child is removed instead. Resolves to whether the child has started.
+   */
+  async recover(path: string, edit: () => void, { isDiscard = false }): Promise<boolean> {
+    const child = this.find(path);
+    if (child instanceof Supervisor || child?.supervisor.isBusy || child?.isAlive)
+      throw operationRefused(path, 'it is running or its supervisor is busy');
+    const { persistence } = this.scope;
+    persistence?.commitNow(path);
+    edit();
+
+    if (isDiscard && child?.isAdded) child.supervisor.remove(child, 'deleted');
+    else if (isDiscard && !child) persistence?.registry?.discarded(path);
+    if (!child || child.isRemoved || this.scope.policy?.hasFinished(child)) return false;
+
+    return new Promise((resolve, reject) => {
+      const reply: ReplyToStart = (result) =>
+        result.ok ? resolve(true) : reject(codedCause(path, result.cause));
+      child.supervisor.request(
+        () =>
+          child.isAlive || child.isRemoved
+            ? resolve(child.isAlive)
+            : startAndReply(child, reply, false),
+        () => resolve(false),
+      );
+    });
   }
 
   sendDurably(
@@ -107,6 +175,7 @@ export class DurableTree extends RootedTree {
   ): Promise<DurableReceipt> {
     try {
       assertEvent(path, event);
+      checkCallOptions('sendDurably', path, options, this.scope.unknownFields);
     } catch (error) {
       return Promise.reject(error);
     }

@@ -19,17 +19,19 @@ export const JOURNAL_ERRORS = {
       'written on every commit, so its size slows down every event.',
   },
   MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED: {
-    hint: "Check the disk. The damaged record is kept in the journal's quarantine.",
+    hint: 'Check the snapshot with `mesh journal show`, and store it with `mesh journal repair`. For a keyed actor, use `mesh cluster`.',
     explain:
-      'A record does not match its checksum, or is not a valid record. It was quarantined and the ' +
-      'child started from scratch, without using any part of it.',
+      'A record does not match its checksum, or is not a valid record. The disk may be faulty, or the ' +
+      'record was edited with SQL. The actor is suspended, and keeps its record and messages until ' +
+      "you repair or discard it. With `resume.onMisfit: 'fresh'`, the record is quarantined and the " +
+      'actor starts from scratch. A damaged message between durable actors is quarantined.',
   },
   MESH_ERR_JOURNAL_SNAPSHOT_HELD: {
     hint: 'Release a compatible machine: declare the change in `meta.renamed`, fix `migrate`, or roll back.',
     explain:
-      'The saved state of a durable actor is incompatible with this release of its machine, and the ' +
+      'The saved state of a durable actor is damaged or incompatible with its machine, and the ' +
       'cause says why. The actor is suspended. Its state, timers and stored messages are kept, and it ' +
-      'resumes as soon as a compatible release starts it. `mesh machine check` finds such actors ' +
+      'resumes after a repair or in a compatible release. `mesh machine check` finds incompatible actors ' +
       "before a release. To start them from scratch instead, set `resume.onMisfit` to 'fresh'.",
   },
   MESH_ERR_JOURNAL_SNAPSHOT_NEWER: {
@@ -83,10 +85,17 @@ export const JOURNAL_ERRORS = {
     explain: 'A journal allows only one writer, and another tree or process has it open.',
   },
   MESH_ERR_JOURNAL_CORRUPT: {
-    hint: 'Repair or restore the renamed file. Otherwise its actors start from scratch.',
+    hint: 'Restore the file from a backup. To start all actors from scratch, move the file away.',
     explain:
-      'The file is not a database, or has corrupt pages. It was renamed, not deleted, and replaced ' +
-      'with a new file.',
+      'The file is not a database, or has corrupt pages. It is left in place, and the tree does not ' +
+      "start. The mesh's own journals, and those opened with `onCorrupt`, are renamed and replaced " +
+      'with a new file instead.',
+  },
+  MESH_ERR_JOURNAL_OPERATION_REFUSED: {
+    hint: 'Look at the actor with `mesh journal show`. For a keyed actor, use `mesh cluster`.',
+    explain:
+      'A `mesh journal` command changed nothing, because the actor does not exist or is running, or ' +
+      'because the edited snapshot is invalid or out of date.',
   },
   MESH_ERR_JOURNAL_SCHEMA_NEWER: {
     hint: 'Run the newer program, or specify a different file.',
@@ -98,10 +107,15 @@ export const JOURNAL_ERRORS = {
 /** Creates a journal error, with the family and hint from `JOURNAL_ERRORS`. */
 export const journalError = errorsOf(JOURNAL_ERRORS);
 
+export const operationRefused = (path: string, why: string): Error =>
+  journalError('MESH_ERR_JOURNAL_OPERATION_REFUSED', `Cannot operate on ${path}: ${why}.`, {
+    details: { path },
+  });
+
 /** Whether the journal caused the exit, for example on a full disk. That is not the actor's fault. */
 export const isJournalDown = (reason: ExitReason): boolean =>
   reason.type === 'error' && codeOf(reason.cause) === 'MESH_ERR_JOURNAL_UNAVAILABLE';
 
-/** Whether the actor failed to start because its saved state is incompatible with its machine. */
+/** Whether the actor failed to start because its saved state is damaged or incompatible. */
 export const isStateIncompatible = (reason: ExitReason): boolean =>
   reason.type === 'error' && codeOf(reason.cause) === 'MESH_ERR_JOURNAL_SNAPSHOT_HELD';

@@ -11,6 +11,11 @@ export interface JournalWrite {
   /** The event IDs applied since the last write for this path, oldest first. */
   readonly ids: readonly string[];
   /**
+   * A hash of the event type for each of `ids`, or 0 if it is unknown. If a journal returns these
+   * from `load`, the tree notices a reused ID after a restart too.
+   */
+  readonly typeHashes?: readonly number[] | undefined;
+  /**
    * Deletes the path as `forget` does, but as part of this commit. Used only with a journal that
    * implements `paths`.
    */
@@ -31,7 +36,9 @@ export interface JournalEntry {
   readonly record: string | null;
   /** The most recently applied event IDs (at most EVENT_IDS_MAX), oldest first. */
   readonly ids: readonly string[];
-  /** False if a checksum does not match, in which case no part of the entry may be used. */
+  /** The `typeHashes` that were written with `ids`. */
+  readonly typeHashes?: readonly number[] | undefined;
+  /** False if a checksum does not match, in which case no actor may resume from the record. */
   readonly isSound: boolean;
 }
 
@@ -39,8 +46,8 @@ export interface JournalEntry {
 export interface QuarantinedRecord {
   readonly path: string;
   /**
-   * The error code that caused the quarantine, or `replaced` if another record was restored in its
-   * place.
+   * The error code that caused the quarantine, `replaced` if an operator restored or repaired
+   * another record in its place, or `discarded`.
    */
   readonly code: string;
   readonly atMs: number;

@@ -25,7 +25,15 @@ import { DurableActor, addWrites, deletionOf, type Batch } from './durable-actor
 import { suspendedError, refused, type Resumable } from './releases/fit-record.ts';
 import { EVENT_IDS_MAX, type Journal, type JournalEntry, type JournalWrite } from './journal.ts';
 import { Outbox, type SendKeyed } from './outbox.ts';
-import { isOutcomeEntry, outcomeIn, type Outcome } from './outcomes.ts';
+import {
+  isOutcomeEntry,
+  outcomeIn,
+  outcomeTypeHashIn,
+  typeHashesById,
+  type Outcome,
+} from './outcomes.ts';
+import type { StorageWarnings } from './storage-warnings.ts';
+import { isOtherType } from './type-hash.ts';
 import { fromPlainJson, toPlainJson } from './plain-json.ts';
 import { ChildRegistry } from './child-registry.ts';
 import {
@@ -35,10 +43,11 @@ import {
   type DurableRecord,
   type MachineTag,
 } from './record.ts';
-import { RESUME_FAILURES_MAX_DEFAULT, onMisfitOf, type ResumeOptions } from './resume-options.ts';
+import { onMisfitOf, type ResumeOptions } from './resume-options.ts';
 
 /** The parts of the tree that `Persistence` uses. */
 export interface PersistenceHost {
+  readonly warnings: StorageWarnings;
   /** Fails the actor with an error that occurred outside its turn. */
   fail(cell: Cell, error: unknown): void;
   /** Runs a deferred effect as if it were part of the actor's turn. */
@@ -165,7 +174,8 @@ export class Persistence {
   /** Writes a note with the next commit. Undefined deletes the note. */
   writeNote(kind: NoteKind, name: string, note: object | undefined): void {
     const path = this.notePath(kind, name);
-    this.#stage(note ? { path, record: toPlainJson(path, note), ids: [] } : deletionOf(path));
+    const record = note && toPlainJson(path, note, undefined, this.host.warnings.policyFor(name));
+    this.#stage(record ? { path, record, ids: [] } : deletionOf(path));
   }
 
   #stage(write: JournalWrite): void {
@@ -197,6 +207,11 @@ export class Persistence {
     }
   }
 
+  /** Returns a path's record as stored. Throws the same errors as `Journal.load`. */
+  textOf(path: string): string | undefined {
+    return this.#entryOf(path)?.record ?? undefined;
+  }
+
   isAbsent(path: string): boolean {
     return this.#reporting(path, () => !this.#entryOf(path)) ?? false;
   }
@@ -212,6 +227,13 @@ export class Persistence {
   /** Resets the crash count that `failuresMax` limits. */
   forgetFailures(path: string): void {
     this.#reporting(path, () => this.#entryOf(path) && forgetFailures(this.#journal, path));
+  }
+
+  /** Commits an actor's changes now, regardless of its `durability`. */
+  commitNow(path: string): void {
+    const actor = this.#actors.get(path);
+    if (actor && this.#lazy.has(actor)) this.#changed.add(actor);
+    if (actor && this.#changed.has(actor)) this.flush();
   }
 
   /** Returns the durable actor for a path. The same object is reused across restarts. */
@@ -242,26 +264,23 @@ export class Persistence {
   }
 
   /**
-   * Loads the record to resume from. A corrupt record is quarantined and treated as missing. Throws
-   * MESH_ERR_JOURNAL_UNAVAILABLE, or the error from `misfit`.
+   * Loads the record to resume from. Throws MESH_ERR_JOURNAL_UNAVAILABLE, or the error from `misfit`.
    */
   load(actor: DurableActor): Resumable | undefined {
     const entry = this.#entryOf(actor.path);
     // A retrying caller may start a finished child again before it resends its event.
     const end = this.registry?.endOf(actor.path);
-    const ids = [...(end?.isFinished ? end.ids : []), ...(entry?.isSound ? entry.ids : [])];
+    const ids = [...(end?.isFinished ? end.ids : []), ...(entry?.ids ?? [])];
     if (ids.length + actor.ids.size > 0) actor.ids = new Set(ids.slice(-EVENT_IDS_MAX));
+    actor.typeHashes = ids.length > 0 ? typeHashesById(end, entry) : undefined;
     if (!entry) return undefined;
     if (!entry.isSound)
-      return this.quarantine(actor, damaged(actor.path, 'its checksum does not match'));
+      return this.misfit(actor, damaged(actor.path, 'its checksum does not match'));
     if (entry.record === null) return undefined;
     const record = readRecord(actor.path, entry.record, actor.tag);
-    if (record instanceof CodedError)
-      return record.code === 'MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED'
-        ? this.quarantine(actor, record)
-        : this.misfit(actor, record);
+    if (record instanceof CodedError) return this.misfit(actor, record);
     if (isFinal(record)) return undefined;
-    const failuresMax = actor.options.failuresMax ?? RESUME_FAILURES_MAX_DEFAULT;
+    const failuresMax = actor.options.failuresMax ?? Infinity;
     const failures = record.failures ?? 0;
     if (failures >= failuresMax)
       return this.quarantine(
@@ -279,7 +298,7 @@ export class Persistence {
   }
 
   /**
-   * Handles an intact but incompatible record. Throws MESH_ERR_JOURNAL_SNAPSHOT_HELD, unless the
+   * Handles a damaged or incompatible record. Throws MESH_ERR_JOURNAL_SNAPSHOT_HELD, unless the
    * actor is configured to start fresh.
    */
   misfit(actor: DurableActor, error: CodedError): undefined {
@@ -342,7 +361,7 @@ export class Persistence {
       actor.seal();
       const batch = actor.take();
       batches.push([actor, batch]);
-      addWrites(writes, actor.path, batch);
+      addWrites(writes, actor, batch);
     }
     this.#changed.clear();
     const abandon = (error: unknown): void => {
@@ -435,6 +454,21 @@ export class Persistence {
     this.#actors.get(path)?.saveOutcome(id, outcome);
   }
 
+  /** Returns whether an applied ID belongs to an event of another type, and warns if it does. */
+  checkReuse(path: string, id: string, type: string): boolean {
+    const actor = this.#actors.get(path);
+    const hash = this.#reporting(path, () => {
+      const hashes = actor
+        ? actor.typeHashes
+        : typeHashesById(this.registry?.endOf(path), this.#entryOf(path));
+      return hashes?.get(id) || outcomeTypeHashIn(actor?.ids ?? this.#idsOf(path), id);
+    });
+
+    const isReused = isOtherType(hash, type);
+    if (isReused) this.host.warnings.reusedId(path, id, type);
+    return isReused;
+  }
+
   /** The result may not be committed yet. */
   outcomeOf(path: string, id: string): Outcome | undefined {
     return outcomeIn(this.#actors.get(path)?.ids ?? this.#idsOf(path), id);
@@ -459,6 +493,11 @@ export class Persistence {
     const deadlineMs = clock.monotonicNow() + timeoutMs;
     const awaited: AwaitedEvent = { path, id, deadlineMs, resolve, reject };
     if (onStep) awaited.onStep = onStep;
+    if (id !== undefined)
+      awaited.resolve = (receipt) => {
+        if (receipt.isDuplicate) this.checkReuse(path, id, copy.type);
+        resolve(receipt);
+      };
     if (refusal !== undefined || !child) this.#refuseEvent(awaited, refusal ?? 'not_found');
     else {
       acknowledgements.add(copy, awaited);
@@ -490,7 +529,7 @@ export class Persistence {
   /** Returns the stored event IDs of an actor that has not run in this process, or was removed. */
   #idsOf(path: string): string[] {
     const entry = this.#entryOf(path);
-    return [...(this.registry?.endOf(path)?.ids ?? []), ...(entry?.isSound ? entry.ids : [])];
+    return [...(this.registry?.endOf(path)?.ids ?? []), ...(entry?.ids ?? [])];
   }
 
   /** Called when a child has stopped but remains in its supervisor. */
@@ -526,9 +565,7 @@ export class Persistence {
 
   /** Drops an actor after committing its last step, which may have messages and receipts. */
   #unload(path: string): void {
-    const actor = this.#actors.get(path);
-    if (actor && this.#lazy.has(actor)) this.#changed.add(actor);
-    if (actor && this.#changed.has(actor)) this.flush();
+    this.commitNow(path);
     this.#actors.delete(path);
   }
 

@@ -3,6 +3,7 @@
  * count, and they are suspended where a plain child would fail its supervisor.
  */
 import type { EventObject } from 'xstate';
+import { codeOf, type CodedError } from '../../machines/kernel/coded-error.ts';
 import { FRESH, type Child } from '../child.ts';
 import { isSupervisorSpec, resumeOf, type AnyChildSpec, type ChildSpec } from '../child-spec.ts';
 import type { Cell } from '../delivery/cell.ts';
@@ -16,6 +17,7 @@ import { isRemembered } from './child-registry.ts';
 import { hasFinished, startDurable } from './resume.ts';
 import { isStateIncompatible, isJournalDown } from './errors.ts';
 import { checkRenamedIn } from './releases/renamed.ts';
+import { onMisfitOf } from './resume-options.ts';
 import { suspend } from './suspension.ts';
 
 /** The delay before restarting an actor whose state could not be written. */
@@ -57,9 +59,17 @@ export class DurablePolicy implements Policy {
   startFailed(child: Child, reason: ExitReason, cause: unknown): boolean {
     const { supervisor, registryEntry: entry } = child;
     if (supervisor.isEnding) return false;
+    if (quarantineThreadMisfit(child, cause)) {
+      child.launch();
+      return true;
+    }
+
+    const why = isStateIncompatible(reason) ? misfitText(cause) : child.durable?.suspensionReason;
     // A child that is not remembered is left to the code that started it.
-    if (isStateIncompatible(reason) && (!child.isAdded || entry?.note)) {
-      suspend(child, cause, 'its saved state is incompatible with its machine');
+    const isLeftToCaller =
+      child.isAdded && !entry?.note && (child.waiters || isStateIncompatible(reason));
+    if (why !== undefined && !isLeftToCaller) {
+      suspend(child, cause, why);
       child.notifyWaiters({ type: 'failed', cause });
       return true;
     }
@@ -100,14 +110,9 @@ export class DurablePolicy implements Policy {
   }
 
   beforeRestart(child: Child, reason: ExitReason): number {
-    const { durable } = child;
-    // A fresh start would repeat side effects, such as charging for an order twice. A new release
-    // must never reset an actor either.
-    if (
-      durable?.isAboutToStartFresh &&
-      ((child.isAdded && countsOwnRestarts(child)) || durable.isOnTrial)
-    ) {
-      suspend(child, causeOf(reason), 'it crashes every time it resumes');
+    const why = child.durable?.suspensionReason;
+    if (why !== undefined) {
+      suspend(child, causeOf(reason), why);
       return Infinity;
     }
     return isJournalDown(reason) ? JOURNAL_PAUSE_MS : 0;
@@ -220,6 +225,28 @@ export class DurablePolicy implements Policy {
 /** A durable child has its own restart count, unless its siblings or supervisor depend on it. */
 const countsOwnRestarts = ({ registryEntry: entry, spec, supervisor }: Child): boolean =>
   entry !== undefined && isRemembered(spec) && !supervisor.isGroup && !spec.significant;
+
+const misfitText = (held: unknown): string =>
+  (held as CodedError).details?.['code'] === 'MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED'
+    ? 'its saved state is damaged'
+    : 'its saved state is incompatible with its machine';
+
+/** Applies `onMisfit: 'fresh'` to an actor whose machine is known only in its thread. */
+function quarantineThreadMisfit({ durable, supervisor }: Child, cause: unknown): boolean {
+  const { persistence } = supervisor.scope;
+  if (!durable || !persistence || onMisfitOf(durable.options) !== 'fresh') return false;
+  if (codeOf(cause) !== 'MESH_ERR_JOURNAL_SNAPSHOT_REFUSED') return false;
+  if ((cause as CodedError).details?.['path'] !== durable.path) return false;
+
+  try {
+    persistence.commitNow(durable.path);
+    persistence.quarantine(durable, cause as CodedError);
+    return true;
+  } catch (error) {
+    persistence.host.reportStrayError(durable.path, error);
+    return false;
+  }
+}
 
 /** Starts the restored children that `maxChildren` had no room for. */
 function fillVacancies(supervisor: Supervisor): void {

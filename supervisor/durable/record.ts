@@ -47,6 +47,8 @@ export interface DurableRecord {
   readonly mail?: readonly SavedEvent[] | undefined;
   /** The number of consecutive crashes right after resuming from this record. */
   readonly failures?: number | undefined;
+  /** The snapshot that an operator has replaced, without its context. `waits` still belongs to it. */
+  readonly beforeRepair?: unknown;
   /** The latest steps, oldest first, if `resume.history` is set. */
   readonly history?: readonly SavedStep[] | undefined;
 }
@@ -83,6 +85,16 @@ export function readRecord(
   if (isNewer(record.version, tag.version))
     return newer(path, `version ${record.version}`, `version ${tag.version ?? 'none'}`);
   return record;
+}
+
+/** Returns a record's fields in their stored form, without validating them. */
+export function fieldsIn(text: string | null): Partial<DurableRecord> {
+  try {
+    return { ...(JSON.parse(text ?? '') as object) };
+  } catch {
+    // The damage is reported when the record's actor starts.
+    return {};
+  }
 }
 
 function isRecord(value: unknown): value is DurableRecord {
@@ -139,14 +151,20 @@ const newer = (path: string, found: string, known: string): CodedError =>
  */
 export function restoreState(journal: Journal, path: string, nowMs: number): boolean {
   if (!journal.restore(path, nowMs)) return false;
+  // A dynamic child is discarded together with its note.
+  if (!journal.load(childNotePath(path))) journal.restore(childNotePath(path), nowMs);
   // Crashes from before the quarantine no longer count.
   forgetFailures(journal, path);
   return true;
 }
 
+/** The path of the note that says how a child was added. */
+export const childNotePath = (path: string): string => `${path.split('/', 1)[0]}//child/${path}`;
+
 export function forgetFailures(journal: Journal, path: string): void {
-  const text = journal.load(path)?.record;
-  if (typeof text !== 'string' || !text.includes('"failures"')) return;
-  const { failures: _, ...record } = JSON.parse(text) as DurableRecord;
+  const { record: text, isSound } = journal.load(path) ?? {};
+  if (!isSound || !text?.includes('"failures"')) return;
+  const { failures, ...record } = fieldsIn(text);
+  if (failures === undefined) return;
   journal.commit([{ path, record: JSON.stringify(record), ids: [] }]);
 }

@@ -51,7 +51,7 @@ export interface ResumeOptions {
    */
   beginAnew?(this: void, past: Past): unknown;
   /**
-   * The action to take if the saved state is incompatible with this release of the machine. `suspend`
+   * The action to take if the saved state is damaged, or incompatible with the machine. `suspend`
    * suspends the actor and keeps its state and messages. `fresh` quarantines the state and starts
    * from scratch. Default: `suspend`, or `fresh` with `beginAnew`. With `remember: false`, the default
    * is to keep any state that the machine can start from, and to start from scratch otherwise.
@@ -59,9 +59,9 @@ export interface ResumeOptions {
    */
   readonly onMisfit?: 'suspend' | 'fresh' | 'hold';
   /**
-   * The number of consecutive crashes right after resuming before the snapshot is quarantined.
-   * Default: 3. With the default, a child added by `startChild` is suspended instead and keeps its
-   * state.
+   * The number of consecutive crashes right after resuming after which the snapshot is quarantined
+   * and the actor starts from scratch. By default, that never happens: a non-keyed actor is suspended
+   * after three such crashes, and a keyed actor keeps restarting with a backoff.
    */
   readonly failuresMax?: number;
   /**
@@ -75,6 +75,12 @@ export interface ResumeOptions {
    * has a time, an event type and a state. Default: 0. Maximum: 1000.
    */
   readonly history?: number;
+  /**
+   * The error classes to restore, by their names. With this option, an error of any other custom
+   * class, or with a field that is not plain data, is refused like other values that cannot be
+   * stored. Without it, such an error loses those parts, and the tree logs one warning per class.
+   */
+  readonly errors?: readonly (abstract new (...args: never[]) => Error)[];
 }
 
 export const onMisfitOf = ({ onMisfit, beginAnew, remember }: ResumeOptions): 'hold' | 'fresh' =>
@@ -84,7 +90,7 @@ export const onMisfitOf = ({ onMisfit, beginAnew, remember }: ResumeOptions): 'h
 export const isLenient = ({ onMisfit, remember }: Partial<ResumeOptions>): boolean =>
   onMisfit === undefined && remember === false;
 
-/** The default number of consecutive crashes right after resuming before a snapshot is given up. */
+/** Without `failuresMax`, an actor is suspended after this many consecutive crashes right after resuming. */
 export const RESUME_FAILURES_MAX_DEFAULT = 3;
 /** If an incarnation lives this long, a crash is not blamed on its snapshot. */
 export const RESUME_SETTLED_MS = 10_000;

@@ -1,4 +1,5 @@
 /** Starts the next incarnation of a durable child, either from its record or from scratch. */
+import type { AnyActorRef, Snapshot } from 'xstate';
 import { errorMessage, type CodedError } from '../../machines/kernel/coded-error.ts';
 import { catchingRejection } from '../callbacks.ts';
 import type { Cell } from '../delivery/cell.ts';
@@ -9,18 +10,18 @@ import type { Fitted } from './releases/fit.ts';
 import { beginNewWaits } from './releases/release.ts';
 import { resumeCommandOf } from '../xstate/shape.ts';
 import type { DurableActor } from './durable-actor.ts';
-import { fitRecord, fitSnapshot, refused, type Resumable } from './releases/fit-record.ts';
+import { fitRecord, refused, type Resumable } from './releases/fit-record.ts';
 import type { Persistence } from './persistence.ts';
 import { MARK_PREFIX, unescaped } from './placeholders.ts';
 import type { DurableRecord } from './record.ts';
-import { onMisfitOf, type Past } from './resume-options.ts';
+import type { Past } from './resume-options.ts';
+import { restoreClasses } from './stored-errors.ts';
 import { restoreRefs } from './stored-refs.ts';
 
 /**
- * Starts a durable child, or returns undefined if the child is not durable. A corrupt record is
- * quarantined, and the child starts fresh. The start fails if the journal is unavailable. It fails
- * with MESH_ERR_JOURNAL_SNAPSHOT_HELD, writing nothing, if the record is incompatible with the
- * machine.
+ * Starts a durable child, or returns undefined if the child is not durable. The start fails if the
+ * journal is unavailable. It fails with MESH_ERR_JOURNAL_SNAPSHOT_HELD, writing nothing, if the
+ * record is damaged or incompatible with the machine.
  */
 export function startDurable(
   child: Child,
@@ -31,6 +32,7 @@ export function startDurable(
   if (!options) return undefined;
   const actor = persistence.actorOf(child.path, options, tagOf(spec.logic, options.version));
   child.durable = actor;
+  actor.suspensionReason = undefined;
   try {
     const resumable = persistence.load(actor);
     const cell = resumable && resume(child, spec, actor, persistence, resumable);
@@ -58,7 +60,8 @@ export function hasFinished(child: Child): boolean {
   const options = resumeOf(spec);
   if (!options || (options.beginAnew && !child.registryEntry?.isUnclaimed)) return false;
   const last = persistence.finalOf(path, tagOf(spec.logic, options.version));
-  if (last?.snapshot) child.finished ??= resultOf(path, spec, last.snapshot);
+  restoreClasses(last, { classes: options.errors });
+  if (last?.snapshot) child.finished ??= resultOf(child, spec, last as DurableRecord);
   if (last) persistence.registry?.finished(child);
   return last !== undefined;
 }
@@ -67,11 +70,19 @@ export function hasFinished(child: Child): boolean {
  * Returns undefined if the machine no longer has the final state. The actor still counts as
  * finished.
  */
-function resultOf(path: string, { logic }: ChildSpec, saved: unknown): Child['finished'] {
+function resultOf(child: Child, spec: ChildSpec, record: DurableRecord): Child['finished'] {
+  const { logic } = spec;
+  const { beginAnew: _, ...options } = resumeOf(spec) ?? {};
   try {
-    return finishedFrom(logic, fitSnapshot(path, logic, saved));
+    const stored = { record, text: child.supervisor.scope.persistence?.textOf(child.path) ?? '' };
+    const fitted = fitRecord(child.path, stored, {
+      logic,
+      resume: options,
+      input: () => undefined,
+    });
+    return finishedFrom(logic, fitted.record.snapshot);
   } catch {
-    return finishedFrom(logic, saved);
+    return finishedFrom(logic, record.snapshot);
   }
 }
 
@@ -96,13 +107,28 @@ function resume(
   }
   const { record, changes } = fitted;
   const { beginAnew } = options;
-  if (record !== stored.record && onMisfitOf(options) === 'hold') actor.isOnTrial = true;
   actor.begin({ text: stored.text, failures: record.failures ?? 0, history: record.history });
-  const beforeStart = stored.text.includes(MARK_PREFIX) ? restoreRefs : undefined;
+
+  // A start can also fail for reasons outside the record, such as an `input` that throws.
+  let isRecordAtFault = false;
+  const usingRecord = <Result>(work: () => Result): Result => {
+    isRecordAtFault = true;
+    const result = work();
+    isRecordAtFault = false;
+    return result;
+  };
+  const beforeStart = (created: AnyActorRef): void => {
+    if (!beginAnew && stored.text.includes(MARK_PREFIX)) usingRecord(() => restoreRefs(created));
+    isRecordAtFault = (created.getSnapshot() as Snapshot<unknown>).status === 'error';
+  };
+  const inputFromPast = (): unknown => {
+    const fresh = input();
+    return usingRecord(() => beginAnew?.(pastOf(record, fresh, clock.now())));
+  };
+
   const cell = child.spawn(spec, {
-    ...(beginAnew
-      ? { input: () => beginAnew(pastOf(record, input(), clock.now())) }
-      : { snapshot: record.snapshot, beforeStart }),
+    ...(beginAnew ? { input: inputFromPast } : { snapshot: record.snapshot }),
+    beforeStart,
     durability: actor,
   });
   if (!beginAnew && cell.exit?.type !== 'error')
@@ -110,6 +136,7 @@ function resume(
       restoreTimersAndEvents(host, cell, record, clock.now());
       beginNewWaits(cell.actor, record);
     } catch (error) {
+      isRecordAtFault = true;
       host.fail(cell, error);
     }
   actor.attach(cell);
@@ -117,6 +144,10 @@ function resume(
     const { cause } = cell.exit;
     // This is not a crash after resuming, which would be counted in the record.
     actor.begin(undefined);
+    if (!isRecordAtFault) {
+      actor.suspensionReason = 'it failed to start';
+      return cell;
+    }
     const found = `its logic cannot start from it: ${errorMessage(cause)}`;
     return persistence.misfit(actor, refused(path, found, cause));
   }

@@ -17,7 +17,7 @@ const retries = new WeakMap<Child, { readonly count: number; readonly atMs: numb
  * supervisor's next start.
  */
 export function suspend(child: Child, cause: unknown, why: string): void {
-  const { path, registryEntry: entry, isAdded, durable } = child;
+  const { path, registryEntry: entry, isAdded } = child;
   const { persistence, reports } = child.supervisor.scope;
   const retryAfterMs = isAdded ? undefined : retryDelayMs(child);
   const message = `${path} was suspended: ${why}.`;
@@ -30,8 +30,8 @@ export function suspend(child: Child, cause: unknown, why: string): void {
   if (entry) entry.suspension = error;
   child.cancelRestart();
   discardQueued(child);
-  // Otherwise a few retries or program restarts would make the child start from scratch.
-  if (isAdded || durable?.options.failuresMax === undefined) persistence?.forgetFailures(path);
+  // An added child is not retried automatically, so its next start gets all attempts again.
+  if (isAdded) persistence?.forgetFailures(path);
   if (retryAfterMs !== undefined) child.setTimer(retryAfterMs, () => retry(child));
   const suspended = error.toJSON();
   reports.report(child, 'set_aside', () => ({ suspended, cause: suspended }));

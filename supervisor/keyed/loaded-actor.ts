@@ -59,7 +59,7 @@ export class LoadedActor {
   /** The actor finished during its start, so a fresh start could not handle a message either. */
   #finishesAtStart = false;
 
-  /** An actor with a corrupt record starts from scratch. */
+  /** A corrupt record is not loaded. The caller suspends the actor or quarantines the record. */
   constructor(tree: TreeScope, pool: Pool, path: string, row?: LoadedRow, damage?: CodedError) {
     this.#tree = tree;
     this.path = path;

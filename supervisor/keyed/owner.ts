@@ -13,6 +13,8 @@ import type { AwaitedEvent } from '../durable/acknowledgements.ts';
 import type { Journal } from '../durable/journal.ts';
 import type { Persistence } from '../durable/persistence.ts';
 import { damaged } from '../durable/record.ts';
+import { suspendedError } from '../durable/releases/fit-record.ts';
+import { onMisfitOf } from '../durable/resume-options.ts';
 import { traceIn } from '../durable/stored-trace.ts';
 import type { Supervisor, TreeScope } from '../supervisor.ts';
 import { hasRunningPromise } from '../durable/xstate-durable.ts';
@@ -28,7 +30,7 @@ import { kindAt, type Kind } from './kind.ts';
 import { Loop, throttled, type ClusterScope } from './loop.ts';
 import { KILLS_PROCESS, type Target } from './admin/operations-store.ts';
 import { LoadedActor, type Pool } from './loaded-actor.ts';
-import { parseEvent, fillsBatch, receiptAddressOf } from './messages.ts';
+import { parseEvent, fillsBatch, receiptTargetOf } from './messages.ts';
 import { Slots } from './slots.ts';
 import { RecordWriter } from './record-writer.ts';
 import { anyRevision, pageOf } from './pages.ts';
@@ -539,6 +541,10 @@ export class Owner {
     const damage = row && damageOf(pool.kind, row);
     const actor = new LoadedActor(this.#host.tree, pool, path, row, damage);
     this.#actors.set(path, actor);
+    if (damage && onMisfitOf(pool.kind.template.resume) === 'hold') {
+      this.#suspend(actor, { path, incarnation: 0 }, suspendedError(path, damage).toJSON());
+      return;
+    }
     if (damage) {
       this.#writer.quarantine(path, row.record ?? '', damage.code);
       this.#persistence.host.reportQuarantine(path, damage);
@@ -578,7 +584,7 @@ export class Owner {
    * Suspends an actor. The suspension is stored, so that neither the actor nor its messages take
    * capacity from healthy actors.
    */
-  #suspend(actor: LoadedActor, child: Child, cause: ErrorJson): void {
+  #suspend(actor: LoadedActor, child: Pick<Child, 'path' | 'incarnation'>, cause: ErrorJson): void {
     const { code = cause.code, reason = cause.message } = cause.details as {
       code?: string;
       reason?: string;
@@ -636,7 +642,7 @@ export class Owner {
       open++;
       const id = String(seq);
       const awaited: AwaitedEvent = { path, id, deadlineMs: Infinity, resolve, reject };
-      const to = receiptAddressOf(message);
+      const to = receiptTargetOf(message, this.#scope.tree);
       if (to) awaited.onStep = (isHandled) => void receipts.set(id, { to, isHandled });
       this.#persistence.acknowledgements.add(event, awaited);
       const { tracer } = this.#persistence;

@@ -8,8 +8,8 @@ import type { ExitReason } from '../exit-reason.ts';
 
 export class KeyedPolicy extends DurablePolicy {
   override startFailed(child: Child, reason: ExitReason, cause: unknown): boolean {
-    if (!child.supervisor.spec.keyed || !isStateIncompatible(reason))
-      return super.startFailed(child, reason, cause);
+    if (!child.supervisor.spec.keyed) return super.startFailed(child, reason, cause);
+    if (!isStateIncompatible(reason)) return false;
     child.abortStart(cause);
     return true;
   }

@@ -78,7 +78,7 @@ export function parsed(text: string): Partial<DurableRecord & { snapshot: Persis
   try {
     return { ...(JSON.parse(text) as object) };
   } catch {
-    // The record is quarantined and reported when its actor starts.
+    // The record is reported as damaged when its actor starts.
     return {};
   }
 }
@@ -143,7 +143,7 @@ export function snapshotFrom(kind: Kind, path: string, text?: string | null): Sn
 export const releasesIn = (rows: readonly Record<'path' | 'release', string>[]): StoredRelease[] =>
   rows.flatMap(({ path, release }) => {
     const found = { ...parsed(release), path } as StoredRelease;
-    const lists = [found.events, found.finishing, found.accepted];
+    const lists = [found.events, found.finishing, found.accepted, found.renamed, found.kinds];
     const isValid = lists.every(
       (list = []) => Array.isArray(list) && list.every((one) => typeof one === 'string'),
     );
@@ -199,7 +199,11 @@ export async function findActors(
 ): Promise<KeyedActorView[]> {
   const most = Math.max(0, Math.min(Math.floor(limit) || 0, FOUND_MAX));
   if (/\p{Cc}/u.test(text)) return [];
-  const prefixes = text.includes('/') ? [text] : supervisors.map(({ path }) => `${path}/${text}`);
+  // Each supervisor is searched by itself, because it may be stored under its `formerPath`.
+  const starts = supervisors.map(({ path }) => `${path}/`);
+  const below = starts.filter((start) => start.startsWith(text));
+  const byPath = below.length > 0 ? below : [text];
+  const prefixes = text.includes('/') ? byPath : starts.map((start) => start + text);
   const found: KeyedActorView[] = [];
   for (const prefix of prefixes.sort())
     for (let after: string | undefined = ''; after !== undefined && found.length < most;) {

@@ -16,6 +16,7 @@ import {
   type JournalWrite,
   type QuarantinedRecord,
 } from '../../../supervisor/index.ts';
+import { typeHashesIn, withTypeHashes } from '../../../supervisor/durable/type-hash.ts';
 import { Database } from '../sqlite/database.ts';
 
 /** Options for `openJournal`. */
@@ -29,35 +30,36 @@ export interface SqliteJournalOptions {
   /** The maximum file size in bytes. A commit that would exceed it is rejected. Default: 8 GiB. */
   readonly bytesMax?: number;
   /**
-   * Called with MESH_ERR_JOURNAL_CORRUPT after a corrupt file has been renamed and replaced.
-   * Default: emit a process warning.
+   * If set, a corrupt file is renamed and replaced with an empty one, and this function is called
+   * with MESH_ERR_JOURNAL_CORRUPT. Default: the file is left in place, and opening throws that error.
    */
   readonly onCorrupt?: (error: CodedError) => void;
 }
 
 /**
  * Opens a SQLite journal. Throws MESH_ERR_JOURNAL_LOCKED if the file is already open elsewhere. Can
- * also throw MESH_ERR_JOURNAL_SCHEMA_NEWER or MESH_ERR_JOURNAL_UNAVAILABLE.
+ * also throw MESH_ERR_JOURNAL_CORRUPT, MESH_ERR_JOURNAL_SCHEMA_NEWER or MESH_ERR_JOURNAL_UNAVAILABLE.
  */
 export function openJournal(options: SqliteJournalOptions): Journal {
   const { path, clock, bytesMax = BYTES_MAX_DEFAULT } = options;
   const warn = (error: unknown): void =>
     process.emitWarning(error instanceof Error ? error : String(error));
   const onCorrupt = (error: CodedError): void =>
-    catchingRejection((options.onCorrupt ?? warn)(error), warn);
+    catchingRejection(options.onCorrupt?.(error), warn);
+  let isOpen = false;
   const db = new Database({
     path,
     applicationId: APPLICATION_ID,
     migrations: [SCHEMA],
     bytesMax,
-    quarantine: { clock, onCorrupt },
+    ...(options.onCorrupt && { quarantine: { clock, onCorrupt } }),
     error: (fault, message, more) => {
-      // Corruption found while the file is in use only fails the current call. The next open
-      // quarantines the file.
-      const isInUse = fault === 'corrupt' && more.details?.['keptAt'] === undefined;
+      // Corruption found while the file is in use only fails the current call.
+      const isInUse = fault === 'corrupt' && isOpen;
       return journalError(CODES[isInUse ? 'unavailable' : fault], message, more);
     },
   });
+  isOpen = true;
   try {
     return db.use(() => new SqliteJournal(db));
   } catch (error) {
@@ -72,6 +74,12 @@ export function openJournal(options: SqliteJournalOptions): Journal {
  */
 export const databaseOf = (journal: Journal): Database | undefined =>
   journal instanceof SqliteJournal ? journal.db : undefined;
+
+/** Quarantines entries of a journal from `openJournal`, and commits `writes` in the same transaction. */
+export const replaceEntries = (
+  journal: Journal,
+  ...change: Parameters<SqliteJournal['replace']>
+): void => (journal as SqliteJournal).replace(...change);
 
 const CODES = {
   corrupt: 'MESH_ERR_JOURNAL_CORRUPT',
@@ -127,10 +135,15 @@ function rowOf(
   return { path, kind, record, ids, crc: crc32(`${path}\n${kind}\n${record ?? ''}\n${ids ?? ''}`) };
 }
 
-const writeRow = ({ path, record, ids, isForgotten }: JournalWrite): Row =>
+const writeRow = ({ path, record, ids, typeHashes, isForgotten }: JournalWrite): Row =>
   isForgotten
     ? rowOf(path, 'forget')
-    : rowOf(path, 'write', record, ids.length > 0 ? JSON.stringify(ids) : null);
+    : rowOf(
+        path,
+        'write',
+        record,
+        ids.length > 0 ? withTypeHashes(JSON.stringify(ids), typeHashes) : null,
+      );
 
 const isIntact = ({ path, kind, record, ids, crc }: Row): boolean =>
   rowOf(path, kind, record, ids).crc === crc;
@@ -160,8 +173,21 @@ class SqliteJournal implements Journal {
     return this.db.use(() => {
       const live = this.#index.live.get(path);
       if (!live) return undefined;
-      const ids = live.idRows.flatMap(({ seq }) => idsOf(this.#read(seq)));
-      return { record: this.#read(live.recordSeq)?.record ?? null, ids, isSound: live.isSound };
+
+      const ids: string[] = [];
+      const typeHashes: number[] = [];
+      for (const { seq } of live.idRows) {
+        const row = this.#read(seq);
+        const hashes = typeHashesIn(String(row?.ids));
+        for (const [at, id] of idsOf(row).entries()) {
+          ids.push(id);
+          typeHashes.push(hashes[at] ?? 0);
+        }
+      }
+
+      const record = this.#read(live.recordSeq)?.record ?? null;
+      const entry = { record, ids, isSound: live.isSound };
+      return typeHashes.some(Boolean) ? { ...entry, typeHashes } : entry;
     });
   }
 
@@ -188,9 +214,18 @@ class SqliteJournal implements Journal {
   }
 
   quarantine(path: string, code: string, atMs: number): void {
-    const entry = this.load(path);
-    if (!entry) return;
-    this.#append([rowOf(path, 'forget')], () => this.#addToQuarantine(path, entry, code, atMs));
+    this.replace([path], [], code, atMs);
+  }
+
+  replace(paths: readonly string[], writes: readonly JournalWrite[], code: string, atMs: number) {
+    const present = paths.flatMap((path) => {
+      const entry = this.load(path);
+      return entry ? { path, entry } : [];
+    });
+    const rows = [...present.map(({ path }) => rowOf(path, 'forget')), ...writes.map(writeRow)];
+    this.#append(rows, () => {
+      for (const { path, entry } of present) this.#addToQuarantine(path, entry, code, atMs);
+    });
   }
 
   restore(path: string, atMs: number): boolean {
@@ -285,9 +320,10 @@ class SqliteJournal implements Journal {
 function idsOf(row: Row | undefined): string[] {
   if (typeof row?.ids !== 'string') return [];
   try {
-    return JSON.parse(row.ids) as string[];
+    const ids: unknown = JSON.parse(row.ids);
+    return Array.isArray(ids) ? (ids as string[]) : [];
   } catch {
-    // The row also fails its checksum, so the entry is never used.
+    // The row also fails its checksum, so the entry is reported as damaged.
     return [];
   }
 }

@@ -20,6 +20,10 @@ const HEAD_CHARS = headOf('').length;
 export const withChecksum = (record: string | null): string | null =>
   record?.startsWith('{"format":') ? headOf(record) + record.slice(1) : record;
 
+/** Stores a record that is known to be damaged, so that its readers detect that too. */
+export const withWrongChecksum = (record: string | null): string =>
+  `${PREFIX}mismatch",${record?.replace(/^\{/, '') ?? ''}`;
+
 /** Sets `isIntact`, and removes a checksum that matches. */
 export function verified<Row extends ActorRow>(row: Row): Row {
   if (!row.record?.startsWith(PREFIX)) return row;

@@ -1,5 +1,5 @@
 /**
- * Lets `mesh cluster` reach a running program whose SQLite journal is locked. The command puts a
+ * Lets a `mesh` command reach a running program whose SQLite journal is locked. The command puts a
  * request file next to the journal, and the program replaces it with a response file. The program
  * opens no port, and answers only files that belong to its own user.
  */
@@ -17,10 +17,33 @@ import { systemClock } from '../clock.system.ts';
 export type ClusterClient = Omit<Cluster, 'node' | 'logicOf' | 'revOf'> &
   Pick<ClusterStore, 'releases'>;
 
-const METHODS = [
-  ...(['overview', 'find', 'count', 'list', 'get', 'history', 'deadLetters', 'releases'] as const),
-  ...(['pause', 'resume', 'retry', 'delete', 'repair', 'replay'] as const),
-];
+/** The requests of one command. Each channel has its own request file. */
+export interface Channel<Client> {
+  readonly command: string;
+  readonly suffix: string;
+  readonly methods: readonly (keyof Client & string)[];
+  /** The advice if the program does not answer. */
+  readonly hint: string;
+}
+
+const CLUSTER: Channel<ClusterClient> = {
+  command: 'mesh cluster',
+  suffix: '-request',
+  methods: [
+    ...([
+      'overview',
+      'find',
+      'count',
+      'list',
+      'get',
+      'history',
+      'deadLetters',
+      'releases',
+    ] as const),
+    ...(['pause', 'resume', 'retry', 'delete', 'repair', 'replay'] as const),
+  ],
+  hint: 'Check that the program is responsive, runs keyed actors, and uses this release of the library.',
+};
 /** How often the program looks for a request, and shows that it is still working on one. */
 const WATCH_MS = 500;
 const POLL_MS = 25;
@@ -28,13 +51,12 @@ const POLL_MS = 25;
 const UNRESPONSIVE_MS = 10_000;
 const PRIVATE = { flag: 'wx', mode: 0o600 };
 
-interface Request {
+interface Request<Client> {
   readonly id: string;
-  readonly method: (typeof METHODS)[number];
+  readonly method: keyof Client & string;
   readonly args: readonly unknown[];
 }
 
-const requestFile = (journal: string): string => `${journal}-request`;
 const responseFile = (journal: string, id: string): string => `${journal}-response-${id}`;
 
 /** Returns undefined if the file is missing or belongs to another user. */
@@ -51,26 +73,27 @@ async function readOwned(path: string, uid: number): Promise<string | undefined>
 }
 
 /** Answers requests until the returned function is called. `journal` is the file's real path. */
-export function serveRequests(
+export function serveChannel<Client>(
+  { command, suffix, methods }: Channel<Client>,
   journal: string,
-  cluster: ClusterClient,
+  served: Client,
   onError: (error: unknown) => void,
 ): () => void {
-  const path = requestFile(journal);
+  const path = journal + suffix;
   async function respond({ mtimeMs }: Stats): Promise<void> {
     const text = await readOwned(path, process.getuid?.() ?? 0);
     if (text === undefined) return;
     // This fails if the command has given up and withdrawn the request.
     await fs.unlink(path);
-    const { id, method, args } = JSON.parse(text) as Request;
-    const isValid = /^[\da-f-]{36}$/.test(id) && METHODS.includes(method);
+    const { id, method, args } = JSON.parse(text) as Request<Client>;
+    const isValid = /^[\da-f-]{36}$/.test(id) && methods.includes(method);
     if (!isValid || Date.now() - mtimeMs > 2 * UNRESPONSIVE_MS) return;
     const partial = `${responseFile(journal, id)}.tmp`;
     await using file = await fs.open(partial, PRIVATE.flag, PRIVATE.mode);
     const touch = () => void file.utimes(new Date(), new Date()).catch(onError);
     const timer = setInterval(touch, WATCH_MS).unref();
-    const call = cluster[method] as (...all: readonly unknown[]) => Promise<unknown>;
-    const response = await once('Answering `mesh cluster`', () => call(...args)).then(
+    const call = served[method] as (...all: readonly unknown[]) => Promise<unknown>;
+    const response = await once(`Answering \`${command}\``, () => call(...args)).then(
       (result) => ({ result }),
       (error: unknown) => ({ error }),
     );
@@ -88,20 +111,32 @@ export function serveRequests(
 }
 
 /** Returns a client for the program that has locked this journal. */
-export function requestClient(journal: string): ClusterClient {
-  const calls = METHODS.map((method) => [
+export function channelClient<Client>(channel: Channel<Client>, journal: string): Client {
+  const calls = channel.methods.map((method) => [
     method,
     (...args: unknown[]) =>
       once(`Sending a request to the program that uses ${journal}`, async () =>
-        send(await fs.realpath(journal), { id: randomUUID(), method, args }),
+        send(channel, await fs.realpath(journal), { id: randomUUID(), method, args }),
       ),
   ]);
-  return Object.fromEntries(calls) as ClusterClient;
+  return Object.fromEntries(calls) as Client;
 }
 
-async function send(journal: string, request: Request): Promise<unknown> {
+export const serveRequests = (
+  journal: string,
+  cluster: ClusterClient,
+  onError: (error: unknown) => void,
+): (() => void) => serveChannel(CLUSTER, journal, cluster, onError);
+
+export const requestClient = (journal: string): ClusterClient => channelClient(CLUSTER, journal);
+
+async function send<Client>(
+  { suffix, hint }: Channel<Client>,
+  journal: string,
+  request: Request<Client>,
+): Promise<unknown> {
   const { uid, gid } = await fs.stat(journal);
-  const path = requestFile(journal);
+  const path = journal + suffix;
   const draft = `${path}-${request.id}`;
   const response = responseFile(journal, request.id);
   // The file is missing until the program takes the request, and again once it has answered.
@@ -138,9 +173,7 @@ async function send(journal: string, request: Request): Promise<unknown> {
       'MESH_ERR_CLUSTER_UNAVAILABLE',
       `The program that has locked ${journal} did not answer for ${UNRESPONSIVE_MS} ms. ` +
         (isUnread ? 'Nothing was changed.' : 'It may have applied the command.'),
-      {
-        hint: 'Check that the program is responsive, runs keyed actors, and uses this release of the library.',
-      },
+      { hint },
     );
   } finally {
     for (const file of [draft, response, `${response}.tmp`]) await fs.rm(file, { force: true });

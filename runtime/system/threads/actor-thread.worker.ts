@@ -167,10 +167,7 @@ async function loadLogic(): Promise<AnyActorLogic> {
   );
 }
 
-/**
- * Unless it suspends the actor, an incompatible snapshot is a crash, so `failuresMax` eventually
- * causes a fresh start.
- */
+/** The tree suspends the actor or quarantines its snapshot, according to the error's code. */
 async function fitted(logic: AnyActorLogic): Promise<unknown> {
   const { snapshot, onMisfit } = order;
   if (onMisfit === undefined || !isMachine(logic)) return snapshot;

@@ -389,9 +389,17 @@ const send = (key, type) => tree.sendDurably(isLocal ? 'shop/a' : 'shop/order/' 
 await send('a', 'place');
 if (!isLocal && what === 'store') await send('ab', 'crash'), await send('b', 'place');
 while (!isLocal && (await tree.cluster.overview()).mail.waiting > 0) await new Promise((done) => setTimeout(done, 20));
+if (what === 'serve' && isLocal) await tree.terminateChild('shop', 'a');
 if (what === 'serve') setInterval(() => {}, 1000).unref(), console.log('serving');
 else await tree.stop();`;
 const orders = (...args) => run(process.execPath, '--no-warnings', 'orders.mjs', ...args);
+
+async function serveOrders({ cwd, env, stack }, journal) {
+  const args = ['--no-warnings', 'orders.mjs', 'serve', journal];
+  const program = execa(process.execPath, args, { cwd, env, reject: false });
+  stack.defer(async () => void (program.kill(), await program));
+  await Promise.race([once(program.stdout, 'data'), program]);
+}
 
 const keyed: Session = {
   needs: ['postgres'],
@@ -402,6 +410,12 @@ const keyed: Session = {
     ['journal ls local.sqlite', without('record')],
     'journal restore local.sqlite shop/a',
     ['journal restore local.sqlite shop/b', fails],
+    ['journal show local.sqlite shop/a', { save: (json) => ({ SHOWN: JSON.stringify(json) }) }],
+    ({ cwd, variables }) => writeFileSync(join(cwd, 'a.json'), variables.SHOWN ?? ''),
+    'journal repair local.sqlite shop/a a.json',
+    'journal discard local.sqlite shop/a',
+    async (session) => session.has('journal retry') && serveOrders(session, 'local.sqlite'),
+    'journal retry local.sqlite shop/a',
     orders('store', 'shop.sqlite'),
     'cluster ls shop.sqlite',
     'cluster ls shop.sqlite --find a',
@@ -410,13 +424,8 @@ const keyed: Session = {
     orders('reset', 'shop.sqlite'),
     'cluster restore shop/order/a shop.sqlite',
     'cluster pause shop/order/b shop.sqlite',
-    async ({ cwd, env, stack, variables, has }) => {
-      if (!has('cluster repair')) return;
-      const args = ['--no-warnings', 'orders.mjs', 'serve', variables.DATABASE];
-      const program = execa(process.execPath, args, { cwd, env, reject: false });
-      stack.defer(async () => void (program.kill(), await program));
-      await Promise.race([once(program.stdout, 'data'), program]);
-    },
+    async (session) =>
+      session.has('cluster repair') && serveOrders(session, session.variables.DATABASE),
     ['cluster count $DATABASE', { until: (json) => !JSON.stringify(json).includes('unknown') }],
     'cluster history shop/order/a $DATABASE',
     'cluster pause shop/order/a $DATABASE',

@@ -1,6 +1,9 @@
+import { writeFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
+import { startTree } from '../../../runtime/start-tree.ts';
 import { systemClock } from '../../../runtime/system/clock.system.ts';
 import { openJournal } from '../../../runtime/system/journal/journal.sqlite.ts';
+import { walletOf } from '../../support/durable/wallet.ts';
 import { mesh } from '../../support/mesh/command.ts';
 import { scratch } from '../../support/scratch.ts';
 
@@ -20,5 +23,33 @@ describe('mesh journal', () => {
     expect(await on('ls', path)).toEqual([0, expect.stringMatching(/shop\/order +paid\.packing/)]);
     expect(await on('restore', path, 'shop/order')).toEqual([0, 'shop/order']);
     expect(await on('ls', path, '--json')).toEqual([0, '[]']);
+  });
+
+  it('repairs an actor in a running program, and discards it in a stopped one', async () => {
+    using dir = scratch();
+    const on = async (command: string, ...more: string[]) => {
+      const args = ['journal', command, 'shop.sqlite', 'shop/wallet', ...more, '--json'];
+      return JSON.parse((await mesh(args, { cwd: dir.path })).stdout);
+    };
+    const wallet = { id: 'wallet', logic: walletOf({}), resume: 'snapshot' };
+    const spec = { id: 'shop', type: 'supervisor', formerPath: 'store', children: [wallet] };
+    const start = async () => {
+      const tree = await startTree(spec, { journal: dir.file('shop.sqlite'), logger: () => {} });
+      return { tree, [Symbol.asyncDispose]: () => tree.stop() };
+    };
+
+    {
+      await using first = await start();
+      await first.tree.terminateChild('shop', 'wallet');
+      const shown = await on('show');
+      shown.snapshot.context.deposits = [7];
+      writeFileSync(dir.file('wallet.json'), JSON.stringify(shown));
+      expect(await on('repair', 'wallet.json')).toEqual({ path: 'shop/wallet', isStarted: true });
+      expect(first.tree.snapshotOf('shop/wallet').context).toEqual({ deposits: [7] });
+    }
+
+    expect(await on('discard')).toEqual({ path: 'shop/wallet', isStarted: false });
+    await using second = await start();
+    expect(second.tree.snapshotOf('shop/wallet').context).toEqual({ deposits: [] });
   });
 });

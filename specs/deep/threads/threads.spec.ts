@@ -319,10 +319,11 @@ describe('a tree with a child in a thread', () => {
     const journal = folder.file('journal.db');
     const resume = { from: 'snapshot', durability: { everyMs: 5, everyEvents: 1 } } as const;
     const outcomes = [];
-    for (const [state, states] of [
+    for (const [state, states, onMisfit] of [
       ['old', {}],
       ['new', {}],
       ['new', { old: 'new' }],
+      ['other', {}, 'fresh'],
     ] as const) {
       const config = {
         initial: state,
@@ -333,7 +334,11 @@ describe('a tree with a child in a thread', () => {
       const source = `import { createMachine } from '${import.meta.resolve('xstate')}';
         export default createMachine(${JSON.stringify(config)});`;
       const logic = threadLogic({ module: `data:text/javascript,${encodeURIComponent(source)}` });
-      await using world = await World.of([placed({ logic, resume })], {}, { journal });
+      await using world = await World.of(
+        [placed({ logic, resume: { ...resume, onMisfit } })],
+        {},
+        { journal },
+      );
       const [{ path, state: shown, setAside }] = world.tree.describe().children;
       outcomes.push([shown, world.tree.snapshotOf(path)?.context?.born, setAside?.cause.code]);
     }
@@ -341,6 +346,7 @@ describe('a tree with a child in a thread', () => {
       ['old', 'old', undefined],
       [undefined, undefined, 'MESH_ERR_JOURNAL_SNAPSHOT_HELD'],
       ['new', 'old', undefined],
+      ['other', 'other', undefined],
     ]);
   });
 

@@ -175,13 +175,18 @@ describe('resume: snapshot', () => {
     ]);
   });
 
-  it('quarantines a snapshot after the child fails to become ready three times', async () => {
+  it('quarantines a snapshot after the child fails to become ready `failuresMax` times', async () => {
     const journal = new MemoryJournal();
     await using first = await SupervisedWorld.up([spec], {}, { journal });
     await first.notify('a', 'count');
     const ready = (snapshot: Snapshot<unknown>) =>
       (snapshot as unknown as { context: { count: number } }).context.count === 0;
-    const slow = { ...spec, ready, startTimeoutMs: 100 };
+    const slow = {
+      ...spec,
+      ready,
+      startTimeoutMs: 100,
+      resume: { from: 'snapshot', failuresMax: 3 },
+    };
     await using world = await SupervisedWorld.up([], {}, { journal });
     for (let attempt = 0; attempt < 3; attempt++) {
       const start = world.tree.startChild('root', slow);

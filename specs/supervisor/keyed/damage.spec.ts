@@ -6,7 +6,7 @@ const [BAD, GOOD] = ['shop/order/bad', 'shop/order/good'];
 const DAMAGED = 'MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED';
 
 /** Stores two actors with a timer, runs the SQL that `damage` returns, and starts a new process. */
-async function afterDamage(world, damage) {
+async function startDamaged(world, damage, child) {
   const first = await world.start('a', () => shopOf());
   for (const event of [add('tea'), { type: 'wait' }])
     for (const path of [BAD, GOOD]) first.tree.send(path, event);
@@ -14,7 +14,12 @@ async function afterDamage(world, damage) {
   await Promise.all([first.tree.stop(), world.run(10)]);
   const [{ record }] = await world.store.load([{ path: BAD, rev: 0 }]);
   world.sql(`DELETE FROM mesh_indexed; ${damage(JSON.parse(record))}`);
-  const { tree, reports } = await world.start('a', () => shopOf());
+  const process = await world.start('a', () => shopOf({ child }));
+  return { ...process, snapshot: JSON.parse(record).snapshot };
+}
+
+async function afterDamage(world, damage, child) {
+  const { tree, reports } = await startDamaged(world, damage, child);
   const answers = Promise.all([itemsOf(tree, BAD), itemsOf(tree, GOOD)]);
   await world.run(10);
   return { items: await answers, reports };
@@ -28,7 +33,8 @@ const rewrite = (fields, snapshot) => (record) =>
   );
 
 describe('a corrupt row', () => {
-  it.each([
+  const RECORDS = [
+    ['an empty record', () => setRecord(`''`)],
     ['a changed value', () => setRecord(`replace(record, 'tea', 'tee')`)],
     ['a truncated record', () => setRecord('substr(record, 1, 20)')],
     ['binary data', () => setRecord(`x'00ff'`)],
@@ -42,17 +48,49 @@ describe('a corrupt row', () => {
     ],
     ['an invalid message', rewrite({ mail: [7] })],
     ['an invalid history', rewrite({ history: 7 })],
-  ])('with %s is quarantined, and other actors keep running', async (_, damage) => {
+  ];
+
+  it.each(RECORDS)('with %s suspends only its actor, until a repair', async (_, damage) => {
     await using world = clusterWorld();
-    const { items, reports } = await afterDamage(world, damage);
-    expect([items, problemsOf(reports)]).toEqual([[[], ['tea']], []]);
-    expect(reports.filter(({ type }) => type === 'quarantine')).toMatchObject([
-      { path: BAD, cause: { code: DAMAGED, message: expect.stringContaining(BAD) } },
+    const done = async (promise) => (await Promise.all([promise, world.run(100)]))[0];
+    const { tree, reports, snapshot } = await startDamaged(world, damage);
+    const stored = () => world.rows(`SELECT record FROM mesh_actor WHERE path = '${BAD}'`);
+    const before = stored();
+
+    await done(tree.sendDurably(BAD, add('milk')));
+    await done(tree.cluster.retry(BAD));
+    const { rev, suspended } = await done(tree.cluster.get(BAD));
+    expect([suspended?.code, stored(), await done(itemsOf(tree, GOOD))]).toEqual([
+      DAMAGED,
+      before,
+      ['tea'],
     ]);
-    expect((await world.store.overview()).quarantined).toMatchObject([
-      { path: BAD, code: DAMAGED },
-    ]);
+    expect(reports.find((report) => report.suspended)).toMatchObject({
+      path: BAD,
+      cause: { code: 'MESH_ERR_JOURNAL_SNAPSHOT_HELD', cause: { code: DAMAGED } },
+    });
+
+    await done(tree.cluster.repair(BAD, { rev, snapshot }));
+    await done(tree.cluster.resume(BAD));
+    expect(await done(itemsOf(tree, BAD))).toEqual(['tea', 'milk']);
+    expect(JSON.parse(stored()[0].record).deadlines).toHaveLength(1);
   });
+
+  it.each(RECORDS.slice(1, 3))(
+    'with %s is quarantined if `onMisfit` is fresh',
+    async (_, damage) => {
+      await using world = clusterWorld();
+      const resume = { from: 'snapshot', onMisfit: 'fresh' };
+      const { items, reports } = await afterDamage(world, damage, { resume });
+      expect([items, problemsOf(reports)]).toEqual([[[], ['tea']], []]);
+      expect(reports.filter(({ type }) => type === 'quarantine')).toMatchObject([
+        { path: BAD, cause: { code: DAMAGED, message: expect.stringContaining(BAD) } },
+      ]);
+      expect((await world.store.overview()).quarantined).toMatchObject([
+        { path: BAD, code: DAMAGED },
+      ]);
+    },
+  );
 
   it('is not reported for a record that an earlier release has parsed and rewritten', async () => {
     await using world = clusterWorld();

@@ -13,6 +13,7 @@ import { journalError } from '../errors.ts';
 import { fromPlainJson } from '../plain-json.ts';
 import { isNewer, type DurableRecord } from '../record.ts';
 import { isLenient, type ResumeOptions } from '../resume-options.ts';
+import { restoreClasses } from '../stored-errors.ts';
 
 /**
  * A record to resume from. The text is kept because XState and `migrate` mutate the snapshot they
@@ -41,6 +42,7 @@ export function fitRecord(
   { record, text }: Resumable,
   { logic, resume, input }: Successor,
 ): Fitted {
+  restoreClasses(record, { classes: resume.errors });
   const snapshot = migrated(path, record, text, logic, resume);
   const isCurrent = snapshot === record.snapshot && record.release === releaseOf(logic);
   if (isCurrent) return { record, changes: [] };
@@ -50,8 +52,9 @@ export function fitRecord(
     snapshot === record.snapshot &&
     record.version === tagOf(logic, resume.version).version &&
     matchesEarlierFormat(logic, record.release);
+  const before = record.beforeRepair ? { ...record, snapshot: record.beforeRepair } : record;
   try {
-    return fit(logic, record, snapshot, input, { isUpgrade, isLenient: isLenient(resume) });
+    return fit(logic, before, snapshot, input, { isUpgrade, isLenient: isLenient(resume) });
   } catch (error) {
     throw refused(path, errorMessage(error));
   }
@@ -92,7 +95,7 @@ function migrated(
   record: DurableRecord,
   text: string,
   logic: AnyActorLogic,
-  { migrate, beginAnew, version: given }: Successor['resume'],
+  { migrate, beginAnew, version: given, errors }: Successor['resume'],
 ): unknown {
   if (!migrate) return record.snapshot;
   const { version } = tagOf(logic, given);
@@ -100,6 +103,7 @@ function migrated(
   let snapshot: unknown;
   try {
     const saved = (fromPlainJson(text) as DurableRecord).snapshot;
+    restoreClasses(saved, { classes: errors });
     // A promise is refused below, and its rejection must not end the process.
     snapshot = catchingRejection(migrate(saved, record.version), () => {});
   } catch (cause) {
@@ -127,5 +131,9 @@ export const suspendedError = (path: string, misfit: CodedError): CodedError =>
   journalError(
     'MESH_ERR_JOURNAL_SNAPSHOT_HELD',
     `${path} is suspended, and its saved state is kept. ${misfit.message}`,
-    { cause: misfit, details: { path, code: misfit.code, reason: misfit.message } },
+    {
+      cause: misfit,
+      details: { path, code: misfit.code, reason: misfit.message },
+      ...(misfit.code === 'MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED' && { hint: misfit.hint }),
+    },
   );

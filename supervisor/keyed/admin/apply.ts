@@ -112,10 +112,11 @@ function apply(
   const command = JSON.parse(text) as Command;
   const { rev = 0, heldCode: suspensionCode = null } = row ?? {};
   const old = rev > 0 ? row?.record : undefined;
-  const actor = new LoadedActor(tree, pool, path, row, row && damageOf(kind, row));
+  const damage = row && damageOf(kind, row);
+  const actor = new LoadedActor(tree, pool, path, row, damage);
   const { result, record } = decide(
     kind,
-    { path, record: old, rev, suspensionCode },
+    { path, record: old, rev, suspensionCode, isDamaged: damage !== undefined },
     command,
     nowMs,
   );

@@ -4,6 +4,7 @@ import { fitRepair } from '../../durable/releases/fit-record.ts';
 import { RECORD_CHARS_MAX } from '../../durable/journal.ts';
 import { toPlainJson } from '../../durable/plain-json.ts';
 import { readRecord } from '../../durable/record.ts';
+import { REPAIRED, salvage } from '../../durable/repair.ts';
 import { isInState } from '../../durable/state-label.ts';
 import { clusterError } from '../errors.ts';
 import type { Kind } from '../kind.ts';
@@ -30,6 +31,7 @@ export interface Subject {
   readonly path: string;
   /** Undefined if the actor has never been saved. */
   readonly record: string | null | undefined;
+  readonly isDamaged?: boolean;
   readonly rev: number;
   readonly suspensionCode: string | null;
 }
@@ -71,13 +73,22 @@ export function decide(
   return { result: applies && isMember ? APPLIED : SKIPPED };
 }
 
+/** If the stored version is lost, the operator's snapshot counts as current and is not migrated. */
+function salvaged({ tag }: Kind, text: string | null, replacement: object): string {
+  const record = salvage(text, replacement);
+  const { version } = 'machine' in record ? record : tag;
+  const snapshot = { ...(record.snapshot as object), context: {} };
+  return JSON.stringify({ ...record, snapshot, machine: tag.machine, version });
+}
+
 function repaired(
   kind: Kind,
-  { path, record: text, rev }: Subject,
+  { path, record: saved, rev, isDamaged }: Subject,
   { rev: expected, snapshot }: Command & { type: 'repair' },
   nowMs: number,
 ): string {
   if (rev !== expected) throw new Error(`its current revision is ${rev}, not ${expected}`);
+  const text = isDamaged ? salvaged(kind, saved ?? null, snapshot) : saved;
   if (!text) throw new Error('it has no saved snapshot');
   const stored = readRecord(path, text, kind.tag);
   if (stored instanceof CodedError) throw new Error(stored.message);
@@ -86,8 +97,7 @@ function repaired(
   const { record, addresses } = fitRepair(path, stored, snapshot, { logic, resume, input });
   const { failures: _, ...rest } = record;
   const children = new Set([...(addresses?.values() ?? [])].flat());
-  // With another fingerprint, the actor is fitted when it wakes, which starts and saves its new waits.
-  const fields = { ...kind.tag, savedAtMs: nowMs, release: 'repaired' };
+  const fields = { ...kind.tag, savedAtMs: nowMs, release: REPAIRED, beforeRepair: undefined };
   const next = toPlainJson(path, { ...rest, ...fields }, children);
   if (next.length > RECORD_CHARS_MAX)
     throw new Error(`the snapshot is longer than ${RECORD_CHARS_MAX} characters`);

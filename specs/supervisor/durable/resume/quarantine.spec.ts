@@ -83,14 +83,16 @@ describe('an incompatible record', () => {
   });
 });
 
-describe('a damaged record', () => {
+describe('a damaged record, with `onMisfit: fresh`,', () => {
+  const fresh = { from: 'snapshot', onMisfit: 'fresh' } as const;
+
   it.each(['{"format":1,', '{"count":7}'])(
     'is quarantined, and the child starts fresh: %s',
     async (text) => {
       const code = 'MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED';
       const journal = new MemoryJournal();
       journal.forge('root/a', text);
-      await using it = await started(journal);
+      await using it = await started(journal, fresh);
       expect(contextOf(it.world)).toEqual({ count: 0 });
       expect(it.world.told('quarantine')).toEqual(['quarantine a']);
       expect(journal.quarantined()).toMatchObject([{ path: 'root/a', code, record: text }]);
@@ -103,7 +105,7 @@ describe('a damaged record', () => {
     await first.world.tree.sendDurably('root/a', { type: 'add', by: 7 } as never, { id: 'x' });
     const disk = afterCrash(journal);
     disk.tear('root/a');
-    await using it = await started(disk);
+    await using it = await started(disk, fresh);
     const [said] = it.world.reports;
     expect(said).toMatchObject({ cause: { code: 'MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED' } });
     const again = it.world.tree.sendDurably('root/a', { type: 'add', by: 7 } as never, { id: 'x' });
@@ -166,11 +168,12 @@ describe('restoreState', () => {
   it('resets the crash count that caused the quarantine', async () => {
     const journal = new MemoryJournal();
     journal.forge('root/a', record({ failures: 3 }));
-    await using first = await program(journal, [durable(tally)]);
+    const limited = durable(tally, { from: 'snapshot', failuresMax: 3 });
+    await using first = await program(journal, [limited]);
     expect(contextOf(first)).toEqual({ count: 0 });
     const disk = afterCrash(journal);
     restoreState(disk, 'root/a', 1);
-    await using second = await program(disk, [durable(tally)]);
+    await using second = await program(disk, [limited]);
     expect(contextOf(second)).toEqual({ count: 7 });
   });
 });
@@ -189,9 +192,11 @@ describe('a snapshot that crashes the actor on resume', () => {
   const state = (world: Awaited<ReturnType<typeof program>>): unknown =>
     (world.tree.snapshotOf('root/a') as { value?: unknown } | undefined)?.value;
 
-  it('is quarantined after three consecutive crashes', async () => {
+  it('is quarantined after `failuresMax` consecutive crashes', async () => {
     const journal = new MemoryJournal();
-    await using world = await program(journal, [durable(brittle)]);
+    await using world = await program(journal, [
+      durable(brittle, { from: 'snapshot', failuresMax: 3 }),
+    ]);
     await world.notify('a', 'spoil');
     await settle(30);
     expect(world.told('crash', 'quarantine')).toEqual([
