@@ -11,7 +11,7 @@ import { runWorlds } from './outages.ts';
 import type { RunResult } from './world.ts';
 
 const USAGE =
-  'npm run sim -- [--peers N] [--seeds N] [--relays N] [--first-seed N] [--seconds S] [--trace] [--outages] [--keyed]';
+  'npm run sim -- [--peers N] [--seeds N] [--relays N] [--first-seed N] [--seconds S] [--trace] [--outages] [--keyed] [--durable]';
 /** Beyond this one run takes hours and gigabytes. */
 const PEERS_MAX = 1000;
 const SEEDS_MAX = 1_000_000;
@@ -39,6 +39,7 @@ function parseOptions(args: readonly string[]) {
       'first-seed': { type: 'string', default: '1' },
       seconds: { type: 'string', default: '86400' },
       keyed: { type: 'boolean', default: false },
+      durable: { type: 'boolean', default: false },
       outages: { type: 'boolean', default: false },
       trace: { type: 'boolean', default: false },
     },
@@ -54,6 +55,8 @@ function parseOptions(args: readonly string[]) {
     isOutages: values.outages,
     /** Keyed actors instead of peers. */
     isKeyed: values.keyed,
+    /** Non-keyed durable actors instead of peers. */
+    isDurable: values.durable,
   };
 }
 
@@ -135,6 +138,7 @@ async function runAll(
 
 async function main(options: Options): Promise<number> {
   if (options.isKeyed) return (await import('./keyed.ts')).runKeyedSeeds(options);
+  if (options.isDurable) return (await import('./durable.ts')).runDurableSeeds(options);
   const most = options.peers < LARGE_PEERS ? THREADS_MAX : 1;
   const threads = Math.min(options.seeds, availableParallelism(), most);
   const runners = Array.from({ length: threads }, () => createRunner(options));
