@@ -4,6 +4,7 @@ import {
   checkChildSpec,
   checkId,
   checkNotKeyed,
+  checkNotMoved,
   checkPlacement,
   checkSupervisorSpec,
 } from './check-spec.ts';
@@ -363,7 +364,13 @@ function checkedSpec(
   if (!isSimple) {
     checkChildSpec(given as AnyChildSpec, path, autoShutdown);
     scope.policy?.check(given as AnyChildSpec, path);
-    checkNotKeyed(given as AnyChildSpec, `${path}/${given.id}`);
+    const addedPath = `${path}/${given.id}`;
+    checkNotKeyed(given as AnyChildSpec, addedPath);
+    const { toStored, toCurrent } = scope.host.formerPaths;
+    // A fixed child that was deleted may be added again.
+    if (!children?.includes(given as AnyChildSpec)) checkNotMoved(given as AnyChildSpec, path);
+    if (toCurrent(toStored(addedPath)) !== addedPath)
+      throw invalidSpec(addedPath, 'id', given.id, "different from another child's `formerPath`");
     scope.unknownFields.inSpec(given as AnyChildSpec, path);
     return given as AnyChildSpec;
   }

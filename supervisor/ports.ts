@@ -89,7 +89,7 @@ export interface TreeOptions {
   readonly logger?: Logger;
   /**
    * Logs a warning, with the most similar path, when an event is sent to a path where no actor is
-   * running. Default: true with `startTree`, false with `createTree`.
+   * running. Also logs each stored dead letter. Default: true with `startTree`, false with `createTree`.
    */
   readonly warnsOfDeadLetters?: boolean;
   /**

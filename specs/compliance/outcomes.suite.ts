@@ -125,6 +125,23 @@ export function outcomesSuite(path, start) {
     });
   });
 
+  it('rejects an `ask` whose id belongs to another event type, also after a restart', async () => {
+    const reused = { code: 'MESH_ERR_SUPERVISOR_ASK_INVALID' };
+    const first = await start();
+    const concurrent = await Promise.allSettled([ask(first, 'add', 'a'), ask(first, 'close', 'a')]);
+    expect(concurrent).toMatchObject([{ value: { count: 1 } }, { reason: reused }]);
+    await first.sendDurably(path, { type: 'add' }, { ...LONG, id: 'b' });
+    await first.stop();
+
+    const second = await start();
+    for (const id of ['a', 'b'])
+      await expect(ask(second, 'close', id)).rejects.toMatchObject(reused);
+    expect(await apply(second, 'close', 'a')).toMatchObject({ isDuplicate: true });
+    await ask(second, 'close', 'c');
+    for (const id of ['b', 'c'])
+      await expect(ask(second, 'byHand', id)).rejects.toMatchObject(reused);
+  });
+
   it('refuses an unknown `until`', async () => {
     const tree = await start();
     await expect(tree.sendDurably(path, { type: 'add' }, { until: 'done' })).rejects.toMatchObject({

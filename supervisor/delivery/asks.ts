@@ -44,7 +44,8 @@ export interface AskOptions {
   readonly timeoutMs?: number | undefined;
   /**
    * An idempotency key, for a durable or keyed actor. Requests with the same ID are applied only
-   * once, and each of them gets the first reply.
+   * once, and each of them gets the first reply. A request is rejected if its ID belongs to an
+   * event of another type.
    */
   readonly id?: string | undefined;
 }
@@ -66,12 +67,21 @@ export class Asks {
    */
   readonly #run: string;
   readonly #clock: Clock;
+  readonly #addressFor: (path: string, address: string) => string;
   readonly #pending = new Map<string, PendingRequest>();
   readonly #byPath = new Map<string, Set<string>>();
   #number = 0;
 
-  /** IDs are never empty, so no child's path begins with `root//`. */
-  constructor(root: string, clock: Clock) {
+  /**
+   * IDs are never empty, so no child's path begins with `root//`. `addressFor` can adapt a reply
+   * address to the request's recipient.
+   */
+  constructor(
+    root: string,
+    clock: Clock,
+    addressFor = (_path: string, address: string) => address,
+  ) {
+    this.#addressFor = addressFor;
     this.#prefix = `${root}//`;
     this.#run = `${this.#prefix}${Math.floor(clock.now()).toString(36)}-`;
     this.#clock = clock;
@@ -105,7 +115,7 @@ export class Asks {
         event.type,
         `${ASKS_PENDING_MAX} requests are already pending`,
       );
-    const replyTo = `${this.#run}${++this.#number}${suffix}`;
+    const replyTo = this.#addressFor(path, `${this.#run}${++this.#number}${suffix}`);
     const promise = Promise.withResolvers<EventObject>();
     const timer = this.#clock.setTimeout(
       () => this.fail(replyTo, 'TIMED_OUT', `there was no reply within ${timeoutMs} ms`),
@@ -129,10 +139,16 @@ export class Asks {
     return ask !== undefined;
   }
 
-  /** Delivers a reply to each request to `path` whose address ends with `suffix`. */
-  resolveAll(path: string, suffix: string, event: EventObject): void {
+  /** Delivers a reply to each request to `path` whose address ends with `suffix` and whose type it answers. */
+  resolveAll(
+    path: string,
+    suffix: string,
+    event: EventObject,
+    answers: (type: string) => boolean,
+  ): void {
     for (const replyTo of this.#byPath.get(path) ?? [])
-      if (replyTo.endsWith(suffix)) this.resolve(replyTo, event);
+      if (replyTo.endsWith(suffix) && answers(this.#pending.get(replyTo)?.type ?? ''))
+        this.resolve(replyTo, event);
   }
 
   reject(replyTo: string, error: unknown): void {

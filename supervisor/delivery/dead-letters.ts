@@ -55,6 +55,8 @@ export class DeadLetters implements DeadLettersView {
   onDeadLetter: ((letter: DeadLetter) => void) | undefined = undefined;
   /** Also called for each dead letter, but set only while the tree is being inspected. */
   onInspect: ((letter: DeadLetter) => void) | undefined = undefined;
+  /** Called for each stored message that is given up. `reason` is a sentence. */
+  onStored: ((path: string, type: string, reason: string) => void) | undefined = undefined;
 
   get count(): number {
     return this.#count;

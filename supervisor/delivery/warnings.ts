@@ -27,39 +27,19 @@ const MISTAKES: Partial<Record<DeadLetterReason, string>> = {
   supervisor: 'a supervisor does not accept events',
 };
 
-export class DeliveryWarnings {
+/** Warns about at most WARNINGS_MAX names per period, once each. */
+export class LimitedWarnings {
   readonly #logger: Logger | undefined;
   readonly #clock: Clock;
-  readonly #topChildren: () => Iterable<Child>;
   readonly #warned = new Set<string>();
   #sinceMs = -Infinity;
 
-  constructor(logger: Logger | undefined, clock: Clock, topChildren: () => Iterable<Child>) {
+  constructor(logger: Logger | undefined, clock: Clock) {
     this.#logger = logger;
     this.#clock = clock;
-    this.#topChildren = topChildren;
   }
 
-  lost({ path, event, reason }: DeadLetter): void {
-    const why = MISTAKES[reason];
-    if (why === undefined) return;
-    this.#warn(path, (name) => {
-      const near = reason === 'not_found' ? this.#nearestPath(name) : undefined;
-      const hint = near === undefined ? '' : ` Did you mean ${near}?`;
-      return `The event ${event.type} for ${name} was not delivered: ${why}.${hint}`;
-    });
-  }
-
-  misdirected(path: string, { type }: EventObject, id: string): void {
-    this.#warn(
-      id,
-      (name) =>
-        `${path} sent ${type} to itself because system.get('${name}') found no actor. A systemId is visible ` +
-        `only within its own child. Address another child by its path: system.get('${this.#nearestPath(name) ?? 'PATH'}').`,
-    );
-  }
-
-  #warn(about: string, format: (name: string) => string): void {
+  warn(about: string, format: (name: string) => string): void {
     const nowMs = this.#clock.monotonicNow();
     if (nowMs - this.#sinceMs >= PERIOD_MS) {
       this.#sinceMs = nowMs;
@@ -69,6 +49,39 @@ export class DeliveryWarnings {
     if (this.#warned.size >= WARNINGS_MAX || this.#warned.has(name)) return;
     this.#warned.add(name);
     this.#logger?.({ level: 'warn', message: format(name) });
+  }
+}
+
+export class DeliveryWarnings extends LimitedWarnings {
+  readonly #topChildren: () => Iterable<Child>;
+
+  constructor(logger: Logger | undefined, clock: Clock, topChildren: () => Iterable<Child>) {
+    super(logger, clock);
+    this.#topChildren = topChildren;
+  }
+
+  stored(path: string, type: string, reason: string): void {
+    const shownType = type.slice(0, NAME_CHARS_MAX);
+    this.warn(path, (name) => `The event ${shownType} for ${name} became a dead letter. ${reason}`);
+  }
+
+  lost({ path, event, reason }: DeadLetter): void {
+    const why = MISTAKES[reason];
+    if (why === undefined) return;
+    this.warn(path, (name) => {
+      const near = reason === 'not_found' ? this.#nearestPath(name) : undefined;
+      const hint = near === undefined ? '' : ` Did you mean ${near}?`;
+      return `The event ${event.type} for ${name} was not delivered: ${why}.${hint}`;
+    });
+  }
+
+  misdirected(path: string, { type }: EventObject, id: string): void {
+    this.warn(
+      id,
+      (name) =>
+        `${path} sent ${type} to itself because system.get('${name}') found no actor. A systemId is visible ` +
+        `only within its own child. Address another child by its path: system.get('${this.#nearestPath(name) ?? 'PATH'}').`,
+    );
   }
 
   /**

@@ -19,7 +19,8 @@ export interface SendDurably {
   /**
    * A `pg` client that is connected to the journal's database. The event is stored in the client's
    * transaction, so it is delivered only if that transaction commits. The recipient must be a keyed
-   * actor in PostgreSQL.
+   * actor in PostgreSQL. A pool is refused. Any other object with this `query` method, such as a
+   * TypeORM `EntityManager`, is refused unless it is in a transaction.
    */
   readonly client?:
     | { query(text: string, values: unknown[]): Promise<{ readonly rows: readonly unknown[] }> }
@@ -38,7 +39,7 @@ export interface DurableReceipt {
   readonly isDuplicate: boolean;
   /**
    * With `until: 'applied'`, whether a transition took the event. A duplicate reports the result of
-   * the first attempt, or undefined if that attempt did not ask for it.
+   * the first attempt, or undefined if that attempt had neither `until: 'applied'` nor a `client`.
    */
   readonly isHandled?: boolean | undefined;
   /** With `until: 'applied'`, the revision of a keyed actor that includes the step. */
@@ -171,11 +172,11 @@ export class Acknowledgements {
 const keyOf = ({ path, id }: AwaitedEvent): string => `${path}//${id}`;
 
 /** The error for an event that could not be stored. */
-export const eventRefused = (path: string, reason: string): CodedError =>
+export const eventRefused = (path: string, reason: string, hint?: string): CodedError =>
   journalError(
     'MESH_ERR_JOURNAL_EVENT_REFUSED',
     `An event for ${path} was not applied: ${reason.replaceAll('_', ' ')}.`,
-    { details: { path, reason } },
+    { details: { path, reason }, ...(hint === undefined ? {} : { hint }) },
   );
 
 export const timedOut = (path: string): CodedError =>

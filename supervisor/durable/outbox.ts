@@ -99,6 +99,8 @@ export class Outbox {
       const note = persistence.readNote('mail', id, isMessageNote);
       if (!note) continue;
       const { to, atMs = 0, trace } = note;
+      // The message waits for a release that has its stored recipient again.
+      if (!this.#recipientAt(to) && !persistence.isAbsent(to)) continue;
       const chars = persistence.charsOfNote('mail', id);
       this.#waitingFor(to).add({ id, to, event: undefined, chars, atMs, trace, isSent: false });
     }
@@ -122,9 +124,10 @@ export class Outbox {
     if (!this.#recipientAt(to)) return undefined;
     const atMs = this.#persistence.clock.now();
     const stamp = trace === undefined ? { atMs } : { atMs, trace };
+    const policy = this.#persistence.host.warnings.messagePolicyFor(cell.top.path);
     const record =
-      plainJsonOf({ to, event, ...stamp }) ??
-      plainJsonOf({ ...withRefsAsPaths(cell, to, event), ...stamp });
+      plainJsonOf({ to, event, ...stamp }, policy) ??
+      plainJsonOf({ ...withRefsAsPaths(cell, to, event), ...stamp }, policy);
     if (record === undefined || record.length > RECORD_CHARS_MAX) {
       this.#warn(cell, to, event);
       return undefined;
@@ -292,7 +295,14 @@ export class Outbox {
     // A receiver that has finished or does not exist is not waiting for the message.
     const isLoss = reason === 'unhandled' || reason === 'mailbox_full';
     scope.deadLetters.add({ path, event, reason, atMs: scope.clock.now() }, isLoss);
-    if (!isLoss) return;
+    if (!isLoss) {
+      scope.deadLetters.onStored?.(
+        path,
+        event.type,
+        'Its receiver has finished or does not exist.',
+      );
+      return;
+    }
     this.#lost++;
     const nowMs = scope.clock.monotonicNow();
     if (nowMs - this.#lossLoggedAtMs < LOSS_LOG_MS) return;

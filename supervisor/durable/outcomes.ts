@@ -9,6 +9,9 @@ import type { AskOptions } from '../delivery/asks.ts';
 import type { TreeScope } from '../supervisor.ts';
 import type { DurableReceipt } from './acknowledgements.ts';
 import { fromPlainJson, plainJsonOf } from './plain-json.ts';
+import type { JournalEntry } from './journal.ts';
+import type { LossPolicy } from './stored-errors.ts';
+import { typeHashesIn, withTypeHashes } from './type-hash.ts';
 
 /** A reply, the `isHandled` of a receipt, or null for a reply that could not be kept. */
 export type Outcome = EventObject | boolean | null;
@@ -20,18 +23,45 @@ const REPLY_CHARS_MAX = 64 * 1024;
 export const isOutcomeEntry = (id: unknown): boolean =>
   typeof id === 'string' && id.startsWith(MARK);
 
-export function outcomeEntry(id: string, outcome: Outcome): string {
-  const text = plainJsonOf(outcome);
-  return `${MARK}${JSON.stringify(id)}\0${text && text.length <= REPLY_CHARS_MAX ? text : null}`;
+/** The entry has its own copy of the type hash, because a custom journal may not keep `typeHashes`. */
+export function outcomeEntry(
+  id: string,
+  outcome: Outcome,
+  typeHash: number,
+  policy: LossPolicy,
+): string {
+  const text = plainJsonOf(outcome, policy);
+  const json = text && text.length <= REPLY_CHARS_MAX ? text : 'null';
+  return `${MARK}${JSON.stringify(id)}\0${withTypeHashes(json, [typeHash])}`;
+}
+
+/** Returns the type hashes of stored IDs. Later sources take precedence. */
+export function typeHashesById(
+  ...sources: (Pick<JournalEntry, 'ids' | 'typeHashes'> | undefined)[]
+): Map<string, number> {
+  const hashes = new Map<string, number>();
+  for (const source of sources)
+    source?.ids.forEach((id, at) => hashes.set(id, source.typeHashes?.[at] ?? 0));
+  return hashes;
+}
+
+/** Why an `ask` fails if its ID was reused. */
+export const ID_REUSED = 'its id belongs to an event of another type';
+
+function outcomeTextIn(entries: Iterable<string>, id: string): string | undefined {
+  const prefix = `${MARK}${JSON.stringify(id)}\0`;
+  for (const entry of entries)
+    if (typeof entry === 'string' && entry.startsWith(prefix)) return entry.slice(prefix.length);
+  return undefined;
 }
 
 export function outcomeIn(ids: Iterable<string>, id: string): Outcome | undefined {
-  const prefix = `${MARK}${JSON.stringify(id)}\0`;
-  for (const one of ids)
-    if (typeof one === 'string' && one.startsWith(prefix))
-      return fromPlainJson(one.slice(prefix.length)) as Outcome;
-  return undefined;
+  const text = outcomeTextIn(ids, id);
+  return text === undefined ? undefined : (fromPlainJson(text) as Outcome);
 }
+
+export const outcomeTypeHashIn = (ids: Iterable<string>, id: string): number | undefined =>
+  typeHashesIn(outcomeTextIn(ids, id) ?? '')[0];
 
 /** The address of an `ask` with an ID ends with the path and the ID, so a reply can follow a restart. */
 const suffixOf = (path: string, id: string): string => `//${JSON.stringify([path, id])}`;
@@ -62,6 +92,8 @@ export function askOnce(
     if (persistence?.outcomeOf(path, id) !== undefined)
       await new Promise((resolve) => persistence.afterCommit(resolve));
     if (persistence?.outcomeOf(path, id) === undefined && !(await send(asked)).isDuplicate) return;
+    if (persistence?.checkReuse(path, id, event.type))
+      return asks.fail(address, 'INVALID', ID_REUSED);
     const outcome = persistence?.outcomeOf(path, id);
     if (outcome && outcome !== true) asks.resolve(address, outcome);
     else if (outcome !== undefined)
@@ -83,8 +115,18 @@ export function askOnce(
 /** Keeps a reply to an `ask` with an ID, and delivers it to every attempt. Returns false for other paths. */
 export function replyOnce(scope: TreeScope, address: string, reply: EventObject): boolean {
   const asked = askedAt(address);
-  if (!asked || !scope.asks.isAddress(address)) return false;
-  scope.persistence?.saveOutcome(...asked, reply);
-  scope.asks.resolveAll(asked[0], suffixOf(...asked), reply);
+  if (!asked) return false;
+
+  // The actor may have moved since it was asked.
+  const [askedPath, id] = asked;
+  const path = scope.host.formerPaths.toCurrent(askedPath);
+  if (path === askedPath && !scope.asks.isAddress(address)) return false;
+  scope.persistence?.saveOutcome(path, id, reply);
+  scope.asks.resolveAll(
+    path,
+    suffixOf(path, id),
+    reply,
+    (type) => !scope.persistence?.checkReuse(path, id, type),
+  );
   return true;
 }

@@ -1,5 +1,14 @@
 import { journalError } from './errors.ts';
 import { MARK_PREFIX, PATH_MARK, XSTATE_MARK, escaped, unescaped } from './placeholders.ts';
+import {
+  ErrorParts,
+  StorableCopy,
+  Thrown,
+  errorFrom,
+  isAtom,
+  kindOf,
+  type LossPolicy,
+} from './stored-errors.ts';
 
 /** Deeper nesting is treated as a cycle, before it can overflow the stack. */
 const DEPTH_MAX = 200;
@@ -11,9 +20,9 @@ const REF_DEPTH_MAX = 6;
  */
 const MARK = '$type';
 
-const ERROR_KINDS = [TypeError, RangeError, SyntaxError, ReferenceError, URIError, EvalError];
-/** Longer chains of error causes are truncated. */
-const CAUSES_MAX = 8;
+/** Longer arrays are not searched for named properties, which would take a string per index. */
+const SEARCHED_LENGTH_MAX = 16;
+const SILENT: LossPolicy = {};
 
 /**
  * A value that JSON would lose. Its path is built while the recursion unwinds, so valid data pays
@@ -30,27 +39,34 @@ interface Scan {
   readonly actorIds: ReadonlySet<string> | undefined;
   /** Whether any part of the value needs a `$type` mark. */
   hasMarks: boolean;
+  readonly policy: LossPolicy;
+  /** The storable copy of each error. */
+  copies: Map<object, unknown> | undefined;
 }
 
 /**
  * Serializes `value` so that `fromPlainJson` can restore it, including `Date`, `Map`, `Set`,
- * `bigint` and the parts of an `Error` that `writtenError` keeps. For anything else, throws
- * MESH_ERR_JOURNAL_SNAPSHOT_UNSERIALISABLE with the location and kind of the value. `undefined` is
- * preserved in a context and omitted elsewhere, where that makes no difference.
+ * `bigint` and `Error`. For anything else, throws MESH_ERR_JOURNAL_SNAPSHOT_UNSERIALISABLE with the
+ * location and kind of the value. `undefined` is preserved in an actor's data, and omitted elsewhere.
  */
-export function toPlainJson(owner: string, value: unknown, actorIds?: ReadonlySet<string>): string {
-  const scan: Scan = { actorIds, hasMarks: false };
-  const fault = faultOf(value, 0, scan);
+export function toPlainJson(
+  owner: string,
+  value: unknown,
+  actorIds?: ReadonlySet<string>,
+  policy = SILENT,
+): string {
+  const scan: Scan = { actorIds, hasMarks: false, policy, copies: undefined };
+  const fault = faultOf(value, 0, scan, false);
   if (fault) throw unserialisable(owner, fault.at, fault.found);
-  return JSON.stringify(scan.hasMarks ? marked(value) : value);
+  return JSON.stringify(scan.hasMarks ? marked(value, scan, false) : value);
 }
 
 /** Like `toPlainJson` for a value without actor refs, but returns undefined instead of throwing. */
-export function plainJsonOf(value: unknown): string | undefined {
-  const scan: Scan = { actorIds: undefined, hasMarks: false };
-  return faultOf(value, 0, scan)
+export function plainJsonOf(value: unknown, policy = SILENT): string | undefined {
+  const scan: Scan = { actorIds: undefined, hasMarks: false, policy, copies: undefined };
+  return faultOf(value, 0, scan, false)
     ? undefined
-    : JSON.stringify(scan.hasMarks ? marked(value) : value);
+    : JSON.stringify(scan.hasMarks ? marked(value, scan, false) : value);
 }
 
 /** The same string in JSON. A reader, old or new, that searches the text for placeholders skips it. */
@@ -64,9 +80,11 @@ export function eventJsonOf(
   owner: string,
   event: object,
   pathOf: (value: object) => string | undefined,
+  policy = SILENT,
 ): string {
-  const text = plainJsonOf(event);
-  if (text === undefined) return toPlainJson(owner, refsToPaths(escaped(event, 'event'), pathOf));
+  const text = plainJsonOf(event, policy);
+  if (text === undefined)
+    return toPlainJson(owner, refsToPaths(escaped(event, 'event'), pathOf), undefined, policy);
   return text.includes(MARK_PREFIX) ? text.replaceAll(MARK_PREFIX, HIDDEN_PREFIX) : text;
 }
 
@@ -116,44 +134,70 @@ export function fromPlainJson(text: string): unknown {
   return text.includes(`"${MARK}"`) ? unmarked(value) : value;
 }
 
-function faultOf(value: unknown, depth: number, scan: Scan): Fault | undefined {
-  if (isAtom(value)) return undefined;
-  if (typeof value === 'bigint') {
+/** Whether a field holds an actor's own data, in which a property that is undefined is preserved. */
+const holdsData = (key: string, { actorIds }: Scan): boolean =>
+  key === 'context' || (actorIds !== undefined && (key === 'input' || key === 'output'));
+
+/** Whether `JSON.stringify` writes the value as it is. */
+const isExact = (value: unknown): boolean => isAtom(value) && !Object.is(value, -0);
+
+function faultOf(value: unknown, depth: number, scan: Scan, isData: boolean): Fault | undefined {
+  if (isExact(value)) return undefined;
+  if (typeof value === 'bigint' || Object.is(value, -0)) {
     scan.hasMarks = true;
     return undefined;
   }
   if (typeof value !== 'object' || value === null) return { at: '', found: kindOf(value) };
   if (depth > DEPTH_MAX) return { at: '', found: 'part of a cycle, or nested too deeply' };
-  if (Array.isArray(value)) return faultInArray(value, depth, scan);
-  if (value instanceof Error) {
-    scan.hasMarks = true;
-    return undefined;
-  }
+  if (Array.isArray(value)) return faultInArray(value, depth, scan, isData);
+
   const prototype: unknown = Object.getPrototypeOf(value);
+  if (prototype === null && isData) scan.hasMarks = true;
   if (prototype === Object.prototype || prototype === null)
-    return faultInObject(value as Readonly<Record<string, unknown>>, depth, scan);
-  if (!MARKED.includes(prototype)) return { at: '', found: kindOf(value) };
+    return faultInObject(value as Fields, depth, scan, isData);
+
   scan.hasMarks = true;
+  if (value instanceof Error || value instanceof Thrown) {
+    const copy = new StorableCopy(value instanceof Thrown ? value : new Thrown(value), scan.policy);
+    (scan.copies ??= new Map()).set(value, copy.value);
+    return copy.fault;
+  }
+  if (!MARKED.includes(prototype)) return { at: '', found: kindOf(value) };
+
+  const added = Object.keys(value);
+  if (added.length > 0) scan.policy.onLoss?.(value.constructor.name, added);
   return value instanceof Date
     ? undefined
-    : faultInArray([...(value as Set<unknown>)], depth, scan);
+    : faultInArray([...(value as Set<unknown>)], depth, scan, isData);
 }
 
 /** Subclasses are not supported. */
 const MARKED: readonly unknown[] = [Date.prototype, Map.prototype, Set.prototype];
 
+type Fields = Readonly<Record<string, unknown>>;
+
 function faultInObject(
-  object: Readonly<Record<string, unknown>>,
+  object: Fields,
   depth: number,
   scan: Scan,
+  isData: boolean,
 ): Fault | undefined {
   if (XSTATE_MARK in object && scan.actorIds?.has(String(object['id'])) === false)
     return { at: '', found: 'an actor outside its tree' };
-  if (MARK in object || hasUndefined(object['context'])) scan.hasMarks = true;
+  if (MARK in object) scan.hasMarks = true;
+  if (isData) {
+    const symbols = Object.getOwnPropertySymbols(object);
+    if (symbols.length > 0) scan.policy.onLoss?.('Object', symbols.map(String));
+  }
+
   for (const key in object) {
     const inner = object[key];
-    if (isAtom(inner) || inner === undefined) continue;
-    const fault = faultOf(inner, depth + 1, scan);
+    if (isExact(inner)) continue;
+    if (inner === undefined) {
+      scan.hasMarks ||= isData;
+      continue;
+    }
+    const fault = faultOf(inner, depth + 1, scan, isData || holdsData(key, scan));
     if (!fault) continue;
     fault.at = fault.at.startsWith('[') || fault.at === '' ? key + fault.at : `${key}.${fault.at}`;
     return fault;
@@ -161,9 +205,21 @@ function faultInObject(
   return undefined;
 }
 
-function faultInArray(array: readonly unknown[], depth: number, scan: Scan): Fault | undefined {
+function faultInArray(
+  array: readonly unknown[],
+  depth: number,
+  scan: Scan,
+  isData: boolean,
+): Fault | undefined {
+  if (array.constructor !== Array && array.constructor.name !== 'Array')
+    scan.policy.onLoss?.(array.constructor.name, ['its methods']);
+  else if (isData && array.length <= SEARCHED_LENGTH_MAX) {
+    const keys = Object.keys(array);
+    if (keys.length > array.length) scan.policy.onLoss?.('Array', keys.slice(array.length));
+  }
+
   for (let index = 0; index < array.length; index++) {
-    const fault = faultOf(array[index], depth + 1, scan);
+    const fault = faultOf(array[index], depth + 1, scan, isData);
     if (!fault) continue;
     const rest = fault.at.startsWith('[') || fault.at === '' ? fault.at : `.${fault.at}`;
     fault.at = `[${index}]${rest}`;
@@ -172,30 +228,32 @@ function faultInArray(array: readonly unknown[], depth: number, scan: Scan): Fau
   return undefined;
 }
 
-/** A field that is explicitly undefined must not get a later release's default. */
-function hasUndefined(context: unknown): boolean {
-  if (typeof context !== 'object' || context === null) return false;
-  for (const key in context)
-    if ((context as Readonly<Record<string, unknown>>)[key] === undefined) return true;
-  return false;
-}
-
 const mark = (type: string, value?: unknown): object => ({ [MARK]: type, value });
 
-function marked(value: unknown, isContext = false): unknown {
+/** `JSON.parse` reads -0, but `JSON.stringify` writes it as 0. */
+const NEGATIVE_ZERO = (JSON as { rawJSON?(text: string): unknown }).rawJSON?.('-0') ?? 0;
+
+/** Earlier releases read only the `value` of a mark, so any other detail is stored beside it. */
+function marked(value: unknown, scan: Scan, isData: boolean): unknown {
+  if (value === undefined && isData) return mark('undefined');
   if (typeof value === 'bigint') return mark('bigint', String(value));
-  if (typeof value !== 'object' || value === null) return value;
-  if (Array.isArray(value)) return value.map((one) => marked(one));
+  if (typeof value !== 'object' || value === null)
+    return Object.is(value, -0) ? NEGATIVE_ZERO : value;
+  if (Array.isArray(value)) return Array.from(value, (item) => marked(item, scan, isData));
   if (value instanceof Date) return mark('Date', value.toJSON());
-  if (value instanceof Map) return mark('Map', marked([...value]));
-  if (value instanceof Set) return mark('Set', marked([...value]));
-  if (value instanceof Error) return mark('Error', writtenError(value));
+  if (value instanceof Map) return mark('Map', marked([...value], scan, isData));
+  if (value instanceof Set) return mark('Set', marked([...value], scan, isData));
+  if (value instanceof ErrorParts) return markedError(value, scan);
+  if (scan.copies?.has(value)) return marked(scan.copies.get(value), scan, true);
+
   const copy = Object.fromEntries(
     Object.entries(value).map(([key, inner]) => [
       key,
-      inner === undefined && isContext ? mark('undefined') : marked(inner, key === 'context'),
+      marked(inner, scan, isData || (inner !== undefined && holdsData(key, scan))),
     ]),
   );
+  if (isData && Object.getPrototypeOf(value) === null)
+    return { ...mark('Object', copy), prototype: null };
   return MARK in value ? mark('Object', copy) : copy;
 }
 
@@ -210,7 +268,9 @@ function unmarked(value: unknown): unknown {
     case undefined:
       return unmarkedFields(object);
     case 'Object':
-      return unmarkedFields(inner as typeof object);
+      return object['prototype'] === null
+        ? Object.setPrototypeOf(unmarkedFields(inner as Fields), null)
+        : unmarkedFields(inner as Fields);
     case 'undefined':
       return undefined;
     case 'bigint':
@@ -222,7 +282,7 @@ function unmarked(value: unknown): unknown {
     case 'Set':
       return new Set(unmarked(inner) as readonly unknown[]);
     case 'Error':
-      return readError(inner as WrittenError);
+      return unmarkedError(value as MarkedError);
     default:
       throw new SyntaxError(`Unknown ${MARK} ${String(object[MARK])}`);
   }
@@ -231,42 +291,46 @@ function unmarked(value: unknown): unknown {
 const unmarkedFields = (object: Readonly<Record<string, unknown>>): object =>
   Object.fromEntries(Object.entries(object).map(([key, inner]) => [key, unmarked(inner)]));
 
-interface WrittenError {
-  readonly name: string;
-  readonly message: string;
-  readonly cause?: WrittenError;
+/** An error from an earlier release has only `value`. */
+interface MarkedError {
+  /** The fields that are JSON primitives, and `cause` in the same form. */
+  readonly value: Fields;
+  /** All other fields. */
+  readonly fields?: unknown;
+  readonly keys?: readonly string[];
+  readonly base?: string;
+  readonly class?: string | undefined;
 }
 
-/**
- * Machines often store the error from `onError`. This keeps its name, message, stack, causes and
- * fields such as `code`.
- */
-function writtenError(error: Error, depth = 0): WrittenError {
-  const { name, message, stack, cause } = error;
-  const fields = Object.entries(error).filter(([, field]) => isAtom(field));
-  const written = { ...Object.fromEntries(fields), name, message, stack };
-  if (!(cause instanceof Error) || depth === CAUSES_MAX) return written;
-  return { ...written, cause: writtenError(cause, depth + 1) };
+function markedError(parts: ErrorParts, scan: Scan): object {
+  const { fields, keys, base, className } = parts;
+  const others = Object.entries(fields).filter(
+    ([key, field]) => key === 'cause' || !isExact(field),
+  );
+  return {
+    ...mark('Error', primitivesOf(parts)),
+    fields: others.length > 0 ? marked(Object.fromEntries(others), scan, true) : undefined,
+    keys,
+    base,
+    class: className,
+  };
 }
 
-/** As with structured cloning, an instance of a custom class becomes an `Error` with that name. */
-function readError({ cause, ...fields }: WrittenError): Error {
-  const Kind = ERROR_KINDS.find(({ name }) => name === fields.name) ?? Error;
-  const error = new Kind(fields.message, cause && { cause: readError(cause) });
-  return Object.assign(error, fields);
+function primitivesOf({ fields: { cause, ...fields } }: ErrorParts): Fields {
+  const primitives = Object.fromEntries(
+    Object.entries(fields).filter(([, field]) => isAtom(field)),
+  );
+  return cause instanceof ErrorParts ? { ...primitives, cause: primitivesOf(cause) } : primitives;
 }
 
-const isAtom = (value: unknown): boolean =>
-  typeof value === 'string' ||
-  typeof value === 'boolean' ||
-  value === null ||
-  (typeof value === 'number' && Number.isFinite(value));
+function unmarkedError(stored: MarkedError): Error {
+  const { cause, message: _, stack: __, ...enumerable } = stored.value;
+  const { keys = Object.keys(enumerable), base = String(enumerable['name']) } = stored;
 
-function kindOf(value: unknown): string {
-  if (value === undefined) return 'undefined in an array';
-  if (typeof value === 'object' && value !== null)
-    return `an instance of ${value.constructor?.name || 'an unnamed class'}`;
-  return typeof value === 'number' ? String(value) : `a ${typeof value}`;
+  const fields = { ...stored.value, ...(unmarked(stored.fields) as Fields) };
+  if (!stored.keys && typeof cause === 'object' && cause !== null)
+    fields['cause'] = unmarkedError({ value: cause as Fields });
+  return errorFrom({ fields, keys, base, className: stored.class });
 }
 
 /** The error for a value that cannot be serialized, with its location. */

@@ -5,6 +5,7 @@
 import { createActor, type AnyStateMachine, type Snapshot } from 'xstate';
 import type { CellHost } from '../delivery/cell.ts';
 import { PLACEHOLDER, escaped, unescaped, type Position, type Replacer } from './placeholders.ts';
+import { Thrown } from './stored-errors.ts';
 import { fromCallback } from '../xstate/five.ts';
 import { CELL, PathRef, internals, isOwn, type ActorInternals } from '../xstate/shape.ts';
 
@@ -55,13 +56,14 @@ export const actorAt = (root: ActorInternals, address: Address): ActorInternals 
   );
 
 /**
- * Returns the path of a ref to one of this host's supervised children, and undefined for any other
- * value.
+ * Returns the path under which to store a ref to one of this host's supervised children, and
+ * undefined for any other value.
  */
 export function pathOfRef(value: unknown, host: CellHost): string | undefined {
-  if (value instanceof PathRef) return value.id;
+  const { toStored } = host.formerPaths;
+  if (value instanceof PathRef) return toStored(value.id);
   const cell = (value as ActorInternals | null | undefined)?.[CELL];
-  return cell?.host === host ? cell.owner?.path : undefined;
+  return cell?.host === host && cell.owner ? toStored(cell.owner.path) : undefined;
 }
 
 function* familyOf(actor: ActorInternals): Generator<ActorInternals> {
@@ -120,6 +122,7 @@ export class Storing implements Replacer {
   }
 
   replace(value: object, position: Position): unknown {
+    if (value instanceof Error) return new Thrown(value);
     if (isMachineSnapshot(value)) return this.#snapshot(value);
     if (!('sessionId' in value) || Object.getPrototypeOf(value) === Object.prototype)
       return undefined;

@@ -11,7 +11,7 @@ import {
   type Observer,
   type Snapshot,
 } from 'xstate';
-import { CodedError } from '../../machines/kernel/coded-error.ts';
+import { CodedError, codeOf } from '../../machines/kernel/coded-error.ts';
 import type { Cell, CellHost } from '../delivery/cell.ts';
 import { isInternal } from '../delivery/commands.ts';
 import type { Deadlines } from './deadlines.ts';
@@ -19,7 +19,7 @@ import { escaped, unescaped } from './placeholders.ts';
 import { pathsToRefs, refsToPaths, unserialisable } from './plain-json.ts';
 import type { DurableRecord, MachineTag, SavedDeadline, SavedEvent } from './record.ts';
 import { isThreadLogic } from '../threads/thread-logic.ts';
-import { codedCause } from '../exit-reason.ts';
+import { Thrown } from './stored-errors.ts';
 import { startsWork } from './deferred-effects.ts';
 import { fromPromise } from '../xstate/five.ts';
 import {
@@ -100,13 +100,15 @@ export function stateOf(
   const snapshot = persistedOf(root, path);
   const actorIds = new Set<string>();
   collectIds(snapshot, actorIds, path);
-  const unread = unreadEvents(root, path);
-  if (unhandled) unread.unshift({ to: [], event: storedEvent(unhandled, root, root, path) });
+  const unread = unreadEvents(root);
+  if (unhandled) unread.unshift({ to: [], event: storedEvent(unhandled, root, root) });
   const saved: SavedDeadline[] = [];
   for (const [at, { id, event, target, dueAtMs, delayMs }] of deadlines.all()) {
     const of = addressOf(internals(at.actor), root);
     const to =
-      target instanceof PathRef && target.isOf(cell.host) ? target.id : addressOf(target, root);
+      target instanceof PathRef && target.isOf(cell.host)
+        ? pathOfRef(target, cell.host)
+        : addressOf(target, root);
     if (!of || !to)
       throw unserialisable(path, 'deadlines', 'a delayed event for an external actor');
     const leftMs = Math.max(0, Math.min(delayMs, dueAtMs - nowMs));
@@ -159,10 +161,7 @@ interface PersistedChildren {
   >;
 }
 
-/**
- * Collects the children's IDs, and converts the errors of failed children to JSON that keeps their
- * code.
- */
+/** Collects the children's IDs, and prepares the errors of failed children for storage. */
 function collectIds(snapshot: unknown, ids: Set<string>, path: string): void {
   const { children } = snapshot as PersistedChildren;
   for (const id in children) {
@@ -179,7 +178,7 @@ function collectIds(snapshot: unknown, ids: Set<string>, path: string): void {
       );
     ids.add(id);
     if (child.snapshot.error !== undefined) {
-      const error = codedCause(id, child.snapshot.error).toJSON();
+      const error = new Thrown(child.snapshot.error, { isUnread: true });
       child.snapshot = { ...child.snapshot, error };
     }
     collectIds(child.snapshot, ids, path);
@@ -190,11 +189,11 @@ function collectIds(snapshot: unknown, ids: Set<string>, path: string): void {
  * Collects the unread events between the actor and its descendants. A promise's internal result is
  * omitted, because the promise runs again.
  */
-function unreadEvents(root: ActorInternals, path: string): SavedEvent[] {
+function unreadEvents(root: ActorInternals): SavedEvent[] {
   const unread: SavedEvent[] = [];
   const collect = (actor: ActorInternals, to: readonly string[]): void => {
     for (const { source, event } of actor[CELL]?.unread() ?? [])
-      if (isOwn(source, root)) unread.push({ to, event: storedEvent(event, root, actor, path) });
+      if (isOwn(source, root)) unread.push({ to, event: storedEvent(event, root, actor) });
     const children = childrenOf(actor);
     for (const id in children) {
       const child = internals(children[id]);
@@ -205,8 +204,8 @@ function unreadEvents(root: ActorInternals, path: string): SavedEvent[] {
   return unread;
 }
 
-const storedEvent = (event: EventObject, root: ActorInternals, to: ActorInternals, path: string) =>
-  escaped(writtenError(event, path), 'other', new Storing(root, to));
+const storedEvent = (event: EventObject, root: ActorInternals, to: ActorInternals) =>
+  escaped(writtenError(event), 'other', new Storing(root, to));
 
 interface ErrorEvent extends EventObject {
   readonly error: unknown;
@@ -215,14 +214,16 @@ interface ErrorEvent extends EventObject {
 const isErrorEvent = (event: EventObject): event is ErrorEvent =>
   event.type.startsWith('xstate.error.') && 'error' in event;
 
-function writtenError(event: EventObject, path: string): EventObject {
+function writtenError(event: EventObject): EventObject {
   if (!isErrorEvent(event)) return event;
-  const written: ErrorEvent = { ...event, error: codedCause(path, event.error).toJSON() };
+  const written: ErrorEvent = { ...event, error: new Thrown(event.error, { isUnread: true }) };
   return written;
 }
 
+/** Earlier releases stored an unread error as the JSON of a `CodedError`. */
 function readError(event: EventObject): EventObject {
-  if (!isErrorEvent(event)) return event;
+  if (!isErrorEvent(event) || event.error instanceof Error) return event;
+  if (!codeOf(event.error)?.startsWith('MESH_ERR_')) return event;
   const read: ErrorEvent = { ...event, error: CodedError.fromJSON(event.error) };
   return read;
 }

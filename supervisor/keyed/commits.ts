@@ -40,6 +40,7 @@ export const noChanges = (): Changes => ({
   deliveredReplies: [],
   messages: [],
   dead: [],
+  receipts: [],
   quarantined: [],
   versions: [],
   suspensions: [],
@@ -51,6 +52,7 @@ export const noChanges = (): Changes => ({
   attempts: new Map(),
   lifted: [],
   deleted: [],
+  abandoned: [],
   expired: [],
   results: [],
 });

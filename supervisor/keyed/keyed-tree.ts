@@ -4,7 +4,7 @@
  */
 import type { AnyActor, AnyActorRef, EventObject, Snapshot } from 'xstate';
 import type { TimerId } from '../../machines/kernel/clock.ts';
-import { codeOf, type CodedError } from '../../machines/kernel/coded-error.ts';
+import type { CodedError } from '../../machines/kernel/coded-error.ts';
 import {
   isSupervisorSpec,
   resumeOf,
@@ -22,10 +22,14 @@ import {
   type DurableReceipt,
   SEND_TIMEOUT_MS_DEFAULT,
   type SendDurably,
+  type SqlClient,
 } from '../durable/acknowledgements.ts';
 import { DurableTree } from '../durable/durable-tree.ts';
-import { traceIn, withTrace } from '../durable/stored-trace.ts';
+import { checkCallOptions, checkClient } from '../durable/call-options.ts';
+import { restoreClasses, type LossPolicy } from '../durable/stored-errors.ts';
+import { withTrace } from '../durable/stored-trace.ts';
 import { invalidSpec } from '../errors.ts';
+import { FormerPaths, rootOf } from '../former-paths.ts';
 import type { ChangedChild, ChangedFlags } from '../operations.ts';
 import type { Tracer, TreeOptions } from '../ports.ts';
 import type { Tree } from '../tree.types.ts';
@@ -34,14 +38,16 @@ import type { Cluster } from './keyed.types.ts';
 import { clusterError } from './errors.ts';
 import { KeyedActor, Snapshots, unsupported } from './keyed-actor.ts';
 import { kindAt, kindsOf, slotOf, type Kind } from './kind.ts';
-import { Loop, once, type ClusterScope } from './loop.ts';
+import { once, type Loop, type ClusterScope } from './loop.ts';
 import { Member } from './member.ts';
+import { movedStore } from './moved-store.ts';
 import { ClusterMetrics } from './admin/metrics.ts';
-import { withId } from './admin/operations-store.ts';
+import { DELETED, withId, withSavedReceipt } from './admin/operations-store.ts';
 import { createOperations } from './admin/operations.ts';
 import { SendQueue, serializeEvent, serializeId, type OutgoingMessage } from './send-queue.ts';
 import { Outcomes, type Post } from './outcomes.ts';
-import { parseEvent } from './messages.ts';
+import { startForwarder } from './forwarder.ts';
+import { hasInvalidKey, invalidKeyLetter, logDeadLetter } from './messages.ts';
 import type { OwnerHost } from './owner.ts';
 import { findActors, overviewOf } from './records.ts';
 import { KeyedPolicy } from './policy.ts';
@@ -95,7 +101,7 @@ export async function createKeyedTree(
   checkedTree(spec);
   const found = kindsOf(spec);
   if (membership.leaseMs < Infinity) checkAllDurableKeyed(spec, spec.id);
-  const store = await membership.open();
+  const store = movedStore(await membership.open(), FormerPaths.in(spec));
   try {
     const admission = await once(
       'Joining',
@@ -166,8 +172,13 @@ class KeyedTree extends DurableTree {
     const { path, scope } = this;
     const { clock, logger, reports } = scope;
     // Any request may be forwarded to another process, so each reply address includes the
-    // requester's inbox.
-    Object.assign(scope, { asks: new Asks(`${path}//@${inbox}`, clock) });
+    // requester's inbox. It begins with the recipient's stored root, which every release knows.
+    const { moves, toStored } = scope.host.formerPaths;
+    const addressFor = (to: string, address: string): string =>
+      moves.length > 0 && kindAt(kinds, to)
+        ? rootOf(toStored(to)) + address.slice(path.length)
+        : address;
+    Object.assign(scope, { asks: new Asks(`${path}//@${inbox}`, clock, addressFor) });
     const cluster: ClusterScope = {
       store,
       kinds,
@@ -198,6 +209,13 @@ class KeyedTree extends DurableTree {
         for (const row of actors.values()) this.#snapshots.remember(row);
         for (const gone of deleted) this.#snapshots.forget(gone);
         for (const gone of expired) this.#snapshots.forget(gone.path);
+        for (const letter of changes.dead) logDeadLetter(scope, letter);
+        for (const { path: to, event } of changes.abandoned)
+          logDeadLetter(scope, {
+            path: scope.host.formerPaths.toCurrent(to),
+            event,
+            reason: DELETED,
+          });
         this.#metrics.committed(member.owner?.commitMs ?? 0);
         this.#nextCommit?.abort();
         this.#nextCommit = undefined;
@@ -272,9 +290,12 @@ class KeyedTree extends DurableTree {
       throw error;
     }
     if (this.scope.persistence && !this.#hasEnded)
-      this.#forwarder ??= new Loop(this.#cluster, 'forwarding', () =>
-        this.#forward(this.#forwarder as Loop),
-      );
+      this.#forwarder ??= startForwarder(this.#cluster, {
+        tree: this.scope,
+        tracer: this.#tracer,
+        isRunning: () => this.supervisorAt(this.path)?.isEnding === false,
+        send: (path, event, id) => super.sendDurably(path, event, { id }),
+      });
   }
 
   async #leave(): Promise<void> {
@@ -312,16 +333,39 @@ class KeyedTree extends DurableTree {
    */
   readonly #pathOf = (value: object): string | undefined => {
     const path = pathOfRef(value, this.scope.host);
-    return path && (this.#kindAt(path) || this.#cluster.pollMs === Infinity) ? path : undefined;
+    const isKeyed = path && this.#kindAt(this.scope.host.formerPaths.toCurrent(path));
+    return isKeyed || this.#cluster.pollMs === Infinity ? path : undefined;
   };
 
-  #serialize(path: string, event: EventObject): string {
-    return withTrace(serializeEvent(path, event, this.#pathOf), this.#tracer?.current());
+  #policyFor(path: string, kind: Kind | undefined): LossPolicy {
+    return kind
+      ? this.warnings.policyFor(path, kind.template.resume.errors)
+      : this.warnings.messagePolicyFor(path);
+  }
+
+  #serialize(kind: Kind | undefined, path: string, event: EventObject): string {
+    const text = serializeEvent(path, event, this.#pathOf, this.#policyFor(path, kind));
+    return withTrace(text, this.#tracer?.current());
+  }
+
+  /** Stores a message that an actor has sent to an invalid key as a dead letter. */
+  async #keepUndeliverable(path: string, event: EventObject): Promise<void> {
+    const letter = invalidKeyLetter(path, this.#serialize(undefined, path, event));
+    logDeadLetter(this.scope, letter);
+    await once('Storing a dead letter', () => this.#cluster.store.addDeadLetter(letter));
+  }
+
+  protected override async sendStored(path: string, event: EventObject, options: SendDurably) {
+    if (!hasInvalidKey(this.#cluster.kinds, path)) return super.sendStored(path, event, options);
+    await this.#keepUndeliverable(path, event);
+    return this.scope.addDeadLetter(path, event, 'not_found');
   }
 
   /** The inbox of the process that is waiting for a reply at this path. */
   #inboxAt(path: string): number | undefined {
-    const found = path.startsWith(this.path) && REPLY_ADDRESS.exec(path.slice(this.path.length));
+    const root = path.slice(0, path.indexOf('/'));
+    const isOwn = root === this.path || this.scope.host.formerPaths.roots.includes(root);
+    const found = isOwn && REPLY_ADDRESS.exec(path.slice(root.length));
     return found ? Number(found[1]) : undefined;
   }
 
@@ -343,6 +387,8 @@ class KeyedTree extends DurableTree {
     const kind = this.#kindAt(path);
     const { inbox } = this.#cluster;
     const requester = kind ? undefined : this.#inboxAt(path);
+    if (!kind && source && hasInvalidKey(this.#cluster.kinds, path))
+      this.#keepUndeliverable(path, event).catch(this.#cluster.report);
     // The reply to an `ask` with an ID goes through the store, which saves it.
     if (!kind && (requester === undefined || (requester === inbox && !hasOutcome(path))))
       return super.sendToPath(path, event, source, caller);
@@ -365,7 +411,7 @@ class KeyedTree extends DurableTree {
       replyTo: isAsked && !hasOutcome(replyTo) ? replyTo : undefined,
       slot: kind ? slotOf(kind, path) : REPLY_SLOT,
       path,
-      event: this.#serialize(path, event),
+      event: this.#serialize(kind, path, event),
       id: undefined,
       capacity: kind?.capacity ?? Infinity,
       deadlineMs: Infinity,
@@ -387,13 +433,25 @@ class KeyedTree extends DurableTree {
   readonly #add = (message: OutgoingMessage): boolean => this.#sendQueue.add(message);
 
   /** How a call that waits for an outcome sends its event. */
-  #poster(kind: Kind, path: string): Post {
+  #poster(kind: Kind, path: string, id = ''): Post {
     return (event, wrap, message) => {
       if (this.#hasEnded) throw eventRefused(path, 'ended');
       this.#replies.expect(this.scope.asks.pending === 1);
-      const text = wrap(this.#serialize(path, event));
+      const text = wrap(this.#serialize(kind, path, event));
       const where = { slot: slotOf(kind, path), path, capacity: kind.capacity };
-      this.#post(kind, event, { ...message, ...where, event: text, deadlineMs: Infinity });
+      const { type } = event;
+      const onReuse = (): void => {
+        this.warnings.reusedId(path, id, type);
+        message.onReuse?.();
+      };
+      this.#post(kind, event, {
+        ...message,
+        ...where,
+        type,
+        onReuse,
+        event: text,
+        deadlineMs: Infinity,
+      });
     };
   }
 
@@ -408,42 +466,68 @@ class KeyedTree extends DurableTree {
       return super.sendDurably(path, event, options);
     return new Promise((resolve, reject) => {
       assertEvent(path, event);
+      checkCallOptions('sendDurably', path, options, this.scope.unknownFields);
       if (this.#hasEnded) throw eventRefused(path, 'ended');
       if (isUntilApplied(path, options)) {
-        const post = this.#poster(kind, path);
+        const post = this.#poster(kind, path, id);
         resolve(this.#outcomes.receipt({ path, event, id, timeoutMs, post }));
         return;
       }
-      if (client !== undefined && typeof client?.query !== 'function')
-        throw eventRefused(path, 'client_is_not_a_pg_client');
+      if (client !== undefined) checkClient(path, client);
+
+      const { type } = event;
       const storedId = serializeId(path, id);
       const message = {
         slot: slotOf(kind, path),
         path,
-        event: withId(this.#serialize(path, event), storedId),
+        event: (client ? withSavedReceipt : withId)(this.#serialize(kind, path, event), storedId),
         id: storedId,
+        type,
+        onReuse: id === undefined ? undefined : () => this.warnings.reusedId(path, id, type),
         capacity: kind.capacity,
         deadlineMs: this.scope.clock.monotonicNow() + timeoutMs,
         resolve,
         reject,
       };
       const addWith =
-        client &&
-        ((one: OutgoingMessage) => (void this.#sendQueue.addWith(client, one).catch(reject), true));
+        client && ((one: OutgoingMessage) => (void this.#addWith(client, one).catch(reject), true));
       this.#post(kind, event, message, addWith);
     });
   }
 
-  override ask(path: string, event: EventObject, options?: AskOptions) {
-    const kind = options?.id === undefined ? undefined : this.#kindAt(path);
-    if (kind) return this.#askOnce(kind, path, event, options);
-    this.#replies.expect();
-    return super.ask(path, event, options);
+  async #addWith(
+    client: SqlClient & { getTransactionStatus?(): unknown },
+    message: OutgoingMessage,
+  ) {
+    await this.#sendQueue.addWith(client, {
+      ...message,
+      resolve: (receipt) => {
+        if (client.getTransactionStatus?.() === 'I')
+          this.warnings.once(
+            'no transaction',
+            `The event ${message.type} for ${message.path} was committed at once, because its \`client\` is not in a transaction. Run BEGIN on that client first.`,
+          );
+        message.resolve(receipt);
+      },
+    });
   }
 
-  async #askOnce(kind: Kind, path: string, event: EventObject, { id, timeoutMs }: AskOptions = {}) {
+  override async ask(path: string, event: EventObject, options?: AskOptions) {
+    const kind = this.#kindAt(path);
+    const isOnce = kind && options?.id !== undefined;
+    if (!isOnce) this.#replies.expect();
+
+    const reply = await (isOnce
+      ? this.#askOnce(kind, path, event, options)
+      : super.ask(path, event, options));
+    return restoreClasses(reply, this.#policyFor(path, kind));
+  }
+
+  #askOnce(kind: Kind, path: string, event: EventObject, options: AskOptions) {
+    const { id, timeoutMs } = options;
     assertEvent(path, event);
-    return this.#outcomes.reply({ path, event, id, timeoutMs, post: this.#poster(kind, path) });
+    checkCallOptions('ask', path, options, this.scope.unknownFields);
+    return this.#outcomes.reply({ path, event, id, timeoutMs, post: this.#poster(kind, path, id) });
   }
 
   /** Notifies the recipients of newly stored messages. */
@@ -460,34 +544,6 @@ class KeyedTree extends DurableTree {
     requesters.delete(inbox);
     for (const other of owners) store.notify?.(other as number, 'mail');
     for (const other of requesters) store.notify?.(other as number, 'answer');
-  }
-
-  /**
-   * Forwards messages from keyed actors to durable children that are not keyed. Message ids
-   * deduplicate them.
-   */
-  async #forward(loop: Loop): Promise<number> {
-    const slots = Uint8Array.from({ length: LOCAL_SLOT + 1 }, (_, at) => Number(at === LOCAL_SLOT));
-    const read = () => this.#cluster.store.messages({ slots, except: [], also: [] });
-    const messages = await loop.retry('Reading messages', read);
-    if (messages.length === 0) return Infinity;
-    const results = await Promise.allSettled(
-      messages.map((message) => {
-        const event = parseEvent(message, this.scope) ?? { type: '?' };
-        const send = () => super.sendDurably(message.path, event, { id: `keyed#${message.seq}` });
-        return this.#tracer ? this.#tracer.within(traceIn(message.event), send) : send();
-      }),
-    );
-    const isRunning = this.supervisorAt(this.path)?.isEnding === false;
-    const forwarded = messages.filter((_, at) => {
-      const result = results[at];
-      if (result?.status !== 'rejected') return true;
-      // The message crashed its recipient, which was reported, or it became a dead letter.
-      return isRunning && !/_(TIMED_OUT|UNAVAILABLE)$/.test(codeOf(result.reason) ?? '');
-    });
-    const seqs = forwarded.map(({ seq }) => seq);
-    await loop.retry('Deleting messages', () => this.#cluster.store.remove(seqs));
-    return forwarded.length === messages.length ? 0 : POLL_MS;
   }
 
   override async metrics(): Promise<string> {

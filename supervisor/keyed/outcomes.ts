@@ -7,6 +7,7 @@ import type { EventObject } from 'xstate';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 import type { Asked } from '../delivery/asks.ts';
 import { eventRefused, timedOut, type DurableReceipt } from '../durable/acknowledgements.ts';
+import { ID_REUSED } from '../durable/outcomes.ts';
 import type { TreeScope } from '../supervisor.ts';
 import { Loop, type ClusterScope } from './loop.ts';
 import { DELETED, FINISHED, withId } from './admin/operations-store.ts';
@@ -35,7 +36,7 @@ const TIMEOUT_MS_MAX = 2 ** 31 - 1;
 export type Post = (
   event: EventObject,
   wrap: (text: string) => string,
-  message: Pick<OutgoingMessage, 'id' | 'outcomeAt' | 'resolve' | 'reject'>,
+  message: Pick<OutgoingMessage, 'id' | 'outcomeAt' | 'onReuse' | 'resolve' | 'reject'>,
 ) => void;
 
 interface Call {
@@ -106,6 +107,7 @@ export class Outcomes {
       post(isAsk ? asked : event, (text) => withId(text, storedId, isAsk ? undefined : local), {
         id: storedId,
         outcomeAt: address,
+        onReuse: isAsk ? () => asks.fail(address, 'INVALID', ID_REUSED) : undefined,
         resolve,
         reject: (error) => asks.reject(address, error),
       });

@@ -5,7 +5,7 @@
 import type { EventObject } from 'xstate';
 import type { CodedError } from '../../machines/kernel/coded-error.ts';
 import type { Asked } from '../delivery/asks.ts';
-import type { Journal, JournalWrite } from '../durable/journal.ts';
+import type { Journal, JournalLetter, JournalWrite } from '../durable/journal.ts';
 import { storedLabel } from '../durable/state-label.ts';
 import type { OwnerScope } from './commits.ts';
 import { UNSTORED, type DirectRequest } from './direct-request.ts';
@@ -16,7 +16,15 @@ import { throttled } from './loop.ts';
 import { FINISHED, type Target } from './admin/operations-store.ts';
 import { MESSAGE_CHARS_MAX, messageTooLarge } from './send-queue.ts';
 import type { LoadedActor } from './loaded-actor.ts';
-import { parseEvent, receiptAddressOf } from './messages.ts';
+import {
+  hasInvalidKey,
+  invalidKeyLetter,
+  logDeadLetter,
+  parseEvent,
+  receiptAddressOf,
+  storedText,
+  type ReceiptTarget,
+} from './messages.ts';
 import { versionOlder, type Slots } from './slots.ts';
 import { indexEntryOf, wakeStateOf } from './records.ts';
 import { isSameState } from './same-state.ts';
@@ -29,7 +37,6 @@ import {
 } from './store.ts';
 
 const RECORD_CHARS_WARNED = 64 * 1024;
-const REASON_CHARS_MAX = 1000;
 
 export interface WriterHost {
   readonly slots: Pick<Slots, 'stampVersion'>;
@@ -42,7 +49,10 @@ export class RecordWriter {
   /** The request that is being applied without being stored. */
   request: DirectRequest | undefined;
   /** The steps of this turn whose senders wait for a receipt, by the `seq` of their message. */
-  readonly receipts = new Map<string, { readonly to: string; readonly isHandled: boolean }>();
+  readonly receipts = new Map<
+    string,
+    { readonly to: ReceiptTarget; readonly isHandled: boolean }
+  >();
   readonly #scope: OwnerScope;
   readonly #host: WriterHost;
   readonly #reportLarge: (kind: Kind, path: string) => void;
@@ -65,7 +75,8 @@ export class RecordWriter {
         for (const write of writes) this.write(write);
         return this.#scope.commits.settled;
       },
-      carries: (path) => this.#host.slotAt(path) !== undefined,
+      carries: (path) =>
+        this.#host.slotAt(path) !== undefined || hasInvalidKey(this.#scope.kinds, path),
       quarantine: (path, code) => {
         const actor = this.#host.actorAt(path) as LoadedActor;
         // Fail the start instead, so that the messages wait for a process that can read the record.
@@ -132,27 +143,38 @@ export class RecordWriter {
     if (this.receipts.size > 0)
       for (const { to, isHandled } of ids.flatMap((id) => this.receipts.get(id) ?? [])) {
         const event = JSON.stringify({ type: 'mesh.receipt', isHandled, rev: actor.rev });
-        changes.messages.push({ slot: REPLY_SLOT, path: to, event });
+        if (typeof to === 'string') changes.messages.push({ slot: REPLY_SLOT, path: to, event });
+        else changes.receipts.push({ path, id: to.id, outcome: event });
       }
-    for (const { path: to, event } of messages)
-      if (event.length <= MESSAGE_CHARS_MAX)
-        changes.messages.push({ slot: this.#host.slotAt(to) ?? LOCAL_SLOT, path: to, event });
-      else {
-        const error = messageTooLarge(to, event);
-        changes.dead.push({ path: to, event, reason: error.message });
-        this.#scope.report(error);
-      }
+    for (const message of messages) this.#send(changes, message);
     this.#host.slots.stampVersion(changes, slot, kind);
     return changes;
+  }
+
+  #send(changes: Changes, { path, event }: JournalLetter): void {
+    const { kinds, tree, report } = this.#scope;
+    const slot = this.#host.slotAt(path);
+
+    if (slot === undefined && hasInvalidKey(kinds, path)) {
+      const letter = invalidKeyLetter(path, event);
+      changes.dead.push(letter);
+      // Only the first warning about a path is logged, and this one has the reason.
+      logDeadLetter(tree, letter);
+      tree.addDeadLetter(path, parseEvent({ event }, tree) ?? { type: '?' }, 'not_found');
+    } else if (event.length > MESSAGE_CHARS_MAX) {
+      const error = messageTooLarge(path, event);
+      changes.dead.push({ path, event, reason: error.message });
+      report(error);
+    } else changes.messages.push({ slot: slot ?? LOCAL_SLOT, path, event });
   }
 
   deadLetter(message: StoredMessage, reason: string): void {
     const { seq, path, event } = message;
     const changes = this.#consume([seq], event.length);
-    changes.dead.push({ path, event, reason: storedReason(reason) });
+    changes.dead.push({ path, event, reason: storedText(reason) });
     const parsed: Asked<EventObject> = parseEvent(message, this.#scope.tree) ?? { type: '?' };
     this.#scope.tree.addDeadLetter(path, parsed, 'unhandled');
-    const to = receiptAddressOf(message) ?? parsed.replyTo;
+    const to = receiptAddressOf(message, this.#scope.tree) ?? parsed.replyTo;
     if (typeof to !== 'string') return;
     const address = to + REFUSAL_SUFFIX;
     const refusal = JSON.stringify({ type: 'mesh.refused', isFinished: reason === FINISHED });
@@ -165,9 +187,7 @@ export class RecordWriter {
   }
 
   suspend({ path, slot }: Target, code: string, reason: string): void {
-    this.#scope.commits
-      .next(0)
-      .suspensions.push({ path, slot, code, reason: storedReason(reason) });
+    this.#scope.commits.next(0).suspensions.push({ path, slot, code, reason: storedText(reason) });
   }
 
   /** Returns the batch for a step that consumes these messages. */
@@ -178,9 +198,6 @@ export class RecordWriter {
     return changes;
   }
 }
-
-const storedReason = (text: string): string =>
-  text.slice(0, REASON_CHARS_MAX).replaceAll(/[\p{Cc}\p{Cs}]/gu, ' ');
 
 const recordLarge = (_: Kind, path: string): CodedError =>
   clusterError(

@@ -35,6 +35,8 @@ export class Replies {
   readonly #scope: ClusterScope;
   readonly #tree: TreeScope;
   readonly #prefix: string;
+  /** The prefix without its root, which differs for a supervisor with `formerPath`. */
+  readonly #inboxMark: string;
   readonly #loop: Loop;
   /** The addresses of replies that were delivered and may still be stored. */
   readonly #delivered = new Set<string>();
@@ -49,6 +51,7 @@ export class Replies {
     this.#scope = scope;
     this.#tree = tree;
     this.#prefix = prefix;
+    this.#inboxMark = prefix.slice(prefix.indexOf('/'));
     this.#loop = new Loop(
       scope,
       'reply',
@@ -85,7 +88,7 @@ export class Replies {
       else this.#delivered.delete(path);
     const paths: string[] = [];
     for (const message of messages) {
-      if (!message.path.startsWith(this.#prefix)) continue;
+      if (!message.path.includes(this.#inboxMark)) continue;
       // Refusals and late replies are rare, and are read from the store.
       if (this.#tree.asks.resolve(message.path, this.#parseEvent(message))) {
         this.#delivered.add(message.path);

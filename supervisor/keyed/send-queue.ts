@@ -5,9 +5,10 @@
 import type { EventObject } from 'xstate';
 import { withTimeout, type TimerId } from '../../machines/kernel/clock.ts';
 import { CodedError } from '../../machines/kernel/coded-error.ts';
-import type { DurableReceipt, SqlClient } from '../durable/acknowledgements.ts';
+import { timedOut, type DurableReceipt, type SqlClient } from '../durable/acknowledgements.ts';
 import { journalError } from '../durable/errors.ts';
 import { eventJsonOf } from '../durable/plain-json.ts';
+import type { LossPolicy } from '../durable/stored-errors.ts';
 import { DirectRequest } from './direct-request.ts';
 import { Backlog } from './backlog.ts';
 import { clusterError } from './errors.ts';
@@ -31,6 +32,8 @@ export interface OutgoingMessage extends PostedMessage {
   deadlineMs: number;
   /** Set for a request whose caller waits in this process. */
   readonly replyTo?: string | undefined;
+  /** Called before `resolve` if the ID belongs to an event of another type. */
+  readonly onReuse?: (() => void) | undefined;
   resolve(receipt: DurableReceipt): void;
   reject(error: CodedError): void;
 }
@@ -79,12 +82,35 @@ export class SendQueue {
     const { store, clock } = this.#scope;
     const inTime = <Result>(work: Promise<Result>) =>
       withTimeout(clock, message.deadlineMs - clock.monotonicNow(), work);
-    // After a timeout, the application may have passed the client on, so it must not be used any more.
+    let isLate = false;
+    const rows = async (sql: string, values: unknown[]): Promise<readonly unknown[]> => {
+      // After a timeout, the application may have passed the client on, so it must not be used any more.
+      if (isLate) throw timedOut(message.path);
+      const result = await client.query(sql, values);
+      // TypeORM returns the rows themselves.
+      return Array.isArray(result) ? result : (result?.rows ?? []);
+    };
+    const post = async (): Promise<DurableReceipt> => {
+      const isConnection = 'connectionParameters' in client;
+      const { isDuplicate, isReused } = await store.postWith!({ isConnection, rows }, message);
+      if (isReused) message.onReuse?.();
+      else if (isReused === undefined) await this.#checkReuse([message]);
+      return { isDuplicate };
+    };
+
     const admitted = await inTime(this.#admit([message]));
     if (admitted?.length === 0) return;
-    const isDuplicate = admitted && (await inTime(store.postWith!(client, message)));
-    if (isDuplicate === undefined) this.#timeOut(message);
-    else message.resolve({ isDuplicate });
+
+    const receipt = admitted && (await inTime(post()));
+    isLate = true;
+    if (receipt) message.resolve(receipt);
+    else this.#timeOut(message);
+  }
+
+  async #checkReuse(duplicates: readonly OutgoingMessage[]): Promise<void> {
+    const { store } = this.#scope;
+    for (const at of await this.#loop.retry('Reading event ids', () => store.reusedIds(duplicates)))
+      duplicates[at]?.onReuse?.();
   }
 
   async drained(): Promise<void> {
@@ -113,6 +139,8 @@ export class SendQueue {
     const known = new Set(
       await this.#loop.retry('Storing messages', () => store.post(inbox, number, unique)),
     );
+    if (known.size + repeated.length > 0)
+      await this.#checkReuse([...unique.filter((_, at) => known.has(at)), ...repeated]);
     for (const { event } of this.#messages.splice(0, batch.length)) this.#chars -= event.length;
     unique.forEach((message, at) => message.resolve({ isDuplicate: known.has(at) }));
     for (const message of repeated) message.resolve({ isDuplicate: true });
@@ -192,10 +220,11 @@ export function serializeEvent(
   path: string,
   event: EventObject,
   pathOf: (value: object) => string | undefined,
+  policy: LossPolicy,
 ): string {
   let text: string;
   try {
-    text = eventJsonOf(path, event, pathOf);
+    text = eventJsonOf(path, event, pathOf, policy);
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
     const { at, found } = error.details as { at: string; found: string };

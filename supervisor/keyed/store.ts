@@ -4,7 +4,6 @@
  * `runtime/system/keyed-store/`.
  */
 import type { CodedError } from '../../machines/kernel/coded-error.ts';
-import type { SqlClient } from '../durable/acknowledgements.ts';
 import type {
   ClusterOverview,
   HeldActorView,
@@ -59,8 +58,12 @@ export interface ClusterStore extends OperationsStore {
   ): Promise<readonly number[]>;
   /** Finds what became of the messages with these IDs. */
   outcomes(ids: readonly Record<'path' | 'id', string>[]): Promise<readonly StoredOutcome[]>;
-  /** Stores a message in the client's transaction. Returns true if its ID was already known. */
-  postWith?(client: SqlClient, message: PostedMessage): Promise<boolean>;
+  /** Returns the indexes of the messages whose ID was stored for an event of another type. */
+  reusedIds(messages: readonly PostedMessage[]): Promise<readonly number[]>;
+  /** Stores a message in the client's transaction. */
+  postWith?(client: Transaction, message: PostedMessage): Promise<ClientPost>;
+  /** Stores a dead letter outside a commit, and deletes the message `seq`. A repeat may store it twice. */
+  addDeadLetter(letter: NewDeadLetter, seq?: number): Promise<void>;
   /**
    * Counts the first COUNTED_MAX messages with `after < seq <= until` by recipient. Parked messages
    * count with their original `seq`. If there are that many, recipients with at most `few` messages
@@ -281,9 +284,26 @@ export interface Message {
 
 export interface PostedMessage extends Message {
   readonly id: string | undefined;
+  /** The event's type. Its hash is stored with the ID. */
+  readonly type?: string | undefined;
   /** The address whose first message is the outcome of this one. It is saved as long as the ID. */
   readonly outcomeAt?: string | undefined;
 }
+
+/** The application's database client. */
+export interface Transaction {
+  /** Whether all its statements are known to use one connection. */
+  readonly isConnection: boolean;
+  rows(sql: string, values: unknown[]): Promise<readonly unknown[]>;
+}
+
+export interface ClientPost {
+  readonly isDuplicate: boolean;
+  /** Whether the ID belongs to an event of another type. Undefined if the client may not read IDs. */
+  readonly isReused?: boolean;
+}
+
+export type NewDeadLetter = Readonly<Record<'path' | 'event' | 'reason', string>>;
 
 export interface StoredOutcome {
   /** The position of the ID in the list that was passed to `outcomes`. */
@@ -311,6 +331,12 @@ export interface StoredRelease {
   readonly finishing?: readonly string[] | undefined;
   /** A checksum of the source text of `migrate`. */
   readonly migrate?: number | undefined;
+  /** The old state names in the machine's `meta.renamed`. Earlier releases did not store them. */
+  readonly renamed?: readonly string[];
+  /** The stored names of all keyed supervisors in the tree. Earlier releases did not store them. */
+  readonly kinds?: readonly string[];
+  /** The supervisor's path in the tree, if it is stored under its `formerPath`. */
+  readonly movedTo?: string | undefined;
   /** The findings of the release check that an operator has overridden. */
   readonly accepted?: readonly string[];
 }
@@ -376,7 +402,9 @@ export interface Changes {
   deliveredReplies: readonly string[];
   readonly messages: Message[];
   /** The ID of a dead letter is forgotten, so that the event can be sent again. */
-  readonly dead: { readonly path: string; readonly event: string; readonly reason: string }[];
+  readonly dead: NewDeadLetter[];
+  /** The receipts to save for messages from `postWith`, whose senders may not write outcomes. */
+  readonly receipts: Readonly<Record<'path' | 'id' | 'outcome', string>>[];
   readonly quarantined: { readonly path: string; readonly record: string; readonly code: string }[];
   readonly versions: Omit<Slot, 'owner'>[];
   readonly suspensions: (Omit<HeldActorView, 'ageMs'> & { readonly slot: number })[];
@@ -399,6 +427,8 @@ export interface Changes {
   readonly lifted: string[];
   /** The paths of actors to delete, with their event IDs. Their messages become dead letters. */
   readonly deleted: string[];
+  /** The store adds the first of those messages for up to SHOWN_MAX actors, for the log. */
+  readonly abandoned: Omit<Message, 'slot'>[];
   /** Idle actors to delete if they still have this `rev`. Their messages and event IDs remain. */
   readonly expired: Pick<ActorRow, 'path' | 'rev'>[];
   /** The results of commands. A command that already has one makes the commit stale. */

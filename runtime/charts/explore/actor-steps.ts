@@ -5,7 +5,12 @@
  * delivering them.
  */
 import type { AnyStateMachine, EventObject, InspectionEvent } from 'xstate';
-import type { AnyChildSpec, ChildSpec, SupervisorSpec } from '../../../supervisor/child-spec.ts';
+import {
+  resumeOf,
+  type AnyChildSpec,
+  type ChildSpec,
+  type SupervisorSpec,
+} from '../../../supervisor/child-spec.ts';
 import { RESUME_COMMAND } from '../../../supervisor/delivery/commands.ts';
 import type { Journal, JournalLetter } from '../../../supervisor/durable/journal.ts';
 import {
@@ -14,6 +19,7 @@ import {
   plainJsonOf,
 } from '../../../supervisor/durable/plain-json.ts';
 import type { DurableRecord } from '../../../supervisor/durable/record.ts';
+import { restoreClasses } from '../../../supervisor/durable/stored-errors.ts';
 import { createTree } from '../../../supervisor/index.ts';
 import { VirtualClock, settle } from '../testing/virtual-clock.ts';
 import type { ExploredActor } from './explore.types.ts';
@@ -148,6 +154,7 @@ export class ActorSteps implements EffectSink {
     let state = this.#states.get(key);
     if (state) return state;
     const { snapshot, deadlines = [] } = fromPlainJson(record) as DurableRecord;
+    restoreClasses(snapshot, { classes: resumeOf(this.child)?.errors });
     const timers = deadlines.map(({ event }) => event.type);
     const number = this.#states.size;
     state = { number, record, snapshot: snapshot as ExploredActor, timers, bounds };
@@ -215,7 +222,8 @@ export class ActorSteps implements EffectSink {
   #specOf(logic: AnyStateMachine): SupervisorSpec {
     const ids = this.path.split('/');
     const { input, snapshot, systemId } = this.child;
-    const leaf = { id: ids.pop(), logic, input, snapshot, systemId, resume: 'snapshot' };
+    const resume = { from: 'snapshot', errors: resumeOf(this.child)?.errors };
+    const leaf = { id: ids.pop(), logic, input, snapshot, systemId, resume };
     return ids.reduceRight<AnyChildSpec>(
       (child, id) => ({ id, type: 'supervisor', children: [child] }),
       leaf as ChildSpec,

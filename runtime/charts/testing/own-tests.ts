@@ -5,6 +5,7 @@ import { failureOf } from './failure-text.ts';
 import { ModelCoverage } from './model-coverage.ts';
 import type { ModelTest, ModelTests } from './model.types.ts';
 import type { AnyModel } from './model-paths.ts';
+import type { ResumeOptions } from '../../../supervisor/index.ts';
 import { restorablePaths, restoreAfterEachStep } from './restore-run.ts';
 import { searchMachine, withOpenGuards } from './search/search-machine.ts';
 import type { Visit } from './search/steps.ts';
@@ -14,7 +15,15 @@ import { deadTransitions, transitionsOf } from './uncovered.ts';
 export function ownTests(
   given: AnyStateMachine,
   model: AnyModel,
-  { durable, file }: { readonly durable: boolean; readonly file: string | undefined },
+  {
+    durable,
+    errors,
+    file,
+  }: {
+    readonly durable: boolean;
+    readonly errors: ResumeOptions['errors'];
+    readonly file: string | undefined;
+  },
 ): ModelTests {
   const machine = withOpenGuards(given);
   const [found, written] = [new ModelCoverage(machine), new ModelCoverage(machine)];
@@ -28,7 +37,7 @@ export function ownTests(
     if (durable && !failure && restored.length === 0) skipped.push(name);
     const run = async (): Promise<void> => {
       if (failure) throw failure;
-      for (const path of restored) await restoreAfterEachStep(machine, path, model.id);
+      for (const path of restored) await restoreAfterEachStep(machine, path, errors, model.id);
       if (file === undefined) return;
       for (const { taken } of visits) written.record(taken);
       await written.write(file);

@@ -1,6 +1,11 @@
 /** Runs a path as a durable actor on the real runtime, and kills and restores it after every step. */
 import type { AnyEventObject, AnyMachineSnapshot, AnyStateMachine } from 'xstate';
-import { createTree, type SupervisorReport } from '../../../supervisor/index.ts';
+import { escaped, type Replacer } from '../../../supervisor/durable/placeholders.ts';
+import {
+  createTree,
+  type ResumeOptions,
+  type SupervisorReport,
+} from '../../../supervisor/index.ts';
 import { openJournal } from '../../system/journal/journal.sqlite.ts';
 import { withStubs } from '../explore/stubs.ts';
 import { failureOf, shown } from './failure-text.ts';
@@ -15,6 +20,11 @@ const PATHS_MAX = 4;
 const DETOUR_MAX = 6;
 /** Longer paths are not run, because each move starts a tree. */
 const MOVES_MAX = 200;
+
+/** An error may lose its `toJSON` in storage, which is no reason to fail. */
+const ERROR_TEXT: Replacer = {
+  replace: (value) => (value instanceof Error ? `${value.name}: ${value.message}` : undefined),
+};
 
 interface Restorable {
   readonly path: readonly Visit[];
@@ -54,6 +64,7 @@ export function restorablePaths(
 export async function restoreAfterEachStep(
   machine: AnyStateMachine,
   { path, moves }: Restorable,
+  errors: ResumeOptions['errors'],
   id = 'actor',
 ): Promise<void> {
   const calls = new Map<string, PromiseWithResolvers<unknown>>();
@@ -72,7 +83,7 @@ export async function restoreAfterEachStep(
     id,
     logic,
     input,
-    resume: 'snapshot',
+    resume: { from: 'snapshot', ...(errors && { errors }) },
     shutdown: 'brutal_kill',
     restart: 'transient',
   } as const;
@@ -127,7 +138,7 @@ export async function restoreAfterEachStep(
       const after = await snapshotAfter(tree.start(), 'The durable actor cannot be restored');
       const [old, restored] = [before, after].map((one) => ({
         value: one?.value,
-        context: one?.context,
+        context: escaped(one?.context, 'other', ERROR_TEXT),
       }));
       if (!mayDiffer && keyOf(old) !== keyOf(restored))
         throw fail(`A restore changes the actor\n  from ${shown(old)}\n  to   ${shown(restored)}`);

@@ -8,6 +8,7 @@ import { BATCH_CHARS_MAX, BATCH_MAX, SLOTS } from '../../../supervisor/keyed/sto
 import type { Database } from '../sqlite/database.ts';
 import { connectTo, type Query } from './connections.postgres.ts';
 import type { PostgresJournal } from './postgres-journal.ts';
+import { SENDER } from './event-ids.ts';
 import { MIGRATIONS, migrate, tablesOutdated } from './schema.postgres.ts';
 
 const AT = `strftime('%Y-%m-%dT%H:%M:%fZ', at / 1000, 'unixepoch') AS at`;
@@ -20,7 +21,7 @@ const COPIED = {
   mesh_hold: `path, slot, code, reason, ${AT}`,
   mesh_command: `slot, path, command, result, ${AT}`,
   mesh_mail: `slot, path, event, ${AT}`,
-  mesh_id: `path, id, 0 AS sender, 0 AS batch, ${AT}`,
+  mesh_id: `path, id, sender - ${SENDER} AS sender, 0 AS batch, ${AT}`,
   mesh_outcome: 'address, path, id, outcome',
   mesh_dead_letter: `path, event, reason, ${AT}`,
   mesh_quarantine: `path, record, code, ${AT}`,

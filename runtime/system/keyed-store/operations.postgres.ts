@@ -6,6 +6,7 @@ import { UNKNOWN_STATE } from '../../../supervisor/durable/state-label.ts';
 import { attemptsIn } from './attempt-rows.ts';
 import type { Connections, Query } from './connections.postgres.ts';
 import { firstPageSql } from './pages.ts';
+import { typeBitsOf } from './event-ids.ts';
 
 /** The byte of the mask `$1` for a row's slot. The slot of a corrupt row must not overflow. */
 export const MASK_BYTE = `substr($1::bytea, least(slot, ${2 ** 30}) + 1, 1)`;
@@ -146,16 +147,17 @@ export function postgresOperations(connections: Connections, version: number): O
 
     async replay(deadLetters) {
       // IDs are inserted in the same order as by `post`, so the two cannot deadlock.
-      const sql = `WITH chosen AS (SELECT r.* FROM json_to_recordset($1) AS r (seq bigint, path text, slot int, id text)
+      const sql = `WITH chosen AS (SELECT r.* FROM json_to_recordset($1) AS r (seq bigint, path text, slot int, id text, bits bigint)
           JOIN @.mesh_dead_letter AS d USING (seq) ORDER BY seq FOR UPDATE OF d),
         fresh AS (INSERT INTO @.mesh_id (path, id, sender, batch)
-          SELECT path, id, 0, 0 FROM chosen WHERE id IS NOT NULL ORDER BY path COLLATE "C", id COLLATE "C"
+          SELECT path, id, bits, 0 FROM chosen WHERE id IS NOT NULL ORDER BY path COLLATE "C", id COLLATE "C"
           ON CONFLICT DO NOTHING RETURNING path, id),
         moved AS (DELETE FROM @.mesh_dead_letter AS d USING chosen AS c
           WHERE d.seq = c.seq AND (c.id IS NULL OR (c.path, c.id) IN (TABLE fresh))
           RETURNING d.seq, c.slot, d.path, d.event)
         INSERT INTO @.mesh_mail (slot, path, event) SELECT slot, path, event FROM moved ORDER BY seq RETURNING 1`;
-      return (await writeSlowly(sql, JSON.stringify(deadLetters))).length;
+      const rows = deadLetters.map(({ type, ...row }) => ({ ...row, bits: typeBitsOf(type) }));
+      return (await writeSlowly(sql, JSON.stringify(rows))).length;
     },
   };
 }

@@ -12,6 +12,7 @@ import type { ListedActor } from '../../../supervisor/index.ts';
 import type { Database } from '../sqlite/database.ts';
 import { attemptsIn } from './attempt-rows.ts';
 import { firstPage } from './pages.ts';
+import { typeBitsOf } from './event-ids.ts';
 
 /** Selects the actors of the supervisor in the first parameter. */
 const BELOW = `path > ?1 || '/' AND path < ?1 || '0'`;
@@ -176,11 +177,11 @@ export function sqliteOperations(db: Database, clock: Clock): OperationsStore {
         const run = (sql: string, ...values: SQLInputValue[]): boolean =>
           db.statement(sql).run(...values).changes > 0;
         const dead = 'FROM mesh_dead_letter WHERE seq = ? AND path = ?';
-        const claim = `INSERT OR IGNORE INTO mesh_id SELECT path, ?, 0, 0, ? ${dead}`;
+        const claim = `INSERT OR IGNORE INTO mesh_id SELECT path, ?, ?, 0, ? ${dead}`;
         const post = `INSERT INTO mesh_mail SELECT NULL, ?, path, ?, event ${dead}`;
         return deadLetters.filter(
-          ({ seq, path, slot, id }) =>
-            (id === undefined || run(claim, id, clock.now(), seq, path)) &&
+          ({ seq, path, slot, id, type }) =>
+            (id === undefined || run(claim, id, typeBitsOf(type), clock.now(), seq, path)) &&
             run(post, slot, clock.now(), seq, path) &&
             run(`DELETE ${dead}`, seq, path),
         ).length;

@@ -17,6 +17,7 @@ import { releasesIn } from '../../../supervisor/keyed/records.ts';
 import {
   REPLY_RETENTION_MS,
   REPLY_SLOT,
+  RECEIPT_SUFFIX,
   BATCH_CHARS_MAX,
   BATCH_MAX,
   CLEANED_MAX,
@@ -46,6 +47,7 @@ import { REV, verified, withChecksum } from './checksum.ts';
 import { binaryArray, tableOf } from './arrays.postgres.ts';
 import { connectTo, type Connections, type Query } from './connections.postgres.ts';
 import { exceeding } from './dead-letter-rules.ts';
+import { SENDER, TYPE_HASH, isReused, typeBitsOf } from './event-ids.ts';
 import { MASK_BYTE, postgresOperations } from './operations.postgres.ts';
 import { outcomesAmong, outcomesSql } from './outcomes.ts';
 import { firstPageSql } from './pages.ts';
@@ -375,13 +377,14 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       const more = isAwaited
         ? ({ id: 'text', outcomeAt: 'text' } as const)
         : ({ id: 'text' } as const);
-      const table = tableOf(values, messages, { ...columns, ...more });
+      const rows = messages.map((message) => ({ ...message, bits: typeBitsOf(message.type) }));
+      const table = tableOf(values, rows, { ...columns, ...more, bits: 'bigint' });
       const awaited = `awaited AS (INSERT INTO @.mesh_outcome (address, path, id)
         SELECT outcomeAt, path, id FROM letters JOIN fresh USING (path, id) WHERE outcomeAt IS NOT NULL),`;
       // All senders insert IDs in the same order, so they cannot deadlock.
       const sql = `WITH ${turn}, letters AS (SELECT * FROM ${table} WHERE ${isTurn}),
         fresh AS (INSERT INTO @.mesh_id (path, id, sender, batch)
-          SELECT path, id, $1, $2 FROM letters WHERE id IS NOT NULL ORDER BY path COLLATE "C", id COLLATE "C"
+          SELECT path, id, $1 + bits, $2 FROM letters WHERE id IS NOT NULL ORDER BY path COLLATE "C", id COLLATE "C"
           ON CONFLICT DO NOTHING RETURNING path, id), ${isAwaited ? awaited : ''}
         known AS (SELECT n FROM letters WHERE id IS NOT NULL AND (path, id) NOT IN (SELECT * FROM fresh)),
         stored AS (${store} FROM letters WHERE n NOT IN (SELECT n FROM known) ORDER BY n)
@@ -392,8 +395,22 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       // duplicates.
       const own: unknown[] = [sender, batch];
       const again = `SELECT n FROM ${tableOf(own, messages, { path: 'text', id: 'text' })}
-        JOIN @.mesh_id USING (path, id) WHERE (sender, batch) <> ($1, $2)`;
+        JOIN @.mesh_id USING (path, id) WHERE (${SENDER}, batch) <> ($1, $2)`;
       return (await query<{ n: number }>(again, ...own)).map(({ n }) => n - 1);
+    },
+
+    async reusedIds(messages) {
+      const values: unknown[] = [];
+      const sql = `SELECT (SELECT ${TYPE_HASH} FROM @.mesh_id WHERE path = r.path AND id = r.id) AS hash
+        FROM ${tableOf(values, messages, { path: 'text', id: 'text' })} ORDER BY n`;
+      const rows = await read<{ hash: number | null }>(sql, ...values);
+      return messages.flatMap((message, at) => (isReused(rows[at]?.hash, message) ? at : []));
+    },
+
+    async addDeadLetter({ path, event, reason }, seq) {
+      const sql = `WITH consumed AS (DELETE FROM @.mesh_mail WHERE seq = $4)
+        INSERT INTO @.mesh_dead_letter (path, event, reason) VALUES ($1, $2, $3)`;
+      await query(sql, path, event, reason, seq ?? null);
     },
 
     outcomes(ids) {
@@ -551,6 +568,11 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
           FROM ${tableOf(values, messages, { slot: 'int', path: 'text', event: 'text' })}
           WHERE ${isAlive} ORDER BY n`);
       parts.push(...savingOutcomes(values, messages, isAlive));
+      if (changes.receipts.length > 0 && version >= 4)
+        parts.push(`INSERT INTO @.mesh_outcome (address, path, id, outcome)
+          SELECT path || '//' || id || '${RECEIPT_SUFFIX}', path, id, outcome
+          FROM ${tableOf(values, changes.receipts, { path: 'text', id: 'text', outcome: 'text' })}
+          JOIN @.mesh_id USING (path, id) WHERE ${isAlive} ON CONFLICT DO NOTHING`);
       // A reader may be deleting the same replies, and waiting for it could deadlock.
       if (changes.deliveredReplies.length > 0)
         parts.push(`DELETE FROM @.mesh_mail WHERE ctid = ANY (ARRAY(SELECT ctid FROM @.mesh_mail WHERE slot = ${REPLY_SLOT}
@@ -560,6 +582,12 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
         parts.push(`UPDATE @.mesh_command AS c SET result = r.result FROM ${json(results)} AS r (seq bigint, result text)
           WHERE c.seq = r.seq AND c.result IS NULL AND ${isAlive} RETURNING 1`);
       addOperations(parts, values, changes);
+      // The statement still sees the messages that it deletes.
+      if (changes.deleted.length > 0)
+        checks.push(
+          `${listOf(`SELECT DISTINCT ON (path) path, event FROM @.mesh_mail
+          WHERE path = ANY ($${values.push(changes.deleted)}::text[]) ORDER BY path, seq LIMIT ${SHOWN_MAX}`)} AS abandoned`,
+        );
       if (quarantined.length > 0)
         parts.push(`INSERT INTO @.mesh_quarantine (path, record, code)
           SELECT * FROM ${json(quarantined)} AS r (path text, record text, code text) WHERE ${isAlive}`);
@@ -586,10 +614,12 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
           WHERE ${isAlive} ON CONFLICT (slot) DO UPDATE SET release = excluded.release`);
       const sql = `WITH ${condition ? `fence AS (${FENCE}),` : ''} ${parts.map((part, at) => `part${at} AS (${part})`).join(', ')} SELECT ${checks.join()} FROM part0`;
       try {
-        const isWritten =
-          (await (condition ? connections.prepared : query)(sql, ...values)).length > 0;
+        const [row] = await (condition ? connections.prepared : query)<
+          Partial<Pick<Changes, 'abandoned'>>
+        >(sql, ...values);
+        if (row?.abandoned) changes.abandoned.push(...row.abandoned);
         vacuumAfter(consumed.length + parked.length + changes.deliveredReplies.length);
-        if (isWritten) return 'committed';
+        if (row) return 'committed';
       } catch (error) {
         if (!STALE.has(codeOf(error))) throw error;
         connections.reconnect();

@@ -42,8 +42,9 @@ import { QUARANTINED_MAX, type Journal } from '../../../supervisor/index.ts';
 import { databaseOf, openJournal } from '../journal/journal.sqlite.ts';
 import { rowsOf } from './attempt-rows.ts';
 import { SEQ_MAX, backlogSql } from './backlog.ts';
-import { REV, verified, withChecksum } from './checksum.ts';
+import { REV, verified, withChecksum, withWrongChecksum } from './checksum.ts';
 import { exceeding } from './dead-letter-rules.ts';
+import { TYPE_HASH, isReused, typeBitsOf } from './event-ids.ts';
 import { parseVersions, sqliteOperations } from './operations.sqlite.ts';
 import { outcomesAmong, outcomesSql } from './outcomes.ts';
 import { firstPage, recordPage } from './pages.ts';
@@ -227,6 +228,8 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
     if (changes.lifted.length > 0) lift(`path IN ${LIST}`, JSON.stringify(changes.lifted));
     if (changes.deleted.length > 0) {
       const paths = JSON.stringify(changes.deleted);
+      const firstRows = `SELECT min(seq), path, event FROM mesh_mail WHERE path IN ${LIST} GROUP BY path LIMIT ${SHOWN_MAX}`;
+      changes.abandoned.push(...all<StoredMessage>(firstRows, paths));
       const mailRows = `SELECT path, event FROM mesh_mail WHERE path IN ${LIST} ORDER BY seq`;
       for (const { path, event } of prepared(mailRows).iterate(paths))
         deadLetter(path as string, event as string, DELETED);
@@ -264,7 +267,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
       run(`DELETE FROM mesh_indexed WHERE slot / ${SLOTS} = ? / ${SLOTS}`, BigInt(pool.firstSlot));
       for (const path of paths) {
         const { record = null, ids = [], isSound } = from.load(path) ?? {};
-        if (!isSound || !kindAt([pool], path)) {
+        if (!kindAt([pool], path)) {
           quarantine(
             path,
             record,
@@ -276,7 +279,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
           'INSERT OR IGNORE INTO mesh_actor VALUES (?, ?, 1, 0, NULL, ?)',
           path,
           slotOf(pool, path),
-          withChecksum(record),
+          isSound ? withChecksum(record) : withWrongChecksum(record),
         );
         for (const id of ids.filter((one) => !isOutcomeEntry(one)))
           run(
@@ -365,7 +368,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
         const fresh: Message[] = [];
         const known = posted.flatMap((message, at) => {
           if (message.id !== undefined) {
-            const row = [message.path, message.id, sender, batch];
+            const row = [message.path, message.id, sender + typeBitsOf(message.type), batch];
             if (!(isNew ? run(add, ...row, clock.now()) : value(added, ...row))) return [at];
             const awaited = 'INSERT OR REPLACE INTO mesh_outcome VALUES (?, ?, ?, NULL)';
             if (isNew && message.outcomeAt)
@@ -376,6 +379,19 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
         });
         addMessages(fresh);
         return known;
+      }),
+
+    async reusedIds(messages) {
+      const sql = `SELECT ${TYPE_HASH} FROM mesh_id WHERE path = ? AND id = ?`;
+      return messages.flatMap((message, at) =>
+        isReused(value(sql, message.path, message.id ?? null), message) ? at : [],
+      );
+    },
+
+    addDeadLetter: ({ path, event, reason }, seq) =>
+      atomic(() => {
+        deadLetter(path, event, reason);
+        if (seq !== undefined) remove([seq]);
       }),
 
     outcomes: async (ids) => all(OUTCOMES, JSON.stringify(ids, ['path', 'id'])),

@@ -24,6 +24,7 @@ import { MIGRATIONS } from '../../../runtime/system/keyed-store/schema.postgres.
 import { openPostgresStore } from '../../../runtime/system/keyed-store/store.postgres.ts';
 import { clusterOperationsSuite } from '../../compliance/cluster-operations.suite.ts';
 import { changesOf, clusterStoreSuite } from '../../compliance/cluster-store.suite.ts';
+import { orphansSuite } from '../../compliance/orphans.suite.ts';
 import { outcomesSuite, tillMachine } from '../../compliance/outcomes.suite.ts';
 import {
   add,
@@ -79,6 +80,10 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     trees.push(tree);
     return Object.assign(tree, { reports });
   }
+
+  orphansSuite('keyed', () => postgresJournal({ url: server.url, schema, leaseMs: HOUR }), {
+    isShared: true,
+  });
 
   /** A refused release, and then a trial that passes, with a receipt from each side. */
   async function deployThrough(url) {
@@ -275,6 +280,54 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
       expect(await tree.sendDurably(ORDER, add(5), { id: 'a', timeoutMs: HOUR })).toEqual({
         isDuplicate: true,
       });
+    });
+
+    it('refuses a pool, even behind a wrapper, and joins a wrapped transaction', async () => {
+      const tree = await start();
+      const connection = await connected();
+      const pool = new pg.Pool({ connectionString: server.url });
+      onTestFinished(() => pool.end());
+      const wrapped = (inner) => ({ query: async (...args) => (await inner.query(...args)).rows });
+      const send = (client, item) =>
+        tree
+          .sendDurably(ORDER, add(item), { client, timeoutMs: HOUR })
+          .catch(({ details }) => details.reason);
+
+      expect(await send(pool, 1)).toBe('client_is_a_pool');
+      expect(await send(wrapped(pool), 2)).toBe('client_is_not_in_a_transaction');
+      for (const end of ['ROLLBACK', 'COMMIT']) {
+        await connection.query('BEGIN');
+        await send(wrapped(connection), end);
+        await connection.query(end);
+      }
+      expect(await itemsOf(tree, ORDER)).toEqual(['COMMIT']);
+    });
+
+    it('saves receipts, and warns about a reused id, a missing BEGIN and dead letters', async () => {
+      const lines = [];
+      const tree = await startTree(shopOf({ others: [{ id: 'plain', logic: orderOf() }] }), {
+        journal: postgresJournal({ url: server.url, schema, leaseMs: HOUR }),
+        logger: ({ level, message }) => level === 'warn' && lines.push(message),
+      });
+      trees.push(tree);
+      const client = await connected();
+      const send = (type, id, options) =>
+        tree.sendDurably(ORDER, { type }, { id, timeoutMs: HOUR, ...options });
+
+      await client.query('BEGIN');
+      for (const id of ['a', 'b']) await send('wait', id, { client });
+      await send('close', 'a', { client });
+      await client.query('COMMIT');
+      expect(await send('wait', 'a', { until: 'applied' })).toMatchObject({ isHandled: true });
+      expect(await send('wait', 'b', { until: 'applied' })).toMatchObject({ isHandled: false });
+
+      await tree.cluster.pause(ORDER);
+      await send('work', 'c', { client });
+      await tree.cluster.delete(ORDER);
+      tree.send('shop/plain', { type: 'tell', to: 'shop/order/a\0b', item: 1 });
+      await until(async () => (await tree.cluster.deadLetters('shop/order')).length === 2);
+      for (const line of [/close.*"a"/, /work.*BEGIN/, /work.*dead letter/])
+        expect(lines).toContainEqual(expect.stringMatching(line));
     });
 
     it("passes on the client's error, and times out behind another transaction with the same id", async () => {

@@ -149,7 +149,7 @@ describe('a durable snapshot', () => {
     expect(error).not.toHaveProperty('request');
   });
 
-  it('may contain undefined properties, which are omitted', async () => {
+  it('may contain undefined properties', async () => {
     await using world = await program(new MemoryJournal(), [durable(holding({ a: undefined }))]);
     expect(world.children()).toEqual(['a:1']);
   });

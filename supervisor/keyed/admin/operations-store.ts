@@ -101,6 +101,7 @@ export interface StoredDeadLetter extends ShownMessage {
 export interface ReplayedDeadLetter extends Target {
   readonly seq: number;
   readonly id: string | undefined;
+  readonly type?: string;
 }
 
 /** The key in a process's `versions` by which it announces that it takes commands. The store may use its value. */
@@ -134,6 +135,13 @@ export const withId = (event: string, id: string | undefined, receiptTo?: string
   id === undefined
     ? event
     : `${ID_PREFIX}${id}\t${receiptTo ? `,"${receiptTo}"` : ''}],${event.slice(1)}`;
+
+/** Like `withId`. The space after the tab asks the owner to save a receipt, and earlier releases ignore it. */
+export const withSavedReceipt = (event: string, id: string | undefined): string =>
+  id === undefined ? event : `${ID_PREFIX}${id}\t ],${event.slice(1)}`;
+
+export const wantsSavedReceipt = (event: string): boolean =>
+  event.startsWith(ID_PREFIX) && event[event.indexOf('\t') + 1] === ' ';
 
 export function receiptToIn(event: string): string | undefined {
   if (!event.startsWith(ID_PREFIX)) return undefined;

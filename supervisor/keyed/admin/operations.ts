@@ -20,6 +20,7 @@ import { APPLIED, SKIPPED, type Command } from './command.ts';
 import { clusterError } from '../errors.ts';
 import { kindAt, slotOf, type Kind } from '../kind.ts';
 import { once } from '../loop.ts';
+import { typeIn } from '../messages.ts';
 import {
   TAKES_COMMANDS,
   idIn,
@@ -200,7 +201,7 @@ export function createOperations(scope: OperationsScope): ClusterOperations {
     return [path, path];
   }
 
-  /** Leaves out a second dead letter with the same ID, which would be a duplicate. */
+  /** Leaves out a dead letter with an invalid key, and a second one with the same ID. */
   async function replayAll(
     pool: Pool,
     deadLetters: AsyncIterable<StoredDeadLetter> | StoredDeadLetter[],
@@ -210,9 +211,11 @@ export function createOperations(scope: OperationsScope): ClusterOperations {
     // Read them all first, because a replayed event may become a dead letter again.
     for await (const { seq, path, event } of deadLetters) {
       count++;
+      if (!kindAt([pool], path)) continue;
       const id = idIn(event);
       const key = id === undefined ? seq : `${path}/${id}`;
-      if (!unique.has(key)) unique.set(key, { seq, path, id, slot: slotOf(pool, path) });
+      if (!unique.has(key))
+        unique.set(key, { seq, path, id, type: typeIn(event), slot: slotOf(pool, path) });
     }
     const applied = unique.size > 0 ? await store.replay([...unique.values()]) : 0;
     store.notify?.(ALL_INBOXES, 'mail');

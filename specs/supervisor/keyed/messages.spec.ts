@@ -1,0 +1,93 @@
+import { describe, expect, it } from 'vitest';
+import { assign, createMachine } from 'xstate';
+import { startTestTree } from '../../../runtime/charts/testing/index.ts';
+import { WARNINGS_MAX } from '../../../supervisor/delivery/warnings.ts';
+import { add, itemsOf, orderOf, ordersOf, shopOf } from '../../support/keyed/shop.ts';
+
+const ORDER = 'shop/order/1';
+const refuse = assign(() => {
+  throw new Error('out of paper');
+});
+const others = [
+  { id: 'durable', logic: orderOf(), resume: 'snapshot' },
+  { id: 'plain', logic: orderOf() },
+  { id: 'faulty', logic: createMachine({ on: { add: { actions: refuse } } }), resume: 'snapshot' },
+];
+
+async function start(options = {}) {
+  const lines = [];
+  const logger = ({ message }) => message.includes('dead letter') && lines.push(message);
+  return Object.assign(await startTestTree(shopOf({ others }), { logger, ...options }), { lines });
+}
+
+describe('a stored dead letter', () => {
+  it.each([ORDER, 'shop/durable', 'shop/plain'])(
+    'keeps a message from %s to an invalid key',
+    async (from) => {
+      await using tree = await start();
+      for (const key of ['2026/42', '', 'a\0b', 'x'.repeat(201)])
+        tree.send(from, { type: 'tell', to: `shop/order/${key}`, item: 1 });
+      await tree.advance(1000);
+
+      expect(await tree.cluster.replay({ supervisor: 'shop/order' })).toMatchObject({
+        applied: 0,
+        skipped: 4,
+      });
+      expect(await tree.cluster.deadLetters('shop/order')).toMatchObject(
+        Array.from({ length: 4 }, () => ({ event: add(1) })),
+      );
+      expect(tree.lines).toEqual(Array(4).fill(expect.stringContaining('event add ')));
+    },
+  );
+
+  it.each([
+    ['crashes its actor', 'crash', [{ type: 'crash' }]],
+    ['follows the final state', 'add', [{ type: 'close' }, add(1)]],
+    ['is too large', 'add', [{ type: 'tell', to: 'shop/order/2', chars: 2 ** 20 }]],
+    ['crashes a non-keyed actor', 'add', [{ type: 'tell', to: 'shop/faulty', item: 1 }]],
+  ])('is logged with its type if it %s', async (_, type, events) => {
+    await using tree = await start();
+    for (const event of events) tree.send(ORDER, event);
+    await tree.advance(1000);
+
+    expect((await tree.cluster.overview()).deadLetters.count).toBe(1);
+    expect(tree.lines).toEqual([expect.stringContaining(`event ${type} `)]);
+  });
+
+  it('is logged if its actor is deleted, and keeps the type of its id in a replay', async () => {
+    await using tree = await start();
+    await itemsOf(tree, ORDER);
+    await tree.cluster.pause(ORDER);
+    await tree.sendDurably(ORDER, add(1), { id: 'a' });
+    await tree.cluster.delete(ORDER);
+    expect(tree.lines).toEqual([expect.stringContaining('event add ')]);
+
+    await tree.cluster.replay(ORDER);
+    await expect(tree.ask(ORDER, { type: 'get' }, { id: 'a' })).rejects.toMatchObject({
+      code: 'MESH_ERR_SUPERVISOR_ASK_INVALID',
+    });
+  });
+
+  it.each([
+    [true, WARNINGS_MAX],
+    [false, 0],
+  ])('follows warnsOfDeadLetters: %s and its rate limit', async (warnsOfDeadLetters, count) => {
+    await using tree = await start({ warnsOfDeadLetters });
+    for (const path of ordersOf(WARNINGS_MAX + 1)) tree.send(path, { type: 'crash' });
+    await tree.advance(1000);
+    expect(tree.lines).toHaveLength(count);
+  });
+
+  it('is not created while a non-keyed receiver is suspended', async () => {
+    await using tree = await startTestTree(
+      { ...shopOf({ others }), intensity: 0 },
+      { logger: () => {} },
+    );
+    await expect(tree.sendDurably('shop/durable', { type: 'crash' })).rejects.toThrow(
+      'out of paper',
+    );
+    await tree.sendDurably(ORDER, { type: 'tell', to: 'shop/durable', item: 1 });
+    await tree.advance(60_000);
+    expect(await itemsOf(tree, 'shop/durable')).toEqual([1]);
+  });
+});

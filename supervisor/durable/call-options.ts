@@ -1,0 +1,77 @@
+/** Checks the options of a call, so that no event is sent outside the transaction that its caller meant. */
+import { nearest } from '../../machines/kernel/did-you-mean.ts';
+import type { AskOptions } from '../delivery/asks.ts';
+import type { Fields, FieldsOf, UnknownFields } from '../unknown-fields.ts';
+import { eventRefused, type SendDurably } from './acknowledgements.ts';
+
+const OPTIONS = {
+  send: {},
+  ask: { id: true, timeoutMs: true } satisfies FieldsOf<AskOptions>,
+  sendDurably: {
+    id: true,
+    timeoutMs: true,
+    until: true,
+    client: true,
+  } satisfies FieldsOf<SendDurably>,
+} as const;
+
+/** The methods that run SQL in the libraries whose clients need an adapter. */
+const LIBRARIES = {
+  $queryRawUnsafe: 'Prisma',
+  executeQuery: 'Kysely',
+  execute: 'Drizzle',
+  unsafe: 'Postgres.js',
+};
+const SQL_METHODS = ['query', ...Object.keys(LIBRARIES)];
+
+const hasMethod = (value: unknown, name: string): boolean =>
+  typeof (value as Record<string, unknown> | null | undefined)?.[name] === 'function';
+
+const runsSql = (value: unknown): boolean => SQL_METHODS.some((name) => hasMethod(value, name));
+
+const isMeantAsClient = (field: string, value: unknown): boolean =>
+  runsSql(value) ||
+  (typeof value === 'object' && nearest(field, ['client']) !== undefined && value !== null);
+
+/** Throws `MESH_ERR_JOURNAL_EVENT_REFUSED` for a client that the call would ignore, and warns about other unknown options. */
+export function checkCallOptions(
+  call: keyof typeof OPTIONS,
+  path: string,
+  options: unknown,
+  unknownFields: UnknownFields,
+): void {
+  if (typeof options !== 'object' || options === null) return;
+  const known: Fields = OPTIONS[call];
+
+  for (const field in options) {
+    if (known[field]) continue;
+    const value = (options as Record<string, unknown>)[field];
+    if (value === undefined) continue;
+
+    if (field === 'client' || runsSql(options) || isMeantAsClient(field, value))
+      throw eventRefused(
+        path,
+        call === 'sendDurably' ? 'client_option_is_misnamed' : `${call}_cannot_use_a_client`,
+        'To send an event in your transaction, call `sendDurably(path, event, { client })`.',
+      );
+    unknownFields.inOptions({ [field]: value }, known);
+  }
+}
+
+/** Throws `MESH_ERR_JOURNAL_EVENT_REFUSED` unless the client can run a statement on one connection. */
+export function checkClient(path: string, client: unknown): void {
+  if (!hasMethod(client, 'query')) {
+    const library = Object.entries(LIBRARIES).find(([method]) => hasMethod(client, method))?.[1];
+    throw eventRefused(
+      path,
+      'client_is_not_a_pg_client',
+      `Wrap your ${library ?? 'database'} transaction in an object with \`query(text, values)\`. See "Send inside your own transaction" in docs/durable-actors.md.`,
+    );
+  }
+  if ('totalCount' in (client as object))
+    throw eventRefused(
+      path,
+      'client_is_a_pool',
+      'Pass the client from `pool.connect()` on which you ran BEGIN.',
+    );
+}

@@ -1,0 +1,55 @@
+/** Warns about values that storage changes, and about calls that do less than they seem to. */
+import type { Clock } from '../../machines/kernel/clock.ts';
+import { LimitedWarnings } from '../delivery/warnings.ts';
+import type { Logger } from '../ports.ts';
+import { LOST_CLASS, type LossPolicy } from './stored-errors.ts';
+
+/** The maximum number of subjects that a tree warns about, once each. */
+const SUBJECTS_MAX = 100;
+/** The maximum number of lost parts that one warning names. */
+const PARTS_MAX = 12;
+
+export class StorageWarnings {
+  readonly #logger: Logger | undefined;
+  readonly #reusedIds: LimitedWarnings;
+  readonly #subjects = new Set<string>();
+
+  constructor(logger: Logger | undefined, clock: Clock) {
+    this.#logger = logger;
+    this.#reusedIds = new LimitedWarnings(logger, clock);
+  }
+
+  once(subject: string, message: string): void {
+    if (this.#subjects.has(subject) || this.#subjects.size >= SUBJECTS_MAX) return;
+    this.#subjects.add(subject);
+    this.#logger?.({ level: 'warn', message });
+  }
+
+  /** The policy for the values of the actor at `path`. Its warnings name fields, and never values. */
+  policyFor(path: string, classes?: LossPolicy['classes']): LossPolicy {
+    const onLoss = (kind: string, lost: readonly string[]): void => {
+      const more = lost.length > PARTS_MAX ? ` and ${lost.length - PARTS_MAX} more` : '';
+      const hint = lost.includes(LOST_CLASS)
+        ? ' To restore the class, list it in `resume.errors`.'
+        : '';
+      this.once(
+        `loss ${kind}`,
+        `A stored ${kind} of ${path} loses ${lost.slice(0, PARTS_MAX).join(', ')}${more}. Keep what the machine needs as plain data.${hint}`,
+      );
+    };
+    return { classes, onLoss };
+  }
+
+  /** The policy for the messages that the actor at `path` sends. */
+  messagePolicyFor(path: string): LossPolicy {
+    return { ...this.policyFor(path), ignoresClasses: true };
+  }
+
+  reusedId(path: string, id: string, type: string): void {
+    this.#reusedIds.warn(
+      `${type} ${path} ${id}`,
+      () =>
+        `The event ${type} for ${path} was discarded as a duplicate, but its id ${JSON.stringify(id)} belongs to an event of another type. Give each event its own id.`,
+    );
+  }
+}
