@@ -44,6 +44,7 @@ import { nodeAttribution } from '../system/attribution.node.ts';
 import { systemClock } from '../system/clock.system.ts';
 import { ensureHome, homeIdOf, instanceFolder, type HomePaths } from '../system/home.ts';
 import { lastRelease } from '../system/home-record.ts';
+import { GuardedFiles } from './data/guarded-files.ts';
 import { openJournal } from '../system/journal/journal.sqlite.ts';
 import { createSupervisedWorkerPool } from '../system/pool/worker-pool.piscina.ts';
 import { systemRandom } from '../system/random.system.ts';
@@ -174,6 +175,7 @@ export interface MeshParts {
   readonly pool: WorkerPool;
   readonly ports: WorkloadPorts;
   readonly files: DeferrableFiles;
+  readonly guardedFiles: GuardedFiles;
   /** Makes this server's agents stop these apps until the mesh restarts. */
   readonly withdraw: (apps: readonly string[]) => void;
   readonly secrets: Secrets;
@@ -420,12 +422,14 @@ export async function composeMesh(
   const coordinator = await ownCoordinatorOf(options, supervision);
   stack.defer(() => coordinator?.close());
   const {
-    ports,
+    ports: unguarded,
     kept: adapters,
     threads,
     identities,
     manifests,
   } = await createPorts(options, paths, supervision, coordinator, servers, stack);
+  const guardedFiles = stack.use(new GuardedFiles(unguarded.files, (): MeshParts => parts));
+  const ports = { ...unguarded, files: guardedFiles.port };
   const { routes, services, earlier } = adapters;
   // Publish before the edge listens, so that no request is told that the host is unknown.
   if (options.edge?.pageHost !== undefined) publishDashboard(routes, options.edge.pageHost);
@@ -488,6 +492,7 @@ export async function composeMesh(
     journal,
     ports,
     ...adapters,
+    guardedFiles,
     withdraw,
     jobRuns: new JobRuns(ports, paths.jobs),
     logger: options.logger,

@@ -1,17 +1,27 @@
 /** Data commands and backups work on the mesh, whichever machine has the data. */
 import { readFileSync, readdirSync, writeFileSync, mkdirSync } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { expect, it } from 'vitest';
 import { connectControl } from '../../runtime/mesh/control/client.ts';
 import { mesh } from '../support/mesh/command.ts';
 import { openLab } from '../support/mesh/lab.ts';
+import { deploymentOf } from '../support/mesh/world.ts';
 import { needs } from '../support/needs.ts';
+import { put } from '../support/scratch.ts';
 import { eventually } from '../support/until.ts';
 
 const SHOP = `const fs = require('fs'), file = process.env.MESH_DATA_DIR + '/orders';
 require('http').createServer((q, r) => {
   fs.appendFileSync(file, q.url.split('?')[1] ?? '');
   r.end(fs.readFileSync(file));
+}).listen(process.env.PORT, '127.0.0.1');`;
+
+/** It locks its database as the actor library does. */
+const TILL = `const db = new (require('node:sqlite').DatabaseSync)('till.db');
+db.exec('PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL; CREATE TABLE IF NOT EXISTS sales (x)');
+require('http').createServer((q, r) => {
+  if (q.url.endsWith('?sell')) db.exec('INSERT INTO sales VALUES (1)');
+  r.end(db.prepare('SELECT * FROM sales').all().length + ' on ' + process.env.MESH_NODE);
 }).listen(process.env.PORT, '127.0.0.1');`;
 
 it(
@@ -46,6 +56,25 @@ it(
     );
     alpha.mesh('run', 'shop', shop);
     expect(readFileSync(join(beta.home, 'data/shop/note'), 'utf8')).toBe('typed released\n');
+
+    // The volume for `keep` is created where the database is, whichever server deploys.
+    const till = join(lab.folder, 'till');
+    const PATH = `${dirname(process.execPath)}:/usr/bin:/bin`;
+    const plain = {
+      runtime: { command: 'node', args: ['server.js'], env: { PATH } },
+      health: { stableMs: 20 },
+    };
+    put(till, { 'server.js': TILL, 'mesh.json': JSON.stringify(plain) });
+    alpha.mesh('run', 'till', till);
+    const sold = alpha.get('/till/?sell');
+    const other = sold === '1 on alpha' ? beta : alpha;
+    expect((await deploymentOf(connectControl(other.home), 'till', 1)).warning).toContain(
+      'till.db',
+    );
+    put(till, { 'mesh.json': JSON.stringify({ ...plain, data: true, keep: ['till.db'] }) });
+    other.mesh('run', 'till', till);
+    expect(other.get('/till/')).toBe(sold);
+    await control.remove('till', true);
 
     const report = join(lab.folder, 'report');
     const runtime = { command: 'sleep', args: ['600'] };

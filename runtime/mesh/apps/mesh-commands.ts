@@ -38,7 +38,8 @@ import type {
   RunRequest,
   ScaleRequest,
 } from '../control/mesh-control.ts';
-import { refuseWithoutData, rescueDatabases } from '../data/data-guards.ts';
+import { refuseWithoutData } from '../data/data-guards.ts';
+import { journalWarnings, rescueDatabases } from '../data/rescue.ts';
 import { serverForVolume } from '../servers/drained.ts';
 import { refuseFullDisks } from '../server-api/server-views.ts';
 import { instanceRows, progressOf, unknownApp, viewOf } from './mesh-view.ts';
@@ -142,19 +143,24 @@ async function checkAndPublish(mesh: MeshParts, request: Draft, counts: Counts):
   for (const check of Object.values(PREFLIGHT_CHECKS))
     await check(mesh, { request, manifest, ties, apps, settings });
 
+  const rescued = await rescueDatabases(mesh, request.app, { digest: request.digest, manifest });
+  // A database moves to the volume after its instance has stopped, and before the release command.
+  const isCarrying = rescued.carriedOn !== undefined;
+  const dataOn =
+    rescued.carriedOn ?? (manifest.data === true ? await serverForVolume(mesh) : undefined);
+
   let releaseOutput: readonly string[] | undefined;
-  const dataOn = manifest.data === true ? await serverForVolume(mesh) : undefined;
-  if (manifest.release) {
+  if (manifest.release && !isCarrying) {
     using access = watchAccess(mesh.clock, authorized);
     const next = { ...request, version, ...(dataOn && { dataOn }) };
     releaseOutput = await release(mesh, next, manifest.release, settings, access.signal);
   }
-  const rescued = await rescueDatabases(mesh, request.app);
   const unfinished = await unfinishedVolume(mesh, request.app, manifest);
 
   await authorized();
   const plan = await fabric.publishPlan({
     ...request,
+    ...(isCarrying && { strategy: 'stop_first' }),
     ties,
     ...(others && { processes: others.processes }),
     ...(dataOn && { dataOn }),
@@ -164,7 +170,7 @@ async function checkAndPublish(mesh: MeshParts, request: Draft, counts: Counts):
   await pruneVersions(mesh, request.app).catch((error: unknown) =>
     ports.warn('removing the files of old versions', error),
   );
-  const warnings = [...(rescued.warnings ?? []), ...(others?.warnings ?? []), ...unfinished];
+  const warnings = [...rescued.warnings, ...(others?.warnings ?? []), ...unfinished];
   return {
     ...plan,
     ...(warnings.length > 0 && { warnings }),
@@ -226,10 +232,10 @@ async function configureApp(
   for (const [name, value] of Object.entries(given))
     sealed[name] = await secrets.seal(value, asFiles);
   const change = { env, secrets: sealed, remove, ...(origin && { origin }) };
-  const rescued = plan && (await rescueDatabases(mesh, app));
+  const { warnings } = await rescueDatabases(mesh, app);
   await authorizeChange(mesh, { app, ...(origin && { origin }) });
   const next = await fabric.configure(app, change);
-  return next === null ? undefined : { ...next, ...rescued };
+  return next === null ? undefined : { ...next, ...(warnings.length > 0 && { warnings }) };
 }
 
 async function settingsOf(
@@ -533,6 +539,8 @@ export async function removeApp(
     if (clock.monotonicNow() > deadline) throw stillRunning(app);
     await pause(clock, REMOVE_POLL_MS);
   }
+  // A process keeps its directory if its copy fails, and must not block `--data` for its app.
+  if (!withData && plan?.ties?.partOf === undefined) await rescueDatabases(mesh, app);
   if (plan !== null) await fabric.removeApp(app, keepsSettings);
   if (withData && home !== undefined) await fabric.putDataHome(home, null);
   await servers?.claims
@@ -596,6 +604,7 @@ async function forgetApp(mesh: MeshParts, app: string, withData: boolean): Promi
   const { ports, accessLog, services, paths } = mesh;
   await mesh.jobRuns.forget(app);
   await ports.logs.discard(app);
+  await mesh.guardedFiles.forget(app, withData);
   await forgetAnnouncement(paths, app);
   for (const name of [app, ...(await services.forget(app))]) await accessLog?.discard(name);
   if (withData) await removeData(paths, app);
@@ -603,18 +612,25 @@ async function forgetApp(mesh: MeshParts, app: string, withData: boolean): Promi
   await pruneVersions(mesh, app);
 }
 
-/** Adds a warning from the release check of the deployment's instances on this server. */
-async function withWarning(
-  { fabric, ports }: MeshParts,
-  progress: DeploymentProgress,
-): Promise<DeploymentProgress> {
-  const { app, generation } = progress.deployment;
+/** The warning from the release check of the deployment's instances on this server. */
+async function releaseWarnings({ fabric, ports }: MeshParts, { app, generation }: Deployment) {
   for (const one of await fabric.instances({ app })) {
     const report =
       one.generation === generation ? await ports.actorFiles?.report(one.instance) : null;
-    if (report?.warning) return { ...progress, warning: report.warning };
+    if (report?.warning) return [report.warning];
   }
-  return progress;
+  return [];
+}
+
+async function withWarning(
+  mesh: MeshParts,
+  progress: DeploymentProgress,
+): Promise<DeploymentProgress> {
+  const warnings = [
+    ...(await releaseWarnings(mesh, progress.deployment)),
+    ...(await journalWarnings(mesh, progress.deployment.app)),
+  ];
+  return warnings.length > 0 ? { ...progress, warning: warnings.join('\n') } : progress;
 }
 
 /**

@@ -1,7 +1,4 @@
 /** Checks that prevent a deployment from silently losing data. */
-import { randomBytes } from 'node:crypto';
-import { existsSync } from 'node:fs';
-import { mkdir, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { Digest } from '../../../machines/kernel/ids.ts';
@@ -11,28 +8,11 @@ import type { SporeManifest } from '../../../machines/workload/manifest.schema.t
 import { REMOVED_SERVER } from '../../../machines/workload/plan.ts';
 import { isPackageMissing } from '../../../machines/workload/spore-errors.ts';
 import { dataNameOf, manifestFor } from '../../../machines/workload/related-apps.ts';
-import { instanceFolder } from '../../system/home.ts';
-import { permissionsOn } from '../../workload/data/app-permissions.ts';
-import { openCopier } from '../../workload/data/copier.ts';
 import { missingData, dataError } from '../../workload/data/errors.ts';
 import { dataNameIn } from '../../workload/data/names.ts';
 import { checkData } from '../../workload/data/records.ts';
-import { APP_FOLDER } from '../../workload/spore/unpacked.fs.ts';
 import type { MeshParts } from '../compose.ts';
-import { RESPONSE_MS } from '../servers/broadcast.ts';
 import { refuseLostVolumes } from './image-volumes.ts';
-import { callServer } from './transfer.ts';
-
-/**
- * The scan runs on every deployment, so it covers only the likely places for a database: near the
- * top, and outside dependency directories.
- */
-const ENTRIES_MAX = 5_000;
-const PACKAGES = /^(?:node_modules|\.?venv|vendor|__pycache__|\.next|\.cache)$/;
-const DATABASE = /\.(?:db3?|sqlite3?)$/;
-const RESCUES_KEPT = 10;
-/** A deployment waits for the copy. */
-const RESCUE_TIMEOUT_MS = 300_000;
 
 /** Returns a package's manifest, or undefined if the package is missing or damaged. */
 export const manifestOf = (
@@ -108,108 +88,4 @@ export async function refuseWithoutData(
       details: { app },
     },
   );
-}
-
-/**
- * Before instances are replaced, saves any SQLite databases that they wrote outside their volume,
- * and returns warnings about them.
- */
-export async function rescueDatabases(
-  mesh: MeshParts,
-  app: string,
-): Promise<{ warnings?: readonly string[] }> {
-  const { fabric, servers, server: here, ports } = mesh;
-  const agents = new Set((await fabric.assignments(app)).map(({ node: agent }) => agent));
-  const used = new Set(
-    (await fabric.agents()).filter((one) => agents.has(one.node)).map((one) => one.machine),
-  );
-  const requests = [...used].map(async (server) => {
-    try {
-      if (server === here || servers === undefined) return await rescueHere(mesh, app);
-      const remote = await callServer<string[]>(mesh, server, '/data-rescue', {
-        body: app,
-        timeoutMs: RESPONSE_MS,
-      });
-      return remote.map((one) => `On ${server}: ${one}`);
-    } catch (error) {
-      ports.warn(`checking ${app} for databases outside its volume`, error);
-      return [];
-    }
-  });
-  const warnings = (await Promise.all(requests)).flat();
-  return warnings.length > 0 ? { warnings } : {};
-}
-
-export async function rescueHere(mesh: MeshParts, app: string): Promise<string[]> {
-  const warnings = [];
-  for (const { instance, digest, role } of await mesh.fabric.instances({ app })) {
-    const folder = instanceFolder(mesh.paths, instance);
-    const own = join(folder, existsSync(join(folder, 'files')) ? 'files' : 'home');
-    const candidates = role === 'active' ? await databaseNames(own) : [];
-    if (candidates.length === 0 || (await manifestOf(mesh, digest))?.data === false) continue;
-    const packed = join(folder, APP_FOLDER);
-    // If the mesh is killed, its next start removes this directory like that of an old instance.
-    const staging = join(mesh.paths.instances, `rescue.${randomBytes(8).toString('hex')}`);
-    await using copier = await openCopier(
-      {
-        from: own,
-        permissions: permissionsOn(mesh.paths, own),
-        staging,
-        ...(existsSync(packed) && { packed }),
-      },
-      AbortSignal.timeout(RESCUE_TIMEOUT_MS),
-    );
-    const found = await copier.call('writtenDatabases', candidates);
-    if (found.length === 0) continue;
-    const saved = await rescue(mesh, { app, instance }, async () => {
-      await copier.call('copyDatabases', found);
-      await copier.moveTo(join(staging, 'done'));
-      return join(staging, 'done');
-    }).then(
-      (file) => `A copy was saved to ${file}; restore it with \`mesh data import\`.`,
-      (error: unknown) => `Saving a copy failed: ${(error as Error).message}.`,
-    );
-    warnings.push(
-      `${app} wrote ${found.join(', ')} to its program directory, which is deleted with the instance. ${saved} ` +
-        `To persist it, set in mesh.json: "data": true, "keep": ${JSON.stringify(found)}`,
-    );
-  }
-  return warnings;
-}
-
-/**
- * Lists the files that are named like databases, so that most deployments need no copier. Symbolic
- * links, such as those made for `keep`, are skipped. The copier verifies each name.
- */
-async function databaseNames(own: string): Promise<string[]> {
-  const found = [];
-  const folders = existsSync(own) ? [''] : [];
-  let seen = 0;
-  for (const folder of folders)
-    for (const entry of await readdir(join(own, folder), { withFileTypes: true })) {
-      if (++seen > ENTRIES_MAX) return found;
-      const path = join(folder, entry.name);
-      if (entry.isDirectory() && !PACKAGES.test(entry.name)) folders.push(path);
-      if (entry.isFile() && DATABASE.test(path)) found.push(path);
-    }
-  return found;
-}
-
-async function rescue(
-  { paths, clock }: MeshParts,
-  { app, instance }: { readonly app: string; readonly instance: string },
-  copyDatabases: () => Promise<string>,
-): Promise<string> {
-  const folder = join(paths.home, 'rescued', app);
-  const copy = join(
-    folder,
-    `${new Date(clock.now()).toISOString().replaceAll(':', '-')}-${instance}`,
-  );
-  const databases = await copyDatabases();
-  await mkdir(folder, { recursive: true, mode: 0o700 });
-  const { execa } = await import('execa');
-  await execa('tar', ['-czf', `${copy}.tar.gz`, '-C', databases, '.']);
-  for (const name of (await readdir(folder)).toSorted().slice(0, -RESCUES_KEPT))
-    await rm(join(folder, name), { recursive: true, force: true });
-  return `${copy}.tar.gz`;
 }

@@ -7,8 +7,8 @@ import type { ServerRoute } from '../servers/server-listener.ts';
 import { AppData } from './app-data.ts';
 import { Backups } from './backups.ts';
 import type { BackupRequest, DataControl } from './data-control.ts';
-import { rescueHere } from './data-guards.ts';
 import { DataMoves } from './data-moves.ts';
+import { rescueRoutes } from './rescue.ts';
 import { longRoute } from './transfer.ts';
 
 export interface MeshData {
@@ -39,7 +39,7 @@ export function meshData(mesh: MeshParts): MeshData {
     },
     routes: {
       ...data.routes(),
-      'data-rescue': longRoute((app: string) => rescueHere(mesh, app)),
+      ...rescueRoutes(mesh),
       backup: longRoute((request: BackupRequest) => backups.runHere(request)),
       'backup-status': longRoute(() => backups.statusHere()),
       ...(moves && { data: moves.route }),

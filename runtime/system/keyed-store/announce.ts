@@ -1,6 +1,7 @@
 /** Tells the mesh that runs this process where its keyed actors are stored. */
-import { existsSync } from 'node:fs';
+import { existsSync, realpathSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
+import type { Logger } from '../../../supervisor/index.ts';
 
 const TRIAL_POLL_MS = 200;
 
@@ -11,6 +12,16 @@ export interface Announcement {
   readonly file?: string | undefined;
   readonly variable?: string | undefined;
   readonly schema?: string | undefined;
+}
+
+/** `mesh run` warns too, but only if it is still waiting when the journal is opened. */
+export function warnIfTemporary(file: string, logger: Logger): void {
+  const { MESH_INSTANCE: instance } = process.env;
+  if (!instance || !existsSync(file) || !realpathSync(file).includes(`/${instance}/`)) return;
+  logger({
+    level: 'warn',
+    message: `The journal ${file} is outside a volume, so its actors are lost when this instance exits. Set "data": true in mesh.json, and list the file under "keep" or store it in MESH_DATA_DIR.`,
+  });
 }
 
 /** Waits for the end of a trial, because a release that is reverted may have another journal. */

@@ -6,7 +6,7 @@ import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { constants, lstatSync, readdirSync, type BigIntStats } from 'node:fs';
 import * as fs from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { DatabaseSync, backup } from 'node:sqlite';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -20,7 +20,6 @@ export const SQLITE_COMPANION = /-(?:wal|shm|journal)$/;
  * have a resolution of whole seconds.
  */
 const TICK_MS = { fine: 20, coarse: 2_000 };
-const BUSY_MS = 200;
 /** The offset of the header byte that is 2 in WAL mode. */
 const SQLITE_WRITE_VERSION = 18;
 const HOLES_BYTES_MIN = 1024 ** 2;
@@ -82,6 +81,7 @@ export class Copy {
   #scanned: Listing = new Map();
   /** Paths to copy again regardless of their timestamps. */
   #stale = new Set<string>();
+  #includes: ((path: string) => boolean) | undefined;
 
   constructor(options: CopyStart) {
     this.#options = options;
@@ -96,15 +96,23 @@ export class Copy {
     return stat?.isDirectory() === true && readdirSync(this.#from).length > 0;
   }
 
+  /** Restricts the copy to these SQLite databases, their companions and their directories. */
+  select(databases: readonly string[]): void {
+    const selected = databases.map((path) => Buffer.from(path).toString('latin1'));
+    this.#includes = (path) =>
+      selected.includes(path.replace(SQLITE_COMPANION, '')) ||
+      selected.some((database) => `${database}/`.startsWith(`${path}/`));
+  }
+
   bytes(): number {
-    return list(this.#from)
+    return list(this.#from, this.#includes)
       .values()
       .reduce((sum, stat) => sum + Number(isSparse(stat) ? stat.blocks * 512n : stat.size), 0);
   }
 
   /** Lists the files for `update`, and waits until a further write would get a new timestamp. */
   async scan(): Promise<void> {
-    const now = (this.#scanned = list(this.#from));
+    const now = (this.#scanned = list(this.#from, this.#includes));
     const isCoarse =
       now.size > 0 && now.values().every(({ ctimeNs }) => ctimeNs % 1_000_000_000n === 0n);
     await pause(isCoarse ? TICK_MS.coarse : TICK_MS.fine);
@@ -143,7 +151,7 @@ export class Copy {
     // An existing list has not been applied yet, and is copied like any other file.
     if (this.#options.isImage && !now.has(OWNERS))
       await fs.writeFile(join(this.#to, OWNERS), ownersText(now));
-    const changed = changes(now, list(this.#from));
+    const changed = changes(now, list(this.#from, this.#includes));
     return phase === 'paused'
       ? changed
       : [...changed, ...this.#stale].filter((path) => !isOfDatabase(path));
@@ -206,13 +214,6 @@ export class Copy {
     }
     return found;
   }
-
-  async copyDatabases(paths: readonly string[]): Promise<void> {
-    for (const path of paths) {
-      await fs.mkdir(dirname(join(this.#to, path)), { recursive: true, mode: 0o700 });
-      await copyDatabase(join(this.#from, path), join(this.#to, path), BUSY_MS);
-    }
-  }
 }
 
 /** ELOOP means that a symlink has replaced the file. */
@@ -222,12 +223,13 @@ function ignoreMissing(error: unknown): undefined {
 }
 
 /** Uses synchronous calls, because writers may be paused and the thread pool is slower. */
-function list(folder: string): Listing {
+function list(folder: string, includes?: (path: string) => boolean): Listing {
   const found = new Map<string, BigIntStats>();
   const visit = (parent: string): void => {
     // Sorted, so that a database comes before its journal.
     for (const name of readdirSync(at(folder, parent), 'latin1').toSorted()) {
       const path = join(parent, name);
+      if (includes?.(path) === false) continue;
       const stat = lstatSync(at(folder, path), { bigint: true, throwIfNoEntry: false });
       if (stat?.isFile() || stat?.isSymbolicLink() || stat?.isDirectory()) found.set(path, stat);
       try {
@@ -335,16 +337,9 @@ async function isSame(...paths: readonly [string, string]): Promise<boolean> {
   return new Set(await Promise.all(digests)).size === 1;
 }
 
-/**
- * Makes a consistent copy, even with concurrent writers. Blocks the thread for up to `busyMs` while
- * waiting for a lock.
- */
-export async function copyDatabase(
-  from: string | Buffer,
-  to: string | Buffer,
-  busyMs = 0,
-): Promise<void> {
-  using database = new DatabaseSync(from, { timeout: busyMs });
+/** Makes a consistent copy, even with concurrent writers. Fails if the database is locked. */
+export async function copyDatabase(from: string | Buffer, to: string | Buffer): Promise<void> {
+  using database = new DatabaseSync(from);
   // Acquire the lock or fail now; `backup` would retry forever.
   database.exec('BEGIN; PRAGMA schema_version');
   // Copy all pages in one step. With several steps, a busy writer would keep restarting the backup.

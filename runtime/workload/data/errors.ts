@@ -12,7 +12,8 @@ export const DATA_ERRORS = {
     hint: 'Fix the cause given in the message, then try again.',
     explain:
       'A consistent snapshot of the data could not be taken: the disk is too full, another program ' +
-      "is writing to the data, or the app's backup command failed. The data itself is unchanged.",
+      "is writing to the data, or the app's backup command failed. The data itself is unchanged. " +
+      'A deployment also stops with this error if it cannot copy or move a SQLite database that the app wrote outside its volume.',
   },
   MESH_ERR_DATA_REMOVE: {
     hint: 'Stop any process that writes to the directory, remove files that belong to other users, then try again.',

@@ -44,12 +44,12 @@ export async function recordData(paths: Paths, app: string, path?: string): Prom
   await writeFileAtomic(join(recordsIn(paths), app), JSON.stringify(record));
 }
 
-/** After a move, replaced data stays on this server until it expires. */
+/** A move takes only the volume along, so replaced data and rescued databases stay on this server. */
 export async function removeData(paths: Paths, app: string, isMoved = false): Promise<void> {
   for (const replaced of isMoved ? [] : listReplaced(paths.data))
     if (replaced.app === app) await removeReplaced(paths.data, replaced.id);
   await removeAppFiles(join(paths.data, app));
-  await rm(join(paths.home, 'rescued', app), { recursive: true, force: true });
+  if (!isMoved) await rm(join(paths.home, 'rescued', app), { recursive: true, force: true });
   await rm(join(recordsIn(paths), app), { force: true });
 }
 

@@ -30,6 +30,8 @@ const SPARE_BYTES = 64 * 1024 ** 2;
 export interface SnapshotOptions extends Partial<Omit<CopyOptions, 'from'>> {
   /** Returns the pids that may currently write to the directory. Default: none. */
   readonly writers?: () => Promise<readonly number[]>;
+  /** Copies only the SQLite databases at these relative paths. Default: all files. */
+  readonly databases?: readonly string[];
   readonly onPause?: (isPaused: boolean) => void;
   readonly signal?: AbortSignal;
 }
@@ -45,6 +47,7 @@ export async function snapshot(
 ): Promise<number> {
   const { permissions = { user: null, hidden: [] }, staging = `${to}.part`, signal } = options;
   await using copier = await openCopier({ from, permissions, staging }, signal);
+  if (options.databases) await copier.call('select', options.databases);
   await checkRoom(await copier.call('bytes'), staging);
   const pausedMs = await copyConsistently(copier, from, options);
   await copier.moveTo(to);

@@ -227,6 +227,7 @@ require('http').createServer((q, r) => {
     const { stderr } = await deploy({ data: true, keep: ['shop.db'], backup: ['true'] });
     expect(stderr).toContain('wrote shop.db to its program directory');
     const [, file] = /A copy was saved to (\S+);/.exec(stderr) ?? expect.fail(stderr);
+    expect(await world.ask('shop', '/add')).toBe('2 orders');
     await world.run('data', 'import', 'shop', file);
     expect((await deploy({})).stderr).toContain('lacks "data": true');
     expect((await world.run('data', 'export', 'shop')).stderr).toContain('wrote nothing');

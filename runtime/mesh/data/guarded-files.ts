@@ -1,0 +1,237 @@
+/**
+ * Guards the stray databases in this server's instance directories. When a deployment or a stop ends
+ * an instance that has such a database, its directory is held instead of deleted. A held directory
+ * is deleted only after a successful copy.
+ */
+import { existsSync } from 'node:fs';
+import { rename } from 'node:fs/promises';
+import type { SporeFiles } from '../../../actors/workload/ports/instance.ts';
+import { pause } from '../../../machines/kernel/clock.ts';
+import { errorMessage } from '../../../machines/kernel/coded-error.ts';
+import { serializeByKey } from '../../../machines/kernel/serialize.ts';
+import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
+import type { Plan, Revision } from '../../../machines/workload/plan.ts';
+import { instanceFolder } from '../../system/home.ts';
+import { dataError } from '../../workload/data/errors.ts';
+import { removeAppFiles } from '../../workload/remove-app-files.ts';
+import type { MeshParts } from '../compose.ts';
+import { CarryOver, type CarryRequest } from './carry-over.ts';
+import { manifestOf } from './data-guards.ts';
+import {
+  filesOf,
+  heldFiles,
+  heldFolder,
+  likelyDatabases,
+  rescueFiles,
+  type InstanceFiles,
+  type RescuedDatabases,
+} from './stray-databases.ts';
+
+/** How often a new process checks whether the previous user of its database has exited. */
+const EXIT_POLL_MS = 50;
+
+export interface Rescue extends RescuedDatabases {
+  /** False if another instance has replaced this one, so that the app no longer uses the data. */
+  readonly isCurrent: boolean;
+}
+
+export const isStopped = (plan: Plan | null): boolean => plan?.intent === 'stop' || plan?.max === 0;
+
+const isSame = (a: Revision, b: Revision): boolean =>
+  a.digest === b.digest && a.restart === b.restart;
+
+export class GuardedFiles implements AsyncDisposable {
+  readonly #files: SporeFiles;
+  readonly #parts: () => MeshParts;
+  readonly #moving = serializeByKey();
+  /** Keeps an app's directories in place while they are being copied. */
+  readonly #copying = serializeByKey();
+  readonly #oneOffs = new Set<string>();
+  readonly #cleanUps = new Set<Promise<void>>();
+
+  /** `parts` is first called when the mesh runs. */
+  constructor(files: SporeFiles, parts: () => MeshParts) {
+    this.#files = files;
+    this.#parts = parts;
+  }
+
+  readonly port: SporeFiles = {
+    settings: (...request) => this.#files.settings(...request),
+    prepare: (record, signal) => this.#prepare(record, signal),
+    discard: (instance) => this.#discard(instance),
+  };
+
+  /** Copies the app's stray databases to `rescued/APP`. Rejects with MESH_ERR_DATA_COPY. */
+  async rescue(app: string): Promise<Rescue[]> {
+    const mesh = this.#parts();
+    const carry = await this.#withCarry(app, async (current) => current);
+    const isIdle = isStopped(await mesh.fabric.plan(app));
+
+    return this.#copying(app, async () => {
+      const rescues = [];
+      for (const record of await mesh.fabric.instances({ app })) {
+        const isCurrent =
+          record.role === 'active' ||
+          carry.needs(record.instance) ||
+          (isIdle && (await this.#hasServed(record)));
+        if (isCurrent) rescues.push(...(await this.#rescueRunning(record)));
+      }
+      for (const held of heldFiles(mesh, app))
+        rescues.push(...(await this.#rescue(held, isIdle || carry.needs(held.instance))));
+      return rescues;
+    });
+  }
+
+  /** See `CarryOver.plan`. */
+  planCarry(request: CarryRequest): Promise<string[]> {
+    return this.#withCarry(request.app, (carry) => carry.plan(request));
+  }
+
+  /** Cleans up after a removed app. Without `withData`, its databases are copied first. */
+  async forget(app: string, withData: boolean): Promise<void> {
+    await new CarryOver(this.#parts(), app).forget();
+    await this.#deleteHeld(app, !withData);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await Promise.all(this.#cleanUps);
+  }
+
+  async #prepare(record: InstanceRecord, signal: AbortSignal) {
+    const { fabric, clock } = this.#parts();
+    const { app, instance } = record;
+    const isOneOff = (await fabric.instances({ app })).every(
+      (other) => other.instance !== instance,
+    );
+    if (isOneOff) this.#oneOffs.add(instance);
+
+    let prepared;
+    // The deadline is the caller's.
+    while (prepared === undefined && (await this.#carryOf(app)).isPending) {
+      prepared = await this.#withCarry(app, async (carry) => {
+        signal.throwIfAborted();
+        if (!carry.isPending || (await carry.isBlocked(record, isOneOff))) return undefined;
+        await carry.moveIn(record, this.#files, signal);
+        const files = await this.#files.prepare(record, signal);
+        if (!isOneOff) await carry.moveBack(record);
+        return files;
+      });
+      if (prepared === undefined) await pause(clock, EXIT_POLL_MS, signal);
+    }
+
+    if (!isOneOff) this.#cleanUp(app);
+    return prepared ?? this.#files.prepare(record, signal);
+  }
+
+  async #discard(instance: string): Promise<void> {
+    const mesh = this.#parts();
+    const records = this.#oneOffs.delete(instance) ? [] : await mesh.fabric.instances();
+    const record = records.find((other) => other.instance === instance);
+
+    if (record && (await this.#mustHold(record))) {
+      const { app } = record;
+      const folder = instanceFolder(mesh.paths, instance);
+      await this.#copying(app, async () => {
+        if (existsSync(folder)) await rename(folder, heldFolder(mesh, app, instance));
+      });
+      // The deployment that starts a stopped app may add `keep`.
+      if (!isStopped(await mesh.fabric.plan(app))) this.#cleanUp(app);
+    }
+    await this.#files.discard(instance);
+  }
+
+  async #mustHold(record: InstanceRecord): Promise<boolean> {
+    const mesh = this.#parts();
+    if (await this.#withCarry(record.app, async (carry) => carry.needs(record.instance)))
+      return true;
+
+    const plan = await mesh.fabric.plan(record.app);
+    // The copies of a crash loop would displace all others.
+    if (plan === null || (isSame(plan, record) && !isStopped(plan))) return false;
+    return (
+      (await likelyDatabases(mesh, filesOf(mesh, record))).length > 0 &&
+      (await this.#hasServed(record)) &&
+      (await this.#wantsCopies(record))
+    );
+  }
+
+  /** Runs in the background, because the next instance must not wait for an archive. */
+  #cleanUp(app: string): void {
+    const mesh = this.#parts();
+    if (heldFiles(mesh, app).length === 0) return;
+    const cleanUp: Promise<void> = mesh.fabric
+      .plan(app)
+      .then(async (plan) => this.#deleteHeld(app, !plan || (await this.#wantsCopies(plan))))
+      .catch((error: unknown) => mesh.ports.warn(`removing the old files of ${app}`, error))
+      .finally(() => this.#cleanUps.delete(cleanUp));
+    this.#cleanUps.add(cleanUp);
+  }
+
+  #deleteHeld(app: string, needsCopy: boolean): Promise<void> {
+    const mesh = this.#parts();
+    return this.#copying(app, async () => {
+      for (const held of heldFiles(mesh, app))
+        try {
+          if ((await this.#carryOf(app)).needs(held.instance)) continue;
+          if (needsCopy) await rescueFiles(mesh, held);
+          // A half-deleted directory must never be copied over its archive.
+          const trash = instanceFolder(mesh.paths, `${held.instance}.deleted`);
+          await rename(held.folder, trash);
+          await removeAppFiles(trash);
+        } catch (error) {
+          mesh.ports.warn(`the databases of ${held.instance} remain in ${held.folder}`, error);
+        }
+    });
+  }
+
+  async #rescueRunning(record: InstanceRecord): Promise<Rescue[]> {
+    const mesh = this.#parts();
+    const files = filesOf(mesh, record);
+    const isWanted =
+      (await likelyDatabases(mesh, files)).length > 0 && (await this.#wantsCopies(record));
+    return isWanted ? this.#rescue(files, true) : [];
+  }
+
+  async #rescue(files: InstanceFiles, isCurrent: boolean): Promise<Rescue[]> {
+    try {
+      return (await rescueFiles(this.#parts(), files)).map((saved) => ({ ...saved, isCurrent }));
+    } catch (cause) {
+      // The instance has crashed meanwhile, so there is nothing left to protect.
+      if (!existsSync(files.folder)) return [];
+      throw dataError(
+        'MESH_ERR_DATA_COPY',
+        `Saving a copy of the SQLite databases that ${files.app} wrote outside a volume failed: ${errorMessage(cause)}`,
+        {
+          cause,
+          hint: 'Nothing was deleted. Fix the cause, then try again. An app without a volume needs no copy if you deploy it with "data": false in mesh.json, or remove it with --data.',
+          details: { app: files.app, instance: files.instance },
+        },
+      );
+    }
+  }
+
+  async #hasServed(record: InstanceRecord): Promise<boolean> {
+    const history = await this.#parts().fabric.history(record.app);
+    return history.some((entry) => entry.outcome === 'succeeded' && isSame(entry, record));
+  }
+
+  async #wantsCopies({ digest }: Revision): Promise<boolean> {
+    return (await manifestOf(this.#parts(), digest))?.data !== false;
+  }
+
+  async #parentOf(app: string): Promise<string> {
+    return (await this.#parts().fabric.plan(app))?.ties?.partOf ?? app;
+  }
+
+  async #carryOf(app: string): Promise<CarryOver> {
+    return new CarryOver(this.#parts(), await this.#parentOf(app));
+  }
+
+  async #withCarry<Result>(app: string, use: (carry: CarryOver) => Promise<Result>) {
+    return this.#moving(await this.#parentOf(app), async () => {
+      const carry = await this.#carryOf(app);
+      await carry.forgetIfFinished();
+      return use(carry);
+    });
+  }
+}
