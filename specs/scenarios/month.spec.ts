@@ -1,7 +1,7 @@
 /**
- * Three servers with the Debian package, twelve apps, a laptop and a pipeline, under traffic. Every mistake and every outage
- * happens once, in an order that a seed decides. With a seed of your own, it adds ordinary deployments and the death of a
- * second server, and checks the rules that hold only on an idle computer:
+ * Three servers with the Debian package, twelve apps, a laptop and a pipeline, under traffic. Mistakes and outages happen
+ * in an order that a seed decides. With a seed of your own, it adds the days that repeat other specs, ordinary deployments
+ * and the death of a second server, and checks the rules that hold only on an idle computer:
  *
  *     MESH_MONTH_SEED=7 node_modules/.bin/vitest run specs/scenarios/month.spec.ts
  *
@@ -20,9 +20,21 @@ const SEED = Number(MESH_MONTH_SEED ?? 1);
 /** The short month has no repeats. Most of its mishaps include a deployment. */
 const IS_LONG = MESH_MONTH_SEED !== undefined || repetitions(0, 1) === 1;
 const REPEATS = [...Array(24).fill('a deployment'), 'a server dies and is removed'];
-const DAYS = [...(IS_LONG ? REPEATS : ['a deployment']), ...MISTAKES, ...MISHAPS].filter((day) =>
-  new RegExp(MESH_MONTH_DAYS).test(day),
-);
+/** The short month leaves these days to the spec that is named beside each. */
+const COVERED_ELSEWHERE = [
+  'a link breaks', // servers-resilience
+  'a server is drained', // servers
+  'actors crash', // chaos
+  'a release renames states', // apps/actors
+  'an image is deployed', // apps/images
+  'one server loses power', // servers
+  'a user leaves', // users-on-servers
+];
+const isSelected = (day: string): boolean =>
+  MESH_MONTH_DAYS
+    ? new RegExp(MESH_MONTH_DAYS).test(day)
+    : IS_LONG || !COVERED_ELSEWHERE.includes(day);
+const DAYS = [...(IS_LONG ? REPEATS : ['a deployment']), ...MISTAKES, ...MISHAPS];
 const TRUTH_MS = 10_000;
 
 const here = needs(
@@ -71,7 +83,7 @@ describe('a month in an office', here, () => {
     await office.addPeople();
     await month.begin();
   });
-  for (const [at, day] of shuffled(DAYS, SEED).entries())
+  for (const [at, day] of shuffled(DAYS, SEED).filter(isSelected).entries())
     step(`keeps working after event ${at + 1}: ${day}`, () => month.day(day));
 
   step('has lost nothing, done nothing twice, and failed no GET', async () => {

@@ -130,11 +130,16 @@ describe('the package', registry, () => {
     await runMesh(folder, folder.file('node_modules/.bin/mesh'));
   });
 
-  it('runs when installed globally by npm, and from npx', async () => {
+  it('runs when installed globally by npm', async () => {
     using folder = project();
     const prefix = folder.file('global');
     await execa('npm', ['install', '-g', '--prefix', prefix, ...QUIET, tarball]);
     await runMesh(folder, join(prefix, 'bin', 'mesh'));
+  });
+
+  // npx installs the package as a project does.
+  it('runs from npx', { tags: ['nightly'] }, async () => {
+    using folder = project();
     const npx = await execa('npx', ['--yes', '--package', tarball, 'mesh', '--version'], {
       cwd: folder.path,
     });
@@ -152,7 +157,8 @@ startTree({ id: 't', type: 'supervisor', children: [{ id: 'm', logic }] }).then(
 });
 `;
 
-describe('the repository', registry, () => {
+// For a git URL, npm clones, installs and packs. The specs of a fresh clone take the same steps for each commit.
+describe('the repository', { ...registry, tags: ['nightly'] }, () => {
   it('runs when installed by npm from its git URL', async () => {
     using folder = project();
     await execa('npm', ['install', ...QUIET, `git+file://${ROOT}`], { cwd: folder.path });

@@ -15,7 +15,8 @@ const TRUTH_MS = 10_000;
 
 describe(
   'three servers under random faults',
-  needs('root', 'ip', 'etcd', 'curl', 'mount', 'restic'),
+  // For each commit, the month and `server-failures` have the same faults and rules.
+  { ...needs('root', 'ip', 'etcd', 'curl', 'mount', 'restic'), tags: ['nightly'] },
   () => {
     let week;
     let hasFailed = false;

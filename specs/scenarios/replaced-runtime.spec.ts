@@ -29,9 +29,9 @@ const HOLDER = fileURLToPath(new URL('../support/mesh/socket-holder.py', import.
 
 const HOST = 'hello.test';
 const PER_SECOND = 250;
-const SWITCHES = repetitions(4, 10);
+const SWITCHES = repetitions(2, 10);
 /** Switches of the version before which the runtime is replaced. */
-const REPLACED_BEFORE = [2, SWITCHES - 1];
+const REPLACED_BEFORE = [SWITCHES / 2, SWITCHES];
 
 interface Ports {
   /** Of the edge on this machine, and one where it speaks TLS. */

@@ -6,6 +6,7 @@ import type { InstanceView } from '../../runtime/workload/mesh-status.ts';
 import { joinServers, openLab, type Lab, type LabServer } from '../support/mesh/lab.ts';
 import { instancesOn, serversOn, statesOn, writeApp } from '../support/mesh/servers.ts';
 import { needs } from '../support/needs.ts';
+import { repetitions } from '../support/repetitions.ts';
 import { eventually, until } from '../support/until.ts';
 
 const need = needs('root', 'ip', 'etcd', 'curl', 'faketime');
@@ -105,10 +106,10 @@ describe('a mesh on three servers, when', need, () => {
     expect(Object.keys(betas?.answers ?? {})).toContain('beta');
   });
 
-  it('all etcd members are down for a minute and instances are killed: no request fails, nothing moves', async () => {
+  it('all etcd members are down for longer than a lease and instances are killed: no request fails, nothing moves', async () => {
     await spread(alpha);
     const loads = lab.machines.map((server) => server.load('/hello/'));
-    const endMs = performance.now() + 60_000;
+    const endMs = performance.now() + repetitions(25_000, 60_000);
     {
       using killers = new DisposableStack();
       for (const server of lab.machines) killers.use(server.withoutEtcd());
@@ -125,7 +126,7 @@ describe('a mesh on three servers, when', need, () => {
           expect(now?.pid).not.toBe(victim?.pid);
         });
       }
-      await until(() => performance.now() > endMs, 'a minute has passed');
+      await until(() => performance.now() > endMs, 'the outage is over');
       await expect(alpha.start('restart', 'hello')).rejects.toThrow('MESH_ERR_FABRIC_UNAVAILABLE');
     }
     await eventually(() => {

@@ -4,9 +4,10 @@
  */
 import { Agent, get } from 'node:http';
 import { setTimeout as wait } from 'node:timers/promises';
+import { repetitions } from '../repetitions.ts';
 
 /** Faults come early, and have to meet requests under way. After that four loops without a pause only take a core. */
-const FLAT_OUT_MS = 15_000;
+const FLAT_OUT_MS = repetitions(4_000, 15_000);
 const PAUSE_MS = 20;
 
 const [port = '8080', path = '/', least = '0'] = process.argv.slice(2);
