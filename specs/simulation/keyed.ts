@@ -4,6 +4,7 @@ import { auditedOf } from '../support/keyed/audit.ts';
 import { faultyShopOf, shopOf } from '../support/keyed/shop.ts';
 import { LEASE_MS, clusterWorld } from '../support/keyed/world.ts';
 import { runContainmentSeed } from './keyed-containment.ts';
+import { runRetentionSeed } from './keyed-retention.ts';
 import { ACTORS, keyedTraffic } from './keyed-traffic.ts';
 
 const STEPS = 60;
@@ -148,13 +149,18 @@ export async function runKeyedSeed(seed, plant) {
   return { events: traffic.acknowledged.length, violations };
 }
 
-/** `npm run sim -- --keyed`. Even seeds run `keyed-containment.ts`. Resolves with the exit code. */
+function runSeed(seed) {
+  if (seed % 5 < 2) return runRetentionSeed(seed);
+  return seed % 2 === 0 ? runContainmentSeed(seed) : runKeyedSeed(seed);
+}
+
+/** `npm run sim -- --keyed`. Resolves with the exit code. */
 export async function runKeyedSeeds({ firstSeed, seeds, seconds }) {
   const endMs = performance.now() + seconds * 1000;
   let [runs, sum] = [0, 0];
   for (; runs < seeds && performance.now() < endMs; runs++) {
     const seed = firstSeed + runs;
-    const { events, violations } = await (seed % 2 === 0 ? runContainmentSeed : runKeyedSeed)(seed);
+    const { events, violations } = await runSeed(seed);
     sum += events;
     if (violations.length === 0) continue;
     const again = `npm run sim -- --keyed --first-seed ${seed} --seeds 1`;

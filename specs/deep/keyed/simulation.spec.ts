@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { FAULTS, runContainmentSeed } from '../../simulation/keyed-containment.ts';
+import { runRetentionSeed } from '../../simulation/keyed-retention.ts';
 import { runKeyedSeed } from '../../simulation/keyed.ts';
 
 const SEEDS = Array.from({ length: 25 }, (_, at) => at + 1);
@@ -101,5 +102,29 @@ describe('the simulation of keyed actors when some actors misbehave', () => {
 
   it.each(Object.keys(FAULTS))('limits the damage from %s', async (fault) => {
     expect((await runContainmentSeed(2, fault)).violations).toEqual([]);
+  });
+});
+
+describe('the simulation of outages, damaged records and moved supervisors', () => {
+  const LOSSES = {
+    'loads a damaged record as a new actor': (store) => ({
+      ...store,
+      load: async (known) =>
+        (await store.load(known)).map((row) => (row.isIntact ? row : { ...row, record: null })),
+    }),
+    'lists no dead letters': (store) => ({ ...store, deadLetters: async () => [] }),
+    'counts no stored actors': (store) => ({ ...store, total: async () => 0 }),
+  };
+
+  it.each(SEEDS.slice(0, 8))('loses and hides nothing with seed %i', async (seed) => {
+    const { events, violations } = await runRetentionSeed(seed);
+    expect(violations).toEqual([]);
+    expect(events).toBeGreaterThan(20);
+  });
+
+  it.each(Object.entries(LOSSES))('detects a store that %s', async (_, plant) => {
+    for (const seed of SEEDS)
+      if ((await runRetentionSeed(seed, plant)).violations.length > 0) return;
+    expect.fail('No seed found it.');
   });
 });
