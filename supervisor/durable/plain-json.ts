@@ -22,6 +22,8 @@ const MARK = '$type';
 
 /** Longer arrays are not searched for named properties, which would take a string per index. */
 const SEARCHED_LENGTH_MAX = 16;
+/** Only this many objects are searched for properties that JSON skips. Searching all would slow a large record by half. */
+const SEARCHED_MAX = 100;
 const SILENT: LossPolicy = {};
 
 /**
@@ -39,6 +41,8 @@ interface Scan {
   readonly actorIds: ReadonlySet<string> | undefined;
   /** Whether any part of the value needs a `$type` mark. */
   hasMarks: boolean;
+  /** The number of objects that count towards SEARCHED_MAX. */
+  searched: number;
   readonly policy: LossPolicy;
   /** The storable copy of each error. */
   copies: Map<object, unknown> | undefined;
@@ -55,7 +59,7 @@ export function toPlainJson(
   actorIds?: ReadonlySet<string>,
   policy = SILENT,
 ): string {
-  const scan: Scan = { actorIds, hasMarks: false, policy, copies: undefined };
+  const scan: Scan = { actorIds, hasMarks: false, policy, copies: undefined, searched: 0 };
   const fault = faultOf(value, 0, scan, false);
   if (fault) throw unserialisable(owner, fault.at, fault.found);
   return JSON.stringify(scan.hasMarks ? marked(value, scan, false) : value);
@@ -63,7 +67,13 @@ export function toPlainJson(
 
 /** Like `toPlainJson` for a value without actor refs, but returns undefined instead of throwing. */
 export function plainJsonOf(value: unknown, policy = SILENT): string | undefined {
-  const scan: Scan = { actorIds: undefined, hasMarks: false, policy, copies: undefined };
+  const scan: Scan = {
+    actorIds: undefined,
+    hasMarks: false,
+    policy,
+    copies: undefined,
+    searched: 0,
+  };
   return faultOf(value, 0, scan, false)
     ? undefined
     : JSON.stringify(scan.hasMarks ? marked(value, scan, false) : value);
@@ -185,7 +195,7 @@ function faultInObject(
   if (XSTATE_MARK in object && scan.actorIds?.has(String(object['id'])) === false)
     return { at: '', found: 'an actor outside its tree' };
   if (MARK in object) scan.hasMarks = true;
-  if (isData) {
+  if (isData && scan.searched++ < SEARCHED_MAX) {
     const symbols = Object.getOwnPropertySymbols(object);
     if (symbols.length > 0) scan.policy.onLoss?.('Object', symbols.map(String));
   }
@@ -213,7 +223,7 @@ function faultInArray(
 ): Fault | undefined {
   if (array.constructor !== Array && array.constructor.name !== 'Array')
     scan.policy.onLoss?.(array.constructor.name, ['its methods']);
-  else if (isData && array.length <= SEARCHED_LENGTH_MAX) {
+  else if (isData && array.length <= SEARCHED_LENGTH_MAX && scan.searched++ < SEARCHED_MAX) {
     const keys = Object.keys(array);
     if (keys.length > array.length) scan.policy.onLoss?.('Array', keys.slice(array.length));
   }

@@ -108,6 +108,7 @@ export class SendQueue {
   }
 
   async #checkReuse(duplicates: readonly OutgoingMessage[]): Promise<void> {
+    if (!duplicates.some(({ onReuse }) => onReuse)) return;
     const { store } = this.#scope;
     for (const at of await this.#loop.retry('Reading event ids', () => store.reusedIds(duplicates)))
       duplicates[at]?.onReuse?.();
