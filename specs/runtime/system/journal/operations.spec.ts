@@ -7,6 +7,7 @@ import { restoreState } from '../../../../supervisor/index.ts';
 import { contextOf, durable, poolOf, program } from '../../../support/durable-world.ts';
 import { walletOf } from '../../../support/durable/wallet.ts';
 import { scratch } from '../../../support/scratch.ts';
+import { until } from '../../../support/until.ts';
 import { VirtualClock } from '../../../support/virtual-clock.ts';
 
 const MEMBER = 'root/pool/x';
@@ -95,12 +96,11 @@ describe('a suspended non-keyed actor', () => {
     const spec = { id: 'root', type: 'supervisor', children: [{ ...children[1], keyed: {} }] };
     const tree = await startTree(spec, { journal: dir.file('journal'), logger: () => {} });
     await using _ = { [Symbol.asyncDispose]: () => tree.stop() };
-    await expect
-      .poll(() => tree.cluster.get(MEMBER))
-      .toMatchObject({
-        suspended: { code: 'MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED' },
-        snapshot: { context: { deposits: [1] } },
-      });
+    await until(async () => (await tree.cluster.get(MEMBER)).suspended);
+    expect(await tree.cluster.get(MEMBER)).toMatchObject({
+      suspended: { code: 'MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED' },
+      snapshot: { context: { deposits: [1] } },
+    });
   });
 });
 
