@@ -11,7 +11,7 @@ import {
 } from './child-spec.ts';
 import { invalidSpec as invalid, supervisorError } from './errors.ts';
 import { fixedChildren } from './former-paths.ts';
-import { ERROR_CLASSES_WANTED, areErrorClasses } from './durable/error-classes.ts';
+import { ERROR_CLASSES_WANTED, areErrorClasses } from './error-classes.ts';
 import type { ResumeOptions } from './durable/resume-options.ts';
 import { assertClonable, isThreadLogic, type ThreadPlace } from './threads/thread-logic.ts';
 

@@ -224,6 +224,7 @@ export class Cell implements Lane {
   }
 
   turn(quantum: number): number {
-    return this.host.turn(this, quantum);
+    // If the actor could not be created, its supervisor collects the events.
+    return this.actor ? this.host.turn(this, quantum) : 0;
   }
 }

@@ -43,7 +43,6 @@ function storedChanges(changes: Changes, toStored: Translate): Changes {
     receipts: list(changes.receipts),
     quarantined: list(changes.quarantined),
     suspensions: list(changes.suspensions),
-    receipts: list(changes.receipts),
     expired: list(changes.expired),
     woken: changes.woken.map(toStored),
     lifted: changes.lifted.map(toStored),
@@ -104,8 +103,6 @@ export function movedStore(store: ClusterStore, formerPaths: FormerPaths): Clust
     reusedIds: (messages) => store.reusedIds(stored(messages)),
     addDeadLetter: (letter, seq) => store.addDeadLetter(withPath(letter, toStored), seq),
     outcomes: (ids) => store.outcomes(stored(ids)),
-    reusedIds: (messages) => store.reusedIds(stored(messages)),
-    addDeadLetter: (letter, seq) => store.addDeadLetter(withPath(letter, toStored), seq),
     // The caller adds up all rows, to see whether the count is complete.
     backlog: async (...range) =>
       (await store.backlog(...range)).map((row) => withPath(row, toCurrent)),

@@ -144,7 +144,7 @@ export class ReleaseScan {
   #groupVerdictOf({ verdicts }: Pass, row: LoadedRow, text: string): Verdict {
     const { machine, version = '', release = '', waits, snapshot } = parsed(text);
     if (snapshot?.status !== 'active' || `${version} ${release}` === this.#release) return 'sleeps';
-    // A corrupt record says nothing about its group, and is quarantined when it wakes.
+    // A corrupt record says nothing about its group, and is reported when its actor wakes.
     if (damageOf(this.#kind, row)) return 'sleeps';
     const group = JSON.stringify([machine, version, release, waits, statesOf(snapshot)]);
     const verdict = verdicts.get(group) ?? this.#fit(row.path, text);

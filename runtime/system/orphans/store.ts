@@ -66,10 +66,9 @@ export async function checkStore(
     if (group.actors === 0) continue;
 
     const hasMoved = newMachines.some((id) => id === group.machine);
-    const isReplaced = newMachines.length === machines.size && !isHosted;
-    const isRelated =
-      [spec.id, ...roots].includes(rootOf(path)) ||
-      machines.values().some((id) => id === group.machine);
+    const hasSameRoot = [spec.id, ...roots].includes(rootOf(path));
+    const isReplaced = newMachines.length === machines.size && (hasSameRoot || !isHosted);
+    const isRelated = hasSameRoot || machines.values().some((id) => id === group.machine);
     const isNew = wasRun(path) ?? (hasMoved || isReplaced);
     orphans.push({ ...group, isNew, isUncertain: !isRelated || (isHosted && !isNew) });
   }
