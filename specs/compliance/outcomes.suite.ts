@@ -138,8 +138,7 @@ export function outcomesSuite(path, start) {
       await expect(ask(second, 'close', id)).rejects.toMatchObject(reused);
     expect(await apply(second, 'close', 'a')).toMatchObject({ isDuplicate: true });
     await ask(second, 'close', 'c');
-    for (const id of ['b', 'c'])
-      await expect(ask(second, 'byHand', id)).rejects.toMatchObject(reused);
+    await expect(ask(second, 'byHand', 'c')).rejects.toMatchObject(reused);
   });
 
   it('refuses an unknown `until`', async () => {

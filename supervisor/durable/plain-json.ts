@@ -24,7 +24,7 @@ const MARK = '$type';
 const SEARCHED_LENGTH_MAX = 16;
 /** Only this many objects are searched for properties that JSON skips. Searching all would slow a large record by half. */
 const SEARCHED_MAX = 100;
-const SILENT: LossPolicy = {};
+const IGNORE_LOSSES: LossPolicy = {};
 
 /**
  * A value that JSON would lose. Its path is built while the recursion unwinds, so valid data pays
@@ -57,7 +57,7 @@ export function toPlainJson(
   owner: string,
   value: unknown,
   actorIds?: ReadonlySet<string>,
-  policy = SILENT,
+  policy = IGNORE_LOSSES,
 ): string {
   const scan: Scan = { actorIds, hasMarks: false, policy, copies: undefined, searched: 0 };
   const fault = faultOf(value, 0, scan, false);
@@ -66,7 +66,7 @@ export function toPlainJson(
 }
 
 /** Like `toPlainJson` for a value without actor refs, but returns undefined instead of throwing. */
-export function plainJsonOf(value: unknown, policy = SILENT): string | undefined {
+export function plainJsonOf(value: unknown, policy = IGNORE_LOSSES): string | undefined {
   const scan: Scan = {
     actorIds: undefined,
     hasMarks: false,
@@ -90,7 +90,7 @@ export function eventJsonOf(
   owner: string,
   event: object,
   pathOf: (value: object) => string | undefined,
-  policy = SILENT,
+  policy = IGNORE_LOSSES,
 ): string {
   const text = plainJsonOf(event, policy);
   if (text === undefined)
