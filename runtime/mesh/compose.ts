@@ -44,7 +44,7 @@ import { nodeAttribution } from '../system/attribution.node.ts';
 import { systemClock } from '../system/clock.system.ts';
 import { ensureHome, homeIdOf, instanceFolder, type HomePaths } from '../system/home.ts';
 import { lastRelease } from '../system/home-record.ts';
-import { GuardedFiles } from './data/guarded-files.ts';
+import type { FileGuard } from './data/guarded-files.types.ts';
 import { openJournal } from '../system/journal/journal.sqlite.ts';
 import { createSupervisedWorkerPool } from '../system/pool/worker-pool.piscina.ts';
 import { systemRandom } from '../system/random.system.ts';
@@ -175,7 +175,7 @@ export interface MeshParts {
   readonly pool: WorkerPool;
   readonly ports: WorkloadPorts;
   readonly files: DeferrableFiles;
-  readonly guardedFiles: GuardedFiles;
+  readonly guardedFiles: FileGuard;
   /** Makes this server's agents stop these apps until the mesh restarts. */
   readonly withdraw: (apps: readonly string[]) => void;
   readonly secrets: Secrets;
@@ -405,10 +405,12 @@ export interface ComposedMesh {
 
 /**
  * Composes a mesh and registers everything it opens on `stack`. Nothing runs before `tree.start()`.
+ * `Guard` is passed in because its code depends on the parts.
  */
 export async function composeMesh(
   options: MeshOptions,
   stack: MeshResources,
+  Guard: new (files: WorkloadPorts['files'], parts: () => MeshParts) => FileGuard,
 ): Promise<ComposedMesh> {
   const paths = ensureHome(options.home);
   await recordEarlierRelease(paths, lastRelease(paths.home), options.clock ?? systemClock);
@@ -428,7 +430,7 @@ export async function composeMesh(
     identities,
     manifests,
   } = await createPorts(options, paths, supervision, coordinator, servers, stack);
-  const guardedFiles = stack.use(new GuardedFiles(unguarded.files, (): MeshParts => parts));
+  const guardedFiles = stack.use(new Guard(unguarded.files, (): MeshParts => parts));
   const ports = { ...unguarded, files: guardedFiles.port };
   const { routes, services, earlier } = adapters;
   // Publish before the edge listens, so that no request is told that the host is unknown.

@@ -20,6 +20,7 @@ import { selfTest } from '../workload/process/self-test.ts';
 import { certificateControl } from './certificates/certificate-control.ts';
 import { backgroundSpec, openFeatures, type Features } from './background.ts';
 import { MeshResources, composeMesh, type MeshOptions, type MeshParts } from './compose.ts';
+import { GuardedFiles } from './data/guarded-files.ts';
 import type { MeshControl } from './control/mesh-control.ts';
 import { finishRestore } from './data/backup-format.ts';
 import { openInspection, type InspectionControl, type OpenInspector } from './inspection.ts';
@@ -108,7 +109,7 @@ async function openMesh(
 ): Promise<Mesh> {
   keepReserve(homePaths(options.home).reserve);
   await finishRestore(homePaths(options.home));
-  const { parts, buildTree } = await composeMesh(options, stack);
+  const { parts, buildTree } = await composeMesh(options, stack, GuardedFiles);
   const startedAtMs = parts.clock.now();
   stack.defer(() => leaveFabric(parts));
   stack.defer(async () => {

@@ -19,6 +19,7 @@ import { processesOf } from '../apps/processes.ts';
 import type { MeshParts } from '../compose.ts';
 import { release } from '../jobs/one-offs.ts';
 import { manifestOf } from './data-guards.ts';
+import type { CarryRequest, Source } from './guarded-files.types.ts';
 import {
   hasDatabase,
   heldFolder,
@@ -26,20 +27,6 @@ import {
   transferDatabase,
   workingDirectory,
 } from './stray-databases.ts';
-
-/** A database in the working directory of an instance. */
-export interface Source {
-  readonly app: string;
-  readonly instance: string;
-  readonly path: string;
-}
-
-export interface CarryRequest {
-  readonly app: string;
-  readonly digest: Digest;
-  readonly volume: string;
-  readonly sources: readonly Source[];
-}
 
 interface Move extends Source {
   readonly volume: string;

@@ -15,8 +15,9 @@ import { instanceFolder } from '../../system/home.ts';
 import { dataError } from '../../workload/data/errors.ts';
 import { removeAppFiles } from '../../workload/remove-app-files.ts';
 import type { MeshParts } from '../compose.ts';
-import { CarryOver, type CarryRequest } from './carry-over.ts';
+import { CarryOver } from './carry-over.ts';
 import { manifestOf } from './data-guards.ts';
+import type { CarryRequest, FileGuard, Rescue } from './guarded-files.types.ts';
 import {
   filesOf,
   heldFiles,
@@ -24,23 +25,17 @@ import {
   likelyDatabases,
   rescueFiles,
   type InstanceFiles,
-  type RescuedDatabases,
 } from './stray-databases.ts';
 
 /** How often a new process checks whether the previous user of its database has exited. */
 const EXIT_POLL_MS = 50;
-
-export interface Rescue extends RescuedDatabases {
-  /** False if another instance has replaced this one, so that the app no longer uses the data. */
-  readonly isCurrent: boolean;
-}
 
 export const isStopped = (plan: Plan | null): boolean => plan?.intent === 'stop' || plan?.max === 0;
 
 const isSame = (a: Revision, b: Revision): boolean =>
   a.digest === b.digest && a.restart === b.restart;
 
-export class GuardedFiles implements AsyncDisposable {
+export class GuardedFiles implements FileGuard {
   readonly #files: SporeFiles;
   readonly #parts: () => MeshParts;
   readonly #moving = serializeByKey();
@@ -61,7 +56,6 @@ export class GuardedFiles implements AsyncDisposable {
     discard: (instance) => this.#discard(instance),
   };
 
-  /** Copies the app's stray databases to `rescued/APP`. Rejects with MESH_ERR_DATA_COPY. */
   async rescue(app: string): Promise<Rescue[]> {
     const mesh = this.#parts();
     const carry = await this.#withCarry(app, async (current) => current);
@@ -82,12 +76,10 @@ export class GuardedFiles implements AsyncDisposable {
     });
   }
 
-  /** See `CarryOver.plan`. */
   planCarry(request: CarryRequest): Promise<string[]> {
     return this.#withCarry(request.app, (carry) => carry.plan(request));
   }
 
-  /** Cleans up after a removed app. Without `withData`, its databases are copied first. */
   async forget(app: string, withData: boolean): Promise<void> {
     await new CarryOver(this.#parts(), app).forget();
     await this.#deleteHeld(app, !withData);

@@ -10,9 +10,10 @@ import { processesOf } from '../apps/processes.ts';
 import type { MeshParts } from '../compose.ts';
 import { RESPONSE_MS } from '../servers/broadcast.ts';
 import type { ServerRoute } from '../servers/server-listener.ts';
-import { isKept, type CarryRequest } from './carry-over.ts';
+import { isKept } from './carry-over.ts';
 import { manifestOf } from './data-guards.ts';
-import { isStopped, type Rescue } from './guarded-files.ts';
+import type { CarryRequest, Rescue } from './guarded-files.types.ts';
+import { isStopped } from './guarded-files.ts';
 import { filesOf, noteJournals } from './stray-databases.ts';
 import { callServer, longRoute } from './transfer.ts';
 

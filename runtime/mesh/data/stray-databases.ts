@@ -22,6 +22,7 @@ import { membersOf } from '../../workload/process/process-group.ts';
 import { removeAppFiles } from '../../workload/remove-app-files.ts';
 import { APP_FOLDER } from '../../workload/spore/unpacked.fs.ts';
 import type { MeshParts } from '../compose.ts';
+import type { RescuedDatabases } from './guarded-files.types.ts';
 
 /**
  * The scan runs on every deployment, so it covers only the likely places for a database: near the
@@ -39,15 +40,6 @@ const COPY_TIMEOUT_MS = 300_000;
 /** The directory of an instance, which may have exited. */
 export interface InstanceFiles extends Pick<InstanceRecord, 'app' | 'instance' | 'process'> {
   readonly folder: string;
-}
-
-export interface RescuedDatabases {
-  readonly app: string;
-  readonly instance: string;
-  /** Whether `paths` are in HOME, which `keep` cannot refer to, instead of the working directory. */
-  readonly isInHome: boolean;
-  readonly paths: readonly string[];
-  readonly archive: string;
 }
 
 export const workingDirectory = (folder: string): string =>

@@ -9,6 +9,7 @@ import type { ProcessExit } from '../../../machines/workload/instance-record.ts'
 import { DEFAULT_SETTINGS } from '../../../machines/workload/instance-rules.ts';
 import { instanceMachine } from '../../../machines/workload/instance.machine.ts';
 import { MeshResources, composeMesh } from '../../../runtime/mesh/compose.ts';
+import { GuardedFiles } from '../../../runtime/mesh/data/guarded-files.ts';
 import { planRequest } from '../../support/fabric-world.ts';
 import { INSTALLED } from '../../../runtime/charts/models/certificate-model.ts';
 import type { Gates } from '../../support/model/gates.ts';
@@ -135,7 +136,11 @@ describe('instance', () => {
   it('reports a recorded process as gone if it is no longer running', async () => {
     using dir = scratch();
     await using stack = new MeshResources();
-    const { parts, buildTree } = await composeMesh({ home: dir.path, port: 0, nodes: 1 }, stack);
+    const { parts, buildTree } = await composeMesh(
+      { home: dir.path, port: 0, nodes: 1 },
+      stack,
+      GuardedFiles,
+    );
     buildTree({ id: 'background', type: 'supervisor' });
     const record = instanceRecord({ role: 'active', process: GONE, port: 9 });
     await parts.fabric.recordInstance(record);
