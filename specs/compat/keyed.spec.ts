@@ -97,5 +97,9 @@ it('delivers a stored message with escaped keys, and verifies a stored checksum'
   await using tree = await startTestTree(refsShop, { journal });
   await tree.cluster.resume('shop/order/2');
   expect((await tree.ask('shop/order/2', { type: 'check' })).data).toEqual(LOOKALIKES);
-  expect((await tree.ask('shop/order/1', { type: 'check' })).data).toBeUndefined();
+  await tree.sendDurably('shop/order/1', { type: 'check' });
+  await tree.settle();
+  expect((await tree.cluster.get('shop/order/1')).suspended).toMatchObject({
+    code: 'MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED',
+  });
 });

@@ -390,7 +390,7 @@ await send('a', 'place');
 if (!isLocal && what === 'store') await send('ab', 'crash'), await send('b', 'place');
 while (!isLocal && (await tree.cluster.overview()).mail.waiting > 0) await new Promise((done) => setTimeout(done, 20));
 if (what === 'serve' && isLocal) await tree.terminateChild('shop', 'a');
-if (what === 'serve') setInterval(() => {}, 1000).unref(), console.log('serving');
+if (what === 'serve') tree.ended.then(clearInterval.bind(null, setInterval(() => {}, 1000))), console.log('serving');
 else await tree.stop();`;
 const orders = (...args) => run(process.execPath, '--no-warnings', 'orders.mjs', ...args);
 
