@@ -45,7 +45,7 @@ const USES_APP_FOLDERS: Readonly<Record<string, string>> = {
   'mesh/apps/mesh-commands.ts': TOP_ONLY,
   'mesh/data/app-data.ts': BY_COPIER,
   'mesh/data/backup-format.ts': TOP_ONLY,
-  'mesh/data/data-guards.ts': TOP_ONLY,
+  'mesh/data/carry-over.ts': BY_COPIER,
   'mesh/data/data-moves.ts': TOP_ONLY,
   'mesh/data/restore.ts': TOP_ONLY,
   'workload/inspection/exec-programs.ts': 'writes to a new directory before the app runs in it',
