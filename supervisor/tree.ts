@@ -82,10 +82,6 @@ export abstract class RootedTree implements Tree {
     this.#scope.unknownFields.inSpec(spec, '');
   }
 
-  get formerPaths(): FormerPaths {
-    return this.#scope.host.formerPaths;
-  }
-
   protected get scope(): TreeScope {
     return this.#scope;
   }

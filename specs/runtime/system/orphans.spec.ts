@@ -114,7 +114,11 @@ describe('formerPath', () => {
     await run(chat(worker('a')), fill('chat/a'));
     await run(chat(worker('b', { formerPath: 'chat/a' })), async (tree) => {
       await tree.terminateChild('chat', 'b');
-      await journalOperations(journal, systemClock, tree).retry('chat/b');
+      await journalOperations(
+        journal,
+        systemClock,
+        new Map([[tree, tree.supervisor('chat').info().spec]]),
+      ).retry('chat/b');
       expect(await saidIn(tree, 'chat/b')).toEqual(['first']);
     });
     await journalOperations(journal, systemClock).discard('chat/b');
