@@ -10,6 +10,7 @@ import { MESH_MAIN } from '../support/mesh/command.ts';
 import { scratch } from '../support/scratch.ts';
 import { shiftedClock } from '../support/shifted-clock.ts';
 import { until } from '../support/until.ts';
+import { startCommandLoop } from './commands/run-session.ts';
 
 export const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 
@@ -58,15 +59,25 @@ export async function opened(archive, { stamp = 'work/ps.json', afterMs = 60_000
     expect(said).toMatch(says);
     return () => said;
   }
+
+  /** Commands share a process for as long as their directory and environment stay the same. */
+  const loops = new Map();
+  async function ask(...args) {
+    const key = JSON.stringify(options);
+    if (!loops.has(key))
+      loops.set(key, startCommandLoop(ROOT, { ...options, env: { ...process.env, ...env } }));
+
+    const { exitCode, stdout, stderr } = await loops.get(key).run(['--json', ...args]);
+    if (exitCode !== 0) throw new Error(`mesh ${args.join(' ')} failed: ${stdout}${stderr}`);
+    return JSON.parse(stdout);
+  }
+
   return {
     place,
     options,
     background,
     kept: (name) => JSON.parse(fs.readFileSync(join(place('work'), name), 'utf8')),
-    async ask(...args) {
-      const { stdout } = await execa(process.execPath, [MESH_MAIN, '--json', ...args], options);
-      return JSON.parse(stdout);
-    },
+    ask,
     run: (...args) => execa(process.execPath, [MESH_MAIN, ...args], options),
     /** Runs a stored program with today's library, and returns its output. */
     async program(name, ...args) {
@@ -82,6 +93,7 @@ export async function opened(archive, { stamp = 'work/ps.json', afterMs = 60_000
     /** Starts a command that keeps running, and returns the first group of `says`. */
     start: async (says, ...args) => says.exec((await background(says, MESH_MAIN, ...args))())?.[1],
     async [Symbol.asyncDispose]() {
+      for (const loop of loops.values()) await loop[Symbol.asyncDispose]();
       for (const { child, ended } of started.toReversed()) {
         child.kill('SIGTERM');
         await ended;

@@ -40,6 +40,24 @@ async function stop(running): Promise<void> {
   await until(() => running.hasEnded, `${running.child.spawnargs} ends`);
 }
 
+/** Starts a process that runs one `mesh` command after the other. */
+export function startCommandLoop(checkout: string, options) {
+  const program = join(import.meta.dirname, 'command-loop.ts');
+  const loop = start([process.execPath, program, checkout], options, ['ipc']);
+
+  async function run(args: readonly string[]) {
+    loop.stdout = loop.stderr = '';
+    loop.child.send(args);
+    await until(
+      () => /\0\d+\n$/.test(loop.stdout) || loop.hasEnded,
+      () => `mesh ${args.join(' ')}: ${loop.stderr}`,
+    );
+    const [stdout, exitCode] = loop.stdout.split('\0');
+    return { exitCode: Number(exitCode), stdout, stderr: loop.stderr };
+  }
+  return { run, [Symbol.asyncDispose]: () => stop(loop) };
+}
+
 /** `problems` lists the steps that failed or succeeded unexpectedly. Steps that the checkout has no command for are left out. */
 export async function runSession(checkout: string, session: Session) {
   const { COMMANDS } = await import(join(checkout, 'runtime/cli/command-table.ts'));
@@ -59,24 +77,13 @@ export async function runSession(checkout: string, session: Session) {
   };
   const options = { cwd: folder.path, env };
   const variables = { HERE: folder.path, PORT: await freePort() };
-  const loop = start(
-    [process.execPath, join(import.meta.dirname, 'command-loop.ts'), checkout],
-    options,
-    ['ipc'],
-  );
-  stack.defer(() => stop(loop));
+  const loop = stack.use(startCommandLoop(checkout, options));
   const has = (line) => commandOf(line, COMMANDS) !== undefined;
   const services = new Map();
 
   async function inLoop(args) {
-    loop.stdout = loop.stderr = '';
-    loop.child.send(args);
-    await until(
-      () => /\0\d+\n$/.test(loop.stdout) || loop.hasEnded,
-      () => `mesh ${args.join(' ')}: ${loop.stderr}`,
-    );
-    const [stdout, exitCode] = loop.stdout.split('\0');
-    return { exitCode: Number(exitCode), json: parse(stdout) };
+    const { exitCode, stdout } = await loop.run(args);
+    return { exitCode, json: parse(stdout) };
   }
 
   async function inProcess(args, { input, service, server, inside = [] }: Step) {
