@@ -119,7 +119,9 @@ export function typeLines(folder, entries) {
     const isFollowed = depth < DEPTH_MAX && found.name !== BUILT_IN_MACHINES;
     for (const node of found.nodes) {
       for (const line of linesOf({ text, name: found.name, node })) lines.add(line);
-      walk(node, (inner) => {
+      walk(node, (inner, ancestors) => {
+        // Programs see only the members that `Pick` names, not the rest of the type.
+        if (ancestors.at(-2)?.typeName?.name === 'Pick') return;
         if (
           !['TSTypeReference', 'TSTypeQuery', 'TSInterfaceHeritage', 'TSClassImplements'].includes(
             inner.type,

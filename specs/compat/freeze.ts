@@ -3,15 +3,17 @@
  * Usage, as root: `node specs/compat/freeze.ts [CHECKOUT [PART...]]`. The default is this clone, and all parts.
  */
 import { execFileSync } from 'node:child_process';
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { setup } from '../support/run-folder.ts';
 import { put } from '../support/scratch.ts';
 import { runSession } from './commands/run-session.ts';
 import { SESSIONS } from './commands/sessions.ts';
+import { runSpecs } from './guard/run-specs.ts';
 import { common, generalized, parseResults, recordingsOf, type Results } from './recording.ts';
-import { RELEASES, ROOT, filesIn, frozen, projectOf, runProgram } from './releases.ts';
+import releases from './releases.json' with { type: 'json' };
+import { RELEASES, ROOT, codeOf, filesIn, frozen, projectOf, runProgram } from './releases.ts';
 
 const [given = ROOT, ...chosen] = process.argv.slice(2);
 const checkout = resolve(given);
@@ -20,6 +22,7 @@ const release = git('rev-parse', 'HEAD').slice(0, 8);
 const all = RELEASES.includes(release) ? RELEASES : [...RELEASES, release];
 const earlier = all.slice(0, all.indexOf(release));
 const run = (program, ...args) => execFileSync(program, args, { cwd: ROOT, stdio: 'inherit' });
+const format = (file) => run(join(ROOT, 'node_modules/.bin/oxfmt'), file);
 
 /** The parts of an example's output that differ between runs, or that are the library's prose. */
 const VARYING = [
@@ -30,9 +33,6 @@ const VARYING = [
   [/^Found .*/gm, '…'],
   [/^ {2}Note over p0,p1: .*/gm, '…'],
 ];
-
-const codeOf = (file: string) =>
-  existsSync(file) && readFileSync(file, 'utf8').replaceAll(/^\s*(\/\/|\/?\*).*\n| \/\/ .*/gm, '');
 
 /** Saves the example programs whose code has changed, with their output and the modules that they load. */
 async function examples(): Promise<void> {
@@ -85,6 +85,24 @@ async function commands(name: string): Promise<void> {
   });
 }
 
+/**
+ * Saves which of the release's specs guard later releases. A test is left out if it does not pass against the release's
+ * own entry points, as when it passes an internal option to a function with a public name.
+ */
+async function specs(): Promise<void> {
+  const { files, report } = await runSpecs(release, checkout);
+  console.error(report);
+
+  const selection = {};
+  for (const { file, tests } of files.toSorted((a, b) => (a.file < b.file ? -1 : 1))) {
+    const leftOut = tests.filter(({ status }) => status !== 'passed').map(({ title }) => title);
+    if (leftOut.length < tests.length) selection[file] = leftOut;
+    for (const title of leftOut) console.error(`Left out: ${file} > ${title}`);
+  }
+  put(frozen(release), { 'specs.json': JSON.stringify(selection) });
+  format(frozen(release, 'specs.json'));
+}
+
 const PARTS = {
   examples,
   values: () => programs('values', '*.mjs'),
@@ -94,6 +112,8 @@ const PARTS = {
   ),
   state: () => run(join(checkout, 'specs/compat/make-state.sh'), release),
   servers: () => run(process.execPath, frozen('make-servers.ts'), checkout, release),
+  // This part reads the public names, which `state` writes.
+  specs,
 };
 
 const unknown = chosen.find((name) => !(name in PARTS));
@@ -101,6 +121,10 @@ if (unknown) throw new Error(`${unknown} is not one of ${Object.keys(PARTS).join
 setup();
 for (const name of chosen.length > 0 ? chosen : Object.keys(PARTS)) await PARTS[name]();
 if (all !== RELEASES) {
-  writeFileSync(frozen('releases.json'), JSON.stringify(all));
-  run(join(ROOT, 'node_modules/.bin/oxfmt'), frozen('releases.json'));
+  const { version } = JSON.parse(git('show', 'HEAD:package.json'));
+  writeFileSync(
+    frozen('releases.json'),
+    JSON.stringify([...releases, { commit: release, version }]),
+  );
+  format(frozen('releases.json'));
 }

@@ -1,15 +1,10 @@
 /** This release's peer and relay, with the real peers and relays of 0.2.0 and 0.3.0 from the Git history. */
-import { execFileSync } from 'node:child_process';
-import { mkdirSync, symlinkSync } from 'node:fs';
-import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { execa } from 'execa';
 import { expect, it } from 'vitest';
 import { needs } from '../support/needs.ts';
 import { scratch } from '../support/scratch.ts';
-import { ROOT } from './releases.ts';
-
-const SOURCES = ['package.json', 'machines', 'supervisor', 'actors', 'runtime'];
+import { checkOut } from './releases.ts';
 
 it.each([
   ['0.2.0', '495ea170'],
@@ -19,13 +14,7 @@ it.each([
   needs('an earlier release'),
   async (_, commit) => {
     using folder = scratch();
-    const old = folder.file('old');
-    mkdirSync(old);
-    const input = execFileSync('git', ['-C', ROOT, 'archive', commit, ...SOURCES], {
-      maxBuffer: 1e9,
-    });
-    execFileSync('tar', ['-x', '-C', old], { input });
-    symlinkSync(join(ROOT, 'node_modules'), join(old, 'node_modules'));
+    const old = checkOut(commit, folder.file('old'));
     const program = fileURLToPath(new URL('../support/gossip/two-releases.ts', import.meta.url));
     const { stdout } = await execa(process.execPath, [program, old], { cwd: folder.path });
     expect(stdout.split('\n')).toEqual(['old relay: ok', 'new relay: ok', 'swapped stores: ok']);

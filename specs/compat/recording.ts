@@ -5,7 +5,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { isDeepStrictEqual } from 'node:util';
-import { RELEASES, frozen } from './releases.ts';
+import { RELEASES, correctedIn, frozen } from './releases.ts';
 
 export type Results = Map<string, unknown>;
 
@@ -98,10 +98,15 @@ export const recordingsOf = (path: string): (readonly [release: string, Results]
     parseResults(readFileSync(frozen(release, path), 'utf8')),
   ]);
 
+const isCorrected = (release: string, path: string, difference: string): boolean =>
+  correctedIn(release, path).some((result) =>
+    [':', '.'].some((end) => difference.startsWith(`${release} ${result}${end}`)),
+  );
+
 /** Lists where today's results differ from those of any release, as `RELEASE LABEL.FIELD: …`. */
 export const changesSince = (path: string, today: Results): string[] =>
   recordingsOf(path).flatMap(([release, results]) =>
-    [...results].flatMap(([label, value]) =>
-      differences(value, today.get(label), `${release} ${label}`),
-    ),
+    [...results]
+      .flatMap(([label, value]) => differences(value, today.get(label), `${release} ${label}`))
+      .filter((difference) => !isCorrected(release, path, difference)),
   );

@@ -1,4 +1,5 @@
 /** The frozen releases, and how their programs run with the library of any checkout. */
+import { execFileSync } from 'node:child_process';
 import * as fs from 'node:fs';
 import { constants, setPriority } from 'node:os';
 import { join } from 'node:path';
@@ -6,24 +7,61 @@ import { execa } from 'execa';
 import { minimalEnv } from '../support/run-folder.ts';
 import { put, scratch } from '../support/scratch.ts';
 import { until } from '../support/until.ts';
+import { CORRECTED } from './corrected.ts';
 import releases from './releases.json' with { type: 'json' };
 
 export const ROOT = join(import.meta.dirname, '../..');
 
 /** Commits, oldest first. Each has a folder, with only the files that differ from those of earlier releases. */
-export const RELEASES: readonly string[] = releases;
+export const RELEASES: readonly string[] = releases.map(({ commit }) => commit);
+
+/** Whether the same version was frozen again at a later commit. */
+export function isSuperseded(release: string): boolean {
+  const [own, next] = releases.slice(RELEASES.indexOf(release));
+  return own.commit === release && own.version === next?.version;
+}
+
+/** The options of a spec for this release. Each commit checks a version once, and the nightly proof checks every freeze. */
+export const oncePerVersion = (release: string) => ({
+  tags: isSuperseded(release) ? ['nightly'] : [],
+});
+
+/** The results in this file that were wrong up to this release or a later one. */
+export const correctedIn = (release: string, file: string): string[] =>
+  CORRECTED.filter((entry) => entry.file === file)
+    .filter((entry) => RELEASES.indexOf(entry.release) >= RELEASES.indexOf(release))
+    .flatMap(({ results }) => results);
 
 export const frozen = (...path: string[]): string => join(import.meta.dirname, ...path);
 
-export const filesIn = (folder: string, pattern: string): string[] =>
+export const filesIn = (folder: string, pattern: string | string[]): string[] =>
   fs.globSync(pattern, { cwd: folder }).toSorted();
+
+/** The text of a program without its comments, or false if there is no such file. */
+export const codeOf = (file: string) =>
+  fs.existsSync(file) &&
+  fs.readFileSync(file, 'utf8').replaceAll(/^\s*(\/\/|\/?\*).*\n| \/\/ .*/gm, '');
+
+export const git = (...args: string[]): string =>
+  execFileSync('git', ['-C', ROOT, ...args], { encoding: 'utf8' });
+
+export const SOURCES = ['package.json', 'actors', 'machines', 'runtime', 'supervisor'];
+
+/** Extracts files of a release from the Git history, and gives them the packages of this checkout. */
+export function checkOut(release: string, folder: string, paths = SOURCES): string {
+  const input = execFileSync('git', ['-C', ROOT, 'archive', release, ...paths], { maxBuffer: 1e9 });
+  fs.mkdirSync(folder, { recursive: true });
+  execFileSync('tar', ['-x', '-C', folder], { input });
+  fs.symlinkSync(join(ROOT, 'node_modules'), join(folder, 'node_modules'));
+  return folder;
+}
 
 /** Makes `folder` a project that depends on the checkout. */
 export function dependOn(checkout: string, folder: string): void {
   put(folder, { 'package.json': '{"type":"module"}' });
   fs.mkdirSync(join(folder, 'node_modules'));
   fs.symlinkSync(checkout, join(folder, 'node_modules/mycelium-mesh'));
-  for (const name of ['xstate', '@xstate', 'croner', 'ws', 'pg'])
+  for (const name of ['xstate', '@xstate', 'croner', 'ws', 'pg', 'smol-toml'])
     fs.symlinkSync(join(checkout, 'node_modules', name), join(folder, 'node_modules', name));
 }
 

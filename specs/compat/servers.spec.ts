@@ -11,13 +11,16 @@ import { openLab } from '../support/mesh/lab.ts';
 import { serversOn } from '../support/mesh/servers.ts';
 import { needs } from '../support/needs.ts';
 import { eventually } from '../support/until.ts';
+import { oncePerVersion } from './releases.ts';
+
+const NEEDS = needs('root', 'ip', 'etcd', 'curl');
 
 const fileOf = (release) => join(import.meta.dirname, release, 'servers.tar.gz');
 
 afterEach(() => void vi.unstubAllEnvs());
 
 for (const release of readdirSync(import.meta.dirname).filter((one) => existsSync(fileOf(one))))
-  it(`opens the servers of ${release}`, needs('root', 'ip', 'etcd', 'curl'), async () => {
+  it(`opens the servers of ${release}`, { ...NEEDS, ...oncePerVersion(release) }, async () => {
     await using lab = openLab(2);
     const [alpha, beta] = lab.machines;
     execFileSync('tar', ['xzf', fileOf(release), '-C', lab.folder]);

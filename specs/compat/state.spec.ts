@@ -10,6 +10,7 @@ import { freePort } from '../support/mesh/free-port.ts';
 import { needs } from '../support/needs.ts';
 import { eventually, until } from '../support/until.ts';
 import { opened } from './opened.ts';
+import { oncePerVersion } from './releases.ts';
 
 const releases = readdirSync(import.meta.dirname).filter((name) =>
   existsSync(join(import.meta.dirname, name, 'state.tar.gz')),
@@ -19,7 +20,10 @@ const EARLY = new Set(['69e8fdd', '2dbe2e91', '9e14a90f', '0.2.0']);
 
 const isServing = ({ state, app }) => state === 'healthy' && !['bank', 'image'].includes(app);
 
-describe.each(releases)('the state of %s', (release) => {
+for (const release of releases)
+  describe(`the state of ${release}`, oncePerVersion(release), () => specsOfState(release));
+
+function specsOfState(release: string): void {
   const open = () => opened(`${release}/state.tar.gz`);
 
   it(
@@ -43,7 +47,7 @@ describe.each(releases)('the state of %s', (release) => {
         expect(outcomes(await state.ask('history', app))).toEqual(expect.arrayContaining(before));
       }
       expect(await state.ask('trust', 'ls')).toEqual(state.kept('trust.json'));
-      await state.run('verify', 'hello-1.0.0.spore');
+      await state.ask('verify', 'hello-1.0.0.spore');
       await state.run('run', 'hello', 'hello-2.0.0.spore', '--min', '1');
     },
   );
@@ -56,7 +60,7 @@ describe.each(releases)('the state of %s', (release) => {
       JSON.stringify({ ...JSON.parse(readFileSync(file, 'utf8')), port: await freePort() }),
     );
     await state.start(/node key/, 'coordinator', 'start');
-    const recovered = () => state.run('coordinator', 'recover').catch(() => undefined); // It listens a moment later.
+    const recovered = () => state.ask('coordinator', 'recover').catch(() => undefined); // It listens a moment later.
     await until(
       async () => (await recovered()) !== undefined,
       () => 'it is recovered',
@@ -158,4 +162,4 @@ describe.each(releases)('the state of %s', (release) => {
       keyed: ['keyed/k', 'queued'],
     });
   });
-});
+}

@@ -2,9 +2,8 @@
  * A running mesh of an earlier release, whose app has keyed actors in PostgreSQL and is under load, upgrades to this one
  * without a manual step. Then the app moves to this release of the library. The earlier release comes from Git history.
  */
-import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
-import { chmodSync, mkdirSync, symlinkSync } from 'node:fs';
+import { chmodSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
 import { execa } from 'execa';
@@ -16,7 +15,7 @@ import { needs } from '../support/needs.ts';
 import { startPostgres } from '../support/postgres.ts';
 import { put, scratch } from '../support/scratch.ts';
 import { eventually, until } from '../support/until.ts';
-import { RELEASES, ROOT } from './releases.ts';
+import { RELEASES, ROOT, checkOut, oncePerVersion } from './releases.ts';
 
 /** Each request sends one event to an account, which passes it on to the ledger. */
 const APP = `
@@ -56,16 +55,6 @@ const server = createServer((request, response) =>
 ).listen(process.env.PORT, '127.0.0.1');
 void tree.ended.then(() => server.close());`;
 
-/** Extracts the sources of a release, and gives them the packages of this one. */
-function checkOut(release: string, folder: string): string {
-  const parts = ['package.json', 'actors', 'machines', 'runtime', 'supervisor'];
-  const input = execFileSync('git', ['-C', ROOT, 'archive', release, ...parts], { maxBuffer: 1e9 });
-  mkdirSync(folder);
-  execFileSync('tar', ['-x', '-C', folder], { input });
-  symlinkSync(join(ROOT, 'node_modules'), join(folder, 'node_modules'));
-  return folder;
-}
-
 async function bundleApp(checkout: string, library: string, folder: string): Promise<void> {
   put(folder, {
     'app.mjs': APP.replace('LIBRARY', JSON.stringify(library)),
@@ -85,70 +74,71 @@ async function bundleApp(checkout: string, library: string, folder: string): Pro
 }
 
 // Keyed actors exist since 495ea170.
-it.for(RELEASES.slice(RELEASES.indexOf('495ea170')))(
-  'upgrades %s and its app without a failed request, or a lost or repeated event',
-  needs('an earlier release', 'postgres'),
-  async (release) => {
-    await using stack = new AsyncDisposableStack();
-    const folder = stack.use(scratch());
-    chmodSync(folder.path, 0o711);
-    const { url: database } = stack.use(await startPostgres());
-    const earlier = checkOut(release, folder.file('earlier'));
-    const env = { MESH_HOME: folder.file('home'), MESH_APPS_DIR: folder.file('apps') };
-    const plain = (checkout, ...args) =>
-      execa(process.execPath, [join(checkout, 'runtime/cli/main.ts'), ...args], {
-        cwd: folder.path,
-        env,
+for (const release of RELEASES.slice(RELEASES.indexOf('495ea170')))
+  it(
+    `upgrades ${release} and its app without a failed request, or a lost or repeated event`,
+    { ...needs('an earlier release', 'postgres'), ...oncePerVersion(release) },
+    async () => {
+      await using stack = new AsyncDisposableStack();
+      const folder = stack.use(scratch());
+      chmodSync(folder.path, 0o711);
+      const { url: database } = stack.use(await startPostgres());
+      const earlier = checkOut(release, folder.file('earlier'));
+      const env = { MESH_HOME: folder.file('home'), MESH_APPS_DIR: folder.file('apps') };
+      const plain = (checkout, ...args) =>
+        execa(process.execPath, [join(checkout, 'runtime/cli/main.ts'), ...args], {
+          cwd: folder.path,
+          env,
+        });
+      const mesh = (checkout, ...args) => plain(checkout, '--json', ...args);
+      const json = async (...args) => JSON.parse((await mesh(ROOT, ...args)).stdout);
+      const port = String(await freePort());
+      const app = `http://127.0.0.1:${port}/bank`;
+      const get = async (path) => (await fetch(app + path)).json();
+
+      const up = mesh(earlier, 'up', '--port', port, '--nodes', '1');
+      stack.defer(async () => void (up.kill('SIGTERM'), await up));
+      await Promise.race([once(up.stdout, 'data'), up]);
+      await bundleApp(earlier, release, folder.path);
+      await mesh(earlier, 'env', 'set', 'bank', `DATABASE_URL=${database}`);
+      await mesh(earlier, 'run', 'bank', 'bank', '--min', '2');
+      await bundleApp(ROOT, 'today', folder.path);
+
+      const load = steadyLoad(`${app}/add`, 5, {
+        mayReconnect: true,
+        maxSeconds: 1_800,
+        timeoutMs: 300_000,
       });
-    const mesh = (checkout, ...args) => plain(checkout, '--json', ...args);
-    const json = async (...args) => JSON.parse((await mesh(ROOT, ...args)).stdout);
-    const port = String(await freePort());
-    const app = `http://127.0.0.1:${port}/bank`;
-    const get = async (path) => (await fetch(app + path)).json();
+      stack.defer(async () => void (await load.stop()));
+      async function moreEvents() {
+        const { length } = await get('/ledger');
+        await until(async () => (await get('/ledger')).length >= length + 5, 'five more events');
+      }
+      await moreEvents();
+      const pids = async () => (await json('ps')).map(({ pid }) => pid);
+      const before = await pids();
+      if (release === '0f76b489') {
+        // Scripts read the servers from stdout, so the headings go to stderr.
+        const { stdout, stderr } = await plain(ROOT, 'upgrade', '--plan');
+        expect(stdout).toBe(hostname());
+        expect(stderr).toMatch(/install\.md:\n(- .*\n)+Servers to upgrade:/);
+      }
+      expect((await json('upgrade')).steps ?? []).toEqual([]);
+      await moreEvents();
+      expect([await get('/library'), await pids()]).toEqual([release, before]);
+      await mesh(ROOT, 'run', 'bank', 'bank');
+      await moreEvents();
+      expect(await get('/library')).toBe('today');
 
-    const up = mesh(earlier, 'up', '--port', port, '--nodes', '1');
-    stack.defer(async () => void (up.kill('SIGTERM'), await up));
-    await Promise.race([once(up.stdout, 'data'), up]);
-    await bundleApp(earlier, release, folder.path);
-    await mesh(earlier, 'env', 'set', 'bank', `DATABASE_URL=${database}`);
-    await mesh(earlier, 'run', 'bank', 'bank', '--min', '2');
-    await bundleApp(ROOT, 'today', folder.path);
-
-    const load = steadyLoad(`${app}/add`, 5, {
-      mayReconnect: true,
-      maxSeconds: 1_800,
-      timeoutMs: 300_000,
-    });
-    stack.defer(async () => void (await load.stop()));
-    async function moreEvents() {
-      const { length } = await get('/ledger');
-      await until(async () => (await get('/ledger')).length >= length + 5, 'five more events');
-    }
-    await moreEvents();
-    const pids = async () => (await json('ps')).map(({ pid }) => pid);
-    const before = await pids();
-    if (release === '0f76b489') {
-      // Scripts read the servers from stdout, so the headings go to stderr.
-      const { stdout, stderr } = await plain(ROOT, 'upgrade', '--plan');
-      expect(stdout).toBe(hostname());
-      expect(stderr).toMatch(/install\.md:\n(- .*\n)+Servers to upgrade:/);
-    }
-    expect((await json('upgrade')).steps ?? []).toEqual([]);
-    await moreEvents();
-    expect([await get('/library'), await pids()]).toEqual([release, before]);
-    await mesh(ROOT, 'run', 'bank', 'bank');
-    await moreEvents();
-    expect(await get('/library')).toBe('today');
-
-    const { sent, failures } = await load.stop();
-    expect(failures).toEqual([]);
-    const ids = (await get('/accounts')).toSorted();
-    expect([ids.length, new Set(ids).size]).toEqual([sent, sent]);
-    await eventually(async () => expect((await get('/ledger')).toSorted()).toEqual(ids));
-    expect(await json('cluster', 'ls', database)).toMatchObject({
-      supervisors: [{ unowned: 0 }, { unowned: 0 }],
-      deadLetters: { count: 0 },
-      held: { count: 0 },
-    });
-  },
-);
+      const { sent, failures } = await load.stop();
+      expect(failures).toEqual([]);
+      const ids = (await get('/accounts')).toSorted();
+      expect([ids.length, new Set(ids).size]).toEqual([sent, sent]);
+      await eventually(async () => expect((await get('/ledger')).toSorted()).toEqual(ids));
+      expect(await json('cluster', 'ls', database)).toMatchObject({
+        supervisors: [{ unowned: 0 }, { unowned: 0 }],
+        deadLetters: { count: 0 },
+        held: { count: 0 },
+      });
+    },
+  );

@@ -1,0 +1,47 @@
+/**
+ * The wrong results of earlier releases that have since been corrected. Nothing else may be listed here: any other
+ * difference is a break, which has to be repaired in the product.
+ */
+interface Correction {
+  /** The commit of the last release that had the wrong result. */
+  readonly release: string;
+  /** A spec of that release, such as `specs/supervisor/tree.spec.ts`, or a recording, such as `values/metrics.jsonl`. */
+  readonly file: string;
+  /** Tests as `SUITE > TITLE`, or recorded values as `LABEL.FIELD`. */
+  readonly results: readonly string[];
+  /** Why the old result was wrong. */
+  readonly reason: string;
+}
+
+export const CORRECTED: readonly Correction[] = [
+  {
+    release: '2d2baccd',
+    file: 'specs/deep/inspector/shared-inspector.spec.ts',
+    results: [
+      'the inspected trees of a process > share one inspector, each with its own link and allowSend, until the last one stops',
+    ],
+    reason: 'A read-only link showed a tree that has allowSend, and could send events to it.',
+  },
+  {
+    release: '2d2baccd',
+    file: 'specs/supervisor/durable/resume.spec.ts',
+    results: [
+      'resume: snapshot > quarantines a snapshot after the child fails to become ready three times',
+    ],
+    reason:
+      'A child that failed to start three times was reset, which lost acknowledged events. It is now suspended.',
+  },
+  {
+    release: '2d2baccd',
+    file: 'specs/supervisor/durable/resume/quarantine.spec.ts',
+    results: [
+      'a damaged record > is quarantined, and the child starts fresh: {"format":1,',
+      'a damaged record > is quarantined, and the child starts fresh: {"count":7}',
+      'a damaged record > is quarantined together with its event ids after a torn write',
+      'restoreState > resets the crash count that caused the quarantine',
+      'a snapshot that crashes the actor on resume > is quarantined after three consecutive crashes',
+    ],
+    reason:
+      'A damaged record or repeated crashes reset the actor, which lost acknowledged events. It is now suspended.',
+  },
+];
