@@ -122,10 +122,13 @@ describe('startTree', () => {
 
   it('reports a late error of a stopped actor without exiting the process', async () => {
     const { out } = await program(`
-      ${supervised('fromCallback(() => { setTimeout(() => { throw new Error("late"); }, 30); })')}
+      const stopped = Promise.withResolvers();
+      const throwLater = () => stopped.promise.then(() => setTimeout(() => { throw new Error('late'); }));
+      ${supervised('fromCallback(() => void throwLater())')}
       const strays = [];
       tree.onReport((report) => report.type === 'stray_error' && strays.push(report.path));
       await tree.terminateChild('root', 'a');
+      stopped.resolve();
       await until(() => strays.length > 0);
       await tree.stop();
       print([strays, crashes]);

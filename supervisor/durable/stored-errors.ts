@@ -4,7 +4,7 @@
  */
 import { RetryableError, TerminalError, errorMessage } from '../../machines/kernel/coded-error.ts';
 
-export type ErrorClass = abstract new (...args: never[]) => Error;
+type ErrorClass = abstract new (...args: never[]) => Error;
 
 /** Decides what happens to a value that would not come back as it is. */
 export interface LossPolicy {

@@ -13,7 +13,7 @@ export interface StoredGroup extends Pick<Orphans, 'path' | 'actors' | 'sample'>
 
 /** Counts a kind's actors. If it has none, it counts those whose first message is queued. */
 export async function storedKind(store: ClusterStore, path: string): Promise<StoredGroup> {
-  const isMember = (actor: string): boolean => kindAt([{ path }], String(actor)) !== undefined;
+  const isMember = (actor: unknown): boolean => kindAt([{ path }], String(actor)) !== undefined;
   let actors = await store.total(path);
   for (const inner of await store.supervisors())
     if (inner.path !== path && isWithin(inner.path, path)) actors -= await store.total(inner.path);

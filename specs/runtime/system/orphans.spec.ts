@@ -35,7 +35,7 @@ const pool = (id, more = {}) => ({
 });
 const chat = (...children) => ({ id: 'chat', children });
 
-async function run(spec, use = (_tree) => {}, options = {}) {
+async function run(spec, use = async (_tree): Promise<unknown> => undefined, options = {}) {
   log = [];
   const logger = ({ level }) => ['warn', 'error'].includes(level) && log.push(level);
   const tree = await startTree(spec, { journal, checkRelease: true, logger, ...options });
