@@ -33,6 +33,13 @@ const isMeantAsClient = (field: string, value: unknown): boolean =>
   runsSql(value) ||
   (typeof value === 'object' && nearest(field, ['client']) !== undefined && value !== null);
 
+const misplacedClient = (call: keyof typeof OPTIONS, path: string): Error =>
+  eventRefused(
+    path,
+    call === 'sendDurably' ? 'client_option_is_misnamed' : `${call}_cannot_use_a_client`,
+    'To send an event in your transaction, call `sendDurably(path, event, { client })`.',
+  );
+
 /** Throws `MESH_ERR_JOURNAL_EVENT_REFUSED` for a client that the call would ignore, and warns about other unknown options. */
 export function checkCallOptions(
   call: keyof typeof OPTIONS,
@@ -41,6 +48,7 @@ export function checkCallOptions(
   unknownFields: UnknownFields,
 ): void {
   if (typeof options !== 'object' || options === null) return;
+  if (runsSql(options)) throw misplacedClient(call, path);
   const known: Fields = OPTIONS[call];
 
   for (const field in options) {
@@ -48,12 +56,7 @@ export function checkCallOptions(
     const value = (options as Record<string, unknown>)[field];
     if (value === undefined) continue;
 
-    if (field === 'client' || runsSql(options) || isMeantAsClient(field, value))
-      throw eventRefused(
-        path,
-        call === 'sendDurably' ? 'client_option_is_misnamed' : `${call}_cannot_use_a_client`,
-        'To send an event in your transaction, call `sendDurably(path, event, { client })`.',
-      );
+    if (field === 'client' || isMeantAsClient(field, value)) throw misplacedClient(call, path);
     unknownFields.inOptions({ [field]: value }, known);
   }
 }

@@ -5,6 +5,11 @@ import { add, itemsOf, orderOf, shopOf } from '../../support/keyed/shop.ts';
 const spec = shopOf({ others: [{ id: 'one', logic: orderOf(), resume: 'snapshot' }] });
 const client = { query: async () => ({ rows: [] }) };
 
+/** It has no enumerable property. */
+class KyselyTransaction {
+  executeQuery() {}
+}
+
 describe.each(['shop/order/1', 'shop/one'])('a call to %s', (path) => {
   it.each([
     ['ask', { client }],
@@ -13,6 +18,7 @@ describe.each(['shop/order/1', 'shop/one'])('a call to %s', (path) => {
     ['sendDurably', { cleint: {} }],
     ['sendDurably', { tx: client }],
     ['sendDurably', client],
+    ['sendDurably', new KyselyTransaction()],
   ])('is refused if %s would ignore the client in %o', async (call, options) => {
     await using tree = await startTestTree(spec);
     await expect(async () =>
