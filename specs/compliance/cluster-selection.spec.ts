@@ -1,4 +1,5 @@
 /** An operator's query or command reaches exactly the actors that it names, on both stores. */
+import pg from 'pg';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { postgresJournal, startTree } from '../../runtime/index.ts';
 import { openPostgresStore } from '../../runtime/system/keyed-store/store.postgres.ts';
@@ -143,6 +144,31 @@ describe('PostgreSQL', { ...needs('postgres'), tags: ['slow'] }, () => {
   afterEach(() => void schemas++);
 
   selectionSuite(() => postgresJournal(place()), open);
+
+  it('suspends actors with damaged records, and a repair frees those that are not paused', async () => {
+    const first = await start(shopOf(), postgresJournal(place()));
+    for (const path of [PAUSED, FREE])
+      await first.sendDurably(path, add('tea'), { ...WAIT, until: 'applied' });
+    const { snapshot } = await first.cluster.get(FREE);
+    await first.cluster.pause(PAUSED);
+    await first.stop();
+
+    const pool = new pg.Pool({ connectionString: server.url });
+    await pool
+      .query(`UPDATE ${place().schema}.mesh_actor SET record = substr(record, 1, 30)`)
+      .finally(() => pool.end());
+
+    const tree = await start(shopOf(), postgresJournal(place()));
+    const codeAt = async (path) => (await tree.cluster.get(path)).suspended?.code;
+    await tree.sendDurably(FREE, add('milk'), WAIT);
+    await until(async () => (await codeAt(FREE)) === 'MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED');
+
+    for (const path of [PAUSED, FREE])
+      await tree.cluster.repair(path, { ...(await tree.cluster.get(path)), snapshot });
+    expect(pathsOf(await tree.cluster.list(POOL, { suspended: true }))).toEqual([PAUSED]);
+    expect(await itemsOf(tree, FREE)).toEqual(['tea', 'milk']);
+  });
+
   describe('openPostgresStore', () => clusterStoreSuite(open));
   describe('tree.cluster', () =>
     clusterOperationsSuite((spec) => start(spec, postgresJournal(place()))));

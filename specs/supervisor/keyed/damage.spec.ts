@@ -71,7 +71,7 @@ describe('a corrupt row', () => {
     });
 
     await done(tree.cluster.repair(BAD, { rev, snapshot }));
-    await done(tree.cluster.resume(BAD));
+    expect((await done(tree.cluster.get(BAD))).suspended).toBeFalsy();
     expect(await done(itemsOf(tree, BAD))).toEqual(['tea', 'milk']);
     expect(JSON.parse(stored()[0].record).deadlines).toHaveLength(1);
   });

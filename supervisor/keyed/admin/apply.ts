@@ -130,6 +130,7 @@ function apply(
   else if (command.type === 'delete') changes.deleted.push(path);
   else if (command.type === 'repair') {
     changes.quarantined.push({ path, record: old ?? '', code: 'replaced' });
+    if (suspensionCode === 'MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED') changes.lifted.push(path);
     // The timers and invocations of its new state begin when the actor wakes.
     const written = changes.actors.get(path);
     if (written && !wakeStateOf(kind, record).isFinished)
