@@ -32,6 +32,15 @@ const WITHOUT_CHART: Readonly<Record<Exclude<ActorRow['kind'], 'supervisor'>, st
 function Picture({ shown, row }: { readonly shown: ActorDetails; readonly row?: ActorRow }) {
   if (row?.kind === 'supervisor') return <SupervisorView shown={shown} />;
   const drawn = shown.machine === null ? undefined : charts.value.get(shown.machine);
+  // An actor that failed to start has no recorded machine, whatever its logic is.
+  if (shown.machine === null && row?.kind === 'worker' && row.status !== 'running')
+    return (
+      <div class="frame">
+        <Empty title="Not running">
+          If this actor is a state machine, its statechart appears when it starts.
+        </Empty>
+      </div>
+    );
   if (shown.machine === null)
     return (
       <div class="frame">
