@@ -79,6 +79,7 @@ export interface ResumeOptions {
    * The error classes to restore, by their names. With this option, an error of any other custom
    * class, or with a field that is not plain data, is refused like other values that cannot be
    * stored. Without it, such an error loses those parts, and the tree logs one warning per class.
+   * The fields of an HTTP client's error are never refused.
    */
   readonly errors?: readonly (abstract new (...args: never[]) => Error)[];
 }

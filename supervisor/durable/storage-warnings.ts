@@ -27,11 +27,12 @@ export class StorageWarnings {
 
   /** The policy for the values of the actor at `path`. Its warnings name fields, and never values. */
   policyFor(path: string, classes?: LossPolicy['classes']): LossPolicy {
-    const onLoss = (kind: string, lost: readonly string[]): void => {
+    const onLoss = (kind: string, lost: readonly string[], isListable = true): void => {
       const more = lost.length > PARTS_MAX ? ` and ${lost.length - PARTS_MAX} more` : '';
-      const hint = lost.includes(LOST_CLASS)
-        ? ' To restore the class, list it in `resume.errors`.'
-        : '';
+      const hint =
+        isListable && lost.includes(LOST_CLASS)
+          ? ' To restore a class without #private members, list it in `resume.errors`, with every other error class that the actor keeps.'
+          : '';
       this.once(
         `loss ${kind}`,
         `A stored ${kind} of ${path} loses ${lost.slice(0, PARTS_MAX).join(', ')}${more}. Keep what the machine needs as plain data.${hint}`,

@@ -3,6 +3,8 @@
  * hold sockets or functions, so the parts that cannot be stored are left out and listed.
  */
 import { RetryableError, TerminalError, errorMessage } from '../../machines/kernel/coded-error.ts';
+import { areErrorClasses } from '../error-classes.ts';
+import { HTTP_SECRETS, REQUEST_PART, httpDataIn, isHttpError } from './http-errors.ts';
 
 type ErrorClass = abstract new (...args: never[]) => Error;
 
@@ -12,8 +14,11 @@ export interface LossPolicy {
   readonly classes?: readonly ErrorClass[] | undefined;
   /** Set for a message, whose receiver knows which classes it restores. */
   readonly ignoresClasses?: boolean;
-  /** `kind` is the name of the value's class, and `lost` describes each lost part. */
-  onLoss?(kind: string, lost: readonly string[]): void;
+  /**
+   * `kind` is the name of the value's class, and `lost` describes each lost part. `isListable` is
+   * false for an error that would be refused even if `resume.errors` listed its classes.
+   */
+  onLoss?(kind: string, lost: readonly string[], isListable?: boolean): void;
 }
 
 export const LOST_CLASS = 'its class';
@@ -38,13 +43,6 @@ const BUILT_IN: ReadonlyMap<string, ErrorClass> = new Map(
 const DEPTH_MAX = 50;
 /** Without `resume.errors`, a larger field is left out, so that a response body cannot make a step fail. */
 const FIELD_CHARS_MAX = 256 * 1024;
-
-/** The locations at which HTTP clients keep a request's headers, and the credentials that become headers. */
-const REQUEST_SECRETS = [
-  /(^|\.)_?(req|request\w*|config|options|opts|init)\.(.*\.)?([\w-]*headers?|auth|password)$/i,
-  /(^|\.)req(uest)?_?headers$/i,
-  /headers\.[\w-]*(authorization|cookie|api-?key|token)$/i,
-];
 
 type Fields = Record<string, unknown>;
 
@@ -106,6 +104,7 @@ export class StorableCopy {
   readonly #lost: string[] = [];
   readonly #ancestors = new Set<object>();
   #charsLeft = FIELD_CHARS_MAX;
+  #isListable = true;
 
   constructor({ value, isUnread }: Thrown, policy: LossPolicy) {
     this.#policy = policy;
@@ -114,12 +113,22 @@ export class StorableCopy {
     const copy = this.#copy(value, '');
     this.value = copy === OMITTED ? this.#copyError(new Error(errorMessage(value)), '') : copy;
     if (this.#lost.length > 0 && !this.fault)
-      policy.onLoss?.(classNameOf(Object(value) as object), this.#lost);
+      policy.onLoss?.(classNameOf(Object(value) as object), this.#lost, this.#isListable);
   }
 
-  #lose(at: string, found: string, part = at || LOST_CLASS): typeof OMITTED {
-    if (this.#isStrict) this.fault ??= { at, found };
-    this.#lost.push(part);
+  /** `unlisted` is the error at this location, if only its class is lost. */
+  #lose(at: string, found: string, part = at || LOST_CLASS, unlisted?: Error): typeof OMITTED {
+    // A program cannot choose what its HTTP client puts into an error, so that is never refused.
+    const isFromClient = [...this.#ancestors].some(
+      (outer) => outer !== unlisted && isHttpError(outer),
+    );
+    if (!isFromClient) {
+      if (this.#isStrict) this.fault ??= { at, found };
+      this.#isListable &&= areErrorClasses([unlisted?.constructor]);
+    }
+
+    const isExpected = isFromClient && this.#policy.classes && REQUEST_PART.test(at);
+    if (!isExpected) this.#lost.push(part);
     return OMITTED;
   }
 
@@ -154,12 +163,20 @@ export class StorableCopy {
       return isHandle ? OMITTED : Object.setPrototypeOf(fields, prototype);
     }
     if (prototype !== Array.prototype && prototype !== Map.prototype && prototype !== Set.prototype)
-      return this.#lose(at, kindOf(object));
+      return this.#copyInstance(object, at);
 
     const items = Array.from(object as unknown[], (item, n) => this.#copy(item, `${at}[${n}]`));
     if (items.includes(OMITTED)) return this.#lose(at, 'not plain data');
     if (prototype === Map.prototype) return new Map(items as [unknown, unknown][]);
     return prototype === Set.prototype ? new Set(items) : items;
+  }
+
+  #copyInstance(instance: object, at: string): unknown {
+    const data = httpDataIn(instance, at);
+    if (!data) return this.#lose(at, kindOf(instance));
+
+    this.#lose(at, kindOf(instance), `the class ${classNameOf(instance)} of ${at}`);
+    return this.#copy(data, at);
   }
 
   #copyError(error: Error, at: string): ErrorParts {
@@ -188,9 +205,12 @@ export class StorableCopy {
       return;
 
     const part = at === '' ? LOST_CLASS : `the class ${classNameOf(error)} of ${at}`;
+    const problem = areErrorClasses([error.constructor])
+      ? 'does not list'
+      : 'cannot restore because it has #private members';
     // Refusing an error that is already stored would fail every later step.
     if (pendingClasses?.has(error)) this.#lost.push(part);
-    else this.#lose(at, `${kindOf(error)}, which \`resume.errors\` does not list`, part);
+    else this.#lose(at, `${kindOf(error)}, which \`resume.errors\` ${problem}`, part, error);
   }
 
   #copyFields(object: object, keys: Iterable<string>, parent: string): Fields {
@@ -207,7 +227,7 @@ export class StorableCopy {
   }
 
   #copyField(object: Fields, key: string, at: string): unknown {
-    if (REQUEST_SECRETS.some((pattern) => pattern.test(at))) {
+    if (HTTP_SECRETS.some((pattern) => pattern.test(at))) {
       if (!this.#policy.classes) this.#lost.push(at);
       return OMITTED;
     }

@@ -67,10 +67,11 @@ export const CLUSTER_ERRORS = {
       'wakes it. Other actors are not affected.',
   },
   MESH_ERR_CLUSTER_RESULT_CRASHES: {
-    hint: 'Fix the `onDone` transition and release again.',
+    hint: 'Fix the transition, such as `onDone` or `onError`, and release again.',
     explain:
       'An invoked actor finished successfully, but the keyed actor crashed three times in a row ' +
-      'while handling the result. The keyed actor is suspended and keeps its state and messages. It ' +
+      'while handling the result. Or the state after a failed call or a timer could not be stored ' +
+      'three times in a row. The keyed actor is suspended and keeps its state and messages. It ' +
       'is retried whenever a process acquires its slot.',
   },
   MESH_ERR_CLUSTER_KILLS_PROCESS: {

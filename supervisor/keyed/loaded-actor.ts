@@ -18,7 +18,7 @@ import type { ReleaseScan } from './release-scan.ts';
 const STARTS_MAX = 11;
 /**
  * An actor is suspended after this many consecutive crashes while handling the result of a
- * successful call.
+ * successful call, or on a step of its own that cannot be written.
  */
 const RESULT_FAILURES_MAX = 3;
 
@@ -106,10 +106,15 @@ export class LoadedActor {
 
   /** Returns the error for which to suspend the actor, or undefined if it may restart. */
   countCrash(child: Child, cause: ErrorJson | undefined): ErrorJson | undefined {
-    this.#resultFailures = child.durable?.hasPendingResult ? this.#resultFailures + 1 : 0;
+    const { hasPendingResult, isOwnStepRefused } = child.durable ?? {};
+    this.#resultFailures = hasPendingResult || isOwnStepRefused ? this.#resultFailures + 1 : 0;
     if (cause?.code === 'MESH_ERR_JOURNAL_SNAPSHOT_HELD') return cause;
     if (this.#resultFailures < RESULT_FAILURES_MAX) return undefined;
-    return resultCrashes(this.path, cause?.message ?? '').toJSON();
+
+    const activity = hasPendingResult
+      ? 'handles the result of a successful call'
+      : 'stores its next state';
+    return resultCrashes(this.path, activity, cause?.message ?? '').toJSON();
   }
 
   /** Returns the monotonic time before which the crashed actor must not start again. */
@@ -147,9 +152,9 @@ export class LoadedActor {
   }
 }
 
-const resultCrashes = (path: string, failure: string): CodedError =>
+const resultCrashes = (path: string, activity: string, failure: string): CodedError =>
   clusterError(
     'MESH_ERR_CLUSTER_RESULT_CRASHES',
-    `${path} is suspended because it keeps crashing while it handles the result of a successful call: ${failure}`,
+    `${path} is suspended because it keeps crashing while it ${activity}: ${failure}`,
     { details: { path } },
   );

@@ -1,6 +1,9 @@
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import { axios } from 'acme-client';
 import { describe, expect, it } from 'vitest';
-import { assign, createMachine, sendTo, setup } from 'xstate';
-import { modelTests, startTestTree } from '../../../runtime/charts/testing/index.ts';
+import { assign, createMachine, fromPromise, sendTo, setup } from 'xstate';
+import { exploreTree, modelTests, startTestTree } from '../../../runtime/charts/testing/index.ts';
 import { fromPlainJson, toPlainJson } from '../../../supervisor/durable/plain-json.ts';
 import { reply } from '../../../supervisor/index.ts';
 import { afterCrash, contextOf, durable, program } from '../../support/durable-world.ts';
@@ -10,6 +13,59 @@ import { MemoryJournal } from '../../support/memory-journal.ts';
 class RateLimitError extends Error {
   response = { status: 429, retryAt: new Date(7) };
 }
+
+class PrivateError extends Error {
+  #status = 1;
+  status() {
+    return this.#status;
+  }
+}
+
+const withFunction = () => Object.assign(new RateLimitError('busy'), { retry() {} });
+
+/** Returns the error of a call to a server that is busy, and that disconnects at `/reset`. */
+async function errorOfCall(call) {
+  const headers = { 'retry-after': '3', 'set-cookie': 'secret', connection: 'close' };
+  await using server = createServer(({ url, socket }, response) =>
+    url === '/reset' ? socket.end() : response.writeHead(429, headers).end(),
+  );
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  return await call(`http://127.0.0.1:${server.address().port}`).catch((error) => error);
+}
+
+const postWithAxios = (url) =>
+  axios.create().post(url, {}, { proxy: false, headers: { 'x-custom': 'secret' } });
+
+async function fetchLikeKy(url) {
+  const request = new Request(url, { headers: { 'x-custom': 'secret' } });
+  const response = await fetch(request);
+  throw Object.assign(new RateLimitError('busy'), { request, response, options: { fetch } });
+}
+
+/** Its `onError` keeps the error of the call. */
+const payerOf = (charge) =>
+  setup({ actors: { charge: fromPromise(charge) } }).createMachine({
+    context: {},
+    initial: 'open',
+    states: {
+      open: { on: { pay: 'paying' } },
+      paying: {
+        invoke: {
+          src: 'charge',
+          onError: { target: 'failed', actions: assign({ error: ({ event }) => event.error }) },
+        },
+      },
+      failed: {
+        after: {
+          10: {
+            guard: ({ context }) => context.error instanceof RateLimitError,
+            target: 'retried',
+          },
+        },
+      },
+      retried: {},
+    },
+  });
 
 /** Shaped like an error of Axios: it has the request's headers twice, a function and a cycle. */
 function httpError() {
@@ -80,7 +136,7 @@ describe.each([
 
   it.each([
     ['an unlisted class', () => new RateLimitError('busy'), []],
-    ['a field that is not plain data', httpError, [RateLimitError]],
+    ['a field that is not plain data', withFunction, [RateLimitError]],
   ])('is refused with `resume.errors` if it has %s', async (_, make, errors) => {
     await expect(afterRestart(make, errors)).rejects.toMatchObject({
       code:
@@ -88,6 +144,50 @@ describe.each([
           ? 'MESH_ERR_JOURNAL_SNAPSHOT_UNSERIALISABLE'
           : 'MESH_ERR_JOURNAL_EVENT_REFUSED',
     });
+  });
+
+  it.each([
+    ['Axios', postWithAxios],
+    ['a client that uses `fetch`', fetchLikeKy],
+  ])('keeps the listed error of %s, with its response headers', async (_, call) => {
+    const error = await errorOfCall(call);
+    const { value, warnings } = await afterRestart(() => error, [error.constructor]);
+
+    expect(value).toBeInstanceOf(error.constructor);
+    expect(value.response).toMatchObject({ status: 429, headers: { 'retry-after': '3' } });
+    expect(JSON.stringify({ ...value })).not.toContain('secret');
+    expect(warnings).toEqual([expect.not.stringMatching(/request|config|options/)]);
+  });
+
+  it('keeps a network error of `fetch`, whose cause has a class that nobody can list', async () => {
+    const error = await errorOfCall((url) => fetch(`${url}/reset`));
+    expect((await afterRestart(() => error, [])).value.cause.code).toBe('UND_ERR_SOCKET');
+  });
+
+  it.each([
+    ['an HTTP error', httpError, true],
+    ['an error with a function', withFunction, false],
+    ['an error with private members', () => new PrivateError(), false],
+  ])('advises listing %s only if that works', async (_, make, isAdvised) => {
+    const [warning] = (await afterRestart(make)).warnings;
+    expect(warning.includes('resume.errors')).toBe(isAdvised);
+  });
+
+  it('stops a call from being repeated if it is refused three times', async () => {
+    let calls = 0;
+    const logic = payerOf(async () => {
+      calls++;
+      throw withFunction();
+    });
+    const child = { logic, resume: { from: 'snapshot', errors: [RateLimitError] } };
+    const spec = shopOf({ child, others: [{ id: 'one', ...child }] });
+    const suspended = new Set();
+    const onReport = (report) => report.suspended && suspended.add(report.path);
+    await using tree = await startTestTree(spec, { logger() {}, onReport });
+
+    await tree.sendDurably(path, { type: 'pay' });
+    await tree.advance(120_000);
+    expect([calls, ...suspended]).toEqual([3, path]);
   });
 
   it('keeps -0, nested undefined, a null prototype and a DOMException', async () => {
@@ -158,11 +258,29 @@ describe('a stored error', () => {
     expect(contextOf(second).error).toBeInstanceOf(RateLimitError);
   });
 
+  it('has its listed class in the guards and rules of `exploreTree`', async () => {
+    const resume = { from: 'snapshot', errors: [RateLimitError] };
+    const children = [{ id: 'payer', logic: payerOf(async () => {}), resume }];
+    const error = new RateLimitError('busy');
+    const seen = new Set();
+    const collect = ({ actors: { 'shop/payer': payer } }) =>
+      Boolean(seen.add(`${payer.value} ${payer.context.error instanceof RateLimitError}`));
+    const fails = () => {
+      throw error;
+    };
+
+    await exploreTree(
+      { id: 'shop', type: 'supervisor', children },
+      {
+        events: [{ to: 'shop/payer', event: { type: 'pay' } }],
+        effects: { charge: { fails } },
+        atRest: { collect },
+      },
+    );
+    expect([...seen]).toContain('retried true');
+  });
+
   it('cannot have a listed class with private members', async () => {
-    class PrivateError extends Error {
-      #status = 1;
-      status = () => this.#status;
-    }
     const spec = shopOf({ child: { resume: { from: 'snapshot', errors: [PrivateError] } } });
     await expect(startTestTree(spec)).rejects.toMatchObject({
       code: 'MESH_ERR_SUPERVISOR_SPEC_INVALID',
