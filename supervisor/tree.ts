@@ -278,12 +278,15 @@ export abstract class RootedTree implements Tree {
   }
 
   snapshotOf(path: string): Snapshot<unknown> | undefined {
+    const current = this.#scope.host.formerPaths.toCurrent(path);
+    if (current !== path) return this.snapshotOf(current);
     const snapshot = this.find(path)?.snapshot;
     return snapshot === NO_SNAPSHOT_YET ? undefined : snapshot;
   }
 
   async read(path: string): Promise<Snapshot<unknown> | undefined> {
-    return this.snapshotOf(path);
+    const current = this.#scope.host.formerPaths.toCurrent(path);
+    return current === path ? this.snapshotOf(path) : this.read(current);
   }
 
   actor(path: string): AnyActor {

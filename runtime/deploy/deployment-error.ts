@@ -196,8 +196,20 @@ const hasExited = (reason: Reason | null): boolean => reason?.code === 'MESH_ERR
 /** Only the start of a log line is searched, because some hints take more than linear time. */
 const SEARCHED_LENGTH_MAX = 1_000;
 
-const REFUSED =
-  'Declare renamed states in `meta.renamed` and moved supervisors with `formerPath`, or add `migrate`. To deploy it anyway and suspend the actors that do not fit, add to `mesh run`: --env MESH_ACCEPT=misfits';
+const REFUSED = {
+  misfits:
+    'Declare renamed states in `meta.renamed`, or add `migrate`. To deploy it anyway and suspend the actors that do not fit, add to `mesh run`: --env MESH_ACCEPT=misfits',
+  stranded:
+    'Give the actors a way to a final state. If they no longer need to finish, add to `mesh run`: --env MESH_ACCEPT=stranded',
+  orphans:
+    'Keep the actors with `formerPath`, or delete them with `drop`. To deploy it anyway and leave them in the journal, add to `mesh run`: --env MESH_ACCEPT=orphans',
+};
+
+/** The narrowest value of MESH_ACCEPT that overrides a refusal. An app reports only the message. */
+function findingIn({ message }: Reason): keyof typeof REFUSED {
+  if (message.includes('does not run the stored actors')) return 'orphans';
+  return message.includes('MESH_ACCEPT=stranded') ? 'stranded' : 'misfits';
+}
 
 const IMAGE_EXITED =
   'Fix the error above. Set variables with `mesh secret set APP NAME`, and the command, user and volumes in apps.toml. For a command that is meant to exit, set there: mayExit = true';
@@ -223,7 +235,7 @@ export function hintFor(reason: Reason | null, isImage = false): { readonly hint
 }
 
 function generalHint(reason: Reason | null): { readonly hint?: string } {
-  if (reason?.code === RELEASE_REFUSED) return { hint: REFUSED };
+  if (reason?.code === RELEASE_REFUSED) return { hint: REFUSED[findingIn(reason)] };
   const [, withoutData] = /The data of (\S+) is missing/.exec(reason?.message ?? '') ?? [];
   if (withoutData !== undefined) return { hint: missingDataHint(withoutData) };
   if (/cannot have (?:its own network|a network of its own)/.test(reason?.message ?? ''))
@@ -263,7 +275,7 @@ function generalHint(reason: Reason | null): { readonly hint?: string } {
 /** An old package cannot be given a `migrate`, and `mesh rollback` has no `--env`. */
 const rollbackHint = (deployment: Deployment | undefined, reason: Reason | null) =>
   reason?.code === RELEASE_REFUSED && deployment?.changes?.some(({ kind }) => kind === 'rollback')
-    ? `Deploy the old code as a new release, with a \`version\` and a \`migrate\` that fit the stored actors. To roll back anyway: mesh run APP ${deployment.digest.slice(0, 12)} --older --env MESH_ACCEPT=misfits`
+    ? `Deploy the old code as a new release, with ${findingIn(reason) === 'orphans' ? 'a supervisor for' : 'a `version` and a `migrate` that fit'} the stored actors. To roll back anyway: mesh run APP ${deployment.digest.slice(0, 12)} --older --env MESH_ACCEPT=${findingIn(reason)}`
     : undefined;
 
 /** Builds the error for a deployment that did not succeed. */

@@ -101,6 +101,37 @@ export function orphansSuite(name, journalOf, { isKeyed = true, isShared = false
       expect(await saidIn(tree, 'chat/room/a')).toEqual(['first']);
     });
 
+    it('refuses a move again after an unchecked start was rolled back or cured', async () => {
+      const hall = (more = {}) => kind({ id: 'hall', ...more });
+      await run(kind(), {}, 'room/a', say('first'));
+      for (const cured of [kind(), hall({ formerPath: 'room' })]) {
+        await run(hall(), unchecked);
+        await run(hall());
+        await run(cured);
+        await refuses(hall(), 'room/a');
+      }
+    });
+
+    it('says how to keep the actors of both the old and the new path', async () => {
+      const app = (...more) => ({ id: 'app', children: [kind(), ...more] });
+      await run(kind(), {}, 'room/a', say('first'));
+      await run(app(), unchecked, 'app/room/a', say('astray'));
+      const late = { id: 'app', children: [kind({ formerPath: 'room' })] };
+      await refuses(late, "another id and `formerPath: 'room'`");
+
+      const tree = await start(app(kind({ id: 'earlier', formerPath: 'room' })));
+      expect(await saidIn(tree, 'app/earlier/a')).toEqual(['first']);
+      expect(await saidIn(tree, 'app/room/a')).toEqual(['astray']);
+      expect(log).toEqual([]);
+    });
+
+    it('reads an actor at its former path', async () => {
+      await run(kind(), {}, 'room/a', say('first'));
+      const tree = await start(moved());
+      expect((await tree.read('room/a'))?.context.said).toEqual(['first']);
+      expect(tree.snapshotOf('room/a')?.context.said).toEqual(['first']);
+    });
+
     it('keeps state, ids, timers and refs through two moves and a rollback', async () => {
       const first = await start(kind());
       await first.sendDurably('room/b', say('first'), { ...APPLIED, id: 'once' });
@@ -250,6 +281,18 @@ export function orphansSuite(name, journalOf, { isKeyed = true, isShared = false
       await old.stop();
       await until(() => log.length > 0);
       expect(await saidIn(await start(kind()), 'room/a')).toEqual([]);
+    });
+
+    it('refuses a move beside the old release after an unchecked start, until it is accepted', async () => {
+      await (await start(kind())).sendDurably('room/a', say('first'), APPLIED);
+      await run(chat(kind()), unchecked);
+      await refuses(chat(kind()), 'room/a');
+
+      vi.stubEnv('MESH_ACCEPT', 'orphans');
+      await run(chat(kind()));
+      vi.unstubAllEnvs();
+      await run(chat(kind()));
+      expect(log).toEqual([]);
     });
 
     it('lets another program share the tables', async () => {

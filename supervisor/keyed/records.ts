@@ -143,7 +143,14 @@ export function snapshotFrom(kind: Kind, path: string, text?: string | null): Sn
 export const releasesIn = (rows: readonly Record<'path' | 'release', string>[]): StoredRelease[] =>
   rows.flatMap(({ path, release }) => {
     const found = { ...parsed(release), path } as StoredRelease;
-    const lists = [found.events, found.finishing, found.accepted, found.renamed, found.kinds];
+    const lists = [
+      found.events,
+      found.finishing,
+      found.accepted,
+      found.renamed,
+      found.kinds,
+      found.displaced,
+    ];
     const isValid = lists.every(
       (list = []) => Array.isArray(list) && list.every((one) => typeof one === 'string'),
     );

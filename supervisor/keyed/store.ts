@@ -337,6 +337,10 @@ export interface StoredRelease {
   readonly kinds?: readonly string[];
   /** The supervisor's path in the tree, if it is stored under its `formerPath`. */
   readonly movedTo?: string | undefined;
+  /** Orders the releases in a shared store: the one that started last has the highest number. */
+  readonly generation?: number;
+  /** The stored names of the supervisors that the tree has orphaned without `MESH_ACCEPT`. */
+  readonly displaced?: readonly string[];
   /** The findings of the release check that an operator has overridden. */
   readonly accepted?: readonly string[];
 }

@@ -12,14 +12,14 @@ import { announceJournal } from './announce.ts';
 import { watchExit } from './clean-exit.ts';
 import { serveRequests } from './file-requests.ts';
 import type { PostgresJournal } from './postgres-journal.ts';
-import { admit } from './release.ts';
+import { admit, type Lineage } from './release.ts';
 
 interface Checks {
   /** Receives the warnings of the release check. */
   readonly logger?: Logger | undefined;
   readonly checkRelease?: boolean | undefined;
   /** Runs first, on the store with its stored names. It rejects to refuse the release. */
-  readonly check?: ((store: ClusterStore) => Promise<void>) | undefined;
+  readonly check?: ((store: ClusterStore) => Promise<Lineage>) | undefined;
 }
 
 /**
@@ -42,8 +42,8 @@ export async function openKeyedTree(
     return createKeyedTree(spec, options, {
       ...membership,
       async admit(translated, kinds) {
-        await check?.(store);
-        return admit(translated, kinds, terms);
+        const lineage = await check?.(store);
+        return admit(translated, kinds, { ...terms, lineage });
       },
     });
   };

@@ -17,7 +17,11 @@ import { finishingStates } from '../../charts/releases/finishing.ts';
 import { CHECK_MS, contentOf } from './admission.ts';
 import type { Candidate } from './release-check.ts';
 
+/** What the search for orphans stores with a release, for its next run. */
+export type Lineage = Pick<StoredRelease, 'generation' | 'displaced'>;
+
 interface AdmitOptions {
+  readonly lineage?: Lineage | undefined;
   readonly clock: Clock;
   readonly logger: Logger | undefined;
   readonly formerPaths: FormerPaths;
@@ -86,7 +90,7 @@ async function changedReleases(
   kinds: readonly Candidate[],
   running: readonly StoredRelease[],
   isChecked: boolean,
-  { clock, logger, formerPaths }: AdmitOptions,
+  { clock, logger, formerPaths, lineage }: AdmitOptions,
 ): Promise<StoredRelease[]> {
   const endMs = clock.monotonicNow() + CHECK_MS;
   const names = kinds.map(({ path }) => formerPaths.toStored(path));
@@ -95,9 +99,13 @@ async function changedReleases(
   for (const [at, kind] of kinds.entries()) {
     const old = running.find(({ path }) => path === kind.path);
     const movedTo = names[at] === kind.path ? undefined : kind.path;
-    const release = { ...describeRelease(kind), kinds: names, movedTo };
+    const release = { ...describeRelease(kind), kinds: names, movedTo, ...lineage };
     const hasChanged = isChanged(old, release);
-    if (!hasChanged && !differIn(['chart', 'kinds', 'movedTo'], old, release)) continue;
+    if (
+      !hasChanged &&
+      !differIn(['chart', 'kinds', 'movedTo', 'generation', 'displaced'], old, release)
+    )
+      continue;
 
     const newer = await newerVersion(store, kind);
     if (newer) {

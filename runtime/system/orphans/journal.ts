@@ -10,7 +10,13 @@ import { dropInJournal, dropInSqlite, logDropped } from './drop.ts';
 import { checkMachines } from './machines.ts';
 import { hasTable, readOutlines, saveOutline, type Outline } from './outline.ts';
 import { Places } from './places.ts';
-import { dropFilter, reportOrphans, type CheckOptions, type Orphans } from './report.ts';
+import {
+  displacedIn,
+  dropFilter,
+  reportOrphans,
+  type CheckOptions,
+  type Orphans,
+} from './report.ts';
 import { storedKind, type StoredGroup } from './store.ts';
 
 interface Group extends StoredGroup {
@@ -49,6 +55,7 @@ export async function checkJournal(
     ({ root, names }) => root === spec.id || names.some((name) => places.fixed.has(name)),
   );
   const previous = own.length > 0 ? own : outlines;
+  const undone = outlines.filter((old) => old.displaced?.some((name) => places.fixed.has(name)));
 
   const contents = readRecords(journal, places, [
     ...drop,
@@ -60,7 +67,7 @@ export async function checkJournal(
   const missing = contents.missing.filter(({ path }) => !isRunElsewhere(path));
   const kept = missing.filter(({ path, actors }) => actors > 0 && !isDropped(path));
   const orphans = classify(kept, places, contents.placed, previous);
-  reportOrphans(orphans, options);
+  reportOrphans(orphans, places.formerPaths, options);
 
   const outline: Outline = {
     root: spec.id,
@@ -69,11 +76,15 @@ export async function checkJournal(
     orphans: orphans
       .filter(({ isNew, isUncertain }) => isNew || !isUncertain)
       .map(({ path }) => path),
+    displaced: displacedIn(
+      orphans,
+      own.flatMap(({ displaced = [] }) => displaced),
+    ),
     releases: await checkMachines(journal, places, contents.placed, own, options),
   };
 
   const finish = async (): Promise<void> => {
-    if (db) saveOutline(db, outline, own);
+    if (db) saveOutline(db, outline, [...own, ...undone]);
     for (const { path, isKeyed } of missing.filter((group) => isDropped(group.path))) {
       dropInJournal(
         journal,

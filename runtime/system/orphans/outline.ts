@@ -18,6 +18,8 @@ export interface Outline {
   readonly names: readonly string[];
   readonly moves: readonly Move[];
   readonly orphans: readonly string[];
+  /** See `displacedIn`. */
+  readonly displaced?: readonly string[];
   readonly releases: readonly SharedRelease[];
 }
 
@@ -30,8 +32,8 @@ export function readOutlines(db: Database): Outline[] {
   return db
     .use(() => db.statement('SELECT outline FROM mesh_outline').all())
     .map((row) => parsed(String(row['outline'])) as Outline)
-    .filter(({ names, moves, orphans, releases }) =>
-      [names, moves, orphans, releases].every(Array.isArray),
+    .filter(({ names, moves, orphans, releases, displaced = [] }) =>
+      [names, moves, orphans, releases, displaced].every(Array.isArray),
     );
 }
 

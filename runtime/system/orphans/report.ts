@@ -29,13 +29,17 @@ export interface Orphans {
 }
 
 /** Throws MESH_ERR_CLUSTER_RELEASE_REFUSED if the release is checked and makes new orphans. */
-export function reportOrphans(all: readonly Orphans[], options: CheckOptions): void {
+export function reportOrphans(
+  all: readonly Orphans[],
+  formerPaths: FormerPaths,
+  options: CheckOptions,
+): void {
   const { logger, checkRelease } = options;
   const isChecked = checkRelease === true || isOnTrial();
   const added = all.filter(({ isNew }) => isNew);
 
   if (isChecked && added[0] && !isAccepted('orphans')) {
-    const problems = added.map(describe);
+    const problems = added.map((orphans) => describe(orphans, formerPaths));
     throw refusal(problems.join(' '), {
       details: { path: added[0].path, problems },
       hint: 'To start anyway and leave the actors in the journal, set MESH_ACCEPT=orphans.',
@@ -45,7 +49,7 @@ export function reportOrphans(all: readonly Orphans[], options: CheckOptions): v
   for (const orphans of [...new Set([...added, ...all])].slice(0, LOGGED_MAX)) {
     const { path, actors, isNew, isUncertain } = orphans;
     const doubt = ' Ignore this if another tree runs them, or if you add them with `startChild`.';
-    const message = describe(orphans) + (isUncertain ? doubt : '');
+    const message = describe(orphans, formerPaths) + (isUncertain ? doubt : '');
     const details = clusterError('MESH_ERR_CLUSTER_ACTORS_ORPHANED', message, {
       details: { path, actors },
     });
@@ -57,9 +61,21 @@ export function reportOrphans(all: readonly Orphans[], options: CheckOptions): v
   }
 }
 
-const describe = ({ path, actors, sample }: Orphans): string =>
+/**
+ * Returns the names that this tree has orphaned without `MESH_ACCEPT`, now or `before`. If a release
+ * runs them again, orphaning them counts as new again.
+ */
+export const displacedIn = (all: readonly Orphans[], before: readonly string[]): string[] =>
+  (isAccepted('orphans') ? [] : all)
+    .filter(({ path, isNew, isUncertain }) => (isNew && !isUncertain) || before.includes(path))
+    .map(({ path }) => path);
+
+const describe = ({ path, actors, sample }: Orphans, { isInUse, toStored }: FormerPaths): string =>
   `This release does not run the stored actors of ${path} (${actors} stored, such as ${sample}). ` +
-  `If ${path} has moved, add \`formerPath: '${path}'\` to its spec. ` +
+  (isInUse(path)
+    ? `If ${path} has moved, add \`formerPath: '${path}'\` to its spec. `
+    : `A \`formerPath\` at or above ${path} gives it the actors of ${toStored(path)} instead. ` +
+      `To keep both sets, remove that \`formerPath\`, and add a copy of the spec of ${path} with another id and \`formerPath: '${toStored(path)}'\`. `) +
   `To delete the actors, pass \`drop: ['${path}']\` to startTree.`;
 
 /**

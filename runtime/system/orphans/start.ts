@@ -4,6 +4,7 @@ import type { Journal, Logger, SupervisorSpec, Tree } from '../../../supervisor/
 import type { ClusterStore } from '../../../supervisor/keyed/store.ts';
 import { afterTrial, reportedToMesh } from '../keyed-store/admission.ts';
 import type { PostgresJournal } from '../keyed-store/postgres-journal.ts';
+import type { Lineage } from '../keyed-store/release.ts';
 import { dropInPostgres, logDropped } from './drop.ts';
 import { checkJournal } from './journal.ts';
 import type { CheckOptions } from './report.ts';
@@ -12,7 +13,7 @@ import { checkStore } from './store.ts';
 /** Creates the tree. With keyed actors, it calls `check` before it writes to their store. */
 export type Create = (
   logger: Logger | undefined,
-  check?: (store: ClusterStore) => Promise<void>,
+  check?: (store: ClusterStore) => Promise<Lineage>,
 ) => Promise<Tree>;
 
 const VERDICTS = new Set(['MESH_ERR_CLUSTER_RELEASE_REFUSED', 'MESH_ERR_SUPERVISOR_SPEC_INVALID']);
@@ -50,9 +51,11 @@ export async function startOnPostgres(
   const tree = await reportedToMesh(options.logger, (logger) =>
     create(logger, async (store) => {
       // A process that only sends may declare just the supervisors that it sends to.
-      if (!postgres.owns && !options.drop) return;
+      if (!postgres.owns && !options.drop) return {};
       const terms = { ...options, logger, reports: postgres.owns };
-      dropped = (await checkStore(spec, store, terms)).map((path) => ({ store, path }));
+      const { drop, ...lineage } = await checkStore(spec, store, terms);
+      dropped = drop.map((path) => ({ store, path }));
+      return lineage;
     }),
   );
   await tree.start();

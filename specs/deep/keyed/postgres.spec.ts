@@ -734,6 +734,24 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     expect(await itemsOf(tree, ORDER)).toEqual([1, 2, 3]);
   });
 
+  it('include a pool that `mesh cluster import` has left behind, once it is keyed', async () => {
+    using folder = scratch();
+    const journal = folder.file('shop.sqlite');
+    const withCarts = (keyed) => shopOf({ others: shopOf({ id: 'cart', keyed }).children });
+    const run = () =>
+      mesh(['cluster', 'import', journal, server.url, '--schema', schema], { cwd: folder.path });
+
+    const before = await startTree(withCarts(undefined), { journal });
+    await before.startChild('shop/cart', { id: 'a' });
+    await before.sendDurably('shop/cart/a', add(1));
+    await before.stop();
+    expect((await run()).stderr).toMatch(/shop\/cart\/a.*`keyed: {}`/);
+
+    await (await startTree(withCarts({}), { journal })).stop();
+    expect(await run()).toMatchObject({ exitCode: 0, stderr: '' });
+    expect(await itemsOf(await start({}, withCarts({})), 'shop/cart/a')).toEqual([1]);
+  });
+
   it('are restored from a dump of format 1, with ids, messages and timers', async () => {
     await restoreDump('51a473f9');
     // Its id must not expire as the dump gets older.

@@ -1,5 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { checkRelease, savedRelease } from '../../../runtime/charts/testing/index.ts';
+import { hintFor } from '../../../runtime/deploy/deployment-error.ts';
 import { keyed, startTree } from '../../../runtime/index.ts';
 import { systemClock } from '../../../runtime/system/clock.system.ts';
 import { journalOperations } from '../../../runtime/system/journal/operations.ts';
@@ -149,6 +150,16 @@ describe('the search for orphans', () => {
     await run(chat(a));
     expect(log).toEqual(['warn']);
   });
+});
+
+it.each([
+  ['orphans', worker('b')],
+  ['stranded', worker('a', { logic: roomOf({ states: { open: {} } }) })],
+  ['misfits', worker('a', { logic: roomOf({ initial: 'ajar', states: { ajar: {} } }) })],
+])('`mesh run` suggests the narrowest override: %s', async (finding, child) => {
+  await run(chat(worker('a')), fill('chat/a'));
+  const refusal = await run(chat(child)).catch((error) => error);
+  expect(hintFor(refusal).hint).toContain(`--env MESH_ACCEPT=${finding}`);
 });
 
 it('checkRelease covers finished actors and context fields, and can accept `stranded`', async () => {

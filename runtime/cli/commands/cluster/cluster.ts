@@ -1,8 +1,10 @@
 /** The `mesh cluster` commands for a whole journal. */
+import { dirname } from 'node:path';
 import { once } from '../../../../supervisor/keyed/loop.ts';
-import type { ClusterOverview, KeyedActorView } from '../../../../supervisor/index.ts';
+import type { ClusterOverview, Journal, KeyedActorView } from '../../../../supervisor/index.ts';
 import { importActors } from '../../../system/keyed-store/import.postgres.ts';
 import { databaseOf } from '../../../system/journal/journal.sqlite.ts';
+import { storedFormerPaths } from '../../../system/orphans/outline.ts';
 import type { Database } from '../../../system/sqlite/database.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
@@ -11,6 +13,14 @@ import { table } from '../../output/table.ts';
 import { filterOf, listActors } from './actors.ts';
 import { appCaller } from './app-client.ts';
 import { postgresOf, withCluster, withFile, withStore } from './open-journal.ts';
+
+/** A warning names at most this many actors. */
+const NAMED_MAX = 20;
+
+interface Imported {
+  readonly actors: number;
+  readonly warning?: string | undefined;
+}
 
 export const ls: Run = (invocation) => {
   const { options, out } = invocation;
@@ -61,23 +71,51 @@ export const restore: Run = async (invocation) => {
 };
 
 /** Resolves to the number of actors. */
-export async function importInto(invocation: Invocation): Promise<number> {
+export async function importInto(invocation: Invocation): Promise<Imported> {
   const { file = '' } = invocation.args;
   const target = postgresOf(invocation);
   let actors = 0;
+  let warning: string | undefined;
   await withFile(file, 'read', async (store, journal) => {
     if ((await store.overview()).supervisors.length === 0)
       throw cliError('MESH_ERR_CLI_INPUT', `Cannot import ${file}: it contains no keyed actors.`, {
         hint: 'Add `keyed` to the spec, and start the program once with this file.',
       });
     actors = await importActors(databaseOf(journal) as Database, target);
+    warning = describeLeftBehind(journal);
   });
-  return actors;
+  return { actors, warning };
+}
+
+function describeLeftBehind(journal: Journal): string | undefined {
+  const left = journal
+    .paths?.()
+    .filter((path) => !path.includes('//') && journal.load(path)?.record);
+  if (!left?.length) return undefined;
+
+  // Single children come first, so that a large pool does not crowd them out.
+  const named = Map.groupBy(left, dirname)
+    .values()
+    .toArray()
+    .toSorted((a, b) => a.length - b.length)
+    .flat()
+    .slice(0, NAMED_MAX)
+    .map(storedFormerPaths(databaseOf(journal)).toCurrent);
+  const more = left.length > NAMED_MAX ? ` and ${left.length - NAMED_MAX} more` : '';
+  return (
+    `These durable actors are not keyed, so they and their messages were not imported and remain in the file: ${named.join(', ')}${more}. ` +
+    'To move a pool, add `keyed: {}` to its supervisor, and start the program once with the file. ' +
+    'To move a single child, get its state with `tree.read`, and send it to a keyed actor with a fixed key. ' +
+    'Then import again, into an empty schema.'
+  );
 }
 
 export const importFile: Run = async (invocation) => {
   const call = appCaller(invocation, invocation.args['file']);
-  const actors = await (call?.<number>('import') ?? importInto(invocation));
+  const result = await (call?.<Imported | number>('import', 'detailed') ?? importInto(invocation));
+  // An earlier release of the mesh returns only the count.
+  const { actors, warning }: Imported = typeof result === 'number' ? { actors: result } : result;
+  if (warning) invocation.out.warn(warning);
   invocation.out.data({ actors }, () => `Actors imported: ${actors}.`);
 };
 

@@ -74,7 +74,10 @@ async function handleCall(call: ReaderCall): Promise<unknown> {
         hint: 'Stop the app with `mesh stop`, and run the command again.',
       },
     );
-  if (method === 'import') return importInto(invocation);
+  if (method === 'import')
+    return importInto(invocation).then((result) =>
+      args[0] === 'detailed' ? result : result.actors,
+    );
   if (method === 'restore') return restoreIn(invocation, String(args[0]));
   const access = /^(?:pause|resume|retry|delete|repair|replay|order)$/.test(method)
     ? 'write'
