@@ -15,8 +15,8 @@ import { inspectError } from './inspector/errors.ts';
 import type { InspectorOptions } from './inspector/inspector.types.ts';
 import { START_FIELDS, isObserver, warnIfDurable, type StartTreeOptions } from './start-options.ts';
 import { systemClock } from './system/clock.system.ts';
-import { openJournal } from './system/journal/journal.sqlite.ts';
-import { warnIfTemporary } from './system/keyed-store/announce.ts';
+import { databaseOf, openJournal } from './system/journal/journal.sqlite.ts';
+import { announceFile, refuseIfUnkept, warnIfTemporary } from './system/keyed-store/announce.ts';
 import { postgresJournal } from './system/keyed-store/postgres-journal.ts';
 import { stayAliveUntil, stopAtSignals } from './system/process-lifetime.ts';
 import { processLogger, withFallback } from './system/process-logger.ts';
@@ -147,9 +147,14 @@ async function startWithJournal(
 
   const { clock = systemClock, logger } = options;
   const startOn = async (opened: Journal): Promise<Tree> => {
+    const db = databaseOf(opened);
+    const file = db?.isOpen && db.use(() => db.statement('PRAGMA database_list').get()?.['file']);
+    if (file) await refuseIfUnkept(String(file));
+
     const { serveJournal } = await import('./system/journal/operations.ts');
     const tree = await startSystemTree(spec, { ...options, journal: opened });
     serveJournal(tree, spec, { journal: opened, clock, logger });
+    if (file) announceFile(String(file));
     return tree;
   };
   if (typeof journal !== 'string') return startOn(journal);

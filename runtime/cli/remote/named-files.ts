@@ -14,7 +14,7 @@ import { type RemoteFiles } from './files.ts';
  * are never copied.
  */
 const READS_FILES =
-  /^(access (add|set)|cluster repair|data import|notify add|publish|secret set|send|trust add|verify)$/;
+  /^(access (add|set)|cluster repair|data import|journal repair|notify add|publish|secret set|send|trust add|verify)$/;
 /** Commands that write a file, with the default file name that `--out` overrides. */
 const OUTPUT_FILES: Readonly<Record<string, (line: CommandLine) => string>> = {
   'data export': ({ operands: [app = ''] }) => `${app}-data.tar.gz`,
@@ -37,7 +37,10 @@ export async function runWithFiles(
   line: CommandLine,
   runRemote: RunRemote,
 ): Promise<ExitCode | undefined> {
-  const read = READS_FILES.test(line.name) ? line.files.filter(({ path }) => isFile(path)) : [];
+  // The journal stays on the server, and the edited snapshot is the last operand.
+  const last = { at: line.operands.length - 1, path: line.operands.at(-1) ?? '' };
+  const inputs = line.name === 'journal repair' ? [last] : line.files;
+  const read = READS_FILES.test(line.name) ? inputs.filter(({ path }) => isFile(path)) : [];
   const [secret] = read;
   if (line.name === 'secret set' && secret !== undefined) return setSecret(line, secret, runRemote);
   const written = outputPathOf(line);

@@ -152,7 +152,11 @@ export class AppActors {
     const plan = await fabric.plan(app);
     if (plan === null) throw unknownApp(app);
     const announced = await readAnnouncement(paths, app);
-    const file = given.file ?? announced.file;
+    const isNonKeyed = method === 'journal';
+    const file = given.file ?? (isNonKeyed ? announced.lastFile : undefined) ?? announced.file;
+    if (isNonKeyed && file === undefined)
+      throw noJournal(`The mesh knows no SQLite journal of ${app}.`);
+
     const usesUrl = file === undefined || method === 'import';
     const isPolled = method === 'problems' || method === 'page';
     const call: ReaderCall = {
@@ -165,7 +169,8 @@ export class AppActors {
       ...(file !== undefined && (await this.#inVolume(plan, file))),
     };
     // An app that has moved on to PostgreSQL no longer holds the file that was named.
-    const mayLock = call.mayLock || (given.file !== undefined && announced.file === undefined);
+    const hasMovedOn = !isNonKeyed && given.file !== undefined && announced.file === undefined;
+    const mayLock = call.mayLock || hasMovedOn;
     return this.#readers.ask(app, { ...call, mayLock }, isPolled ? POLLED : COMMAND);
   }
 

@@ -63,9 +63,7 @@ async function handleRelocation({
  * agents that this server no longer runs. The agents adopt the remaining instances. Agents of other
  * servers are left alone.
  */
-export async function removeOrphans(
-  parts: Pick<MeshParts, 'ports' | 'files' | 'fabric' | 'agents' | 'server' | 'servers' | 'paths'>,
-): Promise<void> {
+export async function removeOrphans(parts: MeshParts): Promise<void> {
   const { ports, files, fabric, agents } = parts;
   await handleRelocation(parts);
   // A removed server cannot write to the fabric, and the other servers have already removed its
@@ -83,7 +81,8 @@ export async function removeOrphans(
     ports.warn('removing the files of old instances and versions', error);
   const clear = async (): Promise<void> => {
     await endProcesses(ports, strays);
-    await files.sweep(new Set(records.map(({ instance }) => instance)), warn);
+    const keep = new Set(records.map(({ instance }) => instance));
+    await parts.guardedFiles.holdLeftovers(keep).then(() => files.sweep(keep, warn), warn);
     await pruneVersions(parts).catch(warn);
   };
   if (strays.length === 0 || records.length === 0) return clear();

@@ -1,10 +1,10 @@
 /**
- * Guards the stray databases in this server's instance directories. When a deployment or a stop ends
- * an instance that has such a database, its directory is held instead of deleted. A held directory
- * is deleted only after a successful copy.
+ * Guards the stray databases in this server's instance directories. When an instance that has such
+ * a database exits, its directory is held instead of deleted. A held directory is deleted
+ * only after a successful copy.
  */
 import { existsSync } from 'node:fs';
-import { rename } from 'node:fs/promises';
+import { readdir, rename, writeFile } from 'node:fs/promises';
 import type { SporeFiles } from '../../../actors/workload/ports/instance.ts';
 import { pause } from '../../../machines/kernel/clock.ts';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
@@ -24,11 +24,14 @@ import {
   heldFolder,
   likelyDatabases,
   rescueFiles,
+  unplannedMarker,
   type InstanceFiles,
 } from './stray-databases.ts';
 
 /** How often a new process checks whether the previous user of its database has exited. */
 const EXIT_POLL_MS = 50;
+/** While copies fail, a crash loop would otherwise fill the disk with held directories. */
+const UNSAVED_EXITS_MAX = 10;
 
 export const isStopped = (plan: Plan | null): boolean => plan?.intent === 'stop' || plan?.max === 0;
 
@@ -76,6 +79,20 @@ export class GuardedFiles implements FileGuard {
     });
   }
 
+  async holdLeftovers(keep: ReadonlySet<string>): Promise<void> {
+    const mesh = this.#parts();
+    // The sweep cannot delete anything from an unreadable directory either.
+    for (const instance of await readdir(mesh.paths.instances).catch(() => [])) {
+      const app = /^([^@]+)-[0-9a-f]+$/.exec(instance)?.[1];
+      if (app === undefined || keep.has(instance) || !(await mesh.fabric.plan(app))) continue;
+
+      const files = { app, instance, process: null, folder: instanceFolder(mesh.paths, instance) };
+      if ((await likelyDatabases(mesh, files)).length === 0) continue;
+      await this.#hold(files, true);
+      void this.#cleanUp(app);
+    }
+  }
+
   planCarry(request: CarryRequest): Promise<string[]> {
     return this.#withCarry(request.app, (carry) => carry.plan(request));
   }
@@ -96,6 +113,7 @@ export class GuardedFiles implements FileGuard {
       (other) => other.instance !== instance,
     );
     if (isOneOff) this.#oneOffs.add(instance);
+    else await this.#limitUnsavedExits(app);
 
     let prepared;
     // The deadline is the caller's.
@@ -111,7 +129,7 @@ export class GuardedFiles implements FileGuard {
       if (prepared === undefined) await pause(clock, EXIT_POLL_MS, signal);
     }
 
-    if (!isOneOff) this.#cleanUp(app);
+    if (!isOneOff) void this.#cleanUp(app);
     return prepared ?? this.#files.prepare(record, signal);
   }
 
@@ -121,15 +139,36 @@ export class GuardedFiles implements FileGuard {
     const record = records.find((other) => other.instance === instance);
 
     if (record && (await this.#mustHold(record))) {
-      const { app } = record;
-      const folder = instanceFolder(mesh.paths, instance);
-      await this.#copying(app, async () => {
-        if (existsSync(folder)) await rename(folder, heldFolder(mesh, app, instance));
-      });
+      const plan = await mesh.fabric.plan(record.app);
+      const isUnplanned = plan !== null && isSame(plan, record) && !isStopped(plan);
+      await this.#hold(filesOf(mesh, record), isUnplanned);
       // The deployment that starts a stopped app may add `keep`.
-      if (!isStopped(await mesh.fabric.plan(app))) this.#cleanUp(app);
+      if (!isStopped(plan)) void this.#cleanUp(record.app);
     }
     await this.#files.discard(instance);
+  }
+
+  #hold({ app, instance, folder }: InstanceFiles, isUnplanned: boolean): Promise<void> {
+    const held = heldFolder(this.#parts(), app, instance);
+    return this.#copying(app, async () => {
+      if (!existsSync(folder)) return;
+      await rename(folder, held);
+      if (isUnplanned) await writeFile(unplannedMarker(held), '', { flag: 'wx' });
+    });
+  }
+
+  async #limitUnsavedExits(app: string): Promise<void> {
+    const unsaved = () =>
+      heldFiles(this.#parts(), app).filter(({ folder }) => existsSync(unplannedMarker(folder)));
+    if (unsaved().length < UNSAVED_EXITS_MAX) return;
+
+    await this.#cleanUp(app);
+    if (unsaved().length < UNSAVED_EXITS_MAX) return;
+    throw dataError(
+      'MESH_ERR_DATA_COPY',
+      `Cannot start ${app}: the databases of ${unsaved().length} exited instances could not be copied.`,
+      { hint: "The mesh's log names the cause, and the directories that hold the databases." },
+    );
   }
 
   async #mustHold(record: InstanceRecord): Promise<boolean> {
@@ -137,9 +176,7 @@ export class GuardedFiles implements FileGuard {
     if (await this.#withCarry(record.app, async (carry) => carry.needs(record.instance)))
       return true;
 
-    const plan = await mesh.fabric.plan(record.app);
-    // The copies of a crash loop would displace all others.
-    if (plan === null || (isSame(plan, record) && !isStopped(plan))) return false;
+    if ((await mesh.fabric.plan(record.app)) === null) return false;
     return (
       (await likelyDatabases(mesh, filesOf(mesh, record))).length > 0 &&
       (await this.#hasServed(record)) &&
@@ -147,8 +184,8 @@ export class GuardedFiles implements FileGuard {
     );
   }
 
-  /** Runs in the background, because the next instance must not wait for an archive. */
-  #cleanUp(app: string): void {
+  /** Never rejects, so that the next instance need not wait for an archive. */
+  async #cleanUp(app: string): Promise<void> {
     const mesh = this.#parts();
     if (heldFiles(mesh, app).length === 0) return;
     const cleanUp: Promise<void> = mesh.fabric
@@ -157,6 +194,7 @@ export class GuardedFiles implements FileGuard {
       .catch((error: unknown) => mesh.ports.warn(`removing the old files of ${app}`, error))
       .finally(() => this.#cleanUps.delete(cleanUp));
     this.#cleanUps.add(cleanUp);
+    await cleanUp;
   }
 
   #deleteHeld(app: string, needsCopy: boolean): Promise<void> {

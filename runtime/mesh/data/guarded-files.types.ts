@@ -34,6 +34,8 @@ export interface FileGuard extends AsyncDisposable {
   readonly port: SporeFiles;
   /** Copies the app's stray databases to `rescued/APP`. Rejects with MESH_ERR_DATA_COPY. */
   rescue(app: string): Promise<Rescue[]>;
+  /** Saves the databases in the instance directories that the sweep is about to delete. */
+  holdLeftovers(keep: ReadonlySet<string>): Promise<void>;
   /** See `CarryOver.plan`. */
   planCarry(request: CarryRequest): Promise<string[]>;
   /** Cleans up after a removed app. Without `withData`, its databases are copied first. */

@@ -5,7 +5,7 @@
  */
 import { randomBytes } from 'node:crypto';
 import { existsSync, readFileSync, readdirSync, realpathSync, type Dirent } from 'node:fs';
-import { mkdir, readdir, rename, rm } from 'node:fs/promises';
+import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
@@ -32,8 +32,10 @@ const ENTRIES_MAX = 5_000;
 const PACKAGES = /^(?:node_modules|\.?venv|vendor|__pycache__|\.next|\.cache)$/;
 const DATABASE = /\.(?:db3?|sqlite3?)$/;
 const RESCUES_KEPT = 10;
-/** Younger copies are never deleted, because one deployment makes a copy for each instance. */
+/** A command's younger copies are kept, because one deployment makes a copy for each instance. */
 const RESCUE_AGE_MS_MIN = 3_600_000;
+/** An unplanned exit this soon after another one is part of a crash loop. */
+const CRASH_LOOP_MS = 3_600_000;
 /** A deployment waits for the copy. */
 const COPY_TIMEOUT_MS = 300_000;
 
@@ -53,6 +55,9 @@ export const filesOf = ({ paths }: MeshParts, record: InstanceRecord): InstanceF
 /** Where an exited instance's directory waits for its copy. The sweep skips names with an @. */
 export const heldFolder = ({ paths }: MeshParts, app: string, instance: string): string =>
   join(paths.instances, `@held.${app}.${instance}`);
+
+/** This file exists if no command ended the instance, so that nobody was told about its copy. */
+export const unplannedMarker = (folder: string): string => join(folder, 'unplanned');
 
 export function heldFiles(mesh: MeshParts, app: string): InstanceFiles[] {
   const { instances } = mesh.paths;
@@ -106,7 +111,7 @@ const writeNotes = (root: string, notes: Notes): Promise<void> =>
 
 /** The announced journal, relative to `root`. Any instance of the app may have announced it. */
 async function announcedIn(mesh: MeshParts, app: string, root: string): Promise<string[]> {
-  const { file = '' } = await readAnnouncement(mesh.paths, app);
+  const { lastFile = '', file = lastFile } = await readAnnouncement(mesh.paths, app);
   const path = new RegExp(`/${app}-[0-9a-f]+/${basename(root)}/([^\0]+)$`).exec(file)?.[1];
   if (path === undefined || !existsSync(join(root, path))) return [];
   // A path that `keep` has turned into a link leads to the volume.
@@ -181,6 +186,28 @@ async function copyDatabases(
 
 const timestamp = (ms: number): string => new Date(ms).toISOString().replaceAll(':', '-');
 
+/** Copies displace only those of their own series, so a crash loop leaves the earlier data alone. */
+const seriesIn = (name: string): string => /(\.exit|\.loop)\.tar\.gz$/.exec(name)?.[1] ?? '';
+
+async function chooseSeries({ paths, clock }: MeshParts, { app, folder }: InstanceFiles) {
+  if (!existsSync(unplannedMarker(folder))) return '';
+  const recent = timestamp(clock.now() - CRASH_LOOP_MS);
+  const copies = await entriesIn(join(paths.home, 'rescued', app));
+  return copies.some(({ name }) => seriesIn(name) !== '' && name > recent) ? '.loop' : '.exit';
+}
+
+async function pruneSeries(folder: string, latest: string, nowMs: number): Promise<void> {
+  const series = seriesIn(latest);
+  const names = (await readdir(folder)).filter((name) => seriesIn(name) === series).toSorted();
+  const sizes = await Promise.all(names.map(async (name) => (await stat(join(folder, name))).size));
+  const largest = names[sizes.lastIndexOf(Math.max(...sizes))];
+  const recent = timestamp(nowMs - RESCUE_AGE_MS_MIN);
+
+  for (const old of names.slice(0, -RESCUES_KEPT))
+    if (old !== latest && (series === '' ? old < recent : old !== largest))
+      await rm(join(folder, old), { recursive: true, force: true });
+}
+
 async function saveArchive({ paths, clock }: MeshParts, from: string, app: string, name: string) {
   const folder = join(paths.home, 'rescued', app);
   const partial = join(folder, `${name}.tmp`);
@@ -194,9 +221,7 @@ async function saveArchive({ paths, clock }: MeshParts, from: string, app: strin
   }
   await syncFolder(folder);
 
-  const recent = timestamp(clock.now() - RESCUE_AGE_MS_MIN);
-  for (const old of (await readdir(folder)).toSorted().slice(0, -RESCUES_KEPT))
-    if (old < recent && old !== name) await rm(join(folder, old), { recursive: true, force: true });
+  await pruneSeries(folder, name, clock.now());
   return join(folder, name);
 }
 
@@ -206,6 +231,7 @@ export async function rescueFiles(
   files: InstanceFiles,
 ): Promise<RescuedDatabases[]> {
   const { app, instance } = files;
+  const series = await chooseSeries(mesh, files);
   const rescued = [];
   for (const { root, isInHome, paths: likely } of await likelyDatabases(mesh, files)) {
     const paths = await writtenDatabases(mesh, root, likely);
@@ -214,7 +240,7 @@ export async function rescueFiles(
     // After the exit, the last writes go into the archive whose name the user was given.
     const notes = readNotes(root);
     const isUpdate = files.process === null && notes.paths.every((path) => paths.includes(path));
-    const newName = `${timestamp(mesh.clock.now())}-${instance}${isInHome ? '-home' : ''}.tar.gz`;
+    const newName = `${timestamp(mesh.clock.now())}-${instance}${isInHome ? '-home' : ''}${series}.tar.gz`;
     const name = isUpdate ? basename(notes.archive ?? newName) : newName;
 
     await using copy = await copyDatabases(mesh, root, paths, files);

@@ -1,8 +1,9 @@
 /** An actor app that was deployed with its SQLite journal outside a volume. */
+import { execFileSync } from 'node:child_process';
 import * as fs from 'node:fs';
 import { dirname } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { gunzipSync } from 'node:zlib';
+import { gunzipSync, gzipSync } from 'node:zlib';
 import { build } from 'rolldown';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { homePaths } from '../../../runtime/system/home.ts';
@@ -20,8 +21,9 @@ const CHAT = `
   import { keyed, startTree } from ${pathOf('../../../runtime/actors.ts')};
   const say = { actions: assign({ words: ({ context, event }) => [...context.words, event.word] }) };
   const logic = createMachine({ id: 'room', context: { words: [] }, on: { say } });
-  const journal = process.env.JOURNAL.replace('~', process.env.HOME);
-  const tree = await startTree(keyed({ id: 'room', logic }), { journal });
+  const journal = process.env.JOURNAL.replace('~', process.env.HOME).replace('@', process.env.MESH_DATA_DIR);
+  const plain = { id: 'room', children: [{ id: 'a', logic, resume: 'snapshot' }] };
+  const tree = await startTree(journal.endsWith('plain') ? plain : keyed({ id: 'room', logic }), { journal });
   const store = (word) => tree.sendDurably('room/a', { type: 'say', word }, { until: 'applied' });
   const leave = (word) => store(word).then(() => tree.stop()).then(() => process.exit());
   if (!existsSync('state/packaged')) process.exit(1);
@@ -30,7 +32,7 @@ const CHAT = `
   createServer(async (request, response) => {
     const word = request.url.split('?')[1];
     if (word) await store(word);
-    response.end((await tree.read('room/a'))?.context.words.join(' '));
+    response.end((tree.cluster ? await tree.read('room/a') : tree.snapshotOf('room/a'))?.context.words.join(' '));
   }).listen(process.env.PORT, '127.0.0.1');`;
 
 const JOURNAL = 'state/räume';
@@ -83,6 +85,37 @@ describe('a journal outside the volume', () => {
   /** A file takes the place of the directory for the copies. */
   const blockCopies = (app) => world.put('.mesh/rescued', { [app]: '' });
 
+  it('is copied after a shutdown, a reboot and a crash, but a crash loop displaces only its own copies', async () => {
+    const folder = world.file('.mesh/rescued/crash');
+    const copies = (kind = '') => fs.globSync(`${folder}/*${kind}.tar.gz`);
+    async function survives(word, end) {
+      await until(async () => (await world.ask('crash', `/?${word}`)).includes(word));
+      await end(await world.pidOf('crash'));
+      await until(
+        () => held('crash').length === 0 && copies().some((copy) => contains(copy, word)),
+      );
+    }
+    await succeeds(deploy('crash'));
+    await survives('precious', () => world.restart('SIGTERM'));
+
+    for (let year = 2000; year < 2020; year++)
+      fs.writeFileSync(`${folder}/${year}.loop.tar.gz`, gzipSync(''));
+    await survives('killed', (pid) => process.kill(pid, 'SIGKILL'));
+    expect(copies('.loop')).toHaveLength(10);
+    expect(copies('.exit').map((copy) => contains(copy, 'precious'))).toEqual([true]);
+
+    await survives('rebooted', async (pid) => {
+      await world.mesh().kill();
+      process.kill(pid, 'SIGKILL');
+      // This directory has no instance record.
+      const [own] = fs.globSync(`${paths().instances}/crash-????????`);
+      execFileSync('cp', ['-a', own, `${paths().instances}/crash-0000abcd`]);
+      await world.restart('SIGKILL');
+    });
+    await until(() => copies().filter((copy) => contains(copy, 'rebooted')).length === 2);
+    await stop('crash');
+  });
+
   it('is reported at once, and moves to the volume under load before the release command', async () => {
     expect(await succeeds(deploy('busy'))).toContain(`"keep": ["${JOURNAL}"]`);
     expect((await world.run('logs', 'busy')).stdout).toContain('outside a volume');
@@ -128,10 +161,39 @@ describe('a journal outside the volume', () => {
     await succeeds(deploy('idle', KEEP));
     expect(await world.ask('idle')).toBe('first goodbye');
 
-    await succeeds(deploy('idle', { data: true }));
+    await succeeds(deploy('idle', { data: true }, '--env', 'MESH_ACCEPT=orphans'));
     expect(await world.ask('idle', '/?second')).toBe('second');
     expect(contains(archiveIn(await succeeds(deploy('idle', KEEP))), 'second')).toBe(true);
     expect(await world.ask('idle')).toBe('first goodbye goodbye');
+  });
+
+  it('is refused in place of the journal on the volume', async () => {
+    await succeeds(deploy('drop', KEEP));
+    await world.ask('drop', '/?precious');
+    const refused = await deploy('drop', { data: true });
+    expect(refused.exitCode).toBe(1);
+    expect(refused.stderr).toContain(`Add "${JOURNAL}" to "keep"`);
+
+    await until(async () => (await world.ask('drop')).includes('precious'));
+    await succeeds(deploy('drop', { data: true, journal: `@/${JOURNAL}` }));
+    expect(await world.ask('drop')).toContain('precious');
+    await succeeds(world.run('rollback', 'drop'));
+    expect(await world.ask('drop')).toContain('precious');
+    await stop('drop');
+  });
+
+  it('is found by `mesh journal --app` once it is on the volume', async () => {
+    const journal = (...args) => world.run('journal', ...args, '--app', 'plain', '--json');
+    await succeeds(deploy('plain', { data: true, keep: ['plain'], journal: 'plain' }));
+    await world.ask('plain', '/?precious');
+    expect((await journal('show', 'room/a')).stdout).toContain('precious');
+    expect((await journal('show')).stdout).toContain('MESH_ERR_CLI_USAGE');
+
+    await stop('plain');
+    const { stdout } = await journal('show', 'room/a');
+    world.put('.', { 'edited.json': stdout.replace('precious', 'repaired') });
+    await succeeds(journal('repair', 'room/a', 'edited.json'));
+    expect((await journal('show', 'plain', 'room/a')).stdout).toContain('repaired');
   });
 
   it('is copied while it is locked, also from HOME, and again with its last writes', async () => {

@@ -25,7 +25,8 @@ describe('removeOrphans', () => {
       // A folder that cannot be removed does not fail the start.
       files: { sweep: async () => {}, prune: () => Promise.reject(new Error('busy')) },
     } as unknown as MeshParts;
-    await removeOrphans({ ...parts, paths: homePaths(folder.path) });
+    const guardedFiles = { holdLeftovers: async () => {} };
+    await removeOrphans({ ...parts, guardedFiles, paths: homePaths(folder.path) });
     expect((await world.fabric.agents()).map(({ node: agent }) => agent)).toEqual([
       'beta',
       'node-1',
