@@ -72,7 +72,7 @@ const line = z.union([z.string(), z.array(z.string())], 'must be a string or a l
 const appSchema = z.looseObject({
   source: z.string('must be the path of a folder, a program or a package, or an image').min(1),
   project: nameSchema.optional(),
-  projectFromFolder: z.boolean().optional(),
+  projectFromFolder: z.string().optional(),
   formerName: nameSchema.optional(),
   once: z.boolean().optional(),
   process: z.string().min(1).optional(),

@@ -61,14 +61,14 @@ function convert(text: string, file: string, env: Env, name?: string, saved?: Pr
     const found = PROXY_GUARD.exec([...words, ...env.keys(), ...paths].join(' '));
     return found ? [`the configuration of ${name} (${found[0]})`] : [];
   });
-  const { isNamedByFolder } = compose;
-  return { project, isNamedByFolder, services, ...connect(services, saved), notes, guards };
+  const projectFromFolder = compose.isNamedByFolder ? compose.name : undefined;
+  return { project, projectFromFolder, services, ...connect(services, saved), notes, guards };
 }
 
 /** Converts a compose file to app tables. `isScoped` adds the project. Throws MESH_ERR_CLI_PROJECT_INVALID. */
 export function draftProject(text: string, file: string, env = process.env, isScoped = false) {
   const converted = convert(text, file, env, isScoped ? undefined : '');
-  const { project, isNamedByFolder, services, once, called, notes, guards } = converted;
+  const { project, projectFromFolder, services, once, called, notes, guards } = converted;
   const webs = new Set(
     Map.groupBy(services, ({ image }) => image)
       .values()
@@ -107,7 +107,7 @@ export function draftProject(text: string, file: string, env = process.env, isSc
       comments: [...new Set(comments)],
       fields: {
         ...(project && { project, formerName: appName(service.name) }),
-        ...(project && isNamedByFolder && { projectFromFolder: true }),
+        ...(project && projectFromFolder && { projectFromFolder }),
         ...fields,
         ...(image !== undefined && { port }),
         ...kind,

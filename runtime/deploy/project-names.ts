@@ -6,31 +6,14 @@ import { serviceVariable } from '../workload/services.fs.ts';
 import { projectError, type Project, type ProjectApp } from './apps-file.ts';
 import type { DeployTarget } from './deploy-context.ts';
 import { ownersIn } from './mesh-state.ts';
+import { isNamedLikeRelease, isRelease, isSuccessorOf, mayBeReleaseOf } from './release-folders.ts';
 import { runningImage } from './running-image.ts';
 import { hostsIn } from './steps.ts';
 
 const CANNOT_APPLY = 'The project cannot be applied';
-const IF_NOT = 'If not, delete the formerName lines from the file';
+const IF_NOT = 'If so, use --adopt. If not, delete the formerName lines from the file';
 
 const repository = (source = '') => /^docker:.*?(?=(?::[\w.-]+)?(?:@.*)?$)/.exec(source)?.[0];
-
-/** Such as `12`, `r12` or `release-2025-01-31`. */
-const RELEASE_NUMBER = /^(?:(?:r|v|rel|release|build|deploy)-?)?\d[\d-]*$/;
-/** A version, timestamp or commit at the end of a name. `shop-2` is more likely a second shop. */
-const RELEASE_SUFFIX = /(?:^|-)(?:v?\d+(?:-\d+)+|\d{8}t[\d-]+z?|[\da-f]{7,})$/;
-
-/** If a project is named like the folder of a release, returns the part that all releases share. */
-function seriesOf(project = ''): string | undefined {
-  if (RELEASE_NUMBER.test(project)) return '';
-  const suffix = RELEASE_SUFFIX.exec(project);
-  return suffix ? project.slice(0, suffix.index) : undefined;
-}
-
-const isRelease = ({ project, projectFromFolder }: ProjectApp): boolean =>
-  projectFromFolder === true && seriesOf(project) !== undefined;
-
-const isReleaseOf = (entry: ProjectApp, owner: string | undefined): boolean =>
-  isRelease(entry) && owner !== entry.project && seriesOf(owner) === seriesOf(entry.project);
 
 const hasVolume = ({ data, volumes = [] }: ProjectApp): boolean =>
   data === true || volumes.length > 0;
@@ -43,7 +26,7 @@ interface Match {
   readonly owner: string | undefined;
   readonly sharesHost: boolean;
   readonly differences: readonly string[];
-  /** Whether the image's name, a secret or all domains differ, which a new release rarely causes. */
+  /** Whether the image's name, all domains or a secret differ. The folder of a release may rotate a secret. */
   readonly isDistinct: boolean;
 }
 
@@ -72,13 +55,14 @@ async function compare(
     owner: deployments[0]?.origin?.project,
     sharesHost,
     differences: [...(isSameImage ? [] : ['image']), ...hosts, ...variables, ...secrets],
-    isDistinct: !isSameImage || secrets.length > 0 || hasOtherHosts,
+    isDistinct: !isSameImage || hasOtherHosts || (secrets.length > 0 && !isRelease(entry)),
   };
 }
 
 /** Whether the matches, which have one owner, may be this project as applied from another folder. */
 function mayHaveMoved(matches: readonly Match[], project: Project): boolean {
-  if (!matches.some(({ entry }) => entry.projectFromFolder)) return false;
+  if (!matches.some(({ entry, owner }) => entry.projectFromFolder ?? isNamedLikeRelease(owner)))
+    return false;
   if (matches.some(({ entry, existing }) => isRelease(entry) && existing === entry.formerName))
     return true;
   if (matches.some(({ isDistinct }) => isDistinct)) return false;
@@ -91,7 +75,7 @@ function mayBeSameService(entry: ProjectApp, app: string, owner: string): boolea
   if (!projectFromFolder || formerName === undefined) return false;
   // A service that is named like its project never had a prefix.
   if (app === formerName) return app !== owner || isRelease(entry);
-  return shortNameOf(app, owner) === formerName && hasVolume(entry) && isReleaseOf(entry, owner);
+  return shortNameOf(app, owner) === formerName && hasVolume(entry) && mayBeReleaseOf(entry, owner);
 }
 
 /** Throws if the project would get a second set of apps only because its folder has changed. */
@@ -152,7 +136,7 @@ async function hasFormerVolume(
  * it did not make.
  *
  * The apps keep their names if one has a domain of its service, or if all services exist with the
- * same image names, variables and secrets. If some services are missing and all the others differ,
+ * same image names, variables and secrets, and no unrelated project has taken them. If some services are missing and all the others differ,
  * the apps belong to another project, unless `mayHaveMoved`. In any other case, the user must decide.
  */
 export async function namesInMesh(control: DeployTarget, project: Project, adopt = false) {
@@ -173,7 +157,7 @@ export async function namesInMesh(control: DeployTarget, project: Project, adopt
     const owner = owners.get(former);
     if (status === undefined) added.push({ app, entry, former });
     else if (owner === entry.project) names.set(app, former);
-    if (status && !isScoped && (owner === undefined || isReleaseOf(entry, owner)))
+    else if (!isScoped && (owner === undefined || isNamedLikeRelease(owner)))
       matches.push(await compare(control, app, entry, status));
   }
   const isFirstApply = !isScoped && names.size === 0;
@@ -182,22 +166,22 @@ export async function namesInMesh(control: DeployTarget, project: Project, adopt
   const hasNew = project.values().some(({ formerName = '' }) => !owners.has(formerName));
   const differences = matches.flatMap((match) => match.differences);
   const hasTwin = matches.some((match) => match.differences.length === 0);
-  if (
-    adopt ||
+  const isSameProject =
     matches.some(({ sharesHost }) => sharesHost) ||
-    (!hasNew && differences.length === 0)
-  )
-    for (const { app, existing } of matches) names.set(app, existing);
+    (!hasNew &&
+      differences.length === 0 &&
+      matches.every(({ entry, owner }) => owner === undefined || isSuccessorOf(entry, owner)));
+  if (adopt || isSameProject) for (const { app, existing } of matches) names.set(app, existing);
   else if (!hasNew || hasTwin || mayHaveMoved(matches, project))
     problems.push(
-      `it is unclear whether the existing ${matches.map(({ existing }) => existing).join(', ')} came from this project (differences: ${differences.join(', ') || 'new services'}). ${IF_NOT}`,
+      `it is unclear whether the existing ${matches.map(({ existing }) => existing).join(', ')} came from this project (differences: ${differences.join(', ') || (hasNew ? 'new services' : 'the project name')}). ${IF_NOT}`,
     );
   if (isFirstApply && problems.length === 0)
     await assertNotMoved(control, project, statuses, names);
 
   const keepsNames = names.size > 0;
   for (const { app, entry, former } of added) {
-    const mayOwnVolume = isFirstApply && entry.projectFromFolder === true && hasVolume(entry);
+    const mayOwnVolume = isFirstApply && entry.projectFromFolder !== undefined && hasVolume(entry);
     if (mayOwnVolume && (await hasFormerVolume(control, app, former))) {
       if (adopt) names.set(app, former);
       else
@@ -216,7 +200,9 @@ export async function namesInMesh(control: DeployTarget, project: Project, adopt
         `${app} belongs to ${owners.get(app)?.replace(/^/, 'the project ') ?? 'no project'}`,
       );
   if (problems.length === 0) return names;
-  const hint = 'Use other names. To take over these apps with their data, run: mesh apply --adopt';
+  const hint = project.values().some(isRelease)
+    ? 'The project is named after its folder. Convert it with a fixed COMPOSE_PROJECT_NAME from now on. To take over these apps with their data, then run once: mesh apply --adopt'
+    : 'Use other names. To take over these apps with their data, run: mesh apply --adopt';
   throw projectError(CANNOT_APPLY, problems, hint);
 }
 

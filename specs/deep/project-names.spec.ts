@@ -2,6 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import { applyProject } from '../../runtime/index.ts';
 import { parseProject } from '../../runtime/deploy/apps-file.ts';
+import { appName } from '../../runtime/deploy/compose/service.ts';
 import { renameApps } from '../../runtime/deploy/project-names.ts';
 import { homePaths } from '../../runtime/system/home.ts';
 import { deploy, meshWorld } from '../support/mesh/world.ts';
@@ -13,19 +14,22 @@ const refusal = (words) => errorWith('MESH_ERR_CLI_PROJECT_INVALID', words);
 async function startWorld() {
   const world = await meshWorld();
   const mesh = await world.start({ nodes: 1 });
-  put(world.file('app'), { 'index.html': 'Hello' });
+  put(world.file('app'), { 'index.html': 'Hello', 'mesh.json': '{ "health": { "stableMs": 0 } }' });
   const warnings = [];
   const onProgress = (event) => warnings.push(JSON.stringify(event));
   const applyText = (text, options = {}) =>
     applyProject(mesh, { file: world.file('apps.toml'), text, onProgress, ...options });
   /** Writes the tables as `mesh convert` does. An empty project gives those of release 0.3.0. */
-  const apply = async (project, services, options = {}) => {
+  const apply = async (folder, services, options = {}) => {
+    const project = appName(folder);
     const tables = Object.entries(services).map(
       ([name, more]) =>
         `[apps.${project && `${project}-`}${name}]\nsource = "app"\ninstances = 0\n${more}\n` +
         (project && `project = "${project}"\nformerName = "${name}"\n`),
     );
-    return (await applyText(tables.join(''), options)).apps.map(({ app }) => app);
+    return (await applyText(tables.join('').replaceAll('FOLDER', folder), options)).apps.map(
+      ({ app }) => app,
+    );
   };
   return { ...world, mesh, apply, applyText, warnings };
 }
@@ -65,7 +69,7 @@ describe('applyProject', () => {
     expect(await differing('db://me:new@db:5432/x')).toEqual(['URL']);
   });
 
-  const IN_FOLDER = 'projectFromFolder = true\n';
+  const IN_FOLDER = 'projectFromFolder = "FOLDER"\n';
   const STORE = `${IN_FOLDER}data = true\n`;
   const DRY = { dryRun: true };
 
@@ -79,22 +83,37 @@ describe('applyProject', () => {
     for (const folder of ['r2', 'green'])
       await expect(apply(folder, changed)).rejects.toThrow(refusal('unclear'));
 
-    for (const folder of ['r2', '20250131120000', 'a1b2c3d', 'v1-2-3', 'r3', 'r3'])
+    for (const folder of ['r2', 'r3', 'r3'])
       expect(await apply(folder, { db: db(1) })).toEqual(['db']);
-    await expect(apply('r4', { ...changed, db: db(2, 'two') })).rejects.toThrow(refusal('unclear'));
-    for (const folder of ['green', 'wiki-1-2'])
-      await expect(apply(folder, changed)).rejects.toThrow(refusal('db of the project r3'));
+    // Any of these could be the first release of another project.
+    for (const folder of ['1', '20250131120000', 'a1b2c3d', 'tmp.Xk3PqLw9Za', 'wiki-1.2'])
+      for (const services of [{ db: db(1) }, { ...changed, db: db(2, 'two') }])
+        await expect(apply(folder, services), folder).rejects.toThrow(refusal('unclear'));
+    expect(await apply('r4', changed, { adopt: true, ...DRY })).toEqual(['db', 'cache']);
 
+    const named = { db: 'data = true' };
+    await expect(apply('blog', named)).rejects.toThrow(refusal('--adopt'));
+    expect(await apply('blog', { db: db(1) }, { adopt: true })).toEqual(['db']);
+    expect(await apply('blog', named, DRY)).toEqual(['db']);
+
+    await expect(apply('green', changed)).rejects.toThrow(refusal('db of the project blog'));
     expect(await apply('wiki', { db: db(1, 'two') }, DRY)).toEqual(['wiki-db']);
-    expect(await apply('r4', { db: 'data = true' }, DRY)).toEqual(['r4-db']);
-    expect(await apply('r4', changed, { adopt: true })).toEqual(['db', 'cache']);
+    expect(await apply('r4', named, DRY)).toEqual(['r4-db']);
   });
 
   it('deploys copies of a project with prefixed names, but not a second release', async () => {
     await using world = await startWorld();
     for (const folder of ['shop-1', 'shop-2', 'r1'])
-      expect(await world.apply(folder, { db: STORE })).toEqual([`${folder}-db`]);
-    await expect(world.apply('r2', { db: STORE })).rejects.toThrow(refusal('r1-db'));
+      expect(await world.apply(folder, { db: `${STORE}initialSecrets.PASSWORD = "old"` })).toEqual([
+        `${folder}-db`,
+      ]);
+
+    const rotated = { db: `${STORE}initialSecrets.PASSWORD = "new"` };
+    for (const folder of ['r2', 'tmp.aB7cDe2FgH', '2025-01-31T09-45-00Z', 'v1.2.3-rc.1'])
+      await expect(world.apply(folder, rotated), folder).rejects.toThrow(refusal('r1-db'));
+    for (const folder of ['shop-1@2', 'shop-1.x7KqPw'])
+      await expect(world.apply(folder, rotated), folder).rejects.toThrow(refusal('shop-1-db'));
+    expect(await world.apply('shop-WebStore', rotated, DRY)).toEqual(['shop-webstore-db']);
   });
 
   it('does not overlook the secrets or the volume under a former name', async () => {

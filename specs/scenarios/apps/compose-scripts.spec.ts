@@ -132,6 +132,6 @@ describe('the name of a service', () => {
     await ok(apply('r1', { '.env': 'COMPOSE_PROJECT_NAME=' }));
     for (const folder of ['r2', 'r3'])
       expect(await ok(apply(folder))).toContain(`store: join project ${folder}`);
-    expect((await apply('copy')).stderr).toContain('COMPOSE_PROJECT_NAME=r3');
+    expect((await apply('copy')).stderr).toContain('mesh apply --adopt');
   });
 });
