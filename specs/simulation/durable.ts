@@ -7,7 +7,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { databaseOf, openJournal } from '../../runtime/system/journal/journal.sqlite.ts';
-import { journalOperations } from '../../runtime/system/journal/operations.ts';
+import { deadLettersIn, journalOperations } from '../../runtime/system/journal/operations.ts';
 import { checkJournal } from '../../runtime/system/orphans/journal.ts';
 import { createTree } from '../../supervisor/index.ts';
 import { walletOf } from '../support/durable/wallet.ts';
@@ -57,7 +57,6 @@ export async function runDurableSeed(seed, resume = 'snapshot') {
   const acknowledged = new Map();
   /** Each damaged entry as the damage left it, and a backup of its record. */
   const damaged = new Map();
-  const deadLetters = new Set();
   let marks = 0;
   let [home, clock] = [STORED, new VirtualClock()];
   let journal, tree, operations, orphans;
@@ -69,7 +68,6 @@ export async function runDurableSeed(seed, resume = 'snapshot') {
 
   /** Kills the program, whose clock then stands still, and starts the next one. */
   async function restart({ downMs = 0, isDeclared = true } = {}) {
-    noteDeadLetters();
     journal?.close();
     clock = new VirtualClock(clock.now() + downMs);
     journal = openJournal({ path: join(folder, 'journal'), clock });
@@ -85,12 +83,6 @@ export async function runDurableSeed(seed, resume = 'snapshot') {
     await tree.start();
     await started(tree);
     operations = journalOperations(journal, clock, new Map([[tree, spec]]));
-  }
-
-  /** Only an event that crashes its recipient has a reason to become a dead letter. */
-  function noteDeadLetters() {
-    for (const { event } of tree?.deadLetters.recent() ?? [])
-      if (event.type === 'throw') deadLetters.add(event.mark);
   }
 
   function send() {
@@ -117,7 +109,6 @@ export async function runDurableSeed(seed, resume = 'snapshot') {
   }
 
   function audit({ isInTree = true, mayWait = true } = {}) {
-    noteDeadLetters();
     const isMessage = (path) => path.includes('//mail/');
     const waiting = mayWait
       ? journal
@@ -128,11 +119,15 @@ export async function runDurableSeed(seed, resume = 'snapshot') {
     const listed = journal
       .quarantined()
       .flatMap(({ path, record }) => (isMessage(path) ? contentOf(path, record) : []));
-    const elsewhere = [...waiting, ...listed].join();
+    // Only an event that crashes its recipient has a reason to become a dead letter.
+    const dead = deadLettersIn(journal)
+      .map(({ note }) => contentOf(note))
+      .filter((record) => record.includes('"throw"'));
+    const elsewhere = [...waiting, ...listed, ...dead].join();
     for (const [mark, to] of acknowledged) {
       const copies = (contentOf(`${STORED}/${to}`) + elsewhere).split(mark).length - 1;
       if (copies > 1) violations.add(`${mark} for ${to} was duplicated`);
-      if (copies === 0 && !deadLetters.has(mark)) violations.add(`${mark} for ${to} has vanished`);
+      if (copies === 0) violations.add(`${mark} for ${to} has vanished`);
     }
 
     for (const actor of ACTORS) {

@@ -18,6 +18,7 @@ import { checkCallOptions } from './call-options.ts';
 import type { Journal } from './journal.ts';
 import { movedJournal } from './moved-journal.ts';
 import { askOnce, replyOnce } from './outcomes.ts';
+import type { Outbox } from './outbox.ts';
 import { Persistence, refusalReasonOf } from './persistence.ts';
 import { StorageWarnings } from './storage-warnings.ts';
 import { restoreClasses } from './stored-errors.ts';
@@ -137,6 +138,13 @@ export class DurableTree extends RootedTree {
   suspensionAt(path: string): CodedError | undefined {
     const child = this.find(path);
     return child instanceof Supervisor ? undefined : child?.suspension;
+  }
+
+  /** Returns the outbox, if the child at this path is running. */
+  outboxFor(path: string): Outbox | undefined {
+    const child = this.find(path);
+    const isRunning = !(child instanceof Supervisor) && child?.isAlive;
+    return isRunning ? this.scope.persistence?.outbox : undefined;
   }
 
   /**

@@ -2,13 +2,12 @@
  * Delivers messages between the durable actors of one journal. A message is written in the commit
  * of the step that sends it, and deleted in the commit of the step that handles it. So it is in the
  * journal exactly while it is unapplied, and any messages found at start-up are redelivered in
- * order.
+ * order. A message that cannot be applied becomes a `dead` note, which an operator can replay.
  */
 import type { AnyActor, AnyActorRef, EventObject } from 'xstate';
 import { CodedError, codeOf } from '../../machines/kernel/coded-error.ts';
 import type { TimerId } from '../../machines/kernel/clock.ts';
 import type { Child } from '../child.ts';
-import { isSupervisorSpec, resumeOf, type AnyChildSpec } from '../child-spec.ts';
 import type { Cell } from '../delivery/cell.ts';
 import type { DeadLetterReason } from '../delivery/dead-letters.ts';
 import { sendToChild } from '../delivery/mailbox.ts';
@@ -18,6 +17,7 @@ import type { DeferredEffect } from './durable-actor.ts';
 import { RECORD_CHARS_MAX } from './journal.ts';
 import type { Persistence } from './persistence.ts';
 import { plainJsonOf } from './plain-json.ts';
+import { recipientAt, type Recipient } from './recipient.ts';
 
 /**
  * The maximum number of messages waiting for one child that is not running or has a bounded
@@ -32,6 +32,10 @@ const RETRY_MS = 1000;
 const WARNINGS_MAX = 100;
 /** The minimum time between two log lines about lost messages. */
 const LOSS_LOG_MS = 1000;
+/** The dead letters kept for each reason, so that harmless ones never displace failed events. */
+export const DEAD_NOTES_MAX = 10_000;
+/** The name of a `dead` note is `RECEIVER/REASON-ID`, so the note moves and is dropped with its receiver. */
+export const DEAD_NAME = /^(.*)\/([a-z_]+)-([^/]*)$/s;
 
 /** Keyed actors commit separately, so their messages are deduplicated by ID. */
 export type SendKeyed = (
@@ -68,12 +72,6 @@ interface StoredMessage {
   isSent: boolean;
 }
 
-/**
- * `later`: a durable child that does not exist right now. `missing`: a durable pool has no such
- * member.
- */
-type Recipient = Child | 'keyed' | 'later' | 'missing' | undefined;
-
 export class Outbox {
   readonly #persistence: Persistence;
   readonly #root: Supervisor;
@@ -83,6 +81,10 @@ export class Outbox {
   /** The recipients whose backlog continues once they have handled the loaded part. */
   readonly #paused = new Set<string>();
   readonly #warned = new Set<string>();
+  /** The names of the `dead` notes, by reason, oldest first. */
+  readonly #dead = new Map<string | undefined, Set<string>>();
+  #expired = 0;
+  #expiryLoggedAtMs = -Infinity;
   #lost = 0;
   #lossLoggedAtMs = -Infinity;
   /** Message IDs have the form `NUMBER-RUN` and are never reused. */
@@ -94,16 +96,30 @@ export class Outbox {
     this.#persistence = persistence;
     this.#root = root;
     this.#sendKeyed = sendKeyed;
-    for (const id of persistence.notes('mail')) {
-      this.#number = Math.max(this.#number, Number.parseInt(id) || 0);
-      const note = persistence.readNote('mail', id, isMessageNote);
-      if (!note) continue;
-      const { to, atMs = 0, trace } = note;
-      // The message waits for a release that has its stored recipient again.
-      if (!this.#recipientAt(to) && !persistence.isAbsent(to)) continue;
-      const chars = persistence.charsOfNote('mail', id);
-      this.#waitingFor(to).add({ id, to, event: undefined, chars, atMs, trace, isSent: false });
+    for (const id of persistence.notes('mail')) this.#restore(id);
+    for (const name of persistence.notes('dead')) this.#deadLike(name).add(name);
+  }
+
+  #restore(id: string): void {
+    const persistence = this.#persistence;
+    this.#number = Math.max(this.#number, Number.parseInt(id) || 0);
+    const note = persistence.readNote('mail', id, isMessageNote);
+    if (!note) return;
+
+    const { to, atMs = 0, trace } = note;
+    // The message waits for a release that has its stored recipient again.
+    if ((this.#recipientAt(to) ?? 'unknown') === 'unknown' && !persistence.isAbsent(to)) return;
+    const chars = persistence.charsOfNote('mail', id);
+    this.#waitingFor(to).add({ id, to, event: undefined, chars, atMs, trace, isSent: false });
+  }
+
+  /** Delivers the dead letters that an operator has turned back into `mail` notes. */
+  replayed(path: string, letters: readonly { id: string; reason: string }[]): void {
+    for (const { id, reason } of letters) {
+      this.#dead.get(reason)?.delete(`${path}/${reason}-${id}`);
+      this.#restore(id);
     }
+    this.deliver(path);
   }
 
   /** Returns undefined for a message that is damaged. Throws the same errors as `Journal.load`. */
@@ -237,7 +253,7 @@ export class Outbox {
   #route(message: StoredMessage, recipient: Recipient): void {
     if (recipient === 'later' || !this.#isOpen(recipient)) return;
     if (recipient === 'keyed') void this.#sendToKeyed(message);
-    else if (recipient === 'missing' || !recipient) this.#toDeadLetter(message, 'not_found');
+    else if (typeof recipient !== 'object') this.#toDeadLetter(message, 'not_found');
     else if (recipient.registryEntry?.isFinished) this.#toDeadLetter(message, 'not_running');
     else this.#sendToChild(message, recipient);
   }
@@ -290,7 +306,8 @@ export class Outbox {
     const { scope } = this.#root;
     const { to: path } = message;
     const event = message.event as EventObject;
-    this.#delete(message);
+    this.#remove(message);
+    this.#keep(message, reason);
     scope.asks.lost(event);
     // A receiver that has finished or does not exist is not waiting for the message.
     const isLoss = reason === 'unhandled' || reason === 'mailbox_full';
@@ -311,7 +328,36 @@ export class Outbox {
       reason === 'unhandled' ? 'handling it failed' : `${WAITING_MAX} messages are waiting`;
     scope.logger?.({
       level: 'error',
-      message: `The stored event ${event.type} for ${path} was deleted, because ${why}. See \`tree.deadLetters\`. Stored events lost so far: ${this.#lost}.`,
+      message: `The stored event ${event.type} for ${path} is a dead letter, because ${why}. See \`mesh journal show\`, and replay it with \`mesh journal retry\`. Failed events so far: ${this.#lost}.`,
+    });
+  }
+
+  /** The dead letters that have the same reason as this one. */
+  #deadLike(name: string): Set<string> {
+    const reason = DEAD_NAME.exec(name)?.[2];
+    let names = this.#dead.get(reason);
+    if (!names) this.#dead.set(reason, (names = new Set()));
+    return names;
+  }
+
+  #keep({ id, to }: StoredMessage, reason: DeadLetterReason): void {
+    const persistence = this.#persistence;
+    const name = `${to}/${reason}-${id}`;
+    persistence.moveNote(persistence.notePath('mail', id), persistence.notePath('dead', name));
+    const names = this.#deadLike(name).add(name);
+    if (names.size <= DEAD_NOTES_MAX) return;
+
+    const [oldest = ''] = names;
+    names.delete(oldest);
+    persistence.writeNote('dead', oldest, undefined);
+    this.#expired++;
+
+    const nowMs = persistence.clock.monotonicNow();
+    if (nowMs - this.#expiryLoggedAtMs < LOSS_LOG_MS) return;
+    this.#expiryLoggedAtMs = nowMs;
+    this.#root.scope.logger?.({
+      level: 'warn',
+      message: `Deleted the dead letter ${oldest}, because ${DEAD_NOTES_MAX} newer ones have the same reason. Deleted so far: ${this.#expired}.`,
     });
   }
 
@@ -328,34 +374,8 @@ export class Outbox {
     this.#root.scope.queue.post({ run: () => (this.deliver(message.to), 1) });
   }
 
-  /**
-   * Resolves the path through running supervisors, and through the specs of those that are not
-   * running.
-   */
   #recipientAt(path: string): Recipient {
-    let supervisor: Supervisor | undefined = this.#root;
-    let spec: AnyChildSpec | undefined = supervisor.spec;
-    let child: Child | undefined;
-    let parentPath = supervisor.path;
-    let isMissing = false;
-    if (!path.startsWith(`${parentPath}/`)) return undefined;
-    for (const id of path.slice(parentPath.length + 1).split('/')) {
-      if (!spec || !isSupervisorSpec(spec)) return undefined;
-      if (spec.keyed) return 'keyed';
-      child = supervisor?.children.get(id);
-      if (child) spec = child.spec;
-      else if (!isMissing && this.#persistence.registry?.has(parentPath, id)) return 'later';
-      else if (spec.strategy === 'simple_one_for_one') {
-        spec = spec.children?.[0];
-        isMissing = true;
-      } else if (supervisor && !supervisor.isEnding) return undefined;
-      else spec = spec.children?.find((one) => one.id === id);
-      supervisor = child?.nested;
-      parentPath = `${parentPath}/${id}`;
-    }
-    if (!spec || isSupervisorSpec(spec) || !resumeOf(spec) || spec.placement === 'thread')
-      return undefined;
-    return child ?? (isMissing ? 'missing' : 'later');
+    return recipientAt(this.#root, path);
   }
 
   close(): void {
@@ -372,7 +392,7 @@ function isMessageNote(note: object): note is MessageNote {
   );
 }
 
-const refusalOf = (error: unknown): unknown =>
+export const refusalOf = (error: unknown): unknown =>
   codeOf(error) === 'MESH_ERR_JOURNAL_EVENT_REFUSED'
     ? (error as CodedError).details?.['reason']
     : undefined;

@@ -75,7 +75,7 @@ export interface PersistenceOptions {
  * Notes are metadata stored next to the records, at `ROOT//KIND/NAME`. See `child-registry.ts` and
  * `outbox.ts`.
  */
-type NoteKind = 'child' | 'ended' | 'mail';
+type NoteKind = 'child' | 'ended' | 'mail' | 'dead';
 
 /** Commits all changes from one event loop turn together, at the end of that turn. */
 export class Persistence {
@@ -176,6 +176,14 @@ export class Persistence {
     const path = this.notePath(kind, name);
     const record = note && toPlainJson(path, note, undefined, this.host.warnings.policyFor(name));
     this.#stage(record ? { path, record, ids: [] } : deletionOf(path));
+  }
+
+  /** Renames a note with the next commit. A note that cannot be read stays where it is. */
+  moveNote(from: string, to: string): void {
+    const entry = this.#reporting(from, () => this.#journal.load(from));
+    if (!entry?.isSound) return;
+    this.#stage(deletionOf(from));
+    this.#stage({ path: to, record: entry.record, ids: [] });
   }
 
   #stage(write: JournalWrite): void {

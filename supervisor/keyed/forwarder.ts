@@ -1,6 +1,9 @@
 /** Forwards messages from keyed actors to durable children that are not keyed. Message IDs deduplicate them. */
 import type { EventObject } from 'xstate';
-import { codeOf, errorMessage, type CodedError } from '../../machines/kernel/coded-error.ts';
+import { codeOf, errorMessage } from '../../machines/kernel/coded-error.ts';
+import { eventRefused } from '../durable/acknowledgements.ts';
+import { refusalOf } from '../durable/outbox.ts';
+import type { Recipient } from '../durable/recipient.ts';
 import { traceIn } from '../durable/stored-trace.ts';
 import type { Tracer } from '../ports.ts';
 import type { TreeScope } from '../supervisor.ts';
@@ -10,19 +13,23 @@ import { LOCAL_SLOT, type StoredMessage } from './store.ts';
 
 /** The delay before messages are offered again to a child that could not take them. */
 const RETRY_MS = 100;
-/** The refusals of a child that may run again. */
-const TEMPORARY = new Set<unknown>(['set_aside', 'stopping', 'too_many']);
 
 interface ForwarderHost {
   readonly tree: TreeScope;
   readonly tracer: Tracer | undefined;
   isRunning(): boolean;
+  recipientAt(path: string): Recipient;
   send(path: string, event: EventObject, id: string): Promise<unknown>;
 }
 
-const isTemporary = (error: unknown): boolean =>
-  /_(TIMED_OUT|UNAVAILABLE)$/.test(codeOf(error) ?? '') ||
-  TEMPORARY.has((error as CodedError).details?.['reason']);
+const mayRunAgain = (recipient: Recipient): boolean =>
+  typeof recipient === 'object' ? !recipient.registryEntry?.isFinished : recipient === 'later';
+
+function isTemporary(error: unknown, recipient: Recipient): boolean {
+  const refusal = refusalOf(error);
+  if (refusal) return refusal !== 'dropped' && mayRunAgain(recipient);
+  return /_(TIMED_OUT|UNAVAILABLE)$/.test(codeOf(error) ?? '');
+}
 
 export function startForwarder(scope: ClusterScope, host: ForwarderHost): Loop {
   const { store } = scope;
@@ -31,6 +38,11 @@ export function startForwarder(scope: ClusterScope, host: ForwarderHost): Loop {
   const postponed = new Set<string>();
 
   function forward(message: StoredMessage): Promise<unknown> {
+    const recipient = host.recipientAt(message.path);
+    // The tree would count each attempt to reach a stopped child as a dead letter.
+    if (typeof recipient === 'object' && recipient.status === 'stopped' && mayRunAgain(recipient))
+      return Promise.reject(eventRefused(message.path, 'not_running'));
+
     const event = parseEvent(message, host.tree) ?? { type: '?' };
     const send = () => host.send(message.path, event, `keyed#${message.seq}`);
     return host.tracer ? host.tracer.within(traceIn(message.event), send) : send();
@@ -49,7 +61,8 @@ export function startForwarder(scope: ClusterScope, host: ForwarderHost): Loop {
     for (const [at, { seq, path, event }] of messages.entries()) {
       const result = results[at];
       if (result?.status !== 'rejected') applied.push(seq);
-      else if (!host.isRunning() || isTemporary(result.reason)) postponed.add(path);
+      else if (!host.isRunning() || isTemporary(result.reason, host.recipientAt(path)))
+        postponed.add(path);
       else {
         const letter = { path, event, reason: storedText(errorMessage(result.reason)) };
         await loop.retry('Storing a dead letter', () => store.addDeadLetter(letter, seq));

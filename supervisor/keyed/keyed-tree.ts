@@ -26,6 +26,7 @@ import {
 } from '../durable/acknowledgements.ts';
 import { DurableTree } from '../durable/durable-tree.ts';
 import { checkCallOptions, checkClient } from '../durable/call-options.ts';
+import { recipientAt, type Recipient } from '../durable/recipient.ts';
 import { restoreClasses, type LossPolicy } from '../durable/stored-errors.ts';
 import { withTrace } from '../durable/stored-trace.ts';
 import { invalidSpec } from '../errors.ts';
@@ -204,6 +205,7 @@ class KeyedTree extends DurableTree {
       createPersistence: (journal, onOverdue) =>
         this.createPersistence(options, journal, onOverdue),
       slotAt: (to) => this.#slotAt(to),
+      isUnknown: (to) => this.#recipientAt(to) === 'unknown',
       committed: (changes) => {
         const { actors, messages, deleted, expired } = changes;
         for (const row of actors.values()) this.#snapshots.remember(row);
@@ -245,7 +247,10 @@ class KeyedTree extends DurableTree {
         get isHosted() {
           return (membership.owns && admission.trial?.isOver() !== false) || undefined;
         },
-        wake: () => member.owner?.readCommands(),
+        wake: () => {
+          member.owner?.readCommands();
+          this.#forwarder?.wake();
+        },
         nextCommit: () => (this.#nextCommit ??= new AbortController()).signal,
       }),
       get node() {
@@ -294,6 +299,7 @@ class KeyedTree extends DurableTree {
         tree: this.scope,
         tracer: this.#tracer,
         isRunning: () => this.supervisorAt(this.path)?.isEnding === false,
+        recipientAt: (path) => this.#recipientAt(path),
         send: (path, event, id) => super.sendDurably(path, event, { id }),
       });
   }
@@ -373,9 +379,13 @@ class KeyedTree extends DurableTree {
     const kind = this.#kindAt(path);
     if (kind) return slotOf(kind, path);
     if (this.#inboxAt(path) !== undefined) return REPLY_SLOT;
-    const at = path.lastIndexOf('/');
-    const child = this.supervisorAt(path.slice(0, at))?.children.get(path.slice(at + 1));
-    return child?.durable && !child.threadProxy ? LOCAL_SLOT : undefined;
+    const recipient = this.#recipientAt(path);
+    return recipient && recipient !== 'keyed' && recipient !== 'unknown' ? LOCAL_SLOT : undefined;
+  }
+
+  #recipientAt(path: string): Recipient {
+    const root = this.supervisorAt(this.path);
+    return root && recipientAt(root, path);
   }
 
   protected override sendToPath(

@@ -63,6 +63,8 @@ export interface OwnerHost {
   createPersistence(journal: Journal, onOverdue: (path: string) => void): Persistence;
   /** Returns undefined for a path whose messages are not stored. */
   slotAt(path: string): number | undefined;
+  /** Whether the tree neither has nor declares this path. */
+  isUnknown(path: string): boolean;
   /** Returns the addresses of the replies that it has delivered, which the next commit deletes. */
   committed(changes: Changes): readonly string[];
 }
@@ -167,6 +169,7 @@ export class Owner {
       slots: this.slots,
       actorAt: (path) => this.#actors.get(path),
       slotAt: (path) => host.slotAt(path),
+      isUnknown: (path) => host.isUnknown(path),
     });
     this.#commandHost = {
       writer: this.#writer,

@@ -28,13 +28,7 @@ import {
 import { versionOlder, type Slots } from './slots.ts';
 import { indexEntryOf, wakeStateOf } from './records.ts';
 import { isSameState } from './same-state.ts';
-import {
-  REPLY_SLOT,
-  LOCAL_SLOT,
-  REFUSAL_SUFFIX,
-  type Changes,
-  type StoredMessage,
-} from './store.ts';
+import { REPLY_SLOT, REFUSAL_SUFFIX, type Changes, type StoredMessage } from './store.ts';
 
 const RECORD_CHARS_WARNED = 64 * 1024;
 
@@ -43,6 +37,8 @@ export interface WriterHost {
   actorAt(path: string): LoadedActor | undefined;
   /** Returns undefined for a path whose messages are not stored. */
   slotAt(path: string): number | undefined;
+  /** Whether the tree neither has nor declares this path. */
+  isUnknown(path: string): boolean;
 }
 
 export class RecordWriter {
@@ -76,7 +72,9 @@ export class RecordWriter {
         return this.#scope.commits.settled;
       },
       carries: (path) =>
-        this.#host.slotAt(path) !== undefined || hasInvalidKey(this.#scope.kinds, path),
+        this.#host.slotAt(path) !== undefined ||
+        this.#host.isUnknown(path) ||
+        hasInvalidKey(this.#scope.kinds, path),
       quarantine: (path, code) => {
         const actor = this.#host.actorAt(path) as LoadedActor;
         // Fail the start instead, so that the messages wait for a process that can read the record.
@@ -155,17 +153,18 @@ export class RecordWriter {
     const { kinds, tree, report } = this.#scope;
     const slot = this.#host.slotAt(path);
 
-    if (slot === undefined && hasInvalidKey(kinds, path)) {
+    if (slot === undefined) {
       const letter = invalidKeyLetter(path, event);
-      changes.dead.push(letter);
+      const isInvalid = hasInvalidKey(kinds, path);
+      changes.dead.push(isInvalid ? letter : { ...letter, reason: 'No actor has this path.' });
       // Only the first warning about a path is logged, and this one has the reason.
-      logDeadLetter(tree, letter);
+      if (isInvalid) logDeadLetter(tree, letter);
       tree.addDeadLetter(path, parseEvent({ event }, tree) ?? { type: '?' }, 'not_found');
     } else if (event.length > MESSAGE_CHARS_MAX) {
       const error = messageTooLarge(path, event);
       changes.dead.push({ path, event, reason: error.message });
       report(error);
-    } else changes.messages.push({ slot: slot ?? LOCAL_SLOT, path, event });
+    } else changes.messages.push({ slot, path, event });
   }
 
   deadLetter(message: StoredMessage, reason: string): void {

@@ -5,9 +5,12 @@
 import { crc32 } from 'node:zlib';
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import { CodedError, errorMessage } from '../../../machines/kernel/coded-error.ts';
+import { deletionOf } from '../../../supervisor/durable/durable-actor.ts';
 import { DurableTree } from '../../../supervisor/durable/durable-tree.ts';
 import { operationRefused } from '../../../supervisor/durable/errors.ts';
 import { RECORD_CHARS_MAX } from '../../../supervisor/durable/journal.ts';
+import { NOTE } from '../../../supervisor/durable/moved-journal.ts';
+import { DEAD_NAME } from '../../../supervisor/durable/outbox.ts';
 import {
   RECORD_FORMAT,
   childNotePath,
@@ -44,6 +47,17 @@ const CHANNEL: Channel<JournalOperations> = {
 /** The trees that are using a journal, each with its spec. */
 type Trees = Map<DurableTree, SupervisorSpec>;
 
+/** `show` prints this many of an actor's dead letters, so that its output stays readable. */
+const SHOWN_MAX = 100;
+
+/** Lists the dead letters from non-keyed actors, oldest first. `to` is the receiver's stored name. */
+export const deadLettersIn = (journal: Journal, prefix = '') =>
+  (journal.paths?.(prefix) ?? []).flatMap((note) => {
+    const [, , kind, name = ''] = NOTE.exec(note) ?? [];
+    const [, to = '', reason = '', id = ''] = DEAD_NAME.exec(name) ?? [];
+    return kind === 'dead' ? { note, to, reason, id } : [];
+  });
+
 export function journalOperations(journal: Journal, clock: Clock, trees: Trees = new Map()) {
   /** Accepts an actor's current path, or the `name` under which the actor is stored. */
   function locate(given: string) {
@@ -72,10 +86,40 @@ export function journalOperations(journal: Journal, clock: Clock, trees: Trees =
     return { path, isStarted: (await tree?.recover(path, apply, { isDiscard })) ?? false };
   }
 
+  const deadLettersFor = (name: string) =>
+    deadLettersIn(journal, `${rootOf(name)}//dead/${name}/`).filter(({ to }) => to === name);
+
+  /** Returns undefined if the note is damaged. */
+  function messageIn(note: string): { atMs?: number; event?: unknown } | undefined {
+    const entry = journal.load(note);
+    return entry?.isSound ? (fieldsIn(entry.record) as object) : undefined;
+  }
+
+  /** Starts a suspended actor, or replays the dead letters of a running one. */
+  async function retry(
+    given: string,
+  ): Promise<{ path: string; isStarted: boolean; replayed?: number }> {
+    const { path, name, tree } = locate(given);
+    const outbox = tree?.outboxFor(path);
+    const letters = outbox ? deadLettersFor(name).filter(({ note }) => messageIn(note)) : [];
+    if (!outbox || letters.length === 0) return change(given, () => {});
+
+    journal.commit(
+      letters.flatMap(({ note, id }) => {
+        const record = JSON.stringify({ ...messageIn(note), to: name });
+        return [deletionOf(note), { path: `${rootOf(name)}//mail/${id}`, record, ids: [] }];
+      }),
+    );
+    outbox.replayed(path, letters);
+    return { path, isStarted: false, replayed: letters.length };
+  }
+
   return {
     show: async (given: string) => {
       const { path, name, tree } = locate(given);
-      const { record, isSound } = entryAt(name);
+      const letters = deadLettersFor(name);
+      const { record = null, isSound = true }: Partial<JournalEntry> =
+        letters.length > 0 ? { ...journal.load(name) } : entryAt(name);
       const { machine = null, version = null, snapshot = null } = fieldsIn(record);
       return {
         path,
@@ -86,10 +130,15 @@ export function journalOperations(journal: Journal, clock: Clock, trees: Trees =
         version,
         snapshot,
         ...(snapshot === null && { record }),
+        deadLetterCount: letters.length,
+        deadLetters: letters.slice(0, SHOWN_MAX).map(({ note, reason }) => {
+          const { atMs = null, event = null } = messageIn(note) ?? {};
+          return { reason, atMs, event };
+        }),
       };
     },
 
-    retry: (path: string) => change(path, () => {}),
+    retry,
 
     repair: (path: string, edited: EditedActor) =>
       change(path, (name, { record: text, ids }) => {

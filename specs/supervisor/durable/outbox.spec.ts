@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { assign, createMachine, enqueueActions, sendTo } from 'xstate';
 import { startTestTree } from '../../../runtime/charts/testing/index.ts';
 import { openJournal } from '../../../runtime/system/journal/journal.sqlite.ts';
-import { LOADED_CHARS_MAX } from '../../../supervisor/durable/outbox.ts';
+import { DEAD_NOTES_MAX, LOADED_CHARS_MAX } from '../../../supervisor/durable/outbox.ts';
 import { afterCrash, contextOf, outcomeOf, poolOf, program } from '../../support/durable-world.ts';
 import { MemoryJournal } from '../../support/memory-journal.ts';
 import { SupervisedWorld } from '../../support/supervised.ts';
@@ -135,7 +135,7 @@ describe('a message between durable actors', () => {
   });
 
   it.each(['fail', 'spoil'])(
-    'is the only one lost if it crashes its receiver (event: %s)',
+    'is the only dead letter if it crashes its receiver (event: %s)',
     async (type) => {
       const { world, send, dead, again } = await opened({ mailbox: 'drop' });
       await send([...notes(1), { type }, ...notes(2)]);
@@ -206,6 +206,19 @@ describe('one bad message', () => {
     for (let count = 0; count < 300; count++) world.tree.send('root/nobody', { type: 'note' });
     expect(errors).toEqual([expect.stringContaining('fail for root/s/b')]);
     expect(dead()[0]).toBe('fail unhandled');
+  });
+
+  it('stays stored when the oldest dead letters of another reason are deleted', async () => {
+    const lines = [];
+    const { journal, send } = await opened({}, { logger: ({ message }) => lines.push(message) });
+    await send([{ type: 'fail' }]);
+    await send(notes(...Array(DEAD_NOTES_MAX + 1).keys()), { to: 'root/nobody' });
+
+    const kept = journal
+      .paths('root//dead/')
+      .map((path) => JSON.parse(journal.load(path).record).event);
+    expect([kept.length, kept[0].type, kept[1].n]).toEqual([DEAD_NOTES_MAX + 1, 'fail', 1]);
+    expect(lines.at(-1)).toContain('Deleted so far: 1.');
   });
 
   it.each(['{', '{"to":"root/s/b"}', '{"event":{"type":"note"}}'])(

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { assign, createMachine } from 'xstate';
+import { assign, createMachine, sendTo } from 'xstate';
 import { startTestTree } from '../../../runtime/charts/testing/index.ts';
 import { WARNINGS_MAX } from '../../../supervisor/delivery/warnings.ts';
 import { add, itemsOf, orderOf, ordersOf, shopOf } from '../../support/keyed/shop.ts';
@@ -89,5 +89,65 @@ describe('a stored dead letter', () => {
     await tree.sendDurably(ORDER, { type: 'tell', to: 'shop/durable', item: 1 });
     await tree.advance(60_000);
     expect(await itemsOf(tree, 'shop/durable')).toEqual([1]);
+  });
+});
+
+describe('a message from a keyed actor to a non-keyed actor', () => {
+  const tell = (to, item = 1) => ({ type: 'tell', to, item });
+  const office = { id: 'office', type: 'supervisor', children: [others[0]] };
+  const LEDGER = 'shop/office/durable';
+
+  it('waits for a receiver that has not started yet', async () => {
+    const entry = ['shop/durable', 'shop/slow'].map((to) =>
+      sendTo(({ system }) => system.get(ORDER), tell(to)),
+    );
+    const states = { opening: { entry, on: { add: 'open' } }, open: {} };
+    const logic = createMachine({ initial: 'opening', states });
+    const slow = { id: 'slow', logic, ready: ({ value }) => value === 'open' };
+    const shop = shopOf();
+    const children = [...shop.children, slow, others[0]];
+    await using tree = await startTestTree({ ...shop, children });
+    await tree.advance(1000);
+    expect(await itemsOf(tree, 'shop/durable')).toEqual([1]);
+  });
+
+  it.each([
+    ['shop/office', 'durable'],
+    ['shop', 'office'],
+  ])('waits while %s has stopped its child %s', async (supervisor, id) => {
+    await using tree = await startTestTree(shopOf({ others: [office] }));
+    await tree.terminateChild(supervisor, id);
+    for (const item of [1, 2]) tree.send(ORDER, tell(LEDGER, item));
+    await tree.advance(1000);
+    await tree.restartChild(supervisor, id);
+    await tree.advance(1000);
+    expect([await itemsOf(tree, LEDGER), tree.deadLetters.count]).toEqual([[1, 2], 0]);
+  });
+
+  it.each(['shop/ordr/1', 'shop/durable'])(
+    'is a listed dead letter if %s does not exist or has finished',
+    async (to) => {
+      const lines = [];
+      await using tree = await start({ logger: ({ message }) => lines.push(message) });
+      await tree.sendDurably('shop/durable', { type: 'close' });
+      tree.send(ORDER, tell(to));
+      await tree.advance(1000);
+      expect(await tree.cluster.deadLetters(to)).toMatchObject([{ event: add(1) }]);
+      expect(lines).toContainEqual(expect.stringMatching(/\badd\b/));
+    },
+  );
+
+  it('is replayed by number or by path', async () => {
+    await using tree = await start();
+    for (const item of [1, 2]) tree.send(ORDER, tell('shop/late', item));
+    await tree.advance(1000);
+    await tree.startChild('shop', { ...others[0], id: 'late' });
+
+    const [, second] = await tree.cluster.deadLetters('shop/late');
+    for (const target of [second.seq, 'shop/late']) {
+      expect(await tree.cluster.replay(target)).toMatchObject({ applied: 1 });
+      await tree.advance(1000);
+    }
+    expect(await itemsOf(tree, 'shop/late')).toEqual([2, 1]);
   });
 });

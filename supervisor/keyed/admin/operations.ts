@@ -40,7 +40,7 @@ import {
   suspendedIn,
 } from './operations-input.ts';
 import { indexEntryOf, parsed, withEvent } from '../records.ts';
-import { BATCH_MAX, ALL_INBOXES, SLOTS, type ClusterStore } from '../store.ts';
+import { BATCH_MAX, ALL_INBOXES, LOCAL_SLOT, SLOTS, type ClusterStore } from '../store.ts';
 
 const TIMEOUT_MS_DEFAULT = 30_000;
 const LIMIT_DEFAULT = 100;
@@ -72,11 +72,11 @@ export function createOperations(scope: OperationsScope): ClusterOperations {
     throw notFound(`${path} is not a keyed supervisor. The journal has: ${known}.`, path);
   }
 
-  async function poolOf(path: string): Promise<Pool> {
+  async function poolOf(path: string, detail = ''): Promise<Pool> {
     if (typeof path !== 'string') throw invalid('the path', 'a string');
     const pool = kindAt(await store.supervisors(), path);
     if (pool) return pool;
-    throw notFound(`${path} is not the path of a keyed actor.`, path);
+    throw notFound(`${path} is not the path of a keyed actor${detail}.`, path);
   }
 
   const untilMsOf = ({ olderThanMs }: ActorFilter): number =>
@@ -193,17 +193,24 @@ export function createOperations(scope: OperationsScope): ClusterOperations {
     return report;
   }
 
+  /** Whether the path has dead letters, and is outside the keyed supervisors. */
+  async function isOtherReceiver(path: string | ActorGroup): Promise<boolean> {
+    if (typeof path !== 'string') return false;
+    if ((await store.supervisors()).some((pool) => path.startsWith(`${pool.path}/`))) return false;
+    return (await store.deadLetters({ paths: [path, path], after: 0, limit: 1 })).length > 0;
+  }
+
   /** `path` is the path of an actor or of a keyed supervisor. */
   async function rangeOf(path: string): Promise<DeadSelection['paths']> {
     if ((await store.supervisors()).some((one) => one.path === path))
       return [`${path}/`, `${path}/${LAST_CHAR}`];
-    await poolOf(path);
+    if (!(await isOtherReceiver(path))) await poolOf(path, ', and has no dead letters from one');
     return [path, path];
   }
 
   /** Leaves out a dead letter with an invalid key, and a second one with the same ID. */
   async function replayAll(
-    pool: Pool,
+    pool: Pool | undefined,
     deadLetters: AsyncIterable<StoredDeadLetter> | StoredDeadLetter[],
   ) {
     const unique = new Map<string | number, ReplayedDeadLetter>();
@@ -211,11 +218,12 @@ export function createOperations(scope: OperationsScope): ClusterOperations {
     // Read them all first, because a replayed event may become a dead letter again.
     for await (const { seq, path, event } of deadLetters) {
       count++;
-      if (!kindAt([pool], path)) continue;
+      // Only PostgreSQL has `postWith`, and all of its durable actors are keyed.
+      if (pool ? !kindAt([pool], path) : store.postWith !== undefined) continue;
+      const slot = pool ? slotOf(pool, path) : LOCAL_SLOT;
       const id = idIn(event);
       const key = id === undefined ? seq : `${path}/${id}`;
-      if (!unique.has(key))
-        unique.set(key, { seq, path, id, type: typeIn(event), slot: slotOf(pool, path) });
+      if (!unique.has(key)) unique.set(key, { seq, path, id, type: typeIn(event), slot });
     }
     const applied = unique.size > 0 ? await store.replay([...unique.values()]) : 0;
     store.notify?.(ALL_INBOXES, 'mail');
@@ -247,6 +255,7 @@ export function createOperations(scope: OperationsScope): ClusterOperations {
       limit: 1,
     });
     if (deadLetter?.seq !== seq) throw notFound(`There is no dead letter ${seq}.`, '');
+    if (await isOtherReceiver(deadLetter.path)) return replayAll(undefined, [deadLetter]);
     return replayAll((await prepare(deadLetter.path, options)).pool, [deadLetter]);
   }
 
@@ -345,6 +354,8 @@ export function createOperations(scope: OperationsScope): ClusterOperations {
     replay: (target, options) =>
       once('Replaying dead letters', async () => {
         if (typeof target === 'number') return replayOne(target, options);
+        if (await isOtherReceiver(target))
+          return replayAll(undefined, deadLettersOf(target as string));
         const { pool, group } = await prepare(target, options);
         const path = group?.supervisor ?? (target as string);
         const report = await replayAll(pool, deadLettersOf(path, group));

@@ -3,6 +3,7 @@ import { codeOf, errorMessage } from '../../../../machines/kernel/coded-error.ts
 import { stateText, restoreState, type QuarantinedRecord } from '../../../../supervisor/index.ts';
 import { systemClock } from '../../../system/clock.system.ts';
 import {
+  deadLettersIn,
   journalClient,
   journalOperations,
   type EditedActor,
@@ -11,16 +12,19 @@ import {
 import { databaseOf } from '../../../system/journal/journal.sqlite.ts';
 import { storedFormerPaths } from '../../../system/orphans/outline.ts';
 import { actAsOwner, prepareToActAsOwner } from '../../act-as-owner.ts';
-import type { Run } from '../../command.ts';
+import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { withJournalFile, type Access } from '../../journal-file.ts';
 import { age } from '../../output/format.ts';
 import { table } from '../../output/table.ts';
+import { appCaller } from '../cluster/app-client.ts';
 
 export const ls: Run = async ({ args, out }) => {
-  const rows = await withJournalFile(args['file'] ?? '', 'read', (journal) =>
-    journal.quarantined(),
-  );
+  const rows = await withJournalFile(args['file'] ?? '', 'read', (journal) => {
+    for (const [path, { length }] of Map.groupBy(deadLettersIn(journal), ({ to }) => to))
+      out.note(`Dead letters for ${path}: ${length}. List them with \`mesh journal show\`.`);
+    return journal.quarantined();
+  });
   if (rows.length === 0) out.note('There are no quarantined snapshots.');
   if (rows.length === 0 && !out.json) return;
   out.data(rows, (rows) =>
@@ -78,14 +82,45 @@ async function operate<Result>(
   }
 }
 
-export const show: Run = async ({ args: { file = '', path = '' }, out }) => {
-  const actor = await operate(file, 'read', (operations) => operations.show(path));
+/** Without `mayLock`, it only asks the running program, so that it cannot take the lock from it. */
+export function callJournal(file: string, [name, ...args]: readonly unknown[], mayLock = true) {
+  const method = String(name) as keyof JournalOperations;
+  const use = async (operations: JournalOperations): Promise<unknown> => {
+    if (Object.hasOwn(operations, method)) return Reflect.apply(operations[method], null, args);
+    throw cliError('MESH_ERR_CLI_USAGE', `There is no method named ${method}.`);
+  };
+  const access = method === 'show' || method === 'retry' ? 'read' : 'write';
+  return mayLock ? operate(file, access, use) : use(journalClient(file));
+}
+
+/** `names` are the operands after the file, which is optional with `--app`. */
+function readTarget(invocation: Invocation, names = ['PATH']) {
+  const { operands } = invocation;
+  const file = operands.at(-names.length - 1);
+  const [path = '', edited = ''] = operands.slice(-names.length);
+  const callApp = appCaller(invocation, file);
+  if (operands.length < names.length + (callApp ? 0 : 1))
+    throw cliError('MESH_ERR_CLI_USAGE', `Specify FILE or --app NAME, and ${names.join(' ')}.`);
+  if (!callApp) prepareToActAsOwner(file ?? '');
+
+  const call = (...args: unknown[]) =>
+    callApp ? callApp('journal', ...args) : callJournal(file ?? '', args);
+  const get = (_: unknown, method: string) => call.bind(null, method);
+  return { path, edited, operations: new Proxy({}, { get }) as JournalOperations };
+}
+
+export const show: Run = async (invocation) => {
+  const { out } = invocation;
+  const { path, operations } = readTarget(invocation);
+  const actor = await operations.show(path);
   out.data(actor, () => JSON.stringify(actor, null, 2));
 };
 
-export const retry: Run = async ({ args: { file = '', path = '' }, out }) => {
-  const result = await operate(file, 'read', (operations) => operations.retry(path));
-  if (!result.isStarted)
+export const retry: Run = async (invocation) => {
+  const { out } = invocation;
+  const { path, operations } = readTarget(invocation);
+  const result = await operations.retry(path);
+  if (!result.isStarted && !result.replayed)
     throw cliError(
       'MESH_ERR_CLI_INPUT',
       `Cannot retry ${path}: it has finished, or no running program has it.`,
@@ -93,11 +128,16 @@ export const retry: Run = async ({ args: { file = '', path = '' }, out }) => {
         hint: 'A program retries its suspended actors when it starts.',
       },
     );
-  out.data(result, () => `Started ${path}.`);
+  out.data(result, () =>
+    result.isStarted
+      ? `Started ${path}.`
+      : `Replayed the dead letters of ${path}: ${result.replayed}.`,
+  );
 };
 
-export const repair: Run = async ({ args: { file = '', path = '', edited = '' }, out }) => {
-  prepareToActAsOwner(file);
+export const repair: Run = async (invocation) => {
+  const { out } = invocation;
+  const { path, edited, operations } = readTarget(invocation, ['PATH', 'EDITED']);
   let actor: EditedActor;
   try {
     actor = { ...JSON.parse(await readFile(edited, 'utf8')) };
@@ -111,13 +151,15 @@ export const repair: Run = async ({ args: { file = '', path = '', edited = '' },
     );
   }
 
-  const result = await operate(file, 'write', (operations) => operations.repair(path, actor));
+  const result = await operations.repair(path, actor);
   out.data(result, () => `Repaired ${result.isStarted ? 'and started ' : ''}${path}.`);
   out.note('Its previous snapshot is now quarantined.');
 };
 
-export const discard: Run = async ({ args: { file = '', path = '' }, out }) => {
-  const result = await operate(file, 'write', (operations) => operations.discard(path));
+export const discard: Run = async (invocation) => {
+  const { out } = invocation;
+  const { path, operations } = readTarget(invocation);
+  const result = await operations.discard(path);
   out.data(result, () => `Discarded the state of ${path}.`);
   out.note('To undo this, stop the program and run `mesh journal restore`.');
 };

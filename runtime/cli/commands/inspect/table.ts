@@ -6,9 +6,15 @@ const OF_OPTION: OptionSpec = {
   summary: 'mesh, coordinator, coordinator-NAME, peer or relay (default: the first that runs)',
 };
 
+const APP_OPTION: OptionSpec = {
+  flags: '--app <name>',
+  summary: 'use the journal of this app; a file is then in its volume',
+};
+
+/** The commands count their operands themselves, because the optional one comes first. */
 const STORED_ACTOR = [
-  { name: '<file>', summary: 'journal file' },
-  { name: '<path>', summary: 'path of the actor' },
+  { name: '[file]', summary: 'journal file; optional with --app' },
+  { name: '[path]', summary: 'path of the actor (required)' },
 ];
 
 export const INSPECT_COMMANDS: readonly CommandSpec[] = [
@@ -86,20 +92,23 @@ export const INSPECT_COMMANDS: readonly CommandSpec[] = [
     name: 'journal show',
     summary: "print a non-keyed actor's stored snapshot",
     args: STORED_ACTOR,
+    options: [APP_OPTION],
     examples: ['mesh journal show shop.sqlite shop/wallet'],
     load: async () => (await import('./journal.ts')).show,
   },
   {
     name: 'journal retry',
-    summary: 'start a suspended non-keyed actor again',
+    summary: 'start a suspended non-keyed actor, or replay dead letters',
     args: STORED_ACTOR,
+    options: [APP_OPTION],
     examples: ['mesh journal retry shop.sqlite shop/wallet'],
     load: async () => (await import('./journal.ts')).retry,
   },
   {
     name: 'journal repair',
     summary: "replace a non-keyed actor's snapshot with an edited copy",
-    args: [...STORED_ACTOR, { name: '<edited>', summary: 'edited output of `mesh journal show`' }],
+    args: [...STORED_ACTOR, { name: '[edited]', summary: 'edited output of `mesh journal show`' }],
+    options: [APP_OPTION],
     examples: ['mesh journal repair shop.sqlite shop/wallet wallet.json'],
     load: async () => (await import('./journal.ts')).repair,
   },
@@ -107,6 +116,7 @@ export const INSPECT_COMMANDS: readonly CommandSpec[] = [
     name: 'journal discard',
     summary: "move a non-keyed actor's state to the quarantine",
     args: STORED_ACTOR,
+    options: [APP_OPTION],
     examples: ['mesh journal discard shop.sqlite shop/wallet'],
     load: async () => (await import('./journal.ts')).discard,
   },

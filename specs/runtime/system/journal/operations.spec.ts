@@ -1,5 +1,6 @@
 import { readdirSync, writeFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
+import { assign, createMachine, sendTo } from 'xstate';
 import { startTree } from '../../../../runtime/start-tree.ts';
 import { databaseOf, openJournal } from '../../../../runtime/system/journal/journal.sqlite.ts';
 import { journalOperations } from '../../../../runtime/system/journal/operations.ts';
@@ -33,6 +34,43 @@ async function stuck(path = ':memory:') {
 }
 
 const inState = (shown, value) => ({ ...shown, snapshot: { ...shown.snapshot, value } });
+
+describe('a dead letter from a non-keyed actor', () => {
+  it('survives a restart and a move, and a retry applies it once', async () => {
+    const book = { type: 'book', cents: 5 };
+    const tell = { actions: sendTo(({ system, event }) => system.get(event.to), book) };
+    const sender = durable(createMachine({ on: { tell } }));
+    const ledger = (id, total) => ({
+      ...durable(
+        createMachine({ context: { total: 0 }, on: { book: { actions: assign({ total }) } } }),
+      ),
+      id,
+    });
+    const journal = openJournal({ path: ':memory:', clock });
+    const faulty = await program(journal, [sender, ledger('b', ({ event }) => event.no.cents)]);
+    for (const to of ['root/b', 'root/bb']) faulty.tree.send('root/a', { type: 'tell', to });
+    await faulty.clock.advance(1000);
+    await faulty.tree.stop();
+
+    const fixed = ledger('c', ({ context, event }) => context.total + event.cents);
+    const children = [sender, { ...fixed, formerPath: 'root/b' }];
+    const world = await program(journal, children);
+    const trees = new Map([[world.tree, { id: 'root', type: 'supervisor', children }]]);
+    const { show, retry } = journalOperations(journal, clock, trees);
+    expect((await show('root/c')).deadLetters).toMatchObject([
+      { event: book, reason: 'unhandled' },
+    ]);
+
+    expect(await retry('root/c')).toMatchObject({ replayed: 1 });
+    await world.clock.advance(1000);
+    expect(await show('root/c')).toMatchObject({
+      snapshot: { context: { total: 5 } },
+      deadLetters: [],
+    });
+    expect(journal.paths('root//mail/')).toEqual([]);
+    expect((await show('root/bb')).deadLetters).toMatchObject([{ reason: 'not_found' }]);
+  });
+});
 
 describe('a suspended non-keyed actor', () => {
   it('shows the cause, and continues after a retry', async () => {
