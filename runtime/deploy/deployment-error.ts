@@ -235,6 +235,8 @@ export function hintFor(reason: Reason | null, isImage = false): { readonly hint
 }
 
 function generalHint(reason: Reason | null): { readonly hint?: string } {
+  if (reason?.code === RELEASE_REFUSED && reason.message.includes('to "keep" in mesh.json'))
+    return { hint: 'To start without the actors, add to `mesh run`: --env MESH_ACCEPT=orphans' };
   if (reason?.code === RELEASE_REFUSED) return { hint: REFUSED[findingIn(reason)] };
   const [, withoutData] = /The data of (\S+) is missing/.exec(reason?.message ?? '') ?? [];
   if (withoutData !== undefined) return { hint: missingDataHint(withoutData) };

@@ -19,6 +19,7 @@ import { cliError } from '../../errors.ts';
 import { counted } from '../../output/format.ts';
 import { withCluster } from '../cluster/open-journal.ts';
 import { importInto, restoreIn } from '../cluster/cluster.ts';
+import { callJournal } from './journal.ts';
 
 /** The app answers for its SQLite file, so the numbers may be anything. */
 async function problemsOf(cluster: ClusterClient): Promise<string[][]> {
@@ -62,6 +63,7 @@ async function handleCall(call: ReaderCall): Promise<unknown> {
   if (file) process.env['TMPDIR'] = volume;
   if (file && !existsSync('/dev/fd')) symlinkSync('/proc/self/fd', '/dev/fd');
   dropPrivileges(call, file);
+  if (file && method === 'journal') return callJournal(file, args, mayLock);
   const invocation = {
     args: { journal: url ?? file, file },
     options: { schema },
