@@ -1,12 +1,13 @@
 import * as fc from 'fast-check';
 import { describe, it } from 'vitest';
+import { repetitions } from '../support/repetitions.ts';
 import { RUN_SEED } from '../support/run-seed.ts';
 import { commands, expectReference, trees } from '../support/trees/random-trees.ts';
 
-const RUNS = 3000;
+const RUNS = repetitions(1000, 3000);
 
 describe('random trees', () => {
-  it('behave and report like the reference supervisor in thousands of cases', async () => {
+  it(`behave and report like the reference supervisor in ${RUNS} cases`, async () => {
     const compared = { commands: 0, reports: 0 };
     try {
       await fc.assert(

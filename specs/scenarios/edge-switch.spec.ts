@@ -10,6 +10,7 @@ import { systemClock } from '../../runtime/system/clock.system.ts';
 import { startEdge, startEdgeFor, type Upstream } from '../runtime/edge/edge-world.ts';
 import { startPublic } from '../runtime/edge/public-edge.ts';
 import { needs } from '../support/needs.ts';
+import { repetitions } from '../support/repetitions.ts';
 import { until } from '../support/until.ts';
 
 interface Answer {
@@ -32,7 +33,7 @@ const ask = (agent: Agent, port: number, method: string, body: string): Promise<
     outgoing.on('error', reject).end(body);
   });
 
-const SWITCHES = 50;
+const SWITCHES = repetitions(20, 50);
 const LOOPS = 32;
 
 /** An edge, and clients of it. */

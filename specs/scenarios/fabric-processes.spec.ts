@@ -2,10 +2,11 @@ import { spawn } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, it } from 'vitest';
 import { join, inMemory } from '../support/fabric-world.ts';
+import { repetitions } from '../support/repetitions.ts';
 import { scratch } from '../support/scratch.ts';
 
 const WRITER = fileURLToPath(new URL('../support/fabric-writer.ts', import.meta.url));
-const KILLS = 15;
+const KILLS = repetitions(6, 15);
 
 /**
  * Runs a writer to its end, or kills it some time within the write that follows the acknowledged

@@ -5,12 +5,13 @@ import type { History } from '../../actors/coordinator/ports/history.ts';
 import { decodeTransition } from '../../machines/coordinator/transition.ts';
 import { createSqliteHistory } from '../../runtime/coordinator/history/history.sqlite.ts';
 import { systemClock } from '../../runtime/system/clock.system.ts';
+import { repetitions } from '../support/repetitions.ts';
 import { scratch } from '../support/scratch.ts';
 
 const WRITER = fileURLToPath(new URL('../support/coordinator/history-writer.ts', import.meta.url));
 const WRITERS = 10;
 const WINS = 15;
-const KILLS = 12;
+const KILLS = repetitions(5, 12);
 
 interface Run {
   readonly path: string;

@@ -2,12 +2,13 @@ import { describe, expect, it } from 'vitest';
 import { homeIdOf } from '../../runtime/system/home.ts';
 import { processesOf } from '../support/mesh/processes-of.ts';
 import { deploy, meshWorld } from '../support/mesh/world.ts';
+import { repetitions } from '../support/repetitions.ts';
 import { RUN_SEED } from '../support/run-seed.ts';
 import { seeded } from '../support/seeded.ts';
 import { until } from '../support/until.ts';
 
 /** How often an instance is killed, in rounds of one to all at once. */
-const KILLS = 60;
+const KILLS = repetitions(24, 60);
 /** With more of them a round, which lasts as long as its longest back-off, kills more. */
 const INSTANCES = 8;
 const NODES = Array.from({ length: INSTANCES }, (_, index) => `node-${index + 1}`);

@@ -2,8 +2,10 @@ import { describe, expect, it } from 'vitest';
 import { FAULTS, runContainmentSeed } from '../../simulation/keyed-containment.ts';
 import { runRetentionSeed } from '../../simulation/keyed-retention.ts';
 import { runKeyedSeed } from '../../simulation/keyed.ts';
+import { repetitions } from '../../support/repetitions.ts';
 
 const SEEDS = Array.from({ length: 25 }, (_, at) => at + 1);
+const CHECKED_SEEDS = SEEDS.slice(0, repetitions(10, SEEDS.length));
 
 /** Changes that pass the checks of revisions and of consumed mail, whatever the store has. */
 async function unfenced(store, changes) {
@@ -80,25 +82,32 @@ const PLANTED = {
 
 describe('the simulation of keyed actors', () => {
   // Seed 79 reads a suspension that has already ended. Seed 30007 reads messages from before a resume.
-  it.each([...SEEDS, 79, 30_007])('violates no guarantee with seed %i', async (seed) => {
+  it.each([...CHECKED_SEEDS, 79, 30_007])('violates no guarantee with seed %i', async (seed) => {
     const { events, violations } = await runKeyedSeed(seed);
     expect(violations).toEqual([]);
     expect(events).toBeGreaterThan(50);
   });
 
-  it.each(Object.entries(PLANTED))('detects a store that %s', async (_, plant) => {
-    for (const seed of SEEDS) if ((await runKeyedSeed(seed, plant)).violations.length > 0) return;
-    expect.fail('No seed found it.');
-  });
+  it.each(Object.entries(PLANTED))(
+    'detects a store that %s',
+    { tags: ['nightly'] },
+    async (_, plant) => {
+      for (const seed of SEEDS) if ((await runKeyedSeed(seed, plant)).violations.length > 0) return;
+      expect.fail('No seed found it.');
+    },
+  );
 });
 
 describe('the simulation of keyed actors when some actors misbehave', () => {
   // In seed 59, the guilty actor starts while a healthy one is on its last trial.
-  it.each([...SEEDS, 59])('keeps every healthy actor responsive with seed %i', async (seed) => {
-    const { events, violations } = await runContainmentSeed(seed);
-    expect(violations).toEqual([]);
-    expect(events).toBeGreaterThan(20);
-  });
+  it.each([...CHECKED_SEEDS, 59])(
+    'keeps every healthy actor responsive with seed %i',
+    async (seed) => {
+      const { events, violations } = await runContainmentSeed(seed);
+      expect(violations).toEqual([]);
+      expect(events).toBeGreaterThan(20);
+    },
+  );
 
   it.each(Object.keys(FAULTS))('limits the damage from %s', async (fault) => {
     expect((await runContainmentSeed(2, fault)).violations).toEqual([]);
@@ -116,7 +125,7 @@ describe('the simulation of outages, damaged records and moved supervisors', () 
     'counts no stored actors': (store) => ({ ...store, total: async () => 0 }),
   };
 
-  it.each(SEEDS.slice(0, 8))('loses and hides nothing with seed %i', async (seed) => {
+  it.each(CHECKED_SEEDS)('loses and hides nothing with seed %i', async (seed) => {
     const { events, violations } = await runRetentionSeed(seed);
     expect(violations).toEqual([]);
     expect(events).toBeGreaterThan(20);

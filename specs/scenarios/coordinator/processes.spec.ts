@@ -26,10 +26,11 @@ import {
   userApiOf,
 } from '../../support/coordinator/real-coordinators.ts';
 import { openShare } from '../../../runtime/coordinator/keyring.ts';
+import { repetitions } from '../../support/repetitions.ts';
 import { eventually, until } from '../../support/until.ts';
 import { needs } from '../../support/needs.ts';
 
-const KILLS = 6;
+const KILLS = repetitions(3, 6);
 /** The Recover flow of the mesh API, message by message, on the side that asks. */
 const RECOVER_FLOW = [
   'reset',
