@@ -13,7 +13,8 @@ import { eventually, until } from '../support/until.ts';
 
 it(
   'keyed actors lose no order and leave none stuck through a new version and a server failure',
-  needs('root', 'ip', 'etcd', 'curl', 'postgres'),
+  // For each commit, the month loses a server of this shop, and `live-actors` has the releases.
+  { ...needs('root', 'ip', 'etcd', 'curl', 'postgres'), tags: ['nightly'] },
   async () => {
     const { actors } = await builtPackage();
     await using lab = openLab(4);

@@ -13,6 +13,7 @@ import { RELEASE } from '../support/bundled.ts';
 import { startAcme } from '../support/laptop/acme.ts';
 import { SERVER, addUser, openWorld, type System } from '../support/laptop/laptop.ts';
 import { needs } from '../support/needs.ts';
+import { repetitions } from '../support/repetitions.ts';
 import { scratch } from '../support/scratch.ts';
 import { eventually, until } from '../support/until.ts';
 
@@ -53,7 +54,8 @@ describe('a laptop and a server', here, () => {
     return () => folder[Symbol.dispose]();
   });
 
-  it.each(['root', 'ada'])(
+  // The other specs log in as root.
+  it.each(['ada', 'root'].slice(0, repetitions(1, 2)))(
     'installs, sets up, deploys over HTTPS and inspects, logged in as %s',
     async (user) => {
       await using world = await openWorld({ hosts: [HOST] });

@@ -19,6 +19,7 @@ import { runDocument } from '../support/docs/run-document.ts';
 import { MESH_MAIN, mesh } from '../support/mesh/command.ts';
 import { freePort } from '../support/mesh/free-port.ts';
 import { needs } from '../support/needs.ts';
+import { repetitions } from '../support/repetitions.ts';
 import { minimalEnv } from '../support/run-folder.ts';
 import { put, scratch } from '../support/scratch.ts';
 import { eventually, until } from '../support/until.ts';
@@ -130,7 +131,7 @@ async function killAndRelease(cwd, pages) {
   }
 
   const killed = new Set();
-  while (killed.size < 3) {
+  while (killed.size < repetitions(1, 3)) {
     let pid;
     await until(
       async () => {
@@ -192,7 +193,7 @@ describe('the tutorial for live actors', () => {
   });
 
   it(
-    'works, and shows every message once and in order through 3 kills, 2 good releases and 4 refused ones',
+    'works, and shows every message once and in order through kills, 2 good releases and 4 refused ones',
     { ...tools, ...registry },
     async () => {
       using folder = scratch();

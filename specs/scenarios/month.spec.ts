@@ -29,6 +29,12 @@ const COVERED_ELSEWHERE = [
   'an image is deployed', // apps/images
   'one server loses power', // servers
   'a user leaves', // users-on-servers
+  'the package is upgraded', // package-debian, versions
+  'certificates expire', // certificates/by-default, servers
+  'a syntax error', // serving
+  'an app that never listens', // launches
+  'a worker that exits', // apps/processes
+  'the second of two apps', // project
 ];
 const isSelected = (day: string): boolean =>
   MESH_MONTH_DAYS

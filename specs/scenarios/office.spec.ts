@@ -12,7 +12,8 @@ import { needs } from '../support/needs.ts';
 import { put, scratch } from '../support/scratch.ts';
 import { eventually } from '../support/until.ts';
 
-describe('an office', needs('restic', 'postgres', 'bwrap'), () => {
+// For each commit, the month deploys, kills and restores an office of the same kind.
+describe('an office', { ...needs('restic', 'postgres', 'bwrap'), tags: ['nightly'] }, () => {
   let folder;
   let home;
   let up;

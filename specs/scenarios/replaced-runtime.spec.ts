@@ -28,7 +28,7 @@ const SERVICE = fileURLToPath(
 const HOLDER = fileURLToPath(new URL('../support/mesh/socket-holder.py', import.meta.url));
 
 const HOST = 'hello.test';
-const PER_SECOND = 250;
+const PER_SECOND = repetitions(90, 250);
 const SWITCHES = repetitions(2, 10);
 /** Switches of the version before which the runtime is replaced. */
 const REPLACED_BEFORE = [SWITCHES / 2, SWITCHES];

@@ -10,6 +10,7 @@ import { MESH_MAIN } from '../support/bundled.ts';
 import { openLab, type Lab, type LabServer } from '../support/mesh/lab.ts';
 import { instancesOn, serversOn, writeApp } from '../support/mesh/servers.ts';
 import { needs } from '../support/needs.ts';
+import { repetitions } from '../support/repetitions.ts';
 import { eventually, until } from '../support/until.ts';
 
 const need = needs('root', 'ip', 'etcd', 'curl');
@@ -89,7 +90,7 @@ describe('a mesh on three servers', need, () => {
       await eventually(() =>
         expect(nodesOf(instancesOn(server))).toEqual(['alpha', 'beta', 'gamma']),
       );
-    const loads = lab.machines.map((server) => server.load('/hello/', 3_400));
+    const loads = lab.machines.map((server) => server.load('/hello/', repetitions(500, 3_400)));
     gamma.mesh('run', 'hello', write(lab, 'two'));
     // The other servers learn of the new instances through etcd.
     for (const server of lab.machines)

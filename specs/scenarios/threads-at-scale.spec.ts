@@ -1,10 +1,11 @@
-/** A hundred children in threads at once: all come up, within bounds, and nothing of them is left. */
+/** Many children in threads at once: all come up, within bounds, and nothing of them is left. */
 import { describe, expect, it } from 'vitest';
 import { startTree } from '../../runtime/start-tree.ts';
 import { dynamicPath, threadLogic, type SupervisorReport } from '../../supervisor/index.ts';
+import { repetitions } from '../support/repetitions.ts';
 import { until } from '../support/until.ts';
 
-const CHILDREN = 100;
+const CHILDREN = repetitions(40, 100);
 /** Measured: 12 MiB for an empty thread of Node, 22 with this package in TypeScript. */
 const MIB_PER_CHILD_MAX = 40;
 

@@ -12,6 +12,7 @@ import {
 } from '../../support/coordinator/coordinator-world.ts';
 import { createMemoryHistory } from '../../support/coordinator/memory-history.ts';
 import { faulty } from '../../support/faulty.ts';
+import { repetitions } from '../../support/repetitions.ts';
 
 const COORDINATORS = 10;
 
@@ -51,56 +52,59 @@ const isLate = (result: string): boolean => result === 'MESH_ERR_COORDINATOR_NEE
 const count = (results: readonly string[], of: string): number =>
   results.filter((one) => one === of).length;
 
-describe.each([1, 2, 3, 4, 5])('ten Coordinators on one history, seed %i,', (seed) => {
-  it.each([
-    ['different', (index: number) => manifestBytes({ trustDomain: `mesh-${index}.local` })],
-    ['the same', () => manifestBytes()],
-  ])('set %s first manifests: one wins, the others recover from it', async (_, manifestOf) => {
-    await using world = await tenCoordinators(seed);
-    expect(new Set(world.statuses())).toEqual(new Set(['empty']));
-    const results = await raced(world, (member, index) =>
-      member.set({ manifest: manifestOf(index) }),
-    );
-    expect(count(results, 'set')).toBe(1);
-    // Whoever was so slow that it saw the winner's transition first needs recovery instead.
-    expect(new Set(results)).toEqual(new Set(['set', CONFLICT, ...results.filter(isLate)]));
-    const winner = world.members[results.indexOf('set')];
-    await world.advance(1_000);
-    expect(count(world.statuses(), 'ready')).toBe(1);
-    expect(count(world.statuses(), 'recovering')).toBe(COORDINATORS - 1);
-    expect(winner?.status).toBe('ready');
-    await world.advance(20_000);
-    expect(world.statuses()).toEqual(world.members.map(() => 'ready'));
-    const states = world.members.map(({ ports }) => ports.cell.take());
-    const meshKeys = new Set(
-      states.map(({ meshKey }) => Buffer.from(meshKey.reveal()).toString('hex')),
-    );
-    expect(meshKeys.size).toBe(1);
-    expect(new Set(states.map(({ record }) => record.signature)).size).toBe(1);
-  });
+describe.each([1, 2, 3, 4, 5].slice(0, repetitions(2, 5)))(
+  'ten Coordinators on one history, seed %i,',
+  (seed) => {
+    it.each([
+      ['different', (index: number) => manifestBytes({ trustDomain: `mesh-${index}.local` })],
+      ['the same', () => manifestBytes()],
+    ])('set %s first manifests: one wins, the others recover from it', async (_, manifestOf) => {
+      await using world = await tenCoordinators(seed);
+      expect(new Set(world.statuses())).toEqual(new Set(['empty']));
+      const results = await raced(world, (member, index) =>
+        member.set({ manifest: manifestOf(index) }),
+      );
+      expect(count(results, 'set')).toBe(1);
+      // Whoever was so slow that it saw the winner's transition first needs recovery instead.
+      expect(new Set(results)).toEqual(new Set(['set', CONFLICT, ...results.filter(isLate)]));
+      const winner = world.members[results.indexOf('set')];
+      await world.advance(1_000);
+      expect(count(world.statuses(), 'ready')).toBe(1);
+      expect(count(world.statuses(), 'recovering')).toBe(COORDINATORS - 1);
+      expect(winner?.status).toBe('ready');
+      await world.advance(20_000);
+      expect(world.statuses()).toEqual(world.members.map(() => 'ready'));
+      const states = world.members.map(({ ports }) => ports.cell.take());
+      const meshKeys = new Set(
+        states.map(({ meshKey }) => Buffer.from(meshKey.reveal()).toString('hex')),
+      );
+      expect(meshKeys.size).toBe(1);
+      expect(new Set(states.map(({ record }) => record.signature)).size).toBe(1);
+    });
 
-  it('update at once: one wins, the others go stale and recover', async () => {
-    await using world = await tenCoordinators(seed);
-    const [first] = world.members;
-    const { transition } = await world.until(first!.set());
-    await world.advance(20_000);
-    expect(world.statuses()).toEqual(world.members.map(() => 'ready'));
-    const results = await raced(world, (member, index) =>
-      member.set({
-        previous: transition,
-        manifest: manifestBytes({ trustDomain: `m${index}.local` }),
-      }),
-    );
-    expect(count(results, 'set')).toBe(1);
-    await world.advance(1_000);
-    expect(count(world.statuses(), 'ready')).toBe(1);
-    expect(count(world.statuses(), 'stale')).toBe(COORDINATORS - 1);
-    await world.advance(20_000);
-    expect(world.statuses()).toEqual(world.members.map(() => 'ready'));
-    const generations = world.members.map(({ ports }) => ports.cell.take().generation);
-    expect(generations).toEqual(world.members.map(() => 2));
-  });
-});
+    it('update at once: one wins, the others go stale and recover', async () => {
+      await using world = await tenCoordinators(seed);
+      const [first] = world.members;
+      const { transition } = await world.until(first!.set());
+      await world.advance(20_000);
+      expect(world.statuses()).toEqual(world.members.map(() => 'ready'));
+      const results = await raced(world, (member, index) =>
+        member.set({
+          previous: transition,
+          manifest: manifestBytes({ trustDomain: `m${index}.local` }),
+        }),
+      );
+      expect(count(results, 'set')).toBe(1);
+      await world.advance(1_000);
+      expect(count(world.statuses(), 'ready')).toBe(1);
+      expect(count(world.statuses(), 'stale')).toBe(COORDINATORS - 1);
+      await world.advance(20_000);
+      expect(world.statuses()).toEqual(world.members.map(() => 'ready'));
+      const generations = world.members.map(({ ports }) => ports.cell.take().generation);
+      expect(generations).toEqual(world.members.map(() => 2));
+    });
+  },
+);
 
 describe('Coordinators whose history events are late or lost', () => {
   it('detect a lost event by polling, within five seconds', async () => {

@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { runOutages } from '../../simulation/outages.ts';
 import { NO_BUG, PLANTED_BUGS } from '../../simulation/planted-bugs.ts';
 import { runSeed } from '../../simulation/world.ts';
+import { repetitions } from '../../support/repetitions.ts';
 
 /** Seeds after which a planted defect counts as not found. */
 const LOOKED_AT = 6;
@@ -22,7 +23,8 @@ describe('a simulated mesh of five peers', () => {
     let slowestMs = 0;
     // In the long ones a message is lost after it was signed again, a peer with a wrong clock dies at a commit, and a
     // question is played again after a clock was corrected.
-    for (const seed of [101, 102, 103, 104, 105, 106, 812_000_152, 812_000_157, 920_001_410]) {
+    const ordinary = [101, 102, 103, 104, 105, 106].slice(0, repetitions(2, 6));
+    for (const seed of [...ordinary, 812_000_152, 812_000_157, 920_001_410]) {
       const { violations, convergedAfterMs } = await runSeed({ seed, peers: 5 });
       broken.push(...violations.map((one) => `seed ${seed}: ${one}`));
       slowestMs = Math.max(slowestMs, convergedAfterMs ?? 0);
@@ -37,18 +39,22 @@ describe('a simulated mesh of five peers', () => {
   });
 
   it('violates no rule with two relays that both crash at times', async () => {
-    for (let seed = 201; seed <= 204; seed++) {
+    for (let seed = 201; seed <= repetitions(202, 204); seed++) {
       const { violations } = await runSeed({ seed, peers: 5, relays: 2 });
       expect(violations.map((one) => `seed ${seed}: ${one}`)).toEqual([]);
     }
   });
 
-  it('violates no rule in the planted-bug scenarios when the bugs are absent', async () => {
-    for (let seed = 1; seed <= 4; seed++) {
-      const { violations } = await runSeed({ seed, peers: 5, bug: NO_BUG });
-      expect(violations).toEqual([]);
-    }
-  });
+  it(
+    'violates no rule in the planted-bug scenarios when the bugs are absent',
+    { tags: ['nightly'] },
+    async () => {
+      for (let seed = 1; seed <= 4; seed++) {
+        const { violations } = await runSeed({ seed, peers: 5, bug: NO_BUG });
+        expect(violations).toEqual([]);
+      }
+    },
+  );
 
   it.each(PLANTED_BUGS.map((bug) => [bug.name, bug] as const))(
     'detects a peer that %s',

@@ -10,6 +10,7 @@ import { keyValueImage, postgresImage, shopImage } from '../../support/debian-im
 import { buildImage, startRegistry } from '../../support/images.ts';
 import { mesh } from '../../support/mesh/command.ts';
 import { needs } from '../../support/needs.ts';
+import { repetitions } from '../../support/repetitions.ts';
 import { put } from '../../support/scratch.ts';
 import { needsSshd, startSshServer } from '../../support/ssh-server.ts';
 import { until } from '../../support/until.ts';
@@ -201,7 +202,7 @@ volumes: { rows: }`;
       const versions = new Set();
       const ending = new AbortController();
       let count = 0;
-      const load = Array.from({ length: 3 }, async () => {
+      const load = Array.from({ length: repetitions(1, 3) }, async () => {
         while (!ending.signal.aborted) {
           const number = count++;
           const answer = await world.ask('shop-web', `/?${number}`, '').catch(String);

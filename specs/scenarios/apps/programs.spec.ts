@@ -8,6 +8,7 @@ import { describe, expect, it } from 'vitest';
 import { WebSocket } from 'ws';
 import { appWorld, type AppWorld } from '../../support/apps/app-world.ts';
 import { needsRegistry } from '../../support/built-package.ts';
+import { repetitions } from '../../support/repetitions.ts';
 import { eventually } from '../../support/until.ts';
 
 interface Program {
@@ -314,6 +315,9 @@ describe('a program that is deployed with one command', () => {
     await works('one');
     await deploy('two');
     await works('two');
+
+    // The mesh adopts and stops all programs alike, so only the nightly proof restarts it for each one.
+    if (repetitions(0, 1) === 0 && !['notes', 'postgres', 'gunicorn'].includes(name)) return;
     for (const signal of ['SIGKILL', 'SIGTERM'] as const) {
       await world.restart(signal);
       await works('two');

@@ -5,6 +5,7 @@
 import { writeFileSync } from 'node:fs';
 import { Agent, request } from 'node:http';
 import { join } from 'node:path';
+import { setTimeout as wait } from 'node:timers/promises';
 import { expect } from 'vitest';
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import { nodeKeyOf } from '../../../runtime/coordinator/client/coordinator-link.ts';
@@ -19,6 +20,7 @@ import { systemRandom } from '../../../runtime/system/random.system.ts';
 import type { InstanceView } from '../../../runtime/workload/mesh-status.ts';
 import { stateText } from '../../../supervisor/describe.ts';
 import type { Tree, TreeNode } from '../../../supervisor/index.ts';
+import { repetitions } from '../repetitions.ts';
 import { seeded } from '../seeded.ts';
 import { eventually, until } from '../until.ts';
 import { processesOf } from './processes-of.ts';
@@ -60,6 +62,9 @@ const pidsOf = (all: readonly { readonly pid: number | null }[]) =>
 /** These actors exist only during a deployment or a gossip session. */
 const isShortLived = (name: string): boolean => /\/(?:rollouts|requesters|responders)\//.test(name);
 
+/** Without a pause, the requests keep a core busy. */
+const PAUSE_MS = repetitions(10, 0);
+
 /** One POST after the other, which the edge never repeats. `stop` resolves to the failures. */
 function startTraffic(url: string) {
   const agent = new Agent({ keepAlive: true });
@@ -75,6 +80,7 @@ function startTraffic(url: string) {
     while (!isOver) {
       const answer = await post();
       if (answer !== 200) failures.push(String(answer));
+      if (PAUSE_MS > 0) await wait(PAUSE_MS);
     }
     agent.destroy();
     return failures;
