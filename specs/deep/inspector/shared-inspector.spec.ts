@@ -6,6 +6,7 @@ import { FOLLOW_KEY_HEADER } from '../../../runtime/inspector/ui/session-protoco
 import { doorMachine, is, plainPage, viewer } from '../../support/inspector/inspector-world.ts';
 import { bearer, redeem, sessionOf } from '../../support/inspector/session.ts';
 import { scratch } from '../../support/scratch.ts';
+import { eventually } from '../../support/until.ts';
 
 const spec = {
   id: 'house',
@@ -103,9 +104,12 @@ describe('the inspected trees of a process', () => {
       return response.headers.get(FOLLOW_KEY_HEADER);
     };
 
-    const readOnlyKey = await followKeyOfRun(false);
-
-    expect(await followKeyOfRun(false)).toBe(readOnlyKey);
+    // A page of the previous spec may still be closing, and holds its number until then.
+    let readOnlyKey;
+    await eventually(async () => {
+      readOnlyKey = await followKeyOfRun(false);
+      expect(await followKeyOfRun(false)).toBe(readOnlyKey);
+    });
     expect(await followKeyOfRun(true)).not.toBe(readOnlyKey);
   });
 
