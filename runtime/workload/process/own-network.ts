@@ -2,15 +2,17 @@
  * Gives an instance whose port is taken its own network namespace, connected to the host by pasta
  * (from the passt package). The first pasta process provides outbound access and forwards the ports
  * known at startup. A running pasta cannot add ports, so later ports need another pasta process.
- * Each one carries the instance's mark, so it outlives the runtime and is killed with the instance.
+ * With an old passt, relays forward the ports instead. Each of these processes carries the
+ * instance's mark, so it outlives the runtime and is killed with the instance.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { closeSync, openSync, readFileSync, readlinkSync, statSync, writeFileSync } from 'node:fs';
 import { networkInterfaces } from 'node:os';
+import type { Stream } from 'node:stream';
 import { text } from 'node:stream/consumers';
-import type { Address } from '../../../actors/workload/ports/process.ts';
+import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { processError } from '../../../machines/workload/process-errors.ts';
 import { isStartedByRunc } from '../image/first-process.ts';
 import { LINK_ROUTE, natProgram } from '../image/links.ts';
@@ -18,6 +20,7 @@ import { inwardRoutes, outwardRoutes } from '../image/routes.ts';
 import { systemProgram } from '../image/support.ts';
 import { SUB_IDS } from '../image/users.ts';
 import { inheritedFds } from './inherited-fds.ts';
+import { relayCommand, startRelays, type Forward, type Forwards } from './port-relays.ts';
 import { orNull, parentOf } from './proc.ts';
 import { canMark } from './process-mark.ts';
 import { programOnPath } from './program.ts';
@@ -36,22 +39,6 @@ const TO_LOOPBACK = '--host-lo-to-ns-lo';
 /** The servers that systemd-resolved asks on behalf of its stub at 127.0.0.53. */
 const UPSTREAM_SERVERS = '/run/systemd/resolve/resolv.conf';
 
-/** A host loopback port that is forwarded to a port of the instance. */
-export interface Forward extends Address {
-  readonly to: number;
-}
-
-export interface Forwards {
-  readonly inward: readonly Forward[];
-  /**
-   * Host loopback ports that the instance can reach on its own loopback interface. `5432:10300`
-   * makes the host's port 10300 available as 5432.
-   */
-  readonly outward: readonly (number | string)[];
-  /** The NAT rules for an image's links. */
-  readonly nat?: string;
-}
-
 const isRoot = (): boolean => process.getuid?.() === 0;
 const namespaceOf = (pid: number | 'self'): string | null =>
   orNull(() => readlinkSync(`/proc/${pid}/ns/net`));
@@ -62,7 +49,7 @@ export const hasOwnNetwork = (pid: number): boolean =>
 
 /**
  * Returns the ports that the process forwards to an instance, or null if it is not a pasta process
- * started by the mesh.
+ * or a relay started by the mesh.
  */
 export function forwardsOf(pid: number): readonly Forward[] | null {
   const line = orNull(() => readFileSync(`/proc/${pid}/cmdline`, 'latin1')) ?? '';
@@ -73,6 +60,14 @@ export function forwardsOf(pid: number): readonly Forward[] | null {
     to: Number(to),
   }));
 }
+
+/** The options of pasta that `forwardsOf` reads. A relay has them too, so every release finds it. */
+const forwardOptions = (device: string, inward: readonly Forward[]): string[] =>
+  [
+    ['--no-netns-quit', '-I', device],
+    inward.length === 0 ? ['-t', 'none'] : [],
+    ...inward.map(({ host, port, to }) => ['-t', `${host}/${port}:${to}`]),
+  ].flat();
 
 const failure = (why: string): Error =>
   processError(
@@ -86,13 +81,13 @@ let masked: readonly number[] | undefined;
 /** Starts a tool without the runtime's file descriptors or environment, except for PATH. */
 function startTool(
   [file = '', ...args]: readonly string[],
-  input: number | 'pipe' | 'ignore',
-  output: number | 'pipe' = 'pipe',
+  input: number | 'pipe' | 'ignore' | 'ipc',
+  output: number | 'pipe' | Stream = 'pipe',
   timeout = TOOL_TIMEOUT_MS,
 ): ChildProcess {
   using opened = new DisposableStack();
   const nothing = opened.adopt(openSync('/dev/null', 'r+'), closeSync);
-  const stdio: ('ignore' | 'pipe' | number)[] = [input, output, 'pipe'];
+  const stdio: (typeof input | Stream)[] = [input, output, 'pipe'];
   for (const fd of (masked ??= inheritedFds())) {
     while (stdio.length < fd) stdio.push('ignore');
     stdio[fd] = nothing;
@@ -135,6 +130,9 @@ async function loopbackOptions(): Promise<readonly string[]> {
   return options;
 }
 
+/** The release of passt that added the option also repaired its forwarding. */
+const needsRelays = async (): Promise<boolean> => (await loopbackOptions()).length === 0;
+
 const enterOf = (pid: number): [string, ...string[]] => [
   programOnPath('nsenter') ?? 'nsenter',
   `--target=${pid}`,
@@ -164,10 +162,8 @@ async function connect(
   const device = `${INTERFACE}${randomBytes(4).toString('hex')}`;
   const line = [
     ['prlimit', `--locks=${mark}`, '--', 'pasta', '--quiet', '--no-map-gw'],
-    ['--no-netns-quit', '-I', device],
+    forwardOptions(device, inward),
     await loopbackOptions(),
-    inward.length === 0 ? ['-t', 'none'] : [],
-    ...inward.map(({ host, port, to }) => ['-t', `${host}/${port}:${to}`]),
     ['-T', outward.join(',') || 'none', '-u', 'none', '-U', 'none'],
     // pasta drops the capability to inspect root's processes before it opens the namespace, so pass
     // the namespace as stdin. Its AppArmor profile in Debian 12 forbids inspecting any process, and
@@ -188,6 +184,18 @@ async function connect(
   throw failure(`pasta reported: ${[...faults].join('; ')}`);
 }
 
+/** Like pasta, the relays leave their parent, which may replace itself and then not reap them. */
+async function connectByRelays(pid: number, mark: string, forwards: Forwards): Promise<void> {
+  const command = ['prlimit', `--locks=${mark}`, '--', 'setsid', '--fork', ...relayCommand()];
+  const line = (inward: readonly Forward[]) => [...command, ...forwardOptions(INTERFACE, inward)];
+  await startRelays(forwards, {
+    inside: () => startTool([...enterOf(pid), '--', ...line(forwards.inward)], 'ipc'),
+    outside: (stdout) => startTool(line([]), 'ipc', stdout),
+  }).catch((error: unknown) => {
+    throw failure(`the port relay did not start: ${errorMessage(error)}`);
+  });
+}
+
 /** pasta expects an interface with a default route, which a server may not have. */
 const withOrWithoutRoute = (variant: readonly string[]): string[][] => [
   [...variant],
@@ -206,6 +214,11 @@ export async function forward(pid: number, mark: string, forwards: Forwards): Pr
   // The rules come first, so that no connection arrives without them.
   for (const { host, to } of isStartedByRunc(pid) ? forwards.inward : [])
     await addRoutes(outermost, inwardRoutes(host, [to]), host === '::1' ? '-6' : '-4');
+  if (await needsRelays()) {
+    await connectByRelays(outermost, mark, forwards);
+    return;
+  }
+
   // Without a route, pasta disables IPv6 unless it is given an interface that has an IPv6 address.
   const variants = Object.entries(networkInterfaces())
     .filter(([, all = []]) => all.some(({ family }) => family === 'IPv6'))
@@ -298,7 +311,13 @@ export async function openNetwork(
   if (reason !== null || pid === undefined) throw failure(reason ?? 'unshare did not start');
   const names = settings?.includes(NAME_SERVER) ? ['--dns-forward', NAME_SERVER] : [];
   const variants = withOrWithoutRoute(['--config-net', ...ADDRESSES, ...names]);
-  const device = await connect(pid, mark, forwards, variants);
+  const isRelayed = await needsRelays();
+  const device = await connect(
+    pid,
+    mark,
+    isRelayed ? { inward: [], outward: [] } : forwards,
+    variants,
+  );
   if (isForImage) {
     const ports = forwards.inward.map(({ to }) => to);
     const hasIpv6 = orNull(() => readFileSync(`/proc/${pid}/net/if_inet6`))?.includes(' lo');
@@ -317,6 +336,8 @@ export async function openNetwork(
     const stderr = await failureOf(iptables);
     if (stderr !== null) throw failure(`iptables reported: ${stderr}`);
   }
+  if (isRelayed) await connectByRelays(pid, mark, forwards);
+
   const resources = cleanup.move();
   const enter = enterOf(pid);
   return {

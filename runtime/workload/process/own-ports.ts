@@ -10,14 +10,15 @@ import { processError } from '../../../machines/workload/process-errors.ts';
 import { systemRandom } from '../../system/random.system.ts';
 import { isStartedByRunc } from '../image/first-process.ts';
 import { joinGroupOf } from './control-groups.ts';
-import { forward, forwardsOf, hasOwnNetwork, openNetwork, type Forward } from './own-network.ts';
+import { forward, forwardsOf, hasOwnNetwork, openNetwork } from './own-network.ts';
+import type { Forward } from './port-relays.ts';
 import { orNull, readBootId, type ProcStat } from './proc.ts';
 import { membersOf, signalMember } from './process-group.ts';
 import { markText } from './process-mark.ts';
 import { addressesOf, isOnIpv6Loopback, listeningPorts, loopbackPorts } from './tcp-listeners.ts';
 
-/** The limit per instance, because each forwarder uses 20 MB of memory. */
-const FORWARDERS_MAX = 8;
+/** The limit per instance, because each forwarder uses up to 20 MB of memory. */
+const FORWARDERS_MAX = 12;
 /** Databases and brokers: PostgreSQL, PgBouncer, MySQL, Redis, MongoDB, memcached, RabbitMQ, NATS, MQTT, Elasticsearch, mail. */
 const SERVICE_PORTS = new Set([
   5432, 6432, 3306, 6379, 27_017, 11_211, 5672, 4222, 1883, 9200, 25, 587,
@@ -76,7 +77,7 @@ export async function processesOf(identity: ProcessIdentity, endedAtTicks: numbe
   };
 }
 
-/** Makes an instance's limits apply to the work that pasta does for it. */
+/** Makes an instance's limits apply to the work that its forwarders do for it. */
 export async function limitForwarders(identity: ProcessIdentity): Promise<void> {
   const { forwarders } = await processesOf(identity);
   joinGroupOf(

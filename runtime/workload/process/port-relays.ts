@@ -1,0 +1,101 @@
+/**
+ * Forwards loopback ports without pasta. Before passt 2024_10_30, pasta's own forwarding loses
+ * track of data whenever the receiver is slower than the sender.
+ */
+import type { ChildProcess } from 'node:child_process';
+import { once } from 'node:events';
+import { createServer, type Server } from 'node:net';
+import type { Stream } from 'node:stream';
+import { fileURLToPath } from 'node:url';
+import type { Address } from '../../../actors/workload/ports/process.ts';
+
+/** Node starts in a fraction of a second, unless the server is overloaded. */
+const REPLY_TIMEOUT_MS = 30_000;
+/** The relay's memory and threads count towards the instance's limits. */
+const NODE_OPTIONS = ['--max-semi-space-size=1', '--v8-pool-size=1', '--disable-sigusr1'];
+
+/** A host loopback port that is forwarded to a port of the instance. */
+export interface Forward extends Address {
+  readonly to: number;
+}
+
+export interface Forwards {
+  readonly inward: readonly Forward[];
+  /**
+   * Host loopback ports that the instance can reach on its own loopback interface. `5432:10300`
+   * makes the host's port 10300 available as 5432.
+   */
+  readonly outward: readonly (number | string)[];
+  /** The NAT rules for an image's links. */
+  readonly nat?: string;
+}
+
+export const relayCommand = (): string[] => [
+  process.execPath,
+  ...NODE_OPTIONS,
+  fileURLToPath(new URL('port-relay.cjs', import.meta.url)),
+];
+
+/** Each function starts `relayCommand` with an IPC channel, in or outside the instance's network. */
+interface RelayStarters {
+  inside(): ChildProcess;
+  outside(stdout: Stream): ChildProcess;
+}
+
+/** Once the channel is closed, the relay runs for as long as it has a listener. */
+function channelTo(relay: ChildProcess) {
+  const ended = new AbortController();
+  let output = '';
+  relay.on('error', (error) => (output ||= error.message));
+  relay.stderr
+    ?.on('data', (chunk) => (output = `${output}${chunk}`.slice(0, 500)))
+    .on('close', () => ended.abort());
+
+  return {
+    async ask(type: 'listen' | 'serve' | 'follow', address?: Address, listener?: Server) {
+      const signal = AbortSignal.any([ended.signal, AbortSignal.timeout(REPLY_TIMEOUT_MS)]);
+      // This process must not accept the relay's connections.
+      listener?.on('connection', (early) => early.destroy());
+      try {
+        relay.send({ type, address }, listener, () => listener?.close());
+        return (await once(relay, 'message', { signal }))[1] as Server | undefined;
+      } catch (cause) {
+        listener?.close();
+        throw new Error(output.trim() || 'it did not respond', { cause });
+      }
+    },
+    [Symbol.dispose]() {
+      if (relay.connected) relay.disconnect();
+      relay.stdout?.destroy();
+      relay.stderr?.destroy();
+    },
+  };
+}
+
+/** Starts one relay for each direction that has ports, and resolves when they accept connections. */
+export async function startRelays({ inward, outward }: Forwards, start: RelayStarters) {
+  if (inward.length + outward.length === 0) return;
+  const first = start.inside();
+  using inside = channelTo(first);
+  using outside = outward.length > 0 ? channelTo(start.outside(first.stdout as Stream)) : null;
+
+  for (const { host, port, to } of inward) {
+    const listener = createServer().listen({ host, port, exclusive: true });
+    await once(listener, 'listening');
+    await inside.ask('serve', { host, port: to }, listener);
+  }
+
+  let hasOutward = false;
+  for (const ports of outward)
+    for (const host of ['127.0.0.1', '::1'] as const) {
+      const [port = 0, to = port] = String(ports).split(':').map(Number);
+      // The instance may have taken the port for itself, and IPv6 may be disabled.
+      const listener = await inside.ask('listen', { host, port });
+      if (listener === undefined) continue;
+      await outside?.ask('serve', { host: '127.0.0.1', port: to }, listener);
+      hasOutward = true;
+    }
+
+  // An instance that loses its links then fails its health check, and is replaced.
+  if (hasOutward) await inside.ask('follow');
+}
