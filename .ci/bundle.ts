@@ -10,8 +10,8 @@ import { chunkGroup } from './bundle-chunks.ts';
 import { findEntries, findRequired, packageIn, relocate, slim } from './bundle-modules.ts';
 import { readManifest, writeJson } from './manifest.ts';
 
-/** These packages stay in lib/node_modules, because they start threads from their own files or have native code. */
-const UNBUNDLED = ['piscina'];
+/** These packages stay in lib/node_modules, because they load their own files by path or have native code. */
+const UNBUNDLED = ['jiti', 'piscina'];
 
 const CHUNKS = 'runtime/bundle';
 /** One line for each bundled package: its name, version and licence. */

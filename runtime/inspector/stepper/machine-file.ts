@@ -69,7 +69,11 @@ export class MachineFile {
     if ('position' in reply) return reply.position;
     // The next request loads again, because a missing import may exist by then.
     await this.close();
-    throw chartError('MESH_ERR_CHART_MODULE', reply.failure);
+    throw chartError(
+      'MESH_ERR_CHART_MODULE',
+      reply.failure,
+      reply.hint ? { hint: reply.hint } : {},
+    );
   }
 
   #start(): Worker {
