@@ -13,6 +13,7 @@ import { freePort } from '../support/mesh/free-port.ts';
 import { steadyLoad } from '../support/mesh/steady-load.ts';
 import { needs } from '../support/needs.ts';
 import { startPostgres } from '../support/postgres.ts';
+import { repetitions } from '../support/repetitions.ts';
 import { put, scratch } from '../support/scratch.ts';
 import { eventually, until } from '../support/until.ts';
 import { RELEASES, ROOT, checkOut, oncePerVersion } from './releases.ts';
@@ -73,8 +74,8 @@ async function bundleApp(checkout: string, library: string, folder: string): Pro
   });
 }
 
-// Keyed actors exist since 495ea170.
-for (const release of RELEASES.slice(RELEASES.indexOf('495ea170')))
+// Keyed actors exist since 495ea170. Each commit upgrades from the last release, and state.spec.ts opens the state of all.
+for (const release of RELEASES.slice(repetitions(-1, RELEASES.indexOf('495ea170'))))
   it(
     `upgrades ${release} and its app without a failed request, or a lost or repeated event`,
     { ...needs('an earlier release', 'postgres'), ...oncePerVersion(release) },

@@ -1,7 +1,7 @@
 /** Any actor or supervisor of a mesh may crash at any time. `support/mesh/chaos.ts` has the checks that follow each crash. */
 import { describe, it } from 'vitest';
 import { chaosWorld, type Activity } from '../support/mesh/chaos.ts';
-import { repetitions } from '../support/repetitions.ts';
+import { NIGHTLY, repetitions } from '../support/repetitions.ts';
 
 const SEEDS =
   process.env['MESH_CHAOS_SEED']?.split(',').map(Number) ?? [1, 2, 3].slice(0, repetitions(1, 3));
@@ -30,15 +30,20 @@ describe.each(SEEDS)('with seed %i, a mesh survives', (seed) => {
       await world.crashDuring('renewal', world.pick(names), world.pick(world.names));
   });
 
-  it('random pairs of crashes, also during rollouts, renewals and handshakes', async () => {
-    await using world = await chaosWorld({ coordinator: 'built-in', nodes: 2, seed });
-    const any = (): string => world.pick(world.names);
-    for (let count = 0; count < PAIRS; count++) await world.crash(any(), any());
-    for (const [activity, pattern, ...shortLived] of INVOLVED) {
-      const involved = world.names.filter((name) => pattern.test(name));
-      for (const name of shortLived) await world.crashDuring(activity, name);
-      for (let count = 0; count < CRASHES_PER_ACTIVITY; count++)
-        await world.crashDuring(activity, world.pick(involved), any());
-    }
-  });
+  // runtime/mesh/chaos.spec.ts crashes one pair during a handshake.
+  it(
+    'random pairs of crashes, also during rollouts, renewals and handshakes',
+    NIGHTLY,
+    async () => {
+      await using world = await chaosWorld({ coordinator: 'built-in', nodes: 2, seed });
+      const any = (): string => world.pick(world.names);
+      for (let count = 0; count < PAIRS; count++) await world.crash(any(), any());
+      for (const [activity, pattern, ...shortLived] of INVOLVED) {
+        const involved = world.names.filter((name) => pattern.test(name));
+        for (const name of shortLived) await world.crashDuring(activity, name);
+        for (let count = 0; count < CRASHES_PER_ACTIVITY; count++)
+          await world.crashDuring(activity, world.pick(involved), any());
+      }
+    },
+  );
 });

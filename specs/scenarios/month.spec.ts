@@ -22,6 +22,8 @@ const IS_LONG = MESH_MONTH_SEED !== undefined || repetitions(0, 1) === 1;
 const REPEATS = [...Array(24).fill('a deployment'), 'a server dies and is removed'];
 /** The short month leaves these days to the spec that is named beside each. */
 const COVERED_ELSEWHERE = [
+  'a server dies and is replaced', // lost-server, servers-data
+  'an error in an app with data', // apps/trial
   'a link breaks', // servers-resilience
   'a server is drained', // servers
   'actors crash', // chaos

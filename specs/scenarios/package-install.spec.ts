@@ -9,6 +9,7 @@ import { Shell } from '../support/docs/shell.ts';
 import { stepsOf } from '../support/docs/transcript.ts';
 import { watchStderr } from '../support/mesh/command.ts';
 import { freePort } from '../support/mesh/free-port.ts';
+import { NIGHTLY } from '../support/repetitions.ts';
 import { scratch, type Scratch } from '../support/scratch.ts';
 
 const registry = await needsRegistry();
@@ -208,13 +209,18 @@ describe('a fresh clone', registry, () => {
     expect((await shell.run('git status --porcelain')).output).toBe('');
   });
 
-  it('packs a file that works as a command and as a library, and changes no tracked file', async () => {
-    const run = execa({ cwd: clone, env, extendEnv: false });
-    await run`npm install ${QUIET}`;
-    const { stdout: name } = await run`npm pack --silent --pack-destination ${folder.path}`;
-    expect((await run`git status --porcelain`).stdout).toBe('');
-    await execa('npm', ['install', ...QUIET, folder.file(name)], { cwd: folder.path });
-    await useLibrary(folder);
-    await runMesh(folder, folder.file('node_modules/.bin/mesh'));
-  });
+  // The specs above install and run a file that was packed from this checkout.
+  it(
+    'packs a file that works as a command and as a library, and changes no tracked file',
+    NIGHTLY,
+    async () => {
+      const run = execa({ cwd: clone, env, extendEnv: false });
+      await run`npm install ${QUIET}`;
+      const { stdout: name } = await run`npm pack --silent --pack-destination ${folder.path}`;
+      expect((await run`git status --porcelain`).stdout).toBe('');
+      await execa('npm', ['install', ...QUIET, folder.file(name)], { cwd: folder.path });
+      await useLibrary(folder);
+      await runMesh(folder, folder.file('node_modules/.bin/mesh'));
+    },
+  );
 });

@@ -364,10 +364,12 @@ describe('mesh upgrade', () => {
     expect(await end(child, 'SIGTERM')).toBe(0);
   });
 
-  it.each([
+  // The spec of the service manager below also switches a runtime with ACME certificates.
+  const RUNTIMES = [
+    ['a runtime whose edge has two processes', 2, false],
     ['a runtime with ACME certificates', 1, true],
-    ['one whose edge has two processes', 2, false],
-  ])(
+  ];
+  it.each(RUNTIMES.slice(0, repetitions(1, 2)))(
     'replaces %s under load without a failed request',
     needs('openssl', 'pebble'),
     async (...row) => {

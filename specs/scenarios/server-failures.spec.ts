@@ -6,7 +6,7 @@ import type { InstanceView } from '../../runtime/workload/mesh-status.ts';
 import { joinServers, openLab, type Lab, type LabServer } from '../support/mesh/lab.ts';
 import { instancesOn, serversOn, statesOn, writeApp } from '../support/mesh/servers.ts';
 import { needs } from '../support/needs.ts';
-import { repetitions } from '../support/repetitions.ts';
+import { NIGHTLY, repetitions } from '../support/repetitions.ts';
 import { eventually, until } from '../support/until.ts';
 
 const need = needs('root', 'ip', 'etcd', 'curl', 'faketime');
@@ -106,36 +106,43 @@ describe('a mesh on three servers, when', need, () => {
     expect(Object.keys(betas?.answers ?? {})).toContain('beta');
   });
 
-  it('all etcd members are down for longer than a lease and instances are killed: no request fails, nothing moves', async () => {
-    await spread(alpha);
-    const loads = lab.machines.map((server) => server.load('/hello/'));
-    const endMs = performance.now() + repetitions(25_000, 60_000);
-    {
-      using killers = new DisposableStack();
-      for (const server of lab.machines) killers.use(server.withoutEtcd());
-      const own = async (server: LabServer): Promise<InstanceView | undefined> =>
-        (JSON.parse(await server.start('ps', '--json')) as InstanceView[]).find(
-          ({ app, node }) => app === 'hello' && node === ALL[lab.machines.indexOf(server)],
+  // servers.spec.ts has a shorter outage of etcd.
+  it(
+    'all etcd members are down for longer than a lease and instances are killed: no request fails, nothing moves',
+    NIGHTLY,
+    async () => {
+      await spread(alpha);
+      const loads = lab.machines.map((server) => server.load('/hello/'));
+      const endMs = performance.now() + repetitions(25_000, 60_000);
+      {
+        using killers = new DisposableStack();
+        for (const server of lab.machines) killers.use(server.withoutEtcd());
+        const own = async (server: LabServer): Promise<InstanceView | undefined> =>
+          (JSON.parse(await server.start('ps', '--json')) as InstanceView[]).find(
+            ({ app, node }) => app === 'hello' && node === ALL[lab.machines.indexOf(server)],
+          );
+        for (const server of lab.machines) {
+          const victim = await own(server);
+          process.kill(victim?.pid ?? 0, 'SIGKILL');
+          await eventually(async () => {
+            const now = await own(server);
+            expect(now?.state).toBe('healthy');
+            expect(now?.pid).not.toBe(victim?.pid);
+          });
+        }
+        await until(() => performance.now() > endMs, 'the outage is over');
+        await expect(alpha.start('restart', 'hello')).rejects.toThrow(
+          'MESH_ERR_FABRIC_UNAVAILABLE',
         );
-      for (const server of lab.machines) {
-        const victim = await own(server);
-        process.kill(victim?.pid ?? 0, 'SIGKILL');
-        await eventually(async () => {
-          const now = await own(server);
-          expect(now?.state).toBe('healthy');
-          expect(now?.pid).not.toBe(victim?.pid);
-        });
       }
-      await until(() => performance.now() > endMs, 'the outage is over');
-      await expect(alpha.start('restart', 'hello')).rejects.toThrow('MESH_ERR_FABRIC_UNAVAILABLE');
-    }
-    await eventually(() => {
-      for (const server of lab.machines) expect(statesOn(server)).toEqual(ALIVE);
-    });
-    for (const end of loads) expect((await end()).failures).toEqual([]);
-    // A listing omits a server that takes two seconds to respond.
-    await eventually(() => expect(nodesOn(alpha)).toEqual(ALL));
-  });
+      await eventually(() => {
+        for (const server of lab.machines) expect(statesOn(server)).toEqual(ALIVE);
+      });
+      for (const end of loads) expect((await end()).failures).toEqual([]);
+      // A listing omits a server that takes two seconds to respond.
+      await eventually(() => expect(nodesOn(alpha)).toEqual(ALL));
+    },
+  );
 
   it('all lose power and only one returns: it runs its previous instances', async () => {
     await spread(alpha);

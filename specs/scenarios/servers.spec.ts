@@ -10,7 +10,7 @@ import { MESH_MAIN } from '../support/bundled.ts';
 import { openLab, type Lab, type LabServer } from '../support/mesh/lab.ts';
 import { instancesOn, serversOn, writeApp } from '../support/mesh/servers.ts';
 import { needs } from '../support/needs.ts';
-import { repetitions } from '../support/repetitions.ts';
+import { NIGHTLY, repetitions } from '../support/repetitions.ts';
 import { eventually, until } from '../support/until.ts';
 
 const need = needs('root', 'ip', 'etcd', 'curl');
@@ -147,7 +147,8 @@ describe('a mesh on three servers', need, () => {
     expect(readdirSync(join(gamma.home, 'data'))).toEqual([]);
   });
 
-  it('lets a server leave, and another one replace it', async () => {
+  // lost-server.spec.ts also lets servers leave and join.
+  it('lets a server leave, and another one replace it', NIGHTLY, async () => {
     expect(() => alpha.mesh('node', 'demote', 'beta')).toThrow('MESH_ERR_MACHINE_VOTERS');
     const end = alpha.load('/hello/');
     beta.mesh('leave');

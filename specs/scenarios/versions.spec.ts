@@ -10,6 +10,7 @@ import { openLab, type LabServer } from '../support/mesh/lab.ts';
 import { instancesOn, statesOn } from '../support/mesh/servers.ts';
 import { steadyLoad } from '../support/mesh/steady-load.ts';
 import { needs, releaseBefore } from '../support/needs.ts';
+import { NIGHTLY } from '../support/repetitions.ts';
 import { scratch } from '../support/scratch.ts';
 import { eventually, until } from '../support/until.ts';
 
@@ -82,9 +83,10 @@ it('deploys across servers of two versions, and upgrades them one at a time', ne
   expect(beta.get('/hello/')).toContain('three');
 });
 
+// compat/upgrade.long.spec.ts does the same with an app that has keyed actors.
 it(
   '`mesh upgrade` replaces a mesh of the previous release without a failed request',
-  needs('an earlier release'),
+  { ...needs('an earlier release'), ...NIGHTLY },
   async () => {
     using folder = scratch();
     const main = 'runtime/cli/main.ts';

@@ -16,6 +16,7 @@ import { audit } from '../../support/keyed/audit.ts';
 import { ordersOf } from '../../support/keyed/shop.ts';
 import { needs } from '../../support/needs.ts';
 import { startPostgres } from '../../support/postgres.ts';
+import { NIGHTLY } from '../../support/repetitions.ts';
 import { scratch } from '../../support/scratch.ts';
 import { until } from '../../support/until.ts';
 
@@ -153,7 +154,8 @@ describe('keyed actors under torture', needs('postgres'), () => {
     expect(await torture('pause')).toEqual([]);
   });
 
-  it('receive a message twice if a paused process commits without fencing', async () => {
+  // This plants a bug, to show that the spec above can fail.
+  it('receive a message twice if a paused process commits without fencing', NIGHTLY, async () => {
     expect(await torture('pause unfenced')).toContainEqual(
       expect.stringContaining('got mail twice'),
     );

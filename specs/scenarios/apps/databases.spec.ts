@@ -1,6 +1,7 @@
 /** `mesh db add`, and a compose file of images, with real PostgreSQL and Redis. */
 import { chmodSync, globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout as wait } from 'node:timers/promises';
 import { execa } from 'execa';
 import { Client } from 'pg';
 import { describe, expect, it } from 'vitest';
@@ -10,7 +11,7 @@ import { keyValueImage, postgresImage, shopImage } from '../../support/debian-im
 import { buildImage, startRegistry } from '../../support/images.ts';
 import { mesh } from '../../support/mesh/command.ts';
 import { needs } from '../../support/needs.ts';
-import { repetitions } from '../../support/repetitions.ts';
+import { NIGHTLY, repetitions } from '../../support/repetitions.ts';
 import { put } from '../../support/scratch.ts';
 import { needsSshd, startSshServer } from '../../support/ssh-server.ts';
 import { until } from '../../support/until.ts';
@@ -106,9 +107,10 @@ describe('mesh db add', () => {
     expect(stderr).toContain('blog-redis was not ready yet, and was not added.');
   });
 
+  // images.spec.ts and compose-scripts.spec.ts also send images and projects with --host.
   it(
     'works with --host, as do the secrets of a compose file',
-    { ...ALL_TOOLS, ...needsSshd },
+    { ...ALL_TOOLS, ...needsSshd, ...NIGHTLY },
     async () => {
       await using server = await startSshServer();
       await using registry = await startRegistry(join(server.laptop, 'registry'));
@@ -158,6 +160,9 @@ describe('mesh db add', () => {
     await expect(guesser.connect()).rejects.toMatchObject({ code: '28P01' });
   });
 });
+
+/** Without a pause, the requests take a whole core. */
+const REQUEST_PAUSE_MS = repetitions(200, 0);
 
 describe('a compose file with a web app, PostgreSQL and Redis', () => {
   it('loses no request in a redeployment, and no row in a restore', ALL_TOOLS, async () => {
@@ -209,6 +214,7 @@ volumes: { rows: }`;
           if (/^v\d$/.test(answer)) stored.push(number);
           else failed.push(answer);
           versions.add(answer);
+          await wait(REQUEST_PAUSE_MS);
         }
       });
       try {
