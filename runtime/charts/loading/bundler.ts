@@ -36,9 +36,10 @@ export const exportsSoFar = (path: string): object | undefined => modules.get(pa
 /** An asset is its own name. Anything else that only a build can provide is a stand-in. */
 function placeholder(specifier: string): unknown {
   const isText = /\.\w+(\?(raw|url|inline))?$/.test(specifier) && !specifier.includes('.module.');
-  const fixed = { __esModule: true, then: undefined, ...(isText && { default: specifier }) };
+  const fixed = { __esModule: true, ...(isText && { default: specifier }) };
   return new Proxy(fixed, {
-    get: (_, key) => (key in fixed ? Reflect.get(fixed, key) : standIn(String(key))),
+    get: (_, key) =>
+      key in fixed || key === 'then' ? Reflect.get(fixed, key) : standIn(String(key)),
   });
 }
 

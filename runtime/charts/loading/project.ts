@@ -1,12 +1,14 @@
 /** Reads how a user's project resolves imports. It runs none of the project's configuration files. */
 import { existsSync, readFileSync, readdirSync, realpathSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import { fileURLToPath, pathToFileURL } from 'node:url';
+import { fileURLToPath } from 'node:url';
 import { parseEnv } from 'node:util';
-import { createJiti, type Jiti } from 'jiti';
+import { createJiti } from 'jiti';
+import { jsonIn } from '../../../machines/kernel/json.ts';
 
 const EXTENSIONS = ['.ts', '.tsx', '.mts', '.js', '.jsx', '.mjs', '.json'];
 const ENV_FILES = ['.env', '.env.local', '.env.development', '.env.development.local'];
+const COMMENT = /("(?:\\.|[^"\\])*")|\/\/.*|\/\*[^]*?\*\//g;
 /** `'@': resolve(__dirname, 'src')` or `find: '@', replacement: '/src'`. */
 const ALIAS =
   /([@~#$\w/-]+)['"]?(?:, *\s*replacement)?:(?! *['"][^'"]*['"],\s*replacement)[^'"{[\n]*['"]([^'"]+)['"]/g;
@@ -30,25 +32,65 @@ function sourceAt(path: string): string | undefined {
   );
 }
 
-const resolvers = new Map<string, Jiti[]>();
+/** Resolves as Node does, but also without an extension. */
+function resolvePackage(specifier: string, importer: string): string | undefined {
+  const jiti = createJiti(importer, { fsCache: false, extensions: EXTENSIONS });
+  const url = jiti.esmResolve(specifier, { try: true });
+  return url && fileURLToPath(url);
+}
 
-/** One resolver for each tsconfig, because Vite's templates keep `paths` in a second one. */
-function resolversFor(importer: string): Jiti[] {
-  const folder = folderWith(importer, 'tsconfig.json', 'jsconfig.json') ?? dirname(importer);
-  const cached = resolvers.get(folder);
-  if (cached) return cached;
+interface PathOptions {
+  readonly baseUrl?: string;
+  readonly paths?: Readonly<Record<string, readonly string[]>>;
+  /** The folder of the file that declares `paths`. */
+  readonly folder?: string;
+}
 
-  const configs = filesIn(folder, /^[jt]sconfig(\..+)?\.json$/).sort((a, b) => a.length - b.length);
-  const created = [...configs, false].flatMap((tsconfigPaths) => {
-    try {
-      return [createJiti(importer, { tsconfigPaths, fsCache: false, extensions: EXTENSIONS })];
-    } catch {
-      // It may extend a file that a build generates. An import that needs it fails by name.
-      return [];
+function readTsconfig(path: string, visited: readonly string[] = []): PathOptions {
+  const text = readFileSync(path, 'utf8')
+    .replace(COMMENT, '$1')
+    .replace(/,(?=\s*[}\]])/g, '');
+  const { extends: bases = [], compilerOptions: { baseUrl, paths } = {} as PathOptions } = Object(
+    jsonIn(text.trim()),
+  );
+  const folder = dirname(path);
+
+  // A missing base may be one that a build generates. An import that needs it fails by name.
+  const inherited = [bases]
+    .flat()
+    .flatMap((base: string) => resolvePackage(base, path) ?? [])
+    .filter((base) => !visited.includes(base))
+    .map((base) => readTsconfig(base, [...visited, path]));
+  return Object.assign(
+    {},
+    ...inherited,
+    baseUrl && { baseUrl: resolve(folder, baseUrl) },
+    paths && { paths, folder },
+  );
+}
+
+/** Tries every tsconfig of the importer's folder, because Vite's templates keep `paths` in a second one. */
+function* tsconfigCandidates(specifier: string, importer: string): Generator<string> {
+  const root = folderWith(importer, 'tsconfig.json', 'jsconfig.json') ?? dirname(importer);
+  const configs = filesIn(root, /^[jt]sconfig(\..+)?\.json$/).sort((a, b) => a.length - b.length);
+
+  for (const config of configs) {
+    const { baseUrl, paths = {}, folder = root } = readTsconfig(config);
+    for (const pattern of Object.keys(paths).sort((a, b) => b.length - a.length)) {
+      const [prefix = '', suffix] = pattern.split('*');
+      const matches =
+        suffix === undefined
+          ? specifier === prefix
+          : specifier.startsWith(prefix) && specifier.endsWith(suffix);
+      if (!matches) continue;
+
+      const rest = specifier.slice(prefix.length, specifier.length - (suffix ?? '').length);
+      for (const target of paths[pattern] ?? [])
+        if (!/\.d\.ts$|node_modules/.test(target))
+          yield resolve(baseUrl ?? folder, target.split('*').join(rest));
     }
-  });
-  resolvers.set(folder, created);
-  return created;
+    if (baseUrl) yield resolve(baseUrl, specifier);
+  }
 }
 
 function resolveBundlerAlias(specifier: string, importer: string): string | undefined {
@@ -77,19 +119,14 @@ function resolveUnbuilt(specifier: string, importer: string): string | undefined
 
 /** Returns the real path of the file that `importer` means by `specifier`, if there is one. */
 export function resolveImport(specifier: string, importer: string): string | undefined {
-  const relative = specifier.startsWith('.') && sourceAt(resolve(dirname(importer), specifier));
-  if (relative) return realpathSync(relative);
-
-  const options = { parentURL: pathToFileURL(importer).href, try: true } as const;
-  // TypeScript imports `a.ts` as `a.js`.
-  const spellings = new Set([specifier, specifier.replace(/\.m?jsx?$/, '')]);
-  const url = resolversFor(importer)
-    .values()
-    .flatMap((jiti) => spellings.values().map((name) => jiti.esmResolve(name, options)))
-    .find(Boolean);
-  const path = url
-    ? fileURLToPath(url)
-    : (resolveBundlerAlias(specifier, importer) ?? resolveUnbuilt(specifier, importer));
+  const candidates = /^\.\.?(\/|$)/.test(specifier)
+    ? [resolve(dirname(importer), specifier)].values()
+    : tsconfigCandidates(specifier, importer);
+  const path =
+    candidates.map(sourceAt).find(Boolean) ??
+    resolvePackage(specifier, importer) ??
+    resolveBundlerAlias(specifier, importer) ??
+    resolveUnbuilt(specifier, importer);
   return path && realpathSync(path);
 }
 
