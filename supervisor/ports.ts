@@ -58,10 +58,12 @@ export interface Tracer {
   within<Result>(stored: string | undefined, run: () => Result): Result;
   /** Binds `run` to the active trace context. */
   bind(run: () => void): () => void;
-  /** Calls `run` in a new span. With `isRoot`, the span starts a new trace. */
+  /** Calls `run` in a new span. With `isRoot`, the span starts a new trace. A failed `run` names the machine that threw. */
   step(
     step: { path: string; machine: string; event: string; isRoot: boolean },
-    run: () => { readonly state: string } | { readonly error: unknown },
+    run: () =>
+      | { readonly state: string }
+      | { readonly error: unknown; readonly machine?: string | undefined },
   ): void;
 }
 
