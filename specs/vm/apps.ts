@@ -30,7 +30,25 @@ require('node:http').createServer((request, response) => {
 const cgi = (script: string): string =>
   `#!/bin/sh\nprintf 'Content-Type: text/plain\\r\\n\\r\\n'\n{ ${script}; } 2>&1\n`;
 
+/** Passes its input on, after pauses that fill every buffer on the way. */
+const SLOWLY =
+  '{ for _ in $($B seq 40); do $B dd bs=500000 count=1 iflag=fullblock 2>/dev/null; $B sleep 0.2; done; }';
+
+/** Scripts that hash an upload of 20 MB, and a download from the URL in their query. */
+const transfers = (folder: string, busybox: string) => ({
+  [`${folder}cgi-bin/upload`]: cgi(`B=${busybox}; ${SLOWLY} | $B sha256sum`),
+  [`${folder}cgi-bin/download`]: cgi(
+    `B=${busybox}; $B wget -qO- "$QUERY_STRING" | ${SLOWLY} | $B sha256sum`,
+  ),
+  [`${folder}cgi-bin/large`]: cgi(`${busybox} seq 1000000 3499999`),
+});
+
+/** The 20 MB that `cgi-bin/large` sends. No line repeats. */
+export const largeText = (): string =>
+  Array.from({ length: 2_500_000 }, (_, index) => `${1_000_000 + index}\n`).join('');
+
 const IMAGE = {
+  ...transfers('www/', '/bin/busybox'),
   'etc/passwd': 'root:x:0:0::/:/bin/sh\n',
   'etc/group': 'root:x:0:\n',
   'www/index.html': 'tiny',
@@ -66,6 +84,7 @@ export async function writeApps(folder: string, busybox: string): Promise<void> 
     put(join(folder, name), {
       busybox: program,
       'index.html': name,
+      ...transfers('', '../busybox'),
       'cgi-bin/lookup': cgi('getent ahostsv4 api.example.com'),
       'mesh.json': JSON.stringify({
         runtime: {
@@ -93,6 +112,14 @@ export async function writeApps(folder: string, busybox: string): Promise<void> 
   await umoci('gc', '--layout', 'tiny');
   fs.rmSync(layer, { recursive: true });
   put(folder, {
+    'linked.toml': `[apps.linked]
+source = "./tiny"
+hosts = ["linked.test"]
+links = { "localhost:81" = "tiny" }
+nutrients = { memory_mb = 48 }
+health = { stableMs = 0 }
+edge = { responseTimeoutMs = 300000 }
+`,
     'apps.toml': `[apps.hello]
 source = "./hello"
 hosts = ["hello.test"]

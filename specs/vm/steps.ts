@@ -1,7 +1,9 @@
 /** The steps of the VM test, in order. Each step builds on the server that `setup` and `deploy` leave. */
 import assert from 'node:assert/strict';
+import { hash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { execa } from 'execa';
+import { largeText } from './apps.ts';
 import type { Guest } from './guest.ts';
 import { soon } from './soon.ts';
 
@@ -16,6 +18,7 @@ function assertHealthy(findings: string): void {
   assert.doesNotMatch(findings, /^(note|FAIL)/m);
   assert.match(findings, /^ok +isolation: .* in a sandbox$/m);
   assert.match(findings, /^ok +images:/m);
+  assert.match(findings, /^ok +ports: .* 20 MB arrived whole each way$/m);
   assert.match(findings, /^ok +dns: apps and images resolve/m);
 }
 
@@ -75,7 +78,9 @@ export const STEPS: Readonly<Record<string, (guest: Guest) => Promise<void>>> = 
     assert.match(await guest.get('tiny', '/cgi-bin/peer'), PROXY_ADDRESS);
     assert.match(await guest.get('tiny', '/cgi-bin/unshare'), /^unshare: /);
     assert.equal(Number(await guest.get('tiny', '/cgi-bin/memory')), 64 * MIB);
-    const groups = await guest.sh('for pid in $(pgrep ^pas[ts]); do cat /proc/$pid/cgroup; done');
+    const groups = await guest.sh(
+      'for pid in $(pgrep -f no-netns-qui[t]); do cat /proc/$pid/cgroup; done',
+    );
     for (const group of groups.split('\n')) assert.match(group, /^0::\/mycelium-mesh\/./);
     // Deleted files stay on the disk, so the whole disk is searched.
     await guest.sh('sync');
@@ -93,6 +98,26 @@ export const STEPS: Readonly<Record<string, (guest: Guest) => Promise<void>>> = 
     for (const app of ['one', 'two']) await guest.mesh(`run ${app} ./${app} --host ${app}.test`);
     assert.deepEqual([await guest.get('one'), await guest.get('two')], ['one', 'two']);
     assert.match(await guest.get('two', '/cgi-bin/lookup'), API_ADDRESS);
+  },
+
+  async transfers(guest) {
+    const input = largeText();
+    const digest = hash('sha256', input);
+    const curl = async (app: string, script: string, flags: string[], options = {}) => {
+      const url = `http://127.0.0.1:${guest.ports.http}/cgi-bin/${script}`;
+      const line = ['-sS', '-m', '300', '--noproxy', '*', '-H', `Host: ${app}.test`, ...flags, url];
+      return (await execa('curl', line, { stripFinalNewline: false, ...options })).stdout;
+    };
+
+    for (const app of ['tiny', 'two']) {
+      assert.equal(await curl(app, 'upload', ['--data-binary', '@-'], { input }), `${digest}  -\n`);
+      assert.equal(hash('sha256', await curl(app, 'large', ['--limit-rate', '2M'])), digest);
+    }
+
+    await guest.mesh('apply linked.toml');
+    const overLink = await curl('linked', 'download?http://127.0.0.1:81/cgi-bin/large', []);
+    assert.equal(overLink, `${digest}  -\n`);
+    await guest.mesh('stop linked');
   },
 
   async limits(guest) {

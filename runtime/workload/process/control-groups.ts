@@ -88,8 +88,15 @@ function parentGroup(): string | null {
 export function joinGroupOf(leader: number, pids: readonly number[]): void {
   const [mount, group] = [mountPoint(), groupOf(leader)];
   if (mount === undefined || basename(dirname(group)) !== NAME) return;
-  for (const pid of pids)
-    orNull(() => writeFileSync(join(mount, group, 'cgroup.procs'), String(pid)));
+
+  const limitFile = join(mount, group, 'pids.max');
+  for (const pid of pids.filter((other) => groupOf(other) !== group))
+    orNull(() => {
+      // Their threads do not use up the app's number of processes either.
+      const limit = Number(linesOf(limitFile)[0]) + readdirSync(`/proc/${pid}/task`).length;
+      if (Number.isInteger(limit)) writeFileSync(limitFile, String(limit));
+      writeFileSync(join(mount, group, 'cgroup.procs'), String(pid));
+    });
 }
 
 /**

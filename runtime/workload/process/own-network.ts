@@ -21,7 +21,7 @@ import { systemProgram } from '../image/support.ts';
 import { SUB_IDS } from '../image/users.ts';
 import { inheritedFds } from './inherited-fds.ts';
 import { relayCommand, startRelays, type Forward, type Forwards } from './port-relays.ts';
-import { orNull, parentOf } from './proc.ts';
+import { listPids, orNull, parentOf } from './proc.ts';
 import { canMark } from './process-mark.ts';
 import { programOnPath } from './program.ts';
 
@@ -60,6 +60,14 @@ export function forwardsOf(pid: number): readonly Forward[] | null {
     to: Number(to),
   }));
 }
+
+/** The ports that an old pasta still forwards itself, because an earlier release started it. */
+export const unreliablePorts = (): number[] =>
+  listPids().flatMap((pid) => {
+    const line = orNull(() => readFileSync(`/proc/${pid}/cmdline`, 'latin1')) ?? '';
+    const isOldPasta = line.includes('\0--no-map-gw\0') && !line.includes(TO_LOOPBACK);
+    return isOldPasta ? (forwardsOf(pid) ?? []).map(({ port }) => port) : [];
+  });
 
 /** The options of pasta that `forwardsOf` reads. A relay has them too, so every release finds it. */
 const forwardOptions = (device: string, inward: readonly Forward[]): string[] =>

@@ -11,7 +11,7 @@ import { systemRandom } from '../../system/random.system.ts';
 import { isStartedByRunc } from '../image/first-process.ts';
 import { joinGroupOf } from './control-groups.ts';
 import { forward, forwardsOf, hasOwnNetwork, openNetwork } from './own-network.ts';
-import type { Forward } from './port-relays.ts';
+import type { Forward, Forwards } from './port-relays.ts';
 import { orNull, readBootId, type ProcStat } from './proc.ts';
 import { membersOf, signalMember } from './process-group.ts';
 import { markText } from './process-mark.ts';
@@ -86,16 +86,25 @@ export async function limitForwarders(identity: ProcessIdentity): Promise<void> 
   );
 }
 
+/** Creates a namespace without an instance. Disposing of it kills its forwarders. */
+export async function openTestNetwork(forwards: Forwards): Promise<AsyncDisposable> {
+  const token = systemRandom.hex(16);
+  const noLeader = { pid: -1, startTicks: 0, bootId: readBootId(), token };
+  await using cleanup = new AsyncDisposableStack();
+  cleanup.defer(async () => {
+    for (const member of await membersOf(noLeader, null)) signalMember(member, 'SIGKILL');
+  });
+  cleanup.use(await openNetwork(markText('', token), forwards, null));
+  return cleanup.move();
+}
+
 /**
  * Creates and destroys a test namespace. Returns the reason that instances cannot have their own
  * network namespace on this server, or null if they can.
  */
 export async function whyNoOwnNetwork(): Promise<string | null> {
-  const token = systemRandom.hex(16);
   try {
-    using _ = await openNetwork(markText('', token), { inward: [], outward: [] }, null);
-    const noLeader = { pid: -1, startTicks: 0, bootId: readBootId(), token };
-    for (const member of await membersOf(noLeader, null)) signalMember(member, 'SIGKILL');
+    await using _ = await openTestNetwork({ inward: [], outward: [] });
     return null;
   } catch (error) {
     return (error as Error).message.replace(/^.*? failed: /, '');

@@ -11,7 +11,7 @@ import type { Address } from '../../../actors/workload/ports/process.ts';
 
 /** Node starts in a fraction of a second, unless the server is overloaded. */
 const REPLY_TIMEOUT_MS = 30_000;
-/** The relay's memory and threads count towards the instance's limits. */
+/** The relay's heap counts towards the instance's memory limit. */
 const NODE_OPTIONS = ['--max-semi-space-size=1', '--v8-pool-size=1', '--disable-sigusr1'];
 
 /** A host loopback port that is forwarded to a port of the instance. */

@@ -17,6 +17,8 @@ import {
   detectIsolation,
   type Isolation,
 } from '../../../workload/process/isolation.ts';
+import { unreliablePorts } from '../../../workload/process/own-network.ts';
+import { whyTransfersFail } from '../../../workload/process/transfer-test.ts';
 import { selfTest, type Outcome, type SelfTest } from '../../../workload/process/self-test.ts';
 import { createTrustStore } from '../../../workload/spore/trust.fs.ts';
 import { checkServers } from '../node/checks.ts';
@@ -82,6 +84,7 @@ export async function checkAll(settings: Settings): Promise<readonly Finding[]> 
     );
     return undefined;
   });
+  const instances = await localInstances(settings.home, mesh.info);
   return [
     checkNode(),
     checkPlatform(),
@@ -97,8 +100,9 @@ export async function checkAll(settings: Settings): Promise<readonly Finding[]> 
     checkConnections(settings, mesh.info),
     await checkTrust(settings.home),
     await checkEvidence(),
-    checkIsolation(isolation, tested?.app, await unsandboxedApps(settings.home, mesh.info)),
+    checkIsolation(isolation, tested?.app, unsandboxedApps(instances, mesh.info)),
     await checkNetworks(isolation),
+    ...checkOldForwarders(instances),
     ...checkImages(isolation, tested?.image),
     ...checkNames(tested, host),
     ...untested,
@@ -168,17 +172,32 @@ function checkIsolation(
   );
 }
 
-/** Lists the apps on this server that have an instance outside a sandbox. */
-async function unsandboxedApps(home: string, mesh: MeshInfo | null): Promise<readonly string[]> {
+async function localInstances(home: string, mesh: MeshInfo | null) {
   if (mesh === null) return [];
   // The `mesh` check reports a mesh that does not respond.
   const instances = await connectControl(home)
     .ps()
     .catch(() => []);
-  const outside = instances.filter(
-    ({ node: agent, pid }) =>
-      mesh.nodes.includes(agent) && pid !== null && isUnsandboxed(pid, mesh.pid),
+  return instances.filter(({ node: agent }) => mesh.nodes.includes(agent));
+}
+
+type Instances = Awaited<ReturnType<typeof localInstances>>;
+
+function checkOldForwarders(instances: Instances): readonly Finding[] {
+  const ports = instances.length > 0 ? unreliablePorts() : [];
+  const affected = instances.filter(({ port }) => ports.includes(port ?? 0));
+  return [...new Set(affected.map(({ app }) => app))].map((app) =>
+    warning(
+      'transfers',
+      `an earlier release started ${app}, so large transfers to and from it can hang`,
+      `Run: mesh restart ${app}`,
+    ),
   );
+}
+
+/** Lists the apps that have an instance outside a sandbox. */
+function unsandboxedApps(instances: Instances, mesh: MeshInfo | null): readonly string[] {
+  const outside = instances.filter(({ pid }) => mesh && pid && isUnsandboxed(pid, mesh.pid));
   return [...new Set(outside.map(({ app }) => app))];
 }
 
@@ -199,14 +218,27 @@ function checkImages(isolation: Isolation, outcome: Outcome | undefined): readon
   ];
 }
 
+async function checkTransfers(): Promise<Finding> {
+  const why = await whyTransfersFail();
+  if (why === null)
+    return ok(
+      'ports',
+      'an app whose fixed port is in use gets its own network namespace; 20 MB arrived whole each way',
+    );
+  return failed(
+    'ports',
+    `a transfer of 20 MB through a network namespace failed: ${why}`,
+    'Images and apps with a fixed port are affected. Upgrade passt, and restart them.',
+  );
+}
+
 /** Checks whether several apps can listen on the same fixed port. */
 async function checkNetworks({ programs }: Isolation): Promise<Finding> {
   const { whyNoOwnNetwork } = await import('../../../workload/process/own-ports.ts');
   const why =
     (await whyNoOwnNetwork()) ??
     (programs.pasta === null ? "pasta is not on the mesh's PATH" : null);
-  if (why === null)
-    return ok('ports', 'an app whose fixed port is in use gets its own network namespace');
+  if (why === null) return checkTransfers();
   return warning(
     'ports',
     `two apps cannot use the same fixed port: ${why}`,

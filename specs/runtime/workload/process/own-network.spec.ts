@@ -1,28 +1,21 @@
 import { spawn } from 'node:child_process';
-import { hash, randomBytes } from 'node:crypto';
+import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { connect, createServer, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
-import { setTimeout as pause } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { forward, openNetwork } from '../../../../runtime/workload/process/own-network.ts';
 import { readBootId } from '../../../../runtime/workload/process/proc.ts';
 import { membersOf, signalMember } from '../../../../runtime/workload/process/process-group.ts';
 import { markText } from '../../../../runtime/workload/process/process-mark.ts';
+import {
+  sendToSlowReader,
+  whyTransfersFail,
+} from '../../../../runtime/workload/process/transfer-test.ts';
 import { freePort } from '../../../support/mesh/free-port.ts';
 import { needs } from '../../../support/needs.ts';
 
 const DATA = randomBytes(20e6);
-
-/** The pauses fill every buffer on the way. */
-async function slowHash(socket: Socket): Promise<string> {
-  const pieces: Buffer[] = [];
-  for await (const piece of socket.iterator({ destroyOnReturn: false })) {
-    pieces.push(piece);
-    await pause(3);
-  }
-  return hash('sha256', Buffer.concat(pieces));
-}
 
 // Each port leads into the namespace, and from there back out to a server of this process.
 describe('forwarded ports', needs('root', 'pasta'), () => {
@@ -62,16 +55,17 @@ describe('forwarded ports', needs('root', 'pasta'), () => {
     return [client, (await once(server, 'connection'))[0]];
   }
 
-  it.each(['first', 'later'])(
-    'carry 20 MB each way to a slow reader: the %s port',
-    async (name) => {
-      const [client, accepted] = await open(ports[name]);
-      client.end(DATA);
-      expect(await slowHash(accepted)).toBe(hash('sha256', DATA));
-      accepted.end(DATA);
-      expect(await slowHash(client)).toBe(hash('sha256', DATA));
-    },
-  );
+  it('carry 20 MB each way to a slow reader', async () => {
+    expect(await whyTransfersFail()).toBeNull();
+  });
+
+  it('do so too if they were added later, and a changed byte is noticed', async () => {
+    const [client, accepted] = await open(ports.later);
+    await sendToSlowReader(client, accepted);
+    accepted.write('!');
+    await expect(sendToSlowReader(accepted, client)).rejects.toThrow('different hash');
+    for (const socket of [client, accepted]) socket.destroy();
+  });
 
   it('keep concurrent connections apart', async () => {
     const pairs = [];
