@@ -23,7 +23,7 @@ const REPEATS = [...Array(24).fill('a deployment'), 'a server dies and is remove
 /** The short month leaves these days to the spec that is named beside each. */
 const COVERED_ELSEWHERE = [
   'a server dies and is replaced', // lost-server, servers-data
-  'an error in an app with data', // apps/trial
+  'an error in an app with data', // apps/stray-databases
   'a link breaks', // servers-resilience
   'a server is drained', // servers
   'actors crash', // chaos
