@@ -5,8 +5,17 @@
  */
 import { matchesState, toObserver, type Observer, type Subscribable } from 'xstate';
 import type { LIVE_ERRORS } from './errors.ts';
-import type { Chart, Exposed, Frame, Received } from './live.types.ts';
-import { apply } from './patch.ts';
+import {
+  Feed,
+  IDLE_TIMEOUT_MS,
+  STALL_MS,
+  backoffMs,
+  isForeign,
+  isTemporary,
+  refusalFrom,
+} from './feed.ts';
+import type { Chart, Exposed, Frame, Received, Refusal } from './live.types.ts';
+import { reportStall } from './stream-budget.ts';
 
 type Types<Of extends Exposed<unknown, unknown, unknown>> = NonNullable<Of['types']>;
 type ChartOf<State> = State extends { value: unknown; matches: unknown; hasTag: unknown }
@@ -16,10 +25,14 @@ type ChartOf<State> = State extends { value: unknown; matches: unknown; hasTag: 
 /** The latest committed state of an actor, as this user may see it. */
 export interface RemoteSnapshot<View = unknown, State = Chart> {
   /**
-   * `offline` keeps the last state while the client reconnects. `refused` (by the server) and
-   * `closed` (because the actor has finished) are final.
+   * `offline` and `refused` keep the last state while the client tries again. `closed` is final,
+   * because the actor has finished.
    */
   readonly connection: 'connecting' | 'live' | 'offline' | 'refused' | 'closed';
+  /** The HTTP status and the reason, while `connection` is `refused`. */
+  readonly refusal?: { readonly status: number; readonly message: string } | undefined;
+  /** The server's option `version`. A page whose bundle has another version should reload. */
+  readonly version?: string | undefined;
   readonly status: 'active' | 'done';
   /** Undefined until the first state has arrived. */
   readonly value: ChartOf<State>['value'] | undefined;
@@ -38,9 +51,12 @@ export interface RemoteActor<Event, View, State> extends Subscribable<RemoteSnap
   /**
    * Applies the event exactly once, after the earlier events of this ref. Resolves when the step is
    * committed and the snapshot shows it. `isHandled` is false if no transition took the event.
+   * `isBehind` is set if the ref has no subscribers, or could not show the step within five seconds.
    * Rejects with an error that has a `code`, the HTTP `status`, and the `issues` of a schema.
    */
-  send(event: Event): Promise<{ readonly isHandled: boolean }>;
+  send(event: Event): Promise<{ readonly isHandled: boolean; readonly isBehind?: true }>;
+  /** Connects again now, for example after a sign-in. It has no effect without subscribers. */
+  reconnect(): void;
 }
 
 /** The options of `connect`. */
@@ -51,31 +67,16 @@ export interface ConnectOptions {
   readonly timeoutMs?: number;
 }
 
-/** A request is abandoned after this much silence. The server writes at least every 20 seconds. */
-const IDLE_TIMEOUT_MS = 40_000;
-/** How long `send` waits for its step to appear in the snapshot. */
-const SHOWN_MS = 2000;
-const BACKOFF_MS_MAX = 5000;
+/** How long `send` waits for its step to appear in the snapshot, and how often it checks the stream. */
+const SHOWN_MS = 5000;
+const CATCH_UP_MS = 100;
 /** The number of events that can wait in one ref. */
 const QUEUE_MAX = 1000;
-
-const isTemporary = (status: number): boolean => status >= 500 || status === 429 || status === 408;
 
 const failure = (code: keyof typeof LIVE_ERRORS, message: string, more?: object): Error =>
   Object.assign(new Error(message), { code, status: 0 }, more);
 
-/** Waits for a random time that grows with `failures`, for at most `limitMs`, or until the abort. */
-const backOff = (failures: number, limitMs: number, signal?: AbortSignal): Promise<void> =>
-  new Promise((resolve) => {
-    const ms = Math.min(BACKOFF_MS_MAX, 200 * 2 ** failures) * (1 - Math.random() / 2);
-    const end = (): void => (
-      clearTimeout(timer),
-      signal?.removeEventListener('abort', end),
-      resolve()
-    );
-    const timer = setTimeout(end, Math.min(ms, limitMs));
-    signal?.addEventListener('abort', end);
-  });
+const sleep = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
 
 /**
  * Returns a ref to the actor that `expose` serves at this URL. It works with `useSelector`.
@@ -94,12 +95,13 @@ export function connect(
   { fetch: request = (...all) => fetch(...all), timeoutMs = 60_000 }: ConnectOptions = {},
 ): RemoteActor<unknown, unknown, Chart> {
   const observers = new Set<Observer<RemoteSnapshot>>();
-  let following: AbortController | undefined;
+  let feed: Feed | undefined;
+  let shownState: unknown;
   let queue: Promise<unknown> = Promise.resolve();
   let queued = 0;
   let snapshot = snapshotOf({ connection: 'connecting', status: 'active', rev: 0 });
 
-  const isOver = (): boolean => ['refused', 'closed'].includes(snapshot.connection);
+  const isOver = (): boolean => snapshot.connection === 'closed';
 
   function show(next: RemoteSnapshot): void {
     snapshot = next;
@@ -115,59 +117,30 @@ export function connect(
       }
   }
 
-  /** Shows the frames of one stream until it ends. */
-  async function read(stopped: AbortSignal): Promise<void> {
-    const attempt = new AbortController();
-    const { signal } = attempt;
-    const abort = (): void => attempt.abort();
-    let timer = setTimeout(abort, IDLE_TIMEOUT_MS);
-    stopped.addEventListener('abort', abort);
-    try {
-      const headers = { accept: 'text/event-stream' };
-      const { ok, status, body } = await request(url, { headers, signal });
-      if (!ok && !isTemporary(status) && !stopped.aborted)
-        show({ ...snapshot, connection: 'refused' });
-      if (!ok || !body) return;
-      const reader = body.pipeThrough(new TextDecoderStream(), { signal }).getReader();
-      let state: unknown;
-      let rest = '';
-      for (let chunk; !(chunk = await reader.read()).done && !stopped.aborted;) {
-        clearTimeout(timer);
-        timer = setTimeout(abort, IDLE_TIMEOUT_MS);
-        const lines = chunk.value.split('\n');
-        lines[0] = rest + lines[0];
-        rest = lines.pop() ?? '';
-        for (const line of lines.filter((one) => one.startsWith('data:'))) {
-          const { rev, isLast, ...frame } = JSON.parse(line.slice(5)) as Frame;
-          state = frame.state ?? frame.changes?.reduce((all, one) => apply(all, one), state);
-          show(snapshotOf({ ...(state as object), rev, connection: isLast ? 'closed' : 'live' }));
-        }
-      }
-    } catch {
-      // `follow` shows a broken stream as `offline`, and reconnects.
-    } finally {
-      clearTimeout(timer);
-      stopped.removeEventListener('abort', abort);
-      abort();
-    }
+  function onState(state: unknown, { rev, isLast }: Frame): void {
+    const connection = isLast ? 'closed' : 'live';
+    if (isLast) feed?.stop();
+    if (state === shownState && rev === snapshot.rev && connection === snapshot.connection) return;
+
+    shownState = state;
+    show(snapshotOf({ ...(state as object), rev, connection }));
   }
 
-  async function follow(stopped: AbortSignal): Promise<void> {
-    for (let failures = 0; !stopped.aborted; await backOff(failures++, Infinity, stopped)) {
-      await read(stopped);
-      if (stopped.aborted || isOver()) return;
-      if (snapshot.connection === 'live') failures = 0;
-      if (snapshot.connection !== 'offline') show({ ...snapshot, connection: 'offline' });
-    }
+  function onDown(refusal?: Refusal): void {
+    const connection = refusal ? 'refused' : 'offline';
+    const isSameReason = JSON.stringify(refusal) === JSON.stringify(snapshot.refusal);
+    if (connection !== snapshot.connection || !isSameReason)
+      show({ ...snapshot, connection, refusal });
   }
 
   const subscribe: Subscribable<RemoteSnapshot>['subscribe'] = (...given: unknown[]) => {
     const observer = toObserver<RemoteSnapshot>(...(given as []));
     observers.add(observer);
-    if (following && isOver()) observer.complete?.();
-    else if (!following) {
-      if (isOver()) snapshot = { ...snapshot, connection: 'connecting' };
-      void follow((following = new AbortController()).signal);
+    if (feed && isOver()) observer.complete?.();
+    else if (!feed) {
+      if (isOver() || snapshot.refusal)
+        snapshot = { ...snapshot, connection: 'connecting', refusal: undefined };
+      feed = new Feed(url, request, { onState, onDown });
     }
     // React unsubscribes and subscribes again within one turn, which should keep the stream.
     return { unsubscribe: () => void (observers.delete(observer) && setTimeout(disconnectIfIdle)) };
@@ -175,9 +148,28 @@ export function connect(
 
   function disconnectIfIdle(): void {
     if (observers.size > 0) return;
-    following?.abort();
-    following = undefined;
+    feed?.stop();
+    feed = undefined;
     if (snapshot.connection === 'live') snapshot = { ...snapshot, connection: 'offline' };
+  }
+
+  /** Returns no response if it was lost, and no answer if the body was lost or is not JSON. */
+  async function postOnce(init: RequestInit, limitMs: number) {
+    const attempt = new AbortController();
+    const timer = setTimeout(() => attempt.abort(), Math.min(IDLE_TIMEOUT_MS, limitMs));
+    const stallTimer = setTimeout(() => reportStall(url), STALL_MS);
+    let response: Response | undefined;
+    let answer: Partial<Receipt & Refusal> | null = null;
+
+    try {
+      response = await request(url, { ...init, signal: attempt.signal });
+      answer = (await response.json()) as Partial<Receipt> | null;
+    } catch {
+      // The caller decides whether to retry.
+    }
+    clearTimeout(timer);
+    clearTimeout(stallTimer);
+    return { response, answer };
   }
 
   /** Repeats the request with the same key until the server has answered it. */
@@ -186,44 +178,48 @@ export function connect(
     // `randomUUID` is missing on pages that are not served over HTTPS.
     const key = crypto.getRandomValues(new Uint32Array(4)).join('-');
     const headers = { 'content-type': 'application/json', 'idempotency-key': key };
-    for (let failures = 0; leftMs() > 0; await backOff(failures++, leftMs())) {
-      const attempt = new AbortController();
-      const timer = setTimeout(() => attempt.abort(), Math.min(IDLE_TIMEOUT_MS, leftMs()));
-      let status = 0;
-      let receipt: Partial<Receipt> | null = null;
-      try {
-        const response = await request(url, {
-          method: 'POST',
-          body,
-          headers,
-          signal: attempt.signal,
-        });
-        ({ status } = response);
-        receipt = (await response.json()) as Partial<Receipt> | null;
-      } catch {
-        // The request or its answer was lost, or a proxy has answered with a page.
+    let mayBeApplied = false;
+
+    for (let tries = 0; leftMs() > 0; await sleep(Math.min(backoffMs(tries++), leftMs()))) {
+      const { response, answer } = await postOnce({ method: 'POST', body, headers }, leftMs());
+      if (typeof answer?.isHandled === 'boolean') return answer as Receipt;
+
+      const isCutOff = response?.ok && !answer && !isForeign(response, 'application/json');
+      if (!response || isCutOff || isTemporary(response.status)) {
+        mayBeApplied ||= response?.status !== 429;
+        continue;
       }
-      clearTimeout(timer);
-      if (typeof receipt?.isHandled === 'boolean') return receipt as Receipt;
-      if (status >= 400 && !isTemporary(status))
-        throw failure('MESH_ERR_LIVE_REFUSED', `The server answered with status ${status}.`, {
-          ...receipt,
-          status,
-        });
+
+      const refusal = refusalFrom(response, answer);
+      const isAboutEvent = [400, 410, 422].includes(refusal.status);
+      // The session behind the stream has probably ended too.
+      if (!isAboutEvent) feed?.restart();
+      if (isAboutEvent || !mayBeApplied)
+        throw failure('MESH_ERR_LIVE_REFUSED', refusal.message, { ...answer, ...refusal });
+      const message = `The event may or may not be applied, and its retry was refused. ${refusal.message}`;
+      throw failure('MESH_ERR_LIVE_OUTCOME_UNKNOWN', message, { status: refusal.status });
     }
+
     const message = `No answer within ${timeoutMs} ms. The event may or may not be applied.`;
     throw failure('MESH_ERR_LIVE_OUTCOME_UNKNOWN', message);
   }
 
-  const shown = (rev: number): Promise<void> =>
+  /** Resolves with whether the snapshot has reached this revision. */
+  const shown = (rev: number): Promise<boolean> =>
     new Promise((resolve) => {
-      if (snapshot.rev >= rev || !following || isOver()) return resolve();
-      const end = (): void => (clearTimeout(timer), unsubscribe(), resolve());
-      const timer = setTimeout(end, SHOWN_MS);
-      const { unsubscribe } = subscribe((now) => void (now.rev >= rev && end()));
+      const receiptMs = performance.now();
+      if (snapshot.connection !== 'live') feed?.catchUp(rev, receiptMs);
+      if (snapshot.rev >= rev || !feed || isOver()) return resolve(snapshot.rev >= rev);
+
+      const end = (): void => (clearInterval(timer), unsubscribe(), resolve(snapshot.rev >= rev));
+      const check = (): void =>
+        performance.now() - receiptMs < SHOWN_MS ? feed?.catchUp(rev, receiptMs) : end();
+      const timer = setInterval(check, CATCH_UP_MS);
+      const { unsubscribe } = subscribe((now) => void ((now.rev >= rev || now.refusal) && end()));
+      check();
     });
 
-  async function send(event: unknown): Promise<{ isHandled: boolean }> {
+  async function send(event: unknown): Promise<{ isHandled: boolean; isBehind?: true }> {
     const body = JSON.stringify(event);
     const endsMs = performance.now() + timeoutMs;
     if (queued === QUEUE_MAX)
@@ -232,11 +228,10 @@ export function connect(
     const sent = queue.then(() => post(body, () => Math.max(0, endsMs - performance.now())));
     queue = Promise.allSettled([sent]).then(() => queued--);
     const { isHandled, rev } = await sent;
-    await shown(rev);
-    return { isHandled };
+    return (await shown(rev)) ? { isHandled } : { isHandled, isBehind: true };
   }
 
-  return { getSnapshot: () => snapshot, subscribe, send };
+  return { getSnapshot: () => snapshot, subscribe, send, reconnect: () => feed?.restart() };
 }
 
 type AnyEvent = { readonly type: string; readonly [field: string]: unknown };

@@ -4,11 +4,13 @@ import { errorsOf } from '../../machines/kernel/coded-error.ts';
 export const LIVE_ERRORS = {
   MESH_ERR_LIVE_SETUP: {
     hint: 'Correct the argument of `expose` that the message names.',
-    explain: '`expose` needs the path of a keyed supervisor, and `user`, `events` and `view`.',
+    explain:
+      '`expose` needs the path of a keyed supervisor, `events`, `view`, and `user` unless the app calls `handle`.',
   },
   MESH_ERR_LIVE_REFUSED: {
     hint: 'Correct the request, or sign in again.',
-    explain: '`user` returned nothing, or the method, key, header or body of a request is invalid.',
+    explain:
+      'The user is not signed in or not allowed, the request is invalid, or something else has answered it, such as a login page.',
   },
   MESH_ERR_LIVE_EVENT_INVALID: {
     hint: 'Correct the fields that `issues` lists.',
@@ -29,7 +31,8 @@ export const LIVE_ERRORS = {
   },
   MESH_ERR_LIVE_OUTCOME_UNKNOWN: {
     hint: "Check the actor's state before you send the event again.",
-    explain: '`send` got no answer in time. The event may be queued, and applied later.',
+    explain:
+      '`send` got no answer in time, or its retry was refused. The event may be queued, and applied later.',
   },
   MESH_ERR_LIVE_NOT_SENT: {
     retryable: true,

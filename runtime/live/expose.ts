@@ -1,6 +1,7 @@
 /** Serves the actors of one keyed supervisor over HTTP. */
-import { CodedError } from '../../machines/kernel/coded-error.ts';
+import { CodedError, errorMessage } from '../../machines/kernel/coded-error.ts';
 import type {
+  Cluster,
   EventAt,
   SnapshotAt,
   SupervisorPathOf,
@@ -8,14 +9,23 @@ import type {
   TreeSpec,
   TypedTree,
 } from '../../supervisor/index.ts';
+import { isOnTrial } from '../system/keyed-store/admission.ts';
+import { treeParts, type TreeParts } from '../system/keyed-store/tree-parts.ts';
 import { processLogger } from '../system/process-logger.ts';
-import { Audience } from './audience.ts';
+import { Audience, type Poll } from './audience.ts';
 import { liveError, type LIVE_ERRORS } from './errors.ts';
 import type * as Live from './live.types.ts';
 import { postedEvent } from './posted-event.ts';
+import { Presence } from './presence.ts';
+import { checkView, warnDeployment } from './view-check.ts';
+import { isAllowed, notAllowed } from './view.ts';
 
 /** Longer than the default lease, so that one request outlasts a failover. */
 const APPLY_MS = 20_000;
+const RECHECK_MS = 300_000;
+/** Only a renewal shows that a client has vanished without closing its connection. */
+const PRESENCE_RECHECK_MS = 60_000;
+const POLL = /;\s*poll=(\d+);\s*rev=(\d+);\s*seen=([\w-]+)/;
 const IDEMPOTENCY_KEY = /^[ -~]{1,200}$/;
 const STREAM_HEADERS = {
   'content-type': 'text/event-stream',
@@ -27,17 +37,21 @@ const STREAM_HEADERS = {
 type Schemas = Readonly<Record<string, Live.Schema>>;
 type Options = Live.ExposeOptions<unknown, unknown, Schemas, unknown>;
 type ContextOf<Snapshot> = Snapshot extends { context: infer Context } ? Context : never;
+type Caller = Parameters<Live.Exposed['handle']>[1];
+
+/** By supervisor, because two handlers for the same actors must count their connections together. */
+const presences = new WeakMap<TreeParts, Map<string, Presence>>();
 
 /** `expose` for a tree whose spec is computed. Annotate the first parameter of `view` to type it. */
 export function expose<Untyped extends Tree, Context, User, Events extends Schemas, View>(
   tree: Untyped,
   supervisor: string extends Parameters<Untyped['supervisor']>[0] ? string : never,
   options: Live.ExposeOptions<Context, User, Events, View>,
-): Live.Exposed<Live.ClientEvent<Events>, View>;
+): Live.Exposed<Live.ClientEvent<Events>, View, Live.Chart, User>;
 /**
- * Returns a fetch handler for the actors of a keyed supervisor. The last segment of the URL's path is
- * the key. `GET` follows the actor with server-sent events, and `POST` sends it an event. Use
- * `connect` from the `/client` entry point as the client. Throws MESH_ERR_LIVE_SETUP.
+ * Returns a fetch handler for the actors of a keyed supervisor. `GET` follows an actor with server-sent
+ * events, and `POST` sends it an event. Pass the key to `handle`; a direct call takes the last segment
+ * of the URL's path. The client is `connect` from the `/client` entry point. Throws MESH_ERR_LIVE_SETUP.
  *
  * @example
  * const rooms = expose(tree, 'chat/room', {
@@ -45,11 +59,11 @@ export function expose<Untyped extends Tree, Context, User, Events extends Schem
  *   events: { say: z.object({ text: z.string().max(2000) }) },
  *   view: ({ messages }) => ({ messages }),
  * });
- * app.all('/rooms/:key', (c) => rooms(c.req.raw));
+ * app.all('/rooms/:key', (c) => rooms.handle(c.req.raw, { key: c.req.param('key') }));
  */
 export function expose<
   Root extends TreeSpec,
-  Path extends SupervisorPathOf<Root>,
+  const Path extends SupervisorPathOf<Root> & string,
   User extends Live.UserOf<EventAt<Root, `${Path}/key`>>,
   Events extends Live.SchemasFor<EventAt<Root, `${Path}/key`>, Events>,
   View,
@@ -57,22 +71,64 @@ export function expose<
   tree: TypedTree<Root>,
   supervisor: Path,
   options: Live.ExposeOptions<ContextOf<SnapshotAt<Root, `${Path}/key`>>, User, Events, View>,
-): Live.Exposed<Live.ClientEvent<Events>, View, SnapshotAt<Root, `${Path}/key`>>;
+): Live.Exposed<Live.ClientEvent<Events>, View, SnapshotAt<Root, `${Path}/key`>, User>;
 export function expose(given: unknown, supervisor: string, typed: unknown): Live.Exposed {
-  const [tree, options] = [given as Tree, typed as Options];
+  const tree = given as Tree;
+  const options = typed as Options;
   checkArguments(tree, supervisor, options);
+
+  const parts = treeParts.get(tree.cluster as Cluster) as TreeParts;
+  const { store, toStored, logger } = parts;
+  const presence = presenceFor(tree, parts, supervisor, options);
+  const { view, allow, version, recheckMs = presence ? PRESENCE_RECHECK_MS : RECHECK_MS } = options;
   const audiences = new Map<string, Audience>();
+  const prefixes = new Set<string>();
+  let hasViewFailed = false;
+
+  if (parts.checkRelease || isOnTrial())
+    warnDeployment(() => checkView(tree, supervisor, options), logger);
+
   // This release cannot read what a newer one has written, so its clients must reconnect to that one.
   tree.onReport((report) => {
     if (report.type === 'cluster_error' && report.cause.code.includes('_JOURNAL_SNAPSHOT_'))
       audiences.get(String(report.cause.details?.['path']))?.close();
   });
 
-  async function follow(path: string, user: unknown, { signal }: Request): Promise<Response> {
+  function onViewError(path: string, error: unknown): void {
+    const message = `The view of ${path} failed: ${errorMessage(error)}`;
+    processLogger({ level: 'error', message, details: error });
+    if (!hasViewFailed && isOnTrial()) warnDeployment(async () => message);
+    hasViewFailed = true;
+  }
+
+  async function follow(path: string, user: unknown, request: Request): Promise<Response> {
+    const key = path.slice(supervisor.length + 1);
     const audience =
-      audiences.get(path) ?? new Audience(tree, path, options.view, () => audiences.delete(path));
+      audiences.get(path) ??
+      new Audience(tree, path, {
+        view,
+        allow,
+        version,
+        recheckMs,
+        enter: (visitor, pollMs) => presence?.enter(key, visitor, pollMs),
+        onViewError: (error) => onViewError(path, error),
+        onDeleted: () => presence?.forget(key),
+        onClose: () => audiences.delete(path),
+      });
     audiences.set(path, audience);
-    return new Response(await audience.join(user, signal), { headers: STREAM_HEADERS });
+
+    const poll = pollIn(request);
+    const body = await (poll ? audience.poll(user, poll) : audience.join(user, request.signal));
+    return new Response(body, { headers: { ...STREAM_HEADERS } });
+  }
+
+  async function maySend(path: string, user: unknown, id: string): Promise<boolean> {
+    const snapshot = (await tree.read(path)) ?? tree.actor(path).getSnapshot();
+    if (isAllowed(options, (snapshot as { context?: unknown }).context, user)) return true;
+
+    // The retry of an event that was accepted earlier still gets its receipt.
+    const [earlier] = await store.outcomes([{ path: toStored(path), id: JSON.stringify(id) }]);
+    return earlier !== undefined && earlier.state !== 'unknown';
   }
 
   async function send(path: string, user: unknown, request: Request): Promise<Response> {
@@ -86,32 +142,94 @@ export function expose(given: unknown, supervisor: string, typed: unknown): Live
     const event = { ...(await postedEvent(request, options.events)), user };
     // The prefix keeps clients from using up the ids of the server's own events.
     const how = { id: `client:${id}`, until: 'applied', timeoutMs: APPLY_MS } as const;
+    if (allow && !(await maySend(path, user, how.id))) throw notAllowed();
+
     // An owner with an older library does not say whether a transition took the event.
     const { isHandled = true, rev = 0 } = await tree.sendDurably(path, event, how);
     return Response.json({ isHandled, rev });
   }
 
-  return async (request) => {
+  async function identify(request: Request, caller: Caller): Promise<unknown> {
+    if ('user' in caller) return caller.user;
+    if (options.user) return options.user(request, caller.key);
+    const message = `Set the option \`user\` for ${supervisor}, or pass \`user\` to \`handle\`.`;
+    throw liveError('MESH_ERR_LIVE_SETUP', message);
+  }
+
+  async function handle(request: Request, caller: Caller): Promise<Response> {
     const { method } = request;
     if (method !== 'GET' && method !== 'POST') return refusal(405, 'Use GET or POST.');
-    const key = keyOf(request);
-    const path = `${supervisor}/${key}`;
+    const path = `${supervisor}/${caller?.key ?? ''}`;
     if (!tree.cluster?.logicOf(path))
-      return refusal(404, 'The URL must end with a key of 1 to 200 characters.');
-    const user = await options.user(request, key);
-    if (!user) return refusal(403, 'You are not allowed to use this actor.');
-    return (method === 'GET' ? follow : send)(path, user, request).catch(responseTo);
-  };
+      return refusal(404, 'The key must have 1 to 200 characters, and no slash.');
+
+    let user: unknown;
+    try {
+      user = await identify(request, caller);
+      if (!user) return responseTo(notAllowed());
+      return await (method === 'GET' ? follow : send)(path, user, request);
+    } catch (error) {
+      // The app's own errors go to its framework, which may choose the status from them.
+      const response = user && error instanceof CodedError ? responseTo(error) : undefined;
+      const { status = 500 } = response ?? (Object(error) as { status?: number });
+      if (status >= 500) {
+        const { cause } = Object(error) as Error;
+        const message = `${method} for ${path} failed: ${errorMessage(error)}${cause ? ` ${errorMessage(cause)}` : ''}`;
+        logger?.({ level: 'error', message, details: cause ?? error });
+      }
+      if (!response) throw error;
+      return response;
+    }
+  }
+
+  async function handleByUrl(request: Request): Promise<Response> {
+    const { pathname } = new URL(request.url);
+    const keyAt = pathname.lastIndexOf('/') + 1;
+    const key = decoded(pathname.slice(keyAt));
+
+    if (key && prefixes.size < 2 && prefixes.add(pathname.slice(0, keyAt)).size === 2) {
+      const message = `Requests for ${supervisor} differ in the path before the key: ${[...prefixes].join(' and ')}. Only the last segment selects the actor, so middleware may have checked another key. Pass the checked key: \`handler.handle(request, { key, user })\`.`;
+      logger?.({ level: 'warn', message });
+    }
+    return handle(request, { key });
+  }
+
+  return Object.assign(handleByUrl, { handle });
+}
+
+function presenceFor(tree: Tree, parts: TreeParts, supervisor: string, { presence }: Options) {
+  if (!presence) return undefined;
+  const graceMs = presence === true ? undefined : presence.graceMs;
+  const all = presences.get(parts) ?? new Map<string, Presence>();
+  if (!all.has(supervisor)) all.set(supervisor, new Presence(tree, parts, supervisor, graceMs));
+  presences.set(parts, all);
+  return all.get(supervisor);
+}
+
+function pollIn({ headers }: Request): Poll | undefined {
+  const [, everyMs, rev, seen] = POLL.exec(headers.get('accept') ?? '') ?? [];
+  return seen ? { everyMs: Number(everyMs), rev: Number(rev), seen } : undefined;
 }
 
 function checkArguments(tree: Tree, supervisor: string, options?: Partial<Options>): void {
   const demand = (condition: unknown, rule: string): void => {
     if (!condition) throw liveError('MESH_ERR_LIVE_SETUP', `Cannot expose ${supervisor}: ${rule}.`);
   };
-  const { user, events, view } = options ?? {};
+  const { user, events, view, allow, recheckMs, presence = false, version = '' } = options ?? {};
+  const { graceMs } = Object(presence) as { graceMs?: number };
+
   demand(tree?.cluster?.logicOf(`${supervisor}/key`), 'the tree has no such keyed supervisor');
-  demand(typeof user === 'function', '`user` must be a function');
+  demand(typeof user === 'function' || !('user' in Object(options)), '`user` must be a function');
   demand(typeof view === 'function', '`view` must be a function');
+  demand(allow === undefined || typeof allow === 'function', '`allow` must be a function');
+  demand(typeof version === 'string', '`version` must be a string');
+  demand(['boolean', 'object'].includes(typeof presence), '`presence` must be true or an object');
+  for (const [name, ms] of Object.entries({ recheckMs, 'presence.graceMs': graceMs }))
+    demand(
+      ms === undefined || (Number.isFinite(ms) && ms >= 100),
+      `\`${name}\` must be a number of at least 100`,
+    );
+
   demand(events && typeof events === 'object', '`events` must map event types to schemas');
   for (const [type, schema] of Object.entries(events ?? {})) {
     demand(schema?.['~standard']?.validate, `events.${type} must be a Standard Schema`);
@@ -119,10 +237,9 @@ function checkArguments(tree: Tree, supervisor: string, options?: Partial<Option
   }
 }
 
-function keyOf({ url }: Request): string {
-  const { pathname } = new URL(url);
+function decoded(segment: string): string {
   try {
-    return decodeURIComponent(pathname.slice(pathname.lastIndexOf('/') + 1));
+    return decodeURIComponent(segment);
   } catch {
     // The caller refuses an empty key.
     return '';
@@ -140,10 +257,8 @@ function refusal(
 }
 
 /** The messages of the tree's errors stay on the server, because they may describe its data. */
-function responseTo(error: unknown): Response {
-  if (!(error instanceof CodedError)) throw error;
-  const { code, message, details } = error;
-  if (code === 'MESH_ERR_LIVE_REFUSED') return refusal(400, message);
+function responseTo({ code, message, details }: CodedError): Response {
+  if (code === 'MESH_ERR_LIVE_REFUSED') return refusal(Number(details?.['status'] ?? 400), message);
   if (code === 'MESH_ERR_LIVE_EVENT_INVALID') return refusal(422, message, code, details);
   if (code === 'MESH_ERR_CLUSTER_LETTER_INVALID') {
     // The app's own `user` or schema has returned something that is not plain data.

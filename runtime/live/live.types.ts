@@ -17,17 +17,34 @@ interface Validated {
 type Path = readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
 type Nobody = undefined | null | false;
 
-/** The options of `expose`. All three are required, so nothing is exposed by default. */
+/** The options of `expose`. Nothing is exposed by default. */
 export interface ExposeOptions<Context, User, Events, View> {
   /**
    * Returns the caller as plain data, or nothing to refuse the request with status 403. The machine
-   * receives the result as `event.user`.
+   * receives the result as `event.user`. Leave it out if the app passes the user to `handle`.
    */
-  readonly user: (request: Request, key: string) => User | Nobody | Promise<User | Nobody>;
+  readonly user?: (request: Request, key: string) => User | Nobody | Promise<User | Nobody>;
   /** The event types that clients may send, each with a Standard Schema for its other fields. */
   readonly events: Events;
   /** Returns the part of the context that this user may see. The result is sent as JSON. */
   readonly view: (context: Context, user: User) => View;
+  /**
+   * Whether this user may follow the actor and send it events. It runs before each `view`, so a stream
+   * ends with the step that withdraws the right.
+   */
+  readonly allow?: ((context: Context, user: User) => boolean) | undefined;
+  /**
+   * A stream is renewed within this many milliseconds, which checks the session again.
+   * Default: 300,000, or 60,000 with `presence`.
+   */
+  readonly recheckMs?: number | undefined;
+  /**
+   * Sends the machine `mesh.joined` when a user's first connection opens on any process, and `mesh.left`
+   * when the last one has been closed for `graceMs` (default: 5000). Both events have a `user`.
+   */
+  readonly presence?: boolean | { readonly graceMs?: number } | undefined;
+  /** Clients see it as `snapshot.version`, and can compare it with the version of their bundle. */
+  readonly version?: string | undefined;
 }
 
 /** The parts of a machine's snapshot that every client sees. */
@@ -38,8 +55,16 @@ export interface Chart {
 }
 
 /** The fetch handler that `expose` returns. Pass its type to `connect`. */
-export interface Exposed<Event = EventObject, View = unknown, State = Chart> {
+export interface Exposed<Event = EventObject, View = unknown, State = Chart, User = unknown> {
   (request: Request): Promise<Response>;
+  /**
+   * Serves a request for the key and the user that the app has checked, and ignores the URL. The
+   * option `user` is called only if `caller` has no such field.
+   */
+  handle(
+    request: Request,
+    caller: { readonly key: string; readonly user?: User | Nobody },
+  ): Promise<Response>;
   /** Exists only as a type. */
   readonly types?: { readonly event: Event; readonly view: View; readonly state: State };
 }
@@ -51,6 +76,14 @@ export interface Frame {
   readonly changes?: readonly Change[];
   /** Set if the actor has finished, so that the client does not reconnect. */
   readonly isLast?: true | undefined;
+  /** Only in the answer to a poll. If the next poll names it and nothing has changed, `state` is left out. */
+  readonly digest?: string;
+}
+
+/** The HTTP status with which a client was refused, and the reason. */
+export interface Refusal {
+  readonly status: number;
+  readonly message: string;
 }
 
 type PayloadOf<Event extends EventObject, Type> = Event extends unknown

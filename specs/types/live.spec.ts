@@ -57,6 +57,17 @@ value === 'aproval';
 // @ts-expect-error There is no such state.
 matches('aproval');
 
+const lobby = setup({ types: {} as { context: { open: string[] }; events: { type: 'mesh.joined'; user: string } } }).createMachine({ context: { open: [] } });
+const both = await startTree({ id: 'app', children: [keyed({ id: 'room', logic }), keyed({ id: 'lobby', logic: lobby })] });
+expose(both, 'app/room', { user, events, view: ({ draft }) => draft, allow: ({ prompt }, { name }) => prompt === name });
+const lobbies = expose(both, 'app/lobby', { events: {}, presence: true, view: ({ open }, name) => open.includes(name) });
+void lobbies.handle(new Request(''), { key: '1', user: 'ann' });
+// @ts-expect-error The machine expects another user.
+void lobbies.handle(new Request(''), { key: '1', user: 7 });
+// @ts-expect-error The event belongs to the other supervisor.
+expose(both, 'app/lobby', { events, view });
+connect<typeof lobbies>('/1').getSnapshot().context satisfies boolean | undefined;
+
 const loose = await startTree(keyed({ id: 'any', logic: createMachine({ context: { n: 1 } }) }));
 expose(loose, 'any', { user: () => 1, events, view: ({ n }) => n + 1 });
 const computed = expose({} as Tree, 'a', { user, events, view: ({ n }: { n: number }) => ({ n }) });

@@ -13,6 +13,7 @@ import { watchExit } from './clean-exit.ts';
 import { serveRequests } from './file-requests.ts';
 import type { PostgresJournal } from './postgres-journal.ts';
 import { admit, type Lineage } from './release.ts';
+import { treeParts } from './tree-parts.ts';
 
 interface Checks {
   /** Receives the warnings of the release check. */
@@ -35,7 +36,7 @@ export async function openKeyedTree(
   const { journal, clock, logger } = options;
   const formerPaths = FormerPaths.in(spec);
   let store: ClusterStore;
-  const join = (membership: Membership): Promise<Tree> => {
+  const create = (membership: Membership): Promise<Tree> => {
     // Actors in memory have no earlier release.
     if (!postgres && !journal) return createKeyedTree(spec, options, membership);
     const terms = { clock, logger: reported, checkRelease, formerPaths, owns: membership.owns };
@@ -46,6 +47,12 @@ export async function openKeyedTree(
         return admit(translated, kinds, { ...terms, lineage });
       },
     });
+  };
+  const join = async (membership: Membership): Promise<Tree> => {
+    const tree = await create(membership);
+    const { toStored } = formerPaths;
+    if (tree.cluster) treeParts.set(tree.cluster, { store, toStored, logger, checkRelease });
+    return tree;
   };
 
   if (postgres) {

@@ -17,12 +17,12 @@ const hang = (_, { signal }) =>
 afterEach(() => void vi.useRealTimers());
 
 describe('connect', () => {
-  it('is at most 6 KB when bundled and gzipped', async () => {
+  it('is under 8 KB when bundled and gzipped', async () => {
     const input = fileURLToPath(new URL('../../../runtime/live/client.ts', import.meta.url));
     const options = { input, platform: 'browser', write: false, output: { minify: true } };
     const [{ code, imports }] = (await build(options)).output;
     expect(imports).toEqual([]);
-    expect(gzipSync(code).length).toBeLessThanOrEqual(6000);
+    expect(gzipSync(code).length).toBeLessThan(8000);
   });
 
   it('follows an actor like a local ref, until the actor has finished', async () => {
@@ -74,7 +74,7 @@ describe('connect', () => {
     const ref = connect('/1?user=ann', { fetch });
     const [invalid, valid] = [ref.send(add('one')), ref.send(add(1))];
     await expect(invalid).rejects.toMatchObject({ status: 422, issues: [{ path: ['n'] }] });
-    expect(await valid).toEqual({ isHandled: true });
+    expect(await valid).toEqual({ isHandled: true, isBehind: true });
     expect(fetch).toHaveBeenCalledTimes(2);
   });
 
@@ -124,7 +124,7 @@ describe('connect', () => {
     expect(vi.getTimerCount()).toBe(0);
   });
 
-  it('keeps one stream while it has subscribers, retries an outage, and stops at a refusal', async () => {
+  it('keeps one stream while it has subscribers, retries an outage, and reports a refusal', async () => {
     let isAllowed = true;
     await using rooms = await startRooms({ user: () => isAllowed && 'ann' });
     const fetch = vi.fn(rooms.request).mockResolvedValueOnce(new Response('', { status: 502 }));

@@ -13,13 +13,18 @@ const frameOf = async (reader) => JSON.parse((await readText(reader)).slice('dat
 afterEach(() => void vi.useRealTimers().restoreAllMocks());
 
 describe('expose', () => {
-  it('needs a keyed supervisor and all three options', async () => {
+  it('needs a keyed supervisor and valid options', async () => {
     await using rooms = await startRooms();
     const { add: schema } = ROOM_OPTIONS.events;
     for (const [path, change] of [
       ['other', {}],
       ['room', { user: undefined }],
       ['room', { view: undefined }],
+      ['room', { allow: true }],
+      ['room', { version: 2 }],
+      ['room', { recheckMs: 0 }],
+      ['room', { presence: 'yes' }],
+      ['room', { presence: { graceMs: '5s' } }],
       ['room', { events: undefined }],
       ['room', { events: { add: {} } }],
       ['room', { events: { 'mesh.stop': schema } }],
@@ -208,6 +213,97 @@ describe('expose', () => {
       return viewed.join() === 'ann';
     });
   });
+});
+
+describe('access', () => {
+  const get = () => new Request('http://localhost/docs/3/7?user=boss');
+
+  it('takes the key and the user from the app, whatever the URL says', async () => {
+    await using rooms = await startRooms();
+    await rooms.post(3, add(3));
+    const { body } = await rooms.handler.handle(get(), { key: '3', user: 'ann' });
+    expect((await frameOf(body.getReader())).state.context).toEqual({
+      list: [{ ...add(3), user: 'ann' }],
+    });
+    expect((await rooms.handler.handle(get(), { key: '3', user: undefined })).status).toBe(403);
+    expect((await rooms.handler.handle(get(), { user: 'ann' })).status).toBe(404);
+    expect(rooms.logs).toEqual([]);
+
+    const withoutUser = expose(rooms.tree, 'room', { events: {}, view: () => 1 });
+    await expect(withoutUser(get())).rejects.toMatchObject({ code: 'MESH_ERR_LIVE_SETUP' });
+  });
+
+  it('warns once if URLs differ before the key', async () => {
+    await using rooms = await startRooms();
+    for (const url of ['/docs/3', '/docs/7', '/docs/3/7', '/docs/4/7']) await rooms.request(url);
+    expect(rooms.logs).toEqual([expect.stringContaining('/docs/ and /docs/3/')]);
+  });
+
+  it('ends with the step that withdraws it, but still answers the retry of that step', async () => {
+    await using rooms = await startRooms({
+      allow: ({ list }, user) => user === 'bob' || list.length !== 1,
+    });
+    const ann = rooms.follow('/1?user=ann');
+    await until(() => ann.seen.length > 0);
+    const receipt = await rooms.post(1, add(1), { id: 'leave' });
+    await until(() => ann.getSnapshot().refusal?.status === 403);
+    expect(ann.numbers()).toEqual([]);
+
+    expect(await rooms.post(1, add(1), { id: 'leave' })).toEqual(receipt);
+    expect((await rooms.post(1, add(2))).status).toBe(403);
+    const headers = { accept: 'text/event-stream;poll=600;rev=0;seen=0' };
+    expect((await rooms.request('/1?user=ann', { headers })).status).toBe(403);
+    await rooms.post(1, add(3), { user: 'bob' });
+    await until(() => ann.numbers().join() === '1,3');
+  });
+
+  it('is not granted by an asynchronous `allow`', async () => {
+    vi.spyOn(process, 'emitWarning').mockImplementation(() => {});
+    await using rooms = await startRooms({ allow: async () => false });
+    expect((await rooms.request('/1?user=ann')).status).toBe(503);
+    await expect(rooms.post(1, add(1))).rejects.toThrow('`allow` must not be asynchronous');
+  });
+
+  it('is checked again after `recheckMs`', async () => {
+    await using rooms = await startRooms({
+      recheckMs: 100,
+      user: vi.fn().mockReturnValueOnce('ann'),
+    });
+    const ann = rooms.follow('/1');
+    await until(() => ann.getSnapshot().refusal);
+    expect(ann.seen[0].connection).toBe('live');
+  });
+});
+
+it('answers a poll without a query, and without the state that the client has', async () => {
+  await using rooms = await startRooms({ version: 'b' });
+  const poll = async (user, seen) => {
+    const headers = { accept: `text/event-stream;poll=600;rev=0;seen=${seen}` };
+    return JSON.parse(
+      (await (await rooms.request(`/1?user=${user}`, { headers })).text()).slice(5),
+    );
+  };
+  const { digest, state } = await poll('ann', 0);
+  expect(state).toMatchObject({ version: 'b', context: { list: [] } });
+
+  const read = vi.spyOn(rooms.tree, 'read');
+  expect(await poll('ann', digest)).toEqual({ rev: 0, digest, changes: [] });
+  expect((await poll('boss', digest)).state.context.secret).toBe('hidden');
+  await rooms.post(1, add(1));
+  expect((await poll('ann', digest)).state.context.list).toHaveLength(1);
+  expect(read).not.toHaveBeenCalled();
+});
+
+it('logs the cause of every 5xx', async () => {
+  vi.spyOn(process, 'emitWarning').mockImplementation(() => {});
+  const user = vi.fn(() => 'ann').mockRejectedValueOnce(new Error('no sessions'));
+  await using rooms = await startRooms({ user, view: ({ pile }) => pile.length });
+  await expect(rooms.request('/1')).rejects.toThrow('no sessions');
+  await rooms.request('/1');
+  await rooms.tree.stop();
+  await rooms.post(1, add(1));
+  const causes = [/no sessions/, /GET for room\/1 .*'length'/, /POST for room\/1 failed: \w/];
+  expect(rooms.logs).toEqual(causes.map((cause) => expect.stringMatching(cause)));
 });
 
 describe('keyed', () => {

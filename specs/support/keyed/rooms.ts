@@ -36,13 +36,16 @@ export const ROOM_OPTIONS = {
 };
 
 export async function startRooms({ journal = ':memory:', logic = listMachine, ...options } = {}) {
-  const tree = await startTree(keyed({ id: 'room', logic }), { journal, logger: () => {} });
+  const logs = [];
+  const logger = ({ message }) => void logs.push(message);
+  const tree = await startTree(keyed({ id: 'room', logic }), { journal, logger });
   const handler = expose(tree, 'room', { ...ROOM_OPTIONS, ...options });
   const request = (url, init) => handler(new Request(new URL(url, 'http://localhost'), init));
   const subscriptions = [];
   return {
     tree,
     handler,
+    logs,
     request,
     async post(key, event, { id = crypto.randomUUID(), user = 'ann' } = {}) {
       const body = typeof event === 'string' ? event : JSON.stringify(event);

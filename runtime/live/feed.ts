@@ -1,0 +1,188 @@
+/** Keeps one ref up to date. A poll is a stream that ends after its first frame. */
+import type { Frame, Refusal } from './live.types.ts';
+import { apply, reusing } from './patch.ts';
+import { budgetFor, isHidden, type Follower } from './stream-budget.ts';
+
+export type Fetch = (url: string, init: RequestInit) => Promise<Response>;
+
+/** A request is abandoned after this much silence. The server writes at least every 20 seconds. */
+export const IDLE_TIMEOUT_MS = 40_000;
+/** A ref is no longer `live` if a request has had no answer for this long. */
+export const STALL_MS = 3000;
+/** The first request after a sleep may be sent on a connection that has died too. */
+const REOPEN_TIMEOUT_MS = 8000;
+/** A working stream shows a step within this time after its receipt. */
+const LAG_MS = 400;
+const POLL_MS = 600;
+const HIDDEN_POLL_MS = 10_000;
+const BACKOFF_MS_MAX = 5000;
+const REFUSED_BACKOFF_MS_MAX = 10_000;
+const EVENT_STREAM = 'text/event-stream';
+
+export const isTemporary = (status: number): boolean =>
+  status >= 500 || status === 429 || status === 408;
+
+export const backoffMs = (failures: number, maxMs = BACKOFF_MS_MAX): number =>
+  Math.min(maxMs, 200 * 2 ** failures) * (1 - Math.random() / 2);
+
+/** Whether something other than the handler has answered, such as a login page. */
+export const isForeign = ({ status, headers }: Response, type: string): boolean =>
+  status === 204 || headers?.get('content-type')?.includes(type) === false;
+
+export function refusalFrom(response: Response, body: Partial<Refusal> | null): Refusal {
+  const { ok, status, headers, redirected, url } = response;
+  const content = ok ? ` and ${headers?.get('content-type') ?? 'no content'}` : '';
+  const redirect = redirected ? `, after a redirect to ${url.split('?')[0]}` : '';
+  const fallback = `The server answered with status ${status}${content}${redirect}.`;
+  return { status, message: typeof body?.message === 'string' ? body.message : fallback };
+}
+
+interface Listener {
+  onState(state: unknown, frame: Frame): void;
+  /** Without a refusal, the server cannot be reached. */
+  onDown(refusal?: Refusal): void;
+}
+
+type Outcome = 'ended' | 'broken' | Refusal;
+
+export class Feed implements Follower {
+  mayStream = false;
+  isStreaming = false;
+  readonly #budget: ReturnType<typeof budgetFor>;
+  readonly #url: string;
+  readonly #fetch: Fetch;
+  readonly #listener: Listener;
+  /** Aborts the current request. Undefined between requests. */
+  #attempt: AbortController | undefined;
+  /** Ends the current request, or starts the next. */
+  #timer: ReturnType<typeof setTimeout> | undefined;
+  #stallTimer: ReturnType<typeof setTimeout> | undefined;
+  #activeMs = 0;
+  #failures = 0;
+  #isRunning = false;
+  #state: unknown;
+  /** The digest of `#state`, if it came from a poll. */
+  #digest = '';
+  /** The newest revision that is known to exist. */
+  #rev = 0;
+
+  constructor(url: string, fetch: Fetch, listener: Listener) {
+    this.#url = url;
+    this.#fetch = fetch;
+    this.#listener = listener;
+    this.#budget = budgetFor(url);
+    this.#budget.add(this);
+    this.#isRunning = true;
+    this.restart();
+  }
+
+  restart(): void {
+    if (!this.#isRunning) return;
+    this.#attempt?.abort();
+    void this.#run((this.#attempt = new AbortController()));
+  }
+
+  /** Fetches a revision that a receipt has named, unless the current request may still deliver it. */
+  catchUp(rev: number, receiptMs: number): void {
+    const nowMs = performance.now();
+    const isOverdue = this.isStreaming
+      ? nowMs - Math.max(receiptMs, this.#activeMs) >= LAG_MS
+      : this.#activeMs < receiptMs && (!this.#attempt || nowMs - this.#activeMs >= STALL_MS);
+    this.#rev = Math.max(this.#rev, rev);
+    if (isOverdue) this.restart();
+  }
+
+  stop(): void {
+    this.#isRunning = false;
+    this.#attempt?.abort();
+    this.#attempt = undefined;
+    clearTimeout(this.#timer);
+    this.#answered();
+    this.#budget.remove(this);
+  }
+
+  async #run(attempt: AbortController): Promise<void> {
+    const startedMs = (this.#activeMs = performance.now());
+    const pollMs = this.mayStream ? 0 : isHidden() ? HIDDEN_POLL_MS : POLL_MS;
+    const wasLive = this.#state !== undefined && this.#failures === 0;
+    this.isStreaming = false;
+    this.#after(wasLive ? REOPEN_TIMEOUT_MS : IDLE_TIMEOUT_MS, () => attempt.abort());
+    this.#stallTimer ??= setTimeout(() => {
+      this.#budget.stalled();
+      if (wasLive) this.#listener.onDown();
+    }, STALL_MS);
+
+    const outcome = await this.#read(attempt, pollMs).catch((): Outcome => 'broken');
+    if (this.#attempt !== attempt) return;
+    attempt.abort();
+    this.#attempt = undefined;
+    this.isStreaming = false;
+    this.#answered();
+
+    const restart = (): void => this.restart();
+    if (outcome === 'ended') {
+      this.#after(startedMs + (pollMs || POLL_MS) - performance.now(), restart);
+    } else if (outcome === 'broken') {
+      this.#after(backoffMs(this.#failures++), restart);
+      this.#listener.onDown();
+    } else {
+      this.#after(backoffMs(this.#failures++ + 2, REFUSED_BACKOFF_MS_MAX), restart);
+      this.#listener.onDown(outcome);
+    }
+  }
+
+  async #read(attempt: AbortController, pollMs: number): Promise<Outcome> {
+    const { signal } = attempt;
+    // Parameters of `Accept` leave the URL as it is, and need no CORS preflight.
+    const poll = pollMs ? `;poll=${pollMs};rev=${this.#rev};seen=${this.#digest || 0}` : '';
+    const priority = pollMs > POLL_MS ? 'low' : 'auto';
+    const init = { headers: { accept: EVENT_STREAM + poll }, cache: 'no-store', priority, signal };
+    const response = await this.#fetch.call(undefined, this.#url, init as RequestInit);
+
+    if (isTemporary(response.status)) return 'broken';
+    if (!response.ok || !response.body || isForeign(response, EVENT_STREAM))
+      return refusalFrom(response, (await response.json().catch(() => null)) as Refusal | null);
+
+    const reader = response.body.pipeThrough(new TextDecoderStream(), { signal }).getReader();
+    let outcome: Outcome = 'broken';
+    let rest = '';
+    for (let chunk; !(chunk = await reader.read()).done && !signal.aborted;) {
+      this.#answered();
+      this.#after(IDLE_TIMEOUT_MS, () => attempt.abort());
+      this.isStreaming = !pollMs;
+      if (!pollMs) this.#activeMs = performance.now();
+
+      const lines = chunk.value.split('\n');
+      lines[0] = rest + lines[0];
+      rest = lines.pop() ?? '';
+      for (const line of lines)
+        if (line.startsWith('data:') && !signal.aborted) {
+          this.#receive(JSON.parse(line.slice(5)) as Frame);
+          outcome = 'ended';
+        }
+      // A server of release 0.4.0 answers a poll with an endless stream.
+      if (pollMs && outcome === 'ended' && !this.#digest) break;
+    }
+    return outcome;
+  }
+
+  #receive(frame: Frame): void {
+    this.#failures = 0;
+    this.#rev = frame.rev;
+    this.#digest = frame.digest ?? '';
+    this.#state = frame.state
+      ? reusing(this.#state, frame.state)
+      : frame.changes?.reduce((state, change) => apply(state, change), this.#state);
+    this.#listener.onState(this.#state, frame);
+  }
+
+  #after(ms: number, work: () => void): void {
+    clearTimeout(this.#timer);
+    this.#timer = setTimeout(work, Math.max(0, ms));
+  }
+
+  #answered(): void {
+    clearTimeout(this.#stallTimer);
+    this.#stallTimer = undefined;
+  }
+}
