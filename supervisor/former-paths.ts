@@ -2,6 +2,7 @@
  * Translates between the paths of a tree and the names under which they are stored. The two differ
  * at and below a child with `formerPath`. A running tree uses only its own paths.
  */
+import { actorPathOf } from './child-path.ts';
 import { isSupervisorSpec, type AnyChildSpec } from './child-spec.ts';
 
 export interface Move {
@@ -54,6 +55,8 @@ export class FormerPaths {
     for (const move of this.moves)
       if (isWithin(path, move[from]) && move[from].length > (match?.[from].length ?? 0))
         match = move;
-    return match && !path.includes('//') ? match[to] + path.slice(match[from].length) : path;
+    return match && !actorPathOf(path).includes('//')
+      ? match[to] + path.slice(match[from].length)
+      : path;
   }
 }

@@ -43,6 +43,7 @@ export async function openTelemetryTracer(): Promise<Tracer> {
           else {
             const message = withoutPasswords(errorMessage(outcome.error));
             span.setStatus({ code: SpanStatusCode.ERROR, message });
+            span.setAttribute('mesh.error.machine', outcome.machine ?? machine);
           }
         } finally {
           span.end();

@@ -3,6 +3,7 @@
  * an observable way.
  */
 import type { AnyActorRef, EventObject } from 'xstate';
+import { recipientOf } from '../child-path.ts';
 import type { Child } from '../child.ts';
 import {
   isSupervisorSpec,
@@ -209,7 +210,7 @@ function drop(child: Child, event: EventObject): false {
 
 function refuse(child: Child, event: EventObject, reason: DeadLetterReason): false {
   const { asks, clock, deadLetters } = child.supervisor.scope;
-  asks.lost(event);
-  deadLetters.add({ path: child.path, event, reason, atMs: clock.now() });
+  asks.lost(event, child.registryEntry?.suspension);
+  deadLetters.add({ path: recipientOf(child.path, event), event, reason, atMs: clock.now() });
   return false;
 }

@@ -45,10 +45,14 @@ export interface DurableRecord {
   readonly waits?: readonly string[] | undefined;
   readonly deadlines?: readonly SavedDeadline[] | undefined;
   readonly mail?: readonly SavedEvent[] | undefined;
+  /** The highest number in an ID that was generated for a child machine. */
+  readonly spawned?: number | undefined;
   /** The number of consecutive crashes right after resuming from this record. */
   readonly failures?: number | undefined;
   /** The snapshot that an operator has replaced, without its context. `waits` still belongs to it. */
   readonly beforeRepair?: unknown;
+  /** Set if the steps that led to this record are in the event log. */
+  readonly hasEventLog?: true | undefined;
   /** The latest steps, oldest first, if `resume.history` is set. */
   readonly history?: readonly SavedStep[] | undefined;
 }

@@ -37,6 +37,8 @@ export const STOPPED = 2;
 /** The internal fields of an XState actor. */
 export interface ActorInternals {
   readonly id: string;
+  /** Set if a sibling has this actor's ID in its path. See `pathIdOf`. */
+  pathId?: string;
   readonly systemId?: string | undefined;
   /** Whether the actor sends each new snapshot to its parent. */
   readonly _syncSnapshot?: boolean | undefined;

@@ -50,7 +50,7 @@ interface Result {
 }
 
 /** The snapshot for a child that never existed. */
-const ABSENT: Snapshot<unknown> = { status: 'stopped', output: undefined, error: undefined };
+export const ABSENT: Snapshot<unknown> = { status: 'stopped', output: undefined, error: undefined };
 
 const observable = (Symbol as { observable?: symbol }).observable ?? '@@observable';
 

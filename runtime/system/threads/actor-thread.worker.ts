@@ -5,6 +5,7 @@
  */
 import { parentPort, workerData } from 'node:worker_threads';
 import type { AnyActorLogic, EventObject, Snapshot } from 'xstate';
+import { resumeChildren } from '../../../supervisor/xstate/child-machines.ts';
 import type { CodedError } from '../../../machines/kernel/coded-error.ts';
 import { RESUME_COMMAND, STOP_COMMAND } from '../../../supervisor/delivery/commands.ts';
 import { Fifo } from '../../../supervisor/delivery/fifo.ts';
@@ -194,6 +195,7 @@ function begin(logic: AnyActorLogic, snapshot: Snapshot<unknown> | undefined): v
   cell.actor?.subscribe({ next: changed, error: () => {} });
   if (order.snapshot !== undefined && declares(logic, RESUME_COMMAND))
     cell.post(undefined, RESUME_COMMAND);
+  resumeChildren(cell);
   notify({ type: 'thread.seen', snapshot: snapshotOf(cell) });
 }
 

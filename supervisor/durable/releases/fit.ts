@@ -621,7 +621,8 @@ class MachineFit {
       systemId: invocation.systemId,
       syncSnapshot: invocation.onSnapshot !== undefined,
     };
-    return { ...child, ...options, src, snapshot };
+    const path = isMachine(logic) && id !== old && { pathId: old };
+    return { ...child, ...options, src, snapshot: { ...path, ...snapshot } };
   }
 }
 
