@@ -54,6 +54,8 @@ it("adds to a trial's warnings what the check finds, and what a real user runs i
   });
   await rare.handle(new Request('http://localhost'), { key: '1', user: 'boss' });
   await eventually(() =>
-    expect(readFileSync(`${trial}.report`, 'utf8')).toMatch(/"passed".*'size'.*'length'.*Earlier/),
+    expect(readFileSync(`${trial}.report`, 'utf8')).toMatch(
+      /"passed"(?=.*'size').*'length'.*Earlier/,
+    ),
   );
 });

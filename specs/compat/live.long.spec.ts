@@ -1,0 +1,56 @@
+/** Cached pages outlive a release, and new pages meet old instances during a rollout. */
+import { createRequire } from 'node:module';
+import { afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
+import { connect } from '../../runtime/live/client.ts';
+import { ROOM_OPTIONS, listMachine, startRooms } from '../support/keyed/rooms.ts';
+import { needs } from '../support/needs.ts';
+import { scratch } from '../support/scratch.ts';
+import { until } from '../support/until.ts';
+import { checkOut } from './releases.ts';
+
+afterEach(() => void vi.unstubAllGlobals());
+
+describe('live actors of 0.4.0', needs('an earlier release'), () => {
+  let old;
+  beforeAll(() => {
+    const folder = scratch();
+    const load = createRequire(`${checkOut('9cba17ac', folder.path)}/`);
+    old = { ...load('./runtime/actors.ts'), ...load('./runtime/live/client.ts') };
+    return () => folder[Symbol.dispose]();
+  });
+
+  it('has a client that follows a new server through renewals, until it is refused', async () => {
+    const allow = ({ list }) => list.length < 2;
+    await using rooms = await startRooms({ allow, presence: true, version: '2', recheckMs: 200 });
+    const fetch = vi.fn(rooms.request);
+    const ref = old.connect('/1?user=ann', { fetch });
+    ref.subscribe(() => {});
+    await until(() => fetch.mock.calls.length > 2);
+
+    expect(await ref.send({ type: 'add', n: 1 })).toEqual({ isHandled: true });
+    await until(() => ref.getSnapshot().context.list.length === 1);
+    await rooms.post(1, { type: 'add', n: 2 });
+    await until(() => ref.getSnapshot().connection === 'refused');
+    expect(ref.getSnapshot().context.list).toMatchObject([{ n: 1 }]);
+  });
+
+  it('has a server that new clients can stream from and poll', async () => {
+    vi.stubGlobal('location', { origin: 'http://old.test' });
+    const tree = await old.startTree(old.keyed({ id: 'room', logic: listMachine }), {
+      journal: ':memory:',
+    });
+    await using _ = { [Symbol.asyncDispose]: () => tree.stop() };
+    const handler = old.expose(tree, 'room', ROOM_OPTIONS);
+    const fetch = vi.fn((url, init) => handler(new Request(url, init)));
+    const refs = Array.from({ length: 5 }, () => connect('http://old.test/1?user=boss', { fetch }));
+    const untilAll = (holds) => until(() => refs.every((ref) => holds(ref.getSnapshot())));
+    for (const ref of refs) ref.subscribe(() => {});
+    await untilAll(({ connection }) => connection === 'live');
+    await until(() => fetch.mock.calls.filter(([, { signal }]) => !signal.aborted).length === 3);
+
+    expect(await refs[4].send({ type: 'add', n: 1 })).toEqual({ isHandled: true });
+    await untilAll(({ context }) => context.list.length === 1);
+    await refs[0].send({ type: 'end' });
+    await untilAll(({ connection }) => connection === 'closed');
+  });
+});
