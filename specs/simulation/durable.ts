@@ -13,6 +13,7 @@ import { createTree } from '../../supervisor/index.ts';
 import { walletOf } from '../support/durable/wallet.ts';
 import { seededRandom } from '../support/supervised.ts';
 import { VirtualClock, settle } from '../support/virtual-clock.ts';
+import { runDurableFamilySeed } from './families.ts';
 
 const STEPS = 12;
 const STORED = 'bank/wallets';
@@ -229,6 +230,7 @@ export async function runDurableSeeds({ firstSeed, seeds, seconds }) {
   let runs = 0;
   for (; runs < seeds && performance.now() < endMs; runs++) {
     const { violations } = await runDurableSeed(firstSeed + runs);
+    violations.push(...(await runDurableFamilySeed(firstSeed + runs)).violations);
     if (violations.length === 0) continue;
     const again = `npm run sim -- --durable --first-seed ${firstSeed + runs} --seeds 1`;
     process.stdout.write(`${violations.join('\n')}\nRun it again: ${again}\n`);

@@ -5,10 +5,11 @@ import { chartError } from '../errors.ts';
 import { settle } from '../testing/virtual-clock.ts';
 import { regressionTestOf, sentenceOf, sequenceDiagramOf } from './counterexample.ts';
 import type { Exploration, ExploreOptions, ExploreProgress } from './explore.types.ts';
-import { Moves, viewOf, type Move, type Remark, type TreeState } from './moves.ts';
+import { Moves, type Move, type Remark, type TreeState } from './moves.ts';
 import { Outside } from './outside.ts';
 import { stateKeys } from './state-keys.ts';
 import { TreeActors } from './tree-actors.ts';
+import type { ExploreOptionsOf, SuggestedOptions } from './typed-explore.types.ts';
 
 const STATES_MAX_DEFAULT = 200_000;
 const PROGRESS_EVERY_STATES = 10_000;
@@ -40,10 +41,22 @@ const printProgress = ({ states, depth }: ExploreProgress): void =>
  *   always: { 'the order is charged once': ({ world }) => world.charges <= 1 },
  * });
  */
-export async function exploreTree<World = Record<string, never>>(
+export function exploreTree<World = Record<string, never>, const Spec extends TreeSpec = TreeSpec>(
+  spec: Spec,
+  options?: SuggestedOptions<NoInfer<Spec>, World>,
+): Promise<Exploration>;
+/** Takes options whose types are checked against the spec. */
+export function exploreTree<World, Spec extends TreeSpec>(
+  spec: Spec,
+  options: ExploreOptionsOf<NoInfer<Spec>, World>,
+): Promise<Exploration>;
+/** Takes options that suit any spec. */
+export function exploreTree<World = Record<string, never>>(
   spec: TreeSpec,
-  options: ExploreOptions<World> = {},
-): Promise<Exploration> {
+  options?: ExploreOptions<World>,
+): Promise<Exploration>;
+export async function exploreTree<World>(spec: TreeSpec, given: object = {}): Promise<Exploration> {
+  const options: ExploreOptions<World> = given;
   const root = checkedTree(spec);
   checkLimits(options);
   const unmodelled = new Set<string>();
@@ -55,7 +68,7 @@ export async function exploreTree<World = Record<string, never>>(
   let start: Node<World> = { ...(await moves.initial(options)), depth: 0, sources: [] };
   for (const sentence of options.replay ?? []) {
     const possible = moves.from(start.state);
-    if (violationIn(start.state, possible, options) !== undefined) break;
+    if (violationIn(moves, start.state, possible, options) !== undefined) break;
     const children = await childrenOf(start, possible, moves);
     const next = children.find(({ move }) => sentenceOf(move) === sentence);
     if (!next) break;
@@ -63,6 +76,9 @@ export async function exploreTree<World = Record<string, never>>(
   }
   const { violation, at, ...found } = await search(start, moves, options);
   await actors.checkDeterminism();
+  const { mistakes } = outside;
+  for (const unknown of actors.unknownPaths(found.isComplete))
+    mistakes.add(`A condition reads ${unknown}, but the tree has no machine at that path.`);
 
   const path: Node<World>[] = [];
   for (let node = at; node; node = node.parent) path.unshift(node);
@@ -70,11 +86,12 @@ export async function exploreTree<World = Record<string, never>>(
   const dependsOnTimerOrder = path.some(overtakesTimer);
   return {
     ...found,
+    isComplete: found.isComplete && mistakes.size === 0,
     violation,
     steps,
     mermaid: violation && sequenceDiagramOf(path, violation, dependsOnTimerOrder),
     test: violation && regressionTestOf(steps),
-    unmodelled: [...unmodelled],
+    unmodelled: [...mistakes, ...unmodelled],
     unhandled: actors.reaches.flatMap((reach) => reach.unhandled()),
     uncovered: actors.reaches.flatMap((reach) => reach.uncovered()),
     dependsOnTimerOrder,
@@ -119,12 +136,13 @@ const isAtRest = <World>(possible: readonly Move<World>[]): boolean =>
   possible.every(({ isOptional }) => isOptional);
 
 function violationIn<World>(
+  moves: Moves<World>,
   state: TreeState<World>,
   possible: readonly Move<World>[],
   { always = {}, atRest = {} }: ExploreOptions<World>,
 ): string | undefined {
   if (state.error !== undefined) return state.error;
-  const view = viewOf(state);
+  const view = moves.viewOf(state);
   for (const invariants of isAtRest(possible) ? [always, atRest] : [always])
     for (const [name, isSatisfied] of Object.entries(invariants))
       try {
@@ -152,7 +170,7 @@ async function search<World>(
   // A Map also iterates over the entries that are added meanwhile, so it serves as the queue.
   for (const node of nodes.values()) {
     const possible = moves.from(node.state);
-    const violation = violationIn(node.state, possible, options);
+    const violation = violationIn(moves, node.state, possible, options);
     if (violation !== undefined) return { ...progress(), isComplete: false, violation, at: node };
     if (isAtRest(possible)) resting.add(node);
     if (!isComplete) continue;

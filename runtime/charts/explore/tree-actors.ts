@@ -1,5 +1,8 @@
 /** Finds the machines of a supervisor spec that the search can model, by path. */
 import type { AnyStateMachine } from 'xstate';
+import { actorPathOf, childIdsIn, childPartOf } from '../../../supervisor/child-path.ts';
+import { logicOf, nodesOf } from '../../../supervisor/durable/releases/chart.ts';
+import type { SavedMachine } from '../../../supervisor/durable/releases/fit.ts';
 import {
   isSupervisorSpec,
   type AnyChildSpec,
@@ -8,8 +11,29 @@ import {
 } from '../../../supervisor/child-spec.ts';
 import { kindAt } from '../../../supervisor/keyed/kind.ts';
 import { isMachine } from '../../../supervisor/xstate/shape.ts';
-import { ActorSteps } from './actor-steps.ts';
+import { ActorSteps, type ActorState } from './actor-steps.ts';
+import type { ExploredState } from './explore.types.ts';
 import { Reach } from './reach.ts';
+
+/** The properties that serializers and assertion libraries look for on any object. */
+const PROBE = /^(then|toJSON|asymmetricMatch|nodeType|length|[$@_][^/]*)$/;
+
+function childAt(path: string, state: ActorState | undefined): SavedMachine | undefined {
+  const child = childIdsIn(childPartOf(path)).reduce<SavedMachine | undefined>(
+    (parent, id) => parent?.children?.[id]?.snapshot,
+    state?.snapshot,
+  );
+  return child?.children && child;
+}
+
+const isInvokedAt = (logic: unknown, ids: readonly string[]): boolean =>
+  isMachine(logic) &&
+  (ids.length === 0 ||
+    nodesOf(logic)
+      .flatMap(({ invoke }) => invoke)
+      .some(
+        ({ id, src }) => id === ids[0] && isInvokedAt(logicOf(logic, src as string), ids.slice(1)),
+      ));
 
 export class TreeActors {
   /** The paths of the actors that start with the tree, in start order. */
@@ -23,6 +47,8 @@ export class TreeActors {
     readonly reach: Reach;
   }[] = [];
   readonly #unmodelled: Set<string>;
+  /** The paths that a condition has read while no supervised actor had them. */
+  readonly #missed = new Set<string>();
 
   constructor(spec: SupervisorSpec, unmodelled: Set<string>) {
     this.#unmodelled = unmodelled;
@@ -69,6 +95,31 @@ export class TreeActors {
         (steps = new ActorSteps(path, kind.template, this.#unmodelled, kind.reach)),
       );
     return steps;
+  }
+
+  /** Child machines are not enumerable, because invariants count and iterate over the actors. */
+  viewOf(states: Readonly<Record<string, ActorState>>): ExploredState<unknown>['actors'] {
+    const entries = Object.entries(states).map(([path, { snapshot }]) => [path, snapshot] as const);
+    return new Proxy(Object.fromEntries(entries), {
+      get: (actors, path) => {
+        if (typeof path === 'symbol' || path in actors) return Reflect.get(actors, path) as unknown;
+        this.#missed.add(path);
+        return childAt(path, states[actorPathOf(path)]);
+      },
+    });
+  }
+
+  /** The paths that conditions have read, but no machine can have. */
+  unknownPaths(isSearchComplete: boolean): string[] {
+    return [...this.#missed].filter((path) => {
+      const steps = this.at(actorPathOf(path));
+      if (!steps) return !PROBE.test(path);
+      if (!childPartOf(path) || !isSearchComplete) return false;
+      return (
+        !isInvokedAt(steps.child.logic, childIdsIn(childPartOf(path))) &&
+        !steps.states.some((state) => childAt(path, state))
+      );
+    });
   }
 
   async checkDeterminism(): Promise<void> {

@@ -232,30 +232,23 @@ describe('a stored error', () => {
     expect(JSON.parse(toPlainJson('a', error))).toMatchObject({ $type: 'Error', value });
   });
 
-  it('reaches `onError` unchanged if the parent had not read it before a restart', async () => {
+  it('keeps its class in a child that has failed', async () => {
     const fail = assign(() => {
-      throw new RateLimitError('busy');
+      throw new RateLimitError(3);
     });
-    const parentOf = (actions) =>
-      setup({
-        actors: { child: createMachine({ on: { fail: { actions: fail } } }) },
-      }).createMachine({
-        id: 'parent',
-        context: {},
-        invoke: { id: 'child', src: 'child', onError: { actions } },
-        on: { fail: { actions: sendTo('child', { type: 'fail' }) } },
-      });
-    const resume = { from: 'snapshot', errors: [RateLimitError] };
+    const parent = setup({
+      actors: { child: createMachine({ on: { fail: { actions: fail } } }) },
+    }).createMachine({
+      invoke: { id: 'child', src: 'child', onError: { actions: () => {} } },
+      on: { fail: { actions: sendTo('child', { type: 'fail' }) } },
+    });
+    const children = [durable(parent, { from: 'snapshot', errors: [RateLimitError] })];
     const journal = new MemoryJournal();
-    {
-      await using first = await program(journal, [durable(parentOf(fail), resume)]);
-      first.tree.send('root/a', { type: 'fail' });
-      await new Promise(setImmediate);
-    }
+    await using first = await program(journal, children);
+    await first.tree.sendDurably('root/a', { type: 'fail' });
 
-    const fixed = parentOf(assign({ error: ({ event }) => event.error }));
-    await using second = await program(afterCrash(journal), [durable(fixed, resume)]);
-    expect(contextOf(second).error).toBeInstanceOf(RateLimitError);
+    await using second = await program(afterCrash(journal), children);
+    expect(second.tree.snapshotOf('root/a//child').error).toBeInstanceOf(RateLimitError);
   });
 
   it('has its listed class in the guards and rules of `exploreTree`', async () => {

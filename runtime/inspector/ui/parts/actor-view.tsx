@@ -109,6 +109,11 @@ function Bar({ shown, row }: { readonly shown: ActorDetails; readonly row?: Acto
       {row && <Status status={shownStatus(row)} />}
       {shown.ended && <span class="chip plain">ended</span>}
       {shown.saved && <span class="chip plain">last commit</span>}
+      {shown.childPath && (
+        <span class="chip plain" title={`Send events to ${shown.childPath}`}>
+          {shown.childPath.slice(shown.childPath.indexOf('//'))}
+        </span>
+      )}
       {shown.machine !== null && (
         <a
           class="chip"

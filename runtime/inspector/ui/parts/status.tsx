@@ -15,6 +15,7 @@ const STYLES: Readonly<Record<string, StatusStyle>> = {
   restarting: { sign: '↻', severity: 'busy' },
   starting: { sign: '◌', severity: 'busy' },
   stopping: { sign: '◌', severity: 'busy' },
+  failed: { sign: '!', severity: 'idle' },
   stopped: { sign: '○', severity: 'idle' },
   done: { sign: '○', severity: 'idle' },
 };

@@ -82,7 +82,7 @@ describe('EndedActors', () => {
     await at.send('till', 'undo');
     await at.start('b', createMachine({ entry: dropParcel }));
     await at.tree.settle();
-    expect(at.ended()).toEqual(['refund crashed', 'b crashed']);
+    expect(at.ended()).toEqual(['refund failed', 'b crashed']);
     for (const { path } of at.recorder.all().ended)
       expect(at.recorder.endedDetailsOf(path).crash.frames[0]).toContain('dropParcel');
   });

@@ -12,7 +12,7 @@ it("the cluster view shows a sleeping keyed actor's last commit without waking i
       .all()
       .actors.slice(2)
       .map(({ id }) => id);
-  const saved = (key) => savedDetails(tree, `shop/order/${key}`, recorder.charts);
+  const saved = (key) => savedDetails(tree, `shop/order/${key}`, recorder);
   tree.send('shop/order/42', add('tea'));
   await tree.advance(500);
   expect(awake()).toEqual(['42']);
@@ -41,7 +41,7 @@ it('the cluster view shows why an actor is suspended, even if its record cannot 
     count: 1,
     newest: [{ path, reason }],
   });
-  expect((await savedDetails(tree, path, new Recorder(tree).charts)).saved).toMatchObject({
+  expect((await savedDetails(tree, path, new Recorder(tree))).saved).toMatchObject({
     suspended: { reason },
     heldReason: reason,
     waiting: 1,

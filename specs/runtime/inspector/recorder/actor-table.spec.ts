@@ -1,0 +1,35 @@
+import { expect, it } from 'vitest';
+import { Recorder } from '../../../../runtime/inspector/recorder/recorder.ts';
+import { overviewOf } from '../../../../runtime/inspector/ui/tree-rows.ts';
+import { savedDetails } from '../../../../runtime/inspector/views/cluster-view.ts';
+import { ACTOR, bug, log, machineOf, releases, wrapped } from '../../../support/durable/family.ts';
+
+it("a sleeping actor's child machines have not ended, and are read from the journal", async () => {
+  await using app = releases('keyed');
+  await app.start(wrapped(machineOf({ on: { 't.go': { actions: log() } } }), ['invoke', 'spawn']));
+  const recorder = new Recorder(app.tree);
+  const details = { childPath: `${ACTOR}//kid/kid`, context: { log: ['t.go'] } };
+  await app.send(ACTOR, 't.go');
+  expect(recorder.detailsOf(`${ACTOR}/kid/kid`)).toMatchObject(details);
+
+  await app.tree.advance(120_000);
+  expect(recorder.all().ended).toEqual([]);
+  expect(await savedDetails(app.tree, `${ACTOR}/kid/kid`, recorder)).toMatchObject(details);
+});
+
+it.each(['durable', 'keyed'])(
+  'a %s actor that keeps crashing keeps its row and its count',
+  async (kind) => {
+    await using app = releases(kind);
+    await app.start(wrapped(machineOf({ after: { 100: { actions: bug } } }), ['invoke']));
+    const recorder = new Recorder(app.tree);
+    await app.send(ACTOR, 'create');
+    await app.tree.advance(5000);
+
+    const crashes = app.tree.reports.filter(({ type }) => type === 'crash').length;
+    const { actors, ended } = recorder.all();
+    expect(crashes).toBeGreaterThan(3);
+    expect(overviewOf(actors)).toMatchObject({ crashed: 1, restarts: crashes - 1 });
+    expect(ended.findLast(({ id }) => id === 'kid').status).toBe('crashed');
+  },
+);

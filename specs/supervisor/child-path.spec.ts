@@ -1,0 +1,223 @@
+import { describe, expect, it } from 'vitest';
+import { assign, forwardTo, raise, sendTo, spawnChild, stopChild } from 'xstate';
+import { startTestTree } from '../../runtime/charts/testing/index.ts';
+import { reply } from '../../supervisor/index.ts';
+import {
+  ACTOR,
+  GATE,
+  askGate,
+  log,
+  machineOf,
+  releases,
+  specOf,
+  wrapped,
+} from '../support/durable/family.ts';
+import { clusterWorld } from '../support/keyed/world.ts';
+
+const kid = machineOf({
+  on: {
+    't.ask': { actions: askGate },
+    get: { actions: [log(), reply(() => ({ type: 'got' }))] },
+    '*': { actions: log() },
+  },
+});
+const asker = machineOf({ entry: askGate, on: { reply: { actions: log() } } });
+const KID = `${ACTOR}//kid`;
+
+const logsOfChildren = async ({ tree }) =>
+  Object.values((await tree.read(ACTOR)).children).map((child) => child.getSnapshot().context.log);
+
+describe.each(['plain', 'durable', 'keyed'])('the path of a machine in a %s actor', (kind) => {
+  it('works in send, ask, read and subscribe, in order with the events for its actor', async () => {
+    await using app = releases(kind);
+    await app.start(wrapped(kid, ['invoke']));
+    let shown;
+    app.tree.subscribe(KID, ({ context }) => (shown = context.log));
+
+    app.tree.send(ACTOR, { type: 't.first' });
+    app.tree.actor(KID).send({ type: 'second' });
+    expect(await app.tree.ask(KID, { type: 'get' })).toEqual({ type: 'got' });
+    expect(await app.logAt(KID)).toEqual(['t.first', 'second', 'get']);
+    expect(shown).toEqual(['t.first', 'second', 'get']);
+  });
+
+  it('escapes a slash, and fails a request to a machine that does not exist', async () => {
+    await using app = releases(kind);
+    await app.start(machineOf({ invoke: { id: 'a/%', src: 'kid' } }, { kid }));
+    await app.send(ACTOR, 'create');
+    expect(await app.tree.ask(`${ACTOR}//a%2F%25`, { type: 'get' })).toEqual({ type: 'got' });
+    for (const id of ['a/%', 'constructor'])
+      await expect(app.tree.ask(`${ACTOR}//${id}`, { type: 'get' })).rejects.toMatchObject({
+        code: expect.stringMatching(/_ASK_UN/),
+      });
+    expect(app.tree.deadLetters.count).toBe(2);
+  });
+});
+
+describe.each(['durable', 'keyed'])('a child machine of a %s actor', (kind) => {
+  it('applies an id once across a restart', async () => {
+    await using app = releases(kind);
+    for (const isDuplicate of [false, true]) {
+      await app.start(wrapped(kid, ['spawn']));
+      await app.send(ACTOR, 'create');
+      const receipt = await app.tree.sendDurably(
+        KID,
+        { type: 'add' },
+        { id: 'a', until: 'applied' },
+      );
+      expect(receipt).toMatchObject({ isDuplicate, isHandled: true });
+      expect(await app.tree.ask(KID, { type: 'get' }, { id: 'b' })).toEqual({ type: 'got' });
+    }
+    expect(await app.logAt(KID)).toEqual(['add', 'get']);
+  });
+
+  const inState = (name, invoke, renamed?) => ({
+    meta: { renamed },
+    initial: name,
+    states: { [name]: { invoke } },
+  });
+  const src = 'asker';
+  it.each([
+    [
+      'a renamed id',
+      inState('a', { src, id: 'old' }),
+      inState('a', { src, id: 'new' }, { ids: { old: 'new' } }),
+    ],
+    ['a renamed state', inState('a', { src }), inState('b', { src }, { states: { a: 'b' } })],
+    ['an added id', inState('a', { src }), inState('a', { src, id: 'new' })],
+    ['spawnChild without an id', { entry: spawnChild(src) }, {}],
+  ])('gets its reply once after %s', async (_, before, after) => {
+    await using app = releases(kind);
+    for (const config of [before, after, after]) {
+      await app.start(machineOf(config, { asker }));
+      await app.send(ACTOR, 'wake');
+    }
+    await app.send(GATE, 'open', 'open');
+    expect(await logsOfChildren(app)).toEqual([['reply']]);
+  });
+
+  it('gets its reply after its supervisor has moved', async () => {
+    const logic = wrapped(asker, ['invoke']);
+    await using app = releases(kind);
+    await app.start(logic);
+    await app.send(ACTOR, 'create');
+    await app.stop();
+
+    const spec = specOf(kind, { moved: logic });
+    spec.children[1].formerPath = 'app/a';
+    app.tree = await startTestTree(spec, { journal: app.journal });
+    await app.send(GATE, 'open');
+    expect(await app.logAt('app/moved/1//kid')).toEqual(['reply']);
+  });
+
+  it('keeps its reply apart from that of an invocation that has taken its place', async () => {
+    await using app = releases(kind);
+    for (const invoke of [[{ src }], [{ src: 'other' }, { src }]]) {
+      await app.start(machineOf(inState('a', invoke), { asker, other: asker }));
+      await app.send(ACTOR, 'wake');
+    }
+    await app.send(GATE, 'open');
+    expect(await logsOfChildren(app)).toEqual([['reply'], []]);
+    await app.send(GATE, 'open');
+    expect(await logsOfChildren(app)).toEqual([['reply'], ['reply']]);
+  });
+
+  it('does not get the reply for an earlier child with a generated id', async () => {
+    const spawnOne = assign(({ spawn, system }) => {
+      // A new process generates the same IDs again.
+      system._bookId = () => 'x:7';
+      return { child: spawn(src) };
+    });
+    const on = {
+      spawn: { actions: spawnOne },
+      stop: { actions: stopChild(({ context }) => context.child) },
+    };
+    await using app = releases(kind);
+    for (const types of [['spawn', 'stop'], ['spawn']]) {
+      await app.start(machineOf({ on }, { asker }));
+      await app.send(ACTOR, ...types);
+    }
+    await app.send(GATE, 'open', 'open');
+    expect(await logsOfChildren(app)).toEqual([['reply']]);
+    expect(app.tree.deadLetters.count).toBe(1);
+  });
+
+  it.each([
+    ['does not forward it', []],
+    ['forwards it', forwardTo('kid')],
+    ['forwards it later', raise({ type: 'late' }, { delay: 10 })],
+  ])('gets mesh.resume once if its parent %s', async (_, actions) => {
+    const on = {
+      'mesh.resume': { actions },
+      late: { actions: sendTo('kid', { type: 'mesh.resume' }) },
+    };
+    const resuming = machineOf({
+      on: { 'mesh.resume': { actions: log() }, next: { actions: log() } },
+    });
+    const logic = machineOf(
+      { invoke: [{ id: 'kid', src: 'resuming' }, { src: 'kid' }], on },
+      { resuming, kid },
+    );
+    await using app = releases(kind);
+    await app.start(logic);
+    await app.send(ACTOR, 'create');
+    await app.start(logic);
+    await app.send(KID, 'next');
+    await app.tree.advance(10);
+    expect(await logsOfChildren(app)).toEqual([['mesh.resume', 'next'], []]);
+  });
+});
+
+describe('a keyed actor', () => {
+  it('is not created by a message for its child, which can be replayed later', async () => {
+    await using app = releases('keyed');
+    await app.start(wrapped(kid, ['invoke']));
+    await app.send(KID, 'early');
+    expect(await app.tree.read(ACTOR)).toBeUndefined();
+    const { deadLetters } = await app.tree.cluster.overview();
+    expect(deadLetters.newest).toMatchObject([
+      { path: ACTOR, child: 'kid', event: { type: 'early' } },
+    ]);
+
+    await app.send(ACTOR, 'create');
+    await app.tree.cluster.replay(ACTOR);
+    await app.tree.settle();
+    expect(await app.logAt(KID)).toEqual(['early']);
+  });
+
+  it("does not give out a child's path while an earlier release runs actors", async () => {
+    await using world = clusterWorld();
+    const node = await world.store.join({ name: 'old', leaseMs: 60_000 });
+    const versions = { 'app/other': '', '//commands': '' };
+    await world.store.heartbeat({
+      node,
+      inbox: node,
+      leaseMs: 60_000,
+      versions,
+      awake: 0,
+      commitMs: 0,
+    });
+    const { tree } = await world.start('new', () =>
+      specOf('keyed', { a: wrapped(kid, ['invoke']) }),
+    );
+    tree.send(ACTOR, { type: 't.ask' });
+    await world.run(1000);
+    expect(world.rows('SELECT path FROM mesh_dead_letter')).toEqual([{ path: ACTOR }]);
+  });
+
+  it("gets a child machine's new event type only from the release that has it", async () => {
+    const specWith = (type) => () =>
+      specOf('keyed', {
+        a: wrapped(machineOf({ on: { [type]: { actions: log() } } }), ['invoke']),
+      });
+    await using world = clusterWorld();
+    await world.start('a', specWith('t.old'));
+    await world.run(200);
+    const next = await world.start('a', specWith('t.new'), { trial: 'standby' });
+    next.tree.send(ACTOR, { type: 't.new' });
+    await world.run(500);
+    next.isOnTrial = false;
+    await world.run(5000);
+    expect(next.tree.snapshotOf(KID).context.log).toEqual(['t.new']);
+  });
+});
