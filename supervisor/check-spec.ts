@@ -1,4 +1,5 @@
 /** Validates supervisor and child specs before anything is started. */
+import { promiseNamesIn, type CallPolicy } from './calls/call-policy.ts';
 import {
   HISTORY_MAX,
   hasKeyed,
@@ -20,6 +21,15 @@ const RESTARTS = ['permanent', 'transient', 'temporary'];
 const AUTO_SHUTDOWNS = ['never', 'any_significant', 'all_significant'];
 const MAILBOXES = ['keep', 'drop', 'dead_letter'];
 const OVERFLOWS = ['drop_newest', 'drop_oldest', 'refuse'];
+const CALL_FIELDS: (keyof CallPolicy)[] = [
+  'attempts',
+  'timeoutMs',
+  'backoff',
+  'concurrency',
+  'perSecond',
+  'isFinal',
+  'retryAfterMs',
+];
 const WHILE_STARTING = ['deliver', 'stash'];
 /** The maximum nesting depth of supervisors. A deeper tree is assumed to be a mistake. */
 const LEVELS_MAX = 100;
@@ -152,8 +162,41 @@ function checkWorker(spec: ChildSpec, path: string): void {
     throw invalid(path, 'ready', ready, 'a function of the snapshot');
   checkNumber(path, 'startTimeoutMs', spec.startTimeoutMs, 0, 'milliseconds ≥ 0');
   checkLifecycle(path, spec);
-  checkBackoff(path, spec);
+  checkBackoff(path, 'backoff', spec.backoff);
   checkPlacement(path, spec);
+  checkCalls(path, spec);
+}
+
+function checkCalls(path: string, { calls, logic, placement }: ChildSpec): void {
+  if (calls === undefined) return;
+  if (typeof calls !== 'object' || calls === null || Array.isArray(calls))
+    throw invalid(path, 'calls', calls, 'an object, such as { charge: {} }');
+  if (placement === 'thread') throw invalid(path, 'placement', placement, "'local' with `calls`");
+
+  const names = promiseNamesIn(logic);
+  const wanted = `a promise in \`setup({ actors })\` (${names.join(', ') || 'there is none'})`;
+  for (const [name, policy] of Object.entries(calls)) {
+    if (!names.includes(name)) throw invalid(path, 'a name in calls', name, wanted);
+    if (policy !== undefined) checkCallPolicy(path, `calls.${name}`, policy);
+  }
+}
+
+function checkCallPolicy(path: string, field: string, policy: CallPolicy): void {
+  if (typeof policy !== 'object' || policy === null)
+    throw invalid(path, field, policy, 'an object, such as { attempts: 5 }');
+  for (const key of Object.keys(policy)) oneOf(path, `a field of ${field}`, key, CALL_FIELDS);
+
+  checkCount(path, `${field}.attempts`, policy.attempts, 1);
+  checkCount(path, `${field}.concurrency`, policy.concurrency, 1);
+  for (const key of ['timeoutMs', 'perSecond'] as const)
+    checkNumber(path, `${field}.${key}`, policy[key], Number.MIN_VALUE, 'a number > 0');
+  for (const key of ['isFinal', 'retryAfterMs'] as const)
+    if (policy[key] !== undefined && typeof policy[key] !== 'function')
+      throw invalid(path, `${field}.${key}`, policy[key], 'a function of the error');
+
+  checkBackoff(path, `${field}.backoff`, policy.backoff);
+  for (const key of Object.keys(policy.backoff ?? {}))
+    oneOf(path, `a field of ${field}.backoff`, key, ['minMs', 'maxMs', 'factor', 'jitter']);
 }
 
 function checkMailbox(path: string, { mailbox, ready }: ChildSpec): void {
@@ -218,17 +261,17 @@ function checkDurability(
     throw invalid(path, 'resume.durability.everyEvents', everyEvents, 'a number ≥ 1');
 }
 
-function checkBackoff(path: string, { backoff }: ChildSpec): void {
+function checkBackoff(path: string, field: string, backoff: ChildSpec['backoff']): void {
   if (backoff === undefined) return;
   if (typeof backoff !== 'object' || backoff === null)
-    throw invalid(path, 'backoff', backoff, 'an object, such as { minMs: 100 }');
-  checkNumber(path, 'backoff.minMs', backoff.minMs, 0, 'milliseconds ≥ 0');
-  checkNumber(path, 'backoff.maxMs', backoff.maxMs, backoff.minMs ?? 0, 'at least minMs');
-  checkNumber(path, 'backoff.factor', backoff.factor, 1, 'a number ≥ 1');
-  checkNumber(path, 'backoff.jitter', backoff.jitter, 0, 'a number from 0 to 1');
+    throw invalid(path, field, backoff, 'an object, such as { minMs: 100 }');
+  checkNumber(path, `${field}.minMs`, backoff.minMs, 0, 'milliseconds ≥ 0');
+  checkNumber(path, `${field}.maxMs`, backoff.maxMs, backoff.minMs ?? 0, 'at least minMs');
+  checkNumber(path, `${field}.factor`, backoff.factor, 1, 'a number ≥ 1');
+  checkNumber(path, `${field}.jitter`, backoff.jitter, 0, 'a number from 0 to 1');
   if ((backoff.jitter ?? 0) > 1)
-    throw invalid(path, 'backoff.jitter', backoff.jitter, 'a number from 0 to 1');
-  checkNumber(path, 'backoff.resetAfterMs', backoff.resetAfterMs, 0, 'milliseconds ≥ 0');
+    throw invalid(path, `${field}.jitter`, backoff.jitter, 'a number from 0 to 1');
+  checkNumber(path, `${field}.resetAfterMs`, backoff.resetAfterMs, 0, 'milliseconds ≥ 0');
 }
 
 function checkLifecycle(path: string, spec: AnyChildSpec): void {

@@ -25,6 +25,7 @@ import type {
   TemplateChild,
   TreeSpec,
 } from './child-spec.ts';
+import type { CallName } from './calls/call-policy.ts';
 import type { AnswerTo, AskOptions } from './delivery/asks.ts';
 import type { DurableReceipt, SendDurably } from './durable/acknowledgements.ts';
 import type { StartChildResult } from './operations.ts';
@@ -74,7 +75,7 @@ type SpecAt<Root extends TreeSpec, Path extends string> =
       : never
     : never;
 
-type LogicAt<Root extends TreeSpec, Path extends string> =
+export type LogicAt<Root extends TreeSpec, Path extends string> =
   SpecAt<Root, Path> extends { readonly logic: infer Logic extends AnyActorLogic } ? Logic : never;
 
 /** The paths of all supervisors. */
@@ -87,6 +88,11 @@ export type SupervisorPathOf<Root extends TreeSpec> =
 
 /** The paths of all workers, which can receive events. */
 export type WorkerPathOf<Root extends TreeSpec> = Exclude<PathOf<Root>, SupervisorPathOf<Root>>;
+
+/** The paths of child machines. A machine's type does not say which logic has which ID. */
+type ChildPathOf<Root extends TreeSpec> = `${WorkerPathOf<Root>}//${string}`;
+
+type UntypedPath = DynamicPath | `${string}//${string}`;
 
 /** The events that the child at a path accepts. */
 export type EventAt<Root extends TreeSpec, Path extends string> = EventFromLogic<
@@ -131,7 +137,7 @@ export type SnapshotAt<Root extends TreeSpec, Path extends string> = SnapshotFro
 >;
 
 /** The events that the child at a path emits. */
-type EmittedAt<Root extends TreeSpec, Path extends string> = Path extends DynamicPath
+type EmittedAt<Root extends TreeSpec, Path extends string> = Path extends UntypedPath
   ? AnyEventObject
   : LogicAt<Root, Path> extends ActorLogic<
         infer _Snapshot,
@@ -171,30 +177,30 @@ export interface TypedTree<Root extends TreeSpec> extends Omit<
 > {
   /** Exists only as a type, so that a function can infer the spec from a tree that has an inspector. */
   readonly '~spec'?: Root | TreeSpec;
-  send<Path extends WorkerPathOf<Root> | DynamicPath>(
+  send<Path extends WorkerPathOf<Root> | DynamicPath | ChildPathOf<Root>>(
     path: Path,
-    event: Path extends DynamicPath ? AnyEventObject : SendableAt<Root, Path>,
+    event: Path extends UntypedPath ? AnyEventObject : SendableAt<Root, Path>,
   ): boolean;
-  sendDurably<Path extends WorkerPathOf<Root> | DynamicPath>(
+  sendDurably<Path extends WorkerPathOf<Root> | DynamicPath | ChildPathOf<Root>>(
     path: Path,
-    event: Path extends DynamicPath ? AnyEventObject : SendableAt<Root, Path>,
+    event: Path extends UntypedPath ? AnyEventObject : SendableAt<Root, Path>,
     options?: SendDurably,
   ): Promise<DurableReceipt>;
   ask<
-    Path extends WorkerPathOf<Root> | DynamicPath,
-    Type extends (Path extends DynamicPath ? string : SendableAt<Root, Path>['type']),
+    Path extends WorkerPathOf<Root> | DynamicPath | ChildPathOf<Root>,
+    Type extends (Path extends UntypedPath ? string : SendableAt<Root, Path>['type']),
   >(
     path: Path,
-    event: { readonly type: Type } & (Path extends DynamicPath
+    event: { readonly type: Type } & (Path extends UntypedPath
       ? AnyEventObject
       : SendableAt<Root, Path>),
     options?: AskOptions,
   ): Promise<AnswerTo<Extract<EventAt<Root, Path>, { readonly type: Type }>>>;
-  actor<Path extends WorkerPathOf<Root> | DynamicPath>(
+  actor<Path extends WorkerPathOf<Root> | DynamicPath | ChildPathOf<Root>>(
     path: Path,
-  ): Path extends DynamicPath ? AnyActor : Actor<LogicAt<Root, Path>>;
+  ): Path extends UntypedPath ? AnyActor : Actor<LogicAt<Root, Path>>;
   on<
-    Path extends WorkerPathOf<Root> | DynamicPath,
+    Path extends WorkerPathOf<Root> | DynamicPath | ChildPathOf<Root>,
     Type extends EmittedAt<Root, Path>['type'] | '*',
   >(
     path: Path,
@@ -205,18 +211,22 @@ export interface TypedTree<Root extends TreeSpec> extends Omit<
         : Extract<EmittedAt<Root, Path>, { readonly type: Type }>,
     ) => void,
   ): () => void;
-  subscribe<Path extends WorkerPathOf<Root> | DynamicPath>(
+  subscribe<Path extends WorkerPathOf<Root> | DynamicPath | ChildPathOf<Root>>(
     path: Path,
     listener: (
-      snapshot: Path extends DynamicPath ? NonNullable<AnySnapshot> : SnapshotAt<Root, Path>,
+      snapshot: Path extends UntypedPath ? NonNullable<AnySnapshot> : SnapshotAt<Root, Path>,
     ) => void,
   ): () => void;
-  snapshotOf<Path extends PathOf<Root> | DynamicPath>(
+  snapshotOf<Path extends PathOf<Root> | DynamicPath | ChildPathOf<Root>>(
     path: Path,
-  ): Path extends WorkerPathOf<Root> ? SnapshotAt<Root, Path> | undefined : AnySnapshot;
-  read<Path extends WorkerPathOf<Root> | DynamicPath>(
+  ): Path extends `${string}//${string}`
+    ? AnySnapshot
+    : Path extends WorkerPathOf<Root>
+      ? SnapshotAt<Root, Path> | undefined
+      : AnySnapshot;
+  read<Path extends WorkerPathOf<Root> | DynamicPath | ChildPathOf<Root>>(
     path: Path,
-  ): Promise<Path extends DynamicPath ? AnySnapshot : SnapshotAt<Root, Path> | undefined>;
+  ): Promise<Path extends UntypedPath ? AnySnapshot : SnapshotAt<Root, Path> | undefined>;
   supervisor(path: SupervisorPathOf<Root> | DynamicPath): SupervisorHandle | undefined;
   startChild<Path extends SupervisorPathOf<Root> | DynamicPath>(
     path: Path,
@@ -273,10 +283,22 @@ type FieldFault<Spec, Path extends string> = `${Path} has no field ${Exclude<
   keyof ChildSpec | keyof SupervisorSpec
 >}`;
 
+/** An error message for a name in `calls` that is not a promise of the child's machines. */
+type CallFault<Spec, Path extends string> = Spec extends {
+  readonly logic: infer Logic;
+  readonly calls: infer Calls;
+}
+  ? string extends keyof Calls
+    ? never
+    : `${Path} has no promise ${Exclude<Extract<keyof Calls, string>, CallName<Logic>>}`
+  : never;
+
 /** A child created from a template may get its input when it is started. */
 type PlaceFault<Found> =
   Found extends Place<infer Path, infer Spec>
-    ? FieldFault<Spec, Path> | (IsPattern<Path> extends true ? never : InputFault<Spec, Path>)
+    ? | FieldFault<Spec, Path>
+      | CallFault<Spec, Path>
+      | (IsPattern<Path> extends true ? never : InputFault<Spec, Path>)
     : never;
 
 type Faults<Spec extends TreeSpec> = PlaceFault<Places<Spec>>;

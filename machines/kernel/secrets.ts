@@ -20,6 +20,22 @@ export const withoutPasswords = (text: string): string =>
         .replace(PARAMETER, `$1${SECRET}`)
     : text;
 
+/** `Bearer …` and `Basic …`, as in an Authorization header. */
+const SCHEME = /\b(Bearer|Basic) (?![a-z]+\b(?![-.=]))[\w.~+/=-]+/g;
+/** `password=…`, `"token": "…"` and `API key provided: …`. */
+const NAMED_VALUE =
+  /((?:passw(?:or)?d|pwd|secret|token|signature|credential|cookie|authorization|(?:api|access|private)[ _-]?key|[?&]key)[\w-]{0,32}(?: provided)?\\?["']? ?[:=] ?)(?:\\?"[^"]*"|'[^']*'|(?:(?:Bearer|Basic|Token) )?[^\s&,;]+)/gi;
+/** Private keys, JSON Web Tokens, and the API keys of common services. */
+const KNOWN_FORMAT =
+  /-----BEGIN [A-Z ]*PRIVATE KEY[^]*|\b(?:eyJ|[sr]k[_-]|gh[opsu]_|xox[abp]-|AKIA)[\w.-]{12,}/g;
+
+/** Redacts what looks like a credential in free text, such as another service's error message. */
+export const withoutCredentials = (text: string): string =>
+  withoutPasswords(text)
+    .replace(KNOWN_FORMAT, SECRET)
+    .replace(NAMED_VALUE, `$1${SECRET}`)
+    .replace(SCHEME, `$1 ${SECRET}`);
+
 /** Redacts secret query parameters in a request target. */
 export const withoutSecretParameters = (target: string): string =>
   target.includes('=') ? target.replace(PARAMETER, `$1${SECRET}`) : target;

@@ -1,5 +1,6 @@
 /** A few seeds for `npm test`. `specs/deep/keyed/simulation.spec.ts` runs more. */
 import { expect, it } from 'vitest';
+import { runCallsSeed } from './keyed-calls.ts';
 import { runContainmentSeed } from './keyed-containment.ts';
 import { runKeyedSeed } from './keyed.ts';
 
@@ -7,6 +8,12 @@ it.each([101, 102, 103])('keyed actors keep their guarantees with seed %i', asyn
   const { events, violations } = await runKeyedSeed(seed);
   expect(violations).toEqual([]);
   expect(events).toBeGreaterThan(50);
+});
+
+it.each([105, 110])('calls keep their keys and limits with seed %i', async (seed) => {
+  const { events, violations } = await runCallsSeed(seed);
+  expect(violations).toEqual([]);
+  expect(events).toBeGreaterThan(30);
 });
 
 it.each(['damaged rows', 'an actor that kills its process'])(

@@ -3,6 +3,8 @@ import { pause } from '../../machines/kernel/clock.ts';
 import { auditedOf } from '../support/keyed/audit.ts';
 import { faultyShopOf, shopOf } from '../support/keyed/shop.ts';
 import { LEASE_MS, clusterWorld } from '../support/keyed/world.ts';
+import { runKeyedFamilySeed } from './families.ts';
+import { runCallsSeed } from './keyed-calls.ts';
 import { runContainmentSeed } from './keyed-containment.ts';
 import { runRetentionSeed } from './keyed-retention.ts';
 import { ACTORS, keyedTraffic } from './keyed-traffic.ts';
@@ -150,7 +152,8 @@ export async function runKeyedSeed(seed, plant) {
 }
 
 function runSeed(seed) {
-  if (seed % 5 < 2) return runRetentionSeed(seed);
+  if (seed % 5 === 0) return runCallsSeed(seed);
+  if (seed % 5 === 1) return runRetentionSeed(seed);
   return seed % 2 === 0 ? runContainmentSeed(seed) : runKeyedSeed(seed);
 }
 
@@ -161,6 +164,7 @@ export async function runKeyedSeeds({ firstSeed, seeds, seconds }) {
   for (; runs < seeds && performance.now() < endMs; runs++) {
     const seed = firstSeed + runs;
     const { events, violations } = await runSeed(seed);
+    if (seed % 3 === 0) violations.push(...(await runKeyedFamilySeed(seed)).violations);
     sum += events;
     if (violations.length === 0) continue;
     const again = `npm run sim -- --keyed --first-seed ${seed} --seeds 1`;

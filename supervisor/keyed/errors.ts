@@ -158,7 +158,8 @@ export const CLUSTER_ERRORS = {
     hint: "Raise the supervisor's `maxChildren`, or add processes.",
     explain:
       'A process has `maxChildren` actors awake, and none can sleep because all have work in ' +
-      'progress. Messages and timers for sleeping actors are delayed until one can.',
+      'progress. Messages and timers for sleeping actors are delayed until one can. Timers already wait ' +
+      'when the actors that no message has woken take three quarters of the places.',
   },
   MESH_ERR_CLUSTER_RECORD_LARGE: {
     hint: 'Store bulk data elsewhere, and keep a reference to it in the context.',

@@ -1,12 +1,20 @@
 /** Describes moves as text, as a Mermaid sequence diagram and as a regression test. */
+import { recipientOf } from '../../../supervisor/child-path.ts';
 import { leavesOf } from '../../../supervisor/durable/releases/chart.ts';
 import { escaped } from '../mermaid.ts';
 import type { Move, Remark } from './moves.ts';
+import { eventIn } from './reach.ts';
 
 const timerName = (type: string): string =>
   type.replace(/^xstate\.after\.([^.]*)\..*/s, 'after $1');
-const typeOf = (json: string): string => (JSON.parse(json) as { type: string }).type;
+
 const isError = (result = ''): boolean => result.startsWith('{"error"');
+
+function receiving(path: string, json: string): string {
+  const event = eventIn(json);
+  const recipient = recipientOf(path, event);
+  return `${recipient} receives ${recipient === path ? json : JSON.stringify(event)}`;
+}
 
 /** Returns a sentence that tells the move apart from all others of its state. */
 export function sentenceOf<World>(move: Move<World>): string {
@@ -16,10 +24,10 @@ export function sentenceOf<World>(move: Move<World>): string {
     case 'arrive': {
       const { json, id } = move.arrival;
       const note = move.isRepeated ? ', to be repeated' : id === undefined ? '' : ` with ID ${id}`;
-      return `${path} receives ${json} from outside${note}${crash}`;
+      return `${receiving(path, json)} from outside${note}${crash}`;
     }
     case 'deliver':
-      return `${path} receives ${move.message.json} from ${move.message.from}${crash}`;
+      return `${receiving(path, move.message.json)} from ${move.message.from}${crash}`;
     case 'call': {
       const { name, id, input } = move.call;
       const value = input.slice('{"value":'.length, -1);
@@ -27,6 +35,8 @@ export function sentenceOf<World>(move: Move<World>): string {
     }
     case 'return':
       return `${path} receives the result of ${move.call.id}${crash}`;
+    case 'timeout':
+      return `${move.call.id} of ${path} times out`;
     case 'timer':
       return `${path} receives ${move.name}${crash}`;
     case 'crash':
@@ -60,8 +70,9 @@ export function sequenceDiagramOf<World>(
   for (const { move, remarks } of steps) {
     if (move?.type === 'arrive') arrow(OUTSIDE, '->>', move.path, move.arrival.event.type);
     else if (move?.type === 'deliver')
-      arrow(move.message.from, '->>', move.path, typeOf(move.message.json));
+      arrow(move.message.from, '->>', move.path, eventIn(move.message.json).type);
     else if (move?.type === 'timer') arrow(move.path, '->>', move.path, timerName(move.name));
+    else if (move?.type === 'timeout') note(move.path, `${move.call.name} times out`);
     else if (move?.type === 'call') {
       const late = move.call.id === undefined ? ' (no longer awaited)' : '';
       arrow(move.path, '->>', OUTSIDE, `${move.call.name} ${move.outcome}${late}`);

@@ -1,5 +1,6 @@
 /** The options and the result of `exploreTree`. */
 import type { AnyEventObject, StateValue } from 'xstate';
+import type { CallAttempt } from '../../../supervisor/calls/call-state.ts';
 
 /** The stored snapshot of one actor. */
 export interface ExploredActor {
@@ -13,7 +14,7 @@ export interface ExploredActor {
 /** What an invariant can read. Do not change it. */
 export interface ExploredState<World> {
   readonly world: World;
-  /** The actors by path. A keyed actor is missing until it has received its first event. */
+  /** The actors by path. A keyed actor is missing until it has received its first event. A child machine is at `ACTOR//ID`. */
   readonly actors: Readonly<Record<string, ExploredActor | undefined>>;
 }
 
@@ -43,6 +44,11 @@ export type SendFromOutside = (
 // oxlint-disable-next-line typescript/no-explicit-any -- The stub declares its own input type.
 export type StandIn<World> = (world: World, input: any, send: SendFromOutside) => unknown;
 
+/** A stub for a promise. `call` is what `callOf` returns. Its key is empty unless `calls` names the promise. */
+export type Outcome<World> = (
+  ...args: [...Parameters<StandIn<World>>, call: CallAttempt]
+) => unknown;
+
 /** Conditions by name. A condition fails if it returns false or throws. */
 export type Invariants<World> = Readonly<Record<string, (state: ExploredState<World>) => boolean>>;
 
@@ -66,7 +72,7 @@ export interface ExploreOptions<World> {
    * The possible outcomes of each invoked promise, by its name in `setup`. The promise resolves
    * with what the outcome returns, or rejects with what it throws.
    */
-  readonly effects?: Readonly<Record<string, Readonly<Record<string, StandIn<World>>>>>;
+  readonly effects?: Readonly<Record<string, Readonly<Record<string, Outcome<World>>>>>;
   /** Stand-ins for custom actions, by name. A crash can prevent them from running. */
   readonly actions?: Readonly<Record<string, StandIn<World>>>;
   /** Conditions that must hold in every state. */
@@ -106,9 +112,9 @@ export interface Exploration extends ExploreProgress {
   readonly mermaid: string | undefined;
   /** The source code of a regression test that replays those steps. */
   readonly test: string | undefined;
-  /** Whether every reachable state was checked. */
+  /** Whether every reachable state was checked. False if `unmodelled` names a mistake in the test. */
   readonly isComplete: boolean;
-  /** The parts of the tree that the search could not model, one sentence each. */
+  /** The mistakes in the test, and the parts of the tree that the search could not model, one sentence each. */
   readonly unmodelled: readonly string[];
   /**
    * The events and messages for which their recipient never took a transition, as `path: type`. A

@@ -1,5 +1,6 @@
 /** Copies a machine so that its promises and custom actions report to the search instead of running. */
 import type { AnyActorLogic, AnyActorRef, AnyStateMachine } from 'xstate';
+import { isPromiseLogic } from '../../../supervisor/calls/call-policy.ts';
 import { REPLY_BUILDERS } from '../../../supervisor/reply.ts';
 import { nodesOf } from '../../../supervisor/durable/releases/chart.ts';
 import { fromCallback, fromPromise } from '../../../supervisor/xstate/five.ts';
@@ -17,10 +18,7 @@ export interface EffectSink {
   readonly replacesAll?: boolean;
 }
 
-const PROMISE_START = String(fromPromise(async () => {}).start);
-
-export const isPromiseLogic = ({ start }: AnyActorLogic): boolean =>
-  String(start) === PROMISE_START;
+export { isPromiseLogic };
 
 const addressOf = ({ id, _parent }: AnyActorRef): string =>
   _parent?._parent ? `${addressOf(_parent)}/${id}` : id;

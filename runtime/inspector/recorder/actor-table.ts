@@ -8,6 +8,7 @@ import type {
   TreeInspection,
   TreeNode,
 } from '../../../supervisor/index.ts';
+import { callIn } from '../../../supervisor/calls/call-state.ts';
 import { leavesOf } from '../ui/names.ts';
 import type { ActorRow, ChildExit, Crash, LogRow, Step } from '../ui/wire.types.ts';
 import {
@@ -46,6 +47,12 @@ export interface Actor {
   lastError?: LastError;
   /** Whether this incarnation has exited. */
   hasExited: boolean;
+  /** Set for a child that has stopped only because its keyed actor fell asleep. */
+  isAsleep?: boolean;
+  /** The child whose error the actor has received, until it has handled that error. */
+  failedChild?: Actor | undefined;
+  /** The crashes of a keyed actor, which its supervisor does not count. */
+  crashes?: number;
   /** The latest crash of this or an earlier incarnation. */
   crash?: Crash | undefined;
   /** The key of the previous incarnation among the ended actors. */
@@ -130,6 +137,11 @@ function labelOf({ path, kind, src, chart }: Actor): string | undefined {
 /** Returns the active leaf states, separated by commas. */
 function stateOf(snapshot: Snapshot<unknown>): string {
   const active = activeOf(snapshot);
+  const call = callIn(snapshot);
+  if (call)
+    return call.dueAtMs === undefined
+      ? `attempt ${call.attempt}`
+      : `waiting for attempt ${call.attempt + 1}`;
   if (active.length === 0) return snapshot.status;
   return leavesOf(active).join(', ');
 }
@@ -145,6 +157,11 @@ export const endedRowOf = ([key, actor]: readonly [string, Actor]): ActorRow => 
 type Started = Extract<TreeInspection, { type: 'actor.started' | 'actor.restarted' }>;
 type Described = Extract<TreeInspection, { type: 'tree.described' }>;
 
+/** The most crashed keyed actors that keep their row. Older ones move to the ended actors. */
+const CRASHED_MAX = 100;
+/** A keyed actor that has not restarted by then may have been deleted, or run in another process. */
+const CRASHED_MS = 600_000;
+
 export class ActorTable {
   readonly charts = new ChartRegistry();
   readonly ended = new EndedActors<Actor>();
@@ -154,6 +171,8 @@ export class ActorTable {
   readonly #gone = new Set<string>();
   /** The paths of the actors that have stopped or restarted since the last `settle`. */
   readonly #unsettled = new Set<string>();
+  /** A keyed actor leaves its supervisor when it crashes. It keeps its row until this time. */
+  readonly #crashed = new Map<string, number>();
 
   constructor(trees: Trees) {
     this.#trees = trees;
@@ -192,8 +211,21 @@ export class ActorTable {
 
   /** Stores an actor's snapshot. The first snapshot identifies its machine. */
   take(actor: Actor, incarnation: number, snapshot: Snapshot<unknown> | undefined): void {
+    if (snapshot?.status === 'active') actor.failedChild &&= undefined;
+    else if (snapshot?.status === 'stopped' && this.isKeyed(actor.path)) {
+      const { children = {} } = (actor.snapshot ?? {}) as {
+        children?: Record<string, { id: string }>;
+      };
+      for (const { id } of Object.values(children)) this.#fallAsleep(`${actor.path}/${id}`);
+    }
     actor.incarnation = incarnation;
     actor.snapshot = snapshot;
+    // The machines above a call show its progress, without a step of their own.
+    if (callIn(snapshot))
+      for (let above: Actor | undefined = actor; above?.kind === 'own';) {
+        above = this.#actors.get(parentOf(above.path) ?? '');
+        if (above) this.changed(above);
+      }
     const machine = machineOfSnapshot(snapshot);
     if (machine && actor.chart === undefined) actor.chart = this.charts.of(machine);
     const chart = machine ? undefined : threadShowOf(snapshot)?.chart;
@@ -201,10 +233,20 @@ export class ActorTable {
     this.changed(actor);
   }
 
+  isKeyed(path: string): boolean {
+    return this.#trees.at(path, (tree, own) => tree.cluster?.logicOf(own)) !== undefined;
+  }
+
+  #fallAsleep(path: string): void {
+    const actor = this.#actors.get(path);
+    if (actor) actor.isAsleep = actor.snapshot?.status !== 'done';
+    for (const own of actor?.owned ?? []) this.#fallAsleep(own);
+  }
+
   /** Loads the actors of a tree, when recording begins and after entries were lost or skipped. */
   describe({ tree, actors, atMs }: Described): void {
     const present = [...this.#describe(tree), ...actors.map(({ path }) => path)];
-    this.removeTree(tree.path, new Set(present));
+    this.removeTree(tree.path, new Set([...present, ...this.#crashed.keys()]));
     this.at(tree.path, tree.kind, atMs).src = this.#trees.get(tree.path)?.label;
     for (const seen of actors) {
       const { path, incarnation, snapshot, src } = seen;
@@ -227,7 +269,14 @@ export class ActorTable {
   /** Reuses the entry of an actor that has exited for the next actor at its path. */
   renew(actor: Actor, isRestart: boolean): void {
     actor.previous = this.#copyToEnded(actor);
-    Object.assign(actor, { hasExited: false, status: 'running', snapshot: undefined });
+    Object.assign(actor, {
+      hasExited: false,
+      isAsleep: false,
+      status: 'running',
+      snapshot: undefined,
+    });
+    this.#crashed.delete(actor.path);
+    actor.restarts = Math.max(actor.restarts, actor.crashes ?? 0);
     this.#unsettled.add(actor.path);
     if (isRestart) return;
     // Another actor has taken the path, so it must not inherit a history.
@@ -238,7 +287,8 @@ export class ActorTable {
   stopped(path: string, atMs: number, crash?: Crash): void {
     const actor = this.at(path, this.#kindOf(path), atMs);
     if (crash) actor.crash = crash;
-    if (crash || !actor.hasExited) actor.status = crash ? 'crashed' : 'stopped';
+    if (crash && actor.kind !== 'own') this.#markCrashed(actor);
+    else if (crash || !actor.hasExited) actor.status = crash ? 'failed' : 'stopped';
     actor.sinceMs = atMs;
     actor.hasExited = true;
     actor.row = undefined;
@@ -246,6 +296,17 @@ export class ActorTable {
     this.#unsettled.add(path);
     // The children of a crashed machine stop without inspection entries of their own.
     for (const own of actor.owned ?? []) this.stopped(own, atMs);
+  }
+
+  /** The failure of a spawned or invoked actor is a crash only if no machine has handled it. */
+  #markCrashed(actor: Actor): void {
+    actor.status = 'crashed';
+    for (let child = actor.failedChild; child?.status === 'failed'; child = child.failedChild)
+      child.status = 'crashed';
+
+    if (!this.isKeyed(actor.path)) return;
+    actor.crashes = (actor.crashes ?? 0) + 1;
+    this.#crashed.set(actor.path, performance.now() + CRASHED_MS);
   }
 
   /** Ends the actors of a tree that has left the page, or those that are not `present`. */
@@ -292,6 +353,11 @@ export class ActorTable {
    * list. Each supervisor is queried once.
    */
   settle(): void {
+    for (const [path, untilMs] of this.#crashed) {
+      if (this.#crashed.size <= CRASHED_MAX && untilMs > performance.now()) break;
+      this.#crashed.delete(path);
+      this.#unsettled.add(path);
+    }
     const known = new Map<string, ReadonlyMap<string, ChildInfo>>();
     for (const path of this.#unsettled) {
       const [actor, parent] = [this.#actors.get(path), parentOf(path)];
@@ -299,8 +365,8 @@ export class ActorTable {
       if (!known.has(parent))
         known.set(parent, new Map(this.#trees.whichChildren(parent).map((one) => [one.id, one])));
       const child = known.get(parent)?.get(idOf(path));
-      if (child) actor.restarts = child.restarts;
-      else if (actor.hasExited) this.#remove(actor);
+      if (child) actor.restarts = Math.max(child.restarts, actor.crashes ? actor.restarts : 0);
+      else if (actor.hasExited && !this.#crashed.has(path)) this.#remove(actor);
     }
     this.#unsettled.clear();
   }
@@ -316,13 +382,12 @@ export class ActorTable {
   /** Copies an actor to the ended ones, unless it is an effect that went well or only fell asleep. */
   #copyToEnded(actor: Actor): string | undefined {
     const { path, kind, chart, snapshot, steps } = actor;
-    const status = actor.status === 'crashed' ? 'crashed' : 'stopped';
-    const isKeyed = (): unknown => this.#trees.at(path, (tree, own) => tree.cluster?.logicOf(own));
+    const status = ['crashed', 'failed'].includes(actor.status) ? actor.status : 'stopped';
     const isRoutine =
       kind === 'worker'
-        ? snapshot?.status !== 'done' && isKeyed()
-        : chart === undefined && !this.ended.watched.has(path);
-    if (isRoutine && status !== 'crashed') return undefined;
+        ? snapshot?.status !== 'done' && this.isKeyed(path)
+        : actor.isAsleep || (chart === undefined && !this.ended.watched.has(path));
+    if (isRoutine && status === 'stopped') return undefined;
     return this.ended.add({
       ...actor,
       status,

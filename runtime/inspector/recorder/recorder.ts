@@ -26,11 +26,13 @@ import {
   ActorTable,
   endedRowOf,
   idOf,
+  parentOf,
   rowOf,
   type Actor,
   type RecordedStep,
   type OpenRow,
 } from './actor-table.ts';
+import { callLines } from './call-lines.ts';
 import { budgetOf } from './budget.ts';
 import { LOG_ROWS_MAX, Ring, STEPS_MAX, UNWATCHED_STEPS_MAX } from './ring.ts';
 import {
@@ -165,10 +167,16 @@ export class Recorder {
 
   detailsOf(path: string): ActorDetails | undefined {
     const actor = this.#table.get(path);
-    if (actor === undefined) return undefined;
+    // A crashed keyed actor is shown from its journal, which knows whether it is suspended.
+    if (actor === undefined || (actor.crashes && actor.hasExited)) return undefined;
     // A keyed actor leaves the tree between two incarnations.
     const previous = actor.previous ?? this.#table.ended.find(path)?.[0];
     return this.#details(path, { ...actor, previous });
+  }
+
+  crashedDetailsOf(path: string): ActorDetails | undefined {
+    const actor = this.#table.get(path);
+    return actor?.status === 'crashed' ? this.#details(path, actor) : undefined;
   }
 
   /** Returns the details of an ended actor by its key, or of the newest one that had this path. */
@@ -187,6 +195,7 @@ export class Recorder {
       .slice(0, TIMERS_MAX)
       .map(({ event: { type }, dueAtMs }) => ({ event: chart?.names.get(type) ?? type, dueAtMs }));
     const shownSteps = steps.map((step) => (step.shown ??= shownStep(step, chart)));
+    const calls = callLines(snapshot, actor.src);
     const lastRunAtMs = lastRunOf(snapshot);
     const supervisor = supervisorDetails(this.#trees, this.#table, path, reasonOf);
     return {
@@ -198,13 +207,24 @@ export class Recorder {
       ...(snapshot?.output !== undefined &&
         !isInternal(actor.path) && { output: outputOf(snapshot.output, actor) }),
       ...(crash && { crash }),
+      ...(actor.kind === 'own' &&
+        chart &&
+        !actor.hasExited && { childPath: this.#childPathOf(actor.path) }),
       ...(previous !== undefined && { previous }),
       steps: shownSteps,
       timers,
+      ...(calls.length > 0 && { calls }),
       ...(supervisor && { supervisor }),
       ...(typeof lastRunAtMs === 'number' && { lastRunAtMs }),
       ...(lastError && { lastError: { atMs: lastError.atMs, message: reasonOf(lastError) } }),
     };
+  }
+
+  #childPathOf(path: string): string {
+    let top = path;
+    while (top.includes('/') && (this.#table.get(top)?.kind ?? 'own') === 'own')
+      top = parentOf(top) as string;
+    return `${top}/${path.slice(top.length)}`;
   }
 
   /** Returns the internal record of every actor. */
@@ -336,6 +356,8 @@ export class Recorder {
     const crash = crashOf(atMs, causeOf(error), error instanceof Error ? error.stack : undefined);
     const { state } = rowOf(actor);
     this.#table.stopped(source, atMs, actor.chart ? { ...crash, state } : crash);
+    const parent = this.#table.get(parentOf(source) ?? '');
+    if (parent) parent.failedChild = actor;
   }
 
   #deliver(seen: Delivered): void {
@@ -534,18 +556,27 @@ function acceptedBy(
       if (isSendable(one.event) && guards.get(one.event) === undefined)
         guards.set(one.event, guardOf(one));
   return [...guards].map(([event, guard]) => {
-    const isEnabled = canTake(snapshot, { type: event });
-    return isEnabled || guard === undefined ? { event, isEnabled } : { event, isEnabled, guard };
+    const verdict = canTake(snapshot, { type: event });
+    const isEnabled = verdict !== 'no';
+    return verdict === 'yes' || guard === undefined
+      ? { event, isEnabled }
+      : { event, isEnabled, guard };
   });
 }
 
-function canTake(snapshot: AnyMachineSnapshot, event: EventObject): boolean {
+function canTake(snapshot: AnyMachineSnapshot, event: EventObject): 'yes' | 'no' | 'needs_data' {
+  let readsData = false;
+  const watched = new Proxy(event, {
+    get: (_, key) => ((readsData ||= key !== 'type'), Reflect.get(event, key)),
+    has: (_, key) => ((readsData ||= key !== 'type'), key in event),
+  });
+
   try {
-    return snapshot.can(event);
+    if (snapshot.can(watched)) return 'yes';
+    return readsData ? 'needs_data' : 'no';
   } catch {
-    // A guard that reads the payload throws if there is none, so the event may be accepted with
-    // one.
-    return true;
+    // A guard that reads the payload throws if there is none.
+    return 'needs_data';
   }
 }
 

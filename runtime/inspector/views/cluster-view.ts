@@ -2,7 +2,8 @@
 import type { AnyStateMachine } from 'xstate';
 import { stateCounts } from '../../../supervisor/keyed/admin/state-counts.ts';
 import type { Cluster, KeyedActorView, LetterView, Tree } from '../../../supervisor/index.ts';
-import { machineOfSnapshot, type ChartRegistry } from '../recorder/chart-registry.ts';
+import { callLines } from '../recorder/call-lines.ts';
+import { machineOfSnapshot } from '../recorder/chart-registry.ts';
 import { factsOf, type Recorder } from '../recorder/recorder.ts';
 import { payloadOf, shown } from '../recorder/redact.ts';
 import type { ClusterPage, ClusterView, MessageLine } from '../ui/views.types.ts';
@@ -71,6 +72,13 @@ export async function clusterView(
   };
 }
 
+/** Returns the path of the keyed actor that has this row, or has it as a descendant. */
+export const keyedActorAbove = ({ cluster }: Tree, path: string): string | undefined =>
+  path
+    .split('/')
+    .map((_, index, ids) => ids.slice(0, index + 1).join('/'))
+    .find((above) => cluster?.logicOf(above));
+
 /** Returns the machines that have run. Those of keyed actors are counted from the journal. */
 export async function withStoredActors(
   { cluster }: Tree,
@@ -114,25 +122,37 @@ export const activeIn = (label: string): Set<string> =>
 export async function savedDetails(
   tree: Tree,
   path: string,
-  charts: ChartRegistry,
+  recorder: Recorder,
 ): Promise<ActorDetails | undefined> {
-  if (tree.cluster?.logicOf(path) === undefined) return undefined;
-  const [saved] = await tree.cluster.find(path, 1);
-  if (saved?.path !== path) return undefined;
-  const snapshot = await tree.read(path).catch((error: unknown) => {
+  const top = keyedActorAbove(tree, path);
+  if (!tree.cluster || top === undefined) return undefined;
+  const childPath = top === path ? undefined : `${top}/${path.slice(top.length)}`;
+  const ended = childPath ? recorder.endedDetailsOf(path) : undefined;
+  const [saved] = await tree.cluster.find(top, 1);
+  if (saved?.path !== top) return recorder.crashedDetailsOf(path) ?? ended;
+
+  const snapshot = await tree.read(childPath ?? path).catch((error: unknown) => {
     // A suspended actor's snapshot usually does not match its machine, so show the reason instead.
     if (saved.heldReason === null) throw error;
     return undefined;
   });
+  if (childPath && snapshot?.status !== 'active') return ended;
+
+  const { crash } = recorder.crashedDetailsOf(path) ?? {};
   const machine = machineOfSnapshot(snapshot);
+  const calls = callLines(snapshot);
+  const wakeReason = calls.length > 0 ? 'latest wake-up' : 'next timer';
   return {
     path,
+    ...(childPath && { childPath }),
+    ...(crash && { crash }),
     incarnation: 0,
     status: saved.isFinished ? 'done' : 'saved',
-    ...factsOf(snapshot, machine && charts.of(machine)),
+    ...factsOf(snapshot, machine && recorder.charts.of(machine)),
     ...(saved.isFinished && { accepts: [] }),
     steps: [],
-    timers: saved.wakeAtMs ? [{ event: 'next timer', dueAtMs: saved.wakeAtMs }] : [],
+    timers: saved.wakeAtMs ? [{ event: wakeReason, dueAtMs: saved.wakeAtMs }] : [],
+    ...(calls.length > 0 && { calls }),
     saved: redacted(saved),
   };
 }

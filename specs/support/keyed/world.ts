@@ -61,7 +61,7 @@ export function clusterWorld({
    * `specOf` gets the clock of the process. With `trial` ('standby' or 'alone'), the process is on trial
    * until its `isOnTrial` is cleared.
    */
-  async function start(name, specOf, { owns = true, skewMs = 0, trial } = {}) {
+  async function start(name, specOf, { owns = true, skewMs = 0, trial, idleMs } = {}) {
     const process = { name, reports: [], pausedUntil: 0, cutUntil: 0, isStarted: false };
     process.isOnTrial = trial !== undefined;
     const admit = async (_, kinds) => ({
@@ -160,10 +160,23 @@ export function clusterWorld({
       },
       close: async () => {},
     };
+    const hex = () => random().toString(16).slice(2);
     process.tree = await createKeyedTree(
       specOf(own),
-      { clock: own, random: { fraction: random }, onReport: (one) => process.reports.push(one) },
-      { name, owns, replaces: owns, leaseMs: LEASE_MS, admit, open: async () => connection },
+      {
+        clock: own,
+        random: { fraction: random, hex },
+        onReport: (one) => process.reports.push(one),
+      },
+      {
+        name,
+        owns,
+        replaces: owns,
+        leaseMs: LEASE_MS,
+        idleMs,
+        admit,
+        open: async () => connection,
+      },
     );
     process.isStarted = true;
     await process.tree.start();

@@ -6,6 +6,7 @@ import { toPlainJson } from '../../durable/plain-json.ts';
 import { readRecord } from '../../durable/record.ts';
 import { REPAIRED, salvage } from '../../durable/repair.ts';
 import { isInState } from '../../durable/state-label.ts';
+import { withRenewedCalls } from '../../calls/call-state.ts';
 import { clusterError } from '../errors.ts';
 import type { Kind } from '../kind.ts';
 import { PAUSED } from './operations-store.ts';
@@ -36,7 +37,7 @@ export interface Subject {
   readonly suspensionCode: string | null;
 }
 
-/** Returns the result of the command, and for a repair the new record. Changes nothing. */
+/** Returns the result of the command, and the new record if it changes. Changes nothing. */
 export function decide(
   kind: Kind,
   subject: Subject,
@@ -70,7 +71,11 @@ export function decide(
   const isMember =
     (state === undefined || isInState(indexEntryOf(record).state, state)) &&
     (isSuspended === undefined || isSuspended === (suspensionCode !== null));
-  return { result: applies && isMember ? APPLIED : SKIPPED };
+  if (!applies || !isMember) return { result: SKIPPED };
+
+  const continues = (type === 'resume' || type === 'retry') && !subject.isDamaged;
+  const renewed = continues && record && withRenewedCalls(record, nowMs);
+  return renewed ? { result: APPLIED, record: renewed } : { result: APPLIED };
 }
 
 /** If the stored version is lost, the operator's snapshot counts as current and is not migrated. */

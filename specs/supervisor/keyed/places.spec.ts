@@ -1,0 +1,92 @@
+import { describe, expect, it } from 'vitest';
+import { HOUR, billing, fail, hang, startBilling } from '../../support/billing.ts';
+
+async function replyFrom(tree, key) {
+  let reply;
+  tree.ask(`shop/order/${key}`, { type: 'get' }).then(
+    ({ type }) => (reply = type),
+    ({ code }) => (reply = code),
+  );
+  await tree.advance(1);
+  return reply;
+}
+
+describe('background work', () => {
+  it.each([
+    ['sleeping', 0],
+    ['awake', 2 * HOUR],
+  ])(
+    'leaves a quarter of the places free when the timers of %s actors fire',
+    async (_, sleepAfterMs) => {
+      const provider = Promise.withResolvers();
+      const { attempts, logic } = billing(() => provider.promise);
+      await using tree = await startBilling('keyed', { logic, sleepAfterMs, maxChildren: 8 });
+      await tree.tell('subscribe', 20);
+      await tree.advance(HOUR);
+      expect([attempts.length, await replyFrom(tree, 'customer')]).toEqual([6, 'items']);
+
+      provider.resolve();
+      await tree.advance(1);
+      expect(attempts).toHaveLength(20);
+    },
+  );
+
+  it('fires a postponed timer before a later message', async () => {
+    const { attempts, logic } = billing(hang);
+    await using tree = await startBilling('keyed', { logic, maxChildren: 4 });
+    await tree.tell('subscribe', 4);
+    await tree.advance(2 * HOUR);
+    const last = ['1', '2', '3', '4'].find((key) => attempts.every(({ order }) => order !== key));
+
+    tree.send(`shop/order/${last}`, { type: 'cancel' });
+    await tree.advance(1);
+    expect([attempts.at(-1).order, await tree.state(last)]).toEqual([last, 'open']);
+  });
+
+  it('takes no place during a backoff, which still grows and holds messages back', async () => {
+    let isUp = false;
+    const { attempts, logic } = billing(() => isUp || fail());
+    const backoff = { minMs: 1000, jitter: 0 };
+    await using tree = await startBilling('keyed', { logic, backoff, maxChildren: 4 });
+    await tree.tell('pay', 10);
+    expect([attempts.length, await replyFrom(tree, 'customer')]).toEqual([10, 'items']);
+
+    // They restart after 1, 3, 7 and 15 seconds.
+    await tree.advance(10_000);
+    await tree.tell('add', 10);
+    expect(attempts).toHaveLength(40);
+
+    isUp = true;
+    await tree.advance(6000);
+    for (let key = 1; key <= 10; key++)
+      expect(await tree.read(`shop/order/${key}`)).toMatchObject({
+        value: 'paid',
+        context: { items: 1 },
+      });
+  });
+
+  it('leaves places for requests and timers while calls hang', async () => {
+    const { attempts, logic } = billing(hang);
+    const calls = { charge: { timeoutMs: Infinity } };
+    await using tree = await startBilling('keyed', { logic, calls, maxChildren: 16 });
+    await tree.tell('pay', 40);
+    tree.send('shop/order/timed', { type: 'subscribe' });
+    await tree.advance(HOUR + 1);
+
+    expect([attempts.length, await replyFrom(tree, 40)]).toEqual([8, 'items']);
+    expect(await tree.state('timed')).toBe('charging');
+  });
+
+  it('gives the only place of a waiting call to a request', async () => {
+    const { attempts, logic } = billing(() => {});
+    await using tree = await startBilling('keyed', {
+      logic,
+      calls: { charge: { perSecond: 1 } },
+      maxChildren: 1,
+    });
+    await tree.tell('pay', 5);
+    expect(await replyFrom(tree, 'customer')).toBe('items');
+    await tree.advance(4100);
+    expect(attempts).toHaveLength(5);
+  });
+});

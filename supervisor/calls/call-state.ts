@@ -1,0 +1,83 @@
+/**
+ * The progress of a call. It is a field of its promise's own snapshot, so it is stored, fitted and
+ * restored at any depth, and an earlier release sees a plain promise.
+ */
+export const CALL_FAILED = 'MESH_ERR_SUPERVISOR_CALL_FAILED';
+
+/** Identifies one attempt of a call. */
+export interface CallAttempt {
+  /** The idempotency key, which is the same in every attempt. */
+  readonly key: string;
+  /** The number of attempts that have begun. */
+  readonly attempt: number;
+}
+
+export interface CallState extends CallAttempt {
+  /** The earliest time for the next attempt. Absent unless the call is waiting. */
+  readonly dueAtMs?: number | undefined;
+  /** The message of the last error, with secrets redacted. */
+  readonly error?: string | undefined;
+  /** Set if the call has ended without an `onError`, which suspends its actor. */
+  readonly hasFailed?: true | undefined;
+  /** The attempts from before the last suspension, which no longer count. */
+  readonly earlierAttempts?: number | undefined;
+  /** The time of the `ask` that began the call, if one did. */
+  readonly askedAtMs?: number | undefined;
+  /** Set during the backoff of such a call. It goes to the front of the queue afterwards. */
+  readonly isBackingOff?: true | undefined;
+}
+
+export interface StoredCall extends CallState {
+  /** The name of the promise in `calls`. */
+  readonly name: string;
+}
+
+interface Saved {
+  readonly status?: string;
+  readonly children?: Record<string, { readonly src: string; readonly snapshot: Saved } | null>;
+  call?: CallState;
+}
+
+/** Returns the call in the snapshot of an active promise. */
+export function callIn(snapshot: unknown): CallState | undefined {
+  const saved = snapshot as Saved | undefined;
+  return saved?.status === 'active' ? saved.call : undefined;
+}
+
+export const isRunning = (call: CallState): boolean =>
+  call.dueAtMs === undefined && !call.hasFailed;
+
+/** Orders the waiting calls: those of an `ask` newest first, and then the others by due time. */
+export const rankOf = ({ askedAtMs, dueAtMs = 0 }: CallState): number =>
+  askedAtMs === undefined ? dueAtMs : -askedAtMs;
+
+function* promisesIn(parent: unknown): Generator<readonly [string, CallState, Saved]> {
+  for (const child of Object.values((parent as Saved | undefined)?.children ?? {})) {
+    const call = callIn(child?.snapshot);
+    if (child && call) yield [child.src, call, child.snapshot];
+    else if (child?.snapshot?.status === 'active') yield* promisesIn(child.snapshot);
+  }
+}
+
+/** Lists the calls in a machine's persisted snapshot, at any depth. */
+export const callsIn = (snapshot: unknown): StoredCall[] =>
+  Array.from(promisesIn(snapshot), ([name, call]) => ({ name, ...call }));
+
+/** Gives a call a new set of attempts. */
+export const renewed = ({ key, attempt, error }: CallState, nowMs: number): CallState => ({
+  key,
+  attempt,
+  error,
+  earlierAttempts: attempt,
+  dueAtMs: nowMs,
+});
+
+/** Returns a valid record with its failed calls renewed, or undefined if it has none. */
+export function withRenewedCalls(text: string, nowMs: number): string | undefined {
+  if (!text.includes('"hasFailed":')) return undefined;
+
+  const record = JSON.parse(text) as { snapshot: unknown };
+  const failed = [...promisesIn(record.snapshot)].filter(([, call]) => call.hasFailed);
+  for (const [, call, promise] of failed) promise.call = renewed(call, nowMs);
+  return failed.length > 0 ? JSON.stringify(record) : undefined;
+}

@@ -1,0 +1,315 @@
+/**
+ * Runs a promise that `calls` names. The promise gets logic that waits for a turn, counts the attempt,
+ * runs it and backs off. Each of these is a step of the promise, and its machine sees only the result.
+ */
+import type { AnyActorLogic, AnyActorScope, EventObject, Snapshot } from 'xstate';
+import type { TimerId } from '../../machines/kernel/clock.ts';
+import { errorMessage } from '../../machines/kernel/coded-error.ts';
+import { withoutCredentials } from '../../machines/kernel/secrets.ts';
+import type { ChildSpec } from '../child-spec.ts';
+import type { Child } from '../child.ts';
+import type { Cell } from '../delivery/cell.ts';
+import { supervisorError } from '../errors.ts';
+import type { AsyncScope } from '../ports.ts';
+import { backoffDelayMs, type TreeScope } from '../supervisor.ts';
+import { handlesError } from '../xstate/child-errors.ts';
+import { RUNNING, STOP_SIGNAL, cellOf, internals, srcOf } from '../xstate/shape.ts';
+import {
+  ATTEMPTS_DEFAULT,
+  classify,
+  isPromiseLogic,
+  namedActorsIn,
+  type CallPolicy,
+} from './call-policy.ts';
+import { CALL_FAILED, callIn, isRunning, rankOf, renewed, type CallState } from './call-state.ts';
+import { limiterFor, type Limiter, type Ticket } from './limiter.ts';
+
+const TIMEOUT_MS_DEFAULT = 60_000;
+const BACKOFF_DEFAULT = { minMs: 1000, maxMs: 300_000, jitter: 0.5 };
+/** The last error is rewritten with every step of the actor. */
+const ERROR_CHARS_MAX = 300;
+/** For this long after an `ask`, a call passes its priority on to the call that its result begins. */
+const PRIORITY_MS = 60_000;
+
+const RENEW = 'xstate.promise.renew';
+const QUEUE = 'xstate.promise.queue';
+const BEGIN = 'xstate.promise.begin';
+const RESOLVE = 'xstate.promise.resolve';
+const REJECT = 'xstate.promise.reject';
+
+type CallSnapshot = Snapshot<unknown> & { readonly input?: unknown; readonly call?: CallState };
+type CallEvent = EventObject & { readonly data?: unknown };
+
+/** The number of keys that each tree has made. A test tree's random numbers are constant. */
+const keyCounts = new WeakMap<object, number>();
+/** The last call that has succeeded in each supervised actor. */
+const lastResolved = new WeakMap<Cell, CallState>();
+/** The supervised actors in which a call has failed without an `onError`. */
+const failing = new WeakSet<Cell>();
+
+/** Applies the child's `calls` to a descendant that is being constructed. */
+export function manageCall(child: Child, cell: Cell): void {
+  const { calls } = child.spec as ChildSpec;
+  if (!calls) return;
+
+  const actor = internals(cell.actor);
+  const { logic } = internals(actor._parent);
+  const name = srcOf(actor) ?? namedActorsIn(logic).find(([, named]) => named === actor.src)?.[0];
+  const policy = name !== undefined && Object.hasOwn(calls, name) && calls[name];
+  if (policy && isPromiseLogic(actor.logic))
+    actor.logic = new ManagedCall(child, cell, name, policy).logic;
+}
+
+export const unanswered = (path: string, name: string, reason: string): Error =>
+  supervisorError('MESH_ERR_SUPERVISOR_CALL_UNANSWERED', `The call ${name} of ${path} ${reason}.`, {
+    details: { path, name },
+  });
+
+class ManagedCall {
+  readonly logic: AnyActorLogic;
+  readonly #child: Child;
+  readonly #cell: Cell;
+  readonly #name: string;
+  readonly #policy: CallPolicy;
+  readonly #tree: TreeScope;
+  readonly #limiter: Limiter;
+  readonly #promise: AnyActorLogic;
+  /** Whether the machine has begun the call in response to `mesh.stop`. */
+  readonly #isCleanup: boolean;
+  /** The context of the start. A turn comes in the context of the unrelated call that gave it back. */
+  #context: AsyncScope | undefined;
+  #ticket: Ticket | undefined;
+  #timer: TimerId;
+  /** Set while an attempt is unsettled. */
+  #controller: AbortController | undefined;
+
+  constructor(child: Child, cell: Cell, name: string, policy: CallPolicy) {
+    this.#child = child;
+    this.#cell = cell;
+    this.#name = name;
+    this.#policy = policy;
+    this.#tree = child.supervisor.scope;
+    this.#limiter = limiterFor(child.supervisor, name);
+    this.#promise = internals(cell.actor).logic;
+    this.#isCleanup = child.status === 'stopping';
+
+    this.logic = {
+      ...this.#promise,
+      getInitialSnapshot: (scope, input) => ({
+        ...this.#promise.getInitialSnapshot(scope, input),
+        call: this.#newCall(),
+      }),
+      start: (snapshot: CallSnapshot) => this.#start(snapshot),
+      transition: (snapshot: CallSnapshot, event, scope) => {
+        const call = snapshot.status === 'active' && this.#step(snapshot, event, scope);
+        return call ? { ...snapshot, call } : this.#promise.transition(snapshot, event, scope);
+      },
+    };
+  }
+
+  #newCall(): CallState {
+    const { host, random, clock } = this.#tree;
+    const count = (keyCounts.get(host) ?? 0) + 1;
+    keyCounts.set(host, count);
+
+    const key = `${random.hex(12)}-${count.toString(36)}`;
+    const nowMs = clock.now();
+    return { key, attempt: 0, dueAtMs: nowMs, askedAtMs: askTime(this.#cell, nowMs) };
+  }
+
+  #start({ call }: CallSnapshot): void {
+    if (internals(this.#cell.actor)._processingStatus !== RUNNING) return;
+    this.#context = this.#tree.host.capture();
+
+    // Only an operator renews a keyed actor's call, so a lost suspension grants no attempts.
+    if (call?.hasFailed && this.#child.supervisor.spec.keyed) this.#suspendSoon();
+    else if (!call || call.hasFailed) this.#post(RENEW);
+    else if (isRunning(call))
+      this.#post(REJECT, unanswered(this.#child.path, this.#name, 'was interrupted'));
+    else this.#wait(call);
+  }
+
+  /** Returns undefined for an event that the plain promise handles. */
+  #step(snapshot: CallSnapshot, event: CallEvent, scope: AnyActorScope): CallState | undefined {
+    const { call = this.#newCall(), input } = snapshot;
+    switch (event.type) {
+      case RENEW:
+        return this.#wait(renewed(call, this.#tree.clock.now()));
+      case QUEUE:
+        return this.#wait({ ...call, isBackingOff: undefined });
+      case BEGIN:
+        if (this.#waitsForNextStart) {
+          this.#release();
+          return call;
+        }
+        this.#afterCommit(scope, () => this.#inContext(() => this.#attempt(input, scope)));
+        return { ...call, attempt: call.attempt + 1, dueAtMs: undefined };
+      case REJECT:
+        return this.#rejected(call, event.data);
+      case RESOLVE:
+        lastResolved.set(this.#cell.top, call);
+        this.#release();
+        break;
+      case STOP_SIGNAL.type:
+        this.#release();
+    }
+    return undefined;
+  }
+
+  /** During a shutdown, a stored call's attempt would be interrupted, or not be stored at all. */
+  get #waitsForNextStart(): boolean {
+    const { durable, status, supervisor } = this.#child;
+    return !!durable && !this.#isCleanup && (status === 'stopping' || supervisor.isEnding);
+  }
+
+  #wait(call: CallState): CallState {
+    const { clock } = this.#tree;
+    if (call.isBackingOff) {
+      const leftMs = Math.max(0, (call.dueAtMs ?? 0) - clock.now());
+      this.#timer = clock.setTimeout(() => this.#post(QUEUE), leftMs);
+    } else {
+      const begin = (): void => this.#post(BEGIN);
+      this.#ticket = { path: this.#child.path, policy: this.#policy, rank: rankOf(call), begin };
+      this.#limiter.join(this.#ticket);
+    }
+    return call;
+  }
+
+  /** An attempt is stored before it runs, whatever the actor's `durability`. */
+  #afterCommit(scope: AnyActorScope, run: () => void): void {
+    const { durable } = this.#child;
+    if (!durable) return scope.defer(run);
+    durable.defer(this.#cell, run);
+    this.#tree.persistence?.markChanged(durable, true);
+  }
+
+  #attempt(input: unknown, { self, system, emit }: AnyActorScope): void {
+    // The machine has left the state during the commit.
+    if (!this.#ticket) return;
+
+    const controller = (this.#controller = new AbortController());
+    const settle = (type: string, data: unknown): void => {
+      if (this.#controller !== controller) return;
+      this.#controller = undefined;
+      this.#tree.clock.clearTimeout(this.#timer);
+      this.#post(type, data);
+      this.#tree.queue.flushSoon();
+    };
+
+    const { timeoutMs = TIMEOUT_MS_DEFAULT } = this.#policy;
+    const timeOut = (): void => {
+      const error = unanswered(this.#child.path, this.#name, `took more than ${timeoutMs} ms`);
+      controller.abort(error);
+      settle(REJECT, error);
+    };
+    if (timeoutMs < Infinity) this.#timer = this.#tree.clock.setTimeout(timeOut, timeoutMs);
+
+    const create = this.#promise.config as (args: object) => unknown;
+    const run = async () => await create({ input, self, system, emit, signal: controller.signal });
+    void run().then(
+      (output) => settle(RESOLVE, output),
+      (error: unknown) => settle(REJECT, error),
+    );
+  }
+
+  /** Returns undefined if the error goes to the machine. */
+  #rejected(call: CallState, error: unknown): CallState | undefined {
+    const { clock, random } = this.#tree;
+    const { attempts = ATTEMPTS_DEFAULT, isFinal, retryAfterMs } = this.#policy;
+    const backoff = backoffFor(this.#policy);
+    const requestedMs = Number(classify(retryAfterMs, error));
+    const afterMs = Number.isFinite(requestedMs) ? requestedMs : 0;
+    if (afterMs > 0) this.#limiter.hold(Math.min(afterMs, backoff.maxMs));
+    this.#release();
+
+    const failed = { ...call, error: errorText(error) };
+    const used = call.attempt - (call.earlierAttempts ?? 0);
+    if (used < attempts && !classify(isFinal, error)) {
+      const delayMs = Math.max(afterMs, backoffDelayMs(backoff, used - 1, random) || 0);
+      const isBackingOff = call.askedAtMs !== undefined || undefined;
+      return this.#wait({ ...failed, dueAtMs: clock.now() + Math.ceil(delayMs), isBackingOff });
+    }
+
+    const { id, _parent: parent } = internals(this.#cell.actor);
+    if (!this.#child.durable || handlesError(internals(parent), id, error)) return undefined;
+    this.#suspendSoon();
+    return { ...failed, hasFailed: true };
+  }
+
+  /** Leaves the queue, or ends the running attempt. */
+  #release(): void {
+    this.#tree.clock.clearTimeout(this.#timer);
+    this.#controller?.abort();
+    if (this.#ticket) this.#limiter.leave(this.#ticket);
+    this.#ticket = this.#controller = undefined;
+    if (failing.has(this.#cell.top)) this.#suspendSoon();
+  }
+
+  #suspendSoon(): void {
+    const { top } = this.#cell;
+    failing.add(top);
+    this.#tree.queue.post({ run: () => (suspendIfSettled(this.#child, top), 1) });
+  }
+
+  #post(type: string, data?: unknown): void {
+    this.#inContext(() => this.#cell.post(this.#cell.actor, { type, data } as CallEvent));
+  }
+
+  #inContext(run: () => void): void {
+    if (this.#context) this.#context.runInAsyncScope(run);
+    else run();
+  }
+}
+
+function backoffFor({ backoff = {} }: CallPolicy) {
+  const {
+    minMs = BACKOFF_DEFAULT.minMs,
+    maxMs = Math.max(minMs, BACKOFF_DEFAULT.maxMs),
+    jitter = BACKOFF_DEFAULT.jitter,
+  } = backoff;
+  return { ...backoff, minMs, maxMs, jitter };
+}
+
+/** The message of `fetch` is always "fetch failed", and only its cause says why. */
+function errorText(error: unknown): string {
+  const { message, cause } = Object(error) as Partial<Error>;
+  const reason = cause instanceof Error ? `: ${cause.message}` : '';
+  const text = errorMessage(message ?? error) + reason;
+  return withoutCredentials(text.slice(0, 10 * ERROR_CHARS_MAX)).slice(0, ERROR_CHARS_MAX);
+}
+
+/** Returns the time of the `ask` that the machines above a new call are working on, if any. */
+function askTime(cell: Cell, nowMs: number): number | undefined {
+  const { askedAtMs = -Infinity } = lastResolved.get(cell.top) ?? {};
+  for (let above = cell.parent; above; above = above.parent) {
+    const event = internals(above.actor).mailbox._current?.value;
+    if (event && 'replyTo' in event && typeof event.replyTo === 'string') return nowMs;
+    if (event?.type.startsWith('xstate.done.') && nowMs - askedAtMs < PRIORITY_MS) return askedAtMs;
+  }
+  return undefined;
+}
+
+const callsBelow = ({ owned = new Set(), host }: Cell): (CallState & { name: string })[] =>
+  [...owned].map(internals).flatMap((actor) => {
+    const call = callIn(actor._snapshot);
+    return call ? { ...call, name: srcOf(actor) ?? actor.id } : callsBelow(cellOf(host, actor));
+  });
+
+/** The actor's other attempts finish first, because an interruption would use them up. */
+function suspendIfSettled({ durable, path, supervisor }: Child, top: Cell): void {
+  const calls = callsBelow(top);
+  const failed = calls.find(({ hasFailed }) => hasFailed);
+  if (!durable || top.exit || !failed || calls.some(isRunning)) return;
+
+  const { name, attempt, error } = failed;
+  const message = `The call ${name} of ${path} failed in attempt ${attempt}: ${error}`;
+  durable.hasFailedCall = true;
+  durable.suspensionReason = `its call ${name} has failed`;
+  // The result of another call may be unread.
+  durable.changed();
+  supervisor.scope.persistence?.markChanged(durable, true);
+  supervisor.scope.host.fail(
+    top,
+    supervisorError(CALL_FAILED, message, { details: { path, name } }),
+  );
+}
