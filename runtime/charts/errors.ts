@@ -29,6 +29,19 @@ export const CHART_ERRORS = {
       'The message shows the shortest path to the failure. Without a model or `--guess`, events ' +
       'have only a type, so a machine that reads their data throws.',
   },
+  MESH_ERR_CHART_BEHAVIOUR_CHANGED: {
+    hint: 'Fix the machine, or update the behaviour file and review its diff.',
+    explain:
+      'A stored step of the behaviour file now has other results, or the machine has a transition ' +
+      'or a guard that no stored step tests. Lines with `-` are from the file, and lines with `+` ' +
+      'from the machine.',
+  },
+  MESH_ERR_CHART_BEHAVIOUR_FILE: {
+    hint: 'Restore the file from version control, or delete it and run the test outside CI.',
+    explain:
+      'The behaviour file is damaged, has a merge conflict, cannot be read or written, or is ' +
+      'missing while `CI` is set. A file that cannot be read is never overwritten.',
+  },
   MESH_ERR_CHART_EXPLORE: {
     hint: 'Correct the machine or the option of `exploreTree` that the message names.',
     explain:

@@ -242,6 +242,7 @@ const ROWS: readonly Row[] = [
   ['sync --timeout 0', USAGE, EXIT.usage],
   ['machine test nobody', 'MESH_ERR_CHART_UNKNOWN', EXIT.notFound],
   ['machine test sync --min lots', USAGE, EXIT.usage],
+  ['machine test sync --update', USAGE, EXIT.usage],
   ['machine test rollout --model absent.mjs', 'MESH_ERR_CHART_MODULE', EXIT.failed],
   ['tour extra', USAGE, EXIT.usage],
   ['invite', 'MESH_ERR_MACHINE_ALONE', EXIT.failed],

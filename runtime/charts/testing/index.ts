@@ -5,7 +5,7 @@
  */
 export { modelTests } from './model-tests.ts';
 export type { ModelTestOptions, SystemUnderTest } from './model-tests.ts';
-export type { ModelTest, ModelTests } from './model.types.ts';
+export type { ModelTest, ModelTests, SnapshotOptions } from './model.types.ts';
 export type { SentMessage } from './model-run.ts';
 export { testMachine, type MachineFailure, type MachineTest } from './test-machine.ts';
 export { edgePaths, exploreMachine, graphOptions, stateName } from './model-paths.ts';
@@ -14,6 +14,7 @@ export { createProbe, createPromiseProbe, startTestTree } from './test-tree.ts';
 export type { Probe, PromiseProbe, TestTools, TestTree } from './test-tree.ts';
 export { exploreTree } from '../explore/explore-tree.ts';
 export type * from '../explore/explore.types.ts';
+export type { ExploreOptionsOf } from '../explore/typed-explore.types.ts';
 export { checkRelease } from '../releases/check-release.ts';
 export type { CheckReleaseOptions, Finding, ReleaseCheck } from '../releases/check-release.ts';
 export {

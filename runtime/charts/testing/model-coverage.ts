@@ -138,6 +138,20 @@ export class EndlessStep extends Error {
   }
 }
 
+/** Undefined if the machine starts. Older versions of XState throw the error, and newer ones return it. */
+export function startFailure(
+  machine: AnyStateMachine,
+  input?: unknown,
+  actorId?: string,
+): { readonly error: unknown } | undefined {
+  try {
+    const start = machine.getInitialSnapshot(inertScope(undefined, actorId), input);
+    return start.status === 'error' ? start : undefined;
+  } catch (error) {
+    return { error };
+  }
+}
+
 const nothing = (): void => undefined;
 
 /**
@@ -168,7 +182,8 @@ export function inertScope(
             "Break the loop, or set the machine's `options.maxIterations` if the loop is finite.",
         );
     }
-    inspect(seen);
+    // A child machine reports the steps of its own start to the same system.
+    if (seen.actorRef === self) inspect(seen);
   };
   Object.assign(self.system, { get, _sendInspectionEvent });
   const { id, sessionId, system } = self;

@@ -33,6 +33,8 @@ export interface Move {
   readonly sent: readonly SentMessage[];
   /** The event type of the timer that is about to be due, but must not have fired yet. */
   readonly notYet?: string;
+  /** Whether a timer without a remaining delay is about to fire. */
+  readonly isTimerDue: boolean;
 }
 
 export interface RunOptions {
@@ -159,7 +161,12 @@ export class ModelRun {
 
   /** Collects what has happened since the last move. */
   #move(): Move {
-    return { state: this.#state, steps: this.#steps.splice(0), sent: this.#sent.splice(0) };
+    return {
+      state: this.#state,
+      steps: this.#steps.splice(0),
+      sent: this.#sent.splice(0),
+      isTimerDue: this.#due() !== undefined,
+    };
   }
 
   /**

@@ -16,6 +16,14 @@ export interface ModelTest {
   run(this: void): Promise<void>;
 }
 
+/** A behaviour file, which records what a machine does. */
+export interface SnapshotOptions {
+  /** A file URL, or a path relative to the working directory. */
+  readonly file: string | URL;
+  /** The names of fields to leave out, at any depth. Default: none. */
+  readonly omit?: readonly string[];
+}
+
 /** The tests of one machine. */
 export interface ModelTests {
   readonly cases: readonly ModelTest[];
@@ -23,6 +31,11 @@ export interface ModelTests {
   readonly uncovered: readonly string[];
   /** For each entry of `uncovered`, why the transition was not taken and what to change. */
   readonly whyUncovered: { readonly [transition: string]: string };
+  /**
+   * The promises whose rejection no transition handles, as `state: error(actor)`. Such a rejection
+   * crashes the machine, which fails no test, because a supervisor may be meant to handle it.
+   */
+  readonly unhandledRejections: readonly string[];
   /**
    * The names of the cases that `checkTimers` leaves out, or that `durable` cannot run in a tree.
    * Usually, another timer on their path fires first.

@@ -5,13 +5,17 @@ import {
   createTree,
   type ResumeOptions,
   type SupervisorReport,
+  type Tree,
 } from '../../../supervisor/index.ts';
+import { fromCallback } from '../../../supervisor/xstate/five.ts';
+import { PathRef } from '../../../supervisor/xstate/shape.ts';
 import { openJournal } from '../../system/journal/journal.sqlite.ts';
 import { withStubs } from '../explore/stubs.ts';
 import { failureOf, shown } from './failure-text.ts';
 import { keyOf, stateName } from './model-paths.ts';
 import { ModelRun, type Move } from './model-run.ts';
-import { pathTo, type Visit } from './search/steps.ts';
+import { dropEnqueuedFunctions, withRealRefs } from './restore-data.ts';
+import { partsOf, pathTo, type Visit } from './search/steps.ts';
 import { VirtualClock, settle } from './virtual-clock.ts';
 
 /** The paths of one transition that run: the shortest, the longest, and some between. */
@@ -21,15 +25,25 @@ const DETOUR_MAX = 6;
 /** Longer paths are not run, because each move starts a tree. */
 const MOVES_MAX = 200;
 
-/** An error may lose its `toJSON` in storage, which is no reason to fail. */
-const ERROR_TEXT: Replacer = {
-  replace: (value) => (value instanceof Error ? `${value.name}: ${value.message}` : undefined),
+/** An error may lose its `toJSON` in storage, and a ref its class, which is no reason to fail. */
+const AS_TEXT: Replacer = {
+  replace: (value) => {
+    if (value instanceof PathRef) return `[actor ${value.id}]`;
+    return value instanceof Error ? `${value.name}: ${value.message}` : undefined;
+  },
 };
 
 interface Restorable {
   readonly path: readonly Visit[];
   readonly moves: readonly Move[];
 }
+
+/** Whether the step reads the snapshot of a child or of a guessed actor, neither of which runs. */
+const needsOtherActor = ({ readsChild, stimulus, event }: Visit): boolean =>
+  readsChild ??
+  partsOf(stimulus.guess && event)
+    .keys()
+    .some((part) => 'getSnapshot' in part);
 
 /** Leaves out the paths that timers rule out, and those that a test cannot force on a real actor. */
 export function restorablePaths(
@@ -46,6 +60,7 @@ export function restorablePaths(
     const path = visit ? pathTo(visit) : [];
     const [start, ...events] = path.map(({ event }) => event);
     if (!start || events.some(({ type }) => type.startsWith('xstate.snapshot.'))) return [];
+    if (path.some(needsOtherActor)) return [];
     const moments = path.map(({ moment }) => moment);
     const moves = new ModelRun(machine, {
       id,
@@ -78,7 +93,13 @@ export async function restoreAfterEachStep(
       return call.promise;
     },
   });
-  const input: unknown = path[0]?.event['input'];
+  dropEnqueuedFunctions(logic);
+
+  const guessed = new Set(path.flatMap(({ stimulus, event }) => (stimulus.guess ? [event] : [])));
+  const real = (event: AnyEventObject): AnyEventObject =>
+    guessed.has(event) ? withRealRefs(event, () => tree.actor(`test/${peer.id}`)) : event;
+  const peer = { id: `${id}-peer`, logic: fromCallback(() => {}) };
+  const input = (): unknown => real((path[0] as Visit).event)['input'];
   const child = {
     id,
     logic,
@@ -95,11 +116,11 @@ export async function restoreAfterEachStep(
     const ending = report.type === 'crash' ? report.reason : report;
     if ('cause' in ending) crash ??= ending.cause?.message ?? report.type;
   };
-  const newTree = () => {
+  const newTree = (): Tree => {
     const run = (++runs).toString(16);
     const random = { fraction: () => 0.5, hex: (bytes: number) => run.padStart(2 * bytes, '0') };
     return createTree(
-      { id: 'test', type: 'supervisor', children: [child] },
+      { id: 'test', type: 'supervisor', children: [peer, child] },
       { clock, random, journal, onReport },
     );
   };
@@ -114,14 +135,15 @@ export async function restoreAfterEachStep(
   const perform = (action: Move['action']): unknown => {
     if (typeof action !== 'object')
       return action === undefined ? tree.start() : clock.advance(action);
-    const { type, actorId, output, error } = action.event as AnyEventObject;
+    const event = real(action.event);
+    const { type, actorId, output, error } = event;
     const call = calls.get(actorId);
-    if (!call || !type.startsWith('xstate.')) return tree.send(`test/${id}`, action.event);
+    if (!call || !type.startsWith('xstate.')) return tree.send(`test/${id}`, event);
     return type.startsWith('xstate.done.') ? call.resolve(output) : call.reject(error);
   };
   const mayDiffer = machine.events.includes('mesh.resume');
   try {
-    for (const { action, state, steps } of moves) {
+    for (const { action, state, steps, isTimerDue } of moves) {
       if (steps.some(({ event }) => event.type === path[at + 1]?.event.type)) at++;
       if (state.status === 'error') return;
       const before = await snapshotAfter(perform(action), 'The durable actor crashes');
@@ -133,12 +155,15 @@ export async function restoreAfterEachStep(
           `The durable actor is in ${before ? stateName(before) : 'no state'}, but without restores it would be in ${stateName(state)}.`,
         );
       }
+      // A restore would fire the timer at once.
+      if (isTimerDue) continue;
+
       await tree.stop();
       tree = newTree();
       const after = await snapshotAfter(tree.start(), 'The durable actor cannot be restored');
       const [old, restored] = [before, after].map((one) => ({
         value: one?.value,
-        context: escaped(one?.context, 'other', ERROR_TEXT),
+        context: escaped(one?.context, 'other', AS_TEXT),
       }));
       if (!mayDiffer && keyOf(old) !== keyOf(restored))
         throw fail(`A restore changes the actor\n  from ${shown(old)}\n  to   ${shown(restored)}`);

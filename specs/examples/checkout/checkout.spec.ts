@@ -3,6 +3,7 @@ import { expect, it } from 'vitest';
 import { checkoutMachine } from './checkout.machine.ts';
 
 const { cases, whyUncovered } = modelTests(checkoutMachine, {
+  snapshot: { file: `${import.meta.dirname}/checkout.behaviour` },
   durable: true,
   always: {
     'a card is tried at most three times': ({ context }) => context.attempts <= 3,

@@ -32,7 +32,8 @@ const noTickets: Rule = {
   reason: 'A number means nothing to who has no access to the list it counts; say the reason.',
   check: lineRule(
     anyFile,
-    /(^|(?<!PKCS|:)[\s(,;])#\d+\b|\b(issue|ticket|bug|pull request|PR) ?#?\d+\b/i,
+    // A behaviour file numbers its sections after "in STATE" and "→ STATE".
+    /(^|(?<!PKCS|:|(?:\bin|→) [\w.]+)[\s(,;])#\d+\b|\b(issue|ticket|bug|pull request|PR) ?#?\d+\b/i,
     'Say the reason itself.',
   ),
   planted: [

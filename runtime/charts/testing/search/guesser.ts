@@ -106,6 +106,7 @@ export class Guesser {
     if (choice.isBuilt && shape.uses.has('call')) return functionOf(inner(shape.item));
     if (choice.isBuilt) {
       const fields = [...shape.fields].map(([key, field]) => [key, inner(field)]);
+      if (shape.uses.has('ref')) fields.push(['send', functionOf(undefined)]);
       const base = depth > 0 ? {} : shape.key === 'error' ? new Error('failed') : {};
       const type = depth === 0 && guess.type !== undefined && { type: guess.type };
       value = Object.assign(base, type, Object.fromEntries(fields), type);

@@ -12,6 +12,7 @@ type Use =
   | 'key'
   | 'date'
   | 'call'
+  | 'ref'
   | 'object';
 
 /** A value that a shape can have. */
@@ -120,7 +121,12 @@ export function spyOn(
     ),
     set: (_, key, value) => Reflect.set(known, key, value),
     getOwnPropertyDescriptor: () => ({ enumerable: true, configurable: true, writable: true }),
-    apply: () => (shape.uses.add('call'), inner(shape.item)),
+    apply: (_, __, [args]): unknown => {
+      // XState calls a target, an id or a delay that is a function, and a spy looks like one.
+      if (!shapes.has(args) && args?.self && args.system) return spy;
+      shape.uses.add('call');
+      return inner(shape.item);
+    },
   }) as object;
   shapes.set(spy, shape);
   return spy;
@@ -131,6 +137,20 @@ const USES: Readonly<Record<string, Use>> = {
   number: 'number',
   boolean: 'boolean',
 };
+
+/** XState only passes some parameters on, so no spy sees how they are used later. */
+export function learnFromAction(type: string, params: object): void {
+  if (type === 'xstate.stopChild') {
+    // An id needs no real child.
+    shapes.get(params)?.fields.delete('id');
+    return;
+  }
+
+  const { to, delay, event } = Object(params);
+  shapes.get(to)?.uses.add('ref');
+  shapes.get(delay)?.uses.add('number');
+  shapes.get(event)?.field('type').uses.add('key');
+}
 
 /** A spy that is stored in the context takes the name of its field, and the type of the old value. */
 export function learnFromContext(value: unknown, old: unknown, key = '', depth = 4): void {

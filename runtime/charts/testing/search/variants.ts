@@ -14,6 +14,9 @@ interface Change {
   readonly choice: Choice;
 }
 
+/** One guessed value of a path. */
+export type Guessed = Required<Change>;
+
 /** Text in the formats that machines often parse or validate. */
 const FORMATS = [
   'ann@example.com',
@@ -40,7 +43,7 @@ export class Variants {
   }
 
   /** The guessed values of a path, from its last step to its first. */
-  guessesIn(visit: Visit): Required<Change>[] {
+  guessesIn(visit: Visit): Guessed[] {
     return pathTo(visit)
       .toReversed()
       .flatMap(({ stimulus: { guess }, depth: at }) =>
@@ -60,7 +63,7 @@ export class Variants {
       ...new Set([...literalsIn(guard), ...contextValues.slice(0, 20), ...OTHERS, ...FORMATS]),
     ];
     const words = new Set(guard.match(/\w+/g));
-    const isNamed = ({ shape }: Required<Change>) => !shape.names.isDisjointFrom(words);
+    const isNamed = ({ shape }: Guessed) => !shape.names.isDisjointFrom(words);
     const all = this.guessesIn(visit).filter(({ shape }) => shape.key !== 'event');
     const near = all.filter((one) => isNamed(one) || one.at === visit.depth);
     const groups = (near.length > 0 ? near : all)
@@ -114,7 +117,7 @@ export class Variants {
       if (choice.doubt > 0) values.push(...([MARKER, 1, ...FORMATS] as never[]));
       const choices = [
         ...(choice.doubt > 0 ? this.#guesser.choicesOf(shape).filter(({ value }) => value) : []),
-        ...values.map((value): Choice => ({ value, doubt: 1 })),
+        ...(shape.uses.has('ref') ? [] : values).map((value): Choice => ({ value, doubt: 1 })),
         ...(choice.doubt > 0
           ? [{ isBuilt: true, doubt: 1 } as const, { items: 1, doubt: 1 } as const]
           : []),
@@ -133,12 +136,7 @@ export class Variants {
       together,
     ]) {
       const other = this.#replay(visit, changes);
-      const steps = pathTo(other);
-      // A guard that threw has not chosen a transition yet.
-      const isAlike = (one: Visit, at: number) =>
-        one.taken.every((id, index) => steps[at]?.taken[index] === id) ||
-        (one === visit && errorMessage(error).startsWith('Unable to evaluate guard'));
-      if (steps.length < path.length || !path.every(isAlike)) continue;
+      if (!takesSamePath(visit, other)) continue;
       if (other.fault && other.fault.kind !== 'invariant') {
         const [now, earlier] = [other.fault.error, error].map((one) =>
           errorMessage(one).includes(MARKER),
@@ -157,6 +155,31 @@ export class Variants {
     return isQuoted;
   }
 
+  /**
+   * Whether the guess only selects a branch, and the same transitions work on another one. With
+   * `isStrict`, it must be a placeholder for a value that the code provides for: false, or "anything else".
+   */
+  otherBranchWorks(visit: Visit, { at, shape, choice }: Guessed, isStrict: boolean): boolean {
+    if (shape.uses.has('key') || (isStrict && choice.doubt === 0)) return false;
+
+    const others = this.#guesser.choicesOf(shape).filter((other) => other !== choice);
+    let branches: Choice[] = [];
+    if (
+      choice.isLiteral ||
+      typeof choice.value === 'boolean' ||
+      (others.length === 1 && others[0]?.isLiteral)
+    )
+      branches = others;
+    else if (shape.uses.size === 0 && choice.value === '') branches = [{ value: MARKER, doubt: 1 }];
+    else if (shape.uses.size === 0 && !isStrict)
+      branches = others.filter(({ value }) => value === '');
+
+    return branches.some((branch) => {
+      const other = this.#replay(visit, [{ at, shape, choice: branch }]);
+      return !other.fault && takesSamePath(visit, other);
+    });
+  }
+
   /** Stops at a step that fails or is ignored. */
   #replay(visit: Visit, changes: readonly Change[]): Visit {
     const path = pathTo(visit);
@@ -171,6 +194,15 @@ export class Variants {
     }
     return last as Visit;
   }
+}
+
+function takesSamePath(failed: Visit, other: Visit): boolean {
+  const steps = pathTo(other);
+  // A guard that threw has not chosen a transition yet.
+  const isAlike = (step: Visit, at: number) =>
+    step.taken.every((id, index) => steps[at]?.taken[index] === id) ||
+    (step === failed && errorMessage(failed.fault?.error).startsWith('Unable to evaluate guard'));
+  return other.depth >= failed.depth && pathTo(failed).every(isAlike);
 }
 
 function changed(stimulus: Stimulus, { shape, choice }: Change): Stimulus {

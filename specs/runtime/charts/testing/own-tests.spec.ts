@@ -1,6 +1,16 @@
 import { randomUUID } from 'node:crypto';
 import { describe, expect, it, vi } from 'vitest';
-import { assign, createMachine, fromPromise, raise, sendTo, setup } from 'xstate';
+import {
+  assign,
+  createMachine,
+  enqueueActions,
+  fromPromise,
+  raise,
+  sendTo,
+  setup,
+  stopChild,
+} from 'xstate';
+import { chatRoomMachine } from '../../../examples/machines/chat-room.machine.ts';
 import { modelTests, testMachine } from '../../../../runtime/charts/testing/index.ts';
 
 const actors = { load: fromPromise(() => expect.fail('An effect ran.')) };
@@ -234,6 +244,68 @@ If a guessed value cannot occur, replace it in these options:
     ['its own snapshot', storing(({ self }) => self.getSnapshot().context.n, { n: 1 })],
   ])('raises no false alarm for a step that needs %s', async (_, machine) => {
     expect([await failuresOf(machine), modelTests(machine).uncovered]).toEqual([{}, []]);
+  });
+
+  const sent = ({ event }) => event.value;
+  const kept = ({ context }) => context.value;
+  const keeping = (b, value = sent) => going({ target: 'b', actions: assign({ value }) }, {}, b);
+  const waiting = (wait) =>
+    keeping({ after: { wait: 'a' }, on: { back: 'a' } }).provide({ delays: { wait } });
+  const hi = { type: 'hi' };
+
+  it.each([
+    ['a reply to a ref in the event', going({ actions: sendTo(sent, hi) })],
+    ['a stored ref', keeping({ on: { ping: { actions: sendTo(kept, hi) } } })],
+    [
+      'a ref in the input',
+      going({ actions: sendTo(kept, hi) }, ({ input }) => ({ value: input.parent })),
+    ],
+    ['the id of a child', going({ actions: stopChild(sent) })],
+    ['a delay', waiting(kept)],
+    ['a deadline in the past', waiting(({ context }) => context.value - Date.now())],
+    [
+      'an enqueued function',
+      keeping({ entry: enqueueActions(({ enqueue }) => enqueue(() => expect.fail('It ran.'))) }),
+    ],
+    ["the manual's chat room", chatRoomMachine],
+  ])('runs %s as a durable actor', async (_, machine) => {
+    const { cases, uncovered, skipped } = modelTests(machine, { durable: true });
+    for (const { run } of cases) await run();
+    expect([uncovered, skipped]).toEqual([[], []]);
+  });
+
+  it("lists the durable cases that need a child's snapshot as skipped", () => {
+    const guard = ({ context }) => context.value.getSnapshot().context.isReady;
+    const child = createMachine({ context: { isReady: true } });
+    const machine = keeping({ on: { ask: { guard } } }, ({ spawn }) => spawn('child')).provide({
+      actors: { child },
+    });
+    expect(modelTests(machine, { durable: true }).skipped).toEqual(['b: ask [guard 1]']);
+  });
+
+  it('does not count the transitions of a child machine', () => {
+    const child = createMachine({ initial: 'b', states: { b: { always: 'c' }, c: {} } });
+    const machine = going(
+      'b',
+      {},
+      { invoke: { src: child }, always: { guard: () => false, target: 'a' } },
+    );
+    expect(modelTests(machine).uncovered).toEqual(['b: always']);
+    expect(testMachine(machine).uncovered).toEqual(['b: always']);
+  });
+
+  it.each([
+    ['no onError', loading({ onDone: 'a' }), ['b: error(load)']],
+    ['an onError', loading({ onDone: 'a', onError: 'a' }), []],
+    [
+      'a guard that refuses',
+      loading({ onDone: 'a', onError: { guard: () => false } }),
+      ['b: error(load)'],
+    ],
+    ['a spawned promise', keeping({}, ({ spawn }) => spawn('load')), ['m: error(load)']],
+  ])('names the unhandled rejections of a machine with %s', (_, machine, names) => {
+    expect(modelTests(machine).unhandledRejections).toEqual(names);
+    expect(testMachine(machine).unhandledRejections).toEqual(names);
   });
 
   it('completes a timer or a promise once each time that it starts', async () => {
