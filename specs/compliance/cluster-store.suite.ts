@@ -34,6 +34,34 @@ export function clusterStoreSuite(open) {
   });
   afterEach(() => store.close());
 
+  it('lists waiting calls by due time, except those of suspended, deleted or missing actors', async () => {
+    await store.addTables(['mesh_call']);
+    const callsOf = (times) =>
+      new Map(
+        Object.entries(times).map(([key, dueAtMs]) => [
+          key,
+          { path: `a/${key}`, slot: SLOT, name: 'c', dueAtMs },
+        ]),
+      );
+    const due = async () => (await store.waitingCalls(ALL, 'c', 3)).map(({ dueAtMs }) => dueAtMs);
+    const rows = [1, 2, 3, 4].map((key) => row(key));
+    await store.commit(
+      node,
+      1,
+      changesOf({ rows, calls: callsOf({ 1: 9, 2: -5, 3: 7, 4: 8, 5: 1 }) }),
+    );
+    expect(await due()).toEqual([-5, 7, 8]);
+    expect(await store.callQueue('c', 9)).toEqual({ waiting: 4, dueAtMs: 5 });
+
+    const suspensions = [{ path: 'a/4', slot: SLOT, code: 'X', reason: '' }];
+    await store.commit(
+      node,
+      2,
+      changesOf({ rows: [], calls: callsOf({ 1: 10, 2: null }), deleted: ['a/3'], suspensions }),
+    );
+    expect(await due()).toEqual([10]);
+  });
+
   it('allocates the slots of each supervisor once', async () => {
     expect(await store.register(['b', 'a'])).toEqual([2 * SLOT, SLOT]);
     expect((await store.layout()).slots).toHaveLength(2048);

@@ -6,11 +6,14 @@
 import type { EventObject } from 'xstate';
 import type { Clock, TimerId } from '../../machines/kernel/clock.ts';
 import { supervisorError } from '../errors.ts';
+import { describeIgnored } from '../xstate/ignored-event.ts';
 
 /** The default reply timeout in milliseconds, the same as for OTP's `call`. */
 const ASK_TIMEOUT_MS_DEFAULT = 5000;
 /** The maximum number of pending requests per tree. */
 export const ASKS_PENDING_MAX = 100_000;
+/** `onLate` is called this long before a timeout, or after half of a shorter one. */
+const LATE_MS = 1000;
 
 declare const answer: unique symbol;
 
@@ -50,17 +53,33 @@ export interface AskOptions {
   readonly id?: string | undefined;
 }
 
+/** Why a request gets no reply. An error also becomes the cause of the request's error. */
+export interface Explanation {
+  readonly message: string;
+  readonly hint?: string | undefined;
+}
+
+export const ignored = (message: string): Explanation => ({
+  message,
+  hint: 'Add a transition that replies to this event in that state, also if a guard refuses it.',
+});
+
 interface PendingRequest {
   readonly path: string;
   readonly type: string;
   readonly promise: PromiseWithResolvers<EventObject>;
-  readonly timer: TimerId;
+  timer: TimerId;
+  explanation?: Explanation | undefined;
+  /** The recipient's snapshot before its step. It is examined only after a timeout. */
+  received?: { readonly event: EventObject; readonly snapshot: unknown };
   /** Whether the request is queued for the next incarnation instead of being held by an actor. */
   isQueued: boolean;
 }
 
 /** The pending requests of one tree. */
 export class Asks {
+  /** Called shortly before a request times out, so that there is still time to `explain` it. */
+  onLate: ((path: string, replyTo: string, waitedMs: number) => void) | undefined;
   readonly #prefix: string;
   /**
    * Differs between runs, so that an address saved by a durable actor cannot answer a new request.
@@ -117,10 +136,7 @@ export class Asks {
       );
     const replyTo = this.#addressFor(path, `${this.#run}${++this.#number}${suffix}`);
     const promise = Promise.withResolvers<EventObject>();
-    const timer = this.#clock.setTimeout(
-      () => this.fail(replyTo, 'TIMED_OUT', `there was no reply within ${timeoutMs} ms`),
-      timeoutMs,
-    );
+    const timer = this.#startTimer(replyTo, timeoutMs);
     this.#pending.set(replyTo, { path, type: event.type, promise, timer, isQueued: false });
     this.#index(path).add(replyTo);
     try {
@@ -130,6 +146,38 @@ export class Asks {
       this.reject(replyTo, error);
     }
     return promise.promise;
+  }
+
+  #startTimer(replyTo: string, timeoutMs: number): TimerId {
+    const clock = this.#clock;
+    const timeOut = (): void => {
+      const { received, explanation } = this.#pending.get(replyTo) ?? {};
+      const sentence = received && describeIgnored(received.snapshot, received.event);
+      const why = sentence ? ignored(sentence) : explanation;
+      this.fail(replyTo, 'TIMED_OUT', `there was no reply within ${timeoutMs} ms`, why);
+    };
+    if (!this.onLate) return clock.setTimeout(timeOut, timeoutMs);
+
+    const endMs = clock.monotonicNow() + timeoutMs;
+    const waitedMs = Math.max(timeoutMs - LATE_MS, Math.floor(timeoutMs / 2));
+    return clock.setTimeout(() => {
+      const ask = this.#pending.get(replyTo);
+      if (!ask) return;
+      ask.timer = clock.setTimeout(timeOut, Math.max(0, Math.ceil(endMs - clock.monotonicNow())));
+      this.onLate?.(ask.path, replyTo, waitedMs);
+    }, waitedMs);
+  }
+
+  /** Called before an actor handles an event from outside. */
+  received(event: EventObject, snapshot: unknown): void {
+    const ask = this.#pending.get(replyToOf(event));
+    if (ask) ask.received = { event, snapshot };
+  }
+
+  /** Keeps the first explanation for the error of a timeout. */
+  explain(replyTo: string, explanation: Explanation): void {
+    const ask = this.#pending.get(replyTo);
+    if (ask) ask.explanation ??= explanation;
   }
 
   /** Delivers a reply. Returns false if no request is waiting for it. */
@@ -165,8 +213,9 @@ export class Asks {
   }
 
   /** Fails the request of an event that cannot be delivered. */
-  lost(event: EventObject): void {
-    if (this.#pending.size > 0) this.fail(replyToOf(event), 'UNREACHABLE', 'the event was dropped');
+  lost(event: EventObject, why?: Explanation): void {
+    if (this.#pending.size > 0)
+      this.fail(replyToOf(event), 'UNREACHABLE', 'the event was dropped', why);
   }
 
   /** Records whether the event is queued for the next incarnation. */
@@ -176,17 +225,17 @@ export class Asks {
   }
 
   /** Fails the requests that an exited incarnation of `path` had started to handle. */
-  ended(path: string): void {
+  ended(path: string, why?: Explanation): void {
     if (this.#pending.size === 0) return;
     for (const replyTo of this.#byPath.get(path) ?? [])
       if (this.#pending.get(replyTo)?.isQueued === false)
-        this.fail(replyTo, 'UNANSWERED', 'the actor exited before it replied');
+        this.fail(replyTo, 'UNANSWERED', 'the actor exited before it replied', why);
   }
 
   /** Rejects the request with this address, if it is still pending. */
-  fail(replyTo: string, reason: FailureReason, found: string): void {
+  fail(replyTo: string, reason: FailureReason, found: string, why?: Explanation): void {
     const ask = this.#forget(replyTo);
-    ask?.promise.reject(failed(reason, ask.path, ask.type, found));
+    ask?.promise.reject(failed(reason, ask.path, ask.type, found, why));
   }
 
   #index(path: string): Set<string> {
@@ -215,10 +264,20 @@ const CODES = {
 } as const;
 type FailureReason = keyof typeof CODES;
 
-const failed = (by: FailureReason, path: string, type: string, found: string): Error =>
-  supervisorError(CODES[by], `The request ${type} to ${path} failed: ${found}.`, {
+const failed = (
+  by: FailureReason,
+  path: string,
+  type: string,
+  found: string,
+  why?: Explanation,
+): Error => {
+  const message = `The request ${type} to ${path} failed: ${found}.`;
+  return supervisorError(CODES[by], why ? `${message} ${why.message}` : message, {
     details: { path, type },
+    ...(why?.hint && { hint: why.hint }),
+    ...(why instanceof Error && { cause: why }),
   });
+};
 
 function replyToOf(event: EventObject): string {
   const { replyTo } = event as Asked<EventObject>;

@@ -3,8 +3,9 @@
  * until they succeed. A turn that throws is reported, and the loop continues after a backoff.
  */
 import type { Clock, TimerId } from '../../machines/kernel/clock.ts';
-import { CodedError, errorMessage } from '../../machines/kernel/coded-error.ts';
+import { CodedError, codeOf, errorMessage } from '../../machines/kernel/coded-error.ts';
 import type { Defer, Logger } from '../ports.ts';
+import { hintFor } from './database-hints.ts';
 import { clusterError } from './errors.ts';
 import type { Kind } from './kind.ts';
 import type { ClusterStore, Message } from './store.ts';
@@ -200,5 +201,9 @@ function unavailable(what: string, cause: unknown): CodedError {
   // Connecting to a host with several addresses fails with an AggregateError that has no message.
   const first: unknown = cause instanceof AggregateError ? cause.errors[0] : cause;
   const found = errorMessage(first);
-  return clusterError('MESH_ERR_CLUSTER_UNAVAILABLE', `${what} failed: ${found}.`, { cause });
+  const hint = hintFor(codeOf(first), found);
+  return clusterError('MESH_ERR_CLUSTER_UNAVAILABLE', `${what} failed: ${found}.`, {
+    cause,
+    ...(hint && { hint }),
+  });
 }

@@ -30,12 +30,16 @@ function storedChanges(changes: Changes, toStored: Translate): Changes {
   const list = <Row extends { readonly path: string }>(rows: readonly Row[]): Row[] =>
     rows.map((row) => withPath(row, toStored));
   const map = <Row extends { readonly path: string }>(rows: Map<string, Row>): Map<string, Row> =>
-    new Map(list([...rows.values()]).map((row) => [row.path, row]));
+    new Map(Array.from(rows, ([key, row]) => [toStored(key), withPath(row, toStored)]));
 
   return {
     ...changes,
     ...(changes.condition && { condition: withPath(changes.condition, toStored) }),
     actors: map(changes.actors),
+    calls: map(changes.calls),
+    fields: map(changes.fields),
+    crashes: map(changes.crashes),
+    log: list(changes.log),
     states: map(changes.states),
     attempts: map(changes.attempts),
     messages: list(changes.messages),
@@ -52,6 +56,9 @@ function storedChanges(changes: Changes, toStored: Translate): Changes {
 
 /** The methods that neither take nor return a path. The compiler demands all others. */
 type Pathless =
+  | 'addTables'
+  | 'presence'
+  | 'callQueue'
   | 'join'
   | 'evict'
   | 'leave'
@@ -117,6 +124,8 @@ export function movedStore(store: ClusterStore, formerPaths: FormerPaths): Clust
       const due = await store.due(selected(selection), nowMs);
       return { ...due, paths: due.paths.map(toCurrent) };
     },
+    waitingCalls: (selection, name, limit) =>
+      store.waitingCalls(selected(selection), name, limit).then(current),
     load: (actors) => store.load(stored(actors)).then(current),
     paths: async (supervisor, after) =>
       (await store.paths(toStored(supervisor), toStored(after))).map(toCurrent),
@@ -151,6 +160,13 @@ export function movedStore(store: ClusterStore, formerPaths: FormerPaths): Clust
     list: (supervisor, page) =>
       store.list(toStored(supervisor), { ...page, after: toStored(page.after) }).then(current),
     entryTimes: (paths) => store.entryTimes(paths.map(toStored)).then(current),
+    log: (path, page) => store.log(toStored(path), page),
+    health: (paths) => store.health(paths.map(toStored)).then(current),
+    queued: (path) => store.queued(toStored(path)).then(current),
+    async gauges(max) {
+      const gauges = await store.gauges(max);
+      return { ...gauges, supervisors: current(gauges.supervisors) };
+    },
     exists: (path) => store.exists(toStored(path)),
 
     restore: (path) => store.restore(toStored(path)),

@@ -168,6 +168,7 @@ export class Outcomes {
         asks,
         address,
         reason === FINISHED ? 'finished' : reason === DELETED ? 'deleted' : 'dead_letter',
+        reason,
       );
     else if (state !== 'applied') return;
     else if (!isAsk) asks.resolve(address, { type: 'mesh.receipt', rev } as EventObject);

@@ -5,11 +5,12 @@
  * `DirectRequest` is never stored.
  */
 import type { EventObject } from 'xstate';
-import type { Asks } from '../delivery/asks.ts';
+import { ignored, type Asks } from '../delivery/asks.ts';
 import type { TreeScope } from '../supervisor.ts';
 import { Loop, type ClusterScope } from './loop.ts';
 import { parseEvent } from './messages.ts';
 import {
+  IGNORED_SUFFIX,
   MESSAGES_MAX,
   RECEIPT_SUFFIX,
   REFUSAL_SUFFIX,
@@ -25,9 +26,15 @@ const REFUSALS = {
 } as const;
 
 /** Tells the caller at this address that its event was not applied. */
-export function refuse(asks: Asks, address: string, reason: keyof typeof REFUSALS): void {
+export function refuse(
+  asks: Asks,
+  address: string,
+  reason: keyof typeof REFUSALS,
+  message?: string,
+): void {
   const [code, detail] = REFUSALS[reason];
-  if (!address.endsWith(RECEIPT_SUFFIX)) asks.fail(address, code, detail);
+  const why = reason === 'dead_letter' && message ? { message } : undefined;
+  if (!address.endsWith(RECEIPT_SUFFIX)) asks.fail(address, code, detail, why);
   else asks.resolve(address, { type: 'mesh.refused', reason } as EventObject);
 }
 
@@ -128,9 +135,16 @@ export class Replies {
     const { asks } = this.#tree;
     const { path } = message;
     const event = this.#parseEvent(message);
-    const { isFinished } = event as { isFinished?: boolean };
-    if (path.endsWith(REFUSAL_SUFFIX))
-      refuse(asks, path.slice(0, -REFUSAL_SUFFIX.length), isFinished ? 'finished' : 'dead_letter');
+    const { isFinished, why = '' } = event as { isFinished?: boolean; why?: string };
+    if (path.endsWith(IGNORED_SUFFIX))
+      asks.explain(path.slice(0, -IGNORED_SUFFIX.length), ignored(why));
+    else if (path.endsWith(REFUSAL_SUFFIX))
+      refuse(
+        asks,
+        path.slice(0, -REFUSAL_SUFFIX.length),
+        isFinished ? 'finished' : 'dead_letter',
+        why,
+      );
     // A late outcome is not lost, because a retry reads it.
     else if (!asks.resolve(path, event) && !hasOutcome(path))
       this.#tree.addDeadLetter(path, event, 'late_answer');

@@ -1,26 +1,10 @@
 /** Prepares contexts and events for display by redacting secrets and limiting depth and length. */
-import {
-  SECRET,
-  withoutArguments,
-  withoutPasswords,
-  withoutValues,
-} from '../../../machines/kernel/secrets.ts';
+import { SECRET_NAME, isHarmless, redactField } from '../../../machines/kernel/secret-fields.ts';
+import { SECRET, withoutPasswords } from '../../../machines/kernel/secrets.ts';
 import type { Json } from '../ui/wire.types.ts';
 
-const SECRET_NAME = new RegExp(
-  'secret|token|passw|pwd|private|seed|share|credential|cookie|authorization|' +
-    '^key$|(signing|mesh|ca|box|api|access)_?key',
-  'i',
-);
 /** Additional patterns for environment variable names, such as `STRIPE_KEY` and `SENTRY_DSN`. */
 const SECRET_VARIABLE = /key|auth|dsn|webhook|signature|salt/i;
-/**
- * Process arguments, environments and output are hidden entirely, because any value could be a
- * secret.
- */
-const PROCESS_FIELDS = /^(args|argv|arguments|env|environment|logTail)$/i;
-/** Lists of a program and its arguments, of which only the program is shown. */
-const COMMAND_FIELDS = /command(?:_?line)?$|^(?:cmd|entrypoint|release|backup)$/i;
 const DEPTH_MAX = 6;
 const ENTRIES_MAX = 50;
 const TEXT_MAX = 500;
@@ -74,15 +58,6 @@ export function payloadOf(event: { readonly type: string }, name = event.type): 
   }
   return text.length > PAYLOAD_MAX ? `${text.slice(0, PAYLOAD_MAX)}…` : text;
 }
-
-/**
- * Returns whether a value is safe despite a secret-like name, such as `hasToken`, `tokensLeft` or
- * `tokenExpiresAt`. A numeric `password` is not.
- */
-const isHarmless = (name: string, value: unknown): boolean =>
-  typeof value === 'number'
-    ? !/(password|passwd|pwd)$/i.test(name)
-    : value === null || value === undefined || typeof value === 'boolean' || value instanceof Date;
 
 interface Budget {
   left: number;
@@ -145,16 +120,9 @@ function showEntries(
 
 /** Whether any part of a field is hidden because of its name. */
 export const isHiddenField = (key: string, item: unknown): boolean =>
-  (!isHarmless(key, item) && SECRET_NAME.test(key)) ||
-  (typeof item === 'object' && item !== null && PROCESS_FIELDS.test(key)) ||
-  isCommand(key, item);
-
-const isCommand = (key: string, item: unknown): item is readonly string[] =>
-  Array.isArray(item) && typeof item[0] === 'string' && COMMAND_FIELDS.test(key);
+  !Object.is(redactField(key, item), item);
 
 function showField(key: string, item: unknown, depth: number, budget: Budget): Json {
-  if (!isHarmless(key, item) && SECRET_NAME.test(key)) return SECRET;
-  if (isCommand(key, item)) return show(withoutArguments(item), depth + 1, budget);
-  const isProcessField = typeof item === 'object' && item !== null && PROCESS_FIELDS.test(key);
-  return show(isProcessField ? withoutValues(item) : item, depth + 1, budget);
+  const visible = redactField(key, item);
+  return visible === SECRET ? SECRET : show(visible, depth + 1, budget);
 }

@@ -49,9 +49,11 @@ export function addClusterRoutes(
       supervisor === undefined ? undefined : { supervisor, state, isHeld: isSuspended, after };
     return respondWith(context, ask(context, { what: 'cluster', find, page }));
   });
-  app.get('/api/cluster/actor', (context) =>
-    respondWith(context, ask(context, { what: 'stored', path: context.req.query('path') ?? '' })),
-  );
+  app.get('/api/cluster/actor', (context) => {
+    const { path = '', before } = context.req.query();
+    const page = before ? { before: Number(before) } : {};
+    return respondWith(context, ask(context, { what: 'stored', path, ...page }));
+  });
   for (const what of ['preview', 'command'] as const)
     app.post(`/api/cluster/${what}`, async (context) => {
       const [user, name] = [context.get('user'), context.req.query('app')];

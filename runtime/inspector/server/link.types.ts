@@ -71,7 +71,7 @@ export type InspectorRequest =
 
 export type ClusterRequest =
   | { readonly what: 'cluster'; readonly find: string; readonly page?: ClusterPage | undefined }
-  | { readonly what: 'stored'; readonly path: string }
+  | { readonly what: 'stored'; readonly path: string; readonly before?: number | undefined }
   | { readonly what: 'preview' | 'command'; readonly order: KeyedCommand };
 
 /** An action on an app. `by` is the logged-in user, and is absent for local access. */

@@ -29,6 +29,7 @@ import type {
   ActorGroup,
   ClusterOverview,
   ListedActor,
+  LoggedEvent,
   StateCount,
   StoredActor,
   KeyedActorView,
@@ -477,10 +478,22 @@ export interface ClusterPage extends Omit<ActorGroup, 'olderThanMs' | 'suspended
   readonly after?: string | undefined;
 }
 
-export interface StoredActorView extends Omit<StoredActor, 'snapshot'> {
+export interface StoredActorView extends Omit<StoredActor, 'snapshot' | 'messages'> {
+  readonly messages?: { readonly count: number; readonly rows: readonly MessageLine[] };
+  /** A page of the event log, oldest first, and the statechart on which to replay it. */
+  readonly log?: readonly LoggedLine[];
+  readonly hasOlderLog?: boolean;
+  readonly chart?: unknown;
   readonly deadLetters: readonly MessageLine[];
   /** Only for an app, whose actors the Actors page cannot show. */
   readonly context?: unknown;
+}
+
+export interface LoggedLine extends Omit<LoggedEvent, 'event'> {
+  readonly event: string;
+  readonly detail: string;
+  /** The top machine's active states after the entry. */
+  readonly active: readonly string[];
 }
 
 /** An operator's command for an actor's path, a group, or the number of a dead letter. */

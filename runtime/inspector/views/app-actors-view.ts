@@ -1,5 +1,6 @@
 /** The Actors tab of an app. It is built from the journal alone, without any of the app's code. */
 import type { Tree } from '../../../supervisor/index.ts';
+import { kindAt } from '../../../supervisor/keyed/kind.ts';
 import type { ClusterClient } from '../../system/keyed-store/file-requests.ts';
 import { shown } from '../recorder/redact.ts';
 import type { ClusterRequest } from '../server/link.types.ts';
@@ -27,7 +28,9 @@ export async function handleAppActors(cluster: ClusterClient, request: ClusterRe
       const { context } = ((await cluster.get(request.path)).snapshot ?? {}) as {
         context?: unknown;
       };
-      return { ...(await storedActorView(tree, request.path)), context: shown(context) };
+      const actor = await storedActorView(tree, request.path, request.before);
+      const release = actor.log && kindAt(await cluster.releases(), request.path);
+      return { ...actor, chart: release?.chart, context: shown(context) };
     }
     case 'preview':
       return previewOf(tree, request.order);

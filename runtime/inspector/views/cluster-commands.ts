@@ -1,15 +1,18 @@
 /** Shows one stored actor to an operator, and runs the operator's commands. */
 import { forgetCounts } from '../../../supervisor/keyed/admin/state-counts.ts';
 import type { Cluster, CommandReport, Tree } from '../../../supervisor/index.ts';
+import { isMachine } from '../../../supervisor/xstate/shape.ts';
+import { chartOf } from '../../charts/chart.ts';
 import { inspectError } from '../errors.ts';
-import { shown } from '../recorder/redact.ts';
+import { payloadOf, shown } from '../recorder/redact.ts';
 import type { InspectorRequest } from '../server/link.types.ts';
 import type { CommandPreview, KeyedCommand, StoredActorView } from '../ui/views.types.ts';
-import { lineOf, redacted } from './cluster-view.ts';
+import { activeIn, lineOf, redacted } from './cluster-view.ts';
 import { masked, unmasked } from './masked-snapshot.ts';
 import type { MeshSource } from './mesh-source.types.ts';
 
 const DEAD_LETTERS_SHOWN = 20;
+const LOG_PAGE = 200;
 const DEAD_LETTERS_COUNTED = 1000;
 /** Shorter than the web server's timeout, so that the user learns that a command is still queued. */
 const OPTIONS = { timeoutMs: 10_000 };
@@ -19,11 +22,41 @@ function clusterOf({ cluster }: Tree): Cluster {
   throw inspectError('MESH_ERR_INSPECT_UNKNOWN', 'This tree has no keyed actors.');
 }
 
-export async function storedActorView(tree: Tree, path: string): Promise<StoredActorView> {
+async function logView(cluster: Cluster, path: string, before: number | undefined) {
+  const newest = await cluster.events(path, {
+    after: before,
+    limit: LOG_PAGE + 1,
+    newestFirst: true,
+  });
+  if (newest.length === 0) return {};
+
+  // An entry without a step, such as a dead letter, leaves the state as it was.
+  let state = '';
+  const lines = newest.toReversed().map(({ event, ...entry }) => {
+    state = entry.state ?? state;
+    return { ...entry, event: event.type, detail: payloadOf(event), active: [...activeIn(state)] };
+  });
+  // The client for an app's journal has no logic.
+  const logic = (cluster as Partial<Cluster>).logicOf?.(path);
+  const chart = logic && isMachine(logic) ? chartOf(logic) : undefined;
+  return { log: lines.slice(-LOG_PAGE), hasOlderLog: lines.length > LOG_PAGE, chart };
+}
+
+/** `before` selects the page of the log that ends before this entry. */
+export async function storedActorView(
+  tree: Tree,
+  path: string,
+  before?: number,
+): Promise<StoredActorView> {
   const cluster = clusterOf(tree);
-  const { snapshot: _, ...actor } = await cluster.get(path);
+  const { snapshot: _, messages, ...actor } = await cluster.get(path);
   const deadLetters = await cluster.deadLetters(path, { limit: DEAD_LETTERS_SHOWN });
-  return { ...redacted(actor), deadLetters: deadLetters.map(lineOf) };
+  return {
+    ...redacted(actor),
+    deadLetters: deadLetters.map(lineOf),
+    ...(messages && { messages: { count: messages.waiting, rows: messages.oldest.map(lineOf) } }),
+    ...(actor.hasLog && (await logView(cluster, path, before))),
+  };
 }
 
 /** Returns what a user must see before confirming a command. Changes nothing. */

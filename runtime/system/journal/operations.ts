@@ -9,8 +9,9 @@ import { deletionOf } from '../../../supervisor/durable/durable-actor.ts';
 import { DurableTree } from '../../../supervisor/durable/durable-tree.ts';
 import { operationRefused } from '../../../supervisor/durable/errors.ts';
 import { RECORD_CHARS_MAX } from '../../../supervisor/durable/journal.ts';
-import { NOTE } from '../../../supervisor/durable/moved-journal.ts';
+import { NOTE, recipientIn } from '../../../supervisor/durable/moved-journal.ts';
 import { DEAD_NAME } from '../../../supervisor/durable/outbox.ts';
+import { pendingWork } from '../../../supervisor/durable/pending-work.ts';
 import {
   RECORD_FORMAT,
   childNotePath,
@@ -95,6 +96,17 @@ export function journalOperations(journal: Journal, clock: Clock, trees: Trees =
     return entry?.isSound ? (fieldsIn(entry.record) as object) : undefined;
   }
 
+  function messagesFor(name: string) {
+    const notes = (journal.paths?.(`${rootOf(name)}//mail/`) ?? []).filter(
+      (note) => recipientIn(journal.load(note)?.record) === name,
+    );
+    const oldest = notes.slice(0, SHOWN_MAX).map((note) => {
+      const { atMs = null, event = null } = messageIn(note) ?? {};
+      return { atMs, event };
+    });
+    return { waiting: notes.length, oldest };
+  }
+
   /** Starts a suspended actor, or replays the dead letters of a running one. */
   async function retry(
     given: string,
@@ -130,6 +142,9 @@ export function journalOperations(journal: Journal, clock: Clock, trees: Trees =
         version,
         snapshot,
         ...(snapshot === null && { record }),
+        ...pendingWork(fieldsIn(record)),
+        crashes: fieldsIn(record).failures ?? 0,
+        messages: messagesFor(name),
         deadLetterCount: letters.length,
         deadLetters: letters.slice(0, SHOWN_MAX).map(({ note, reason }) => {
           const { atMs = null, event = null } = messageIn(note) ?? {};

@@ -9,6 +9,7 @@ import { pause, withTimeout } from '../../../machines/kernel/clock.ts';
 import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { clusterError } from '../../../supervisor/keyed/errors.ts';
 import { systemClock } from '../clock.system.ts';
+import { negotiateTls, withTlsMode } from './tls.postgres.ts';
 import { parseConnectionUrl } from './url.postgres.ts';
 
 /**
@@ -61,6 +62,7 @@ export interface Connections {
   /** Runs a transaction that excludes all other `exclusively` transactions. */
   exclusively<Result>(work: (query: Query) => Promise<Result>): Promise<Result>;
   listen(listener: Listener): void;
+  readonly unlisten: () => void;
   /** Notifies outside any commit, because PostgreSQL serializes transactions that notify. */
   notify(channel: string, payload: string): void;
   /** Replaces each connection before its next use, because it may point to a former primary. */
@@ -113,9 +115,10 @@ export async function connectTo(
   const ca = tls && [...tls.getCACertificates('default'), ...tls.getCACertificates('system')];
   /** The index of the server that new connections go to. */
   let current = 0;
+  const server = () => servers[current] as (typeof servers)[number];
   class Client extends pg.Client {
     constructor() {
-      super({ ...config, connectionString: servers[current]?.url });
+      super({ ...config, connectionString: withTlsMode(server().url) });
       if (ca) Object.assign(this.ssl, { ca });
       this.on('error', ignore);
     }
@@ -145,7 +148,7 @@ export async function connectTo(
   }
 
   async function checkOut(pool: Pool): Promise<PoolClient> {
-    const client = await pool.connect();
+    const client = await negotiateTls(server(), () => pool.connect());
     if (generations.get(client) === generation) return client;
     if (generations.has(client)) {
       client.release(true);
@@ -256,8 +259,10 @@ export async function connectTo(
     }
   };
 
+  let listening: AbortController | undefined;
   async function listen({ channels, lock, onPayload, onLock }: Listener) {
-    const { signal } = closing;
+    listening = new AbortController();
+    const signal = AbortSignal.any([closing.signal, listening.signal]);
     const listenOn = async (query: Query, client: PoolClient): Promise<'pooler' | 'outdated'> => {
       // A connection pooler cannot forward notifications.
       if (!direct.has(client)) return 'pooler';
@@ -321,6 +326,12 @@ export async function connectTo(
       }),
 
     listen: (listener) => void listen(listener),
+
+    unlisten() {
+      listening?.abort();
+      // The pools close idle connections. Until then, the next listener must not reuse this one.
+      generation++;
+    },
 
     notify(channel, payload) {
       hints.add(`${channel} ${payload}`);

@@ -20,5 +20,9 @@ export function exceeding(
     THEN NOT EXISTS (SELECT 1 FROM ${schema}mesh_supervisor AS s WHERE ${below('s.path')}) ELSE ${below(path)} END`;
   const beyond = (count: number): string => `seq <= (SELECT seq FROM ${schema}mesh_dead_letter AS t
     WHERE ${chosen} ORDER BY seq DESC LIMIT 1 OFFSET ${count})`;
-  return `${chosen} AND ((at < ${oldest} AND ${beyond(min)}) OR ${beyond(max)})`;
+  // Both databases evaluate this first, and skip the scans while the whole table is within the limits.
+  const table = `${schema}mesh_dead_letter`;
+  const mayExceed = `(SELECT (SELECT max(seq) FROM ${table}) - seq >= CASE WHEN at < ${oldest} THEN ${min} ELSE ${max} END
+    FROM ${table} ORDER BY seq LIMIT 1)`;
+  return `${mayExceed} AND ${chosen} AND ((at < ${oldest} AND ${beyond(min)}) OR ${beyond(max)})`;
 }

@@ -37,6 +37,7 @@ const CLUSTER: Channel<ClusterClient> = {
       'list',
       'get',
       'history',
+      'events',
       'deadLetters',
       'releases',
     ] as const),

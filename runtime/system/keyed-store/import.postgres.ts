@@ -4,11 +4,18 @@
  */
 import { clusterError } from '../../../supervisor/keyed/errors.ts';
 import { once } from '../../../supervisor/keyed/loop.ts';
-import { BATCH_CHARS_MAX, BATCH_MAX, SLOTS } from '../../../supervisor/keyed/store.ts';
+import {
+  BATCH_CHARS_MAX,
+  BATCH_MAX,
+  SLOTS,
+  type OptionalTable,
+} from '../../../supervisor/keyed/store.ts';
 import type { Database } from '../sqlite/database.ts';
 import { connectTo, type Query } from './connections.postgres.ts';
 import type { PostgresJournal } from './postgres-journal.ts';
 import { SENDER } from './event-ids.ts';
+import { addTables } from './optional-tables.postgres.ts';
+import { hasTable } from './optional-tables.sqlite.ts';
 import { MIGRATIONS, migrate, tablesOutdated } from './schema.postgres.ts';
 
 const AT = `strftime('%Y-%m-%dT%H:%M:%fZ', at / 1000, 'unixepoch') AS at`;
@@ -26,6 +33,12 @@ const COPIED = {
   mesh_dead_letter: `path, event, reason, ${AT}`,
   mesh_quarantine: `path, record, code, ${AT}`,
 };
+const OPTIONAL: readonly (readonly [OptionalTable, selected: string, order: string])[] = [
+  ['mesh_call', 'path, name, slot, due_at', 'path'],
+  ['mesh_field', 'path, name, value', 'path'],
+  ['mesh_event', 'path, expires_at, entry', 'seq'],
+  ['mesh_presence', "supervisor, id, '[0]' AS holders, visit", 'id'],
+];
 
 /**
  * Imports atomically and returns the number of actors. Rejects with MESH_ERR_CLUSTER_SETUP if the
@@ -55,6 +68,10 @@ export async function importActors(
     );
     for (const [table, selected] of Object.entries(COPIED))
       await copy(from, query, table, selected);
+    for (const [table, selected, order] of OPTIONAL.filter(([name]) => hasTable(from, name))) {
+      await addTables(query, schema, [table]);
+      await copy(from, query, table, selected, order);
+    }
     return Number(from.statement('SELECT count(*) AS n FROM mesh_actor').get()?.['n']);
   };
   try {
@@ -64,9 +81,15 @@ export async function importActors(
   }
 }
 
-async function copy(from: Database, query: Query, table: string, selected: string): Promise<void> {
+async function copy(
+  from: Database,
+  query: Query,
+  table: string,
+  selected: string,
+  order = 'rowid',
+) {
   const where = table === 'mesh_mail' ? `WHERE slot >= ${SLOTS}` : '';
-  const select = from.statement(`SELECT ${selected} FROM ${table} ${where} ORDER BY rowid`);
+  const select = from.statement(`SELECT ${selected} FROM ${table} ${where} ORDER BY ${order}`);
   const columns = select
     .columns()
     .map(({ name }) => name)

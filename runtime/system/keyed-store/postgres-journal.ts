@@ -24,10 +24,17 @@ export interface PostgresJournalOptions {
    * Set to false for a process that sends, asks and reads, but runs no keyed actors. Default: true.
    */
   readonly owns?: boolean;
+  /**
+   * After this many milliseconds without work, the process leaves the cluster and disconnects, so that
+   * a serverless database can pause. It rejoins when it sends an event, when a timer is due, and once
+   * an hour. Default: never. Minimum: 500.
+   */
+  readonly idleMs?: number | undefined;
 }
 
 /** A value for the `journal` option of `startTree`, which opens the connection. */
-export interface PostgresJournal extends Required<PostgresJournalOptions> {
+export interface PostgresJournal
+  extends Required<Omit<PostgresJournalOptions, 'idleMs'>>, Pick<PostgresJournalOptions, 'idleMs'> {
   readonly type: 'postgres';
 }
 
@@ -47,6 +54,7 @@ export function postgresJournal({
   leaseMs = 10_000,
   name = process.env['MESH_SLOT'] || undefined,
   owns = true,
+  idleMs,
   ...unknown
 }: PostgresJournalOptions): PostgresJournal {
   // Messages never include the values, because the URL contains a password.
@@ -62,6 +70,8 @@ export function postgresJournal({
   const isName = typeof name === 'string' && /^\P{Cc}{1,200}$/u.test(name);
   check(name === undefined || isName, 'name must be a string of 1 to 200 characters');
   check(typeof owns === 'boolean', 'owns must be true or false');
+  const isIdleTime = typeof idleMs === 'number' && idleMs >= 500;
+  check(idleMs === undefined || isIdleTime, 'idleMs must be a number of at least 500');
   for (const field of Object.keys(unknown)) check(false, `there is no option ${field}`);
-  return { type: 'postgres', url, schema, leaseMs, name, owns };
+  return { type: 'postgres', url, schema, leaseMs, name, owns, ...(idleMs && { idleMs }) };
 }

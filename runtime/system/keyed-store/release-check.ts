@@ -17,7 +17,7 @@ import { isMachine } from '../../../supervisor/xstate/shape.ts';
 import { Check, type Finding, type OldChart } from '../../charts/releases/check-release.ts';
 import { isAccepted, refusal, shortened } from './admission.ts';
 
-export type Candidate = Pick<Kind, 'path' | 'template' | 'tag' | 'events' | 'release'>;
+export type Candidate = Pick<Kind, 'path' | 'template' | 'tag' | 'events' | 'release' | 'fields'>;
 
 export interface StoredActor {
   readonly path: string;

@@ -99,11 +99,12 @@ async function changedReleases(
   for (const [at, kind] of kinds.entries()) {
     const old = running.find(({ path }) => path === kind.path);
     const movedTo = names[at] === kind.path ? undefined : kind.path;
-    const release = { ...describeRelease(kind), kinds: names, movedTo, ...lineage };
+    const fields = kind.fields && Object.keys(kind.fields);
+    const release = { ...describeRelease(kind), fields, kinds: names, movedTo, ...lineage };
     const hasChanged = isChanged(old, release);
     if (
       !hasChanged &&
-      !differIn(['chart', 'kinds', 'movedTo', 'generation', 'displaced'], old, release)
+      !differIn(['chart', 'fields', 'kinds', 'movedTo', 'generation', 'displaced'], old, release)
     )
       continue;
 

@@ -5,20 +5,22 @@ import { NOTE, recipientIn } from '../../../supervisor/durable/moved-journal.ts'
 import type { Journal, Logger } from '../../../supervisor/index.ts';
 import { CLEANED_MAX, SLOTS } from '../../../supervisor/keyed/store.ts';
 import { databaseOf } from '../journal/journal.sqlite.ts';
+import { hasTable } from '../keyed-store/optional-tables.sqlite.ts';
 import type { PostgresJournal } from '../keyed-store/postgres-journal.ts';
 import type { Database } from '../sqlite/database.ts';
 
-/** The tables with rows for an actor. Outcomes are deleted with their IDs. */
+/** The tables with rows for an actor. Outcomes are deleted with their IDs, and calls and fields with their actor. */
 const BY_PATH = ['mail', 'command', 'id', 'dead_letter', 'quarantine', 'hold', 'state', 'actor'];
 const BY_SLOT = ['attempt', 'indexed', 'survey', 'slot'];
 /** Leaves out the actors of another supervisor below the same path. */
 const MEMBERS = `path > $1 || '/' AND path < $1 || '0' AND substr(path, length($1) + 2) NOT LIKE '%/%'`;
 
 /** Each of these is repeated until it deletes nothing. */
-const BATCHES = BY_PATH.map(
-  (table) => `DELETE FROM @.mesh_${table} WHERE path IN (
+const batches = (hasLog: boolean) =>
+  (hasLog ? [...BY_PATH, 'event'] : BY_PATH).map(
+    (table) => `DELETE FROM @.mesh_${table} WHERE path IN (
     SELECT path FROM @.mesh_${table} WHERE ${MEMBERS} LIMIT ${CLEANED_MAX})`,
-);
+  );
 const UNREGISTER = [
   ...BY_SLOT.map(
     (table) => `DELETE FROM @.mesh_${table}
@@ -38,7 +40,8 @@ export async function dropInSqlite(db: Database, kind: string): Promise<void> {
   const run = (sql: string) =>
     db.statement(sql.replaceAll('@.', '').replaceAll('$1', '?1')).run(kind).changes;
 
-  for (const sql of BATCHES) while (db.transaction(() => run(sql)) > 0) await nextTurn();
+  for (const sql of batches(hasTable(db, 'mesh_event')))
+    while (db.transaction(() => run(sql)) > 0) await nextTurn();
   db.transaction(() => UNREGISTER.forEach(run));
 }
 
@@ -51,7 +54,8 @@ export async function dropInPostgres({ url, schema }: PostgresJournal, kind: str
   };
 
   try {
-    for (const sql of BATCHES) while (await deletes(sql));
+    const logs = await connections.read(`SELECT WHERE to_regclass('@.mesh_event') IS NOT NULL`);
+    for (const sql of batches(logs.length > 0)) while (await deletes(sql));
     await connections.exclusively(async (query) => {
       for (const sql of UNREGISTER) await query(sql, kind);
     });

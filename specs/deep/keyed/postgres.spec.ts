@@ -20,10 +20,14 @@ import { createMachine, waitFor } from 'xstate';
 import { checkRelease, savedRelease } from '../../../runtime/charts/testing/index.ts';
 import { postgresJournal, startTree } from '../../../runtime/index.ts';
 import { connectTo } from '../../../runtime/system/keyed-store/connections.postgres.ts';
+import { systemClock } from '../../../runtime/system/clock.system.ts';
+import { databaseOf, openJournal } from '../../../runtime/system/journal/journal.sqlite.ts';
+import { importActors } from '../../../runtime/system/keyed-store/import.postgres.ts';
 import { MIGRATIONS } from '../../../runtime/system/keyed-store/schema.postgres.ts';
 import { openPostgresStore } from '../../../runtime/system/keyed-store/store.postgres.ts';
 import { clusterOperationsSuite } from '../../compliance/cluster-operations.suite.ts';
 import { changesOf, clusterStoreSuite } from '../../compliance/cluster-store.suite.ts';
+import { fieldsAndLogSuite, loggedOrders } from '../../compliance/fields-and-log.suite.ts';
 import { orphansSuite } from '../../compliance/orphans.suite.ts';
 import { outcomesSuite, tillMachine } from '../../compliance/outcomes.suite.ts';
 import {
@@ -35,6 +39,7 @@ import {
   shopOf,
   problemsOf,
 } from '../../support/keyed/shop.ts';
+import { billing, fail } from '../../support/billing.ts';
 import { mesh } from '../../support/mesh/command.ts';
 import { freePort } from '../../support/mesh/free-port.ts';
 import { needs } from '../../support/needs.ts';
@@ -83,6 +88,26 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
 
   orphansSuite('keyed', () => postgresJournal({ url: server.url, schema, leaseMs: HOUR }), {
     isShared: true,
+  });
+
+  fieldsAndLogSuite(() => postgresJournal({ url: server.url, schema, leaseMs: HOUR }));
+
+  it('are imported with their calls, fields and log', async () => {
+    using folder = scratch();
+    const old = await startTree(loggedOrders(), { journal: folder.file('journal') });
+    for (const type of ['set', 'charge']) old.send('order/1', { type, customer: 'ann' });
+    await until(async () => (await old.cluster.events('order/1')).length === 4);
+    const log = await old.cluster.events('order/1');
+    await old.stop();
+
+    const journal = openJournal({ path: folder.file('journal'), clock: systemClock });
+    await importActors(databaseOf(journal), { url: server.url, schema });
+    journal.close();
+    const { cluster } = await start({ owns: false }, loggedOrders());
+    expect(await cluster.events('order/1')).toEqual(log);
+    expect(await cluster.list('order', { where: { customer: 'ann' }, calls: true })).toHaveLength(
+      1,
+    );
   });
 
   /** A refused release, and then a trial that passes, with a receipt from each side. */
@@ -668,6 +693,18 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
       expect(await itemsOf(await as(app), ORDER)).toEqual([]);
     });
 
+    it('can use fields and the log once the owner has added their tables', async () => {
+      const { app } = await grantVersionOne();
+      await (await open()).close();
+      const startAsApp = () =>
+        start({ url: server.url.replace('mesh@', `${app}@`) }, loggedOrders());
+      await expect(startAsApp()).rejects.toMatchObject({ code: 'MESH_ERR_CLUSTER_SETUP' });
+      await (await start({}, loggedOrders())).stop();
+      const tree = await startAsApp();
+      await tree.sendDurably('order/1', { type: 'set', customer: 'ann' }, { until: 'applied' });
+      expect(await tree.cluster.events('order/1')).toHaveLength(2);
+    });
+
     it('respect a revoked privilege, which only a process that runs actors needs', async () => {
       const { app } = await grantVersionOne();
       await (await open()).close();
@@ -705,6 +742,12 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
       for (const path of ORDERS) expect(await itemsOf(b, path)).toEqual([1]);
       expect(problemsOf(b.reports)).toEqual([]);
       await b.stop();
+      const { logic } = billing(({ attempt }) => attempt === 1 && fail());
+      const bills = { ...shopOf({ logic, child: { calls: { charge: {} } } }), id: 'bills' };
+      const biller = await start({ url, schema: `${schema}_bills` }, bills);
+      biller.send('bills/order/1', { type: 'pay' });
+      await until(async () => (await biller.read('bills/order/1'))?.value === 'paid');
+      await biller.stop();
       await deployThrough(url);
       expect(log).not.toContain('when not linked');
     } finally {

@@ -6,10 +6,10 @@ export interface SupervisorCount extends StateCount {
 }
 
 /** Up to this many actors, every call counts again. */
-const UNCACHED_MAX = 20_000;
+export const UNCACHED_MAX = 20_000;
 /** A million actors are counted once a minute. */
 const CACHED_MS_PER_ACTOR = 0.06;
-const CACHED_MS_MAX = 60_000;
+export const CACHED_MS_MAX = 60_000;
 
 const cache = new WeakMap<Cluster, { untilMs: number; counts: Promise<SupervisorCount[]> }>();
 
@@ -35,7 +35,10 @@ export async function stateCounts(
 
 export const forgetCounts = (cluster: Cluster): void => void cache.delete(cluster);
 
-async function countAll(cluster: Cluster, supervisors: readonly KeyedSupervisorView[]) {
+export async function countAll(
+  cluster: Cluster,
+  supervisors: readonly { readonly path: string }[],
+) {
   const counts: SupervisorCount[] = [];
   for (const { path: supervisor } of supervisors)
     for (const one of await cluster.count(supervisor)) counts.push({ supervisor, ...one });

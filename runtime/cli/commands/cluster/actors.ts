@@ -2,6 +2,7 @@
 import { readFile } from 'node:fs/promises';
 import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
 import { shellWord } from '../../../../machines/kernel/shell-word.ts';
+import { plainText } from '../../../../machines/kernel/terminal-text.ts';
 import { BATCH_MAX } from '../../../../supervisor/keyed/store.ts';
 import type { ActorFilter, CommandReport, Repair } from '../../../../supervisor/index.ts';
 import type { ClusterClient } from '../../../system/keyed-store/file-requests.ts';
@@ -12,6 +13,7 @@ import { count as countOption, milliseconds, text } from '../../option-values.ts
 import { age, counted, duration } from '../../output/format.ts';
 import { table } from '../../output/table.ts';
 import { locationOf, withCluster } from './open-journal.ts';
+import { explainActor, formatEvent, formatExplanation } from './why.ts';
 
 const AGE_MS_MAX = 100 * 365 * 24 * 3_600_000;
 const LIMIT_DEFAULT = 100;
@@ -27,11 +29,18 @@ export function filterOf(invocation: Invocation): ActorFilter | undefined {
   return Object.values(filter).some((one) => one !== undefined) ? filter : undefined;
 }
 
-async function supervisorsOf(cluster: ClusterClient, { options }: Invocation): Promise<string[]> {
+async function supervisorsOf(
+  cluster: ClusterClient,
+  { options }: Invocation,
+  field?: string,
+): Promise<string[]> {
   const given = text(options['supervisor']);
   if (given !== undefined) return [given];
+
+  const releases = field === undefined ? [] : await cluster.releases();
+  const indexed = releases.filter(({ fields }) => fields?.includes(field ?? ''));
+  const supervisors = indexed.length > 0 ? indexed : (await cluster.overview()).supervisors;
   // Their actors are listed in this order, which must be the order of the actors' paths.
-  const { supervisors } = await cluster.overview();
   return supervisors.map(({ path }) => path).sort((a, b) => (`${a}/` < `${b}/` ? -1 : 1));
 }
 
@@ -68,10 +77,20 @@ export const count: Run = (invocation) => {
 /** `mesh cluster ls` with a filter. */
 export function listActors(invocation: Invocation): Promise<void> {
   const limit = limitOf(invocation);
-  const page = { ...filterOf(invocation), after: text(invocation.options['after']) };
+  const { after, where, calls } = invocation.options;
+  const [, field, value = ''] = /^([^=]+)=(.*)$/s.exec(text(where) ?? '') ?? [];
+  if (where !== undefined && !field)
+    throw cliError('MESH_ERR_CLI_USAGE', '--where must be FIELD=VALUE, such as customer=ann.');
+
+  const page = {
+    ...filterOf(invocation),
+    after: text(after),
+    ...(field && { where: { [field]: value } }),
+    ...(calls === true && { calls }),
+  };
   return withCluster(invocation, async (cluster) => {
     const rows = [];
-    for (const supervisor of await supervisorsOf(cluster, invocation))
+    for (const supervisor of await supervisorsOf(cluster, invocation, field))
       if (rows.length < limit)
         rows.push(...(await cluster.list(supervisor, { ...page, limit: limit - rows.length })));
     print(invocation, rows, 'No actor matches.', ['actor', 'state', 'for', 'suspended'], (one) => [
@@ -106,14 +125,47 @@ export const deadLetters: Run = (invocation) => {
 
 export const show: Run = (invocation) =>
   withCluster(invocation, async (cluster) => {
-    const actor = await cluster.get(invocation.args['path'] ?? '');
+    const { path = '' } = invocation.args;
+    if (invocation.options['why'] === true)
+      return invocation.out.data(await explainActor(cluster, path), formatExplanation);
+
+    const actor = await cluster.get(path);
     invocation.out.data(actor, () => JSON.stringify(actor, null, 2));
   });
 
-export const history: Run = (invocation) =>
+export const history: Run = (invocation) => {
+  const { log, after, limit } = invocation.options;
+  if (log === true) return listLog(invocation);
+  if ((after ?? limit) === undefined) return listSteps(invocation);
+  throw cliError('MESH_ERR_CLI_USAGE', '--after and --limit also need --log.');
+};
+
+function listLog(invocation: Invocation): Promise<void> {
+  const limit = limitOf(invocation);
+  const after = countOption(invocation, 'after', { min: 0, max: Number.MAX_SAFE_INTEGER });
+  return withCluster(invocation, async (cluster) => {
+    const entries = await cluster.events(invocation.args['path'] ?? '', { after, limit });
+    const none =
+      'The log has no entries. Check the path, and that its keyed supervisor sets `log`.';
+    print(invocation, entries, none, ['time', 'from', 'id', 'result', 'event'], (entry) =>
+      [
+        new Date(entry.atMs).toISOString(),
+        entry.to ? `${entry.from} to ${entry.to}` : entry.from,
+        entry.id ?? '-',
+        entry.unhandled ?? entry.state ?? '-',
+        formatEvent(entry),
+      ].map((cell) => plainText(cell)),
+    );
+    if (entries.length === limit)
+      invocation.out.note(`For the next page, add --after ${entries.at(-1)?.seq}`);
+  });
+}
+
+const listSteps: Run = (invocation) =>
   withCluster(invocation, async (cluster) => {
     const steps = await cluster.history(invocation.args['path'] ?? '');
-    const none = 'The actor has no history. Set `resume.history` in its child spec to record it.';
+    const none =
+      'The actor has no history. Set `resume.history` in its child spec to record it, or read its event log with --log.';
     print(invocation, steps, none, ['time', 'event', 'state'], (one) => [
       new Date(one.atMs).toISOString(),
       one.event,

@@ -25,7 +25,11 @@ interface Imported {
 export const ls: Run = (invocation) => {
   const { options, out } = invocation;
   const key = options['find'];
-  if (filterOf(invocation) ?? options['supervisor'] ?? options['after'] ?? options['limit']) {
+  const selects = options['where'] !== undefined || options['calls'] === true;
+  if (
+    selects ||
+    (filterOf(invocation) ?? options['supervisor'] ?? options['after'] ?? options['limit'])
+  ) {
     if (key === undefined) return listActors(invocation);
     throw cliError('MESH_ERR_CLI_USAGE', '--find cannot be combined with filters or paging.');
   }

@@ -53,6 +53,14 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
         summary: 'list the actors whose key or path starts with this prefix',
       },
       ...FILTER,
+      {
+        flags: '--where <field=value>',
+        summary: 'select the actors with this value in one of their `fields`',
+      },
+      {
+        flags: '--calls',
+        summary: 'select the actors with a call that waits for its turn or a retry',
+      },
       SUPERVISOR,
       { flags: '--after <path>', summary: 'continue the list after this actor' },
       LIMIT,
@@ -61,6 +69,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
     examples: [
       'mesh cluster ls --app shop',
       'mesh cluster ls postgres://shop@db/shop --find 42',
+      'mesh cluster ls --where customer=ann',
       'mesh cluster ls --state charging --older-than 1h',
     ],
     load: async () => (await import('./cluster.ts')).ls,
@@ -76,14 +85,25 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
     name: 'cluster show',
     summary: "print a keyed actor's stored snapshot and revision as JSON",
     args: [ACTOR, JOURNAL],
-    options: LOCATION_OPTIONS,
+    options: [
+      {
+        flags: '--why',
+        summary: 'explain how the actor got into its state, and what it waits for',
+      },
+      ...LOCATION_OPTIONS,
+    ],
     load: async () => (await actors()).show,
   },
   {
     name: 'cluster history',
     summary: "list a keyed actor's latest steps",
     args: [ACTOR, JOURNAL],
-    options: LOCATION_OPTIONS,
+    options: [
+      { flags: '--log', summary: 'list its event log, with payloads, ids and senders' },
+      { flags: '--after <number>', summary: 'continue the log after this entry' },
+      LIMIT,
+      ...LOCATION_OPTIONS,
+    ],
     load: async () => (await actors()).history,
   },
   ...CHANGES.map(([verb, run, summary, filter]) => ({

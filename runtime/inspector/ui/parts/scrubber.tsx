@@ -25,10 +25,12 @@ interface SliderProps {
   readonly onSeek: (index: number) => void;
   readonly isNow: boolean;
   readonly endName: string;
+  readonly onEnd?: () => void;
   readonly children: string;
 }
 
-function Slider({ index, count, description, onSeek, isNow, endName, children }: SliderProps) {
+export function Slider(props: SliderProps) {
+  const { index, count, description, onSeek, isNow, endName, onEnd, children } = props;
   return (
     <div class="bar scrubber">
       <button
@@ -63,7 +65,7 @@ function Slider({ index, count, description, onSeek, isNow, endName, children }:
       <button
         type="button"
         class={isNow && !isPaused.value ? 'live' : ''}
-        onClick={() => go({ at: null })}
+        onClick={onEnd ?? (() => go({ at: null }))}
         aria-pressed={isNow}
       >
         {endName}

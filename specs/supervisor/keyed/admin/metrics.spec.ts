@@ -1,8 +1,10 @@
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { startTestTree } from '../../../../runtime/charts/testing/index.ts';
 import { stateCounts, forgetCounts } from '../../../../supervisor/keyed/admin/state-counts.ts';
+import { PARKED_OFFSET } from '../../../../supervisor/keyed/store.ts';
 import { formatMetric } from '../../../../supervisor/metric-text.ts';
 import { add, shopOf } from '../../../support/keyed/shop.ts';
+import { clusterWorld } from '../../../support/keyed/world.ts';
 
 const samplesOf = async (tree) =>
   Object.fromEntries(
@@ -33,6 +35,7 @@ it('metrics cover states, suspensions, backlog, timer lag, commits and dead lett
     'keyed_slots_unowned{supervisor="shop/order"}': 1024,
     keyed_messages_waiting: 1,
     keyed_message_age_seconds: 3605,
+    keyed_message_lag_seconds: 0,
     [lag]: 5,
     keyed_dead_letters: 1,
     tree_dead_letters_total: 1,
@@ -40,6 +43,28 @@ it('metrics cover states, suspensions, backlog, timer lag, commits and dead lett
   });
   expect(samples.keyed_commit_seconds_count).toBeGreaterThan(2);
   expect(await tree.metrics()).not.toMatch(/ann|bob|cyd/);
+});
+
+it('messages for a suspended actor do not hide the age of the others', async () => {
+  await using world = clusterWorld();
+  const { tree } = await world.start('a', () => shopOf(), { owns: false });
+  const insert = (seq, ageMs) =>
+    world.sql(
+      `INSERT INTO mesh_mail VALUES (${seq}, 1024, 'a', ${world.clock.now() - ageMs}, '{}')`,
+    );
+  insert(1, 9000);
+  for (let seq = 2; seq < 30; seq++) insert(seq - PARKED_OFFSET, 1000);
+  const [samples] = await Promise.all([samplesOf(tree), world.run(1)]);
+  expect(samples).toMatchObject({ keyed_message_age_seconds: 9, keyed_message_lag_seconds: 9 });
+});
+
+it('metrics count a large journal only once a minute', async () => {
+  const counts = vi.fn(async () => [{ state: 'open', actors: 20_001 }]);
+  const overview = vi.fn();
+  await using world = clusterWorld({ plant: (store) => ({ ...store, counts, overview }) });
+  const { tree } = await world.start('a', () => shopOf(), { owns: false });
+  for (let scrape = 0; scrape < 5; scrape++) await Promise.all([tree.metrics(), world.run(15_000)]);
+  expect([counts.mock.calls.length, overview.mock.calls.length]).toEqual([2, 0]);
 });
 
 it('metrics escape label values', () => {

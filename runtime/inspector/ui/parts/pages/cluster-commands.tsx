@@ -1,5 +1,6 @@
 /** The Cluster page's dialogs: one stored actor, and the confirmation of a command. */
 import { signal } from '@preact/signals';
+import type { ComponentChildren } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { CommandReport } from '../../../../../supervisor/keyed/keyed.types.ts';
 import { requestCluster, loadCluster } from '../../api.ts';
@@ -8,6 +9,7 @@ import { ago, counted, duration } from '../../names.ts';
 import { cluster, go, linkTo, now } from '../../store.ts';
 import type { CommandPreview, KeyedCommand, StoredActorView } from '../../views.types.ts';
 import { Dialog, Table } from '../panel.tsx';
+import { LogReplay, PendingWork } from './cluster-log.tsx';
 
 /** The command that is waiting for confirmation. */
 export const proposed = signal<KeyedCommand | undefined>(undefined);
@@ -130,14 +132,24 @@ export function CommandDialog({ order }: { readonly order: KeyedCommand }) {
 
 export function ActorDialog({ path }: { readonly path: string }) {
   const [actor, setActor] = useState<StoredActorView | string>('Loading…');
+  const [before, setBefore] = useState<number>();
   const close = (): void => go({ subject: subjectOf() });
   // Reload whenever the page has been refreshed.
   useEffect(() => {
-    void requestCluster<StoredActorView>(`actor?path=${encodeURIComponent(path)}`).then(setActor);
-  }, [cluster.value]);
+    void requestCluster<StoredActorView>(
+      `actor?path=${encodeURIComponent(path)}&before=${before ?? ''}`,
+    ).then(setActor);
+  }, [cluster.value, before]);
   return (
     <Dialog name={path} onClose={close}>
-      {typeof actor === 'string' ? <p>{actor}</p> : <Stored {...actor} />}
+      {typeof actor === 'string' ? (
+        <p>{actor}</p>
+      ) : (
+        <Stored {...actor}>
+          <PendingWork {...actor} />
+          {actor.log && <LogReplay {...actor} log={actor.log} onPage={setBefore} />}
+        </Stored>
+      )}
       <div class="choices">
         <button type="button" onClick={close}>
           Close
@@ -155,7 +167,9 @@ const Stored = ({
   history,
   deadLetters,
   context,
-}: StoredActorView) => (
+  log,
+  children,
+}: StoredActorView & { readonly children: ComponentChildren }) => (
   <>
     <p>
       State: <code>{state}</code>
@@ -172,6 +186,7 @@ const Stored = ({
       </p>
     )}
     <Commands target={path} />
+    {children}
     {context !== undefined && (
       <pre
         class="scrolled"
@@ -183,11 +198,13 @@ const Stored = ({
         {JSON.stringify(context, null, 2)}
       </pre>
     )}
-    <h3>History</h3>
+    {(!log || history.length > 0) && <h3>History</h3>}
     {history.length === 0 ? (
-      <p class="soft">
-        No steps are recorded. Set <code>resume.history</code> to record them.
-      </p>
+      !log && (
+        <p class="soft">
+          No steps are recorded. Set <code>resume.history</code> to record them.
+        </p>
+      )
     ) : (
       <Table columns={['time', 'event', 'state']}>
         {history.toReversed().map((step, index) => (

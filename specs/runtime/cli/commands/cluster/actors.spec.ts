@@ -11,9 +11,14 @@ let folder;
 
 beforeAll(async () => {
   folder = scratch();
-  const spec = shopOf({ others: shopOf({ id: 'order-eu' }).children });
+  const spec = shopOf({
+    keyed: { fields: { items: ({ context }) => context.items }, log: { keepMs: Infinity } },
+    others: shopOf({ id: 'order-eu' }).children,
+  });
   const tree = await startTree(spec, { journal: folder.file('journal'), logger: () => {} });
   await Promise.all(PATHS.map((path) => itemsOf(tree, path)));
+  for (const event of [{ type: 'add', item: 'a=b' }, { type: 'refund' }])
+    await tree.sendDurably(PATHS[1], event, { until: 'applied' });
   await tree.cluster.pause(PATHS[1]);
   await tree.stop();
   return () => folder[Symbol.dispose]();
@@ -36,7 +41,23 @@ it('`mesh cluster ls` paginates the actors of supervisors with similar names', a
   expect(paths).toEqual([...PATHS, undefined]);
 });
 
+it('`mesh cluster` finds an actor by a field, lists its log and explains its state', async () => {
+  expect(await cluster('ls --where items=a=b')).toMatchObject([{ path: PATHS[1] }]);
+  expect(await cluster('ls --calls')).toEqual([]);
+  expect(await cluster('history shop/order/1 --log --limit 2')).toMatchObject([
+    {},
+    { event: { item: 'a=b' } },
+  ]);
+  expect(await cluster('show shop/order/1 --why')).toMatchObject({
+    enteredBy: { event: { type: 'xstate.init' } },
+    refused: [{ event: { type: 'refund' } }],
+    suspended: { code: 'MESH_ERR_CLUSTER_PAUSED' },
+  });
+});
+
 it.each([
+  ['ls --where items', 'FIELD=VALUE'],
+  ['history shop/order/1 --limit 1', '--log'],
   ['delete shop/order --state open', '2 actors'],
   ['delete shop/order --suspended', '1 actor'],
   ['resume shop/order --state open', '1 actor'],

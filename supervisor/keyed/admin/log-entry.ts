@@ -1,0 +1,101 @@
+/** The stored form of an entry in an actor's event log, and of a message's sender. */
+import type { AnyEventObject, EventObject } from 'xstate';
+import { errorMessage } from '../../../machines/kernel/coded-error.ts';
+import { SECRET_NAME, isHarmless, redactField } from '../../../machines/kernel/secret-fields.ts';
+import { SECRET, withoutCredentials, withoutPasswords } from '../../../machines/kernel/secrets.ts';
+import { catchingRejection } from '../../callbacks.ts';
+import { storedLabel } from '../../durable/state-label.ts';
+import type { LoggedEvent } from '../keyed.types.ts';
+import type { Kind } from '../kind.ts';
+import { parsed } from '../records.ts';
+import { idIn } from './operations-store.ts';
+
+const PAYLOAD_CHARS_MAX = 4096;
+/** The number of values that are copied for `redact`, which may still make a large event small. */
+const VALUES_MAX = 100_000;
+/** Deeper nesting is treated as a cycle. */
+const DEPTH_MAX = 50;
+/** A longer message is stored without its sender, which could push it over the size limit. */
+const SIGNED_CHARS_MAX = 1_000_000;
+
+export interface Step extends Omit<LoggedEvent, 'seq' | 'atMs' | 'event' | 'isCut'> {
+  readonly event: AnyEventObject;
+  /** The name of the child that has sent the event. If it suggests a secret, all fields are hidden. */
+  readonly sourceName?: string | undefined;
+}
+
+/** Adds the sender to a message without an ID, in an extra `type` field after the trace. See `withId`. */
+export function withSender(event: string, from: string): string {
+  if (event.length > SIGNED_CHARS_MAX) return event;
+  const at = event.startsWith('{"type":{"trace":') ? event.indexOf('"},') + 3 : 1;
+  return `${event.slice(0, at)}"type":{"from":${JSON.stringify(from)}},${event.slice(at)}`;
+}
+
+const SENDER =
+  /^\{(?:"type":\[[^\t]*\t[^\]]*\],)?(?:"type":\{"trace":"[^"]*"\},)?"type":(\{"from":"(?:[^"\\]|\\.)*"\})/;
+
+/** Reads the ID and the sender of a stored message. */
+export function originOf(text: string, event: EventObject): Pick<Step, 'id' | 'from'> {
+  const { from = 'replyTo' in event ? 'ask' : 'send' } = parsed(
+    SENDER.exec(text)?.[1] ?? '{}',
+  ) as Partial<Step>;
+  const { id } = parsed(`{"id":${idIn(text) ?? '""'}}`) as Partial<Step>;
+  // A receipt without an ID uses its address as one.
+  return { from, id: typeof id === 'string' && id && !id.startsWith('//@') ? id : undefined };
+}
+
+/** Returns a copy without secrets, so `redact` cannot change the actor's own data. */
+function withoutSecrets(value: unknown, budget: { left: number }, depth = 0): unknown {
+  if (--budget.left < 0 || depth > DEPTH_MAX) throw new RangeError('The event is too large.');
+  if (typeof value === 'string')
+    return value.includes('PRIVATE KEY-----') ? SECRET : withoutPasswords(value);
+  if (typeof value === 'bigint' || value instanceof URL) return withoutPasswords(String(value));
+  if (typeof value !== 'object' || value === null)
+    return typeof value === 'function' ? undefined : value;
+
+  if (value instanceof Date) return new Date(value);
+  if (value instanceof Error)
+    return { name: value.name, message: withoutCredentials(errorMessage(value)) };
+  if (ArrayBuffer.isView(value)) return `(${value.byteLength} bytes)`;
+  if ('send' in value && typeof value.send === 'function' && 'id' in value)
+    return `(actor ${String(value.id)})`;
+
+  const copy = (item: unknown) => withoutSecrets(item, budget, depth + 1);
+  if (Array.isArray(value) || value instanceof Set) return Array.from(value, copy);
+  const entries: [unknown, unknown][] = value instanceof Map ? [...value] : Object.entries(value);
+  return Object.fromEntries(
+    entries.map(([key, item]) => [key, copy(redactField(String(key), item))]),
+  );
+}
+
+/** Returns undefined if only the type can be kept. */
+function payloadOf({ log }: Kind, { event, sourceName = '' }: Step): string | undefined {
+  try {
+    const { type, replyTo: _, ...fields } = event;
+    if (SECRET_NAME.test(`${type} ${sourceName}`) && !type.startsWith('xstate.error.'))
+      for (const key in fields) if (!isHarmless(key, fields[key])) fields[key] = SECRET;
+    if (typeof fields['error'] === 'string') fields['error'] = withoutCredentials(fields['error']);
+
+    const copy = withoutSecrets({ type, ...fields }, { left: VALUES_MAX }) as AnyEventObject;
+    const visible = log?.redact ? catchingRejection(log.redact(copy), () => {}) : copy;
+    const text = JSON.stringify({ type, ...visible });
+    return text.length <= PAYLOAD_CHARS_MAX ? text : undefined;
+  } catch {
+    // The entry says that it is cut.
+    return undefined;
+  }
+}
+
+export function serializeEntry(kind: Kind, step: Step, atMs: number): string {
+  const { event, sourceName: _, ...fields } = step;
+  const payload = payloadOf(kind, step);
+  return payload === undefined
+    ? JSON.stringify({ atMs, ...fields, event: { type: storedLabel(event.type) }, isCut: true })
+    : `${JSON.stringify({ atMs, ...fields }).slice(0, -1)},"event":${payload}}`;
+}
+
+/** The row may be corrupt. */
+export function parseEntry({ seq, entry }: { seq: number; entry: string }): LoggedEvent {
+  const stored = parsed(entry) as Partial<LoggedEvent>;
+  return { seq, atMs: 0, from: '?', ...stored, event: { type: '?', ...stored.event } };
+}

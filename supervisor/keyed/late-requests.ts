@@ -1,0 +1,56 @@
+/** Looks up the recipients of requests that are about to time out, so that their errors can say why. */
+import type { Asks, Explanation } from '../delivery/asks.ts';
+import { PAUSED, type ActorHealth } from './admin/operations-store.ts';
+import { crashIn } from './admin/last-crash.ts';
+import { Loop, type ClusterScope } from './loop.ts';
+import { BATCH_MAX } from './store.ts';
+
+function explanationOf(
+  { code, reason, crash }: ActorHealth,
+  askedAtMs: number,
+): Explanation | undefined {
+  if (code === PAUSED)
+    return {
+      message: 'The actor is paused.',
+      hint: 'Resume the actor with `mesh cluster resume`.',
+    };
+
+  const hint = 'Run `mesh cluster show --why` for the actor, and fix the cause.';
+  if (code !== null) return { message: `The actor is suspended (${code}): ${reason}`, hint };
+
+  const last = crashIn(crash);
+  const isRecent = last && last.nextTryAtMs >= askedAtMs;
+  return isRecent ? { message: `The actor keeps crashing: ${last.error}`, hint } : undefined;
+}
+
+export function explainLateRequests(
+  scope: ClusterScope,
+  asks: Asks,
+  isKeyed: (path: string) => boolean,
+): Loop {
+  const { store, clock } = scope;
+  const late: { path: string; address: string; askedAtMs: number }[] = [];
+
+  const loop: Loop = new Loop(scope, 'late request', async () => {
+    const requests = late.splice(0).filter(({ address }) => asks.isPending(address));
+    if (requests.length === 0) return Infinity;
+
+    const byPath = Map.groupBy(requests, ({ path }) => path);
+    // The other loops report an outage, and a retry would come too late.
+    const actors = await store.health([...byPath.keys()]).catch(() => []);
+    for (const health of actors)
+      for (const { address, askedAtMs } of byPath.get(health.path) ?? []) {
+        const explanation = explanationOf(health, askedAtMs);
+        if (explanation) asks.explain(address, explanation);
+      }
+    return Infinity;
+  });
+
+  asks.onLate = (path, address, waitedMs) => {
+    // Beyond the limit, a request only lacks its explanation.
+    if (!isKeyed(path) || late.length >= BATCH_MAX) return;
+    late.push({ path, address, askedAtMs: clock.now() - waitedMs });
+    loop.wake();
+  };
+  return loop;
+}
