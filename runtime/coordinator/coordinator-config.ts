@@ -14,6 +14,7 @@ import { createFileAtomic } from '../system/durable.ts';
 import { plainJson, readSavedText } from '../system/saved-text.ts';
 import type { CoordinatorOptions } from './compose-coordinator.ts';
 import type { EtcdHistoryOptions } from './history/history.etcd.ts';
+import { createEtcdPeers } from './history/peers.etcd.ts';
 import { coordinatorPaths, PEERS_FOLDER, coordinatorName } from './coordinator-identity.ts';
 
 const PEERS_MAX = 32;
@@ -146,4 +147,24 @@ export async function runningIn(folder: string): Promise<KnownPeer | undefined> 
     clock: systemClock,
   });
   return (await peers.list()).find((one) => one.name === name && one.isLive);
+}
+
+/** Lists the other Coordinators that may be running on the directory's history, ready ones first. */
+export async function peersOfFolder(
+  folder: string,
+  etcd: () => EtcdHistoryOptions,
+): Promise<KnownPeer[]> {
+  const config = readCoordinatorConfig(folder);
+  const name = config.name ?? coordinatorName(readKey(coordinatorPaths(folder).nodeKey));
+  const location = historyOf(folder, config);
+  const local = createPeerFolder({
+    folder: join(location.folder, PEERS_FOLDER),
+    name,
+    configured: config.peers,
+    clock: systemClock,
+  });
+
+  const directory = location.store === 'etcd' ? createEtcdPeers(etcd(), name, local) : local;
+  const live = (await directory.list()).filter(({ isLive }) => isLive);
+  return live.toSorted((a, b) => Number(b.state === 'ready') - Number(a.state === 'ready'));
 }

@@ -129,7 +129,8 @@ const policyFor = (
 
 /**
  * Adds a policy for a spore, accepting the same node keys as the edge's policy, and keeps only the app's newest `versionsMax`
- * builds. Returns `undefined` if nothing changes. Throws MESH_ERR_COORDINATOR_MANIFEST_INVALID for an invalid entry.
+ * builds. A build that is allowed again becomes the newest. Returns `undefined` if nothing changes.
+ * Throws MESH_ERR_COORDINATOR_MANIFEST_INVALID for an invalid entry.
  */
 export function withWorkload(
   manifest: MeshManifest,
@@ -138,14 +139,18 @@ export function withWorkload(
 ): MeshManifest | undefined {
   const { digest, app } = workload;
   const known = policyOf(manifest, digest);
-  const surplus = (buildsIn(manifest).get(app) ?? [])
+  const builds = buildsIn(manifest).get(app) ?? [];
+  const isRollback = builds.slice(0, -1).includes(digest);
+  const surplus = builds
     .filter((one) => one !== digest)
     .toReversed()
     .slice(versionsMax - 1);
-  if (known !== undefined && surplus.length === 0) return undefined;
+  if (known !== undefined && surplus.length === 0 && !isRollback) return undefined;
+
   const agents = policyOf(manifest, EDGE_IDENTITY)?.nodeKeys ?? [];
   const policy = known ?? policyFor(workload, manifest.trustDomain, agents);
-  const policies = withOwnNames(manifest.trustDomain, { ...manifest.policies, [digest]: policy });
+  const { [digest]: _, ...others } = manifest.policies;
+  const policies = withOwnNames(manifest.trustDomain, { ...others, [digest]: policy });
   for (const one of surplus) delete policies[one];
   const next = { ...manifest, policies };
   makeRoom(next);

@@ -33,8 +33,8 @@ export interface AmendOptions extends CoordinatorTarget {
 
 export interface AllowSporeOptions extends AmendOptions, SporeOptions {
   /**
-   * How many builds of the app stay allowed, including this one. Older builds get no new certificates, so keep those that
-   * run or that you may roll back to. Default: all, until the manifest is full.
+   * How many builds of the app stay allowed, including this one. The most recently allowed builds stay. The others get no
+   * new certificates, so keep those that run or that you may roll back to. Default: all, until the manifest is full.
    */
   readonly keep?: number | undefined;
 }

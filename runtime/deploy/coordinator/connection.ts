@@ -2,24 +2,25 @@
 import type { KeyObject } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { homedir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import type { ProvenIdentity } from '../../../actors/coordinator/ports/attestation.ts';
 import { readManifest } from '../../../actors/coordinator/read-history.ts';
 import { authoriseCoordinator } from '../../../actors/coordinator/recover-state.ts';
 import type { MeshManifest } from '../../../machines/coordinator/mesh-manifest.schema.ts';
-import { errorMessage } from '../../../machines/kernel/coded-error.ts';
+import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { createCollateral } from '../../coordinator/attest/collateral.ts';
 import { createValidator } from '../../coordinator/attest/validator.ts';
 import { transportError } from '../../coordinator/attested-tls/errors.ts';
 import { createTlsIdentity } from '../../coordinator/attested-tls/tls-identity.ts';
-import { runningIn } from '../../coordinator/coordinator-config.ts';
+import { peersOfFolder, runningIn } from '../../coordinator/coordinator-config.ts';
 import { coordinatorPaths } from '../../coordinator/coordinator-identity.ts';
 import { manifestText } from '../../coordinator/manifest-template.ts';
 import { ownerKeyPath, readOwnerKey } from '../../coordinator/owner-keys.ts';
 import { connectUserApi, type UserApiClient } from '../../coordinator/rpc/client.ts';
 import { systemClock } from '../../system/clock.system.ts';
 import { plainJson, savedText } from '../../system/saved-text.ts';
-import type { ProgressOptions } from '../deploy-context.ts';
+import { etcdOfMesh } from '../../mesh/servers/mesh-etcd.ts';
+import { note, type ProgressOptions } from '../deploy-context.ts';
 import { deployError } from '../errors.ts';
 
 /** A Coordinator's listening address. */
@@ -32,7 +33,7 @@ export interface Address {
 export interface CoordinatorTarget extends ProgressOptions {
   /** The folder that `initCoordinator` created. It holds the owner keys, `manifest.json` and the seed shares. */
   readonly folder: string;
-  /** The Coordinator's address, or a function that finds it. Default: the Coordinator that runs in `folder`. */
+  /** The Coordinator's address, or a function that finds it. Default: the Coordinator that runs in `folder`, or one of its peers if it is down. */
   readonly address?: Address | (() => Promise<Address>) | undefined;
 }
 
@@ -45,14 +46,44 @@ export async function addressIn(folder: string, hint: string): Promise<Address> 
   });
 }
 
+interface ConnectOptions extends CoordinatorTarget {
+  /** Whether a peer may replace a Coordinator that is down. Default: true, unless `address` is set. */
+  readonly canFailOver?: boolean;
+  /** The state directory, whose etcd lists the peers on other servers. Default: the parent of `folder`. */
+  readonly home?: string;
+}
+
+/** Lists the folder's peers. If they cannot be listed, the caller reports that its own Coordinator is down. */
+export const standbysFor = ({ folder, home = dirname(folder) }: ConnectOptions) =>
+  peersOfFolder(folder, () => etcdOfMesh(home)).catch(() => []);
+
+const isDown = (error: unknown): boolean =>
+  codeOf(error)?.startsWith('MESH_ERR_TRANSPORT_') === true;
+
 /**
  * Connects to a Coordinator, as an owner if `key` is given. Aborting the target's signal closes the connection. Rejects
  * with the errors of `addressIn` and `connectUserApi`.
  */
-export async function connectTo(
-  target: CoordinatorTarget,
-  key?: KeyObject,
-): Promise<UserApiClient> {
+export async function connectTo(target: ConnectOptions, key?: KeyObject): Promise<UserApiClient> {
+  const { folder, canFailOver = target.address === undefined } = target;
+  try {
+    return await connectToOne(target, key);
+  } catch (error) {
+    if (!canFailOver || !isDown(error)) throw error;
+
+    for (const address of await standbysFor(target))
+      try {
+        const client = await connectToOne({ ...target, address }, key);
+        note(target, `The Coordinator in ${folder} is down. Using ${address.name} instead.`);
+        return client;
+      } catch (peerError) {
+        if (!isDown(peerError)) throw peerError;
+      }
+    throw error;
+  }
+}
+
+async function connectToOne(target: CoordinatorTarget, key?: KeyObject): Promise<UserApiClient> {
   const { folder, signal } = target;
   const {
     address = () =>

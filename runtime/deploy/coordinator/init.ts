@@ -28,7 +28,7 @@ import type { HomeOptions, ProgressOptions } from '../deploy-context.ts';
 import { deployError } from '../errors.ts';
 import { scriptCall } from '../script-call.ts';
 import { amendActive, type Change } from './amend.ts';
-import { readManifestFile } from './connection.ts';
+import { readManifestFile, standbysFor } from './connection.ts';
 
 const TRUST_DOMAIN = 'mesh.local';
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
@@ -244,13 +244,14 @@ async function checkHistoryToJoin(
 async function admitCoordinator(
   owner: string,
   nodeKey: string,
-  options: ProgressOptions,
+  { home, onProgress, signal }: InitCoordinatorOptions,
 ): Promise<boolean> {
   const keyPath = ownerKeyPath(coordinatorPaths(owner).keys, 'workload-owner');
-  const address = existsSync(keyPath) ? await runningIn(owner) : undefined;
-  if (address === undefined) return false;
-  const { onProgress, signal } = options;
+  const target = { folder: owner, home, onProgress, signal };
+  if (!existsSync(keyPath)) return false;
+  if (!(await runningIn(owner)) && (await standbysFor(target))[0]?.state !== 'ready') return false;
+
   const change: Change = (manifest) => withCoordinator(manifest, nodeKey);
-  await amendActive({ folder: owner, address, onProgress, signal }, change);
+  await amendActive(target, change);
   return true;
 }

@@ -4,6 +4,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { coordinatorError } from '../../../machines/coordinator/errors.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { CoordinatorOptions } from '../../coordinator/compose-coordinator.ts';
+import { recoverySources } from '../../coordinator/history/peers.fs.ts';
 import { startCoordinator, type Coordinator } from '../../coordinator/start-coordinator.ts';
 import { assertTimeout, deadlineOf, scriptCall } from '../script-call.ts';
 import { readManifestFile } from './connection.ts';
@@ -90,12 +91,18 @@ async function makeReady(
     if (state === 'ready') break;
     if (deadline.aborted) throw notReady(view, timeoutMs);
     if (state === 'storeUnavailable') continue;
+    // The Coordinator recovers from a ready peer by itself, and would refuse the share.
+    const hasReadyPeer = recoverySources(peers).length > 0;
     const hasShare = sharesIn(join(owner, 'seed-shares')).length > 0;
     const isPreceded = peers.some((peer) => peer.isLive && peer.name < name);
     // If the response to the first manifest was lost, the same request returns its seed shares again.
     if (state === 'empty' || (!hasShare && isFirstManifestPending(owner)))
       await setManifest(target);
-    else if (hasShare && (!isPreceded || performance.now() - startMs > PRECEDENCE_MS))
+    else if (
+      hasShare &&
+      !hasReadyPeer &&
+      (!isPreceded || performance.now() - startMs > PRECEDENCE_MS)
+    )
       await recoverCoordinator(target).catch((error: unknown) => {
         if (!PEER_RECOVERY_CODES.has(codeOf(error))) throw error;
       });

@@ -83,6 +83,8 @@ export async function addressOf(given: Given): Promise<Address> {
 export const targetOf = (given: Given) => ({
   folder: folderOf(given),
   address: () => addressOf(given),
+  canFailOver: given.options['address'] === undefined,
+  home: given.home,
 });
 
 /** Prints the notes of an owner operation. */

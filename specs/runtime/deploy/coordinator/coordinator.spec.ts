@@ -8,6 +8,7 @@ import {
   manifestOf,
   manifestText,
 } from '../../../../runtime/coordinator/manifest-template.ts';
+import { targetOf } from '../../../../runtime/cli/commands/coordinator/target.ts';
 import { allowChange, amendActive } from '../../../../runtime/deploy/coordinator/amend.ts';
 import {
   getManifest,
@@ -18,10 +19,49 @@ import {
   startCoordinator,
   verifyCoordinator,
 } from '../../../../runtime/index.ts';
+import { flowRecords } from '../../../../runtime/system/flows/flow-log.ts';
 import { scratch } from '../../../support/scratch.ts';
 
 const allow = (digit) => (manifest) =>
   withWorkload(manifest, { digest: digit.repeat(64), app: `app-${digit}` });
+
+describe('several Coordinators', { tags: ['slow'] }, () => {
+  it('join without a failed recovery, and serve the owner while the first is down', async () => {
+    using root = scratch();
+    const shared = { home: root.file('home'), port: 0, logger: () => {} };
+    // The Coordinator with the first name is the one that may use the seed share at once.
+    const { folder } = await initCoordinator({ home: shared.home, port: 0, name: 'z' });
+    await using first = await openCoordinator(shared);
+    await using second = await openCoordinator({ ...shared, folder: root.file('2'), join: folder });
+    await using third = await openCoordinator({ ...shared, folder: root.file('3'), join: folder });
+    const titles = flowRecords([second.tree, third.tree]).map(({ title }) => title);
+    expect(titles).toContain(`Recover ${second.name} from z`);
+    expect(titles.join()).not.toContain('seed share');
+    expect(
+      flowRecords([second.tree, third.tree]).map((flow) => flow.summary().outcome),
+    ).not.toContain('failed');
+
+    // A killed Coordinator leaves its announcement behind.
+    const path = join(folder, 'history/peers/z.json');
+    const announcement = readFileSync(path);
+    await Promise.all([first.stop(), second.stop()]);
+    writeFileSync(path, announcement);
+    expect(await amendActive({ folder }, allow('1'))).toMatchObject({ generation: 4 });
+
+    rmSync(path);
+    const ofCommand = targetOf({ home: shared.home, options: {} });
+    expect(await verifyCoordinator(ofCommand)).toMatchObject({ ok: true });
+    const fourth = await initCoordinator({
+      home: shared.home,
+      folder: root.file('4'),
+      join: folder,
+    });
+    expect(fourth.isNamed).toBe(true);
+    await expect(getManifest({ folder, address: first })).rejects.toMatchObject({
+      code: 'MESH_ERR_TRANSPORT_CONNECT',
+    });
+  });
+});
 
 describe('the owner of a Coordinator', { tags: ['slow'] }, () => {
   let root, home, folder, options, coordinator, first;
@@ -224,7 +264,8 @@ describe('allowChange', () => {
     const five = [1, 2, 3, 4, 5].reduce((manifest, number) => release(manifest, number), empty);
     expect(buildsOf(release(five, 6, 3), 'shop')).toEqual([4, 5, 6].map(digestOf));
     const rolledBack = release(five, 2, 2);
-    expect(buildsOf(rolledBack, 'shop')).toEqual([2, 5].map(digestOf));
+    expect(buildsOf(rolledBack, 'shop')).toEqual([5, 2].map(digestOf));
+    expect(buildsOf(release(release(five, 1), 6, 2), 'shop')).toEqual([1, 6].map(digestOf));
     expect(buildsOf(rolledBack, 'blog')).toHaveLength(1);
     expect(() => release(five, 6, '2')).toThrow("got '2'");
     expect(() => release(five, 6, 0)).toThrow(
