@@ -13,9 +13,10 @@ type ReceiptPorts = Pick<GossipPorts, 'store' | 'signer' | 'meta'> &
  * receipt too, because their author evidently missed the first one.
  */
 export async function sendReceipts(
-  { store, signer, meta, clock, counters, isReadable = () => true }: ReceiptPorts,
+  ports: ReceiptPorts,
   messages: readonly { readonly envelope: Envelope }[],
 ): Promise<void> {
+  const { store, signer, meta, clock, isReadable = () => true } = ports;
   const readable = messages.map(({ envelope }) => envelope).filter((one) => isReadable(one));
   const headers = readable.map(({ header }) => header).filter(wantsReceipt);
   for (const [pair, own] of Map.groupBy(headers, (one) => `${one.sender_id} ${one.recipient_id}`)) {
@@ -33,11 +34,19 @@ export async function sendReceipts(
       // The author may be offline for as long as the messages live.
       ttlSeconds: TTL_SECONDS_MAX,
     });
-    try {
-      await store.addOutgoing(receipt, [author]);
-    } catch (error) {
-      if (codeOf(error) !== 'MESH_ERR_GOSSIP_OUTBOX_FULL') throw error;
-      counters?.refuse('MESH_ERR_GOSSIP_OUTBOX_FULL');
-    }
+    await queueMeta(ports, receipt);
+  }
+}
+
+/** Queues a protocol message. A full outbox is only counted, because the other peer asks again. */
+export async function queueMeta(
+  { store, counters }: Pick<ReceiptPorts, 'store' | 'counters'>,
+  envelope: Envelope,
+): Promise<void> {
+  try {
+    await store.addOutgoing(envelope, [envelope.header.recipient_id]);
+  } catch (error) {
+    if (codeOf(error) !== 'MESH_ERR_GOSSIP_OUTBOX_FULL') throw error;
+    counters?.refuse('MESH_ERR_GOSSIP_OUTBOX_FULL');
   }
 }

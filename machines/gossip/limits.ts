@@ -32,6 +32,8 @@ export const AVAILABLE_IDS_MAX = 2000;
 export const REQUESTED_IDS_MAX = 1000;
 /** Total size of the envelopes in one `mesh_delivery`; 683 KiB in base64. */
 export const DELIVERY_BYTES_MAX = 512 * 1024;
+/** Key changes, and void ranges, per `gap_fill`. A peer has 8 former keys, and uses few lifetimes. */
+export const FILL_ITEMS_MAX = 16;
 
 /** Posts stored per author: two a minute for a week. Other messages may double this number. */
 export const AUTHOR_MESSAGES_MAX = 20_000;

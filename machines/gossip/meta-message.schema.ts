@@ -10,11 +10,12 @@
  * capabilities.
  *
  * Outside the handshake, a `receipt` tells an author that direct or group messages have arrived.
- * Peers on earlier releases reject receipts and do not send them.
+ * A reader that lacks direct messages sends a `gap`, and their author answers with a `gap_fill`.
+ * Releases up to 0.4.0 reject these two types, and keep working without them.
  */
 import { z } from 'zod';
 import { messageIdSchema, peerIdSchema, signingKeySchema } from './envelope.ts';
-import { AVAILABLE_IDS_MAX, REQUESTED_IDS_MAX } from './limits.ts';
+import { AVAILABLE_IDS_MAX, FILL_ITEMS_MAX, REQUESTED_IDS_MAX } from './limits.ts';
 import { CAPABILITIES_MAX, CURSOR_CHARS_MAX, FRAME_BYTES_MAX } from './session-limits.ts';
 
 /** The capability of range-based set reconciliation, protocol version 1. */
@@ -89,11 +90,33 @@ const meshDeliverySchema = z.strictObject({
   gone: ids(REQUESTED_IDS_MAX),
 });
 
-/** Confirms to an author that these messages were stored. */
+/** Confirms to an author that these messages are in the feed. */
 const receiptSchema = z.strictObject({
   type: z.literal('receipt'),
   peer_id: peerIdSchema,
   message_ids: ids(REQUESTED_IDS_MAX).min(1),
+});
+
+const stream = { peer_id: peerIdSchema, stream: z.uint32() };
+/** Sequence numbers, including both ends. */
+const range = { first: z.uint32(), last: z.uint32() };
+
+/** Tells an author that these direct messages are missing, or cannot enter the feed yet. */
+const gapSchema = z.strictObject({ type: z.literal('gap'), ...stream, ...range });
+
+/** Answers a `gap`. An author who foresees a gap sends it unasked, because it may go offline. */
+const gapFillSchema = z.strictObject({
+  type: z.literal('gap_fill'),
+  ...stream,
+  /** One for each of the author's former keys. */
+  key_changes: z.array(z.unknown()).max(FILL_ITEMS_MAX),
+  sender_keys: z.record(peerIdSchema, signingKeySchema),
+  /** Repeated messages. A relay would drop them as duplicates if they were posted by themselves. */
+  envelopes: z.array(z.unknown()).max(REQUESTED_IDS_MAX),
+  /** Messages that the author really wrote, even if a former key signed them. */
+  vouched: ids(REQUESTED_IDS_MAX),
+  /** From the time `at`, no further message with these numbers will come. */
+  voids: z.array(z.strictObject({ ...range, at: timestamp })).max(FILL_ITEMS_MAX),
 });
 
 /** Any meta message, by its `type`. */
@@ -103,12 +126,16 @@ export const metaMessageSchema = z.discriminatedUnion('type', [
   meshRequestSchema,
   meshDeliverySchema,
   receiptSchema,
+  gapSchema,
+  gapFillSchema,
 ]);
 
 export type MessageRequest = z.output<typeof messageRequestSchema>;
 export type MeshAvailable = z.output<typeof meshAvailableSchema>;
 export type MeshRequest = z.output<typeof meshRequestSchema>;
 export type MeshDelivery = z.output<typeof meshDeliverySchema>;
+export type Gap = z.output<typeof gapSchema>;
+export type GapFill = z.output<typeof gapFillSchema>;
 export type MetaMessage = z.output<typeof metaMessageSchema>;
 /** The two request types. */
 export type MetaRequest = MessageRequest | MeshRequest;

@@ -38,7 +38,7 @@ export interface MessageView {
   readonly isVerified: boolean;
   /**
    * The message is verified, and its author is a contact now. False for this peer's own messages,
-   * and for a message from a former key that arrived after the key change.
+   * and for a message from a former key that arrived after the key change, unless the new key vouches for it.
    */
   readonly isContact: boolean;
   /** Numbers the author's direct messages to this recipient from 1. Null for other messages, and from 0.3.0 or earlier. */

@@ -19,6 +19,12 @@ export interface Position {
   readonly waitSeconds: number;
 }
 
+/**
+ * Added to `header.seq` of a numbered message if a key change comes before it. The nonce has no room
+ * for this flag, and earlier releases give `seq` no meaning.
+ */
+export const AFTER_KEY_CHANGE = 2 ** 48;
+
 /** `Mseq` in ASCII. */
 const MARKER = 0x4d736571;
 const POSITION_BYTES = 17;

@@ -124,6 +124,15 @@ const changeSchema = z.strictObject({
 /** The base64 prefix of every key change body. Its 15 bytes encode to exactly 20 characters. */
 const BEGINNING = Buffer.from('{"mesh":"key/1"').toString('base64');
 
+/** Less than half of a message's life, so that the relay has a copy even if the author is often offline. */
+const KEY_CHANGE_EVERY_MS = 3 * 24 * 60 * 60_000;
+
+/** The timestamp of the latest repetition of a key change. */
+export function keyChangeTime(rotatedAtMs: number, nowMs: number): number {
+  const repetitions = Math.floor((nowMs - rotatedAtMs) / KEY_CHANGE_EVERY_MS);
+  return Math.max(0, rotatedAtMs + repetitions * KEY_CHANGE_EVERY_MS);
+}
+
 const signedBytes = (formerId: string, key: string): Buffer =>
   Buffer.from(`mycelium-mesh key/1 ${formerId} ${key}`);
 

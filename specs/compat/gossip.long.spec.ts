@@ -1,4 +1,4 @@
-/** This release's peer and relay, with the real peers and relays of 0.2.0 and 0.3.0 from the Git history. */
+/** This release's peer and relay, with the real peers and relays of 0.2.0 to 0.4.0 from the Git history. */
 import { fileURLToPath } from 'node:url';
 import { execa } from 'execa';
 import { expect, it } from 'vitest';
@@ -9,6 +9,7 @@ import { checkOut } from './releases.ts';
 it.each([
   ['0.2.0', '495ea170'],
   ['0.3.0', '0f76b489'],
+  ['0.4.0', '9cba17ac'],
 ])(
   'exchanges messages and keys with %s through both relays',
   needs('an earlier release'),

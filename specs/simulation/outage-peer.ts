@@ -1,6 +1,6 @@
 /** A peer of the world with long outages: the real tree, API, groups and SQLite store, on a virtual clock. */
 import { createPrivateKey } from 'node:crypto';
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { GossipCounters } from '../../actors/gossip/counters.ts';
 import { PeerClock } from '../../actors/gossip/peer-clock.ts';
@@ -10,10 +10,12 @@ import { createEnvelopeVerifier } from '../../runtime/gossip/envelope-crypto.ts'
 import { gossipTree } from '../../runtime/gossip/gossip-tree.ts';
 import type { MessageView } from '../../runtime/gossip/message-view.ts';
 import { metaCodec } from '../../runtime/gossip/meta-codec.ts';
+import { gapProtocol } from '../../runtime/gossip/peer/gaps.ts';
 import { followGroups, isReadable } from '../../runtime/gossip/peer/group-api.ts';
 import { createPeerApi } from '../../runtime/gossip/peer/peer-api.ts';
 import type { PeerApi } from '../../runtime/gossip/peer/peer-control.ts';
 import { openOwnKeys, peerPaths } from '../../runtime/gossip/peer/peer-home.ts';
+import { openInboxes } from '../../runtime/gossip/peer/relays.ts';
 import { renew } from '../../runtime/gossip/peer/renewal.ts';
 import { tailOf } from '../../runtime/gossip/peer/rows.ts';
 import type { OwnKeys } from '../../runtime/gossip/signer.ts';
@@ -50,12 +52,15 @@ export class OutagePeer {
   readonly readOfContacts: MessageView[] = [];
   own!: OwnKeys;
   api!: PeerApi;
-  hasRotated = false;
+  rotations = 0;
+  /** Set it before `open`. Only such a peer has its store on disk, which is slower. */
+  isRestorable = false;
   /** The peer is killed right after this many further commits. */
   commitsLeft = Infinity;
   readonly #world: OutageParts;
   readonly #home: string;
   #store!: Awaited<ReturnType<typeof openPeerStore>>;
+  #backup = new Map<string, Buffer>();
   #party: PartyClock | undefined;
   #stopListening: (() => void)[] = [];
 
@@ -70,12 +75,52 @@ export class OutagePeer {
   }
 
   async open(): Promise<void> {
-    const { clock, random } = this.#world;
     mkdirSync(peerPaths(this.#home).folder, { recursive: true, mode: 0o700 });
     this.#writeKey(peerPaths(this.#home).key);
     this.own = await openOwnKeys(this.#home, MESH);
+    await this.openStore();
+  }
+
+  /** For the rules, which also look at a peer that is down. */
+  get store() {
+    return this.#store;
+  }
+
+  /** Copies the store after a clean stop, or as it is while the peer runs. */
+  async backUp(isClean: boolean): Promise<void> {
+    if (isClean) await this.close();
+    const files = this.#storeFiles().filter((path) => existsSync(path));
+    this.#backup = new Map(files.map((path) => [path, readFileSync(path)]));
+    if (isClean) await this.openStore();
+  }
+
+  /** Restores only the store, which is the hardest restore to detect. The program keeps its rows. */
+  async restore(isClean: boolean): Promise<void> {
+    this.kill();
+    if (isClean) await this.#store.close();
+    else await this.#crashStore();
+    for (const path of this.#storeFiles()) rmSync(path, { force: true });
+    for (const [path, bytes] of this.#backup) writeFileSync(path, bytes, { mode: 0o600 });
+    await this.openStore();
+  }
+
+  /** Closes the store while its folder is out of reach, so that the stamp file stays as a crash leaves it. */
+  async #crashStore(): Promise<void> {
+    const { folder } = peerPaths(this.#home);
+    renameSync(folder, `${folder}.away`);
+    await this.#store.close();
+    renameSync(`${folder}.away`, folder);
+  }
+
+  #storeFiles(): string[] {
+    return ['', '-wal'].map((suffix) => peerPaths(this.#home).store + suffix);
+  }
+
+  async openStore(): Promise<void> {
+    const { clock, random } = this.#world;
     const time = { boot: () => null, isTimeKnown: () => true };
-    this.#store = await openPeerStore({ path: ':memory:', clock, random, ...time });
+    const path = this.isRestorable ? peerPaths(this.#home).store : ':memory:';
+    this.#store = await openPeerStore({ path, clock, random, ...time });
   }
 
   close(): Promise<void> {
@@ -84,7 +129,7 @@ export class OutagePeer {
   }
 
   rotateKey(): Promise<unknown> {
-    this.hasRotated = true;
+    this.rotations++;
     this.#writeKey(peerPaths(this.#home).nextKey);
     return this.api.rotateKey();
   }
@@ -120,6 +165,7 @@ export class OutagePeer {
         counters: new GossipCounters(),
         isReadable: (envelope) => isReadable(parts, envelope),
         renew: (nowMs) => renew(parts, nowMs),
+        gaps: gapProtocol(parts),
         warn,
         tree: new Proxy({}, { get: (_, name) => tree[name].bind(tree) }),
       }),
@@ -178,30 +224,19 @@ export class OutagePeer {
 
   /** Posts with the key that signed, and reads the inboxes of all keys. */
   #client(party: PartyClock, clock: PeerClock): RelayClient {
-    const as = (id: string): RelayClient => {
-      const key = this.own.keys.find((one) => one.id === id);
-      const publicKey = Buffer.from(key?.publicKey ?? []).toString('hex');
-      return this.#world.network.clientOf({ id, publicKey }, party, clock);
-    };
-    let leasedFrom = this.own.peerId;
+    const client = openInboxes(
+      () => this.own.keys,
+      ({ id, publicKey }) =>
+        this.#world.network.clientOf(
+          { id, publicKey: Buffer.from(publicKey).toString('hex') },
+          party,
+          clock,
+        ),
+    );
     return {
-      post: async (mail, signal) => {
-        const results = new Map();
-        for (const [id, some] of Map.groupBy(mail, ({ envelope }) => envelope.header.sender_id))
-          for (const [at, result] of (await as(id).post(some, signal)).entries())
-            results.set(some[at], result);
-        return mail.map((one) => results.get(one));
-      },
-      lease: async (max, signal) => {
-        for ({ id: leasedFrom } of this.own.keys) {
-          const items = await as(leasedFrom).lease(max, signal);
-          if (items.length > 0) return items;
-        }
-        return [];
-      },
-      ack: (leases, signal) => as(leasedFrom).ack(leases, signal),
+      ...client,
       onWake: (listener) => {
-        const stop = as(this.own.peerId).onWake(listener);
+        const stop = client.onWake(listener);
         this.#stopListening.push(stop);
         return stop;
       },
@@ -209,4 +244,12 @@ export class OutagePeer {
   }
 }
 
-const COMMITS = new Set(['publish', 'settle', 'settleOutgoing', 'addOutgoing', 'markArrived']);
+const COMMITS = new Set([
+  'publish',
+  'settle',
+  'settleOutgoing',
+  'addOutgoing',
+  'markArrived',
+  'applyFill',
+  'releaseHeld',
+]);

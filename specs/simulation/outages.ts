@@ -6,12 +6,14 @@ import nacl from 'tweetnacl';
 import { isOptional, expiresAt, isAlive } from '../../machines/gossip/envelope.ts';
 import { encodeEnvelope } from '../../runtime/gossip/envelope-crypto.ts';
 import type { MessageView } from '../../runtime/gossip/message-view.ts';
+import { positionOf } from '../../runtime/gossip/position.ts';
 import { RELAY_LIMITS } from '../../runtime/gossip/relay/limits.ts';
 import { openRelayStore } from '../../runtime/gossip/relay/relay-store.sqlite.ts';
 import { samplePeer } from '../support/gossip/envelopes.ts';
 import { scratch } from '../support/scratch.ts';
 import { seededRandom } from '../support/supervised.ts';
 import { VirtualClock, settle } from '../support/virtual-clock.ts';
+import { Arrivals, hasInFeed, type Sent } from './arrivals.ts';
 import { isWritingFiles, OutagePeer, type OutageParts } from './outage-peer.ts';
 import { CALM, SimNetwork } from './sim-network.ts';
 import { runSeed, type RunResult, type WorldOptions } from './world.ts';
@@ -23,6 +25,9 @@ const GROUP = 'ops';
 /** Small enough for a few posts to fill, and large enough for all other traffic of a run. */
 const QUOTAS = { ...RELAY_LIMITS, senderItemsMax: 96 };
 const ABSENT = 4;
+const LIFETIMES_SECONDS = [2, 120, 3600, 3 * 86_400];
+/** How often the rules look at the peers while one is running. */
+const OBSERVE_EVERY_MS = 2_000;
 
 /** The real inboxes and quotas of a relay, with the interface of `SimRelay`. */
 class QuotaRelay {
@@ -81,14 +86,6 @@ class QuotaRelay {
   }
 }
 
-/** A direct or group message. `id` is set once a call has confirmed it. */
-interface Sent {
-  readonly from: OutagePeer;
-  readonly to: OutagePeer | undefined;
-  readonly request: { id: string; text: string; to?: string; group?: string; ttlSeconds?: number };
-  id?: string;
-}
-
 class OutageWorld implements OutageParts {
   readonly clock = new VirtualClock();
   readonly random;
@@ -103,6 +100,12 @@ class OutageWorld implements OutageParts {
   readonly #stranger = new OutagePeer(this, 'stranger');
   readonly #peers = [...this.#members, this.#stranger];
   readonly #sent: Sent[] = [];
+  readonly #arrivals = new Arrivals(this.#sent, (holds, otherwise) =>
+    this.#expect(holds, otherwise),
+  );
+  /** Whether peers block each other and one is restored. Both lose group updates, so no group is used. */
+  readonly #isLossy: boolean;
+  readonly #restored = new Set<OutagePeer>();
   readonly #violations: string[] = [];
   readonly #trace: string[] = [];
   readonly #startMs = this.clock.now();
@@ -113,6 +116,8 @@ class OutageWorld implements OutageParts {
     this.#seed = seed;
     this.random = seededRandom(seed * 2_654_435_761 + 1);
     this.network = new SimNetwork(this.clock, seededRandom(seed + 5), this.#relay);
+    this.#isLossy = seed % 3 !== 0;
+    if (this.#isLossy) this.#pick(this.#members.slice(0, 2)).isRestorable = true;
   }
 
   readonly violate = (what: string): void => void this.#violations.push(what);
@@ -126,10 +131,11 @@ class OutageWorld implements OutageParts {
       await this.#meet();
       for (let left = EPISODES; left > 0 && this.#violations.length === 0; left--)
         await this.#episode();
-      if (this.#violations.length === 0) await this.#checkLastingState();
-      if (this.#violations.length === 0) await this.#checkStarvation();
+      if (this.#violations.length === 0 && this.#isLossy) await this.#checkRecovery();
+      if (this.#violations.length === 0 && !this.#isLossy) await this.#checkLastingState();
+      if (this.#violations.length === 0 && !this.#isLossy) await this.#checkStarvation();
       if (this.#violations.length === 0) await this.#checkNothingVanished();
-      this.#checkReaders();
+      if (this.#violations.length === 0) this.#checkReaders();
     } finally {
       for (const peer of this.#peers) await peer.close();
       await this.#idle();
@@ -156,6 +162,7 @@ class OutageWorld implements OutageParts {
     for (const peer of this.#peers)
       for (const { name, own } of this.#members)
         if (name !== peer.name) await peer.api.addPeer({ publicKey: own.publicKey, name });
+    if (this.#isLossy) return this.#members.find((peer) => peer.isRestorable).backUp(false);
     const [ann, ...others] = this.#members;
     await ann.api.group({ name: GROUP, change: 'create' });
     for (const { name } of others)
@@ -166,7 +173,9 @@ class OutageWorld implements OutageParts {
 
   /** Some peers are online for a few minutes, and then nobody is. */
   async #episode(): Promise<void> {
-    await this.#outage(this.#pick([0, 0.1, 2, 4, 8, 9]) * DAY);
+    await this.#outage(
+      this.#pick(this.#isLossy ? [0, 0, 0, 0.1, 4, 8] : [0, 0.1, 2, 4, 8, 9]) * DAY,
+    );
     const online = this.#peers.filter(() => this.chance(0.55));
     this.isStormy = this.chance(0.5);
     const storm = { delayMinMs: 5, delayMaxMs: 3_000, loss: 0.1, duplicates: 0.1 };
@@ -190,20 +199,97 @@ class OutageWorld implements OutageParts {
     } else if (lot < 0.17) {
       peer.commitsLeft = this.#pick([1, 2, 3]);
       this.#note(`${peer.name} dies after ${peer.commitsLeft} commits`);
-    } else if (lot < 0.25 && peer === this.#members[0]) {
+    } else if (lot < 0.42 && isMember && this.#isLossy) await this.#disturb(peer);
+    else if (lot < 0.25 && peer === this.#members[0]) {
       this.#note(`${peer.name} rotates the group's key`);
       peer.commitsLeft = Infinity;
       await peer.api.group({ name: GROUP, change: 'rotate' });
-    } else if (lot < 0.29 && isMember && !this.#members.some((one) => one.hasRotated)) {
-      this.#note(`${peer.name} rotates its own key`);
-      peer.commitsLeft = Infinity;
-      await peer.rotateKey();
-    } else if (lot < 0.42 && isMember) await this.#send(peer, undefined);
+    } else if (lot < 0.29 && isMember && !this.#hasRotated()) await this.#rotate(peer);
+    else if (lot < 0.42 && isMember) await this.#send(peer, undefined);
     else {
       const others = this.#members.filter((one) => one !== peer);
       const to = this.chance(0.8) ? others[0] : this.#pick(others);
-      await this.#send(peer, to, this.chance(0.2) ? { ttlSeconds: 120 } : {});
+      await this.#send(
+        peer,
+        to,
+        this.chance(0.3) ? { ttlSeconds: this.#pick(LIFETIMES_SECONDS) } : {},
+      );
     }
+  }
+
+  #hasRotated(): boolean {
+    return this.#members.some(({ rotations }) => rotations > 0);
+  }
+
+  async #rotate(peer: OutagePeer): Promise<void> {
+    this.#note(`${peer.name} rotates its own key`);
+    peer.commitsLeft = Infinity;
+    await peer.rotateKey();
+  }
+
+  async #disturb(peer: OutagePeer): Promise<void> {
+    peer.commitsLeft = Infinity;
+    if (peer.isRestorable && this.chance(0.6)) return this.#backUpOrRestore(peer);
+    if (await this.#unblock(peer)) return;
+    if (peer.rotations < 2 && this.chance(0.5)) return this.#rotate(peer);
+
+    const other = this.#members.find((member) => member !== peer);
+    this.#note(`${peer.name} blocks ${other.name}`);
+    const block = () => peer.api.setRule({ who: other.name, rule: 'blocked' });
+    for (const sent of await this.#removedBy(peer, block)) sent.isRejected = true;
+  }
+
+  async #unblock(peer: OutagePeer): Promise<boolean> {
+    const blocked = (await peer.api.peers()).find(({ rule }) => rule === 'blocked');
+    if (blocked === undefined) return false;
+    this.#note(`${peer.name} unblocks ${blocked.name}`);
+    await peer.api.setRule({ who: blocked.name, rule: null });
+    return true;
+  }
+
+  async #backUpOrRestore(peer: OutagePeer): Promise<void> {
+    const isClean = this.chance(0.5);
+    const isBackup = this.chance(0.4);
+    this.#note(
+      `${peer.name} is ${isBackup ? 'backed up' : 'restored'} ${isClean ? 'after' : 'without'} a clean stop`,
+    );
+    if (isBackup) return peer.backUp(isClean);
+
+    peer.kill();
+    await this.#pass(1_000);
+    this.#restored.add(peer);
+    const row = await peer.store.lastRow();
+    for (const sent of await this.#removedBy(peer, () => peer.restore(isClean)))
+      if (sent.to === peer) sent.lostAfter = row;
+      else sent.isForgotten = true;
+  }
+
+  /** Returns the messages that a change removes from the peer's feed. */
+  async #removedBy(peer: OutagePeer, change: () => Promise<unknown>): Promise<Set<Sent>> {
+    const stored = async () => {
+      const areStored = await Promise.all(this.#sent.map((sent) => hasInFeed(peer, sent)));
+      return new Set(this.#sent.filter((_, at) => areStored[at]));
+    };
+    const before = await stored();
+    await change();
+    return before.difference(await stored());
+  }
+
+  /** Whatever came before, a new message between contacts who are online is read within 30 s. */
+  async #checkRecovery(): Promise<void> {
+    // A killed peer's last poll may still be on its way, and would lease the new messages.
+    await this.#outage(5_000);
+    this.#calm();
+    this.#note('all is well');
+    for (const peer of this.#peers) peer.start();
+    for (const peer of this.#members) await this.#unblock(peer);
+
+    const sent = [];
+    for (const from of this.#members)
+      for (const to of this.#members) if (from !== to) sent.push(await this.#send(from, to));
+    await this.#pass(32_000);
+    for (const { request, isArrived } of sent)
+      this.#expect(isArrived, `${request.id} has not arrived`);
   }
 
   /** Sends as a careful program does: it repeats the call with the same id until one returns. */
@@ -221,6 +307,8 @@ class OutageWorld implements OutageParts {
       );
       await this.#idle();
     }
+    const [stored] = await from.store.findMessages(sent.id, 1);
+    sent.sequence = stored && positionOf(stored.envelope)?.sequence;
     return sent;
   }
 
@@ -228,7 +316,7 @@ class OutageWorld implements OutageParts {
   async #checkLastingState(): Promise<void> {
     await this.#outage(this.#pick([3, 8]) * DAY);
     this.#calm();
-    const isAnnGone = this.chance(0.3) && !this.#members.some((one) => one.hasRotated);
+    const isAnnGone = this.chance(0.3) && !this.#hasRotated();
     const online = this.#members.slice(isAnnGone ? 1 : 0);
     this.#note(`all is well for ${online.map(({ name }) => name).join(', ')}`);
     for (const peer of online) peer.start();
@@ -270,7 +358,10 @@ class OutageWorld implements OutageParts {
     await this.#pass(5_000);
     for (const peer of this.#peers) {
       const listed = await peer.api.messages({ from: 'me', limit: 1000 });
-      for (const { to, request, id } of this.#sent.filter(({ from }) => from === peer)) {
+      for (const { to, request, id, isForgotten, isArrived } of this.#sent.filter(
+        ({ from }) => from === peer,
+      )) {
+        if (isForgotten || isArrived) continue;
         const deliveries = listed.find((one) => one.id === id)?.deliveries ?? [];
         for (const other of to ? [to] : this.#members.filter((one) => one !== peer)) {
           const delivery = deliveries.find(({ recipient }) => other.own.isOwn(recipient));
@@ -286,34 +377,33 @@ class OutageWorld implements OutageParts {
   #checkReaders(): void {
     for (const to of this.#members)
       for (const from of this.#peers.filter((one) => one !== to)) {
-        const texts = this.#sent
-          .filter((one) => one.from === from && one.to === to)
-          .map(({ request }) => request.text);
+        const isStranger = from === this.#stranger;
         const among = (read: MessageView[]) =>
           read.filter(({ author, sequence }) => from.own.isOwn(author) && sequence !== null);
+        const read = among(isStranger ? to.read : to.readOfContacts);
+        this.#arrivals.check(from, to, read);
+        if (from.rotations === 0) {
+          const expected = isStranger ? 0 : among(to.read).length;
+          this.#expect(
+            among(to.readOfContacts).length === expected,
+            `${to.name} filtered ${from.name} wrongly`,
+          );
+        }
+
+        // A restored sender uses numbers again, and a restored reader may read a message again.
+        if (this.#restored.has(from) || this.#restored.has(to)) continue;
+        const texts = this.#sent
+          .filter((sent) => sent.from === from && sent.to === to)
+          .map(({ request }) => request.text);
         let last = 0;
-        for (const { text, sequence, missed, isContact } of among(to.read)) {
+        for (const { text, sequence, missed } of read) {
           const what = `${to.name} read ${text} of ${from.name}`;
           const number = texts.indexOf(text) + 1;
           this.#expect(number === sequence, `${what} with the number ${sequence}, not ${number}`);
           this.#expect(number > last, `${what} after number ${last}`);
-          if (from.hasRotated) {
-            last = number;
-            continue;
-          }
           this.#expect(missed === number - last - 1, `${what} with a gap of ${missed}`);
-          this.#expect(
-            isContact === (from !== this.#stranger),
-            `${what} as isContact: ${isContact}`,
-          );
           last = number;
         }
-        const expected = from === this.#stranger ? 0 : among(to.read).length;
-        const { length } = among(to.readOfContacts);
-        this.#expect(
-          from.hasRotated || length === expected,
-          `${to.name} filtered ${from.name} wrongly`,
-        );
       }
   }
 
@@ -328,6 +418,17 @@ class OutageWorld implements OutageParts {
   }
 
   async #pass(ms: number): Promise<void> {
+    const running = () => this.#peers.filter(({ isUp }) => isUp);
+    let leftMs = ms;
+    do {
+      const stepMs = running().length > 0 ? Math.min(leftMs, OBSERVE_EVERY_MS) : leftMs;
+      await this.#advance(stepMs);
+      await this.#arrivals.observe(this.isStormy ? [] : running(), this.clock.now());
+      leftMs -= stepMs;
+    } while (leftMs > 0);
+  }
+
+  async #advance(ms: number): Promise<void> {
     let isOver = false;
     this.clock.setTimeout(() => (isOver = true), ms);
     for (await this.#idle(); !isOver; this.#steps++) {

@@ -13,7 +13,7 @@ export interface PeerStore {
    * messages count as missing, because a peer that announces one also has its author's key.
    */
   missingOf(ids: readonly string[]): Promise<readonly string[]>;
-  /** Returns the IDs that are stored and verified, even if not in the feed yet, in order. */
+  /** Returns the IDs that may be confirmed, in order: those that are verified and in the feed. */
   heldAmong(ids: readonly string[]): Promise<readonly string[]>;
   /** Returns the indices of the pairs that have a tombstone. */
   tombstonesAmong(
@@ -260,6 +260,8 @@ export interface FeedItem {
   readonly isVerified: boolean;
   /** The author's direct messages just before this one that never arrived. Default: 0. */
   readonly missed?: number;
+  /** The message has its place in its author's sequence, before any change of the key that signed it. */
+  readonly isInSequence?: boolean;
   readonly storedAtMs: number;
 }
 

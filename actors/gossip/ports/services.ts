@@ -1,4 +1,5 @@
 import type { Envelope } from '../../../machines/gossip/envelope.ts';
+import type { Gap, GapFill } from '../../../machines/gossip/meta-message.schema.ts';
 import type { Random } from '../../../machines/kernel/random.ts';
 import type { Tree } from '../../../supervisor/index.ts';
 import type { GossipCounters } from '../counters.ts';
@@ -24,6 +25,22 @@ export interface MetaCodec {
   decode(body: string): unknown;
 }
 
+/** Closes gaps between direct messages. Adapter: `runtime/gossip/peer/gaps.ts`. */
+export interface GapProtocol {
+  /** Queues receipts for those of `received` that are in the feed, and for all released messages. */
+  confirm(ports: GossipPorts, received: readonly { readonly envelope: Envelope }[]): Promise<void>;
+  /** Releases the messages whose wait is over, and reports the remaining gaps to their authors. */
+  report(ports: GossipPorts): Promise<void>;
+  answer(ports: GossipPorts, gap: Gap): Promise<void>;
+  /** Stores what a fill repeats, and passes what it declares void. Idempotent. */
+  accept(
+    ports: GossipPorts,
+    fill: GapFill,
+    createdAtMs: number,
+    signal: AbortSignal,
+  ): Promise<void>;
+}
+
 /** The dependencies of a peer's actors. */
 export interface GossipPorts {
   readonly clock: PeerClock;
@@ -46,6 +63,8 @@ export interface GossipPorts {
   readonly isReadable?: (envelope: Envelope) => boolean;
   /** Repeats the messages that must not expire. Called before expired messages are removed. */
   readonly renew?: (nowMs: number) => Promise<void>;
+  /** Absent if the store does not order direct messages. */
+  readonly gaps?: GapProtocol;
   /** Receives each step of a sync. Must not throw. */
   readonly report?: (report: SyncReport) => void;
   /** Reports errors that have no caller to receive them. */

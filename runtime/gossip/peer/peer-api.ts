@@ -10,11 +10,13 @@ import { pastedHex } from '../../system/saved-text.ts';
 import { peerIdOf } from '../envelope-crypto.ts';
 import { peerError } from '../errors.ts';
 import type { PeerInfo, PeerView, RelayRow } from '../message-view.ts';
-import { positionBytes, type Position } from '../position.ts';
+import { AFTER_KEY_CHANGE, positionBytes, type Position } from '../position.ts';
 import { SEALED_OVERHEAD_BYTES, sealDirect, sealGroup } from '../sealed.ts';
 import type { OwnKeys } from '../signer.ts';
+import type { GapStore } from '../store/gap-store.ts';
 import type { UserDataStore } from '../store/user-data.ts';
 import { MESSAGES_MAX, findAuthor, findMessage, findMessages, findPeer } from './find.ts';
+import { fillsAhead, vouchForInFlight } from './gaps.ts';
 import { changeGroup, groupRows, memberId, sendToAll, type SendDirect } from './group-api.ts';
 import { groupsIn, readGroup, invitationIn, invitationText } from './groups.ts';
 import type { PeerApi, PostRequest, SendRequest } from './peer-control.ts';
@@ -22,7 +24,7 @@ import { ensureNextKey, useNextKey, type PeerPaths } from './peer-home.ts';
 import { namesIn, rowsOf, deliveryRow, peerRow } from './rows.ts';
 
 export interface PeerApiParts {
-  readonly store: PeerStore & UserDataStore;
+  readonly store: PeerStore & UserDataStore & GapStore;
   readonly own: OwnKeys;
   readonly clock: Clock;
   readonly home: string;
@@ -177,7 +179,11 @@ async function publish(
   const draft = { ...to, ...reply, ttlSeconds: lifetimeOf(request) };
   const digest = hash('sha256', JSON.stringify([to.kind, request.to, request.group, text]));
   const id = await store.publish({
-    sign: (seq, at) => own.sign({ ...draft, body: bodyAt(at), createdAtMs: clock.now(), seq }),
+    sign: (count, at) => {
+      const seq = at && own.keys.length > 1 ? count + AFTER_KEY_CHANGE : count;
+      return own.sign({ ...draft, body: bodyAt(at), createdAtMs: clock.now(), seq });
+    },
+    signFills: await fillsAhead(parts, to.recipientId, draft.ttlSeconds),
     publicKey: own.publicKey,
     recipients,
     // Group updates are repeated until they arrive, so they would disturb the numbering.
@@ -274,8 +280,12 @@ async function changeOwnKey(parts: PeerApiParts, send: SendDirect): Promise<void
   const members = [Buffer.from(publicKey).toString('hex')];
   for (const group of groupsIn(paths.groups))
     await sendToAll(parts, group, invitationText({ name: group.name, key: null, members }), send);
+  // Earlier releases distrust the messages that the key change overtakes.
+  await store.resend();
+
   own.renew(secretKey);
   const nowMs = clock.now();
+  await vouchForInFlight(parts, nowMs);
   const sign = () => own.keyChange(former.peerId, nowMs);
   await store.publish({ sign, publicKey: former.publicKey, recipients: await contactsOf(store) });
   await store.setMark('rotated', nowMs);

@@ -177,11 +177,11 @@ export class RelayWatch {
  * messages it signed.
  */
 
-/**
- * `keys` is ordered newest first. Only the newest key's inbox gets wake-ups; the others are polled
- * when it is empty.
- */
-function openInboxes(
+/** Contacts write to the previous key until they learn the new one. Each key costs a connection. */
+const WOKEN_KEYS = 2;
+
+/** `keys` is ordered newest first. An inbox is polled when those of all newer keys are empty. */
+export function openInboxes(
   keys: () => readonly PeerKey[],
   connect: (key: PeerKey) => ClosableRelayClient,
 ): ClosableRelayClient {
@@ -199,7 +199,13 @@ function openInboxes(
   const listen = (listener: () => void): void => {
     const id = newest();
     listeners.get(listener)?.stop();
-    listeners.set(listener, { id, stop: clientOf(id).onWake(listener) });
+    const stops = keys()
+      .slice(0, WOKEN_KEYS)
+      .map((key) => clientOf(key.id).onWake(listener));
+    const stop = (): void => {
+      for (const stopListening of stops) stopListening();
+    };
+    listeners.set(listener, { id, stop });
   };
   let leasedFrom = newest();
   // Reject an invalid address now instead of on first use.

@@ -1,11 +1,9 @@
 /** Repeats the messages that carry lasting state, so that no outage is too long to catch up after. */
 import { signedAgain } from '../../../actors/gossip/expiry.actor.ts';
+import { keyChangeTime } from '../signer.ts';
 import { memberId } from './group-api.ts';
 import { groupsIn, invitationIn } from './groups.ts';
 import { decodeText, type RowParts } from './rows.ts';
-
-/** Less than half of a message's life, so that the relay has a copy even if the author is often offline. */
-const KEY_CHANGE_EVERY_MS = 3 * 24 * 60 * 60_000;
 
 /** Call it before expired messages are removed. */
 export async function renew({ store, own, paths }: RowParts, nowMs: number): Promise<void> {
@@ -23,7 +21,7 @@ export async function renew({ store, own, paths }: RowParts, nowMs: number): Pro
   }
   // A key change has no receipt, so it is repeated for good. Contacts that know it drop it.
   const rotatedAtMs = await store.mark('rotated');
-  const createdAtMs = nowMs - ((nowMs - rotatedAtMs) % KEY_CHANGE_EVERY_MS);
+  const createdAtMs = keyChangeTime(rotatedAtMs, nowMs);
   if (rotatedAtMs === 0 || createdAtMs <= rotatedAtMs) return;
   const ids = (await store.peers()).map(({ peerId }) => peerId);
   // Equal arguments give an equal envelope, which the outbox queues only once.

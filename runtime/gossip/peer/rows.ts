@@ -64,7 +64,8 @@ export async function rowsOf(
     ]),
   );
   const deliveries = await deliveriesOf(store, items, own, names);
-  return items.map(({ row, envelope, isVerified, storedAtMs, missed = 0 }): MessageView => {
+  return items.map((item): MessageView => {
+    const { row, envelope, isVerified, storedAtMs, missed = 0 } = item;
     const { header } = envelope;
     const body = bodyOf(envelope);
     const { text, group } = decodeText(envelope, keys, decryptionKeys);
@@ -75,7 +76,7 @@ export async function rowsOf(
     const change = successors.get(header.sender_id);
     const name = names.get(header.sender_id) ?? null;
     // Anyone who obtained the former key could have written messages that arrived after the change.
-    const isSuspect = row > (change?.row ?? row);
+    const isSuspect = !item.isInSequence && row > (change?.row ?? row);
     return {
       row,
       id: header.message_id,

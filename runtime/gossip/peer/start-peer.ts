@@ -4,7 +4,7 @@
  */
 import { existsSync } from 'node:fs';
 import { GossipCounters } from '../../../actors/gossip/counters.ts';
-import { GOSSIP_ID, SYNC_ID } from '../../../actors/gossip/paths.ts';
+import { GOSSIP_ID, SYNC_ID, inboxId } from '../../../actors/gossip/paths.ts';
 import { PeerClock } from '../../../actors/gossip/peer-clock.ts';
 import type { PeerStore } from '../../../actors/gossip/ports/peer-store.ts';
 import type { GossipPorts } from '../../../actors/gossip/ports/services.ts';
@@ -24,6 +24,7 @@ import { openPeerStore } from '../store/peer-store.sqlite.ts';
 import { SyncFlows } from '../sync-flow.ts';
 import { withCheckedArguments } from './arguments.ts';
 import { PEER_API } from './control-socket.ts';
+import { gapProtocol } from './gaps.ts';
 import { followGroups, isReadable } from './group-api.ts';
 import { acceptedBy, isAcceptance } from './invitations.ts';
 import { createPeerApi } from './peer-api.ts';
@@ -133,6 +134,7 @@ export async function startPeer(options: PeerOptions): Promise<Peer> {
       counters,
       isReadable: (envelope) => isReadable(parts, envelope),
       renew: (nowMs) => renew(parts, nowMs).catch((error) => warn('repeating keys', error)),
+      gaps: gapProtocol(parts),
       report,
       warn,
     };
@@ -160,6 +162,13 @@ export async function startPeer(options: PeerOptions): Promise<Peer> {
       ...api,
       addPeer: async (peer) => triggerSync(await api.addPeer(peer)),
       replacePeer: async (peer) => triggerSync(await api.replacePeer(peer)),
+      rotateKey: async () => {
+        const rotated = await api.rotateKey();
+        // The next poll subscribes to the wake-ups of the new key's inbox.
+        for (const index of relays.watches.keys())
+          tree.send(`${root}/${inboxId(index)}`, { type: 'relay.woke' });
+        return rotated;
+      },
       tail: (after, signal) => tailOf(parts, after, signal),
       sync: (request, signal) => syncRound(round, request, signal),
       syncNow: (request, signal) => syncRound(round, { ...request, isNow: true }, signal),

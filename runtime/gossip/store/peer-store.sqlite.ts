@@ -37,9 +37,10 @@ import { systemRandom } from '../../system/random.system.ts';
 import { databaseError } from '../../system/sqlite/errors.ts';
 import { GroupDatabase } from '../../system/sqlite/group-database.ts';
 import { peerError } from '../errors.ts';
-import { positionOf } from '../position.ts';
+import { AFTER_KEY_CHANGE, positionOf } from '../position.ts';
 import { newKeyIn } from '../signer.ts';
-import { addOrdering, defer, nextPosition, release } from './ordering.ts';
+import { gapStoreOf, type GapStore } from './gap-store.ts';
+import { addOrdering, defer, earlyVoids, nextPosition, passOver, release } from './ordering.ts';
 import { keep, userDataOf, succeed, type OwnMessage, type UserDataStore } from './user-data.ts';
 import { EXPIRED, LAPSED, NOT_EXPIRED, prune } from './pruning.ts';
 import { queriesOf } from './queries.ts';
@@ -61,7 +62,15 @@ import {
   IN_FLIGHT,
   type Row,
 } from './rows.ts';
-import { APPLICATION_ID, MIGRATIONS, KINDS, RULES, DELIVERY_STATES } from './schema.ts';
+import {
+  APPLICATION_ID,
+  GAP_ADDITIONS,
+  MIGRATIONS,
+  KINDS,
+  ORIGIN,
+  RULES,
+  DELIVERY_STATES,
+} from './schema.ts';
 
 /** The store's time sources, for detecting messages written with a wrong clock. */
 export interface PeerStoreTime {
@@ -121,7 +130,7 @@ export const TOMBSTONES_MAX = 65_536;
  */
 export async function openPeerStore(
   options: SqlitePeerStoreOptions,
-): Promise<PeerStore & UserDataStore> {
+): Promise<PeerStore & UserDataStore & GapStore> {
   const { path, clock, random = systemRandom, bytesMax = BYTES_MAX_DEFAULT } = options;
   const onCorrupt = options.onCorrupt ?? ((error: CodedError) => process.emitWarning(error));
   let damage: CodedError | undefined;
@@ -143,6 +152,7 @@ export async function openPeerStore(
       // Messages that an earlier release queued must not be overtaken by new ones.
       db.run(`UPDATE outbox SET due_at = ${FIRST} WHERE ${IN_FLIGHT} AND NOT ${OPTIONAL}`);
     }
+    if (!db.get("SELECT 1 FROM sqlite_schema WHERE name = 'voids'")) db.exec(GAP_ADDITIONS);
     checkStamp(db, path, clock.now());
     if (counter(db, 'epoch') === 0)
       setCounter(db, 'epoch', Number.parseInt(random.hex(EPOCH_BYTES), 16) + 1);
@@ -154,7 +164,7 @@ export async function openPeerStore(
   let hasGrown = false;
   /** Notifies `tailOf` (the web feed and `mesh msg tail`), `followGroups` and the reconciler. */
   const notifyFeed = (row: number): void => {
-    if (!hasGrown) restamp(db, path);
+    if (!hasGrown) restamp(db, path, { isInUse: true });
     db.afterCommit(() => {
       hasGrown = true;
       for (const listener of feedListeners) listener(row);
@@ -181,7 +191,12 @@ export async function openPeerStore(
     if (before)
       throw peerError('MESH_ERR_PEER_MESSAGE', `Another message has the id ${request.key}.`);
     const [nowMs, to = ''] = [clock.now(), ...recipients];
-    const envelope = sign(nextSeq(), options.isOrdered ? nextPosition(db, to, nowMs) : undefined);
+    const position = options.isOrdered ? nextPosition(db, to, nowMs) : undefined;
+    // If a fill does not fit, the reader asks for it.
+    const fills = position && options.signFills?.(earlyVoids(db, to, position));
+    for (const fill of fills ?? []) enqueue(db, fill, recipients, notifyOutbox);
+
+    const envelope = sign(nextSeq(), position);
     const { message_id: id, sender_id: from, kind } = envelope.header;
     const own = { ...NOTHING, nowMs, keys: { [from]: publicKey }, verified: [{ envelope, from }] };
     if (settle(db, own, notifyFeed).verified[0] === 'unwanted') throw full(id, 'unexpired');
@@ -192,6 +207,7 @@ export async function openPeerStore(
     if (values) db.run('INSERT INTO requests VALUES (?, ?, ?, ?)', ...values);
     return id;
   };
+  const releaseHeld = (nowMs: number) => void settle(db, { ...NOTHING, nowMs }, notifyFeed, true);
 
   return {
     nextSeq: () => db.write(nextSeq),
@@ -310,7 +326,7 @@ export async function openPeerStore(
           .all(
             'SELECT text FROM messages JOIN envelopes ON envelopes.row = messages.row WHERE sender = ?1 AND ' +
               '(created_at > ?2 + ?4 OR (expires_at <= ?2 AND (created_at < ?3 OR created_at < stored_at - ?4 ' +
-              "OR EXISTS (SELECT 1 FROM posts WHERE seq = json_extract(text, '$.header.seq') AND " +
+              `OR EXISTS (SELECT 1 FROM posts WHERE seq = json_extract(text, '$.header.seq') % ${AFTER_KEY_CHANGE} AND ` +
               'iif(boot_id = ?6, created_at < ?2 - (?7 - boot_ms) - ?4, expires_at - created_at > ?7))))) ' +
               `AND NOT EXISTS (SELECT 1 FROM outbox WHERE outbox.id = messages.id AND (state = 1 OR NOT ${NOT_EXPIRED})) ` +
               'ORDER BY messages.row LIMIT ?5',
@@ -337,7 +353,8 @@ export async function openPeerStore(
           const row = Number(db.get(ROW_OF, prefixOf(id), old)?.['row'] ?? 0);
           db.run('DELETE FROM messages WHERE row = ?', row);
           db.run('DELETE FROM envelopes WHERE row = ?', row);
-          if (!next.equals(old)) db.run('DELETE FROM posts WHERE seq = ?', envelope.header.seq);
+          if (!next.equals(old))
+            db.run('DELETE FROM posts WHERE seq = ?', envelope.header.seq % AFTER_KEY_CHANGE);
           if (!next.equals(old)) db.run('UPDATE requests SET id = ? WHERE id = ?', next, old);
           const sender = octets(envelope.header.sender_id);
           db.run('UPDATE keys SET messages = messages - 1 WHERE peer_id = ?', sender);
@@ -411,11 +428,12 @@ export async function openPeerStore(
 
     ...queriesOf(db, epoch.padStart(2 * EPOCH_BYTES, '0')),
     ...userDataOf(db),
+    ...gapStoreOf(db, releaseHeld),
     onFeed: (listener) => subscribe(feedListeners, listener),
     onOutgoing: (listener) => subscribe(outgoingListeners, listener),
     prune: (nowMs, limit) =>
       db.write(() => {
-        settle(db, { ...NOTHING, nowMs }, notifyFeed, true);
+        releaseHeld(nowMs);
         return prune(db, nowMs, limit);
       }),
     counts: async () => db.read(() => countsOf(db)),
@@ -477,8 +495,11 @@ const INSERT_OUTGOING =
 const EVICT_POSTS = `DELETE FROM outbox WHERE seq IN (SELECT seq FROM outbox WHERE state = 0 AND ${OPTIONAL} ORDER BY seq LIMIT ?)`;
 const TRIM_OUTBOX = `DELETE FROM outbox WHERE text = '' AND seq <= (SELECT max(seq) FROM outbox) - ${DELIVERIES_MAX}`;
 const INSERT_MESSAGE =
-  'INSERT INTO messages (row, id, prefix, sender, kind, created_at, expires_at, stored_at, missed) ' +
-  'VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)';
+  'INSERT INTO messages (row, id, prefix, sender, kind, created_at, expires_at, stored_at, missed, origin) ' +
+  'VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)';
+const RULED_KEYS =
+  'SELECT peer_id FROM rules WHERE rule = ?1 UNION SELECT peer_id FROM successors ' +
+  'WHERE successor IN (SELECT peer_id FROM rules WHERE rule = ?1)';
 const EXTEND_KEY = 'UPDATE keys SET expires_at = max(expires_at, ?) WHERE peer_id = ?';
 const INSERT_ENVELOPE = 'INSERT INTO envelopes (row, text) VALUES (?, ?)';
 const INSERT_QUARANTINED =
@@ -501,9 +522,7 @@ function settle(
   const last = db.get('SELECT stored_at FROM messages ORDER BY row DESC LIMIT 1');
   const storedAt = Math.max(nowMs, last === undefined ? 0 : numberIn(last, 'stored_at'));
   const blocked = new Set(
-    db
-      .all('SELECT peer_id FROM rules WHERE rule = ?', RULES.indexOf('blocked'))
-      .map((found) => hexIn(found, 'peer_id')),
+    db.all(RULED_KEYS, RULES.indexOf('blocked')).map((found) => hexIn(found, 'peer_id')),
   );
   const hasEnded = db.get('SELECT 1 AS one FROM ended LIMIT 1') !== undefined;
   const hasQuarantined = db.get('SELECT 1 AS one FROM quarantine LIMIT 1') !== undefined;
@@ -516,13 +535,19 @@ function settle(
     return { id, messages: found ? numberIn(found, 'messages') : 0, neededUntil: 0 };
   };
 
-  const append = (envelope: Envelope, deferredMs = 0, missed = 0): void => {
+  const append = (
+    envelope: Envelope,
+    deferredMs = 0,
+    missed = 0,
+    origin: number = ORIGIN.unnumbered,
+  ): void => {
     const { header } = envelope;
     const [id, sender] = [octets(header.message_id), octets(header.sender_id)];
     // The time that a message was held does not count against the time for reading it.
     const endsAt = expiresAt(header) + deferredMs;
     const values = [sender, kindNumber(header), header.created_at, endsAt, storedAt, missed];
-    db.run(INSERT_MESSAGE, ++row, id, prefixOf(header.message_id), ...values);
+    db.run(INSERT_MESSAGE, ++row, id, prefixOf(header.message_id), ...values, origin);
+    if (origin === ORIGIN.proven) db.run('INSERT INTO unconfirmed VALUES (?)', row);
     db.run(INSERT_ENVELOPE, row, canonicalEnvelope(envelope));
     if (deferredMs > 0) db.run(EXTEND_KEY, endsAt, sender);
   };
@@ -540,6 +565,7 @@ function settle(
     if (blocked.has(header.sender_id) || author.messages >= max) {
       // Mark the ID as ended, so that it is not requested again.
       db.run(INSERT_ENDED, id, expiresAt(header) + 2 * CLOCK_SKEW_MS);
+      passOver(db, envelope);
       return 'unwanted';
     }
     author.messages++;

@@ -15,7 +15,7 @@ import {
   textIn,
   type Row,
 } from './rows.ts';
-import { KINDS } from './schema.ts';
+import { KINDS, ORIGIN } from './schema.ts';
 
 /** Rows read before yielding to the event loop: a few milliseconds of work. */
 const SLICE_ROWS = 4096;
@@ -26,12 +26,14 @@ const PUBLIC_ONE =
   'JOIN envelopes ON envelopes.row = messages.row LEFT JOIN keys ON keys.peer_id = messages.sender ' +
   'WHERE prefix = ? AND id = ? AND kind = ? AND messages.expires_at > ?';
 
+const IN_FEED = `SELECT 1 FROM messages WHERE prefix = ? AND id = ? AND origin <> ${ORIGIN.doubtful}`;
+
 const HIDDEN = '(SELECT peer_id FROM rules UNION ALL SELECT unhex(value) FROM json_each(:notOf))';
 const FEED =
-  'SELECT messages.row AS row, text, stored_at, 1 AS verified, missed FROM messages ' +
+  'SELECT messages.row AS row, text, stored_at, 1 AS verified, missed, origin FROM messages ' +
   'JOIN envelopes ON envelopes.row = messages.row WHERE messages.row > :after AND messages.row < :before ' +
   `AND (:kind IS NULL OR kind = :kindAt) AND sender NOT IN ${HIDDEN} ` +
-  'UNION ALL SELECT row, text, stored_at, 0, 0 FROM quarantine WHERE row > :after AND row < :before ' +
+  'UNION ALL SELECT row, text, stored_at, 0, 0, 0 FROM quarantine WHERE row > :after AND row < :before ' +
   `AND (:kind IS NULL OR text ->> '$.header.kind' = :kind) AND sender NOT IN ${HIDDEN} `;
 
 const ofKind = (kind: FeedKind | undefined) =>
@@ -48,7 +50,8 @@ export const queriesOf = (db: GroupDatabase, epoch: string) =>
           return db.get('SELECT 1 AS one FROM ended WHERE id = ?', bytes) === undefined;
         }),
       ),
-    heldAmong: async (ids) => db.read(() => ids.filter((id) => hasMessage(db, id, octets(id)))),
+    heldAmong: async (ids) =>
+      db.read(() => ids.filter((id) => db.get(IN_FEED, prefixOf(id), octets(id)))),
     tombstonesAmong: async (pairs) =>
       db.read(() =>
         pairs.flatMap(({ messageId, signature }, index) =>
@@ -196,4 +199,5 @@ export const feedItemOf = (row: Row): FeedItem => ({
   isVerified: row['verified'] === 1,
   storedAtMs: numberIn(row, 'stored_at'),
   ...(Boolean(row['missed']) && { missed: numberIn(row, 'missed') }),
+  ...(row['origin'] === ORIGIN.proven && { isInSequence: true }),
 });

@@ -1,6 +1,7 @@
 /**
  * Notices that a store was replaced by an older copy of itself. The store records the change time
- * of an empty file next to it, which no copy or archive can preserve.
+ * of an empty file next to it, which no copy or archive can preserve. A copy of a running store
+ * looks like a store after a crash, so both count as restored.
  */
 import { statSync, writeFileSync } from 'node:fs';
 import { PROTOCOL_BEGAN_MS } from '../../../machines/gossip/limits.ts';
@@ -14,10 +15,13 @@ const ROWS_PER_MS = 100;
 export const stampOf = (path: string): number =>
   Math.floor(1000 * (statSync(`${path}.stamp`, { throwIfNoEntry: false })?.ctimeMs ?? 0));
 
-/** Call it inside a write, with a process's first new row and after its last. */
-export function restamp(db: GroupDatabase, path: string): void {
+/** Matches no file's change time. */
+const IN_USE = -1;
+
+/** Call it inside a write: with `isInUse` for a process's first new row, and without after its last. */
+export function restamp(db: GroupDatabase, path: string, { isInUse = false } = {}): void {
   if (path !== ':memory:') writeFileSync(`${path}.stamp`, '', { mode: 0o600 });
-  setCounter(db, 'stamp', stampOf(path));
+  setCounter(db, 'stamp', isInUse ? IN_USE : stampOf(path));
 }
 
 /** After a restore, rows continue above those that were lost, so a reader that saved one skips nothing. */
@@ -25,6 +29,5 @@ export function checkStamp(db: GroupDatabase, path: string, nowMs: number): void
   const [recorded, found] = [counter(db, 'stamp'), stampOf(path)];
   const row = Math.max(counter(db, 'row'), ROWS_PER_MS * (nowMs - PROTOCOL_BEGAN_MS));
   if (recorded !== found) setCounter(db, 'row', row);
-  if (recorded !== found) setCounter(db, 'restored', nowMs);
   if (recorded !== found || found === 0) restamp(db, path);
 }

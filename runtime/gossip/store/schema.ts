@@ -193,4 +193,28 @@ export const ADDITIONS = `
   CREATE INDEX outbox_order ON outbox (recipient, sequence, expires_at) WHERE state <> 2 AND text <> '';
 `;
 
+/**
+ * Further additions, which 0.4.0 ignores.
+ * - `voids` has the sequence numbers that nothing waits for from the time `at`.
+ * - `vouched` has the messages that are known to come before their author's key change.
+ * - `unconfirmed` has the numbered messages that entered the feed and still need a receipt.
+ */
+export const GAP_ADDITIONS = `
+  CREATE TABLE voids (
+    author BLOB, stream INTEGER, first INTEGER, last INTEGER, at INTEGER, expires_at INTEGER,
+    UNIQUE (author, stream, last, first, at)
+  ) STRICT;
+  CREATE INDEX voids_expiry ON voids (expires_at);
+  CREATE TABLE vouched (author BLOB, id BLOB, expires_at INTEGER, UNIQUE (author, id)) STRICT;
+  CREATE INDEX vouched_expiry ON vouched (expires_at);
+  CREATE TABLE unconfirmed (row INTEGER PRIMARY KEY) STRICT;
+  ALTER TABLE messages ADD COLUMN origin INTEGER NOT NULL DEFAULT 0;
+`;
+
+/**
+ * Values of `messages.origin`. A `proven` message has its place in its author's sequence, whichever
+ * key signed it. A `doubtful` one has none, so it gets no receipt and the next one counts it as missed.
+ */
+export const ORIGIN = { unnumbered: 0, proven: 1, doubtful: 2 } as const;
+
 export const MIGRATIONS = [VERSION_1, VERSION_2, VERSION_3, VERSION_4, VERSION_5];

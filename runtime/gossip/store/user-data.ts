@@ -1,10 +1,11 @@
 /** The user's own state: rules for authors, kept messages and read positions. */
 import type { FeedItem } from '../../../actors/gossip/ports/peer-store.ts';
-import type { Envelope } from '../../../machines/gossip/envelope.ts';
+import { expiresAt, type Envelope } from '../../../machines/gossip/envelope.ts';
 import { CLOCK_SKEW_MS } from '../../../machines/gossip/session-limits.ts';
 import type { GroupDatabase } from '../../system/sqlite/group-database.ts';
 import { peerIdOf } from '../envelope-crypto.ts';
 import type { Position } from '../position.ts';
+import { moveStreams, passOver, REMEMBERED_MS, type VoidRange } from './ordering.ts';
 import { LAPSED } from './pruning.ts';
 import { feedItemOf } from './queries.ts';
 import {
@@ -33,6 +34,8 @@ export interface OwnMessage {
   readonly recipients: readonly string[];
   /** Whether the message gets the next position for its only recipient. */
   readonly isOrdered?: boolean;
+  /** Signs the protocol messages that go ahead of an ordered message. Runs inside the transaction. */
+  readonly signFills?: (voids: VoidRange[]) => readonly Envelope[];
   readonly isKept?: boolean;
   /** The caller's ID, and a hash of its request. A repeated request changes nothing. */
   readonly request?: { readonly key: string; readonly digest: string };
@@ -167,7 +170,7 @@ export function keep(db: GroupDatabase, messageId: string, isKept: boolean): boo
   return db.run('UPDATE messages SET kept = ? WHERE prefix = ? AND id = ?', ...values) > 0;
 }
 
-function setRule(db: GroupDatabase, peerId: string, rule: Rule | null): void {
+export function setRule(db: GroupDatabase, peerId: string, rule: Rule | null): void {
   const id = octets(peerId);
   // Restore a blocked contact. Its name may have been reused in the meantime.
   db.run(
@@ -177,6 +180,11 @@ function setRule(db: GroupDatabase, peerId: string, rule: Rule | null): void {
     id,
   );
   db.run('DELETE FROM rules WHERE peer_id = ?', id);
+  if (rule !== 'muted')
+    db.run(
+      'DELETE FROM rules WHERE peer_id IN (SELECT peer_id FROM successors WHERE successor = ?)',
+      id,
+    );
   if (rule === null) return;
   db.run('INSERT INTO rules (peer_id, rule) VALUES (?, ?)', id, RULES.indexOf(rule));
   if (rule === 'muted') return;
@@ -184,15 +192,23 @@ function setRule(db: GroupDatabase, peerId: string, rule: Rule | null): void {
     "UPDATE rules SET contact = (SELECT coalesce(name, '') FROM peers WHERE peer_id = ?1) WHERE peer_id = ?1",
     id,
   );
+
+  const ofAnyKey =
+    'sender IN (SELECT ?1 UNION SELECT peer_id FROM successors WHERE successor = ?1)';
   db.run(
-    'INSERT OR IGNORE INTO ended (id, expires_at) SELECT id, expires_at + ? FROM messages WHERE sender = ?',
-    2 * CLOCK_SKEW_MS,
+    `INSERT OR IGNORE INTO ended SELECT id, expires_at + ?2 FROM messages WHERE ${ofAnyKey}`,
     id,
+    2 * CLOCK_SKEW_MS,
   );
-  db.run('DELETE FROM envelopes WHERE row IN (SELECT row FROM messages WHERE sender = ?)', id);
-  db.run('DELETE FROM messages WHERE sender = ?', id);
+  db.run(`DELETE FROM envelopes WHERE row IN (SELECT row FROM messages WHERE ${ofAnyKey})`, id);
+  db.run(`DELETE FROM messages WHERE ${ofAnyKey}`, id);
   db.run('DELETE FROM quarantine WHERE sender = ?', id);
-  db.run('DELETE FROM held WHERE author = ?', id);
+  for (const held of db.all('DELETE FROM held WHERE author = ? RETURNING id, text', id)) {
+    const envelope = envelopeOf(held['text']);
+    const endsAtMs = expiresAt(envelope.header) + 2 * CLOCK_SKEW_MS;
+    db.run('INSERT OR IGNORE INTO ended VALUES (?, ?)', held['id'] as Uint8Array, endsAtMs);
+    passOver(db, envelope);
+  }
   db.run('DELETE FROM peers WHERE peer_id = ?', id);
   db.run('UPDATE keys SET messages = 0 WHERE peer_id = ?', id);
 }
@@ -206,7 +222,7 @@ function findMessages(db: GroupDatabase, prefix: string, limit: number): FeedIte
   const to = Number.parseInt(indexed.padEnd(INDEXED_DIGITS, 'f'), 16);
   return db
     .all(
-      'SELECT messages.row AS row, text, stored_at FROM messages ' +
+      'SELECT messages.row AS row, text, stored_at, origin FROM messages ' +
         'JOIN envelopes ON envelopes.row = messages.row ' +
         "WHERE prefix BETWEEN ? AND ? AND hex(id) LIKE ? || '%' ORDER BY messages.row LIMIT ?",
       from,
@@ -263,10 +279,17 @@ export function succeed(
     row ?? counter(db, 'row'),
   );
   db.run('DELETE FROM successors WHERE peer_id = successor');
+  moveStreams(db, former, next);
+
   // Only a signed change has a row. Its author kept its store, so the numbering continues.
   if (row === undefined) return;
-  for (const table of ['streams', 'held'])
-    db.run(`UPDATE OR REPLACE ${table} SET author = ? WHERE author = ?`, next, former);
+  // A message that is held now has arrived before the change.
+  db.run(
+    "INSERT OR IGNORE INTO vouched SELECT author, id, ? FROM held WHERE author = ? AND text ->> '$.header.sender_id' = ?",
+    nowMs + REMEMBERED_MS,
+    next,
+    formerId,
+  );
   const names = [next, former].map((id) => `sent ${id.toString('hex')}`);
   db.run('UPDATE OR IGNORE counters SET name = ? WHERE name = ?', ...names);
 }

@@ -9,8 +9,8 @@ import { repetitions } from '../../support/repetitions.ts';
 const LOOKED_AT = 6;
 
 describe('simulated peers that are offline for more than seven days', () => {
-  // Seed 1 needs repeated keys and dead letters, 5 needs ordering and quotas, and 36 loses a key change.
-  it.each([1, 5, 36])('violate no rule with seed %i', async (seed) => {
+  // Seeds 1 and 10 block and restore peers. Seeds 3 and 36 use a group.
+  it.each([1, 3, 10, 36])('violate no rule with seed %i', async (seed) => {
     const { violations, checks } = await runOutages(seed);
     expect(violations).toEqual([]);
     expect(checks).toBeGreaterThan(20);

@@ -1,5 +1,6 @@
 /** `two-releases.ts OLD_CHECKOUT` lets a peer of that checkout and one of this checkout use every kind of message. */
 import assert from 'node:assert/strict';
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 
@@ -11,6 +12,7 @@ const releases = {
   old: await load(process.argv[2]),
   new: await load(join(import.meta.dirname, '../../..')),
 };
+const isOldNumbering = existsSync(join(process.argv[2], 'runtime/gossip/position.ts'));
 
 /** The spec that runs this program has the deadline. Ending with it leaves no process behind. */
 async function until(look: () => Promise<unknown>) {
@@ -49,8 +51,8 @@ for (const [name, { startRelay }] of Object.entries(releases)) {
   await hears(ann, 'early post of bob');
 
   await exchange(ann, bob, { to: 'bob', text: 'one', id: 'd' });
-  const { sequence, isContact } = await exchange(bob, ann, { to: 'ann', text: 'unnumbered' });
-  assert.deepEqual([sequence, isContact], [null, true]);
+  const { sequence, isContact } = await exchange(bob, ann, { to: 'ann', text: 'back' });
+  assert.deepEqual([sequence, isContact], [isOldNumbering ? 1 : null, true]);
 
   await ann.group({ name: 'ops', change: 'create' });
   await ann.group({ name: 'ops', change: 'invite', peer: 'bob' });
@@ -67,6 +69,23 @@ for (const [name, { startRelay }] of Object.entries(releases)) {
     await from.group({ name: 'ops', change: 'rotate' });
     await exchange(from, to, { group: 'ops', text: `with the key of ${who}` });
   }
+  if (name === 'old') {
+    await ann.setRule({ who: 'bob', rule: 'blocked' });
+    await bob.send({ to: 'ann', text: 'while blocked' });
+    await until(async () => (await ann.info()).refusals.MESH_ERR_GOSSIP_UNWANTED);
+    await ann.setRule({ who: 'bob', rule: null });
+    await exchange(bob, ann, { to: 'ann', text: 'after the unblock' });
+
+    // Ann now sends fills, which Bob does not know.
+    await ann.rotateKey();
+    assert.equal(
+      (await exchange(ann, bob, { to: 'bob', text: 'new key of ann' })).authorName,
+      'ann',
+    );
+    await bob.rotateKey();
+    await bob.send({ to: 'ann', text: 'new key of bob' });
+    await until(async () => (await find(ann, 'new key of bob'))?.isContact);
+  }
   console.log(`${name} relay: ok`);
 
   if (name === 'new') {
@@ -77,7 +96,7 @@ for (const [name, { startRelay }] of Object.entries(releases)) {
     await ann.stop();
     ann = await start('new', 'ann');
     const two = await exchange(ann, bob, { to: 'bob', text: 'two' });
-    assert.deepEqual([two.sequence, two.missed], [2, 0]);
+    assert.deepEqual([two.sequence, two.missed], [isOldNumbering ? 3 : 2, 0]);
     console.log('swapped stores: ok');
   }
   await Promise.all([ann.stop(), bob.stop()]);

@@ -16,6 +16,7 @@ import {
   OUTBOX_MAX,
   openPeerStore,
 } from '../../../../../runtime/gossip/store/peer-store.sqlite.ts';
+import { systemClock } from '../../../../../runtime/system/clock.system.ts';
 import { publicMessage, samplePeer } from '../../../../support/gossip/envelopes.ts';
 import { relayWorld } from '../../../../support/gossip/relay-world.ts';
 import { scratch } from '../../../../support/scratch.ts';
@@ -25,7 +26,7 @@ import { VirtualClock } from '../../../../support/virtual-clock.ts';
 const DAY = 24 * 60 * 60_000;
 const coded = (code: string) => expect.objectContaining({ code });
 
-/** Ann and Bob are contacts without a relay: a spec carries each message itself. */
+/** Ann and Bob are contacts without a relay: a spec carries each message itself. All fills are lost, as with 0.4.0. */
 async function contacts() {
   const stack = new AsyncDisposableStack();
   const folder = stack.use(scratch());
@@ -44,7 +45,11 @@ async function contacts() {
   await ann.addPeer({ publicKey: bob.own.publicKey, name: 'bob' });
   await bob.addPeer({ publicKey: ann.own.publicKey, name: 'ann' });
   const due = async (peer = ann) =>
-    (await peer.store.dueOutgoing(clock.now(), 99)).map(({ envelope }) => envelope);
+    (await peer.store.dueOutgoing(clock.now(), 99))
+      .map(({ envelope }) => envelope)
+      .filter(
+        ({ header, body }) => header.kind !== 'meta' || metaCodec.decode(body).type !== 'gap_fill',
+      );
   const give = (envelope, to = bob) => {
     const key = ann.own.signerOf(envelope.header.sender_id).publicKey;
     const item = { verified: [{ envelope, from: bob.own.peerId }], quarantined: [], rejected: [] };
@@ -107,27 +112,6 @@ describe('direct messages', () => {
     expect(await at.read()).toEqual([['d', 4, 1]]);
   });
 
-  it('wait only briefly for a message lost in a restore, then use the normal wait again', async () => {
-    await using at = await contacts();
-    const { clock } = at.ann;
-    await at.ann.send({ to: 'bob', text: 'lost' });
-    await at.bob.store.close();
-    cpSync(at.folder.file('bob'), at.folder.file('restored'), { recursive: true });
-    const bob = await at.open('restored');
-    const readAfter = async (ms: number) => {
-      await clock.advance(ms);
-      await bob.store.prune(clock.now(), 1000);
-      return (await bob.messages()).map(({ text, missed }) => [text, missed]);
-    };
-    await clock.advance(DAY);
-    for (const text of ['b', 'delayed', 'd']) await at.ann.send({ to: 'bob', text });
-    const [, b, , d] = await at.due();
-    for (const envelope of [b, d]) await at.give(envelope, bob);
-    expect(await readAfter(60_000)).toEqual([]);
-    expect(await readAfter(60_000)).toEqual([['b', 1]]);
-    expect(await readAfter(DAY)).toEqual([['b', 1]]);
-  });
-
   it('do not overtake those that an earlier release queued', async () => {
     await using at = await contacts();
     const old = await at.ann.send({ to: 'bob', text: 'old' });
@@ -172,6 +156,21 @@ describe('direct messages', () => {
     expect(await at.bob.messages({ kind: 'direct' })).toMatchObject([expected]);
     await at.bob.removePeer('ann');
     expect(await at.bob.messages({ kind: 'direct' })).toMatchObject([{ isContact: false }]);
+  });
+
+  it('count as missed, and get no receipt, if nothing vouches for their former key', async () => {
+    await using at = await contacts();
+    const { id } = await at.ann.send({ to: 'bob', text: 'a' });
+    await at.ann.rotateKey();
+    await at.ann.send({ to: 'bob', text: 'b' });
+    const [a, change, b] = await at.due();
+    for (const envelope of [change, a, b]) await at.give(envelope);
+    await at.pass(10_000);
+    expect(await at.bob.messages({ kind: 'direct' })).toMatchObject([
+      { text: 'a', isContact: false },
+      { text: 'b', isContact: true, missed: 1 },
+    ]);
+    expect(await at.bob.store.heldAmong([id])).toEqual([]);
   });
 
   it('stay visible as expired for 90 days, unless a receipt arrived', async () => {
@@ -307,6 +306,28 @@ describe('withCheckedArguments', () => {
 });
 
 describe('startPeer', () => {
+  it('is woken for messages to its new and its previous key after a rotation', async () => {
+    using folder = scratch();
+    await using world = await relayWorld();
+    // The inbox is never polled on a timer.
+    const clock = {
+      ...systemClock,
+      setTimeout: (fn, ms) => systemClock.setTimeout(fn, ms === 15_000 ? DAY : ms),
+    };
+    await using bob = await startPeer({ home: folder.file('bob'), relay: world.relay.url, clock });
+    await using ann = await startPeer({ home: folder.file('ann'), relay: world.relay.url });
+    const exchange = async (name: string, { publicKey }) => {
+      const { peerId } = await ann.addPeer({ publicKey });
+      await ann.removePeer(peerId);
+      await ann.send({ to: peerId, text: name });
+      await until(async () => progressOf((await ann.messages()).at(-1)) === 'arrived', name);
+    };
+    const former = await bob.info();
+    await exchange('before', former);
+    await exchange('to the new key', await bob.rotateKey());
+    await exchange('to the previous key', former);
+  });
+
   it('rejects a call without options with a code', async () => {
     const mesh = await import('../../../../../runtime/index.ts');
     await expect(mesh.startPeer()).rejects.toEqual(coded('MESH_ERR_PEER_HOME'));

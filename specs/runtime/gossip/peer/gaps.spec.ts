@@ -1,0 +1,209 @@
+/** Ann writes to Bob. Both are real peers on a virtual clock, and the relay can lose chosen messages. */
+import { DatabaseSync } from 'node:sqlite';
+import { describe, expect, it } from 'vitest';
+import { progressOf } from '../../../../runtime/gossip/message-view.ts';
+import { peerPaths } from '../../../../runtime/gossip/peer/peer-home.ts';
+import { positionBytes, positionOf } from '../../../../runtime/gossip/position.ts';
+import { sealDirect } from '../../../../runtime/gossip/sealed.ts';
+import { isWritingFiles, OutagePeer } from '../../../simulation/outage-peer.ts';
+import { SimNetwork } from '../../../simulation/sim-network.ts';
+import { SimRelay } from '../../../simulation/sim-relay.ts';
+import { scratch } from '../../../support/scratch.ts';
+import { seededRandom } from '../../../support/supervised.ts';
+import { settle, VirtualClock } from '../../../support/virtual-clock.ts';
+
+class LossyRelay extends SimRelay {
+  loses = (_envelope): boolean => false;
+
+  override post(poster, mail) {
+    return mail.flatMap((item) =>
+      this.loses(item.envelope) ? { type: 'accepted' } : super.post(poster, [item]),
+    );
+  }
+}
+
+const upTo = (sequence: number) => (envelope) => positionOf(envelope)?.sequence <= sequence;
+
+async function pair() {
+  const folder = scratch();
+  const clock = new VirtualClock();
+  const random = seededRandom(1);
+  const relay = new LossyRelay(() => clock.now(), random);
+  const violations: string[] = [];
+  const network = new SimNetwork(clock, random, relay);
+  const world = {
+    clock,
+    random,
+    network,
+    folder: folder.path,
+    calls: 0,
+    violate: (what) => violations.push(what),
+  };
+
+  const [ann, bob] = ['ann', 'bob'].map((name) => new OutagePeer(world, name));
+  bob.isRestorable = true;
+  for (const peer of [ann, bob]) await peer.open().then(() => peer.start());
+  await ann.api.addPeer({ publicKey: bob.own.publicKey, name: 'bob' });
+  await bob.api.addPeer({ publicKey: ann.own.publicKey, name: 'ann' });
+
+  /** Lets time pass while only these peers run. */
+  const run = async (online: OutagePeer[], ms = 3_000) => {
+    for (const peer of [ann, bob]) peer[online.includes(peer) ? 'start' : 'kill']();
+    const endMs = clock.now() + ms;
+    for (clock.setTimeout(() => {}, ms); ; await clock.step()) {
+      do await settle(2);
+      while (world.calls > 0 || isWritingFiles());
+      if (clock.now() >= endMs) return;
+    }
+  };
+  await run([ann, bob]);
+
+  return {
+    ann,
+    bob,
+    relay,
+    clock,
+    folder,
+    run,
+    send: (text: string, ttlSeconds?: number) => ann.api.send({ to: 'bob', text, ttlSeconds }),
+    read: () =>
+      bob.readOfContacts
+        .filter(({ kind }) => kind === 'direct')
+        .map(({ text, missed }) => `${text[0]}${missed}`)
+        .join(' '),
+    progress: async () => (await ann.api.messages({ kind: 'direct' })).map(progressOf),
+    [Symbol.asyncDispose]: async () => {
+      for (const peer of [ann, bob]) await peer.close();
+      folder[Symbol.dispose]();
+      expect(violations).toEqual([]);
+    },
+  };
+}
+
+describe('a gap between direct messages', { tags: ['slow'] }, () => {
+  it('delays the receipt until it is filled, even if the peers are never online together', async () => {
+    await using at = await pair();
+    const { ann, bob, run } = at;
+    at.relay.loses = upTo(1);
+    await run([ann]);
+    for (const text of 'ab') await at.send(text);
+    const takeTurns = async (...peers: OutagePeer[]) => {
+      for (const peer of peers) await run([peer]).then(() => run([], 86_400_000));
+    };
+    await takeTurns(ann, bob);
+    await run([ann]);
+    expect([at.read(), await at.progress()]).toEqual(['', ['at the relay', 'at the relay']]);
+
+    await takeTurns(bob);
+    await run([ann]);
+    expect([at.read(), await at.progress()]).toEqual(['a0 b0', ['arrived', 'arrived']]);
+  });
+
+  it('is passed without the sender if its messages have expired', async () => {
+    await using at = await pair();
+    await at.run([at.ann]);
+    for (const [text, ttlSeconds] of [['a'], ['b', 3600], ['c', 5], ['d', 2], ['e']])
+      await at.send(text, ttlSeconds);
+    await at.run([at.ann], 6_000);
+    await at.run([at.bob]);
+    expect(at.read()).toBe('a0 b0 e2');
+  });
+
+  it('is passed without the sender if the reader rejected its message', async () => {
+    await using at = await pair();
+    await at.bob.api.setRule({ who: 'ann', rule: 'blocked' });
+    await at.ann.rotateKey();
+    await at.send('a');
+    await at.run([at.ann, at.bob]);
+    await at.bob.api.setRule({ who: 'ann', rule: null });
+    await at.run([at.ann]);
+    await at.send('b');
+    await at.run([at.ann]);
+    await at.run([at.bob]);
+    expect([at.read(), at.bob.read.length]).toEqual(['b1', 1]);
+  });
+
+  it('that 0.4.0 left after a block is declared void, even if it needs several fills', async () => {
+    await using at = await pair();
+    const { ann, bob, run } = at;
+    await bob.api.setRule({ who: 'ann', rule: 'blocked' });
+    for (const letter of 'abcdefg') await at.send(letter.repeat(60_000));
+    await run([ann, bob]);
+    await bob.api.setRule({ who: 'ann', rule: null });
+    await bob.close();
+    {
+      using db = new DatabaseSync(peerPaths(at.folder.file('bob')).store);
+      db.exec(
+        'DROP TABLE voids; DROP TABLE vouched; DROP TABLE unconfirmed; ALTER TABLE messages DROP origin',
+      );
+    }
+    await bob.openStore();
+    await at.send('h');
+    await run([ann, bob]);
+    expect(at.read()).toBe('h7');
+  });
+
+  it('is counted after a running store was copied and then restored after a crash', async () => {
+    await using at = await pair();
+    const exchange = (text: string) => at.send(text).then(() => at.run([at.ann, at.bob]));
+    await exchange('a');
+    await at.bob.backUp(false);
+    await exchange('b');
+    await at.bob.restore(false);
+    await exchange('c');
+    expect(at.read()).toBe('a0 b0 c1');
+  });
+});
+
+describe('a key change', { tags: ['slow'] }, () => {
+  it('is awaited by the first message of a contact, even after two rotations', async () => {
+    await using at = await pair();
+    at.relay.loses = ({ header }) => header.kind !== 'direct';
+    for (const text of 'ab') await at.ann.rotateKey().then(() => at.send(text));
+    await at.run([at.ann, at.bob]);
+    expect(at.bob.read).toEqual([]);
+
+    at.relay.loses = () => false;
+    await at.run([at.ann, at.bob], 30_000);
+    expect(at.read()).toBe('a0 b0');
+  });
+
+  it('does not delay the message of a stranger who has gone offline', async () => {
+    await using at = await pair();
+    await at.bob.api.removePeer('ann');
+    await at.run([at.ann]);
+    await at.ann.rotateKey();
+    await at.send('a');
+    await at.run([at.ann]);
+    await at.run([at.bob]);
+    expect(at.bob.read).toMatchObject([{ text: 'a', isContact: false }]);
+  });
+
+  it('keeps the messages that it overtook, but no other message of the former key', async () => {
+    await using at = await pair();
+    const { ann, bob, relay } = at;
+    const { peerId: id, publicKey, secretKey } = ann.own;
+    relay.loses = upTo(1);
+    const [{ envelope }] = await ann.store.findMessages((await at.send('a')).id, 1);
+    await ann.rotateKey();
+    await at.run([ann, bob]);
+
+    const keys = { secretKey, otherKey: Buffer.from(bob.own.publicKey, 'hex') };
+    const forged = ann.own.signerOf(id).sign({
+      kind: 'direct',
+      recipientId: bob.own.peerId,
+      body: sealDirect(Buffer.from('x'), keys, positionBytes(positionOf(envelope))),
+      createdAtMs: envelope.header.created_at,
+      seq: 1,
+      ttlSeconds: 3600,
+    });
+    relay.loses = () => false;
+    relay.post(
+      { id, publicKey },
+      [forged, envelope].map((late) => ({ envelope: late, recipient: bob.own.peerId })),
+    );
+    await at.run([bob], 30_000);
+    expect(at.read()).toBe('a0');
+    expect(bob.read.find(({ text }) => text === 'x').authorName).toBe('ann (former key)');
+  });
+});
