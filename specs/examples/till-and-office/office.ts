@@ -2,23 +2,26 @@
 import { startPeer, startTree } from 'mycelium-mesh';
 import { assign, setup } from 'xstate';
 
+type Sale = { number: number; run: string; previousRun: string; cents: number; isOldest: boolean };
+// `booked` has the last booked number of each run of the till.
+const EMPTY = { row: 0, count: 0, balance: 0, booked: {} as Record<string, number> };
+
 const ledgerMachine = setup({
-  types: {
-    context: {} as { row: number; count: number; balance: number },
-    events: {} as { type: 'sale'; row: number; number: number; cents: number },
-  },
+  types: { context: EMPTY, events: {} as Sale & { type: 'sale'; row: number } },
 }).createMachine({
   id: 'ledger',
-  context: { row: 0, count: 0, balance: 0 },
+  context: EMPTY,
   on: {
     // The ledger ignores a sale that it has booked, and a sale after a gap. The till repeats both.
     sale: {
-      guard: ({ context, event }) => event.number === context.count + 1,
+      guard: ({ context: { booked }, event: { number, run, previousRun } }) =>
+        number > (booked[run] ?? 0) && number - 1 <= (booked[previousRun] ?? 0),
       // The position is saved in the same commit as the sale.
       actions: assign(({ context, event }) => ({
         row: event.row,
-        count: event.number,
+        count: context.count + 1,
         balance: context.balance + event.cents,
+        booked: { ...context.booked, [event.run]: event.number },
       })),
     },
   },
@@ -33,15 +36,21 @@ const tree = await startTree(
   },
   { journal: 'office.sqlite' },
 );
-const ledger = () => tree.snapshotOf('office/ledger')?.context ?? { row: 0, count: 0, balance: 0 };
+const ledger = () => tree.snapshotOf('office/ledger')?.context ?? EMPTY;
 
 // Start with the last booked sale, because the process may have died before confirming it.
 const after = Math.max(0, ledger().row - 1);
 for await (const { id, row, authorName, text } of peer.tail({ after, isContact: true })) {
   if (authorName !== 'till' || !text?.startsWith('{"number":')) continue;
-  const { number, cents } = JSON.parse(text) as { number: number; cents: number };
-  await tree.sendDurably('office/ledger', { type: 'sale', row, number, cents });
-  const { count, balance } = ledger();
-  await peer.send({ to: 'till', text: `booked ${count}`, id: `booked-${count}-${id}` });
+  const sale = JSON.parse(text) as Sale;
+  await tree.sendDurably('office/ledger', { ...sale, type: 'sale', row });
+
+  const { count, balance, booked } = ledger();
+  const upTo = booked[sale.run] ?? 0;
+  if (sale.isOldest && upTo < sale.number)
+    throw new Error(
+      `The ledger has lost sales before sale ${sale.number}. Restore a newer backup.`,
+    );
+  await peer.send({ to: 'till', text: `booked ${sale.run} ${upTo}`, id: `booked-${upTo}-${id}` });
   console.log(`${count} sales, ${balance} cents`);
 }

@@ -1,59 +1,39 @@
 // node till.ts RELAY_URL records one sale for each line of input, such as "receipt-17 450".
+import { randomUUID } from 'node:crypto';
 import { createInterface } from 'node:readline';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { startPeer, startTree } from 'mycelium-mesh';
-import { assign, fromPromise, setup } from 'xstate';
+import { assign, setup } from 'xstate';
 
-type Sale = { number: number; cents: number };
-const RESEND_MS = 3 * 24 * 60 * 60_000;
+// A restored till uses its numbers again, so a sale also names the run of the program that made it.
+type Sale = { number: number; run: string; previousRun: string; cents: number };
+const RUN = randomUUID();
+const HOUR_MS = 60 * 60_000;
+const RESEND_MS = 72 * HOUR_MS;
 
 await using peer = await startPeer({ home: 'till', relay: process.argv[2] ?? '' });
 
 const tillMachine = setup({
   types: {
-    context: {} as { count: number; unbooked: Sale[] },
-    events: {} as { type: 'sell'; cents: number } | { type: 'booked'; upTo: number },
-  },
-  actors: {
-    // Within three days, a repeated id sends nothing. After that, the sale is sent again, because
-    // its message may expire before the office is online.
-    report: fromPromise(async ({ input }: { input: Sale[] }) => {
-      const round = Math.floor(Date.now() / RESEND_MS);
-      for (const sale of input)
-        await peer.send({
-          to: 'office',
-          text: JSON.stringify(sale),
-          id: `sale-${sale.number}-${round}`,
-        });
-    }),
+    context: {} as { count: number; run: string; unbooked: Sale[] },
+    events: {} as { type: 'sell'; cents: number } | { type: 'booked'; run: string; upTo: number },
   },
 }).createMachine({
   id: 'till',
-  context: { count: 0, unbooked: [] },
-  initial: 'reporting',
+  context: { count: 0, run: '', unbooked: [] },
   on: {
     sell: {
-      target: '.reporting',
-      actions: assign(({ context: { count, unbooked }, event: { cents } }) => ({
+      actions: assign(({ context: { count, run, unbooked }, event: { cents } }) => ({
         count: count + 1,
-        unbooked: [...unbooked, { number: count + 1, cents }],
+        run: RUN,
+        unbooked: [...unbooked, { number: count + 1, run: RUN, previousRun: run, cents }],
       })),
     },
     booked: {
-      actions: assign(({ context, event }) => ({
-        unbooked: context.unbooked.filter(({ number }) => number > event.upTo),
+      actions: assign(({ context, event: { run, upTo } }) => ({
+        unbooked: context.unbooked.filter((sale) => sale.run !== run || sale.number > upTo),
       })),
     },
-  },
-  states: {
-    reporting: {
-      invoke: {
-        src: 'report',
-        input: ({ context }) => context.unbooked,
-        onDone: 'waiting',
-        onError: { target: 'waiting', actions: ({ event }) => console.error(event.error) },
-      },
-    },
-    waiting: { after: { 60_000: 'reporting' } },
   },
 });
 
@@ -65,6 +45,30 @@ const tree = await startTree(
   },
   { journal: 'till.sqlite' },
 );
+const unbooked = () => tree.snapshotOf('shop/till')?.context.unbooked ?? [];
+const round = () => Math.floor(Date.now() / RESEND_MS);
+let reportedUpTo = 0;
+
+// A repeated id sends nothing. `isOldest` tells the office that it has confirmed all earlier sales.
+async function report(sales: Sale[]): Promise<void> {
+  const sends = sales.map((sale) => {
+    const isOldest = sale.number === unbooked()[0]?.number;
+    const attempt = isOldest ? `${RUN}-${Math.floor(Date.now() / HOUR_MS)}` : round();
+    const id = `${sale.run}-${sale.number}-${attempt}`;
+    reportedUpTo = Math.max(reportedUpTo, sale.number);
+    return peer.send({ to: 'office', text: JSON.stringify({ ...sale, isOldest }), id });
+  });
+  await Promise.all(sends).catch(console.error);
+}
+
+// Messages expire, so each round repeats all unbooked sales.
+async function repeatSales(): Promise<void> {
+  for (let lastRound = -1; ; await sleep(10_000)) {
+    const sales = round() === lastRound ? unbooked().slice(0, 1) : unbooked();
+    lastRound = round();
+    await report(sales);
+  }
+}
 
 async function readSales(): Promise<void> {
   for await (const line of createInterface({ input: process.stdin })) {
@@ -74,15 +78,18 @@ async function readSales(): Promise<void> {
       continue;
     }
     await tree.sendDurably('shop/till', { type: 'sell', cents: Number(cents) }, { id });
+    await report(unbooked().filter(({ number }) => number > reportedUpTo));
     console.log(`sold ${id}`);
   }
 }
 
 async function readConfirmations(): Promise<void> {
   // A confirmation can be applied twice, so the till needs no saved position.
-  for await (const { authorName, text } of peer.tail({ after: 0, isContact: true }))
-    if (authorName === 'office' && text?.startsWith('booked '))
-      await tree.sendDurably('shop/till', { type: 'booked', upTo: Number(text.slice(7)) });
+  for await (const { authorName, text } of peer.tail({ after: 0, isContact: true })) {
+    const [, run, upTo] = /^booked (\S+) (\d+)$/.exec(text ?? '') ?? [];
+    if (authorName === 'office' && run !== undefined)
+      await tree.sendDurably('shop/till', { type: 'booked', run, upTo: Number(upTo) });
+  }
 }
 
-await Promise.all([readSales(), readConfirmations()]);
+await Promise.all([repeatSales(), readSales(), readConfirmations()]);

@@ -1,7 +1,7 @@
 /** The recipe of docs/offline-actors.md, in real processes. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { rmSync } from 'node:fs';
+import { cpSync, existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { withPeerApi } from '../../../runtime/gossip/peer/control-socket.ts';
@@ -11,7 +11,7 @@ import { untilPrinted } from '../../support/until.ts';
 const SPECS = join(import.meta.dirname, '../..');
 const DAY = 24 * 60 * 60_000;
 
-it('books each sale once and in order through kills of the till, the office and the relay, and an outage of eight days', async () => {
+it('books each sale once and in order through kills of the till, the office and the relay, an outage of eight days, and restores', async () => {
   using folder = scratch();
   await using stack = new AsyncDisposableStack();
   put(folder.path, {
@@ -41,7 +41,7 @@ it('books each sale once and in order through kills of the till, the office and 
       );
       return output;
     };
-    return { kill, prints, type: (line: string) => child.stdin.write(`${line}\n`) };
+    return { kill, closed, prints, type: (line: string) => child.stdin.write(`${line}\n`) };
   };
   const api = (name: string, act) => withPeerApi(folder.file(name), 'mesh', act);
   for (const [name, other] of [
@@ -67,6 +67,16 @@ it('books each sale once and in order through kills of the till, the office and 
   const booked = async (office, count: number) =>
     outputs.push(await office.prints(new RegExp(`^${count} sales`, 'm')));
 
+  const copy = (from: string, to: string) => {
+    for (const suffix of ['', '-wal', '-shm']) {
+      const [source, target] = [from, to].map((name) => folder.file(name + suffix));
+      rmSync(target, { force: true });
+      if (existsSync(source)) cpSync(source, target);
+    }
+  };
+  const officeFiles = ['office.sqlite', 'office/peer/peer.sqlite'];
+  for (const file of officeFiles) copy(file, `${file}.first`);
+
   let relay = await startRelay();
   let [till, office] = [run('till'), run('office')];
   till.type('receipt-1 4,50');
@@ -91,4 +101,25 @@ it('books each sale once and in order through kills of the till, the office and 
   const lines = [...outputs.join('').matchAll(/^(\d+) sales, (\d+) cents$/gm)];
   expect(lines.filter(([, count, cents]) => Number(cents) !== 2 ** Number(count) - 1)).toEqual([]);
   expect(lines.at(-1)?.[0]).toBe(`40 sales, ${2 ** 40 - 1} cents`);
+
+  const restartAfter = async (change: (file: string) => void, files: string[]) => {
+    await Promise.all([till.kill(), office.kill()]);
+    for (const file of files) change(file);
+    [till, office] = [run('till'), run('office')];
+  };
+  const restore = (file: string) => copy(`${file}.backup`, file);
+  await restartAfter((file) => copy(file, `${file}.backup`), ['till.sqlite', 'office.sqlite']);
+  sell(till, 41, 41);
+  await booked(office, 41);
+
+  // The till uses the number 41 again, and the ledger catches up from its peer's messages.
+  await restartAfter(restore, ['till.sqlite', 'office.sqlite']);
+  sell(till, 42, 42);
+  await office.prints(new RegExp(`^42 sales, ${2 ** 42 - 1} cents`, 'm'));
+
+  // Now nobody has the first sales any more.
+  await restartAfter((file) => copy(`${file}.first`, file), officeFiles);
+  sell(till, 43, 43);
+  await office.prints(/The ledger has lost sales/);
+  expect(await office.closed).toEqual([1, null]);
 });
