@@ -24,6 +24,7 @@ type Fields = Readonly<Record<string, unknown>>;
 /** `replace` is offered each object, and returns its replacement or undefined. */
 export interface Replacer {
   replace(value: object, position: Position): unknown;
+  onCycle?(): void;
 }
 
 const NOTHING: Replacer = { replace: () => undefined };
@@ -34,8 +35,9 @@ export function escaped<Value>(value: Value, position: Position, replacer = NOTH
     return rewritten(value, position, replacer, escapedKey, true) as Value;
   } catch (error) {
     // The stack overflowed in a cycle, which the serializer reports with its location.
-    if (error instanceof RangeError) return value;
-    throw error;
+    if (!(error instanceof RangeError)) throw error;
+    replacer.onCycle?.();
+    return value;
   }
 }
 

@@ -6,7 +6,7 @@ import { assign, createMachine, fromPromise, sendTo, setup } from 'xstate';
 import { exploreTree, modelTests, startTestTree } from '../../../runtime/charts/testing/index.ts';
 import { fromPlainJson, toPlainJson } from '../../../supervisor/durable/plain-json.ts';
 import { reply } from '../../../supervisor/index.ts';
-import { afterCrash, contextOf, durable, program } from '../../support/durable-world.ts';
+import { afterCrash, durable, program } from '../../support/durable-world.ts';
 import { journalInMemory, shopOf } from '../../support/keyed/shop.ts';
 import { MemoryJournal } from '../../support/memory-journal.ts';
 

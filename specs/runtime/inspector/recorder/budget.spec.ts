@@ -117,7 +117,7 @@ describe('budgetOf', () => {
     await at.send('door', 'fit', ...passed);
     expect(at.recorder.all().ended).toMatchObject([
       { endedFrom: 'house/gate', status: 'done', state: 'removed' },
-      { endedFrom: 'house/door/latch', status: 'crashed', state: 'down' },
+      { endedFrom: 'house/door/latch', status: 'failed', state: 'down' },
     ]);
     expect(at.recorder.endedDetailsOf('house/gate').context).toEqual({ knocks: 1 });
     const { crash } = at.recorder.endedDetailsOf('house/door/latch');
