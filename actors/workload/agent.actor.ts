@@ -22,6 +22,7 @@ import {
   type AgentEvent,
   type AgentInput,
 } from '../../machines/workload/agent.machine.ts';
+import { gatedUrl } from '../../machines/workload/gate.schema.ts';
 import type { InstanceRecord } from '../../machines/workload/instance-record.ts';
 import type { LaunchSettings } from '../../machines/workload/instance-rules.ts';
 import {
@@ -362,7 +363,7 @@ async function switchTraffic(
   // A worker or TCP service on standby keeps doing its work, so only its keyed actors justify that.
   const keepsStandby =
     from !== null &&
-    (!/^(?:worker|tcp):/.test(endpoint.url) || (await ports.actorFiles?.hasActors(slot.app)));
+    (!/^(?:worker|tcp):/i.test(endpoint.url) || (await ports.actorFiles?.hasActors(slot.app)));
   return {
     trialMs: keepsStandby ? await trialMsOf(ports, to.digest, await fabric.history(slot.app)) : 0,
     holdsPort: await holdsPort(ports, to.instance),
@@ -458,7 +459,7 @@ async function endpointOf(
     settings.socket === undefined
       ? `${schemeOf(settings)}://${inUrl(host)}:${port ?? 0}`
       : `unix:${encodeURI(settings.socket)}`;
-  return { app, node: agent, instance, generation, url };
+  return { app, node: agent, instance, generation, url: settings.isGated ? gatedUrl(url) : url };
 }
 
 /** An instance is serving if its pair considers it active and its own actor reports it as up. */

@@ -4,6 +4,7 @@ import { withTimeout, type Clock, type TimerId } from '../../machines/kernel/clo
 import { causeOf, codeOf } from '../../machines/kernel/coded-error.ts';
 import { crash } from '../../machines/kernel/unbound.ts';
 import { edgeMachine, type EdgeEvent } from '../../machines/workload/edge.machine.ts';
+import { mayRouteTo } from '../../machines/workload/gate.schema.ts';
 import type { Endpoint, Plan } from '../../machines/workload/plan.ts';
 import { childSpec } from '../../supervisor/index.ts';
 import type {
@@ -49,7 +50,7 @@ export function targetsOf(
   { app, instance, url }: Endpoint,
   server: string | undefined,
 ): EdgeTarget[] {
-  if (!/^(?:https?|unix|h2c):/.test(url)) return [];
+  if (!/^(?:https?|unix|h2c):/i.test(url)) return [];
   const { hostname, port, protocol, pathname } = new URL(url);
   if (protocol === 'unix:') {
     const target = { app, instance, host: 'localhost', port: 0 };
@@ -102,10 +103,14 @@ function followRoutes(
           generation,
         };
         const effective = isExpected ? all : { ...all, waitMs: 0 };
-        const text = JSON.stringify([own, effective]);
+        const closed = served.get(app)?.filter((endpoint) => !mayRouteTo(endpoint, all.gate));
+        const usable = own.filter(
+          (target) => !closed?.some(({ instance }) => instance === target.instance),
+        );
+        const text = JSON.stringify([usable, effective]);
         if (published.get(app) === text) continue;
         try {
-          routes.publish(app, own, effective);
+          routes.publish(app, usable, effective);
           published.set(app, text);
           refused.delete(app);
         } catch (error) {

@@ -44,6 +44,8 @@ export interface LaunchSettings {
   readonly tls?: 'mesh';
   /** The instance serves HTTP/2 without TLS. Its health check is a TCP connect. */
   readonly protocol?: 'h2c';
+  /** Only a proxy that applies the app's gate may send requests to the instance. */
+  readonly isGated?: boolean;
 }
 
 /** Verified files, ready to be executed. */

@@ -8,6 +8,8 @@ import { z } from 'zod';
 import { orWithUnit, withUnits } from '../kernel/quantities.ts';
 import type { CodedError } from '../kernel/coded-error.ts';
 import { withoutValues } from '../kernel/secrets.ts';
+import { checkDockerSyntax } from './docker-syntax.ts';
+import { gateFields } from './gate.schema.ts';
 import { checkImage, imageSchema } from './image.schema.ts';
 import { BINARY_PLACEHOLDER, SOCKET_PLACEHOLDER } from './placeholders.ts';
 import { builtLimitsSchema, sourceLimitsSchema } from './resource-limits.schema.ts';
@@ -173,6 +175,7 @@ const edge = z.strictObject({
   keepPath: z.boolean().exactOptional(),
   /** Whether the app's other hosts redirect to its first host. Default: false. */
   redirectToFirstHost: z.boolean().exactOptional(),
+  ...gateFields,
 });
 const stopSignal = z.enum(['SIGTERM', 'SIGINT', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2', 'SIGWINCH']);
 export const STOP_SIGNALS = stopSignal.options;
@@ -406,7 +409,8 @@ const sourceSchema = z
   .refine(hasDataToKeep, HAS_DATA)
   .refine(hasNamedData, HAS_NAMED_DATA)
   .refine(allowsSocket, ALLOWS_SOCKET)
-  .superRefine(checkImage);
+  .superRefine(checkImage)
+  .superRefine(checkDockerSyntax);
 
 /** The source form for a single program. */
 const sporeManifestSourceSchema = sourceSchema.refine(usesBinary, USES_BINARY);
@@ -533,6 +537,9 @@ export function manifestView(manifest: SporeManifest): SporeManifest {
     runtime: view(manifest.runtime),
     ...(manifest.image && {
       image: { ...manifest.image, entrypoint: withoutValues(manifest.image.entrypoint) },
+    }),
+    ...(manifest.edge?.basicAuth && {
+      edge: { ...manifest.edge, basicAuth: withoutValues(manifest.edge.basicAuth) },
     }),
     ...(manifest.processes && { processes: Object.fromEntries(others) }),
   };

@@ -110,13 +110,25 @@ export const EDGE_ERRORS = {
     hint: 'Use HTTP/1.1.',
     explain: 'The request line specifies a version other than HTTP/1.0 or HTTP/1.1.',
   },
+  MESH_ERR_EDGE_PASSWORD_REQUIRED: {
+    status: 401,
+    hint: 'Send a user name and password with basic authentication, as with `curl -u USER`.',
+    explain:
+      "The request had no password that matches `edge.basicAuth` in the app's manifest. It was not forwarded.",
+  },
+  MESH_ERR_EDGE_ADDRESS_DENIED: {
+    status: 403,
+    hint: 'Add the address to `edge.allowFrom`. `mesh logs APP --access` shows the address that the proxy saw.',
+    explain:
+      "The client's address is not in `edge.allowFrom` of the app's manifest. The request was not forwarded.",
+  },
   MESH_ERR_EDGE_RATE_LIMIT: {
     status: 429,
     retryable: true,
     hint: "Send fewer requests, or raise `edge.requestsPerSecond` in the app's manifest.",
     explain:
       'This client address sent more requests to the app than `edge.requestsPerSecond` allows, averaged ' +
-      'over 10 seconds. The request was not forwarded.',
+      'over 10 seconds, or it tried too many passwords. The request was not forwarded.',
   },
   MESH_ERR_EDGE_UPSTREAM_UNREACHABLE: {
     status: 502,

@@ -28,7 +28,7 @@ export function addressList(entries: readonly string[]): BlockList {
   return list;
 }
 
-function isListed(list: BlockList, address: string): boolean {
+export function isListed(list: BlockList, address: string): boolean {
   const version = isIP(address);
   return version !== 0 && list.check(address, version === 6 ? 'ipv6' : 'ipv4');
 }

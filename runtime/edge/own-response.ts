@@ -185,6 +185,7 @@ export class OwnResponses {
       `HTTP/1.1 ${status} ${STATUS_CODES[status]}\r\n${fields}` +
       `Content-Length: ${body.length}\r\nCache-Control: no-store\r\n` +
       (status === 503 || status === 429 ? `Retry-After: ${RETRY_AFTER_S}\r\n` : '') +
+      (status === 401 ? 'WWW-Authenticate: Basic realm="Restricted", charset="UTF-8"\r\n' : '') +
       `X-Request-Id: ${requestId}\r\n` +
       (!keepAlive ? 'Connection: close\r\n' : head?.isHttp10 ? 'Connection: keep-alive\r\n' : '') +
       `${stamp.dateLine()}${stamp.lines()}\r\n${head?.method === 'HEAD' ? '' : body}`
@@ -288,6 +289,7 @@ const escaped = (text: string): string => text.replace(/[&<>"]/g, (found) => ESC
 
 const HINTS: Readonly<Record<number, string>> = {
   400: 'The server cannot process this request.',
+  401: 'Reload the page to sign in.',
   404: 'Check the address.',
   421: 'Check the address. If it is correct, this domain has not been assigned to an app yet.',
   429: 'You sent too many requests. Wait a moment, then try again.',

@@ -4,6 +4,7 @@
  */
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { gateIn } from '../../machines/workload/gate.schema.ts';
 import { DEFAULT_SETTINGS, type LaunchSettings } from '../../machines/workload/instance-rules.ts';
 import { usesSocket, type SporeManifest } from '../../machines/workload/manifest.schema.ts';
 import { limitsOf } from '../../machines/workload/resource-limits.schema.ts';
@@ -48,6 +49,7 @@ function settingsOf(manifest: SporeManifest): LaunchSettings {
     identity,
     limits: limitsOf(resources),
     ...serve,
+    ...(gateIn(manifest.edge) && { isGated: true }),
     // The socket path is filled in per instance.
     ...(usesSocket(manifest) && { socket: '' }),
   };
@@ -59,9 +61,18 @@ function settingsOf(manifest: SporeManifest): LaunchSettings {
  */
 const FILE = 'settings.json';
 
+type Stored = LaunchSettings & { readonly gated?: LaunchSettings };
+
+/** A release without gates adopts a gated instance as a worker, and so sends it no requests. */
+function toStored(settings: LaunchSettings): Stored {
+  const { socket: _socket, ...rest } = settings;
+  return settings.isGated ? { ...rest, type: 'worker', gated: settings } : settings;
+}
+
 async function readStoredSettings(folder: string): Promise<LaunchSettings | undefined> {
   try {
-    return JSON.parse(await readFile(join(folder, FILE), 'utf8')) as LaunchSettings;
+    const stored = JSON.parse(await readFile(join(folder, FILE), 'utf8')) as Stored;
+    return stored.gated ?? stored;
   } catch {
     // Earlier releases did not write this file. The caller falls back to the manifest.
     return undefined;
@@ -92,7 +103,7 @@ export function createLaunchSettings({ folderOf, socketOf, manifest }: SettingsO
     /** Stores the settings of an instance that is about to start. Its folder must exist. */
     async keep(instance: string, digest: string, from: SporeManifest): Promise<LaunchSettings> {
       const settings = withSocket(remember(keyOf(digest, instance), settingsOf(from)), instance);
-      const text = JSON.stringify(settings);
+      const text = JSON.stringify(toStored(settings));
       await writeFile(join(folderOf(instance), FILE), text, { mode: 0o600 });
       return settings;
     },

@@ -1,3 +1,4 @@
+import type { GateSettings } from '../../../machines/workload/gate.schema.ts';
 import type { Endpoint, HostClaim } from '../../../machines/workload/plan.ts';
 
 /** An instance, as seen by the proxy's data plane. */
@@ -28,6 +29,7 @@ export interface EdgeAppSettings {
   };
   readonly streamsRequests?: boolean;
   readonly requestsPerSecond?: number;
+  readonly gate?: GateSettings;
   readonly sessions?: 'cookie';
   readonly compress?: boolean;
   /** Whether the app sees the full path, including its host's path prefix. Default: false. */

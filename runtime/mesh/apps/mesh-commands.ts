@@ -21,6 +21,7 @@ import type {
 } from '../../../machines/workload/plan.ts';
 import { isPackageMissing } from '../../../machines/workload/spore-errors.ts';
 import { manifestFor } from '../../../machines/workload/related-apps.ts';
+import { limitsOf } from '../../../machines/workload/resource-limits.schema.ts';
 import { forgetAnnouncement } from '../../workload/actor-files.fs.ts';
 import { dataNameIn, usersOf } from '../../workload/data/names.ts';
 import { removeData } from '../../workload/data/records.ts';
@@ -45,6 +46,7 @@ import { refuseFullDisks } from '../server-api/server-views.ts';
 import { instanceRows, progressOf, unknownApp, viewOf } from './mesh-view.ts';
 import { release } from '../jobs/one-offs.ts';
 import { authorizeChange, type NextVersion } from './authorize-change.ts';
+import { refuseOpening } from './gate-guard.ts';
 import { pruneVersions } from './orphans.ts';
 import { refuseDashboardHost } from '../dashboard/dashboard-host.ts';
 import { packageOfProcess, processesFor, processesOf, tiesFor, twinOf } from './processes.ts';
@@ -105,6 +107,7 @@ interface Candidate extends NextVersion {
 const PREFLIGHT_CHECKS: Record<string, (mesh: MeshParts, next: Candidate) => unknown> = {
   variables: (_, { request, manifest, settings }) => refuseMissing(request.app, manifest, settings),
   volume: (mesh, { request, manifest }) => refuseWithoutData(mesh, request.app, manifest),
+  gate: (mesh, { request, manifest }) => refuseOpening(mesh, request, manifest),
   diskSpace: (mesh, { request }) => refuseFullDisks(mesh, request),
   serviceNames: ({ services }, { request, manifest }) => services.refuseClashes(request, manifest),
   async certificates(mesh, { request, manifest: { identity }, apps }) {
@@ -157,6 +160,8 @@ async function checkAndPublish(mesh: MeshParts, request: Draft, counts: Counts):
   }
   const unfinished = await unfinishedVolume(mesh, request.app, manifest);
 
+  // Another deployment may have added a gate while the release command ran.
+  if (releaseOutput) await refuseOpening(mesh, request, manifest);
   await authorized();
   const plan = await fabric.publishPlan({
     ...request,
@@ -327,7 +332,7 @@ async function runApp(mesh: MeshParts, request: RunRequest): Promise<Plan> {
   const what = { app, digest, ...range, strategy, budget, ...restart };
   const twin = last === null ? await twinOf(mesh, manifest) : undefined;
   const wanted = { ...what, ...hosts, ...configuration, ...origin };
-  const plan = await publish(mesh, wanted, request.processes);
+  const plan = withBudgetWarning(await publish(mesh, wanted, request.processes), request, manifest);
   if (twin === undefined || request.onlyData?.includes(twin.ties?.partOf ?? '') === false)
     return plan;
   // A script that deploys each Procfile line separately has just created that process
@@ -342,6 +347,14 @@ async function runApp(mesh: MeshParts, request: RunRequest): Promise<Plan> {
     ? `${twin.app} ran the same Procfile line and was scaled to 0. To undo that: mesh scale ${twin.app} 1`
     : `${twin.app} runs the same Procfile line. If you need only one of them: mesh scale ${twin.app} 0`;
   return { ...plan, warnings: [...(plan.warnings ?? []), replaced] };
+}
+
+/** Docker and Dokku have options of the same names, which limit what a container can use. */
+function withBudgetWarning(plan: Plan, { budget }: RunRequest, { nutrients }: SporeManifest): Plan {
+  const limits = limitsOf(nutrients);
+  if ((!budget?.memoryMb || limits.memoryMb) && (!budget?.cpuMilli || limits.cpuMilli)) return plan;
+  const warning = `--memory and --cpu limit only what ${plan.app} may reserve. To limit what an instance can use, set nutrients.memory_mb and nutrients.cpu_milli in mesh.json or apps.toml.`;
+  return { ...plan, warnings: [...(plan.warnings ?? []), warning] };
 }
 
 /**

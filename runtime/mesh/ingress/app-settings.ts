@@ -2,6 +2,7 @@
 import type { EdgeAppSettings, SettingsFor } from '../../../actors/workload/ports/edge.ts';
 import type { Fabric } from '../../../actors/workload/ports/fabric.ts';
 import type { Repo } from '../../../actors/workload/ports/spore.ts';
+import { gateIn } from '../../../machines/workload/gate.schema.ts';
 import { drainsStreams, type SporeManifest } from '../../../machines/workload/manifest.schema.ts';
 import type { Endpoint, Plan } from '../../../machines/workload/plan.ts';
 import type { EarlierRelease } from '../../workload/earlier-release.fs.ts';
@@ -19,7 +20,14 @@ export const unlimited = <Limits extends { readonly bodyBytesMax?: number }>(
 function settingsIn(manifest: SporeManifest, isFrom020: boolean): EdgeAppSettings {
   const { edge, serve, type = 'web', schedule, health } = manifest;
   const { requests, requestsPerSecond, sessions, compress, waitMs, ...rest } = edge ?? {};
-  const { keepPath, redirectToFirstHost, ...limits } = rest;
+  const {
+    keepPath,
+    redirectToFirstHost,
+    basicAuth: _logins,
+    allowFrom: _addresses,
+    ...limits
+  } = rest;
+  const gate = gateIn(edge);
   const isWeb = type === 'web' && schedule === undefined;
   const isHttp2 = serve?.protocol === 'h2c';
   return {
@@ -29,6 +37,7 @@ function settingsIn(manifest: SporeManifest, isFrom020: boolean): EdgeAppSetting
     streamsRequests: requests === 'stream' || (requests === undefined && isHttp2),
     ...(requestsPerSecond !== undefined && { requestsPerSecond }),
     ...((isFrom020 || drainsStreams(manifest)) && { drainsStreams: true }),
+    ...(gate && { gate }),
     ...(sessions && { sessions }),
     ...(keepPath && { keepPath }),
     ...(redirectToFirstHost && { redirectToFirstHost }),

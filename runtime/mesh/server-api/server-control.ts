@@ -73,7 +73,9 @@ export async function startServerApi(
         records.find((record) => record.instance === instance) ??
         records.find(({ role }) => role === 'active');
       if (!found?.port) return undefined;
-      const { socket } = await parts.files.settings(found.digest, found.instance);
+      const { socket, isGated } = await parts.files.settings(found.digest, found.instance);
+      // A server that has not heard of this instance may not have heard of its gate either.
+      if (isGated && found.instance !== instance) return undefined;
       // Prefer the routing table, because asking the kernel blocks each tunnel for milliseconds.
       const host =
         parts.routes.targetOf(found.instance)?.host ??

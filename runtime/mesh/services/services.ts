@@ -18,6 +18,7 @@ import { withTimeout, type Clock, type TimerId } from '../../../machines/kernel/
 import { isName } from '../../../machines/kernel/ids.ts';
 import { serialize } from '../../../machines/kernel/serialize.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
+import { mayRouteTo } from '../../../machines/workload/gate.schema.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
 import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
 import type { Endpoint, Plan, PlanRequest } from '../../../machines/workload/plan.ts';
@@ -336,7 +337,9 @@ export class Services implements PortPicker, Routes {
     for (const name of before.filter((one) => !ports.includes(one)))
       routes.publish(portService(app, name), null);
     for (const name of ports) {
-      const ofPort = this.#endpointsOf(app).flatMap((one) => this.#targetsOf(one, name));
+      const ofPort = this.#endpointsOf(app)
+        .filter((one) => mayRouteTo(one, settings?.gate))
+        .flatMap((one) => this.#targetsOf(one, name));
       routes.publish(portService(app, name), ofPort, settingsAt(name));
     }
     if (targets === null) this.#published.delete(app);

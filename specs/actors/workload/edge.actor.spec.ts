@@ -70,6 +70,31 @@ modelWalk(edgeMachine, {
   // Until it is told of plans it counts none; targets are counted in the turn before.
 });
 
+it.each([
+  ['http', 1],
+  ['HTTP', 0],
+])(
+  'the edge uses no gated instance while its manifest is unreadable: %s',
+  async (scheme, targets) => {
+    const routes = new RoutingTable();
+    const watch = (value) => (listener) => (listener([value]), () => undefined);
+    const logic = createEdgeLogic({
+      fabric: {
+        watchPlans: watch({ ...plan, digest: 'lost' }),
+        watchEndpoints: watch({ ...endpoint, url: `${scheme}://127.0.0.1:9` }),
+      },
+      routes,
+      clock: new VirtualClock(),
+      settingsOf: () => Promise.reject(new Error('The package is lost.')),
+      openListener: () => ({ listen: async () => ({ port: 1 }), close: async () => undefined }),
+    });
+    const actor = createActor(logic).start();
+    await waitFor(actor, (snapshot) => snapshot.matches('listening'));
+    actor.stop();
+    expect(routes.routeOf(plan.app).targets).toHaveLength(targets);
+  },
+);
+
 it('the edge loads its routes before it listens, as an inherited socket may have queued requests', async () => {
   const published = new Set<string>();
   const logic = createEdgeLogic({
