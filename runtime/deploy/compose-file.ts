@@ -41,7 +41,12 @@ function convert(text: string, file: string, env: Env, name?: string, saved?: Pr
   for (const [app, same] of Map.groupBy(compose.services.keys(), appOf))
     if (same.length > 1 || !isName(app))
       throw composeError(file, `${same.join(' and ')} cannot be called "${app}" in the mesh`);
-  const labels = new Map([...compose.services.values()].flatMap((keys) => [...labelsOf(keys)]));
+  // Traefik rejects a middleware that has two definitions, and an empty one is not converted.
+  const labels = new Map<string, string>();
+  for (const [label, value] of [...compose.services.values()].flatMap((keys) => [
+    ...labelsOf(keys),
+  ]))
+    labels.set(label, (labels.get(label) ?? value) === value ? value : '');
   const all = [...compose.services].map(([one, keys]) =>
     serviceOf(compose, one, appOf(one), keys, labels),
   );
@@ -54,6 +59,8 @@ function convert(text: string, file: string, env: Env, name?: string, saved?: Pr
   ];
   if (services.some(({ keys }) => keys.namesIn('networks').length > 0))
     notes.push('networks are not converted: every app can connect to every other app.');
+  if (services.length > 1)
+    notes.push('A Compose address works in an app only if it is in its links, even its own name.');
   if (services.length === 0 && notes.length > 0)
     throw composeError(file, `no service can be converted. ${notes.join(' ').slice(0, -1)}`);
   const guards = proxies.flatMap(({ name, words, env, mounts }) => {
@@ -187,14 +194,16 @@ function runOnceFields({ image, keys, words, notes }: Service): object {
 }
 
 function hostsOf({ routes, notes }: Service, proxyGuards: readonly string[], claimed: Set<string>) {
-  const { hosts, keepsPath } = routes;
+  const { hosts, keepsPath, gate } = routes;
   const guards = [...routes.guards, ...(hosts.length > 0 ? proxyGuards : [])];
-  const edge = keepsPath ? { keepPath: true } : undefined;
+  const edge = keepsPath ? { ...gate, keepPath: true } : gate;
   if (guards.length > 0) {
     notes.push(
       `No host is published, because the mesh does not apply what may restrict access: ${guards.join(', ')}.`,
       ...(hosts.length > 0
-        ? [`To publish the app to everyone: hosts = ${JSON.stringify(hosts)}`]
+        ? [
+            `To publish the app ${gate ? 'without that' : 'to everyone'}: hosts = ${JSON.stringify(hosts)}`,
+          ]
         : []),
     );
     return { edge };

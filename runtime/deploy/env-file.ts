@@ -37,6 +37,7 @@ export function parseEnvFile(
   text: string,
   source: string,
   outer?: (name: string) => string | undefined,
+  earlierFiles?: ReadonlyMap<string, string>,
 ): EnvFile {
   const variables = new Map<string, string>();
   const notes = new Set<string>();
@@ -53,7 +54,8 @@ export function parseEnvFile(
       continue;
     }
     const context: Context = {
-      variables: { get: (one) => outer?.(one) ?? variables.get(one) },
+      variables: { get: (one) => outer?.(one) ?? variables.get(one) ?? earlierFiles?.get(one) },
+      isForCompose: outer !== undefined,
       rest: (end) => text.slice((ends[index] ?? 0) - end.length),
       note: (found) => notes.add(`${location}: ${name} ${found}.`),
       error: (found, hint) =>
@@ -100,6 +102,8 @@ function skipReason(line: string): string {
 interface Context {
   /** The variables set by earlier lines. */
   readonly variables: Pick<ReadonlyMap<string, string>, 'get'>;
+  /** Compose reads `$$` as `$`. */
+  readonly isForCompose: boolean;
   /** Returns the file's text from `end`, which ends the current line. */
   readonly rest: (end: string) => string;
   readonly note: (found: string) => void;
@@ -219,6 +223,7 @@ function expand(
     at = end ?? index + found.length;
     if (end !== undefined) result += braced(text.slice(index, end));
     else if (escaped !== undefined) result += escapes[escaped] ?? found;
+    else if (found === '$$' && context.isForCompose) result += '$';
     else if (name === undefined) result += keepLiteral(found, `has ${found}`);
     else
       result +=

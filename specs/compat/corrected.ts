@@ -16,6 +16,12 @@ interface Correction {
 export const CORRECTED: readonly Correction[] = [
   {
     release: '2d2baccd',
+    file: 'values/convert.jsonl',
+    results: ['draft of My Shop: my-shop-cache.links', 'JSON of My Shop: cache.links'],
+    reason: 'A container_name did not resolve in the other services, and no comment said so.',
+  },
+  {
+    release: '2d2baccd',
     file: 'specs/deep/inspector/shared-inspector.spec.ts',
     results: [
       'the inspected trees of a process > share one inspector, each with its own link and allowSend, until the last one stops',

@@ -9,6 +9,9 @@ export type Fields = Readonly<Record<string, unknown>>;
 export const listOf = <Item extends z.ZodType>(item: Item) =>
   z.preprocess((value) => [value].flat(), z.array(item));
 
+/** Compose also reads the booleans of YAML 1.1. */
+export const isTrue = (text = ''): boolean => /^(?:true|y|yes|on)$/i.test(text);
+
 export const composeError = (file: string, ...problems: string[]): Error =>
   projectError(`Reading ${file} as a compose file`, problems);
 

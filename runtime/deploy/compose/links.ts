@@ -30,7 +30,9 @@ function namesOf({ name, keys }: Service): string[] {
   const aliases = keys
     .namesIn('networks')
     .flatMap((network) => keys.take(['networks', network, 'aliases'], z.array(text)) ?? []);
-  return [name, keys.take('container_name', text) ?? [], aliases].flat();
+  // `hostname` also sets the name that the container sees for itself, which is not converted.
+  const others = [keys.take('container_name', text) ?? [], keys.peek('hostname', text) ?? []];
+  return [...new Set([name, ...others.flat(), ...aliases])];
 }
 
 function* usesOf(service: Service, find: (host: string) => Service | undefined): Generator<Use> {
@@ -42,7 +44,12 @@ function* usesOf(service: Service, find: (host: string) => Service | undefined):
       if (to === undefined || isAddress === undefined) continue;
       const paired = values.get(variable.replace(/HOST(?:NAME)?/, 'PORT'));
       const usual = before === '//' && value.endsWith('http://', index) ? 80 : undefined;
-      yield { host, to, port: parsePort(port ?? paired) ?? usual, ...(variable && { variable }) };
+      const number = parsePort(port ?? paired) ?? usual;
+      if (to.isUdp(number) || /udp[46]?:\/\/$/i.test(value.slice(Math.max(0, index - 7), index)))
+        service.notes.push(
+          `${variable || 'The command'} refers to ${host} over UDP, which does not work here.`,
+        );
+      else yield { host, to, port: number, ...(variable && { variable }) };
     }
 }
 
@@ -65,7 +72,9 @@ function sortByNeeds(services: Iterable<Service>, needs: (service: Service) => I
  */
 export function connect(services: readonly Service[], saved?: Project) {
   const byName = new Map(services.map((one) => [one.name, one]));
-  const byHost = new Map(services.flatMap((one) => namesOf(one).map((name) => [name, one])));
+  const names = new Map(services.map((one) => [one, namesOf(one)]));
+  const aliased = [...names].flatMap(([to, all]) => all.map((host) => [host, to] as const));
+  const byHost = new Map([...aliased, ...byName]);
   const after = new Map(services.map((one) => [one, new Set<Service>()]));
   const once = new Set<Service>();
   const called = new Set<Service>();
@@ -109,7 +118,10 @@ export function connect(services: readonly Service[], saved?: Project) {
     (service) => after.get(service) ?? [],
   );
   const served = services.filter((to) => to.port !== undefined && !once.has(to));
-  const others = served.length > SERVICES_MAX ? [] : served;
+  const others = (served.length > SERVICES_MAX ? [] : [...new Map([...byName, ...byHost])])
+    .filter(([, to]) => served.includes(to))
+    .slice(0, 2 * LINKS_MAX)
+    .map(([host, to]): Use => ({ host, to, port: to.port }));
   for (const [service, all] of uses) {
     const isEarlier = (to: Service) =>
       after.get(service)?.has(to) === true || Number(order.get(to)) < Number(order.get(service));
@@ -117,7 +129,41 @@ export function connect(services: readonly Service[], saved?: Project) {
     const own = all.filter(({ to, port }) => to !== service || (service.image && port === to.port));
     link(service, own, others, saved);
   }
+  for (const [to, all] of names) if (!once.has(to)) noteUnresolved(to, all, services);
   return { once, called };
+}
+
+/** Names each address of `to` that another service cannot use. */
+function noteUnresolved(to: Service, hosts: readonly string[], services: readonly Service[]): void {
+  const { app, port: main, ports, notes } = to;
+  const { images = [], folders = [] } = Object.groupBy(
+    services.filter((service) => service !== to),
+    ({ image }) => (image === undefined ? 'folders' : 'images'),
+  );
+  if (folders.length > 0)
+    notes.push(
+      `Apps that run from a folder cannot resolve ${hosts.join(', ')}. If this app has a port, its address is in $MESH_SERVICE_${inCapitals(app)}.`,
+    );
+  if (images.length + folders.length === 0 && hosts.length > 1)
+    notes.push(`These names do not resolve without a link: ${hosts.join(', ')}.`);
+
+  const reaches = ({ fields }: Service, address: string, port: number | undefined): boolean =>
+    [app, portService(app, `p${port}`)].includes(
+      (fields['links'] as Record<string, string>)[address] ?? '',
+    );
+  for (const port of [...new Set([main, ...ports])].slice(0, LINKS_MAX)) {
+    const missing = hosts
+      .map((host) => `${host}:${port ?? 'PORT'}`)
+      .filter((address) => images.some((caller) => !reaches(caller, address, port)));
+    if (missing.length === 0) continue;
+    const isMain = port === main || to.image === undefined;
+    const target = isMain
+      ? `"${app}"`
+      : `"${portService(app, `p${port}`)}", and to this app's ports: p${port} = ${port}`;
+    notes.push(
+      `Not every image can reach ${missing.join(', ')}. If one needs to, add to its links: "${missing[0]}" = ${target}`,
+    );
+  }
 }
 
 /** Returns the name of the address that leads to a port of `to`, and adds that port if necessary. */
@@ -131,13 +177,14 @@ function addressOf(to: Service, port: number): string | undefined {
 }
 
 /** `others` are linked too, because a file in the image may name them. */
-function link(service: Service, uses: Use[], others: Service[], saved?: Project): void {
+function link(service: Service, uses: Use[], others: Use[], saved?: Project): void {
   const { image, notes, env, secrets } = service;
   const links = new Map<string, string>();
   const table = saved?.get(service.app);
   const isLinked = ({ host, to, port = to.port }: Use): boolean => {
     const key = `${host}:${port}`;
     const isFull = links.size === LINKS_MAX && !links.has(key);
+    if (!/^\w[\w.-]{0,62}$/.test(host)) return false;
     if (!image || !port || isFull || (table && !table.links?.[key])) return false;
     const address = addressOf(to, port);
     if (address !== undefined) links.set(key, address);
@@ -156,7 +203,10 @@ function link(service: Service, uses: Use[], others: Service[], saved?: Project)
     if (variable !== undefined) values.set(variable, replaced);
     if (replaced?.includes('{address:')) continue;
     for (const { host, to, port = to.port } of byHost.values())
-      if (variable !== undefined || (image !== undefined && !mentioned.has(to)))
+      if (
+        variable !== undefined ||
+        ((image !== undefined || host !== to.name) && !mentioned.has(to))
+      )
         notes.push(
           port === undefined && image !== undefined
             ? `The port of ${host} is unknown. If this app calls it, add to links: "${host}:PORT" = "${to.app}"`
@@ -166,6 +216,7 @@ function link(service: Service, uses: Use[], others: Service[], saved?: Project)
   for (const { host, to, port = to.port } of uses)
     if (port !== to.port && !(image && to.image))
       notes.push(`${host}:${port} now leads to port ${to.port} of ${to.app}.`);
-  for (const to of others) if (to !== service) isLinked({ host: to.name, to, port: to.port });
+  for (const use of others)
+    if (use.to !== service && !links.has(`${use.host}:${use.port}`)) isLinked(use);
   service.fields['links'] = Object.fromEntries(links);
 }

@@ -13,7 +13,7 @@ import { parseYaml } from '../../system/yaml-text.ts';
 import { APPS_MAX } from '../../workload/fabric/limits.ts';
 import { assertLimit } from '../apps-file.ts';
 import { parseEnvFile } from '../env-file.ts';
-import { composeError, Keys, listOf, type Fields } from './keys.ts';
+import { composeError, isTrue, Keys, listOf, type Fields } from './keys.ts';
 import { Hidden, interpolate, looksSecret, type Reference, type Scope } from './variables.ts';
 
 /** For all files of a project together, and again for what `extends` and variables add to them. */
@@ -87,13 +87,18 @@ export function loadCompose(source: string, file: string, env: NodeJS.ProcessEnv
   const document = documentOf(loading, source, context);
   const own = new Keys(withValues(loading, { name: document['name'] }, context, []), file);
   const project = context.scope('COMPOSE_PROJECT_NAME') ?? own.peek('name', text);
-  addProject(loading, [document], context);
+  const projectName = project ?? basename(resolve(dirname(file)));
+  // Compose offers the project's name as a variable, without the characters that it does not allow.
+  const normalized = projectName.toLowerCase().replaceAll(/^[^a-z\d]+|[^\w-]/g, '');
+  const scope: Scope = (name) =>
+    name === 'COMPOSE_PROJECT_NAME' ? normalized : context.scope(name);
+  addProject(loading, [document], { ...context, scope });
   const override = file.replace(/\.(ya?ml)$/, '.override.$1');
   if (override !== file && existsSync(override))
     loading.notes.add(
       `${override} is not merged. To include it: docker compose config > merged.yaml && mesh convert merged.yaml`,
     );
-  const active = context.scope('COMPOSE_PROFILES')?.split(',') ?? [];
+  const active = context.scope('COMPOSE_PROFILES')?.split(/[\s,]+/) ?? [];
   for (const [name, keys] of loading.services) {
     const profiles = keys.take('profiles', z.array(text)) ?? [];
     if (profiles.length === 0 || ['*', ...profiles].some((one) => active.includes(one))) continue;
@@ -104,7 +109,7 @@ export function loadCompose(source: string, file: string, env: NodeJS.ProcessEnv
   }
   return {
     ...loading,
-    name: project ?? basename(resolve(dirname(file))),
+    name: projectName,
     isNamedByFolder: project === undefined,
   };
 }
@@ -116,10 +121,16 @@ function read(loading: Loading, path: string, { file }: FileContext): string {
   return readSavedText(path);
 }
 
-function variablesIn(loading: Loading, path: string, context: FileContext): Record<string, string> {
-  const { variables, notes } = parseEnvFile(read(loading, path, context), path, context.scope);
+/** Adds the variables of a file to `all`. Its values can refer to those of earlier files. */
+function addVariables(
+  loading: Loading,
+  path: string,
+  context: FileContext,
+  all: Map<string, string>,
+) {
+  const { variables, notes } = parseEnvFile(read(loading, path, context), path, context.scope, all);
   for (const note of notes) loading.notes.add(note);
-  return variables;
+  for (const [name, value] of Object.entries(variables)) all.set(name, value);
 }
 
 /** Adds the variables of `paths`, or of `.env`. The outer scope takes precedence. */
@@ -130,7 +141,8 @@ function withEnvFiles(
 ): FileContext {
   const own = join(context.folder, '.env');
   const files = paths ?? (statSync(own, { throwIfNoEntry: false })?.isFile() ? [own] : []);
-  const all = new Map(files.flatMap((path) => Object.entries(variablesIn(loading, path, context))));
+  const all = new Map<string, string>();
+  for (const path of files) addVariables(loading, path, context, all);
   return {
     ...context,
     scope: (name) => context.scope(name) ?? all.get(name),
@@ -263,14 +275,15 @@ function serviceIn(loading: Loading, document: Fields, name: string, context: Fi
   const { extends: base, ...own } = withValues(loading, written, context, ['services', name]);
   const service = longForm(own, context, (path) => rebased(loading, context, path));
   const from = new Keys({ extends: base }, context.file, name).take('extends', extendsSchema);
-  if (from === undefined) return service;
+  const defaults = service['build'] ? { build: { context: rebased(loading, context, '.') } } : {};
+  if (from === undefined) return merge(defaults, service) as Fields;
   const inner = from.file
     ? enter(context, at(context.folder, from.file))
     : enter(context, context.file, context.folder);
   const other = from.file
     ? documentOf(loading, read(loading, inner.file, context), inner)
     : document;
-  return merge(serviceIn(loading, other, from.service, inner), service) as Fields;
+  return merge(defaults, merge(serviceIn(loading, other, from.service, inner), service)) as Fields;
 }
 
 /** Converts a list of `NAME=VALUE` or of names to a map. */
@@ -321,7 +334,6 @@ function longForm(service: Fields, context: FileContext, rebase: (path: string) 
     depends_on: mapOf(depends_on, () => ({})),
     networks: mapOf(networks, () => null),
   };
-  if (isRecord(long.build)) long.build = { context: rebase('.'), ...long.build };
   return { ...service, ...Object.fromEntries(Object.entries(long).filter(([, one]) => one)) };
 }
 
@@ -342,17 +354,17 @@ function merge(base: unknown, own: unknown, key = ''): unknown {
 function withEnvironment(loading: Loading, service: Fields, context: FileContext): Fields {
   const { env_file, environment, ...rest } = service;
   const files = new Keys({ env_file }, context.file).take('env_file', envFileSchema) ?? [];
-  const variables = files.flatMap(({ path, required, format }) => {
+  const variables = new Map<string, string>();
+  for (const { path, required = 'true', format } of files) {
     const file = at(loading.folder, path);
     if (!existsSync(file)) {
-      if (required !== 'false')
+      if (isTrue(required))
         loading.notes.add(`The env_file ${file} does not exist. Create it, and convert again.`);
-      return [];
-    }
-    if (format !== 'raw') return Object.entries(variablesIn(loading, file, context));
-    const lines = read(loading, file, context).matchAll(/^([^#=\s]+)=(.*)/gm);
-    return Array.from(lines, ([, name, value]) => [name, value]);
-  });
+    } else if (format === 'raw') {
+      const lines = read(loading, file, context).matchAll(/^([^#=\s]+)=(.*)/gm);
+      for (const [, name = '', value = ''] of lines) variables.set(name, value);
+    } else addVariables(loading, file, context, variables);
+  }
   const all = merge(Object.fromEntries(variables), environment ?? {});
   if (!isRecord(all) || !context.hasEnvFile) return { ...rest, environment: all };
   const unset = Object.keys(all).filter((name) => all[name] === null);

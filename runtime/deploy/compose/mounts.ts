@@ -2,7 +2,7 @@
 import { readdirSync, statSync } from 'node:fs';
 import { extname, posix, resolve } from 'node:path';
 import { z } from 'zod';
-import type { Keys } from './keys.ts';
+import { isTrue, type Keys } from './keys.ts';
 import type { Compose } from './load.ts';
 
 export interface Mounts {
@@ -33,7 +33,7 @@ export function mountsOf(
   for (const index of keys.namesIn('volumes')) {
     const take = (key: string) => keys.take(['volumes', index, key], text);
     const [type = 'volume', source, target = ''] = ['type', 'source', 'target'].map(take);
-    const isWritten = take('read_only') !== 'true';
+    const isWritten = !isTrue(take('read_only'));
     const isInProject = source?.startsWith('.') === true;
     const isPath = /^[./~]/.test(source ?? '');
     if (!/^(?:volume|bind)$/.test(type)) notes.push(`The ${type} mount ${target} is left out.`);

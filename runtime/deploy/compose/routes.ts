@@ -1,11 +1,14 @@
 /**
  * Reads a service's domains from the settings of Traefik, nginx-proxy and caddy-docker-proxy. If
- * the proxy may have restricted access, no domain is published.
+ * the proxy may have restricted access in a way that is not converted, no domain is published.
  */
+import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
+import { gateIn, type GateSettings } from '../../../machines/workload/gate.schema.ts';
 import { hostClaimSchema } from '../../workload/fabric/arguments.schema.ts';
 import { parseHostClaim, formatHostClaim } from '../apps-file.ts';
 import type { Keys } from './keys.ts';
+import { readMiddlewares, type Labels, type Middlewares } from './middlewares.ts';
 
 export interface Routes {
   /** As in `apps.toml`. */
@@ -15,9 +18,8 @@ export interface Routes {
   readonly port: number | undefined;
   /** The settings that may restrict access and that the mesh does not apply. */
   readonly guards: readonly string[];
+  readonly gate?: GateSettings | undefined;
 }
-
-type Labels = ReadonlyMap<string, string>;
 
 export const labelsOf = (keys: Keys): Labels =>
   new Map(
@@ -75,45 +77,61 @@ function parseRule(rule: string): readonly Route[] | undefined {
   return isKnown && tokens.length === 0 && routes.every(({ host }) => host) ? routes : undefined;
 }
 
-/** The kinds of Traefik middleware that let every visitor in. */
-const PUBLIC_MIDDLEWARE =
-  /^(?:redirectscheme|compress|stripprefix|headers|retry|buffering|ratelimit)$/i;
 const PUBLIC_ENTRY_POINT = /^(?:web|web-?secured?|https?)$/i;
 
-/** `all` holds the labels of all services, because any of them can define a middleware. */
+/** An app has one gate. Returns undefined if the routers need different ones. */
+function commonGate(routers: readonly Middlewares[]): GateSettings | undefined {
+  // A router that redirects to HTTPS needs no gate of its own.
+  const gates = routers
+    .filter(
+      ({ gate, others }) =>
+        gateIn(gate) || !others.some(([label]) => /\.redirectscheme\./i.test(label)),
+    )
+    .map(({ gate }) => gate);
+  const [first = {}] = gates;
+  return gates.every((gate) => isDeepStrictEqual(gate, first)) ? first : undefined;
+}
+
 function traefikRoutes(keys: Keys, all: Labels): Routes {
   const labels = labelsOf(keys);
   const take = (name: string) => keys.take(['labels', name], z.string());
   const [hosts, guards]: [string[], string[]] = [[], []];
   const keeps = new Set<boolean>();
   let port: number | undefined;
-  if (take('traefik.enable') === 'false') return { hosts, guards, port, keepsPath: false };
+  if (/^(?:false|f|0)$/i.test(take('traefik.enable') ?? ''))
+    return { hosts, guards, port, keepsPath: false };
   take('traefik.docker.network');
-  const definitionOf = (middleware: string) =>
-    [...all].filter(([name]) =>
-      name.startsWith(`traefik.http.middlewares.${middleware.replace(/@docker$/, '')}.`),
-    );
+
+  const routers = new Map<string, Middlewares>();
+  for (const [name, value] of labels) {
+    const [, router] = /^(traefik\.http\.routers\.[^.]+)\.middlewares$/i.exec(name) ?? [];
+    if (router === undefined) continue;
+    const middlewares = readMiddlewares(value, all);
+    routers.set(router.toLowerCase(), middlewares);
+    guards.push(...middlewares.guards);
+    // The service's own labels are reported one by one, but those of the proxy are not.
+    if (middlewares.others.every(([label]) => labels.has(label))) take(name);
+  }
+
   for (const [name, value] of labels) {
     if (/^traefik\.http\.services\.[^.]+\.loadbalancer\.server\.port$/i.test(name))
       port ??= keys.convert(['labels', name], parsePort);
-    const [, router, key = ''] = /^(traefik\.http\.routers\.[^.]+)\.(.*)/i.exec(name) ?? [];
+    const [, router = '', key = ''] =
+      /^(traefik\.http\.routers\.[^.]+)\.(.*)/.exec(name.toLowerCase()) ?? [];
     // The mesh requests certificates by itself.
-    if (/^tls(?:\.certresolver)?$/i.test(key)) take(name);
-    else if (/^tls\.options$/i.test(key) || value.endsWith('@internal')) guards.push(name);
-    else if (/^entrypoints$/i.test(key)) {
+    if (/^tls(?:\.certresolver)?$/.test(key)) take(name);
+    else if (/^tls\.options$|^middlewares./.test(key) || value.endsWith('@internal'))
+      guards.push(name);
+    else if (key === 'entrypoints') {
       if (!parseList(take(name)).every((one) => PUBLIC_ENTRY_POINT.test(one))) guards.push(name);
-    } else if (/^middlewares$/i.test(key))
-      for (const one of parseList(take(name))) {
-        const kinds = definitionOf(one).map(([label]) => label.split('.')[4] ?? '');
-        if (kinds.length === 0 || !kinds.every((kind) => PUBLIC_MIDDLEWARE.test(kind)))
-          guards.push(`the Traefik middleware ${one}`);
-      }
-    else if (/^rule$/i.test(key)) {
+    } else if (key === 'rule') {
       const routes = keys.convert(['labels', name], parseRule);
       if (routes === undefined) guards.push(name);
-      const stripped = parseList(labels.get(`${router}.middlewares`))
-        .flatMap(definitionOf)
-        .filter(([label]) => /\.stripprefix\.prefixes$/i.test(label));
+      const middlewares = routers.get(router) ?? readMiddlewares('', all);
+      routers.set(router, middlewares);
+      const stripped = middlewares.others.filter(([label]) =>
+        /\.stripprefix\.prefixes$/i.test(label),
+      );
       for (const { host = '', path = '/' } of routes ?? []) {
         hosts.push(host + path);
         const [strip] = stripped.find(([, prefixes]) => parseList(prefixes).includes(path)) ?? [];
@@ -123,7 +141,11 @@ function traefikRoutes(keys: Keys, all: Labels): Routes {
     }
   }
   if (keeps.size > 1) guards.push('a stripprefix middleware for only some paths');
-  return { hosts, guards, port, keepsPath: keeps.has(true) };
+
+  const gate = commonGate([...routers.values()]);
+  if (gate === undefined) guards.push('different passwords or addresses for its routers');
+  else for (const { converted } of routers.values()) converted.forEach(take);
+  return { hosts, guards, port, keepsPath: keeps.has(true), gate: gateIn(gate) };
 }
 
 function nginxProxyRoutes(env: ReadonlyMap<string, string | null>): Routes {
@@ -144,9 +166,10 @@ function caddyRoutes(keys: Keys): Routes {
     const upstream = /^\{\{ *upstreams(?: +(\d+))? *\}\}$/.exec(value);
     if (/^caddy(?:_\d+)?$/.test(name))
       hosts.push(...parseList(value).map((host) => host.replace(/^https?:\/\//, '')));
-    else if (/^caddy(?:_\d+)?\.reverse_proxy$/.test(name) && upstream)
+    else if (/^caddy(?:_\d+)?\.reverse_proxy$/.test(name) && upstream) {
       port ??= parsePort(upstream[1]);
-    else if (/^caddy(?:_\d+)?\./.test(name)) guards.push(name);
+      if (port !== parsePort(upstream[1])) continue;
+    } else if (/^caddy(?:_\d+)?\./.test(name)) guards.push(name);
     else continue;
     keys.take(['labels', name], z.string());
   }
@@ -172,5 +195,6 @@ export function routesOf(
     ),
     port: all.find(({ port }) => port !== undefined)?.port,
     guards: all.flatMap(({ guards }) => guards),
+    gate: all.find(({ gate }) => gate)?.gate,
   };
 }

@@ -5,7 +5,7 @@ import { variables } from '../../workload/fabric/arguments.schema.ts';
 import { checkedPort, mainPort } from '../image-ports.ts';
 import { START_TIMEOUT_MS } from '../image-source.ts';
 import { shellLine, wordsAt } from './commands.ts';
-import type { Keys } from './keys.ts';
+import { isTrue, type Keys } from './keys.ts';
 import type { Compose } from './load.ts';
 import { mountsOf, type Mounts } from './mounts.ts';
 import { parsePort, routesOf, type Routes } from './routes.ts';
@@ -19,8 +19,10 @@ export interface Service {
   readonly image: string | undefined;
   /** The main port inside the container, if the file or the image's name reveals it. */
   port: number | undefined;
-  /** All ports that the file declares. */
+  /** All TCP ports that the file declares. */
   readonly ports: readonly number[];
+  /** Whether the file declares a port for UDP, and not for TCP. */
+  readonly isUdp: (port: number | undefined) => boolean;
   readonly routes: Routes;
   readonly mounts: Mounts;
   readonly env: Map<string, string>;
@@ -84,12 +86,14 @@ export function serviceOf(
   const plain = new Map([...all].map(([key, { value }]) => [key, value ?? null]));
   const { invalid, ...routes } = routesOf(keys, plain, allLabels);
   if (invalid.length > 0) notes.push(`These hosts cannot be routed: ${invalid.join(', ')}.`);
-  const ports = portsOf(keys, notes);
+  const { ports, isUdp } = portsOf(keys, notes);
+  if (!['', '/'].includes(plain.get('VIRTUAL_DEST') ?? ''))
+    notes.push('VIRTUAL_DEST is not converted: the mesh can only keep or strip a path.');
   const test = JSON.stringify(keys.peek('healthcheck.test', z.unknown()) ?? '');
   // RabbitMQ's management port is often the only one that is published.
   const declared = ports.includes(usualPort ?? 0) ? [] : ports.filter((one) => one !== 15_672);
   const checked = usualPort ? undefined : (parsePort(plain.get('PORT') ?? '') ?? checkedPort(test));
-  const port = routes.port ?? mainPort(declared, checked) ?? usualPort;
+  const port = routes.port ?? mainPort(declared, isUdp(checked) ? undefined : checked) ?? usualPort;
   const [env, secrets] = [new Map<string, string>(), new Map<string, string | undefined>()];
   for (const [key, { value, isSecret }] of all)
     if (
@@ -161,7 +165,7 @@ export function serviceOf(
   const folderCommand = () =>
     isOptions ? [] : isPlain ? whole : ['sh', '-c', `exec ${lineOf(whole)}`];
   const words = image === undefined ? folderCommand() : withSecrets(whole);
-  const found = { port, ports, routes, mounts, env, secrets, words, fields, notes };
+  const found = { port, ports, isUdp, routes, mounts, env, secrets, words, fields, notes };
   return { name, app, keys, image, ...found };
 }
 
@@ -175,8 +179,8 @@ function variablesOf(keys: Keys, { hidden }: Compose) {
   );
 }
 
-/** Returns the TCP ports inside the container. */
-function portsOf(keys: Keys, notes: string[]): number[] {
+/** Returns the ports inside the container. */
+function portsOf(keys: Keys, notes: string[]): Pick<Service, 'ports' | 'isUdp'> {
   const long = z
     .object({ target: text, published: text.optional(), protocol: text.default('tcp') })
     .transform(({ published, target, protocol }) =>
@@ -193,17 +197,29 @@ function portsOf(keys: Keys, notes: string[]): number[] {
       one
         .split(':')
         .at(-1)
-        ?.replace(/\/tcp$/, ''),
+        ?.replace(/\/tcp$/i, ''),
     ),
   );
   const left = all.filter((_, at) => at >= published.length && inner[at] === undefined);
   if (left.length > 0) notes.push(`These exposed ports are left out: ${left.join(', ')}.`);
-  return [...new Set(inner.filter((one) => one !== undefined))];
+  const ports = [...new Set(inner.filter((one) => one !== undefined))];
+
+  const udp = all
+    .map((entry) => /\b(\d{1,5})(?:-(\d{1,5}))?\/udp$/i.exec(entry))
+    .filter((range) => range !== null);
+  if (udp.length > 0)
+    notes.push(
+      `The mesh forwards no UDP, so nothing reaches ${udp.map(([range]) => range).join(', ')}.`,
+    );
+  const isUdp = (port = 0): boolean =>
+    !ports.includes(port) &&
+    udp.some(([, from, to = from]) => port >= Number(from) && port <= Number(to));
+  return { ports, isUdp };
 }
 
 function healthOf(keys: Keys, withSecrets: (words: string[]) => string[]): object {
   keys.convert('healthcheck.disable', (one) => (one === 'false' ? one : undefined));
-  if (keys.peek('healthcheck.disable', text) === 'true') return {};
+  if (isTrue(keys.peek('healthcheck.disable', text))) return {};
   const schema = z.union([text.transform((line) => ['CMD-SHELL', line]), z.array(text)]);
   const [kind, ...words] = keys.peek('healthcheck.test', schema) ?? [];
   if (kind !== 'CMD' && kind !== 'CMD-SHELL') return {};

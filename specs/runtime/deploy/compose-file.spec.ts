@@ -195,6 +195,48 @@ services:
     });
   });
 
+  it('links every name of a service, or says that it does not resolve', () => {
+    const { apps, notes } = converted(`services:
+      web: { image: web, expose: [80] }
+      git: { image: git, expose: [3000, 9000], container_name: forge, hostname: code, networks: { default: { aliases: [scm] } } }
+      metrics: { image: metrics, container_name: prom }`);
+    expect(Object.keys(apps.web.links)).toEqual([
+      'git:3000',
+      'forge:3000',
+      'code:3000',
+      'scm:3000',
+    ]);
+    for (const name of ['metrics:PORT', 'prom:PORT', 'forge:9000', 'Not converted: hostname'])
+      expect(notes).toContain(name);
+    expect(notes).not.toContain('forge:3000');
+    expect(
+      converted('services: { a: { build: . }, b: { image: redis, hostname: kv } }').notes,
+    ).toContain('b, kv');
+  });
+
+  it('does not take a UDP port for a TCP port', () => {
+    const { apps, notes } = converted(`services:
+      web: { image: web, environment: { STATS: "stats:8125", LOG: "udp://log:514", DNS: "dns:5353" } }
+      stats: { image: stats, ports: ["8120-8130:8120-8130/udp"], environment: { PORT: 8125 } }
+      log: { image: log }
+      dns: { image: dns, expose: [5353/udp, 5353/TCP] }`);
+    expect([apps.web.links, apps.stats.port, apps.log.port]).toEqual([
+      { 'dns:5353': 'dns' },
+      undefined,
+      undefined,
+    ]);
+    expect(notes).toMatch(/STATS .* UDP[^]*LOG .* UDP/);
+  });
+
+  it("interpolates the project's name, and env files as Compose does", () => {
+    const compose = `name: shop
+services:
+  base: { build: ./code }
+  a: { extends: base, build: { target: b }, env_file: [a.env, b.env], environment: [NAME=$COMPOSE_PROJECT_NAME] }`;
+    const { apps } = converted(compose, { 'a.env': 'A=1$$', 'b.env': 'B=${A}2' });
+    expect([apps.a.source, apps.a.env]).toEqual(['./code', { A: '1$', B: '1$2', NAME: 'shop' }]);
+  });
+
   it('links several ports of a service, and leaves the web port of a mail server to its image', () => {
     const { apps } = converted(`services:
       web: { image: web, depends_on: [store], environment: { SMTP_HOST: mail, SMTP_PORT: 1025 } }
@@ -330,12 +372,57 @@ services:
     [`${ROUTER}.middlewares`]: 'm@docker',
     [`traefik.http.middlewares.m.${kind}`]: value,
   });
+  const LOGIN = `ann:{SHA}${'a'.repeat(27)}=`;
+  const AUTH = { ...HOST, ...using('basicAuth.users', LOGIN) };
+  const GATE = { basicAuth: [LOGIN] };
+  const OTHER = { 'traefik.http.routers.b.rule': 'Host(`a.com`)' };
+  const defining = (settings) =>
+    Object.fromEntries(
+      Object.entries(settings).map(([key, value]) => [`traefik.http.middlewares.${key}`, value]),
+    );
   const API = { [`${ROUTER}.rule`]: '(Host(`a.com`) || Host(`b.com`)) && PathPrefix(`/api`)' };
   it.each([
     [API, ['a.com/api', 'b.com/api'], { keepPath: true }],
     [{ ...API, ...using('stripprefix.prefixes', '/api') }, ['a.com/api', 'b.com/api']],
     [{ ...HOST, ...using('compress', 'true') }, ['a.com']],
     [{ ...HOST, ...using('basicauth.users', 'a:b') }, []],
+    [AUTH, ['a.com'], GATE],
+    [{ ...AUTH, ...defining({ 'm.basicauth.usersfile': '/users' }) }, [], GATE],
+    [{ ...AUTH, ...defining({ 'm.basicauth.headerfield': 'X-User' }) }, [], GATE],
+    [{ ...AUTH, [`${ROUTER}.middlewares`]: 'm,login@file' }, [], GATE],
+    [
+      {
+        ...AUTH,
+        [`${ROUTER}.middlewares`]: 'm,n',
+        ...defining({ 'n.basicauth.users': `b${LOGIN}` }),
+      },
+      [],
+      GATE,
+    ],
+    [{ ...AUTH, ...OTHER }, []],
+    [
+      {
+        ...AUTH,
+        ...OTHER,
+        'traefik.http.routers.b.middlewares': 'n',
+        ...defining({ 'n.redirectscheme.scheme': 'https' }),
+      },
+      ['a.com'],
+      GATE,
+    ],
+    [
+      {
+        ...AUTH,
+        [`${ROUTER}.middlewares`]: 'all',
+        ...defining({
+          'all.chain.middlewares': 'm,n,all',
+          'n.ipallowlist.sourcerange': '10.0.0.0/8, ::1',
+        }),
+      },
+      ['a.com'],
+      { ...GATE, allowFrom: ['10.0.0.0/8', '::1'] },
+    ],
+    [{ ...HOST, 'traefik.enable': 'False' }, []],
     [{ ...HOST, ...using('plugin.new.key', 'a') }, []],
     [{ ...HOST, [`${ROUTER}.middlewares`]: 'login@file' }, []],
     [{ ...HOST, [`${ROUTER}.entrypoints`]: 'vpn' }, []],
