@@ -128,6 +128,10 @@ const OPTION_SUGGESTIONS: Readonly<Record<string, Readonly<Record<string, string
     '-p': '--host shop.example.com; the app gets its port in the PORT variable',
     '--port': 'the PORT variable, which the mesh sets for the app',
     '--name': RUN,
+    '-v': '--volume /data, with only the path in the container',
+    '--mount': '--volume /data, with only the path in the container',
+    '-m': 'nutrients.memory_mb in mesh.json or apps.toml',
+    '--cpus': 'nutrients.cpu_milli in mesh.json or apps.toml',
   },
 };
 

@@ -15,6 +15,10 @@ export function imageOptions({ options }: Pick<Invocation, 'options'>) {
   const volumes = text(options['volume'])?.split('\0');
   const port = text(options['imagePort']);
   if (volumes === undefined && port === undefined) return undefined;
+  if (port !== undefined && /[:/]/.test(port))
+    throw cliError('MESH_ERR_CLI_USAGE', `--image-port takes one TCP port, not "${port}".`, {
+      hint: 'Give only the port in the container, such as 80. To publish the app, use --host.',
+    });
   return { volumes, manifest: port === undefined ? {} : { port: Number(port) } };
 }
 

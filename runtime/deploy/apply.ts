@@ -95,6 +95,7 @@ export function applyProject(
       earlier,
     );
     for (const one of warnings) warn(context, one);
+    reportReferences(context, project);
     await reportDrift(control, context, project);
     await reportUnusedSecrets(control, context, project, before);
     const apps = steps.map(({ app, changes }) => ({ app, changes }));
@@ -127,6 +128,17 @@ export function applyProject(
     );
     return { apps, others, applied: true };
   });
+}
+
+/** Compose and Kamal would replace these. Some apps expand them, so they are not refused. */
+function reportReferences(options: WaitOptions, project: Project): void {
+  for (const [app, { env }] of project)
+    for (const [name, value] of Object.entries(env))
+      if (/\$\{(?!MESH_)[A-Za-z_]|^\$(?!MESH_)[A-Z_]+$|<%=/.test(value))
+        warn(
+          options,
+          `${name} of ${app} refers to a variable, which a project file does not expand.`,
+        );
 }
 
 async function reportDrift(control: MeshControl, options: WaitOptions, project: Project) {

@@ -5,6 +5,7 @@ import { IMAGE_ERRORS } from '../../machines/workload/image-errors.ts';
 import type { Deployment, Outcome, Plan, Reason } from '../../machines/workload/plan.ts';
 import type { DeploymentProgress } from '../mesh/control/mesh-control.ts';
 import { missingDataHint } from '../workload/data/errors.ts';
+import { TLS_ONLY } from '../workload/process/tls-only.ts';
 import { DEPLOY_ERRORS, deployError } from './errors.ts';
 
 const CODES: Readonly<Record<Outcome, keyof typeof DEPLOY_ERRORS>> = {
@@ -140,6 +141,10 @@ function writingHint(line: string): string {
  * `workload/process/health.http.ts`).
  */
 const STATUS_HINTS: readonly (readonly [RegExp, string])[] = [
+  [
+    new RegExp(`^${TLS_ONLY}`),
+    'The proxy handles HTTPS. Turn TLS off in the app, or set port in mesh.json to its port for plain HTTP. If only other apps connect to it, set "type": "tcp".',
+  ],
   [
     /^HTTP 30\d/,
     'The health path redirects. If it redirects to HTTPS or to its own host, send the headers that the app expects with health.headers in mesh.json: "health": { "headers": { "x-forwarded-proto": "https", "host": "HOST" } }. Otherwise, set health.path to the redirect target.',

@@ -27,9 +27,12 @@ const PROGRESS_EVERY_MS = 200;
 const OUTPUT_BYTES_MAX = 8 * 1024 ** 2;
 /** The waits before the second, third and fourth attempt. */
 const RETRY_MS = [1_000, 2_000, 4_000];
-/** The errors of a busy registry or a dropped connection. skopeo itself retries only status 429. */
+/**
+ * The errors of a busy registry or a dropped connection. skopeo itself retries only status 429, and
+ * not if the token service sends it.
+ */
 const TRANSIENT_ERRORS =
-  /(?:code|status)\D{0,30}\b(?:408|50[0234])\b|connection reset|broken pipe|\bEOF\b|timeout|stream error|temporary failure|server misbehaving/i;
+  /(?:code|status)\D{0,30}\b(?:408|50[0234])\b|token.{0,200}(?:\b429\b|too ?many ?requests)|too many requests to registry|connection reset|broken pipe|\bEOF\b|timeout|stream error|temporary failure|server misbehaving/i;
 
 /** Captures the repository of `docker://[HOST[:PORT]/]NAME[:TAG][@DIGEST]`, and the digest. */
 const REFERENCE =

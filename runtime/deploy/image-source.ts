@@ -4,6 +4,7 @@ import { cpSync, mkdirSync, readFileSync, readdirSync, rmSync, statSync } from '
 import { constants } from 'node:os';
 import { dirname, join, posix, relative } from 'node:path';
 import { shortDigest } from '../../machines/kernel/ids.ts';
+import { volumeAdvice } from '../../machines/workload/docker-syntax.ts';
 import { imageError } from '../../machines/workload/image-errors.ts';
 import { packedFile, type ImageManifest } from '../../machines/workload/image.schema.ts';
 import {
@@ -210,6 +211,12 @@ export async function packImage(
   { app, source, createdAt = '2000-01-01T00:00:00Z', ...packing }: Packing,
   options: ImageOptions,
 ): Promise<PackedSpore> {
+  for (const volume of options.volumes ?? []) {
+    const hint = volumeAdvice(app, volume);
+    const message = `The volume ${volume} of ${app} is in Docker's form, but the mesh mounts no folder of the server and takes no options.`;
+    if (hint !== undefined) throw deployError('MESH_ERR_CLI_USAGE', message, { hint });
+  }
+
   const { pool, signal } = context;
   const inputs = hashInputs(options);
   const architecture = architectureOf(options.arch);

@@ -268,7 +268,13 @@ function controlOf(
     info: async () => {
       const lastOverload = parts.edge()?.counters().lastOverload;
       const isolation = await detectIsolation();
-      return { ...(await info), isolation, ...(lastOverload && { lastOverload }) };
+      const certificateProblems = parts.https?.fileProblems() ?? [];
+      return {
+        ...(await info),
+        isolation,
+        ...(lastOverload && { lastOverload }),
+        ...(certificateProblems.length > 0 && { certificateProblems }),
+      };
     },
     upgrade,
     selfTest: ({ host }) => selfTest(parts.paths, host),

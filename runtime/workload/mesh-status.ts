@@ -74,6 +74,8 @@ export interface MeshInfo {
   readonly limits: readonly Controller[];
   /** How this server isolates new instances. Absent if the mesh runs an earlier release. */
   readonly isolation?: Isolation;
+  /** Why certificate files were refused. Absent if all are in use. */
+  readonly certificateProblems?: readonly string[];
   /** Set while the mesh cannot write its own log. */
   readonly logFailure?: OutputFailure;
   /** The last time the edge was too overloaded to accept a client, if ever. */

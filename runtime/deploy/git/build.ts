@@ -28,7 +28,7 @@ import {
   type NodeTool,
 } from '../../workload/start/packages.ts';
 import { packageIn, scriptOf, workspacesOf } from '../../workload/workspace.ts';
-import { note, type ProgressOptions } from '../deploy-context.ts';
+import { note, warn, type ProgressOptions } from '../deploy-context.ts';
 import { deployError } from '../errors.ts';
 import { killGroup } from './repository.ts';
 
@@ -38,6 +38,8 @@ const BUILD_TIMEOUT_MS = 1_800_000;
 const OUTPUT_TIMEOUT_MS = 2_000;
 /** The shell's exit code for "command not found". */
 const NOT_FOUND = 127;
+/** Front-end frameworks write the values of these variables into the files that they build. */
+const BUILD_VARIABLE = /^(?:VITE|(?:NEXT_|NUXT_|EXPO_)?PUBLIC|(?:REACT|VUE|NG)_APP|GATSBY)_/;
 
 /** The directories in which a push is unpacked and built. */
 export interface BuildDirs {
@@ -141,13 +143,15 @@ function missingCommands(folder: string, app: string): readonly string[] {
 }
 
 /**
- * Builds the pushed files. `command` overrides the detected commands. Rejects with
- * MESH_ERR_CLI_INPUT if a command fails or is not installed.
+ * Builds the pushed files. `command` overrides the detected commands. `variables` are the names of
+ * the app's variables and secrets. Rejects with MESH_ERR_CLI_INPUT if a command fails or is not
+ * installed.
  */
 export async function build(
   options: ProgressOptions,
   dirs: BuildDirs,
   command?: string,
+  variables: readonly string[] = [],
 ): Promise<void> {
   const { files, app, user } = dirs;
   const found = command === undefined ? nodeCommands(files) : [command];
@@ -156,6 +160,16 @@ export async function build(
   const isNodeCommand = (one: string): boolean => languagesOf(one).includes('node');
   const commands = [...others.filter((one) => !isNodeCommand(one)), ...found];
   if (commands.length === 0) return;
+
+  const missed = variables.filter(
+    (name) => BUILD_VARIABLE.test(name) && !command?.includes(`${name}=`),
+  );
+  if (missed.length > 0)
+    warn(
+      options,
+      `The build does not get the app's variables, so it runs without ${missed.join(', ')}. Commit them in .env.production, or set them in the build command: mesh git create ${app} --build COMMAND`,
+    );
+
   if (user !== null) {
     const others = existsSync('/etc/passwd') ? readFileSync('/etc/passwd', 'utf8') : '';
     writeFileSync(dirs.passwd, `${others}${app}:x:${user}:${user}::${dirs.home}:/bin/sh\n`, {

@@ -75,6 +75,17 @@ export function checkCertificateFiles(files: readonly CertificateFile[] = [], is
   for (const file of files) load(file, { ...usage, nowMs: systemClock.now() });
 }
 
+/** Returns the reason for each file that `checkCertificateFiles` refuses. */
+export const certificateProblems = (files: readonly CertificateFile[] = []): string[] =>
+  files.flatMap((file) => {
+    try {
+      checkCertificateFiles([file]);
+      return [];
+    } catch (error) {
+      return causeOf(error).message;
+    }
+  });
+
 const load = ({ cert, key }: CertificateFile, usage: Omit<Usage, 'where'>): CertifiedKey =>
   certifiedKey(read(cert), read(key), { ...usage, where: cert });
 

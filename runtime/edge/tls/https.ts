@@ -39,6 +39,8 @@ export interface Https {
   start<Result>(hosts: () => readonly string[], listen: () => Promise<Result>): Promise<Result>;
   /** Reloads the certificate files that have changed. Undefined if no files are configured. */
   readonly reloadFiles: (() => void) | undefined;
+  /** Returns the reasons why any certificate files are not in use. */
+  fileProblems(): readonly string[];
   certificateOf(host: string): HostCertificate;
 }
 
@@ -75,6 +77,7 @@ export function openHttps(options: HttpsOptions): Https | undefined {
       return listening;
     },
     reloadFiles: files.length > 0 ? fromFiles.reload : undefined,
+    fileProblems: () => fromFiles.problems(),
     certificateOf(host) {
       if (orders) return orders.certificateOf(host);
       const endMs = certificates.expiryOf(host);

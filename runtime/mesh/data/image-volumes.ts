@@ -2,6 +2,7 @@
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { plainText } from '../../../machines/kernel/terminal-text.ts';
+import { dockerMount } from '../../../machines/workload/docker-syntax.ts';
 import { volumeFolder, volumesAmong } from '../../../machines/workload/image.schema.ts';
 import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
 import { dataError } from '../../workload/data/errors.ts';
@@ -28,7 +29,7 @@ export function refuseLostVolumes(
   const names = isHere ? (namesIn(earlier) ?? []) : [];
   const used = isHere
     ? volumesAmong(names).filter((path) => namesIn(join(earlier, volumeFolder(path)))?.length !== 0)
-    : (earlier?.image?.volumes ?? []);
+    : (earlier?.image?.volumes ?? []).filter((path) => !dockerMount(path));
   const [lost] = used.filter((path) => !image?.volumes.includes(path)).map(plainText);
   const startOver = `To start over: mesh data export ${app}, mesh rm ${app} --data, then deploy again.`;
   if (lost !== undefined)

@@ -9,6 +9,7 @@ import { isIdentityFault, type UpstreamTls } from '../../edge/upstream-tls.ts';
 import type { Clock, TimerId } from '../../../machines/kernel/clock.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { viaAppSocket } from '../../system/socket/app-socket.ts';
+import { TLS_ONLY, createTlsCheck } from './tls-only.ts';
 
 /** A probe stops reading the response body after this many bytes. */
 export const HEALTH_BODY_BYTES_MAX = 64 * 1024;
@@ -21,6 +22,9 @@ const CONNECT_PAUSE_MS_MAX = 10;
  * attempts take CPU time from the starting apps.
  */
 const TURNS_MAX = 8;
+
+/** nginx, Apache, Go and Tomcat answer plain HTTP on a TLS port with status 400 and such a word. */
+const MENTIONS_TLS = /\b(?:HTTPS|TLS|SSL)\b/;
 
 const REFUSED = 'connection refused';
 /**
@@ -66,11 +70,12 @@ export interface HealthProbeOptions {
  */
 export function createHealthProbe({ clock, tls }: HealthProbeOptions): HealthProbe {
   const waiting = new Set<Attempt>();
+  const isTls = createTlsCheck(clock);
   return {
     probe: (request, signal) =>
       new Promise<ProbeResult>((resolve, reject) => {
         signal.throwIfAborted();
-        const attempt = new Attempt(request, { clock, tls, waiting }, (result) => {
+        const attempt = new Attempt(request, { clock, tls, waiting, isTls }, (result) => {
           signal.removeEventListener('abort', abort);
           resolve(result);
         });
@@ -87,6 +92,11 @@ export function createHealthProbe({ clock, tls }: HealthProbeOptions): HealthPro
 const isHealthy = (path: string | null, status: number): boolean =>
   status >= 200 && status < (path === '/' ? 500 : 300);
 
+interface AttemptOptions extends HealthProbeOptions {
+  readonly waiting: Set<Attempt>;
+  readonly isTls: ReturnType<typeof createTlsCheck>;
+}
+
 /**
  * A single probe. It retries refused connections for up to `connectWithinMs` and reports exactly
  * one result.
@@ -96,6 +106,7 @@ class Attempt {
   readonly #clock: Clock;
   readonly #tls: UpstreamTls | undefined;
   readonly #waiting: Set<Attempt>;
+  readonly #isTls: AttemptOptions['isTls'];
   readonly #onResult: (result: ProbeResult) => void;
   readonly #startedAtMs: number;
   readonly #deadline: TimerId;
@@ -108,12 +119,13 @@ class Attempt {
 
   constructor(
     probe: ProbeRequest,
-    { clock, tls, waiting }: HealthProbeOptions & { readonly waiting: Set<Attempt> },
+    { clock, tls, waiting, isTls }: AttemptOptions,
     onResult: (result: ProbeResult) => void,
   ) {
     this.#probe = probe;
     this.#tls = tls;
     this.#waiting = waiting;
+    this.#isTls = isTls;
     this.#clock = clock;
     this.#onResult = onResult;
     this.#startedAtMs = clock.monotonicNow();
@@ -139,6 +151,16 @@ class Attempt {
     if (this.#isOver) return;
     this.abandon();
     this.#onResult(result);
+  }
+
+  /** The handshake has its own deadline, so that a port that ignores it keeps its result. */
+  #concludeUnlessTls(result: ProbeResult): void {
+    const { socket, tlsApp } = this.#probe;
+    if (this.#isOver || socket !== undefined || tlsApp !== undefined) return this.#conclude(result);
+    this.abandon();
+    return void this.#isTls(this.#probe, result.ok).then((isTls) =>
+      this.#onResult(isTls ? failed(TLS_ONLY, result.status) : result),
+    );
   }
 
   /**
@@ -190,7 +212,7 @@ class Attempt {
       maxHeaderSize: HEALTH_HEADER_BYTES_MAX,
       headers: { accept: '*/*', 'user-agent': 'mesh-health', ...headers, connection: 'close' },
     });
-    request.on('error', (error) => this.#conclude(failed(connectionMessageOf(error))));
+    request.on('error', (error) => this.#concludeUnlessTls(failed(connectionMessageOf(error))));
     request.on('upgrade', () => this.#conclude(failed('HTTP 101', 101)));
     request.on('response', (response) => this.#onResponse(response));
     request.end();
@@ -215,7 +237,7 @@ class Attempt {
     const waitedMs = this.#clock.monotonicNow() - this.#startedAtMs;
     // A Unix socket does not exist until its server listens, so ENOENT counts as a refusal.
     if (code !== 'ECONNREFUSED' && code !== 'ENOENT')
-      return this.#conclude(failed(connectionMessageOf(error)));
+      return this.#concludeUnlessTls(failed(connectionMessageOf(error)));
     if (waitedMs >= connectWithinMs) return this.#conclude(REFUSED_RESULT);
     const pauseMs = Math.min(CONNECT_PAUSE_MS_MAX, Math.max(1, waitedMs * CONNECT_PAUSE_SHARE));
     this.#isRefused = true;
@@ -226,10 +248,15 @@ class Attempt {
   #onResponse(response: IncomingMessage): void {
     const { statusCode = 0 } = response;
     this.#status = statusCode;
-    if (!isHealthy(this.#probe.path, statusCode))
-      return this.#conclude(failed(`HTTP ${statusCode}`, statusCode));
+    if (!isHealthy(this.#probe.path, statusCode)) {
+      const result = failed(`HTTP ${statusCode}`, statusCode);
+      return statusCode === 400 ? this.#concludeUnlessTls(result) : this.#conclude(result);
+    }
+
     let size = 0;
     response.on('data', (chunk: Buffer) => {
+      if (statusCode === 400 && MENTIONS_TLS.test(chunk.toString('latin1')))
+        this.#concludeUnlessTls({ ok: true, status: statusCode });
       size += chunk.length;
       if (size > HEALTH_BODY_BYTES_MAX) this.#conclude({ ok: true, status: statusCode });
     });

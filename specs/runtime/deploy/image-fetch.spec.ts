@@ -41,7 +41,7 @@ it('an image download suggests `skopeo login` after a rate limit', async () => {
 });
 
 it(
-  'an image download retries a 503, and fetches only the missing layers',
+  'an image download retries a 503 and a 429 for its token, and fetches only the missing layers',
   needs('skopeo'),
   async () => {
     using dir = scratch();
@@ -52,7 +52,14 @@ it(
       readFileSync(dir.file(`${tag}/blobs/${digest.replace(':', '/')}`));
     const indexOf = (tag) => JSON.parse(readFileSync(dir.file(`${tag}/index.json`))).manifests[0];
     let [current, failures, sent] = ['1', 1, []];
-    await using registry = createServer(({ url }, response) => {
+    let tokens = 0;
+    await using registry = createServer(({ url, headers }, response) => {
+      if (url.startsWith('/auth'))
+        return response.writeHead(tokens++ === 0 ? 429 : 200).end('{"token":"a"}');
+      if (headers.authorization === undefined)
+        return response
+          .writeHead(401, { 'www-authenticate': `Bearer realm="http://${headers.host}/auth"` })
+          .end();
       const { digest, mediaType } = indexOf(current);
       const id = url.split('/').at(-1);
       if (url.includes('/manifests/'))

@@ -7,6 +7,7 @@ import { shellWord } from '../../../../machines/kernel/shell-word.ts';
 import { codeOf } from '../../../../machines/kernel/coded-error.ts';
 import type { TreeNode } from '../../../../supervisor/index.ts';
 import { DEFAULT_LIMITS, connectionBounds, openFilesMax } from '../../../edge/limits.ts';
+import { certificateProblems } from '../../../edge/tls/certificate-files.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
 import { homePaths } from '../../../system/home.ts';
 import { initHint } from '../../../system/init-process.ts';
@@ -29,6 +30,7 @@ import { asCoded } from '../../../deploy/errors.ts';
 import { systemProgram } from '../../../workload/image/support.ts';
 import { programOnPath } from '../../../workload/process/program.ts';
 import { assertSafePath } from '../../safe-folder.ts';
+import { lostVolumes } from './lost-volumes.ts';
 
 export interface Finding {
   readonly check: string;
@@ -95,6 +97,8 @@ export async function checkAll(settings: Settings): Promise<readonly Finding[]> 
     ...(mesh.info === null ? [] : await checkServers(settings.home)),
     ...(mesh.info === null ? [] : await checkSupervision(settings.home)),
     ...(mesh.info === null ? [] : await checkAppActors(settings.home)),
+    ...(mesh.info === null ? [] : await checkVolumes(settings.home)),
+    ...checkCertificates(settings, mesh.info),
     checkInit(mesh.info?.pid ?? process.pid),
     await checkPort(settings.port, mesh.info),
     checkConnections(settings, mesh.info),
@@ -404,6 +408,21 @@ async function checkAppActors(home: string): Promise<readonly Finding[]> {
     .catch(() => []);
   return problems.map(({ app, kind, text, command }) =>
     (kind === 'unowned' ? failed : warning)('actors', `${app}: ${text}`, `See: ${command}`),
+  );
+}
+
+const checkVolumes = async (home: string): Promise<readonly Finding[]> =>
+  (await lostVolumes(home)).map(({ found, advice }) => failed('volumes', found, advice));
+
+/** A running mesh may have other certificate files than the settings of this command. */
+function checkCertificates({ edge }: Settings, mesh: MeshInfo | null): readonly Finding[] {
+  const problems = mesh ? mesh.certificateProblems : certificateProblems(edge.certificateFiles);
+  return (problems ?? []).map((problem) =>
+    failed(
+      'certificates',
+      problem,
+      'Hosts without another certificate are served over plain HTTP. Fix the file; the mesh reloads it by itself. For a private CA, append its root certificate.',
+    ),
   );
 }
 

@@ -39,3 +39,15 @@ describe('a build as root', needs('root'), () => {
     },
   );
 });
+
+it('a build warns of the front-end variables that it does not get', async () => {
+  using dir = scratch();
+  fs.chmodSync(dir.path, 0o711);
+  vi.stubEnv('MESH_APPS_DIR', dir.file('apps'));
+  fs.mkdirSync(dir.file('home'));
+  const events = [];
+  const variables = ['VITE_API', 'DATABASE_URL', 'VITE_SET', 'NEXT_PUBLIC_ID'];
+  const place = createBuildDirs(dir.file('home'), 'site');
+  await build({ onProgress: (event) => events.push(event) }, place, 'VITE_SET=1 true', variables);
+  expect(JSON.stringify(events)).toContain(' VITE_API, NEXT_PUBLIC_ID. ');
+});
