@@ -1,7 +1,8 @@
 // Takes the screenshots for the documentation from a real mesh in a real Chromium: `npm run
 // screenshot`. The run takes 15 minutes so that the graphs have data. The mesh uses a temporary
 // state directory. With `--only-flows`, the script takes just flows.webp, in a few seconds. With
-// `--only-library`, it takes just coverage.webp and chat.webp, which need no mesh.
+// `--only-library`, it takes just coverage.webp and chat.webp, which need no mesh. `--skip-apps`
+// leaves out apps.webp, which takes nearly all the time.
 import { spawn, type ChildProcessByStdio } from 'node:child_process';
 import { once } from 'node:events';
 import {
@@ -26,7 +27,11 @@ import { blocksOf } from '../specs/support/docs/markdown.ts';
 import { ROOT } from './manifest.ts';
 
 const { values: flags, positionals } = parseArgs({
-  options: { 'only-flows': { type: 'boolean' }, 'only-library': { type: 'boolean' } },
+  options: {
+    'only-flows': { type: 'boolean' },
+    'only-library': { type: 'boolean' },
+    'skip-apps': { type: 'boolean' },
+  },
   allowPositionals: true,
 });
 const out = positionals[0] ?? join(ROOT, 'runtime', 'inspector');
@@ -292,14 +297,16 @@ async function takeMesh(browser: Browser): Promise<void> {
     await page.getByRole('link', { name: 'hello', exact: true }).waitFor();
     await composeFlows(page);
     await take(page, 'flows.webp');
-    if (!flags['only-flows']) {
+    if (flags['only-flows']) return;
+
+    if (!flags['skip-apps']) {
       await page.getByRole('link', { name: 'Apps' }).click();
       await composeApps(page, home, edge);
       await take(page, 'apps.webp');
-      await page.getByRole('link', { name: 'Actors' }).click();
-      await composeActor(page, home);
-      await take(page, 'screenshot.webp');
     }
+    await page.getByRole('link', { name: 'Actors' }).click();
+    await composeActor(page, home);
+    await take(page, 'screenshot.webp');
   } finally {
     running.kill('SIGINT');
   }

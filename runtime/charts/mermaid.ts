@@ -1,8 +1,16 @@
 /** Formats a chart as a Mermaid state diagram, which Git hosts and editors can render. */
-import { captionOf, statesOf, type Chart, type ChartState, type ChartTransition } from './chart.ts';
+import {
+  captionOf,
+  statesOf,
+  withOrder,
+  type Chart,
+  type ChartState,
+  type ChartTransition,
+} from './chart.ts';
 
 /** Returns a `stateDiagram-v2` with a trailing newline. */
-export function mermaidOf({ name, root }: Chart): string {
+export function mermaidOf({ name, root: unordered }: Chart): string {
+  const root = withOrder(unordered);
   const aliases = aliasesOf(root);
   const aliasOf = (id: string): string => aliases.get(id) ?? '';
   const blockOf = (state: ChartState): string[] => {
@@ -27,7 +35,7 @@ export function mermaidOf({ name, root }: Chart): string {
     .flatMap((state) => state.transitions)
     .flatMap((one) =>
       one.targets.map(
-        (to) => `${aliasOf(one.source)} --> ${aliasOf(to)} : ${stateText(captionOf(one))}`,
+        (to) => `${aliasOf(one.source)} --> ${aliasOf(to)} : ${stateText(effectOf(one))}`,
       ),
     );
   // The title is YAML, in which a JSON string is always valid. A directive would be read before it.
@@ -74,9 +82,10 @@ export const stateText = (text: string): string =>
     )
     .trim() || '#32;';
 
-/** One line for each entry action, exit action, invocation and targetless transition of a state. */
+/** One line for the description, and each entry action, exit action, invocation and targetless transition of a state. */
 export function notesOf(state: ChartState): string[] {
   return [
+    ...(state.description ? [state.description] : []),
     ...state.entry.map((action) => `entry / ${action}`),
     ...state.exit.map((action) => `exit / ${action}`),
     ...state.invokes.map((actor) => `invoke ${actor}`),

@@ -2,6 +2,7 @@
 import { spawn } from 'node:child_process';
 import { existsSync, writeFileSync } from 'node:fs';
 import { describe, expect, it, onTestFinished } from 'vitest';
+import { createMachine } from 'xstate';
 import { inspectMachine } from '../../runtime/actors.ts';
 import { openPage } from '../support/browser.ts';
 import { faultsOf } from '../support/inspector/page-world.ts';
@@ -76,6 +77,22 @@ describe('inspectMachine', needs('chromium'), () => {
     writeFileSync(dir.file('light.mjs'), light(5_000));
     await opened.page.locator('svg.chart text', { hasText: 'after 5 s' }).waitFor();
     await opened.page.locator('.state.lit[data-state=green]').waitFor();
+  });
+
+  it('marks a guessed input, and lets the user edit it', async () => {
+    const parcel = createMachine({
+      context: ({ input }) => ({ town: input.town, note: undefined }),
+    });
+    const inspector = await inspectMachine(parcel);
+    onTestFinished(() => inspector.close());
+    await using opened = await openPage(inspector.url);
+    const { page } = opened;
+
+    await page.getByText('guessed', { exact: true }).waitFor();
+    expect(await page.getByLabel('Input').inputValue()).toContain('"town"');
+    await page.getByLabel('Input').fill('{"town": "Oslo"}');
+    await page.getByText('guessed', { exact: true }).waitFor({ state: 'detached' });
+    expect(await page.locator('.json .text').allTextContents()).toEqual(['"Oslo"']);
   });
 
   it('rejects a file that cannot be loaded', async () => {

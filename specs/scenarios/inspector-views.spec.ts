@@ -39,6 +39,7 @@ describe("the inspector's views in Chromium", needs('chromium'), () => {
     await using at = await pageWorld(browser, { sources: { mesh }, hash: '#/machines' });
     const state = (id: string) => at.page.locator(`[data-state="${id}"]`).first();
     const overview = at.page.getByRole('group', { name: 'Overview of the states' });
+    await at.page.setViewportSize({ width: 1100, height: 600 });
     await at.page.getByRole('link', { name: 'agent-app' }).click();
     await state('recovering').waitFor();
     expect(await overview.getByRole('button').allTextContents()).toEqual(

@@ -23,10 +23,10 @@ const holds = (outer: Box, { x, y, width = 0, height = 0 }): boolean =>
   y + height <= outer.y + outer.height;
 
 /** The ids of the transitions that a layout names. */
-export const namedIn = ({ states, edges }: Layout): Set<string | undefined> =>
+export const namedIn = ({ states, edges }: Layout): Set<string> =>
   new Set(
     [...states, ...edges.map(({ label }) => label)].flatMap(({ lines }) =>
-      lines.map((line) => line.transition),
+      lines.flatMap((line) => line.transition ?? []),
     ),
   );
 

@@ -87,6 +87,7 @@ const specWith = (child: string): string => `${MACHINES}
 await startTree({ id: 'house', type: 'supervisor', children: [${child}] });`;
 
 const COMPILES: Readonly<Record<string, string>> = {
+  'an inspector that depends on a boolean': `${MACHINES} (await startTree({ id: 'a' }, { inspect: Date.now() > 0 })).inspector?.url.trim();`,
   'refers to children as XState does': `${TREE}
 import { waitFor } from 'xstate';
 import type { ActorRefFrom } from 'xstate';

@@ -1,11 +1,10 @@
 /**
  * Lays out some states with their neighbours: incoming transitions on the left, outgoing ones on the
- * right, and then the states that follow. It needs no layout engine, so it suits a chart of any size.
+ * right. It needs no layout engine, so it suits a chart of any size.
  */
-import type { Chart, ChartState } from '../chart.ts';
+import { withOrder, type Chart, type ChartState } from '../chart.ts';
 import { READABLE, scaleIn } from '../geometry.ts';
 import type { Layout, PlacedEdge, PlacedState, Size } from '../geometry.ts';
-import { withNext } from './flow.ts';
 import { bestOf } from './place.ts';
 import { arrowsOf, lineagesOf, transitionsIn, type Arrow } from './plan.ts';
 import { headOf, labelOf, linesOf, nameOf, notesOf } from './text.ts';
@@ -13,14 +12,15 @@ import { headOf, labelOf, linesOf, nameOf, notesOf } from './text.ts';
 const GAP = 6;
 const LEAD = 16;
 /** What has arrows. The view shows less until it is readable. Transitions without an arrow are listed. */
-const SIDES = ['both', 'outgoing', 'none'] as const;
+const SIDES = ['both', 'outgoing', 'brief', 'none'] as const;
 const COLUMNS = [1, 2, 3, 4, 5];
 
 /** `ids` are the states to show, outermost first. */
-export function focusOf({ root }: Chart, ids: readonly string[], room: Size): Layout {
+export function focusOf(chart: Chart, ids: readonly string[], room: Size): Layout {
+  const root = withOrder(chart.root);
   const lineages = lineagesOf(root);
   const arrows = arrowsOf(transitionsIn(root)).filter(({ from, to }) => from !== to);
-  const rowOf = ({ transitions }: Arrow, id: string, sibling: ChartState) => {
+  const rowOf = ({ transitions }: Arrow, id: string, sibling: ChartState, isBrief: boolean) => {
     const title = nameOf(id, sibling) || 'any state';
     const box = {
       ...headOf(title, []),
@@ -28,7 +28,7 @@ export function focusOf({ root }: Chart, ids: readonly string[], room: Size): La
       title,
       isNeighbour: true,
     };
-    const label = labelOf(transitions.flatMap((one) => linesOf(one, false)));
+    const label = labelOf(transitions.flatMap((one) => linesOf(one, isBrief)));
     return { transitions, box, label, height: Math.max(box.height, label.height) + GAP };
   };
   type Row = ReturnType<typeof rowOf>;
@@ -42,10 +42,11 @@ export function focusOf({ root }: Chart, ids: readonly string[], room: Size): La
     const incoming = sides === 'both' ? drawn.filter(({ to }) => entered(to)) : [];
     const listed = transitions.filter((t) => !outgoing.some((one) => one.transitions.includes(t)));
     const title = nameOf(id) || root.key;
-    const notes = notesOf(state, listed, sides === 'none');
+    const isBrief = sides === 'brief' || sides === 'none';
+    const notes = notesOf(state, listed, isBrief);
     const rows = [
-      incoming.map((a) => rowOf(a, a.from, state)),
-      outgoing.map((a) => rowOf(a, a.to, state)),
+      incoming.map((a) => rowOf(a, a.from, state, isBrief)),
+      outgoing.map((a) => rowOf(a, a.to, state, isBrief)),
     ];
     const heights = rows.map((side) => side.reduce((sum, row) => sum + row.height, 0));
     return { state, title, notes, rows, heights, isLeaf };
@@ -134,5 +135,5 @@ export function focusOf({ root }: Chart, ids: readonly string[], room: Size): La
     return COLUMNS.map((count) => draw(blocks, count));
   });
   const focus = all.find((one) => scaleIn(room, one) >= READABLE);
-  return focus ? withNext(root, ids, focus, room) : bestOf(all, (one) => scaleIn(room, one));
+  return focus ?? bestOf(all, (one) => scaleIn(room, one));
 }

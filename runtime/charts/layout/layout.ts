@@ -1,10 +1,9 @@
 /** Chooses the layout of a chart for the space that is available, in Node or in the browser. */
-import type { Chart, ChartState } from '../chart.ts';
+import { withOrder, type Chart, type ChartState } from '../chart.ts';
 import { READABLE, scaleIn, type Box, type Layout, type Point, type Size } from '../geometry.ts';
-import { rowsOf } from './flow.ts';
-import { bestOf, shapesOf, type Detail, type Shape } from './place.ts';
-import { lineagesOf, planOf, transitionsIn, type Arrows } from './plan.ts';
-import { routesOf } from './route.ts';
+import { areaNeeded, bestOf, packedShape, shapesOf, type Detail, type Shape } from './place.ts';
+import { planOf, transitionsIn, type Arrows } from './plan.ts';
+import { cross, routesOf } from './route.ts';
 import { labelOf, linesOf } from './text.ts';
 
 /** Dagre would take many seconds for more arrows. A chart that needs more has none, and lists its transitions. */
@@ -14,50 +13,95 @@ const FEW_ARROWS = 10;
 /** A chart that must shrink further is too large to scroll through. */
 const SCROLLED_MIN = 0.64;
 /** The same for a chart with more transitions than this. */
-const SCROLLED_TRANSITIONS_MAX = 50;
-/** No other style makes a chart this many times larger than the first. */
-const GAIN_MAX = 1.9;
-/** An overview also shows nested states, until it has this many. */
-const OVERVIEW_MIN = 5;
-/** The scale at which the names of states are 9 px high. */
-export const NAMES_READABLE = 0.75;
+const SCROLLED_TRANSITIONS_MAX = 20;
+/** With more crossings for each arrow, a packed chart is too tangled to follow. */
+const CROSSINGS_MAX = 0.8;
 
-/** The styles to try, each with the cost of what it leaves out, on the scale of `Shape.cost`. */
-const STYLES: readonly (readonly [Arrows | undefined, Detail, number])[] = [
-  [undefined, 'roomy', 0],
-  [undefined, 'tight', 0.08],
-  ['most', 'brief', 0.2],
-  ['main', 'brief', 0.32],
+interface Style {
+  readonly detail: Detail;
+  /** The greatest share of the room that the estimated area may have, for the style to be worth trying. */
+  readonly fillMax: number;
+  /** Packs the chart instead of layering it. These are the proportions to try for groups, relative to the room's. */
+  readonly stretches?: readonly number[];
+  /** The cost of what it leaves out, on the scale of `Shape.cost`. */
+  readonly cost: number;
+  readonly arrows?: Arrows;
+}
+
+/** The styles to try, clearest first. */
+const STYLES: readonly Style[] = [
+  { detail: 'roomy', fillMax: 0.45, cost: 0 },
+  { detail: 'tight', fillMax: 0.6, cost: 0.08 },
+  { detail: 'tight', fillMax: 0.75, cost: 0.3, stretches: [1] },
+  { detail: 'brief', fillMax: 0.55, cost: 0.35, arrows: 'most' },
+  { detail: 'brief', fillMax: 0.92, cost: 0.55, arrows: 'most', stretches: [1, 1.3, 0.6] },
 ];
 
 const arrowsFor = (root: ChartState): Arrows =>
   planOf(root, 'all').length <= FEW_ARROWS ? 'all' : 'most';
 
-/** Returns a function that picks the best layout of a style. It lays out and routes nothing twice. */
-function drawerOf(root: ChartState, wanted: Arrows, detail: Detail) {
-  let shapes: Shape[] | undefined;
-  const layouts = new Map<Shape, Layout>();
-  const shapeIn = (room: Size): Shape => {
-    if (shapes === undefined) {
-      const plans = ([wanted, 'main'] as const).values().map((one) => planOf(root, one));
-      shapes = shapesOf(root, plans.find(({ length }) => length <= ARROWS_MAX) ?? [], detail);
+function planFor(root: ChartState, wanted = arrowsFor(root), pinned?: readonly string[]) {
+  const plans = ([wanted, 'main'] as const).values().map((arrows) => planOf(root, arrows, pinned));
+  return plans.find(({ length }) => length <= ARROWS_MAX) ?? [];
+}
+
+/** Being readable matters most. Beyond the normal size, being tidy matters more than being large. */
+const bestIn = (room: Size, shapes: readonly Shape[]): Shape =>
+  bestOf(shapes, (shape) => {
+    const scale = scaleIn(room, shape);
+    return ((scale >= READABLE ? 10 : 1) * Math.min(scale, 1.05 + scale / 20)) / (1 + shape.cost);
+  });
+
+const routed = (shape: Shape): Layout => ({ ...shape, edges: routesOf(shape) });
+
+/** The room in the units of a chart that is just readable. */
+const unitsOf = ({ width, height }: Size): Size => ({
+  width: width / READABLE,
+  height: height / READABLE,
+});
+
+/** The share of the room that a chart needs at the least. */
+export const fillOf = (
+  root: ChartState,
+  room: Size,
+  detail: Detail,
+  plan = planFor(root),
+): number => (areaNeeded(root, plan, detail) * READABLE ** 2) / (room.width * room.height);
+
+const isTangled = ({ edges }: Layout): boolean =>
+  edges.flatMap((edge, index) => edges.slice(0, index).filter((other) => cross(edge, other)))
+    .length >
+  CROSSINGS_MAX * edges.length;
+
+/** The clearest layout that is readable in `room`, if there is one. The states `pinned` keep all their arrows. */
+export function fittedLayout(
+  root: ChartState,
+  room: Size,
+  pinned: readonly string[],
+): Layout | undefined {
+  let best: { shape: Shape; cost: number } | undefined;
+  for (const { detail, fillMax, cost, arrows, stretches } of STYLES) {
+    if (best && best.cost <= cost) break;
+    const plan = planFor(root, arrows, pinned);
+    const isCheap = plan.length <= FEW_ARROWS && !stretches;
+    if (!isCheap && fillOf(root, room, detail, plan) > fillMax) continue;
+
+    if (stretches && root.states.length > 0) {
+      const shapes = stretches
+        .values()
+        .map((stretch) => packedShape(root, plan, detail, unitsOf(room), stretch));
+      const fitting = shapes.find((shape) => scaleIn(room, shape) >= READABLE);
+      const layout = fitting && routed(fitting);
+      if (layout && !isTangled(layout)) return layout;
+      continue;
     }
-    // Being readable matters most. Beyond the normal size, being tidy matters more than being large.
-    return bestOf(shapes, (one) => {
-      const scale = scaleIn(room, one);
-      return (
-        (scale >= READABLE ? 10 : 1) *
-        (Math.min(scale, (detail === 'bare' ? 0.9 : 1.05) + scale / 20) / (1 + one.cost))
-      );
-    });
-  };
-  const layoutIn = (room: Size): Layout => {
-    const shape = shapeIn(room);
-    const layout = layouts.get(shape) ?? { ...shape, edges: routesOf(shape, detail !== 'bare') };
-    layouts.set(shape, layout);
-    return layout;
-  };
-  return { shapeIn, layoutIn };
+
+    const shape = bestIn(room, shapesOf(root, plan, detail));
+    const total = cost + shape.cost;
+    if (scaleIn(room, shape) >= READABLE && total < (best?.cost ?? Infinity))
+      best = { shape, cost: total };
+  }
+  return best && routed(best.shape);
 }
 
 interface Choice {
@@ -66,55 +110,37 @@ interface Choice {
   layout(): Layout;
 }
 
-/** Returns a function that picks the clearest style that is readable in a room. The arrows are routed on demand. */
-export function layoutsOf({ root }: Chart): (room: Size) => Choice {
-  const least = transitionsIn(root).length > SCROLLED_TRANSITIONS_MAX ? READABLE : SCROLLED_MIN;
-  const styles = STYLES.map(([arrows, detail, cost]) => ({
-    ...drawerOf(root, arrows ?? arrowsFor(root), detail),
-    cost,
-  }));
-  return (room) => {
-    const tried: { style: (typeof styles)[number]; scale: number; cost: number }[] = [];
-    for (const style of styles) {
-      if (tried.some(({ scale, cost }) => cost <= style.cost || scale * GAIN_MAX < least)) break;
-      const shape = style.shapeIn(room);
-      const scale = scaleIn(room, shape);
-      tried.push({ style, scale, cost: scale >= READABLE ? style.cost + shape.cost : 100 - scale });
-    }
-    const best = bestOf(tried, ({ cost }) => -cost);
-    const isLarge = best.scale < least;
-    // A large chart has to be scrolled through anyway, so it may as well be complete.
-    const { style } = isLarge ? (tried[0] ?? best) : best;
-    return { isLarge, layout: () => style.layoutIn(room) };
+/** Lays out a whole chart for a room. A large one is laid out on demand. */
+export function layoutIn(chart: Chart, room: Size, pinned: readonly string[] = []): Choice {
+  const root = withOrder(chart.root);
+  let layout = fittedLayout(root, room, pinned);
+  if (!layout && transitionsIn(root).length <= SCROLLED_TRANSITIONS_MAX) {
+    const shape = bestIn(room, shapesOf(root, planFor(root, 'most'), 'brief'));
+    if (scaleIn(room, shape) >= SCROLLED_MIN) layout = routed(shape);
+  }
+
+  // A large chart has to be scrolled through anyway, so it may as well be complete.
+  const complete = (): Shape => {
+    const plan = planFor(root);
+    const layered = bestIn(room, shapesOf(root, plan, 'roomy'));
+    if (plan.length <= FEW_ARROWS) return layered;
+
+    const growth = Math.sqrt(1.4 * fillOf(root, room, 'tight', plan)) / READABLE;
+    const packed = packedShape(root, plan, 'tight', {
+      width: room.width * growth,
+      height: room.height * growth,
+    });
+    return scaleIn(room, packed) > 1.25 * scaleIn(room, layered) ? packed : layered;
   };
+  return { isLarge: !layout, layout: () => (layout ??= routed(complete())) };
 }
 
 /** The layout of an exported picture, which leaves out no action. */
-export function pictureOf({ root }: Chart, arrows = arrowsFor(root)): Layout {
-  return drawerOf(root, arrows, 'roomy').layoutIn({ width: 1_600, height: 1_200 });
-}
-
-/** Returns a function that lays out the names of the top-level states: as a graph if that fits, or else in rows. */
-export function overviewsOf({ root }: Chart): (room: Size) => Layout {
-  const lineages = lineagesOf(root);
-  const sizes = [...lineages.values()].map(({ length }) => length).sort((a, b) => a - b);
-  const depth = sizes[OVERVIEW_MIN] ?? Infinity;
-  const shown = (id: string): string => lineages.get(id)?.slice(0, depth).at(-1)?.id ?? '';
-  const collapsed = (state: ChartState, level: number): ChartState => ({
-    ...state,
-    states: level < depth ? state.states.map((one) => collapsed(one, level + 1)) : [],
-    transitions: (level < depth ? state.transitions : transitionsIn(state)).map((one) => ({
-      ...one,
-      source: state.id,
-      targets: one.targets.map(shown),
-    })),
-  });
-  const top = collapsed(root, 1);
-  const { shapeIn, layoutIn } = drawerOf(top, 'main', 'bare');
-  return (room) =>
-    scaleIn(room, shapeIn(room)) >= NAMES_READABLE
-      ? layoutIn(room)
-      : rowsOf(top, room.width / NAMES_READABLE - 2);
+export function pictureOf(chart: Chart, arrows?: Arrows): Layout {
+  const root = withOrder(chart.root);
+  return routed(
+    bestIn({ width: 1_600, height: 1_200 }, shapesOf(root, planFor(root, arrows), 'roomy')),
+  );
 }
 
 /**
@@ -135,7 +161,9 @@ export function jsonLayoutOf(chart: Chart) {
     }
     for (const one of state.transitions)
       for (const [index, to] of one.targets.entries()) {
-        const arrow = arrows.find((some) => some.to === to && some.transitions.includes(one));
+        const arrow = arrows.find(
+          (some) => some.to === to && some.transitions.some(({ id }) => id === one.id),
+        );
         const { x, y } = boxById(to);
         const start = { x: from.x + from.width, y: from.y };
         const points = arrow?.points ?? [start, { x, y }];

@@ -6,6 +6,7 @@
 import { Graph, layout } from '@dagrejs/dagre';
 import { statesOf, type ChartState } from '../chart.ts';
 import { scaleIn, type Box, type PlacedState, type Point, type Size } from '../geometry.ts';
+import { anneal, type Tie } from './anneal.ts';
 import type { Arrow } from './plan.ts';
 import { cut, headOf, labelOf, linesOf, notesOf, type Text } from './text.ts';
 
@@ -21,6 +22,11 @@ const FOLDS_MAX = 6;
 /** The ratios of width to height that a parent tries for its children. */
 const ASPECTS = [0.7, 1.6, 3.5, 9];
 
+/** In a packed shape: the least space around a state and a label, and the share of the area that they can fill. */
+const PACKING = { state: 12, label: 7, density: 0.74, groupDensity: 0.88 };
+/** Dagre arranges this many states tidily and without much waste. */
+const LAYERED_MAX = 3;
+
 export type Label = Box & Text & { readonly arrow: Arrow };
 
 export interface Shape extends Size {
@@ -30,8 +36,8 @@ export interface Shape extends Size {
   readonly labels: readonly Label[];
 }
 
-/** From `tight` on, each level of detail saves space: smaller gaps, no actions, and only the names of the states. */
-export type Detail = 'roomy' | 'tight' | 'brief' | 'bare';
+/** From `tight` on, each level of detail saves space: smaller gaps, and then no actions. */
+export type Detail = 'roomy' | 'tight' | 'brief';
 
 export const bestOf = <T>(all: readonly T[], score: (one: T) => number): T =>
   all.reduce((best, one) => (score(one) > score(best) ? one : best));
@@ -49,32 +55,14 @@ interface Link extends Text {
   readonly w: number;
 }
 
-export function shapesOf(
-  state: ChartState,
-  arrows: readonly Arrow[],
-  detail: Detail,
-  isInitial = false,
-): Shape[] {
-  const [isBrief, isBare] = [detail === 'brief', detail === 'bare'];
-  const gaps = GAPS[detail === 'roomy' ? detail : 'tight'];
+/** A state's text, its children with the initial one first, and the arrows between them. */
+function contentOf(state: ChartState, arrows: readonly Arrow[], detail: Detail) {
   const drawn = arrows.flatMap(({ transitions }) => transitions);
   const listed = state.transitions.filter(
     (one) => drawn.filter((other) => other === one).length < Math.max(1, one.targets.length),
   );
-  const [title, notes] = [cut(state.key), isBare ? [] : notesOf(state, listed, isBrief)];
-  const own = { state, title, isInitial, x: 0, y: 0 };
-  if (state.states.length === 0) {
-    const { lines, ...head } = headOf(title, notes);
-    // A state with many arrows needs room for them on its sides.
-    const ends = isBare
-      ? 0
-      : Math.min(14, arrows.filter(({ from, to }) => from === state.id || to === state.id).length);
-    const size = {
-      width: Math.max(head.width, 13 * ends),
-      height: Math.max(head.height, 6 * ends),
-    };
-    return [{ ...size, cost: 0, states: [{ ...own, ...size, lines }], labels: [] }];
-  }
+  const notes = notesOf(state, listed, detail === 'brief');
+
   const isFirst = ({ id }: ChartState): boolean => id === state.initial;
   const children = state.states.toSorted((a, b) => Number(isFirst(b)) - Number(isFirst(a)));
   const order = new Map(
@@ -83,10 +71,187 @@ export function shapesOf(
   const links = arrows.flatMap((arrow): Link[] => {
     const [v, w] = [arrow.from === state.id ? -1 : order.get(arrow.from), order.get(arrow.to)];
     if (v === undefined || w === undefined || v === w) return [];
-    const lines = isBare ? [] : arrow.transitions.flatMap((one) => linesOf(one, isBrief));
-    return [{ arrow, v, w, ...labelOf(isBare && v < 0 ? [{ text: 'any state' }] : lines) }];
+    const lines = arrow.transitions.flatMap((one) => linesOf(one, detail === 'brief'));
+    return [{ arrow, v, w, ...labelOf(lines) }];
   });
-  const options = children.map((child) => shapesOf(child, arrows, detail, isFirst(child)));
+  return { state, title: cut(state.key), notes, children, links };
+}
+type Content = ReturnType<typeof contentOf>;
+
+/** Puts a state's frame and text around `body`, whose boxes are those of the parts and then those of the labels. */
+function framed(
+  { state, title, notes, links }: Content,
+  parts: readonly Shape[],
+  body: Size & { readonly boxes: readonly Point[]; readonly cost: number },
+  margin: number,
+): Shape {
+  const { lines, ...head } = headOf(title, notes, body.width + 2 * margin);
+  const top = head.height + margin - 8;
+  const width = Math.max(head.width, body.width + 2 * margin);
+  const size = { width, height: top + body.height + margin };
+  const at = (index: number): Point =>
+    moved({ x: (width - body.width) / 2, y: top }, body.boxes[index] as Point);
+
+  const inner = parts
+    .flatMap(({ states }, index) => states.map((one) => moved(one, at(index))))
+    .map((one) => (one.state.id === state.initial ? { ...one, isInitial: true } : one));
+  return {
+    ...size,
+    cost: parts.reduce((sum, part) => sum + part.cost, body.cost),
+    states: [{ state, title, x: 0, y: 0, ...size, lines }, ...inner],
+    labels: [
+      ...parts.flatMap(({ labels }, index) => labels.map((one) => moved(one, at(index)))),
+      ...links.map((link, index) => ({ ...link, ...at(parts.length + index) })),
+    ],
+  };
+}
+
+const padded = ({ width, height }: Size, by: number): Size => ({
+  width: width + 2 * by,
+  height: height + 2 * by,
+});
+const areaOf = (sizes: readonly Size[]): number =>
+  sizes.reduce((sum, { width, height }) => sum + width * height, 0);
+
+/** Estimates the area of a packed shape, without placing anything. */
+export function areaNeeded(root: ChartState, arrows: readonly Arrow[], detail: Detail): number {
+  const { title, notes, links, children } = contentOf(root, arrows, detail);
+  const sizes = [
+    padded(headOf(title, notes), PACKING.state),
+    ...links.map((link) => padded(link, PACKING.label)),
+  ];
+  return children.reduce(
+    (sum, child) =>
+      sum +
+      areaNeeded(child, arrows, detail) / (child.states.length > 0 ? PACKING.groupDensity : 1),
+    areaOf(sizes) / PACKING.density,
+  );
+}
+
+/** A dense shape with the proportions of `room`. If the room is larger than necessary, the gaps grow. `stretch` widens its groups. */
+export function packedShape(
+  state: ChartState,
+  arrows: readonly Arrow[],
+  detail: Detail,
+  room: Size,
+  stretch = 1,
+): Shape {
+  const content = contentOf(state, arrows, detail);
+  const { title, notes, children, links } = content;
+  const { margin } = GAPS.tight;
+  const parts = children.map((child) =>
+    [...statesOf(child)].length > LAYERED_MAX + 1
+      ? packedShape(child, arrows, detail, {
+          width: (stretch * room.width) / room.height,
+          height: 1,
+        })
+      : bestOf(
+          shapesOf(child, arrows, detail),
+          (one) => -areaOf([padded(one, 60)]) * (1 + one.cost),
+        ),
+  );
+
+  if (links.length === 0) {
+    const grids = foldsOf(columnOf(parts, [], GAPS.tight), [], GAPS.tight).map((grid) =>
+      framed(content, parts, { ...grid, boxes: grid.boxes as Box[] }, margin),
+    );
+    return bestOf(grids, (grid) => scaleIn(room, grid) / (state.id === '' ? 1 : areaOf([grid])));
+  }
+
+  // A state with many arrows needs lanes around it.
+  const lanesOf = (part: number): number =>
+    children[part]?.states.length
+      ? 0
+      : Math.min(
+          8,
+          2 * Math.max(0, links.filter(({ v, w }) => v === part || w === part).length - 3),
+        );
+  const sizesWith = (gaps: number): Size[] => [
+    ...parts.map((part, index) =>
+      padded(
+        part,
+        children[index]?.states.length
+          ? gaps * PACKING.label
+          : gaps * PACKING.state + lanesOf(index),
+      ),
+    ),
+    ...links.map((link) => padded(link, gaps * PACKING.label)),
+  ];
+  const inside = {
+    width: room.width - margin,
+    height: Math.max(room.height / 2, room.height - headOf(title, notes, room.width).height - 4),
+  };
+  const gaps =
+    [2, 1.7, 1.4, 1.2].find((factor) => areaOf(sizesWith(factor)) < 0.66 * areaOf([inside])) ?? 1;
+  const sizes = sizesWith(gaps);
+  // A group is one solid block, so little is lost around it.
+  const needed = sizes.reduce(
+    (sum, size, index) =>
+      sum +
+      areaOf([size]) / (children[index]?.states.length ? PACKING.groupDensity : PACKING.density),
+    0,
+  );
+  const area = state.id === '' ? 0 : needed;
+  const width = Math.max(
+    Math.sqrt((area * room.width) / room.height),
+    inside.width,
+    ...sizes.map((size) => size.width),
+  );
+  const height = Math.max(area / width, inside.height, ...sizes.map((size) => size.height));
+
+  const ties = links.flatMap(({ v, w, arrow }, index) => {
+    const tie = (part: number, id: string, flow: number): Tie[] => {
+      const shape = parts[part];
+      const box = shape?.states.find((placed) => placed.state.id === id);
+      if (!shape || !box) return [];
+
+      const end = {
+        x: box.x - shape.width / 2,
+        y: box.y - shape.height / 2,
+        width: box.width,
+        height: box.height,
+      };
+      // A label belongs close to the state that handles its event.
+      const weight = (arrow.isMain ? 1.3 : 0.7) * (flow < 0 ? 1.4 : 1);
+      return [{ label: parts.length + index, part, end, weight, flow: arrow.isMain ? flow : 0 }];
+    };
+    return [...tie(v, arrow.from, -1), ...tie(w, arrow.to, 1)];
+  });
+  const centres = anneal(sizes, ties, { width, height }, 100 * stretch);
+
+  const boxes = [...parts, ...links].map((size, index) =>
+    moved({ ...size, x: -size.width / 2, y: -size.height / 2 }, centres[index] as Point),
+  );
+  const bounds = boundsOf(boxes);
+  const body = {
+    ...bounds,
+    cost: 0,
+    boxes: boxes.map((box) => moved(box, { x: -bounds.x, y: -bounds.y })),
+  };
+  return framed(content, parts, body, margin);
+}
+
+export function shapesOf(state: ChartState, arrows: readonly Arrow[], detail: Detail): Shape[] {
+  const content = contentOf(state, arrows, detail);
+  const { title, notes, children, links } = content;
+  if (children.length === 0) {
+    const { lines, ...head } = headOf(title, notes);
+    // A state with many arrows needs room for them on its sides.
+    const ends = Math.min(
+      14,
+      arrows.filter(({ from, to }) => from === state.id || to === state.id).length,
+    );
+    const size = {
+      width: Math.max(head.width, 13 * ends),
+      height: Math.max(head.height, 6 * ends),
+    };
+    return [
+      { ...size, cost: 0, states: [{ state, title, x: 0, y: 0, ...size, lines }], labels: [] },
+    ];
+  }
+
+  const gaps = GAPS[detail === 'roomy' ? detail : 'tight'];
+  const options = children.map((child) => shapesOf(child, arrows, detail));
   const choices = [
     (one: Shape) => -one.width * one.height * (1 + 10 * one.cost),
     ...ASPECTS.map((width) => (one: Shape) => scaleIn({ width, height: 1 }, one) / (1 + one.cost)),
@@ -94,7 +259,7 @@ export function shapesOf(
     .map((score) => options.map((shapes) => bestOf(shapes, score)))
     .filter((parts, at, all) => all.findIndex((one) => one.every((p, i) => p === parts[i])) === at);
   return choices.flatMap((parts) =>
-    (isBare && state.id === '' ? [true] : [false, true]).flatMap((flowsRight) => {
+    [false, true].flatMap((flowsRight) => {
       // Dagre always flows down. For a flow to the right, the axes are swapped before and after.
       const transpose = ({ x = 0, y = 0, width, height }: Size & Partial<Point>): Box =>
         flowsRight ? { x: y, y: x, width: height, height: width } : { x, y, width, height };
@@ -105,32 +270,17 @@ export function shapesOf(
       );
       const folds = foldsOf(column, links, gaps);
       // Many arrows need lanes between the states, if there is room.
-      if (!isBare && links.length > 1.5 * parts.length) {
+      if (links.length > 1.5 * parts.length) {
         for (const fold of folds) fold.cost += 0.08;
         folds.push(...foldsOf(column, links, { ...gaps, states: 70, labels: 44 }));
       }
       return folds.map(({ boxes, cost, ...inner }) => {
-        const body = transpose(inner);
-        const { lines, ...head } = headOf(title, notes, body.width + 2 * gaps.margin);
-        const top = (isBare && state.id === '' ? 8 : head.height) + gaps.margin - 8;
-        const width = Math.max(head.width, body.width + 2 * gaps.margin);
-        const size = { width, height: top + body.height + gaps.margin };
-        const at = (index: number): Point => {
-          const { x, y } = transpose(boxes[index] as Box);
-          return { x: x + (width - body.width) / 2, y: y + top };
+        const body = {
+          ...transpose(inner),
+          cost,
+          boxes: boxes.map((box) => transpose(box as Box)),
         };
-        return {
-          ...size,
-          cost: parts.reduce((sum, part) => sum + part.cost, cost),
-          states: [
-            { ...own, ...size, lines },
-            ...parts.flatMap(({ states }, index) => states.map((one) => moved(one, at(index)))),
-          ],
-          labels: [
-            ...parts.flatMap(({ labels }, index) => labels.map((one) => moved(one, at(index)))),
-            ...links.map((link, index) => ({ ...link, ...at(parts.length + index) })),
-          ],
-        };
+        return framed(content, parts, body, gaps.margin);
       });
     }),
   );

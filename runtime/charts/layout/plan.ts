@@ -40,9 +40,12 @@ export function arrowsOf(transitions: readonly ChartTransition[]): Arrow[] {
   }));
 }
 
-export function planOf(root: ChartState, wanted: Arrows): Arrow[] {
+/** The states `pinned` keep all their arrows. In a part of a chart, a transition to a missing state has none. */
+export function planOf(root: ChartState, wanted: Arrows, pinned: readonly string[] = []): Arrow[] {
   const lineages = lineagesOf(root);
-  const all = arrowsOf(transitionsIn(root)).filter(({ from, to }) => !isWithin(lineages, from, to));
+  const all = arrowsOf(transitionsIn(root)).filter(
+    ({ from, to }) => lineages.has(to) && !isWithin(lineages, from, to),
+  );
   const isInward = ({ from, to }: Arrow): boolean => isWithin(lineages, to, from);
   const reasonOf = ({ kind, event, id }: ChartTransition): string =>
     kind === 'error' ? kind : kind === 'event' ? event : id;
@@ -79,7 +82,9 @@ export function planOf(root: ChartState, wanted: Arrows): Arrow[] {
     if (exit && !isInward(exit) && (isInitial || !isOnly('error', exit))) main.add(exit);
   }
   const isWanted = (one: Arrow): boolean =>
-    wanted === 'all' || (wanted === 'most' && !isFan(one) && sourcesOf(one).length < HUB_MIN);
+    wanted === 'all' ||
+    pinned.includes(one.from) ||
+    (wanted === 'most' && !isFan(one) && sourcesOf(one).length < HUB_MIN);
   return ranked
     .filter((one) => main.has(one) || (!isInward(one) && isWanted(one)))
     .map((one) => ({ ...one, isMain: main.has(one) }));

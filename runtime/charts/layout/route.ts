@@ -22,7 +22,7 @@ const COST = { step: 4, bend: 24, beside: 5, close: 9, crossing: 60, shared: 200
 /** The directions: right, down, left and up. `direction % 2` is the axis. */
 const DIRECTIONS = [0, 1, 2, 3];
 
-export function routesOf(shape: Shape, hasFrame: boolean): PlacedEdge[] {
+export function routesOf(shape: Shape): PlacedEdge[] {
   const grid = new Grid(shape);
   const lengthOf = (label: Label): number =>
     [label.arrow.from, label.arrow.to].reduce(
@@ -30,9 +30,23 @@ export function routesOf(shape: Shape, hasFrame: boolean): PlacedEdge[] {
       label.arrow.isMain ? 0 : 200,
     );
   // The main path and other short arrows get the straightest routes.
-  return shape.labels
-    .toSorted((a, b) => lengthOf(a) - lengthOf(b))
-    .map((one) => grid.route(one, hasFrame));
+  return shape.labels.toSorted((a, b) => lengthOf(a) - lengthOf(b)).map((one) => grid.route(one));
+}
+
+/** Whether two routes, which run at right angles, cross. */
+export function cross(first: PlacedEdge, second: PlacedEdge): boolean {
+  const legsOf = ({ points }: PlacedEdge) =>
+    points.slice(1).map((to, index) => [points[index] ?? to, to] as const);
+  const isBetween = (value: number, from: number, to: number): boolean =>
+    (value - from) * (value - to) < 0;
+  const others = legsOf(second);
+  return legsOf(first).some(([a, b]) =>
+    others.some(
+      ([c, d]) =>
+        (isBetween(c.x, a.x, b.x) && isBetween(a.y, c.y, d.y)) ||
+        (isBetween(a.x, c.x, d.x) && isBetween(c.y, a.y, b.y)),
+    ),
+  );
 }
 
 const centreOf = (box: Box): Point => ({ x: box.x + box.width / 2, y: box.y + box.height / 2 });
@@ -101,8 +115,7 @@ class Grid {
 
   stateOf = (id: string) => this.#states.find(({ state }) => state.id === id) as PlacedState;
 
-  /** Without the outermost frame, an arrow from the root starts at its label. */
-  route(reserved: Label, hasFrame: boolean): PlacedEdge {
+  route(reserved: Label): PlacedEdge {
     const { from, to, transitions } = reserved.arrow;
     const isInward = isWithin(this.#lineages, to, from);
     this.#cover(reserved, -1);
@@ -118,7 +131,6 @@ class Grid {
       // The two halves do not pay for the route through the label.
       if (labelBox && direct.cost < head.cost + tail.cost + COST.bend)
         label = { ...reserved, ...labelBox };
-      else if (from === '' && !hasFrame) routes = [head];
       else routes = [{ ...tail, points: tail.points.toReversed() }, head];
     }
     for (const route of routes) this.#occupy(route, 1);

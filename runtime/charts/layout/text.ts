@@ -1,5 +1,11 @@
 /** The text in a chart's boxes. Sizes assume a monospace font, so no browser is needed to measure it. */
-import { guardOf, triggerOf, type ChartState, type ChartTransition } from '../chart.ts';
+import {
+  guardOf,
+  triggerOf,
+  type ChartState,
+  type ChartTransition,
+  type OrderedTransition,
+} from '../chart.ts';
 import type { Line, PlacedLine, Size } from '../geometry.ts';
 
 /** Character width and line height, in SVG user units. */
@@ -18,17 +24,58 @@ export const cut = (text: string, most = CHARACTERS_MAX): string =>
 const columnsOf = (text: string): number =>
   text.length + (text.match(/[\u1100-\u11ff\u2e80-\ud7af\uf900-\uffef]| \[/g)?.length ?? 0);
 
-/** The event name, the guard and an optional ending, on as few lines as is readable. */
-export function linesOf(one: ChartTransition, isBrief: boolean, ending = ''): Line[] {
-  const guard = guardOf(one);
-  const lines = [cut(triggerOf(one))];
-  const most = isBrief ? WRAP_AT : CHARACTERS_MAX;
-  for (const part of [guard === undefined ? '' : ` [${cut(guard, most)}]`, cut(ending)]) {
-    const joined = `${lines.at(-1)}${part}`;
-    if (part === '' || joined.length <= WRAP_AT) lines[lines.length - 1] = joined;
-    else lines.push(part);
+/** Breaks a text at spaces or after dots and brackets, and truncates it after `linesMax` lines. */
+function wrap(text: string, linesMax: number): string[] {
+  const lines: string[] = [];
+  for (const word of text
+    .trim()
+    .replace(/\s+/g, ' ')
+    .split(/(?<=[^/] )|(?<=\S{20}[.(])/)) {
+    const joined = `${lines.at(-1)}${word}`;
+    const fits = lines.length > 0 && joined.trimEnd().length <= WRAP_AT;
+    if (fits || lines.length === linesMax) lines[lines.length - 1] = joined;
+    else lines.push(word);
   }
-  return lines.map((text) => ({ text, transition: one.id }));
+  return lines.map((line) => cut(line.trim()));
+}
+
+/** Keeps the telling part of a guard's source: its only `return`, without the usual prefixes. */
+function shortened(guard: string): string {
+  const [, result] = /^\{(?:(?!\breturn\b).)*\breturn ([^;]*);? \}$/.exec(guard) ?? [];
+  return (result ? `… ${result}` : guard).replace(
+    /(?<![\w.]|[^=]= )(context\.|event\.(?=output|error))/g,
+    '',
+  );
+}
+
+/** The event name, its order, the guard, the actions and an optional target, on as few lines as is readable. */
+export function linesOf(one: OrderedTransition, isBrief: boolean, target = ''): Line[] {
+  const guard = guardOf(one) ?? '';
+  const condition = guard.length > WRAP_AT ? shortened(guard) : guard;
+  const guardLines = guard ? wrap(`[${condition}]`, isBrief ? 2 : 3) : [];
+
+  const texts = [cut(triggerOf(one)) + (one.order ?? '')];
+  for (const part of [...guardLines.map((text) => ` ${text}`), cut(target)]) {
+    const joined = `${texts.at(-1)}${part}`;
+    if (part === '' || joined.length <= WRAP_AT) texts[texts.length - 1] = joined;
+    else texts.push(part);
+  }
+
+  const lines: Line[] = texts.map((text) => ({ text, transition: one.id }));
+  if (isBrief || one.actions.length === 0) return lines;
+
+  const actions = `/ ${one.actions.join(', ')}`;
+  const joined = `${texts.at(-1)} ${actions}`;
+  if (joined.length <= WRAP_AT)
+    return [...lines.slice(0, -1), { text: joined, transition: one.id }];
+  return [
+    ...lines,
+    ...wrap(actions, 3).map((text): Line => ({
+      text: ` ${text}`,
+      transition: one.id,
+      kind: 'actions',
+    })),
+  ];
 }
 
 /** A state's name, with its parent's name unless it is a sibling of `sibling`. */
@@ -43,7 +90,7 @@ export function nameOf(id: string, sibling?: ChartState): string {
   );
 }
 
-/** The lines below a state's name. A brief chart leaves out tags, actions and invocations. */
+/** The lines below a state's name. A brief chart leaves out tags, actions and invocations, and shortens the description. */
 export function notesOf(state: ChartState, listed: readonly ChartTransition[], isBrief: boolean) {
   const rows = [
     ['#', state.tags],
@@ -52,15 +99,24 @@ export function notesOf(state: ChartState, listed: readonly ChartTransition[], i
     ['invoke ', state.invokes],
   ] as const;
   const targetOf = (id: string): string => nameOf(id, state) || 'start';
-  const endingOf = ({ source, targets, actions }: ChartTransition): string => {
-    if (targets.length === 0)
-      return isBrief || actions.length === 0 ? '' : ` / ${actions.join(', ')}`;
+  const endingOf = ({ source, targets }: ChartTransition): string => {
+    if (targets.length === 0) return '';
     return targets.join() === source ? ' ↺' : ` → ${targets.map(targetOf).join(', ')}`;
   };
+  const type = /parallel|history/.test(state.type) ? `(${state.type}) ` : '';
+  const description = wrap(type + (state.description ?? ''), isBrief ? 1 : 3).filter(Boolean);
   return [
+    ...description.map((text, index): Line => ({
+      text: index > 0 ? ` ${text}` : text,
+      kind: 'description',
+    })),
     ...rows
       .filter(([, names]) => !isBrief && names.length > 0)
-      .map(([word, names]): Line => ({ text: cut(word + names.join(', ')) })),
+      .flatMap(([word, names]) =>
+        wrap(word + names.join(', '), 3).map((text, index): Line => ({
+          text: index > 0 ? ` ${text}` : text,
+        })),
+      ),
     ...listed.flatMap((one) => linesOf(one, isBrief, endingOf(one))),
   ];
 }

@@ -16,7 +16,7 @@ const CODE = /\.([cm]?[jt]sx?|json|node)$/;
 const GENERATED =
   /\?|\.(css|svg|png)$|^(virtual|astro|cloudflare):|^(\$app|\$env|~icons|next\/font)\/|^(server|client)-only$/;
 const BROWSER_GLOBAL =
-  /\b(window|self|document|location|history|screen|matchMedia|indexedDB|customElements|chrome|(local|session)Storage|requestAnimationFrame|Audio(Context)?|Image|Worker|HTML\w*Element|(Mutation|Resize|Intersection)Observer)\b/g;
+  /\b(window|self|document|location|history|screen|matchMedia|indexedDB|customElements|chrome|(local|session)Storage|requestAnimationFrame|Audio(Context)?|Image|XMLHttpRequest|FileReader|DOMParser|Notification|getComputedStyle|Element|Worker|HTML\w*Element|(Mutation|Resize|Intersection)Observer)\b/g;
 
 interface Module {
   exports: Record<string, unknown>;
@@ -24,6 +24,7 @@ interface Module {
 type OnFile = ((url: string) => void) | undefined;
 
 const modules = new Map<string, Module>();
+const lastImporters = new Map<string, string>();
 /** For an error, the import that led to it. */
 const failedImports = new WeakMap<object, string>();
 
@@ -68,7 +69,7 @@ function jitiFor(path: string) {
 
 function compile(path: string, source: string): string {
   const code = jitiFor(path).transform({
-    source: source.replace(/\bimport\.meta\.(?=env\b|glob\b)/g, '__importMeta.'),
+    source: source.replace(/\bimport\.meta\b/g, '__importMeta'),
     filename: path,
     ts: /\.[cm]?tsx?$/.test(path),
     jsx: !path.endsWith('ts') && { throwIfNamespace: false, pragma: '__jsx', pragmaFrag: '__jsx' },
@@ -97,13 +98,28 @@ async function link(specifier: string, importer: string, onFile: OnFile): Promis
   if (!CODE.test(path)) return placeholder(specifier);
 
   onFile?.(pathToFileURL(path).href);
+  lastImporters.set(path, importer);
   const isOwn = folderWith(path, 'package.json') === folderWith(importer, 'package.json');
   const isSource = /\.([cm]?ts|[jt]sx)$/.test(path) || (isOwn && /\.m?js$/.test(path));
   return isSource ? importSource(path, onFile) : jitiFor(importer).import(path);
 }
 
 /** `path` is a real path. `onFile` gets the URL of each imported file. */
-export async function importSource(path: string, onFile: OnFile): Promise<object> {
+export async function importEntry(path: string, onFile: OnFile): Promise<object> {
+  try {
+    return await importSource(path, onFile);
+  } catch (error) {
+    // A cycle of imports may work only in the app's order, which starts at the machine's user.
+    const importer = lastImporters.get(path);
+    if (importer === undefined) throw error;
+
+    modules.clear();
+    await importSource(importer, onFile).catch(() => Promise.reject(error));
+    return importSource(path, onFile);
+  }
+}
+
+async function importSource(path: string, onFile: OnFile): Promise<object> {
   const started = modules.get(path);
   if (started) return started.exports;
 
@@ -120,9 +136,12 @@ export async function importSource(path: string, onFile: OnFile): Promise<object
     __importMeta: /\bimport\.meta\b/.test(source) && {
       env: viteEnvironment(path),
       glob: () => ({}),
+      url: pathToFileURL(path).href,
+      filename: path,
+      dirname: dirname(path),
+      resolve: (specifier: string) => jiti.esmResolve(specifier),
     },
     __jsx: (type: unknown, props: unknown) => ({ type, props }),
-    jitiESMResolve: (specifier: string) => jiti.esmResolve(specifier),
     jitiImport: (specifier: string) =>
       link(specifier, path, onFile).catch((error: unknown) => {
         if (!failedImport(error))

@@ -1,45 +1,48 @@
-/** Replays clicked transitions with XState's pure `transition`, which starts no actor and runs no effect. */
-import { and, transition, type AnyMachineSnapshot, type AnyStateMachine } from 'xstate';
-import type { AnyActorLogic, AnyActorScope, AnyEventObject, AnyStateNode } from 'xstate';
+/** Replays clicked transitions on a copy of a machine. It starts no actor and runs no effect. */
+import type { AnyEventObject, AnyMachineSnapshot, AnyStateMachine } from 'xstate';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
-import { captionOf, chartOf, transitionIdOf, type ChartTransition } from '../../charts/chart.ts';
+import {
+  captionOf,
+  chartOf,
+  transitionIdOf,
+  withOrder,
+  type ChartTransition,
+} from '../../charts/chart.ts';
 import { isWithin, lineagesOf, transitionsIn } from '../../charts/layout/plan.ts';
+import { SKIPPED, forceable } from '../../charts/testing/behaviour/forcing.ts';
+import {
+  isPlain,
+  resetStandIns,
+  standIn,
+  standInEvent,
+  standInPath,
+} from '../../charts/testing/behaviour/stand-in.ts';
+import { inertScope } from '../../charts/testing/model-coverage.ts';
+import { pinned } from '../../charts/testing/pinned.ts';
+import { INIT, copyOf } from '../../charts/testing/search/steps.ts';
 import { shown } from '../recorder/redact.ts';
 import type { GuardResult, Position, Walk, WalkStep } from '../ui/stepper/wire.types.ts';
+import { fromEditable, guessesFor, toEditable, withPaths } from './guesses.ts';
 
-/** A step that evaluates more transitions is assumed to loop. */
-const EVALUATIONS_MAX = 10_000;
+/** An eventless transition that repeats this often in one step is stopped. */
+const REPEATS_MAX = 1_000;
 
-type Definition = NonNullable<AnyStateNode['always']>[number];
-type Decide = (id: string, evaluate: () => boolean) => boolean;
-interface Checked {
-  check(snapshot: unknown, args: unknown, self: unknown): boolean;
-}
-
-const definitionsIn = (node: AnyStateNode): Definition[] => [
-  ...(node.always ?? []),
-  ...[...node.transitions.values()].flat(),
-  ...Object.values(node.states).flatMap(definitionsIn),
-];
-
-/** Runs `work` while `decide` replaces every guard. XState has no hook for this, so the definitions are changed and restored. */
-function withGuardOverride<Result>(
-  machine: AnyStateMachine,
-  decide: Decide,
-  work: () => Result,
-): Result {
-  const originals = definitionsIn(machine.root).map((one) => [one, one.guard] as const);
-  for (const [one, guard] of originals) {
-    const own = and((guard ? [guard] : []) as []) as unknown as Checked;
-    const check: Checked['check'] = (snapshot, args) =>
-      decide(transitionIdOf(one), () => own.check(snapshot, args, own));
-    one.guard = Object.assign(() => false, { check });
-  }
-  try {
-    return work();
-  } finally {
-    for (const [one, guard] of originals) Object.assign(one, { guard });
-  }
+/** One try of a step. */
+interface Attempt {
+  readonly data: unknown;
+  /** The results to use in place of guards. Each applies once. */
+  readonly wanted: Map<string, boolean>;
+  readonly taken: string[];
+  readonly effects: string[];
+  readonly guards: Map<string, GuardResult>;
+  /** The errors of the code that was left out. */
+  readonly skipped: string[];
+  /** Counts exceptions, including those of guards. */
+  errors: number;
+  /** Whether an action read a field that the event lacks. */
+  lacksData: boolean;
+  /** Undefined if the step failed despite everything. */
+  snapshot?: AnyMachineSnapshot;
 }
 
 const activeIn = (snapshot?: AnyMachineSnapshot): string[] =>
@@ -55,11 +58,20 @@ function find(possible: readonly ChartTransition[], id: string): ChartTransition
   return possible.find((one) => one.id === id) ?? similar.find(isOfState) ?? similar.at(-1);
 }
 
-function eventOf({ kind, event }: ChartTransition, data: unknown): AnyEventObject {
-  if (kind === 'done' || kind === 'error')
-    return { type: event, [kind === 'done' ? 'output' : 'error']: data };
+function eventOf(clicked: ChartTransition | undefined, data?: unknown): AnyEventObject {
+  if (!clicked) return { type: INIT, input: data };
+
+  const { kind, event } = clicked;
+  const [, actorId] = /^xstate\.\w+\.actor\.(.*)/s.exec(event) ?? [];
+  if (kind === 'done') return { type: event, actorId, output: data };
+  if (kind === 'error') {
+    const isError = isPlain(data) && 'message' in data;
+    return { type: event, actorId, error: isError ? Object.assign(new Error(), data) : data };
+  }
+
   // Any event makes XState check the eventless transitions.
-  const type = event.replace('*', 'any') || 'xstate.always';
+  const type = event.replace('*', 'other') || 'xstate.always';
+  if (standInPath(data)) return standInEvent(type, data);
   return { type, ...(data as object), ...(!event.includes('*') && { type }) };
 }
 
@@ -69,94 +81,212 @@ function effectOf({ type, params }: { type: string; params?: unknown }): string[
     src: unknown;
     id: string;
   }>;
+  if (params === SKIPPED) return [];
   if (!type.startsWith('xstate.'))
-    return [params === undefined ? type : `${type} ${JSON.stringify(shown(params, 200))}`];
+    return [
+      params === undefined
+        ? type
+        : `${type} ${JSON.stringify(shown(withPaths(params), 200)).replaceAll('"(undefined)"', 'undefined')}`,
+    ];
   // The transitions of timers and invocations are on the chart, and stopping them is implied.
-  if (/cancel|stopChild/.test(type) || event?.type.startsWith('xstate.after.')) return [];
+  if (/cancel|stopChild/.test(type) || String(event?.type).startsWith('xstate.after.')) return [];
   const subject = event?.type ?? (typeof src === 'string' && !src.startsWith('xstate.') ? src : id);
   return [`${type.slice('xstate.'.length)} ${subject ?? ''}`.trim()];
+}
+
+const newAttempt = (data?: unknown, wanted?: ReadonlyMap<string, boolean>): Attempt => ({
+  data,
+  wanted: new Map(wanted),
+  taken: [],
+  effects: [],
+  guards: new Map(),
+  skipped: [],
+  errors: 0,
+  lacksData: false,
+});
+
+/** An exception is worse than any number of forced guards. */
+const flawsOf = ({ snapshot, errors, guards }: Attempt): number =>
+  (snapshot ? 0 : 1e6) + 1e3 * errors + [...guards.values()].filter(({ actual }) => actual).length;
+
+class Walker {
+  snapshot: AnyMachineSnapshot | undefined;
+  /** The attempt that is running, or the one that the last step settled on. */
+  attempt = newAttempt();
+  readonly chart;
+  readonly #original: AnyStateMachine;
+  readonly #machine: AnyStateMachine;
+  readonly #transitions: readonly ChartTransition[];
+  #depth = 0;
+
+  constructor(original: AnyStateMachine) {
+    this.chart = chartOf(original);
+    this.#transitions = transitionsIn(withOrder(this.chart.root));
+    this.#original = original;
+    this.#machine = forceable(original, {
+      guard: (transition, evaluate) => this.#decide(transitionIdOf(transition), evaluate),
+      skips: (error) => this.#skip(error),
+    });
+
+    const { context } = original.config;
+    const initialContext = (args: unknown): unknown => {
+      try {
+        return copyOf(typeof context === 'function' ? context(args) : context);
+      } catch (error) {
+        this.#skip(error);
+        return {};
+      }
+    };
+    this.#machine.config = { ...original.config, context: initialContext };
+  }
+
+  /** Returns why the step is impossible, or null. */
+  take({ transition: id, data, forced = {} }: WalkStep): string | null {
+    this.attempt = newAttempt();
+    const active = this.snapshot?.status === 'active' ? activeIn(this.snapshot) : [];
+    const possible = this.#transitions.filter(({ source }) => active.includes(source));
+    const clicked = find(possible, id);
+    if (this.#depth++ > 0 && !clicked) return 'No active state has this transition.';
+
+    // The clicked transition wins over its guard, and over the transitions that come before it.
+    const lineages = lineagesOf(this.chart.root);
+    const competitors = possible.filter(
+      ({ event, source }) =>
+        clicked &&
+        (event === clicked.event || event.endsWith('*')) &&
+        isWithin(lineages, source, clicked.source),
+    );
+    const wanted = new Map(competitors.map((other) => [other.id, other === clicked]));
+    if (clicked && forced[clicked.id] === false) wanted.clear();
+    for (const [other, result] of Object.entries(forced)) wanted.set(other, result);
+
+    const attempt = (value: unknown) => this.#try(clicked, newAttempt(value, wanted));
+    this.attempt = data === undefined ? this.#guess(clicked, attempt) : attempt(fromEditable(data));
+    this.snapshot = this.attempt.snapshot ?? this.snapshot;
+    return this.attempt.snapshot ? null : (this.attempt.skipped.pop() ?? null);
+  }
+
+  /** Guesses only if the step needs data, because the first guess takes a search. */
+  #guess(clicked: ChartTransition | undefined, attempt: (data: unknown) => Attempt): Attempt {
+    const bare = attempt(undefined);
+    const copiesInput =
+      !clicked && /(\.\.\.|=>\s*|return )input\b/.test(String(this.#original.config.context));
+    const lacksData = bare.lacksData || copiesInput;
+    const takesData = clicked?.kind !== 'after';
+    if (!takesData || (bare.errors === 0 && !lacksData)) return bare;
+
+    const { type, actorId: _, ...fields } = eventOf(clicked);
+    const guessed = guessesFor(this.#original, type, clicked?.id).map(attempt);
+    if (guessed.every(({ errors }) => errors > 0))
+      guessed.push(attempt(standIn(Object.keys(fields)[0] ?? 'event')));
+
+    const ranked = lacksData ? [...guessed, bare] : [bare, ...guessed];
+    return ranked.reduce((best, other) => (flawsOf(other) < flawsOf(best) ? other : best));
+  }
+
+  #try(clicked: ChartTransition | undefined, attempt: Attempt): Attempt {
+    this.attempt = attempt;
+    // Some machines change their data in place.
+    const from = this.snapshot && { ...this.snapshot, context: copyOf(this.snapshot.context) };
+    const data = copyOf(attempt.data);
+    const event = new Proxy(eventOf(clicked, data), {
+      get(fields, key) {
+        const value: unknown = Reflect.get(fields, key);
+        if (value === undefined && typeof key === 'string') attempt.lacksData = true;
+        return value;
+      },
+    });
+    const scope = inertScope(from);
+    scope.actionExecutor = (action) => void attempt.effects.push(...effectOf(action));
+
+    try {
+      resetStandIns();
+      // Every click replays all steps, so their random choices must repeat.
+      const next: AnyMachineSnapshot = pinned({ nowMs: Date.now(), seed: this.#depth }, () =>
+        from
+          ? this.#machine.transition(from, event, scope)
+          : this.#machine.getInitialSnapshot(scope, data),
+      );
+      if (next.status === 'error') throw next.error;
+      attempt.snapshot = next;
+    } catch (error) {
+      attempt.skipped.push(errorMessage(error));
+      attempt.taken.length = 0;
+    }
+    return attempt;
+  }
+
+  #skip(error: unknown): true {
+    this.attempt.errors++;
+    this.attempt.skipped.push(errorMessage(error));
+    return true;
+  }
+
+  #decide(id: string, evaluate: () => boolean): boolean {
+    const { attempt } = this;
+    const { wanted, guards, taken, lacksData } = attempt;
+    const transition = this.#transitions.find((other) => other.id === id) as ChartTransition;
+
+    let result = wanted.get(id);
+    let actual: string | undefined;
+    try {
+      const returned = evaluate();
+      result ??= returned;
+      if (result !== returned) actual = `returned ${returned}`;
+    } catch (error) {
+      result ??= false;
+      actual = `threw: ${errorMessage(error)}`;
+      attempt.errors++;
+    }
+    wanted.delete(id);
+    // A guard can be forced, so it needs no data.
+    attempt.lacksData = lacksData;
+
+    const isGuarded = transition.guard !== undefined;
+    const repeats = taken.filter((other) => other === id).length;
+    if (repeats > REPEATS_MAX) throw new Error('The eventless transitions never end.');
+    if (result && isGuarded && repeats === REPEATS_MAX) {
+      result = false;
+      actual = `was true ${REPEATS_MAX} times in a loop`;
+    }
+    if (actual !== undefined || (isGuarded && !guards.has(id)))
+      guards.set(id, {
+        transition: id,
+        text: captionOf(transition),
+        result,
+        ...(actual && { actual }),
+      });
+    if (result) taken.push(id);
+    return result;
+  }
 }
 
 export function replaySteps(machines: ReadonlyMap<string, AnyStateMachine>, walk: Walk): Position {
   const names = [...machines.keys()];
   const name = names.find((one) => one === walk.machine) ?? names[0] ?? '';
-  const machine = machines.get(name) as AnyStateMachine;
-  const chart = chartOf(machine);
-  const [lineages, all] = [lineagesOf(chart.root), transitionsIn(chart.root)];
-  let snapshot: AnyMachineSnapshot | undefined;
-  let [taken, effects, guards] = [[] as string[], [] as string[], new Map<string, GuardResult>()];
+  const walker = new Walker(machines.get(name) as AnyStateMachine);
 
-  const take = ({ transition: id, data, forced }: WalkStep, index: number): void => {
-    [taken, effects, guards] = [[], [], new Map()];
-    const active = snapshot?.status === 'active' ? activeIn(snapshot) : [];
-    const possible = all.filter(({ source }) => active.includes(source));
-    const clicked = find(possible, id);
-    if (index > 0 && !clicked) throw new Error('No active state has this transition.');
-    // The clicked transition wins over its guard, and over the transitions that come before it.
-    const competitors = possible.filter(
-      (one) => one.event === clicked?.event && isWithin(lineages, one.source, clicked.source),
-    );
-    const wanted = new Map(competitors.map((one) => [one.id, one === clicked]));
-    if (clicked && forced?.[clicked.id] === false) wanted.clear();
-    for (const [one, result] of Object.entries(forced ?? {})) wanted.set(one, result);
-    let evaluations = 0;
-    const decide: Decide = (one, evaluate) => {
-      if (++evaluations > EVALUATIONS_MAX) throw new Error('The eventless transitions never end.');
-      let [actual, failure]: [boolean, string?] = [false];
-      try {
-        actual = evaluate();
-      } catch (error) {
-        failure = `threw: ${errorMessage(error)}`;
-      }
-      const [result, isForced] = [wanted.get(one) ?? actual, wanted.delete(one)];
-      const known = all.find((other) => other.id === one);
-      const isOverruled = result !== actual || failure !== undefined;
-      if (known && (known.guard !== undefined || isOverruled) && !guards.has(one))
-        guards.set(one, {
-          transition: one,
-          text: captionOf(known),
-          result,
-          ...(isOverruled && { actual: failure ?? `returned ${actual}` }),
-        });
-      if (failure !== undefined && !isForced) throw new Error(`A guard ${failure}`);
-      if (result) taken.push(one);
-      return result;
-    };
-    // `transition` computes the initial snapshot of its logic each time, so it gets a stub for the machine.
-    const logic = {
-      getInitialSnapshot: () => ({ status: 'active' }),
-      transition: (_: unknown, event: AnyEventObject, scope: AnyActorScope): unknown =>
-        snapshot
-          ? machine.transition(snapshot, event, scope)
-          : machine.getInitialSnapshot(scope, data),
-    } as unknown as AnyActorLogic;
-    const event = clicked ? eventOf(clicked, data) : { type: 'xstate.init' };
-    const [next, actions] = withGuardOverride(machine, decide, () =>
-      transition(logic, undefined, event),
-    ) as [AnyMachineSnapshot, { type: string }[]];
-    if (next.status === 'error') throw next.error;
-    [snapshot, effects] = [next, actions.flatMap(effectOf)];
-  };
-
-  const problems = walk.steps.map((step, index) => {
-    try {
-      take(step, index);
-      return null;
-    } catch (error) {
-      taken = [];
-      return errorMessage(error);
-    }
+  const outcomes = walk.steps.map((step) => {
+    const problem = walker.take(step);
+    const { data, guards, skipped } = walker.attempt;
+    const guess = step.data === undefined ? toEditable(data) : undefined;
+    const isForced = skipped.length > 0 || guards.values().some(({ actual }) => actual);
+    return { problem, guess, isForced };
   });
+
+  const { chart, snapshot, attempt } = walker;
   return {
     machine: name,
     machines: names,
     chart,
     active: activeIn(snapshot).filter((id) => id !== ''),
     status: snapshot?.status ?? 'error',
-    context: shown(snapshot?.context ?? {}),
-    taken,
-    effects,
-    guards: [...guards.values()],
-    problems,
+    context: shown(withPaths(snapshot?.context ?? {})),
+    taken: attempt.taken,
+    effects: attempt.effects,
+    guards: [...attempt.guards.values()],
+    skipped: [...new Set(attempt.skipped)],
+    problems: outcomes.map(({ problem }) => problem),
+    aids: outcomes.map(({ guess, isForced }) => ({ guess, isForced })),
   };
 }

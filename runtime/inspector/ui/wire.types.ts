@@ -35,6 +35,15 @@ export interface ActorRow {
   readonly endedFrom?: string;
 }
 
+/** An invocation that `calls` names. It has a `dueAtMs` while it waits. */
+export interface CallLine {
+  readonly name: string;
+  readonly attempt: number;
+  readonly error?: string | undefined;
+  readonly dueAtMs?: number | undefined;
+  readonly hasFailed?: true | undefined;
+}
+
 export interface Crash {
   readonly atMs: number;
   readonly message: string;
@@ -86,7 +95,7 @@ export interface LogRow {
 export interface Accepted {
   readonly event: string;
   readonly isEnabled: boolean;
-  /** The guard that currently blocks the event. */
+  /** The guard that currently blocks the event or, if the event is enabled, that needs its data. */
   readonly guard?: string;
 }
 
@@ -132,6 +141,8 @@ export interface SupervisorDetails {
 
 /** An actor's details. They are resent on every change while the actor is watched. */
 export interface ActorDetails {
+  /** For a child machine, the path to which a program can send events. */
+  readonly childPath?: string;
   readonly path: string;
   readonly incarnation: number;
   readonly machine: string | null;
@@ -160,6 +171,7 @@ export interface ActorDetails {
   readonly ended?: ActorRow;
   /** The key of the previous incarnation, which may have been evicted since. */
   readonly previous?: string;
+  readonly calls?: readonly CallLine[];
   /** Delayed events, the next one first. */
   readonly timers?: readonly { readonly event: string; readonly dueAtMs: number }[];
 }

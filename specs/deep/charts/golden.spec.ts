@@ -5,14 +5,14 @@ import { MACHINES } from '../../../runtime/charts/catalog.ts';
 import { chartOf } from '../../../runtime/charts/chart.ts';
 import { READABLE, scaleIn } from '../../../runtime/charts/geometry.ts';
 import { focusOf } from '../../../runtime/charts/layout/focus.ts';
-import { layoutsOf, pictureOf } from '../../../runtime/charts/layout/layout.ts';
+import { layoutIn, pictureOf } from '../../../runtime/charts/layout/layout.ts';
 import { lineagesOf } from '../../../runtime/charts/layout/plan.ts';
 import { svgOf } from '../../../runtime/charts/svg.ts';
 import { faultsIn, namedIn, overlapsIn } from '../../support/chart-faults.ts';
 import { machineOf, randomChart } from '../../support/random-charts.ts';
 
 /** What a window of 1280×800 leaves for the focus view below an overview. */
-const ROOM = { width: 940, height: 270 };
+const ROOM = { width: 940, height: 400 };
 
 describe.each(Object.entries(MACHINES))('the chart of %s', (name, { load }) => {
   it('matches its golden file, with every transition and without overlaps', async () => {
@@ -39,7 +39,7 @@ describe.each(Object.entries(MACHINES))('the chart of %s', (name, { load }) => {
   });
 });
 
-describe('layoutsOf', () => {
+describe('layoutIn', () => {
   it('draws random nested machines with every transition and without overlaps', () => {
     const property = fc.property(fc.infiniteStream(fc.nat()), (numbers) => {
       const root = randomChart((sides) => numbers.next().value % sides);
@@ -50,7 +50,7 @@ describe('layoutsOf', () => {
         declares: () => false,
       };
       const chart = chartOf(machineOf(root, release));
-      expect(faultsIn(chart, layoutsOf(chart)({ width: 940, height: 465 }).layout())).toEqual([]);
+      expect(faultsIn(chart, layoutIn(chart, { width: 940, height: 465 }).layout())).toEqual([]);
     });
     fc.assert(property, { numRuns: 25, endOnFailure: true });
   });

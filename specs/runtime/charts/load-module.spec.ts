@@ -34,7 +34,7 @@ describe('machinesOfModule', () => {
         import { volts } from 'shared';
         import sound from './whistle.mp3';
         import './kettle.css';
-        const icon = <b />;
+        const icon = <b title={typeof import.meta} />;
         document.body.append(icon);
         const saved = JSON.parse(localStorage.getItem('kettle') ?? '7');
         export default createMachine({
@@ -92,6 +92,14 @@ export const main = createMachine({}).provide({});`,
       expect((await start()).machines).toEqual(['main', 'unnamed', 'hidden']);
     },
   );
+
+  it('enters a cycle of imports where the app does', async () => {
+    const { start } = open({
+      'door.js': `${XSTATE}import './app'; export const door = createMachine({});`,
+      'app.js': "import { door } from './door'; door.provide({});",
+    });
+    expect((await start()).machines).toEqual(['door']);
+  });
 
   it('names the import that failed', async () => {
     const { start } = open({ 'app.js': "import './api';", 'api.js': "import '@/absent';" });

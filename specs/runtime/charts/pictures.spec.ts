@@ -42,8 +42,8 @@ describe('mermaidOf', () => {
         }
         note right of root_ : log.#60;all> / shout
         root_ --> ended : stop
-        idle --> both : go [and(isReady, not(isLate))]
-        idle --> ended : go
+        idle --> both : go #35;1 [and(isReady, not(isLate))]
+        idle --> ended : go [else]
         idle --> ended : after 90 s
         idle --> ended : after computed
         both --> idle : done(both)

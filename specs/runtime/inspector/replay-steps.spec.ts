@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { assign, createMachine, fromPromise, setup } from 'xstate';
+import { assign, createMachine, fromPromise, sendParent, setup } from 'xstate';
 import { replaySteps } from '../../../runtime/inspector/stepper/replay-steps.ts';
 
 const ran: string[] = [];
@@ -45,7 +45,7 @@ describe('replaySteps', () => {
   });
 
   it('forces the clicked transition over its guard and competing transitions, and reports that', () => {
-    expect(walk(order, START, PAY).guards[0]).toMatchObject({
+    expect(walk(order, START, { ...PAY, data: {} }).guards[0]).toMatchObject({
       result: true,
       actual: expect.stringMatching(/^threw/),
     });
@@ -64,11 +64,50 @@ describe('replaySteps', () => {
     expect(order.root.states.choosing.always[0].guard).toBe(guard);
   });
 
-  it('skips a step that is impossible, throws or never ends, and continues', () => {
-    expect(walk(order, { transition: '' })).toMatchObject({
-      status: 'error',
-      problems: [expect.stringContaining('cents')],
+  it('guesses the data that a step needs, and takes an edited guess back', () => {
+    const done = { transition: 'charging|xstate.done.actor.0.(machine).charging|0' };
+    const { aids, status } = walk(order, { transition: '' }, PAY);
+    expect(status).not.toBe('error');
+    expect(aids).toEqual([
+      { guess: { cents: expect.anything() }, isForced: false },
+      { guess: { card: { isValid: true } }, isForced: false },
+    ]);
+    expect(walk(order, START, PAY, done).aids[2].guess).toBeDefined();
+
+    const clock = createMachine({
+      context: ({ input }) => ({ hour: input.now().hour, zone: input.zone }),
     });
+    const data = { ...walk(clock, { transition: '' }).aids[0].guess, zone: 'UTC' };
+    expect(walk(clock, { transition: '', data })).toMatchObject({
+      context: { hour: '(any now())', zone: 'UTC' },
+      aids: [{ guess: undefined, isForced: false }],
+    });
+  });
+
+  it('moves past actions and guards that throw, and changes a context in place only once', () => {
+    const fail = () => JSON.parse('{');
+    const count = assign(({ context }) => ({ count: context.list.push(1) }));
+    const broken = createMachine({
+      context: { list: [] },
+      initial: 'a',
+      states: {
+        a: {
+          on: { go: { target: 'b', actions: [count, assign(fail), sendParent({ type: 'hi' })] } },
+        },
+        b: { always: [{ guard: fail, target: 'a' }, 'c'] },
+        c: {},
+      },
+    });
+    expect(walk(broken, { transition: '' }, { transition: 'a|go|0' })).toMatchObject({
+      active: ['c'],
+      context: { count: 1 },
+      effects: ['sendTo hi'],
+      skipped: [expect.stringContaining('JSON')],
+      aids: [{ isForced: false }, { isForced: true }],
+    });
+  });
+
+  it('skips a step that is impossible or never ends, and continues', () => {
     const looping = createMachine({
       initial: 'a',
       states: { a: { on: { spin: 'b', go: 'd' } }, b: { always: 'c' }, c: { always: 'b' }, d: {} },

@@ -28,6 +28,7 @@ import {
 } from '../names.ts';
 import type { Accepted, ActorDetails, ActorRow, Json } from '../wire.types.ts';
 import { send } from '../live.ts';
+import { Calls } from './calls.tsx';
 import { Icon } from './icon.tsx';
 import { Dialog } from './panel.tsx';
 
@@ -73,9 +74,9 @@ function Possible({
         <Icon name={isEnabled ? 'send' : 'cross'} />
         {event}
       </button>
-      {guard !== undefined && !isEnabled && (
+      {guard !== undefined && (
         <span class="why">
-          <code>{guard}</code> is false
+          <code>{guard}</code> {isEnabled ? 'depends on the event data' : 'is false'}
         </span>
       )}
     </li>
@@ -235,6 +236,7 @@ export function Facts({ shown, row }: { readonly shown: ActorDetails; readonly r
       </div>
       <div class="scrolled" tabIndex={0} role="region" aria-label="Scrollable details">
         <Numbers shown={shown} {...(row ? { row } : {})} />
+        {!at && <Calls calls={shown.calls} />}
         {!at && <Timers shown={shown} />}
         {!at && shown.accepts.length > 0 && (
           <>
@@ -321,7 +323,7 @@ function Field({ name, value, before, isChanged }: FieldProps) {
   const isNested =
     value !== null &&
     typeof value === 'object' &&
-    /^.{35}|"\((date|bigint|actor) /.test(JSON.stringify(value));
+    /^.{35}|"\((date |bigint |actor |any |undefined|function)/.test(JSON.stringify(value));
   if (!isNested)
     return (
       <div class={classes} title={title}>
@@ -347,6 +349,8 @@ const KIND = /^\((date|bigint|actor) (.*)\)$/;
 
 function leaf(value: Json): ComponentChild {
   if (value === '(secret)') return <span class="secret">secret</span>;
+  if (typeof value === 'string' && /^\((undefined|function|symbol|any .*)\)$/.test(value))
+    return <i class="soft">{value.slice(1, -1)}</i>;
   const [, kind, text = ''] = (typeof value === 'string' && KIND.exec(value)) || [];
   if (kind === 'bigint') return <span class="number">{text}n</span>;
   if (kind === 'date')

@@ -19,8 +19,10 @@ function amend(at: number, change: Partial<WalkStep>): void {
 }
 
 /** Edits the data of the step that is shown. The step is replayed whenever the text is valid. */
-function DataField({ at }: { readonly at: number }) {
-  const [text, setText] = useState(JSON.stringify(trail.value.steps[at]?.data) ?? '');
+function DataField({ at, guess }: { readonly at: number; readonly guess: unknown }) {
+  const [typed, setText] = useState<string>();
+  const { data = guess } = trail.value.steps[at] ?? {};
+  const text = typed ?? JSON.stringify(data, null, 1) ?? '';
   const [isValid, setValid] = useState(true);
   const edit = (value: string): void => {
     setText(value);
@@ -35,18 +37,23 @@ function DataField({ at }: { readonly at: number }) {
     <label>
       <h3>{at === 0 ? 'Input' : 'Event data, output or error'} (JSON)</h3>
       <textarea
-        rows={2}
+        rows={Math.min(8, text.split('\n').length + 1)}
         value={text}
         spellcheck={false}
         aria-invalid={!isValid}
+        onBlur={() => text.trim() === '' && setText(undefined)}
         onInput={({ currentTarget }) => edit(currentTarget.value)}
       />
+      {isValid && guess !== undefined && (
+        <p class="problem">This value is a guess. You can edit it.</p>
+      )}
       {!isValid && <p class="problem">This is not valid JSON.</p>}
     </label>
   );
 }
 
-function Details({ shown: { guards, effects, context, problems } }: { readonly shown: Position }) {
+function Details({ shown }: { readonly shown: Position }) {
+  const { guards, effects, context, problems, aids, skipped } = shown;
   const { steps, at } = trail.value;
   return (
     <div class="scrolled">
@@ -55,6 +62,8 @@ function Details({ shown: { guards, effects, context, problems } }: { readonly s
           <li key={index}>
             <button type="button" aria-pressed={index === at} onClick={goTo(index)}>
               {label}
+              {aids[index]?.guess !== undefined && <em>guessed</em>}
+              {aids[index]?.isForced && <em>forced</em>}
             </button>
             {problems[index] && (
               <p class="problem" role="alert">
@@ -64,7 +73,16 @@ function Details({ shown: { guards, effects, context, problems } }: { readonly s
           </li>
         ))}
       </ol>
-      <DataField key={`${at} ${steps[at]?.transition} ${trail.value.machine}`} at={at} />
+      <DataField
+        key={`${at} ${steps[at]?.transition} ${trail.value.machine}`}
+        at={at}
+        guess={aids[at]?.guess}
+      />
+      {skipped.map((message) => (
+        <p key={message} class="problem">
+          Left out code that threw: {message}
+        </p>
+      ))}
       {guards.length > 0 && <h3>Guards</h3>}
       {guards.map(({ transition, text, result, actual }) => (
         <label key={transition} class="guard">
@@ -99,7 +117,7 @@ function Chart({ shown: { chart, active, taken, status } }: { readonly shown: Po
   };
   const hint = {
     done: 'The machine has finished.',
-    error: 'The machine cannot start. It may need input.',
+    error: 'The machine cannot start.',
   }[status];
   return (
     <section class="panel view" aria-label="Statechart">

@@ -4,7 +4,7 @@ import { isAccepted, request } from '../session.ts';
 import type { Position, WalkStep } from './wire.types.ts';
 
 const KEY = 'mesh-steps';
-const POLL_MS = 400;
+const POLL_MS = 150;
 
 export interface Trail {
   readonly machine?: string;
@@ -35,10 +35,13 @@ export async function walk(next = trail.peek()): Promise<void> {
   const body = JSON.stringify({ machine: next.machine, steps: next.steps.slice(0, next.at + 1) });
   try {
     const response = await request('/api/stepper', { method: 'POST', body });
-    const found = (await response.json()) as Position | { error: { message: string } };
+    const found = (await response.json()) as
+      | Position
+      | { error: { message: string; hint?: string } };
     if (trail.peek() !== next) return;
     batch(() => {
-      fault.value = 'error' in found ? found.error.message : undefined;
+      fault.value =
+        'error' in found ? `${found.error.message}\n${found.error.hint ?? ''}`.trim() : undefined;
       if ('error' in found) return;
       // The same object keeps its layout.
       const known = position.peek()?.chart;

@@ -42,6 +42,10 @@ export interface Position {
   readonly taken: readonly string[];
   readonly effects: readonly string[];
   readonly guards: readonly GuardResult[];
+  /** The errors of the actions that were left out. */
+  readonly skipped: readonly string[];
+  /** For each step: the data that was guessed, and whether a guard or an error was overruled. */
+  readonly aids: readonly { readonly guess?: unknown; readonly isForced: boolean }[];
   /** For each step: why it was skipped, or null. */
   readonly problems: readonly (string | null)[];
 }

@@ -4,8 +4,9 @@ import { createMachine } from 'xstate';
 import { findMachine } from '../../../../runtime/charts/catalog.ts';
 import { chartOf } from '../../../../runtime/charts/chart.ts';
 import { READABLE, pathOf, scaleIn } from '../../../../runtime/charts/geometry.ts';
+import { excerptOf } from '../../../../runtime/charts/layout/excerpt.ts';
 import { focusOf } from '../../../../runtime/charts/layout/focus.ts';
-import { layoutsOf, overviewsOf } from '../../../../runtime/charts/layout/layout.ts';
+import { layoutIn } from '../../../../runtime/charts/layout/layout.ts';
 import { planOf } from '../../../../runtime/charts/layout/plan.ts';
 import { faultsIn, namedIn, overlapsIn } from '../../../support/chart-faults.ts';
 
@@ -55,10 +56,40 @@ describe('planOf', () => {
   });
 });
 
-describe('layoutsOf', () => {
+describe('layoutIn', () => {
+  it('shows the order of competing transitions, their actions, and descriptions', () => {
+    const always = [{ guard: 'isSmall', target: 'b', actions: 'pay' }, 'c', 'b'];
+    const chart = chartFrom({
+      initial: 'a',
+      states: { a: { description: 'Scores the loan.', always }, b: {}, c: {} },
+    });
+    const { states, edges } = layoutIn(chart, ROOM).layout();
+    const lines = [...states, ...edges.map(({ label }) => label)].flatMap((box) => box.lines);
+    expect(lines.map(({ text }) => text).toSorted()).toEqual([
+      'Scores the loan.',
+      'always #1 [isSmall] / pay',
+      'always #3 (never)',
+      'always [else]',
+    ]);
+  });
+
+  it('fits 30 states that branch, with an arrow for every transition', () => {
+    const states = statesFrom(30, (nth) => ({
+      on: Object.fromEntries(
+        [2 * nth + 1, 2 * nth + 2]
+          .filter((to) => to < 30)
+          .map((to) => [`accept.the.offer.${to}`, `step${to}`]),
+      ),
+    }));
+    const chart = chartFrom({ initial: 'step0', states });
+    const layout = layoutIn(chart, ROOM).layout();
+    expect(scaleIn(ROOM, layout)).toBeGreaterThanOrEqual(READABLE);
+    expect([layout.edges.length, faultsIn(chart, layout)]).toEqual([29, []]);
+  });
+
   it('wraps a long path until it is readable, and keeps all its arrows', () => {
     const chart = wizard(20);
-    const layout = layoutsOf(chart)(ROOM).layout();
+    const layout = layoutIn(chart, ROOM).layout();
     expect(scaleIn(ROOM, layout)).toBeGreaterThanOrEqual(READABLE);
     expect(pairsIn(layout)).toHaveLength(21);
     expect(faultsIn(chart, layout)).toEqual([]);
@@ -66,45 +97,43 @@ describe('layoutsOf', () => {
 
   it('lists the transitions of a machine that is too large for the layout engine', () => {
     const chart = wizard(300);
-    const { isLarge, layout } = layoutsOf(chart)(ROOM);
+    const { isLarge, layout } = layoutIn(chart, ROOM);
     expect(isLarge).toBe(true);
     expect(namedIn(layout()).size).toBe(601);
   });
 });
 
-describe('overviewsOf', () => {
-  it('shows the lifecycle of agent-app as one path of readable names', async () => {
-    const room = { width: 940, height: 180 };
-    const layout = overviewsOf(chartOf(await findMachine('agent-app')))(room);
-    expect(scaleIn(room, layout)).toBeGreaterThan(0.75);
-    expect(layout.states.filter(({ state }) => state.id.includes('.'))).toEqual([]);
+describe('excerptOf', () => {
+  it('draws every arrow of the active states', async () => {
+    const layout = excerptOf(
+      chartOf(await findMachine('agent-app')),
+      ['ready', 'ready.steady'],
+      ROOM,
+    );
     expect(pairsIn(layout)).toEqual(
-      expect.arrayContaining(['idle>launching', 'onTrial>ready', 'leaving>stopped']),
+      expect.arrayContaining(['ready>launching', 'ready>draining', 'ready>backingOff']),
     );
   });
 
-  it('wraps the names of a large flat machine into rows along its main path', () => {
-    const room = { width: 940, height: 180 };
-    const layout = overviewsOf(wizard(120))(room);
-    const names = layout.states.slice(1);
-    const steps = Object.keys(statesFrom(120, () => ({})));
-    expect(names.map(({ title }) => title)).toEqual([...steps, 'ended', 'broken']);
-    expect([layout.edges.length, overlapsIn(layout)]).toEqual([120, []]);
-    expect(Math.max(...names.map(({ x, width }) => x + width))).toBeLessThan(940 / 0.75);
+  it('draws the following states with all their transitions, and marks where it stops', () => {
+    const layout = excerptOf(wizard(120), ['step50'], ROOM);
+    const drawn = layout.states.filter(
+      ({ isNeighbour, title }) => !isNeighbour && title.startsWith('step'),
+    );
+    const marked = layout.states.filter(({ isNeighbour }) => isNeighbour);
+
+    expect(drawn.length).toBeGreaterThan(15);
+    for (const nth of drawn.keys()) {
+      expect(pairsIn(layout)).toContain(`step${50 + nth}>step${51 + nth}`);
+      expect(namedIn(layout)).toContain(`step${50 + nth}|cancel|0`);
+    }
+    expect(marked.map(({ title }) => title)).toEqual([`step${50 + drawn.length}`]);
+    expect(scaleIn(ROOM, layout)).toBeGreaterThanOrEqual(READABLE);
+    expect(overlapsIn(layout)).toEqual([]);
   });
 });
 
 describe('focusOf', () => {
-  it('fills spare space with the following states', () => {
-    const room = { width: 940, height: 270 };
-    const layout = focusOf(wizard(120), ['step50'], room);
-    const listed = layout.states.filter((one) => one.isNeighbour && one.lines.length > 0);
-    expect(listed.length).toBeGreaterThan(20);
-    expect(listed.map(({ title }) => title)).toEqual(listed.map((_, nth) => `step${51 + nth}`));
-    expect(scaleIn(room, layout)).toBeGreaterThanOrEqual(READABLE);
-    expect(overlapsIn(layout)).toEqual([]);
-  });
-
   it('fits a state with many transitions', () => {
     const targets = statesFrom(40, () => ({}));
     const on = Object.fromEntries(Object.keys(targets).map((id) => [`open.${id}`, id]));

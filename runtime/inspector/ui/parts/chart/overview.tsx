@@ -1,58 +1,78 @@
-import { pathOf, viewBoxOf, type Layout } from '../../../../charts/geometry.ts';
-import { buttonOf, StateShape } from './chart-picture.tsx';
+import { statesOf, type ChartState } from '../../../../charts/chart.ts';
+import type { Size } from '../../../../charts/geometry.ts';
+import { nameOf } from '../../../../charts/layout/text.ts';
+
+/** An overview lists nested states, until it has this many. */
+const NAMES_MIN = 5;
+/** The sizes of `.outline` in px. */
+const SIZES = { character: 6.7, button: 16, row: 22, padding: 9, caption: 480 };
+/** The greatest share of the height. More rows scroll. */
+const SHARE_MAX = 0.2;
 
 interface OverviewProps {
-  readonly layout: Layout;
-  readonly scale: number;
+  readonly root: ChartState;
   readonly height: number;
+  /** The ids of the states that the chart shows with their transitions. */
+  readonly drawn: readonly string[];
   readonly active: readonly string[];
   readonly chosen: string | undefined;
   readonly onChoose: (id: string) => void;
 }
 
-/** Scrolls the overview to a state. `scrollIntoView` would also scroll the page. */
-const reveal = (state: SVGGElement | null): void =>
-  void requestAnimationFrame(() => {
-    const [pane, top] = [state?.closest('.outline'), state?.getBoundingClientRect().top ?? 0];
-    pane?.scrollBy(0, top - pane.getBoundingClientRect().top - pane.clientHeight / 2);
-  });
+function listed(states: readonly ChartState[]): readonly ChartState[] {
+  if (states.length >= NAMES_MIN || states.every((state) => state.states.length === 0))
+    return states;
+  return listed(states.flatMap((state) => (state.states.length > 0 ? state.states : [state])));
+}
 
-/** The top-level states of a large machine, and the main paths between them. */
-export const Overview = ({ layout, scale, height, active, chosen, onChoose }: OverviewProps) => (
-  <div class="outline" style={{ height: `${height}px` }}>
-    <svg
-      key={height}
-      viewBox={viewBoxOf(layout)}
-      width={(layout.width + 2) * scale}
-      height={(layout.height + 2) * scale}
+export function overviewHeight(root: ChartState, room: Size): number {
+  let rows = 1;
+  let x = SIZES.caption;
+  for (const { id } of listed(root.states)) {
+    const width = nameOf(id).length * SIZES.character + SIZES.button;
+    if ((x += width) > room.width) [rows, x] = [rows + 1, width];
+  }
+  const rowsMax = Math.max(1, Math.floor((room.height * SHARE_MAX) / SIZES.row));
+  return Math.min(rows, rowsMax) * SIZES.row + SIZES.padding;
+}
+
+/** Scrolls the overview to a state. `scrollIntoView` would also scroll the page. */
+const reveal = (button: HTMLElement | null): void =>
+  void requestAnimationFrame(() =>
+    button?.parentElement?.scrollTo(0, button.offsetTop - SIZES.row - 5),
+  );
+
+/** An index of a large machine. It has no arrows, because a selection of them would be taken for all. */
+export function Overview({ root, height, drawn, active, chosen, onChoose }: OverviewProps) {
+  const total = [...statesOf(root)].length - 1;
+  return (
+    <div
+      class="outline"
+      style={{ height: `${height}px` }}
       role="group"
       aria-label="Overview of the states"
     >
-      {layout.states.slice(1).map((placed) => (
-        <g
-          key={placed.state.id}
-          ref={active.includes(placed.state.id) ? reveal : null}
-          class={
-            active.includes(placed.state.id) ? 'active' : placed.state.id === chosen ? 'chosen' : ''
-          }
-          {...(placed.state.states.length === 0 && buttonOf(() => onChoose(placed.state.id)))}
+      <p>
+        <b>
+          {drawn.length} of {total} states are drawn.
+        </b>{' '}
+        {drawn.length < total
+          ? 'Click a dashed state to see its transitions.'
+          : 'Click a name to scroll to it.'}
+      </p>
+      {listed(root.states).map(({ id }) => (
+        <button
+          key={id}
+          type="button"
+          ref={active.includes(id) ? reveal : null}
+          class={drawn.includes(id) ? 'drawn' : ''}
+          aria-current={active.includes(id)}
+          aria-pressed={id === chosen}
+          onClick={() => onChoose(id)}
         >
-          <StateShape placed={placed} />
-        </g>
+          {nameOf(id)}
+        </button>
       ))}
-      {layout.edges.map(({ points, label }, index) => (
-        <g key={index} class="way">
-          <path d={pathOf(points)} />
-          {label.lines.map(({ text, x, y }) => (
-            <g key={text}>
-              <rect x={label.x} y={label.y} width={label.width} height={label.height} />
-              <text x={label.x + x} y={label.y + y}>
-                {text}
-              </text>
-            </g>
-          ))}
-        </g>
-      ))}
-    </svg>
-  </div>
-);
+    </div>
+  );
+}
