@@ -82,6 +82,12 @@ export class Feed implements Follower {
     void this.#run((this.#attempt = new AbortController()));
   }
 
+  downgrade(): void {
+    this.#endAttempt();
+    // The page may be closing. A poll would then keep its user present for longer.
+    this.#after(POLL_MS, () => this.restart());
+  }
+
   /** Fetches a revision that a receipt has named, unless the current request may still deliver it. */
   catchUp(rev: number, receiptMs: number): void {
     const nowMs = performance.now();
@@ -94,10 +100,8 @@ export class Feed implements Follower {
 
   stop(): void {
     this.#isRunning = false;
-    this.#attempt?.abort();
-    this.#attempt = undefined;
+    this.#endAttempt();
     clearTimeout(this.#timer);
-    this.#answered();
     this.#budget.remove(this);
   }
 
@@ -114,10 +118,7 @@ export class Feed implements Follower {
 
     const outcome = await this.#read(attempt, pollMs).catch((): Outcome => 'broken');
     if (this.#attempt !== attempt) return;
-    attempt.abort();
-    this.#attempt = undefined;
-    this.isStreaming = false;
-    this.#answered();
+    this.#endAttempt();
 
     const restart = (): void => this.restart();
     if (outcome === 'ended') {
@@ -174,6 +175,13 @@ export class Feed implements Follower {
       ? reusing(this.#state, frame.state)
       : frame.changes?.reduce((state, change) => apply(state, change), this.#state);
     this.#listener.onState(this.#state, frame);
+  }
+
+  #endAttempt(): void {
+    this.#attempt?.abort();
+    this.#attempt = undefined;
+    this.isStreaming = false;
+    this.#answered();
   }
 
   #after(ms: number, work: () => void): void {

@@ -26,6 +26,8 @@ export interface Follower {
   isStreaming: boolean;
   /** Replaces the current request with a new one. */
   restart(): void;
+  /** Closes the stream, and starts to poll. */
+  downgrade(): void;
 }
 
 /** Tabs are served in the order of `rank`. */
@@ -152,7 +154,8 @@ class StreamBudget {
       const mayStream = left-- > 0;
       if (mayStream === follower.mayStream) continue;
       follower.mayStream = mayStream;
-      follower.restart();
+      if (follower.isStreaming) follower.downgrade();
+      else follower.restart();
     }
   }
 }

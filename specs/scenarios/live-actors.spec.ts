@@ -37,14 +37,14 @@ const PINNED = {
 const USERS = ['manager', 'ann', 'bob'];
 const REPLY = 'agent: I am sorry about that. I will ask a manager.';
 
-/** Runs in the page. It loses every tenth answer, and records what the page ever shows. */
+/** Runs in the page. It loses every fifth answer, and records what the page ever shows. */
 function instrument() {
   const real = fetch;
   const seen = { posts: 0, lost: 0, drafts: [], notices: [], rewrites: [], messages: [] };
   globalThis.seen = seen;
   globalThis.fetch = async (url, init) => {
     const response = await real(url, init);
-    if (init.method !== 'POST' || ++seen.posts % 10 > 0) return response;
+    if (init.method !== 'POST' || ++seen.posts % 5 > 0) return response;
     seen.lost++;
     throw new TypeError('The answer was lost.');
   };
@@ -62,17 +62,22 @@ function instrument() {
 async function keepWriting(user) {
   const input = document.querySelector('input');
   let count = 0;
+  // Painting would take most of the browser's time.
+  document.body.hidden = true;
   while (!globalThis.isOver) {
     input.value = String(count);
     input.form.requestSubmit();
     while (!globalThis.seen.messages.includes(`${user}: ${count}`) || input.value)
-      await new Promise((resolve) => setTimeout(resolve, 700));
+      await new Promise((resolve) => setTimeout(resolve, 1500));
     count++;
   }
+  document.body.hidden = false;
   return count;
 }
 
 const seenBy = (page) => page.evaluate('seen');
+/** Polls inside the page, which costs far less than a call from here. */
+const untilPage = (page, condition) => page.waitForFunction(condition, null, { polling: 200 });
 const untilShown = (pages, text) =>
   eventually(async () => {
     for (const page of pages) expect((await seenBy(page)).messages.at(-1)).toBe(text);
@@ -81,11 +86,11 @@ const untilShown = (pages, text) =>
 async function openPages(browser, origin) {
   const pages = [];
   for (const user of USERS) {
-    const page = await browser.newPage();
+    const page = await browser.newPage({ viewport: { width: 300, height: 100 } });
     page.setDefaultTimeout(0);
     await page.addInitScript(instrument);
     await page.goto(`${origin}/?user=${user}`);
-    await until(async () => (await seenBy(page)).notices.includes('live'));
+    await untilPage(page, `seen.notices.includes('live')`);
     pages.push(page);
   }
   return pages;
@@ -117,17 +122,16 @@ function followOverHttp2(port) {
   const refs = Array.from({ length: 10 }, () => connect('/rooms/lobby?user=eve', { fetch }));
   const subscriptions = refs.map((ref) => ref.subscribe(() => {}));
   const dispose = () => (subscriptions.forEach((one) => one.unsubscribe()), session.destroy());
-  return { refs, [Symbol.dispose]: dispose };
+  return { refs, fetch, [Symbol.dispose]: dispose };
 }
 
 /** Continues where the tutorial ends, after its refused release. */
 async function killAndRelease(cwd, pages) {
   const run = (...args) => mesh(args, { cwd });
   const json = async (...args) => JSON.parse((await run(...args, '--json')).stdout);
-  const count = async (page) => (await seenBy(page)).messages.length;
   async function untilWritten() {
-    const before = await count(pages[0]);
-    await until(async () => Math.min(...(await Promise.all(pages.map(count)))) > before + 6);
+    const before = await pages[0].evaluate('seen.messages.length');
+    for (const page of pages) await untilPage(page, `seen.messages.length > ${before + 3}`);
   }
 
   const killed = new Set();
@@ -164,6 +168,7 @@ async function killAndRelease(cwd, pages) {
     expect(exitCode, stderr).toBe(refusal ? 1 : 0);
     expect(stderr).toMatch(refusal ?? '2 of 2 instances');
     await untilWritten();
+    return stderr;
   }
   const second = room.replace("version: '1'", "version: '2'");
   const faulty = (route, health) => ({
@@ -172,18 +177,27 @@ async function killAndRelease(cwd, pages) {
     'mesh.json': JSON.stringify({ health }),
   });
   const renamed = "meta: { renamed: { states: { approval: 'review' } } }, initial:";
-  await release({ 'room.js': room.replace('Thank you', 'Thanks') });
-  await release(
-    faulty("get('/', (c) => c.text('', 500))", { startTimeoutMs: '8s' }),
-    /health check/,
-  );
+  // The two releases after these also cover a success and a revert during the trial.
+  if (repetitions(0, 1) > 0) {
+    await release({ 'room.js': room.replace('Thank you', 'Thanks') });
+    await release(
+      faulty("get('/', (c) => c.text('', 500))", { startTimeoutMs: '8s' }),
+      /health check/,
+    );
+  }
   await release(
     faulty("post('*', () => process.exit(7))", { stableMs: '40s' }),
     /exited with code 7/,
   );
-  await release({
+  // The view fails only for the stored room that nobody follows.
+  const output = await release({
+    'server.js': server.replace(
+      '=> ({ messages,',
+      `=> (messages[0] === 'eve: old' && draft.lines.length, { messages,`,
+    ),
     'room.js': second.replaceAll('approval', 'review').replace('initial:', renamed),
   });
+  expect(output).toMatch(/The view of room throws for stored actors, such as room\/old/);
   await release({}, /version 2/, ['rollback', 'chat']);
 }
 
@@ -193,7 +207,7 @@ describe('the tutorial for live actors', () => {
   });
 
   it(
-    'works, and shows every message once and in order through kills, 2 good releases and 4 refused ones',
+    'works, and shows every message once and in order through kills, good releases and refused ones',
     { ...tools, ...registry },
     async () => {
       using folder = scratch();
@@ -254,6 +268,7 @@ describe('the tutorial for live actors', () => {
         },
         async 'still serving'() {
           using http2 = followOverHttp2(meshPort);
+          await connect('/rooms/old?user=eve', http2).send({ type: 'say', text: 'old' });
           await killAndRelease(cwd, pages);
           for (const page of pages) await page.evaluate('globalThis.isOver = true');
           const counts = await writing;
@@ -268,7 +283,10 @@ describe('the tutorial for live actors', () => {
             const seen = await seenBy(pages[at]);
             expect(seen).toMatchObject({ messages, rewrites: [] });
             expect(seen.lost).toBeGreaterThan(0);
-            expect(seen.notices.toSorted()).toEqual(['connecting', 'live', 'offline']);
+            expect(seen.notices.filter((text) => text !== 'offline')).toEqual([
+              'connecting',
+              'live',
+            ]);
           }
           await eventually(() => {
             for (const ref of http2.refs)

@@ -5,6 +5,7 @@ import { beforeAll, describe, expect, it } from 'vitest';
 import { launchBrowser } from '../support/browser.ts';
 import { startGameSite } from '../support/live/game-site.ts';
 import { needs } from '../support/needs.ts';
+import { repetitions } from '../support/repetitions.ts';
 import { eventually, until } from '../support/until.ts';
 
 /** Runs in the page. It follows the URLs in `?follow`. A headless browser hides no tab, so `show` does that. */
@@ -70,21 +71,22 @@ describe('a live game', needs('postgres', 'chromium', 'openssl'), () => {
   }
 
   it.each([
-    ['HTTP/1.1', 3],
-    ['HTTP/2', 50],
-  ])('works in ten tabs with 20 actors each over %s', async (protocol, streams) => {
+    [10, 'HTTP/1.1', 3],
+    // Six tabs already follow more actors than one connection has streams.
+    [repetitions(6, 10), 'HTTP/2', 50],
+  ])('works in %i tabs with 20 actors each over %s', async (count, protocol, streams) => {
     await using ann = await signIn('ann', protocol);
     const tabs = [];
-    for (let tab = 0; tab < 10; tab++) {
+    for (let tab = count; tab > 0; tab--) {
       await tabs.at(-1)?.evaluate(`show('hidden')`);
       const games = Array.from({ length: 18 }, (_, n) => `/game/${tab}-${n}`);
       tabs.push(await ann.open(...games, `/game/shared-${streams}`, `/lobby/${streams}`));
     }
-    const [first, last] = [tabs[0], tabs[9]];
+    const [first, last] = [tabs[0], tabs.at(-1)];
     expect(await last.evaluate(`'locks' in navigator`)).toBe(protocol === 'HTTP/2');
     await eventually(() => {
       expect(site.streams.size).toBe(streams);
-      expect(Array.from(site.streams, ({ path }) => path)).toContain('/game/9-0');
+      expect(Array.from(site.streams, ({ path }) => path)).toContain('/game/1-0');
     });
 
     expect(await play(first, 18)).toMatchObject({ isHandled: true });
@@ -94,7 +96,7 @@ describe('a live game', needs('postgres', 'chromium', 'openssl'), () => {
     await untilShown(last, 20, { refusal: { status: 403, message: 'This table is private.' } });
 
     await last.close();
-    await until(() => !site.streams.values().some(({ path }) => path.startsWith('/game/9-')));
+    await until(() => !site.streams.values().some(({ path }) => path.startsWith('/game/1-')));
     await until(() => site.streams.size === streams);
   });
 
@@ -110,7 +112,8 @@ describe('a live game', needs('postgres', 'chromium', 'openssl'), () => {
     await untilLive(bob);
 
     for (const stream of site.streams) if (stream.path.startsWith('/game')) stream.silence();
-    expect(await play(ann, GAME)).toEqual({ isHandled: true });
+    await play(ann, GAME);
+    await untilShown(ann, GAME, { context: { pile: ['A1'] } });
     await bobUser.profile.setOffline(true);
     await untilShown(bob, GAME, { connection: 'offline', context: { pile: [] } });
     await bobUser.profile.setOffline(false);

@@ -106,6 +106,16 @@ it('polls once streams block a client that is not a browser, and shows a change 
   expect(refs[7].seen).toEqual(['live', 'live']);
 });
 
+it('gives up its stream without another request when the page is frozen, until it resumes', async () => {
+  vi.stubGlobal('document', new EventTarget());
+  const server = quietServer();
+  await server.follow();
+  document.dispatchEvent(new Event('freeze'));
+  expect([server.streams.size, server.gets]).toEqual([0, 1]);
+  document.dispatchEvent(new Event('resume'));
+  expect(server.streams.size).toBe(1);
+});
+
 describe('a refusal', () => {
   it.each([
     [404, page(404), 'status 404'],
