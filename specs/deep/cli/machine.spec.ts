@@ -156,6 +156,21 @@ describe('mesh machine check', () => {
 });
 
 describe('mesh machine test', () => {
+  it('writes, compares and updates a behaviour file', async () => {
+    using dir = scratch();
+    const args = ['machine', 'test', './door.mjs', '--snapshot', 'door.behaviour', '--json'];
+    const test = (...more) => mesh([...args, ...more], { cwd: dir.path, env: { CI: '' } });
+    writeFileSync(dir.file('door.mjs'), MODULE);
+    expect(JSON.parse((await test()).stdout).snapshot.status).toBe('written');
+
+    writeFileSync(dir.file('door.mjs'), MODULE.replace('[]', "['ring']"));
+    const { exitCode, stdout, stderr } = await test();
+    expect([exitCode, stdout + stderr]).toEqual([1, expect.stringContaining('+ do ring')]);
+
+    await test('-u');
+    expect(readFileSync(dir.file('door.behaviour'), 'utf8')).toContain('on slam\n    do ring');
+  });
+
   it('guesses event data with --guess, and explains why a transition was not taken', async () => {
     using dir = scratch();
     writeFileSync(dir.file('door.mjs'), DOOR);

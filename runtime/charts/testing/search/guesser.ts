@@ -1,4 +1,7 @@
-/** Makes sample values from what is known about their shapes. */
+/**
+ * Makes sample values from what is known about their shapes. Add no heuristics: each changes the
+ * cases that users have, and forced steps reach what these miss.
+ */
 import { inspect } from 'node:util';
 import { Shape, spyOn, type Choice } from './shape.ts';
 import type { SourceText } from './source-text.ts';
