@@ -80,7 +80,7 @@ export function linesOf(one: OrderedTransition, isBrief: boolean, target = ''): 
 
 /** A state's name, with its parent's name unless it is a sibling of `sibling`. */
 export function nameOf(id: string, sibling?: ChartState): string {
-  const parent = sibling?.id.slice(0, -sibling.key.length) ?? '';
+  const parent = sibling?.id.replace(/[^.]*$/, '') ?? '';
   return cut(
     id
       .slice(id.startsWith(parent) ? parent.length : 0)

@@ -90,6 +90,9 @@ function compile(path: string, source: string): string {
 
 async function link(specifier: string, importer: string, onFile: OnFile): Promise<unknown> {
   if (isBuiltin(specifier)) return jitiFor(importer).import(specifier);
+  const rawFile =
+    specifier.endsWith('?raw') && resolveImport(specifier.replace('?raw', ''), importer);
+  if (rawFile) return { __esModule: true, default: readFileSync(rawFile, 'utf8') };
   if (GENERATED.test(specifier)) return placeholder(specifier);
 
   const path = resolveImport(specifier, importer);

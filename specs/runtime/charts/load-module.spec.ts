@@ -34,16 +34,18 @@ describe('machinesOfModule', () => {
         import { volts } from 'shared';
         import sound from './whistle.mp3';
         import './kettle.css';
+        import label from './label.txt?raw';
         const icon = <b title={typeof import.meta} />;
         document.body.append(icon);
         const saved = JSON.parse(localStorage.getItem('kettle') ?? '7');
         export default createMachine({
-          context: { size: Size.Large, litres, brand, volts, sound, saved },
+          context: { size: Size.Large, litres, brand, volts, sound, saved, label },
           on: { boil: { guard: () => isFull(litres) } },
         });`,
       'src/size/index.ts': 'export enum Size { Large = 3 }; export const isFull = () => true;',
       'src/litres.ts': 'export const litres = 2;',
       'src/whistle.mp3': '',
+      'src/label.txt': 'Hot',
       'lib/index.js': "export const brand = 'Acme';",
       'tsconfig.json': '{ "references": [{ "path": "./tsconfig.app.json" }] }',
       'tsconfig.app.json': '{ "compilerOptions": { "paths": { "@/*": ["./src/*"] } } }',
@@ -61,6 +63,7 @@ describe('machinesOfModule', () => {
       volts: 230,
       sound: './whistle.mp3',
       saved: 7,
+      label: 'Hot',
     });
     expect(chart.root.transitions[0].guardSource).toBe('isFull(litres)');
 
