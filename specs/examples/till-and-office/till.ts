@@ -1,7 +1,6 @@
 // node till.ts RELAY_URL records one sale for each line of input, such as "receipt-17 450".
 import { randomUUID } from 'node:crypto';
 import { createInterface } from 'node:readline';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { startPeer, startTree } from 'mycelium-mesh';
 import { assign, setup } from 'xstate';
 
@@ -48,6 +47,7 @@ const tree = await startTree(
 const unbooked = () => tree.snapshotOf('shop/till')?.context.unbooked ?? [];
 const round = () => Math.floor(Date.now() / RESEND_MS);
 let reportedUpTo = 0;
+let lastRound = -1;
 
 // A repeated id sends nothing. `isOldest` tells the office that it has confirmed all earlier sales.
 async function report(sales: Sale[]): Promise<void> {
@@ -63,11 +63,9 @@ async function report(sales: Sale[]): Promise<void> {
 
 // Messages expire, so each round repeats all unbooked sales.
 async function repeatSales(): Promise<void> {
-  for (let lastRound = -1; ; await sleep(10_000)) {
-    const sales = round() === lastRound ? unbooked().slice(0, 1) : unbooked();
-    lastRound = round();
-    await report(sales);
-  }
+  const sales = round() === lastRound ? unbooked().slice(0, 1) : unbooked();
+  lastRound = round();
+  await report(sales);
 }
 
 async function readSales(): Promise<void> {
@@ -92,4 +90,5 @@ async function readConfirmations(): Promise<void> {
   }
 }
 
+setInterval(() => void repeatSales(), 10_000);
 await Promise.all([repeatSales(), readSales(), readConfirmations()]);
