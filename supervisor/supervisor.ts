@@ -12,6 +12,7 @@
 import type { AnyActorRef, EventObject } from 'xstate';
 import type { Clock, TimerId } from '../machines/kernel/clock.ts';
 import type { Random } from '../machines/kernel/random.ts';
+import { backoffDelayMs } from './backoff.ts';
 import { Child, type PastChildren } from './child.ts';
 import {
   BACKOFF_DEFAULT,
@@ -19,7 +20,6 @@ import {
   PERIOD_MS_DEFAULT,
   isSupervisorSpec,
   type AnyChildSpec,
-  type Backoff,
   type RestartType,
   type Strategy,
   type SupervisorSpec,
@@ -686,16 +686,7 @@ export function isRestarted(restart: RestartType, reason: ExitReason): boolean {
   return restart === 'transient' && isAbnormal(reason);
 }
 
-/** Returns the delay before consecutive restart number `attempt`, counted from 0. */
-export function backoffDelayMs(backoff: Partial<Backoff>, attempt: number, random: Random): number {
-  const {
-    minMs = BACKOFF_DEFAULT.minMs,
-    maxMs = Math.max(minMs, BACKOFF_DEFAULT.maxMs),
-    factor = BACKOFF_DEFAULT.factor,
-    jitter = BACKOFF_DEFAULT.jitter,
-  } = backoff;
-  return Math.min(maxMs, minMs * factor ** attempt) * (1 - jitter * random.fraction());
-}
+export { backoffDelayMs };
 
 /**
  * Counts restarts in a sliding window, like OTP's `supervisor:add_restart/1`. It uses a ring buffer

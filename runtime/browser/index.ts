@@ -18,7 +18,7 @@ import {
 import { unavailable } from './left-out.ts';
 
 export { CodedError, codeOf } from '../../machines/kernel/coded-error.ts';
-export { callOf } from '../../supervisor/calls/call-of.ts';
+export { callOf } from '../system/call-of.ts';
 export { childSpec } from '../../supervisor/child-spec.ts';
 export { keyed } from '../../supervisor/keyed/keyed-spec.ts';
 export { reply } from '../../supervisor/reply.ts';

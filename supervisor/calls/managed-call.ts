@@ -6,12 +6,13 @@ import type { AnyActorLogic, AnyActorScope, EventObject, Snapshot } from 'xstate
 import type { TimerId } from '../../machines/kernel/clock.ts';
 import { errorMessage } from '../../machines/kernel/coded-error.ts';
 import { withoutCredentials } from '../../machines/kernel/secrets.ts';
+import { backoffDelayMs } from '../backoff.ts';
 import type { ChildSpec } from '../child-spec.ts';
 import type { Child } from '../child.ts';
 import type { Cell } from '../delivery/cell.ts';
 import { supervisorError } from '../errors.ts';
 import type { AsyncScope } from '../ports.ts';
-import { backoffDelayMs, type TreeScope } from '../supervisor.ts';
+import type { TreeScope } from '../supervisor.ts';
 import { handlesError } from '../xstate/child-errors.ts';
 import { RUNNING, STOP_SIGNAL, cellOf, internals, srcOf } from '../xstate/shape.ts';
 import {

@@ -4,12 +4,24 @@ import {
   classify,
   type CallPolicy,
 } from '../../../supervisor/calls/call-policy.ts';
+import type { CallAttempt } from '../../../supervisor/calls/call-state.ts';
 import { unanswered } from '../../../supervisor/calls/managed-call.ts';
 import { fromPlainJson, toPlainJson } from '../../../supervisor/durable/plain-json.ts';
 import { restoreClasses } from '../../../supervisor/durable/stored-errors.ts';
 import { resumeOf, type ChildSpec } from '../../../supervisor/child-spec.ts';
 import { codedCause } from '../../../supervisor/exit-reason.ts';
-import type { Call, TreeState } from './moves.ts';
+
+/** A running promise. It first takes effect outside, and its result reaches the actor later. */
+export interface Call extends Partial<CallAttempt> {
+  readonly path: string;
+  /** Undefined if the actor has stopped waiting. The call may still take effect. */
+  readonly id: string | undefined;
+  readonly name: string;
+  readonly input: string;
+  readonly result?: string;
+  /** Set if the call has suspended its actor. */
+  readonly hasFailed?: true;
+}
 
 /** The last attempt stands for all later ones. */
 const ATTEMPTS_MAX = 2;
@@ -17,12 +29,7 @@ const ATTEMPTS_MAX = 2;
 const resultIn = ({ result = '{}' }: Call) => fromPlainJson(result) as { error?: unknown };
 
 /** A key is used again once nothing remembers it, so that a loop has a finite number of states. */
-export function firstAttempt<World>(
-  call: Call,
-  { world, calls, actors, messages, arrivals }: TreeState<World>,
-): Call {
-  const records = Object.values(actors).map(({ record }) => record);
-  const remembered = JSON.stringify([world.json, calls, records, messages, arrivals]);
+export function firstAttempt(call: Call, remembered: string): Call {
   for (let number = 1; ; number++) {
     const key = `${encodeURI(`${call.path}/${call.name}`)}(${number})`;
     if (!remembered.includes(key)) return { ...call, key, attempt: 1 };

@@ -1,7 +1,7 @@
 import type { AnyActorRef } from 'xstate';
-import type { Child } from '../child.ts';
-import { CELL, internals, srcOf } from '../xstate/shape.ts';
-import type { CallAttempt } from './call-state.ts';
+import type { Child } from '../../supervisor/child.ts';
+import { CELL, internals, srcOf } from '../../supervisor/xstate/shape.ts';
+import type { CallAttempt } from '../../supervisor/calls/call-state.ts';
 
 const unstoredKeys = new WeakMap<object, string>();
 
