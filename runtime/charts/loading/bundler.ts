@@ -2,6 +2,7 @@
  * Runs source files that are written for a bundler. jiti compiles them and loads their packages. They
  * are linked here, because jiti knows no assets, has one tsconfig, and copies the values of live bindings.
  */
+import { Console } from 'node:console';
 import { readFileSync } from 'node:fs';
 import { isBuiltin } from 'node:module';
 import { dirname, join, relative } from 'node:path';
@@ -131,6 +132,9 @@ async function importSource(path: string, onFile: OnFile): Promise<object> {
   const jiti = jitiFor(path);
   const scope = {
     ...browserGlobals(source),
+    // A command's output must stay valid, and the command must end.
+    console: new Console(process.stderr),
+    setInterval: (...args: Parameters<typeof setInterval>) => setInterval(...args).unref(),
     module,
     exports: module.exports,
     require: jiti,
