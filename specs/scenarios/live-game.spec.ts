@@ -25,8 +25,8 @@ function followAll() {
 
 const untilPage = (page, condition) =>
   page.waitForFunction(condition, undefined, { polling: 200, timeout: 0 });
-const untilLive = (page) =>
-  untilPage(page, `refs.every((ref) => ref.getSnapshot().connection === 'live')`);
+/** Each ref has been live. On a busy computer, slow polls may keep them from being live together. */
+const untilLive = (page) => untilPage(page, `refs.every((ref) => ref.getSnapshot().context)`);
 const untilShown = (page, at, expected) =>
   eventually(async () =>
     expect(await page.evaluate(`refs[${at}].getSnapshot()`)).toMatchObject(expected),
@@ -91,7 +91,7 @@ describe('a live game', needs('postgres', 'chromium', 'openssl'), () => {
 
     expect(await play(first, 18)).toMatchObject({ isHandled: true });
     for (const page of [first, last]) await untilShown(page, 18, { context: { pile: ['A1'] } });
-    await untilShown(last, 19, { context: ['+ann'] });
+    await untilShown(last, 19, { connection: 'live', context: ['+ann'] });
     await last.evaluate(`(refs[20] = client.connect('/game/private')).subscribe(() => {})`);
     await untilShown(last, 20, { refusal: { status: 403, message: 'This table is private.' } });
 
