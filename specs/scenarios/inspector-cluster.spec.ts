@@ -1,6 +1,7 @@
 /** The page of a tree that only sends shows what another one does with its keyed actors. */
 import { describe, expect, it } from 'vitest';
 import { postgresJournal, startTree } from '../../runtime/index.ts';
+import { HOUR, billing, fail } from '../support/billing.ts';
 import { openPage } from '../support/browser.ts';
 import { add, ordersOf, shopOf } from '../support/keyed/shop.ts';
 import { faultsOf } from '../support/inspector/page-world.ts';
@@ -8,12 +9,40 @@ import { needs } from '../support/needs.ts';
 import { startPostgres } from '../support/postgres.ts';
 
 describe("the inspector's view of a cluster", needs('chromium', 'postgres'), () => {
+  it('shows the attempt and the last error of a call, also while its actor sleeps', async () => {
+    const answer = Promise.withResolvers();
+    const { logic } = billing(() => answer.promise.then(fail), { depth: 1 });
+    const calls = { charge: { timeoutMs: HOUR, backoff: { minMs: HOUR } } };
+    const spec = shopOf({ logic, child: { calls }, others: [{ id: 'till', logic, calls }] });
+    await using trees = new AsyncDisposableStack();
+    const tree = await startTree(spec, { inspect: true, logger: () => {} });
+    trees.defer(() => tree.stop());
+    await using opened = await openPage(tree.inspector.url);
+    const { page } = opened;
+    const shows = (text) => page.getByRole('list', { name: 'Calls' }).getByText(text).waitFor();
+
+    for (const path of ['shop/till', 'shop/order/1']) tree.send(path, { type: 'pay' });
+    await page.getByRole('treeitem', { name: /till/ }).click();
+    await shows('charge attempt 1 is running');
+    answer.resolve();
+    await shows(/charge attempt 2 in .*Last error: 503/);
+
+    await page.getByRole('link', { name: 'Cluster' }).click();
+    await page.getByRole('link', { name: 'shop/order/1', exact: true }).click();
+    await page.getByText('last commit').waitFor();
+    await shows(/charge attempt 2 in .*Last error: 503/);
+  });
+
   it('shows queued messages, processes and dead letters, and finds an actor by key', async () => {
     await using postgres = await startPostgres();
     await using trees = new AsyncDisposableStack();
     const join = async (name, owns) => {
       const journal = postgresJournal({ url: postgres.url, name, owns, leaseMs: 60_000 });
-      const tree = await startTree(shopOf(), { journal, inspect: !owns, logger: () => {} });
+      const tree = await startTree(shopOf({ keyed: { log: { keepMs: Infinity } } }), {
+        journal,
+        inspect: !owns,
+        logger: () => {},
+      });
       return trees.adopt(tree, () => tree.stop());
     };
     const web = await join('web', false);
@@ -46,6 +75,14 @@ describe("the inspector's view of a cluster", needs('chromium', 'postgres'), () 
     web.send('shop/order/9', { type: 'wait' });
     await page.locator('.state.lit[data-state=waiting]').waitFor();
     await page.getByLabel('Timers').getByText('next timer').waitFor();
+
+    await page.evaluate(() => (location.hash = '#/cluster/shop/order/9'));
+    const replay = page.getByRole('dialog').getByRole('region', { name: 'Event log' });
+    await replay.locator('.state.lit[data-state=waiting]').waitFor();
+    await replay.getByRole('slider').fill('1');
+    await replay.locator('.state.lit[data-state=open]').waitFor();
+    await replay.getByText('item: "tea"').waitFor();
+    expect(await faultsOf(page)).toEqual([]);
     expect(opened.errors).toEqual([]);
   });
 });

@@ -69,7 +69,7 @@ export interface AwaitedEvent {
    */
   readonly storedMessage?: { readonly note: string; requeue(): void };
   /** Called just before the step, with whether a transition will take the event. */
-  onStep?: (isHandled: boolean) => void;
+  onStep?: (isHandled: boolean, snapshot: unknown) => void;
   resolve(receipt: DurableReceipt): void;
   reject(error: unknown): void;
 }

@@ -6,7 +6,7 @@ import { ALL_INBOXES, SLOTS, indexName } from './store.ts';
 /** After this long without a commit or a hint, a process that receives hints polls at SLOW_POLL_MS. */
 const QUIET_MS = 10_000;
 const SLOW_POLL_MS = 1000;
-/** How often a sender with transactions of its own keeps the other processes polling. */
+/** The shortest time between two hints from `requestPolling`. */
 const ANNOUNCE_MS = 5000;
 /** A disconnected process looks for the work of others at this interval. */
 const ABSENT_MS_MAX = 3_600_000;
@@ -37,8 +37,8 @@ export class Idleness {
     return this.#scope.clock.monotonicNow() - this.#activeMs >= this.#idleMs;
   }
 
-  /** Only polling finds a message from the application's transaction, because its commit sends no hint. */
-  expectTransaction(): void {
+  /** For a message without a hint: it is in the application's transaction, or its owner is not known yet. */
+  requestPolling(): void {
     const { store, clock } = this.#scope;
     if (clock.monotonicNow() - this.#announcedMs < ANNOUNCE_MS) return;
     this.#announcedMs = clock.monotonicNow();

@@ -1,9 +1,10 @@
 /** Looks up the recipients of requests that are about to time out, so that their errors can say why. */
 import type { Asks, Explanation } from '../delivery/asks.ts';
+import { actorPathOf } from '../child-path.ts';
 import { PAUSED, type ActorHealth } from './admin/operations-store.ts';
 import { crashIn } from './admin/last-crash.ts';
 import { Loop, type ClusterScope } from './loop.ts';
-import { BATCH_MAX } from './store.ts';
+import { BATCH_MAX, RECEIPT_SUFFIX } from './store.ts';
 
 function explanationOf(
   { code, reason, crash }: ActorHealth,
@@ -46,9 +47,10 @@ export function explainLateRequests(
     return Infinity;
   });
 
-  asks.onLate = (path, address, waitedMs) => {
+  asks.onLate = (recipient, address, waitedMs) => {
+    const path = actorPathOf(recipient);
     // Beyond the limit, a request only lacks its explanation.
-    if (!isKeyed(path) || late.length >= BATCH_MAX) return;
+    if (!isKeyed(path) || address.endsWith(RECEIPT_SUFFIX) || late.length >= BATCH_MAX) return;
     late.push({ path, address, askedAtMs: clock.now() - waitedMs });
     loop.wake();
   };

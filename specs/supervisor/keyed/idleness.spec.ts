@@ -21,6 +21,11 @@ it('a quiet process polls once a second, and ten times again after a commit', as
   expect(await pollsIn(5000)).toBe(5);
   tree.send('shop/order/1', add(1));
   expect(await pollsIn(5000)).toBeGreaterThan(45);
+
+  const sender = await world.start('web', specOf, { owns: false, idleMs: 1000 });
+  await world.run(20_300);
+  const asked = sender.tree.ask('shop/order/1', { type: 'get' }, { timeoutMs: 150 });
+  expect((await Promise.all([asked, world.run(150)]))[0]).toMatchObject({ items: [1] });
 });
 
 it('idle processes leave, and come back for the timers of a dead one, an event and a command', async () => {
