@@ -380,9 +380,12 @@ const COMMAND_TIMEOUT_MS = 30_000;
  */
 async function probeByCommand(
   ports: WorkloadPorts,
-  { owner, port, settings: { healthCommand: command = [] } }: HealthWatch,
+  { owner, port: outerPort, settings }: HealthWatch,
   signal: AbortSignal,
 ): Promise<ProbeResult> {
+  const { healthCommand: command = [], isImage } = settings;
+  // An image's command runs in its network namespace, where the server's port does not exist.
+  const port = (isImage && (ports.ownPorts?.of(owner.instance) ?? settings.port)) || outerPort;
   const instance = `${owner.instance}-health`;
   const failed = (how: string): ProbeResult => ({
     ok: false,
