@@ -1,6 +1,6 @@
 /**
  * The CPU time from asking for an instance of an image until it answers, in all processes that take
- * part. The peer is `runc run` with the same settings, in a network that pasta connects. Ours is
+ * part. The peer is `runc run` with the same settings, in the same kind of network. Ours is
  * shown with and without the mesh's own process, which keeps the records, issues the certificate
  * and checks the health. It needs root.
  */
@@ -28,11 +28,19 @@ const childrenOf = (pid: number): number[] =>
   );
 const treeOf = (pid: number): number[] => [pid, ...childrenOf(pid).flatMap(treeOf)];
 
-/** pasta leaves its parent, so it is found by the port that it forwards. */
-const pastasOf = (ports: readonly number[]): number[] =>
-  readdirSync('/proc')
+const limitsOf = (pid: number) =>
+  /^Max file locks.*/m.exec(readFileSync(`/proc/${pid}/limits`, 'utf8'))[0];
+
+/** Forwarders leave their parent. One is found by its port, and the others have the same mark. */
+function pastasOf(ports: readonly number[]): number[] {
+  const all = readdirSync('/proc')
     .map(Number)
-    .filter((pid) => pid > 0 && forwardsOf(pid)?.some(({ port }) => ports.includes(port)));
+    .filter((pid) => pid > 0 && forwardsOf(pid) !== null);
+  const marks = all
+    .filter((pid) => forwardsOf(pid)?.some(({ port }) => ports.includes(port)))
+    .map(limitsOf);
+  return all.filter((pid) => marks.includes(limitsOf(pid)));
+}
 
 const msOf = (pids: readonly number[]): number =>
   pids.reduce((sum, pid) => sum + cpuSecondsOf(pid, true) * 1_000, 0);

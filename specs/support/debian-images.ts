@@ -78,6 +78,16 @@ fi`,
   });
 }
 
+/** An image of installed programs that runs `sh -c` with its command, as the user `app`. */
+export const shellImage = (folder: string, programs: readonly string[], data = []) =>
+  buildImage(folder, {
+    layers: [
+      layerOf([...TOOLS, ...programs], data),
+      { 'bin/sh': { type: 'symlink', linkname: '/usr/bin/sh' } },
+    ],
+    config: { Entrypoint: ['sh', '-c'], Env: [`PATH=${PATH}`], User: 'app' },
+  });
+
 /** `name` is `redis` or `valkey`. */
 export const keyValueImage = (folder: string, name = 'redis'): Promise<string> =>
   databaseImage(folder, {

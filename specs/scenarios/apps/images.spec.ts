@@ -141,7 +141,7 @@ describe('an image', NEEDS_IMAGES, () => {
   });
 
   it('keeps its link to an app that is removed and deployed again', async () => {
-    await ok('rm', 'db');
+    await target().remove('db');
     await deploy(
       'db',
       await build({ config: { Cmd: ['rows'], ExposedPorts: { '5432/tcp': {} } } }),
@@ -156,8 +156,11 @@ describe('an image', NEEDS_IMAGES, () => {
     const image = await build();
     await deploy('mail', image, {
       entrypoint: ['perl', '-e', smtp, 'mail'],
-      manifest: { ports: { smtp: 25 } },
+      manifest: { ports: { smtp: 25 }, edge: { allowFrom: ['192.0.2.1'] } },
     });
+    // Its gate covers both ports, and does not apply to the links below.
+    await until(async () => (await world.ask('mail-smtp')) === '403');
+    expect(await world.ask('mail')).toBe('403');
     const links = { 'mail:80': 'mail', 'mail:25': 'mail-smtp', 'db:80': 'db', 'self:80': 'site' };
     await deploy('site', image, { links });
     const code = `fetch("mail", 80), fetch("mail", 25), fetch("db", 80), fetch("db", 25),
@@ -165,7 +168,7 @@ describe('an image', NEEDS_IMAGES, () => {
     expect(await inside('site', code)).toBe(
       'mail 220 rows Connection refused Connection refused 127 0 0 1',
     );
-    for (const app of ['site', 'mail']) await ok('rm', app);
+    for (const app of ['site', 'mail']) await target().remove(app);
   });
 
   it('gets secret arguments, dotted variables, its shared memory and a writable volume', async () => {
@@ -189,7 +192,7 @@ describe('an image', NEEDS_IMAGES, () => {
     expect(await failure(deploy('search', await build(), { volumes: ['/empty', '/new'] }))).toMatch(
       /^MESH_ERR_DEPLOY_DATABASE/,
     );
-    await ok('rm', 'search', '--data');
+    await target().remove('search', true);
   });
 
   it('sees its loopback address only on its own connections', async () => {
@@ -215,7 +218,7 @@ describe('an image', NEEDS_IMAGES, () => {
       const image = await build({ config: { ExposedPorts: {} }, layers });
       await deploy(from, image, { manifest: { type: 'web' } });
       expect(await world.ask(from)).toBe(from);
-      await ok('rm', from);
+      await target().remove(from);
     },
   );
 
@@ -235,7 +238,7 @@ describe('an image', NEEDS_IMAGES, () => {
       const code = `($device) = slurp('/proc/net/dev') =~ /(mesh\\w+):/; socket(U, ${family}, 2, 0);
       $isBound = setsockopt(U, 1, 25, $device); send(U, 'image', 0, pack(${to.replace('PORT', String(port))})); $isBound`;
       expect(await inside('web', code)).toBe('1');
-      // pasta has handled the datagram when it has relayed a later request.
+      // A later request gives pasta the time to handle the datagram.
       await world.ask('web');
       server.send('last', port, host);
       await until(() => arrived.includes('last'));
@@ -250,7 +253,7 @@ describe('an image', NEEDS_IMAGES, () => {
     expect(await inside('web', code)).toBe('1 1 38 ok');
   });
 
-  it('has pasta in its cgroup', needs('control groups'), async () => {
+  it('has its forwarder in its cgroup', needs('control groups'), async () => {
     const { port } = (await world.mesh().control.ps()).find(({ app }) => app === 'web');
     const pasta = fs
       .readdirSync('/proc')
@@ -321,7 +324,7 @@ describe('an image', NEEDS_IMAGES, () => {
     expect(await failure(apply(`[apps.cart-redis]\nsource = "${redis}"`))).toContain(
       'would have no password',
     );
-    await ok('rm', 'cart-redis', '--data');
+    await target().remove('cart-redis', true);
   });
 
   it('is fetched with the login of the auth file, and keeps its digest until it is pulled', async () => {
@@ -373,6 +376,7 @@ describe('an image', NEEDS_IMAGES, () => {
       'MESH_ERR_IMAGE_USER',
       { layers: [{ large: { type: 'directory', uid: 65_536 } }] },
     ],
+    ["a volume in Docker's form", 'mesh data import', {}, { volumes: ['/srv/notes:/data'] }],
     ['a relative volume', 'MESH_ERR_SPORE_MANIFEST', {}, { volumes: ['/a/../..'] }],
     [
       "another app's volume",
@@ -452,7 +456,7 @@ describe('an image', NEEDS_IMAGES, () => {
     const neverReady = failure(deploy('mixed', await build(), { entrypoint: 'perl -e sleep' }));
     await until(async () => (await digestOf()) !== before, 'the new plan');
     const { stdout, stderr } = await world.run('exec', 'mixed', '--', 'perl', '-e', 'print $$');
-    await ok('stop', 'mixed');
+    await target().stopApp('mixed');
     await neverReady;
     expect(stdout, stderr).toBe('1');
   });
@@ -521,7 +525,7 @@ describe('an image', NEEDS_IMAGES, () => {
       'server.js': "require('http').createServer((q, r) => r.end()).listen(process.env.PORT);",
     });
     await ok('exec', 'plain', '--', 'true');
-    await ok('rm', 'plain');
+    await target().remove('plain');
     expect(fs.readFileSync(guardReport, 'utf8')).toBe('');
   });
 
@@ -608,7 +612,7 @@ describe('an image', NEEDS_IMAGES, () => {
     await deploy('tried', image, { manifest: { health: { stableMs: 1 } } });
     expect(await inside('tried', '$ENV{MESH_DIGEST}')).not.toBe(first);
     await until(async () => (await kind()) === 'over', 'the end of the trial');
-    await ok('stop', 'tried');
+    await target().stopApp('tried');
   });
 
   it('finishes if it is allowed to exit and exits with 0, and is served otherwise', async () => {
@@ -627,7 +631,7 @@ describe('an image', NEEDS_IMAGES, () => {
     const failing = `${task('setup', 0)}env = { A = "1" }\n${task('fails', 3)}`;
     expect(await failure(apply(failing))).toMatch(/"left":\[\].*code 3|code 3.*"left":\[\]/);
     expect(await runs()).toBe(2);
-    await ok('stop', 'stays');
+    await target().stopApp('stays');
   });
 
   it('gets no hint about mesh.json if it drops an empty volume', async () => {
@@ -638,7 +642,7 @@ describe('an image', NEEDS_IMAGES, () => {
     expect(refused).not.toContain('mesh.json');
     const { stderr } = await world.run('data', 'import', 'typo', image, '--volume', '/empty');
     expect(stderr).toContain('typo is not a deployed image');
-    await ok('stop', 'emptied');
+    await target().stopApp('emptied');
   });
 
   it('stops a first process that has no handler for the signal', async () => {
@@ -648,7 +652,7 @@ describe('an image', NEEDS_IMAGES, () => {
     };
     await deploy('deaf', await build(), settings);
     const pid = await world.pidOf('deaf');
-    await ok('stop', 'deaf');
+    await target().stopApp('deaf');
     await until(() => !fs.existsSync(`/proc/${pid}`), 'the process to be killed');
   });
 

@@ -4,8 +4,10 @@ import { once } from 'node:events';
 import { cpSync, existsSync, mkdirSync, symlinkSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { execa } from 'execa';
-import { describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { WebSocket } from 'ws';
+import { deployFolder } from '../../../runtime/deploy/deploy-folder.ts';
+import { createWorkerPool } from '../../../runtime/system/pool/worker-pool.piscina.ts';
 import { appWorld, type AppWorld } from '../../support/apps/app-world.ts';
 import { needsRegistry } from '../../support/built-package.ts';
 import { repetitions } from '../../support/repetitions.ts';
@@ -286,48 +288,72 @@ require('http').createServer((q, r) => r.end(words)).listen(process.env.PORT, '1
   },
 };
 
-// Side by side: most of the time each watches whether a new version holds.
+let world: AppWorld;
+let pool: ReturnType<typeof createWorkerPool>;
+beforeAll(async () => {
+  world = await appWorld();
+  pool = createWorkerPool();
+});
+afterAll(async () => {
+  await pool?.close();
+  await world?.[Symbol.asyncDispose]();
+});
+
+async function write(name: string, version: string): Promise<string> {
+  const { files, prepare, source = '' } = PROGRAMS[name];
+  const texts = Object.entries(files).map(([path, text]) => [
+    path,
+    text.replaceAll('VERSION', version),
+  ]);
+  world.put(name, Object.fromEntries(texts));
+  await prepare?.(world, world.file(name));
+  return join(name, source);
+}
+
+const works = (name: string, version: string) =>
+  eventually(async () => {
+    const { answers = {}, check } = PROGRAMS[name];
+    for (const [path, text] of Object.entries(answers))
+      expect(await world.ask(name, path)).toBe(text.replace('VERSION', version));
+    expect(await world.pidOf(name)).toBeGreaterThan(0);
+    await check?.(world, version);
+  });
+
 describe('a program that is deployed with one command', () => {
+  const running: string[] = [];
+
+  // Side by side: most of the time each watches whether a new version holds.
   it.concurrent.for(Object.entries(PROGRAMS))('%s', async ([name, program], { skip }) => {
     skip(program.isHere?.() === false, `the ${name} sample cannot run (${program.install})`);
-    await using world = await appWorld();
-    const { answers = {}, check } = program;
-    const deploy = async (version: string): Promise<void> => {
-      const write = (text: string) => text.replaceAll('VERSION', version);
-      const files = Object.entries(program.files).map(([path, text]) => [path, write(text)]);
-      world.put(name, Object.fromEntries(files) as Record<string, string>);
-      await program.prepare?.(world, world.file(name));
-      const { exitCode, stderr } = await world.run('run', name, join(name, program.source ?? ''));
-      expect(exitCode, stderr).toBe(0);
-      expect(stderr).toContain(program.note ?? '');
-    };
-    const works = (version: string) =>
-      eventually(async () => {
-        for (const [path, text] of Object.entries(answers))
-          expect(await world.ask(name, path)).toBe(text.replace('VERSION', version));
-        expect(await world.pidOf(name)).toBeGreaterThan(0);
-        await check?.(world, version);
-      });
-    await deploy('one');
+    const { exitCode, stderr } = await world.run('run', name, await write(name, 'one'));
+    expect(exitCode, stderr).toBe(0);
+    expect(stderr).toContain(program.note ?? '');
     if (name === 'notes') await world.ask(name, '/', 'kept');
-    await works('one');
-    process.kill(await world.pidOf(name), 'SIGKILL');
-    await works('one');
-    await deploy('two');
-    await works('two');
+    await works(name, 'one');
 
-    // The mesh adopts and stops all programs alike, so only the nightly proof restarts it for each one.
-    if (repetitions(0, 1) === 0 && !['notes', 'postgres', 'gunicorn'].includes(name)) return;
-    for (const signal of ['SIGKILL', 'SIGTERM'] as const) {
-      await world.restart(signal);
-      await works('two');
-    }
+    process.kill(await world.pidOf(name), 'SIGKILL');
+    await works(name, 'one');
+
+    const { control } = world.mesh();
+    const folder = world.file(await write(name, 'two'));
+    await deployFolder({ ...control, home: world.file('.mesh'), pool }, { app: name, folder });
+    await works(name, 'two');
+
+    // The mesh adopts and stops all programs alike, so only the nightly proof keeps them all.
+    if (repetitions(0, 1) === 1 || ['notes', 'postgres', 'gunicorn'].includes(name))
+      running.push(name);
+    else await control.stopApp(name);
+  });
+
+  it.for(['SIGKILL', 'SIGTERM'])('works after the mesh got %s', async (signal, { skip }) => {
+    skip(running.length === 0, 'none of its samples ran');
+    await world.restart(signal);
+    for (const name of running) await works(name, 'two');
   });
 });
 
 describe('a checkout from Windows, installed by Yarn', () => {
   it("runs its script with Yarn's package map loaded", async () => {
-    await using world = await appWorld();
     world.put('shop', {
       '.gitignore': '.pnp.*\r\n',
       '.pnp.cjs': `globalThis.table = 'loaded';`,
