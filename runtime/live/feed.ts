@@ -136,7 +136,8 @@ export class Feed implements Follower {
     const { signal } = attempt;
     // Parameters of `Accept` leave the URL as it is, and need no CORS preflight.
     const poll = pollMs ? `;poll=${pollMs};rev=${this.#rev};seen=${this.#digest || 0}` : '';
-    const priority = pollMs > POLL_MS ? 'low' : 'auto';
+    // On a slow link, the visible tab's polls can starve a low priority, so a retry does not use it.
+    const priority = pollMs > POLL_MS && this.#failures === 0 ? 'low' : 'auto';
     const init = { headers: { accept: EVENT_STREAM + poll }, cache: 'no-store', priority, signal };
     const response = await this.#fetch.call(undefined, this.#url, init as RequestInit);
 

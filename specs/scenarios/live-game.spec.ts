@@ -24,7 +24,7 @@ function followAll() {
 }
 
 const untilPage = (page, condition) =>
-  page.waitForFunction(condition, undefined, { polling: 200, timeout: 0 });
+  page.waitForFunction(condition, undefined, { polling: 200, timeout: 240_000 });
 /** Each ref has been live. On a busy computer, slow polls may keep them from being live together. */
 const untilLive = (page) => untilPage(page, `refs.every((ref) => ref.getSnapshot().context)`);
 const untilShown = (page, at, expected) =>
