@@ -113,8 +113,10 @@ type StartMeshOptions = Omit<MeshOptions, 'coordinator'> & {
  */
 export function startMesh(options: StartMeshOptions & WithInspector): Promise<Mesh & Inspected>;
 export function startMesh(options: MeshOptions & WithInspector): Promise<Mesh & Inspected>;
-export function startMesh(options: StartMeshOptions & InspectOption): Promise<Mesh>;
-export function startMesh(options: MeshOptions & InspectOption): Promise<Mesh>;
+export function startMesh(
+  options: StartMeshOptions & InspectOption,
+): Promise<Mesh & Partial<Inspected>>;
+export function startMesh(options: MeshOptions & InspectOption): Promise<Mesh & Partial<Inspected>>;
 export async function startMesh(given: StartMeshOptions & InspectOption): Promise<Mesh> {
   const { coordinator, ...rest } = withSafeLogger(given, 'the mesh');
   const link =
@@ -197,7 +199,7 @@ export const applyProject = async (
  * for await (const message of peer.tail(0)) console.log(message.text);
  */
 export function startPeer(options: PeerOptions & WithInspector): Promise<Peer & Inspected>;
-export function startPeer(options: PeerOptions & InspectOption): Promise<Peer>;
+export function startPeer(options: PeerOptions & InspectOption): Promise<Peer & Partial<Inspected>>;
 export async function startPeer(given: PeerOptions & InspectOption): Promise<Peer> {
   const options = withSafeLogger({ ...given }, 'the peer');
   const [peer, { createFeed }] = await Promise.all([
@@ -220,7 +222,9 @@ export async function startPeer(given: PeerOptions & InspectOption): Promise<Pee
  * await relay.stop();
  */
 export function startRelay(options: RelayOptions & WithInspector): Promise<Relay & Inspected>;
-export function startRelay(options: RelayOptions & InspectOption): Promise<Relay>;
+export function startRelay(
+  options: RelayOptions & InspectOption,
+): Promise<Relay & Partial<Inspected>>;
 export async function startRelay(given: RelayOptions & InspectOption): Promise<Relay> {
   const options = withSafeLogger(given, 'the relay');
   const module = await import('./gossip/relay/relay.ts');
@@ -246,7 +250,9 @@ type WithoutClock<Options extends { readonly clock: unknown }> = Omit<Options, '
 export function startCoordinator(
   options: CoordinatorOptions & WithInspector,
 ): Promise<Coordinator & Inspected>;
-export function startCoordinator(options: CoordinatorOptions & InspectOption): Promise<Coordinator>;
+export function startCoordinator(
+  options: CoordinatorOptions & InspectOption,
+): Promise<Coordinator & Partial<Inspected>>;
 export async function startCoordinator(
   given: CoordinatorOptions & InspectOption,
 ): Promise<Coordinator> {
@@ -272,7 +278,7 @@ export function openCoordinator(
 ): Promise<OpenedCoordinator & Inspected>;
 export function openCoordinator(
   options: OpenCoordinatorOptions & InspectOption,
-): Promise<OpenedCoordinator>;
+): Promise<OpenedCoordinator & Partial<Inspected>>;
 export async function openCoordinator(
   given: OpenCoordinatorOptions & InspectOption,
 ): Promise<OpenedCoordinator> {

@@ -64,6 +64,10 @@ export async function startTree<const Spec extends TreeSpec>(
 ): Promise<TreeOf<Spec> & Inspected>;
 export async function startTree<const Spec extends TreeSpec>(
   spec: Spec & CheckedSpec<Spec>,
+  options: StartTreeOptions & { readonly inspect: boolean | InspectorOptions | undefined },
+): Promise<TreeOf<Spec> & Partial<Inspected>>;
+export async function startTree<const Spec extends TreeSpec>(
+  spec: Spec & CheckedSpec<Spec>,
   options?: StartTreeOptions,
 ): Promise<TreeOf<Spec>>;
 export async function startTree<const Spec extends TreeSpec>(

@@ -57,6 +57,14 @@ export const JOURNAL_ERRORS = {
       'quarantined snapshot, fix the machine, stop the program, run `mesh journal restore FILE PATH`, ' +
       'and start the program again. `mesh journal ls FILE` lists all records.',
   },
+  MESH_ERR_JOURNAL_CHILD_FAILED: {
+    hint: 'Fix the cause, and store the unchanged snapshot with `mesh journal repair`. For a keyed actor, use `mesh cluster`.',
+    explain:
+      'Version 0.4.0 or earlier stored the error of a child that no state handles, and may have lost ' +
+      'the other children of that machine. The actor is suspended. A repair drops the error and starts ' +
+      'the lost invocations again, which can repeat their calls. Lost spawned children are not restored. ' +
+      'A release that handles `xstate.error.actor.ID` can also resume the actor.',
+  },
   MESH_ERR_JOURNAL_EVENT_REFUSED: {
     hint: 'The event was not applied. See `details.reason` for the cause.',
     explain:

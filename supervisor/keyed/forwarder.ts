@@ -1,6 +1,7 @@
 /** Forwards messages from keyed actors to durable children that are not keyed. Message IDs deduplicate them. */
 import type { EventObject } from 'xstate';
 import { codeOf, errorMessage } from '../../machines/kernel/coded-error.ts';
+import { NO_SUCH_CHILD } from '../child-path.ts';
 import { eventRefused } from '../durable/acknowledgements.ts';
 import { refusalOf } from '../durable/outbox.ts';
 import type { Recipient } from '../durable/recipient.ts';
@@ -27,7 +28,7 @@ const mayRunAgain = (recipient: Recipient): boolean =>
 
 function isTemporary(error: unknown, recipient: Recipient): boolean {
   const refusal = refusalOf(error);
-  if (refusal) return refusal !== 'dropped' && mayRunAgain(recipient);
+  if (refusal) return refusal !== 'dropped' && refusal !== NO_SUCH_CHILD && mayRunAgain(recipient);
   return /_(TIMED_OUT|UNAVAILABLE)$/.test(codeOf(error) ?? '');
 }
 

@@ -138,7 +138,7 @@ export class TrialGate {
   #mustWait({ kind, type, message }: QueuedMessage): boolean {
     if (kind.firstSlot === UNREGISTERED) return true;
     const running = this.#running.get(kind.path);
-    const isNew = running && acceptsEvent(kind.events, type) && !acceptsEvent(running.events, type);
+    const isNew = running && isNewEvent(kind.events, running.events, type);
     if (isNew && this.#closed.has(kind)) return true;
     if (!isNew && (!message.outcomeAt || this.#scope.pollMs === Infinity)) return false;
     const older = this.#hostsOf(kind)?.filter(({ versions }) => {
@@ -224,6 +224,15 @@ export class TrialGate {
     }
     return true;
   }
+}
+
+/** A parent's wildcard may forward a type that only the new release's child machines name. */
+function isNewEvent(events: Kind['events'], running: Kind['events'], type: string): boolean {
+  if (acceptsEvent(events, type) && !acceptsEvent(running, type)) return true;
+  // Earlier versions of the library did not list the events of child machines.
+  const listsChildren = running?.some((descriptor) => descriptor.startsWith('//'));
+  const isNamed = running?.includes(type) || running?.includes(`//${type}`);
+  return Boolean(listsChildren && !isNamed && events?.includes(`//${type}`));
 }
 
 /** Whether a machine with these event descriptors can take the event. Other logic takes any event. */

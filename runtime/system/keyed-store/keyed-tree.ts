@@ -56,10 +56,11 @@ export async function openKeyedTree(
   };
 
   if (postgres) {
-    const { name, leaseMs, owns } = postgres;
+    const { name, leaseMs, owns, idleMs } = postgres;
     const shared = await join({
       name: name ?? `${hostname()}:${process.pid}:${systemRandom.hex(2)}`,
       leaseMs,
+      idleMs,
       owns,
       watchExit,
       replaces: owns && name !== undefined,

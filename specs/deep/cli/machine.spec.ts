@@ -87,6 +87,16 @@ describe('mesh machine graph', () => {
     expect(JSON.parse(run.stdout)).toMatchObject({ error: { code } });
   });
 
+  it('draws the machine of a browser module that logs, polls and fails in the background', async () => {
+    using dir = scratch();
+    const noise =
+      "console.log(document.title); setInterval(() => {}, 50); Promise.reject(new Error('offline'));";
+    writeFileSync(dir.file('door.tsx'), MODULE + noise);
+    const run = await mesh(['machine', 'graph', 'door.tsx', '--json'], { cwd: dir.path });
+    expect([run.exitCode, JSON.parse(run.stdout).name]).toEqual([0, 'door']);
+    expect(run.stderr).toContain('offline');
+  });
+
   it('reports a syntax error in the original source file', async () => {
     using dir = scratch();
     writeFileSync(dir.file('open.mjs'), 'export function open() {\n');

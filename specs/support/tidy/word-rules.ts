@@ -32,8 +32,9 @@ const noTickets: Rule = {
   reason: 'A number means nothing to who has no access to the list it counts; say the reason.',
   check: lineRule(
     anyFile,
+    // A statechart numbers competing transitions before their guards.
     // A behaviour file numbers its sections after "in STATE" and "→ STATE".
-    /(^|(?<!PKCS|:|(?:\bin|→) [\w.]+)[\s(,;])#\d+\b|\b(issue|ticket|bug|pull request|PR) ?#?\d+\b/i,
+    /(^|(?<!PKCS|:|(?:\bin|→) [\w.]+)[\s(,;])#\d+\b(?! \[| \(never|<\/text|;\d)|\b(issue|ticket|bug|pull request|PR) ?#?\d+\b/i,
     'Say the reason itself.',
   ),
   planted: [

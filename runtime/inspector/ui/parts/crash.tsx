@@ -117,7 +117,12 @@ export function CrashBanner({
       <Icon name="warning" />
       <p>
         <b title={errorOf(crash)}>{errorOf(crash)}</b>
-        {isOwn ? 'Crashed' : status === 'failed' ? 'Failed with a handled error' : 'Last crashed'} <Where crash={crash} />
+        {isOwn
+          ? 'Crashed'
+          : status === 'failed'
+            ? 'Failed with a handled error'
+            : 'Last crashed'}{' '}
+        <Where crash={crash} />
       </p>
       <CrashLinks crash={crash} />
       {!isOwn && isKept && <a href={linkTo('actors', previous)}>Previous incarnation</a>}
