@@ -19,11 +19,11 @@ export function dockerMount(text: string): { source?: string; target: string } |
 export function volumeAdvice(app: string, volume: string): string | undefined {
   const { source, target } = dockerMount(volume) ?? {};
   if (target === undefined) return undefined;
-  const folder = source?.includes('/') ? shellWord(source) : 'FOLDER';
+  const folder = source?.includes('/') ? source : 'FOLDER';
   const option = `--volume ${shellWord(target)}`;
   return (
     `Give only the path in the container: ${option}, or volumes = [${JSON.stringify(target)}] in apps.toml. ` +
-    `Then copy existing files into it: mesh data import ${app} ${folder} ${option}`
+    `Then copy existing files into it: mesh data import ${app} ${shellWord(folder)} ${option}`
   );
 }
 

@@ -143,6 +143,7 @@ export class Feed implements Follower {
 
     if (isTemporary(response.status)) return 'broken';
     if (!response.ok || !response.body || isForeign(response, EVENT_STREAM))
+      // Without a JSON body, the status and the content type are the reason.
       return refusalFrom(response, (await response.json().catch(() => null)) as Refusal | null);
 
     const reader = response.body.pipeThrough(new TextDecoderStream(), { signal }).getReader();

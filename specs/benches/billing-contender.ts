@@ -15,7 +15,10 @@ Date.now = () => now() + shiftMs;
 const charge = fromPromise(async ({ input, self, signal }) => {
   const { key, attempt } = callOf(self);
   const response = await new Promise((resolve, reject) => {
-    get(`${provider}/${input}/${key}/${attempt}`, { signal }, resolve).on('error', reject);
+    get(`${provider}/${input as string}/${key}/${attempt}`, { signal }, resolve).on(
+      'error',
+      reject,
+    );
   });
   const { statusCode, headers } = response.resume();
   if (statusCode !== 200) throw Object.assign(new Error(`Status ${statusCode}`), { headers });

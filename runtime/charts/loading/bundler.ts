@@ -134,7 +134,8 @@ async function importSource(path: string, onFile: OnFile): Promise<object> {
     ...browserGlobals(source),
     // A command's output must stay valid, and the command must end.
     console: new Console(process.stderr),
-    setInterval: (...args: Parameters<typeof setInterval>) => setInterval(...args).unref(),
+    setInterval: (run: (...args: unknown[]) => void, ms?: number, ...args: unknown[]) =>
+      setInterval(run, ms, ...args).unref(),
     module,
     exports: module.exports,
     require: jiti,

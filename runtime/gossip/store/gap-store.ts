@@ -28,7 +28,7 @@ import { setRule, succeed } from './user-data.ts';
 
 export type Fill = Pick<GapFill, 'stream' | 'envelopes' | 'vouched' | 'voids'>;
 /** The verified key changes of a fill, which all lead to `publicKey`. */
-export type KeyChanges = readonly { readonly formerId: string; readonly publicKey: string }[];
+type KeyChanges = readonly { readonly formerId: string; readonly publicKey: string }[];
 
 export interface GapStore {
   /** The stream of this peer's own direct messages. */

@@ -24,7 +24,7 @@ it.each([
   [({ hands }, user) => hands[user.name]?.cards.length],
   [({ pile }) => pile.length, ({ hands }, user) => user in hands],
   [() => 1, ({ banned }, user) => !banned.includes(user)],
-])('warns of the view %s', async (view, allow = undefined) => {
+])('warns of the view %s', async (...[view, allow]) => {
   expect(await checkView(rooms.tree, 'room', { view, allow })).toMatch(/room\/1.*Cannot read/);
 });
 
@@ -34,7 +34,7 @@ it.each([
   [(_, user) => ({ user, roles: [...user.roles], team: user.team.name.toUpperCase() })],
   [(_, user) => user.toUpperCase()],
   [({ pile }) => pile.length, () => false],
-])('accepts the view %s', async (view, allow = undefined) => {
+])('accepts the view %s', async (...[view, allow]) => {
   expect(await checkView(rooms.tree, 'room', { view, allow })).toBeUndefined();
 });
 

@@ -1,7 +1,6 @@
 /** `mesh db add`, and a compose file of images, with real PostgreSQL and Redis. */
 import { chmodSync, globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as wait } from 'node:timers/promises';
 import { execa } from 'execa';
 import { Client } from 'pg';
 import { describe, expect, it } from 'vitest';
@@ -11,6 +10,7 @@ import { keyValueImage, postgresImage, shopImage } from '../../support/debian-im
 import { buildImage, startRegistry } from '../../support/images.ts';
 import { mesh } from '../../support/mesh/command.ts';
 import { needs } from '../../support/needs.ts';
+import { pace } from '../../support/pace.ts';
 import { NIGHTLY, repetitions } from '../../support/repetitions.ts';
 import { put } from '../../support/scratch.ts';
 import { needsSshd, startSshServer } from '../../support/ssh-server.ts';
@@ -161,9 +161,6 @@ describe('mesh db add', () => {
   });
 });
 
-/** Without a pause, the requests take a whole core. */
-const REQUEST_PAUSE_MS = repetitions(200, 0);
-
 describe('a compose file with a web app, PostgreSQL and Redis', () => {
   it('loses no request in a redeployment, and no row in a restore', ALL_TOOLS, async () => {
     await using world = await commandWorld();
@@ -214,7 +211,7 @@ volumes: { rows: }`;
           if (/^v\d$/.test(answer)) stored.push(number);
           else failed.push(answer);
           versions.add(answer);
-          await wait(REQUEST_PAUSE_MS);
+          await pace();
         }
       });
       try {

@@ -2,7 +2,6 @@
 import { hash, randomBytes } from 'node:crypto';
 import { chmodSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as pause } from 'node:timers/promises';
 import { execa } from 'execa';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { deployFolder } from '../../../runtime/deploy/deploy-folder.ts';
@@ -12,13 +11,13 @@ import { systemProgram } from '../../../runtime/workload/image/support.ts';
 import { appWorld, type AppWorld } from '../../support/apps/app-world.ts';
 import { postgresImage, shellImage } from '../../support/debian-images.ts';
 import { needs } from '../../support/needs.ts';
+import { pace } from '../../support/pace.ts';
 
 /** 20 MB in lines, so that they are also rows of a table. */
 const LARGE = randomBytes(10e6)
   .toString('hex')
   .replaceAll(/.{200}/g, '$&\n')
   .trim();
-const TRAFFIC_PAUSE_MS = 200;
 const HELD_MS = 30_000;
 
 const output = async (file: string, args: string[], input?: string) =>
@@ -156,7 +155,7 @@ describe('a real program', TOOLS, () => {
       const answers = new Set([await program.version(address)]);
       const updated = deploy(app, program, 'two');
       do answers.add(await versionOrError(program, address));
-      while (!(await Promise.race([updated, pause(TRAFFIC_PAUSE_MS)])));
+      while (!(await Promise.race([updated, pace()])));
       answers.add(await program.version(address));
       expect([...answers]).toEqual(['one', 'two']);
 

@@ -67,7 +67,7 @@ describe('waiting calls', () => {
     for (const [key, change] of [
       [3, { context: { items: 7 } }],
       [4, { value: 'open' }],
-    ]) {
+    ] as const) {
       const { rev, snapshot } = await tree.cluster.get(`shop/order/${key}`);
       await tree.cluster.repair(`shop/order/${key}`, { rev, snapshot: { ...snapshot, ...change } });
     }

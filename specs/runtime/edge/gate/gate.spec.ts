@@ -16,7 +16,8 @@ import { codeIn, getAt, startEdgeFor, statusesOf } from '../edge-world.ts';
 const basicAuth = [`ann:{SHA}${hash('sha1', 'open:sesame', 'base64')}`];
 const authorization = `Basic ${btoa('ann:open:sesame')}`;
 const as = (login = 'ann:open:sesame') => `Authorization: Basic ${btoa(login)}\r\n`;
-const hashBody = async (request, response) => response.end(hash('sha256', await buffer(request)));
+const hashBody = (request, response) =>
+  void buffer(request).then((body) => response.end(hash('sha256', body)));
 const gated = (settings = {}) => startEdgeFor(hashBody, {}, { gate: { basicAuth }, ...settings });
 
 describe('password hashes', () => {
@@ -58,7 +59,7 @@ describe('Gate', () => {
   it('limits the checks that wait for the thread', async () => {
     const gate = new Gate({ basicAuth });
     const verdicts = Array.from({ length: 33 }, (_, at) =>
-      gate.check(`192.0.2.${at}`, as(`a:${at}`), 0),
+      Promise.resolve(gate.check(`192.0.2.${at}`, as(`a:${at}`), 0)),
     );
     expect((await Promise.all(verdicts)).slice(-2)).toEqual(['password', 'throttled']);
   });
