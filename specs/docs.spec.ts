@@ -51,7 +51,8 @@ function faultOf(block: Block): string | undefined {
   } catch (cause) {
     return String(cause);
   }
-  if (language === 'js' && path === undefined) return 'js names no file for the reader to make';
+  if (language === 'js' && path === undefined && !block.options['norun'])
+    return 'js names no file for the reader to make';
   if (language !== 'ts') return undefined;
   if (!path?.startsWith('specs/examples/')) return 'ts names no file below specs/examples/';
   if (!existsSync(join(root, path))) return `${path} does not exist`;
