@@ -15,7 +15,7 @@ import {
   refusalFrom,
 } from './feed.ts';
 import type { Chart, Exposed, Frame, Received, Refusal } from './live.types.ts';
-import { reportStall } from './stream-budget.ts';
+import { page, reportStall } from './stream-budget.ts';
 
 type Types<Of extends Exposed<unknown, unknown, unknown>> = NonNullable<Of['types']>;
 type ChartOf<State> = State extends { value: unknown; matches: unknown; hasTag: unknown }
@@ -76,7 +76,13 @@ const QUEUE_MAX = 1000;
 const failure = (code: keyof typeof LIVE_ERRORS, message: string, more?: object): Error =>
   Object.assign(new Error(message), { code, status: 0 }, more);
 
-const sleep = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
+/** Ends early when the network returns. */
+const sleep = (ms: number): Promise<void> =>
+  new Promise((resolve) => {
+    const end = () => (clearTimeout(timer), page.removeEventListener?.('online', end), resolve());
+    const timer = setTimeout(end, ms);
+    page.addEventListener?.('online', end);
+  });
 
 /**
  * Returns a ref to the actor that `expose` serves at this URL. It works with `useSelector`.
@@ -95,6 +101,8 @@ export function connect(
   { fetch: request = (...all) => fetch(...all), timeoutMs = 60_000 }: ConnectOptions = {},
 ): RemoteActor<unknown, unknown, Chart> {
   const observers = new Set<Observer<RemoteSnapshot>>();
+  /** Those who know that the ref is closed or refused. A refusal must end a `waitFor` too. */
+  const completed = new WeakSet<object>();
   let feed: Feed | undefined;
   let shownState: unknown;
   let queue: Promise<unknown> = Promise.resolve();
@@ -104,11 +112,16 @@ export function connect(
   const isOver = (): boolean => snapshot.connection === 'closed';
 
   function show(next: RemoteSnapshot): void {
+    const isNew = next !== snapshot;
     snapshot = next;
     for (const observer of Array.from(observers))
       try {
-        if (observers.has(observer)) observer.next?.(next);
-        if (isOver() && observers.has(observer)) observer.complete?.();
+        if (isNew && observers.has(observer)) observer.next?.(next);
+        if (!next.refusal) completed.delete(observer);
+        if ((isOver() || next.refusal) && observers.has(observer) && !completed.has(observer)) {
+          completed.add(observer);
+          observer.complete?.();
+        }
       } catch (error) {
         // As in XState, this is an uncaught error that does not affect the other subscribers.
         setTimeout(() => {
@@ -129,8 +142,8 @@ export function connect(
   function onDown(refusal?: Refusal): void {
     const connection = refusal ? 'refused' : 'offline';
     const isSameReason = JSON.stringify(refusal) === JSON.stringify(snapshot.refusal);
-    if (connection !== snapshot.connection || !isSameReason)
-      show({ ...snapshot, connection, refusal });
+    const isSame = connection === snapshot.connection && isSameReason;
+    show(isSame ? snapshot : { ...snapshot, connection, refusal });
   }
 
   const subscribe: Subscribable<RemoteSnapshot>['subscribe'] = (...given: unknown[]) => {

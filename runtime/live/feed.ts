@@ -76,10 +76,10 @@ export class Feed implements Follower {
     this.restart();
   }
 
-  restart(): void {
+  restart({ isRoutine = false } = {}): void {
     if (!this.#isRunning) return;
     this.#attempt?.abort();
-    void this.#run((this.#attempt = new AbortController()));
+    void this.#run((this.#attempt = new AbortController()), isRoutine);
   }
 
   downgrade(): void {
@@ -105,22 +105,25 @@ export class Feed implements Follower {
     this.#budget.remove(this);
   }
 
-  async #run(attempt: AbortController): Promise<void> {
+  async #run(attempt: AbortController, isRoutine: boolean): Promise<void> {
     const startedMs = (this.#activeMs = performance.now());
     const pollMs = this.mayStream ? 0 : isHidden() ? HIDDEN_POLL_MS : POLL_MS;
     const wasLive = this.#state !== undefined && this.#failures === 0;
     this.isStreaming = false;
-    this.#after(wasLive ? REOPEN_TIMEOUT_MS : IDLE_TIMEOUT_MS, () => attempt.abort());
     this.#stallTimer ??= setTimeout(() => {
       this.#budget.stalled();
       if (wasLive) this.#listener.onDown();
     }, STALL_MS);
 
+    if (pollMs && isRoutine) await this.#budget.turn(attempt.signal);
+    if (attempt.signal.aborted) return;
+
+    this.#after(wasLive ? REOPEN_TIMEOUT_MS : IDLE_TIMEOUT_MS, () => attempt.abort());
     const outcome = await this.#read(attempt, pollMs).catch((): Outcome => 'broken');
     if (this.#attempt !== attempt) return;
     this.#endAttempt();
 
-    const restart = (): void => this.restart();
+    const restart = (): void => this.restart({ isRoutine: true });
     if (outcome === 'ended') {
       this.#after(startedMs + (pollMs || POLL_MS) - performance.now(), restart);
     } else if (outcome === 'broken') {
@@ -136,8 +139,7 @@ export class Feed implements Follower {
     const { signal } = attempt;
     // Parameters of `Accept` leave the URL as it is, and need no CORS preflight.
     const poll = pollMs ? `;poll=${pollMs};rev=${this.#rev};seen=${this.#digest || 0}` : '';
-    // On a slow link, the visible tab's polls can starve a low priority, so a retry does not use it.
-    const priority = pollMs > POLL_MS && this.#failures === 0 ? 'low' : 'auto';
+    const priority = pollMs > POLL_MS ? 'low' : 'auto';
     const init = { headers: { accept: EVENT_STREAM + poll }, cache: 'no-store', priority, signal };
     const response = await this.#fetch.call(undefined, this.#url, init as RequestInit);
 

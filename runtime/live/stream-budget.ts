@@ -14,7 +14,7 @@ const ANNOUNCE_MS = 20_000;
 /** A tab that has crashed loses its share after this time. A hidden tab's timers may run once a minute. */
 const FORGET_MS = 90_000;
 
-const page = globalThis as Partial<EventTarget> & {
+export const page = globalThis as Partial<EventTarget> & {
   readonly document?: Partial<EventTarget> & { readonly visibilityState?: string };
   readonly location?: { readonly origin: string };
 };
@@ -52,6 +52,9 @@ class StreamBudget {
   readonly #id = Math.random();
   readonly #followers = new Set<Follower>();
   readonly #tabs = new Map<number, Demand & { readonly atMs: number }>();
+  /** The polls that wait for their turn, oldest first. */
+  readonly #waiting = new Map<AbortSignal, () => void>();
+  readonly #polling = new Set<AbortSignal>();
   readonly #closed = new AbortController();
   #channel: InstanceType<typeof BroadcastChannel> | undefined;
   #timer: ReturnType<typeof setInterval> | undefined;
@@ -103,6 +106,37 @@ class StreamBudget {
     if (length <= HTTP1_STREAMS || length > CONNECTIONS_MAX) return;
     this.#limit = HTTP1_STREAMS;
     this.#share();
+  }
+
+  /**
+   * Resolves when a poll may start. The signal ends its turn, or its wait. Browsers prefer `fetch` to
+   * images, so a page would load no image while more polls are open than connections are free.
+   */
+  turn(signal: AbortSignal): Promise<void> {
+    return new Promise((resolve) => {
+      signal.addEventListener('abort', () => {
+        this.#waiting.delete(signal);
+        this.#polling.delete(signal);
+        this.#startPolls();
+        resolve();
+      });
+      this.#waiting.set(signal, resolve);
+      this.#startPolls();
+    });
+  }
+
+  #startPolls(): void {
+    // Streams take at most half of the connections, and the visible tabs divide the other half.
+    const visible = [...this.#tabs.values()].filter(({ rank, count }) => rank < 1 && count > 0);
+    const parts = isHidden() ? HTTP1_STREAMS : visible.length + 1;
+    const pollsMax = Math.floor(Math.max(this.#limit, HTTP1_STREAMS) / parts) || 1;
+
+    for (const [signal, start] of this.#waiting) {
+      if (this.#polling.size >= pollsMax) return;
+      this.#waiting.delete(signal);
+      this.#polling.add(signal);
+      start();
+    }
   }
 
   #open(): void {

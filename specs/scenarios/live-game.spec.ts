@@ -23,8 +23,7 @@ function followAll() {
   });
 }
 
-const untilPage = (page, condition) =>
-  page.waitForFunction(condition, undefined, { polling: 200, timeout: 240_000 });
+const untilPage = (page, condition) => until(() => page.evaluate(condition), condition);
 /** Each ref has been live. On a busy computer, slow polls may keep them from being live together. */
 const untilLive = (page) => untilPage(page, `refs.every((ref) => ref.getSnapshot().context)`);
 const untilShown = (page, at, expected) =>
@@ -58,7 +57,7 @@ describe('a live game', needs('postgres', 'chromium', 'openssl'), () => {
       ignoreHTTPSErrors: true,
       viewport,
     });
-    profile.setDefaultTimeout(0);
+    profile.setDefaultTimeout(120_000);
     await profile.addInitScript(`${bundle}; globalThis.client = client; (${followAll})()`);
 
     async function open(...urls) {
@@ -91,7 +90,8 @@ describe('a live game', needs('postgres', 'chromium', 'openssl'), () => {
 
     expect(await play(first, 18)).toMatchObject({ isHandled: true });
     for (const page of [first, last]) await untilShown(page, 18, { context: { pile: ['A1'] } });
-    await untilShown(last, 19, { connection: 'live', context: ['+ann'] });
+    // On a busy computer, the gap between two polls may count as an absence.
+    await untilShown(last, 19, { connection: 'live', context: expect.arrayContaining(['+ann']) });
     await last.evaluate(`(refs[20] = client.connect('/game/private')).subscribe(() => {})`);
     await untilShown(last, 20, { refusal: { status: 403, message: 'This table is private.' } });
 

@@ -1,5 +1,6 @@
 /** How a ref gets through dead streams, renewals and refusals. The client's timers are virtual. */
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { waitFor } from 'xstate';
 import { connect } from '../../../runtime/live/client.ts';
 
 const pass = (ms) => vi.advanceTimersByTimeAsync(ms);
@@ -106,6 +107,40 @@ it('polls once streams block a client that is not a browser, and shows a change 
   expect(refs[7].seen).toEqual(['live', 'live']);
 });
 
+it.each([
+  ['visible', 3],
+  ['hidden', 1],
+])('lets the polls of a %s tab take turns, %i at a time', async (visibilityState, count) => {
+  vi.stubGlobal('location', { origin: 'http://feed.test' });
+  vi.stubGlobal('document', { visibilityState });
+  const server = quietServer();
+  const refs = await Promise.all(Array.from({ length: 10 }, server.follow));
+  Object.assign(server, { get: hang, gets: 0, rev: 2 });
+  await vi.advanceTimersToNextTimerAsync();
+  await pass(1000);
+  expect(server.gets).toBe(count);
+
+  server.get = undefined;
+  refs[9].reconnect();
+  await pass(1);
+  expect(refs[9].getSnapshot().rev).toBe(2);
+  await pass(9000);
+  expect(refs.slice(3).map((ref) => ref.getSnapshot().rev)).toEqual(Array(7).fill(2));
+});
+
+it('repeats an event as soon as the network returns', async () => {
+  const target = new EventTarget();
+  vi.stubGlobal('addEventListener', target.addEventListener.bind(target));
+  const server = Object.assign(quietServer(), { post: [page(502)] });
+  void (await server.follow()).send({ type: 'add' });
+  await pass(1);
+  target.dispatchEvent(new Event('online'));
+  await pass(1);
+  const { rev } = server;
+  await pass(1000);
+  expect(rev).toBe(2);
+});
+
 it('gives up its stream without another request when the page is frozen, until it resumes', async () => {
   vi.stubGlobal('document', new EventTarget());
   const server = quietServer();
@@ -146,6 +181,26 @@ describe('a refusal', () => {
     void ref[method]({ type: 'add' });
     await pass(1);
     expect(ref.seen).toEqual(['refused', 'live']);
+  });
+
+  it('ends a `waitFor` and calls `complete` once, but keeps the subscription', async () => {
+    const server = quietServer();
+    const ref = await server.follow();
+    const [next, complete, gaveUp] = [vi.fn(), vi.fn(), vi.fn()];
+    const wait = () => waitFor(ref, ({ rev }) => rev === 2).catch(gaveUp);
+    subscriptions.push(ref.subscribe({ next, complete }));
+    void wait();
+    server.get = page(403);
+    ref.reconnect();
+    await pass(1);
+    void wait();
+    await pass(10_000);
+
+    Object.assign(server, { get: undefined, rev: 2 });
+    ref.reconnect();
+    expect(await wait()).toBe(next.mock.lastCall[0]);
+    expect(gaveUp).toHaveBeenCalledTimes(2);
+    expect(complete).toHaveBeenCalledOnce();
   });
 
   it('of a retry does not claim that the event was not applied', async () => {

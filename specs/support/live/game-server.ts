@@ -71,7 +71,11 @@ const app = new Hono()
     return handlers[kind].handle(c.req.raw, { key, user });
   });
 
-serve({ fetch: app.fetch, hostname: '127.0.0.1', port: 0 }, ({ port }) => process.send(port));
+// The proxy does not repeat a request whose idle connection has just been closed.
+const serverOptions = { keepAliveTimeout: 0 };
+serve({ fetch: app.fetch, hostname: '127.0.0.1', port: 0, serverOptions }, ({ port }) =>
+  process.send(port),
+);
 process.on('disconnect', () => process.exit());
 await tree.ended;
 process.exit();
