@@ -303,7 +303,7 @@ export class Supervisor {
     if (reason.type === 'error') reports.recordError(child.path, reason.cause);
     reports.report(child, isAbnormal(reason) ? 'crash' : 'exit', () => ({
       reason: exitReasonJson(child.path, reason),
-      willRestart,
+      willRestart: willRestart && !child.durable?.hasFailedCall,
       ...stackOf(causeOf(reason)),
     }));
     child.setStatus(willRestart ? 'restarting' : 'stopped');

@@ -72,12 +72,19 @@ export const renewed = ({ key, attempt, error }: CallState, nowMs: number): Call
   dueAtMs: nowMs,
 });
 
-/** Returns a valid record with its failed calls renewed, or undefined if it has none. */
-export function withRenewedCalls(text: string, nowMs: number): string | undefined {
-  if (!text.includes('"hasFailed":')) return undefined;
+/** Renews the failed calls of a valid record. Returns undefined if no call changes. */
+export function withRenewedCalls(
+  text: string,
+  nowMs: number,
+  endsBackoff: boolean,
+): string | undefined {
+  if (!text.includes('"call":')) return undefined;
 
   const record = JSON.parse(text) as { snapshot: unknown };
-  const failed = [...promisesIn(record.snapshot)].filter(([, call]) => call.hasFailed);
-  for (const [, call, promise] of failed) promise.call = renewed(call, nowMs);
-  return failed.length > 0 ? JSON.stringify(record) : undefined;
+  const stuck = [...promisesIn(record.snapshot)].filter(
+    ([, { hasFailed, dueAtMs = 0 }]) => hasFailed || (endsBackoff && dueAtMs > nowMs),
+  );
+  for (const [, call, promise] of stuck)
+    promise.call = call.hasFailed ? renewed(call, nowMs) : { ...call, dueAtMs: nowMs };
+  return stuck.length > 0 ? JSON.stringify(record) : undefined;
 }

@@ -272,7 +272,7 @@ function backoffFor({ backoff = {} }: CallPolicy) {
 }
 
 /** The message of `fetch` is always "fetch failed", and only its cause says why. */
-function errorText(error: unknown): string {
+export function errorText(error: unknown): string {
   const { message, cause } = Object(error) as Partial<Error>;
   const reason = cause instanceof Error ? `: ${cause.message}` : '';
   const text = errorMessage(message ?? error) + reason;

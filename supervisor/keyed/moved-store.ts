@@ -84,8 +84,8 @@ export function movedStore(store: ClusterStore, formerPaths: FormerPaths): Clust
       .map((row) => withPath(row, toCurrent));
   const processes = <Row extends { readonly versions: object }>(rows: readonly Row[]): Row[] =>
     rows.map((row) => withVersions(row, toCurrent, isInUse));
-  const selected = ({ slots, except, also }: Parameters<ClusterStore['due']>[0]) => ({
-    slots,
+  const selected = ({ except, also, ...rest }: Parameters<ClusterStore['due']>[0]) => ({
+    ...rest,
     except: except.map(toStored),
     also: also.map(toStored),
   });

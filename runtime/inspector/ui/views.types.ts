@@ -456,6 +456,8 @@ export type ClusterView = Availability<
     readonly mail: { readonly count: number; readonly rows: readonly MessageLine[] };
     readonly deadLetters: { readonly count: number; readonly rows: readonly MessageLine[] };
     readonly found: readonly KeyedActorView[];
+    /** The result of a search for `FIELD=VALUE`. */
+    readonly matches?: readonly ListedActor[];
     readonly hasMore: boolean;
     readonly states: readonly (StateCount & { readonly supervisor: string })[];
     /** For an app: the stored statechart of each keyed supervisor, and the actors in its states. */

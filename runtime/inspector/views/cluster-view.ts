@@ -1,5 +1,8 @@
 /** Reads keyed actors from their journal, including those that are asleep or in another process. */
-import type { AnyStateMachine } from 'xstate';
+import type { AnyActorRef, AnyMachineSnapshot, AnyStateMachine } from 'xstate';
+import { childPath as pathBelow } from '../../../supervisor/child-path.ts';
+import { stateLabel } from '../../../supervisor/durable/state-label.ts';
+import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { stateCounts } from '../../../supervisor/keyed/admin/state-counts.ts';
 import type { Cluster, KeyedActorView, LetterView, Tree } from '../../../supervisor/index.ts';
 import { callLines } from '../recorder/call-lines.ts';
@@ -37,6 +40,26 @@ async function listed(cluster: Cluster, page: ClusterPage) {
   return { page, rows: rows.slice(0, FOUND_MAX).map(redacted), hasMore: rows.length > FOUND_MAX };
 }
 
+/** Searches the supervisors that have the field, if `text` is `FIELD=VALUE`. */
+async function findByField(
+  cluster: Cluster,
+  supervisors: readonly { path: string }[],
+  text: string,
+) {
+  const [, field, value = ''] = /^([^=]+)=(.*)$/s.exec(text) ?? [];
+  if (!field) return [];
+
+  const lists = supervisors.map(({ path }) =>
+    cluster
+      .list(path, { where: { [field]: value }, limit: FOUND_MAX + 1 })
+      .catch((error: unknown) => {
+        if (codeOf(error) !== 'MESH_ERR_CLUSTER_ARGUMENT_INVALID') throw error;
+        return [];
+      }),
+  );
+  return (await Promise.all(lists)).flat();
+}
+
 /**
  * Builds the Cluster page with the actors whose key or path starts with `text`, and those in
  * `page`. Throws MESH_ERR_CLUSTER_UNAVAILABLE.
@@ -56,6 +79,7 @@ export async function clusterView(
     cluster.overview(),
     cluster.find(text, FOUND_MAX + 1),
   ]);
+  const matches = await findByField(cluster, rest.supervisors, text);
   const newest = suspended.newest.map((one) => ({ ...one, reason: shown(one.reason) as string }));
   return {
     available: true,
@@ -68,7 +92,8 @@ export async function clusterView(
     suspended: { ...suspended, newest },
     held: { ...suspended, newest },
     found: found.slice(0, FOUND_MAX).map(redacted),
-    hasMore: found.length > FOUND_MAX,
+    matches: matches.slice(0, FOUND_MAX).map(redacted),
+    hasMore: Math.max(found.length, matches.length) > FOUND_MAX,
   };
 }
 
@@ -140,6 +165,14 @@ export async function savedDetails(
 
   const { crash } = recorder.crashedDetailsOf(path) ?? {};
   const machine = machineOfSnapshot(snapshot);
+  const children = Object.values<AnyActorRef>((snapshot as AnyMachineSnapshot)?.children ?? {})
+    .filter((child) => machineOfSnapshot(child.getSnapshot()))
+    .slice(0, FOUND_MAX)
+    .map((child) => ({
+      id: child.id,
+      path: pathBelow(path, [child.id]).replace('//', '/'),
+      state: stateLabel(child.getSnapshot()),
+    }));
   const calls = callLines(snapshot);
   const wakeReason = calls.length > 0 ? 'latest wake-up' : 'next timer';
   return {
@@ -153,6 +186,7 @@ export async function savedDetails(
     steps: [],
     timers: saved.wakeAtMs ? [{ event: wakeReason, dueAtMs: saved.wakeAtMs }] : [],
     ...(calls.length > 0 && { calls }),
+    ...(children.length > 0 && { children }),
     saved: redacted(saved),
   };
 }

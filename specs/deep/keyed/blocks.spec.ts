@@ -10,19 +10,21 @@ import { startPostgres } from '../../support/postgres.ts';
 /** The small journal fills every page that a statement may return. */
 const SIZES = [5000, Number(process.env.MESH_SPEC_ACTORS ?? 30_000)];
 const FAR = 2 ** 50;
-const ALL = { slots: new Uint8Array(2048).fill(1, 1024), except: [], also: [] };
+const ALL = { slots: new Uint8Array(2048).fill(1, 1024), except: [], also: [], fromMs: 1 };
 const PAGE = { untilMs: FAR, after: '', limit: 100 };
 const [path, slot] = ['a/77', 1024];
 const message = { path, slot, event: '{}', id: '"new"', type: 'add' };
 const byPath = (fields) => new Map([[path, { path, slot, ...fields }]]);
 
-/** Each actor has a timer, a call, a field, a log entry, an ID and a message. A tenth are suspended, and have dead letters. */
+/** Each actor has a timer, calls, a field, a log entry, an ID and a message. A tenth are suspended and overdue, and have dead letters. */
 function fillSql(size) {
   const actors = `FROM generate_series(1, ${size}) AS n, concat('a/', n) AS path`;
   const some = `${actors} WHERE n % 10 = 0`;
-  return `INSERT INTO mesh_actor SELECT path, 1024 + n % 1024, 1, 1000 + n, ${FAR}, '{}' ${actors};
+  const dueAt = 'sign(n % 10) * (1000 + n)';
+  return `INSERT INTO mesh_actor SELECT path, 1024 + n % 1024, 1, ${dueAt}, ${FAR}, '{}' ${actors};
     INSERT INTO mesh_state SELECT path, 'open', n, ${FAR} ${actors};
-    INSERT INTO mesh_call SELECT path, 'charge', 1024, n ${actors};
+    INSERT INTO mesh_call SELECT path, 'charge', 1024, ${dueAt} ${actors};
+    INSERT INTO mesh_call SELECT path, 'refund', 1024, n ${actors};
     INSERT INTO mesh_field SELECT path, 'customer', n % ${size / 10} ${actors};
     INSERT INTO mesh_event (path, expires_at, entry) SELECT path, ${FAR}, '{}' ${actors};
     INSERT INTO mesh_id SELECT path, '"old"', 0, 0 ${actors};
@@ -88,7 +90,8 @@ const CALLS = {
   health: [[path]],
   exists: [path],
   gauges: [100],
-  callQueue: ['charge', 100],
+  // This metric does read past the paused calls at the front of a queue.
+  callQueue: ['refund', 100],
   submit: [[{ path, slot }], '{}'],
   commands: [ALL.slots],
   results: [[1]],

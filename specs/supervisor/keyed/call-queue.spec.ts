@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { pause } from '../../../machines/kernel/clock.ts';
 import { keyed } from '../../../runtime/actors.ts';
 import { HOUR, billing, fail, startBilling } from '../../support/billing.ts';
@@ -56,6 +56,59 @@ describe('waiting calls', () => {
     expect(attempts).toHaveLength(1);
     await tree.advance(20);
     expect(orders(attempts)).toEqual(['1', '2', '3']);
+  });
+
+  it.each(['send', 'ask'])(
+    'of `%s` end their backoff at a retry, but not a resume',
+    async (how) => {
+      const { attempts, logic } = billing(({ attempt }) => attempt === 1 && fail());
+      const calls = { charge: { backoff: { minMs: HOUR } } };
+      await using tree = await startBilling('keyed', { logic, calls });
+      void Promise.allSettled([tree[how](ORDER, { type: 'pay' })]);
+      for (const command of ['pause', 'resume', 'retry']) {
+        await tree.advance(1);
+        expect(attempts).toHaveLength(1);
+        await tree.cluster[command](ORDER);
+      }
+      await tree.advance(1);
+      expect(attempts).toMatchObject([{}, { key: attempts[0].key, attempt: 2 }]);
+    },
+  );
+
+  it('log the cause of their last failure, and then the suspension', async () => {
+    const { logic } = billing(() => fail({ cause: new Error('closed') }));
+    const child = { logic, calls: { charge: { attempts: 1 } }, log: { keepMs: HOUR } };
+    const lines = [];
+    await using tree = await startBilling('keyed', child, {
+      logger: (line) => lines.push(line.message),
+    });
+    await tree.tell('pay');
+    expect((await tree.cluster.events(ORDER)).slice(-2)).toMatchObject([
+      { event: { error: '503: closed' } },
+      { event: { type: 'mesh.suspended' } },
+    ]);
+    expect(lines.join()).toContain('will not be restarted');
+  });
+
+  it('and timers are read from behind those of paused actors', async () => {
+    await using world = clusterWorld();
+    const reads = [vi.spyOn(world.store, 'due'), vi.spyOn(world.store, 'waitingCalls')];
+    const { attempts, logic } = billing(({ attempt }) => attempt === 1 && fail());
+    const { tree } = await world.start(
+      'a',
+      shop({ logic, calls: { charge: {} }, sleepAfterMs: 100, keepIdleMs: 500 }),
+    );
+    tree.send(ORDER, { type: 'pay' });
+    await world.run(200);
+    await Promise.all([tree.cluster.pause(ORDER), world.run(2000)]);
+
+    const nowMs = world.clock.now();
+    tree.send('shop/order/2', { type: 'pay' });
+    tree.send('shop/order/3', { type: 'add' });
+    await world.run(4000);
+    expect(orders(attempts)).toEqual(['1', '2', '2']);
+    for (const { mock } of reads)
+      expect(mock.calls.some(([{ fromMs }]) => fromMs > nowMs)).toBe(true);
   });
 
   it('follow a pause, a deletion and a repair', async () => {

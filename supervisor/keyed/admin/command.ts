@@ -74,7 +74,7 @@ export function decide(
   if (!applies || !isMember) return { result: SKIPPED };
 
   const continues = (type === 'resume' || type === 'retry') && !subject.isDamaged;
-  const renewed = continues && record && withRenewedCalls(record, nowMs);
+  const renewed = continues && record && withRenewedCalls(record, nowMs, type === 'retry');
   return renewed ? { result: APPLIED, record: renewed } : { result: APPLIED };
 }
 

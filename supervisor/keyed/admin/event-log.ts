@@ -1,8 +1,8 @@
 /** Turns the steps of one keyed actor and its child machines into log entries. */
 import type { AnyActor, AnyEventObject, EventObject } from 'xstate';
 import type { Clock } from '../../../machines/kernel/clock.ts';
-import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { callIn } from '../../calls/call-state.ts';
+import { errorText } from '../../calls/managed-call.ts';
 import type { Cell } from '../../delivery/cell.ts';
 import { isCommand } from '../../delivery/commands.ts';
 import { stateLabel } from '../../durable/state-label.ts';
@@ -53,7 +53,7 @@ export class EventLog implements StepLog {
         type: 'mesh.attempt.failed',
         name,
         attempt: call.attempt,
-        error: errorMessage(event['data']),
+        error: errorText(event['data']),
       };
       this.#steps.push({ cell, before, step: { event: failure, from: innerPath(cell) } });
       return;

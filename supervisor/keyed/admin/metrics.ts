@@ -100,7 +100,7 @@ export class ClusterMetrics {
     for (const { path, firstSlot } of kinds) {
       const slots = new Uint8Array(length).fill(1, firstSlot, firstSlot + SLOTS);
       // A wake time of 0 marks work in progress, so the first one after it is a timer.
-      const read = () => store.due({ slots, except: [], also: [] }, 0);
+      const read = () => store.due({ slots, except: [], also: [], fromMs: 1 }, 0);
       const { nextMs } = await once('Reading timers', read);
       lags.push([Math.max(0, clock.now() - (nextMs ?? Infinity)) / 1000, { supervisor: path }]);
     }

@@ -38,7 +38,9 @@ async function supervisorsOf(
   if (given !== undefined) return [given];
 
   const releases = field === undefined ? [] : await cluster.releases();
-  const indexed = releases.filter(({ fields }) => fields?.includes(field ?? ''));
+  let indexed = releases.filter(({ fields }) => fields?.includes(field ?? ''));
+  // The error for an unknown field then lists the known ones.
+  if (indexed.length === 0) indexed = releases.filter(({ fields }) => fields?.length);
   const supervisors = indexed.length > 0 ? indexed : (await cluster.overview()).supervisors;
   // Their actors are listed in this order, which must be the order of the actors' paths.
   return supervisors.map(({ path }) => path).sort((a, b) => (`${a}/` < `${b}/` ? -1 : 1));

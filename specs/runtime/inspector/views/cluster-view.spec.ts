@@ -26,6 +26,17 @@ it("the cluster view shows a sleeping keyed actor's last commit without waking i
   expect(awake()).toEqual([]);
 });
 
+it('the cluster view finds actors by a field, and by a key that looks like one', async () => {
+  const keyed = { fields: { item: ({ context }) => context.items } };
+  const others = shopOf({ id: 'plain' }).children;
+  await using tree = await startTestTree(shopOf({ keyed, others }));
+  tree.send('shop/order/42', add('tea'));
+  tree.send('shop/order/a=b', add('milk'));
+  await tree.settle();
+  expect((await clusterView(tree, 'item=tea')).matches).toMatchObject([{ path: 'shop/order/42' }]);
+  expect(await clusterView(tree, 'a=b')).toMatchObject({ matches: [], found: [{}] });
+});
+
 it('the cluster view shows why an actor is suspended, even if its record cannot be read', async () => {
   using journal = journalInMemory();
   const path = 'shop/order/42';

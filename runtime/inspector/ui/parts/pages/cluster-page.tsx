@@ -9,7 +9,7 @@ import { Icon } from '../icon.tsx';
 import { Empty, Hint, Panel, Table } from '../panel.tsx';
 import { Badge } from '../status.tsx';
 import { ActorDialog, CommandDialog, proposed } from './cluster-commands.tsx';
-import { Choose, Listed, Manage, States } from './cluster-states.tsx';
+import { ActorTable, Choose, Listed, Manage, States } from './cluster-states.tsx';
 
 type Known = Extract<ClusterView, { available: true }>;
 
@@ -176,14 +176,14 @@ const Suspended = ({ held: { count, newest }, states }: Known) => (
   </Panel>
 );
 
-function Actors({ found, hasMore }: Known) {
+function Actors({ found, matches = [], hasMore }: Known) {
   const search = (
     <label class="search">
       <Icon name="search" />
       <input
         type="search"
         value={route.value.filter}
-        placeholder="Key or path prefix"
+        placeholder="Key prefix, or field=value"
         aria-label="Find by key"
         onInput={({ currentTarget }) => go({ filter: currentTarget.value })}
       />
@@ -192,35 +192,39 @@ function Actors({ found, hasMore }: Known) {
   return (
     <Panel name="Keyed actors" class="wide" aside={search}>
       <div class="scrolled">
-        <Table columns={['actor', 'state', 'process', '#queued', 'saved', 'next timer', 'details']}>
-          {found.map(
-            ({ path, state, isFinished, process, waiting, savedAtMs, wakeAtMs, heldReason }) => (
-              <tr key={path}>
-                <Path path={path} />
-                <td class="mono">
-                  {isFinished ? `${state} (done)` : state}
-                  {heldReason && <div class="hot breaks">Suspended: {heldReason}</div>}
-                </td>
-                <td>{process ?? 'none'}</td>
-                <td class="count">{waiting}</td>
-                <td>{ago(savedAtMs, now.value)}</td>
-                <td>
-                  {wakeAtMs === 0 && !heldReason
-                    ? 'busy'
-                    : wakeAtMs
-                      ? due(wakeAtMs, now.value)
-                      : '–'}
-                </td>
-                <Manage path={path} />
-              </tr>
-            ),
-          )}
-        </Table>
+        {matches.length > 0 && <ActorTable rows={matches} />}
+        {found.length > 0 && (
+          <Table columns={['actor', 'state', 'process', '#queued', 'saved', 'wakes by', 'details']}>
+            {found.map(
+              ({ path, state, isFinished, process, waiting, savedAtMs, wakeAtMs, heldReason }) => (
+                <tr key={path}>
+                  <Path path={path} />
+                  <td class="mono">
+                    {isFinished ? `${state} (done)` : state}
+                    {heldReason && <div class="hot breaks">Suspended: {heldReason}</div>}
+                  </td>
+                  <td>{process ?? 'none'}</td>
+                  <td class="count">{waiting}</td>
+                  <td>{ago(savedAtMs, now.value)}</td>
+                  <td>
+                    {wakeAtMs === 0 && !heldReason
+                      ? 'busy'
+                      : wakeAtMs
+                        ? due(wakeAtMs, now.value)
+                        : '–'}
+                  </td>
+                  <Manage path={path} />
+                </tr>
+              ),
+            )}
+          </Table>
+        )}
       </div>
-      {found.length === 0 && <p class="fine">No actors found.</p>}
+      {found.length + matches.length === 0 && <p class="fine">No actors found.</p>}
       {hasMore && (
         <p class="fine">
-          Showing the first {found.length}. Type a longer prefix to narrow the list.
+          Showing the first {found.length + matches.length}. Narrow the search, or use{' '}
+          <code>mesh cluster ls</code>.
         </p>
       )}
     </Panel>

@@ -51,6 +51,27 @@ export function States({ states }: Known) {
   );
 }
 
+export const ActorTable = ({ rows }: Pick<NonNullable<Known['listed']>, 'rows'>) => (
+  <Table columns={['actor', 'state', 'entered', 'wakes by', 'details']}>
+    {rows.map(({ path, state: label, sinceMs, wakeAtMs, heldReason }) => (
+      <tr key={path}>
+        <th scope="row">
+          <a href={linkToStored(path)}>{path}</a>
+        </th>
+        <td class="mono">
+          {label}
+          {heldReason && <div class="hot breaks">Suspended: {heldReason}</div>}
+        </td>
+        <td>{sinceMs === null ? '–' : ago(sinceMs, now.value)}</td>
+        <td>
+          {wakeAtMs === 0 && !heldReason ? 'busy' : wakeAtMs ? due(wakeAtMs, now.value) : '–'}
+        </td>
+        <Manage path={path} />
+      </tr>
+    ))}
+  </Table>
+);
+
 export function Listed({ page, rows, hasMore }: NonNullable<Known['listed']>) {
   const { after, ...group } = page;
   const { supervisor, state, isHeld: isSuspended } = group;
@@ -70,24 +91,7 @@ export function Listed({ page, rows, hasMore }: NonNullable<Known['listed']>) {
         <Commands target={group} />
       </div>
       <div class="scrolled" key={after}>
-        <Table columns={['actor', 'state', 'entered', 'next timer', 'details']}>
-          {rows.map(({ path, state: label, sinceMs, wakeAtMs, heldReason }) => (
-            <tr key={path}>
-              <th scope="row">
-                <a href={linkToStored(path)}>{path}</a>
-              </th>
-              <td class="mono">
-                {label}
-                {heldReason && <div class="hot breaks">Suspended: {heldReason}</div>}
-              </td>
-              <td>{sinceMs === null ? '–' : ago(sinceMs, now.value)}</td>
-              <td>
-                {wakeAtMs === 0 && !heldReason ? 'busy' : wakeAtMs ? due(wakeAtMs, now.value) : '–'}
-              </td>
-              <Manage path={path} />
-            </tr>
-          ))}
-        </Table>
+        <ActorTable rows={rows} />
       </div>
       <p class="fine commands">
         {rows.length === 0 ? 'No actors found.' : `Showing ${counted(rows.length, 'actor')}.`}

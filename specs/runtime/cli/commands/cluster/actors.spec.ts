@@ -43,6 +43,7 @@ it('`mesh cluster ls` paginates the actors of supervisors with similar names', a
 
 it('`mesh cluster` finds an actor by a field, lists its log and explains its state', async () => {
   expect(await cluster('ls --where items=a=b')).toMatchObject([{ path: PATHS[1] }]);
+  expect((await cluster('ls --where itms=a')).error.message).toContain('(items)');
   expect(await cluster('ls --calls')).toEqual([]);
   expect(await cluster('history shop/order/1 --log --limit 2')).toMatchObject([
     {},
