@@ -104,7 +104,8 @@ export interface Tree {
   /**
    * Reads the last committed snapshot of a keyed actor in any process, without waking the actor.
    * Queued events are not reflected. Resolves to undefined if nothing was committed, and rejects
-   * with `MESH_ERR_CLUSTER_UNAVAILABLE`. For any other path it behaves like `snapshotOf`.
+   * with `MESH_ERR_CLUSTER_UNAVAILABLE`. For any other path it behaves like `snapshotOf`, but also
+   * reads a suspended or restarting durable actor if its saved state fits its machine.
    */
   read(path: string): Promise<Snapshot<unknown> | undefined>;
   /**

@@ -6,6 +6,7 @@ import {
   ACTOR,
   GATE,
   askGate,
+  bug,
   log,
   machineOf,
   releases,
@@ -69,6 +70,31 @@ describe.each(['durable', 'keyed'])('a child machine of a %s actor', (kind) => {
       expect(await app.tree.ask(KID, { type: 'get' }, { id: 'b' })).toEqual({ type: 'got' });
     }
     expect(await app.logAt(KID)).toEqual(['add', 'get']);
+  });
+
+  it('does not share its event ids with its siblings', async () => {
+    const named = machineOf({
+      on: { add: { actions: log() }, get: { actions: reply(({ self }) => ({ type: self.id })) } },
+    });
+    const invoke = ['a', 'b'].map((id) => ({ id, src: 'named' }));
+    await using app = releases(kind);
+    await app.start(machineOf({ invoke }, { named }));
+    await app.send(ACTOR, 'create');
+    for (const id of ['a', 'b', 'a', 'b']) {
+      const path = `${ACTOR}//${id}`;
+      await app.tree.sendDurably(path, { type: 'add' }, { id: 'one' });
+      expect(await app.tree.ask(path, { type: 'get' }, { id: 'two' })).toEqual({ type: id });
+    }
+    expect(await logsOfChildren(app)).toEqual([['add'], ['add']]);
+  });
+
+  it('can be read while its actor keeps crashing', async () => {
+    const failing = machineOf({ entry: log('saved'), after: { 100: { actions: bug } } });
+    await using app = releases(kind);
+    await app.start(wrapped(failing, ['invoke']));
+    await app.send(ACTOR, 'create');
+    await app.tree.advance(500);
+    expect(await app.logAt(KID)).toEqual(['saved']);
   });
 
   const inState = (name, invoke, renamed?) => ({

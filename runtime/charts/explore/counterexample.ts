@@ -1,6 +1,7 @@
 /** Describes moves as text, as a Mermaid sequence diagram and as a regression test. */
-import { recipientOf } from '../../../supervisor/child-path.ts';
+import { childPath, recipientOf } from '../../../supervisor/child-path.ts';
 import { leavesOf } from '../../../supervisor/durable/releases/chart.ts';
+import type { SavedMachine } from '../../../supervisor/durable/releases/fit.ts';
 import { escaped } from '../mermaid.ts';
 import type { Move, Remark } from './moves.ts';
 import { eventIn } from './reach.ts';
@@ -16,8 +17,16 @@ function receiving(path: string, json: string): string {
   return `${recipient} receives ${recipient === path ? json : JSON.stringify(event)}`;
 }
 
-/** Returns a sentence that tells the move apart from all others of its state. */
-export function sentenceOf<World>(move: Move<World>): string {
+/** Describes the moves of one state. Equal ones, such as the calls of two siblings, get numbers. */
+export function sentencesOf<World>(choices: readonly { readonly move: Move<World> }[]): string[] {
+  const sentences = choices.map(({ move }) => sentenceOf(move));
+  return sentences.map((sentence, at) => {
+    const earlier = sentences.slice(0, at).filter((other) => other === sentence).length;
+    return earlier === 0 ? sentence : `${sentence} #${earlier + 1}`;
+  });
+}
+
+function sentenceOf<World>(move: Move<World>): string {
   const { path, actionsRun } = move;
   const crash = actionsRun === undefined ? '' : `, and crashes before action ${actionsRun + 1}`;
   switch (move.type) {
@@ -48,6 +57,21 @@ export function sentenceOf<World>(move: Move<World>): string {
 
 const OUTSIDE = 'outside';
 
+function labelOf(json: string): string {
+  const event = eventIn(json);
+  const child = recipientOf('', event);
+  return child ? `${event.type} to ${child}` : event.type;
+}
+
+/** Describes the state of a machine and of each machine below it. */
+function statesIn({ value, children = {} }: SavedMachine, ids: string[] = []): string[] {
+  const state = leavesOf(value).join(', ');
+  const below = Object.entries(children).flatMap(([id, { snapshot }]) =>
+    statesIn(snapshot, [...ids, id]),
+  );
+  return state ? [ids.length > 0 ? `${childPath('', ids)} ${state}` : state, ...below] : below;
+}
+
 /** Draws the moves, each followed by what the actors did. The start of the tree has no move. */
 export function sequenceDiagramOf<World>(
   steps: readonly { readonly move?: Move<World>; readonly remarks: readonly Remark[] }[],
@@ -65,12 +89,12 @@ export function sequenceDiagramOf<World>(
     void lines.push(`${alias(from)}${shape}${alias(to)}: ${clean(text)}`);
   const note = (path: string, text: string): void =>
     void lines.push(`Note over ${alias(path)}: ${clean(text)}`);
-  const states = new Map<string, string>();
+  const states = new Map<string, string[]>();
 
   for (const { move, remarks } of steps) {
-    if (move?.type === 'arrive') arrow(OUTSIDE, '->>', move.path, move.arrival.event.type);
+    if (move?.type === 'arrive') arrow(OUTSIDE, '->>', move.path, labelOf(move.arrival.json));
     else if (move?.type === 'deliver')
-      arrow(move.message.from, '->>', move.path, eventIn(move.message.json).type);
+      arrow(move.message.from, '->>', move.path, labelOf(move.message.json));
     else if (move?.type === 'timer') arrow(move.path, '->>', move.path, timerName(move.name));
     else if (move?.type === 'timeout') note(move.path, `${move.call.name} times out`);
     else if (move?.type === 'call') {
@@ -83,9 +107,9 @@ export function sequenceDiagramOf<World>(
     for (const remark of remarks) {
       const { path } = remark;
       if (remark.type === 'state') {
-        const state = leavesOf(remark.state.snapshot.value).join(', ');
-        if (state !== (states.get(path) ?? '')) note(path, state);
-        states.set(path, state);
+        const current = statesIn(remark.state.snapshot);
+        for (const state of current) if (!states.get(path)?.includes(state)) note(path, state);
+        states.set(path, current);
       } else if ('name' in remark)
         arrow(path, remark.type === 'action' ? '->>' : '-x', OUTSIDE, remark.name);
       else note(path, remark.type);

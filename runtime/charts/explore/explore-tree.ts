@@ -3,7 +3,7 @@ import { checkedTree } from '../../../supervisor/create-tree.ts';
 import type { TreeSpec } from '../../../supervisor/index.ts';
 import { chartError } from '../errors.ts';
 import { settle } from '../testing/virtual-clock.ts';
-import { regressionTestOf, sentenceOf, sequenceDiagramOf } from './counterexample.ts';
+import { regressionTestOf, sentencesOf, sequenceDiagramOf } from './counterexample.ts';
 import type { Exploration, ExploreOptions, ExploreProgress } from './explore.types.ts';
 import { Moves, type Move, type Remark, type TreeState } from './moves.ts';
 import { Outside } from './outside.ts';
@@ -20,6 +20,8 @@ interface Node<World> {
   readonly depth: number;
   readonly parent?: Node<World>;
   readonly move?: Move<World>;
+  /** The node's index among the children of `parent`. */
+  readonly choice?: number;
   readonly remarks: readonly Remark[];
   /** The nodes that reach this one by a move that is not optional. */
   readonly sources: Node<World>[];
@@ -70,7 +72,7 @@ export async function exploreTree<World>(spec: TreeSpec, given: object = {}): Pr
     const possible = moves.from(start.state);
     if (violationIn(moves, start.state, possible, options) !== undefined) break;
     const children = await childrenOf(start, possible, moves);
-    const next = children.find(({ move }) => sentenceOf(move) === sentence);
+    const next = children[sentencesOf(children).indexOf(sentence)];
     if (!next) break;
     start = next;
   }
@@ -82,7 +84,12 @@ export async function exploreTree<World>(spec: TreeSpec, given: object = {}): Pr
 
   const path: Node<World>[] = [];
   for (let node = at; node; node = node.parent) path.unshift(node);
-  const steps = path.flatMap(({ move }) => (move ? sentenceOf(move) : []));
+  const steps: string[] = [];
+  for (const { parent, choice = 0 } of path) {
+    if (!parent) continue;
+    const children = await childrenOf(parent, moves.from(parent.state), moves);
+    steps.push(sentencesOf(children)[choice] as string);
+  }
   const dependsOnTimerOrder = path.some(overtakesTimer);
   return {
     ...found,
@@ -123,11 +130,11 @@ async function childrenOf<World>(
 ): Promise<(Node<World> & { readonly move: Move<World> })[]> {
   const children = [];
   const queue = [...possible];
-  for (const move of queue) {
+  for (const [choice, move] of queue.entries()) {
     const step = await moves.take(parent.state, move);
     queue.push(...moves.losingActions(move, step));
     const { state, remarks } = step;
-    children.push({ state, remarks, depth: parent.depth + 1, parent, move, sources: [] });
+    children.push({ state, remarks, depth: parent.depth + 1, parent, move, choice, sources: [] });
   }
   return children;
 }

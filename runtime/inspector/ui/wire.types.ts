@@ -158,6 +158,8 @@ export interface ActorDetails {
    * last commit.
    */
   readonly saved?: KeyedActorView;
+  /** The first child machines in `saved`, which have no rows in the tree. */
+  readonly children?: readonly Record<'id' | 'path' | 'state', string>[];
   /** Present for a running supervisor, except in a recording. */
   readonly supervisor?: SupervisorDetails;
   /** When a background task last ran successfully. */

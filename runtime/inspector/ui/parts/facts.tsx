@@ -1,5 +1,5 @@
 import { useState } from 'preact/hooks';
-import type { ComponentChild } from 'preact';
+import { Fragment, type ComponentChild } from 'preact';
 import {
   actors,
   canSend,
@@ -142,9 +142,17 @@ function Numbers({ shown, row }: { readonly shown: ActorDetails; readonly row?: 
           <dd>{ago(shown.saved.savedAtMs, shownAtMs.value)}</dd>
           <dt>mailbox</dt>
           <dd>{counted(shown.saved.waiting, 'message')}</dd>
+          {shown.children?.map(({ id, path, state }) => (
+            <Fragment key={id}>
+              <dt>child</dt>
+              <dd>
+                <a href={linkTo('actors', path)}>{id}</a> <span class="mono">{state}</span>
+              </dd>
+            </Fragment>
+          ))}
           <dt>history</dt>
           <dd>
-            <a href={linkTo('cluster', shown.path)}>Manage this actor</a>
+            <a href={linkTo('cluster', shown.saved.path)}>Manage this actor</a>
           </dd>
           {shown.saved.heldReason && (
             <>

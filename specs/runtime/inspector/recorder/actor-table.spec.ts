@@ -14,6 +14,9 @@ it("a sleeping actor's child machines have not ended, and are read from the jour
 
   await app.tree.advance(120_000);
   expect(recorder.all().ended).toEqual([]);
+  expect((await savedDetails(app.tree, ACTOR, recorder)).children).toMatchObject([
+    { path: `${ACTOR}/kid` },
+  ]);
   expect(await savedDetails(app.tree, `${ACTOR}/kid/kid`, recorder)).toMatchObject(details);
 });
 

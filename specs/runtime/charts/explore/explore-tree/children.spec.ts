@@ -58,6 +58,42 @@ describe('exploreTree with child machines', () => {
     expect(steps).toContain(`${KID} receives {"type":"reply"} from ${GATE}`);
   });
 
+  const twin = machineOf(
+    {
+      initial: 'idle',
+      states: {
+        idle: { on: { go: 'busy' } },
+        busy: { invoke: { src: 'call', onDone: 'good', onError: 'bad' } },
+        good: {},
+        bad: {},
+      },
+    },
+    { call: fromPromise(async () => {}) },
+  );
+  const exploreTwins = (options) =>
+    explore(machineOf({ invoke: ['a', 'b'].map((id) => ({ id, src: 'twin' })) }, { twin }), {
+      crashes: 0,
+      events: ['a', 'b'].map((id) => to(`${KID}/${id}`, 'go')),
+      effects: { call: { works: () => {}, fails: () => JSON.parse('') } },
+      ...options,
+    });
+  const valuesIn = (actors) => ['a', 'b'].map((id) => actors[`${KID}/${id}`].value).join();
+
+  it('applies one id to each sibling, and draws what each does', async () => {
+    const { mermaid } = await exploreTwins({
+      always: { one: ({ actors }) => valuesIn(actors) !== 'busy,busy' },
+    });
+    expect(mermaid).toContain('go to //kid/b\n  Note over p1: //kid/b busy');
+  });
+
+  it('replays the right one of two equal calls', async () => {
+    const events = ['a', 'b'].map((id) => ({ ...to(`${KID}/${id}`, 'go'), id }));
+    const always = { safe: ({ actors }) => valuesIn(actors) !== 'busy,bad' };
+    const { steps } = await exploreTwins({ events, always });
+    const replayed = await exploreTwins({ events, always, replay: steps });
+    expect(replayed).toMatchObject({ violation: 'safe', steps });
+  });
+
   it('completes for a machine that keeps replacing a spawned child', async () => {
     const busy = {
       entry: assign({ child: ({ spawn }) => spawn('idle') }),
