@@ -128,6 +128,19 @@ it.each([
   expect(refs.slice(3).map((ref) => ref.getSnapshot().rev)).toEqual(Array(7).fill(2));
 });
 
+it('leaves streams to a tab that goes first, until that tab closes', async () => {
+  vi.stubGlobal('location', { origin: 'http://feed.test' });
+  using posted = vi.spyOn(BroadcastChannel.prototype, 'postMessage');
+  const server = quietServer();
+  await Promise.all(Array.from({ length: 3 }, server.follow));
+
+  for (const count of [2, 0]) {
+    const data = { id: 0, rank: 0, count };
+    posted.mock.contexts[0].dispatchEvent(new MessageEvent('message', { data }));
+    expect(server.streams.size).toBe(3 - count);
+  }
+});
+
 it('repeats an event as soon as the network returns', async () => {
   const target = new EventTarget();
   vi.stubGlobal('addEventListener', target.addEventListener.bind(target));
