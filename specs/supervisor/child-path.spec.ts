@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { assign, forwardTo, raise, sendTo, spawnChild, stopChild } from 'xstate';
+import { assign, forwardTo, raise, sendParent, sendTo, spawnChild, stopChild } from 'xstate';
 import { startTestTree } from '../../runtime/charts/testing/index.ts';
 import { reply } from '../../supervisor/index.ts';
 import {
@@ -40,6 +40,22 @@ describe.each(['plain', 'durable', 'keyed'])('the path of a machine in a %s acto
     expect(await app.tree.ask(KID, { type: 'get' })).toEqual({ type: 'got' });
     expect(await app.logAt(KID)).toEqual(['t.first', 'second', 'get']);
     expect(shown).toEqual(['t.first', 'second', 'get']);
+  });
+
+  it('is not part of an event that the machine passes on', async () => {
+    const relay = machineOf({
+      initial: 'open',
+      states: {
+        open: { on: { up: { target: 'used', actions: sendParent(({ event }) => event) } } },
+        used: {},
+      },
+    });
+    const config = { invoke: { id: 'kid', src: 'relay' }, on: { up: { actions: log() } } };
+    await using app = releases(kind);
+    await app.start(machineOf(config, { relay }));
+    await app.send(ACTOR, 'create');
+    await app.send(KID, 'up');
+    expect(await app.logAt(ACTOR)).toEqual(['up']);
   });
 
   it('escapes a slash, and fails a request to a machine that does not exist', async () => {
