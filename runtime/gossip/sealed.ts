@@ -78,7 +78,20 @@ export function sharedKeyOf(secret: Uint8Array, publicKey: Uint8Array): Uint8Arr
   return nacl.box.before(publicKey, secret);
 }
 
-function sharedKey({ secretKey, otherKey }: DirectKeys): Uint8Array {
+/** Key agreement costs far more than the rest of a message. Its results live as long as the secret key. */
+const sharedKeys = new WeakMap<Uint8Array, Map<string, Uint8Array>>();
+const SHARED_KEYS_MAX = 1024;
+
+function sharedKey(keys: DirectKeys): Uint8Array {
+  const known = sharedKeys.get(keys.secretKey) ?? new Map<string, Uint8Array>();
+  const other = Buffer.from(keys.otherKey).toString('hex');
+  const key = known.get(other) ?? agreeOnKey(keys);
+  if (known.size >= SHARED_KEYS_MAX) known.clear();
+  sharedKeys.set(keys.secretKey, known.set(other, key));
+  return key;
+}
+
+function agreeOnKey({ secretKey, otherKey }: DirectKeys): Uint8Array {
   if (!isAcceptableKey(otherKey))
     throw keyError('it is not 32 bytes, not canonical, or of small order');
   const secret = ed25519.utils.toMontgomerySecret(secretKey.subarray(0, SEED_BYTES));

@@ -2,7 +2,6 @@
  * Three contacts in one group, and a stranger. They are online for minutes at a time and then
  * offline for up to nine days, so messages, receipts and keys expire on the way.
  */
-import nacl from 'tweetnacl';
 import { isOptional, expiresAt, isAlive } from '../../machines/gossip/envelope.ts';
 import { encodeEnvelope } from '../../runtime/gossip/envelope-crypto.ts';
 import type { MessageView } from '../../runtime/gossip/message-view.ts';
@@ -460,30 +459,7 @@ class OutageWorld implements OutageParts {
 const hasRead = ({ read }: OutagePeer, text: string): boolean =>
   read.some((message) => message.text === text);
 
-/** Key agreement is pure and would take most of a run's time, so each result is computed once. */
-function cacheKeyAgreement(): Disposable {
-  const [{ scalarMult }, { before }] = [nacl, nacl.box];
-  const cached = (compute: typeof before) => {
-    const results = new Map<string, Uint8Array>();
-    return (a: Uint8Array, b: Uint8Array) => {
-      const key = Buffer.concat([a, b]).toString('hex');
-      return results.get(key) ?? results.set(key, compute(a, b)).get(key);
-    };
-  };
-  nacl.scalarMult = Object.assign(cached(scalarMult), scalarMult);
-  nacl.box.before = cached(before);
-  return {
-    [Symbol.dispose]: () => {
-      nacl.scalarMult = scalarMult;
-      nacl.box.before = before;
-    },
-  };
-}
-
-export async function runOutages(seed: number): Promise<RunResult> {
-  using _ = cacheKeyAgreement();
-  return await new OutageWorld(seed).run();
-}
+export const runOutages = (seed: number): Promise<RunResult> => new OutageWorld(seed).run();
 
 /** Runs a seed in the world of `world.ts`, and every fourth seed also in this one. */
 export async function runWorlds(options: WorldOptions & { readonly isOutages?: boolean }) {

@@ -231,7 +231,11 @@ class SqliteRelayStore implements RelayStore {
   headers(peer: string, limit: number): readonly EnvelopeHeader[] {
     return this.#db.read(() =>
       this.#db
-        .all('SELECT text FROM items WHERE recipient = ? ORDER BY row LIMIT ?', octets(peer), limit)
+        .all(
+          'SELECT text FROM items WHERE recipient = ? ORDER BY row LIMIT +?',
+          octets(peer),
+          limit,
+        )
         .map((row) => envelopeOf(row['text']).header),
     );
   }
@@ -245,14 +249,14 @@ class SqliteRelayStore implements RelayStore {
     const { removed, rows } = await this.#db.write(() => {
       const expired = this.#db.all(
         'SELECT row, recipient, sender, bytes FROM items WHERE expires_at <= ? ' +
-          'ORDER BY expires_at LIMIT ?',
+          'ORDER BY expires_at LIMIT +?',
         nowMs,
         limit,
       );
       for (const found of expired) this.#remove(found);
       const settled = this.#db.run(
         'DELETE FROM settled WHERE seq IN ' +
-          '(SELECT seq FROM settled WHERE expires_at <= ? ORDER BY expires_at LIMIT ?)',
+          '(SELECT seq FROM settled WHERE expires_at <= ? ORDER BY expires_at LIMIT +?)',
         nowMs,
         limit - expired.length,
       );

@@ -58,7 +58,7 @@ const GAPS =
 const NUMBERED = `SELECT id, recipient FROM outbox WHERE ${IN_FLIGHT} AND sequence > 0`;
 const UNCONFIRMED =
   'SELECT row, text, stored_at, 1 AS verified FROM unconfirmed CROSS JOIN messages USING (row) ' +
-  'CROSS JOIN envelopes USING (row) ORDER BY row LIMIT ?';
+  'CROSS JOIN envelopes USING (row) ORDER BY row LIMIT +?';
 
 export const gapStoreOf = (db: GroupDatabase, release: (nowMs: number) => void): GapStore => ({
   ownStream: async () => db.read(() => ownStream(db)),
@@ -102,7 +102,7 @@ function fillFor(
   if (stream !== ownStream(db)) return fill;
 
   const sent = db.all(
-    `SELECT seq, id, sequence FROM outbox WHERE ${TO_PEER} AND sequence BETWEEN ?2 AND ?3 ORDER BY sequence LIMIT ?4`,
+    `SELECT seq, id, sequence FROM outbox WHERE ${TO_PEER} AND sequence BETWEEN ?2 AND ?3 ORDER BY sequence LIMIT +?4`,
     octets(currentId(db, reader)),
     first,
     last,

@@ -223,7 +223,7 @@ export async function openPeerStore(
         db
           .all(
             'SELECT text, recipient, attempts, due_at FROM outbox ' +
-              `WHERE ${IN_FLIGHT} AND due_at <= ? AND expires_at > ? ORDER BY due_at, seq LIMIT ?`,
+              `WHERE ${IN_FLIGHT} AND due_at <= ? AND expires_at > ? ORDER BY due_at, seq LIMIT +?`,
             nowMs,
             nowMs,
             limit,
@@ -329,7 +329,7 @@ export async function openPeerStore(
               `OR EXISTS (SELECT 1 FROM posts WHERE seq = json_extract(text, '$.header.seq') % ${AFTER_KEY_CHANGE} AND ` +
               'iif(boot_id = ?6, created_at < ?2 - (?7 - boot_ms) - ?4, expires_at - created_at > ?7))))) ' +
               `AND NOT EXISTS (SELECT 1 FROM outbox WHERE outbox.id = messages.id AND (state = 1 OR NOT ${NOT_EXPIRED})) ` +
-              'ORDER BY messages.row LIMIT ?5',
+              'ORDER BY messages.row LIMIT +?5',
             octets(ownId),
             nowMs,
             PROTOCOL_BEGAN_MS,
@@ -492,7 +492,7 @@ const countsOf = (db: GroupDatabase) => ({
 
 const INSERT_OUTGOING =
   'INSERT INTO outbox (id, recipient, expires_at, text, due_at, sequence) VALUES (?, ?, ?, ?, ?, ?)';
-const EVICT_POSTS = `DELETE FROM outbox WHERE seq IN (SELECT seq FROM outbox WHERE state = 0 AND ${OPTIONAL} ORDER BY seq LIMIT ?)`;
+const EVICT_POSTS = `DELETE FROM outbox WHERE seq IN (SELECT seq FROM outbox WHERE state = 0 AND ${OPTIONAL} ORDER BY seq LIMIT +?)`;
 const TRIM_OUTBOX = `DELETE FROM outbox WHERE text = '' AND seq <= (SELECT max(seq) FROM outbox) - ${DELIVERIES_MAX}`;
 const INSERT_MESSAGE =
   'INSERT INTO messages (row, id, prefix, sender, kind, created_at, expires_at, stored_at, missed, origin) ' +

@@ -51,7 +51,7 @@ function retainUndelivered(db: GroupDatabase, nowMs: number): void {
 function endMessages(db: GroupDatabase, nowMs: number, limit: number): number {
   const expired = db.all(
     'SELECT row, id, sender, expires_at FROM messages ' +
-      'WHERE expires_at <= ? AND kept = 0 ORDER BY expires_at LIMIT ?',
+      'WHERE expires_at <= ? AND kept = 0 ORDER BY expires_at LIMIT +?',
     nowMs,
     limit,
   );
@@ -81,7 +81,7 @@ const remove = (
     ? 0
     : db.run(
         `DELETE FROM ${table} WHERE ${key} IN ` +
-          `(SELECT ${key} FROM ${table} WHERE expires_at <= ? ORDER BY expires_at LIMIT ?)`,
+          `(SELECT ${key} FROM ${table} WHERE expires_at <= ? ORDER BY expires_at LIMIT +?)`,
         nowMs,
         limit,
       );
@@ -94,7 +94,7 @@ const removeKeys = (db: GroupDatabase, nowMs: number, limit: number): number =>
         'DELETE FROM keys WHERE peer_id IN (SELECT peer_id FROM keys WHERE expires_at <= ? ' +
           'AND peer_id NOT IN (SELECT peer_id FROM peers UNION SELECT peer_id FROM rules) ' +
           'AND peer_id NOT IN (SELECT sender FROM messages WHERE kept = 1 UNION SELECT author FROM held) ' +
-          'ORDER BY expires_at LIMIT ?)',
+          'ORDER BY expires_at LIMIT +?)',
         nowMs,
         limit,
       );

@@ -69,7 +69,7 @@ export const queriesOf = (db: GroupDatabase, epoch: string) =>
         db
           .all(
             'SELECT text, via FROM quarantine JOIN keys ON keys.peer_id = quarantine.sender ' +
-              'ORDER BY row LIMIT ?',
+              'ORDER BY row LIMIT +?',
             limit,
           )
           .map((row) => ({ envelope: envelopeOf(row['text']), from: textIn(row, 'via') })),
@@ -80,7 +80,7 @@ export const queriesOf = (db: GroupDatabase, epoch: string) =>
           cursor === null ? firstRowSince(db, sinceMs - FUTURE_SKEW_MS) - 1 : rowOf(epoch, cursor);
         const found = db.lists(
           'SELECT lower(hex(id)), row FROM messages WHERE row > ? AND kind = ? AND expires_at > ? ' +
-            'AND (stored_at >= ? OR created_at >= ?) ORDER BY row LIMIT ?',
+            'AND (stored_at >= ? OR created_at >= ?) ORDER BY row LIMIT +?',
           after,
           PUBLIC,
           nowMs,
@@ -126,7 +126,7 @@ export const queriesOf = (db: GroupDatabase, epoch: string) =>
         const slice = db.read(() =>
           db.lists(
             'SELECT lower(hex(id)), created_at, row FROM messages ' +
-              'WHERE row > ? AND kind = ? AND expires_at > ? ORDER BY row LIMIT ?',
+              'WHERE row > ? AND kind = ? AND expires_at > ? ORDER BY row LIMIT +?',
             after,
             PUBLIC,
             nowMs,
@@ -145,7 +145,7 @@ export const queriesOf = (db: GroupDatabase, epoch: string) =>
     feed: async (after, limit, notOf = [], kind?) =>
       db.read(() =>
         db
-          .statement(`${FEED} ORDER BY row LIMIT :limit`)
+          .statement(`${FEED} ORDER BY row LIMIT +:limit`)
           .all({
             after,
             before: Number.MAX_SAFE_INTEGER,
@@ -158,7 +158,7 @@ export const queriesOf = (db: GroupDatabase, epoch: string) =>
     feedTail: async (limit, before = Number.MAX_SAFE_INTEGER, kind?) =>
       db.read(() =>
         db
-          .statement(`${FEED} ORDER BY row DESC LIMIT :limit`)
+          .statement(`${FEED} ORDER BY row DESC LIMIT +:limit`)
           .all({ after: 0, before, limit, notOf: '[]', ...ofKind(kind) })
           .map(feedItemOf)
           .toReversed(),

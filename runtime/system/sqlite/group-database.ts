@@ -73,6 +73,7 @@ export class GroupDatabase extends Database {
     return this.statement(sql).get(...values);
   }
 
+  /** Write a bound limit as `LIMIT +?`. With a bare parameter, SQLite prepares the statement again on every run. */
   all(sql: string, ...values: SQLInputValue[]): Record<string, unknown>[] {
     return this.statement(sql).all(...values);
   }

@@ -2,7 +2,7 @@
 import { chmodSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import nacl from 'tweetnacl';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import {
   SEALED_OVERHEAD_BYTES,
   openDirect,
@@ -37,6 +37,14 @@ describe('sealDirect', () => {
     expect(Buffer.from(openDirect(body, atBob))).toEqual(text);
     expect(Buffer.from(openDirect(body, atAlice))).toEqual(text);
     expect(() => openDirect(body, atEve)).toThrow(refusal('MESH_ERR_SEALED_OPEN'));
+  });
+
+  it('agrees on a key only once with each peer', () => {
+    const { secretKey } = pairOf(4);
+    using agree = vi.spyOn(nacl.box, 'before');
+    for (const { publicKey } of [bob, eve, bob, eve])
+      sealDirect(text, { secretKey, otherKey: Uint8Array.from(publicKey) });
+    expect(agree).toHaveBeenCalledTimes(2);
   });
 
   it('hides the plaintext, and produces different output each time', () => {
