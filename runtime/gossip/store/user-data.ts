@@ -5,7 +5,7 @@ import { CLOCK_SKEW_MS } from '../../../machines/gossip/session-limits.ts';
 import type { GroupDatabase } from '../../system/sqlite/group-database.ts';
 import { peerIdOf } from '../envelope-crypto.ts';
 import type { Position } from '../position.ts';
-import { moveStreams, passOver, REMEMBERED_MS, type VoidRange } from './ordering.ts';
+import { currentId, moveStreams, passOver, REMEMBERED_MS, type VoidRange } from './ordering.ts';
 import { LAPSED } from './pruning.ts';
 import { feedItemOf } from './queries.ts';
 import {
@@ -122,7 +122,7 @@ export const userDataOf = (db: GroupDatabase): Omit<UserDataStore, 'publish'> =>
     db.read(() =>
       db
         .all(
-          "SELECT peer_id FROM keys WHERE hex(peer_id) LIKE ? || '%' ORDER BY peer_id LIMIT ?",
+          "SELECT peer_id FROM keys WHERE hex(peer_id) LIKE ? || '%' ORDER BY peer_id LIMIT +?",
           prefix.toUpperCase(),
           limit,
         )
@@ -135,7 +135,7 @@ export const userDataOf = (db: GroupDatabase): Omit<UserDataStore, 'publish'> =>
         .all(
           'SELECT messages.row AS row, text, stored_at FROM messages ' +
             'JOIN envelopes ON envelopes.row = messages.row ' +
-            'WHERE messages.row > ? AND coalesce(kind = ?, kind > 0) ORDER BY messages.row LIMIT ?',
+            'WHERE messages.row > ? AND coalesce(kind = ?, kind > 0) ORDER BY messages.row LIMIT +?',
           row,
           kind && KINDS.indexOf(kind),
           limit,
@@ -147,7 +147,7 @@ export const userDataOf = (db: GroupDatabase): Omit<UserDataStore, 'publish'> =>
       const found = db.get(
         'SELECT count(*) AS n FROM (SELECT 1 FROM messages WHERE row > ? ' +
           'AND sender NOT IN (SELECT unhex(value) FROM json_each(?)) ' +
-          'AND sender NOT IN (SELECT peer_id FROM rules) LIMIT ?)',
+          'AND sender NOT IN (SELECT peer_id FROM rules) LIMIT +?)',
         counter(db, 'read_row'),
         JSON.stringify(ownIds),
         max,
@@ -224,7 +224,7 @@ function findMessages(db: GroupDatabase, prefix: string, limit: number): FeedIte
     .all(
       'SELECT messages.row AS row, text, stored_at, origin FROM messages ' +
         'JOIN envelopes ON envelopes.row = messages.row ' +
-        "WHERE prefix BETWEEN ? AND ? AND hex(id) LIKE ? || '%' ORDER BY messages.row LIMIT ?",
+        "WHERE prefix BETWEEN ? AND ? AND hex(id) LIKE ? || '%' ORDER BY messages.row LIMIT +?",
       from,
       to,
       prefix.toUpperCase(),
@@ -258,6 +258,14 @@ export function succeed(
   const known =
     'SELECT 1 AS one FROM peers WHERE peer_id = ?1 UNION SELECT 1 FROM rules WHERE peer_id = ?1';
   if (db.get(known, former) === undefined || former.equals(next)) return;
+
+  // Numbering continues if the peer still has its store: it signed the change, which then has a
+  // row, or it was restored from a backup with an earlier key.
+  if (row !== undefined || currentId(db, next.toString('hex')) === formerId) {
+    const names = [next, former].map((id) => `sent ${id.toString('hex')}`);
+    db.run('UPDATE OR IGNORE counters SET name = ? WHERE name = ?', ...names);
+  }
+
   saveKey(db, next.toString('hex'), publicKey, nowMs);
   db.run(
     'INSERT OR REPLACE INTO peers (peer_id, name, completed_at) ' +
@@ -281,7 +289,6 @@ export function succeed(
   db.run('DELETE FROM successors WHERE peer_id = successor');
   moveStreams(db, former, next);
 
-  // Only a signed change has a row. Its author kept its store, so the numbering continues.
   if (row === undefined) return;
   // A message that is held now has arrived before the change.
   db.run(
@@ -290,6 +297,4 @@ export function succeed(
     next,
     formerId,
   );
-  const names = [next, former].map((id) => `sent ${id.toString('hex')}`);
-  db.run('UPDATE OR IGNORE counters SET name = ? WHERE name = ?', ...names);
 }

@@ -100,6 +100,7 @@ export const rotate: Run = async ({ home, out, settings }) => {
   out.note(
     'Replaced the key. Peers that know the old key accept the new one as soon as they learn of it.',
   );
+  out.note('Back up this peer again, because earlier backups lack the new key.');
 };
 
 export const replace: Run = async ({ args, home, out, settings }) => {

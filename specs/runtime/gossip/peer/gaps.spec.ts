@@ -5,6 +5,7 @@ import { progressOf } from '../../../../runtime/gossip/message-view.ts';
 import { peerPaths } from '../../../../runtime/gossip/peer/peer-home.ts';
 import { positionBytes, positionOf } from '../../../../runtime/gossip/position.ts';
 import { sealDirect } from '../../../../runtime/gossip/sealed.ts';
+import { OwnKeys } from '../../../../runtime/gossip/signer.ts';
 import { isWritingFiles, OutagePeer } from '../../../simulation/outage-peer.ts';
 import { SimNetwork } from '../../../simulation/sim-network.ts';
 import { SimRelay } from '../../../simulation/sim-relay.ts';
@@ -166,6 +167,24 @@ describe('a key change', { tags: ['slow'] }, () => {
     at.relay.loses = () => false;
     await at.run([at.ann, at.bob], 30_000);
     expect(at.read()).toBe('a0 b0');
+  });
+
+  it('that a restore has undone counts the messages to the lost key as missed', async () => {
+    await using at = await pair();
+    const { ann, bob, run } = at;
+    const { meshId, publicKey, secretKey } = bob.own;
+    const exchange = (text: string) => at.send(text).then(() => run([ann, bob]));
+    await exchange('a');
+    await bob.backUp(false);
+    await bob.rotateKey();
+    await run([ann, bob]);
+
+    await bob.restore(true);
+    bob.own = new OwnKeys(meshId, secretKey, []);
+    await exchange('b');
+    await ann.api.replacePeer({ who: 'bob', publicKey });
+    await exchange('c');
+    expect(at.read()).toBe('a0 c1');
   });
 
   it('does not delay the message of a stranger who has gone offline', async () => {
