@@ -8,12 +8,13 @@ import { getManifest } from '../../../deploy/coordinator/set-manifest.ts';
 import type { Run } from '../../command.ts';
 import { text } from '../../option-values.ts';
 import { shortDigest } from '../../output/format.ts';
-import { commandFor, folderOf, targetOf } from './target.ts';
+import { commandFor, folderOf, notePrinter, targetOf } from './target.ts';
 
 /** Prints the active manifest exactly as it was set. */
 export const show: Run = async (invocation) => {
   const { out } = invocation;
-  const { generation, transition, text: manifest } = await getManifest(targetOf(invocation));
+  const target = { ...targetOf(invocation), onProgress: notePrinter(out) };
+  const { generation, transition, text: manifest } = await getManifest(target);
   out.data({ generation, transition, manifest }, () => manifest.trimEnd());
   out.note(
     `Generation ${String(generation)}, transition ${shortDigest(transition)}. To replace it: ` +

@@ -4,7 +4,7 @@ import type { Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { text } from '../../option-values.ts';
 import { paint } from '../../output/output.ts';
-import { targetOf } from './target.ts';
+import { notePrinter, targetOf } from './target.ts';
 
 /**
  * Checks a Coordinator against the owner's expected manifest, and saves its history and
@@ -12,7 +12,7 @@ import { targetOf } from './target.ts';
  */
 export const run: Run = async (invocation) => {
   const { options, out } = invocation;
-  const coordinator = targetOf(invocation);
+  const coordinator = { ...targetOf(invocation), onProgress: notePrinter(out) };
   const target = resolve(text(options['out']) ?? join(coordinator.folder, 'verified'));
   const manifest = text(options['manifest']);
   const report = await verifyCoordinator({ ...coordinator, manifest, out: target });

@@ -8,7 +8,7 @@ import {
   manifestOf,
   manifestText,
 } from '../../../../runtime/coordinator/manifest-template.ts';
-import { targetOf } from '../../../../runtime/cli/commands/coordinator/target.ts';
+import { run as verifyCommand } from '../../../../runtime/cli/commands/coordinator/verify.ts';
 import { allowChange, amendActive } from '../../../../runtime/deploy/coordinator/amend.ts';
 import {
   getManifest,
@@ -49,8 +49,10 @@ describe('several Coordinators', { tags: ['slow'] }, () => {
     expect(await amendActive({ folder }, allow('1'))).toMatchObject({ generation: 4 });
 
     rmSync(path);
-    const ofCommand = targetOf({ home: shared.home, options: {} });
-    expect(await verifyCoordinator(ofCommand)).toMatchObject({ ok: true });
+    const notes: string[] = [];
+    const out = { data: () => {}, note: (line) => notes.push(line) };
+    await verifyCommand({ home: shared.home, options: {}, out } as never);
+    expect(notes.join()).toContain(`Using ${third.name} instead.,Verified`);
     const fourth = await initCoordinator({
       home: shared.home,
       folder: root.file('4'),
