@@ -16,7 +16,7 @@ const [path, slot] = ['a/77', 1024];
 const message = { path, slot, event: '{}', id: '"new"', type: 'add' };
 const byPath = (fields) => new Map([[path, { path, slot, ...fields }]]);
 
-/** Each actor has a timer, calls, a field, a log entry, an ID and a message. A tenth are suspended and overdue, and have dead letters. */
+/** Each actor has a timer, a call, a field, a log entry, an ID and a message. A tenth are suspended and overdue, and have dead letters. */
 function fillSql(size) {
   const actors = `FROM generate_series(1, ${size}) AS n, concat('a/', n) AS path`;
   const some = `${actors} WHERE n % 10 = 0`;
@@ -24,7 +24,6 @@ function fillSql(size) {
   return `INSERT INTO mesh_actor SELECT path, 1024 + n % 1024, 1, ${dueAt}, ${FAR}, '{}' ${actors};
     INSERT INTO mesh_state SELECT path, 'open', n, ${FAR} ${actors};
     INSERT INTO mesh_call SELECT path, 'charge', 1024, ${dueAt} ${actors};
-    INSERT INTO mesh_call SELECT path, 'refund', 1024, n ${actors};
     INSERT INTO mesh_field SELECT path, 'customer', n % ${size / 10} ${actors};
     INSERT INTO mesh_event (path, expires_at, entry) SELECT path, ${FAR}, '{}' ${actors};
     INSERT INTO mesh_id SELECT path, '"old"', 0, 0 ${actors};
@@ -90,8 +89,6 @@ const CALLS = {
   health: [[path]],
   exists: [path],
   gauges: [100],
-  // This metric does read past the paused calls at the front of a queue.
-  callQueue: ['refund', 100],
   submit: [[{ path, slot }], '{}'],
   commands: [ALL.slots],
   results: [[1]],
@@ -106,7 +103,7 @@ const CALLS = {
 
 const EXEMPT = [
   // Operators ask for these counts and searches. Metrics cache the counts.
-  'overview counts suspendedCounts total find queued deadLetters replay',
+  'overview counts suspendedCounts callQueue total find queued deadLetters replay',
   // It retries the suspended actors when a process joins or leaves.
   'move',
   // These read no table that grows.

@@ -111,6 +111,17 @@ describe('waiting calls', () => {
       expect(mock.calls.some(([{ fromMs }]) => fromMs > nowMs)).toBe(true);
   });
 
+  it('are measured once a minute if they are many', async () => {
+    await using world = clusterWorld();
+    const read = vi.spyOn(world.store, 'callQueue').mockResolvedValue({ waiting: 1e6, dueAtMs: 0 });
+    const { tree } = await world.start(
+      'a',
+      shop({ logic: billing(fail).logic, calls: { charge: {} } }),
+    );
+    for (let scrape = 0; scrape < 2; scrape++) await Promise.all([tree.metrics(), world.run(100)]);
+    expect(read).toHaveBeenCalledOnce();
+  });
+
   it('follow a pause, a deletion and a repair', async () => {
     const { attempts, logic } = billing(({ attempt }) => attempt === 1 && fail());
     await using tree = await startBilling('keyed', { logic, calls: { charge: {} } });

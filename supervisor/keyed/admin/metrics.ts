@@ -114,15 +114,15 @@ export class ClusterMetrics {
     for (const kind of kinds)
       for (const call of Object.keys(kind.template.calls ?? {})) {
         const name = indexName(kind, call);
-        const front = await store.callQueue(name, UNCACHED_MAX);
-        const isWhole = front.waiting < UNCACHED_MAX;
-        const { waiting } = isWhole
-          ? front
-          : await this.#cached(name, () => store.callQueue(name, ALL));
+        const measure = async () => {
+          const { waiting, dueAtMs } = await store.callQueue(name, ALL);
+          return { waiting, lagMs: Math.max(0, clock.now() - (dueAtMs ?? Infinity)) };
+        };
+        const queue = await this.#cached(name, measure, ({ waiting }) => waiting > UNCACHED_MAX);
 
         const labels = { supervisor: kind.path, call };
-        lengths.push([waiting, labels]);
-        lags.push([Math.max(0, clock.now() - (front.dueAtMs ?? Infinity)) / 1000, labels]);
+        lengths.push([queue.waiting, labels]);
+        lags.push([queue.lagMs / 1000, labels]);
       }
 
     if (lengths.length === 0) return '';
