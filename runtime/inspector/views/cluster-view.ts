@@ -187,6 +187,6 @@ export async function savedDetails(
     timers: saved.wakeAtMs ? [{ event: wakeReason, dueAtMs: saved.wakeAtMs }] : [],
     ...(calls.length > 0 && { calls }),
     ...(children.length > 0 && { children }),
-    saved: redacted(saved),
+    saved: redacted(childPath ? { ...saved, state: stateLabel(snapshot) } : saved),
   };
 }

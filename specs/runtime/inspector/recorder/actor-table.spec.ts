@@ -6,7 +6,12 @@ import { ACTOR, bug, log, machineOf, releases, wrapped } from '../../../support/
 
 it("a sleeping actor's child machines have not ended, and are read from the journal", async () => {
   await using app = releases('keyed');
-  await app.start(wrapped(machineOf({ on: { 't.go': { actions: log() } } }), ['invoke', 'spawn']));
+  await app.start(
+    wrapped(
+      machineOf({ initial: 'idle', states: { idle: {} }, on: { 't.go': { actions: log() } } }),
+      ['invoke', 'spawn'],
+    ),
+  );
   const recorder = new Recorder(app.tree);
   const details = { childPath: `${ACTOR}//kid/kid`, context: { log: ['t.go'] } };
   await app.send(ACTOR, 't.go');
@@ -17,7 +22,10 @@ it("a sleeping actor's child machines have not ended, and are read from the jour
   expect((await savedDetails(app.tree, ACTOR, recorder)).children).toMatchObject([
     { path: `${ACTOR}/kid` },
   ]);
-  expect(await savedDetails(app.tree, `${ACTOR}/kid/kid`, recorder)).toMatchObject(details);
+  expect(await savedDetails(app.tree, `${ACTOR}/kid/kid`, recorder)).toMatchObject({
+    ...details,
+    saved: { state: 'idle' },
+  });
 });
 
 it.each(['durable', 'keyed'])(
