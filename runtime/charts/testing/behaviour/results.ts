@@ -12,10 +12,14 @@ export type Action = Parameters<AnyActorScope['actionExecutor']>[0];
 export interface Field {
   readonly text: string;
   readonly inner?: ReadonlyMap<string, Field>;
+  /** The items of a list that is too long to show. */
+  readonly items?: readonly string[];
 }
 
 /** Deeper objects are shown as a whole if they change. */
 const FIELD_DEPTH = 3;
+/** So are lists with more items, or with more items that change. */
+const ITEMS_MAX = { all: 200, changed: 3 };
 
 export class Results {
   readonly #values: Values;
@@ -86,8 +90,12 @@ export class Results {
   }
 
   fields(value: unknown, depth = FIELD_DEPTH): Field {
-    if (depth === 0 || !isPlain(value) || isActor(value))
-      return { text: this.#values.result(value) };
+    if (depth === 0 || !isPlain(value) || isActor(value)) {
+      const text = this.#values.result(value);
+      if (!Array.isArray(value) || text.endsWith(']') || value.length > ITEMS_MAX.all)
+        return { text };
+      return { text, items: Array.from(value, (item) => this.#values.result(item)) };
+    }
 
     const keys = Object.keys(value).filter((key) => !this.#values.omitted.has(key));
     const inner = new Map(keys.map((key) => [key, this.fields(value[key], depth - 1)]));
@@ -104,6 +112,17 @@ export function hollow(value: unknown, depth = FIELD_DEPTH): unknown {
   );
 }
 
+/** A long list ends in a hash, which would hide the few items that a step changes or adds. */
+function changedItems(old?: Field, now?: Field): string | undefined {
+  if (!old?.items || !now?.items || now.items.length < old.items.length) return undefined;
+
+  const changed = now.items.flatMap((item, at) =>
+    item === old.items?.[at] ? [] : `[${at}]: ${item}`,
+  );
+  if (changed.length === 0 || changed.length > ITEMS_MAX.changed) return undefined;
+  return `as before, except ${changed.join(', ')}`;
+}
+
 /**
  * One line for each field that a step sets. `probed` is the step's result on a hollow context, which
  * reveals the fields that are set to their old value, such as an error that is reset while it is null.
@@ -113,7 +132,7 @@ export function changes(old?: Field, now?: Field, probed?: Field, path = ''): st
   if (!now?.inner || (path && (!old?.inner || keys.size === 0))) {
     const isSet =
       old?.text !== now?.text || (probed?.text === now?.text && !now?.text.startsWith('Actor('));
-    return isSet ? [`${path || 'context'} = ${now?.text}`] : [];
+    return isSet ? [`${path || 'context'} = ${changedItems(old, now) ?? now?.text}`] : [];
   }
 
   return [...keys].sort().flatMap((key) => {

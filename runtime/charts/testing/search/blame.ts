@@ -11,6 +11,12 @@ import type { Guessed, Variants } from './variants.ts';
 const isNullAccess = ({ fault }: Visit): boolean =>
   /Cannot (read|set|destructure) propert|is not iterable/.test(errorMessage(fault?.error));
 
+/** Only its name tells an event that an app always sends first from one that a user may leave out. */
+export const isSetup = ({ event, before, state }: Visit): boolean =>
+  /^(init(iali[sz]e)?|setup|start|set.*refs?)$/i.test(event.type) &&
+  Object.keys(event).length > 1 &&
+  JSON.stringify(state?.value) === JSON.stringify(before?.state?.value);
+
 export class Blame {
   readonly #variants: Variants;
   /** Steps of a copy of the machine, which reports the function that throws. */
@@ -75,6 +81,18 @@ export class Blame {
     return (
       (isOlderThanGuesses && !readsGuess(replay, guesses)) || this.#dependsOnBranch(visit, replay)
     );
+  }
+
+  /** Whether the path crashes on missing data only because it does not begin with the step `setup`. */
+  lacksSetup(visit: Visit, setup: Visit): boolean {
+    const path = pathTo(visit);
+    if (!isNullAccess(visit) || path.some(({ event }) => event.type === setup.event.type))
+      return false;
+
+    const stimuli = path.map(({ stimulus }) => stimulus).toSpliced(1, 0, setup.stimulus);
+    const other = this.#steps.follow(undefined, stimuli);
+    const isAlike = other.depth > visit.depth && other.taken[0] === visit.taken[0];
+    return isAlike && errorMessage(other.fault?.error) !== errorMessage(visit.fault?.error);
   }
 
   /** The guesses of the last step, and of the earlier steps that changed the context. */

@@ -1,6 +1,7 @@
 /** Records what one of a machine's functions reads from the context and the event. */
 import type { Rerun } from '../behaviour/forcing.ts';
 import { isPlain } from '../behaviour/stand-in.ts';
+import { withClonableProxies } from './steps.ts';
 
 export interface Read {
   readonly owner: object;
@@ -26,7 +27,9 @@ export function watchReads(rerun: Rerun): Read[] {
   };
 
   try {
-    rerun((args) => ({ ...args, context: watch(args.context), event: watch(args.event) }));
+    withClonableProxies(() =>
+      rerun((args) => ({ ...args, context: watch(args.context), event: watch(args.event) })),
+    );
   } catch {
     // The caller has seen this exception in the first run.
   }

@@ -182,6 +182,67 @@ describe('modelTests with a behaviour file', () => {
     expect(await test('', machine, { snapshot: undefined })).toMatchObject(crash);
   });
 
+  const player = (type, more?) =>
+    createMachine({
+      context: { video: null },
+      on: {
+        [type]: { actions: assign({ video: ({ event }) => event.video }) },
+        play: { actions: assign({ title: ({ context }) => context.video.title }) },
+        ...more,
+      },
+    });
+
+  it.each(['INIT', 'Set videoRef'])('only records a crash before %s', async (type) => {
+    expect(await write(player(type))).toContain('  on play\n    throws\n');
+  });
+
+  it.each([
+    ['before an ordinary event', player('choose')],
+    ['after the setup is undone', player('INIT', { eject: { actions: assign({ video: null }) } })],
+    [
+      'that the setup does not prevent',
+      player('choose', { INIT: { actions: assign({ a: ({ event }) => event.a }) } }),
+    ],
+    [
+      'before a start without data',
+      player('choose', { start: { actions: assign({ video: {} }) } }),
+    ],
+  ])('fails on a crash %s', async (_, machine) => {
+    expect(await test('', machine)).toMatchObject([{ message: expect.stringContaining('title') }]);
+  });
+
+  it('guesses data that the machine clones', async () => {
+    const machine = storing(({ event }) => structuredClone(event.order).buyer.address.town.trim());
+    expect(await test('', machine, { snapshot: undefined })).toEqual([]);
+  });
+
+  it.each(['name', 'seatId'])('picks an item by %s, and shows what changes in it', async (key) => {
+    const hall = (price) =>
+      createMachine({
+        context: { seats: Array.from({ length: 20 }, (_, id) => ({ id, name: `A${id}` })) },
+        on: {
+          book: {
+            actions: assign(({ context, event }) => ({
+              seats: context.seats.map((seat) =>
+                (seat[key] ?? seat.id) === event[key] ? { ...seat, price } : seat,
+              ),
+            })),
+          },
+        },
+      });
+
+    await write(hall(5));
+    expect(String(await compare(hall(6)))).toContain(
+      '+ seats = as before, except [0]: { id: 0, name: "A0", price: 6 }',
+    );
+  });
+
+  it('says why a forced transition is uncovered', () => {
+    const why = (options?) => modelTests(login(), options).whyUncovered['locked: unlock'];
+    expect(why({ snapshot: { file } })).toContain('forced step');
+    expect(why()).not.toContain('forced step');
+  });
+
   it('writes no file for a machine that cannot start', async () => {
     const machine = createMachine({ context: ({ input }) => expect.fail(`no ${input.name}`) });
     expect(await test('', machine)).toMatchObject([{ code: 'MESH_ERR_CHART_MODEL' }]);
