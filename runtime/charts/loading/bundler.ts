@@ -60,16 +60,16 @@ function browserGlobals(source: string): Record<string, unknown> {
   return Object.fromEntries(names.map((name) => [name, standIn(name, fixed)]));
 }
 
-function jitiFor(path: string) {
+function jitiFor(path: string, isCached = true) {
   // The default cache is in a folder that other users can write to.
   const root = folderWith(path, 'node_modules');
   return createJiti(path, {
-    fsCache: root !== undefined && join(root, 'node_modules/.cache/jiti'),
+    fsCache: isCached && root !== undefined && join(root, 'node_modules/.cache/jiti'),
   });
 }
 
-function compile(path: string, source: string): string {
-  const code = jitiFor(path).transform({
+export function compile(path: string, source: string, isCached = true): string {
+  const code = jitiFor(path, isCached).transform({
     source: source.replace(/\bimport\.meta\b/g, '__importMeta'),
     filename: path,
     ts: /\.[cm]?tsx?$/.test(path),

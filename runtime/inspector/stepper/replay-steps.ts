@@ -141,7 +141,7 @@ class Walker {
   }
 
   /** Returns why the step is impossible, or null. */
-  take({ transition: id, data, forced = {} }: WalkStep): string | null {
+  take({ transition: id, data, forced = {} }: WalkStep, earlier?: unknown): string | null {
     this.attempt = newAttempt();
     const active = this.snapshot?.status === 'active' ? activeIn(this.snapshot) : [];
     const possible = this.#transitions.filter(({ source }) => active.includes(source));
@@ -161,19 +161,27 @@ class Walker {
     for (const [other, result] of Object.entries(forced)) wanted.set(other, result);
 
     const attempt = (value: unknown) => this.#try(clicked, newAttempt(value, wanted));
-    this.attempt = data === undefined ? this.#guess(clicked, attempt) : attempt(fromEditable(data));
+    this.attempt =
+      data === undefined ? this.#guess(clicked, attempt, earlier) : attempt(fromEditable(data));
     this.snapshot = this.attempt.snapshot ?? this.snapshot;
     return this.attempt.snapshot ? null : (this.attempt.skipped.pop() ?? null);
   }
 
   /** Guesses only if the step needs data, because the first guess takes a search. */
-  #guess(clicked: ChartTransition | undefined, attempt: (data: unknown) => Attempt): Attempt {
+  #guess(
+    clicked: ChartTransition | undefined,
+    attempt: (data: unknown) => Attempt,
+    earlier: unknown,
+  ): Attempt {
     const bare = attempt(undefined);
     const copiesInput =
       !clicked && /(\.\.\.|=>\s*|return )input\b/.test(String(this.#original.config.context));
     const lacksData = bare.lacksData || copiesInput;
     const takesData = clicked?.kind !== 'after';
     if (!takesData || (bare.errors === 0 && !lacksData)) return bare;
+
+    const repeated = earlier !== undefined && attempt(fromEditable(earlier));
+    if (repeated && flawsOf(repeated) === 0 && !repeated.lacksData) return repeated;
 
     const { type, actorId: _, ...fields } = eventOf(clicked);
     const guessed = guessesFor(this.#original, type, clicked?.id).map(attempt);
@@ -261,13 +269,18 @@ class Walker {
   }
 }
 
-export function replaySteps(machines: ReadonlyMap<string, AnyStateMachine>, walk: Walk): Position {
+/** `earlier` are the aids of the same walk before an edit. A guess that still works saves the search. */
+export function replaySteps(
+  machines: ReadonlyMap<string, AnyStateMachine>,
+  walk: Walk,
+  earlier: Position['aids'] = [],
+): Position {
   const names = [...machines.keys()];
   const name = names.find((one) => one === walk.machine) ?? names[0] ?? '';
   const walker = new Walker(machines.get(name) as AnyStateMachine);
 
-  const outcomes = walk.steps.map((step) => {
-    const problem = walker.take(step);
+  const outcomes = walk.steps.map((step, at) => {
+    const problem = walker.take(step, earlier[at]?.guess);
     const { data, guards, skipped } = walker.attempt;
     const guess = step.data === undefined ? toEditable(data) : undefined;
     const isForced = skipped.length > 0 || guards.values().some(({ actual }) => actual);

@@ -124,3 +124,14 @@ describe('replaySteps', () => {
     });
   });
 });
+
+describe('replaySteps after an edit', () => {
+  it('keeps an earlier guess only while it works', () => {
+    const machine = createMachine({ context: ({ input }) => ({ town: input.town.trim() }) });
+    const after = (guess) =>
+      replaySteps(new Map([['it', machine]]), { steps: [{ transition: '' }] }, [{ guess }]);
+
+    expect(after({ town: 'Oslo' }).context).toEqual({ town: 'Oslo' });
+    expect(after({ city: 'Oslo' }).context).toEqual({ town: '1' });
+  });
+});

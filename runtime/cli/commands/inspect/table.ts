@@ -66,7 +66,7 @@ export const INSPECT_COMMANDS: readonly CommandSpec[] = [
     ],
     options: [{ flags: '--port <port>', summary: 'port on 127.0.0.1 (default: any free port)' }],
     examples: ['mesh inspect open night.jsonl', 'mesh inspect open ./door.machine.ts'],
-    load: async () => (await import('./inspect.ts')).openRecording,
+    load: async () => (await import('./open.ts')).openRecording,
   },
   {
     name: 'send',

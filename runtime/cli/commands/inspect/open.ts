@@ -1,0 +1,44 @@
+/** Separate from the other `inspect` commands, whose imports would delay the first chart. */
+import { readFile, stat } from 'node:fs/promises';
+import { inspectError } from '../../../inspector/errors.ts';
+import { RECORDING_BYTES_MAX } from '../../../inspector/recording/bounds.ts';
+import type { Run } from '../../command.ts';
+import { count } from '../../option-values.ts';
+import { onSignals, serviceExitCode } from '../../signals.ts';
+
+export const PORTS = { min: 0, max: 65_535 };
+
+/** Serves a recording to the browser until Ctrl-C. No running mesh is needed. */
+export const openRecording: Run = async (invocation) => {
+  const { args, out } = invocation;
+  const port = count(invocation, 'port', PORTS);
+  const path = args['file'] ?? '';
+  const options = port === undefined ? {} : { port };
+  const replay = /\.[cm]?[jt]sx?(#|$)/.test(path)
+    ? await (await import('../../../inspector/stepper/stepper.ts')).inspectMachine(path, options)
+    : await (
+        await import('../../../inspector/inspector.ts')
+      ).startReplay(await readRecording(path), options);
+  const signals = onSignals();
+  try {
+    const url = replay.invite();
+    out.data({ url, port: replay.port }, () => url);
+    out.note('Open this link in a browser on this computer. It works once. Press Ctrl-C to stop.');
+    return serviceExitCode(await signals.first);
+  } finally {
+    signals.release();
+    await replay.close();
+  }
+};
+
+async function readRecording(path: string): Promise<string> {
+  try {
+    const { size } = await stat(path);
+    if (size > RECORDING_BYTES_MAX * 2) throw new Error(`the file is too large (${size} bytes)`);
+    return await readFile(path, 'utf8');
+  } catch (cause) {
+    throw inspectError('MESH_ERR_INSPECT_RECORDING', `Cannot read the recording ${path}.`, {
+      cause,
+    });
+  }
+}
