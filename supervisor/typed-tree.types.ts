@@ -8,6 +8,7 @@ import type {
   AnyActor,
   AnyActorLogic,
   AnyEventObject,
+  AnyStateMachine,
   DoneActorEvent,
   ErrorActorEvent,
   EventFromLogic,
@@ -75,8 +76,13 @@ type SpecAt<Root extends TreeSpec, Path extends string> =
       : never
     : never;
 
-export type LogicAt<Root extends TreeSpec, Path extends string> =
-  SpecAt<Root, Path> extends { readonly logic: infer Logic extends AnyActorLogic } ? Logic : never;
+export type LogicAt<Root extends TreeSpec, Path extends string> = [Path] extends [
+  `${string}//${string}`,
+]
+  ? AnyStateMachine
+  : SpecAt<Root, Path> extends { readonly logic: infer Logic extends AnyActorLogic }
+    ? Logic
+    : never;
 
 /** The paths of all supervisors. */
 export type SupervisorPathOf<Root extends TreeSpec> =
@@ -91,8 +97,6 @@ export type WorkerPathOf<Root extends TreeSpec> = Exclude<PathOf<Root>, Supervis
 
 /** The paths of child machines. A machine's type does not say which logic has which ID. */
 type ChildPathOf<Root extends TreeSpec> = `${WorkerPathOf<Root>}//${string}`;
-
-type UntypedPath = DynamicPath | `${string}//${string}`;
 
 /** The events that the child at a path accepts. */
 export type EventAt<Root extends TreeSpec, Path extends string> = EventFromLogic<
@@ -137,7 +141,7 @@ export type SnapshotAt<Root extends TreeSpec, Path extends string> = SnapshotFro
 >;
 
 /** The events that the child at a path emits. */
-type EmittedAt<Root extends TreeSpec, Path extends string> = Path extends UntypedPath
+type EmittedAt<Root extends TreeSpec, Path extends string> = Path extends DynamicPath
   ? AnyEventObject
   : LogicAt<Root, Path> extends ActorLogic<
         infer _Snapshot,
@@ -179,26 +183,26 @@ export interface TypedTree<Root extends TreeSpec> extends Omit<
   readonly '~spec'?: Root | TreeSpec;
   send<Path extends WorkerPathOf<Root> | DynamicPath | ChildPathOf<Root>>(
     path: Path,
-    event: Path extends UntypedPath ? AnyEventObject : SendableAt<Root, Path>,
+    event: Path extends DynamicPath ? AnyEventObject : SendableAt<Root, Path>,
   ): boolean;
   sendDurably<Path extends WorkerPathOf<Root> | DynamicPath | ChildPathOf<Root>>(
     path: Path,
-    event: Path extends UntypedPath ? AnyEventObject : SendableAt<Root, Path>,
+    event: Path extends DynamicPath ? AnyEventObject : SendableAt<Root, Path>,
     options?: SendDurably,
   ): Promise<DurableReceipt>;
   ask<
     Path extends WorkerPathOf<Root> | DynamicPath | ChildPathOf<Root>,
-    Type extends (Path extends UntypedPath ? string : SendableAt<Root, Path>['type']),
+    Type extends (Path extends DynamicPath ? string : SendableAt<Root, Path>['type']),
   >(
     path: Path,
-    event: { readonly type: Type } & (Path extends UntypedPath
+    event: { readonly type: Type } & (Path extends DynamicPath
       ? AnyEventObject
       : SendableAt<Root, Path>),
     options?: AskOptions,
   ): Promise<AnswerTo<Extract<EventAt<Root, Path>, { readonly type: Type }>>>;
   actor<Path extends WorkerPathOf<Root> | DynamicPath | ChildPathOf<Root>>(
     path: Path,
-  ): Path extends UntypedPath ? AnyActor : Actor<LogicAt<Root, Path>>;
+  ): Path extends DynamicPath ? AnyActor : Actor<LogicAt<Root, Path>>;
   on<
     Path extends WorkerPathOf<Root> | DynamicPath | ChildPathOf<Root>,
     Type extends EmittedAt<Root, Path>['type'] | '*',
@@ -214,7 +218,7 @@ export interface TypedTree<Root extends TreeSpec> extends Omit<
   subscribe<Path extends WorkerPathOf<Root> | DynamicPath | ChildPathOf<Root>>(
     path: Path,
     listener: (
-      snapshot: Path extends UntypedPath ? NonNullable<AnySnapshot> : SnapshotAt<Root, Path>,
+      snapshot: Path extends DynamicPath ? NonNullable<AnySnapshot> : SnapshotAt<Root, Path>,
     ) => void,
   ): () => void;
   snapshotOf<Path extends PathOf<Root> | DynamicPath | ChildPathOf<Root>>(
@@ -226,7 +230,7 @@ export interface TypedTree<Root extends TreeSpec> extends Omit<
       : AnySnapshot;
   read<Path extends WorkerPathOf<Root> | DynamicPath | ChildPathOf<Root>>(
     path: Path,
-  ): Promise<Path extends UntypedPath ? AnySnapshot : SnapshotAt<Root, Path> | undefined>;
+  ): Promise<Path extends DynamicPath ? AnySnapshot : SnapshotAt<Root, Path> | undefined>;
   supervisor(path: SupervisorPathOf<Root> | DynamicPath): SupervisorHandle | undefined;
   startChild<Path extends SupervisorPathOf<Root> | DynamicPath>(
     path: Path,
