@@ -73,7 +73,7 @@ export interface Actor {
   timed: Pick<InspectedActor, 'timers'> | undefined;
 }
 
-const newActor = (path: string, kind: ActorRow['kind'], sinceMs: number): Actor => ({
+export const newActor = (path: string, kind: ActorRow['kind'], sinceMs: number): Actor => ({
   path,
   kind,
   src: undefined,

@@ -26,6 +26,7 @@ import {
   lastChange,
   liveActors,
   liveDetails,
+  savedRows,
   liveEnded,
   liveLog,
   machines,
@@ -214,6 +215,7 @@ function forgetActors(): void {
     liveActors.value = new Map();
     liveEnded.value = [];
     liveLog.value = earlierLog.value = [];
+    savedRows.value = undefined;
     liveDetails.value = null;
     machines.value = null;
   });
@@ -284,6 +286,7 @@ function onMessage(message: ServerMessage): void {
     case 'details':
       if (message.details.path !== route.value.subject) return;
       liveDetails.value = message.details;
+      savedRows.value = message.details.savedRows;
       whyAbsent.value = undefined;
       if (message.details.machine !== null && !charts.value.has(message.details.machine))
         void loadChart(message.details.machine);
@@ -291,6 +294,7 @@ function onMessage(message: ServerMessage): void {
     case 'absent':
       if (message.path !== route.value.subject) return;
       liveDetails.value = null;
+      savedRows.value = undefined;
       whyAbsent.value = message.why;
       return;
     case 'view':

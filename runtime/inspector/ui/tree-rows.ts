@@ -34,6 +34,17 @@ export function nearestAbove(path: string, actors: ReadonlyMap<string, unknown>)
   return above === '' ? null : actors.has(above) ? above : nearestAbove(above, actors);
 }
 
+/** Adds the rows of a keyed actor that is not running in this process. */
+export function withSaved(
+  actors: ReadonlyMap<string, ActorRow>,
+  saved: readonly ActorRow[],
+): ReadonlyMap<string, ActorRow> {
+  if (!saved[0] || actors.get(saved[0].path)?.status === 'running') return actors;
+  const all = new Map(actors);
+  for (const row of saved) if (!all.has(row.path)) all.set(row.path, row);
+  return all;
+}
+
 export const isEndedGroup = (path: string): boolean => path.endsWith('/#ended');
 
 /** Adds the ended actors, newest first, under a row "Ended (n)" in their closest running ancestor. */

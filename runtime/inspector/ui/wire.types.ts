@@ -158,7 +158,9 @@ export interface ActorDetails {
    * last commit.
    */
   readonly saved?: KeyedActorView;
-  /** The first child machines in `saved`, which have no rows in the tree. */
+  /** The rows of the whole actor in `saved` and of its first child machines, parents first. */
+  readonly savedRows?: readonly ActorRow[];
+  /** The first child machines in `saved`. */
   readonly children?: readonly Record<'id' | 'path' | 'state', string>[];
   /** Present for a running supervisor, except in a recording. */
   readonly supervisor?: SupervisorDetails;

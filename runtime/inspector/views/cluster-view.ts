@@ -1,19 +1,22 @@
 /** Reads keyed actors from their journal, including those that are asleep or in another process. */
-import type { AnyActorRef, AnyMachineSnapshot, AnyStateMachine } from 'xstate';
+import type { AnyActorRef, AnyMachineSnapshot, AnyStateMachine, Snapshot } from 'xstate';
 import { childPath as pathBelow } from '../../../supervisor/child-path.ts';
 import { stateLabel } from '../../../supervisor/durable/state-label.ts';
+import { childSnapshotAt } from '../../../supervisor/xstate/child-machines.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { stateCounts } from '../../../supervisor/keyed/admin/state-counts.ts';
 import type { Cluster, KeyedActorView, LetterView, Tree } from '../../../supervisor/index.ts';
+import { newActor, rowOf } from '../recorder/actor-table.ts';
 import { callLines } from '../recorder/call-lines.ts';
 import { machineOfSnapshot } from '../recorder/chart-registry.ts';
 import { factsOf, type Recorder } from '../recorder/recorder.ts';
 import { payloadOf, shown } from '../recorder/redact.ts';
 import type { ClusterPage, ClusterView, MessageLine } from '../ui/views.types.ts';
-import type { ActorDetails, MachineRow } from '../ui/wire.types.ts';
+import type { ActorDetails, ActorRow, MachineRow } from '../ui/wire.types.ts';
 
 /** The most actors per response. A longer search prefix finds the rest. */
 const FOUND_MAX = 50;
+const SAVED_ROWS_MAX = 1000;
 
 export const lineOf = ({
   event,
@@ -143,6 +146,34 @@ export const activeIn = (label: string): Set<string> =>
       .flatMap((leaf) => leaf.split('.').map((_, at, parts) => parts.slice(0, at + 1).join('.'))),
   );
 
+const machinesIn = (path: string, parent: unknown) =>
+  Object.values<AnyActorRef>((parent as AnyMachineSnapshot)?.children ?? {})
+    .map((child) => ({
+      id: child.id,
+      path: pathBelow(path, [child.id]).replace('//', '/'),
+      snapshot: child.getSnapshot() as Snapshot<unknown>,
+    }))
+    .filter(({ snapshot }) => machineOfSnapshot(snapshot));
+
+function savedRowsOf(
+  top: string,
+  whole: Snapshot<unknown> | undefined,
+  { charts }: Recorder,
+): ActorRow[] {
+  const family = [{ path: top, snapshot: whole }];
+  for (const { path, snapshot } of family) {
+    const active = machinesIn(path, snapshot).filter((child) => child.snapshot.status === 'active');
+    family.push(...active.slice(0, SAVED_ROWS_MAX - family.length));
+  }
+
+  return family.map(({ path, snapshot }) => {
+    const machine = machineOfSnapshot(snapshot);
+    const actor = newActor(path, path === top ? 'worker' : 'own', 0);
+    const status = whole?.status === 'done' ? 'done' : 'saved';
+    return rowOf({ ...actor, snapshot, status, chart: machine && charts.of(machine) });
+  });
+}
+
 /** Reads a keyed actor's last commit without waking it. Throws MESH_ERR_CLUSTER_UNAVAILABLE. */
 export async function savedDetails(
   tree: Tree,
@@ -156,23 +187,19 @@ export async function savedDetails(
   const [saved] = await tree.cluster.find(top, 1);
   if (saved?.path !== top) return recorder.crashedDetailsOf(path) ?? ended;
 
-  const snapshot = await tree.read(childPath ?? path).catch((error: unknown) => {
+  const whole = await tree.read(top).catch((error: unknown) => {
     // A suspended actor's snapshot usually does not match its machine, so show the reason instead.
     if (saved.heldReason === null) throw error;
     return undefined;
   });
+  const snapshot = childPath ? childSnapshotAt(childPath, whole) : whole;
   if (childPath && snapshot?.status !== 'active') return ended;
 
   const { crash } = recorder.crashedDetailsOf(path) ?? {};
   const machine = machineOfSnapshot(snapshot);
-  const children = Object.values<AnyActorRef>((snapshot as AnyMachineSnapshot)?.children ?? {})
-    .filter((child) => machineOfSnapshot(child.getSnapshot()))
+  const children = machinesIn(path, snapshot)
     .slice(0, FOUND_MAX)
-    .map((child) => ({
-      id: child.id,
-      path: pathBelow(path, [child.id]).replace('//', '/'),
-      state: stateLabel(child.getSnapshot()),
-    }));
+    .map(({ snapshot: own, ...child }) => ({ ...child, state: stateLabel(own) }));
   const calls = callLines(snapshot);
   const wakeReason = calls.length > 0 ? 'latest wake-up' : 'next timer';
   return {
@@ -187,6 +214,7 @@ export async function savedDetails(
     timers: saved.wakeAtMs ? [{ event: wakeReason, dueAtMs: saved.wakeAtMs }] : [],
     ...(calls.length > 0 && { calls }),
     ...(children.length > 0 && { children }),
+    savedRows: savedRowsOf(top, whole, recorder),
     saved: redacted(childPath ? { ...saved, state: stateLabel(snapshot) } : saved),
   };
 }

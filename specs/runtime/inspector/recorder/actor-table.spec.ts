@@ -1,6 +1,11 @@
 import { expect, it } from 'vitest';
 import { Recorder } from '../../../../runtime/inspector/recorder/recorder.ts';
-import { overviewOf } from '../../../../runtime/inspector/ui/tree-rows.ts';
+import {
+  childrenOf,
+  overviewOf,
+  treeRows,
+  withSaved,
+} from '../../../../runtime/inspector/ui/tree-rows.ts';
 import { savedDetails } from '../../../../runtime/inspector/views/cluster-view.ts';
 import { ACTOR, bug, log, machineOf, releases, wrapped } from '../../../support/durable/family.ts';
 
@@ -26,6 +31,15 @@ it("a sleeping actor's child machines have not ended, and are read from the jour
     ...details,
     saved: { state: 'idle' },
   });
+
+  const { savedRows } = await savedDetails(app.tree, `${ACTOR}/kid`, recorder);
+  expect(savedRows).toHaveLength(3);
+  const running = new Map(recorder.all().actors.map((row) => [row.path, row]));
+  expect(treeRows(childrenOf(withSaved(running, savedRows)), new Set()).slice(-3)).toMatchObject([
+    { depth: 2, row: { path: ACTOR, status: 'saved' } },
+    { depth: 3, row: { path: `${ACTOR}/kid` } },
+    { depth: 4, row: { path: `${ACTOR}/kid/kid`, state: 'idle' } },
+  ]);
 });
 
 it.each(['durable', 'keyed'])(
