@@ -4,11 +4,11 @@
  */
 import { errorMessage } from '../../machines/kernel/coded-error.ts';
 import type { Cluster, Logger, Tree } from '../../supervisor/index.ts';
-import { contentOf, reportedToMesh } from '../system/keyed-store/admission.ts';
+import { CHECK_MS, contentOf, reportedToMesh } from '../system/keyed-store/admission.ts';
 import { isAllowed, viewFor, type Viewing } from './view.ts';
 
-/** The instance is not healthy until the check ends. */
-const CHECK_MS = 2000;
+/** The instance is not healthy until the check ends, so only untried states get all of `CHECK_MS`. */
+const SAMPLE_MS = 2000;
 /** The number of actors of each state that are checked in one round. */
 const PAGE_SIZE = 20;
 const NAMES_MAX = 50;
@@ -78,27 +78,44 @@ function failureFor(viewing: Viewing, context: unknown): string | undefined {
   return failure;
 }
 
-/** Yields a page of each state in turn, so that rare states are checked early. */
-async function* pathsIn(cluster: Cluster, supervisor: string): AsyncGenerator<string> {
-  const pages = (await cluster.count(supervisor)).map(({ state }) => ({ state, after: '' }));
-  for (const { state, after } of pages) {
-    const actors = await cluster.list(supervisor, { state, after, limit: PAGE_SIZE });
-    for (const { path } of actors) yield path;
-    const last = actors[PAGE_SIZE - 1];
-    if (last) pages.push({ state, after: last.path });
-  }
-}
-
-/** Returns a warning for the first actor that cannot be shown. */
+/** Returns a warning for the first actor that cannot be shown, or if time runs out. */
 export async function checkView(tree: Tree, supervisor: string, viewing: Viewing) {
-  const endMs = performance.now() + CHECK_MS;
-  for await (const path of pathsIn(tree.cluster as Cluster, supervisor)) {
-    // The release check of the tree has reported the actors that cannot be read.
-    const snapshot = await tree.read(path).catch(() => undefined);
-    const failure = failureFor(viewing, (snapshot as { context?: unknown } | undefined)?.context);
-    if (failure)
-      return `The view of ${supervisor} throws for stored actors, such as ${path}, when it is tried with made-up users: ${failure}. Their pages may stay offline. Fix \`view\` or \`allow\`, add \`migrate\`, or roll back.`;
-    if (performance.now() > endMs) break;
+  const cluster = tree.cluster as Cluster;
+  const counts = await cluster.count(supervisor);
+  const total = counts.reduce((sum, { actors }) => sum + actors, 0);
+  const pages = counts.map(({ state }) => ({ state, after: '' }));
+  const untried = new Set(counts.map(({ state }) => state));
+  const checked = new Set<string>();
+  const startMs = performance.now();
+
+  for (const page of pages) {
+    if (performance.now() - startMs > (untried.size > 0 ? CHECK_MS : SAMPLE_MS))
+      return `The check of the view of ${supervisor} ran out of time after ${checked.size} of ${total} stored actors, in ${counts.length - untried.size} of ${counts.length} states. Watch the log for errors in the others.`;
+    // A list includes more specific states, so an untried state may need several pages.
+    if (untried.size > 0 && !untried.has(page.state)) {
+      pages.push(page);
+      continue;
+    }
+
+    const actors = await cluster.list(supervisor, { ...page, limit: PAGE_SIZE });
+    const snapshots = await Promise.all(
+      // The release check of the tree has reported the actors that cannot be read.
+      actors.map(({ path }) => tree.read(path).catch(() => undefined)),
+    );
+    for (const [at, { path, state }] of actors.entries()) {
+      const failure = failureFor(
+        viewing,
+        (snapshots[at] as { context?: unknown } | undefined)?.context,
+      );
+      if (failure)
+        return `The view of ${supervisor} throws for stored actors, such as ${path}, when it is tried with made-up users: ${failure}. Their pages may stay offline. Fix \`view\` or \`allow\`, add \`migrate\`, or roll back.`;
+      checked.add(path);
+      untried.delete(state);
+    }
+
+    const last = actors[PAGE_SIZE - 1];
+    if (last) pages.push({ ...page, after: last.path });
+    else untried.delete(page.state);
   }
   return undefined;
 }

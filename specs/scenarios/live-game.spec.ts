@@ -33,6 +33,13 @@ const untilShown = (page, at, expected) =>
 const play = (page, at) =>
   page.evaluate(`refs[${at}].send({ type: 'play' }).catch(({ code }) => code)`);
 const [LOBBY, GAME] = [0, 1];
+/** On a busy computer, a reconnect may outlast the grace period, so only a user's last event counts. */
+const untilVisits = (page, ...expected) =>
+  eventually(async () => {
+    const visits = await page.evaluate(`refs[${LOBBY}].getSnapshot().context`);
+    const latest = new Map(visits.map((visit) => [visit.slice(1), visit]));
+    expect([...latest.values()]).toEqual(expected);
+  });
 
 describe('a live game', needs('postgres', 'chromium', 'openssl'), () => {
   let site, browser, bundle;
@@ -105,9 +112,10 @@ describe('a live game', needs('postgres', 'chromium', 'openssl'), () => {
     await using bobUser = await signIn('bob', 'HTTP/2');
     await using eveUser = await signIn('eve');
     const ann = await annUser.open('/lobby/main', '/game/main');
-    await untilShown(ann, LOBBY, { context: ['+ann'], version: '1' });
+    await untilShown(ann, LOBBY, { version: '1' });
+    await untilVisits(ann, '+ann');
     const bob = await bobUser.open('/lobby/main', '/game/main/private');
-    await untilShown(ann, LOBBY, { context: ['+ann', '+bob'] });
+    await untilVisits(ann, '+ann', '+bob');
     await bob.reload();
     await untilLive(bob);
 
@@ -124,11 +132,11 @@ describe('a live game', needs('postgres', 'chromium', 'openssl'), () => {
       refusal: { status: 200, message: expect.stringContaining('/login') },
     });
     expect(await play(bob, GAME)).toBe('MESH_ERR_LIVE_REFUSED');
-    await untilPage(ann, `refs[0].getSnapshot().context.includes('-bob')`);
+    await untilVisits(ann, '+ann', '-bob');
     await bob.evaluate(
       `fetch('/login?name=bob').then(() => refs.forEach((ref) => ref.reconnect()))`,
     );
-    await untilShown(ann, LOBBY, { context: ['+ann', '+bob', '-bob', '+bob'] });
+    await untilVisits(ann, '+ann', '+bob');
     await play(bob, GAME);
 
     // Eve's instance is killed before it can report that she has left.
@@ -154,9 +162,7 @@ describe('a live game', needs('postgres', 'chromium', 'openssl'), () => {
     await untilShown(bob, GAME, { refusal: { status: 403 }, context: { pile } });
     expect(await play(bob, GAME)).toBe('MESH_ERR_LIVE_REFUSED');
     expect(await bob.evaluate('JSON.stringify(seen)')).not.toMatch(/A3|A4/);
-    await untilShown(ann, LOBBY, {
-      context: ['+ann', '+bob', '-bob', '+bob', '+eve', '-eve'],
-      version: '2',
-    });
+    await untilShown(ann, LOBBY, { version: '2' });
+    await untilVisits(ann, '+ann', '+bob', '-eve');
   });
 });

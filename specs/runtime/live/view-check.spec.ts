@@ -1,6 +1,6 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { afterEach, beforeAll, expect, it, vi } from 'vitest';
-import { createMachine } from 'xstate';
+import { assign, createMachine, stopChild } from 'xstate';
 import { expose } from '../../../runtime/actors.ts';
 import { checkView } from '../../../runtime/live/view-check.ts';
 import { startRooms } from '../../support/keyed/rooms.ts';
@@ -36,6 +36,32 @@ it.each([
   [({ pile }) => pile.length, () => false],
 ])('accepts the view %s', async (...[view, allow]) => {
   expect(await checkView(rooms.tree, 'room', { view, allow })).toBeUndefined();
+});
+
+it('tries every state although time is short, and says what it has left out', async () => {
+  // A list of the state `open` also has the actors in `open > busy`.
+  const logic = createMachine({
+    context: { pile: [] },
+    initial: 'open',
+    states: { open: {} },
+    invoke: { id: 'job', src: createMachine({ initial: 'busy', states: { busy: {} } }) },
+    on: { end: { actions: [stopChild('job'), assign({ pile: null })] } },
+  });
+  await using many = await startRooms({ logic });
+  await Promise.all(Array.from({ length: 70 }, (_, n) => many.post(n, { type: 'add', n })));
+  await many.post('3-rare', { type: 'end' });
+  const now = vi.spyOn(performance, 'now');
+  const check = (spentMs, view) => {
+    now.mockReturnValue(0);
+    return checkView(many.tree, 'room', {
+      view: (context) => (now.mockReturnValue(spentMs), view(context)),
+    });
+  };
+
+  expect(await check(3000, ({ pile }) => pile.length)).toContain('room/3-rare');
+  expect(await check(3000, () => 1)).toContain('40 of 71 stored actors, in 2 of 2 states');
+  expect(await check(60_000, () => 1)).toContain('20 of 71 stored actors, in 1 of 2 states');
+  expect(await check(0, () => 1)).toBeUndefined();
 });
 
 it("adds to a trial's warnings what the check finds, and what a real user runs into", async () => {
