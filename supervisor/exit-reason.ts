@@ -10,8 +10,8 @@ export type ExitReason =
   | { readonly type: 'shutdown'; readonly cause?: unknown }
   /** The actor did not stop in time, or was killed outright. */
   | { readonly type: 'killed' }
-  /** The actor threw, rejected, or did not become ready. */
-  | { readonly type: 'error'; readonly cause: unknown };
+  /** The actor threw, rejected, or did not become ready. `childPath` is the child machine that failed first. */
+  | { readonly type: 'error'; readonly cause: unknown; readonly childPath?: string };
 
 /** An exit reason as plain JSON, for reports and watchers. */
 export interface ExitReasonJson {

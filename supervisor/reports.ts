@@ -44,6 +44,8 @@ export type SupervisorReport =
       readonly type: 'crash';
       readonly reason: ExitReasonJson;
       readonly willRestart: boolean;
+      /** The path of the child machine in which the error began, if any. */
+      readonly childPath?: string;
       /** The stack trace, if the child threw an `Error`. */
       readonly stack?: string;
     })
@@ -258,7 +260,7 @@ function formatReport(report: SupervisorReport): string {
   const { path } = report;
   switch (report.type) {
     case 'crash':
-      return `${path} crashed and will ${report.willRestart ? '' : 'not '}be restarted: ${formatExit(path, report.reason)}`;
+      return `${path} crashed and will ${report.willRestart ? '' : 'not '}be restarted: ${report.childPath ? `${report.childPath} failed: ` : ''}${formatExit(path, report.reason)}`;
     case 'start_error':
       return `${path} did not start: ${formatCause(path, report.cause)}`;
     case 'shutdown_error':

@@ -304,6 +304,7 @@ export class Supervisor {
     reports.report(child, isAbnormal(reason) ? 'crash' : 'exit', () => ({
       reason: exitReasonJson(child.path, reason),
       willRestart: willRestart && !child.durable?.hasFailedCall,
+      ...('childPath' in reason && { childPath: reason.childPath }),
       ...stackOf(causeOf(reason)),
     }));
     child.setStatus(willRestart ? 'restarting' : 'stopped');

@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { assign, forwardTo, raise, sendParent, sendTo, spawnChild, stopChild } from 'xstate';
 import { startTestTree } from '../../runtime/charts/testing/index.ts';
 import { reply } from '../../supervisor/index.ts';
+import { lineOf } from '../../supervisor/reports.ts';
 import {
   ACTOR,
   GATE,
@@ -28,6 +29,20 @@ const KID = `${ACTOR}//kid`;
 const logsOfChildren = async ({ tree }) =>
   Object.values((await tree.read(ACTOR)).children).map((child) => child.getSnapshot().context.log);
 
+it("tells a subscriber once that a keyed actor's child machine has stopped", async () => {
+  const config = {
+    invoke: { id: 'kid', src: 'kid' },
+    on: { drop: { actions: [stopChild('kid'), log()] } },
+  };
+  await using app = releases('keyed');
+  await app.start(machineOf(config, { kid }));
+  const seen = [];
+  app.tree.subscribe(KID, ({ status }) => seen.push(status));
+
+  for (const type of ['create', 'drop', 'drop']) await app.send(ACTOR, type);
+  expect(seen).toEqual(['active', 'stopped']);
+});
+
 describe.each(['plain', 'durable', 'keyed'])('the path of a machine in a %s actor', (kind) => {
   it('works in send, ask, read and subscribe, in order with the events for its actor', async () => {
     await using app = releases(kind);
@@ -40,6 +55,41 @@ describe.each(['plain', 'durable', 'keyed'])('the path of a machine in a %s acto
     expect(await app.tree.ask(KID, { type: 'get' })).toEqual({ type: 'got' });
     expect(await app.logAt(KID)).toEqual(['t.first', 'second', 'get']);
     expect(shown).toEqual(['t.first', 'second', 'get']);
+  });
+
+  it.each(['invoke', 'spawn'])('shows a subscriber each change once, after %s', async (how) => {
+    const open = { on: { go: { actions: log() }, end: 'over' } };
+    const job = machineOf(
+      {
+        context: ({ self, spawn }) => ({ log: [], self, helper: spawn('kid', { id: 'helper' }) }),
+        initial: 'open',
+        states: { open, over: { type: 'final' } },
+      },
+      { kid },
+    );
+    const { config } = wrapped(job, [how]);
+    await using app = releases(kind);
+    await app.start(machineOf({ ...config, on: { other: { actions: log() } } }, { kid: job }));
+    await app.send(ACTOR, 'other');
+    const seen = [];
+    app.tree.subscribe(KID, ({ value, status, context }) => {
+      if (context.log.length > 0) seen.push(`${value} ${status} ${context.log.length}`);
+    });
+
+    for (const type of ['go', 'go', 'end']) {
+      await app.send(KID, type);
+      await app.send(ACTOR, 'other');
+    }
+    expect(seen).toEqual(['open active 1', 'open active 2', 'over done 2']);
+  });
+
+  it('is in the log of the crash that the machine causes', async () => {
+    await using app = releases(kind);
+    await app.start(wrapped(machineOf({ on: { 't.go': { actions: bug } } }), ['invoke', 'spawn']));
+    await app.send(ACTOR, 't.go');
+
+    const crash = app.tree.reports.find(({ type }) => type === 'crash');
+    expect(lineOf(crash).message).toContain(`${KID}/kid failed: Error: bug`);
   });
 
   it('is not part of an event that the machine passes on', async () => {

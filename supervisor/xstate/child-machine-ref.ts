@@ -31,6 +31,11 @@ export class ChildMachineRef extends PathRef {
     return this.#last;
   }
 
+  /** Sets what `getSnapshot` returns once the machine is gone. */
+  protected remember(snapshot: Snapshot<unknown>): void {
+    this.#last = snapshot;
+  }
+
   /** `error` and `complete` are called when the whole actor ends. */
   subscribe(to: Observer<Snapshot<unknown>> | Next, error?: () => void, complete?: () => void) {
     const observer = typeof to === 'function' ? { next: to, error, complete } : to;

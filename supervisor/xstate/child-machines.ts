@@ -1,5 +1,5 @@
 /** Finds the machines below a supervised actor by their paths, and tells the restored ones to resume. */
-import type { AnyMachineSnapshot, Snapshot } from 'xstate';
+import type { AnyMachineSnapshot, EventObject, Snapshot } from 'xstate';
 import { CHILD, childIdsIn, childPartOf, childPath, type Addressed } from '../child-path.ts';
 import type { Cell, Deliver } from '../delivery/cell.ts';
 import { RESUME_COMMAND } from '../delivery/commands.ts';
@@ -28,6 +28,24 @@ export function childPathOf(cell: Cell): string | undefined {
 
   const { owner } = cell.top;
   return owner && isMachine(internals(cell.actor).logic) ? childPath(owner.path, ids) : undefined;
+}
+
+/** The machine in which an error began, by the event that reports it to a parent. */
+const origins = new WeakMap<EventObject, string>();
+
+/** The same for a machine that fails because it does not handle such an event. */
+const inherited = new WeakMap<Cell, string | undefined>();
+
+/** Called when an actor fails, with the event that it was handling. */
+export function inheritOrigin(cell: Cell, error: unknown, event?: EventObject): void {
+  if (event && 'error' in event && event.error === error) inherited.set(cell, origins.get(event));
+}
+
+/** Called with a failed actor's error event. Returns the child machine in which the error began. */
+export function passOrigin(cell: Cell, event: EventObject): string | undefined {
+  const origin = inherited.get(cell) ?? (cell.parent && childPathOf(cell));
+  if (origin) origins.set(event, origin);
+  return origin;
 }
 
 /** `running` may have more children than the snapshot, which lists only one `spawnChild` without an ID. */
