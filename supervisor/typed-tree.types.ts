@@ -8,7 +8,7 @@ import type {
   AnyActor,
   AnyActorLogic,
   AnyEventObject,
-  AnyStateMachine,
+  AnyMachineSnapshot,
   DoneActorEvent,
   ErrorActorEvent,
   EventFromLogic,
@@ -76,10 +76,12 @@ type SpecAt<Root extends TreeSpec, Path extends string> =
       : never
     : never;
 
+type ChildMachineLogic = ActorLogic<AnyMachineSnapshot, AnyEventObject, unknown, _, AnyEventObject>;
+
 export type LogicAt<Root extends TreeSpec, Path extends string> = [Path] extends [
   `${string}//${string}`,
 ]
-  ? AnyStateMachine
+  ? ChildMachineLogic
   : SpecAt<Root, Path> extends { readonly logic: infer Logic extends AnyActorLogic }
     ? Logic
     : never;
