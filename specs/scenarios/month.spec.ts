@@ -24,6 +24,7 @@ const REPEATS = [...Array(24).fill('a deployment'), 'a server dies and is remove
 const COVERED_ELSEWHERE = [
   'a server dies and is replaced', // lost-server, servers-data
   'an error in an app with data', // apps/stray-databases
+  'all servers lose power', // server-failures
   'a link breaks', // servers-resilience
   'a server is drained', // servers
   'actors crash', // chaos

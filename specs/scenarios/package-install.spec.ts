@@ -131,7 +131,8 @@ describe('the package', registry, () => {
     await runMesh(folder, folder.file('node_modules/.bin/mesh'));
   });
 
-  it('runs when installed globally by npm', async () => {
+  // The specs above run the command from a local install of the same file.
+  it('runs when installed globally by npm', NIGHTLY, async () => {
     using folder = project();
     const prefix = folder.file('global');
     await execa('npm', ['install', '-g', '--prefix', prefix, ...QUIET, tarball]);

@@ -226,7 +226,8 @@ describe('a mesh on three servers, when', need, () => {
     await spread(alpha);
   });
 
-  it('one is permanently lost: its singleton waits for `mesh node replace`', async () => {
+  // lost-server.spec.ts also runs `mesh node replace`.
+  it('one is permanently lost: its singleton waits for `mesh node replace`', NIGHTLY, async () => {
     let home = '';
     await until(() => {
       [home = ''] = nodesOn(alpha, 'once');
