@@ -13,10 +13,12 @@ export const unavailable = (what: string, advice = 'Run this tree on a server.')
 /** Only a tree with a journal or a thread calls this, and `startTree` creates no such tree. */
 const unreachable = unavailable('This feature');
 const no = (): false => false;
+const nothing = (): undefined => undefined;
 
 export {
   unreachable as Persistence,
   unreachable as ThreadActor,
   unreachable as movedJournal,
   no as isThreadLogic,
+  nothing as snapshotWhileDown,
 };
