@@ -155,7 +155,7 @@ describe('exports', needs('chromium'), () => {
     }));
     expect(await parse(pathMermaid(start, steps))).toMatch(/^state/);
     const moves = names.map((path) => ({
-      move: { type: 'arrive', path, arrival: { event: { type: path } } },
+      move: { type: 'arrive', path, arrival: { json: JSON.stringify({ type: path }) } },
       remarks: [],
     }));
     expect(await parse(sequenceDiagramOf(moves, names.join(), false))).toBe('sequence');

@@ -19,9 +19,10 @@ export const light = createMachine({ id: 'light', initial: 'red', states: {
   green: { on: { slow: { guard: ({ event }) => event.cars < 3, target: 'yellow' } } },
   yellow: { after: { 1000: 'red' }, ${more} },
 } });`;
+// The machine comes first. Otherwise the loader compiles the library's sources before it finds a syntax error.
 const script = (call: string) => `
-import { inspectMachine, startTree } from '${ACTORS}';
 import { light } from './light.mjs';
+import { inspectMachine, startTree } from '${ACTORS}';
 ${call}`;
 
 describe('inspectMachine', needs('chromium'), () => {

@@ -37,7 +37,7 @@ describe('failureText', () => {
       const result = await runSeed({ seed: bug?.seed ?? 1, peers: 5, bug });
       const text = failureText(result, { peers: 5, isTraced: false });
       expect(text).toMatch(
-        /^\nSeed \d broke a rule:\n  peer-\d told of \w{8}, which is not public\n/,
+        /^\nSeed \d broke a rule:\n  peer-\d told of \w{8}, which (is not public|it has not verified)\n/,
       );
       expect(text).toContain(
         `  npm run sim -- --peers 5 --first-seed ${bug?.seed} --seeds 1 --trace\n`,
