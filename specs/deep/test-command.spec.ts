@@ -2,8 +2,9 @@
 import { cpSync, globSync, readFileSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { execa } from 'execa';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { ROOT } from '../support/built-package.ts';
+import RunReporter from '../support/run-reporter.ts';
 import { put, scratch } from '../support/scratch.ts';
 
 const configFor = (project) => `import RunOrder from '${ROOT}specs/support/run-order.ts';
@@ -94,5 +95,43 @@ describe('npm test', () => {
   it('never repeats a spec', async () => {
     const run = await runSuite(['test', '--bail=0'], { flaky: FAILS_ONCE });
     expect(run, run.stdout).toMatchObject({ exitCode: 1, runs: 'flaky' });
+  });
+});
+
+describe('RunReporter', () => {
+  const module = {
+    type: 'module',
+    relativeModuleId: 'a.spec.ts',
+    errors: () => [],
+    children: { allSuites: () => [] },
+  };
+  const spec = { module, fullName: 'last', result: () => ({ state: 'passed' }) };
+
+  /** Reports the events, lets hours pass, and returns whether the reporter has ended the run. */
+  function endsRunAfter(report) {
+    vi.useFakeTimers({ toFake: ['setInterval', 'performance'] });
+    onTestFinished(() => void vi.useRealTimers());
+    using exit = vi.spyOn(process, 'exit').mockImplementation(() => vi.clearAllTimers());
+    using _send = vi.spyOn(process, 'send').mockReturnValue(true);
+
+    const reporter = new RunReporter();
+    reporter.onInit({ config: {} });
+    reporter.onTestModuleQueued(module);
+    report(reporter);
+    vi.advanceTimersByTime(12 * 3_600_000);
+    return exit.mock.calls.length > 0;
+  }
+
+  it('ends a run in which a spec hangs', () => {
+    expect(endsRunAfter((reporter) => reporter.onTestCaseReady(spec))).toBe(true);
+  });
+
+  it('does not wait for a file whose last spec is reported after its end', () => {
+    const reportLate = (reporter) => {
+      reporter.onTestModuleEnd(module);
+      reporter.onTestCaseReady(spec);
+      reporter.onTestCaseResult(spec);
+    };
+    expect(endsRunAfter(reportLate)).toBe(false);
   });
 });

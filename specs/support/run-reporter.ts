@@ -59,7 +59,7 @@ export default class RunReporter implements Reporter {
 
   onTestModuleQueued({ relativeModuleId: file }: TestModule): void {
     this.#startedMs.set(file, performance.now());
-    this.#watch(file, file);
+    this.#running.set(file, { name: file, isOver: startDeadline(HANG_MS) });
   }
 
   onTestModuleEnd(module: TestModule): void {
@@ -84,7 +84,7 @@ export default class RunReporter implements Reporter {
 
   onTestCaseResult(spec: TestCase): void {
     const file = spec.module.relativeModuleId;
-    if (this.#running.has(file)) this.#watch(file, file);
+    this.#watch(file, file);
 
     const { state, errors } = spec.result();
     if (state === 'failed') {
@@ -109,8 +109,9 @@ export default class RunReporter implements Reporter {
         console.log(`Skipped ${count}: ${why}`);
   }
 
+  /** Restarts a running file's deadline. A busy Vitest can report a file's last specs after the file's end. */
   #watch(file: string, name: string): void {
-    this.#running.set(file, { name, isOver: startDeadline(HANG_MS) });
+    if (this.#running.has(file)) this.#running.set(file, { name, isOver: startDeadline(HANG_MS) });
   }
 
   /** Returns true once, when enough specs have failed to end the run. */
