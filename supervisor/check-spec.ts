@@ -222,6 +222,8 @@ function checkResume(path: string, { resume, placement, logic }: ChildSpec): voi
     throw invalid(path, 'resume.history', history, `an integer from 0 to ${HISTORY_MAX}`);
   if (remember !== undefined && typeof remember !== 'boolean')
     throw invalid(path, 'resume.remember', remember, 'true or false');
+  if (resume.parts !== undefined && typeof resume.parts !== 'boolean')
+    throw invalid(path, 'resume.parts', resume.parts, 'true or false');
   if (resume.errors !== undefined && !areErrorClasses(resume.errors))
     throw invalid(path, 'resume.errors', resume.errors, ERROR_CLASSES_WANTED);
   if (resume.onMisfit !== 'hold')

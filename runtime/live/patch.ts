@@ -59,20 +59,25 @@ export function changeAlike(a: unknown, b: unknown, c: unknown, d: unknown): boo
   return true;
 }
 
+const hasItems = (list: readonly unknown[], items: readonly unknown[]): boolean =>
+  list.length === items.length && items.every((item, at) => item === list[at]);
+
 /**
  * Returns a value equal to `after` that reuses the unchanged parts of `before`. Each commit is parsed
  * from scratch, so without this, `diff` would compare the whole state again for every client.
  */
 export function reusing(before: unknown, after: unknown): unknown {
-  const isArray = Array.isArray(before) && Array.isArray(after);
-  if (!isArray && !(isPlain(before) && isPlain(after))) return after;
-  const old = Object.entries(before as Fields);
-  const fields = Object.entries(after as Fields).map(
-    ([key, value]) => [key, reusing(own(before, key), value)] as const,
-  );
-  const isSame = fields.every(([key, value], at) => old[at]?.[0] === key && old[at][1] === value);
-  if (isSame && old.length === fields.length) return before;
-  return isArray ? fields.map(([, value]) => value) : Object.fromEntries(fields);
+  if (before === after) return after;
+  if (Array.isArray(before) && Array.isArray(after)) {
+    const items = after.map((item, at) => reusing(before[at], item));
+    return hasItems(before, items) ? before : items;
+  }
+  if (!isPlain(before) || !isPlain(after)) return after;
+
+  const keys = Object.keys(after);
+  const values = keys.map((key) => reusing(own(before, key), after[key]));
+  if (hasItems(Object.keys(before), keys) && hasItems(Object.values(before), values)) return before;
+  return Object.fromEntries(keys.map((key, at) => [key, values[at]]));
 }
 
 /** Copies only the objects on the change's path, so that selectors of other parts keep their result. */

@@ -3,6 +3,7 @@
  * waits; order 7 has a timer. In `keyed-2`, order 42 has the item 1 and is held, with the items 2 and 3 parked.
  * In `keyed-3`, it is paused instead, and also has a history and a dead letter with an id.
  * In `keyed-4`, it has the items 1 and 2, a receipt for the id `a`, and a reply from in between for the id `b`.
+ * In `keyed-parts`, it and the durable `shop/one` have `largeItem()`, in records of format 2.
  * `specs/deep/keyed/postgres.spec.ts` opens the dumps of the same. `keyed-refs` holds actors of `refs.mjs`.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -12,7 +13,7 @@ import { startTestTree } from '../../runtime/charts/testing/index.ts';
 import { openJournal } from '../../runtime/index.ts';
 import { systemClock } from '../../runtime/system/clock.system.ts';
 import { databaseOf } from '../../runtime/system/journal/journal.sqlite.ts';
-import { add, itemsOf, orderOf, shopOf } from '../support/keyed/shop.ts';
+import { add, itemsOf, largeItem, orderOf, shopOf } from '../support/keyed/shop.ts';
 import { scratch } from '../support/scratch.ts';
 import { LOOKALIKES, refsShop } from './refs.mjs';
 
@@ -26,6 +27,16 @@ function openCopy(folder, fixture) {
   onTestFinished(() => journal.close());
   return journal;
 }
+
+it('restores keyed and unkeyed actors that are stored in parts, even without the option', async () => {
+  using folder = scratch();
+  const others = [{ id: 'one', logic: orderOf(), resume: 'snapshot' }];
+  const journal = openCopy(folder, 'keyed-parts');
+  await using tree = await startTestTree(shopOf({ others }), { journal });
+  for (const path of ['shop/order/42', 'shop/one'])
+    expect((await tree.read(path)).context.items).toEqual([largeItem()]);
+  expect(await itemsOf(tree, 'shop/order/42')).toEqual([largeItem()]);
+});
 
 it('returns the stored outcomes of keyed and unkeyed actors from a file of format 4', async () => {
   using folder = scratch();

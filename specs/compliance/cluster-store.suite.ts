@@ -1,8 +1,9 @@
 /** What every `ClusterStore` does. `open` gives an empty one. */
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { noChanges } from '../../supervisor/keyed/commits.ts';
 import { FINISHED } from '../../supervisor/keyed/admin/operations-store.ts';
 import { COUNTED_MAX, PAGE_BYTES_MAX } from '../../supervisor/keyed/store.ts';
+import { toPlainJson } from '../../supervisor/durable/plain-json.ts';
 import { until } from '../support/until.ts';
 
 const SLOT = 1024;
@@ -60,6 +61,99 @@ export function clusterStoreSuite(open) {
       changesOf({ rows: [], calls: callsOf({ 1: 10, 2: null }), deleted: ['a/3'], suspensions }),
     );
     expect(await due()).toEqual([10]);
+  });
+
+  describe('a record in parts', () => {
+    const listOf = (count, more = '') =>
+      Array.from({ length: count }, (_, at) => `${at} é"😀${more}`.padEnd(1000));
+    const load = async (key, more) =>
+      (await store.load([{ path: `a/${key}`, rev: 0, ...more }]))[0];
+    const listIn = ({ record }) => JSON.parse(record).list;
+    const inParts = (key, list, more) => {
+      const serialize = (prepare) => toPlainJson('', { format: 1, list: prepare(list) });
+      const [record, split] = store.createSplitter().split(serialize);
+      return row(key, { record, split, ...more });
+    };
+    const commit = (number, ...rows) => store.commit(node, number, changesOf({ rows }));
+
+    beforeEach(() => store.addTables(['mesh_part']));
+
+    it('is loaded and found whole, and loses the parts that it no longer uses', async () => {
+      const first = inParts(1, listOf(20));
+      await commit(1, first, inParts(10, listOf(20)));
+      const second = inParts(1, listOf(22).with(0, ''.padEnd(1000)), {
+        rev: 2,
+        storedParts: first.split.parts,
+      });
+      await commit(2, second);
+      const loaded = await load(1);
+      expect([loaded.record, loaded.isIntact]).toEqual([second.record, true]);
+      expect(new Set(loaded.split.parts.keys())).toEqual(new Set(second.split.parts.keys()));
+      expect((await store.find('a/', 9)).map(listIn)).toEqual([listIn(second), listOf(20)]);
+
+      await commit(3, row(1, { rev: 3, storedParts: second.split.parts }));
+      await commit(4, { ...second, rev: 4, storedParts: second.split.parts });
+      expect((await load(1)).split.parts.size).toBe(0);
+    });
+
+    it('writes no parts in a stale or fenced commit', async () => {
+      const first = inParts(1, listOf(20));
+      await commit(1, first);
+      const next = (rev) => inParts(1, listOf(20, 'x'), { rev, storedParts: first.split.parts });
+      expect(await commit(2, next(3))).toBe('stale');
+      await store.leave(node);
+      expect(await commit(3, next(2))).toBe('evicted');
+      const loaded = await load(1);
+      expect([loaded.record, loaded.split.parts.size]).toEqual([
+        first.record,
+        first.split.parts.size,
+      ]);
+    });
+
+    it('is damaged by a missing or corrupt part, which the next write replaces', async () => {
+      const whole = inParts(1, listOf(20));
+      const [missing, corrupt, ...rest] = whole.split.parts.values();
+      const parts = new Map(
+        [{ ...corrupt, text: '"broken"' }, ...rest].map((one) => [one.id, one]),
+      );
+      await commit(1, { ...whole, split: { ...whole.split, parts } });
+      const damaged = await load(1);
+      expect(damaged.isIntact).toBe(false);
+      expect(JSON.parse(damaged.record).damagedParts).toEqual({
+        [missing.id]: null,
+        [corrupt.id]: '"broken"',
+      });
+      // A reader that has the parts does not read them again.
+      expect((await load(1, { split: whole.split })).record).toBe(whole.record);
+
+      await commit(2, { ...whole, rev: 2, storedParts: damaged.split.parts });
+      expect((await load(1)).record).toBe(whole.record);
+    });
+
+    it('counts with its whole size towards a page', async () => {
+      const keys = [1, 2, 3];
+      await commit(1, ...keys.map((key) => inParts(key, listOf(PAGE_BYTES_MAX / 1900))));
+      const rows = await store.load(keys.map((key) => ({ path: `a/${key}`, rev: 0 })));
+      for (const page of [rows, await store.find('a/', 9)])
+        expect(page.map(({ endsPage }) => endsPage)).toEqual([false, true]);
+    });
+
+    it('is quarantined whole by a restore, and deleted with its actor', async () => {
+      const whole = inParts(1, listOf(20));
+      const quarantined = [{ path: 'a/1', record: 'old', code: 'bad' }];
+      await store.commit(
+        node,
+        1,
+        changesOf({ rows: [whole, inParts(2, listOf(20))], quarantined }),
+      );
+      for (const record of ['old', whole.record])
+        expect([await store.restore('a/1'), await recordOf('a/1')]).toEqual(['restored', record]);
+
+      await store.commit(node, 2, changesOf({ rows: [], deleted: ['a/2'] }));
+      const storedParts = whole.split.parts;
+      await commit(3, { ...whole, rev: 4, storedParts }, inParts(2, listOf(20), { storedParts }));
+      expect([(await load(1)).split.parts.size, (await load(2)).split.parts.size]).toEqual([0, 0]);
+    });
   });
 
   it('allocates the slots of each supervisor once', async () => {

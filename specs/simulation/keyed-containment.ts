@@ -52,16 +52,18 @@ const measured = (store, onBatch) =>
   Object.fromEntries(
     Object.entries(store).map(([name, call]) => [
       name,
-      async (...args) => {
-        const result = await call(...args);
-        const sizeOf = (row) => (row?.record ?? row?.event)?.length ?? 0;
-        if (Array.isArray(result))
-          onBatch(
-            name,
-            result.reduce((sum, row) => sum + sizeOf(row), 0),
-          );
-        return result;
-      },
+      name === 'createSplitter'
+        ? call
+        : async (...args) => {
+            const result = await call(...args);
+            const sizeOf = (row) => (row?.record ?? row?.event)?.length ?? 0;
+            if (Array.isArray(result))
+              onBatch(
+                name,
+                result.reduce((sum, row) => sum + sizeOf(row), 0),
+              );
+            return result;
+          },
     ]),
   );
 

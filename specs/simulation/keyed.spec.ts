@@ -2,6 +2,7 @@
 import { expect, it } from 'vitest';
 import { runCallsSeed } from './keyed-calls.ts';
 import { runContainmentSeed } from './keyed-containment.ts';
+import { runPartsSeed } from './keyed-parts.ts';
 import { runKeyedSeed } from './keyed.ts';
 
 it.each([101, 102, 103])('keyed actors keep their guarantees with seed %i', async (seed) => {
@@ -14,6 +15,12 @@ it.each([105, 110])('calls keep their keys and limits with seed %i', async (seed
   const { events, violations } = await runCallsSeed(seed);
   expect(violations).toEqual([]);
   expect(events).toBeGreaterThan(30);
+});
+
+it.each([106, 109])('contexts in parts stay whole with seed %i', async (seed) => {
+  const { events, violations } = await runPartsSeed(seed);
+  expect(violations).toEqual([]);
+  expect(events).toBeGreaterThan(10);
 });
 
 it.each(['damaged rows', 'an actor that kills its process'])(

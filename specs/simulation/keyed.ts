@@ -6,6 +6,7 @@ import { LEASE_MS, clusterWorld } from '../support/keyed/world.ts';
 import { runKeyedFamilySeed } from './families.ts';
 import { runCallsSeed } from './keyed-calls.ts';
 import { runContainmentSeed } from './keyed-containment.ts';
+import { runPartsSeed } from './keyed-parts.ts';
 import { runRetentionSeed } from './keyed-retention.ts';
 import { ACTORS, keyedTraffic } from './keyed-traffic.ts';
 
@@ -165,6 +166,7 @@ export async function runKeyedSeeds({ firstSeed, seeds, seconds }) {
     const seed = firstSeed + runs;
     const { events, violations } = await runSeed(seed);
     if (seed % 3 === 0) violations.push(...(await runKeyedFamilySeed(seed)).violations);
+    if (seed % 3 === 1) violations.push(...(await runPartsSeed(seed)).violations);
     sum += events;
     if (violations.length === 0) continue;
     const again = `npm run sim -- --keyed --first-seed ${seed} --seeds 1`;

@@ -127,3 +127,8 @@ export const isJournalDown = (reason: ExitReason): boolean =>
 /** Whether the actor failed to start because its saved state is damaged or incompatible. */
 export const isStateIncompatible = (reason: ExitReason): boolean =>
   reason.type === 'error' && codeOf(reason.cause) === 'MESH_ERR_JOURNAL_SNAPSHOT_HELD';
+
+export const largeRecordHint = ({ parts }: { readonly parts?: boolean }): string =>
+  parts
+    ? '`resume.parts` needs a built-in journal, and cannot split delayed events, outputs, or items that contain a Map, a Set, an error or an actor. Keep bulk data in plain items of the context.'
+    : "Set `resume: { from: 'snapshot', parts: true }` to write only what changes, or store bulk data elsewhere.";

@@ -2,7 +2,8 @@
 import { isSupervisorSpec, type AnyChildSpec } from '../child-spec.ts';
 import { invalidSpec } from '../errors.ts';
 import { FormerPaths, fixedChildren, isWithin, rootOf } from '../former-paths.ts';
-import type { Journal, JournalWrite } from './journal.ts';
+import type { JournalWrite } from './journal.ts';
+import type { LoggingJournal } from './step-log.ts';
 
 /** A note's root, kind and name. The name is a message ID for `mail`, and otherwise a path. */
 export const NOTE = /^([^/]+)\/\/(\w+)\/(.*)$/s;
@@ -55,7 +56,11 @@ const isMail = (path: string): boolean => NOTE.exec(path)?.[2] === 'mail';
  * A note is stored under the former root of the actor that it is about, where the previous release
  * finds it after a rollback.
  */
-export function movedJournal(journal: Journal, root: string, formerPaths: FormerPaths): Journal {
+export function movedJournal(
+  journal: LoggingJournal,
+  root: string,
+  formerPaths: FormerPaths,
+): LoggingJournal {
   const { moves, toStored, toCurrent, isInUse } = formerPaths;
   if (moves.length === 0) return journal;
   const roots = new Set([root, ...formerPaths.roots]);
@@ -96,6 +101,7 @@ export function movedJournal(journal: Journal, root: string, formerPaths: Former
         ? { ...entry, record: readdressed(entry.record, toCurrent) }
         : entry;
     },
+    createSplitter: journal.createSplitter,
     commit: (writes) => journal.commit(writes.map(storedWrite)),
     ...(journal.paths && {
       paths: (prefix = '') =>

@@ -1,7 +1,7 @@
 /**
- * The stored form of a durable actor. Format 1, the only one so far, is a JSON object in which
- * objects with a `$type` field encode values that JSON lacks. The journal checks that the bytes are
- * intact, and this module interprets them.
+ * The stored form of a durable actor. Format 1 is a JSON object in which objects with a `$type`
+ * field encode values that JSON lacks. The journal checks that the bytes are intact and converts
+ * format 2 (see `parts.ts`) to format 1, and this module interprets the result.
  */
 import type { CodedError } from '../../machines/kernel/coded-error.ts';
 import { journalError } from './errors.ts';

@@ -76,6 +76,12 @@ export interface ResumeOptions {
    */
   readonly history?: number;
   /**
+   * Stores large arrays, objects, maps, sets and strings in parts, so that a step writes only the
+   * parts that it changes. Their items are frozen: replace an item instead of changing it in place.
+   * Version 0.4.0 suspends such an actor, and a custom journal ignores this option. Default: false.
+   */
+  readonly parts?: boolean;
+  /**
    * The error classes to restore, by their names. With this option, an error of any other custom
    * class, or with a field that is not plain data, is refused like other values that cannot be
    * stored. Without it, such an error loses those parts, and the tree logs one warning per class.

@@ -6,9 +6,11 @@ import type { Kind } from './kind.ts';
 import type { ActorRow } from './store.ts';
 
 /** Returns MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED or undefined. Without a checksum, it checks the structure. */
-export function damageOf(kind: Kind, { path, record, isIntact }: ActorRow): CodedError | undefined {
+export function damageOf(kind: Kind, row: ActorRow): CodedError | undefined {
+  const { path, record, isIntact, split } = row;
   if (record === null || isIntact) return undefined;
-  if (isIntact === false) return damaged(path, 'its checksum does not match');
+  if (isIntact === false)
+    return damaged(path, `its checksum does not match${split ? ', or a part is missing' : ''}`);
   const read = readRecord(path, record, kind.tag);
   if (read instanceof CodedError)
     return read.code === 'MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED' ? read : undefined;

@@ -162,10 +162,10 @@ export const CLUSTER_ERRORS = {
       'when the actors that no message has woken take three quarters of the places.',
   },
   MESH_ERR_CLUSTER_RECORD_LARGE: {
-    hint: 'Store bulk data elsewhere, and keep a reference to it in the context.',
+    hint: 'Set `resume.parts` to write only what changes, or store bulk data elsewhere.',
     explain:
-      "This is a warning. A keyed actor's record is larger than 64 KiB, and the whole record is " +
-      'written whenever it changes. The limit is 8 MiB.',
+      'This is a warning, which each process gives once for each keyed supervisor. An actor writes ' +
+      'more than 64 KiB whenever its state changes. The limit of a record is 8 MiB.',
   },
   MESH_ERR_CLUSTER_UNSUPPORTED: {
     hint: 'Use events instead. A keyed actor starts on its first event and stops in a final state.',

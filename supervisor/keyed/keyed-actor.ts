@@ -84,7 +84,7 @@ export class Snapshots {
     const { store, defer } = this.#scope;
     await new Promise<void>((resolve) => defer(resolve));
     this.#reading = undefined;
-    const unknown = Array.from(paths, (path) => ({ path, rev: 0 }));
+    const unknown = Array.from(paths, (path) => ({ path, rev: 0, split: this.#splitOf(path) }));
     const all = new Map<string, ActorRow>();
     const load: ClusterStore['load'] = (some) => once('Reading actors', () => store.load(some));
     for await (const { rows } of pagesOf(unknown, load))
@@ -114,6 +114,7 @@ export class Snapshots {
     const known = Array.from(this.#observers, ([path, observers]) => ({
       path,
       rev: [...observers.values()].reduce((a, b) => Math.min(a, b)),
+      split: this.#splitOf(path),
     }));
     // An observer that has seen no row is still waiting for the actor's first event.
     const informed = new Map(
@@ -165,6 +166,11 @@ export class Snapshots {
     return this.#rows.get(path) ?? this.#olderRows.get(path);
   }
 
+  #splitOf(path: string): ActorRow['split'] {
+    const row = this.#rowOf(path);
+    return row?.isIntact === false ? undefined : row?.split;
+  }
+
   #kindOf({ path }: ActorRow): Kind {
     return kindAt(this.#scope.kinds, path) as Kind;
   }
@@ -172,7 +178,7 @@ export class Snapshots {
   #restore(row: ActorRow): Snapshot<unknown> {
     if (row.isIntact === false) throw damageOf(this.#kindOf(row), row) as CodedError;
     const snapshot =
-      this.#restored.get(row) ?? snapshotFrom(this.#kindOf(row), row.path, row.record);
+      this.#restored.get(row) ?? snapshotFrom(this.#kindOf(row), row.path, row.record, row.split);
     this.#restored.set(row, snapshot);
     this.#revs.set(snapshot, row.rev);
     return snapshot;

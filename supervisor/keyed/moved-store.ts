@@ -57,6 +57,7 @@ function storedChanges(changes: Changes, toStored: Translate): Changes {
 /** The methods that neither take nor return a path. The compiler demands all others. */
 type Pathless =
   | 'addTables'
+  | 'createSplitter'
   | 'presence'
   | 'callQueue'
   | 'join'

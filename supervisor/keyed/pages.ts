@@ -1,7 +1,7 @@
 /** Reads any number of rows in pages of bounded size. */
 import { BATCH_MAX, type ActorRow, type LoadedRow } from './store.ts';
 
-type Known = readonly Pick<ActorRow, 'path' | 'rev'>[];
+type Known = readonly Pick<ActorRow, 'path' | 'rev' | 'split'>[];
 
 export interface Page {
   /** The paths that were looked up, including those without a row. */

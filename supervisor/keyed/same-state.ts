@@ -15,7 +15,7 @@ export function isSameState(old: string, next: string, mayHaveTimers = true): bo
 }
 
 function hasSameDeadlines(a: string, b: string): boolean {
-  const at = b.indexOf(DEADLINES);
+  const at = b.lastIndexOf(DEADLINES);
   if (at < 0 || a.slice(0, at) !== b.slice(0, at)) return false;
   try {
     return withoutLeftMs(a.slice(at)) === withoutLeftMs(b.slice(at));

@@ -16,8 +16,11 @@ import {
   type JournalWrite,
   type QuarantinedRecord,
 } from '../../../supervisor/index.ts';
+import { isHead, partChanges, type Parts } from '../../../supervisor/durable/parts.ts';
+import type { LoggedWrite } from '../../../supervisor/durable/step-log.ts';
 import { typeHashesIn, withTypeHashes } from '../../../supervisor/durable/type-hash.ts';
 import { Database } from '../sqlite/database.ts';
+import { createSplitter, isTable, joinParts, partRows } from './stored-parts.ts';
 
 /** Options for `openJournal`. */
 export interface SqliteJournalOptions {
@@ -111,6 +114,10 @@ const SCHEMA = `
   ) STRICT;
 `;
 
+/** The parts of each path's newest record. The table is added when it is first needed. */
+const PART_TABLE =
+  'CREATE TABLE IF NOT EXISTS part (path TEXT, id TEXT, text TEXT, PRIMARY KEY (path, id))';
+
 const BYTES_MAX_DEFAULT = 8 * 1024 ** 3;
 /** The number of appends to wait after a failed compaction. */
 const COMPACTION_RETRY_APPENDS = 1000;
@@ -124,6 +131,8 @@ interface Row {
   readonly ids: string | null;
   /** The CRC-32 of the other fields. */
   readonly crc: number;
+  /** Set if `record` is a head that is being written. */
+  parts?: Parts;
 }
 
 function rowOf(
@@ -135,21 +144,22 @@ function rowOf(
   return { path, kind, record, ids, crc: crc32(`${path}\n${kind}\n${record ?? ''}\n${ids ?? ''}`) };
 }
 
-const writeRow = ({ path, record, ids, typeHashes, isForgotten }: JournalWrite): Row =>
-  isForgotten
-    ? rowOf(path, 'forget')
-    : rowOf(
-        path,
-        'write',
-        record,
-        ids.length > 0 ? withTypeHashes(JSON.stringify(ids), typeHashes) : null,
-      );
+function writeRow({ path, record, split, ids, typeHashes, isForgotten }: LoggedWrite): Row {
+  if (isForgotten) return rowOf(path, 'forget');
+  const idsText = ids.length > 0 ? withTypeHashes(JSON.stringify(ids), typeHashes) : null;
+  const row = rowOf(path, 'write', split?.head ?? record, idsText);
+  if (split) row.parts = split.parts;
+  return row;
+}
 
 const isIntact = ({ path, kind, record, ids, crc }: Row): boolean =>
   rowOf(path, kind, record, ids).crc === crc;
 
 class SqliteJournal implements Journal {
   readonly db: Database;
+  readonly createSplitter = createSplitter;
+  /** The paths that have parts. The reference to the last written ones must not keep them in memory. */
+  readonly #parts = new Map<string, WeakRef<Parts> | undefined>();
   #index = new JournalIndex();
   /** The sequence number of the newest row. */
   #seq = 0;
@@ -167,9 +177,29 @@ class SqliteJournal implements Journal {
       this.#seq = Number(found['seq']);
       this.#index.add(this.#seq, row, isIntact(row));
     }
+
+    if (!isTable(db, 'part')) return;
+    for (const { path } of db.statement('SELECT DISTINCT path FROM part').all())
+      this.#parts.set(path as string, undefined);
+    // Version 0.4.0 quarantines a head without its parts, which the path's next write deletes.
+    const heads = `SELECT seq, path, record FROM quarantine WHERE record GLOB '{"format":2,"chars":*'`;
+    for (const { seq, path, record } of db.statement(heads).all()) {
+      const joined = joinParts(record as string, partRows(db, 'part', path as string));
+      if (joined.isWhole)
+        db.statement('UPDATE quarantine SET record = ? WHERE seq = ?').run(joined.record, seq ?? 0);
+    }
   }
 
   load(path: string): JournalEntry | undefined {
+    const entry = this.#stored(path);
+    if (!entry || !isHead(entry.record)) return entry;
+    const rows = this.db.use(() => partRows(this.db, 'part', path));
+    const { record, isWhole } = joinParts(entry.record, rows);
+    return { ...entry, record, isSound: entry.isSound && isWhole };
+  }
+
+  /** Like `load`, but without joining the parts. */
+  #stored(path: string): JournalEntry | undefined {
     return this.db.use(() => {
       const live = this.#index.live.get(path);
       if (!live) return undefined;
@@ -279,9 +309,33 @@ class SqliteJournal implements Journal {
     });
   }
 
+  /** Replaces the stored parts of a path with those of its newest row. */
+  #writeParts({ path, parts }: Row): void {
+    const { db } = this;
+    const known = this.#parts.get(path)?.deref();
+    if (!known) db.exec(PART_TABLE);
+    const stored = known ?? new Map(partRows(db, 'part', path).map((part) => [part.id, part]));
+
+    const { added, removed } = partChanges(stored, parts);
+    for (const id of removed)
+      db.statement('DELETE FROM part WHERE path = ? AND id = ?').run(path, id);
+    for (const { id, text } of added)
+      db.statement('INSERT OR REPLACE INTO part VALUES (?, ?, ?)').run(path, id, text);
+  }
+
   /** Updates the index only after the write has succeeded. */
   #append(rows: readonly Row[], also?: () => void): void {
-    this.#write(rows, also);
+    const newest = new Map<string, Row>();
+    for (const row of rows)
+      if (row.parts || this.#parts.has(row.path) || newest.has(row.path)) newest.set(row.path, row);
+    this.#write(rows, () => {
+      for (const row of newest.values()) this.#writeParts(row);
+      also?.();
+    });
+
+    for (const { path, parts } of newest.values())
+      if (parts) this.#parts.set(path, new WeakRef(parts));
+      else this.#parts.delete(path);
     for (const row of rows) this.#index.add(++this.#seq, row, true);
     if (!this.#index.isWasteful || this.#appendsToCompaction-- > 0) return;
     try {
@@ -307,7 +361,7 @@ class SqliteJournal implements Journal {
   *#liveRows(index: JournalIndex): Generator<Row> {
     let seq = this.#seq;
     for (const path of this.#index.live.keys()) {
-      const entry = this.load(path);
+      const entry = this.#stored(path);
       if (!entry) continue;
       const row = writeRow({ path, ...entry });
       index.add(++seq, row, entry.isSound);

@@ -3,7 +3,9 @@
  * `format`, so an earlier release reads the record as usual, and drops the checksum when it changes it.
  */
 import { crc32 } from 'node:zlib';
+import type { Part, Parts } from '../../../supervisor/durable/parts.ts';
 import type { ActorRow } from '../../../supervisor/keyed/store.ts';
+import { joinParts } from '../journal/stored-parts.ts';
 
 const PREFIX = '{"format":"crc32:';
 
@@ -24,12 +26,44 @@ export const withChecksum = (record: string | null): string | null =>
 export const withWrongChecksum = (record: string | null): string =>
   `${PREFIX}mismatch",${record?.replace(/^\{/, '') ?? ''}`;
 
+type Stored = Pick<ActorRow, 'record' | 'isIntact'>;
+
 /** Sets `isIntact`, and removes a checksum that matches. */
-export function verified<Row extends ActorRow>(row: Row): Row {
+function verified<Row extends Stored>(row: Row): Row {
   if (!row.record?.startsWith(PREFIX)) return row;
   const record = `{${row.record.slice(HEAD_CHARS)}`;
   const isIntact = row.record.startsWith(headOf(record));
   return Object.assign(row, { record: isIntact ? record : row.record, isIntact });
+}
+
+/** Returns the head in a stored record, whether or not it is intact. */
+export function headIn(record: string | null): string | undefined {
+  if (typeof record !== 'string') return undefined;
+  const at = record.startsWith(PREFIX) ? HEAD_CHARS : 1;
+  return record.startsWith('"format":2,"chars":', at) ? `{${record.slice(at)}` : undefined;
+}
+
+/** Verifies a row, and joins its record if that is a head. See `joinParts`. */
+export function loaded<Row extends Stored>(
+  row: Row,
+  parts: () => Iterable<Part>,
+  known?: Parts,
+): Row {
+  const head = headIn(row.record);
+  const { isIntact } = verified(row);
+  if (head === undefined) return row;
+
+  const { record, split, isWhole } = joinParts(head, parts(), known);
+  return isWhole && isIntact !== false
+    ? Object.assign(row, { record, split })
+    : Object.assign(row, { record: withWrongChecksum(record), split, isIntact: false });
+}
+
+/** Returns a stored record as it would be stored without parts. */
+export function wholeRecord(record: string | null, parts: () => Iterable<Part>): string | null {
+  if (headIn(record) === undefined) return record;
+  const row = loaded<Stored>({ record }, parts);
+  return row.isIntact === false ? row.record : withChecksum(row.record);
 }
 
 /** SQL for the `rev` of the row `a`. A corrupt one counts as 1, or no commit could ever match it. */

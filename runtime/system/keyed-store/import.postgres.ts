@@ -36,6 +36,7 @@ const COPIED = {
 const OPTIONAL: readonly (readonly [OptionalTable, selected: string, order: string])[] = [
   ['mesh_call', 'path, name, slot, due_at', 'path'],
   ['mesh_field', 'path, name, value', 'path'],
+  ['mesh_part', 'path, id, text', 'rowid'],
   ['mesh_event', 'path, expires_at, entry', 'seq'],
   ['mesh_presence', "supervisor, id, '[0]' AS holders, visit", 'id'],
 ];

@@ -1,8 +1,9 @@
 /**
- * The PostgreSQL tables of `calls`, `fields` and `log`. They are outside the numbered migrations,
+ * The PostgreSQL tables of options such as `calls`. They are outside the numbered migrations,
  * because a foreign key slows down every deletion of an actor, even if its table is empty.
  */
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import { partChanges, type Part } from '../../../supervisor/durable/parts.ts';
 import { clusterError } from '../../../supervisor/keyed/errors.ts';
 import type { Changes, OptionalTable } from '../../../supervisor/keyed/store.ts';
 import { tableOf } from './arrays.postgres.ts';
@@ -26,6 +27,12 @@ const TABLES: Record<OptionalTable, { readonly option: string; readonly sql: str
     sql: `CREATE TABLE @.mesh_field (
         ${ACTOR}, name text COLLATE "C", value text COLLATE "C", PRIMARY KEY (name, value, path));
       CREATE INDEX ON @.mesh_field (path)`,
+  },
+  mesh_part: {
+    option: 'resume.parts',
+    // A part is small, so compressing it or moving it out of its row costs more than it saves.
+    sql: `CREATE TABLE @.mesh_part (${ACTOR}, id text COLLATE "C", text text NOT NULL, PRIMARY KEY (path, id))
+      WITH (toast_tuple_target = 8160)`,
   },
   mesh_presence: {
     option: 'presence',
@@ -68,10 +75,33 @@ export async function addTables(query: Query, schema: string, tables: readonly O
   await assertPrivileges(query, schema, tables);
 }
 
+function writingParts(values: unknown[], { actors }: Changes, isAlive: string): string[] {
+  const added: (Part & { path: string })[] = [];
+  const removed: Record<'path' | 'id', string>[] = [];
+  for (const { path, storedParts, split } of actors.values()) {
+    if (storedParts === split?.parts) continue;
+    const changes = partChanges(storedParts, split?.parts);
+    for (const { id, text } of changes.added) added.push({ path, id, text });
+    for (const id of changes.removed) removed.push({ path, id });
+  }
+
+  const statements: string[] = [];
+  if (added.length > 0)
+    statements.push(`INSERT INTO @.mesh_part SELECT path, id, text
+      FROM ${tableOf(values, added, { path: 'text', id: 'text', text: 'text' })} WHERE ${isAlive}
+      ON CONFLICT (path, id) DO UPDATE SET text = excluded.text`);
+  // OFFSET makes the join a lookup, whatever the statistics say.
+  if (removed.length > 0)
+    statements.push(`DELETE FROM @.mesh_part WHERE ctid = ANY (ARRAY(SELECT t.ctid
+      FROM ${tableOf(values, removed, { path: 'text', id: 'text' })},
+      LATERAL (SELECT ctid FROM @.mesh_part WHERE (path, id) = (r.path, r.id) OFFSET 0) AS t)) AND ${isAlive}`);
+  return statements;
+}
+
 /** Returns the parts of a commit that write these tables if `isAlive` holds, and adds their `values`. */
 export function optionalParts(values: unknown[], changes: Changes, isAlive: string): string[] {
   const { calls, fields, log } = changes;
-  const parts: string[] = [];
+  const parts = writingParts(values, changes, isAlive);
   if (log.length > 0) {
     const table = tableOf(values, log, { path: 'text', expiresAtMs: 'float8', entry: 'text' });
     parts.push(`INSERT INTO @.mesh_event (path, expires_at, entry)

@@ -1,6 +1,8 @@
-/** The SQLite tables of `calls`, `fields` and `log`. See `optional-tables.postgres.ts`. */
+/** The SQLite tables of options such as `calls`. See `optional-tables.postgres.ts`. */
 import type { SQLInputValue } from 'node:sqlite';
+import { partChanges } from '../../../supervisor/durable/parts.ts';
 import type { Changes, OptionalTable } from '../../../supervisor/keyed/store.ts';
+import { isTable } from '../journal/stored-parts.ts';
 import type { Database } from '../sqlite/database.ts';
 
 const ACTOR = 'path TEXT REFERENCES mesh_actor ON DELETE CASCADE';
@@ -12,6 +14,7 @@ export const OPTIONAL_TABLES: Record<OptionalTable, string> = {
   mesh_field: `CREATE TABLE IF NOT EXISTS mesh_field (
       ${ACTOR}, name TEXT, value TEXT, PRIMARY KEY (name, value, path)) WITHOUT ROWID;
     CREATE INDEX IF NOT EXISTS mesh_field_path ON mesh_field (path)`,
+  mesh_part: `CREATE TABLE IF NOT EXISTS mesh_part (${ACTOR}, id TEXT, text TEXT, PRIMARY KEY (path, id))`,
   mesh_presence: `CREATE TABLE IF NOT EXISTS mesh_presence (
       supervisor TEXT, id TEXT, holders TEXT, visit TEXT, PRIMARY KEY (supervisor, id))`,
   mesh_event: `CREATE TABLE IF NOT EXISTS mesh_event (
@@ -21,7 +24,7 @@ export const OPTIONAL_TABLES: Record<OptionalTable, string> = {
 };
 
 export const hasTable = (db: Database, table: OptionalTable): boolean =>
-  db.use(() => db.statement('SELECT 1 FROM sqlite_schema WHERE name = ?').get(table)) !== undefined;
+  db.use(() => isTable(db, table));
 
 const ADD_CALL = `INSERT OR REPLACE INTO mesh_call SELECT path, ?2, ?3, ?4 FROM mesh_actor WHERE path = ?1`;
 const LISTED = `SELECT value ->> 'name', value ->> 'value' FROM json_each(?2)`;
@@ -30,8 +33,16 @@ const ADD_FIELDS = `INSERT OR IGNORE INTO mesh_field SELECT a.path, v.* FROM mes
 
 export function writeOptionalRows(
   run: (sql: string, ...values: SQLInputValue[]) => unknown,
-  { calls, fields, log }: Changes,
+  { actors, calls, fields, log }: Changes,
 ): void {
+  for (const { path, storedParts, split } of actors.values()) {
+    if (storedParts === split?.parts) continue;
+    const { added, removed } = partChanges(storedParts, split?.parts);
+    for (const id of removed) run('DELETE FROM mesh_part WHERE path = ? AND id = ?', path, id);
+    for (const { id, text } of added)
+      run('INSERT OR REPLACE INTO mesh_part VALUES (?, ?, ?)', path, id, text);
+  }
+
   for (const { path, name, slot, dueAtMs } of calls.values())
     if (dueAtMs === null) run('DELETE FROM mesh_call WHERE path = ? AND name = ?', path, name);
     else run(ADD_CALL, path, name, slot, dueAtMs);

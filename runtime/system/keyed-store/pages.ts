@@ -33,7 +33,8 @@ export const firstPageSql = (
   text: string,
   order: string,
   max = PAGE_BYTES_MAX,
+  bytes = `coalesce(octet_length(${text}), 0)`,
 ): string => `(
-    SELECT *, sum(coalesce(octet_length(${text}), 0)) OVER (ORDER BY ${order} ROWS UNBOUNDED PRECEDING) AS bytes
+    SELECT *, sum(${bytes}) OVER (ORDER BY ${order} ROWS UNBOUNDED PRECEDING) AS bytes
     FROM (${rows}) AS page
-  ) AS page WHERE bytes - coalesce(octet_length(${text}), 0) < ${max} ORDER BY ${order}`;
+  ) AS page WHERE bytes - ${bytes} < ${max} ORDER BY ${order}`;

@@ -6,8 +6,11 @@ import { DatabaseSync } from 'node:sqlite';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { once } from '../../../supervisor/keyed/loop.ts';
 import { journalError } from '../../../supervisor/index.ts';
+import { isHead } from '../../../supervisor/durable/parts.ts';
+import { isTable, joinParts, partRows } from '../journal/stored-parts.ts';
+import { wholeRecord } from './checksum.ts';
 import { connectTo } from './connections.postgres.ts';
-import { firstPageSql } from './pages.ts';
+import { recordReader } from './parts.postgres.ts';
 import { postgresJournal, type PostgresJournal } from './postgres-journal.ts';
 
 export interface StoredRecord {
@@ -36,14 +39,16 @@ export function storedRecords(
 async function* inPostgres({ url, schema }: PostgresJournal): AsyncGenerator<StoredRecord> {
   const connections = await connectTo(url, schema, { acceptsStandby: true });
   const next = `SELECT path, record FROM @.mesh_actor WHERE path > $1 AND record IS NOT NULL ORDER BY path LIMIT ${PAGE_ROWS}`;
-  const sql = `SELECT path, record FROM ${firstPageSql(next, 'record', 'path')}`;
+  const readRecords = recordReader(connections.read);
   try {
     for (let last: string | undefined = ''; last !== undefined;) {
-      const rows: readonly StoredRecord[] = await once('Reading the stored actors', () =>
-        connections.read<StoredRecord>(sql, last),
+      const after: string = last;
+      const rows = await once('Reading the stored actors', () =>
+        readRecords<StoredRecord>((page) => [page(next, 'path'), after]),
       );
-      yield* rows;
-      last = rows.at(-1)?.path;
+      for (const [{ path, record }, parts] of rows)
+        yield { path, record: wholeRecord(record, parts) as string };
+      last = rows.at(-1)?.[0].path;
     }
   } finally {
     await connections.close();
@@ -60,10 +65,21 @@ function* inSqlite(path: string): Generator<StoredRecord> {
     using db = new DatabaseSync(copyTo(join(folder, 'journal'), path));
     const rowsOf = (sql: string) =>
       db.prepare(sql).iterate() as Iterable<unknown> as Iterable<StoredRecord>;
-    yield* rowsOf(`SELECT path, record FROM journal WHERE seq IN (SELECT max(seq) FROM journal GROUP BY path)
-      AND record IS NOT NULL AND instr(path, '//') = 0`);
-    if (db.prepare("SELECT 1 FROM sqlite_schema WHERE name = 'mesh_actor'").get())
-      yield* rowsOf('SELECT path, record FROM mesh_actor WHERE record IS NOT NULL');
+    const reader = { statement: (sql: string) => db.prepare(sql) };
+
+    const newest = `SELECT path, record FROM journal WHERE seq IN (SELECT max(seq) FROM journal GROUP BY path)
+      AND record IS NOT NULL AND instr(path, '//') = 0`;
+    for (const row of rowsOf(newest)) {
+      const joined =
+        isHead(row.record) && joinParts(row.record, partRows(reader, 'part', row.path));
+      yield joined ? { path: row.path, record: joined.record } : row;
+    }
+
+    if (!isTable(reader, 'mesh_actor')) return;
+    for (const row of rowsOf('SELECT path, record FROM mesh_actor WHERE record IS NOT NULL')) {
+      const record = wholeRecord(row.record, () => partRows(reader, 'mesh_part', row.path));
+      yield { path: row.path, record: record as string };
+    }
   } catch (cause) {
     throw journalError(
       'MESH_ERR_JOURNAL_UNAVAILABLE',

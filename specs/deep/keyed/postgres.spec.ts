@@ -25,6 +25,7 @@ import { databaseOf, openJournal } from '../../../runtime/system/journal/journal
 import { importActors } from '../../../runtime/system/keyed-store/import.postgres.ts';
 import { MIGRATIONS } from '../../../runtime/system/keyed-store/schema.postgres.ts';
 import { openPostgresStore } from '../../../runtime/system/keyed-store/store.postgres.ts';
+import { storedRecords } from '../../../runtime/system/keyed-store/stored-records.ts';
 import { clusterOperationsSuite } from '../../compliance/cluster-operations.suite.ts';
 import { changesOf, clusterStoreSuite } from '../../compliance/cluster-store.suite.ts';
 import { fieldsAndLogSuite, loggedOrders } from '../../compliance/fields-and-log.suite.ts';
@@ -34,6 +35,7 @@ import {
   add,
   faultyShopOf,
   itemsOf,
+  largeItem,
   orderOf,
   ordersOf,
   shopOf,
@@ -49,6 +51,7 @@ import { until } from '../../support/until.ts';
 
 const ORDER = 'shop/order/42';
 const ORDERS = ordersOf(30);
+const IN_PARTS = { child: { resume: { from: 'snapshot', parts: true } } };
 /** No lease and no deadline ends in these specs. */
 const HOUR = 3_600_000;
 
@@ -91,6 +94,27 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
   });
 
   fieldsAndLogSuite(() => postgresJournal({ url: server.url, schema, leaseMs: HOUR }));
+
+  it('are imported with their parts, which readers in other processes read once', async () => {
+    using folder = scratch();
+    const fixture = new URL('../../compat/keyed-parts/keyed.sqlite.gz', import.meta.url);
+    writeFileSync(folder.file('journal'), gunzipSync(readFileSync(fixture)));
+    const journal = openJournal({ path: folder.file('journal'), clock: systemClock });
+    await importActors(databaseOf(journal), { url: server.url, schema });
+    journal.close();
+    const [{ record }] = await Array.fromAsync(
+      storedRecords(postgresJournal({ url: server.url, schema })),
+    );
+    expect(JSON.parse(record).snapshot.context.items[0].list).toEqual(largeItem().list);
+
+    const reader = await start({ owns: false });
+    const before = (await reader.read(ORDER)).context.items;
+    const owner = await start({}, shopOf(IN_PARTS));
+    await owner.sendDurably(ORDER, add(2), { until: 'applied', timeoutMs: HOUR });
+    const { context } = await waitFor(reader.actor(ORDER), (one) => one.context.items.length === 2);
+    expect(context.items).toEqual([largeItem(), 2]);
+    expect(context.items[0].list[0]).toBe(before[0].list[0]);
+  });
 
   it('are imported with their calls, fields and log', async () => {
     using folder = scratch();
@@ -691,6 +715,18 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
       expect(await sql('TABLE @.mesh_node')).toEqual([]);
       await (await open()).close();
       expect(await itemsOf(await as(app), ORDER)).toEqual([]);
+    });
+
+    it('can use parts once the owner has added their table', async () => {
+      const { app } = await grantVersionOne();
+      await (await open()).close();
+      const startAsApp = () =>
+        start({ url: server.url.replace('mesh@', `${app}@`) }, shopOf(IN_PARTS));
+      await expect(startAsApp()).rejects.toMatchObject({ code: 'MESH_ERR_CLUSTER_SETUP' });
+      await (await start({}, shopOf(IN_PARTS))).stop();
+      const tree = await startAsApp();
+      await tree.sendDurably(ORDER, add(largeItem()), { until: 'applied', timeoutMs: HOUR });
+      expect(await sql('SELECT FROM @.mesh_part')).not.toEqual([]);
     });
 
     it('can use fields and the log once the owner has added their tables', async () => {

@@ -86,3 +86,10 @@ export const ordersOf = (count) => Array.from({ length: count }, (_, at) => `sho
 
 export const problemsOf = (reports) =>
   reports.filter(({ type }) => type === 'cluster_error').map(({ cause }) => cause.code);
+
+/** A value with one large collection of each kind. `specs/compat/keyed-parts` has it, so never change it. */
+export function largeItem() {
+  const entries = Array.from({ length: 40 }, (_, at) => [`key ${at}`, `${at} é😀`.padEnd(1000)]);
+  const [list, text] = [entries.map(([key, value]) => ({ key, value })), entries.join()];
+  return { list, text, byKey: Object.fromEntries(entries), map: new Map(entries) };
+}

@@ -152,6 +152,7 @@ export function clusterWorld({
       ...Object.fromEntries(
         Object.entries({ ...store, ...overrides }).map(([method, call]) => [method, over(call)]),
       ),
+      createSplitter: store.createSplitter,
       listen: (inbox, onHint) =>
         listeners.set(inbox, (hint) => own.setTimeout(() => onHint(hint), delay())),
       notify(inbox, hint) {

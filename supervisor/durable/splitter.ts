@@ -1,0 +1,325 @@
+/**
+ * Cuts the large values of an actor into parts. It recognizes an unchanged part by the identity of
+ * its items, and freezes them, because a change in place would not be stored.
+ */
+import {
+  NO_PARTS,
+  RUN_KEY,
+  asHead,
+  inFormatOne,
+  joinRuns,
+  type Part,
+  type RunType,
+  type Split,
+} from './parts.ts';
+import { MARK_PREFIX } from './placeholders.ts';
+import { fromPlainJson, plainJsonOf } from './plain-json.ts';
+import { RECORD_KEYS_MAX, Verbatim, isPlainObject, isReservedKey } from './verbatim.ts';
+
+/** Consecutive items become a part at about this size. Smaller values stay in the head. */
+const PART_CHARS = 4096;
+/** Items that add up to less than this are not worth a row. */
+const PART_CHARS_MIN = 256;
+/** A larger item is split itself. */
+const ITEM_CHARS_MAX = 32 * 1024;
+/** The slices of a string are looked up by this many characters. */
+const SLICE_KEY_CHARS = 32;
+/** Anything deeper may be a cycle. */
+const DEPTH_MAX = 100;
+
+/** The contents of an array, `Set`, `Map` or object. Only the last two have keys. */
+interface Contents {
+  readonly keys: readonly unknown[] | undefined;
+  readonly values: readonly unknown[];
+}
+
+type Entry = readonly [key: unknown, value: unknown];
+
+interface Container extends Contents {
+  readonly type: RunType;
+  create(entries: readonly Entry[]): unknown;
+}
+
+interface KnownPart extends Part, Contents {
+  readonly type: RunType;
+  /** Whether it is too short to stay as it is if it gets a new neighbour. */
+  readonly isOpen: boolean;
+  /** Freezing does not protect a `Date`. */
+  readonly dates: readonly (readonly [Date, number])[];
+}
+
+const valuesOf = (entries: readonly Entry[]): unknown[] => entries.map(([, value]) => value);
+
+function containerOf(value: unknown): Container | undefined {
+  if (typeof value !== 'object' || value === null) return undefined;
+  const prototype: unknown = Object.getPrototypeOf(value);
+  if (prototype === Array.prototype)
+    return { type: 'items', keys: undefined, values: value as unknown[], create: valuesOf };
+  if (prototype === Set.prototype) {
+    const values = [...(value as Set<unknown>)];
+    return { type: 'items', keys: undefined, values, create: (all) => new Set(valuesOf(all)) };
+  }
+  if (prototype === Map.prototype) {
+    const map = value as Map<unknown, unknown>;
+    const [keys, values] = [[...map.keys()], [...map.values()]];
+    return { type: 'entries', keys, values, create: (all) => new Map(all) };
+  }
+  if (!isPlainObject(value)) return undefined;
+  const keys = Object.keys(value);
+  const values = keys.map((key) => value[key]);
+  return { type: 'fields', keys, values, create: Object.fromEntries };
+}
+
+function freeze(value: unknown, dates: [Date, number][] = []): void {
+  if (value instanceof Date) dates.push([value, value.getTime()]);
+  else if (typeof value === 'object' && value !== null)
+    for (const inner of Object.values(Object.freeze(value))) freeze(inner, dates);
+}
+
+function runOf(type: RunType, ids: readonly string[]): Verbatim {
+  const json = JSON as JSON & { rawJSON(text: string): unknown };
+  return new Verbatim(json.rawJSON(`"\\/${type} ${ids.join(' ')}"`));
+}
+
+/** Remembers the parts of one actor's last record. */
+export class Splitter {
+  readonly #idOf: (text: string) => string;
+  /** Stays the same object while the parts are unchanged. */
+  #parts = NO_PARTS;
+  /** By their first key or item. */
+  #known = new Map<unknown, KnownPart[]>();
+  #last: readonly KnownPart[] = [];
+  #used: KnownPart[] = [];
+  /** Cleared by `#charsOf` if a value cannot be in a part. */
+  #fits = true;
+
+  constructor(idOf: (text: string) => string) {
+    this.#idOf = idOf;
+  }
+
+  /** `serialize` must pass each context and input through its argument. */
+  split(serialize: (prepare: (value: unknown) => unknown) => string): [string, Split?] {
+    const used: KnownPart[] = (this.#used = []);
+    const text = serialize((value) => this.#prepare(value, 0));
+
+    if (used.length !== this.#last.length || used.some((part, at) => part !== this.#last[at])) {
+      this.#last = used;
+      this.#known = Map.groupBy(new Set(used), ({ type, keys, values }) =>
+        type === 'text' ? (values[0] as string).slice(0, SLICE_KEY_CHARS) : (keys ?? values)[0],
+      );
+      this.#parts = new Map(used.map((part) => [part.id, part]));
+    }
+    if (used.length === 0) return [text];
+
+    const parts = this.#parts;
+    const whole = joinRuns(text, (id) => (parts.get(id) as Part).text);
+    return [whole, { head: asHead(text, whole.length), parts }];
+  }
+
+  /** Returns a copy with runs in the place of parts, or the value itself if it has none. */
+  #prepare(value: unknown, depth: number): unknown {
+    if (this.#charsOf(value, PART_CHARS) <= PART_CHARS) return value;
+    if (typeof value === 'string') return this.#prepareText(value);
+    if (depth > DEPTH_MAX) throw new RangeError('The value is nested too deeply.');
+
+    const container = containerOf(value);
+    if (!container) return value;
+    const { type, keys, values } = container;
+    if (type !== 'fields') return this.#prepareList(container, depth);
+    if (keys?.some((key) => (key as string).includes(MARK_PREFIX))) return value;
+    if (values.length > RECORD_KEYS_MAX) return this.#prepareList(container, depth);
+    return container.create(values.map((one, at) => [keys?.[at], this.#prepare(one, depth + 1)]));
+  }
+
+  #prepareText(text: string): Verbatim {
+    const ids: string[] = [];
+    for (let at = 0; at < text.length; at += PART_CHARS) {
+      const slice = text.slice(at, at + PART_CHARS);
+      let part = this.#known
+        .get(slice.slice(0, SLICE_KEY_CHARS))
+        ?.find(({ type, values }) => type === 'text' && values[0] === slice);
+      if (!part) {
+        const json = JSON.stringify(slice);
+        // A slice would keep this version of the whole string in memory.
+        const values = [JSON.parse(json)];
+        part = this.#partOf(json.slice(1, -1), 'text', { keys: undefined, values }, false);
+      }
+      this.#used.push(part);
+      ids.push(part.id);
+    }
+    return runOf('text', ids);
+  }
+
+  #prepareList(container: Container, depth: number): unknown {
+    const { type, keys, values } = container;
+    const entries: Entry[] = [];
+    const ids: string[] = [];
+    /** The items from `from` on, with about `chars` characters, are in no part yet. */
+    let [from, chars] = [0, 0];
+
+    const endRun = (): void => {
+      if (ids.length === 0) return;
+      const run = runOf(type, ids.splice(0));
+      entries.push(type === 'entries' ? [run, 0] : [RUN_KEY + entries.length, run]);
+    };
+    const add = (part: KnownPart): void => {
+      this.#used.push(part);
+      ids.push(part.id);
+    };
+    const flush = (to: number): void => {
+      const isOpen = chars < (to === values.length ? PART_CHARS : PART_CHARS / 2);
+      const part =
+        chars >= PART_CHARS_MIN &&
+        (this.#find(container, from, to - from) ?? this.#create(container, from, to, isOpen));
+      if (part) add(part);
+      else if (from < to) {
+        endRun();
+        for (let at = from; at < to; at++) entries.push([keys?.[at], values[at]]);
+      }
+      [from, chars] = [to, 0];
+    };
+
+    for (let at = 0; at < values.length;) {
+      const known = this.#find(container, at);
+      if (known) {
+        if (from < at) flush(at);
+        add(known);
+        from = at += known.values.length;
+        continue;
+      }
+
+      const [key, item] = [keys?.[at], values[at]];
+      this.#fits = typeof key !== 'object' && !(type === 'fields' && isReservedKey(key as string));
+      const size = this.#charsOf(item, ITEM_CHARS_MAX) + (keys ? this.#charsOf(key, 0) : 0);
+      if (this.#fits && size <= ITEM_CHARS_MAX) {
+        chars += size;
+        at++;
+        if (chars >= PART_CHARS) flush(at);
+      } else {
+        flush(at);
+        endRun();
+        entries.push([key, this.#prepare(item, depth + 1)]);
+        from = ++at;
+      }
+    }
+    flush(values.length);
+    endRun();
+    return container.create(entries);
+  }
+
+  /** Finds a part with the items from `at` on: exactly `length` of them, or else one that is not open. */
+  #find({ type, keys, values }: Container, at: number, length?: number): KnownPart | undefined {
+    return this.#known.get((keys ?? values)[at])?.find((part) => {
+      const count = part.values.length;
+      if (part.type !== type || at + count > values.length) return false;
+      if (length === undefined ? part.isOpen : count !== length) return false;
+      for (let n = 0; n < count; n++)
+        if (!Object.is(part.values[n], values[at + n]) || part.keys?.[n] !== keys?.[at + n])
+          return false;
+      return part.dates.every(([date, ms]) => Object.is(date.getTime(), ms));
+    });
+  }
+
+  /** Returns undefined if an item cannot be serialized. The head then reports it. */
+  #create(container: Container, from: number, to: number, isOpen: boolean): KnownPart | undefined {
+    const { type } = container;
+    const [keys, values] = [container.keys?.slice(from, to), container.values.slice(from, to)];
+    const entries = keys?.map((key, at) => [key, values[at]]);
+    const context = type === 'fields' ? Object.fromEntries(entries ?? []) : (entries ?? values);
+    const text = plainJsonOf({ context })?.slice('{"context":['.length, -']}'.length);
+    return text === undefined ? undefined : this.#partOf(text, type, { keys, values }, isOpen);
+  }
+
+  #partOf(text: string, type: RunType, { keys, values }: Contents, isOpen: boolean): KnownPart {
+    const dates: [Date, number][] = [];
+    for (const value of values) freeze(value, dates);
+    return { id: this.#idOf(text), text, type, keys, values, isOpen, dates };
+  }
+
+  /** Estimates the length of the JSON, and stops above `max`. */
+  #charsOf(value: unknown, max: number, depth = 0): number {
+    if (typeof value === 'string') return value.length + 3;
+    if (typeof value !== 'object' || value === null) return 6;
+    const prototype: unknown = Object.getPrototypeOf(value);
+    if (prototype === Date.prototype) return 50;
+
+    let chars = 3;
+    if (depth > DEPTH_MAX) return Infinity;
+    if (prototype === Array.prototype) {
+      const items = value as unknown[];
+      for (let at = 0; at < items.length && chars <= max; at++)
+        chars += this.#charsOf(items[at], max - chars, depth + 1);
+    } else if (isPlainObject(value)) {
+      for (const key in value) {
+        if (isReservedKey(key)) this.#fits = false;
+        chars += key.length + 3 + this.#charsOf(value[key], max - chars, depth + 1);
+        if (chars > max) break;
+      }
+    } else {
+      // Nothing else can be frozen.
+      this.#fits = false;
+      if (prototype === Map.prototype || prototype === Set.prototype)
+        for (const item of value as Set<unknown>)
+          if ((chars += this.#charsOf(item, max - chars, depth + 1)) > max) break;
+    }
+    return chars;
+  }
+}
+
+/** The frozen contents of the parts that have been read, which all snapshots share. */
+const read = new WeakMap<Part, Partial<Record<RunType, Contents>>>();
+
+function contentsOf(part: Part, type: RunType): Contents {
+  const known = read.get(part) ?? {};
+  if (known[type]) return known[type];
+
+  const { text } = part;
+  const forms = {
+    items: `[${text}]`,
+    entries: `[${text}]`,
+    fields: `{${text}}`,
+    text: `["${text}"]`,
+  };
+  const parsed = fromPlainJson(forms[type]);
+  freeze(parsed);
+  const contents = containerOf(
+    type === 'entries' ? new Map(parsed as Entry[]) : parsed,
+  ) as Contents;
+  read.set(part, { ...known, [type]: contents });
+  return contents;
+}
+
+/**
+ * Reads a record without parsing its known parts again. Returns a record of format 1 to restore, and
+ * a function that puts the parts into the restored values.
+ */
+export function readHead({ head, parts }: Split): [string, (value: unknown) => unknown] {
+  let mark = RUN_KEY;
+  for (let count = 0; head.includes(`${mark}/`); count++) mark = RUN_KEY + count;
+
+  const runIn = (value: unknown): Contents[] | undefined => {
+    if (typeof value !== 'string' || !value.startsWith(`${mark}/`)) return undefined;
+    const [type, ...ids] = value.slice(mark.length + 1).split(' ');
+    return ids.map((id) => contentsOf(parts.get(id) as Part, type as RunType));
+  };
+  const isText = (value: unknown): boolean =>
+    typeof value === 'string' && value.startsWith(`${mark}/text `);
+
+  const expand = (value: unknown): unknown => {
+    if (isText(value))
+      return runIn(value)?.reduce((text, { values }) => text + String(values[0]), '');
+    const container = containerOf(value);
+    if (!container) return value;
+
+    const entries: Entry[] = [];
+    container.values.forEach((item, at) => {
+      const key = container.keys?.[at];
+      const run = container.type === 'entries' ? runIn(key) : !isText(item) && runIn(item);
+      if (!run) entries.push([key, expand(item)]);
+      for (const { keys, values } of run || [])
+        for (let n = 0; n < values.length; n++) entries.push([keys?.[n], values[n]]);
+    });
+    return container.create(entries);
+  };
+  return [inFormatOne(head).replaceAll('"\\/', () => `"${mark}/`), expand];
+}
