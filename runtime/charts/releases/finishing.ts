@@ -5,7 +5,6 @@
 import type { AnyStateMachine } from 'xstate';
 import {
   actorNamesOf,
-  configurationOf,
   logicOf,
   nodesOf,
   type StateNode,
@@ -38,37 +37,89 @@ export function finishingStates(
   ];
 }
 
-const cache = new WeakMap<StateNode, boolean>();
+const cache = new WeakMap<StateNode, ReadonlySet<Fact>>();
 
 export function canFinish(machine: AnyStateMachine, leaf: StateNode): boolean {
-  const known = cache.get(leaf);
-  if (known !== undefined) return known;
-  const reached = new Set(configurationOf(machine, [leaf]).nodes);
-  const targets = new Set<StateNode>();
-  const isComplete = ({ type, states }: StateNode): boolean =>
-    type === 'parallel'
-      ? Object.values(states).every((region) => region.type === 'history' || isComplete(region))
-      : Object.values(states).some((state) => state.type === 'final' && reached.has(state));
-  const enter = (target: StateNode): void => {
-    if (targets.has(target)) return;
-    targets.add(target);
-    if (target.type !== 'history')
-      for (const node of configurationOf(machine, [target]).nodes) reached.add(node);
-    else if (target.parent) enterAll(target.parent);
-  };
-  const enterAll = (node: StateNode): void => {
-    enter(node);
-    for (const state of Object.values(node.states)) enterAll(state);
-  };
-  // Repeat until nothing changes, because a newly reached state can complete a state that was
-  // already visited.
-  for (let size = 0; size < reached.size;) {
-    size = reached.size;
-    for (const node of reached)
-      for (const [type, transitions] of [...node.transitions, ['', node.always ?? []] as const])
-        if (type !== `xstate.done.state.${node.id}` || isComplete(node))
-          for (const { target = [] } of transitions) target.forEach(enter);
-  }
-  cache.set(leaf, isComplete(machine.root));
-  return isComplete(machine.root);
+  let finishing = cache.get(machine.root);
+  if (!finishing) cache.set(machine.root, (finishing = causesOfFinishing(machine)));
+  return finishing.has(fact('targeted', leaf));
 }
+
+/**
+ * What can happen to a state. Entering a state also enters its initial substates. Targeting it also
+ * enters the other regions of the parallel states above it.
+ */
+type FactKind = 'targeted' | 'entered' | 'active' | 'complete';
+type Fact = `${FactKind} ${string}`;
+
+const fact = (kind: FactKind, { id }: StateNode): Fact => `${kind} ${id}`;
+
+const regionsOf = ({ type, states }: StateNode): StateNode[] =>
+  type === 'parallel' ? Object.values(states).filter((state) => state.type !== 'history') : [];
+
+/** Searches backwards from the end of the machine, so that one search serves all states. */
+function causesOfFinishing(machine: AnyStateMachine): Set<Fact> {
+  const nodes = subtreeOf(machine.root);
+  const directCauses = new Map<Fact, Set<Fact>>();
+  const link = (cause: Fact, effect: Fact): void =>
+    void directCauses.set(effect, (directCauses.get(effect) ?? new Set<Fact>()).add(cause));
+  const allCauses = (effect: Fact): Set<Fact> => {
+    const causes = new Set([effect]);
+    for (const next of causes) for (const cause of directCauses.get(next) ?? []) causes.add(cause);
+    return causes;
+  };
+  for (const node of nodes) linkState(node, link);
+
+  // A parallel state completes after whatever completes all its regions. That can complete another one.
+  const parallels = nodes.filter(({ type }) => type === 'parallel');
+  for (let hasGrown = true; hasGrown;) {
+    hasGrown = false;
+    for (const node of parallels) {
+      const complete = fact('complete', node);
+      const earlier = allCauses(complete);
+      const regions = regionsOf(node).map((region) => allCauses(fact('complete', region)));
+      for (const cause of allCauses(fact('active', node)))
+        if (!earlier.has(cause) && regions.every((causes) => causes.has(cause))) {
+          link(cause, complete);
+          hasGrown = true;
+        }
+    }
+  }
+
+  return allCauses(fact('complete', machine.root));
+}
+
+/** Links each fact about the state to the facts that follow from it directly. */
+function linkState(node: StateNode, link: (cause: Fact, effect: Fact) => void): void {
+  const { parent, type } = node;
+  const targeted = fact('targeted', node);
+  const entered = fact('entered', node);
+  const active = fact('active', node);
+
+  link(entered, active);
+  const initial = type === 'compound' ? node.initial.target : regionsOf(node);
+  for (const state of initial) link(entered, fact('entered', state));
+  if (parent) link(active, fact('active', parent));
+  if (type === 'final' && parent?.type === 'compound') link(active, fact('complete', parent));
+
+  if (type === 'history') {
+    link(entered, targeted);
+    for (const state of parent ? subtreeOf(parent) : []) link(targeted, fact('targeted', state));
+  } else {
+    link(targeted, entered);
+    for (let inner = node; inner.parent; inner = inner.parent)
+      for (const region of regionsOf(inner.parent))
+        if (region !== inner) link(targeted, fact('entered', region));
+  }
+
+  for (const [event, transitions] of [...node.transitions, ['', node.always ?? []] as const]) {
+    const cause = event === `xstate.done.state.${node.id}` ? fact('complete', node) : active;
+    for (const state of transitions.flatMap(({ target = [] }) => target))
+      link(cause, fact('targeted', state));
+  }
+}
+
+const subtreeOf = (node: StateNode): StateNode[] => [
+  node,
+  ...Object.values(node.states).flatMap(subtreeOf),
+];
