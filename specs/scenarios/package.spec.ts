@@ -217,6 +217,13 @@ describe('mycelium-actors', registry, () => {
     const result = await execa(process.execPath, ['program.mjs'], options);
     expect(result).toMatchObject({ exitCode: 0, stdout: 'kept 1, apart 1, page 200', stderr: '' });
 
+    const filesLoadedBy = async (entry) => {
+      const loaded = await execa(process.execPath, ['--eval', LOADED_FILES, entry], options);
+      return JSON.parse(loaded.stdout).filter((url) => !url.includes('/xstate/'));
+    };
+    expect((await filesLoadedBy('mycelium-actors')).length).toBeLessThan(30);
+    expect((await filesLoadedBy('mycelium-actors/client')).join()).not.toMatch(/node:|core-/);
+
     const pages = globSync(join(modules, 'mycelium-actors/{README,docs/*}.md'));
     for (const page of pages)
       for (const { target } of linksOf(readFileSync(page, 'utf8')))
@@ -391,6 +398,12 @@ describe('supported platforms', () => {
     await runActors(made, made.file('node_modules/.bin/bun'));
   });
 });
+
+const LOADED_FILES = `
+const urls = [];
+require('node:module').registerHooks({ load: (url, context, next) => (urls.push(url), next(url, context)) });
+import(process.argv[1]).then(() => console.log(JSON.stringify(urls)));
+`;
 
 const COUNTER = `
 import { assign, createMachine } from 'xstate';

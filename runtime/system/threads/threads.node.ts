@@ -7,7 +7,7 @@ import { systemClock } from '../clock.system.ts';
 import { threadEnv } from '../thread-env.ts';
 import { accessSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
-import { Worker } from 'node:worker_threads';
+import type { Worker } from 'node:worker_threads';
 import type { EventObject } from 'xstate';
 import { supervisorError } from '../../../supervisor/errors.ts';
 import type { ThreadFact, ThreadLink, ThreadOrder, Threads } from '../../../supervisor/index.ts';
@@ -178,7 +178,8 @@ class NodeThread implements ThreadLink {
       // thread.
       const entry = new URL('./actor-thread.worker.ts', import.meta.url);
       accessSync(entry);
-      return new Worker(entry, {
+      const threads = process.getBuiltinModule('node:worker_threads');
+      return new threads.Worker(entry, {
         name: path,
         workerData,
         env: threadEnv(),
