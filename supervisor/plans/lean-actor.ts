@@ -10,7 +10,7 @@ import {
   type EventObject,
   type Snapshot,
 } from 'xstate';
-import { isSharedStart, plainlyStopped, sharedStartOf } from './planned-machine.ts';
+import { hasPlans, isSharedStart, plainlyStopped, sharedStartOf } from './planned-machine.ts';
 import {
   CELL,
   NOT_STARTED,
@@ -47,7 +47,7 @@ type System = SystemInternals & {
 const NO_OBSERVERS: ReadonlySet<unknown> = new Set();
 const NO_LISTENERS: ReadonlyMap<string, Set<Handler>> = new Map();
 
-/** Creates the actor for a machine with plans, without starting it. */
+/** Creates the actor for an ordinary machine, without starting it. */
 export const createLeanActor = (logic: AnyActorLogic, options: LeanOptions): AnyActorRef =>
   new LeanActor(logic, options) as unknown as AnyActorRef;
 
@@ -127,7 +127,7 @@ class LeanActor {
 
   /** The original logic, without plans. */
   get src(): unknown {
-    return Object.getPrototypeOf(this.logic);
+    return hasPlans(this.logic) ? Object.getPrototypeOf(this.logic) : this.logic;
   }
 
   get options(): object {

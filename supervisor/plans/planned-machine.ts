@@ -32,7 +32,14 @@ interface StartPlan {
 /** Frozen because actors share it. XState copies it before making changes. */
 const NO_CHILDREN = Object.freeze({});
 
-const plannedMachines = new WeakMap<AnyActorLogic, AnyActorLogic>();
+/**
+ * Planning costs about as much as this many steps in XState. A machine from a factory or from
+ * `provide` may never take that many.
+ */
+const USES_BEFORE_PLANNING = 30;
+
+/** The result of `planned` for each logic, or the number of its uses until then. */
+const plannedMachines = new WeakMap<AnyActorLogic, AnyActorLogic | number>();
 
 /** The property that holds a logic's plans. It is faster than a WeakMap lookup. */
 const PLANS = Symbol('plans');
@@ -46,12 +53,27 @@ export const hasPlans = (logic: AnyActorLogic): boolean => plansOf(logic) !== un
 export function planned(logic: AnyActorLogic): AnyActorLogic {
   if (hasPlans(logic)) return logic;
   let found = plannedMachines.get(logic);
-  if (!found) {
+  if (typeof found !== 'object') {
     found = unlessItFails(() => (isPlannable(logic) ? withPlans(logic) : undefined)) ?? logic;
     plannedMachines.set(logic, found);
   }
   return found;
 }
+
+/** Counts a start or a step of the logic, and returns it with plans once planning pays back. */
+export function plannedIfBusy(logic: AnyActorLogic): AnyActorLogic {
+  if (hasPlans(logic)) return logic;
+  const known = plannedMachines.get(logic) ?? 0;
+  if (typeof known === 'object') return known;
+  if (known >= USES_BEFORE_PLANNING) return planned(logic);
+
+  plannedMachines.set(logic, known + 1);
+  return logic;
+}
+
+/** Whether the logic is an ordinary machine, with or without plans. A subclass may step differently. */
+export const isOrdinaryMachine = (logic: AnyActorLogic): boolean =>
+  hasPlans(logic) || Object.getPrototypeOf(logic) === StateMachine.prototype;
 
 /**
  * Returns the initial snapshot that all actors of this logic share, if starting involves no work.
@@ -70,12 +92,9 @@ export const plainlyStopped = (
 ): Snapshot<unknown> | undefined =>
   plansOf(logic)?.stopped(snapshot as unknown as MachineSnapshot) as Snapshot<unknown> | undefined;
 
-/**
- * Rules out subclasses and patched machines, which may step differently. Node IDs must be unique,
- * because plans rely on them.
- */
+/** Node IDs must be unique, because plans rely on them. */
 const isPlannable = (logic: AnyActorLogic): boolean =>
-  Object.getPrototypeOf(logic) === StateMachine.prototype &&
+  isOrdinaryMachine(logic) &&
   (logic as unknown as Machine).options.maxIterations === Infinity &&
   nodesFrom((logic as unknown as Machine).root).every(
     (node) =>

@@ -18,7 +18,7 @@ import {
 } from '../xstate/five.ts';
 import { ParentPort, internals } from '../xstate/shape.ts';
 import { createLeanActor, isLean } from './lean-actor.ts';
-import { hasPlans, planned, sharedStartOf } from './planned-machine.ts';
+import { isOrdinaryMachine, planned, plannedIfBusy, sharedStartOf } from './planned-machine.ts';
 
 const KNOWN_FIELDS = {
   machine:
@@ -42,7 +42,7 @@ export const XSTATE_PROVED = '5.33.4';
 
 let tested: { readonly incompatibility: string | undefined } | undefined;
 
-const PLANS: Plans = { planned, hasPlans, sharedStartOf, createLeanActor, isLean };
+const PLANS: Plans = { plannedIfBusy, isOrdinaryMachine, sharedStartOf, createLeanActor, isLean };
 
 /** Returns the plans if they work with the installed XState, and otherwise logs why not. */
 export function loadPlans(logger: Logger | undefined): Plans | undefined {

@@ -378,9 +378,10 @@ describe('planned', () => {
       return transition(...args);
     };
     await using world = await SupervisedWorld.up([child('a', { logic: machine })], {}, { plans });
-    for (let at = 0; at < 3; at++) world.tree.send('root/a', { type: 'step' });
+    for (let at = 0; at < 100; at++) world.tree.send('root/a', { type: 'step' });
     await world.clock.advance(0);
-    expect(world.tree.snapshotOf('root/a')).toMatchObject({ context: { n: 3 } });
-    expect(taken).toBe(plans ? 0 : 3);
+    expect(world.tree.snapshotOf('root/a')).toMatchObject({ context: { n: 100 } });
+    // Planning begins after 30 uses, of which the start is two.
+    expect(taken).toBe(plans ? 29 : 100);
   });
 });

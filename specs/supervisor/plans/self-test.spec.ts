@@ -18,7 +18,8 @@ const countWith = (from: string, to: string) =>
     const logic = createMachine({ context: { n: 0 }, on: { add: { actions: assign({ n: 1 }) } } });
     const tree = await startTree({ id: 'app', type: 'supervisor', children: [{ id: 'a', logic }] });
     const ref = tree.actor('app/a');
-    ref.send({ type: 'add' });
+    for (let sent = 0; sent < 40; sent++) ref.send({ type: 'add' });
+    await new Promise(setImmediate);
     console.log(ref.getSnapshot().context.n, ref.logic === logic ? 'plain' : 'planned');
   `);
 

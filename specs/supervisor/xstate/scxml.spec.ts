@@ -7,6 +7,7 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { createActor, type AnyMachineSnapshot, type AnyStateMachine } from 'xstate';
 import { describe, expect, it } from 'vitest';
+import { planned } from '../../../supervisor/plans/planned-machine.ts';
 import { parseScxml } from '../../support/scxml/scxml-element.ts';
 import { idOf, machineOf } from '../../support/scxml/scxml-machine.ts';
 import { SupervisedWorld, child } from '../../support/supervised.ts';
@@ -94,6 +95,8 @@ async function runPlainly(machine: AnyStateMachine, script: Script): Promise<str
 }
 
 async function runSupervised(machine: AnyStateMachine, script: Script): Promise<string[]> {
+  // A tree would not plan a machine for so few steps.
+  planned(machine);
   const spec = child('case', { logic: machine, restart: 'temporary' });
   await using world = new SupervisedWorld([spec]);
   let last: unknown;

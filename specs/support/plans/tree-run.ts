@@ -1,6 +1,8 @@
 /** Runs a machine with `createActor` and in each kind of tree, and records what a user can observe. */
 import { createActor, type AnyActorLogic, type AnyMachineSnapshot } from 'xstate';
 import { startTestTree } from '../../../runtime/charts/testing/index.ts';
+import { familyOf } from '../../../supervisor/durable/releases/chart.ts';
+import { planned } from '../../../supervisor/plans/planned-machine.ts';
 import { MemoryJournal } from '../memory-journal.ts';
 import { VirtualClock, settle } from '../virtual-clock.ts';
 import { journal, type Step } from './twin-run.ts';
@@ -27,6 +29,8 @@ export async function runIn(
   steps: readonly Step[],
   input?: unknown,
 ) {
+  // Half of the runs have plans from their first step. The others get them on the way, if at all.
+  if (steps.length % 2 === 0) for (const machine of familyOf(logic)) planned(machine);
   journal.length = 0;
   await using subject =
     mode === 'createActor' ? plain(logic, input) : await inTree(mode, logic, input);
