@@ -18,7 +18,7 @@ import {
   standInPath,
 } from '../../charts/testing/behaviour/stand-in.ts';
 import { inertScope } from '../../charts/testing/model-coverage.ts';
-import { pinned } from '../../charts/testing/pinned.ts';
+import { pinned, withPinnedImports } from '../../charts/testing/pinned.ts';
 import { INIT, copyOf } from '../../charts/testing/search/steps.ts';
 import { shown } from '../recorder/redact.ts';
 import type { GuardResult, Position, Walk, WalkStep } from '../ui/stepper/wire.types.ts';
@@ -279,13 +279,14 @@ export function replaySteps(
   const name = names.find((one) => one === walk.machine) ?? names[0] ?? '';
   const walker = new Walker(machines.get(name) as AnyStateMachine);
 
-  const outcomes = walk.steps.map((step, at) => {
+  const take = (step: WalkStep, at: number) => {
     const problem = walker.take(step, earlier[at]?.guess);
     const { data, guards, skipped } = walker.attempt;
     const guess = step.data === undefined ? toEditable(data) : undefined;
     const isForced = skipped.length > 0 || guards.values().some(({ actual }) => actual);
     return { problem, guess, isForced };
-  });
+  };
+  const outcomes = withPinnedImports(() => walk.steps.map(take));
 
   const { chart, snapshot, attempt } = walker;
   return {

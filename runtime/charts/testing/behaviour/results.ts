@@ -21,6 +21,9 @@ const FIELD_DEPTH = 3;
 /** So are lists with more items, or with more items that change. */
 const ITEMS_MAX = { all: 200, changed: 3 };
 
+/** The name of the stand-ins in a hollow context. */
+const OLD = 'old';
+
 export class Results {
   readonly #values: Values;
   readonly #namedActions: object;
@@ -106,7 +109,7 @@ export class Results {
 /** A context with the same fields, of which each is a stand-in. */
 export function hollow(value: unknown, depth = FIELD_DEPTH): unknown {
   if (isActor(value)) return value;
-  if (depth === 0 || !isPlain(value) || Object.keys(value).length === 0) return standIn('old');
+  if (depth === 0 || !isPlain(value) || Object.keys(value).length === 0) return standIn(OLD);
   return Object.fromEntries(
     Object.entries(value).map(([key, item]) => [key, hollow(item, depth - 1)]),
   );
@@ -125,14 +128,18 @@ function changedItems(old?: Field, now?: Field): string | undefined {
 
 /**
  * One line for each field that a step sets. `probed` is the step's result on a hollow context, which
- * reveals the fields that are set to their old value, such as an error that is reset while it is null.
+ * reveals the fields that are set to their old value, such as an error that is reset while it is null,
+ * or a list that is filtered while it is empty.
  */
 export function changes(old?: Field, now?: Field, probed?: Field, path = ''): string[] {
   const keys = new Set([...(old?.inner?.keys() ?? []), ...(now?.inner?.keys() ?? [])]);
   if (!now?.inner || (path && (!old?.inner || keys.size === 0))) {
-    const isSet =
-      old?.text !== now?.text || (probed?.text === now?.text && !now?.text.startsWith('Actor('));
-    return isSet ? [`${path || 'context'} = ${changedItems(old, now) ?? now?.text}`] : [];
+    const name = path || 'context';
+    const line = `${name} = ${changedItems(old, now) ?? now?.text}`;
+    if (old?.text !== now?.text) return [line];
+
+    if (!probed || probed.text === `<${OLD}>` || now?.text.startsWith('Actor(')) return [];
+    return [probed.text === now?.text ? line : `recomputes ${name}`];
   }
 
   return [...keys].sort().flatMap((key) => {

@@ -1,3 +1,4 @@
+import { randomBytes, randomInt } from 'node:crypto';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { pathToFileURL } from 'node:url';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
@@ -145,6 +146,37 @@ describe('modelTests with a behaviour file', () => {
 
     expect(await write(machine, options('first-secret'))).not.toContain('first-secret');
     expect(await compare(machine, options('other-secret'))).toEqual([]);
+  });
+
+  it.each([
+    ['randomInt', () => randomInt(5, 1_000)],
+    ['randomBytes', () => randomBytes(4).readInt32BE()],
+    ['getRandomValues', () => crypto.getRandomValues(new Uint32Array(1))[0]],
+  ])('repeats the numbers of %s, but only within a step', async (_, draw) => {
+    expect(await write(storing(draw))).toMatch(/value = -?\d+\n/);
+    expect(await compare(storing(draw))).toEqual([]);
+    expect(new Set(Array.from({ length: 20 }, draw)).size).toBeGreaterThan(1);
+  });
+
+  it.each([
+    ['an assign that changes nothing yet', { leave: {} }, '- recomputes players'],
+    ['a transition before an eventless one', {}, '+ only eventless transitions'],
+  ])('notices the loss of %s', async (_, changed, text) => {
+    const table = (on) =>
+      createMachine({
+        context: { players: [] },
+        initial: 'open',
+        states: {
+          open: { on, always: { guard: ({ event }) => event.type === 'leave', target: 'shut' } },
+          shut: {},
+        },
+      });
+    const players = ({ context, event }) => context.players.filter((id) => id !== event.id);
+
+    await write(table({ leave: { actions: assign({ players }) } }));
+    expect(await compare(table(changed))).toMatchObject([
+      { message: expect.stringContaining(text) },
+    ]);
   });
 
   it('moves a sample with the real time to the fixed clock', async () => {
