@@ -15,6 +15,7 @@ const REPLY_TIMEOUT_MS = 35_000;
 const HEAP_MB_MAX = 1_024;
 /** Lets the page draw its chart before a spare thread competes with it. */
 const SPARE_DELAY_MS = 400;
+const PACKAGE_FILE = /^file:.*\/node_modules\/.*\.[cm]?js$/;
 
 function stampOf(path: string): string {
   try {
@@ -33,9 +34,11 @@ export class MachineFile {
   #stamps = new Map<string, string>();
   #version = 0;
   #worker: Worker | undefined;
-  /** Started ahead of time for the next version. It has run none of the user's code. */
+  /** Started ahead of time for the next version. It has loaded packages, but none of the user's code. */
   #spare: Worker | undefined;
   #usesCompiler = false;
+  /** The modules of packages that any version has loaded, in their order. */
+  readonly #packageFiles = new Set<string>();
   #answered: { walk: Walk; aids: Position['aids']; atMs: number } | undefined;
   #onReply: ((message: Exclude<FromWorker, { file: string }>) => void) | undefined;
   #last: Promise<unknown> = Promise.resolve();
@@ -58,7 +61,8 @@ export class MachineFile {
       !this.#onReply && performance.now() > (this.#answered?.atMs ?? Infinity) + SPARE_DELAY_MS;
     if (isIdle && this.#worker && !this.#spare) {
       this.#spare = this.#start();
-      if (this.#usesCompiler) this.#spare.postMessage({ prepare: this.#path }, []);
+      const source = this.#usesCompiler ? this.#path : undefined;
+      this.#spare.postMessage({ source, packageFiles: [...this.#packageFiles] }, []);
     }
     return this.#version;
   }
@@ -95,6 +99,7 @@ export class MachineFile {
     }).finally(() => clearTimeout(timer));
     this.#onReply = undefined;
 
+    if ('isSpoiled' in reply) return this.#end('').then(() => this.#ask(walk));
     if ('position' in reply) {
       if (walk.steps.length > 0)
         this.#answered = { walk, aids: reply.position.aids, atMs: performance.now() };
@@ -102,11 +107,9 @@ export class MachineFile {
     }
     // The next request loads again, because a missing import may exist by then.
     await this.#end(reply.failure);
-    throw chartError(
-      'MESH_ERR_CHART_MODULE',
-      reply.failure,
-      reply.hint ? { hint: reply.hint } : {},
-    );
+    throw chartError('MESH_ERR_CHART_MODULE', reply.failure, {
+      hint: reply.hint ?? 'Check the code that the file and its imports run.',
+    });
   }
 
   #watch(path: string): void {
@@ -129,9 +132,14 @@ export class MachineFile {
     worker.on('error', (error) => end(`${this.#name} threw: ${errorMessage(error)}`));
     worker.on('exit', (code) => end(`${this.#name} exited with code ${code}.`));
     return worker.on('message', (message: FromWorker) => {
+      if ('isSpoiled' in message) {
+        this.#packageFiles.clear();
+        if (worker === this.#spare) this.#spare = undefined;
+      }
       if (worker !== this.#worker) return;
       if (!('file' in message)) this.#onReply?.(message);
       else if (message.file.includes('/node_modules/jiti/')) this.#usesCompiler = true;
+      else if (PACKAGE_FILE.test(message.file)) this.#packageFiles.add(message.file);
       else if (/^file:(?!.*\/node_modules\/)/.test(message.file))
         this.#watch(fileURLToPath(message.file));
     });

@@ -7,9 +7,15 @@ import { machinesOfModule } from '../../charts/load-module.ts';
 import type { Position, Walk } from '../ui/stepper/wire.types.ts';
 import { replaySteps } from './replay-steps.ts';
 
-type ToWorker = { prepare: string } | { walk: Walk; aids?: Position['aids'] };
+interface Preparation {
+  /** The file to compile, if it needs the compiler. */
+  readonly source?: string;
+  readonly packageFiles: readonly string[];
+}
+type ToWorker = Preparation | { walk: Walk; aids?: Position['aids'] };
 export type FromWorker =
   | { file: string }
+  | { isSpoiled: true }
   | { position: Position }
   | { failure: string; hint?: string };
 
@@ -30,19 +36,35 @@ process.on('uncaughtException', (error) => {
   process.stderr.write(`${workerData} threw in the background: ${errorMessage(error)}\n`);
 });
 
-/** Loads the compiler and warms it up, which takes most of the time of a reload. */
-async function prepare(path: string): Promise<void> {
-  const { compile } = await import('../../charts/loading/bundler.ts');
-  compile(path, readFileSync(path, 'utf8'), false);
+/** Loads the file's packages and warms up the compiler, which take most of the time of a reload. */
+async function prepare({ source, packageFiles }: Preparation): Promise<void> {
+  if (source !== undefined) {
+    const { compile } = await import('../../charts/loading/bundler.ts');
+    try {
+      compile(source, readFileSync(source, 'utf8'), false);
+    } catch {
+      // If the file is broken, the next request reports that.
+    }
+  }
+
+  for (const url of packageFiles) if (!isRequested) await import(url);
   flushCompileCache();
 }
 
+let isRequested = false;
 let prepared = Promise.resolve();
 let loaded: ReturnType<typeof machinesOfModule> | undefined;
 parentPort?.on('message', (message: ToWorker) => {
-  // If the file is broken, the next request reports that.
-  if ('prepare' in message) return void (prepared = prepare(message.prepare).catch(() => {}));
+  if ('packageFiles' in message) {
+    // A package may need the user's code to run first, and Node remembers a failed import.
+    prepared = prepare(message).catch(() => {
+      post({ isSpoiled: true });
+      process.exit();
+    });
+    return;
+  }
 
+  isRequested = true;
   // The loader's hooks must not see the imports of `prepare`.
   loaded ??= prepared.then(() =>
     machinesOfModule(workerData as string, { onFile: (file) => post({ file }), all: true }),

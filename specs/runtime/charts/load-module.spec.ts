@@ -1,9 +1,10 @@
 /** @module-tag slow */
-import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { MachineFile } from '../../../runtime/inspector/stepper/machine-file.ts';
 import { scratch } from '../../support/scratch.ts';
+import { until } from '../../support/until.ts';
 
 const ROOT = join(import.meta.dirname, '../../..');
 const XSTATE = "import { createActor, createMachine } from 'xstate';\n";
@@ -15,7 +16,7 @@ function open(files: Record<string, string>) {
     mkdirSync(dirname(dir.file(path)), { recursive: true });
     writeFileSync(dir.file(path), text);
   }
-  mkdirSync(dir.file('node_modules'));
+  mkdirSync(dir.file('node_modules'), { recursive: true });
   symlinkSync(join(ROOT, 'node_modules/xstate'), dir.file('node_modules/xstate'));
   symlinkSync(dir.file('shared'), dir.file('node_modules/shared'));
 
@@ -102,6 +103,29 @@ export const main = createMachine({}).provide({});`,
       'app.js': "import { door } from './door'; door.provide({});",
     });
     expect((await start()).machines).toEqual(['door']);
+  });
+
+  it.each([
+    ['loads packages before an edit', ''],
+    ["reloads a package that needs the user's code to run first", 'globalThis.polyfill.use();'],
+  ])('%s', async (_, use) => {
+    const app = (id) =>
+      `${XSTATE}import './polyfill.js'; import 'large'; createMachine({ id: '${id}' });`;
+    const { dir, file, start } = open({
+      'app.js': app('old'),
+      'polyfill.js': 'globalThis.polyfill = { use() {} };',
+      'node_modules/large/package.json': '{ "type": "module", "main": "index.js" }',
+      'node_modules/large/index.js': `import { appendFileSync } from 'node:fs';
+        appendFileSync(new URL('loads', import.meta.url), '+'); ${use}`,
+    });
+    const loads = () => readFileSync(dir.file('node_modules/large/loads'), 'utf8');
+    await start();
+    await until(() => file.version() === 0 && loads() === '++');
+
+    writeFileSync(dir.file('app.js'), app('edited'));
+    expect(file.version()).toBe(1);
+    expect((await start()).machines).toEqual(['edited']);
+    expect(loads()).toBe(use ? '+++' : '++');
   });
 
   it('names the import that failed', async () => {
